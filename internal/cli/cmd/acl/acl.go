@@ -1,4 +1,4 @@
-// Package acl holds the commands for access control: tokens, policies, roles, auth methods and binding rules, and logins.
+// Package acl implements the ACL commands: tokens, policies, roles, auth methods, binding rules, login and logout.
 package acl
 
 import (
@@ -22,58 +22,57 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 ctl acl policy create -name deploy -rules @deploy.hcl
 ctl acl token create -policy-name deploy
 ctl acl explain -token=SECRET key:write config/web`,
-		newBootstrap(f), newInit(f), newRefused(f), newEnforce(f), newExplain(f), newSetAgentToken(f),
-		cli.Group("policy", "Manage policies, which are lists of rules", "ctl acl policy list\nctl acl policy create -name deploy -rules @deploy.hcl", newPolicyWrite(f, false), newPolicyWrite(f, true), policies.list(f), policies.read(f), policies.delete(f)),
-		cli.Group("role", "Manage roles, which combine policies", "ctl acl role list\nctl acl role create -name ops -policy-name deploy", newRoleWrite(f, false), newRoleWrite(f, true), roles.list(f), roles.read(f), roles.delete(f)),
-		cli.Group("token", "Manage tokens", "ctl acl token list\nctl acl token create -policy-name deploy", newTokenCreate(f), newTokenUpdate(f), newTokenClone(f), tokens.list(f), newTokenRead(f), tokens.delete(f)),
+		newBootstrapCommand(f), newInitCommand(f), newRefusedCommand(f), newEnforceCommand(f), newExplainCommand(f), newSetAgentTokenCommand(f),
+		cli.Group("policy", "Manage policies, which are lists of rules", "ctl acl policy list\nctl acl policy create -name deploy -rules @deploy.hcl", newPolicyWriteCommand(f, false), newPolicyWriteCommand(f, true), policies.newListCommand(f), policies.newReadCommand(f), policies.newDeleteCommand(f)),
+		cli.Group("role", "Manage roles, which combine policies", "ctl acl role list\nctl acl role create -name ops -policy-name deploy", newRoleWriteCommand(f, false), newRoleWriteCommand(f, true), roles.newListCommand(f), roles.newReadCommand(f), roles.newDeleteCommand(f)),
+		cli.Group("token", "Manage tokens", "ctl acl token list\nctl acl token create -policy-name deploy", newTokenCreateCommand(f), newTokenUpdateCommand(f), newTokenCloneCommand(f), tokens.newListCommand(f), newTokenReadCommand(f), tokens.newDeleteCommand(f)),
 		cli.Group("auth-method", "Manage the methods by which clients can log in", "ctl acl auth-method list\nctl acl auth-method read -name ci",
-			newMethodWrite(f, false), newMethodWrite(f, true), methods.list(f), methods.read(f), methods.delete(f)),
+			newAuthMethodWriteCommand(f, false), newAuthMethodWriteCommand(f, true), authMethods.newListCommand(f), authMethods.newReadCommand(f), authMethods.newDeleteCommand(f)),
 		cli.Group("binding-rule", "Manage the rules that give rights to logins", "ctl acl binding-rule list\nctl acl binding-rule read -id 4b7c9a1e",
-			newRuleWrite(f, false), newRuleWrite(f, true), bindings.list(f), bindings.read(f), bindings.delete(f)),
-		cli.Group("templated-policy", "Show the built-in policies with variables", "ctl acl templated-policy list\nctl acl templated-policy read -name builtin/dns", newTemplateList(f), newTemplateRead(f), newTemplatePreview(f)),
+			newBindingRuleWriteCommand(f, false), newBindingRuleWriteCommand(f, true), bindingRules.newListCommand(f), bindingRules.newReadCommand(f), bindingRules.newDeleteCommand(f)),
+		cli.Group("templated-policy", "Show the built-in policies with variables", "ctl acl templated-policy list\nctl acl templated-policy read -name builtin/dns", newTemplateListCommand(f), newTemplateReadCommand(f), newTemplatePreviewCommand(f)),
 	)
 }
 
-// object is an ACL object as the client decodes it.
-type object[T any] struct {
-	// name and plural are the words for it, in messages.
+// resourceType describes a type of ACL object, which the client decodes as T.
+type resourceType[T any] struct {
+	// name and plural name the type in messages.
 	name, plural string
 	id           func(*T) string
-	// text writes an object as lines of text; meta adds its indexes and its hash.
-	text    func(w io.Writer, o *T, meta bool)
-	columns []cli.Column[*T]
+	// writeText prints an object as text; meta adds its indexes and hash.
+	writeText func(w io.Writer, o *T, meta bool)
+	columns   []cli.Column[*T]
 
-	all func(*api.ACL, *api.QueryOptions) ([]*T, *api.QueryMeta, error)
-	// byID and byName find an object. byName is nil if it has no name, and byID if it has only a name.
+	listAll func(*api.ACL, *api.QueryOptions) ([]*T, *api.QueryMeta, error)
+	// byID and byName look up an object. byName is nil if the type has no names, and byID is nil if it has no IDs.
 	byID, byName func(*api.ACL, string, *api.QueryOptions) (*T, *api.QueryMeta, error)
-	remove       func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
-	idFlag       string // the flag for the ID; "" is id
+	deleteByID   func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
+	idFlag       string // name of the ID flag; "" means "id"
 }
 
-func (o *object[T]) view() cli.View[*T] {
+func (o *resourceType[T]) tableView() cli.View[*T] {
 	return cli.View[*T]{Empty: "No " + o.plural, Columns: o.columns, Name: o.id}
 }
 
-// show prints one object.
-func (o *object[T]) show(out *cli.Output, v *T, meta bool) error {
-	return cli.ShowDocument(out, o.view(), v, []*T{v}, func(w io.Writer) error {
-		o.text(w, v, meta)
+func (o *resourceType[T]) printObject(out *cli.Output, v *T, meta bool) error {
+	return cli.ShowDocument(out, o.tableView(), v, []*T{v}, func(w io.Writer) error {
+		o.writeText(w, v, meta)
 		return nil
 	})
 }
 
-func metaFlag(cmd *cobra.Command) *bool {
+func addMetaFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("meta", false, "also show hashes and indexes")
 }
 
-func (o *object[T]) list(f *cli.Factory) *cobra.Command {
+func (o *resourceType[T]) newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list [options]",
 		Short:   "List all " + o.plural,
 		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " list",
 		Args:    cli.NoArguments,
 	}
-	withMeta := metaFlag(cmd)
+	withMeta := addMetaFlag(cmd)
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	watch := f.Watch(cmd, out, conn)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -81,8 +80,8 @@ func (o *object[T]) list(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, err = cli.ReadDocument(cmd.Context(), watch, o.view(), o.id, func(q *api.QueryOptions) (cli.Document[*T], *api.QueryMeta, error) {
-			found, meta, err := o.all(client.ACL(), q)
+		_, err = cli.ReadDocument(cmd.Context(), watch, o.tableView(), o.id, func(q *api.QueryOptions) (cli.Document[*T], *api.QueryMeta, error) {
+			found, meta, err := o.listAll(client.ACL(), q)
 			if err != nil {
 				err = cli.Failf("Failed to retrieve the %s: %w", o.plural, err)
 			}
@@ -91,7 +90,7 @@ func (o *object[T]) list(f *cli.Factory) *cobra.Command {
 					if i > 0 {
 						fmt.Fprintln(w)
 					}
-					o.text(w, v, *withMeta)
+					o.writeText(w, v, *withMeta)
 				}
 				return nil
 			}}, meta, err
@@ -103,12 +102,12 @@ func (o *object[T]) list(f *cli.Factory) *cobra.Command {
 
 // selector contains the flags that select one object.
 type selector[T any] struct {
-	o        *object[T]
+	resource *resourceType[T]
 	id, name string
 }
 
-func (o *object[T]) selectBy(cmd *cobra.Command) *selector[T] {
-	s := &selector[T]{o: o}
+func (o *resourceType[T]) addSelectorFlags(cmd *cobra.Command) *selector[T] {
+	s := &selector[T]{resource: o}
 	if o.byID != nil {
 		cmd.Flags().StringVar(&s.id, cmp.Or(o.idFlag, "id"), "", "`ID` of the "+o.name+", or an unambiguous beginning of it")
 	}
@@ -118,9 +117,8 @@ func (o *object[T]) selectBy(cmd *cobra.Command) *selector[T] {
 	return s
 }
 
-// find returns the selected object.
-func (s *selector[T]) find(cmd *cobra.Command, client *api.Client, q *api.QueryOptions) (*T, error) {
-	o := s.o
+func (s *selector[T]) fetchSelected(cmd *cobra.Command, client *api.Client, q *api.QueryOptions) (*T, error) {
+	o := s.resource
 	var found *T
 	var err error
 	switch {
@@ -129,9 +127,9 @@ func (s *selector[T]) find(cmd *cobra.Command, client *api.Client, q *api.QueryO
 	case s.name != "":
 		found, _, err = o.byName(client.ACL(), s.name, q)
 	case s.id != "":
-		id, failed := s.complete(client, q)
-		if failed != nil {
-			return nil, failed
+		id, resolveErr := s.resolveIDPrefix(client, q)
+		if resolveErr != nil {
+			return nil, resolveErr
 		}
 		found, _, err = o.byID(client.ACL(), id, q)
 	case o.byID == nil:
@@ -150,67 +148,67 @@ func (s *selector[T]) find(cmd *cobra.Command, client *api.Client, q *api.QueryO
 	return found, nil
 }
 
-// uuidLength is the length of a whole ID.
+// uuidLength is the length of a full ID.
 const uuidLength = 36
 
-// complete returns the ID that begins with the given text.
-func (s *selector[T]) complete(client *api.Client, q *api.QueryOptions) (string, error) {
+// resolveIDPrefix expands the ID prefix in s.id to the one full ID that matches it.
+func (s *selector[T]) resolveIDPrefix(client *api.Client, q *api.QueryOptions) (string, error) {
 	if len(s.id) >= uuidLength {
 		return s.id, nil
 	}
-	found, _, err := s.o.all(client.ACL(), q)
+	found, _, err := s.resource.listAll(client.ACL(), q)
 	if err != nil {
-		return "", cli.Failf("Failed to retrieve the %s: %w", s.o.plural, err)
+		return "", cli.Failf("Failed to retrieve the %s: %w", s.resource.plural, err)
 	}
 	match := ""
 	for _, v := range found {
-		if id := s.o.id(v); strings.HasPrefix(id, s.id) {
+		if id := s.resource.id(v); strings.HasPrefix(id, s.id) {
 			if match != "" {
-				return "", cli.Failf("Error! Several %s have IDs that begin with %q", s.o.plural, s.id)
+				return "", cli.Failf("Error! Several %s have IDs that begin with %q", s.resource.plural, s.id)
 			}
 			match = id
 		}
 	}
 	if match == "" {
-		return "", cli.Failf("Error! There is no %s whose ID begins with %q", s.o.name, s.id)
+		return "", cli.Failf("Error! There is no %s whose ID begins with %q", s.resource.name, s.id)
 	}
 	return match, nil
 }
 
-func (o *object[T]) read(f *cli.Factory) *cobra.Command {
+func (o *resourceType[T]) newReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "read [options]", Short: "Show one " + o.name, Args: cli.NoArguments,
-		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " read " + o.exampleFlag(),
+		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " read " + o.exampleSelectorFlag(),
 	}
-	meta, selected := metaFlag(cmd), o.selectBy(cmd)
+	meta, selected := addMetaFlag(cmd), o.addSelectorFlags(cmd)
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := conn.Client()
 		if err != nil {
 			return err
 		}
-		found, err := selected.find(cmd, client, conn.Query(cmd.Context()))
+		found, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
 		if err != nil {
 			return err
 		}
-		return o.show(out, found, *meta)
+		return o.printObject(out, found, *meta)
 	}
 	return cmd
 }
 
-func (o *object[T]) exampleFlag() string {
+func (o *resourceType[T]) exampleSelectorFlag() string {
 	if o.byName != nil {
 		return "-name example"
 	}
 	return "-" + cmp.Or(o.idFlag, "id") + " 4b7c9a1e"
 }
 
-func (o *object[T]) delete(f *cli.Factory) *cobra.Command {
+func (o *resourceType[T]) newDeleteCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete [options]", Short: "Delete a " + o.name, Args: cli.NoArguments,
-		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " delete " + o.exampleFlag(),
+		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " delete " + o.exampleSelectorFlag(),
 	}
-	selected := o.selectBy(cmd)
+	selected := o.addSelectorFlags(cmd)
 	conn := f.ConnectServer(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -218,7 +216,7 @@ func (o *object[T]) delete(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		found, err := selected.find(cmd, client, conn.Query(cmd.Context()))
+		found, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
 		if err != nil {
 			return err
 		}
@@ -226,7 +224,7 @@ func (o *object[T]) delete(f *cli.Factory) *cobra.Command {
 		if ok, err := change.Begin("delete the %s %s", o.name, id); !ok || err != nil {
 			return err
 		}
-		if _, err := o.remove(client.ACL(), id, conn.Write(cmd.Context())); err != nil {
+		if _, err := o.deleteByID(client.ACL(), id, conn.Write(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting the %s: %w", o.name, err)
 		}
 		return change.Made(id, "%s %q deleted successfully", strings.ToUpper(o.name[:1])+o.name[1:], id)
@@ -235,7 +233,7 @@ func (o *object[T]) delete(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-func newBootstrap(f *cli.Factory) *cobra.Command {
+func newBootstrapCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap [options] [SECRET-FILE]",
 		Short: "Create the first token, which may do everything",
@@ -279,22 +277,22 @@ secret is random.`,
 			}
 			return cli.Failf("Failed ACL bootstrapping: %w", err)
 		}
-		return tokens.show(out, t, false)
+		return tokens.printObject(out, t, false)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()
 	return cmd
 }
 
-// question is a question to the API, with its answer.
-type question struct {
+// authzCheck is an authorization request together with its result.
+type authzCheck struct {
 	Resource, Segment, Access string
 	Allow                     bool
 	AccessorID                string `json:",omitempty"`
 	Policy, Rule              string
 }
 
-func newExplain(f *cli.Factory) *cobra.Command {
+func newExplainCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [options] RESOURCE:ACCESS [NAME]",
 		Short: "Show whether a token may do something, and why",
@@ -307,7 +305,7 @@ session. Access: read or write; for keys also list.`,
 		Example: `ctl acl explain -token=SECRET key:write config/web
 ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 	}
-	selected := tokens.selectBy(cmd)
+	selected := tokens.addSelectorFlags(cmd)
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || len(args) > 2 {
@@ -317,7 +315,7 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 		if !found {
 			return cli.Usagef(cmd, "%q has no access; write it like %s:read", args[0], args[0])
 		}
-		q := question{Resource: resource, Access: access}
+		q := authzCheck{Resource: resource, Access: access}
 		if len(args) == 2 {
 			q.Segment = args[1]
 		}
@@ -326,40 +324,40 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 			return err
 		}
 		if selected.id != "" {
-			if q.AccessorID, err = selected.complete(client, conn.Query(cmd.Context())); err != nil {
+			if q.AccessorID, err = selected.resolveIDPrefix(client, conn.Query(cmd.Context())); err != nil {
 				return err
 			}
 		}
-		body, err := json.Marshal([]question{q})
+		body, err := json.Marshal([]authzCheck{q})
 		if err != nil {
 			return err
 		}
-		answer, err := conn.Post(cmd.Context(), "/v1/internal/acl/authorize", url.Values{"explain": {""}}, body)
+		resp, err := conn.Post(cmd.Context(), "/v1/internal/acl/authorize", url.Values{"explain": {""}}, body)
 		if err != nil {
 			return err
 		}
-		var answers []question
-		if err := json.Unmarshal([]byte(answer), &answers); err != nil || len(answers) != 1 {
-			return cli.Failf("The agent did not answer the question: %s", answer)
+		var results []authzCheck
+		if err := json.Unmarshal([]byte(resp), &results); err != nil || len(results) != 1 {
+			return cli.Failf("The agent did not answer the question: %s", resp)
 		}
-		if answers[0].AccessorID != q.AccessorID {
+		if results[0].AccessorID != q.AccessorID {
 			return cli.Fail(failure.Unsupported, "The servers explain only the token of the request: those of this version of ctl or newer know -accessor-id. Give the secret with -token.")
 		}
-		q = answers[0]
-		view := cli.View[question]{Columns: []cli.Column[question]{
-			{Name: "Allowed", Value: func(q question) string { return fmt.Sprint(q.Allow) }},
-			{Name: "Policy", Value: func(q question) string { return q.Policy }},
-			{Name: "Rule", Value: func(q question) string { return q.Rule }},
+		q = results[0]
+		view := cli.View[authzCheck]{Columns: []cli.Column[authzCheck]{
+			{Name: "Allowed", Value: func(q authzCheck) string { return fmt.Sprint(q.Allow) }},
+			{Name: "Policy", Value: func(q authzCheck) string { return q.Policy }},
+			{Name: "Rule", Value: func(q authzCheck) string { return q.Rule }},
 		}}
-		err = cli.ShowDocument(out, view, q, []question{q}, func(w io.Writer) error {
-			word, reason := "Denied", "no rule applies, so the default policy decides"
+		err = cli.ShowDocument(out, view, q, []authzCheck{q}, func(w io.Writer) error {
+			verdict, reason := "Denied", "no rule applies, so the default policy decides"
 			if q.Allow {
-				word = "Allowed"
+				verdict = "Allowed"
 			}
 			if q.Rule != "" {
 				reason = fmt.Sprintf("the rule %s in the policy %s", q.Rule, q.Policy)
 			}
-			fmt.Fprintf(w, "%s: %s\n", word, reason)
+			fmt.Fprintf(w, "%s: %s\n", verdict, reason)
 			return nil
 		})
 		if err == nil && !q.Allow {
@@ -370,7 +368,7 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 	return cmd
 }
 
-func newSetAgentToken(f *cli.Factory) *cobra.Command {
+func newSetAgentTokenCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set-agent-token [options] TYPE TOKEN",
 		Short: "Set a token that an agent uses itself",

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/contextfile"
 )
 
-// TestQuestionsInReadOnlyContext runs commands that change nothing, but send POST requests.
-func TestQuestionsInReadOnlyContext(t *testing.T) {
+// TestPOSTQueriesInReadOnlyContext runs commands that send POST requests but change nothing.
+func TestPOSTQueriesInReadOnlyContext(t *testing.T) {
 	t.Parallel()
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{
 		"POST /v1/internal/acl/authorize?explain=":              {Body: `[{"Resource":"key","Access":"read","Allow":true}]`},
@@ -35,18 +35,18 @@ func TestQuestionsInReadOnlyContext(t *testing.T) {
 	}
 }
 
-// TestExplainByAccessor asks about a token of which only the beginning of the accessor is given.
+// TestExplainByAccessor selects the token by a prefix of its accessor ID.
 func TestExplainByAccessor(t *testing.T) {
 	t.Parallel()
 	const (
-		accessor = "4b7c9a1e-0000-4000-8000-000000000001"
-		ask      = "POST /v1/internal/acl/authorize?explain="
-		answer   = `[{"Resource":"key","Segment":"a","Access":"read","Allow":true,"AccessorID":"` + accessor + `","Policy":"p","Rule":"key \"a\" {}"}]`
+		accessor  = "4b7c9a1e-0000-4000-8000-000000000001"
+		authorize = "POST /v1/internal/acl/authorize?explain="
+		response  = `[{"Resource":"key","Segment":"a","Access":"read","Allow":true,"AccessorID":"` + accessor + `","Policy":"p","Rule":"key \"a\" {}"}]`
 	)
 	list := clitest.Answer{Body: `[{"AccessorID":"` + accessor + `"},{"AccessorID":"5b7c9a1e-0000-4000-8000-000000000001"}]`}
 	clitest.Check(t, acl.NewCommand, []clitest.Case{
 		{
-			Name: "a beginning", Args: "acl explain -accessor-id 4b7c key:read a", Answers: map[string]clitest.Answer{"GET /v1/acl/tokens": list, ask: {Body: answer}},
+			Name: "a beginning", Args: "acl explain -accessor-id 4b7c key:read a", Answers: map[string]clitest.Answer{"GET /v1/acl/tokens": list, authorize: {Body: response}},
 			Out: "Allowed: the rule key \"a\" {} in the policy p\n",
 		},
 		{
@@ -55,7 +55,7 @@ func TestExplainByAccessor(t *testing.T) {
 		},
 		{
 			Name: "older servers, which answer for the token of the request", Args: "acl explain -accessor-id " + accessor + " key:read a", Code: 1,
-			Answers: map[string]clitest.Answer{ask: {Body: `[{"Resource":"key","Segment":"a","Access":"read","Allow":true}]`}},
+			Answers: map[string]clitest.Answer{authorize: {Body: `[{"Resource":"key","Segment":"a","Access":"read","Allow":true}]`}},
 			Err:     "The servers explain only the token of the request: ",
 		},
 	})

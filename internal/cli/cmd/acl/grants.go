@@ -10,16 +10,16 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// grants contains the flags that link a token or role to policies, roles, identities and templates.
-type grants struct {
+// linkFlags contains the flags that link a token or role to policies, roles, identities and templates.
+type linkFlags struct {
 	policyIDs, policyNames, roleIDs, roleNames []string
 	services, nodes                            []string
 	template                                   string
 	vars                                       []string
 }
 
-// linked is what the flags select.
-type linked struct {
+// aclLinks holds the policies, roles, identities and templated policies linked to a token or role.
+type aclLinks struct {
 	policies  []*api.ACLLink
 	roles     []*api.ACLLink
 	services  []*api.ACLServiceIdentity
@@ -27,13 +27,13 @@ type linked struct {
 	templates []*api.ACLTemplatedPolicy
 }
 
-// addGrants adds the flags, each with a prefix: "" or "append-".
-func addGrants(cmd *cobra.Command, prefix string, roles bool) *grants {
-	g := &grants{}
+// addLinkFlags registers the link flags, each with prefix ("" or "append-").
+func addLinkFlags(cmd *cobra.Command, prefix string, withRoles bool) *linkFlags {
+	g := &linkFlags{}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&g.policyIDs, prefix+"policy-id", nil, "`ID` of a policy; may be repeated")
 	flags.StringArrayVar(&g.policyNames, prefix+"policy-name", nil, "`NAME` of a policy; may be repeated")
-	if roles {
+	if withRoles {
 		flags.StringArrayVar(&g.roleIDs, prefix+"role-id", nil, "`ID` of a role; may be repeated")
 		flags.StringArrayVar(&g.roleNames, prefix+"role-name", nil, "`NAME` of a role; may be repeated")
 	}
@@ -44,7 +44,7 @@ func addGrants(cmd *cobra.Command, prefix string, roles bool) *grants {
 	return g
 }
 
-func (g *grants) parse(cmd *cobra.Command) (l linked, err error) {
+func (g *linkFlags) parseLinks(cmd *cobra.Command) (l aclLinks, err error) {
 	for _, id := range g.policyIDs {
 		l.policies = append(l.policies, &api.ACLLink{ID: id})
 	}
@@ -77,7 +77,7 @@ func (g *grants) parse(cmd *cobra.Command) (l linked, err error) {
 	}
 	if g.template != "" {
 		t := &api.ACLTemplatedPolicy{TemplateName: g.template}
-		if t.TemplateVariables, err = variables(cmd, g.vars); err != nil {
+		if t.TemplateVariables, err = parseTemplateVariables(cmd, g.vars); err != nil {
 			return l, err
 		}
 		l.templates = append(l.templates, t)
@@ -85,13 +85,13 @@ func (g *grants) parse(cmd *cobra.Command) (l linked, err error) {
 	return l, nil
 }
 
-// variables parses the variables of a template; nil if there are none.
-func variables(cmd *cobra.Command, texts []string) (*api.ACLTemplatedPolicyVariables, error) {
-	if len(texts) == 0 {
+// parseTemplateVariables parses NAME:VALUE arguments. It returns nil if there are none.
+func parseTemplateVariables(cmd *cobra.Command, args []string) (*api.ACLTemplatedPolicyVariables, error) {
+	if len(args) == 0 {
 		return nil, nil
 	}
 	v := &api.ACLTemplatedPolicyVariables{}
-	for _, text := range texts {
+	for _, text := range args {
 		name, value, _ := strings.Cut(text, ":")
 		if !strings.EqualFold(name, "name") || value == "" {
 			return nil, cli.Usagef(cmd, "%q is no variable; write name:VALUE", text)
@@ -101,12 +101,11 @@ func variables(cmd *cobra.Command, texts []string) (*api.ACLTemplatedPolicyVaria
 	return v, nil
 }
 
-func (l *linked) empty() bool {
+func (l *aclLinks) isEmpty() bool {
 	return len(l.policies)+len(l.roles)+len(l.services)+len(l.nodes)+len(l.templates) == 0
 }
 
-// write writes the links as lines of text.
-func (l *linked) write(w io.Writer) {
+func (l *aclLinks) writeText(w io.Writer) {
 	links := func(title string, list []*api.ACLLink) {
 		if len(list) > 0 {
 			fmt.Fprintln(w, title+":")
@@ -145,8 +144,8 @@ func (l *linked) write(w io.Writer) {
 	}
 }
 
-// fields writes names with their values, aligned. Those with an empty name are left out.
-func fields(w io.Writer, pairs ...string) {
+// writeFields writes aligned label and value pairs, skipping those with an empty label.
+func writeFields(w io.Writer, pairs ...string) {
 	const width = 18
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i] != "" {
@@ -155,8 +154,8 @@ func fields(w io.Writer, pairs ...string) {
 	}
 }
 
-// optional returns the name of a field, or "" if its value is empty.
-func optional(name, value string) string {
+// labelIfSet returns name, or "" if value is empty, so that writeFields omits the field.
+func labelIfSet(name, value string) string {
 	if value == "" {
 		return ""
 	}

@@ -28,19 +28,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The paths of the routes that only ctl has.
+// Paths of the ctl-specific API routes.
 const (
-	phasePath   = "/v1/ctl/acl/phase"
-	refusedPath = "/v1/ctl/acl/refused"
+	phasePath      = "/v1/ctl/acl/phase"
+	violationsPath = "/v1/ctl/acl/refused"
 )
 
-// phase is how far the cluster has introduced access control.
-type phase struct {
+// phaseResponse reports how far the cluster's ACL rollout has progressed.
+type phaseResponse struct {
 	Phase      string // "off", "permissive" or "enforcing"
 	Configured bool
 }
 
-func (i *introduction) phase(ctx context.Context) (p phase, err error) {
+func (i *aclRollout) fetchPhase(ctx context.Context) (p phaseResponse, err error) {
 	resp, err := i.conn.Ask(ctx, phasePath, nil)
 	if err != nil {
 		return p, err
@@ -55,17 +55,17 @@ func (i *introduction) phase(ctx context.Context) (p phase, err error) {
 	return p, err
 }
 
-// introduction is a run of `ctl acl init` or `ctl acl enforce`.
-type introduction struct {
-	f      *cli.Factory
-	conn   *cli.Conn
-	change *cli.Change
-	client *api.Client
-	file   string // contains the secret of the first token
+// aclRollout holds the state of one `ctl acl init`, `ctl acl refused` or `ctl acl enforce` run.
+type aclRollout struct {
+	f         *cli.Factory
+	conn      *cli.Conn
+	change    *cli.Change
+	client    *api.Client
+	tokenFile string // holds the bootstrap token's secret
 }
 
-func newInit(f *cli.Factory) *cobra.Command {
-	i := &introduction{f: f}
+func newInitCommand(f *cli.Factory) *cobra.Command {
+	i := &aclRollout{f: f}
 	cmd := &cobra.Command{
 		Use:   "init [options]",
 		Short: "Introduce access control in a running cluster",
@@ -88,28 +88,28 @@ Clusters with acl.enabled in their configuration need "ctl acl bootstrap" instea
 		Example: "ctl acl init\nctl acl init -token-out /root/management.token",
 		Args:    cli.NoArguments,
 	}
-	cmd.Flags().StringVar(&i.file, "token-out", "", "`FILE` for the secret of the first token; default: a file beside that of the contexts")
+	cmd.Flags().StringVar(&i.tokenFile, "token-out", "", "`FILE` for the secret of the first token; default: a file beside that of the contexts")
 	i.conn = f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return i.run(cmd.Context()) }
 	i.change = f.Change(cmd, i.conn)
 	return cmd
 }
 
-func (i *introduction) run(ctx context.Context) (err error) {
+func (i *aclRollout) run(ctx context.Context) (err error) {
 	if i.client, err = i.conn.Client(); err != nil {
 		return err
 	}
-	now, err := i.phase(ctx)
+	phase, err := i.fetchPhase(ctx)
 	if err != nil {
 		return err
 	}
 	if ok, err := i.change.Begin("introduce access control; nothing is refused until `ctl acl enforce`"); !ok || err != nil {
 		return err
 	}
-	if i.client, err = i.conn.Client(); err != nil { // Begin has created another client
+	if i.client, err = i.conn.Client(); err != nil { // Begin has replaced the client
 		return err
 	}
-	if now.Phase == "off" {
+	if phase.Phase == "off" {
 		if _, err := i.conn.Put(ctx, phasePath, nil, []byte(`{"Phase":"permissive"}`)); err != nil {
 			return cli.Failf("Error starting to check tokens: %w", err)
 		}
@@ -117,22 +117,22 @@ func (i *introduction) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := i.first(ctx); err != nil {
+	if err := i.ensureManagementToken(ctx); err != nil {
 		return err
 	}
-	if err := i.giveTokens(ctx); err != nil {
+	if err := i.distributeAgentTokens(ctx); err != nil {
 		return err
 	}
-	if now.Phase == "enforcing" {
+	if phase.Phase == "enforcing" {
 		return nil
 	}
 	return i.change.Printf("Next: create tokens for your programs (ctl acl token create -h). `ctl acl refused` shows requests that lack rights, `ctl acl enforce` refuses them.")
 }
 
-// first finds a management token, or creates the first one. Its secret is stored before it exists, so that it cannot be
-// lost.
-func (i *introduction) first(ctx context.Context) error {
-	if i.file == "" {
+// ensureManagementToken finds a management token or bootstraps one. The secret is saved before the token is created, so
+// that it cannot be lost.
+func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
+	if i.tokenFile == "" {
 		_, contexts, err := i.f.Contexts()
 		if err != nil {
 			return err
@@ -149,28 +149,28 @@ func (i *introduction) first(ctx context.Context) error {
 		if tags, ok := self["Member"]["Tags"].(map[string]any); ok {
 			cluster, _ = tags["cluster"].(string)
 		}
-		i.file = filepath.Join(filepath.Dir(contexts), tokenFileName(cluster))
+		i.tokenFile = filepath.Join(filepath.Dir(contexts), tokenFileName(cluster))
 	}
-	stored, err := os.ReadFile(i.file)
+	stored, err := os.ReadFile(i.tokenFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return cli.Failf("Error reading the secret of the first token: %w", err)
 	}
-	if i.manages(ctx) {
+	if i.hasManagementToken(ctx) {
 		return nil
 	}
 	secret := strings.TrimSpace(string(stored))
 	if secret != "" {
 		i.conn.UseToken(secret)
-		if i.manages(ctx) {
+		if i.hasManagementToken(ctx) {
 			return nil
 		}
-		// An earlier run may have failed after it stored the secret, or the cluster has the state from before it.
+		// An earlier run may have failed after saving the secret, or the cluster's state predates that run.
 	} else {
 		secret = uuid.NewString()
-		if err := os.MkdirAll(filepath.Dir(i.file), 0o700); err != nil {
+		if err := os.MkdirAll(filepath.Dir(i.tokenFile), 0o700); err != nil {
 			return cli.Failf("Error creating the directory for the secret of the first token: %w", err)
 		}
-		if err := outfile.WriteBytes(i.file, []byte(secret)); err != nil {
+		if err := outfile.WriteBytes(i.tokenFile, []byte(secret)); err != nil {
 			return cli.Failf("Error storing the secret of the first token: %w", err)
 		}
 	}
@@ -179,13 +179,13 @@ func (i *introduction) first(ctx context.Context) error {
 		case !strings.Contains(err.Error(), "bootstrap no longer allowed"):
 			return cli.Failf("Error creating the first token; repeat the command: %w", err)
 		case len(stored) > 0:
-			return cli.Failf("The token in %s is not one of this cluster. Give another file with -token-out, or repeat the command with a management token: -token-file FILE", i.file)
+			return cli.Failf("The token in %s is not one of this cluster. Give another file with -token-out, or repeat the command with a management token: -token-file FILE", i.tokenFile)
 		}
-		_ = os.Remove(i.file) // it was made above and is of no use
+		_ = os.Remove(i.tokenFile) // created above, and now useless
 		return cli.Failf("The first token exists already. Repeat the command with it: -token-file FILE")
 	}
 	i.conn.UseToken(secret)
-	used, err := i.useInContext()
+	used, err := i.saveTokenFileInContext()
 	if err != nil {
 		return err
 	}
@@ -193,23 +193,24 @@ func (i *introduction) first(ctx context.Context) error {
 	if used != "" {
 		hint = ", which the context " + used + " uses from now on"
 	}
-	return i.change.Made(i.file, "The first token may do everything. Its secret is in %s%s.", i.file, hint)
+	return i.change.Made(i.tokenFile, "The first token may do everything. Its secret is in %s%s.", i.tokenFile, hint)
 }
 
-// tokenFileName returns the name of the file for the first token of a cluster. The agent reports the cluster's ID, so
-// it is escaped: the file is read and written, and must stay in its directory.
+// tokenFileName returns the file name for a cluster's bootstrap token. The cluster ID comes from the agent, so it is
+// escaped to prevent path traversal: the file is both read and written.
 func tokenFileName(cluster string) string {
 	return "management-" + url.QueryEscape(cluster[:min(8, len(cluster))]) + ".token"
 }
 
-// manages reports whether requests have a management token.
-func (i *introduction) manages(ctx context.Context) bool {
+// hasManagementToken reports whether the connection uses a management token.
+func (i *aclRollout) hasManagementToken(ctx context.Context) bool {
 	self, _, err := i.client.ACL().TokenReadSelf(i.conn.Query(ctx))
 	return err == nil && slices.ContainsFunc(self.Policies, func(l *api.ACLLink) bool { return l.Name == "global-management" })
 }
 
-// useInContext makes the context in use read the new token, unless it has one, and returns its name.
-func (i *introduction) useInContext() (string, error) {
+// saveTokenFileInContext points the current context at the new token file, unless the context already has a token. It
+// returns the name of the updated context, or "".
+func (i *aclRollout) saveTokenFileInContext() (string, error) {
 	_, name := i.conn.Context()
 	file, path, err := i.f.Contexts()
 	if err != nil || name == "" {
@@ -219,14 +220,13 @@ func (i *introduction) useInContext() (string, error) {
 	if c == nil || c.Token != "" || c.TokenFile != "" || c.TokenCommand != "" {
 		return "", nil
 	}
-	if c.TokenFile, err = filepath.Abs(i.file); err != nil {
+	if c.TokenFile, err = filepath.Abs(i.tokenFile); err != nil {
 		return "", err
 	}
 	return name, file.Save(path)
 }
 
-// tokens returns all tokens by description.
-func (i *introduction) tokens(q *api.QueryOptions) (map[string]agentToken, error) {
+func (i *aclRollout) tokensByDescription(q *api.QueryOptions) (map[string]agentToken, error) {
 	existing, _, err := i.client.ACL().TokenList(q)
 	if err != nil {
 		return nil, cli.Failf("Failed to retrieve the tokens: %w", err)
@@ -238,58 +238,58 @@ func (i *introduction) tokens(q *api.QueryOptions) (map[string]agentToken, error
 	return known, nil
 }
 
-// agentToken is a token that an agent is to use.
+// agentToken is a token to install on an agent.
 type agentToken struct{ accessor, secret string }
 
-// endpointOf returns the agent of a member. If it is own, the queried agent, that has the operator's token; any other
-// gets credentials, because another program or host could be at its address.
-func (i *introduction) endpointOf(m *api.AgentMember, own string) (agentconn.Endpoint, error) {
+// memberEndpoint returns the endpoint of a member's agent. Only localNode, the queried agent, is sent the operator's
+// token. Other agents are sent credentials, because a different process or host could be at their address.
+func (i *aclRollout) memberEndpoint(m *api.AgentMember, localNode string) (agentconn.Endpoint, error) {
 	queried, err := i.conn.Endpoints([]string{i.conn.Address()})
 	if err != nil {
 		return agentconn.Endpoint{}, err
 	}
-	if m.Name == own {
-		return queried[0], nil // its API may listen only there
+	if m.Name == localNode {
+		return queried[0], nil // its API may listen only on that address
 	}
 	return i.conn.NodeEndpoint(queried[0], agentconn.Node{Name: m.Name, Address: agentconn.SameAPI(i.conn.Address(), m.Addr)})
 }
 
-// dnsDescription is the description of the token with which agents answer DNS queries.
-const dnsDescription = "DNS of all agents"
+// dnsTokenDescription describes the token that agents use for DNS queries.
+const dnsTokenDescription = "DNS of all agents"
 
-// giveTokens gives each member the tokens that its agent needs.
-func (i *introduction) giveTokens(ctx context.Context) error {
+// distributeAgentTokens installs the required tokens on every live member.
+func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 	q := i.conn.Query(ctx)
 	members, err := i.client.Agent().MembersOpts(api.MembersOpts{})
 	if err != nil {
 		return cli.Failf("Error reading the members: %w", err)
 	}
-	known, err := i.tokens(q)
+	known, err := i.tokensByDescription(q)
 	if err != nil {
 		return err
 	}
-	dns, err := i.token(ctx, known, api.ACLToken{Description: dnsDescription, TemplatedPolicies: []*api.ACLTemplatedPolicy{{TemplateName: "builtin/dns"}}})
+	dns, err := i.ensureToken(ctx, known, api.ACLToken{Description: dnsTokenDescription, TemplatedPolicies: []*api.ACLTemplatedPolicy{{TemplateName: "builtin/dns"}}})
 	if err != nil {
 		return err
 	}
-	own, _ := i.client.Agent().NodeName() // without it, this agent is reached at its address as a member
+	localNode, _ := i.client.Agent().NodeName() // on error, the local agent is reached at its member address
 	reached, missed := 0, 0
 	for _, m := range members {
 		if m.Status != 1 { // alive
 			continue
 		}
-		policy, err := i.policy(ctx, m.Name, q)
+		policy, err := i.ensureAgentPolicy(ctx, m.Name, q)
 		if err != nil {
 			return err
 		}
-		token, err := i.token(ctx, known, api.ACLToken{Description: agentDescription(m.Name), Policies: []*api.ACLLink{{Name: policy}}})
+		token, err := i.ensureToken(ctx, known, api.ACLToken{Description: agentTokenDescription(m.Name), Policies: []*api.ACLLink{{Name: policy}}})
 		if err != nil {
 			return err
 		}
-		agent, err := i.endpointOf(m, own)
+		agent, err := i.memberEndpoint(m, localNode)
 		if err == nil {
 			tokens := map[string]agentToken{"agent": token, "config_file_service_registration": token, "dns": dns}
-			err = setTokens(ctx, agent, tokens, m.Name == own)
+			err = setAgentTokens(ctx, agent, tokens, m.Name == localNode)
 		}
 		if err != nil {
 			missed++
@@ -308,11 +308,10 @@ func (i *introduction) giveTokens(ctx context.Context) error {
 	return nil
 }
 
-// agentDescription is the description of the token of an agent.
-func agentDescription(node string) string { return "Agent " + node }
+func agentTokenDescription(node string) string { return "Agent " + node }
 
-// policy creates the policy of an agent, or adds services that its node has got since, and returns its name.
-func (i *introduction) policy(ctx context.Context, node string, q *api.QueryOptions) (string, error) {
+// ensureAgentPolicy creates a node's agent policy, or extends it with services registered since, and returns its name.
+func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *api.QueryOptions) (string, error) {
 	name := "agent-" + strings.Map(func(r rune) rune {
 		if r == '-' || r == '_' || r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
 			return r
@@ -320,7 +319,7 @@ func (i *introduction) policy(ctx context.Context, node string, q *api.QueryOpti
 		return '-'
 	}, node)
 	if name != "agent-"+node {
-		name += fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(node))) // another name may have become the same
+		name += fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(node))) // sanitized names may collide
 	}
 	rules := []string{
 		fmt.Sprintf("agent %q { policy = \"write\" }", node), fmt.Sprintf("node %q { policy = \"write\" }", node),
@@ -342,8 +341,8 @@ func (i *introduction) policy(ctx context.Context, node string, q *api.QueryOpti
 		return "", cli.Failf("Error reading the policy %s: %w", name, err)
 	}
 	if old == nil {
-		_, _, err = i.client.ACL().PolicyCreate(&api.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joined(rules)}, i.conn.Write(ctx))
-	} else if all := joined(append(strings.Split(strings.TrimSpace(old.Rules), "\n"), rules...)); all != old.Rules {
+		_, _, err = i.client.ACL().PolicyCreate(&api.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joinUniqueLines(rules)}, i.conn.Write(ctx))
+	} else if all := joinUniqueLines(append(strings.Split(strings.TrimSpace(old.Rules), "\n"), rules...)); all != old.Rules {
 		old.Rules = all
 		_, _, err = i.client.ACL().PolicyUpdate(old, i.conn.Write(ctx))
 	}
@@ -353,14 +352,14 @@ func (i *introduction) policy(ctx context.Context, node string, q *api.QueryOpti
 	return name, nil
 }
 
-// joined returns the different lines as a text.
-func joined(lines []string) string {
+// joinUniqueLines sorts, deduplicates and joins lines.
+func joinUniqueLines(lines []string) string {
 	slices.Sort(lines)
 	return strings.Join(slices.Compact(lines), "\n") + "\n"
 }
 
-// token returns the token with a description, and creates it if necessary.
-func (i *introduction) token(ctx context.Context, known map[string]agentToken, t api.ACLToken) (agentToken, error) {
+// ensureToken returns the known token with t's description, creating it if necessary.
+func (i *aclRollout) ensureToken(ctx context.Context, known map[string]agentToken, t api.ACLToken) (agentToken, error) {
 	if found, ok := known[t.Description]; ok {
 		return found, nil
 	}
@@ -372,19 +371,20 @@ func (i *introduction) token(ctx context.Context, known map[string]agentToken, t
 }
 
 const (
-	// handTime is the timeout for one agent. Agents learn within some seconds that tokens are checked, and refuse theirs
-	// until then; handPause is the time between two attempts.
-	handTime  = 20 * time.Second
-	handPause = 200 * time.Millisecond
+	// agentTimeout is the timeout per agent. Agents take a few seconds to learn that ACLs are enabled and reject tokens
+	// until then; retryInterval is the delay between attempts.
+	agentTimeout  = 20 * time.Second
+	retryInterval = 200 * time.Millisecond
 )
 
-// setTokens sets the tokens of an agent by name. Their secrets are sent only if the operator gave its address.
-func setTokens(ctx context.Context, agent agentconn.Endpoint, tokens map[string]agentToken, given bool) error {
-	ctx, cancel := context.WithTimeout(ctx, handTime)
+// setAgentTokens sets an agent's tokens, keyed by type. Secrets are sent only to a trusted address, which is one that
+// the operator specified.
+func setAgentTokens(ctx context.Context, agent agentconn.Endpoint, tokens map[string]agentToken, trustedAddress bool) error {
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	for _, name := range slices.Sorted(maps.Keys(tokens)) {
 		for {
-			status, err := setToken(ctx, agent, name, tokens[name], given)
+			status, err := setAgentToken(ctx, agent, name, tokens[name], trustedAddress)
 			if err == nil {
 				break
 			}
@@ -392,7 +392,7 @@ func setTokens(ctx context.Context, agent agentconn.Endpoint, tokens map[string]
 				return err
 			}
 			select {
-			case <-time.After(handPause):
+			case <-time.After(retryInterval):
 			case <-ctx.Done():
 				return err
 			}
@@ -401,14 +401,14 @@ func setTokens(ctx context.Context, agent agentconn.Endpoint, tokens map[string]
 	return nil
 }
 
-// setToken sets one token of an agent. An agent whose address the operator did not give gets only the accessor, and
-// fetches the secret from a server, to which it must prove that it is the node.
-func setToken(ctx context.Context, agent agentconn.Endpoint, name string, t agentToken, given bool) (status int, err error) {
+// setAgentToken sets one agent token. An agent at an untrusted address receives only the accessor ID and fetches the
+// secret from a server, to which it must authenticate as the node.
+func setAgentToken(ctx context.Context, agent agentconn.Endpoint, name string, t agentToken, trustedAddress bool) (status int, err error) {
 	target := strings.TrimSuffix(agent.URL, "/") + "/v1/agent/token/" + name
 	// This is not JSON, so that an agent that ignores the accessor fails instead of dropping its token.
 	body := []byte("the server has the secret")
-	if given {
-		body, _ = json.Marshal(map[string]string{"Token": t.secret}) // strings cannot fail
+	if trustedAddress {
+		body, _ = json.Marshal(map[string]string{"Token": t.secret}) // marshaling strings cannot fail
 	} else {
 		target += "?accessor=" + url.QueryEscape(t.accessor)
 	}
@@ -422,14 +422,14 @@ func setToken(ctx context.Context, agent agentconn.Endpoint, name string, t agen
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000)) // for the error
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000)) // only for the error message
 		return resp.StatusCode, fmt.Errorf("status %d: %s", resp.StatusCode, strings.TrimSpace(string(text)))
 	}
 	return resp.StatusCode, nil
 }
 
-// refused is what requests of a client need, and its token does not permit.
-type refused struct {
+// violation is a permission that a client's requests needed but its token lacks.
+type violation struct {
 	Agent            string
 	Accessor, Client string
 	Resource, Access string
@@ -438,21 +438,21 @@ type refused struct {
 	Last             time.Time
 }
 
-var refusedView = cli.View[refused]{
+var violationsView = cli.View[violation]{
 	Empty: "No request lacked rights",
-	Columns: []cli.Column[refused]{
-		{Name: "Client", Value: func(r refused) string { return r.Client }},
-		{Name: "Token", Value: func(r refused) string { return cmp.Or(r.Accessor, "none") }},
-		{Name: "Lacks", Value: func(r refused) string { return r.Resource + ":" + r.Access }},
-		{Name: "For", Value: func(r refused) string { return strings.Join(r.Names, ",") }},
-		{Name: "Requests", Value: func(r refused) string { return strconv.Itoa(r.Requests) }},
-		{Name: "Last", Value: func(r refused) string { return r.Last.Format(time.TimeOnly) }},
-		{Name: "Agent", Wide: true, Value: func(r refused) string { return r.Agent }},
+	Columns: []cli.Column[violation]{
+		{Name: "Client", Value: func(r violation) string { return r.Client }},
+		{Name: "Token", Value: func(r violation) string { return cmp.Or(r.Accessor, "none") }},
+		{Name: "Lacks", Value: func(r violation) string { return r.Resource + ":" + r.Access }},
+		{Name: "For", Value: func(r violation) string { return strings.Join(r.Names, ",") }},
+		{Name: "Requests", Value: func(r violation) string { return strconv.Itoa(r.Requests) }},
+		{Name: "Last", Value: func(r violation) string { return r.Last.Format(time.TimeOnly) }},
+		{Name: "Agent", Wide: true, Value: func(r violation) string { return r.Agent }},
 	},
 }
 
-func newRefused(f *cli.Factory) *cobra.Command {
-	i := &introduction{f: f}
+func newRefusedCommand(f *cli.Factory) *cobra.Command {
+	i := &aclRollout{f: f}
 	cmd := &cobra.Command{
 		Use: "refused [options]", Short: "Show requests that `ctl acl enforce` would refuse", Args: cli.NoArguments,
 		Long: `Show requests that "ctl acl enforce" would refuse: the address of the client, the accessor of
@@ -465,18 +465,18 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 		if i.client, err = i.conn.Client(); err != nil {
 			return err
 		}
-		now, err := i.phase(cmd.Context())
+		phase, err := i.fetchPhase(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if now.Phase == "off" {
+		if phase.Phase == "off" {
 			return cli.Failf("Access control is off, so nothing is recorded. Begin with `ctl acl init`.")
 		}
-		list, unreached, err := i.refused(cmd.Context())
+		list, unreached, err := i.collectViolations(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if now.Phase == "enforcing" {
+		if phase.Phase == "enforcing" {
 			fmt.Fprintln(f.Streams.Err, "Requests without the necessary rights are refused now, and not recorded. The refusal names the right and the token.")
 		}
 		for _, name := range unreached {
@@ -485,24 +485,24 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 		if len(list) == 0 && len(unreached) > 0 {
 			return cli.Failf("Whether requests lacked permissions is unknown. Use a token with agent:read, or run this command on the agents that were not reached.")
 		}
-		return cli.ShowDocument(out, refusedView, list, list, nil)
+		return cli.ShowDocument(out, violationsView, list, list, nil)
 	}
 	return cmd
 }
 
-// refused returns what the agents have recorded, and the names of agents that were not reached.
-func (i *introduction) refused(ctx context.Context) (list []refused, unreached []string, err error) {
+// collectViolations returns the violations recorded by all agents, and the names of unreachable agents.
+func (i *aclRollout) collectViolations(ctx context.Context) (list []violation, unreached []string, err error) {
 	members, err := i.client.Agent().MembersOpts(api.MembersOpts{})
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the members: %w", err)
 	}
-	own, _ := i.client.Agent().NodeName() // without it, this agent is reached at its address as a member
-	list = []refused{}
+	localNode, _ := i.client.Agent().NodeName() // on error, the local agent is reached at its member address
+	list = []violation{}
 	for _, m := range members {
 		if m.Status != 1 { // alive
 			continue
 		}
-		found, err := i.refusedBy(ctx, m, own)
+		found, err := i.fetchMemberViolations(ctx, m, localNode)
 		if err != nil {
 			unreached = append(unreached, m.Name)
 		}
@@ -514,15 +514,16 @@ func (i *introduction) refused(ctx context.Context) (list []refused, unreached [
 	return list, unreached, nil
 }
 
-// refusedBy returns what the agent of a member has recorded. own is the name of the queried agent.
-func (i *introduction) refusedBy(ctx context.Context, m *api.AgentMember, own string) (list []refused, err error) {
-	ctx, cancel := context.WithTimeout(ctx, handTime)
+// fetchMemberViolations returns the violations recorded by a member's agent. localNode is the name of the queried
+// agent.
+func (i *aclRollout) fetchMemberViolations(ctx context.Context, m *api.AgentMember, localNode string) (list []violation, err error) {
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
-	agent, err := i.endpointOf(m, own)
+	agent, err := i.memberEndpoint(m, localNode)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := agent.Request(ctx, http.MethodGet, refusedPath)
+	resp, err := agent.Request(ctx, http.MethodGet, violationsPath)
 	if err != nil {
 		return nil, err
 	}
@@ -530,8 +531,8 @@ func (i *introduction) refusedBy(ctx context.Context, m *api.AgentMember, own st
 	return list, json.NewDecoder(resp.Body).Decode(&list)
 }
 
-func newEnforce(f *cli.Factory) *cobra.Command {
-	i := &introduction{f: f}
+func newEnforceCommand(f *cli.Factory) *cobra.Command {
+	i := &aclRollout{f: f}
 	var undo bool
 	cmd := &cobra.Command{
 		Use: "enforce [options]", Short: "Refuse requests without the necessary rights", Args: cli.NoArguments,
@@ -546,18 +547,18 @@ until now, it asks for confirmation. With -undo they are allowed and recorded ag
 		if i.client, err = i.conn.Client(); err != nil {
 			return err
 		}
-		now, err := i.phase(ctx)
+		phase, err := i.fetchPhase(ctx)
 		if err != nil {
 			return err
 		}
-		if now.Phase == "off" {
+		if phase.Phase == "off" {
 			return cli.Failf("Access control is off. Begin with `ctl acl init`.")
 		}
 		next, what, result := "enforcing", "refuse requests without the necessary rights", "Requests without the necessary rights are refused now. `ctl acl enforce -undo` allows them again."
 		if undo {
 			next, what, result = "permissive", "allow requests without the necessary rights", "Requests without the necessary rights are allowed and recorded now."
-		} else if now.Phase == "permissive" {
-			list, unreached, err := i.refused(ctx)
+		} else if phase.Phase == "permissive" {
+			list, unreached, err := i.collectViolations(ctx)
 			if err != nil {
 				return err
 			}

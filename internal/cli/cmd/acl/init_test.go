@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/acl"
 )
 
-// TestMembersGetNoSecrets has another host at the address of the member db.
+// TestMembersGetNoSecrets puts an impostor at the address of member db.
 func TestMembersGetNoSecrets(t *testing.T) {
 	t.Parallel()
 	responses := map[string]string{
@@ -50,7 +50,7 @@ func TestMembersGetNoSecrets(t *testing.T) {
 	}
 }
 
-func TestRefusedIsUnknownIfNoAgentResponds(t *testing.T) {
+func TestViolationsAreUnknownIfNoAgentResponds(t *testing.T) {
 	t.Parallel()
 	server := clitest.InMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {

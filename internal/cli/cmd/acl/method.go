@@ -14,16 +14,16 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var methods = &object[api.ACLAuthMethod]{
+var authMethods = &resourceType[api.ACLAuthMethod]{
 	name: "auth method", plural: "auth methods",
-	id:   func(m *api.ACLAuthMethod) string { return m.Name },
-	text: writeMethod,
+	id:        func(m *api.ACLAuthMethod) string { return m.Name },
+	writeText: printAuthMethod,
 	columns: []cli.Column[*api.ACLAuthMethod]{
 		{Name: "Name", Value: func(m *api.ACLAuthMethod) string { return m.Name }},
 		{Name: "Type", Value: func(m *api.ACLAuthMethod) string { return m.Type }},
 		{Name: "Description", Value: func(m *api.ACLAuthMethod) string { return m.Description }},
 	},
-	all: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLAuthMethod, *api.QueryMeta, error) {
+	listAll: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLAuthMethod, *api.QueryMeta, error) {
 		found, meta, err := a.AuthMethodList(q)
 		list := make([]*api.ACLAuthMethod, 0, len(found))
 		for _, m := range found {
@@ -34,28 +34,28 @@ var methods = &object[api.ACLAuthMethod]{
 		}
 		return list, meta, err
 	},
-	byName: (*api.ACL).AuthMethodRead,
-	remove: (*api.ACL).AuthMethodDelete,
+	byName:     (*api.ACL).AuthMethodRead,
+	deleteByID: (*api.ACL).AuthMethodDelete,
 }
 
-func writeMethod(w io.Writer, m *api.ACLAuthMethod, meta bool) {
+func printAuthMethod(w io.Writer, m *api.ACLAuthMethod, meta bool) {
 	ttl := ""
 	if m.MaxTokenTTL != 0 {
 		ttl = m.MaxTokenTTL.String()
 	}
-	fields(w, "Name", m.Name, "Type", m.Type, optional("Display Name", m.DisplayName), m.DisplayName, "Description", m.Description,
-		optional("Max Token TTL", ttl), ttl, optional("Token Locality", m.TokenLocality), m.TokenLocality)
+	writeFields(w, "Name", m.Name, "Type", m.Type, labelIfSet("Display Name", m.DisplayName), m.DisplayName, "Description", m.Description,
+		labelIfSet("Max Token TTL", ttl), ttl, labelIfSet("Token Locality", m.TokenLocality), m.TokenLocality)
 	if meta {
-		fields(w, "Create Index", strconv.FormatUint(m.CreateIndex, 10), "Modify Index", strconv.FormatUint(m.ModifyIndex, 10))
+		writeFields(w, "Create Index", strconv.FormatUint(m.CreateIndex, 10), "Modify Index", strconv.FormatUint(m.ModifyIndex, 10))
 	}
 	if len(m.Config) > 0 {
 		fmt.Fprintln(w, "Config:")
-		_ = cli.WriteJSON(w, m.Config) // to a buffer
+		_ = cli.WriteJSON(w, m.Config) // w is a buffer
 	}
 }
 
-// newMethodWrite returns the command that creates an auth method, or that updates one.
-func newMethodWrite(f *cli.Factory, update bool) *cobra.Command {
+// newAuthMethodWriteCommand returns `ctl acl auth-method create` or `update`.
+func newAuthMethodWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create an auth method", Args: cli.NoArguments,
 		Long: `Create a method by which clients can log in: with JSON Web Tokens (jwt) or with service
@@ -83,7 +83,7 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 	if update {
 		noMerge = flags.Bool("no-merge", false, "remove what is not given")
 	}
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -152,17 +152,17 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 		if err != nil {
 			return cli.Failf("Failed to %s the auth method: %w", verb, err)
 		}
-		return methods.show(out, written, *meta)
+		return authMethods.printObject(out, written, *meta)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()
 	return cmd
 }
 
-var bindings = &object[api.ACLBindingRule]{
+var bindingRules = &resourceType[api.ACLBindingRule]{
 	name: "binding rule", plural: "binding rules",
-	id:   func(r *api.ACLBindingRule) string { return r.ID },
-	text: writeRule,
+	id:        func(r *api.ACLBindingRule) string { return r.ID },
+	writeText: printBindingRule,
 	columns: []cli.Column[*api.ACLBindingRule]{
 		{Name: "ID", Value: func(r *api.ACLBindingRule) string { return r.ID }},
 		{Name: "Method", Value: func(r *api.ACLBindingRule) string { return r.AuthMethod }},
@@ -170,26 +170,26 @@ var bindings = &object[api.ACLBindingRule]{
 		{Name: "Name", Value: func(r *api.ACLBindingRule) string { return r.BindName }},
 		{Name: "Selector", Value: func(r *api.ACLBindingRule) string { return r.Selector }},
 	},
-	all: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLBindingRule, *api.QueryMeta, error) {
+	listAll: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLBindingRule, *api.QueryMeta, error) {
 		return a.BindingRuleList("", q)
 	},
-	byID:   (*api.ACL).BindingRuleRead,
-	remove: (*api.ACL).BindingRuleDelete,
+	byID:       (*api.ACL).BindingRuleRead,
+	deleteByID: (*api.ACL).BindingRuleDelete,
 }
 
-func writeRule(w io.Writer, r *api.ACLBindingRule, meta bool) {
-	fields(w, "ID", r.ID, "AuthMethod", r.AuthMethod, "Description", r.Description, "BindType", string(r.BindType), "BindName", r.BindName)
+func printBindingRule(w io.Writer, r *api.ACLBindingRule, meta bool) {
+	writeFields(w, "ID", r.ID, "AuthMethod", r.AuthMethod, "Description", r.Description, "BindType", string(r.BindType), "BindName", r.BindName)
 	if r.BindVars != nil && r.BindVars.Name != "" {
-		fields(w, "BindVars", "Name: "+r.BindVars.Name)
+		writeFields(w, "BindVars", "Name: "+r.BindVars.Name)
 	}
-	fields(w, "Selector", r.Selector)
+	writeFields(w, "Selector", r.Selector)
 	if meta {
-		fields(w, "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
+		writeFields(w, "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
 	}
 }
 
-// newRuleWrite returns the command that creates a binding rule, or that updates one.
-func newRuleWrite(f *cli.Factory, update bool) *cobra.Command {
+// newBindingRuleWriteCommand returns `ctl acl binding-rule create` or `update`.
+func newBindingRuleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create a binding rule", Args: cli.NoArguments,
 		Long: `Create a binding rule. It gives rights to the tokens of logins that the selector matches.
@@ -216,14 +216,14 @@ ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 	if update {
 		noMerge = flags.Bool("no-merge", false, "remove what is not given")
 	}
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !update && r.AuthMethod == "" {
 			return cli.Usagef(cmd, "Missing required '-method' flag")
 		}
-		v, err := variables(cmd, *vars)
+		v, err := parseTemplateVariables(cmd, *vars)
 		if err != nil {
 			return err
 		}
@@ -238,7 +238,7 @@ ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 		write := client.ACL().BindingRuleCreate
 		if update {
 			write = client.ACL().BindingRuleUpdate
-			old, err := (&selector[api.ACLBindingRule]{o: bindings, id: id}).find(cmd, client, conn.Query(cmd.Context()))
+			old, err := (&selector[api.ACLBindingRule]{resource: bindingRules, id: id}).fetchSelected(cmd, client, conn.Query(cmd.Context()))
 			if err != nil {
 				return err
 			}
@@ -258,7 +258,7 @@ ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 		if err != nil {
 			return cli.Failf("Failed to write the binding rule: %w", err)
 		}
-		return bindings.show(out, written, *meta)
+		return bindingRules.printObject(out, written, *meta)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()
@@ -276,7 +276,7 @@ var templateView = cli.View[api.ACLTemplatedPolicyResponse]{Columns: []cli.Colum
 	{Name: "Template", Wide: true, Value: func(t api.ACLTemplatedPolicyResponse) string { return strings.ReplaceAll(t.Template, "\n", " ") }},
 }}
 
-func newTemplateList(f *cli.Factory) *cobra.Command {
+func newTemplateListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{Use: "list [options]", Short: "List the templated policies", Args: cli.NoArguments, Example: "ctl acl templated-policy list"}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -288,12 +288,12 @@ func newTemplateList(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return cli.Failf("Failed to retrieve the templated policies: %w", err)
 		}
-		return cli.ShowDocument(out, templateView, found, sorted(found), nil)
+		return cli.ShowDocument(out, templateView, found, sortedTemplates(found), nil)
 	}
 	return cmd
 }
 
-func newTemplateRead(f *cli.Factory) *cobra.Command {
+func newTemplateReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{Use: "read [options]", Short: "Show the rules of a templated policy", Args: cli.NoArguments, Example: "ctl acl templated-policy read -name builtin/service"}
 	name := cmd.Flags().String("name", "", "`NAME` of the templated policy")
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
@@ -320,19 +320,19 @@ func newTemplateRead(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-func newTemplatePreview(f *cli.Factory) *cobra.Command {
+func newTemplatePreviewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "preview [options]", Short: "Show the rules of a templated policy with its variables", Args: cli.NoArguments,
 		Example: "ctl acl templated-policy preview -name builtin/service -var name:web",
 	}
 	name := cmd.Flags().String("name", "", "`NAME` of the templated policy")
 	vars := cmd.Flags().StringArray("var", nil, "`NAME:VALUE` of a variable")
-	meta, out, conn := metaFlag(cmd), f.Output(cmd), f.ConnectServer(cmd)
+	meta, out, conn := addMetaFlag(cmd), f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *name == "" {
 			return cli.Usagef(cmd, "Must specify the -name parameter")
 		}
-		v, err := variables(cmd, *vars)
+		v, err := parseTemplateVariables(cmd, *vars)
 		if err != nil {
 			return err
 		}
@@ -344,13 +344,13 @@ func newTemplatePreview(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return cli.Failf("Failed to generate the templated policy: %w", err)
 		}
-		return policies.show(out, p, *meta)
+		return policies.printObject(out, p, *meta)
 	}
 	return cmd
 }
 
-// sorted returns the templates by name.
-func sorted(all map[string]api.ACLTemplatedPolicyResponse) []api.ACLTemplatedPolicyResponse {
+// sortedTemplates returns the templates sorted by name.
+func sortedTemplates(all map[string]api.ACLTemplatedPolicyResponse) []api.ACLTemplatedPolicyResponse {
 	list := make([]api.ACLTemplatedPolicyResponse, 0, len(all))
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		list = append(list, all[name])

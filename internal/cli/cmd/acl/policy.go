@@ -11,17 +11,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var policies = &object[api.ACLPolicy]{
+var policies = &resourceType[api.ACLPolicy]{
 	name: "policy", plural: "policies",
-	id:   func(p *api.ACLPolicy) string { return p.ID },
-	text: writePolicy,
+	id:        func(p *api.ACLPolicy) string { return p.ID },
+	writeText: printPolicy,
 	columns: []cli.Column[*api.ACLPolicy]{
 		{Name: "Name", Value: func(p *api.ACLPolicy) string { return p.Name }},
 		{Name: "ID", Value: func(p *api.ACLPolicy) string { return p.ID }},
 		{Name: "Description", Value: func(p *api.ACLPolicy) string { return p.Description }},
 		{Name: "Datacenters", Wide: true, Value: func(p *api.ACLPolicy) string { return strings.Join(p.Datacenters, ",") }},
 	},
-	all: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLPolicy, *api.QueryMeta, error) {
+	listAll: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLPolicy, *api.QueryMeta, error) {
 		found, meta, err := a.PolicyList(q)
 		list := make([]*api.ACLPolicy, 0, len(found))
 		for _, p := range found {
@@ -31,23 +31,23 @@ var policies = &object[api.ACLPolicy]{
 		}
 		return list, meta, err
 	},
-	byID:   (*api.ACL).PolicyRead,
-	byName: (*api.ACL).PolicyReadByName,
-	remove: (*api.ACL).PolicyDelete,
+	byID:       (*api.ACL).PolicyRead,
+	byName:     (*api.ACL).PolicyReadByName,
+	deleteByID: (*api.ACL).PolicyDelete,
 }
 
-func writePolicy(w io.Writer, p *api.ACLPolicy, meta bool) {
-	fields(w, "ID", p.ID, "Name", p.Name, "Description", p.Description, "Datacenters", strings.Join(p.Datacenters, ", "))
+func printPolicy(w io.Writer, p *api.ACLPolicy, meta bool) {
+	writeFields(w, "ID", p.ID, "Name", p.Name, "Description", p.Description, "Datacenters", strings.Join(p.Datacenters, ", "))
 	if meta {
-		fields(w, "Hash", fmt.Sprintf("%x", p.Hash), "Create Index", strconv.FormatUint(p.CreateIndex, 10), "Modify Index", strconv.FormatUint(p.ModifyIndex, 10))
+		writeFields(w, "Hash", fmt.Sprintf("%x", p.Hash), "Create Index", strconv.FormatUint(p.CreateIndex, 10), "Modify Index", strconv.FormatUint(p.ModifyIndex, 10))
 	}
 	if p.Rules != "" {
 		fmt.Fprintf(w, "Rules:\n%s\n", strings.TrimSuffix(p.Rules, "\n"))
 	}
 }
 
-// newPolicyWrite returns the command that creates a policy, or that updates one.
-func newPolicyWrite(f *cli.Factory, update bool) *cobra.Command {
+// newPolicyWriteCommand returns `ctl acl policy create` or `update`.
+func newPolicyWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create a policy", Args: cli.NoArguments,
 		Long: `Create a policy. The rules are HCL or JSON; @FILE reads them from a file, and - from
@@ -71,7 +71,7 @@ ctl acl policy create -name nodes -rules 'node_prefix "" { policy = "read" }'`,
 	if update {
 		noMerge = flags.Bool("no-merge", false, "remove what is not given")
 	}
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -87,11 +87,11 @@ ctl acl policy create -name nodes -rules 'node_prefix "" { policy = "read" }'`,
 		}
 		p := &api.ACLPolicy{}
 		if update {
-			s := &selector[api.ACLPolicy]{o: policies, id: id, name: name}
+			s := &selector[api.ACLPolicy]{resource: policies, id: id, name: name}
 			if id != "" {
 				s.name, newName = "", name
 			}
-			old, err := s.find(cmd, client, conn.Query(cmd.Context()))
+			old, err := s.fetchSelected(cmd, client, conn.Query(cmd.Context()))
 			if err != nil {
 				return err
 			}
@@ -125,7 +125,7 @@ ctl acl policy create -name nodes -rules 'node_prefix "" { policy = "read" }'`,
 		if err != nil {
 			return cli.Failf("Failed to write the policy: %w", err)
 		}
-		return policies.show(out, written, *meta)
+		return policies.printObject(out, written, *meta)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()

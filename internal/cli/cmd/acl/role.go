@@ -10,32 +10,32 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var roles = &object[api.ACLRole]{
+var roles = &resourceType[api.ACLRole]{
 	name: "role", plural: "roles",
-	id:   func(r *api.ACLRole) string { return r.ID },
-	text: writeRole,
+	id:        func(r *api.ACLRole) string { return r.ID },
+	writeText: printRole,
 	columns: []cli.Column[*api.ACLRole]{
 		{Name: "Name", Value: func(r *api.ACLRole) string { return r.Name }},
 		{Name: "ID", Value: func(r *api.ACLRole) string { return r.ID }},
-		{Name: "Policies", Value: func(r *api.ACLRole) string { return names(r.Policies) }},
+		{Name: "Policies", Value: func(r *api.ACLRole) string { return joinLinkNames(r.Policies) }},
 		{Name: "Description", Value: func(r *api.ACLRole) string { return r.Description }},
 	},
-	all:    (*api.ACL).RoleList,
-	byID:   (*api.ACL).RoleRead,
-	byName: (*api.ACL).RoleReadByName,
-	remove: (*api.ACL).RoleDelete,
+	listAll:    (*api.ACL).RoleList,
+	byID:       (*api.ACL).RoleRead,
+	byName:     (*api.ACL).RoleReadByName,
+	deleteByID: (*api.ACL).RoleDelete,
 }
 
-func writeRole(w io.Writer, r *api.ACLRole, meta bool) {
-	fields(w, "ID", r.ID, "Name", r.Name, "Description", r.Description)
+func printRole(w io.Writer, r *api.ACLRole, meta bool) {
+	writeFields(w, "ID", r.ID, "Name", r.Name, "Description", r.Description)
 	if meta {
-		fields(w, "Hash", fmt.Sprintf("%x", r.Hash), "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
+		writeFields(w, "Hash", fmt.Sprintf("%x", r.Hash), "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
 	}
-	(&linked{policies: r.Policies, services: r.ServiceIdentities, nodes: r.NodeIdentities, templates: r.TemplatedPolicies}).write(w)
+	(&aclLinks{policies: r.Policies, services: r.ServiceIdentities, nodes: r.NodeIdentities, templates: r.TemplatedPolicies}).writeText(w)
 }
 
-// newRoleWrite returns the command that creates a role, or that updates one.
-func newRoleWrite(f *cli.Factory, update bool) *cobra.Command {
+// newRoleWriteCommand returns `ctl acl role create` or `update`.
+func newRoleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create a role", Args: cli.NoArguments,
 		Example: "ctl acl role create -name ops -policy-name deploy -policy-name restart",
@@ -55,12 +55,12 @@ all links, and the description is removed if it is not given.`
 	if update {
 		noMerge = flags.Bool("no-merge", false, "remove what is not given")
 	}
-	g := addGrants(cmd, "", false)
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	g := addLinkFlags(cmd, "", false)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		l, err := g.parse(cmd)
+		l, err := g.parseLinks(cmd)
 		if err != nil {
 			return err
 		}
@@ -78,11 +78,11 @@ all links, and the description is removed if it is not given.`
 		write := client.ACL().RoleCreate
 		if update {
 			write = client.ACL().RoleUpdate
-			s := &selector[api.ACLRole]{o: roles, id: id}
+			s := &selector[api.ACLRole]{resource: roles, id: id}
 			if id == "" {
 				s.name = *name
 			}
-			old, err := s.find(cmd, client, conn.Query(cmd.Context()))
+			old, err := s.fetchSelected(cmd, client, conn.Query(cmd.Context()))
 			if err != nil {
 				return err
 			}
@@ -102,7 +102,7 @@ all links, and the description is removed if it is not given.`
 		if err != nil {
 			return cli.Failf("Failed to write the role: %w", err)
 		}
-		return roles.show(out, written, *meta)
+		return roles.printObject(out, written, *meta)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()

@@ -12,19 +12,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var tokens = &object[api.ACLToken]{
+var tokens = &resourceType[api.ACLToken]{
 	name: "token", plural: "tokens", idFlag: "accessor-id",
-	id:   func(t *api.ACLToken) string { return t.AccessorID },
-	text: writeToken,
+	id:        func(t *api.ACLToken) string { return t.AccessorID },
+	writeText: printToken,
 	columns: []cli.Column[*api.ACLToken]{
 		{Name: "AccessorID", Value: func(t *api.ACLToken) string { return t.AccessorID }},
 		{Name: "Description", Value: func(t *api.ACLToken) string { return t.Description }},
-		{Name: "Policies", Value: func(t *api.ACLToken) string { return names(t.Policies) }},
-		{Name: "Roles", Value: func(t *api.ACLToken) string { return names(t.Roles) }},
-		{Name: "Expires", Value: func(t *api.ACLToken) string { return timeOf(t.ExpirationTime) }},
+		{Name: "Policies", Value: func(t *api.ACLToken) string { return joinLinkNames(t.Policies) }},
+		{Name: "Roles", Value: func(t *api.ACLToken) string { return joinLinkNames(t.Roles) }},
+		{Name: "Expires", Value: func(t *api.ACLToken) string { return formatOptionalTime(t.ExpirationTime) }},
 		{Name: "Local", Wide: true, Value: func(t *api.ACLToken) string { return strconv.FormatBool(t.Local) }},
 	},
-	all: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLToken, *api.QueryMeta, error) {
+	listAll: func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLToken, *api.QueryMeta, error) {
 		found, meta, err := a.TokenList(q)
 		list := make([]*api.ACLToken, 0, len(found))
 		for _, t := range found {
@@ -37,11 +37,11 @@ var tokens = &object[api.ACLToken]{
 		}
 		return list, meta, err
 	},
-	byID:   (*api.ACL).TokenRead,
-	remove: (*api.ACL).TokenDelete,
+	byID:       (*api.ACL).TokenRead,
+	deleteByID: (*api.ACL).TokenDelete,
 }
 
-func names(links []*api.ACLLink) string {
+func joinLinkNames(links []*api.ACLLink) string {
 	list := make([]string, len(links))
 	for i, l := range links {
 		list[i] = l.Name
@@ -49,28 +49,28 @@ func names(links []*api.ACLLink) string {
 	return strings.Join(list, ",")
 }
 
-func timeOf(t *time.Time) string {
+func formatOptionalTime(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
 	return t.String()
 }
 
-func linksOf(t *api.ACLToken) *linked {
-	return &linked{t.Policies, t.Roles, t.ServiceIdentities, t.NodeIdentities, t.TemplatedPolicies}
+func tokenLinks(t *api.ACLToken) *aclLinks {
+	return &aclLinks{t.Policies, t.Roles, t.ServiceIdentities, t.NodeIdentities, t.TemplatedPolicies}
 }
 
-func writeToken(w io.Writer, t *api.ACLToken, meta bool) {
-	expires := timeOf(t.ExpirationTime)
-	fields(w, "AccessorID", t.AccessorID, "SecretID", t.SecretID, "Description", t.Description, "Local", strconv.FormatBool(t.Local),
-		optional("Auth Method", t.AuthMethod), t.AuthMethod, "Create Time", t.CreateTime.String(), optional("Expiration Time", expires), expires)
+func printToken(w io.Writer, t *api.ACLToken, meta bool) {
+	expires := formatOptionalTime(t.ExpirationTime)
+	writeFields(w, "AccessorID", t.AccessorID, "SecretID", t.SecretID, "Description", t.Description, "Local", strconv.FormatBool(t.Local),
+		labelIfSet("Auth Method", t.AuthMethod), t.AuthMethod, "Create Time", t.CreateTime.String(), labelIfSet("Expiration Time", expires), expires)
 	if meta {
-		fields(w, "Hash", fmt.Sprintf("%x", t.Hash), "Create Index", strconv.FormatUint(t.CreateIndex, 10), "Modify Index", strconv.FormatUint(t.ModifyIndex, 10))
+		writeFields(w, "Hash", fmt.Sprintf("%x", t.Hash), "Create Index", strconv.FormatUint(t.CreateIndex, 10), "Modify Index", strconv.FormatUint(t.ModifyIndex, 10))
 	}
-	linksOf(t).write(w)
+	tokenLinks(t).writeText(w)
 }
 
-func newTokenCreate(f *cli.Factory) *cobra.Command {
+func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create a token", Args: cli.NoArguments,
 		Example: "ctl acl token create -description 'deploys' -policy-name deploy\nctl acl token create -service-identity web\nctl acl token create -node-identity n1:dc1",
@@ -82,16 +82,16 @@ func newTokenCreate(f *cli.Factory) *cobra.Command {
 	flags.StringVar(&t.Description, "description", "", "`TEXT` for lists")
 	flags.BoolVar(&t.Local, "local", false, "valid only in this datacenter")
 	flags.DurationVar(&t.ExpirationTTL, "expires-ttl", 0, "`TIME` after which the token is not valid any more; 0 is no limit")
-	g := addGrants(cmd, "", true)
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	g := addLinkFlags(cmd, "", true)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		l, err := g.parse(cmd)
+		l, err := g.parseLinks(cmd)
 		if err != nil {
 			return err
 		}
-		if l.empty() {
+		if l.isEmpty() {
 			return cli.Usagef(cmd, "Cannot create a token without specifying -policy-name, -policy-id, -role-name, -role-id, -service-identity, -node-identity, or -templated-policy at least once")
 		}
 		client, err := conn.Client()
@@ -106,32 +106,32 @@ func newTokenCreate(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return cli.Failf("Failed to create new token: %w", err)
 		}
-		return tokens.show(out, created, *meta)
+		return tokens.printObject(out, created, *meta)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()
 	return cmd
 }
 
-func newTokenUpdate(f *cli.Factory) *cobra.Command {
+func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "update [options]", Short: "Change a token", Args: cli.NoArguments,
 		Long: `Change a token. Links that are given replace those of the same type, and those with
 "append" are added.`,
 		Example: "ctl acl token update -accessor-id 4b7c9a1e -append-policy-name deploy",
 	}
-	selected := tokens.selectBy(cmd)
+	selected := tokens.addSelectorFlags(cmd)
 	description := cmd.Flags().String("description", "", "new `TEXT` for lists")
-	replace, add := addGrants(cmd, "", true), addGrants(cmd, "append-", true)
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	replace, add := addLinkFlags(cmd, "", true), addLinkFlags(cmd, "append-", true)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		fresh, err := replace.parse(cmd)
+		replacements, err := replace.parseLinks(cmd)
 		if err != nil {
 			return err
 		}
-		more, err := add.parse(cmd)
+		additions, err := add.parseLinks(cmd)
 		if err != nil {
 			return err
 		}
@@ -139,7 +139,7 @@ func newTokenUpdate(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t, err := selected.find(cmd, client, conn.Query(cmd.Context()))
+		t, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
 		if err != nil {
 			return err
 		}
@@ -149,36 +149,36 @@ func newTokenUpdate(f *cli.Factory) *cobra.Command {
 		if cmd.Flags().Changed("description") {
 			t.Description = *description
 		}
-		t.Policies, t.Roles = merge(t.Policies, fresh.policies, more.policies), merge(t.Roles, fresh.roles, more.roles)
-		t.ServiceIdentities, t.NodeIdentities = merge(t.ServiceIdentities, fresh.services, more.services), merge(t.NodeIdentities, fresh.nodes, more.nodes)
-		t.TemplatedPolicies = merge(t.TemplatedPolicies, fresh.templates, more.templates)
+		t.Policies, t.Roles = mergeLinks(t.Policies, replacements.policies, additions.policies), mergeLinks(t.Roles, replacements.roles, additions.roles)
+		t.ServiceIdentities, t.NodeIdentities = mergeLinks(t.ServiceIdentities, replacements.services, additions.services), mergeLinks(t.NodeIdentities, replacements.nodes, additions.nodes)
+		t.TemplatedPolicies = mergeLinks(t.TemplatedPolicies, replacements.templates, additions.templates)
 		updated, _, err := client.ACL().TokenUpdate(t, conn.Write(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to update token %s: %w", t.AccessorID, err)
 		}
-		return tokens.show(out, updated, *meta)
+		return tokens.printObject(out, updated, *meta)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()
 	return cmd
 }
 
-// merge returns the new links, or the old ones if there are none, with those to add.
-func merge[T any](old, fresh, add []T) []T {
-	if len(fresh) > 0 {
-		old = fresh
+// mergeLinks appends add to replacements, or to old if there are no replacements.
+func mergeLinks[T any](old, replacements, add []T) []T {
+	if len(replacements) > 0 {
+		old = replacements
 	}
 	return append(old, add...)
 }
 
-func newTokenClone(f *cli.Factory) *cobra.Command {
+func newTokenCloneCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "clone [options]", Short: "Create a token with the rights of another one", Args: cli.NoArguments,
 		Example: "ctl acl token clone -accessor-id 4b7c9a1e -description 'second web server'",
 	}
-	selected := tokens.selectBy(cmd)
+	selected := tokens.addSelectorFlags(cmd)
 	description := cmd.Flags().String("description", "", "`TEXT` for lists")
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -186,7 +186,7 @@ func newTokenClone(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t, err := selected.find(cmd, client, conn.Query(cmd.Context()))
+		t, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
 		if err != nil {
 			return err
 		}
@@ -197,22 +197,22 @@ func newTokenClone(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return cli.Failf("Error cloning token: %w", err)
 		}
-		return tokens.show(out, clone, *meta)
+		return tokens.printObject(out, clone, *meta)
 	}
 	change = f.Change(cmd, conn)
 	out = change.List()
 	return cmd
 }
 
-func newTokenRead(f *cli.Factory) *cobra.Command {
+func newTokenReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "read [options]", Short: "Show one token", Args: cli.NoArguments,
 		Example: "ctl acl token read -self\nctl acl token read -accessor-id 4b7c9a1e -expanded",
 	}
-	selected := tokens.selectBy(cmd)
+	selected := tokens.addSelectorFlags(cmd)
 	self := cmd.Flags().Bool("self", false, "show the token of this command")
 	expanded := cmd.Flags().Bool("expanded", false, "also show the rules of all its policies")
-	meta, out, conn := metaFlag(cmd), f.Output(cmd), f.ConnectServer(cmd)
+	meta, out, conn := addMetaFlag(cmd), f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := conn.Client()
 		if err != nil {
@@ -224,22 +224,22 @@ func newTokenRead(f *cli.Factory) *cobra.Command {
 			if t, _, err = client.ACL().TokenReadSelf(q); err != nil {
 				return cli.Failf("Error reading token: %w", err)
 			}
-		} else if t, err = selected.find(cmd, client, q); err != nil {
+		} else if t, err = selected.fetchSelected(cmd, client, q); err != nil {
 			return err
 		}
 		if !*expanded {
-			return tokens.show(out, t, *meta)
+			return tokens.printObject(out, t, *meta)
 		}
 		e, _, err := client.ACL().TokenReadExpanded(t.AccessorID, q)
 		if err != nil {
 			return cli.Failf("Error reading token: %w", err)
 		}
-		return cli.ShowDocument(out, tokens.view(), e, []*api.ACLToken{&e.ACLToken}, func(w io.Writer) error {
-			writeToken(w, &e.ACLToken, *meta)
+		return cli.ShowDocument(out, tokens.tableView(), e, []*api.ACLToken{&e.ACLToken}, func(w io.Writer) error {
+			printToken(w, &e.ACLToken, *meta)
 			fmt.Fprintf(w, "\nDefault policy of the agent: %s\n", e.AgentACLDefaultPolicy)
 			for _, p := range e.ExpandedPolicies {
 				fmt.Fprintln(w)
-				writePolicy(w, &p, *meta)
+				printPolicy(w, &p, *meta)
 			}
 			return nil
 		})

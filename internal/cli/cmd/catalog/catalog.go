@@ -1,8 +1,7 @@
-// Package catalog holds the commands for the catalog. catalog datacenters, catalog nodes and
-// catalog services read it; catalog prune removes nodes and services that have been critical for a
-// long time.
+// Package catalog implements the catalog commands. catalog datacenters, catalog nodes and catalog services read the
+// catalog; catalog prune removes nodes and services that have been critical for a long time.
 //
-// Texts, columns and exit codes follow Consul's command line, which has no prune.
+// Messages, columns and exit codes match Consul's CLI, which has no prune command.
 package catalog
 
 import (
@@ -17,15 +16,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl catalog` with its commands.
+// NewCommand returns `ctl catalog` and its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("catalog", "Read the catalog and remove dead entries", `ctl catalog services -tags
 ctl catalog nodes -service web
 ctl catalog prune -critical-for 24h -dry-run`,
-		newDatacenters(f), newNodes(f), newServices(f), newPrune(f))
+		newDatacentersCommand(f), newNodesCommand(f), newServicesCommand(f), newPruneCommand(f))
 }
 
-func newDatacenters(f *cli.Factory) *cobra.Command {
+func newDatacentersCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -43,7 +42,7 @@ ctl catalog datacenters -format json`,
 				return err
 			}
 			same := func(name string) string { return name }
-			_, err := cli.Read(cmd.Context(), watch, datacenters, same, func(q *api.QueryOptions) ([]string, *api.QueryMeta, error) {
+			_, err := cli.Read(cmd.Context(), watch, datacentersView, same, func(q *api.QueryOptions) ([]string, *api.QueryMeta, error) {
 				var names []string
 				meta, err := conn.QueryJSON("/v1/catalog/datacenters", q, &names)
 				if err != nil {
@@ -60,7 +59,7 @@ ctl catalog datacenters -format json`,
 	return cmd
 }
 
-var datacenters = cli.View[string]{
+var datacentersView = cli.View[string]{
 	NoHeader: true,
 	Columns:  []cli.Column[string]{{Name: "Datacenter", Value: func(name string) string { return name }}},
 }
@@ -77,7 +76,7 @@ type nodesOptions struct {
 	service  string
 }
 
-func newNodes(f *cli.Factory) *cobra.Command {
+func newNodesCommand(f *cli.Factory) *cobra.Command {
 	o := &nodesOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "nodes [options]",
@@ -109,13 +108,13 @@ func (o *nodesOptions) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	meta, err := metaPairs(o.meta)
+	meta, err := parseNodeMeta(o.meta)
 	if err != nil {
 		return err
 	}
-	view := overview
+	view := nodesView
 	if o.detailed {
-		view = details
+		view = detailedNodesView
 	}
 	name := func(n *api.Node) string { return n.Node }
 	_, err = cli.Read(ctx, o.watch, view, name, func(query *api.QueryOptions) ([]*api.Node, *api.QueryMeta, error) {
@@ -123,19 +122,19 @@ func (o *nodesOptions) run(ctx context.Context) error {
 		if len(meta) > 0 {
 			query.NodeMeta = meta
 		}
-		nodes, answer, err := o.fetch(client.Catalog(), query)
+		nodes, queryMeta, err := o.fetchNodes(client.Catalog(), query)
 		if err != nil {
 			return nil, nil, cli.Failf("Error listing nodes: %w", err)
 		}
-		return nodes, answer, nil
+		return nodes, queryMeta, nil
 	})
 	return err
 }
 
-// metaPairs parses the values of -node-meta.
-func metaPairs(texts []string) (map[string]string, error) {
+// parseNodeMeta parses the values of -node-meta.
+func parseNodeMeta(pairs []string) (map[string]string, error) {
 	meta := map[string]string{}
-	for _, m := range texts {
+	for _, m := range pairs {
 		k, v, ok := strings.Cut(m, "=")
 		if !ok || k == "" {
 			return nil, cli.Failf("Error! -node-meta %q is not KEY=VALUE", m)
@@ -145,12 +144,12 @@ func metaPairs(texts []string) (map[string]string, error) {
 	return meta, nil
 }
 
-// fetch returns the nodes. With -service, each node that has the service is returned once.
-func (o *nodesOptions) fetch(catalog *api.Catalog, query *api.QueryOptions) ([]*api.Node, *api.QueryMeta, error) {
+// fetchNodes returns the nodes. With -service, each node that has the service is returned once.
+func (o *nodesOptions) fetchNodes(catalog *api.Catalog, query *api.QueryOptions) ([]*api.Node, *api.QueryMeta, error) {
 	if o.service == "" {
 		return catalog.Nodes(query)
 	}
-	instances, answer, err := catalog.Service(o.service, "", query)
+	instances, queryMeta, err := catalog.Service(o.service, "", query)
 	nodes := []*api.Node{}
 	seen := map[string]bool{}
 	for _, s := range instances {
@@ -164,25 +163,25 @@ func (o *nodesOptions) fetch(catalog *api.Catalog, query *api.QueryOptions) ([]*
 			CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex, Partition: s.Partition,
 		})
 	}
-	return nodes, answer, err
+	return nodes, queryMeta, err
 }
 
-const noNodes = "No nodes match the given query - try expanding your search."
+const noNodesMessage = "No nodes match the given query - try expanding your search."
 
-// overview returns the view of the listing; -o wide has the columns of -detailed, too.
-var overview = cli.View[*api.Node]{
-	Empty: noNodes,
+// nodesView is the default node listing; -o wide adds the columns of -detailed.
+var nodesView = cli.View[*api.Node]{
+	Empty: noNodesMessage,
 	Columns: append(nodeColumns(func(n *api.Node) string { return n.ID[:min(8, len(n.ID))] }),
-		cli.Column[*api.Node]{Name: "TaggedAddresses", Wide: true, Value: taggedAddresses},
-		cli.Column[*api.Node]{Name: "Meta", Wide: true, Value: meta}),
+		cli.Column[*api.Node]{Name: "TaggedAddresses", Wide: true, Value: formatTaggedAddresses},
+		cli.Column[*api.Node]{Name: "Meta", Wide: true, Value: formatNodeMeta}),
 }
 
-// details returns the view of the listing with -detailed.
-var details = cli.View[*api.Node]{
-	Empty: noNodes,
+// detailedNodesView is the node listing for -detailed.
+var detailedNodesView = cli.View[*api.Node]{
+	Empty: noNodesMessage,
 	Columns: append(nodeColumns(func(n *api.Node) string { return n.ID }),
-		cli.Column[*api.Node]{Name: "TaggedAddresses", Value: taggedAddresses},
-		cli.Column[*api.Node]{Name: "Meta", Value: meta}),
+		cli.Column[*api.Node]{Name: "TaggedAddresses", Value: formatTaggedAddresses},
+		cli.Column[*api.Node]{Name: "Meta", Value: formatNodeMeta}),
 }
 
 func nodeColumns(id func(*api.Node) string) []cli.Column[*api.Node] {
@@ -194,11 +193,11 @@ func nodeColumns(id func(*api.Node) string) []cli.Column[*api.Node] {
 	}
 }
 
-func taggedAddresses(n *api.Node) string { return pairs(n.TaggedAddresses) }
+func formatTaggedAddresses(n *api.Node) string { return formatKeyValues(n.TaggedAddresses) }
 
-func meta(n *api.Node) string { return pairs(n.Meta) }
+func formatNodeMeta(n *api.Node) string { return formatKeyValues(n.Meta) }
 
-func pairs(m map[string]string) string {
+func formatKeyValues(m map[string]string) string {
 	list := make([]string, 0, len(m))
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		list = append(list, k+"="+m[k])

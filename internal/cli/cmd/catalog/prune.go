@@ -18,20 +18,20 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// serfHealth is the id of the check that shows whether a node's agent is alive. reserved is the id
-// of the service of the servers themselves.
+// serfCheckID identifies the check that shows whether a node's agent is alive. serverServiceID identifies the servers'
+// own service.
 const (
-	serfHealth = "serfHealth"
-	reserved   = "consul"
+	serfCheckID     = "serfHealth"
+	serverServiceID = "consul"
 )
 
 type pruneOptions struct {
-	conn   *cli.Conn
-	change *cli.Change
-	least  time.Duration
+	conn        *cli.Conn
+	change      *cli.Change
+	criticalFor time.Duration
 }
 
-func newPrune(f *cli.Factory) *cobra.Command {
+func newPruneCommand(f *cli.Factory) *cobra.Command {
 	o := &pruneOptions{}
 	cmd := &cobra.Command{
 		Use:   "prune [options]",
@@ -47,15 +47,15 @@ ctl catalog prune -critical-for=72h -yes`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
 	}
-	cmd.Flags().DurationVar(&o.least, "critical-for", 0, "minimum time in state critical, such as `1h`")
+	cmd.Flags().DurationVar(&o.criticalFor, "critical-for", 0, "minimum time in state critical, such as `1h`")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.change.Ask()
 	return cmd
 }
 
-// leftover is a node or service instance to remove.
-type leftover struct {
+// pruneCandidate is a node or service instance to remove.
+type pruneCandidate struct {
 	Node      string
 	ServiceID string `json:",omitempty"` // empty for a node
 	Checks    []string
@@ -65,81 +65,81 @@ type leftover struct {
 	Command   string // equivalent command
 }
 
-func (l *leftover) name() string {
+func (l *pruneCandidate) displayName() string {
 	if l.ServiceID == "" {
 		return "node " + l.Node
 	}
 	return fmt.Sprintf("service %s on %s", l.ServiceID, l.Node)
 }
 
-var leftovers = cli.View[*leftover]{
-	Name:  (*leftover).name,
+var candidatesView = cli.View[*pruneCandidate]{
+	Name:  (*pruneCandidate).displayName,
 	Empty: "No node or service has been critical for that long.",
-	Line: func(w io.Writer, _ int, l *leftover) {
+	Line: func(w io.Writer, _ int, l *pruneCandidate) {
 		fmt.Fprintf(w, "%s  # critical for %s: %s", l.Command, time.Duration(l.Seconds)*time.Second, strings.Join(l.Checks, ", "))
 		if len(l.Services) > 0 {
 			fmt.Fprintf(w, "; with it: %s", strings.Join(l.Services, ", "))
 		}
 		fmt.Fprintln(w)
 	},
-	Columns: []cli.Column[*leftover]{
-		{Name: "Node", Value: func(l *leftover) string { return l.Node }},
-		{Name: "ServiceID", Value: func(l *leftover) string { return l.ServiceID }},
-		{Name: "Critical for", Value: func(l *leftover) string { return (time.Duration(l.Seconds) * time.Second).String() }},
-		{Name: "Checks", Value: func(l *leftover) string { return strings.Join(l.Checks, ",") }},
-		{Name: "Command", Value: func(l *leftover) string { return l.Command }},
+	Columns: []cli.Column[*pruneCandidate]{
+		{Name: "Node", Value: func(l *pruneCandidate) string { return l.Node }},
+		{Name: "ServiceID", Value: func(l *pruneCandidate) string { return l.ServiceID }},
+		{Name: "Critical for", Value: func(l *pruneCandidate) string { return (time.Duration(l.Seconds) * time.Second).String() }},
+		{Name: "Checks", Value: func(l *pruneCandidate) string { return strings.Join(l.Checks, ",") }},
+		{Name: "Command", Value: func(l *pruneCandidate) string { return l.Command }},
 	},
 }
 
 func (o *pruneOptions) run(ctx context.Context) error {
-	if o.least <= 0 {
+	if o.criticalFor <= 0 {
 		return cli.Failf("Error! Missing -critical-for: the minimum time in state critical, such as -critical-for=1h")
 	}
-	list, err := o.find(ctx)
+	list, err := o.findCandidates(ctx)
 	if err != nil {
 		return err
 	}
 	if o.change.DryRun() || len(list) == 0 {
-		return cli.Show(o.change.List(), leftovers, list)
+		return cli.Show(o.change.List(), candidatesView, list)
 	}
 	var names []string
 	for _, l := range list {
-		names = append(names, l.name())
+		names = append(names, l.displayName())
 	}
 	if ok, err := o.change.Begin("remove %s", strings.Join(names, ", ")); !ok {
 		return err
 	}
 	// Read the checks again: some may have recovered while the operator was confirming.
-	again, err := o.find(ctx)
+	current, err := o.findCandidates(ctx)
 	if err != nil {
 		return err
 	}
-	still := map[string]bool{}
-	for _, l := range again {
-		still[l.Command] = true
+	stillCritical := map[string]bool{}
+	for _, l := range current {
+		stillCritical[l.Command] = true
 	}
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
 	for _, l := range list {
-		if !still[l.Command] {
-			if err := o.change.Printf("Not removed, no longer critical: %s", l.name()); err != nil {
+		if !stillCritical[l.Command] {
+			if err := o.change.Printf("Not removed, no longer critical: %s", l.displayName()); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := o.remove(ctx, client, l); err != nil {
-			return cli.Failf("Error removing %s: %w", l.name(), err)
+		if err := o.removeCandidate(ctx, client, l); err != nil {
+			return cli.Failf("Error removing %s: %w", l.displayName(), err)
 		}
-		if err := o.change.Printf("Removed %s", l.name()); err != nil {
+		if err := o.change.Printf("Removed %s", l.displayName()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (o *pruneOptions) remove(ctx context.Context, client *api.Client, l *leftover) error {
+func (o *pruneOptions) removeCandidate(ctx context.Context, client *api.Client, l *pruneCandidate) error {
 	if l.ServiceID == "" {
 		return client.Agent().ForceLeaveOptions(l.Node, api.ForceLeaveOpts{Prune: true}, o.conn.Query(ctx))
 	}
@@ -147,25 +147,25 @@ func (o *pruneOptions) remove(ctx context.Context, client *api.Client, l *leftov
 	return err
 }
 
-// find returns the nodes and services that have been critical for long enough, nodes first.
-func (o *pruneOptions) find(ctx context.Context) ([]*leftover, error) {
-	checks, err := o.critical(ctx)
+// findCandidates returns the nodes and services that have been critical for long enough, nodes first.
+func (o *pruneOptions) findCandidates(ctx context.Context) ([]*pruneCandidate, error) {
+	checks, err := o.listCriticalChecks(ctx)
 	if err != nil {
 		return nil, err
 	}
-	dead, found := map[string]bool{}, map[string]*leftover{}
+	dead, found := map[string]bool{}, map[string]*pruneCandidate{}
 	for _, c := range checks {
-		if c.CheckID == serfHealth {
+		if c.CheckID == serfCheckID {
 			dead[c.Node] = true
 		}
 	}
 	for _, c := range checks {
-		l := &leftover{Node: c.Node, ServiceID: c.ServiceID, Since: c.Since, Seconds: c.Seconds}
+		l := &pruneCandidate{Node: c.Node, ServiceID: c.ServiceID, Since: c.Since, Seconds: c.Seconds}
 		switch {
-		case c.CheckID == serfHealth:
+		case c.CheckID == serfCheckID:
 			l.Command = "ctl force-leave -prune " + shellquote.Quote(c.Node)
-		case c.ServiceID == "" || c.ServiceID == reserved || dead[c.Node]:
-			continue // node checks other than serfHealth are not about the agent
+		case c.ServiceID == "" || c.ServiceID == serverServiceID || dead[c.Node]:
+			continue // node checks other than serfCheckID are not about the agent
 		default:
 			l.Command = fmt.Sprintf("ctl services deregister -node=%s -id=%s", shellquote.Quote(c.Node), shellquote.Quote(c.ServiceID))
 		}
@@ -178,11 +178,11 @@ func (o *pruneOptions) find(ctx context.Context) ([]*leftover, error) {
 			l.Since, l.Seconds = c.Since, c.Seconds
 		}
 	}
-	list := []*leftover{}
+	list := []*pruneCandidate{}
 	for _, command := range slices.Sorted(maps.Keys(found)) {
 		list = append(list, found[command])
 	}
-	return list, o.nameServices(ctx, list)
+	return list, o.fillNodeServices(ctx, list)
 }
 
 type criticalCheck struct {
@@ -191,12 +191,12 @@ type criticalCheck struct {
 	Seconds                  int64
 }
 
-// critical queries the checks that have been critical for long enough.
-func (o *pruneOptions) critical(ctx context.Context) (checks []criticalCheck, err error) {
-	if _, err := o.conn.Client(); err != nil { // returns errors of the settings
+// listCriticalChecks returns the checks that have been critical for at least -critical-for.
+func (o *pruneOptions) listCriticalChecks(ctx context.Context) (checks []criticalCheck, err error) {
+	if _, err := o.conn.Client(); err != nil { // reports configuration errors
 		return nil, err
 	}
-	resp, err := o.conn.Ask(ctx, "/v1/ctl/critical", url.Values{"for": {o.least.String()}})
+	resp, err := o.conn.Ask(ctx, "/v1/ctl/critical", url.Values{"for": {o.criticalFor.String()}})
 	if err != nil {
 		return nil, cli.Failf("Error listing critical checks: %w", err)
 	}
@@ -216,8 +216,8 @@ func (o *pruneOptions) critical(ctx context.Context) (checks []criticalCheck, er
 	return checks, nil
 }
 
-// nameServices fills in the services that are removed together with nodes.
-func (o *pruneOptions) nameServices(ctx context.Context, list []*leftover) error {
+// fillNodeServices fills in the services that are removed together with nodes.
+func (o *pruneOptions) fillNodeServices(ctx context.Context, list []*pruneCandidate) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err

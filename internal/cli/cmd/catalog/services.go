@@ -24,7 +24,7 @@ type servicesOptions struct {
 	tags  bool
 }
 
-func newServices(f *cli.Factory) *cobra.Command {
+func newServicesCommand(f *cli.Factory) *cobra.Command {
 	o := &servicesOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "services [options]",
@@ -47,8 +47,8 @@ ctl catalog services -node-meta rack=r1 -format json`,
 	return cmd
 }
 
-// tagged is a service with its tags, sorted.
-type tagged struct {
+// serviceRow is a service with its sorted tags.
+type serviceRow struct {
 	Service string
 	Tags    []string
 }
@@ -57,7 +57,7 @@ func (o *servicesOptions) run(ctx context.Context) error {
 	if o.node != "" && len(o.meta) > 0 {
 		return cli.Failf("Error! -node and -node-meta cannot be used together")
 	}
-	meta, err := metaPairs(o.meta)
+	meta, err := parseNodeMeta(o.meta)
 	if err != nil {
 		return err
 	}
@@ -65,28 +65,28 @@ func (o *servicesOptions) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	name := func(t tagged) string { return t.Service }
-	_, err = cli.ReadDocument(ctx, o.watch, servicesView, name, func(q *api.QueryOptions) (cli.Document[tagged], *api.QueryMeta, error) {
-		services, answer, err := o.fetch(client.Catalog(), q, meta)
+	name := func(t serviceRow) string { return t.Service }
+	_, err = cli.ReadDocument(ctx, o.watch, servicesView, name, func(q *api.QueryOptions) (cli.Document[serviceRow], *api.QueryMeta, error) {
+		services, queryMeta, err := o.fetchServiceTags(client.Catalog(), q, meta)
 		if err != nil {
-			return cli.Document[tagged]{}, nil, cli.Failf("Error listing services: %w", err)
+			return cli.Document[serviceRow]{}, nil, cli.Failf("Error listing services: %w", err)
 		}
-		return o.document(services), answer, nil
+		return o.buildDocument(services), queryMeta, nil
 	})
 	return err
 }
 
-func (o *servicesOptions) document(services map[string][]string) cli.Document[tagged] {
-	rows, widest := make([]tagged, 0, len(services)), 0
+func (o *servicesOptions) buildDocument(services map[string][]string) cli.Document[serviceRow] {
+	rows, maxWidth := make([]serviceRow, 0, len(services)), 0
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		slices.Sort(services[name])
-		rows = append(rows, tagged{name, services[name]})
-		widest = max(widest, len(name))
+		rows = append(rows, serviceRow{name, services[name]})
+		maxWidth = max(maxWidth, len(name))
 	}
-	return cli.Document[tagged]{JSON: services, Rows: rows, Text: func(w io.Writer) error {
+	return cli.Document[serviceRow]{JSON: services, Rows: rows, Text: func(w io.Writer) error {
 		for _, row := range rows {
 			if o.tags {
-				fmt.Fprintf(w, "%-*s%s\n", widest+6, row.Service, strings.Join(row.Tags, ","))
+				fmt.Fprintf(w, "%-*s%s\n", maxWidth+6, row.Service, strings.Join(row.Tags, ","))
 			} else {
 				fmt.Fprintln(w, row.Service)
 			}
@@ -98,27 +98,27 @@ func (o *servicesOptions) document(services map[string][]string) cli.Document[ta
 	}}
 }
 
-var servicesView = cli.View[tagged]{
-	Columns: []cli.Column[tagged]{
-		{Name: "Service", Value: func(t tagged) string { return t.Service }},
-		{Name: "Tags", Value: func(t tagged) string { return strings.Join(t.Tags, ",") }},
+var servicesView = cli.View[serviceRow]{
+	Columns: []cli.Column[serviceRow]{
+		{Name: "Service", Value: func(t serviceRow) string { return t.Service }},
+		{Name: "Tags", Value: func(t serviceRow) string { return strings.Join(t.Tags, ",") }},
 	},
 }
 
-// fetch returns the services with their tags.
-func (o *servicesOptions) fetch(catalog *api.Catalog, query *api.QueryOptions, meta map[string]string) (map[string][]string, *api.QueryMeta, error) {
+// fetchServiceTags returns the tags of each service, keyed by service name.
+func (o *servicesOptions) fetchServiceTags(catalog *api.Catalog, query *api.QueryOptions, meta map[string]string) (map[string][]string, *api.QueryMeta, error) {
 	if o.node == "" {
 		query.NodeMeta = meta
-		services, answer, err := catalog.Services(query)
+		services, queryMeta, err := catalog.Services(query)
 		if services == nil {
 			services = map[string][]string{}
 		}
-		return services, answer, err
+		return services, queryMeta, err
 	}
-	node, answer, err := catalog.Node(o.node, query)
+	node, queryMeta, err := catalog.Node(o.node, query)
 	services := map[string][]string{}
 	if err != nil || node == nil {
-		return services, answer, err
+		return services, queryMeta, err
 	}
 	for _, s := range node.Services {
 		if services[s.Service] == nil {
@@ -130,5 +130,5 @@ func (o *servicesOptions) fetch(catalog *api.Catalog, query *api.QueryOptions, m
 			}
 		}
 	}
-	return services, answer, nil
+	return services, queryMeta, nil
 }

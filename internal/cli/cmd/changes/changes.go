@@ -1,4 +1,4 @@
-// Package changes holds the command that shows the history of the cluster: changes.
+// Package changes implements `ctl changes`, which shows the cluster's change history.
 package changes
 
 import (
@@ -23,8 +23,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// path is the route that returns the history.
-const path = "/v1/ctl/changes"
+const historyPath = "/v1/ctl/changes"
 
 type options struct {
 	conn    *cli.Conn
@@ -76,7 +75,7 @@ ctl changes -since 10m -o json`,
 	return cmd
 }
 
-// change is a change in the response.
+// change is one entry of the history.
 type change struct {
 	Time      time.Time
 	Kind      string
@@ -98,41 +97,40 @@ func (o *options) run(ctx context.Context) error {
 		return err
 	}
 	var started time.Time
-	_, err := cli.ReadDocument(ctx, o.watch, view, key, func(q *api.QueryOptions) (cli.Document[change], *api.QueryMeta, error) {
+	_, err := cli.ReadDocument(ctx, o.watch, changesView, changeKey, func(q *api.QueryOptions) (cli.Document[change], *api.QueryMeta, error) {
 		since := o.since
 		if started.IsZero() {
 			started = time.Now()
 		} else {
 			since += time.Since(started) // a watch does not drop old changes
 		}
-		history, meta, err := o.read(since, q)
-		if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusNotFound {
+		history, meta, err := o.fetchHistory(since, q)
+		if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
 			return cli.Document[change]{}, nil, cli.Fail(failure.Unsupported, "The servers keep no history: only those of this version of ctl or newer do.")
 		}
 		if err != nil {
 			return cli.Document[change]{}, nil, cli.Failf("Error reading changes: %w", err)
 		}
 		if len(history.Changes) == 0 && !o.watch.On() { // a watch may wait for a new node
-			if err := o.missing(q); err != nil {
+			if err := o.checkFilterTargetsExist(q); err != nil {
 				return cli.Document[change]{}, nil, err
 			}
 		}
 		return cli.Document[change]{JSON: history.Changes, Rows: history.Changes, Text: func(w io.Writer) error {
-			return o.write(w, history.Changes, history.Begin, time.Now().Add(-since))
+			return o.printChanges(w, history.Changes, history.Begin, time.Now().Add(-since))
 		}}, meta, nil
 	})
 	return err
 }
 
-// history is the response.
-type history struct {
+type historyResponse struct {
 	Begin   time.Time
 	Changes []change
 }
 
-// read requests the history since a duration ago, or the whole history if since is 0. The official client
-// has no method with these parameters.
-func (o *options) read(since time.Duration, q *api.QueryOptions) (*history, *api.QueryMeta, error) {
+// fetchHistory returns the changes of the last since, or the whole history if since is 0. The official client has no
+// method with these parameters.
+func (o *options) fetchHistory(since time.Duration, q *api.QueryOptions) (*historyResponse, *api.QueryMeta, error) {
 	params := url.Values{}
 	if since > 0 {
 		params.Set("since", since.String())
@@ -145,52 +143,51 @@ func (o *options) read(since time.Duration, q *api.QueryOptions) (*history, *api
 	if q.WaitIndex > 0 {
 		params.Set("index", strconv.FormatUint(q.WaitIndex, 10))
 	}
-	resp, err := o.conn.Get(q.Context(), path, params)
+	resp, err := o.conn.Get(q.Context(), historyPath, params)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer resp.Body.Close()
-	h, meta := &history{}, &api.QueryMeta{}
-	meta.LastIndex, _ = strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64) // 0 reads again every second
+	h, meta := &historyResponse{}, &api.QueryMeta{}
+	meta.LastIndex, _ = strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64) // with index 0, a watch polls every second
 	return h, meta, json.NewDecoder(resp.Body).Decode(h)
 }
 
-// startDelay is the age of a history up to which its begin is not worth a line: clocks differ.
-const startDelay = 5 * time.Second
+// clockSkewTolerance is how much later than requested the history may begin before the output mentions it.
+const clockSkewTolerance = 5 * time.Second
 
-func (o *options) write(w io.Writer, changes []change, begin, since time.Time) error {
+func (o *options) printChanges(w io.Writer, changes []change, begin, since time.Time) error {
 	if len(changes) == 0 {
 		fmt.Fprintln(w, "Nothing changed.")
-	} else if err := cli.WriteTable(w, o.out, view, changes); err != nil {
+	} else if err := cli.WriteTable(w, o.out, changesView, changes); err != nil {
 		return err
 	}
-	if begin.Sub(since) > startDelay {
+	if begin.Sub(since) > clockSkewTolerance {
 		_, err := fmt.Fprintf(w, "\nThe history begins at %s; earlier changes are unknown.\n", begin.Local().Format(time.DateTime))
 		return err
 	}
 	return nil
 }
 
-func key(c change) string {
+func changeKey(c change) string {
 	return strings.Join([]string{c.Time.Format(time.RFC3339Nano), c.Kind, c.Node, cmp.Or(c.Check, c.ServiceID), c.After}, "/")
 }
 
-var view = cli.View[change]{
-	Name: key,
+var changesView = cli.View[change]{
+	Name: changeKey,
 	Columns: []cli.Column[change]{
 		{Name: "Time", Value: func(c change) string { return c.Time.Local().Format(time.DateTime) }},
 		{Name: "Kind", Value: func(c change) string { return c.Kind }},
 		{Name: "Node", Value: func(c change) string { return c.Node }},
 		{Name: "Service", Value: func(c change) string { return c.Service }},
 		{Name: "Check", Value: func(c change) string { return c.Check }},
-		{Name: "Change", Value: text, Tone: tone},
+		{Name: "Change", Value: describeChange, Tone: changeTone},
 		{Name: "Reason", Fit: true, Value: func(c change) string { return reason.Summarize(c.Reason) }},
 		{Name: "Output", Wide: true, Value: func(c change) string { return c.Reason }},
 	},
 }
 
-// text describes a change in words.
-func text(c change) string {
+func describeChange(c change) string {
 	switch {
 	case c.Kind == "member" && c.Before == "":
 		return "joined"
@@ -209,7 +206,7 @@ func text(c change) string {
 	}
 }
 
-func tone(c change) iostreams.Tone {
+func changeTone(c change) iostreams.Tone {
 	switch c.After {
 	case "passing", "alive":
 		return iostreams.Good

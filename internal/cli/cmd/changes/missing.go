@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// missing returns an error if the node or service of the filter exists neither now nor in the history:
-// its name is then probably mistyped.
-func (o *options) missing(q *api.QueryOptions) error {
+// checkFilterTargetsExist returns an error if the -node or -service name is in neither the catalog nor the history,
+// which suggests a typo.
+func (o *options) checkFilterTargetsExist(q *api.QueryOptions) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
@@ -27,8 +27,8 @@ func (o *options) missing(q *api.QueryOptions) error {
 		for i, n := range nodes {
 			names[i] = n.Node
 		}
-		s := subject{"Node", o.node, "ctl catalog nodes", &options{conn: o.conn, node: o.node}}
-		if err := s.missing(names, meta, q); err != nil {
+		s := filterTarget{"Node", o.node, "ctl catalog nodes", &options{conn: o.conn, node: o.node}}
+		if err := s.checkExists(names, meta, q); err != nil {
 			return err
 		}
 	}
@@ -39,24 +39,24 @@ func (o *options) missing(q *api.QueryOptions) error {
 	if err != nil {
 		return cli.Failf("Error reading the services: %w", err)
 	}
-	s := subject{"Service", o.service, "ctl services list", &options{conn: o.conn, service: o.service}}
-	return s.missing(slices.Sorted(maps.Keys(services)), meta, q)
+	s := filterTarget{"Service", o.service, "ctl services list", &options{conn: o.conn, service: o.service}}
+	return s.checkExists(slices.Sorted(maps.Keys(services)), meta, q)
 }
 
-// subject is the node or service whose changes are requested.
-type subject struct {
-	kind, name string
-	lister     string   // command that lists all objects of this kind
-	past       *options // selects all changes of the subject
+// filterTarget is the node or service whose changes are requested.
+type filterTarget struct {
+	kind, name   string
+	listCommand  string   // command that lists all objects of this kind
+	historyQuery *options // selects all of the target's changes
 }
 
-// missing returns an error if the subject is neither among names, those in the catalog, nor in the
-// history. It returns nil if access control hides names, because the subject may be one of them.
-func (s *subject) missing(names []string, meta *api.QueryMeta, q *api.QueryOptions) error {
+// checkExists returns an error if the target is neither in names, which come from the catalog, nor in the history. It
+// returns nil if ACLs filtered the names, because the target may be hidden.
+func (s *filterTarget) checkExists(names []string, meta *api.QueryMeta, q *api.QueryOptions) error {
 	if meta.ResultsFilteredByACLs || slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, s.name) }) {
 		return nil
 	}
-	history, _, err := s.past.read(0, q)
+	history, _, err := s.historyQuery.fetchHistory(0, q)
 	if err != nil {
 		return cli.Failf("Error reading changes: %w", err)
 	}
@@ -66,5 +66,5 @@ func (s *subject) missing(names []string, meta *api.QueryMeta, q *api.QueryOptio
 	if near := suggest.Hint(s.name, names); near != "" {
 		return cli.Fail(failure.NotFound, "%s %q does not exist%s", s.kind, s.name, near)
 	}
-	return cli.Fail(failure.NotFound, "%s %q does not exist. `%s` lists all %ss.", s.kind, s.name, s.lister, strings.ToLower(s.kind))
+	return cli.Fail(failure.NotFound, "%s %q does not exist. `%s` lists all %ss.", s.kind, s.name, s.listCommand, strings.ToLower(s.kind))
 }

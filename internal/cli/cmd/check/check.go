@@ -1,10 +1,9 @@
-// Package check holds the command that checks the cluster for a monitoring system: check.
+// Package check implements `ctl check`, which checks the cluster on behalf of a monitoring system.
 //
-// It performs each check once, compares the results with thresholds, and exits with the codes of
-// monitoring plugins: 0 ok, 1 warning, 2 critical, 3 unknown. A state that cannot be read is
-// unknown, never ok, and so is an invalid command line. All requests are reads. Package
-// clusterstate judges servers and services, as for `ctl doctor`. Source: Monitoring Plugins
-// Development Guidelines, plugin output and return codes; Prometheus text format.
+// It runs each check once, compares the results with thresholds, and uses the exit codes of monitoring plugins: 0 ok, 1
+// warning, 2 critical, 3 unknown. A state that cannot be read is unknown, never ok, and so is an invalid command line.
+// All requests are reads. Package health evaluates servers and services, as it does for `ctl doctor`. Source:
+// Monitoring Plugins Development Guidelines, plugin output and return codes; Prometheus text format.
 package check
 
 import (
@@ -24,7 +23,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The results of a check; their values are the exit codes of plugins.
+// Check statuses. Their values are the plugin exit codes.
 const (
 	ok       = health.OK
 	warning  = health.Warning
@@ -34,8 +33,8 @@ const (
 
 // Default thresholds for the number of log entries that a server is behind the leader.
 const (
-	gapWarning  = 1_000
-	gapCritical = 10_000
+	defaultGapWarning  = 1_000
+	defaultGapCritical = 10_000
 )
 
 type options struct {
@@ -43,13 +42,13 @@ type options struct {
 	conn *cli.Conn
 	send clusterhealth.SendFunc
 
-	format                string
-	filter                *cli.Filter
-	services              []string
-	cluster               bool
-	tolerance             int
-	gapWarning, gapCritic uint64
-	timeout               time.Duration
+	format                  string
+	filter                  *cli.Filter
+	services                []string
+	cluster                 bool
+	tolerance               int
+	gapWarning, gapCritical uint64
+	timeout                 time.Duration
 }
 
 // NewCommand returns `ctl check`.
@@ -83,7 +82,7 @@ ctl check -format nagios -service web:2:1
 ctl check -format prometheus > cluster.prom`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return misused(cmd, fmt.Errorf("Too many arguments (expected 0, got %d)", len(args))) //nolint:staticcheck // same text as in all commands
+				return usageError(cmd, fmt.Errorf("Too many arguments (expected 0, got %d)", len(args))) //nolint:staticcheck // same text as in all commands
 			}
 			return o.run(cmd)
 		},
@@ -93,32 +92,32 @@ ctl check -format prometheus > cluster.prom`,
 	flags.StringArrayVar(&o.services, "service", nil, "`NAME[:WARNING[:CRITICAL]]`: fewer passing instances are a warning, critical; 1 each where not given; may be repeated")
 	flags.BoolVar(&o.cluster, "cluster", false, "check only the cluster and each --service, not all services")
 	flags.IntVar(&o.tolerance, "tolerance", -1, "warn if fewer than `N` servers may fail; -1 warns if a server is missing")
-	flags.Uint64Var(&o.gapWarning, "gap-warning", gapWarning, "warn if a server is this many `ENTRIES` behind the leader")
-	flags.Uint64Var(&o.gapCritic, "gap-critical", gapCritical, "critical if a server is this many `ENTRIES` behind the leader")
+	flags.Uint64Var(&o.gapWarning, "gap-warning", defaultGapWarning, "warn if a server is this many `ENTRIES` behind the leader")
+	flags.Uint64Var(&o.gapCritical, "gap-critical", defaultGapCritical, "critical if a server is this many `ENTRIES` behind the leader")
 	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "report unanswered checks as unknown after this `TIME`")
-	// Names are fixed; this fails only for a flag that does not exist.
-	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(formats(), cobra.ShellCompDirectiveNoFileComp))
+	// This fails only if the flag does not exist.
+	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(outputFormats(), cobra.ShellCompDirectiveNoFileComp))
 	o.filter = f.Filter(cmd, nil)
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "service", agentconn.LiveServices)
-	cmd.SetFlagErrorFunc(misused)
+	cmd.SetFlagErrorFunc(usageError)
 	return cmd
 }
 
-// misused returns the error of a plugin for an invalid command line.
-func misused(cmd *cobra.Command, err error) error {
+// usageError wraps a command line error so that the command exits with the unknown status.
+func usageError(cmd *cobra.Command, err error) error {
 	return cli.ExitAs(int(unknown), fmt.Errorf("%w. See `%s -h`", err, cmd.CommandPath()))
 }
 
-// wanted is the parsed value of --service.
-type wanted struct {
+// serviceThresholds is the parsed value of --service.
+type serviceThresholds struct {
 	name              string
 	warning, critical int
 }
 
-func parseWanted(text string) (wanted, error) {
+func parseServiceThresholds(text string) (serviceThresholds, error) {
 	parts := strings.Split(text, ":")
-	w := wanted{name: parts[0], warning: 1, critical: 1}
+	w := serviceThresholds{name: parts[0], warning: 1, critical: 1}
 	if w.name == "" || len(parts) > 3 {
 		return w, fmt.Errorf("-service %q is not NAME[:WARNING[:CRITICAL]]", text)
 	}
@@ -144,25 +143,25 @@ type result struct {
 	Status   health.Level
 	Message  string
 	Value    *float64 `json:",omitempty"` // measured value; nil if unknown
-	Warning  string   `json:",omitempty"` // range without a warning, in the syntax of plugins
+	Warning  string   `json:",omitempty"` // range that raises no warning, in plugin syntax
 	Critical string   `json:",omitempty"`
 }
 
 func (o *options) run(cmd *cobra.Command) error {
-	if !slices.Contains(formats(), o.format) {
-		return misused(cmd, fmt.Errorf("-format %q must be one of: %s", o.format, strings.Join(formats(), ", ")))
+	if !slices.Contains(outputFormats(), o.format) {
+		return usageError(cmd, fmt.Errorf("-format %q must be one of: %s", o.format, strings.Join(outputFormats(), ", ")))
 	}
 	if o.filter.On() && o.format != formatJSON && cmd.Flags().Changed("format") {
-		return misused(cmd, fmt.Errorf("-jq filters JSON: it can be combined with -format json, not with -format %s", o.format))
+		return usageError(cmd, fmt.Errorf("-jq filters JSON: it can be combined with -format json, not with -format %s", o.format))
 	}
-	if o.gapCritic < o.gapWarning {
-		return misused(cmd, fmt.Errorf("-gap-critical %d is less than -gap-warning %d", o.gapCritic, o.gapWarning))
+	if o.gapCritical < o.gapWarning {
+		return usageError(cmd, fmt.Errorf("-gap-critical %d is less than -gap-warning %d", o.gapCritical, o.gapWarning))
 	}
-	var services []wanted
+	var services []serviceThresholds
 	for _, text := range o.services {
-		w, err := parseWanted(text)
+		w, err := parseServiceThresholds(text)
 		if err != nil {
-			return misused(cmd, err)
+			return usageError(cmd, err)
 		}
 		services = append(services, w)
 	}
@@ -173,12 +172,12 @@ func (o *options) run(cmd *cobra.Command) error {
 	o.send = clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
-	results := o.look(client, o.conn.Query(ctx), services)
+	results := o.runChecks(client, o.conn.Query(ctx), services)
 	overall := ok
 	for _, r := range results {
 		overall = health.WorseLevel(overall, r.Status)
 	}
-	if err := o.write(overall, results); err != nil {
+	if err := o.printResults(overall, results); err != nil {
 		return cli.ExitAs(int(unknown), err)
 	}
 	if overall == ok {
@@ -187,8 +186,8 @@ func (o *options) run(cmd *cobra.Command) error {
 	return cli.ExitAs(int(overall), nil)
 }
 
-// look runs all checks. Without a leader, it accepts the state of any server.
-func (o *options) look(client *api.Client, q *api.QueryOptions, services []wanted) []result {
+// runChecks runs all checks. Without a leader, it allows stale reads.
+func (o *options) runChecks(client *api.Client, q *api.QueryOptions, services []serviceThresholds) []result {
 	leader := checkLeader(client, q)
 	if leader.Status == critical {
 		q.AllowStale = true
@@ -202,33 +201,33 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 		serversErr = membersErr
 	)
 	if membersErr == nil {
-		results[0].Message = named(leader.Message, members)
+		results[0].Message = addressWithMemberName(leader.Message, members)
 		servers, serversErr = clusterhealth.ReadServers(q.Context(), o.send.Get, members, gaps.NodesHidden || gaps.Error != "", leader.Status == ok)
 	}
 	if serversErr != nil {
-		results = append(results, notKnown("servers", serversErr), notKnown("gap", serversErr))
+		results = append(results, unknownResult("servers", serversErr), unknownResult("gap", serversErr))
 	} else {
 		if servers.Level() != health.OK {
 			servers.ReadDurations(q.Context(), o.send.Get)
 		}
-		results[0] = leaderOf(servers, results[0], members)
+		results[0] = reconcileLeaderResult(servers, results[0], members)
 		q.AllowStale = results[0].Status != ok
 		results = append(results, o.checkServers(servers))
 		if results[0].Status == ok { // otherwise there is no gap to measure
-			results = append(results, o.checkGap(servers.Raft))
+			results = append(results, o.checkReplicationLag(servers.Raft))
 		}
 	}
 	gaps.NoLeader = results[0].Status == critical
 	all, err := clusterhealth.ReadServices(q.Context(), o.send.Get, gaps)
 	if membersErr != nil {
-		results = append(results, notKnown("members", membersErr))
+		results = append(results, unknownResult("members", membersErr))
 	} else {
 		results = append(results, checkMembers(members, all, clusterhealth.ReadNameConflicts(q.Context(), o.send.Get, members), gaps))
 	}
 	switch {
 	case o.cluster:
 	case err != nil:
-		results = append(results, notKnown("services", err))
+		results = append(results, unknownResult("services", err))
 	default:
 		results = append(results, checkServices(all))
 	}
@@ -246,20 +245,20 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 	return results
 }
 
-// leaderOf returns the result about the leader, in which the servers know better than the agent: right
-// after a leader has ended, the agent still reports it, or none.
-func leaderOf(s *clusterhealth.Servers, reported result, members []*api.AgentMember) result {
+// reconcileLeaderResult corrects the leader reported by the agent with the servers' state. Right after a leader goes
+// down, the agent reports either the old leader or none.
+func reconcileLeaderResult(s *clusterhealth.Servers, reported result, members []*api.AgentMember) result {
 	if reported.Status == unknown {
 		return reported
 	}
 	r := reported
 	switch {
 	case !s.HasQuorum() && reported.Status == ok:
-		r.Status, r.Message, r.Value = critical, "the leader "+reported.Message+" has no quorum", number(0)
+		r.Status, r.Message, r.Value = critical, "the leader "+reported.Message+" has no quorum", floatPtr(0)
 	case s.HasQuorum() && s.Leader == nil:
-		r.Status, r.Message, r.Value = critical, "the cluster has no leader", number(0)
+		r.Status, r.Message, r.Value = critical, "the cluster has no leader", floatPtr(0)
 	case s.HasQuorum() && s.Leader.Address != "":
-		r.Status, r.Message, r.Value = ok, named(s.Leader.Address, members), number(1)
+		r.Status, r.Message, r.Value = ok, addressWithMemberName(s.Leader.Address, members), floatPtr(1)
 	}
 	switch d := clusterhealth.DurationSuffix(s.LeaderFor); {
 	case d == "":
@@ -271,11 +270,11 @@ func leaderOf(s *clusterhealth.Servers, reported result, members []*api.AgentMem
 	return r
 }
 
-func notKnown(name string, err error) result {
+func unknownResult(name string, err error) result {
 	return result{Check: name, Status: unknown, Message: clusterhealth.DescribeError(err)}
 }
 
-func number(n int) *float64 {
+func floatPtr(n int) *float64 {
 	v := float64(n)
 	return &v
 }
@@ -284,16 +283,16 @@ func checkLeader(client *api.Client, q *api.QueryOptions) result {
 	address, err := client.Status().LeaderWithQueryOptions(q)
 	switch {
 	case err != nil:
-		return notKnown("leader", err)
+		return unknownResult("leader", err)
 	case address == "":
-		return result{Check: "leader", Status: critical, Message: "the cluster has no leader", Value: number(0), Critical: "1:"}
+		return result{Check: "leader", Status: critical, Message: "the cluster has no leader", Value: floatPtr(0), Critical: "1:"}
 	default:
-		return result{Check: "leader", Message: address, Value: number(1), Critical: "1:"}
+		return result{Check: "leader", Message: address, Value: floatPtr(1), Critical: "1:"}
 	}
 }
 
-// named returns the address of a server with the name of its member, if there is one.
-func named(address string, members []*api.AgentMember) string {
+// addressWithMemberName formats a server address as "name (address)" if a member matches it.
+func addressWithMemberName(address string, members []*api.AgentMember) string {
 	for _, m := range members {
 		if m.Tags["role"] == "consul" && net.JoinHostPort(m.Addr, m.Tags["port"]) == address {
 			return fmt.Sprintf("%s (%s)", m.Name, address)
@@ -302,28 +301,28 @@ func named(address string, members []*api.AgentMember) string {
 	return address
 }
 
-// alive and failed are the numbers of member states in Serf.
+// Serf member status codes.
 const (
-	alive  = 1
-	failed = 4
+	memberAlive  = 1
+	memberFailed = 4
 )
 
-// checkServers checks how many voters can fail before the quorum is lost, and whether a server is
-// missing. With -tolerance only the first counts.
+// checkServers checks the failure tolerance and whether a server is missing. With -tolerance, only the failure
+// tolerance counts.
 func (o *options) checkServers(s *clusterhealth.Servers) result {
-	least := o.tolerance
-	if least < 0 {
-		least = max(0, (s.Wanted-1)/2)
+	minTolerance := o.tolerance
+	if minTolerance < 0 {
+		minTolerance = max(0, (s.Wanted-1)/2)
 	}
 	r := result{
 		Check: "servers", Status: s.Level(), Message: s.String(),
-		Value: number(s.FailureTolerance()), Warning: fmt.Sprintf("%d:", least), Critical: "0:",
+		Value: floatPtr(s.FailureTolerance()), Warning: fmt.Sprintf("%d:", minTolerance), Critical: "0:",
 	}
 	if r.Status == unknown {
 		r.Value = nil
 	} else if o.tolerance >= 0 && s.HasQuorum() {
 		r.Status = ok
-		if s.FailureTolerance() < least {
+		if s.FailureTolerance() < minTolerance {
 			r.Status = warning
 		}
 	}
@@ -337,9 +336,9 @@ func (o *options) checkServers(s *clusterhealth.Servers) result {
 	return r
 }
 
-// checkServices checks whether each service has a healthy instance, and whether checks fail.
+// checkServices checks whether each service has a healthy instance and whether any checks are failing.
 func checkServices(s *clusterhealth.Services) result {
-	r := result{Check: "services", Status: s.Level(), Message: s.String(), Value: number(s.Failing), Warning: "0"}
+	r := result{Check: "services", Status: s.Level(), Message: s.String(), Value: floatPtr(s.Failing), Warning: "0"}
 	if r.Status == unknown {
 		r.Value = nil
 	}
@@ -357,13 +356,13 @@ func (o *options) checkSnapshots(ctx context.Context) []result {
 	s, err := clusterhealth.ReadSnapshots(ctx, o.send.Get)
 	switch {
 	case err != nil:
-		return []result{notKnown("snapshots", err)}
+		return []result{unknownResult("snapshots", err)}
 	case !s.Enabled:
 		return nil
 	}
 	r := result{Check: "snapshots", Status: s.Level(), Message: s.String(), Warning: strconv.FormatFloat(2*s.Interval, 'f', -1, 64)}
 	if s.Age != nil {
-		r.Value = number(int(*s.Age))
+		r.Value = floatPtr(int(*s.Age))
 	}
 	if s.Error != "" {
 		r.Message += ": " + s.Error
@@ -371,34 +370,34 @@ func (o *options) checkSnapshots(ctx context.Context) []result {
 	return []result{r}
 }
 
-// checkGap checks how many entries the server with the oldest log is behind the leader. An index of
-// 0 means that the server did not report one.
-func (o *options) checkGap(servers []*health.Server) result {
-	var lead, gap uint64
+// checkReplicationLag checks how many log entries the slowest server is behind the leader. An index of 0 means that the
+// server did not report one.
+func (o *options) checkReplicationLag(servers []*health.Server) result {
+	var leaderIndex, gap uint64
 	for _, s := range servers {
 		if s.Leader {
-			lead = s.LastIndex
+			leaderIndex = s.LastIndex
 		}
 	}
-	r := result{Check: "gap", Warning: strconv.FormatUint(o.gapWarning, 10), Critical: strconv.FormatUint(o.gapCritic, 10)}
-	if lead == 0 {
+	r := result{Check: "gap", Warning: strconv.FormatUint(o.gapWarning, 10), Critical: strconv.FormatUint(o.gapCritical, 10)}
+	if leaderIndex == 0 {
 		r.Status, r.Message = unknown, "the agent does not report the indexes of servers"
 		return r
 	}
-	last := ""
+	slowest := ""
 	for _, s := range servers {
-		if s.LastIndex > 0 && s.LastIndex < lead && lead-s.LastIndex > gap {
-			gap, last = lead-s.LastIndex, s.Node
+		if s.LastIndex > 0 && s.LastIndex < leaderIndex && leaderIndex-s.LastIndex > gap {
+			gap, slowest = leaderIndex-s.LastIndex, s.Node
 		}
 	}
 	v := float64(gap)
 	r.Value = &v
 	r.Message = "no server is behind the leader"
 	if gap > 0 {
-		r.Message = fmt.Sprintf("%s is %d entries behind the leader", last, gap)
+		r.Message = fmt.Sprintf("%s is %d entries behind the leader", slowest, gap)
 	}
 	switch {
-	case gap >= o.gapCritic:
+	case gap >= o.gapCritical:
 		r.Status = critical
 	case gap >= o.gapWarning:
 		r.Status = warning
@@ -406,34 +405,34 @@ func (o *options) checkGap(servers []*health.Server) result {
 	return r
 }
 
-// checkMembers checks whether members have failed, and whether two agents have the same name. A node in
-// maintenance mode may be switched off; services is nil if it is unknown which these are.
-func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, shared []string, gaps health.Gaps) result {
-	var names, off []string
+// checkMembers checks for failed members and name conflicts. A node in maintenance mode is allowed to be down; services
+// is nil if those nodes are unknown.
+func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, nameConflicts []string, gaps health.Gaps) result {
+	var names, inMaintenance []string
 	up := 0
 	for _, m := range members {
 		switch {
-		case m.Status == alive:
+		case m.Status == memberAlive:
 			up++
-		case m.Status == failed && services.InMaintenance(m.Name):
-			off = append(off, m.Name)
-		case m.Status == failed:
+		case m.Status == memberFailed && services.InMaintenance(m.Name):
+			inMaintenance = append(inMaintenance, m.Name)
+		case m.Status == memberFailed:
 			names = append(names, m.Name)
 		}
 	}
 	slices.Sort(names)
-	r := result{Check: "members", Value: number(len(names)), Warning: "0", Message: fmt.Sprintf("%d alive, %d failed", up, len(names))}
+	r := result{Check: "members", Value: floatPtr(len(names)), Warning: "0", Message: fmt.Sprintf("%d alive, %d failed", up, len(names))}
 	if len(names) > 0 {
 		r.Status = warning
 		r.Message += ": " + strings.Join(names, ", ")
 	}
-	if len(off) > 0 {
-		slices.Sort(off)
-		r.Message += "; off for maintenance: " + health.FormatNames(off)
+	if len(inMaintenance) > 0 {
+		slices.Sort(inMaintenance)
+		r.Message += "; off for maintenance: " + health.FormatNames(inMaintenance)
 	}
-	if len(shared) > 0 {
+	if len(nameConflicts) > 0 {
 		r.Status = warning
-		r.Message += "; two agents have the name " + health.FormatNames(shared)
+		r.Message += "; two agents have the name " + health.FormatNames(nameConflicts)
 	}
 	// Gossip needs neither a leader nor the catalog.
 	hidden := health.Gaps{Visibility: health.Visibility{NodesHidden: gaps.NodesHidden}, Error: gaps.Error}
@@ -443,11 +442,11 @@ func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, 
 	return r
 }
 
-func checkService(client *api.Client, q *api.QueryOptions, w wanted, gaps health.Gaps) result {
+func checkService(client *api.Client, q *api.QueryOptions, w serviceThresholds, gaps health.Gaps) result {
 	name := "service/" + w.name
 	instances, _, err := client.Health().Service(w.name, "", false, q)
 	if err != nil {
-		return notKnown(name, err)
+		return unknownResult(name, err)
 	}
 	passing := 0
 	for _, i := range instances {
@@ -456,7 +455,7 @@ func checkService(client *api.Client, q *api.QueryOptions, w wanted, gaps health
 		}
 	}
 	r := result{
-		Check: name, Value: number(passing), Warning: fmt.Sprintf("%d:", w.warning), Critical: fmt.Sprintf("%d:", w.critical),
+		Check: name, Value: floatPtr(passing), Warning: fmt.Sprintf("%d:", w.warning), Critical: fmt.Sprintf("%d:", w.critical),
 		Message: fmt.Sprintf("%d of %d instances passing", passing, len(instances)),
 	}
 	switch {

@@ -8,23 +8,23 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type answers = map[string]clitest.Answer
+type responses = map[string]clitest.Answer
 
 const (
-	three = `[{"Name":"s1","Status":1,"Tags":{"role":"consul","id":"i1"}},{"Name":"s2","Status":1,"Tags":{"role":"consul","id":"i2"}},{"Name":"s3","Status":1,"Tags":{"role":"consul","id":"i3"}}]`
-	web   = `[{"Node":{"Node":"n"},"Service":{"ID":"w1"},"Checks":[{"Status":"passing"}]},{"Node":{"Node":"n"},"Service":{"ID":"w2"},"Checks":[{"Status":"critical"}]}]`
+	threeMembers = `[{"Name":"s1","Status":1,"Tags":{"role":"consul","id":"i1"}},{"Name":"s2","Status":1,"Tags":{"role":"consul","id":"i2"}},{"Name":"s3","Status":1,"Tags":{"role":"consul","id":"i3"}}]`
+	webInstances = `[{"Node":{"Node":"n"},"Service":{"ID":"w1"},"Checks":[{"Status":"passing"}]},{"Node":{"Node":"n"},"Service":{"ID":"w2"},"Checks":[{"Status":"critical"}]}]`
 )
 
-func raft(second string) string {
+func raftConfigJSON(secondIndex string) string {
 	return `{"Servers":[{"ID":"i1","Node":"s1","Leader":true,"Voter":true,"LastIndex":20000},` +
-		`{"ID":"i2","Node":"s2","Voter":true,"LastIndex":` + second + `},{"ID":"i3","Node":"s3","Voter":true,"LastIndex":20000}]}`
+		`{"ID":"i2","Node":"s2","Voter":true,"LastIndex":` + secondIndex + `},{"ID":"i3","Node":"s3","Voter":true,"LastIndex":20000}]}`
 }
 
-// cluster returns the responses of a cluster with three servers; stale is the query parameter used
+// clusterResponses returns the responses of a cluster with three servers; stale is the query parameter used
 // without a leader.
-func cluster(leader, members, raft string) answers {
-	m := answers{
-		"GET /v1/status/leader": {Body: `"` + leader + `"`}, "GET /v1/health/service/web": {Body: web},
+func clusterResponses(leader, members, raft string) responses {
+	m := responses{
+		"GET /v1/status/leader": {Body: `"` + leader + `"`}, "GET /v1/health/service/web": {Body: webInstances},
 		"GET /v1/health/state/critical?stale=": {Body: "[]"},
 	}
 	stale := ""
@@ -36,21 +36,20 @@ func cluster(leader, members, raft string) answers {
 	return m
 }
 
-// with returns a copy of the responses with some of them replaced.
-func with(a, change answers) answers {
+func withOverrides(a, overrides responses) responses {
 	a = maps.Clone(a)
-	maps.Copy(a, change)
+	maps.Copy(a, overrides)
 	return a
 }
 
 func TestCheck(t *testing.T) {
-	healthy := cluster("10.0.0.1:8300", three, raft("19990"))
-	oneFailed := strings.Replace(three, `"s3","Status":1`, `"s3","Status":4`, 1)
+	healthy := clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("19990"))
+	oneFailed := strings.Replace(threeMembers, `"s3","Status":1`, `"s3","Status":4`, 1)
 	twoFailed := strings.Replace(oneFailed, `"s2","Status":1`, `"s2","Status":4`, 1)
-	ended := strings.Replace(raft("0"), `"i3","Node":"s3","Voter":true,"LastIndex":20000`, `"i3","Node":"s3","Voter":true,"LastIndex":0`, 1)
-	removed := cluster("10.0.0.1:8300", strings.ReplaceAll(strings.Replace(three, `"s3","Status":1`, `"s3","Status":3`, 1), `"id"`, `"expect":"3","id"`),
+	twoDown := strings.Replace(raftConfigJSON("0"), `"i3","Node":"s3","Voter":true,"LastIndex":20000`, `"i3","Node":"s3","Voter":true,"LastIndex":0`, 1)
+	removed := clusterResponses("10.0.0.1:8300", strings.ReplaceAll(strings.Replace(threeMembers, `"s3","Status":1`, `"s3","Status":3`, 1), `"id"`, `"expect":"3","id"`),
 		`{"Servers":[{"ID":"i1","Node":"s1","Leader":true,"Voter":true,"LastIndex":9},{"ID":"i2","Node":"s2","Voter":true,"LastIndex":9}]}`)
-	sick := answers{
+	unhealthy := responses{
 		"GET /v1/health/state/critical?stale=": {Body: `[{"Node":"n1","CheckID":"web","ServiceID":"web","ServiceName":"web","Output":"dial tcp 10.0.0.9:80: connect: connection refused"},{"Node":"n2","CheckID":"_node_maintenance"}]`},
 		"GET /v1/ctl/services?stale=":          {Body: `[{"Name":"web","Critical":1}]`},
 		"GET /v1/ctl/critical?stale=":          {Body: `[{"Node":"n1","CheckID":"web","Seconds":245}]`},
@@ -67,7 +66,7 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			Name: "a failing sidecar proxy is mentioned", Args: "check -cluster -service web",
-			Answers: with(healthy, answers{"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[{"ServiceID":"p","Status":"critical"}]}]`}}),
+			Answers: withOverrides(healthy, responses{"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[{"ServiceID":"p","Status":"critical"}]}]`}}),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\n" +
 				"OK        service/web: 1 of 2 instances passing; 1 of 1 sidecar proxies failing, see `ctl why web`\nOK\n",
 		},
@@ -76,46 +75,46 @@ func TestCheck(t *testing.T) {
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nCRITICAL  service/web: 1 of 2 instances passing\nCRITICAL\n",
 		},
 		{
-			Name: "one server less is a warning", Args: "check", Code: 1, Answers: cluster("10.0.0.1:8300", oneFailed, raft("20000")),
+			Name: "one server less is a warning", Args: "check", Code: 1, Answers: clusterResponses("10.0.0.1:8300", oneFailed, raftConfigJSON("20000")),
 			Out: "OK        leader: 10.0.0.1:8300\nWARNING   servers: 2 of 3 servers, none may fail; missing: s3\n" +
 				"OK        gap: no server is behind the leader\nWARNING   members: 2 alive, 1 failed: s3\nOK        services: no check fails\nWARNING\n",
 		},
 		{
-			Name: "a server that has just failed is missing before gossip reports it", Args: "check -tolerance 1", Code: 1, Answers: cluster("10.0.0.1:8300", three, raft("0")),
+			Name: "a server that has just failed is missing before gossip reports it", Args: "check -tolerance 1", Code: 1, Answers: clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("0")),
 			Out: "OK        leader: 10.0.0.1:8300\nWARNING   servers: 2 of 3 servers, none may fail; missing: s2\n" +
 				"OK        gap: no server is behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nWARNING\n",
 		},
 		{
 			Name: "where no server tells its index gossip decides", Args: "check -tolerance 1", Code: 3,
-			Answers: cluster("10.0.0.1:8300", three, strings.ReplaceAll(raft("0"), "20000", "0")),
+			Answers: clusterResponses("10.0.0.1:8300", threeMembers, strings.ReplaceAll(raftConfigJSON("0"), "20000", "0")),
 			Out: "OK        leader: 10.0.0.1:8300\nOK        servers: 3 of 3 servers, 1 may fail\n" +
 				"UNKNOWN   gap: the agent does not report the indexes of servers\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nUNKNOWN\n",
 		},
 		{
-			Name: "without a tolerance; a failed member still counts", Args: "check -tolerance 0", Code: 1, Answers: cluster("10.0.0.1:8300", oneFailed, raft("20000")),
+			Name: "without a tolerance; a failed member still counts", Args: "check -tolerance 0", Code: 1, Answers: clusterResponses("10.0.0.1:8300", oneFailed, raftConfigJSON("20000")),
 			Out: "OK        leader: 10.0.0.1:8300\nOK        servers: 2 of 3 servers, none may fail; missing: s3\n" +
 				"OK        gap: no server is behind the leader\nWARNING   members: 2 alive, 1 failed: s3\nOK        services: no check fails\nWARNING\n",
 		},
 		{
-			Name: "no leader and no quorum", Args: "check", Code: 2, Answers: cluster("", twoFailed, raft("0")),
+			Name: "no leader and no quorum", Args: "check", Code: 2, Answers: clusterResponses("", twoFailed, raftConfigJSON("0")),
 			Out: "CRITICAL  leader: the cluster has no leader\nCRITICAL  servers: no quorum: 1 of 3 servers, 2 needed; missing: s2, s3\n" +
 				"WARNING   members: 1 alive, 2 failed: s2, s3\nUNKNOWN   services: the data is stale: the cluster has no leader\nCRITICAL\n",
 		},
 		{
 			Name: "two servers ended a moment ago: neither gossip nor the agent knows it", Args: "check", Code: 2,
-			Answers: with(cluster("10.0.0.1:8300", strings.Replace(three, `"Status":1,"Tags":{`, `"Addr":"10.0.0.1","Status":1,"Tags":{"port":"8300",`, 1), ended), answers{
-				"GET /v1/operator/raft/configuration?stale=": {Body: ended},
+			Answers: withOverrides(clusterResponses("10.0.0.1:8300", strings.Replace(threeMembers, `"Status":1,"Tags":{`, `"Addr":"10.0.0.1","Status":1,"Tags":{"port":"8300",`, 1), twoDown), responses{
+				"GET /v1/operator/raft/configuration?stale=": {Body: twoDown},
 			}),
 			Out: "CRITICAL  leader: the leader s1 (10.0.0.1:8300) has no quorum\nCRITICAL  servers: no quorum: 1 of 3 servers, 2 needed; missing: s2, s3\n" +
 				"OK        members: 3 alive, 0 failed\nUNKNOWN   services: the data is stale: the cluster has no leader\nCRITICAL\n",
 		},
 		{
-			Name: "a service without a healthy instance, and a node in maintenance", Args: "check", Code: 2, Answers: with(healthy, sick),
+			Name: "a service without a healthy instance, and a node in maintenance", Args: "check", Code: 2, Answers: withOverrides(healthy, unhealthy),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\n" +
 				"CRITICAL  services: web has no healthy instance, 1 check fails; web on n1: connection refused for 4 min; in maintenance: n2\nCRITICAL\n",
 		},
 		{
-			Name: "the same, where services do not count", Args: "check -cluster", Answers: with(healthy, sick),
+			Name: "the same, where services do not count", Args: "check -cluster", Answers: withOverrides(healthy, unhealthy),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK\n",
 		},
 		{
@@ -125,8 +124,8 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			Name: "the leader has just ended, and the agent still reports it", Args: "check", Code: 1,
-			Answers: with(cluster("10.0.0.2:8300", three, `{"Servers":[{"ID":"i1","Node":"s1","Address":"10.0.0.1:8300","Leader":true,"Voter":true,"LastIndex":9},`+
-				`{"ID":"i2","Node":"s2","Address":"10.0.0.2:8300","Voter":true},{"ID":"i3","Node":"s3","Voter":true,"LastIndex":9}]}`), answers{
+			Answers: withOverrides(clusterResponses("10.0.0.2:8300", threeMembers, `{"Servers":[{"ID":"i1","Node":"s1","Address":"10.0.0.1:8300","Leader":true,"Voter":true,"LastIndex":9},`+
+				`{"ID":"i2","Node":"s2","Address":"10.0.0.2:8300","Voter":true},{"ID":"i3","Node":"s3","Voter":true,"LastIndex":9}]}`), responses{
 				"GET /v1/ctl/changes?kind=member%2Cleader": {Body: `{"Now":"2026-01-31T08:00:08Z","Changes":[{"Time":"2026-01-31T08:00:02Z","Kind":"leader","Node":"s2","Before":"leader"},` +
 					`{"Time":"2026-01-31T08:00:03Z","Kind":"leader","Node":"s1","After":"leader"}]}`},
 			}),
@@ -135,15 +134,15 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			Name: "a server is back, but has no vote yet", Args: "check", Code: 1,
-			Answers: cluster("10.0.0.1:8300", strings.ReplaceAll(three, `"id"`, `"expect":"3","id"`),
+			Answers: clusterResponses("10.0.0.1:8300", strings.ReplaceAll(threeMembers, `"id"`, `"expect":"3","id"`),
 				`{"Servers":[{"ID":"i1","Node":"s1","Leader":true,"Voter":true,"LastIndex":9},{"ID":"i2","Node":"s2","Voter":true,"LastIndex":9},{"ID":"i3","Node":"s3","LastIndex":9}]}`),
 			Out: "OK        leader: 10.0.0.1:8300\nWARNING   servers: 2 of 3 servers, none may fail; without a vote yet: s3\n" +
 				"OK        gap: no server is behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nWARNING\n",
 		},
 		{
 			Name: "a node is off for maintenance, and two agents have one name", Args: "check", Code: 1,
-			Answers: with(healthy, answers{
-				"GET /v1/agent/members":                {Body: strings.Replace(three, "[", `[{"Name":"c1","Status":4},{"Name":"c2","Status":1},`, 1)},
+			Answers: withOverrides(healthy, responses{
+				"GET /v1/agent/members":                {Body: strings.Replace(threeMembers, "[", `[{"Name":"c1","Status":4},{"Name":"c2","Status":1},`, 1)},
 				"GET /v1/health/state/critical?stale=": {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`},
 				"GET /v1/ctl/services?stale=":          {Body: "[]"},
 				"GET /v1/ctl/diagnose?member=-": {Body: `{"Gossip":{"NameConflicts":[{"Name":"c2","Holder":"10.0.0.5:8301","Refused":"10.0.0.6:8301","SecondsAgo":4},` +
@@ -155,12 +154,12 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			Name: "and the operator has set two", Args: "check",
-			Answers: with(removed, answers{"GET /v1/operator/autopilot/configuration?stale=": {Body: `{"MinQuorum":2}`}}),
+			Answers: withOverrides(removed, responses{"GET /v1/operator/autopilot/configuration?stale=": {Body: `{"MinQuorum":2}`}}),
 			Out: "OK        leader: 10.0.0.1:8300\nOK        servers: 2 of 2 servers, none may fail\n" +
 				"OK        gap: no server is behind the leader\nOK        members: 2 alive, 0 failed\nOK        services: no check fails\nOK\n",
 		},
 		{
-			Name: "a server far behind", Args: "check -format nagios", Code: 2, Answers: cluster("10.0.0.1:8300", three, raft("10000")),
+			Name: "a server far behind", Args: "check -format nagios", Code: 2, Answers: clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("10000")),
 			Out: "CTL CRITICAL - gap: s2 is 10000 entries behind the leader | 'leader'=1;;1: 'servers'=1;1:;0: 'gap'=10000;1000;10000 'members'=0;0; 'services'=0;0;\n" +
 				"OK: leader: 10.0.0.1:8300\nOK: servers: 3 of 3 servers, 1 may fail\nCRITICAL: gap: s2 is 10000 entries behind the leader\nOK: members: 3 alive, 0 failed\nOK: services: no check fails\n",
 		},
@@ -171,13 +170,13 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			Name: "recent snapshots", Args: "check -format nagios -cluster",
-			Answers: with(healthy, answers{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":9000,"Age":720.4}`}}),
+			Answers: withOverrides(healthy, responses{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":9000,"Age":720.4}`}}),
 			Out: "CTL OK - 5 checks passed | 'leader'=1;;1: 'servers'=1;1:;0: 'gap'=10;1000;10000 'members'=0;0; 'snapshots'=720;7200;\n" +
 				"OK: leader: 10.0.0.1:8300\nOK: servers: 3 of 3 servers, 1 may fail\nOK: gap: s2 is 10 entries behind the leader\nOK: members: 3 alive, 0 failed\nOK: snapshots: the last one was saved 12m0s ago\n",
 		},
 		{
 			Name: "snapshots that fail", Args: "check -cluster", Code: 1,
-			Answers: with(healthy, answers{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":90,"Error":"disk full"}`}}),
+			Answers: withOverrides(healthy, responses{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":90,"Error":"disk full"}`}}),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\n" +
 				"WARNING   snapshots: the last attempt failed, and none has been saved yet: disk full\nWARNING\n",
 		},
@@ -216,8 +215,8 @@ ctl_check_overall 1
 		},
 		{
 			Name: "data without read permission is unknown, not ok", Args: "check", Code: 3,
-			Answers: answers{
-				"GET /v1/status/leader": {Body: `"10.0.0.1:8300"`}, "GET /v1/agent/members": {Body: three},
+			Answers: responses{
+				"GET /v1/status/leader": {Body: `"10.0.0.1:8300"`}, "GET /v1/agent/members": {Body: threeMembers},
 				"GET /v1/operator/raft/configuration":  {Status: 403, Body: "Permission denied"},
 				"GET /v1/health/state/critical?stale=": {Body: "[]"},
 			},
@@ -235,7 +234,7 @@ ctl_check_overall 1
 }
 
 func TestJSON(t *testing.T) {
-	agent := clitest.NewAgent(t, cluster("10.0.0.1:8300", three, raft("20000")))
+	agent := clitest.NewAgent(t, clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("20000")))
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"check", "-o", "json"}, Agent: agent})
 	for _, text := range []string{"\"Status\": \"OK\",\n    \"Code\": 0,", "\"Check\": \"servers\",\n            \"Status\": \"OK\",", "\"Value\": 1,\n            \"Warning\": \"1:\",\n            \"Critical\": \"0:\""} {
 		if !strings.Contains(got.Out, text) {
@@ -251,11 +250,11 @@ func TestUnreachableIsUnknown(t *testing.T) {
 	}
 }
 
-func TestTextOfOthersDoesNotBreakTheFormats(t *testing.T) {
-	if got := oneLine("a|b\nc"); got != "a/b c" {
+func TestUntrustedTextIsEscaped(t *testing.T) {
+	if got := sanitizeLine("a|b\nc"); got != "a/b c" {
 		t.Errorf("got %q", got)
 	}
-	if got := label("a\"\\\n"); got != `a\"\\\n` {
+	if got := escapeLabelValue("a\"\\\n"); got != `a\"\\\n` {
 		t.Errorf("got %q", got)
 	}
 }

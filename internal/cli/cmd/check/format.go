@@ -17,9 +17,11 @@ const (
 	formatJSON       = "json"
 )
 
-func formats() []string { return []string{formatText, formatNagios, formatPrometheus, formatJSON} }
+func outputFormats() []string {
+	return []string{formatText, formatNagios, formatPrometheus, formatJSON}
+}
 
-func (o *options) write(overall health.Level, results []result) error {
+func (o *options) printResults(overall health.Level, results []result) error {
 	var b strings.Builder
 	document := struct {
 		Status health.Level
@@ -37,7 +39,7 @@ func (o *options) write(overall health.Level, results []result) error {
 		return cli.WriteJSON(o.f.Streams.Out, document)
 	default:
 		for _, r := range results {
-			fmt.Fprintf(&b, "%-8s  %s: %s\n", r.Status, r.Check, oneLine(r.Message))
+			fmt.Fprintf(&b, "%-8s  %s: %s\n", r.Status, r.Check, sanitizeLine(r.Message))
 		}
 		fmt.Fprintf(&b, "%s\n", overall)
 	}
@@ -45,47 +47,47 @@ func (o *options) write(overall health.Level, results []result) error {
 	return err
 }
 
-// oneLine removes characters from text that would end the line or start the performance data.
-func oneLine(text string) string {
+// sanitizeLine replaces the characters that would break the line or start the performance data.
+func sanitizeLine(text string) string {
 	return strings.NewReplacer("\n", " ", "\r", " ", "|", "/").Replace(strings.TrimSpace(text))
 }
 
-// writeNagios writes the output of a plugin: one line with the problems, or that there are none,
-// and the performance data; then a line for every check.
+// writeNagios writes plugin output: a summary line with the problems, if any, and the performance data, then one line
+// per check.
 func writeNagios(w io.Writer, overall health.Level, results []result) {
-	var wrong, perf []string
+	var problems, perf []string
 	for _, r := range results {
 		if r.Status != ok {
-			wrong = append(wrong, r.Check+": "+oneLine(r.Message))
+			problems = append(problems, r.Check+": "+sanitizeLine(r.Message))
 		}
 		if r.Value != nil {
 			label := strings.NewReplacer("'", "''", "=", "_").Replace(r.Check)
-			perf = append(perf, fmt.Sprintf("'%s'=%s;%s;%s", label, decimal(*r.Value), r.Warning, r.Critical))
+			perf = append(perf, fmt.Sprintf("'%s'=%s;%s;%s", label, formatFloat(*r.Value), r.Warning, r.Critical))
 		}
 	}
-	text := strings.Join(wrong, "; ")
+	text := strings.Join(problems, "; ")
 	if text == "" {
 		text = fmt.Sprintf("%d checks passed", len(results))
 	}
 	fmt.Fprintf(w, "CTL %s - %s | %s\n", overall, text, strings.Join(perf, " "))
 	for _, r := range results {
-		fmt.Fprintf(w, "%s: %s: %s\n", r.Status, r.Check, oneLine(r.Message))
+		fmt.Fprintf(w, "%s: %s: %s\n", r.Status, r.Check, sanitizeLine(r.Message))
 	}
 }
 
-func decimal(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+func formatFloat(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
 func writePrometheus(w io.Writer, overall health.Level, results []result) {
 	fmt.Fprintln(w, "# HELP ctl_check_status State of a check: 0 ok, 1 warning, 2 critical, 3 unknown.")
 	fmt.Fprintln(w, "# TYPE ctl_check_status gauge")
 	for _, r := range results {
-		fmt.Fprintf(w, "ctl_check_status{check=\"%s\"} %d\n", label(r.Check), r.Status)
+		fmt.Fprintf(w, "ctl_check_status{check=\"%s\"} %d\n", escapeLabelValue(r.Check), r.Status)
 	}
 	fmt.Fprintln(w, "# HELP ctl_check_value Measured value of a check: servers that may fail, entries behind, failed members, failing checks, passing instances, seconds since the last snapshot.")
 	fmt.Fprintln(w, "# TYPE ctl_check_value gauge")
 	for _, r := range results {
 		if r.Value != nil {
-			fmt.Fprintf(w, "ctl_check_value{check=\"%s\"} %s\n", label(r.Check), decimal(*r.Value))
+			fmt.Fprintf(w, "ctl_check_value{check=\"%s\"} %s\n", escapeLabelValue(r.Check), formatFloat(*r.Value))
 		}
 	}
 	fmt.Fprintln(w, "# HELP ctl_check_overall The worst state of all checks, in which unknown is less than critical.")
@@ -93,7 +95,7 @@ func writePrometheus(w io.Writer, overall health.Level, results []result) {
 	fmt.Fprintf(w, "ctl_check_overall %d\n", overall)
 }
 
-// label escapes the value of a label.
-func label(text string) string {
+// escapeLabelValue escapes a Prometheus label value.
+func escapeLabelValue(text string) string {
 	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(text)
 }

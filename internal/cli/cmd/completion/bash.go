@@ -8,31 +8,31 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// writeBash writes cobra's completion script, modified so that it needs only bash. The original
+// writeBashScript writes cobra's completion script, modified so that it needs only bash. The original
 // calls functions of the package bash-completion; the modified one uses them only if they are
 // defined.
-func writeBash(root *cobra.Command, w io.Writer) error {
+func writeBashScript(root *cobra.Command, w io.Writer) error {
 	var b bytes.Buffer
 	if err := root.GenBashCompletionV2(&b, true); err != nil {
 		return err
 	}
 	script := b.Bytes()
-	for _, change := range []struct{ old, now string }{
+	for _, change := range []struct{ old, replacement string }{
 		{"    _get_comp_words_by_ref \"$@\" cur prev words cword\n", "    __ctl_words \"$@\"\n"},
 		{"_filedir", "__ctl_filedir"},
 	} {
 		if !bytes.Contains(script, []byte(change.old)) {
 			return errors.New("cobra's bash script has changed; it no longer contains " + change.old)
 		}
-		script = bytes.ReplaceAll(script, []byte(change.old), []byte(change.now))
+		script = bytes.ReplaceAll(script, []byte(change.old), []byte(change.replacement))
 	}
-	_, err := w.Write(append([]byte(withoutPackage), script...))
+	_, err := w.Write(append([]byte(bashCompletionShim), script...))
 	return err
 }
 
-// withoutPackage replaces the functions of bash-completion. Bash splits words at = and :, which are
-// part of words here, and the last word ends at the cursor.
-const withoutPackage = `# Functions of the package bash-completion, or what is needed of them.
+// bashCompletionShim stands in for the bash-completion functions. It rejoins words that bash split at = and :, and
+// truncates the current word at the cursor.
+const bashCompletionShim = `# Functions of the package bash-completion, or what is needed of them.
 __ctl_words()
 {
     if declare -F _get_comp_words_by_ref >/dev/null 2>&1; then

@@ -11,18 +11,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-// TestWordsWithoutThePackage checks how words that bash has split are joined again. Words are given
+// TestWordSplittingWithoutBashCompletion checks how words that bash has split are joined again. Words are given
 // as in COMP_WORDS, separated by slashes; | is the cursor.
-func TestWordsWithoutThePackage(t *testing.T) {
+func TestWordSplittingWithoutBashCompletion(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Fatal(err)
 	}
 	script := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"completion", "bash"}}).Out
 	for _, c := range []struct {
-		name, line, broken string
-		at                 string // COMP_CWORD
-		want               string // words up to the cursor's, cur, prev
+		name, line, compWords string
+		compCword             string // COMP_CWORD
+		want                  string // words up to the cursor, cur, prev
 	}{
 		{"a command", "ctl mem|", "ctl/mem", "1", "ctl/mem cur=mem prev=ctl"},
 		{"a new word", "ctl kv |", "ctl/kv/", "2", "ctl/kv/ cur= prev=kv"},
@@ -39,7 +39,7 @@ func TestWordsWithoutThePackage(t *testing.T) {
 			t.Parallel()
 			before, after, _ := strings.Cut(c.line, "|")
 			slash := strings.NewReplacer(`\/`, "\x00")
-			words := strings.Split(slash.Replace(c.broken), "/")
+			words := strings.Split(slash.Replace(c.compWords), "/")
 			for i, w := range words {
 				words[i] = strings.ReplaceAll(w, "\x00", "/")
 			}
@@ -47,7 +47,7 @@ func TestWordsWithoutThePackage(t *testing.T) {
 COMP_LINE=$1 COMP_POINT=$2 COMP_CWORD=$3 COMP_WORDS=("${@:4}")
 __ctl_words -n =:
 words=("${words[@]:0:$cword+1}")
-IFS=/; printf '%s cur=%s prev=%s' "${words[*]}" "$cur" "$prev"`, "bash", before + after, strconv.Itoa(len(before)), c.at}, words...)...)
+IFS=/; printf '%s cur=%s prev=%s' "${words[*]}" "$cur" "$prev"`, "bash", before + after, strconv.Itoa(len(before)), c.compCword}, words...)...)
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v: %s", err, out)

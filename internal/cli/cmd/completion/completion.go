@@ -1,4 +1,4 @@
-// Package completion holds the command that writes completion scripts.
+// Package completion implements `ctl completion`, which writes shell completion scripts.
 package completion
 
 import (
@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl completion`. The scripts call this program for completions, so they need
-// not be regenerated when commands change.
+// NewCommand returns `ctl completion`. The scripts call the binary for completions, so they need not be regenerated
+// when commands change.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	scripts := map[string]func(*cobra.Command, io.Writer) error{
-		"bash":       writeBash,
+		"bash":       writeBashScript,
 		"zsh":        func(root *cobra.Command, w io.Writer) error { return root.GenZshCompletion(w) },
 		"fish":       func(root *cobra.Command, w io.Writer) error { return root.GenFishCompletion(w, true) },
 		"powershell": func(root *cobra.Command, w io.Writer) error { return root.GenPowerShellCompletionWithDesc(w) },

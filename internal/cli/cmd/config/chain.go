@@ -14,28 +14,28 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// destination is a row of the table: where some of the calls go.
+// destination is a table row: the target of a share of the traffic.
 type destination struct {
-	// Requests describes the requests, by the rules of a router.
+	// Requests describes the requests that a router's route matches.
 	Requests string
-	// Percent is the share of those requests, by the rules of a splitter.
+	// Percent is the share of those requests that a splitter assigns.
 	Percent float32
 	Target  string
 	// Failover lists the targets that replace an unhealthy one, in order.
 	Failover []string
 }
 
-var destinations = cli.View[destination]{
+var destinationsView = cli.View[destination]{
 	Columns: []cli.Column[destination]{
 		{Name: "Requests", Value: func(d destination) string { return d.Requests }},
-		{Name: "Percent", Value: func(d destination) string { return percent(d.Percent) }},
+		{Name: "Percent", Value: func(d destination) string { return formatPercent(d.Percent) }},
 		{Name: "Target", Value: func(d destination) string { return d.Target }},
 		{Name: "Failover", Value: func(d destination) string { return strings.Join(d.Failover, "; ") }},
 	},
 	Name: func(d destination) string { return d.Target },
 }
 
-func newChain(f *cli.Factory) *cobra.Command {
+func newChainCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -61,7 +61,7 @@ ctl config chain -o json web`,
 				return err
 			}
 			key := func(d destination) string { return d.Requests + "\x00" + d.Target }
-			_, err := cli.ReadDocument(cmd.Context(), watch, destinations, key, func(q *api.QueryOptions) (cli.Document[destination], *api.QueryMeta, error) {
+			_, err := cli.ReadDocument(cmd.Context(), watch, destinationsView, key, func(q *api.QueryOptions) (cli.Document[destination], *api.QueryMeta, error) {
 				return readChain(conn, args[0], q)
 			})
 			return err
@@ -74,77 +74,77 @@ ctl config chain -o json web`,
 	return cmd
 }
 
-// chain is a discovery chain with the subsets to which no instance belongs.
+// chain is a discovery chain annotated with its empty subsets.
 type chain struct {
 	discochain.Chain
-	// empty contains the reason for each of these subsets, by the key of its target.
-	empty map[string]string
+	// emptySubsets maps a target key to the reason why its subset is empty.
+	emptySubsets map[string]string
 }
 
-// findEmpty finds the subsets whose filters select no instance although the service has some. It does not report errors:
-// the chain is complete without this, and another datacenter may be out of reach.
-func (c *chain) findEmpty(conn *cli.Conn, q *api.QueryOptions) {
-	c.empty = map[string]string{}
+// findEmptySubsets records the subsets whose filters match none of the service's instances, if it has any. Errors are
+// ignored: the annotation is optional, and another datacenter may be unreachable.
+func (c *chain) findEmptySubsets(conn *cli.Conn, q *api.QueryOptions) {
+	c.emptySubsets = map[string]string{}
 	for key, t := range c.Targets {
 		if t.Subset.Filter == "" || t.Peer != "" {
 			continue
 		}
-		find := func(filter string) (found bool, err error) {
-			now := *q
-			now.WaitIndex, now.Filter = 0, filter
+		hasInstances := func(filter string) (found bool, err error) {
+			opts := *q
+			opts.WaitIndex, opts.Filter = 0, filter
 			if t.Datacenter != c.Datacenter {
-				now.Datacenter = t.Datacenter
+				opts.Datacenter = t.Datacenter
 			}
 			var instances []struct{}
-			meta, err := conn.QueryJSON("/v1/health/service/"+url.PathEscape(t.Service), &now, &instances)
+			meta, err := conn.QueryJSON("/v1/health/service/"+url.PathEscape(t.Service), &opts, &instances)
 			if err != nil {
 				return false, err
 			}
 			return len(instances) > 0 || meta.ResultsFilteredByACLs, nil
 		}
-		selects, refused := find(t.Subset.Filter)
-		if selects {
+		matched, filterErr := hasInstances(t.Subset.Filter)
+		if matched {
 			continue
 		}
-		exists, err := find("")
+		exists, err := hasInstances("")
 		switch {
 		case err != nil: // the filter is not the reason
-		case refused != nil:
-			c.empty[key] = "with an invalid filter"
+		case filterErr != nil:
+			c.emptySubsets[key] = "with an invalid filter"
 		case exists:
-			c.empty[key] = "which selects no instance"
+			c.emptySubsets[key] = "which selects no instance"
 		}
 	}
 }
 
 // readChain returns the discovery chain of a service.
 func readChain(conn *cli.Conn, service string, q *api.QueryOptions) (cli.Document[destination], *api.QueryMeta, error) {
-	var answer struct{ Chain chain }
-	meta, err := conn.QueryJSON("/v1/discovery-chain/"+url.PathEscape(service), q, &answer)
+	var resp struct{ Chain chain }
+	meta, err := conn.QueryJSON("/v1/discovery-chain/"+url.PathEscape(service), q, &resp)
 	if err != nil {
 		return cli.Document[destination]{}, nil, cli.Failf("Error reading the discovery chain of service %q: %w", service, err)
 	}
-	c := &answer.Chain
-	c.findEmpty(conn, q)
-	rules, rows := rulesOf(c), []destination(nil)
+	c := &resp.Chain
+	c.findEmptySubsets(conn, q)
+	rules, rows := destinationsByRoute(c), []destination(nil)
 	for _, r := range rules {
 		rows = append(rows, r...)
 	}
 	return cli.Document[destination]{JSON: c.Chain, Rows: rows, Text: func(w io.Writer) error {
-		branch{text: fmt.Sprintf("%s (%s)", c.ServiceName, c.Protocol), children: tree(rules)}.draw(w, "", "")
+		treeNode{text: fmt.Sprintf("%s (%s)", c.ServiceName, c.Protocol), children: buildRouteTree(rules)}.writeTree(w, "", "")
 		return nil
 	}}, meta, nil
 }
 
-// rulesOf returns the destinations of a chain for each route, or one list if it has no router.
-func rulesOf(c *chain) [][]destination {
+// destinationsByRoute returns the destinations of a chain for each route, or one list if it has no router.
+func destinationsByRoute(c *chain) [][]destination {
 	var rules [][]destination
 	for _, r := range c.Rules() {
 		var list []destination
 		for _, s := range r.Shares {
-			d := destination{Requests: r.Requests, Percent: s.Percent, Target: nameOf(c, s.Targets[0])}
+			d := destination{Requests: r.Requests, Percent: s.Percent, Target: describeTarget(c, s.Targets[0])}
 			for _, t := range s.Targets[1:] {
-				d.Failover = append(d.Failover, nameOf(c, t))
+				d.Failover = append(d.Failover, describeTarget(c, t))
 			}
 			list = append(list, d)
 		}
@@ -153,15 +153,15 @@ func rulesOf(c *chain) [][]destination {
 	return rules
 }
 
-// nameOf returns the service of a target, with what distinguishes its instances: web (subset v1, datacenter dc2).
-func nameOf(c *chain, key string) string {
+// describeTarget returns a target's service with its qualifiers, such as "web (subset v1, datacenter dc2)".
+func describeTarget(c *chain, key string) string {
 	t := c.Targets[key]
 	if t == nil {
 		return key
 	}
 	var parts []string
 	if t.ServiceSubset != "" {
-		parts = append(parts, strings.TrimSpace("subset "+t.ServiceSubset+" "+c.empty[key]))
+		parts = append(parts, strings.TrimSpace("subset "+t.ServiceSubset+" "+c.emptySubsets[key]))
 	}
 	switch {
 	case t.Peer != "":
@@ -175,26 +175,26 @@ func nameOf(c *chain, key string) string {
 	return t.Service + " (" + strings.Join(parts, ", ") + ")"
 }
 
-func percent(p float32) string { return strconv.FormatFloat(float64(p), 'f', -1, 32) + "%" }
+func formatPercent(p float32) string { return strconv.FormatFloat(float64(p), 'f', -1, 32) + "%" }
 
-// branch is a line of a tree, with the lines below it.
-type branch struct {
+// treeNode is a line of a printed tree, with its children.
+type treeNode struct {
 	text     string
-	children []branch
+	children []treeNode
 }
 
-// tree returns the lines below that of the service.
-func tree(rules [][]destination) []branch {
-	var lines []branch
+// buildRouteTree returns the children of the service's root node.
+func buildRouteTree(rules [][]destination) []treeNode {
+	var lines []treeNode
 	for _, rule := range rules {
-		var shares []branch
+		var shares []treeNode
 		for _, d := range rule {
-			line := branch{text: d.Target}
+			line := treeNode{text: d.Target}
 			if d.Percent != 100 {
-				line.text = percent(d.Percent) + ": " + line.text
+				line.text = formatPercent(d.Percent) + ": " + line.text
 			}
 			if len(d.Failover) > 0 {
-				line.children = []branch{{text: "if unhealthy: " + strings.Join(d.Failover, ", then ")}}
+				line.children = []treeNode{{text: "if unhealthy: " + strings.Join(d.Failover, ", then ")}}
 			}
 			shares = append(shares, line)
 		}
@@ -205,21 +205,21 @@ func tree(rules [][]destination) []branch {
 			shares[0].text = rule[0].Requests + ": " + shares[0].text
 			lines = append(lines, shares[0])
 		case len(shares) > 1:
-			lines = append(lines, branch{rule[0].Requests, shares})
+			lines = append(lines, treeNode{rule[0].Requests, shares})
 		}
 	}
 	return lines
 }
 
-// draw writes the branch, with first before its line and rest before the lines below. Write errors are kept by w, which
-// is buffered.
-func (b branch) draw(w io.Writer, first, rest string) {
-	fmt.Fprintln(w, first+b.text)
+// writeTree writes the node's line after prefix and its descendants after childPrefix. w is buffered and retains write
+// errors.
+func (b treeNode) writeTree(w io.Writer, prefix, childPrefix string) {
+	fmt.Fprintln(w, prefix+b.text)
 	for i, c := range b.children {
 		if i == len(b.children)-1 {
-			c.draw(w, rest+"└── ", rest+"    ")
+			c.writeTree(w, childPrefix+"└── ", childPrefix+"    ")
 		} else {
-			c.draw(w, rest+"├── ", rest+"│   ")
+			c.writeTree(w, childPrefix+"├── ", childPrefix+"│   ")
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-// routed is the chain of a router over a splitter, as agents return it.
-const routed = `{"Chain":{"ServiceName":"web","Namespace":"default","Partition":"default","Datacenter":"dc1","Protocol":"http",
+// routedChain is the chain of a router over a splitter, as agents return it.
+const routedChain = `{"Chain":{"ServiceName":"web","Namespace":"default","Partition":"default","Datacenter":"dc1","Protocol":"http",
 "StartNode":"router:web","Nodes":{
 "router:web":{"Type":"router","Name":"web","Routes":[
 {"Definition":{"Match":{"HTTP":{"PathPrefix":"/admin","Methods":["GET","HEAD"],"Header":[{"Name":"beta","Present":true,"Invert":true}]}},"Destination":{"RequestTimeout":"3s","Service":"admin"}},"NextNode":"resolver:admin"},
@@ -26,13 +26,13 @@ const routed = `{"Chain":{"ServiceName":"web","Namespace":"default","Partition":
 "peer":{"ConnectTimeout":"5s","ID":"peer","Service":"web","Peer":"west"}},
 "AutoVirtualIPs":["240.0.0.1"],"ManualVirtualIPs":[]}}`
 
-const direct = `{"Chain":{"ServiceName":"db","Datacenter":"dc1","Default":true,"Protocol":"tcp","StartNode":"resolver:db",
+const directChain = `{"Chain":{"ServiceName":"db","Datacenter":"dc1","Default":true,"Protocol":"tcp","StartNode":"resolver:db",
 "Nodes":{"resolver:db":{"Type":"resolver","Name":"db","Resolver":{"ConnectTimeout":"5s","Default":true,"Target":"db"}}},
 "Targets":{"db":{"ConnectTimeout":"5s","ID":"db","Service":"db","Datacenter":"dc1"}},"AutoVirtualIPs":null,"ManualVirtualIPs":null}}`
 
-// subsets is a chain with four subsets: one with instances, one without, one with an invalid filter, and one of a service
+// subsetsChain is a chain with four subsets: one with instances, one without, one with an invalid filter, and one of a service
 // that has no instances.
-const subsets = `{"Chain":{"ServiceName":"web","Datacenter":"dc1","Protocol":"http","StartNode":"splitter:web","Nodes":{
+const subsetsChain = `{"Chain":{"ServiceName":"web","Datacenter":"dc1","Protocol":"http","StartNode":"splitter:web","Nodes":{
 "splitter:web":{"Type":"splitter","Splits":[{"Weight":70,"NextNode":"1"},{"Weight":10,"NextNode":"2"},{"Weight":10,"NextNode":"3"},{"Weight":10,"NextNode":"4"}]},
 "1":{"Type":"resolver","Resolver":{"Target":"v1"}},"2":{"Type":"resolver","Resolver":{"Target":"v2"}},
 "3":{"Type":"resolver","Resolver":{"Target":"v3"}},"4":{"Type":"resolver","Resolver":{"Target":"v4"}}},
@@ -44,10 +44,10 @@ const subsets = `{"Chain":{"ServiceName":"web","Datacenter":"dc1","Protocol":"ht
 
 func TestChain(t *testing.T) {
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{
-		"GET /v1/discovery-chain/web":                       {Body: routed},
-		"GET /v1/discovery-chain/db":                        {Body: direct},
+		"GET /v1/discovery-chain/web":                       {Body: routedChain},
+		"GET /v1/discovery-chain/db":                        {Body: directChain},
 		"GET /v1/discovery-chain/loop":                      {Status: 500, Body: "detected circular reference: [a -> a]"},
-		"GET /v1/discovery-chain/subsets":                   {Body: subsets},
+		"GET /v1/discovery-chain/subsets":                   {Body: subsetsChain},
 		"GET /v1/health/service/web?filter=a%3D%3D1":        {Body: "[{}]"},
 		"GET /v1/health/service/web?dc=dc2&filter=a%3D%3D2": {Body: "[]"},
 		"GET /v1/health/service/web?dc=dc2":                 {Body: "[{},{}]"},

@@ -1,7 +1,7 @@
-// Package config holds the commands about configuration entries of the service mesh, and config explain, which shows the
-// source of each setting that commands use.
+// Package config implements the commands for service mesh config entries, and config explain, which shows where each
+// CLI setting comes from.
 //
-// Texts and exit codes follow Consul's command line, which has no explain.
+// Messages and exit codes match Consul's CLI, which has no explain command.
 package config
 
 import (
@@ -10,17 +10,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl config` with its commands.
+// NewCommand returns `ctl config` and its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("config", "Manage the configuration entries of the service mesh", `ctl config write web.hcl
 ctl config list
 ctl config read -kind service-defaults -name web
 ctl config chain web
 ctl config explain`,
-		newWrite(f), newRead(f), newList(f), newDelete(f), newChain(f), newExplain(f))
+		newWriteCommand(f), newReadCommand(f), newListCommand(f), newDeleteCommand(f), newChainCommand(f), newExplainCommand(f))
 }
 
-var explained = cli.View[agentconn.Explained]{
+var explainView = cli.View[agentconn.Explained]{
 	Columns: []cli.Column[agentconn.Explained]{
 		{Name: "Setting", Value: func(e agentconn.Explained) string { return e.Setting }},
 		{Name: "Value", Value: func(e agentconn.Explained) string { return e.Value }},
@@ -29,7 +29,7 @@ var explained = cli.View[agentconn.Explained]{
 	},
 }
 
-func newExplain(f *cli.Factory) *cobra.Command {
+func newExplainCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn *cli.Conn
 		out  *cli.Output
@@ -50,7 +50,7 @@ ctl config explain -o json`,
 			if err != nil {
 				return err
 			}
-			return cli.Show(out, explained, rows)
+			return cli.Show(out, explainView, rows)
 		},
 	}
 	out = f.Output(cmd)

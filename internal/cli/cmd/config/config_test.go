@@ -21,7 +21,7 @@ func TestExplain(t *testing.T) {
 	for _, c := range []struct {
 		name, args string
 		env        map[string]string
-		want       []string // lines, with single blanks
+		want       []string // lines, with whitespace collapsed
 	}{
 		{"context", "", nil, []string{
 			"context prod `ctl context use` protected",

@@ -22,8 +22,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// row is an entry as the agent returns it.
-type row struct {
+// entryRow is an entry as the agent returns it.
+type entryRow struct {
 	Kind, Name  string
 	ModifyIndex uint64
 
@@ -31,8 +31,8 @@ type row struct {
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (r *row) UnmarshalJSON(text []byte) error {
-	type plain row
+func (r *entryRow) UnmarshalJSON(text []byte) error {
+	type plain entryRow
 	if err := json.Unmarshal(text, (*plain)(r)); err != nil {
 		return err
 	}
@@ -44,73 +44,72 @@ func (r *row) UnmarshalJSON(text []byte) error {
 }
 
 // MarshalJSON implements json.Marshaler.
-func (r row) MarshalJSON() ([]byte, error) { return r.json, nil }
+func (r entryRow) MarshalJSON() ([]byte, error) { return r.json, nil }
 
-// title returns the kind and the name of an entry.
-func (r row) title() string { return r.Kind + "/" + r.Name }
+func (r entryRow) kindAndName() string { return r.Kind + "/" + r.Name }
 
-var rowView = cli.View[row]{
+var entriesView = cli.View[entryRow]{
 	Empty:  "No configuration entries",
 	Indent: "    ",
-	Name:   row.title,
-	Columns: []cli.Column[row]{
-		{Name: "Kind", Value: func(r row) string { return r.Kind }},
-		{Name: "Name", Value: func(r row) string { return r.Name }},
-		{Name: "Index", Wide: true, Value: func(r row) string { return strconv.FormatUint(r.ModifyIndex, 10) }},
+	Name:   entryRow.kindAndName,
+	Columns: []cli.Column[entryRow]{
+		{Name: "Kind", Value: func(r entryRow) string { return r.Kind }},
+		{Name: "Name", Value: func(r entryRow) string { return r.Name }},
+		{Name: "Index", Wide: true, Value: func(r entryRow) string { return strconv.FormatUint(r.ModifyIndex, 10) }},
 	},
 }
 
-// cas contains the flags for check-and-set.
-type cas struct {
-	on    bool
-	index uint64
+// casFlags contains the flags for check-and-set.
+type casFlags struct {
+	enabled bool
+	index   uint64
 }
 
-func (c *cas) flags(cmd *cobra.Command, index string) {
-	cmd.Flags().BoolVar(&c.on, "cas", false, "change the entry only if it has the index of -modify-index")
-	cmd.Flags().Uint64Var(&c.index, "modify-index", 0, index)
+func (c *casFlags) addFlags(cmd *cobra.Command, indexUsage string) {
+	cmd.Flags().BoolVar(&c.enabled, "cas", false, "change the entry only if it has the index of -modify-index")
+	cmd.Flags().Uint64Var(&c.index, "modify-index", 0, indexUsage)
 }
 
-func (c *cas) check(cmd *cobra.Command) error {
-	if cmd.Flags().Changed("modify-index") && !c.on {
+func (c *casFlags) validate(cmd *cobra.Command) error {
+	if cmd.Flags().Changed("modify-index") && !c.enabled {
 		return cli.Usagef(cmd, "Cannot specify -modify-index without -cas")
 	}
 	return nil
 }
 
-// selector contains the flags that select one entry.
-type selector struct{ kind, name string }
+// entrySelector contains the flags that select one entry.
+type entrySelector struct{ kind, name string }
 
-func (s *selector) flags(cmd *cobra.Command) {
-	kindFlag(cmd, &s.kind)
+func (s *entrySelector) addFlags(cmd *cobra.Command) {
+	addKindFlag(cmd, &s.kind)
 	cmd.Flags().StringVar(&s.name, "name", "", "`NAME` of the entry")
 }
 
-func kindFlag(cmd *cobra.Command, kind *string) {
+func addKindFlag(cmd *cobra.Command, kind *string) {
 	cmd.Flags().StringVar(kind, "kind", "", "`KIND`, such as service-defaults")
-	// Names are fixed; this fails only for a flag that does not exist.
+	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(entry.Kinds(), cobra.ShellCompDirectiveNoFileComp))
 }
 
-// similarKinds returns the end of an error message with the kinds that are similar to an unknown one, or "".
-func similarKinds(kind string) string {
+// kindSuggestion returns a "did you mean" error suffix for an unknown kind, or "".
+func kindSuggestion(kind string) string {
 	if slices.Contains(entry.Kinds(), kind) {
 		return ""
 	}
 	return suggest.Hint(kind, entry.Kinds())
 }
 
-// refusedKind is similarKinds for the error of a request. It returns "" if no agent responded.
-func refusedKind(err error, kind string) string {
+// kindSuggestionForError is like kindSuggestion for a failed request. It returns "" if no agent responded.
+func kindSuggestionForError(err error, kind string) string {
 	if _, ok := errors.AsType[api.StatusError](err); !ok {
 		return ""
 	}
-	return similarKinds(kind)
+	return kindSuggestion(kind)
 }
 
-func (s *selector) check(cmd *cobra.Command, others string) error {
+func (s *entrySelector) validate(cmd *cobra.Command, altFlags string) error {
 	if s.kind == "" {
-		return cli.Usagef(cmd, "Must specify the -kind %sparameter", others)
+		return cli.Usagef(cmd, "Must specify the -kind %sparameter", altFlags)
 	}
 	if s.name == "" {
 		return cli.Usagef(cmd, "Must specify the -name parameter")
@@ -118,11 +117,11 @@ func (s *selector) check(cmd *cobra.Command, others string) error {
 	return nil
 }
 
-func newWrite(f *cli.Factory) *cobra.Command {
+func newWriteCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change
-		when   cas
+		cas    casFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "write [options] FILE",
@@ -137,7 +136,7 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			if len(args) != 1 {
 				return cli.Usagef(cmd, "Must provide exactly one positional argument to specify the config entry to write")
 			}
-			if err := when.check(cmd); err != nil {
+			if err := cas.validate(cmd); err != nil {
 				return err
 			}
 			e, err := readEntry(f, args[0])
@@ -149,11 +148,11 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			}
 			if change.DryRun() {
 				if err := cmp.Or(entry.NormalizeAndValidate(e), formats.Validate(e)); err != nil {
-					return cli.Failf("%s: %w", source(args[0]), err)
+					return cli.Failf("%s: %w", inputName(args[0]), err)
 				}
 			}
 			for _, w := range entry.Warnings(e) {
-				fmt.Fprintf(f.Streams.Err, "Warning: %s: %s\n", source(args[0]), w)
+				fmt.Fprintf(f.Streams.Err, "Warning: %s: %s\n", inputName(args[0]), w)
 			}
 			kind, name := e.Key()
 			title := kind + "/" + name
@@ -165,31 +164,31 @@ ctl config write -cas -modify-index 42 web.yaml`,
 				return err
 			}
 			query := url.Values{}
-			if when.on {
-				query.Set("cas", strconv.FormatUint(when.index, 10))
+			if cas.enabled {
+				query.Set("cas", strconv.FormatUint(cas.index, 10))
 			}
-			answer, err := conn.Put(cmd.Context(), "/v1/config", query, body)
+			resp, err := conn.Put(cmd.Context(), "/v1/config", query, body)
 			if err != nil {
 				return cli.Failf("Error writing config entry %s: %w", title, err)
 			}
-			if answer != "true" {
-				return cli.Failf("Config entry not updated: %s. Its index is not %d; ctl config read shows it", title, when.index)
+			if resp != "true" {
+				return cli.Failf("Config entry not updated: %s. Its index is not %d; ctl config read shows it", title, cas.index)
 			}
 			return change.Made(title, "Config entry written: %s", title)
 		},
 	}
-	when.flags(cmd, "`INDEX` for -cas; 0 only creates the entry")
+	cas.addFlags(cmd, "`INDEX` for -cas; 0 only creates the entry")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	return cmd
 }
 
-func newRead(f *cli.Factory) *cobra.Command {
+func newReadCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn     *cli.Conn
 		out      *cli.Output
 		watch    *cli.Watch
-		selected selector
+		selected entrySelector
 	)
 	cmd := &cobra.Command{
 		Use:   "read [options]",
@@ -199,36 +198,36 @@ func newRead(f *cli.Factory) *cobra.Command {
 ctl config read -kind service-defaults -name web -o yaml`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := selected.check(cmd, ""); err != nil {
+			if err := selected.validate(cmd, ""); err != nil {
 				return err
 			}
 			if _, err := conn.Client(); err != nil {
 				return err
 			}
-			_, err := cli.ReadDocument(cmd.Context(), watch, rowView, row.title, func(q *api.QueryOptions) (cli.Document[row], *api.QueryMeta, error) {
-				var r row
+			_, err := cli.ReadDocument(cmd.Context(), watch, entriesView, entryRow.kindAndName, func(q *api.QueryOptions) (cli.Document[entryRow], *api.QueryMeta, error) {
+				var r entryRow
 				meta, err := conn.QueryJSON("/v1/config/"+selected.kind+"/"+selected.name, q, &r)
 				if err == nil {
 					r.json, err = withoutHash(r.json)
 				}
 				if err != nil {
-					return cli.Document[row]{}, nil, cli.Failf("Error reading config entry %s/%s: %w%s", selected.kind, selected.name, err, refusedKind(err, selected.kind))
+					return cli.Document[entryRow]{}, nil, cli.Failf("Error reading config entry %s/%s: %w%s", selected.kind, selected.name, err, kindSuggestionForError(err, selected.kind))
 				}
-				return cli.Document[row]{JSON: r, Rows: []row{r}, Text: func(w io.Writer) error {
-					return iostreams.WriteJSON(w, r, rowView.Indent)
+				return cli.Document[entryRow]{JSON: r, Rows: []entryRow{r}, Text: func(w io.Writer) error {
+					return iostreams.WriteJSON(w, r, entriesView.Indent)
 				}}, meta, nil
 			})
 			return err
 		},
 	}
-	selected.flags(cmd)
+	selected.addFlags(cmd)
 	out = f.Output(cmd)
 	conn = f.ConnectServer(cmd)
 	watch = f.Watch(cmd, out, conn)
 	return cmd
 }
 
-// withoutHash removes the member Hash of an object: its number is too large for most programs.
+// withoutHash removes the Hash field from a JSON object, because the number is too large for most applications.
 func withoutHash(object json.RawMessage) (json.RawMessage, error) {
 	return jsonutil.EditMembers(object, func(name string, value json.RawMessage) json.RawMessage {
 		if name == "Hash" {
@@ -238,7 +237,7 @@ func withoutHash(object json.RawMessage) (json.RawMessage, error) {
 	})
 }
 
-func newList(f *cli.Factory) *cobra.Command {
+func newListCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn         *cli.Conn
 		out          *cli.Output
@@ -256,22 +255,22 @@ ctl config list -kind service-defaults -o table`,
 			if _, err := conn.Client(); err != nil {
 				return err
 			}
-			of := ""
+			kindSuffix := ""
 			if kind != "" {
-				of = fmt.Sprintf(" for kind %q", kind)
+				kindSuffix = fmt.Sprintf(" for kind %q", kind)
 			}
-			_, err := cli.ReadDocument(cmd.Context(), watch, rowView, row.title, func(q *api.QueryOptions) (cli.Document[row], *api.QueryMeta, error) {
+			_, err := cli.ReadDocument(cmd.Context(), watch, entriesView, entryRow.kindAndName, func(q *api.QueryOptions) (cli.Document[entryRow], *api.QueryMeta, error) {
 				q.Filter = filter
-				var rows []row
+				var rows []entryRow
 				meta, err := conn.QueryJSON("/v1/config/"+kind, q, &rows)
 				if err != nil {
-					return cli.Document[row]{}, nil, cli.Failf("Error listing config entries%s: %w%s", of, err, refusedKind(err, kind))
+					return cli.Document[entryRow]{}, nil, cli.Failf("Error listing config entries%s: %w%s", kindSuffix, err, kindSuggestionForError(err, kind))
 				}
-				return cli.Document[row]{JSON: rows, Rows: rows, Text: func(w io.Writer) error {
+				return cli.Document[entryRow]{JSON: rows, Rows: rows, Text: func(w io.Writer) error {
 					for _, r := range rows {
 						name := r.Name
 						if kind == "" {
-							name = r.title()
+							name = r.kindAndName()
 						}
 						fmt.Fprintln(w, name)
 					}
@@ -281,7 +280,7 @@ ctl config list -kind service-defaults -o table`,
 			return err
 		},
 	}
-	kindFlag(cmd, &kind)
+	addKindFlag(cmd, &kind)
 	cmd.Flags().StringVar(&filter, "filter", "", "`EXPRESSION` that selects entries, such as 'Protocol == \"http\"'")
 	out = f.Output(cmd)
 	conn = f.ConnectServer(cmd)
@@ -289,19 +288,19 @@ ctl config list -kind service-defaults -o table`,
 	return cmd
 }
 
-// missing reports whether err is the response of an agent that has no such entry.
-func missing(err error) bool {
-	refusal, ok := errors.AsType[api.StatusError](err)
-	return ok && refusal.Code == http.StatusNotFound
+// isNotFound reports whether err is a 404 response.
+func isNotFound(err error) bool {
+	statusErr, ok := errors.AsType[api.StatusError](err)
+	return ok && statusErr.Code == http.StatusNotFound
 }
 
-func newDelete(f *cli.Factory) *cobra.Command {
+func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn     *cli.Conn
 		change   *cli.Change
-		selected selector
+		selected entrySelector
 		file     string
-		when     cas
+		cas      casFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "delete [options]",
@@ -312,7 +311,7 @@ ctl config delete -filename web.hcl`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file != "" {
-				if selected != (selector{}) {
+				if selected != (entrySelector{}) {
 					return cli.Usagef(cmd, "filename can't be used with kind or name")
 				}
 				e, err := readEntry(f, file)
@@ -321,13 +320,13 @@ ctl config delete -filename web.hcl`,
 				}
 				selected.kind, selected.name = e.Key()
 			}
-			if err := selected.check(cmd, "or -filename "); err != nil {
+			if err := selected.validate(cmd, "or -filename "); err != nil {
 				return err
 			}
-			if err := when.check(cmd); err != nil {
+			if err := cas.validate(cmd); err != nil {
 				return err
 			}
-			if when.on && when.index == 0 {
+			if cas.enabled && cas.index == 0 {
 				return cli.Usagef(cmd, "Must specify a -modify-index greater than 0 with -cas")
 			}
 			client, err := conn.Client()
@@ -339,29 +338,29 @@ ctl config delete -filename web.hcl`,
 				return err
 			}
 			deleted := true
-			if when.on {
-				deleted, _, err = client.ConfigEntries().DeleteCAS(selected.kind, selected.name, when.index, conn.Write(cmd.Context()))
+			if cas.enabled {
+				deleted, _, err = client.ConfigEntries().DeleteCAS(selected.kind, selected.name, cas.index, conn.Write(cmd.Context()))
 			} else {
 				// Agents also report success for an entry that does not exist.
-				if _, err := conn.QueryJSON("/v1/config/"+title, conn.Query(cmd.Context()), &row{}); missing(err) {
+				if _, err := conn.QueryJSON("/v1/config/"+title, conn.Query(cmd.Context()), &entryRow{}); isNotFound(err) {
 					return change.Printf("There is no %s", title)
 				}
 				_, err = client.ConfigEntries().Delete(selected.kind, selected.name, conn.Write(cmd.Context()))
 			}
 			if err != nil {
 				return cli.Failf("Error deleting config entry %s: %w%s%s", title, err,
-					refusedKind(err, selected.kind), neededBy(cmd.Context(), conn, err, title))
+					kindSuggestionForError(err, selected.kind), dependentEntriesHint(cmd.Context(), conn, err, title))
 			}
 			if !deleted {
-				return cli.Failf("Config entry not deleted: %s. Its index is not %d; ctl config read shows it", title, when.index)
+				return cli.Failf("Config entry not deleted: %s. Its index is not %d; ctl config read shows it", title, cas.index)
 			}
 			return change.Made(title, "Config entry deleted: %s", title)
 		},
 	}
-	selected.flags(cmd)
+	selected.addFlags(cmd)
 	cmd.Flags().StringVar(&file, "filename", "", "`FILE` with the entry, in place of -kind and -name; - is standard input")
 	_ = cmd.MarkFlagFilename("filename", "hcl", "json", "yaml")
-	when.flags(cmd, "`INDEX` for -cas")
+	cas.addFlags(cmd, "`INDEX` for -cas")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	return cmd

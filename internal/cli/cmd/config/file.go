@@ -17,8 +17,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// source returns the name of a file in messages.
-func source(path string) string {
+// inputName returns how messages refer to the input at path.
+func inputName(path string) string {
 	if path == "-" {
 		return "standard input"
 	}
@@ -37,19 +37,19 @@ func readEntry(f *cli.Factory, path string) (entry.Entry, error) {
 	if err != nil {
 		return nil, cli.Failf("Failed to load data: %w", err)
 	}
-	value, err := decode(path, data)
+	value, err := decodeEntryFile(path, data)
 	if err != nil {
 		return nil, err
 	}
 	e, err := entry.Decode(value)
 	if err != nil {
-		return nil, cli.Failf("%s: Failed to decode config entry input: %w%s", source(path), err, similarKinds(kindOf(value)))
+		return nil, cli.Failf("%s: Failed to decode config entry input: %w%s", inputName(path), err, kindSuggestion(entryKind(value)))
 	}
 	return e, nil
 }
 
-// kindOf returns the kind that the content of a file gives, or "".
-func kindOf(value any) string {
+// entryKind returns the kind field of a decoded file, or "".
+func entryKind(value any) string {
 	object, _ := value.(map[string]any)
 	for _, key := range []string{"kind", "Kind"} {
 		if kind, ok := object[key].(string); ok {
@@ -59,15 +59,15 @@ func kindOf(value any) string {
 	return ""
 }
 
-// decode returns the content of a file as entry.Decode takes it. The format depends on the extension and, without a known
-// one, on the content.
-func decode(path string, data []byte) (any, error) {
+// decodeEntryFile parses a file into the form that entry.Decode takes. It detects the format from the extension or,
+// failing that, from the content.
+func decodeEntryFile(path string, data []byte) (any, error) {
 	switch strings.ToLower(filepath.Ext(path)) {
 	case ".yaml", ".yml":
 		return decodeYAML(path, data)
 	case ".hcl", ".json":
 	default:
-		// HCL with colons in its texts can be valid YAML, too, but then without a kind.
+		// HCL with colons in its strings can also be valid YAML, but then it has no kind.
 		if v, err := decodeYAML(path, data); err == nil {
 			if object, ok := v.(map[string]any); ok && (object["Kind"] != nil || object["kind"] != nil) {
 				return v, nil
@@ -75,19 +75,19 @@ func decode(path string, data []byte) (any, error) {
 		}
 	}
 	var report configsource.Report
-	file := configsource.File{Name: source(path), Format: "hcl", Data: data} // JSON is valid in this format
+	file := configsource.File{Name: inputName(path), Format: "hcl", Data: data} // JSON is valid in this format
 	v, ok := file.Parse(&report)
 	if err := report.Err(); err != nil {
 		return nil, configsource.WithoutFormatFlagHint(err)
 	}
 	if !ok {
-		return nil, cli.Failf("%s is empty", source(path))
+		return nil, cli.Failf("%s is empty", inputName(path))
 	}
-	return plain(v)
+	return toPlainValue(v)
 }
 
-// plain converts a value of a file.
-func plain(v configsource.Value) (any, error) {
+// toPlainValue converts a parsed value to maps, slices and scalars.
+func toPlainValue(v configsource.Value) (any, error) {
 	switch data := v.Data.(type) {
 	case configsource.Number:
 		return json.Number(data), nil
@@ -95,7 +95,7 @@ func plain(v configsource.Value) (any, error) {
 		list := make([]any, len(data))
 		for i := range data {
 			var err error
-			if list[i], err = plain(data[i]); err != nil {
+			if list[i], err = toPlainValue(data[i]); err != nil {
 				return nil, err
 			}
 		}
@@ -103,11 +103,11 @@ func plain(v configsource.Value) (any, error) {
 	case configsource.Object:
 		object := make(map[string]any, len(data))
 		for _, m := range data {
-			if _, twice := object[m.Key]; twice {
+			if _, duplicate := object[m.Key]; duplicate {
 				return nil, cli.Failf("%s: %s is given twice", m.KeyAt, m.Key)
 			}
 			var err error
-			if object[m.Key], err = plain(m.Value); err != nil {
+			if object[m.Key], err = toPlainValue(m.Value); err != nil {
 				return nil, err
 			}
 		}
@@ -122,42 +122,42 @@ func decodeYAML(path string, data []byte) (any, error) {
 	var v, second any
 	if err := d.Decode(&v); err != nil {
 		if errors.Is(err, io.EOF) {
-			return nil, cli.Failf("%s is empty", source(path))
+			return nil, cli.Failf("%s is empty", inputName(path))
 		}
-		return nil, cli.Failf("%s: not valid YAML: %w", source(path), err)
+		return nil, cli.Failf("%s: not valid YAML: %w", inputName(path), err)
 	}
 	if err := d.Decode(&second); !errors.Is(err, io.EOF) {
-		return nil, cli.Failf("%s contains several documents; write each entry to a file of its own", source(path))
+		return nil, cli.Failf("%s contains several documents; write each entry to a file of its own", inputName(path))
 	}
-	v, err := plainYAML(v)
+	v, err := normalizeYAML(v)
 	if err != nil {
-		return nil, cli.Failf("%s: %w", source(path), err)
+		return nil, cli.Failf("%s: %w", inputName(path), err)
 	}
 	return v, nil
 }
 
-// plainYAML converts keys that are not texts, and refuses dates, whose spelling is lost.
-func plainYAML(v any) (any, error) {
+// normalizeYAML converts non-string keys to strings and rejects dates, whose original text is lost.
+func normalizeYAML(v any) (any, error) {
 	var err error
 	switch v := v.(type) {
 	case time.Time:
 		return nil, fmt.Errorf("%s is a date: write it in quotes", v.Format(time.DateOnly))
 	case []any:
 		for i := range v {
-			if v[i], err = plainYAML(v[i]); err != nil {
+			if v[i], err = normalizeYAML(v[i]); err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for key := range v {
-			if v[key], err = plainYAML(v[key]); err != nil {
+			if v[key], err = normalizeYAML(v[key]); err != nil {
 				return nil, err
 			}
 		}
 	case map[any]any:
 		object := make(map[string]any, len(v))
 		for key := range v {
-			if object[fmt.Sprint(key)], err = plainYAML(v[key]); err != nil {
+			if object[fmt.Sprint(key)], err = normalizeYAML(v[key]); err != nil {
 				return nil, err
 			}
 		}

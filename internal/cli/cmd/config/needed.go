@@ -13,11 +13,11 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// neededBy returns the end of the error message for a resolver that cannot be deleted because other entries use its
-// subsets. It names these entries. It returns "" for other errors, or if the entries cannot be read.
-func neededBy(ctx context.Context, conn *cli.Conn, err error, resolver string) string {
-	refusal, ok := errors.AsType[api.StatusError](err)
-	if !ok || !strings.Contains(refusal.Body, "does not have a subset named") {
+// dependentEntriesHint returns an error suffix that names the entries whose use of a resolver's subsets prevents its
+// deletion. It returns "" for other errors, or if the entries cannot be read.
+func dependentEntriesHint(ctx context.Context, conn *cli.Conn, err error, resolver string) string {
+	statusErr, ok := errors.AsType[api.StatusError](err)
+	if !ok || !strings.Contains(statusErr.Body, "does not have a subset named") {
 		return ""
 	}
 	var titles []string
@@ -28,7 +28,7 @@ func neededBy(ctx context.Context, conn *cli.Conn, err error, resolver string) s
 		}
 		for _, e := range list {
 			name, _ := e["Name"].(string)
-			if title := kind + "/" + name; title != resolver && usesMissing(e, name, refusal.Body) {
+			if title := kind + "/" + name; title != resolver && referencesMissingSubset(e, name, statusErr.Body) {
 				titles = append(titles, title)
 			}
 		}
@@ -43,20 +43,20 @@ func neededBy(ctx context.Context, conn *cli.Conn, err error, resolver string) s
 	}
 }
 
-// usesMissing reports whether a part of an entry uses the subset whose absence the agent's text reports. The service is
-// that of the entry if the part has none.
-func usesMissing(part any, service, text string) bool {
-	switch part := part.(type) {
+// referencesMissingSubset reports whether value, a fragment of an entry, uses the subset that errorText reports as
+// missing. service applies if the fragment names none.
+func referencesMissingSubset(value any, service, errorText string) bool {
+	switch value := value.(type) {
 	case []any:
-		return slices.ContainsFunc(part, func(p any) bool { return usesMissing(p, service, text) })
+		return slices.ContainsFunc(value, func(p any) bool { return referencesMissingSubset(p, service, errorText) })
 	case map[string]any:
-		named, _ := part["Service"].(string)
-		subset, _ := part["ServiceSubset"].(string)
-		if strings.Contains(text, fmt.Sprintf("service %q does not have a subset named %q", cmp.Or(named, service), subset)) {
+		named, _ := value["Service"].(string)
+		subset, _ := value["ServiceSubset"].(string)
+		if strings.Contains(errorText, fmt.Sprintf("service %q does not have a subset named %q", cmp.Or(named, service), subset)) {
 			return true
 		}
-		for _, p := range part {
-			if usesMissing(p, service, text) {
+		for _, p := range value {
+			if referencesMissingSubset(p, service, errorText) {
 				return true
 			}
 		}
