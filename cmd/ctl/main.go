@@ -1,5 +1,4 @@
-// Command ctl is a cluster agent compatible with Consul, and the commands to
-// use it.
+// Command ctl is a Consul-compatible cluster agent and CLI.
 package main
 
 import (

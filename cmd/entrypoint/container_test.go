@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// in returns a container with these environment variables and one network interface, eth0.
-func in(env map[string]string) container {
+// fakeContainer returns a container with the given environment variables and one network interface, eth0.
+func fakeContainer(env map[string]string) container {
 	return container{
 		LookupEnv: func(name string) (string, bool) { value, ok := env[name]; return value, ok },
 		FirstIPv4: func(name string) (netip.Addr, error) {
@@ -47,7 +47,7 @@ func TestCommand(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			got, err := in(tt.env).command(strings.Fields(tt.args))
+			got, err := fakeContainer(tt.env).buildArgv(strings.Fields(tt.args))
 			if err != nil || strings.Join(got, " ") != tt.want {
 				t.Errorf("command(%s) = %q, %v, want %q", tt.args, got, err, tt.want)
 			}
@@ -57,7 +57,7 @@ func TestCommand(t *testing.T) {
 
 func TestUnknownInterfaceIsNamed(t *testing.T) {
 	t.Parallel()
-	_, err := in(map[string]string{"CONSUL_BIND_INTERFACE": "ens5"}).command([]string{"agent"})
+	_, err := fakeContainer(map[string]string{"CONSUL_BIND_INTERFACE": "ens5"}).buildArgv([]string{"agent"})
 	if want := `CONSUL_BIND_INTERFACE: no address of the network interface "ens5": no such network interface`; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -72,9 +72,9 @@ func TestLocalConfig(t *testing.T) {
 		{`{}`, config, data, filepath.Join(config, "local.json"), ""}, // each start replaces it
 		{`{"server": true}`, none, data, filepath.Join(data, "local.json"), "-config-file=" + filepath.Join(data, "local.json")},
 	} {
-		option, err := in(map[string]string{"CONSUL_LOCAL_CONFIG": tt.text, "CTL_CONFIG_DIR": tt.config, "CTL_DATA_DIR": tt.data}).writeLocalConfig()
-		if err != nil || strings.Join(option, " ") != tt.option {
-			t.Errorf("config %s: got option %q, %v, want %q", tt.config, option, err, tt.option)
+		flags, err := fakeContainer(map[string]string{"CONSUL_LOCAL_CONFIG": tt.text, "CTL_CONFIG_DIR": tt.config, "CTL_DATA_DIR": tt.data}).writeLocalConfig()
+		if err != nil || strings.Join(flags, " ") != tt.option {
+			t.Errorf("config %s: got option %q, %v, want %q", tt.config, flags, err, tt.option)
 		}
 		if got, err := os.ReadFile(tt.file); err != nil || string(got) != tt.text {
 			t.Errorf("%s is %q, %v, want %q", tt.file, got, err, tt.text)
@@ -83,7 +83,7 @@ func TestLocalConfig(t *testing.T) {
 			t.Errorf("%s: %v, %v, want mode 0600: it may contain secrets", tt.file, info, err)
 		}
 	}
-	_, err := in(map[string]string{"CTL_LOCAL_CONFIG": "{}", "CTL_CONFIG_DIR": none, "CTL_DATA_DIR": none}).writeLocalConfig()
+	_, err := fakeContainer(map[string]string{"CTL_LOCAL_CONFIG": "{}", "CTL_CONFIG_DIR": none, "CTL_DATA_DIR": none}).writeLocalConfig()
 	if err == nil || !strings.HasPrefix(err.Error(), "CTL_LOCAL_CONFIG is written to a file: open "+none) || !strings.Contains(err.Error(), "writable for user") {
 		t.Errorf("without both directories: %v, want the variable and what to do", err)
 	}
@@ -91,10 +91,10 @@ func TestLocalConfig(t *testing.T) {
 
 func TestUser(t *testing.T) {
 	t.Parallel()
-	if uid, gid, err := in(map[string]string{"CONSUL_GID": "7"}).user(); uid != 100 || gid != 7 || err != nil {
+	if uid, gid, err := fakeContainer(map[string]string{"CONSUL_GID": "7"}).targetUserIDs(); uid != 100 || gid != 7 || err != nil {
 		t.Errorf("user() = %d, %d, %v, want 100, 7", uid, gid, err)
 	}
-	if _, _, err := in(map[string]string{"CONSUL_UID": "consul"}).user(); err == nil || err.Error() != `CONSUL_UID is "consul": it must be a number, 0 or more` {
+	if _, _, err := fakeContainer(map[string]string{"CONSUL_UID": "consul"}).targetUserIDs(); err == nil || err.Error() != `CONSUL_UID is "consul": it must be a number, 0 or more` {
 		t.Errorf("a name as a number: %v", err)
 	}
 }

@@ -1,16 +1,16 @@
 //go:build linux
 
-// Command entrypoint is the first program of a container with ctl. It accepts the arguments and environment variables of
-// Consul's image, and replaces itself by the program that they select, which therefore receives the signals:
+// Command entrypoint is the entry point of the ctl container image. It accepts the arguments and environment variables
+// of Consul's image, and execs the binary they select, which therefore receives signals directly:
 //
-//	entrypoint agent -server    ctl agent, with the directories and settings of the container
-//	entrypoint members          another command of ctl
-//	entrypoint sh               another program, in an image that has one
+//	entrypoint agent -server    ctl agent, with the container's directories and settings
+//	entrypoint members          another ctl command
+//	entrypoint sh               another binary, if the image has one
 //
-// Each variable has a name with CTL_ and one with CONSUL_; the first one wins. docs/how-to/containers.md lists them.
+// Each variable has a CTL_ and a CONSUL_ name; the former wins. docs/how-to/containers.md lists them.
 //
-// A container of user root changes the owner of the data directory and continues as the user ctl. In all other containers
-// this program changes nothing but local.json, in the configuration directory or else in the data directory.
+// When run as root, it chowns the data directory and continues as the ctl user. Otherwise it changes nothing but
+// local.json, in the config directory or, failing that, the data directory.
 package main
 
 import (
@@ -24,7 +24,7 @@ import (
 	"syscall"
 )
 
-// Exit codes of shells for programs that cannot be run.
+// Shell exit codes for commands that cannot be run.
 const (
 	exitError    = 1
 	exitNotFound = 127
@@ -41,30 +41,30 @@ func main() {
 	}
 }
 
-// run replaces this process. It returns only if that fails.
+// run execs the selected binary. It returns only on failure.
 func run(c container, args []string) error {
-	argv, err := c.command(args)
+	argv, err := c.buildArgv(args)
 	if err != nil {
 		return err
 	}
-	program, err := exec.LookPath(argv[0])
+	binary, err := exec.LookPath(argv[0])
 	if err != nil {
 		return fmt.Errorf("%q is neither a command of ctl nor a program in this image: %w", argv[0], exec.ErrNotFound)
 	}
 	if argv[0] == ctl || argv[0] == consul {
-		if err := c.changeUser(os.Stderr); err != nil {
+		if err := c.dropPrivileges(os.Stderr); err != nil {
 			return err
 		}
-		option, err := c.writeLocalConfig()
+		flags, err := c.writeLocalConfig()
 		if err != nil {
 			return err
 		}
 		if len(argv) > 1 && argv[1] == "agent" {
-			c.checkData(os.Stderr)
-			argv = append(argv, option...)
+			c.warnIfDataDirUnwritable(os.Stderr)
+			argv = append(argv, flags...)
 		}
 	}
-	return fmt.Errorf("run %s: %w", program, syscall.Exec(program, argv, os.Environ()))
+	return fmt.Errorf("run %s: %w", binary, syscall.Exec(binary, argv, os.Environ()))
 }
 
 // isCommand reports whether ctl has a command with this name.

@@ -15,11 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// changeUser prepares this process for ctl. Root gives the data and configuration directories to the user ctl and becomes
-// that user, unless DISABLE_PERM_MGMT is set. With ALLOW_PRIVILEGED_PORTS ctl may listen on ports below 1024.
+// dropPrivileges prepares this process for ctl. As root, it chowns the data and config directories to the ctl user and
+// switches to that user, unless DISABLE_PERM_MGMT is set. With ALLOW_PRIVILEGED_PORTS, ctl can listen on ports below
+// 1024.
 //
-// Capabilities belong to a thread: the calling goroutine stays on its thread, which must run the program.
-func (c container) changeUser(warnings io.Writer) error {
+// Capabilities are per thread, so the calling goroutine is locked to its thread and must do the exec.
+func (c container) dropPrivileges(warnings io.Writer) error {
 	runtime.LockOSThread()
 	if os.Geteuid() != 0 {
 		return c.allowPrivilegedPorts(warnings)
@@ -27,11 +28,11 @@ func (c container) changeUser(warnings io.Writer) error {
 	if c.isSet("DISABLE_PERM_MGMT") {
 		return nil
 	}
-	uid, gid, err := c.user()
+	uid, gid, err := c.targetUserIDs()
 	if err != nil {
 		return err
 	}
-	if err := c.own(uid, gid); err != nil {
+	if err := c.chownAgentDirs(uid, gid); err != nil {
 		return fmt.Errorf("change the owner of the agent's directories: %w; with CTL_DISABLE_PERM_MGMT=1 the agent continues as root", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0); err != nil {
@@ -43,18 +44,18 @@ func (c container) changeUser(warnings io.Writer) error {
 	return c.allowPrivilegedPorts(warnings)
 }
 
-// checkData warns of a data directory that this process cannot write to. It is no error, because the agent may use another one.
-func (c container) checkData(warnings io.Writer) {
-	if data := c.dir("DATA_DIR", dataDir); unix.Access(data, unix.W_OK) != nil {
+// warnIfDataDirUnwritable only warns, because the agent may use another data directory.
+func (c container) warnIfDataDirUnwritable(warnings io.Writer) {
+	if data := c.dirSetting("DATA_DIR", dataDir); unix.Access(data, unix.W_OK) != nil {
 		fmt.Fprintf(warnings, "entrypoint: user %d cannot write to %s: change the owner of the mounted directory to %[1]d, "+
 			"or run the container as user root, which changes it and continues as another user\n", os.Geteuid(), data)
 	}
 }
 
-// own changes the owner of everything in the data directory, which belongs to the agent alone, and of the configuration
-// directory and local.json, but not of configuration files of others.
-func (c container) own(uid, gid int) error {
-	if err := filepath.WalkDir(c.dir("DATA_DIR", dataDir), func(path string, _ fs.DirEntry, err error) error {
+// chownAgentDirs chowns the whole data directory, which only the agent uses, plus the config directory and local.json.
+// Other config files keep their owner.
+func (c container) chownAgentDirs(uid, gid int) error {
+	if err := filepath.WalkDir(c.dirSetting("DATA_DIR", dataDir), func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -62,7 +63,7 @@ func (c container) own(uid, gid int) error {
 	}); err != nil {
 		return err
 	}
-	config := c.dir("CONFIG_DIR", configDir)
+	config := c.dirSetting("CONFIG_DIR", configDir)
 	for _, path := range []string{config, filepath.Join(config, localConfig)} {
 		// A directory that is mounted read-only keeps its owner.
 		if err := os.Lchown(path, uid, gid); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EROFS) {
@@ -72,8 +73,8 @@ func (c container) own(uid, gid int) error {
 	return nil
 }
 
-// allowPrivilegedPorts lets ctl listen on ports below 1024, such as 53, if that was requested and the container may do it.
-// The image's file of this program has the capability, so that it does not need root. All other capabilities end.
+// allowPrivilegedPorts lets ctl listen on ports below 1024, such as 53, if requested and the container permits it. The
+// entrypoint binary has the file capability, so it does not need root. All other capabilities are dropped.
 func (c container) allowPrivilegedPorts(warnings io.Writer) error {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var held, kept [2]unix.CapUserData // 64 capabilities

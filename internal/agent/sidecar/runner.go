@@ -30,7 +30,7 @@ type Runner struct {
 
 // NewRunner returns a Runner for the proxies of a local.State. If it is not enabled, it runs none.
 func NewRunner(enabled bool, proxies *watchable.Value[map[string]local.RegisteredProxy], api *client.Client, log *slog.Logger) *Runner {
-	return &Runner{enabled: enabled, proxies: proxies, api: api, log: log, drainTimeout: proxy.DefaultDrain}
+	return &Runner{enabled: enabled, proxies: proxies, api: api, log: log, drainTimeout: proxy.DefaultDrainTimeout}
 }
 
 type runningProxy struct {
@@ -64,7 +64,7 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 			}
 		}
 		for id, p := range registered {
-			if current[id] != nil || !proxy.Supports(p.Kind) {
+			if current[id] != nil || !proxy.SupportsKind(p.Kind) {
 				continue
 			}
 			childCtx, stop := context.WithCancel(ctx)
@@ -83,10 +83,10 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 // runProxy runs a proxy until ctx is canceled. It calls onClosed when the ports are closed.
 func (k *Runner) runProxy(ctx context.Context, id, token string, cache *proxycfg.Cache, onClosed func()) {
 	log := k.log.With("proxy", id)
-	w := proxycfg.New(proxycfg.Config{API: k.api, Token: token, ID: id, Connections: true, Cache: cache, Logger: log})
+	w := proxycfg.New(proxycfg.Config{API: k.api, Token: token, ID: id, L4Only: true, Cache: cache, Logger: log})
 	var watching sync.WaitGroup
 	watching.Go(func() { _ = w.Run(ctx) }) // never fails
 	defer watching.Wait()
-	_ = proxy.New(proxy.Config{State: &w.State, Need: w.Need, Closed: onClosed, Drain: k.drainTimeout, Logger: log}).Run(ctx) // never fails
+	_ = proxy.New(proxy.Config{State: &w.State, RequestService: w.RequestService, OnListenersClosed: onClosed, DrainTimeout: k.drainTimeout, Logger: log}).Run(ctx) // never fails
 	log.Info("stopped a proxy")
 }

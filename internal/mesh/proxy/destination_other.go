@@ -8,7 +8,7 @@ import (
 	"net/netip"
 )
 
-// originalDestination fails on this system, which has no option for it.
+// originalDestination is not supported on this platform.
 func originalDestination(net.Conn) (netip.AddrPort, error) {
 	return netip.AddrPort{}, errors.New("transparent proxies need Linux")
 }

@@ -17,54 +17,54 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// exposed is a port for paths of the application that clients outside the mesh may request, such as health checks. It
-// passes no other requests.
-type exposed struct {
+// exposedServer serves the application paths that are exposed to clients outside the mesh, such as health checks. It
+// forwards no other requests.
+type exposedServer struct {
 	log *slog.Logger
-	// requestTimeout is the longest time in which a client may send a request.
+	// requestTimeout limits how long a client can take to send a request.
 	requestTimeout time.Duration
-	paths          atomic.Pointer[paths]
+	paths          atomic.Pointer[pathTargets]
 }
 
-// paths contains the targets of an exposed port by path.
-type paths map[string]target
+// pathTargets maps the paths of an exposed port to their targets.
+type pathTargets map[string]pathTarget
 
-// target is where requests for a path go.
-type target struct {
+// pathTarget is where requests for a path go.
+type pathTarget struct {
 	address string
 	http2   bool
-	// checks reports whether only the agent may connect, and agent contains its address if that is known.
-	checks bool
-	agent  string
+	// agentOnly restricts the path to the agent's checks. agentAddress is the agent's address, if known.
+	agentOnly    bool
+	agentAddress string
 }
 
-// accepts reports whether a client may request the path.
-func (t target) accepts(r *http.Request) bool {
+// allowsClient reports whether the client is allowed to request the path.
+func (t pathTarget) allowsClient(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	if !t.checks || err != nil {
-		return !t.checks
+	if !t.agentOnly || err != nil {
+		return !t.agentOnly
 	}
 	ip := from.Addr().Unmap()
-	own, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return ip.IsLoopback() || ip.String() == t.agent || own != nil && own.AddrPort().Addr().Unmap() == ip
+	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return ip.IsLoopback() || ip.String() == t.agentAddress || localAddr != nil && localAddr.AddrPort().Addr().Unmap() == ip
 }
 
-// exposedPaths returns the exposed paths of a registration by the address of their port.
-func exposedPaths(c *proxycfg.Snapshot, s settings) map[address]paths {
-	all := map[address]paths{}
+// exposedPaths returns a registration's exposed paths by listen address.
+func exposedPaths(c *proxycfg.Snapshot, s settings) map[address]pathTargets {
+	all := map[address]pathTargets{}
 	for _, e := range c.Registration.Proxy.Expose.Paths {
 		if e.ListenerPort == 0 || e.Path == "" {
 			continue
 		}
-		host, _, err := net.SplitHostPort(s.application.text)
+		host, _, err := net.SplitHostPort(s.application.addr)
 		if err != nil {
 			host = "127.0.0.1" // the application has a unix socket
 		}
-		a := tcp(s.host, e.ListenerPort)
+		a := tcpAddress(s.host, e.ListenerPort)
 		if all[a] == nil {
-			all[a] = paths{}
+			all[a] = pathTargets{}
 		}
-		all[a][e.Path] = target{tcp(host, e.LocalPathPort).text, e.Protocol == "http2", e.ParsedFromCheck, c.AgentAddress}
+		all[a][e.Path] = pathTarget{tcpAddress(host, e.LocalPathPort).addr, e.Protocol == "http2", e.ParsedFromCheck, c.AgentAddress}
 	}
 	return all
 }
@@ -72,19 +72,19 @@ func exposedPaths(c *proxycfg.Snapshot, s settings) map[address]paths {
 const exposedName = "exposed paths"
 
 // String returns the name of the port for log lines.
-func (*exposed) String() string { return exposedName }
+func (*exposedServer) String() string { return exposedName }
 
 // Limits of exposed ports. Requests are health checks and metrics.
 const (
-	requestTimeout = 10 * time.Second
-	idleTimeout    = 2 * time.Minute
-	endTimeout     = time.Second
-	// maxExposedFrom is the maximum number of connections from an address, which can be that of a load balancer.
-	maxExposedFrom = 256
+	requestTimeout  = 10 * time.Second
+	idleTimeout     = 2 * time.Minute
+	shutdownTimeout = time.Second
+	// maxExposedConnsPerIP limits the connections from one address, which may be a load balancer's.
+	maxExposedConnsPerIP = 256
 )
 
 // serve implements server.
-func (e *exposed) serve(ctx context.Context, l net.Listener) error {
+func (e *exposedServer) serve(ctx context.Context, l net.Listener) error {
 	var http1, both http.Protocols
 	http1.SetHTTP1(true)
 	both.SetHTTP1(true)
@@ -102,7 +102,7 @@ func (e *exposed) serve(ctx context.Context, l net.Listener) error {
 				http.Error(w, "the proxy does not expose this path", http.StatusNotFound)
 				return
 			}
-			if !to.accepts(r) {
+			if !to.allowsClient(r) {
 				http.Error(w, "the proxy exposes this path only to the checks of its agent", http.StatusForbidden)
 				return
 			}
@@ -110,7 +110,7 @@ func (e *exposed) serve(ctx context.Context, l net.Listener) error {
 				Transport: transports[to.http2],
 				Rewrite: func(p *httputil.ProxyRequest) {
 					p.Out.URL = &url.URL{Scheme: "http", Host: to.address, Path: r.URL.Path, RawQuery: r.URL.RawQuery}
-					// After a change to another protocol, such as h2c, the client could request any path.
+					// After a protocol upgrade, such as to h2c, the client could request any path.
 					p.Out.Header.Del("Connection")
 					p.Out.Header.Del("Upgrade")
 				},
@@ -124,18 +124,18 @@ func (e *exposed) serve(ctx context.Context, l net.Listener) error {
 		ReadTimeout: e.requestTimeout,
 		IdleTimeout: idleTimeout,
 	}
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	cancel := context.AfterFunc(ctx, func() {
-		defer close(ended)
-		ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+		defer close(done)
+		ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer stop()
 		if s.Shutdown(ctx) != nil {
 			_ = s.Close()
 		}
 	})
-	err := s.Serve(&connlimit.Listener{Listener: l, Limiter: connlimit.New(maxExposedFrom), Logger: e.log})
+	err := s.Serve(&connlimit.Listener{Listener: l, Limiter: connlimit.New(maxExposedConnsPerIP), Logger: e.log})
 	if !cancel() {
-		<-ended
+		<-done
 	}
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestExposedChecksAreForTheAgent lists which clients may request the path of a check.
+// TestExposedChecksAreForTheAgent lists which clients are allowed to request a check's path.
 func TestExposedChecksAreForTheAgent(t *testing.T) {
 	t.Parallel()
 	for client, want := range map[string]bool{
@@ -19,10 +19,10 @@ func TestExposedChecksAreForTheAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.RemoteAddr = client
-		if got := (target{checks: true, agent: "10.0.0.2"}).accepts(r); got != want {
+		if got := (pathTarget{agentOnly: true, agentAddress: "10.0.0.2"}).allowsClient(r); got != want {
 			t.Errorf("a client at %q: accepted %t, want %t", client, got, want)
 		}
-		if !(target{}).accepts(r) {
+		if !(pathTarget{}).allowsClient(r) {
 			t.Errorf("a client at %q cannot request a path for all", client)
 		}
 	}

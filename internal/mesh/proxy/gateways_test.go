@@ -22,9 +22,9 @@ import (
 // TestIngressGateway has a gateway with ports for TCP, TLS and HTTP.
 func TestIngressGateway(t *testing.T) {
 	t.Parallel()
-	a, db := newAuthority(t), newApplication(t)
-	dbProxy := startSidecar(t, a, "db", db.port(), allow(false, "front"))
-	dbProxy.logged("the proxy accepts connections", 1)
+	a, db := newCA(t), newApplication(t)
+	dbProxy := startSidecar(t, a, "db", db.port(), withIntentions(false, "front"))
+	dbProxy.waitForLog("the proxy accepts connections", 1)
 	listener := func(protocol string, secure bool) *proxycfg.GatewayListener {
 		port := freePort(t)
 		return &proxycfg.GatewayListener{
@@ -41,18 +41,18 @@ func TestIngressGateway(t *testing.T) {
 	}
 	front := startSidecar(t, a, "front", 1, listeners(http, plain, secure))
 	client := connect(t, plain.Port)
-	exchange(t, client, nil, "hello")
+	sendText(t, client, nil, "hello")
 	server := db.next()
-	expect(t, server, "hello")
-	exchange(t, server, client, "a response")
+	expectText(t, server, "hello")
+	sendText(t, server, client, "a response")
 
 	config := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // the test checks the certificate
 	encrypted := tls.Client(connect(t, secure.Port), config)
-	exchange(t, encrypted, nil, "with TLS")
+	sendText(t, encrypted, nil, "with TLS")
 	server = db.next()
-	expect(t, server, "with TLS")
-	exchange(t, server, encrypted, "a response")
-	if got := encrypted.ConnectionState().PeerCertificates[0].URIs[0].String(); got != uri("front") {
+	expectText(t, server, "with TLS")
+	sendText(t, server, encrypted, "a response")
+	if got := encrypted.ConnectionState().PeerCertificates[0].URIs[0].String(); got != serviceURI("front") {
 		t.Errorf("clients get the certificate of %s, want that of the gateway", got)
 	}
 	old := tls.Client(connect(t, secure.Port), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}) //nolint:gosec // it must fail
@@ -60,7 +60,7 @@ func TestIngressGateway(t *testing.T) {
 		t.Error("a client can use a version of TLS that the entry excludes")
 	}
 
-	front.change(listeners(http, plain))
+	front.updateSnapshot(listeners(http, plain))
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(http.Port)); err == nil {
 		t.Errorf("the port for HTTP is open: %v", c.Close())
 	}
@@ -72,91 +72,91 @@ func TestIngressGateway(t *testing.T) {
 	}
 }
 
-// nameOf returns the server name of a service.
-func nameOf(service string) string { return service + ".default.dc1.internal." + domain }
+// serverNameFor returns the server name of a service.
+func serverNameFor(service string) string { return service + ".default.dc1.internal." + domain }
 
-// leadsTo is a change that makes the proxy a terminating gateway.
-func leadsTo(all ...*proxycfg.GatewayService) func(*proxycfg.Snapshot) {
+// withTerminatingServices is a snapshot change that makes the proxy a terminating gateway.
+func withTerminatingServices(all ...*proxycfg.GatewayService) func(*proxycfg.Snapshot) {
 	return func(s *proxycfg.Snapshot) {
 		s.Registration.Kind, s.Rules = proxycfg.TerminatingGateway, nil
 		s.Gateway = &proxycfg.Gateway{Services: all}
 	}
 }
 
-// outside returns a service outside the mesh, which web may call.
-func outside(a authority, link entry.LinkedService, port int) *proxycfg.GatewayService {
+// externalService returns a service outside the mesh that web is allowed to reach.
+func externalService(a testCA, link entry.LinkedService, port int) *proxycfg.GatewayService {
 	s := &proxycfg.Snapshot{}
-	allow(false, "web")(s)
-	return &proxycfg.GatewayService{Link: link, Leaf: a.leaf(uri(link.Name)), Rules: s.Rules, Endpoints: to(port)}
+	withIntentions(false, "web")(s)
+	return &proxycfg.GatewayService{Link: link, Leaf: a.leaf(serviceURI(link.Name)), Rules: s.Rules, Endpoints: endpointsAt(port)}
 }
 
-// refused reports whether a TLS server has ended the connection instead of waiting for data.
-func refused(t *testing.T, port int, config *tls.Config) bool {
+// isRejected reports whether a TLS server closed the connection instead of waiting for data.
+func isRejected(t *testing.T, port int, config *tls.Config) bool {
 	t.Helper()
 	c := tls.Client(connect(t, port), config)
-	_, err := c.Read(make([]byte, 1)) // in TLS 1.3, the client is ready first
+	_, err := c.Read(make([]byte, 1)) // in TLS 1.3, the client finishes the handshake first
 	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// TestTerminatingGateway has a gateway that leads to two services. Only one has instances in the catalog.
+// TestTerminatingGateway has a gateway with two linked services. Only one has instances in the catalog.
 func TestTerminatingGateway(t *testing.T) {
 	t.Parallel()
-	a, db, mail := newAuthority(t), newApplication(t), newApplication(t)
-	toDB, toMail := outside(a, entry.LinkedService{Name: "db"}, db.port()), outside(a, entry.LinkedService{Name: "mail"}, mail.port())
+	a, db, mail := newCA(t), newApplication(t), newApplication(t)
+	toDB, toMail := externalService(a, entry.LinkedService{Name: "db"}, db.port()), externalService(a, entry.LinkedService{Name: "mail"}, mail.port())
 	toMail.Endpoints, toMail.Destination = nil, &entry.Destination{Addresses: []string{"127.0.0.1"}, Port: mail.port()}
-	gateway := startSidecar(t, a, "outside", 1, leadsTo(toDB, toMail))
-	gateway.logged("the proxy accepts connections", 1)
+	gateway := startSidecar(t, a, "outside", 1, withTerminatingServices(toDB, toMail))
+	gateway.waitForLog("the proxy accepts connections", 1)
 
 	at := instance(gateway.port)
 	at.Gateway = true
 	u := upstream(freePort(t), []proxycfg.Endpoint{at})
-	u.Chain.Targets["0"].SNI = nameOf("db")
-	startSidecar(t, a, "web", freePort(t), calls(u))
+	u.Chain.Targets["0"].SNI = serverNameFor("db")
+	startSidecar(t, a, "web", freePort(t), withUpstreams(u))
 	web := connect(t, u.LocalBindPort)
-	exchange(t, web, nil, "hello")
+	sendText(t, web, nil, "hello")
 	server := db.next()
-	expect(t, server, "hello")
-	exchange(t, server, web, "a response")
-	named := func(caller, service string) *tls.Config {
-		c := client(a.leaf(uri(caller)))
-		c.ServerName = nameOf(service)
+	expectText(t, server, "hello")
+	sendText(t, server, web, "a response")
+	named := func(clientCfg, service string) *tls.Config {
+		c := clientTLSConfig(a.leaf(serviceURI(clientCfg)))
+		c.ServerName = serverNameFor(service)
 		return c
 	}
 	other := tls.Client(connect(t, gateway.port), named("web", "mail"))
-	exchange(t, other, nil, "hello")
+	sendText(t, other, nil, "hello")
 	second := mail.next()
-	expect(t, second, "hello")
-	if got := other.ConnectionState().PeerCertificates[0].URIs[0].String(); got != uri("mail") {
+	expectText(t, second, "hello")
+	if got := other.ConnectionState().PeerCertificates[0].URIs[0].String(); got != serviceURI("mail") {
 		t.Errorf("the gateway has the certificate of %s, want that of mail", got)
 	}
 
 	address := named("web", "mail")
-	address.ServerName = "destination.127-0-0-1." + nameOf("mail")
+	address.ServerName = "destination.127-0-0-1." + serverNameFor("mail")
 	transparent := tls.Client(connect(t, gateway.port), address)
-	exchange(t, transparent, nil, "to an address")
-	expect(t, mail.next(), "to an address")
+	sendText(t, transparent, nil, "to an address")
+	expectText(t, mail.next(), "to an address")
 
 	for name, config := range map[string]*tls.Config{
 		"a denied caller":    named("shop", "db"),
 		"an unknown service": named("web", "other"),
-		"no certificate":     {ServerName: nameOf("db"), InsecureSkipVerify: true}, //nolint:gosec // it must fail
+		"no certificate":     {ServerName: serverNameFor("db"), InsecureSkipVerify: true}, //nolint:gosec // it must fail
 	} {
-		if !refused(t, gateway.port, config) {
+		if !isRejected(t, gateway.port, config) {
 			t.Errorf("%s is not refused", name)
 		}
 	}
-	gateway.logged("the gateway does not lead to the service that the client names", 1)
+	gateway.waitForLog("the gateway does not lead to the service that the client names", 1)
 
-	// New rules concern only their service.
+	// New intentions affect only their service.
 	denied := *toDB
 	denied.Rules = &intention.Rules{}
-	gateway.change(leadsTo(&denied, toMail))
-	expectEnd(t, web, true)
-	expectEnd(t, server, true)
-	exchange(t, second, other, "still open")
-	gateway.change(leadsTo(&denied))
-	expectEnd(t, second, true)
-	if !refused(t, gateway.port, named("web", "mail")) {
+	gateway.updateSnapshot(withTerminatingServices(&denied, toMail))
+	expectClosed(t, web, true)
+	expectClosed(t, server, true)
+	sendText(t, second, other, "still open")
+	gateway.updateSnapshot(withTerminatingServices(&denied))
+	expectClosed(t, second, true)
+	if !isRejected(t, gateway.port, named("web", "mail")) {
 		t.Error("the gateway leads to a removed service")
 	}
 	if n := len(db.accepted) + len(mail.accepted); n != 0 {
@@ -164,16 +164,16 @@ func TestTerminatingGateway(t *testing.T) {
 	}
 }
 
-// TestTerminatingGatewayWithTLS connects to a service that requires TLS with a certificate of the client.
+// TestTerminatingGatewayWithTLS connects to a service that requires mTLS.
 func TestTerminatingGatewayWithTLS(t *testing.T) {
 	t.Parallel()
-	a, theirs := newAuthority(t), newAuthority(t)
-	certificate, err := theirs.IssueURI("https://db.example", []string{"db.example"}, time.Hour)
+	a, externalCA := newCA(t), newCA(t)
+	certificate, err := externalCA.IssueURI("https://db.example", []string{"db.example"}, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	pool := x509.NewCertPool()
-	pool.AddCert(theirs.Cert)
+	pool.AddCert(externalCA.Cert)
 	db := newApplication(t)
 	service := &tls.Config{Certificates: []tls.Certificate{*certificate}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: pool}
 	dir := t.TempDir()
@@ -184,15 +184,15 @@ func TestTerminatingGatewayWithTLS(t *testing.T) {
 		}
 		return path
 	}
-	cert, key, err := theirs.Issue(certgen.Options{Role: certgen.Client, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
+	cert, key, err := externalCA.Issue(certgen.Options{Role: certgen.Client, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca := write("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: theirs.Cert.Raw}))
+	ca := write("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: externalCA.Cert.Raw}))
 	link := entry.LinkedService{Name: "db", CAFile: ca, CertFile: write("cert.pem", cert), KeyFile: write("key.pem", key), SNI: "db.example"}
-	gateway := startSidecar(t, a, "outside", 1, leadsTo(outside(a, link, db.port())))
-	caller := client(a.leaf(uri("web")))
-	caller.ServerName = nameOf("db")
+	gateway := startSidecar(t, a, "outside", 1, withTerminatingServices(externalService(a, link, db.port())))
+	clientCfg := clientTLSConfig(a.leaf(serviceURI("web")))
+	clientCfg.ServerName = serverNameFor("db")
 	for _, tt := range []struct {
 		name   string
 		change func(*entry.LinkedService)
@@ -210,16 +210,16 @@ func TestTerminatingGatewayWithTLS(t *testing.T) {
 	} {
 		next := link
 		tt.change(&next)
-		gateway.change(leadsTo(outside(a, next, db.port())))
-		c := tls.Client(connect(t, gateway.port), caller)
+		gateway.updateSnapshot(withTerminatingServices(externalService(a, next, db.port())))
+		c := tls.Client(connect(t, gateway.port), clientCfg)
 		if err := c.Handshake(); err != nil {
 			t.Fatal(err)
 		}
 		if tt.log == "" {
-			exchange(t, c, nil, tt.name)
+			sendText(t, c, nil, tt.name)
 			server := tls.Server(db.next(), service)
-			expect(t, server, tt.name)
-			exchange(t, server, c, "a response")
+			expectText(t, server, tt.name)
+			sendText(t, server, c, "a response")
 			continue
 		}
 		go func() {
@@ -233,31 +233,31 @@ func TestTerminatingGatewayWithTLS(t *testing.T) {
 		if _, err := c.Read(make([]byte, 1)); err == nil {
 			t.Errorf("%s: the connection works", tt.name)
 		}
-		gateway.logged(tt.log, 1)
+		gateway.waitForLog(tt.log, 1)
 	}
 }
 
-// TestTerminatingGatewayForOtherClusters checks that other clusters only call services that are exported to them.
-func TestTerminatingGatewayForOtherClusters(t *testing.T) {
+// TestTerminatingGatewayForPeers checks that peers reach only the services exported to them.
+func TestTerminatingGatewayForPeers(t *testing.T) {
 	t.Parallel()
 	other := strings.Replace(domain, "1111", "9999", 1)
-	a, west, db, mail := newAuthority(t), authorityOf(t, other), newApplication(t), newApplication(t)
+	a, west, db, mail := newCA(t), newCAForDomain(t, other), newApplication(t), newApplication(t)
 	service := func(name string, port int, exported bool) *proxycfg.GatewayService {
 		s := &proxycfg.Snapshot{}
-		knows("west", other, west, exported)(s)
-		g := outside(a, entry.LinkedService{Name: name}, port)
+		withPeer("west", other, west, exported)(s)
+		g := externalService(a, entry.LinkedService{Name: name}, port)
 		g.Rules, g.Peers = &intention.Rules{Allow: true}, s.Peers
 		return g
 	}
-	gateway := startSidecar(t, a, "outside", 1, leadsTo(service("db", db.port(), true), service("mail", mail.port(), false)))
-	caller := client(west.leaf(strings.Replace(uri("web"), domain, other, 1)))
-	caller.ServerName = nameOf("db")
-	c := tls.Client(connect(t, gateway.port), caller)
-	exchange(t, c, nil, "hello")
-	expect(t, db.next(), "hello")
-	caller = caller.Clone()
-	caller.ServerName = nameOf("mail")
-	if !refused(t, gateway.port, caller) {
+	gateway := startSidecar(t, a, "outside", 1, withTerminatingServices(service("db", db.port(), true), service("mail", mail.port(), false)))
+	clientCfg := clientTLSConfig(west.leaf(strings.Replace(serviceURI("web"), domain, other, 1)))
+	clientCfg.ServerName = serverNameFor("db")
+	c := tls.Client(connect(t, gateway.port), clientCfg)
+	sendText(t, c, nil, "hello")
+	expectText(t, db.next(), "hello")
+	clientCfg = clientCfg.Clone()
+	clientCfg.ServerName = serverNameFor("mail")
+	if !isRejected(t, gateway.port, clientCfg) {
 		t.Error("another cluster can call a service that is not exported to it")
 	}
 }

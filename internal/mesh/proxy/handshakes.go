@@ -9,47 +9,46 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxy/relay"
 )
 
-// maxHandshakes limits the memory for connections without a complete handshake, to about 100 MiB. It is more than the number
-// of connections that a service's clients open at once after a failure.
+// maxHandshakes limits the memory used by incomplete handshakes to about 100 MiB. It exceeds the number of connections
+// that a service's clients open at once after a failure.
 const maxHandshakes = 4096
 
-// handshakes contains the accepted connections whose TLS handshake is not complete, the oldest first. Any client can open them,
-// so their number is limited. Because a handshake takes only milliseconds, the oldest one is reset for a new one: clients that
-// send nothing do not keep others out.
-type handshakes struct {
+// pendingHandshakes lists the accepted connections whose TLS handshake is incomplete, oldest first. Anyone can open
+// them, so their number is limited. A handshake takes only milliseconds, so the oldest is reset to make room: silent
+// clients cannot lock others out.
+type pendingHandshakes struct {
 	limit int
 	log   *slog.Logger
 
-	mu   sync.Mutex
-	open list.List // of net.Conn
-	// full is whether the limit has been logged.
-	full bool
+	mu          sync.Mutex
+	open        list.List // of net.Conn
+	limitLogged bool
 }
 
-// begin adds a connection. The caller must call end with the result.
-func (h *handshakes) begin(c net.Conn) *list.Element {
+// add adds a connection. The caller must pass the result to remove.
+func (h *pendingHandshakes) add(c net.Conn) *list.Element {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.open.Len() >= h.limit {
-		if !h.full {
+		if !h.limitLogged {
 			h.log.Warn("too many clients do not complete the TLS handshake; closing the oldest connections", "limit", h.limit)
-			h.full = true
+			h.limitLogged = true
 		}
 		relay.Reset(h.open.Remove(h.open.Front()).(net.Conn))
 	}
 	return h.open.PushBack(c)
 }
 
-// end removes a connection, unless begin has removed it for another one.
-func (h *handshakes) end(e *list.Element) {
+// remove removes a connection, unless add has already evicted it.
+func (h *pendingHandshakes) remove(e *list.Element) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.open.Remove(e)
-	h.full = h.full && h.open.Len() >= h.limit/2
+	h.limitLogged = h.limitLogged && h.open.Len() >= h.limit/2
 }
 
 // resetOldest resets the oldest connection. It returns false if there is none.
-func (h *handshakes) resetOldest() bool {
+func (h *pendingHandshakes) resetOldest() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	oldest := h.open.Front()

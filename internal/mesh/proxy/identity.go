@@ -15,77 +15,78 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 )
 
-// identity is the certificate of a service, and the means to verify those of others. A change of the certificate, the roots
-// or the settings of the mesh creates a new one, so that no TLS session that was agreed with the old ones is resumed.
-type identity struct {
+// tlsIdentity holds a service's certificate and the roots that verify others. Any change to the certificate, roots or
+// mesh settings creates a new one, so TLS sessions negotiated under the old ones are not resumed.
+type tlsIdentity struct {
 	leaf  *proxycfg.Leaf
 	roots *proxycfg.Roots
 	mesh  *entry.Mesh
 	peers *proxycfg.Peers
-	// server accepts connections of other proxies.
+	// server is for connections from other proxies.
 	server *tls.Config
-	// client is the basis of the configurations in clients.
+	// client is the template for the configs in clients.
 	client  *tls.Config
-	clients sync.Map // of *tls.Config by peer
+	clients sync.Map // upstreamIdentity to *tls.Config
 }
 
-// peer is the service that a certificate must contain. datacenter is "" for any. serverName is only set for a gateway: with it,
-// all instances of a service would share one TLS session, and most could not resume it.
-// cluster is the name of another cluster, or "".
-type peer struct{ service, datacenter, serverName, cluster string }
+// upstreamIdentity is the service that an upstream's certificate must name. An empty datacenter matches any. serverName
+// is set only for a gateway: with it, all instances of a service would share one TLS session, and most could not resume
+// it. peerName is empty for the local cluster.
+type upstreamIdentity struct{ service, datacenter, serverName, peerName string }
 
-// caller is the service in a certificate. cluster is the name of its cluster, or "" for this one.
-type caller struct{ service, datacenter, cluster string }
+// serviceIdentity is the service named in a certificate. peerName is empty for the local cluster.
+type serviceIdentity struct{ service, datacenter, peerName string }
 
-// String returns the caller for log lines.
-func (c caller) String() string {
-	if c.cluster == "" {
+// String formats the identity for logs.
+func (c serviceIdentity) String() string {
+	if c.peerName == "" {
 		return c.service
 	}
-	return c.service + " of " + c.cluster
+	return c.service + " of " + c.peerName
 }
 
-// renewed returns the identity of a snapshot, which is i if nothing has changed. i may be nil. check is as in newIdentity.
-func (i *identity) renewed(s *proxycfg.Snapshot, check func(caller) error) *identity {
+// updatedFor returns the identity for a snapshot, or i if nothing has changed. i may be nil. authorize is as in
+// newIdentity.
+func (i *tlsIdentity) updatedFor(s *proxycfg.Snapshot, authorize func(serviceIdentity) error) *tlsIdentity {
 	if i != nil && i.leaf == s.Leaf && i.roots == s.Roots && i.mesh == s.Mesh && i.peers == s.Peers {
 		return i
 	}
-	return newIdentity(s, check)
+	return newIdentity(s, authorize)
 }
 
-// newIdentity returns the identity of a snapshot. check decides whether a service may connect.
-func newIdentity(s *proxycfg.Snapshot, check func(caller) error) *identity {
-	i := &identity{leaf: s.Leaf, roots: s.Roots, mesh: s.Mesh, peers: s.Peers}
+// newIdentity returns the identity for a snapshot. authorize decides whether a service is allowed to connect.
+func newIdentity(s *proxycfg.Snapshot, authorize func(serviceIdentity) error) *tlsIdentity {
+	i := &tlsIdentity{leaf: s.Leaf, roots: s.Roots, mesh: s.Mesh, peers: s.Peers}
 	certificate := &s.Leaf.Certificate
 	i.server = &tls.Config{
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil },
 		ClientAuth:     tls.RequireAnyClientCert, // VerifyConnection verifies it
 		VerifyConnection: func(c tls.ConnectionState) error {
-			client, err := i.verify(c.PeerCertificates, x509.ExtKeyUsageClientAuth)
+			client, err := i.verifyPeerChain(c.PeerCertificates, x509.ExtKeyUsageClientAuth)
 			if err != nil {
 				return err
 			}
-			return check(client)
+			return authorize(client)
 		},
 		DynamicRecordSizingDisabled: true,
 		MinVersion:                  tls.VersionTLS12,
 	}
 	i.client = &tls.Config{
-		// The proxies of a service accept certificates of all roots of the mesh: the names of authorities do not matter.
+		// Proxies accept certificates from any mesh root, so the requested CA names do not matter.
 		GetClientCertificate:        func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil },
 		InsecureSkipVerify:          true, //nolint:gosec // certificates contain no host name; VerifyConnection verifies them
 		DynamicRecordSizingDisabled: true,
 		MinVersion:                  tls.VersionTLS12,
 	}
 	if s.Mesh != nil && s.Mesh.TLS != nil {
-		limit(i.server, s.Mesh.TLS.Incoming)
-		limit(i.client, s.Mesh.TLS.Outgoing)
+		applyMeshTLSSettings(i.server, s.Mesh.TLS.Incoming)
+		applyMeshTLSSettings(i.client, s.Mesh.TLS.Outgoing)
 	}
 	return i
 }
 
-// limit applies the settings for one direction. Servers have checked them when they were written.
-func limit(c *tls.Config, d *entry.MeshTLSDirection) {
+// applyMeshTLSSettings applies the TLS settings for one direction. The servers validated them on write.
+func applyMeshTLSSettings(c *tls.Config, d *entry.MeshTLSDirection) {
 	if d == nil {
 		return
 	}
@@ -98,28 +99,28 @@ func limit(c *tls.Config, d *entry.MeshTLSDirection) {
 	c.CipherSuites, _ = tlsconf.ParseCipherSuites(strings.Join(d.CipherSuites, ","))
 }
 
-// to returns the configuration for connections to a service.
-func (i *identity) to(p peer) *tls.Config {
+// clientConfigFor returns the TLS config for connections to a service.
+func (i *tlsIdentity) clientConfigFor(p upstreamIdentity) *tls.Config {
 	if c, ok := i.clients.Load(p); ok {
 		return c.(*tls.Config)
 	}
 	c := i.client.Clone()
 	c.ServerName = p.serverName
 	want := p
-	if of := i.peers.Get(p.cluster); of != nil {
-		c.ServerName = of.ServerName(p.service)
-		if strings.EqualFold(of.Roots.TrustDomain, i.roots.TrustDomain) { // a datacenter with the same authority
-			want.cluster, want.datacenter = "", of.Datacenter
+	if cluster := i.peers.Get(p.peerName); cluster != nil {
+		c.ServerName = cluster.ServerName(p.service)
+		if strings.EqualFold(cluster.Roots.TrustDomain, i.roots.TrustDomain) { // a datacenter with the same CA
+			want.peerName, want.datacenter = "", cluster.Datacenter
 		}
 	}
 	c.ClientSessionCache = tls.NewLRUClientSessionCache(0)
 	c.VerifyConnection = func(c tls.ConnectionState) error {
-		is, err := i.verify(c.PeerCertificates, x509.ExtKeyUsageServerAuth)
+		got, err := i.verifyPeerChain(c.PeerCertificates, x509.ExtKeyUsageServerAuth)
 		if err != nil {
 			return err
 		}
-		if !strings.EqualFold(is.cluster, want.cluster) || is.service != want.service || want.datacenter != "" && !strings.EqualFold(is.datacenter, want.datacenter) {
-			return fmt.Errorf("its certificate is that of %s in %s, not of %s", is, is.datacenter, want.service)
+		if !strings.EqualFold(got.peerName, want.peerName) || got.service != want.service || want.datacenter != "" && !strings.EqualFold(got.datacenter, want.datacenter) {
+			return fmt.Errorf("its certificate is that of %s in %s, not of %s", got, got.datacenter, want.service)
 		}
 		return nil
 	}
@@ -127,41 +128,40 @@ func (i *identity) to(p peer) *tls.Config {
 	return actual.(*tls.Config)
 }
 
-// verify verifies a chain of certificates, which begins with that of the peer, and returns the service in it.
-func (i *identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (caller, error) {
+// verifyPeerChain verifies a certificate chain, leaf first, and returns the service it names.
+func (i *tlsIdentity) verifyPeerChain(chain []*x509.Certificate, usage x509.ExtKeyUsage) (serviceIdentity, error) {
 	if len(chain) == 0 {
-		return caller{}, errors.New("it sent no certificate")
+		return serviceIdentity{}, errors.New("it sent no certificate")
 	}
-	c, err := i.identify(chain[0])
+	c, err := i.parseServiceIdentity(chain[0])
 	if err != nil {
-		return caller{}, err
+		return serviceIdentity{}, err
 	}
 	roots := i.roots
-	if p := i.peers.Get(c.cluster); p != nil {
+	if p := i.peers.Get(c.peerName); p != nil {
 		roots = p.Roots
 	}
 	return c, verifyChain(roots, chain, usage)
 }
 
-// identify returns the service in a certificate, without verifying it.
-func (i *identity) identify(c *x509.Certificate) (caller, error) {
-	id, err := serviceOf(c)
+// parseServiceIdentity returns the service named in a certificate, without verifying it.
+func (i *tlsIdentity) parseServiceIdentity(c *x509.Certificate) (serviceIdentity, error) {
+	id, err := parseServiceSPIFFEID(c)
 	if err != nil {
-		return caller{}, err
+		return serviceIdentity{}, err
 	}
-	from := caller{service: id.Name, datacenter: id.Datacenter}
+	from := serviceIdentity{service: id.Name, datacenter: id.Datacenter}
 	if !strings.EqualFold(id.TrustDomain, i.roots.TrustDomain) {
-		p := i.peers.With(id.TrustDomain, id.Datacenter)
+		p := i.peers.ByTrustDomain(id.TrustDomain, id.Datacenter)
 		if p == nil {
-			return caller{}, fmt.Errorf("its certificate belongs to another cluster, %s", id.TrustDomain)
+			return serviceIdentity{}, fmt.Errorf("its certificate belongs to another cluster, %s", id.TrustDomain)
 		}
-		from.cluster = p.Name
+		from.peerName = p.Name
 	}
 	return from, nil
 }
 
-// serviceOf returns the service in a certificate.
-func serviceOf(c *x509.Certificate) (spiffe.ID, error) {
+func parseServiceSPIFFEID(c *x509.Certificate) (spiffe.ID, error) {
 	if len(c.URIs) != 1 {
 		return spiffe.ID{}, fmt.Errorf("its certificate has %d URIs, not 1", len(c.URIs))
 	}

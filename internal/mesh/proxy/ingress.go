@@ -10,12 +10,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// ingress returns the ports of an ingress gateway, each of which leads clients outside the mesh to a service. It logs once why
-// another port is closed.
-func (p *Proxy) ingress(in settings, s *proxycfg.Snapshot) map[address]server {
+// buildIngressServers returns an ingress gateway's servers, each of which forwards external clients to one service. It
+// logs once why any other port stays closed.
+func (p *Proxy) buildIngressServers(cfg settings, s *proxycfg.Snapshot) map[address]server {
 	wanted, closed := map[address]server{}, map[int]string{}
 	for _, l := range s.Gateway.Listeners {
-		clients, err := clientTLS(s, l)
+		clients, err := ingressTLSConfig(s, l)
 		if l.Protocol != "tcp" {
 			err = errors.New("its protocol is " + l.Protocol + ", for which the gateway needs Envoy: use ctl connect envoy -proxy-id " + s.Registration.ID)
 		}
@@ -28,29 +28,29 @@ func (p *Proxy) ingress(in settings, s *proxycfg.Snapshot) map[address]server {
 		if len(l.Upstreams) == 0 {
 			continue // its service does not exist yet
 		}
-		a := tcp(in.host, l.Port)
-		o := keep(p.outbounds, a, func() *outbound { return &outbound{p: p} })
-		o.set(l.Upstreams[0], in.handshakeTimeout)
-		o.accept(clients)
+		a := tcpAddress(cfg.host, l.Port)
+		o := getOrCreate(p.outbounds, a, func() *outbound { return &outbound{p: p} })
+		o.setUpstream(l.Upstreams[0], cfg.handshakeTimeout)
+		o.setDownstreamTLS(clients)
 		wanted[a] = o
 	}
-	forget(p.outbounds, wanted)
+	deleteUnwanted(p.outbounds, wanted)
 	p.closedPorts = closed
 	return wanted
 }
 
-// clientTLS returns the TLS settings of a port for clients outside the mesh, or nil without TLS.
-func clientTLS(s *proxycfg.Snapshot, l *proxycfg.GatewayListener) (*tls.Config, error) {
+// ingressTLSConfig returns a listener's TLS config for clients outside the mesh, or nil if it is plaintext.
+func ingressTLSConfig(s *proxycfg.Snapshot, l *proxycfg.GatewayListener) (*tls.Config, error) {
 	e, _ := s.Gateway.Entry.(*entry.IngressGateway)
 	if !l.TLS || e == nil {
 		return nil, nil
 	}
-	own := e.TLS
+	tlsSettings := e.TLS
 	for i := range e.Listeners {
 		if t := e.Listeners[i].TLS; t != nil && e.Listeners[i].Port == l.Port {
-			own.TLSMinVersion, own.TLSMaxVersion = cmp.Or(t.TLSMinVersion, own.TLSMinVersion), cmp.Or(t.TLSMaxVersion, own.TLSMaxVersion)
+			tlsSettings.TLSMinVersion, tlsSettings.TLSMaxVersion = cmp.Or(t.TLSMinVersion, tlsSettings.TLSMinVersion), cmp.Or(t.TLSMaxVersion, tlsSettings.TLSMaxVersion)
 			if len(t.CipherSuites) > 0 {
-				own.CipherSuites = t.CipherSuites
+				tlsSettings.CipherSuites = t.CipherSuites
 			}
 		}
 	}
@@ -62,6 +62,6 @@ func clientTLS(s *proxycfg.Snapshot, l *proxycfg.GatewayListener) (*tls.Config, 
 		DynamicRecordSizingDisabled: true,
 		MinVersion:                  tls.VersionTLS12,
 	}
-	limit(c, &entry.MeshTLSDirection{TLSMinVersion: own.TLSMinVersion, TLSMaxVersion: own.TLSMaxVersion, CipherSuites: own.CipherSuites})
+	applyMeshTLSSettings(c, &entry.MeshTLSDirection{TLSMinVersion: tlsSettings.TLSMinVersion, TLSMaxVersion: tlsSettings.TLSMaxVersion, CipherSuites: tlsSettings.CipherSuites})
 	return c, nil
 }

@@ -21,8 +21,8 @@ import (
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	r := &proxycfg.Registration{Port: 21000, Address: "127.0.0.1"}
-	want := settingsOf(r, slog.New(slog.DiscardHandler))
-	if want.handshakeTimeout != 10*time.Second || want.connectTimeout != time.Second || want.address.text != "127.0.0.1:21000" {
+	want := parseSettings(r, slog.New(slog.DiscardHandler))
+	if want.handshakeTimeout != 10*time.Second || want.connectTimeout != time.Second || want.address.addr != "127.0.0.1:21000" {
 		t.Errorf("defaults %+v", want)
 	}
 	for _, tt := range []struct {
@@ -34,14 +34,14 @@ func TestSettings(t *testing.T) {
 		r.Proxy.Config = map[string]any{
 			"handshake_timeout_ms": tt.value, "local_connect_timeout_ms": tt.value, "bind_port": tt.value, "max_inbound_connections": tt.value,
 		}
-		if got := settingsOf(r, slog.New(slog.NewTextHandler(&log, nil))); got != want || log.Len() > 0 != tt.report {
+		if got := parseSettings(r, slog.New(slog.NewTextHandler(&log, nil))); got != want || log.Len() > 0 != tt.report {
 			t.Errorf("%s: got %+v, want %+v; logged %q", tt.name, got, want, &log)
 		}
 	}
 }
 
-// pipe returns both ends of a TCP connection.
-func pipe(t *testing.T, l net.Listener) (client, server net.Conn) {
+// tcpPair returns both ends of a TCP connection.
+func tcpPair(t *testing.T, l net.Listener) (client, server net.Conn) {
 	t.Helper()
 	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
@@ -73,13 +73,13 @@ func TestUnfinishedHandshakes(t *testing.T) {
 	p := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	p.handshakes.limit = 2
 	p.inbound.settings.handshakeTimeout = time.Minute
-	p.identity.Store(&identity{server: &tls.Config{}}) //nolint:gosec // no handshake succeeds
+	p.identity.Store(&tlsIdentity{server: &tls.Config{}}) //nolint:gosec // no handshake succeeds
 	var clients []net.Conn
 	ended := make(chan error, 3)
 	for i := range 3 {
-		client, server := pipe(t, l)
+		client, server := tcpPair(t, l)
 		clients = append(clients, client)
-		go func() { ended <- p.inbound.connect(&session{accepted: server}) }()
+		go func() { ended <- p.inbound.handleConn(&session{accepted: server}) }()
 		for waiting := 0; waiting < min(i+1, 2); { // until the handshake has begun
 			p.handshakes.mu.Lock()
 			waiting = p.handshakes.open.Len()
@@ -102,28 +102,29 @@ func TestUnfinishedHandshakes(t *testing.T) {
 	}
 }
 
-// exhausted is a listener of a process without free file descriptors.
-type exhausted struct {
+// exhaustedListener simulates a process that has run out of file descriptors.
+type exhaustedListener struct {
 	net.Listener
 	free func() bool
 }
 
 // Accept implements net.Listener.
-func (l exhausted) Accept() (net.Conn, error) {
+func (l exhaustedListener) Accept() (net.Conn, error) {
 	if !l.free() {
 		return nil, syscall.EMFILE
 	}
 	return nil, net.ErrClosed
 }
 
-// TestUnfinishedHandshakesWithoutFiles has clients that send nothing, and use all file descriptors before their limit is reached.
+// TestUnfinishedHandshakesWithoutFiles has silent clients that exhaust the file descriptors before reaching the
+// handshake limit.
 func TestUnfinishedHandshakesWithoutFiles(t *testing.T) {
 	t.Parallel()
 	l := localListener(t)
 	p := New(Config{})
-	client, server := pipe(t, l)
-	p.handshakes.begin(server)
-	_ = p.accept(t.Context(), exhausted{l, func() bool { // returns when a descriptor is free
+	client, server := tcpPair(t, l)
+	p.handshakes.add(server)
+	_ = p.acceptLoop(t.Context(), exhaustedListener{l, func() bool { // returns when a descriptor is free
 		p.handshakes.mu.Lock()
 		defer p.handshakes.mu.Unlock()
 		return p.handshakes.open.Len() == 0
@@ -134,26 +135,26 @@ func TestUnfinishedHandshakesWithoutFiles(t *testing.T) {
 	}
 }
 
-// TestSlowHandshakes has clients that send a part of a handshake from time to time.
+// TestSlowHandshakes has clients that trickle their handshake.
 func TestSlowHandshakes(t *testing.T) {
 	t.Parallel()
 	l := localListener(t)
 	p := New(Config{})
 	const timeout = 200 * time.Millisecond
-	p.inbound.settings.handshakeTimeout, p.passing.settings.handshakeTimeout = timeout, timeout
-	p.identity.Store(&identity{server: &tls.Config{}}) //nolint:gosec // no handshake succeeds
-	for name, connect := range map[string]func(*session) error{"sidecar": p.inbound.connect, "mesh gateway": p.passing.connect} {
-		client, server := pipe(t, l)
+	p.inbound.settings.handshakeTimeout, p.meshGateway.settings.handshakeTimeout = timeout, timeout
+	p.identity.Store(&tlsIdentity{server: &tls.Config{}}) //nolint:gosec // no handshake succeeds
+	for name, connect := range map[string]func(*session) error{"sidecar": p.inbound.handleConn, "mesh gateway": p.meshGateway.handleConn} {
+		client, server := tcpPair(t, l)
 		ended := make(chan error, 1)
 		go func() { ended <- connect(&session{accepted: server}) }()
 		send := time.NewTicker(timeout / 10)
 		defer send.Stop()
 		limit := time.After(30 * time.Second)
-		record := append([]byte{22, 3, 1, 64, 0, 1, 0, 63, 252}, make([]byte, 1<<14)...) // the beginning of a long first message
+		record := append([]byte{22, 3, 1, 64, 0, 1, 0, 63, 252}, make([]byte, 1<<14)...) // the start of a long ClientHello
 		for open := true; open; {
 			select {
 			case <-send.C:
-				_, _ = client.Write(record[:1]) // fails after the end
+				_, _ = client.Write(record[:1]) // fails once the connection is closed
 				record = record[1:]
 			case err := <-ended:
 				if open = false; !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -170,8 +171,8 @@ func TestSlowHandshakes(t *testing.T) {
 func TestSlowRequest(t *testing.T) {
 	t.Parallel()
 	app, l := localListener(t), localListener(t)
-	e := &exposed{log: slog.New(slog.DiscardHandler), requestTimeout: 50 * time.Millisecond}
-	e.paths.Store(&paths{"/": {address: app.Addr().String()}})
+	e := &exposedServer{log: slog.New(slog.DiscardHandler), requestTimeout: 50 * time.Millisecond}
+	e.paths.Store(&pathTargets{"/": {address: app.Addr().String()}})
 	served := make(chan error, 1)
 	go func() { served <- e.serve(t.Context(), l) }()
 	c, err := net.Dial("tcp", l.Addr().String())
@@ -190,9 +191,9 @@ func TestSlowRequest(t *testing.T) {
 	<-served
 }
 
-// TestMeshGatewayNeeds requests services whose instances are not known. The gateway remembers a name that it needs, so clients
-// must not choose it.
-func TestMeshGatewayNeeds(t *testing.T) {
+// TestMeshGatewayRequestsOnlyKnownNames looks up services with unknown instances. Requested names are remembered, so
+// clients must not be able to choose them.
+func TestMeshGatewayRequestsOnlyKnownNames(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
@@ -200,29 +201,29 @@ func TestMeshGatewayNeeds(t *testing.T) {
 	}{{"db.dc1", []string{"db.dc1"}}, {"any.dc2", nil}} {
 		synctest.Test(t, func(t *testing.T) {
 			var needed []string
-			p := New(Config{Need: func(name string) { needed = append(needed, name) }})
-			p.passing.gateway.Set(&proxycfg.Gateway{Names: map[string]*proxycfg.Endpoints{"db.dc1": nil, "*.dc2": nil}})
-			if _, err := p.passing.find(tt.name); err == nil || !slices.Equal(needed, tt.want) {
+			p := New(Config{RequestService: func(name string) { needed = append(needed, name) }})
+			p.meshGateway.gateway.Set(&proxycfg.Gateway{EndpointsBySNI: map[string]*proxycfg.Endpoints{"db.dc1": nil, "*.dc2": nil}})
+			if _, err := p.meshGateway.awaitEndpoints(tt.name); err == nil || !slices.Equal(needed, tt.want) {
 				t.Errorf("%s: %v, and the gateway needs %q, want %q", tt.name, err, needed, tt.want)
 			}
 		})
 	}
 }
 
-// TestLocalPortsStayLocal has another cluster whose gateway has a loopback address.
+// TestLocalPortsStayLocal has a peer whose gateway has a loopback address.
 func TestLocalPortsStayLocal(t *testing.T) {
 	t.Parallel()
 	l := localListener(t)
 	for _, tt := range []struct {
-		client    string // where it connects to
+		client    string // the address it connects to
 		own, want bool
 	}{{"192.0.2.1:8443", false, false}, {"192.0.2.1:8443", true, true}, {"127.0.0.1:8443", false, true}} {
 		at := net.TCPAddrFromAddrPort(netip.MustParseAddrPort(tt.client))
-		c, err := dialer(at, tt.own, time.Minute).Dial("tcp", l.Addr().String())
+		c, err := newGatewayDialer(at, tt.own, time.Minute).Dial("tcp", l.Addr().String())
 		if err == nil {
 			_ = c.Close()
 		}
-		if (err == nil) != tt.want || err != nil && !errors.Is(err, errLocal) {
+		if (err == nil) != tt.want || err != nil && !errors.Is(err, errLocalAddress) {
 			t.Errorf("a client of %s, a service of this datacenter %v: %v, want a connection: %v", tt.client, tt.own, err, tt.want)
 		}
 	}

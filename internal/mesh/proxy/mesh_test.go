@@ -26,30 +26,30 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience limits every wait of the tests.
-const patience = 30 * time.Second
+// testTimeout bounds every wait in the tests.
+const testTimeout = 30 * time.Second
 
 const domain = "11111111-2222-3333-4444-555555555555.consul"
 
-// authority is a certificate authority of a mesh.
-type authority struct {
+// testCA is a mesh CA.
+type testCA struct {
 	testing.TB
 	*certgen.CA
 }
 
-func newAuthority(t testing.TB) authority { return authorityOf(t, domain) }
+func newCA(t testing.TB) testCA { return newCAForDomain(t, domain) }
 
-func authorityOf(t testing.TB, domain string) authority {
+func newCAForDomain(t testing.TB, domain string) testCA {
 	t.Helper()
 	a, err := certgen.NewCA(certgen.CAOptions{Domain: domain, Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return authority{t, a}
+	return testCA{t, a}
 }
 
-// roots returns the roots of authorities.
-func roots(all ...authority) *proxycfg.Roots {
+// roots returns the root certificates of the CAs.
+func roots(all ...testCA) *proxycfg.Roots {
 	r := &proxycfg.Roots{Pool: x509.NewCertPool(), TrustDomain: domain}
 	for _, a := range all {
 		r.Pool.AddCert(a.Cert)
@@ -57,13 +57,15 @@ func roots(all ...authority) *proxycfg.Roots {
 	return r
 }
 
-func uri(service string) string { return "spiffe://" + domain + "/ns/default/dc/dc1/svc/" + service }
+func serviceURI(service string) string {
+	return "spiffe://" + domain + "/ns/default/dc/dc1/svc/" + service
+}
 
-// leaf returns a certificate with an identity, and expired one that has just expired.
-func (a authority) leaf(uri string) *proxycfg.Leaf    { return a.valid(uri, time.Hour) }
-func (a authority) expired(uri string) *proxycfg.Leaf { return a.valid(uri, time.Second) }
+// leaf returns a certificate for a SPIFFE ID, and expiredLeaf one that has just expired.
+func (a testCA) leaf(uri string) *proxycfg.Leaf        { return a.leafValidFor(uri, time.Hour) }
+func (a testCA) expiredLeaf(uri string) *proxycfg.Leaf { return a.leafValidFor(uri, time.Second) }
 
-func (a authority) valid(uri string, life time.Duration) *proxycfg.Leaf {
+func (a testCA) leafValidFor(uri string, life time.Duration) *proxycfg.Leaf {
 	a.Helper()
 	c, err := a.IssueURI(uri, nil, life)
 	if err != nil {
@@ -85,16 +87,15 @@ func listen(t testing.TB) net.Listener {
 
 func portOf(a net.Addr) int { return a.(*net.TCPAddr).Port }
 
-// ports contains the results of freePort.
-var ports sync.Map
+// portSet contains the results of freePort.
+var portSet sync.Map
 
-// freePort returns a port on which no process listens. It is below those that the system gives to parallel tests for connections
-// and for listeners without a port.
+// freePort returns an unused port. It is below the ephemeral range, from which parallel tests get their ports.
 func freePort(t testing.TB) int {
 	t.Helper()
 	for {
 		port := 10000 + rand.IntN(20000)
-		if _, used := ports.LoadOrStore(port, true); used {
+		if _, used := portSet.LoadOrStore(port, true); used {
 			continue
 		}
 		if l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil {
@@ -110,15 +111,15 @@ type sidecar struct {
 	state watchable.Value[proxycfg.State]
 	port  int
 	log   logs
-	// needed is the last argument of Config.Need.
+	// needed is the last argument of Config.RequestService.
 	needed watchable.Value[string]
-	// stop stops the proxy that run started last, and ended is closed at its end.
-	stop  context.CancelFunc
-	ended chan struct{}
+	// stop stops the proxy that run started last. done is closed when it exits.
+	stop context.CancelFunc
+	done chan struct{}
 }
 
-// startSidecar starts a proxy for a service whose application has the port application. change completes its snapshot.
-func startSidecar(t testing.TB, a authority, service string, application int, change ...func(*proxycfg.Snapshot)) *sidecar {
+// startSidecar starts a proxy for a service that listens on the application port. change modifies its snapshot.
+func startSidecar(t testing.TB, a testCA, service string, application int, change ...func(*proxycfg.Snapshot)) *sidecar {
 	t.Helper()
 	s := &sidecar{TB: t, port: freePort(t)}
 	s.set(&proxycfg.Snapshot{
@@ -126,23 +127,23 @@ func startSidecar(t testing.TB, a authority, service string, application int, ch
 			ID: service + "-proxy", Kind: proxycfg.Sidecar, Address: "127.0.0.1", Port: s.port,
 			Proxy: proxycfg.Settings{DestinationServiceName: service, LocalServicePort: application, Config: map[string]any{}},
 		},
-		Datacenter: "dc1", Roots: roots(a), Leaf: a.leaf(uri(service)), Rules: &intention.Rules{Allow: true},
+		Datacenter: "dc1", Roots: roots(a), Leaf: a.leaf(serviceURI(service)), Rules: &intention.Rules{Allow: true},
 	}, change...)
-	s.run(patience)
+	s.run(testTimeout)
 	return s
 }
 
-// run starts a proxy that waits for open connections at its end.
+// run starts a proxy with the given drain timeout.
 func (s *sidecar) run(drain time.Duration) {
 	p := proxy.New(proxy.Config{
-		State:  &s.state,
-		Need:   s.needed.Set,
-		Drain:  drain,
-		Logger: slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		State:          &s.state,
+		RequestService: s.needed.Set,
+		DrainTimeout:   drain,
+		Logger:         slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	s.stop, s.ended = stop, ended
+	s.stop, s.done = stop, ended
 	go func() {
 		defer close(ended)
 		_ = p.Run(ctx) // has no errors
@@ -161,19 +162,20 @@ func (s *sidecar) set(snapshot *proxycfg.Snapshot, change ...func(*proxycfg.Snap
 	s.state.Set(proxycfg.State{Snapshot: snapshot})
 }
 
-// change publishes a changed copy of the snapshot, and waits until the proxy uses it. f must replace what pointers refer to.
-func (s *sidecar) change(f func(*proxycfg.Snapshot)) {
+// updateSnapshot publishes a modified copy of the snapshot and waits until the proxy uses it. f must replace pointers,
+// not write through them.
+func (s *sidecar) updateSnapshot(f func(*proxycfg.Snapshot)) {
 	s.Helper()
 	const used = "the proxy uses a new configuration"
-	s.logged(used, 1)
+	s.waitForLog(used, 1)
 	before := s.log.count(used)
 	next := *s.state.Get().Snapshot
 	s.set(&next, f)
-	s.logged(used, before+1)
+	s.waitForLog(used, before+1)
 }
 
-// allow is a change that sets the rules. Sources are denied with a minus sign before their name.
-func allow(byDefault bool, sources ...string) func(*proxycfg.Snapshot) {
+// withIntentions is a snapshot change that sets the intentions. A leading minus sign denies a source.
+func withIntentions(byDefault bool, sources ...string) func(*proxycfg.Snapshot) {
 	rules := &intention.Rules{Allow: byDefault}
 	for _, source := range sources {
 		name, denied := strings.CutPrefix(source, "-")
@@ -191,15 +193,14 @@ func instance(port int) proxycfg.Endpoint {
 	return proxycfg.Endpoint{Address: "127.0.0.1", Port: port, Service: "db", Passing: true, Weight: 1, ID: strconv.Itoa(port)}
 }
 
-// upstream returns an upstream db at a port of the application, with the instances of each target. The first target is the
-// preferred one.
+// upstream returns the upstream db bound to a local port, with the instances of each target, primary first.
 func upstream(port int, targets ...[]proxycfg.Endpoint) *proxycfg.Upstream {
 	u := &proxycfg.Upstream{
 		UpstreamSettings: proxycfg.UpstreamSettings{DestinationType: "service", DestinationName: "db", LocalBindPort: port},
 		Endpoints:        map[string]*proxycfg.Endpoints{},
 		Chain:            &discochain.Chain{StartNode: "resolver:db", Targets: map[string]*discochain.Target{}},
 	}
-	r := &discochain.Resolver{ConnectTimeout: entry.Duration(patience), Target: "0", Failover: &discochain.Failover{}}
+	r := &discochain.Resolver{ConnectTimeout: entry.Duration(testTimeout), Target: "0", Failover: &discochain.Failover{}}
 	u.Chain.Nodes = map[string]*discochain.Node{"resolver:db": {Type: discochain.TypeResolver, Resolver: r}}
 	for i, instances := range targets {
 		id := strconv.Itoa(i)
@@ -212,8 +213,8 @@ func upstream(port int, targets ...[]proxycfg.Endpoint) *proxycfg.Upstream {
 	return u
 }
 
-// calls is a change that sets the upstreams.
-func calls(all ...*proxycfg.Upstream) func(*proxycfg.Snapshot) {
+// withUpstreams is a snapshot change that sets the upstreams.
+func withUpstreams(all ...*proxycfg.Upstream) func(*proxycfg.Snapshot) {
 	return func(s *proxycfg.Snapshot) { s.Upstreams = all }
 }
 
@@ -245,10 +246,10 @@ func (l *logs) count(text string) (n int) {
 	return n
 }
 
-// logged waits until n lines contain a text.
-func (s *sidecar) logged(text string, n int) {
+// waitForLog waits until n log lines contain text.
+func (s *sidecar) waitForLog(text string, n int) {
 	s.Helper()
-	limit := time.After(patience)
+	limit := time.After(testTimeout)
 	for {
 		_, more := s.log.added.Watch()
 		if s.log.count(text) >= n {
@@ -292,9 +293,9 @@ func (a *application) next() *net.TCPConn {
 	select {
 	case c := <-a.accepted:
 		a.Cleanup(func() { _ = c.Close() })
-		_ = c.SetDeadline(time.Now().Add(patience)) // the connection is open
+		_ = c.SetDeadline(time.Now().Add(testTimeout)) // the connection is open
 		return c.(*net.TCPConn)
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		a.Fatal("no connection arrives at the application")
 		return nil
 	}
@@ -303,11 +304,11 @@ func (a *application) next() *net.TCPConn {
 // connect opens a connection to a port, and waits until there is a listener.
 func connect(t testing.TB, port int) *net.TCPConn {
 	t.Helper()
-	for end := time.Now().Add(patience); ; {
+	for end := time.Now().Add(testTimeout); ; {
 		c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(port))
 		if err == nil {
 			t.Cleanup(func() { _ = c.Close() })
-			_ = c.SetDeadline(time.Now().Add(patience)) // the connection is open
+			_ = c.SetDeadline(time.Now().Add(testTimeout)) // the connection is open
 			return c.(*net.TCPConn)
 		}
 		if time.Now().After(end) {
@@ -317,7 +318,7 @@ func connect(t testing.TB, port int) *net.TCPConn {
 	}
 }
 
-// client returns the TLS configuration of a program with a certificate.
-func client(leaf *proxycfg.Leaf) *tls.Config {
+// clientTLSConfig returns a TLS config that presents leaf.
+func clientTLSConfig(leaf *proxycfg.Leaf) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{leaf.Certificate}, InsecureSkipVerify: true} //nolint:gosec // the test checks the server
 }

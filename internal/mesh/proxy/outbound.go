@@ -24,26 +24,26 @@ import (
 // proxy.
 const defaultConnectTimeout = 10 * time.Second
 
-// avoided is how long an instance that did not accept a connection is only used if all others fail, too.
-const avoided = 10 * time.Second
+// failureCooldown is how long an instance that failed to accept a connection is used only as a last resort.
+const failureCooldown = 10 * time.Second
 
-// outbound accepts connections of the application and passes them to instances of an upstream.
+// outbound accepts connections from the application and forwards them to an upstream's instances.
 type outbound struct {
 	p *Proxy
 
 	mu sync.Mutex
-	// link is that of a service outside the mesh, or nil.
-	link             *link
+	// link is set only for a service outside the mesh.
+	link             *linkedService
 	upstream         *proxycfg.Upstream
 	handshakeTimeout time.Duration
-	// clients is for clients that connect with TLS, or nil.
-	clients  *tls.Config
-	log      *slog.Logger
-	reported reported
-	// failed contains when instances last did not accept a connection, by address.
-	failed map[string]time.Time
-	// passed counts the connections that count for the limit of the upstream.
-	passed int
+	// downstreamTLS is nil if clients connect in plaintext.
+	downstreamTLS  *tls.Config
+	log            *slog.Logger
+	problemsLogged loggedProblems
+	// failedAt maps instance addresses to the time of their last failed dial.
+	failedAt map[string]time.Time
+	// activeConns is the number of connections that count toward the upstream's limit.
+	activeConns int
 }
 
 // String returns the name of the upstream.
@@ -53,26 +53,26 @@ func (o *outbound) String() string {
 	return o.upstream.DestinationName
 }
 
-func (o *outbound) set(u *proxycfg.Upstream, handshakeTimeout time.Duration) {
+func (o *outbound) setUpstream(u *proxycfg.Upstream, handshakeTimeout time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.handshakeTimeout = handshakeTimeout
 	if o.upstream == u {
 		return
 	}
-	o.upstream, o.reported, o.failed = u, reported{}, map[string]time.Time{}
+	o.upstream, o.problemsLogged, o.failedAt = u, loggedProblems{}, map[string]time.Time{}
 	o.log = o.p.c.Logger.With(logging.KeyService, u.DestinationName)
 }
 
-// accept sets the TLS settings for clients. Without them, clients connect without TLS.
-func (o *outbound) accept(clients *tls.Config) {
+// setDownstreamTLS sets the TLS config for clients. nil means plaintext.
+func (o *outbound) setDownstreamTLS(config *tls.Config) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.clients = clients
+	o.downstreamTLS = config
 }
 
-// found reports whether the instances of a target have been read.
-func (o *outbound) found() bool {
+// hasEndpoints reports whether any target's instances have been fetched.
+func (o *outbound) hasEndpoints() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.upstream.Endpoints) > 0
@@ -80,153 +80,153 @@ func (o *outbound) found() bool {
 
 // serve implements server.
 func (o *outbound) serve(ctx context.Context, l net.Listener) error {
-	return o.p.accept(ctx, l, func(c net.Conn) {
-		s := o.p.begin(c)
+	return o.p.acceptLoop(ctx, l, func(c net.Conn) {
+		s := o.p.addSession(c)
 		go func() {
-			if !o.connect(s) {
+			if !o.handleConn(s) {
 				relay.Reset(c)
-				o.p.end(s)
+				o.p.removeSession(s)
 			}
 		}()
 	})
 }
 
-// connect passes an accepted connection to an instance of the upstream. It reports whether it has reached one.
-func (o *outbound) connect(s *session) bool {
+// handleConn forwards an accepted connection to an upstream instance. It reports whether it reached one.
+func (o *outbound) handleConn(s *session) bool {
 	o.mu.Lock()
-	clients, timeout := o.clients, o.handshakeTimeout
+	clients, timeout := o.downstreamTLS, o.handshakeTimeout
 	o.mu.Unlock()
 	if clients == nil {
-		return o.pass(s, relay.Plain(s.accepted), func() {})
+		return o.forwardWithinLimit(s, relay.Plain(s.accepted), func() {})
 	}
-	from, err := o.p.handshake(s, clients, timeout)
+	from, err := o.p.serverHandshake(s, clients, timeout)
 	if err != nil {
 		o.p.c.Logger.Debug("refused a connection", logging.KeyRemote, s.accepted.RemoteAddr(), logging.KeyError, err)
 		_ = s.accepted.Close() // not a reset, which could overtake an alert
 		return false
 	}
-	return o.pass(s, from, func() {})
+	return o.forwardWithinLimit(s, from, func() {})
 }
 
-// pass passes the accepted side of a session to an instance, unless the upstream has its maximum of connections. If it has reached
-// one, it calls ended after the end of the connection; otherwise it returns false.
-func (o *outbound) pass(s *session, from *relay.Conn, ended func()) bool {
-	if !o.admit() {
+// forwardWithinLimit forwards a session's accepted connection to an instance, unless the upstream is at its connection
+// limit. If it reaches one, it calls onDone once the connection closes; otherwise it returns false.
+func (o *outbound) forwardWithinLimit(s *session, from *relay.Conn, onDone func()) bool {
+	if !o.acquireConnSlot() {
 		return false
 	}
-	passed := o.passOn(s, from, func() {
-		o.release()
-		ended()
+	relayed := o.dialAndRelay(s, from, func() {
+		o.releaseConnSlot()
+		onDone()
 	})
-	if !passed {
-		o.release()
+	if !relayed {
+		o.releaseConnSlot()
 	}
-	return passed
+	return relayed
 }
 
-// admit counts a connection. It returns false if there are too many.
-func (o *outbound) admit() bool {
+// acquireConnSlot counts a connection. It returns false at the limit.
+func (o *outbound) acquireConnSlot() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if limit, limited := o.upstream.MaxConnections(); limited && o.passed >= limit {
-		if o.reported.first(problemLimit) {
+	if limit, limited := o.upstream.MaxConnections(); limited && o.activeConns >= limit {
+		if o.problemsLogged.shouldLog(problemLimit) {
 			o.log.Warn("closed a connection to an upstream, because its max_connections are open", "limit", limit)
 		}
 		return false
 	}
-	o.passed++
+	o.activeConns++
 	return true
 }
 
-func (o *outbound) release() {
+func (o *outbound) releaseConnSlot() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.passed--
-	if limit, _ := o.upstream.MaxConnections(); o.passed <= limit/2 {
-		delete(o.reported, problemLimit)
+	o.activeConns--
+	if limit, _ := o.upstream.MaxConnections(); o.activeConns <= limit/2 {
+		delete(o.problemsLogged, problemLimit)
 	}
 }
 
-// problemLimit is the name of a problem in outbound.reported and inbound.reported.
+// problemLimit is the loggedProblems key for a reached connection limit.
 const problemLimit = "limit"
 
-func (o *outbound) passOn(s *session, from *relay.Conn, ended func()) bool {
-	security, err := o.security()
+func (o *outbound) dialAndRelay(s *session, from *relay.Conn, onDone func()) bool {
+	tlsConfig, err := o.tlsConfigFunc()
 	if err != nil {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.report(err.Error())
+		o.logProblemOnce(err.Error())
 		return false
 	}
-	candidates, handshakeTimeout := o.candidates()
+	candidates, handshakeTimeout := o.orderedCandidates()
 	for _, i := range candidates {
-		to, err := o.open(s, i, security(i.peer), handshakeTimeout)
-		o.note(i, err)
+		to, err := o.dialInstance(s, i, tlsConfig(i.identity), handshakeTimeout)
+		o.recordDialResult(i, err)
 		if err == nil {
 			relay.Join(from, to, func(err error) {
-				o.noteEnd(err)
-				ended()
-				o.p.end(s)
+				o.logTLSRejection(err)
+				onDone()
+				o.p.removeSession(s)
 			})
 			return true
 		}
-		// Most applications that have ended their direction have closed the connection. The others wait for an answer; they get no
-		// further attempt, either, because there is no way to distinguish them.
-		if o.p.stopped.Err() != nil || relay.PeerEnded(s.accepted) {
+		// An application that has half-closed has usually closed the connection. The others are waiting for a response,
+		// but cannot be told apart, so they get no further attempt either.
+		if o.p.dialCtx.Err() != nil || relay.PeerClosed(s.accepted) {
 			break
 		}
 	}
 	return false
 }
 
-// candidate is an instance to which a connection may go.
+// candidate is an instance to try for a connection.
 type candidate struct {
-	address string
-	peer    peer
-	timeout time.Duration
-	// lost is that of the instance.
-	lost bool
+	address  string
+	identity upstreamIdentity
+	timeout  time.Duration
+	// agentDown reports that the instance's agent is unreachable.
+	agentDown bool
 }
 
-// candidates returns the instances in the order in which they are tried: those of the first target before those that
-// replace it, and within a target at random by weight. Instances that failed recently follow, and then those whose agent does
-// not respond, unless they failed recently, too. It also returns the time for the TLS handshake.
-func (o *outbound) candidates() ([]candidate, time.Duration) {
+// orderedCandidates returns the instances in dial order: the primary target before its failover targets, and weighted
+// random order within a target. Recently failed instances come next, then those whose agent is unreachable, unless they
+// also failed recently. It also returns the TLS handshake timeout.
+func (o *outbound) orderedCandidates() ([]candidate, time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	targets, err := targetsOf(o.upstream)
+	targets, err := failoverTargets(o.upstream)
 	var all []candidate
 	for _, t := range targets {
-		all = append(all, inOrder(o.upstream.Reach(t.id), t)...)
+		all = append(all, shuffleByWeight(o.upstream.DialEndpoints(t.id), t)...)
 	}
-	// The whole machine of such an instance may have failed. Not each connection must wait for that.
-	all = slices.DeleteFunc(all, func(c candidate) bool { return c.lost && o.failedRecently(c, now) })
+	// Such an instance's whole host may be down. Not every connection should have to wait for it.
+	all = slices.DeleteFunc(all, func(c candidate) bool { return c.agentDown && o.failedRecently(c, now) })
 	if len(all) == 0 {
 		problem := "no instance of the service is healthy"
 		if err = cmp.Or(err, o.upstream.Err); err != nil {
 			problem = err.Error()
 		}
-		o.report(problem)
+		o.logProblemOnce(problem)
 		return nil, 0
 	}
 	slices.SortStableFunc(all, func(a, b candidate) int {
-		return cmp.Compare(a.rank(o.failedRecently(a, now)), b.rank(o.failedRecently(b, now)))
+		return cmp.Compare(a.dialPriority(o.failedRecently(a, now)), b.dialPriority(o.failedRecently(b, now)))
 	})
 	return all, o.handshakeTimeout
 }
 
-// report logs why a connection was closed, once. The caller holds mu.
-func (o *outbound) report(problem string) {
-	if o.reported.first(problem) {
+// logProblemOnce logs why a connection was closed. The caller must hold mu.
+func (o *outbound) logProblemOnce(problem string) {
+	if o.problemsLogged.shouldLog(problem) {
 		o.log.Warn("closed a connection to an upstream", logging.KeyReason, problem)
 	}
 }
 
-// rank returns a higher number for an instance that is tried later.
-func (c candidate) rank(failed bool) int {
+// dialPriority returns a higher number for an instance that is tried later.
+func (c candidate) dialPriority(failed bool) int {
 	switch {
-	case c.lost:
+	case c.agentDown:
 		return 2
 	case failed:
 		return 1
@@ -236,21 +236,21 @@ func (c candidate) rank(failed bool) int {
 }
 
 func (o *outbound) failedRecently(c candidate, now time.Time) bool {
-	at, exists := o.failed[c.address]
-	return exists && now.Sub(at) < avoided
+	at, exists := o.failedAt[c.address]
+	return exists && now.Sub(at) < failureCooldown
 }
 
-// route is a target of an upstream.
-type route struct {
+// upstreamTarget is a target in an upstream's discovery chain.
+type upstreamTarget struct {
 	id, datacenter, serverName string
-	cluster                    string // of the instances, or ""
+	peerName                   string // empty for the local cluster
 	timeout                    time.Duration
 }
 
-// targetsOf returns the targets of an upstream, the preferred one first.
-func targetsOf(u *proxycfg.Upstream) ([]route, error) {
+// failoverTargets returns an upstream's targets in failover order, primary first.
+func failoverTargets(u *proxycfg.Upstream) ([]upstreamTarget, error) {
 	if u.Chain == nil {
-		return []route{{timeout: defaultConnectTimeout}}, nil // a prepared query
+		return []upstreamTarget{{timeout: defaultConnectTimeout}}, nil // a prepared query
 	}
 	n := u.Chain.Nodes[u.Chain.StartNode]
 	if n == nil || n.Type != discochain.TypeResolver || n.Resolver == nil {
@@ -260,19 +260,19 @@ func targetsOf(u *proxycfg.Upstream) ([]route, error) {
 	if n.Resolver.Failover != nil {
 		ids = append(ids, n.Resolver.Failover.Targets...)
 	}
-	var all []route
+	var all []upstreamTarget
 	for _, id := range ids {
 		if t := u.Chain.Targets[id]; t != nil {
 			timeout := cmp.Or(time.Duration(t.ConnectTimeout), time.Duration(n.Resolver.ConnectTimeout), defaultConnectTimeout)
-			all = append(all, route{id, t.Datacenter, t.SNI, t.Peer, timeout})
+			all = append(all, upstreamTarget{id, t.Datacenter, t.SNI, t.Peer, timeout})
 		}
 	}
 	return all, nil
 }
 
-// inOrder returns the healthy instances of a target, and then those whose agent does not respond. Both are in a random order that
-// prefers those with a higher weight.
-func inOrder(e *proxycfg.Endpoints, r route) []candidate {
+// shuffleByWeight returns a target's healthy instances, followed by those whose agent is unreachable, each group in
+// weighted random order.
+func shuffleByWeight(e *proxycfg.Endpoints, r upstreamTarget) []candidate {
 	if e == nil {
 		return nil
 	}
@@ -282,21 +282,22 @@ func inOrder(e *proxycfg.Endpoints, r route) []candidate {
 	}
 	var all []weighted
 	for i := range e.Instances {
-		if one := &e.Instances[i]; one.Passing || one.Lost {
-			to := peer{service: one.Service, datacenter: r.datacenter, cluster: r.cluster}
-			if one.Gateway {
+		if instance := &e.Instances[i]; instance.Passing || instance.AgentDown {
+			to := upstreamIdentity{service: instance.Service, datacenter: r.datacenter, peerName: r.peerName}
+			if instance.Gateway {
 				to.serverName = r.serverName
 			}
-			// Sorted by exponential random numbers with their weight as rate, instances appear as if drawn one by one by weight.
+			// Sorting by exponential random numbers with the weight as rate is equivalent to weighted sampling without
+			// replacement.
 			all = append(all, weighted{
-				candidate{tcp(one.Address, one.Port).text, to, r.timeout, one.Lost},
-				rand.ExpFloat64() / float64(one.Weight), //nolint:gosec // it divides load
+				candidate{tcpAddress(instance.Address, instance.Port).addr, to, r.timeout, instance.AgentDown},
+				rand.ExpFloat64() / float64(instance.Weight), //nolint:gosec // it divides load
 			})
 		}
 	}
 	slices.SortFunc(all, func(a, b weighted) int {
-		if a.lost != b.lost {
-			return cmp.Compare(a.rank(false), b.rank(false))
+		if a.agentDown != b.agentDown {
+			return cmp.Compare(a.dialPriority(false), b.dialPriority(false))
 		}
 		return cmp.Compare(a.key, b.key)
 	})
@@ -307,36 +308,36 @@ func inOrder(e *proxycfg.Endpoints, r route) []candidate {
 	return sorted
 }
 
-// security returns a function with the TLS settings for an instance, which are nil for connections without TLS.
-func (o *outbound) security() (func(peer) *tls.Config, error) {
+// tlsConfigFunc returns a function that gives the TLS config for an instance, or nil for plaintext.
+func (o *outbound) tlsConfigFunc() (func(upstreamIdentity) *tls.Config, error) {
 	o.mu.Lock()
 	link := o.link
 	o.mu.Unlock()
 	if link == nil {
-		return o.p.identity.Load().to, nil
+		return o.p.identity.Load().clientConfigFor, nil
 	}
-	c, err := link.security()
-	return func(peer) *tls.Config { return c }, err
+	c, err := link.loadTLSConfig()
+	return func(upstreamIdentity) *tls.Config { return c }, err
 }
 
-// open connects to an instance, without TLS if security is nil.
-func (o *outbound) open(s *session, i candidate, security *tls.Config, handshakeTimeout time.Duration) (*relay.Conn, error) {
+// dialInstance connects to an instance, in plaintext if tlsConfig is nil.
+func (o *outbound) dialInstance(s *session, i candidate, tlsConfig *tls.Config, handshakeTimeout time.Duration) (*relay.Conn, error) {
 	d := net.Dialer{Timeout: i.timeout}
-	if _, err := netip.ParseAddrPort(i.address); err != nil && i.peer.cluster != "" {
-		d.Control = refuseLocal // the servers check addresses, but another cluster decides where its host names lead
+	if _, err := netip.ParseAddrPort(i.address); err != nil && i.identity.peerName != "" {
+		d.Control = rejectLocalAddress // the servers validate addresses, but a peer controls what its hostnames resolve to
 	}
-	c, err := d.DialContext(o.p.stopped, "tcp", i.address)
+	c, err := d.DialContext(o.p.dialCtx, "tcp", i.address)
 	if err != nil {
 		return nil, err
 	}
-	if !o.p.open(s, c) {
+	if !o.p.attachDialedConn(s, c) {
 		relay.Reset(c)
 		return nil, context.Canceled
 	}
-	if security == nil {
+	if tlsConfig == nil {
 		return relay.Plain(c), nil
 	}
-	to := relay.Client(c, security)
+	to := relay.Client(c, tlsConfig)
 	if err := to.Handshake(handshakeTimeout); err != nil {
 		relay.Reset(c)
 		return nil, fmt.Errorf("TLS handshake: %w", err)
@@ -344,31 +345,30 @@ func (o *outbound) open(s *session, i candidate, security *tls.Config, handshake
 	return to, nil
 }
 
-// note records whether an instance has accepted a connection.
-func (o *outbound) note(i candidate, err error) {
+func (o *outbound) recordDialResult(i candidate, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	_, failed := o.failed[i.address]
+	_, failed := o.failedAt[i.address]
 	switch {
 	case err == nil && failed:
-		delete(o.failed, i.address)
+		delete(o.failedAt, i.address)
 		o.log.Info("an instance accepts connections again", logging.KeyAddress, i.address)
-	case err != nil && o.p.stopped.Err() == nil && !errors.Is(err, context.Canceled): // a new intention can end an attempt
-		if o.failed[i.address] = time.Now(); !failed {
+	case err != nil && o.p.dialCtx.Err() == nil && !errors.Is(err, context.Canceled): // a new intention can cancel a dial
+		if o.failedAt[i.address] = time.Now(); !failed {
 			o.log.Warn("an instance does not accept connections; using others", logging.KeyAddress, i.address, logging.KeyError, err)
 		}
 	}
 }
 
-// noteEnd logs the end of a connection that the other proxy refused after the handshake, as TLS 1.3 allows.
-func (o *outbound) noteEnd(err error) {
-	refusal, ok := errors.AsType[*net.OpError](err)
-	if !ok || refusal.Op != "remote error" { // the name that crypto/tls gives to alerts of the peer
+// logTLSRejection logs a connection that the other proxy rejected after the handshake, as TLS 1.3 allows.
+func (o *outbound) logTLSRejection(err error) {
+	opErr, ok := errors.AsType[*net.OpError](err)
+	if !ok || opErr.Op != "remote error" { // how crypto/tls labels alerts from the peer
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.reported.first("refused") {
+	if !o.problemsLogged.shouldLog("refused") {
 		return
 	}
 	if o.link != nil {

@@ -20,205 +20,206 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// passing is the port of a mesh gateway. It passes each connection to an instance for the server name in its TLS handshake,
-// which takes place between the proxies on both sides.
-type passing struct {
+// meshGateway serves a mesh gateway's port. It routes each connection by the SNI in its TLS handshake, which takes
+// place between the proxies on either side.
+type meshGateway struct {
 	p       *Proxy
 	gateway watchable.Value[*proxycfg.Gateway]
 
-	mu       sync.Mutex
-	name     string
-	settings settings
-	reported reported
-	// open contains the beginnings of the connections that the gateway passes, by which it recognises one that returns.
-	open map[string]bool
+	mu             sync.Mutex
+	name           string
+	settings       settings
+	problemsLogged loggedProblems
+	// activeHellos holds the ClientHello prefixes of forwarded connections, to detect loops.
+	activeHellos map[string]bool
 }
 
-// passTimeout is the time for an instance to accept a connection. It is half of the time that proxies wait for a handshake, so
-// that another instance can be tried before the caller gives up.
-const passTimeout = 5 * time.Second
+// gatewayDialTimeout is half the proxies' handshake timeout, so that another instance can be tried before the client
+// gives up.
+const gatewayDialTimeout = 5 * time.Second
 
-func (g *passing) set(s *proxycfg.Snapshot) {
+func (g *meshGateway) applySnapshot(s *proxycfg.Snapshot) {
 	g.mu.Lock()
-	g.name, g.settings, g.reported = s.Registration.Service, settingsOf(s.Registration, g.p.c.Logger), reported{}
+	g.name, g.settings, g.problemsLogged = s.Registration.Service, parseSettings(s.Registration, g.p.c.Logger), loggedProblems{}
 	g.mu.Unlock()
 	g.gateway.Set(s.Gateway)
 }
 
 // String returns the name of the gateway.
-func (g *passing) String() string {
+func (g *meshGateway) String() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.name
 }
 
 // serve implements server.
-func (g *passing) serve(ctx context.Context, l net.Listener) error {
-	return g.p.accept(ctx, l, func(c net.Conn) {
-		s := g.p.begin(c)
+func (g *meshGateway) serve(ctx context.Context, l net.Listener) error {
+	return g.p.acceptLoop(ctx, l, func(c net.Conn) {
+		s := g.p.addSession(c)
 		go func() {
-			if err := g.connect(s); err != nil {
+			if err := g.handleConn(s); err != nil {
 				g.p.c.Logger.Debug("closed a connection", logging.KeyRemote, c.RemoteAddr(), logging.KeyError, err)
 				relay.Reset(c)
-				g.p.end(s)
+				g.p.removeSession(s)
 			}
 		}()
 	})
 }
 
-func (g *passing) connect(s *session) error {
+func (g *meshGateway) handleConn(s *session) error {
 	g.mu.Lock()
 	timeout := g.settings.handshakeTimeout
 	g.mu.Unlock()
-	defer g.p.handshakes.end(g.p.handshakes.begin(s.accepted)) // until an instance has accepted the connection
+	defer g.p.handshakes.remove(g.p.handshakes.add(s.accepted)) // until an instance has accepted the connection
 	name, hello, err := readServerName(s.accepted, timeout)
 	if err != nil {
 		return err
 	}
-	end, err := g.begin(hello)
+	untrack, err := g.trackClientHello(hello)
 	if err != nil {
-		g.report(name, err)
+		g.logRejectionOnce(name, err)
 		return err
 	}
-	passed := false
+	relayed := false
 	defer func() {
-		if !passed {
-			end()
+		if !relayed {
+			untrack()
 		}
 	}()
-	instances, err := g.find(name)
+	instances, err := g.awaitEndpoints(name)
 	if err != nil {
-		g.report(name, err)
+		g.logRejectionOnce(name, err)
 		return err
 	}
-	_, own := g.gateway.Get().Names[name]
-	for _, i := range inOrder(instances, route{timeout: passTimeout}) {
-		to, failed := dialer(s.accepted.LocalAddr(), own, i.timeout).DialContext(g.p.stopped, "tcp", i.address)
-		if failed != nil {
-			if err = failed; relay.PeerEnded(s.accepted) {
+	_, localDC := g.gateway.Get().EndpointsBySNI[name]
+	for _, i := range shuffleByWeight(instances, upstreamTarget{timeout: gatewayDialTimeout}) {
+		to, dialErr := newGatewayDialer(s.accepted.LocalAddr(), localDC, i.timeout).DialContext(g.p.dialCtx, "tcp", i.address)
+		if dialErr != nil {
+			if err = dialErr; relay.PeerClosed(s.accepted) {
 				break
 			}
 			continue
 		}
-		if !g.p.open(s, to) {
+		if !g.p.attachDialedConn(s, to) {
 			relay.Reset(to)
 			return context.Canceled
 		}
-		if _, failed = to.Write(hello); failed != nil {
+		if _, dialErr = to.Write(hello); dialErr != nil {
 			relay.Reset(to)
-			err = failed
+			err = dialErr
 			continue
 		}
-		passed = true
+		relayed = true
 		relay.Join(relay.Plain(s.accepted), relay.Plain(to), func(error) {
-			end()
-			g.p.end(s)
+			untrack()
+			g.p.removeSession(s)
 		})
 		return nil
 	}
 	if err == nil {
 		err = errors.New("no instance is healthy")
 	}
-	g.report(name, err)
+	g.logRejectionOnce(name, err)
 	return err
 }
 
-// dialer returns the dialer for a client that has connected to the address at. Other datacenters and clusters choose the addresses of
-// their gateways: a client on another machine must not reach ports through them that are only open on this one.
-func dialer(at net.Addr, own bool, timeout time.Duration) *net.Dialer {
+// newGatewayDialer returns the dialer for a client that connected to listenAddr. Other datacenters and peers choose
+// their gateways' addresses, and a remote client must not be able to use them to reach ports that are open only on this
+// host.
+func newGatewayDialer(listenAddr net.Addr, localDC bool, timeout time.Duration) *net.Dialer {
 	d := &net.Dialer{Timeout: timeout}
-	if !own && !isLocal(at.String()) {
-		d.Control = refuseLocal
+	if !localDC && !isLocalAddress(listenAddr.String()) {
+		d.Control = rejectLocalAddress
 	}
 	return d
 }
 
-// refuseLocal prevents connections to this machine and its direct neighbours. It is for net.Dialer.Control.
-func refuseLocal(_, address string, _ syscall.RawConn) error {
-	if isLocal(address) {
-		return errLocal
+// rejectLocalAddress is a net.Dialer.Control function that blocks loopback, link-local and unspecified addresses.
+func rejectLocalAddress(_, address string, _ syscall.RawConn) error {
+	if isLocalAddress(address) {
+		return errLocalAddress
 	}
 	return nil
 }
 
-var errLocal = errors.New("the gateway there has an address that is only valid on its own machine: set its tagged address wan")
+var errLocalAddress = errors.New("the gateway there has an address that is only valid on its own machine: set its tagged address wan")
 
-// isLocal reports whether an address, host:port, leads to this machine or its direct neighbours only.
-func isLocal(address string) bool {
+// isLocalAddress reports whether a host:port address is loopback, link-local or unspecified.
+func isLocalAddress(address string) bool {
 	at, err := netip.ParseAddrPort(address)
 	ip := at.Addr().Unmap()
 	return err == nil && (ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsUnspecified())
 }
 
-// randomEnd is the position in a TLS connection after the random number of the client. Source: RFC 8446, sections 4.1.2 and 5.1.
+// randomEnd is the offset in a TLS stream just past the client random. Source: RFC 8446, sections 4.1.2 and 5.1.
 const randomEnd = 5 + 4 + 2 + 32
 
-var errReturned = errors.New("the connection has returned to this gateway: another cluster, or a load balancer, leads connections for its own services here")
+var errConnectionLoop = errors.New("the connection has returned to this gateway: another cluster, or a load balancer, leads connections for its own services here")
 
-// begin registers a connection by its first message. It fails if the gateway already passes the same connection: other clusters
-// choose the addresses to which a gateway passes connections for them, and could make one client use all file descriptors. The
-// caller must call end.
-func (g *passing) begin(hello []byte) (end func(), err error) {
+// trackClientHello registers a connection by its ClientHello. It fails if the gateway is already forwarding the same
+// connection: peers choose the addresses that the gateway forwards to, and a loop would let one client exhaust the file
+// descriptors. The caller must call untrack.
+func (g *meshGateway) trackClientHello(hello []byte) (untrack func(), err error) {
 	first := string(hello[:min(len(hello), randomEnd)])
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.open[first] {
-		return nil, errReturned
+	if g.activeHellos[first] {
+		return nil, errConnectionLoop
 	}
-	if g.open == nil {
-		g.open = map[string]bool{}
+	if g.activeHellos == nil {
+		g.activeHellos = map[string]bool{}
 	}
-	g.open[first] = true
+	g.activeHellos[first] = true
 	return func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		delete(g.open, first)
+		delete(g.activeHellos, first)
 	}, nil
 }
 
-// report logs why connections with a server name are refused, once until the configuration changes.
-func (g *passing) report(name string, reason error) {
+// logRejectionOnce logs why connections for a server name are rejected, once per configuration.
+func (g *meshGateway) logRejectionOnce(name string, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.reported.first(name) {
+	if g.problemsLogged.shouldLog(name) {
 		g.p.c.Logger.Warn("closed a connection to a service", "server_name", name, logging.KeyReason, reason)
 	}
 }
 
-// find returns the instances for a server name. It waits for those that are needed for the first time.
-func (g *passing) find(name string) (*proxycfg.Endpoints, error) {
-	limit := time.NewTimer(discoveryTime)
-	defer limit.Stop()
+// awaitEndpoints returns the instances for a server name, waiting for them on first use.
+func (g *meshGateway) awaitEndpoints(name string) (*proxycfg.Endpoints, error) {
+	deadline := time.NewTimer(discoveryTimeout)
+	defer deadline.Stop()
 	for {
 		gateway, changed := g.gateway.Watch()
-		to, known := gateway.Passes(name)
+		to, known := gateway.EndpointsForSNI(name)
 		switch {
 		case !known:
 			return nil, errors.New("the gateway knows no such service")
 		case to != nil:
 			return to, nil
 		}
-		if _, own := gateway.Names[name]; own { // clients choose the rest of other names, and Need remembers each
-			g.p.c.Need(name)
+		if _, localDC := gateway.EndpointsBySNI[name]; localDC { // clients choose the prefix of wildcard names, and every requested name is remembered
+			g.p.c.RequestService(name)
 		}
 		select {
 		case <-changed:
-		case <-g.p.stopped.Done():
+		case <-g.p.dialCtx.Done():
 			return nil, context.Canceled
-		case <-limit.C:
+		case <-deadline.C:
 			return nil, errors.New("the instances are not known")
 		}
 	}
 }
 
-// readServerName reads the first message of a TLS handshake. It returns the server name in lower case, and all that was read.
+// readServerName reads a TLS ClientHello. It returns the lowercase SNI and all bytes read.
 func readServerName(c net.Conn, timeout time.Duration) (name string, read []byte, err error) {
 	if err := c.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return "", nil, err
 	}
 	var all bytes.Buffer
 	found := errors.New("found")
-	err = tls.Server(readOnly{c, io.TeeReader(c, &all)}, &tls.Config{
+	err = tls.Server(readOnlyConn{c, io.TeeReader(c, &all)}, &tls.Config{
 		GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 			name = strings.ToLower(h.ServerName)
 			return nil, found
@@ -234,14 +235,14 @@ func readServerName(c net.Conn, timeout time.Duration) (name string, read []byte
 	return name, all.Bytes(), c.SetReadDeadline(time.Time{})
 }
 
-// readOnly is a connection to which nothing is written.
-type readOnly struct {
+// readOnlyConn is a connection that discards writes.
+type readOnlyConn struct {
 	net.Conn
 	r io.Reader
 }
 
 // Read implements net.Conn.
-func (c readOnly) Read(p []byte) (int, error) { return c.r.Read(p) }
+func (c readOnlyConn) Read(p []byte) (int, error) { return c.r.Read(p) }
 
 // Write implements net.Conn.
-func (readOnly) Write(p []byte) (int, error) { return len(p), nil }
+func (readOnlyConn) Write(p []byte) (int, error) { return len(p), nil }

@@ -15,30 +15,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// server accepts connections of a listener.
+// server handles a listener's connections.
 type server interface {
 	// String returns the name of the service for log lines.
 	String() string
-	// serve returns when ctx has ended or the listener has failed. The listener is closed then.
+	// serve runs until ctx is done or the listener fails, and closes the listener.
 	serve(ctx context.Context, l net.Listener) error
 }
 
-// ports keeps the listeners of a proxy open.
-type ports struct {
+// portSet keeps a proxy's listeners open.
+type portSet struct {
 	log  *slog.Logger
 	open map[address]*port
 }
 
-// port is a listener that is opened again after errors.
+// port is a listener that is reopened after errors.
 type port struct {
 	server server
 	stop   context.CancelFunc
-	ended  chan struct{}
+	done   chan struct{}
 }
 
-// set opens and closes listeners so that exactly those in wanted are open. A listener with the same address and server
-// stays open.
-func (p *ports) set(ctx context.Context, wanted map[address]server) {
+// reconcile opens and closes listeners so that exactly those in wanted are open. A listener with the same address and
+// server stays open.
+func (p *portSet) reconcile(ctx context.Context, wanted map[address]server) {
 	var closed []*port
 	for a, o := range p.open {
 		if wanted[a] != o.server {
@@ -48,43 +48,43 @@ func (p *ports) set(ctx context.Context, wanted map[address]server) {
 		}
 	}
 	for _, o := range closed {
-		<-o.ended // a new listener may have the same address
+		<-o.done // a new listener may have the same address
 	}
 	for a, s := range wanted {
 		if p.open[a] != nil {
 			continue
 		}
 		ctx, stop := context.WithCancel(ctx)
-		o := &port{server: s, stop: stop, ended: make(chan struct{})}
+		o := &port{server: s, stop: stop, done: make(chan struct{})}
 		if p.open == nil {
 			p.open = map[address]*port{}
 		}
 		p.open[a] = o
 		go func() {
-			defer close(o.ended)
-			p.keepOpen(ctx, a, s)
+			defer close(o.done)
+			p.serveWithRetry(ctx, a, s)
 		}()
 	}
 }
 
-// Times between attempts to open a listener, and to accept connections after an error such as too many open files.
+// Backoff for opening a listener, and for accepting connections after an error such as too many open files.
 const (
-	minListenPause = time.Second
-	maxListenPause = 10 * time.Second
-	minAcceptPause = 5 * time.Millisecond
-	maxAcceptPause = time.Second
+	minListenBackoff = time.Second
+	maxListenBackoff = 10 * time.Second
+	minAcceptBackoff = 5 * time.Millisecond
+	maxAcceptBackoff = time.Second
 )
 
-// keepOpen serves a listener until ctx ends.
-func (p *ports) keepOpen(ctx context.Context, a address, s server) {
-	pauses := backoff.New(minListenPause, maxListenPause)
+// serveWithRetry serves an address until ctx is done.
+func (p *portSet) serveWithRetry(ctx context.Context, a address, s server) {
+	retry := backoff.New(minListenBackoff, maxListenBackoff)
 	last := ""
 	for ctx.Err() == nil {
-		log := p.log.With(logging.KeyService, s.String(), logging.KeyAddress, a.text)
+		log := p.log.With(logging.KeyService, s.String(), logging.KeyAddress, a.addr)
 		l, err := a.listen()
 		if err == nil {
 			log.Info("the proxy accepts connections")
-			pauses.Reset()
+			retry.Reset()
 			last = ""
 			err = s.serve(ctx, l)
 		}
@@ -95,41 +95,40 @@ func (p *ports) keepOpen(ctx context.Context, a address, s server) {
 			log.Error("the proxy cannot accept connections; will retry", logging.KeyError, err)
 			last = text
 		}
-		if pauses.Wait(ctx) != nil {
+		if retry.Wait(ctx) != nil {
 			return
 		}
 	}
 }
 
-// listen opens a listener.
 func (a address) listen() (net.Listener, error) {
 	if a.network == "unix" {
-		l, err := netutil.ListenUnix(a.text)
+		l, err := netutil.ListenUnix(a.addr)
 		if err == nil && a.mode != 0 {
-			if err = os.Chmod(a.text, a.mode); err != nil {
+			if err = os.Chmod(a.addr, a.mode); err != nil {
 				_ = l.Close()
 			}
 		}
 		return l, err
 	}
-	l, err := net.Listen(a.network, a.text)
+	l, err := net.Listen(a.network, a.addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("the address is in use by another process%s", netutil.DescribePortOwner(a.network, a.text))
+		return nil, fmt.Errorf("the address is in use by another process%s", netutil.DescribePortOwner(a.network, a.addr))
 	}
 	return l, err
 }
 
-// accept calls handle for each connection until ctx ends or the listener fails.
-func (p *Proxy) accept(ctx context.Context, l net.Listener, handle func(net.Conn)) error {
+// acceptLoop calls handle for each connection until ctx is done or the listener fails.
+func (p *Proxy) acceptLoop(ctx context.Context, l net.Listener, handle func(net.Conn)) error {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
-	pauses := backoff.New(minAcceptPause, maxAcceptPause)
+	retry := backoff.New(minAcceptBackoff, maxAcceptBackoff)
 	failing := false
 	for {
 		c, err := l.Accept()
 		switch {
 		case err == nil:
-			pauses.Reset()
+			retry.Reset()
 			failing = false
 			handle(c)
 		case errors.Is(err, net.ErrClosed):
@@ -140,7 +139,7 @@ func (p *Proxy) accept(ctx context.Context, l net.Listener, handle func(net.Conn
 				failing = true
 			}
 			if !p.handshakes.resetOldest() { // the process may have no free file descriptors
-				_ = pauses.Wait(ctx)
+				_ = retry.Wait(ctx)
 			}
 		}
 	}

@@ -23,9 +23,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// pair is the service web, which calls db through the proxies of both.
+// pair is the service web and its upstream db, each with a sidecar.
 type pair struct {
-	authority
+	testCA
 	db      *application
 	dbProxy *sidecar
 	web     *sidecar
@@ -35,10 +35,10 @@ type pair struct {
 
 func newPair(t testing.TB) *pair {
 	t.Helper()
-	p := &pair{authority: newAuthority(t), db: newApplication(t), port: freePort(t)}
-	p.dbProxy = startSidecar(t, p.authority, "db", p.db.port())
-	p.web = startSidecar(t, p.authority, "web", freePort(t), calls(upstream(p.port, []proxycfg.Endpoint{instance(p.dbProxy.port)})))
-	p.dbProxy.logged("the proxy accepts connections", 1)
+	p := &pair{testCA: newCA(t), db: newApplication(t), port: freePort(t)}
+	p.dbProxy = startSidecar(t, p.testCA, "db", p.db.port())
+	p.web = startSidecar(t, p.testCA, "web", freePort(t), withUpstreams(upstream(p.port, []proxycfg.Endpoint{instance(p.dbProxy.port)})))
+	p.dbProxy.waitForLog("the proxy accepts connections", 1)
 	return p
 }
 
@@ -46,22 +46,22 @@ func newPair(t testing.TB) *pair {
 func (p *pair) connect() (web, db *net.TCPConn) {
 	p.Helper()
 	web = connect(p, p.port)
-	exchange(p, web, nil, "hello")
+	sendText(p, web, nil, "hello")
 	return web, p.db.next()
 }
 
-// exchange sends text in one direction. The receiver may be nil.
-func exchange(t testing.TB, from, to net.Conn, text string) {
+// sendText sends text in one direction. The receiver may be nil.
+func sendText(t testing.TB, from, to net.Conn, text string) {
 	t.Helper()
 	if _, err := io.WriteString(from, text); err != nil {
 		t.Fatal(err)
 	}
 	if to != nil {
-		expect(t, to, text)
+		expectText(t, to, text)
 	}
 }
 
-func expect(t testing.TB, c net.Conn, text string) {
+func expectText(t testing.TB, c net.Conn, text string) {
 	t.Helper()
 	got := make([]byte, len(text))
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != text {
@@ -69,8 +69,8 @@ func expect(t testing.TB, c net.Conn, text string) {
 	}
 }
 
-// expectEnd reads until the connection ends, with or without a reset.
-func expectEnd(t testing.TB, c net.Conn, reset bool) {
+// expectClosed reads until the connection is closed, with or without a reset.
+func expectClosed(t testing.TB, c net.Conn, reset bool) {
 	t.Helper()
 	_, err := io.Copy(io.Discard, c)
 	if errors.Is(err, syscall.ECONNRESET) != reset || err != nil && !reset {
@@ -78,11 +78,11 @@ func expectEnd(t testing.TB, c net.Conn, reset bool) {
 	}
 }
 
-func TestDataAndEndsPass(t *testing.T) {
+func TestDataAndHalfCloseAreRelayed(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	web, db := p.connect()
-	expect(t, db, "hello")
+	expectText(t, db, "hello")
 	data := make([]byte, 5<<20)
 	fill := rand.NewChaCha8([32]byte{})
 	_, _ = fill.Read(data) // never fails
@@ -112,7 +112,7 @@ func TestDataAndEndsPass(t *testing.T) {
 	}
 }
 
-func TestResetsPass(t *testing.T) {
+func TestResetsAreRelayed(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	for _, byClient := range []bool{true, false} {
@@ -124,7 +124,7 @@ func TestResetsPass(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = from.Close()
-		expectEnd(t, to, true)
+		expectClosed(t, to, true)
 	}
 }
 
@@ -155,29 +155,30 @@ func TestIntentions(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	web, db := p.connect()
-	p.dbProxy.change(allow(true, "-web"))
-	expectEnd(t, web, true)
-	expectEnd(t, db, true)
-	p.dbProxy.logged("closed connections that an intention now denies", 1)
+	p.dbProxy.updateSnapshot(withIntentions(true, "-web"))
+	expectClosed(t, web, true)
+	expectClosed(t, db, true)
+	p.dbProxy.waitForLog("closed connections that an intention now denies", 1)
 
-	refused := connect(t, p.port)
-	expectEnd(t, refused, true)
-	p.web.logged("an intention may deny it", 1)
+	rejected := connect(t, p.port)
+	expectClosed(t, rejected, true)
+	p.web.waitForLog("an intention may deny it", 1)
 
-	p.dbProxy.change(allow(false, "web"))
+	p.dbProxy.updateSnapshot(withIntentions(false, "web"))
 	web, db = p.connect()
-	expect(t, db, "hello")
-	p.dbProxy.change(allow(false, "web", "-other"))
-	exchange(t, web, db, "still open")
+	expectText(t, db, "hello")
+	p.dbProxy.updateSnapshot(withIntentions(false, "web", "-other"))
+	sendText(t, web, db, "still open")
 	if n := len(p.db.accepted); n != 0 {
 		t.Errorf("%d denied connections reached the application", n)
 	}
 }
 
-// TestRequestsCannotBeChecked checks that an intention which needs a JSON Web Token denies connections, and that the log contains the reason.
-func TestRequestsCannotBeChecked(t *testing.T) {
+// TestL7IntentionsDenyConnections checks that an intention that requires a JWT denies connections, and that the reason
+// is logged.
+func TestL7IntentionsDenyConnections(t *testing.T) {
 	t.Parallel()
-	s := startSidecar(t, newAuthority(t), "db", freePort(t))
+	s := startSidecar(t, newCA(t), "db", freePort(t))
 	const warning = "connections are denied, because intentions have permissions or require JSON Web Tokens"
 	token := func(s *proxycfg.Snapshot) {
 		s.Rules = &intention.Rules{Allow: true, Intentions: []intention.Intention{{
@@ -185,39 +186,39 @@ func TestRequestsCannotBeChecked(t *testing.T) {
 			JWT: &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}}},
 		}}}
 	}
-	s.change(token)
-	s.change(token)
+	s.updateSnapshot(token)
+	s.updateSnapshot(token)
 	if n := s.log.count(warning); n != 1 || s.log.count("web => ") != 1 {
 		t.Errorf("%d lines with %q, want one that names the intention", n, warning)
 	}
-	s.change(allow(true))
-	s.change(token)
+	s.updateSnapshot(withIntentions(true))
+	s.updateSnapshot(token)
 	if n := s.log.count(warning); n != 2 {
 		t.Errorf("%d lines with %q after the intention was added again, want 2", n, warning)
 	}
 }
 
-// TestStrangers checks that the application does not notice connections of programs without a valid identity.
-func TestStrangers(t *testing.T) {
+// TestInvalidIdentitiesAreRejected checks that connections without a valid identity never reach the application.
+func TestInvalidIdentitiesAreRejected(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	address := "127.0.0.1:" + strconv.Itoa(p.dbProxy.port)
-	other := newAuthority(t)
+	other := newCA(t)
 	tests := []struct {
 		name   string
 		config *tls.Config
 	}{
 		{"no certificate", &tls.Config{InsecureSkipVerify: true}}, //nolint:gosec // the test checks the server
-		{"other authority", client(other.leaf(uri("web")))},
-		{"expired", client(p.expired(uri("web")))},
-		{"other cluster", client(p.leaf(strings.Replace(uri("web"), "1111", "9999", 1)))},
-		{"agent", client(p.leaf("spiffe://" + domain + "/agent/client/dc/dc1/id/web"))},
-		{"no SPIFFE ID", client(p.leaf("https://web"))},
+		{"other authority", clientTLSConfig(other.leaf(serviceURI("web")))},
+		{"expired", clientTLSConfig(p.expiredLeaf(serviceURI("web")))},
+		{"other cluster", clientTLSConfig(p.leaf(strings.Replace(serviceURI("web"), "1111", "9999", 1)))},
+		{"agent", clientTLSConfig(p.leaf("spiffe://" + domain + "/agent/client/dc/dc1/id/web"))},
+		{"no SPIFFE ID", clientTLSConfig(p.leaf("https://web"))},
 	}
 	for _, tt := range tests {
 		c, err := tls.Dial("tcp", address, tt.config)
-		if err == nil { // in TLS 1.3, the client is ready first
-			_ = c.SetDeadline(time.Now().Add(patience)) // the connection is open
+		if err == nil { // in TLS 1.3, the client finishes the handshake first
+			_ = c.SetDeadline(time.Now().Add(testTimeout)) // the connection is open
 			_, err = c.Read(make([]byte, 1))
 			_ = c.Close()
 		}
@@ -226,38 +227,38 @@ func TestStrangers(t *testing.T) {
 		}
 	}
 	plain := connect(t, p.dbProxy.port)
-	exchange(t, plain, nil, "GET / HTTP/1.1\r\n\r\n")
-	_, _ = io.Copy(io.Discard, plain) // ends
+	sendText(t, plain, nil, "GET / HTTP/1.1\r\n\r\n")
+	_, _ = io.Copy(io.Discard, plain) // returns when the proxy closes the connection
 	if n := len(p.db.accepted); n != 0 {
 		t.Errorf("%d strangers reached the application", n)
 	}
 
-	web, err := tls.Dial("tcp", address, client(p.leaf(uri("web"))))
+	web, err := tls.Dial("tcp", address, clientTLSConfig(p.leaf(serviceURI("web"))))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer web.Close()
-	exchange(t, web, p.db.next(), "a valid certificate")
+	sendText(t, web, p.db.next(), "a valid certificate")
 }
 
 func TestInstances(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := newCA(t)
 	db, spare := newApplication(t), newApplication(t)
 	good, second := startSidecar(t, a, "db", db.port()), startSidecar(t, a, "db", spare.port())
 	impostor := startSidecar(t, a, "other", newApplication(t).port())
-	elsewhere := startSidecar(t, a, "db", newApplication(t).port(), func(s *proxycfg.Snapshot) {
-		s.Leaf = a.leaf(strings.Replace(uri("db"), "/dc1/", "/dc2/", 1))
+	otherDC := startSidecar(t, a, "db", newApplication(t).port(), func(s *proxycfg.Snapshot) {
+		s.Leaf = a.leaf(strings.Replace(serviceURI("db"), "/dc1/", "/dc2/", 1))
 	})
-	for _, s := range []*sidecar{good, second, impostor, elsewhere} {
-		s.logged("the proxy accepts connections", 1)
+	for _, s := range []*sidecar{good, second, impostor, otherDC} {
+		s.waitForLog("the proxy accepts connections", 1)
 	}
 	port := freePort(t)
 	web := startSidecar(t, a, "web", freePort(t))
 	down := instance(good.port)
 	down.Passing = false
 	lost := down
-	lost.Lost = true
+	lost.AgentDown = true
 	tests := []struct {
 		name    string
 		targets [][]proxycfg.Endpoint
@@ -266,7 +267,7 @@ func TestInstances(t *testing.T) {
 		{"only the healthy one", [][]proxycfg.Endpoint{{down, instance(second.port)}}, spare},
 		{"one that does not listen", [][]proxycfg.Endpoint{{instance(freePort(t)), instance(good.port)}}, db},
 		{"one with the certificate of another service", [][]proxycfg.Endpoint{{instance(impostor.port), instance(good.port)}}, db},
-		{"one with the certificate of another datacenter", [][]proxycfg.Endpoint{{instance(elsewhere.port)}, {instance(good.port)}}, db},
+		{"one with the certificate of another datacenter", [][]proxycfg.Endpoint{{instance(otherDC.port)}, {instance(good.port)}}, db},
 		{"a preferred target", [][]proxycfg.Endpoint{{instance(good.port)}, {instance(second.port)}}, db},
 		{"a target without healthy instances", [][]proxycfg.Endpoint{{down}, {}, {instance(second.port)}}, spare},
 		{"a target that does not listen", [][]proxycfg.Endpoint{{instance(freePort(t))}, {instance(second.port)}}, spare},
@@ -276,14 +277,14 @@ func TestInstances(t *testing.T) {
 	}
 	for _, tt := range tests {
 		next := upstream(port, tt.targets...)
-		web.change(calls(next))
+		web.updateSnapshot(withUpstreams(next))
 		c := connect(t, port)
 		if tt.want == nil {
-			expectEnd(t, c, true)
-			expectEnd(t, connect(t, port), true)
+			expectClosed(t, c, true)
+			expectClosed(t, connect(t, port), true)
 			continue
 		}
-		exchange(t, c, tt.want.next(), tt.name)
+		sendText(t, c, tt.want.next(), tt.name)
 	}
 	if n := web.log.count("no instance of the service is healthy"); n != 1 {
 		t.Errorf("the reason is logged %d times, want 1", n)
@@ -295,31 +296,31 @@ func TestRotation(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	web, db := p.connect()
-	expect(t, db, "hello")
-	next := newAuthority(t)
-	both, only := roots(p.authority, next), roots(next)
+	expectText(t, db, "hello")
+	next := newCA(t)
+	both, only := roots(p.testCA, next), roots(next)
 	steps := []func(){
-		func() { p.web.change(func(s *proxycfg.Snapshot) { s.Leaf = p.leaf(uri("web")) }) },
-		func() { p.dbProxy.change(func(s *proxycfg.Snapshot) { s.Roots = both }) },
-		func() { p.web.change(func(s *proxycfg.Snapshot) { s.Roots = both }) },
-		func() { p.web.change(func(s *proxycfg.Snapshot) { s.Leaf = next.leaf(uri("web")) }) },
-		func() { p.dbProxy.change(func(s *proxycfg.Snapshot) { s.Leaf = next.leaf(uri("db")) }) },
-		func() { p.dbProxy.change(func(s *proxycfg.Snapshot) { s.Roots = only }) },
-		func() { p.web.change(func(s *proxycfg.Snapshot) { s.Roots = only }) },
+		func() { p.web.updateSnapshot(func(s *proxycfg.Snapshot) { s.Leaf = p.leaf(serviceURI("web")) }) },
+		func() { p.dbProxy.updateSnapshot(func(s *proxycfg.Snapshot) { s.Roots = both }) },
+		func() { p.web.updateSnapshot(func(s *proxycfg.Snapshot) { s.Roots = both }) },
+		func() { p.web.updateSnapshot(func(s *proxycfg.Snapshot) { s.Leaf = next.leaf(serviceURI("web")) }) },
+		func() { p.dbProxy.updateSnapshot(func(s *proxycfg.Snapshot) { s.Leaf = next.leaf(serviceURI("db")) }) },
+		func() { p.dbProxy.updateSnapshot(func(s *proxycfg.Snapshot) { s.Roots = only }) },
+		func() { p.web.updateSnapshot(func(s *proxycfg.Snapshot) { s.Roots = only }) },
 	}
 	for _, step := range steps {
 		step()
 		for range 5 {
-			c, there := p.connect()
-			expect(t, there, "hello")
-			exchange(t, there, c, "answer")
+			c, remote := p.connect()
+			expectText(t, remote, "hello")
+			sendText(t, remote, c, "answer")
 		}
 	}
-	exchange(t, web, db, "with the first certificates")
-	exchange(t, db, web, "in both directions")
+	sendText(t, web, db, "with the first certificates")
+	sendText(t, db, web, "in both directions")
 }
 
-func TestListenersFollowSettings(t *testing.T) {
+func TestListenersTrackSettings(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	taken := listen(t)
@@ -328,47 +329,47 @@ func TestListenersFollowSettings(t *testing.T) {
 	other := upstream(0, instances)
 	other.LocalBindSocketPath, other.LocalBindSocketMode = socket, "0600"
 	before, beforeDB := p.connect()
-	expect(t, beforeDB, "hello")
+	expectText(t, beforeDB, "hello")
 	old := p.port
 	p.port = freePort(t)
-	p.web.change(calls(upstream(p.port, instances), upstream(portOf(taken.Addr()), instances), other))
+	p.web.updateSnapshot(withUpstreams(upstream(p.port, instances), upstream(portOf(taken.Addr()), instances), other))
 
 	web, db := p.connect()
-	exchange(t, db, web, "at the new port")
-	exchange(t, before, beforeDB, "the old connection remains")
+	sendText(t, db, web, "at the new port")
+	sendText(t, before, beforeDB, "the old connection remains")
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(old)); err == nil {
 		t.Errorf("the removed port %d is still open: %v", old, c.Close())
 	}
 
-	p.web.logged("the address is in use by another process", 1)
+	p.web.waitForLog("the address is in use by another process", 1)
 	if p.web.log.count("service=db address="+taken.Addr().String()) == 0 {
 		t.Error("the log line does not name the service and its port")
 	}
 	_ = taken.Close()
 	p.port = portOf(taken.Addr())
 	web, db = p.connect()
-	exchange(t, db, web, "after the port is free")
+	sendText(t, db, web, "after the port is free")
 
 	// An upstream at the address of the proxy itself has no effect.
-	p.web.change(func(s *proxycfg.Snapshot) {
+	p.web.updateSnapshot(func(s *proxycfg.Snapshot) {
 		s.Upstreams = append(s.Upstreams[:len(s.Upstreams):len(s.Upstreams)], upstream(p.web.port, instances))
 	})
-	p.web.logged("two parts of the proxy have the same address", 1)
+	p.web.waitForLog("two parts of the proxy have the same address", 1)
 
-	p.web.logged(socket, 1)
+	p.web.waitForLog(socket, 1)
 	c, err := net.Dial("unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	exchange(t, c, p.db.next(), "over a unix socket")
+	sendText(t, c, p.db.next(), "over a unix socket")
 	if f, err := os.Stat(socket); err != nil || f.Mode().Perm() != 0o600 {
 		t.Errorf("mode of the socket = %v, %v, want 0600", f.Mode(), err)
 	}
 }
 
-// TestSocketOfAnotherProgram has an upstream at the socket of a program that receives datagrams, such as a log daemon.
-func TestSocketOfAnotherProgram(t *testing.T) {
+// TestSocketOfAnotherProcess binds an upstream to another process's datagram socket, such as a log daemon's.
+func TestSocketOfAnotherProcess(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	other, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -378,7 +379,7 @@ func TestSocketOfAnotherProgram(t *testing.T) {
 	defer other.Close()
 	u := upstream(0)
 	u.LocalBindSocketPath = path
-	startSidecar(t, newAuthority(t), "web", freePort(t), calls(u)).logged("address="+path, 1)
+	startSidecar(t, newCA(t), "web", freePort(t), withUpstreams(u)).waitForLog("address="+path, 1)
 	c, err := net.Dial("unixgram", path)
 	if err != nil {
 		t.Fatalf("the proxy has removed the socket: %v", err)
@@ -389,17 +390,17 @@ func TestSocketOfAnotherProgram(t *testing.T) {
 func TestConnectionLimit(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
-	p.dbProxy.change(func(s *proxycfg.Snapshot) {
+	p.dbProxy.updateSnapshot(func(s *proxycfg.Snapshot) {
 		r := *s.Registration
 		r.Proxy.Config = map[string]any{"max_inbound_connections": 2.0}
 		s.Registration = &r
 	})
-	first, there := p.connect()
+	first, remote := p.connect()
 	p.connect()
-	expectEnd(t, connect(t, p.port), true)
-	p.dbProxy.logged("max_inbound_connections", 1)
+	expectClosed(t, connect(t, p.port), true)
+	p.dbProxy.waitForLog("max_inbound_connections", 1)
 	_ = first.Close()
-	_ = there.Close()
+	_ = remote.Close()
 	p.eventuallyConnects()
 }
 
@@ -407,24 +408,25 @@ func TestConnectionLimit(t *testing.T) {
 func TestUpstreamLimit(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
-	p.web.change(func(s *proxycfg.Snapshot) {
+	p.web.updateSnapshot(func(s *proxycfg.Snapshot) {
 		u := *s.Upstreams[0]
 		u.Config = map[string]any{"limits": map[string]any{"MaxConnections": 1.0}}
 		s.Upstreams = []*proxycfg.Upstream{&u}
 	})
-	first, there := p.connect()
-	expectEnd(t, connect(t, p.port), true)
-	p.web.logged("max_connections", 1)
+	first, remote := p.connect()
+	expectClosed(t, connect(t, p.port), true)
+	p.web.waitForLog("max_connections", 1)
 	_ = first.Close()
-	_ = there.Close()
+	_ = remote.Close()
 	p.eventuallyConnects()
 }
 
-// eventuallyConnects opens connections until one reaches the application, because proxies notice later that others have ended.
+// eventuallyConnects opens connections until one reaches the application, because proxies notice closed connections
+// with a delay.
 func (p *pair) eventuallyConnects() {
 	for opened := false; !opened; {
 		c := connect(p, p.port)
-		end := ended(c)
+		end := closedChan(c)
 		select {
 		case db := <-p.db.accepted:
 			_ = db.Close()
@@ -436,12 +438,12 @@ func (p *pair) eventuallyConnects() {
 	}
 }
 
-// ended returns a channel that is closed when a connection ends.
-func ended(c net.Conn) <-chan struct{} {
+// closedChan returns a channel that is closed when the connection is.
+func closedChan(c net.Conn) <-chan struct{} {
 	end := make(chan struct{})
 	go func() {
 		defer close(end)
-		_, _ = io.Copy(io.Discard, c) // any end
+		_, _ = io.Copy(io.Discard, c) // EOF or an error
 	}()
 	return end
 }
@@ -450,8 +452,8 @@ func TestApplicationThatDoesNotListen(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	_ = p.db.Close()
-	expectEnd(t, connect(t, p.port), true)
-	expectEnd(t, connect(t, p.port), true)
+	expectClosed(t, connect(t, p.port), true)
+	expectClosed(t, connect(t, p.port), true)
 	if n := p.dbProxy.log.count("the application does not accept connections"); n != 1 {
 		t.Errorf("logged %d times, want once", n)
 	}
@@ -459,14 +461,14 @@ func TestApplicationThatDoesNotListen(t *testing.T) {
 
 func TestExposedPaths(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := newCA(t)
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.URL.String()) }))
 	t.Cleanup(app.Close)
 	port, local := freePort(t), portOf(app.Listener.Addr())
 	s := startSidecar(t, a, "db", local, func(s *proxycfg.Snapshot) {
 		s.Registration.Proxy.Expose.Paths = []entry.ExposePath{{ListenerPort: port, Path: "/health", LocalPathPort: local}}
 	})
-	s.logged("address=127.0.0.1:"+strconv.Itoa(port), 1)
+	s.waitForLog("address=127.0.0.1:"+strconv.Itoa(port), 1)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for path, want := range map[string]string{
 		"/health":         "200 /health",
@@ -499,25 +501,25 @@ func TestExposedPortKeepsProtocol(t *testing.T) {
 	}))
 	t.Cleanup(app.Close)
 	port, local := freePort(t), portOf(app.Listener.Addr())
-	s := startSidecar(t, newAuthority(t), "db", local, func(s *proxycfg.Snapshot) {
+	s := startSidecar(t, newCA(t), "db", local, func(s *proxycfg.Snapshot) {
 		s.Registration.Proxy.Expose.Paths = []entry.ExposePath{{ListenerPort: port, Path: "/health", LocalPathPort: local}}
 	})
-	s.logged("address=127.0.0.1:"+strconv.Itoa(port), 1)
+	s.waitForLog("address=127.0.0.1:"+strconv.Itoa(port), 1)
 	c := connect(t, port)
-	exchange(t, c, nil, "GET /health HTTP/1.1\r\nHost: db\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n")
-	expect(t, c, "HTTP/1.1 200 OK\r\n")
+	sendText(t, c, nil, "GET /health HTTP/1.1\r\nHost: db\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n")
+	expectText(t, c, "HTTP/1.1 200 OK\r\n")
 }
 
 func TestStop(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	web, db := p.connect()
-	expect(t, db, "hello")
+	expectText(t, db, "hello")
 	p.web.stop()
-	exchange(t, db, web, "the last answer")
+	sendText(t, db, web, "the last answer")
 	_ = web.Close()
 	_ = db.Close()
-	<-p.web.ended
+	<-p.web.done
 	if _, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(p.port)); err == nil {
 		t.Error("a stopped proxy accepts connections")
 	}
@@ -525,23 +527,23 @@ func TestStop(t *testing.T) {
 	p.web.run(time.Millisecond)
 	web, _ = p.connect()
 	p.web.stop()
-	expectEnd(t, web, true)
-	<-p.web.ended
+	expectClosed(t, web, true)
+	<-p.web.done
 }
 
 func TestNoValidConfiguration(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	web, db := p.connect()
-	expect(t, db, "hello")
+	expectText(t, db, "hello")
 	p.web.state.Set(proxycfg.State{})
-	p.web.logged("accepts no connections", 1)
-	exchange(t, web, db, "open connections remain")
+	p.web.waitForLog("accepts no connections", 1)
+	sendText(t, web, db, "open connections remain")
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(p.port)); err == nil {
 		t.Errorf("the port of an upstream is still open: %v", c.Close())
 	}
 	p.dbProxy.state.Set(proxycfg.State{}) // for example, its certificate has expired
-	p.dbProxy.logged("accepts no connections", 1)
+	p.dbProxy.waitForLog("accepts no connections", 1)
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(p.dbProxy.port)); err == nil {
 		t.Errorf("the port for other proxies is still open: %v", c.Close())
 	}
@@ -556,15 +558,15 @@ func TestApplicationThatGivesUp(t *testing.T) {
 	t.Parallel()
 	first, second := newApplication(t), newApplication(t) // without TLS
 	port := freePort(t)
-	web := startSidecar(t, newAuthority(t), "web", freePort(t),
-		calls(upstream(port, []proxycfg.Endpoint{instance(first.port())}, []proxycfg.Endpoint{instance(second.port())})))
+	web := startSidecar(t, newCA(t), "web", freePort(t),
+		withUpstreams(upstream(port, []proxycfg.Endpoint{instance(first.port())}, []proxycfg.Endpoint{instance(second.port())})))
 	c := connect(t, port)
-	exchange(t, c, nil, "a request")
+	sendText(t, c, nil, "a request")
 	attempt := first.next()
 	_ = c.Close()
 	_ = attempt.Close()
 	web.stop()
-	<-web.ended
+	<-web.done
 	if n := len(second.accepted); n != 0 {
 		t.Errorf("%d attempts to reach another instance", n)
 	}

@@ -17,94 +17,94 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// terminating is the port of a terminating gateway. Clients name a service outside the mesh in the TLS handshake, and the
-// gateway acts as the proxy of that service: with its certificate and its intentions.
-type terminating struct {
+// terminatingGateway serves a terminating gateway's port. Clients select a service outside the mesh by SNI, and the
+// gateway acts as that service's proxy, with its certificate and intentions.
+type terminatingGateway struct {
 	p *Proxy
 
-	mu       sync.Mutex
-	name     string
-	settings settings
-	reported reported
-	// services contains the services by server name in lower case.
-	services map[string]outside
+	mu             sync.Mutex
+	name           string
+	settings       settings
+	problemsLogged loggedProblems
+	// services is keyed by lowercase server name.
+	services map[string]externalService
 }
 
-// outside is a service behind a terminating gateway.
-type outside struct {
-	identity *identity
+// externalService is a service behind a terminating gateway.
+type externalService struct {
+	identity *tlsIdentity
 	in       *inbound
 }
 
 // String returns the name of the gateway.
-func (g *terminating) String() string {
+func (g *terminatingGateway) String() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.name
 }
 
-// set changes the services. It closes the connections that new rules deny, and those to removed services.
-func (g *terminating) set(in settings, s *proxycfg.Snapshot) {
+// applySnapshot updates the services. It closes connections to removed services and those that new intentions deny.
+func (g *terminatingGateway) applySnapshot(cfg settings, s *proxycfg.Snapshot) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.name, g.settings, g.reported = s.Registration.Service, in, reported{}
-	services := map[string]outside{}
+	g.name, g.settings, g.problemsLogged = s.Registration.Service, cfg, loggedProblems{}
+	services := map[string]externalService{}
 	add := func(name string, from *proxycfg.GatewayService, instances *proxycfg.Endpoints) {
 		name = strings.ToLower(name)
 		o, exists := g.services[name]
 		if !exists {
-			o.in = &inbound{p: g.p, outside: &outbound{p: g.p}}
+			o.in = &inbound{p: g.p, external: &outbound{p: g.p}}
 		}
-		as := acting(s, from.Link.Name, from)
-		o.in.set(in, as)
-		if i := o.identity.renewed(as, o.in.check); i != o.identity {
-			i.server.SessionTicketsDisabled = true // crypto/tls has no keys for them that last longer than the connection
+		as := sidecarSnapshotFor(s, from.Link.Name, from)
+		o.in.applySnapshot(cfg, as)
+		if i := o.identity.updatedFor(as, o.in.authorizeClient); i != o.identity {
+			i.server.SessionTicketsDisabled = true // crypto/tls has no ticket keys here that outlive the connection
 			o.identity = i
 		}
-		o.in.outside.lead(from.Link, instances, in.handshakeTimeout)
+		o.in.external.setExternalService(from.Link, instances, cfg.handshakeTimeout)
 		services[name] = o
 	}
 	for _, from := range s.Gateway.Services {
 		name := strings.Join([]string{from.Link.Name, "default", s.Datacenter, "internal", s.Roots.TrustDomain}, ".")
 		instances := from.Endpoints
 		if d := from.Destination; d != nil {
-			instances = proxycfg.Addresses(d.Port, d.Addresses...)
+			instances = proxycfg.StaticEndpoints(d.Port, d.Addresses...)
 			for _, address := range d.Addresses {
-				add(proxycfg.DestinationName(address, name), from, proxycfg.Addresses(d.Port, address))
+				add(proxycfg.DestinationServerName(address, name), from, proxycfg.StaticEndpoints(d.Port, address))
 			}
 		}
 		add(name, from, instances)
 	}
 	for name, o := range g.services {
 		if _, remains := services[name]; !remains {
-			o.in.set(in, acting(s, o.in.String(), &proxycfg.GatewayService{Rules: &intention.Rules{}})) // denies all
+			o.in.applySnapshot(cfg, sidecarSnapshotFor(s, o.in.String(), &proxycfg.GatewayService{Rules: &intention.Rules{}})) // denies all
 		}
 	}
 	g.services = services
 }
 
-// acting returns the snapshot of a gateway as if it were that of the sidecar of a service.
-func acting(s *proxycfg.Snapshot, service string, from *proxycfg.GatewayService) *proxycfg.Snapshot {
+// sidecarSnapshotFor returns a gateway's snapshot as if the gateway were the service's sidecar.
+func sidecarSnapshotFor(s *proxycfg.Snapshot, service string, svc *proxycfg.GatewayService) *proxycfg.Snapshot {
 	r, as := *s.Registration, *s
 	r.Proxy.DestinationServiceName = service
-	as.Registration, as.Leaf, as.Rules, as.Peers = &r, from.Leaf, from.Rules, from.Peers
+	as.Registration, as.Leaf, as.Rules, as.Peers = &r, svc.Leaf, svc.Rules, svc.Peers
 	return &as
 }
 
 // serve implements server.
-func (g *terminating) serve(ctx context.Context, l net.Listener) error {
-	return g.p.acceptTLS(ctx, l, g.connect)
+func (g *terminatingGateway) serve(ctx context.Context, l net.Listener) error {
+	return g.p.acceptTLS(ctx, l, g.handleConn)
 }
 
-// connect passes an accepted connection to the service that the client names.
-func (g *terminating) connect(s *session) error {
+// handleConn forwards an accepted connection to the service named by its SNI.
+func (g *terminatingGateway) handleConn(s *session) error {
 	g.mu.Lock()
 	timeout := g.settings.handshakeTimeout
 	g.mu.Unlock()
-	var to outside
-	from, err := g.p.handshake(s, &tls.Config{
+	var to externalService
+	from, err := g.p.serverHandshake(s, &tls.Config{
 		GetConfigForClient: func(h *tls.ClientHelloInfo) (_ *tls.Config, err error) {
-			if to, err = g.find(h.ServerName); err != nil {
+			if to, err = g.serviceByServerName(h.ServerName); err != nil {
 				return nil, err
 			}
 			return to.identity.server, nil
@@ -114,65 +114,64 @@ func (g *terminating) connect(s *session) error {
 	if err != nil {
 		return err
 	}
-	return to.in.pass(s, from, to.identity)
+	return to.in.authorizeAndForward(s, from, to.identity)
 }
 
-// find returns the service with a server name.
-func (g *terminating) find(name string) (outside, error) {
+func (g *terminatingGateway) serviceByServerName(name string) (externalService, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	o, exists := g.services[strings.ToLower(name)]
 	if exists {
 		return o, nil
 	}
-	if g.reported.first(name) {
+	if g.problemsLogged.shouldLog(name) {
 		g.p.c.Logger.Warn("refused a connection, because the gateway does not lead to the service that the client names", "server_name", name)
 	}
-	return outside{}, errors.New("the gateway knows no service with the server name " + name)
+	return externalService{}, errors.New("the gateway knows no service with the server name " + name)
 }
 
-// lead makes o lead to the instances of a service outside the mesh.
-func (o *outbound) lead(to entry.LinkedService, instances *proxycfg.Endpoints, handshakeTimeout time.Duration) {
+// setExternalService points o at the instances of a service outside the mesh.
+func (o *outbound) setExternalService(svc entry.LinkedService, instances *proxycfg.Endpoints, handshakeTimeout time.Duration) {
 	u := &proxycfg.Upstream{
-		UpstreamSettings: proxycfg.UpstreamSettings{DestinationName: to.Name},
+		UpstreamSettings: proxycfg.UpstreamSettings{DestinationName: svc.Name},
 		Endpoints:        map[string]*proxycfg.Endpoints{"": instances},
 	}
 	o.mu.Lock()
-	if o.link == nil || o.link.LinkedService != to {
-		o.link = &link{LinkedService: to}
+	if o.link == nil || o.link.LinkedService != svc {
+		o.link = &linkedService{LinkedService: svc}
 	} else if o.upstream.Endpoints[""] == instances {
 		u = o.upstream
 	}
 	o.mu.Unlock()
-	o.set(u, handshakeTimeout)
+	o.setUpstream(u, handshakeTimeout)
 }
 
-// link contains how a gateway connects to a service outside the mesh.
-type link struct {
+// linkedService describes how a gateway connects to a service outside the mesh.
+type linkedService struct {
 	entry.LinkedService
 
 	mu     sync.Mutex
 	config *tls.Config
-	// read is when the files were read.
-	read time.Time
+	// loadedAt is when the certificate files were read.
+	loadedAt time.Time
 }
 
-// filesLife is how long the content of certificate files is used until they are read again.
-const filesLife = 10 * time.Second
+// certReloadInterval is how long certificate files are cached.
+const certReloadInterval = 10 * time.Second
 
-// security returns the TLS settings for the service, or nil if its entry names no authority.
-func (l *link) security() (*tls.Config, error) {
+// loadTLSConfig returns the TLS config for the service, or nil if its config entry has no CAFile.
+func (l *linkedService) loadTLSConfig() (*tls.Config, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.CAFile == "" || l.config != nil && time.Since(l.read) < filesLife {
+	if l.CAFile == "" || l.config != nil && time.Since(l.loadedAt) < certReloadInterval {
 		return l.config, nil
 	}
-	authorities, err := os.ReadFile(l.CAFile)
+	caPEM, err := os.ReadFile(l.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("read CAFile of the terminating gateway's entry: %w", err)
 	}
 	c := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: l.SNI, DynamicRecordSizingDisabled: true, MinVersion: tls.VersionTLS12}
-	if !c.RootCAs.AppendCertsFromPEM(authorities) {
+	if !c.RootCAs.AppendCertsFromPEM(caPEM) {
 		return nil, fmt.Errorf("CAFile of the terminating gateway's entry: %s contains no certificate in PEM format", l.CAFile)
 	}
 	if l.SNI == "" {
@@ -182,12 +181,12 @@ func (l *link) security() (*tls.Config, error) {
 		}
 	}
 	if l.CertFile != "" {
-		own, err := tls.LoadX509KeyPair(l.CertFile, l.KeyFile)
+		cert, err := tls.LoadX509KeyPair(l.CertFile, l.KeyFile)
 		if err != nil {
 			return nil, fmt.Errorf("read CertFile and KeyFile of the terminating gateway's entry: %w", err)
 		}
-		c.Certificates = []tls.Certificate{own}
+		c.Certificates = []tls.Certificate{cert}
 	}
-	l.config, l.read = c, time.Now()
+	l.config, l.loadedAt = c, time.Now()
 	return c, nil
 }

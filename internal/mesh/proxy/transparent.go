@@ -15,12 +15,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// discoveryTime is how long the first connection to a service waits for its instances.
-const discoveryTime = 10 * time.Second
+// discoveryTimeout is how long the first connection to a service waits for its instances.
+const discoveryTimeout = 10 * time.Second
 
-// transparent accepts the connections of the application that the kernel has redirected, whatever their destination is.
-// Those to the virtual address of a service go to that service, and all others to their destination.
-type transparent struct {
+// transparentServer accepts the application's connections that the kernel has redirected. Those to a service's virtual
+// address go to that service, all others to their original destination.
+type transparentServer struct {
 	p *Proxy
 
 	mu       sync.Mutex
@@ -28,26 +28,26 @@ type transparent struct {
 	// services contains the upstreams without a port of their own, by name.
 	services map[string]*outbound
 	changed  watchable.Value[*proxycfg.Snapshot]
-	// direct contains both connections of each session that goes to its destination directly.
+	// direct holds both flows of each session that goes directly to its original destination.
 	direct sync.Map // of flow
 }
 
-// flow identifies a TCP connection by the addresses that its client knows.
+// flow identifies a TCP connection by its addresses as the client sees them.
 type flow struct{ from, to string }
 
-// errOwn refuses a connection that the proxy opened itself. Otherwise the proxy would open the next one, without an end.
-var errOwn = errors.New("the kernel redirects the proxy's own connections to this destination, which is not a service that may be called")
+// errRedirectLoop rejects a connection that the proxy dialed itself, which would otherwise loop forever.
+var errRedirectLoop = errors.New("the kernel redirects the proxy's own connections to this destination, which is not a service that may be called")
 
 // transparentAddress returns where a transparent proxy accepts connections, if r is one.
 func transparentAddress(r *proxycfg.Registration) (address, bool) {
 	if r.Proxy.Mode != proxydefaults.ModeTransparent {
 		return address{}, false
 	}
-	return tcp("127.0.0.1", r.Proxy.OutboundPort()), true
+	return tcpAddress("127.0.0.1", r.Proxy.OutboundPort()), true
 }
 
-// set changes the virtual addresses and the upstreams.
-func (t *transparent) set(s *proxycfg.Snapshot, handshakeTimeout time.Duration) {
+// applySnapshot updates the virtual addresses and the upstreams.
+func (t *transparentServer) applySnapshot(s *proxycfg.Snapshot, handshakeTimeout time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	services := map[string]*outbound{}
@@ -59,7 +59,7 @@ func (t *transparent) set(s *proxycfg.Snapshot, handshakeTimeout time.Duration) 
 		if o == nil {
 			o = &outbound{p: t.p}
 		}
-		o.set(u, handshakeTimeout)
+		o.setUpstream(u, handshakeTimeout)
 		services[u.DestinationName] = o
 	}
 	t.snapshot, t.services = s, services
@@ -67,60 +67,61 @@ func (t *transparent) set(s *proxycfg.Snapshot, handshakeTimeout time.Duration) 
 }
 
 // String returns the name of the port for log lines.
-func (*transparent) String() string { return "all destinations" }
+func (*transparentServer) String() string { return "all destinations" }
 
 // serve implements server.
-func (t *transparent) serve(ctx context.Context, l net.Listener) error {
-	return t.p.accept(ctx, l, func(c net.Conn) {
-		s := t.p.begin(c)
+func (t *transparentServer) serve(ctx context.Context, l net.Listener) error {
+	return t.p.acceptLoop(ctx, l, func(c net.Conn) {
+		s := t.p.addSession(c)
 		go func() {
-			if err := t.connect(s); err != nil {
+			if err := t.handleConn(s); err != nil {
 				t.p.c.Logger.Debug("closed a redirected connection", logging.KeyError, err)
 				relay.Reset(c)
-				t.p.end(s)
+				t.p.removeSession(s)
 			}
 		}()
 	})
 }
 
-// connect passes a redirected connection on.
-func (t *transparent) connect(s *session) error {
+// handleConn forwards a redirected connection.
+func (t *transparentServer) handleConn(s *session) error {
 	to, err := originalDestination(s.accepted)
 	if err != nil {
 		return err
 	}
 	if to.String() == s.accepted.LocalAddr().String() {
-		return errors.New("it was not redirected") // a connection to its destination would return here
+		return errors.New("it was not redirected") // dialing its destination would loop back here
 	}
-	o, err := t.upstream(to.Addr())
+	o, err := t.awaitUpstream(to.Addr())
 	if err != nil {
 		return err
 	}
 	if o != nil {
-		if !o.connect(s) {
+		if !o.handleConn(s) {
 			return errors.New("no instance of the service accepts connections")
 		}
 		return nil
 	}
-	return t.pass(s, to.String())
+	return t.forwardDirectly(s, to.String())
 }
 
-// pass passes a connection to a destination outside the mesh.
-func (t *transparent) pass(s *session, to string) error {
-	// If the kernel redirects the opened connection, too, it has the same flow as an accepted one. Either side can be first.
+// forwardDirectly forwards a connection to a destination outside the mesh.
+func (t *transparentServer) forwardDirectly(s *session, to string) error {
+	// If the kernel also redirects the dialed connection, it has the same flow as an accepted one. Either side can be
+	// first.
 	accepted := flow{s.accepted.RemoteAddr().String(), to}
-	if _, own := t.direct.LoadOrStore(accepted, nil); own {
-		return errOwn
+	if _, isLoop := t.direct.LoadOrStore(accepted, nil); isLoop {
+		return errRedirectLoop
 	}
-	c, err := (&net.Dialer{Timeout: defaultConnectTimeout}).DialContext(t.p.stopped, "tcp", to)
+	c, err := (&net.Dialer{Timeout: defaultConnectTimeout}).DialContext(t.p.dialCtx, "tcp", to)
 	if err != nil {
 		t.direct.Delete(accepted)
 		return err
 	}
 	opened := flow{c.LocalAddr().String(), to}
-	if _, own := t.direct.LoadOrStore(opened, nil); own {
-		err = errOwn
-	} else if !t.p.open(s, c) {
+	if _, isLoop := t.direct.LoadOrStore(opened, nil); isLoop {
+		err = errRedirectLoop
+	} else if !t.p.attachDialedConn(s, c) {
 		t.direct.Delete(opened)
 		err = context.Canceled
 	}
@@ -132,16 +133,16 @@ func (t *transparent) pass(s *session, to string) error {
 	relay.Join(relay.Plain(s.accepted), relay.Plain(c), func(error) {
 		t.direct.Delete(accepted)
 		t.direct.Delete(opened)
-		t.p.end(s)
+		t.p.removeSession(s)
 	})
 	return nil
 }
 
-// upstream returns the upstream for an address, or nil if connections go there directly. It waits for a service that the
-// application calls for the first time.
-func (t *transparent) upstream(to netip.Addr) (*outbound, error) {
-	limit := time.NewTimer(discoveryTime)
-	defer limit.Stop()
+// awaitUpstream returns the upstream for an address, or nil if connections go there directly. It waits for the
+// service's instances on first use.
+func (t *transparentServer) awaitUpstream(to netip.Addr) (*outbound, error) {
+	deadline := time.NewTimer(discoveryTimeout)
+	defer deadline.Stop()
 	for {
 		_, changed := t.changed.Watch()
 		t.mu.Lock()
@@ -153,19 +154,19 @@ func (t *transparent) upstream(to netip.Addr) (*outbound, error) {
 		onlyMesh := t.snapshot.Mesh != nil && t.snapshot.Mesh.TransparentProxy.MeshDestinationsOnly
 		t.mu.Unlock()
 		switch {
-		case o != nil && o.found():
+		case o != nil && o.hasEndpoints():
 			return o, nil
 		case service == "" && onlyMesh:
 			return nil, errors.New("the destination is outside the mesh, and MeshDestinationsOnly is set")
 		case service == "":
 			return nil, nil
 		}
-		t.p.c.Need(service)
+		t.p.c.RequestService(service)
 		select {
 		case <-changed:
-		case <-t.p.stopped.Done():
+		case <-t.p.dialCtx.Done():
 			return nil, context.Canceled
-		case <-limit.C:
+		case <-deadline.C:
 			return nil, errors.New("the instances of " + service + " are not known")
 		}
 	}

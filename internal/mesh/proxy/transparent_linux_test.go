@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
-// rules redirect connections to virtual addresses, and those of a client with a port from 50000, to a transparent proxy.
+// rules redirects connections to virtual addresses, and from source ports 50000 and up, to a transparent proxy.
 const rules = `table ip test {
 	chain output {
 		type nat hook output priority -100;
@@ -24,7 +24,7 @@ const rules = `table ip test {
 	}
 }`
 
-// TestTransparent redirects connections in a network namespace, in which it runs itself again.
+// TestTransparent re-executes itself in a network namespace and redirects connections there.
 func TestTransparent(t *testing.T) {
 	t.Parallel()
 	const inside = "CTL_TEST_IN_NAMESPACE"
@@ -50,16 +50,16 @@ func TestTransparent(t *testing.T) {
 			t.Fatalf("%s: %v: %s", args, err, out)
 		}
 	}
-	a := newAuthority(t)
+	a := newCA(t)
 	db := newApplication(t)
-	there := startSidecar(t, a, "db", db.port())
+	remote := startSidecar(t, a, "db", db.port())
 	virtual := netip.MustParseAddr("240.0.0.7")
 	web := startSidecar(t, a, "web", freePort(t), func(s *proxycfg.Snapshot) {
 		s.Registration.Proxy.Mode = "transparent"
-		s.Virtual = &proxycfg.Virtual{Services: map[netip.Addr]string{virtual: "db"}}
+		s.Virtual = &proxycfg.VirtualAddresses{Services: map[netip.Addr]string{virtual: "db"}}
 	})
-	web.logged("address=127.0.0.1:15001", 1)
-	there.logged("the proxy accepts connections", 1)
+	web.waitForLog("address=127.0.0.1:15001", 1)
+	remote.waitForLog("the proxy accepts connections", 1)
 
 	first := dial(t, "240.0.0.7:3306")
 	needed, changed := web.needed.Watch()
@@ -70,17 +70,17 @@ func TestTransparent(t *testing.T) {
 	if needed != "db" {
 		t.Errorf("the proxy needs the instances of %q, want db", needed)
 	}
-	u := upstream(0, []proxycfg.Endpoint{instance(there.port)})
+	u := upstream(0, []proxycfg.Endpoint{instance(remote.port)})
 	u.VirtualAddresses = []string{virtual.String()}
-	web.change(calls(u))
-	exchange(t, first, db.next(), "the first connection to a service")
-	exchange(t, dial(t, "240.0.0.7:3306"), db.next(), "the second one")
+	web.updateSnapshot(withUpstreams(u))
+	sendText(t, first, db.next(), "the first connection to a service")
+	sendText(t, dial(t, "240.0.0.7:3306"), db.next(), "the second one")
 
-	// The rules of the kernel also apply to the connection that the proxy opens to an address of no service.
-	expectReset(t, &net.Dialer{Timeout: patience}, "240.0.0.8:3306")
-	web.logged("the kernel redirects the proxy's own connections", 1)
+	// The kernel's rules also apply to the connection that the proxy dials to a non-service address.
+	expectReset(t, &net.Dialer{Timeout: testTimeout}, "240.0.0.8:3306")
+	web.waitForLog("the kernel redirects the proxy's own connections", 1)
 
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 50001}, Timeout: patience}
+	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 50001}, Timeout: testTimeout}
 	other, err := net.Listen("tcp", "10.9.9.9:0")
 	if err != nil {
 		t.Fatal(err)
@@ -96,19 +96,19 @@ func TestTransparent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer accepted.Close()
-	exchange(t, c, accepted, "to an address outside the mesh")
+	sendText(t, c, accepted, "to an address outside the mesh")
 
-	web.change(func(s *proxycfg.Snapshot) {
+	web.updateSnapshot(func(s *proxycfg.Snapshot) {
 		s.Mesh = &entry.Mesh{TransparentProxy: entry.MeshTransparentProxy{MeshDestinationsOnly: true}}
 	})
 	from.LocalAddr.(*net.TCPAddr).Port++
 	expectReset(t, &from, other.Addr().String())
 
 	direct := connect(t, 15001)
-	expectEnd(t, direct, true) // without a destination
+	expectClosed(t, direct, true) // without a destination
 }
 
-// expectReset connects to an address whose connections are reset, perhaps before the client has noticed that one is open.
+// expectReset connects to an address and expects a reset, possibly before the dial returns.
 func expectReset(t *testing.T, d *net.Dialer, address string) {
 	t.Helper()
 	c, err := d.Dial("tcp", address)
@@ -119,13 +119,13 @@ func expectReset(t *testing.T, d *net.Dialer, address string) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience)) // the connection is open
-	expectEnd(t, c, true)
+	_ = c.SetDeadline(time.Now().Add(testTimeout)) // the connection is open
+	expectClosed(t, c, true)
 }
 
 func dial(t *testing.T, address string) net.Conn {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", address, patience)
+	c, err := net.DialTimeout("tcp", address, testTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,12 +9,12 @@ import (
 func TestInstancesAreChosenByWeight(t *testing.T) {
 	t.Parallel()
 	e := &proxycfg.Endpoints{Instances: []proxycfg.Endpoint{
-		{Address: "a", Passing: true, Weight: 1}, {Address: "b", Passing: true, Weight: 3}, {Address: "c", Weight: 100}, {Address: "d", Lost: true, Weight: 100},
+		{Address: "a", Passing: true, Weight: 1}, {Address: "b", Passing: true, Weight: 3}, {Address: "c", Weight: 100}, {Address: "d", AgentDown: true, Weight: 100},
 	}}
 	const draws = 20000
 	first := map[string]int{}
 	for range draws {
-		all := inOrder(e, route{})
+		all := shuffleByWeight(e, upstreamTarget{})
 		if len(all) != 3 || all[2].address != "d:0" {
 			t.Fatalf("instances %v, want the 2 healthy ones before that with a lost agent", all)
 		}

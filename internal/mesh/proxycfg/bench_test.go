@@ -11,13 +11,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
-// BenchmarkChange runs 100 proxies with 50 upstreams each at one agent, or one with 5,000, and measures the time from a changed
-// instance until all proxies have a snapshot with it. B/proxy is the memory of all proxies, with the stacks of their queries, without the
-// agent's part.
+// BenchmarkChange runs 100 proxies with 50 upstreams each on one agent, or one proxy with 5,000, and measures the time
+// from an instance change until every proxy's snapshot has it. B/proxy is the memory per proxy, including its queries'
+// stacks but not the agent's share.
 func BenchmarkChange(b *testing.B) {
 	for _, c := range []struct{ proxies, upstreams, tokens int }{{100, 50, 1}, {100, 50, 100}, {1, 5000, 1}} {
 		b.Run(fmt.Sprintf("proxies=%d/upstreams=%d/tokens=%d", c.proxies, c.upstreams, c.tokens), func(b *testing.B) {
-			f := complete(b)
+			f := newPopulatedFake(b)
 			named := make([]string, c.upstreams)
 			for i := range named {
 				name := "s" + strconv.Itoa(i)
@@ -26,11 +26,11 @@ func BenchmarkChange(b *testing.B) {
 				f.set("/v1/health/connect/"+name, sidecars(name, "10.0.0.1", "10.0.0.2", "10.0.0.3"))
 			}
 			f.set(registrationPath, registration(named...))
-			before := inUse()
+			before := memoryInUse()
 			client, cache := client.New(f), &proxycfg.Cache{}
-			all := make([]*running, c.proxies)
+			all := make([]*runningWatcher, c.proxies)
 			for i := range all {
-				all[i] = run(b, proxycfg.Config{API: client, ID: "web-proxy", Token: strconv.Itoa(i % c.tokens), Cache: cache})
+				all[i] = startWatcher(b, proxycfg.Config{API: client, ID: "web-proxy", Token: strconv.Itoa(i % c.tokens), Cache: cache})
 				defer all[i].stop()
 			}
 			await := func(address string) {
@@ -49,7 +49,7 @@ func BenchmarkChange(b *testing.B) {
 				waiting.Wait()
 			}
 			await("10.0.0.1")
-			after := inUse()
+			after := memoryInUse()
 			b.ResetTimer()
 			for i := range b.N {
 				address := fmt.Sprintf("10.1.%d.%d", i>>8&255, i&255)
@@ -61,8 +61,8 @@ func BenchmarkChange(b *testing.B) {
 	}
 }
 
-// inUse returns the memory of the heap and of stacks.
-func inUse() uint64 {
+// memoryInUse returns the heap and stack bytes in use.
+func memoryInUse() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

@@ -13,23 +13,23 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Cache shares objects of the API among Watchers: if many proxies with the same token call a service, one blocking query
-// follows its instances. The zero Cache is ready to use.
+// Cache shares API objects among Watchers: if many proxies with the same token have the same upstream, a single
+// blocking query watches its instances. The zero Cache is ready to use.
 type Cache struct {
-	mu        sync.Mutex
-	followers map[key]*follower
+	mu      sync.Mutex
+	watches map[objectKey]*sharedWatch
 }
 
-// follower keeps an object current while Watchers use it.
-type follower struct {
-	newest atomic.Pointer[result]
+// sharedWatch keeps an object up to date while Watchers use it.
+type sharedWatch struct {
+	latest atomic.Pointer[result]
 	stop   context.CancelFunc
-	ended  chan struct{}
+	done   chan struct{}
 	// users is guarded by Cache.mu.
 	users map[*Watcher]struct{}
 }
 
-// result is the newest state of an object. It is immutable.
+// result is the latest state of an object. It is immutable.
 type result struct {
 	// value is the result of the last successful read, or nil before the first one.
 	value any
@@ -37,111 +37,110 @@ type result struct {
 	err error
 }
 
-// use returns the follower of an object, and starts it if there is none. From now on it wakes w after each change.
-func (c *Cache) use(ctx context.Context, k key, w *Watcher) *follower {
+// acquireWatch returns the watch on an object, starting it if necessary. From then on, w is notified of each change.
+func (c *Cache) acquireWatch(ctx context.Context, k objectKey, w *Watcher) *sharedWatch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.followers[k]
+	f := c.watches[k]
 	if f == nil {
 		// Other watchers may use it for longer than this one.
 		ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-		f = &follower{stop: stop, ended: make(chan struct{}), users: map[*Watcher]struct{}{}}
-		if c.followers == nil {
-			c.followers = map[key]*follower{}
+		f = &sharedWatch{stop: stop, done: make(chan struct{}), users: map[*Watcher]struct{}{}}
+		if c.watches == nil {
+			c.watches = map[objectKey]*sharedWatch{}
 		}
-		c.followers[k] = f
-		go func() { // drop waits for its end
-			defer close(f.ended)
-			c.follow(ctx, k, f)
+		c.watches[k] = f
+		go func() { // releaseWatches waits for it to exit
+			defer close(f.done)
+			c.runWatch(ctx, k, f)
 		}()
 	}
 	f.users[w] = struct{}{}
 	return f
 }
 
-// drop releases followers. It stops those without another user, and waits for their end.
-func (c *Cache) drop(w *Watcher, unused map[key]*object) {
+// releaseWatches releases w's watches. It stops those with no other user and waits for them to exit.
+func (c *Cache) releaseWatches(w *Watcher, unused map[objectKey]*object) {
 	c.mu.Lock()
-	var stopped []*follower
+	var stopped []*sharedWatch
 	for k, o := range unused {
-		f := o.follower
+		f := o.sharedWatch
 		delete(f.users, w)
 		if len(f.users) == 0 {
-			delete(c.followers, k)
+			delete(c.watches, k)
 			f.stop()
 			stopped = append(stopped, f)
 		}
 	}
 	c.mu.Unlock()
 	for _, f := range stopped {
-		<-f.ended
+		<-f.done
 	}
 }
 
-// Times of queries. maxPause is also the longest time until a proxy notices that a lost agent or server is back.
+// Query timing. maxBackoff also bounds how long a proxy takes to notice that an unreachable agent or server is back.
 const (
-	wait      = 5 * time.Minute
-	minPause  = 200 * time.Millisecond
-	maxPause  = 5 * time.Second
-	pollPause = 10 * time.Second
-	// serversPause is how long a new peering, or a new leader, may wait for mesh gateways.
-	serversPause = time.Second
-	// registrationPause is less than Grace, so that a proxy that is registered again is noticed in time.
-	registrationPause = time.Second
+	blockingQueryWait = 5 * time.Minute
+	minBackoff        = 200 * time.Millisecond
+	maxBackoff        = 5 * time.Second
+	pollInterval      = 10 * time.Second
+	// serversPollInterval bounds how long a new peering or a new leader waits for mesh gateways.
+	serversPollInterval = time.Second
+	// maxRegistrationBackoff is less than DeregistrationGrace, so that a re-registered proxy is noticed in time.
+	maxRegistrationBackoff = time.Second
 )
 
-// always is a constant pause.
-type always time.Duration
+type constantBackoff time.Duration
 
 // Next and Reset implement client.Backoff.
-func (a always) Next() time.Duration { return time.Duration(a) }
-func (always) Reset()                {}
+func (a constantBackoff) Next() time.Duration { return time.Duration(a) }
+func (constantBackoff) Reset()                {}
 
-// follow reads an object again and again until ctx ends.
-func (c *Cache) follow(ctx context.Context, k key, f *follower) {
-	var pauses client.Backoff = backoff.New(minPause, maxPause)
+// runWatch watches an object until ctx is done.
+func (c *Cache) runWatch(ctx context.Context, k objectKey, f *sharedWatch) {
+	var retry client.Backoff = backoff.New(minBackoff, maxBackoff)
 	switch k.kind {
-	case registrations: // the agent answers itself
-		pauses = backoff.New(minPause, registrationPause)
-	case queries, datacenters:
-		pauses = always(pollPause)
-	case servers:
-		pauses = always(serversPause)
+	case kindRegistration: // served by the local agent
+		retry = backoff.New(minBackoff, maxRegistrationBackoff)
+	case kindPreparedQuery, kindDatacenters:
+		retry = constantBackoff(pollInterval)
+	case kindPeeringServers:
+		retry = constantBackoff(serversPollInterval)
 	default:
 	}
-	for value, err := range client.Watch(ctx, 0, pauses, inprocess.WithShallowStack(k.reader())) {
-		old := f.newest.Load()
+	for value, err := range client.Watch(ctx, 0, retry, inprocess.WithShallowStack(k.newFetchFunc())) {
+		old := f.latest.Load()
 		next := &result{err: err}
 		if err == nil {
 			next.value = value
 		}
-		if old != nil && (err != nil || same(old.value, value)) {
+		if old != nil && (err != nil || valuesEqual(old.value, value)) {
 			if next.value = old.value; sameError(err, old.err) {
 				continue
 			}
 		}
-		f.newest.Store(next)
-		c.wake(f)
-		if k.kind == agents && (err == nil || failure.Is(err, failure.PermissionDenied)) {
-			return // the name of a node never changes
+		f.latest.Store(next)
+		c.notifyWatchers(f)
+		if k.kind == kindAgent && (err == nil || failure.Is(err, failure.PermissionDenied)) {
+			return // a node's name never changes
 		}
 	}
 }
 
-// wake wakes the users of an object after a change.
-func (c *Cache) wake(f *follower) {
+func (c *Cache) notifyWatchers(f *sharedWatch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for w := range f.users {
-		w.woken(f)
+		w.enqueueChange(f)
 	}
 }
 
-// same reports whether two values of an object are equal. If so, the old one remains in use, so that snapshots share it.
-func same(old, value any) bool {
+// valuesEqual reports whether two values of an object are equal. If so, the old one stays in use, so that snapshots
+// share it.
+func valuesEqual(old, value any) bool {
 	if a, ok := old.(*Roots); ok {
 		b, ok := value.(*Roots)
-		return ok && a.PEM == b.PEM && a.TrustDomain == b.TrustDomain // the pools are functions of the PEM
+		return ok && a.PEM == b.PEM && a.TrustDomain == b.TrustDomain // the pools are derived from the PEM
 	}
 	if a, ok := old.(*Peers); ok {
 		b, ok := value.(*Peers)

@@ -7,14 +7,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// denyAll are the rules of a service whose protection cannot be applied. They are never modified.
+// denyAll replaces the intentions of a service whose protection cannot be applied. It is never modified.
 var denyAll = &intention.Rules{}
 
 // closedGateway is a gateway without ports and services. It is never modified.
 var closedGateway = &Gateway{}
 
-// checkExtensions fails if a proxy of a kind must not run without one of the Envoy extensions. New ones are rejected
-// when they are written, but earlier versions stored them.
+// checkExtensions returns an error if a proxy of this kind requires one of the Envoy extensions. New ones are rejected
+// on write, but earlier versions stored them.
 func checkExtensions(kind string, all []entry.EnvoyExtension) error {
 	for _, x := range all {
 		target := x.ProxyType()

@@ -12,7 +12,7 @@ import (
 const requiredExtension = `"EnvoyExtensions":[{"Name":"builtin/ext-authz","Required":true}]`
 
 func TestStoredRequiredExtensionDeniesAllTraffic(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		for _, c := range []struct {
 			name, extensions string
 			open             bool
@@ -33,13 +33,13 @@ func TestStoredRequiredExtensionDeniesAllTraffic(t *testing.T) {
 }
 
 func TestStoredRequiredExtensionAtGateways(t *testing.T) {
-	atGateway(t, proxycfg.TerminatingGateway, map[string]string{
+	withGatewayWatcher(t, proxycfg.TerminatingGateway, map[string]string{
 		"/v1/config/terminating-gateway/gw": `{"Kind":"terminating-gateway","Name":"gw","Services":[{"Name":"web"}]}`,
 		"/v1/catalog/gateway-services/gw":   `[{"Service":{"Name":"web"}}]`,
 		"/v1/discovery-chain/web":           chain("web"),
 		"/v1/health/service/web":            `[]`,
 		"/v1/config/service-defaults/web":   `{"Kind":"service-defaults","Name":"web",` + requiredExtension + `}`,
-	}, func(t *testing.T, f *fakeAgent, w *running) {
+	}, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		state := w.state()
 		if rules := state.Snapshot.Gateway.Services[0].Rules; rules.AuthorizeConnection("any").Allow || state.Err == nil {
 			t.Errorf("extension of a service: got the rules %+v, error %v; want a denial and its reason", rules, state.Err)
@@ -55,11 +55,11 @@ func TestStoredRequiredExtensionAtGateways(t *testing.T) {
 
 func TestSDSImpliesTLS(t *testing.T) {
 	const sds = `"TLS":{"SDS":{"ClusterName":"c","CertResource":"r"}}`
-	atGateway(t, proxycfg.IngressGateway, map[string]string{
+	withGatewayWatcher(t, proxycfg.IngressGateway, map[string]string{
 		"/v1/config/ingress-gateway/gw": `{"Kind":"ingress-gateway","Name":"gw","Listeners":[
 			{"Port":1},{"Port":2,` + sds + `},{"Port":3,"Services":[{"Name":"api",` + sds + `}]}]}`,
 		"/v1/catalog/gateway-services/gw": `[]`,
-	}, func(t *testing.T, _ *fakeAgent, w *running) {
+	}, func(t *testing.T, _ *fakeAgent, w *runningWatcher) {
 		l := w.snapshot().Gateway.Listeners
 		if got, want := fmt.Sprint(l[0].TLS, l[1].TLS, l[2].TLS), "false true true"; got != want {
 			t.Errorf("TLS of the ports: got %s, want %s", got, want)

@@ -30,18 +30,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeAgent is an HTTP API in memory. Its objects have a path, with the parameters that select an instance list, and an
-// index of their own. Reads with the last index or hash block.
+// fakeAgent is an in-memory HTTP API. Each object has its own index and is keyed by path, including the parameters that
+// select instances. Reads with the latest index or hash block.
 type fakeAgent struct {
 	mu      sync.Mutex
 	index   uint64
 	objects map[string]object
 	// changed contains a channel for each object that is read. It is closed by the next change.
 	changed map[string]chan struct{}
-	// reading counts the requests that wait, by object.
+	// reading counts the blocked requests by object.
 	reading map[string]int
-	// lost fails all requests without a response.
-	lost error
+	// transportErr fails all requests without a response.
+	transportErr error
 	// stuck is an object whose requests get no response.
 	stuck string
 }
@@ -57,16 +57,16 @@ func newFake() *fakeAgent {
 	return &fakeAgent{index: 10, objects: map[string]object{}, changed: map[string]chan struct{}{}, reading: map[string]int{}}
 }
 
-// set changes the response for an object, fail makes requests for it fail, and lose all requests.
+// set changes an object's response, fail makes its requests fail, and setUnreachable makes all requests fail.
 func (f *fakeAgent) set(path, body string) { f.change(path, object{body: body}) }
 func (f *fakeAgent) fail(path string, kind failure.Kind, text string) {
 	f.change(path, object{body: text, kind: kind})
 }
 
-func (f *fakeAgent) lose(err error) {
+func (f *fakeAgent) setUnreachable(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lost = err
+	f.transportErr = err
 	for path := range f.changed {
 		f.wake(path)
 	}
@@ -81,7 +81,7 @@ func (f *fakeAgent) change(path string, o object) {
 	f.wake(path)
 }
 
-// wake ends the requests that wait for a change of an object.
+// wake unblocks the requests that wait for an object to change.
 func (f *fakeAgent) wake(path string) {
 	if c := f.changed[path]; c != nil {
 		close(c)
@@ -89,8 +89,8 @@ func (f *fakeAgent) wake(path string) {
 	}
 }
 
-// waiting returns the objects for which requests wait, sorted.
-func (f *fakeAgent) waiting() []string {
+// blockedPaths returns the objects with blocked requests, sorted.
+func (f *fakeAgent) blockedPaths() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Sorted(maps.Keys(f.reading))
@@ -122,7 +122,7 @@ func (f *fakeAgent) Do(ctx context.Context, _, path string, q url.Values, body [
 		if f.changed[path] == nil {
 			f.changed[path] = make(chan struct{})
 		}
-		changed, lost := f.changed[path], f.lost
+		changed, lost := f.changed[path], f.transportErr
 		f.mu.Unlock()
 		at := strconv.FormatUint(o.index, 10)
 		switch {
@@ -175,7 +175,8 @@ func registration(upstreams ...string) string {
 		"Proxy":{"DestinationServiceName":"web","LocalServicePort":80,"Upstreams":[` + strings.Join(upstreams, ",") + `]}}`
 }
 
-// chain returns a discovery chain with targets, each as SERVICE[/FILTER][@DATACENTER]. The first one is that of the start node.
+// chain returns a discovery chain with targets, each as SERVICE[/FILTER][@DATACENTER]. The start node resolves to the
+// first.
 func chain(targets ...string) string {
 	all := map[string]any{}
 	for _, id := range targets {
@@ -238,19 +239,20 @@ func leaf(t testing.TB, valid time.Duration) string {
 	return jsonOf("CertPEM", cert, "PrivateKeyPEM", key, "ServiceURI", "spiffe://x.consul/ns/default/dc/dc1/svc/web")
 }
 
-func roots(t testing.TB) string {
+func kindRoots(t testing.TB) string {
 	cert, _ := certificate(t, 1000*time.Hour)
 	return jsonOf("ActiveRootID", "a", "TrustDomain", "x.consul", "Roots", []any{map[string]string{"ID": "a", "RootCert": cert}})
 }
 
 const api = `{"DestinationType":"service","DestinationName":"api","LocalBindPort":9191,"Config":null,"MeshGateway":{}}`
 
-// complete fills the fake with everything for a proxy of web that calls api. Its leaf is valid for an hour.
-func complete(t testing.TB) *fakeAgent {
+// newPopulatedFake returns a fake with everything needed by web's proxy, whose upstream is api. Its leaf is valid for
+// an hour.
+func newPopulatedFake(t testing.TB) *fakeAgent {
 	f := newFake()
 	f.set(registrationPath, registration(api))
 	f.set(selfPath, `{"Config":{"NodeName":"node1"}}`)
-	f.set(rootsPath, roots(t))
+	f.set(rootsPath, kindRoots(t))
 	f.set(leafPath, leaf(t, time.Hour))
 	f.set(rulesPath, `{"Allow":true,"Intentions":[]}`)
 	f.set(meshPath, `{"Kind":"mesh","TransparentProxy":{"MeshDestinationsOnly":true}}`)
@@ -259,24 +261,23 @@ func complete(t testing.TB) *fakeAgent {
 	return f
 }
 
-// running is a Watcher that runs.
-type running struct {
+type runningWatcher struct {
 	*proxycfg.Watcher
 	stop func()
 }
 
-func (r *running) snapshot() *proxycfg.Snapshot { return r.state().Snapshot }
+func (r *runningWatcher) snapshot() *proxycfg.Snapshot { return r.state().Snapshot }
 
-func (r *running) state() proxycfg.State {
+func (r *runningWatcher) state() proxycfg.State {
 	synctest.Wait()
 	return r.State.Get()
 }
 
-// run starts a Watcher in a bubble, which must be stopped.
-func run(t testing.TB, c proxycfg.Config) *running {
+// startWatcher starts a Watcher in a synctest bubble. The caller must stop it.
+func startWatcher(t testing.TB, c proxycfg.Config) *runningWatcher {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Watcher: proxycfg.New(c)}
+	r := &runningWatcher{Watcher: proxycfg.New(c)}
 	var done sync.WaitGroup
 	done.Go(func() {
 		if err := r.Run(ctx); err != nil {
@@ -287,11 +288,11 @@ func run(t testing.TB, c proxycfg.Config) *running {
 	return r
 }
 
-// inBubble runs test with the Watcher of a proxy for web at f, in fake time.
-func inBubble(t *testing.T, test func(t *testing.T, f *fakeAgent, w *running)) {
+// withWatcher runs test in a synctest bubble, with a Watcher for web's proxy that reads from f.
+func withWatcher(t *testing.T, test func(t *testing.T, f *fakeAgent, w *runningWatcher)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := complete(t)
-		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+		f := newPopulatedFake(t)
+		w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		test(t, f, w)
 	})

@@ -2,16 +2,16 @@ package proxycfg
 
 import "context"
 
-// registration returns the registration of the proxy: that of the Config, or the newest one at the agent.
-func (w *Watcher) registration(ctx context.Context) (*registered, error) {
+// currentRegistration returns Config.Registration if it is set, and otherwise the agent's latest registration.
+func (w *Watcher) currentRegistration(ctx context.Context) (*registrationResponse, error) {
 	if w.c.Registration == nil {
-		return get[registered](ctx, w, key{kind: registrations, name: w.c.ID})
+		return watchObject[registrationResponse](ctx, w, objectKey{kind: kindRegistration, name: w.c.ID})
 	}
-	if w.fixed == nil {
-		w.fixed = &registered{Registration: *w.c.Registration}
+	if w.staticRegistration == nil {
+		w.staticRegistration = &registrationResponse{Registration: *w.c.Registration}
 	}
-	if a, _ := get[agent](ctx, w, key{kind: agents}); a != nil && w.fixed.Datacenter == "" {
-		w.fixed.Datacenter = a.Config.Datacenter
+	if a, _ := watchObject[agentSelfResponse](ctx, w, objectKey{kind: kindAgent}); a != nil && w.staticRegistration.Datacenter == "" {
+		w.staticRegistration.Datacenter = a.Config.Datacenter
 	}
-	return w.fixed, nil
+	return w.staticRegistration, nil
 }

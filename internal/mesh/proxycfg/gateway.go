@@ -13,31 +13,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// addGateway adds the configuration of a gateway. Until everything that determines its ports has been read, it is that of
-// old. The error is the first one of these reads.
+// addGateway adds a gateway's configuration, keeping that of old until everything that determines its listeners has
+// been read. It returns the first read error.
 func (w *Watcher) addGateway(ctx context.Context, s, old *Snapshot) error {
 	b := &gatewayBuilder{w: w, s: s, g: &Gateway{}}
 	switch s.Registration.Kind {
 	case IngressGateway, TerminatingGateway, APIGateway:
-		b.g.Entry = b.entry(ctx, s.Registration.Kind, s.Registration.Service)
+		b.g.Entry = b.getConfigEntry(ctx, s.Registration.Kind, s.Registration.Service)
 	case MeshGateway:
-		b.mesh(ctx)
+		b.addMeshRoutes(ctx)
 	default:
 		return nil
 	}
 	switch e := b.g.Entry.(type) {
 	case *entry.IngressGateway:
-		b.ingress(ctx, e)
+		b.addIngressListeners(ctx, e)
 	case *entry.TerminatingGateway:
-		b.terminating(ctx, e)
+		b.addTerminatingServices(ctx, e)
 	case *entry.APIGateway:
-		b.api(ctx, e)
+		b.addAPIListeners(ctx, e)
 	}
 	var last *Gateway
 	if old != nil {
 		last = old.Gateway
 	}
-	if s.Gateway = b.g; b.incomplete || last != nil && slices.Equal(last.parts, b.g.parts) {
+	if s.Gateway = b.g; b.incomplete || last != nil && slices.Equal(last.inputs, b.g.inputs) {
 		s.Gateway = last
 	}
 	return b.err
@@ -53,50 +53,50 @@ type gatewayBuilder struct {
 	err        error
 }
 
-// part returns an object that determines the gateway.
-func part[T any](ctx context.Context, b *gatewayBuilder, k key) *T {
-	value, err := get[T](ctx, b.w, k)
+// getGatewayInput returns an object and records it as an input of the gateway.
+func getGatewayInput[T any](ctx context.Context, b *gatewayBuilder, k objectKey) *T {
+	value, err := watchObject[T](ctx, b.w, k)
 	b.err = cmp.Or(b.err, err)
 	b.incomplete = b.incomplete || value == nil
-	b.g.parts = append(b.g.parts, value)
+	b.g.inputs = append(b.g.inputs, value)
 	return value
 }
 
-// entry returns a configuration entry, or nil.
-func (b *gatewayBuilder) entry(ctx context.Context, kind, name string) entry.Entry {
-	c := part[configured](ctx, b, key{kind: entries, name: kind + "/" + name})
+// getConfigEntry returns a config entry, or nil.
+func (b *gatewayBuilder) getConfigEntry(ctx context.Context, kind, name string) entry.Entry {
+	c := getGatewayInput[optionalEntry](ctx, b, objectKey{kind: kindConfigEntry, name: kind + "/" + name})
 	if c == nil {
 		return nil
 	}
 	return c.entry
 }
 
-// links returns the services behind a gateway, those for which wildcards stand included.
-func (b *gatewayBuilder) links(ctx context.Context) []link {
-	l := part[linked](ctx, b, key{kind: links, name: b.s.Registration.Service})
+// getLinkedServices returns the services behind a gateway, with wildcards expanded.
+func (b *gatewayBuilder) getLinkedServices(ctx context.Context) []linkedService {
+	l := getGatewayInput[gatewayServices](ctx, b, objectKey{kind: kindGatewayServices, name: b.s.Registration.Service})
 	if l == nil {
 		return nil
 	}
 	return l.services
 }
 
-// upstream adds a service to a port. config contains its free settings, if it has any.
-func (b *gatewayBuilder) upstream(ctx context.Context, l *GatewayListener, service string, hosts []string, config map[string]any) {
+// addUpstream adds a service to a listener. config holds its opaque settings, if any.
+func (b *gatewayBuilder) addUpstream(ctx context.Context, l *GatewayListener, service string, hosts []string, config map[string]any) {
 	if _, ok := l.Hosts[service]; ok {
 		return
 	}
-	u := b.w.upstream(ctx, b.s, identity{name: service, address: l.Name, port: l.Port}, &UpstreamSettings{
+	u := b.w.buildUpstream(ctx, b.s, upstreamID{name: service, address: l.Name, port: l.Port}, &UpstreamSettings{
 		DestinationType: typeService,
 		DestinationName: service,
 		LocalBindPort:   l.Port,
 		Config:          config,
 	})
 	l.Upstreams, l.Hosts[service] = append(l.Upstreams, u), hosts
-	b.g.parts = append(b.g.parts, u)
+	b.g.inputs = append(b.g.inputs, u)
 }
 
-func (b *gatewayBuilder) ingress(ctx context.Context, e *entry.IngressGateway) {
-	services := b.links(ctx)
+func (b *gatewayBuilder) addIngressListeners(ctx context.Context, e *entry.IngressGateway) {
+	services := b.getLinkedServices(ctx)
 	for i := range e.Listeners {
 		from := &e.Listeners[i]
 		l := &GatewayListener{
@@ -107,16 +107,16 @@ func (b *gatewayBuilder) ingress(ctx context.Context, e *entry.IngressGateway) {
 		}
 		for _, s := range services {
 			if s.Port == l.Port {
-				b.upstream(ctx, l, s.Service.Name, s.Hosts, ingressConfig(e.Defaults, from.Services, s.Service.Name))
+				b.addUpstream(ctx, l, s.Service.Name, s.Hosts, ingressUpstreamConfig(e.Defaults, from.Services, s.Service.Name))
 			}
 		}
 		b.g.Listeners = append(b.g.Listeners, l)
 	}
 }
 
-// ingressConfig returns the limits of a service at a port of an ingress gateway, in the form of the settings of an upstream. Those of
-// the service, or else of the wildcard, precede the defaults, which may be nil.
-func ingressConfig(defaults *entry.IngressDefaults, services []entry.IngressService, name string) map[string]any {
+// ingressUpstreamConfig returns a service's limits on an ingress listener, as upstream config. The service's limits, or
+// else the wildcard's, override the defaults, which may be nil.
+func ingressUpstreamConfig(defaults *entry.IngressDefaults, services []entry.IngressService, name string) map[string]any {
 	limits, check := map[string]any{}, (*entry.PassiveHealthCheck)(nil)
 	apply := func(connections, pending, concurrent uint32, passive *entry.PassiveHealthCheck) {
 		for name, n := range map[string]uint32{"max_connections": connections, "max_pending_requests": pending, "max_concurrent_requests": concurrent} {
@@ -151,12 +151,12 @@ func ingressConfig(defaults *entry.IngressDefaults, services []entry.IngressServ
 	return config
 }
 
-func (b *gatewayBuilder) terminating(ctx context.Context, e *entry.TerminatingGateway) {
+func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.TerminatingGateway) {
 	rewrites := map[string]bool{} // by name in lower case
 	for _, s := range e.Services {
 		rewrites[strings.ToLower(s.Name)] = !s.DisableAutoHostRewrite
 	}
-	for _, l := range b.links(ctx) {
+	for _, l := range b.getLinkedServices(ctx) {
 		name := l.Service.Name
 		rewrite, named := rewrites[strings.ToLower(name)]
 		if !named {
@@ -166,18 +166,18 @@ func (b *gatewayBuilder) terminating(ctx context.Context, e *entry.TerminatingGa
 			Name: name, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, SNI: l.SNI, DisableAutoHostRewrite: !rewrite,
 		}}
 		var errs [4]error
-		s.Leaf, errs[0] = get[Leaf](ctx, b.w, key{kind: leaves, name: name})
-		s.Rules, errs[1] = get[intention.Rules](ctx, b.w, key{kind: rules, name: name})
-		s.Peers, _ = get[Peers](ctx, b.w, key{kind: peers, name: name}) // without them, only services of this cluster may call it
-		s.Endpoints, _ = get[Endpoints](ctx, b.w, key{kind: instances, name: name, outside: true})
+		s.Leaf, errs[0] = watchObject[Leaf](ctx, b.w, objectKey{kind: kindLeaf, name: name})
+		s.Rules, errs[1] = watchObject[intention.Rules](ctx, b.w, objectKey{kind: kindIntentions, name: name})
+		s.Peers, _ = watchObject[Peers](ctx, b.w, objectKey{kind: kindPeers, name: name}) // without them, only local services are allowed to connect
+		s.Endpoints, _ = watchObject[Endpoints](ctx, b.w, objectKey{kind: kindInstances, name: name, nonMesh: true})
 		var (
 			chain    *discochain.Chain
-			defaults *configured
+			defaults *optionalEntry
 		)
-		chain, errs[2] = get[discochain.Chain](ctx, b.w, key{kind: chains, name: name})
-		defaults, errs[3] = get[configured](ctx, b.w, key{kind: entries, name: entry.KindServiceDefaults + "/" + name})
+		chain, errs[2] = watchObject[discochain.Chain](ctx, b.w, objectKey{kind: kindChain, name: name})
+		defaults, errs[3] = watchObject[optionalEntry](ctx, b.w, objectKey{kind: kindConfigEntry, name: entry.KindServiceDefaults + "/" + name})
 		b.err = cmp.Or(b.err, errs[0], errs[1], errs[2], errs[3])
-		b.g.parts = append(b.g.parts, s.Leaf, s.Rules, s.Peers, s.Endpoints, chain, defaults)
+		b.g.inputs = append(b.g.inputs, s.Leaf, s.Rules, s.Peers, s.Endpoints, chain, defaults)
 		if s.Leaf == nil || s.Rules == nil || chain == nil || defaults == nil {
 			continue
 		}
@@ -193,8 +193,8 @@ func (b *gatewayBuilder) terminating(ctx context.Context, e *entry.TerminatingGa
 	}
 }
 
-func (b *gatewayBuilder) api(ctx context.Context, e *entry.APIGateway) {
-	bound, _ := b.entry(ctx, entry.KindBoundAPIGateway, e.Name).(*entry.BoundAPIGateway)
+func (b *gatewayBuilder) addAPIListeners(ctx context.Context, e *entry.APIGateway) {
+	bound, _ := b.getConfigEntry(ctx, entry.KindBoundAPIGateway, e.Name).(*entry.BoundAPIGateway)
 	if bound == nil {
 		return
 	}
@@ -209,31 +209,31 @@ func (b *gatewayBuilder) api(ctx context.Context, e *entry.APIGateway) {
 		}
 		for j := range bound.Listeners {
 			if bound.Listeners[j].Name == l.Name {
-				b.bind(ctx, l, &bound.Listeners[j])
+				b.bindRoutesAndCerts(ctx, l, &bound.Listeners[j])
 			}
 		}
 		b.g.Listeners = append(b.g.Listeners, l)
 	}
 }
 
-// bind adds the routes and certificates of a port, and the services to which the routes lead.
-func (b *gatewayBuilder) bind(ctx context.Context, l *GatewayListener, bound *entry.BoundListener) {
+// bindRoutesAndCerts adds a listener's routes and certificates, and the routes' target services.
+func (b *gatewayBuilder) bindRoutesAndCerts(ctx context.Context, l *GatewayListener, bound *entry.BoundListener) {
 	for _, ref := range bound.Certificates {
-		if e := b.entry(ctx, ref.Kind, ref.Name); e != nil {
+		if e := b.getConfigEntry(ctx, ref.Kind, ref.Name); e != nil {
 			l.Certificates = append(l.Certificates, e)
 		}
 	}
 	for _, ref := range bound.Routes {
-		route := b.entry(ctx, ref.Kind, ref.Name)
+		route := b.getConfigEntry(ctx, ref.Kind, ref.Name)
 		switch e := route.(type) {
 		case *entry.TCPRoute:
 			for _, s := range e.Services {
-				b.upstream(ctx, l, s.Name, nil, nil)
+				b.addUpstream(ctx, l, s.Name, nil, nil)
 			}
 		case *entry.HTTPRoute:
 			for _, rule := range e.Rules {
 				for _, s := range rule.Services {
-					b.upstream(ctx, l, s.Name, e.Hostnames, nil)
+					b.addUpstream(ctx, l, s.Name, e.Hostnames, nil)
 				}
 			}
 		default:
@@ -243,8 +243,8 @@ func (b *gatewayBuilder) bind(ctx context.Context, l *GatewayListener, bound *en
 	}
 }
 
-// Addresses returns addresses outside the mesh as healthy instances.
-func Addresses(port int, all ...string) *Endpoints {
+// StaticEndpoints returns addresses outside the mesh as healthy instances.
+func StaticEndpoints(port int, all ...string) *Endpoints {
 	e := &Endpoints{}
 	for _, address := range all {
 		e.Instances = append(e.Instances, Endpoint{Address: address, Port: port, Passing: true, Weight: 1})
@@ -252,8 +252,8 @@ func Addresses(port int, all ...string) *Endpoints {
 	return e
 }
 
-// DestinationName returns the name with which transparent proxies select an address of a service in the TLS handshake with a
-// terminating gateway. service is the name for all its addresses.
-func DestinationName(address, service string) string {
+// DestinationServerName returns the SNI with which transparent proxies select one of a service's addresses at a
+// terminating gateway. service is the SNI for all of its addresses.
+func DestinationServerName(address, service string) string {
 	return "destination." + strings.NewReplacer(".", "-", ":", "-").Replace(address) + "." + service
 }

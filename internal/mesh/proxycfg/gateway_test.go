@@ -14,16 +14,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
-// atGateway runs test with the Watcher of a gateway of the kind, named gw, that leads to the service api.
-func atGateway(t *testing.T, kind string, objects map[string]string, test func(t *testing.T, f *fakeAgent, w *running)) {
+// withGatewayWatcher runs test with the Watcher for a gateway named gw, of the given kind, that routes to the service
+// api.
+func withGatewayWatcher(t *testing.T, kind string, objects map[string]string, test func(t *testing.T, f *fakeAgent, w *runningWatcher)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := complete(t)
+		f := newPopulatedFake(t)
 		f.set(registrationPath, `{"Kind":"`+kind+`","ID":"web-proxy","Service":"gw","Port":8443,"Datacenter":"dc1","Proxy":{}}`)
 		f.set("/v1/agent/connect/ca/leaf/gw", leaf(t, 1000e9))
 		for path, body := range objects {
 			f.set(path, body)
 		}
-		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+		w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		state := w.state()
 		if state.Snapshot == nil || state.Snapshot.Gateway == nil {
@@ -38,11 +39,11 @@ func atGateway(t *testing.T, kind string, objects map[string]string, test func(t
 
 func TestIngressGateway(t *testing.T) {
 	const linksPath = "/v1/catalog/gateway-services/gw"
-	atGateway(t, proxycfg.IngressGateway, map[string]string{
+	withGatewayWatcher(t, proxycfg.IngressGateway, map[string]string{
 		"/v1/config/ingress-gateway/gw": `{"Kind":"ingress-gateway","Name":"gw","TLS":{"Enabled":true},"Defaults":{"MaxConnections":7},"Listeners":[
 			{"Port":8080,"Protocol":"http","Services":[{"Name":"*"}]},{"Port":9000,"Services":[{"Name":"api"}]}]}`,
 		linksPath: `[{"Service":{"Name":"api"},"Port":8080,"Hosts":["a.example"],"FromWildcard":true},{"Service":{"Name":"api"},"Port":9000}]`,
-	}, func(t *testing.T, f *fakeAgent, w *running) {
+	}, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		state := w.state()
 		s := state.Snapshot
 		if len(s.Gateway.Listeners) != 2 || state.Err != nil {
@@ -71,7 +72,7 @@ func TestIngressGateway(t *testing.T) {
 }
 
 func TestTerminatingGateway(t *testing.T) {
-	atGateway(t, proxycfg.TerminatingGateway, map[string]string{
+	withGatewayWatcher(t, proxycfg.TerminatingGateway, map[string]string{
 		"/v1/config/terminating-gateway/gw": `{"Kind":"terminating-gateway","Name":"gw","Services":[{"Name":"web","SNI":"w.example","DisableAutoHostRewrite":true}]}`,
 		"/v1/catalog/gateway-services/gw":   `[{"Service":{"Name":"hidden"}},{"Service":{"Name":"web"},"SNI":"w.example"}]`,
 		"/v1/ctl/peers/web":                 `[{"Name":"west","Datacenter":"dc1","TrustDomain":"y.consul","Exported":true}]`,
@@ -79,7 +80,7 @@ func TestTerminatingGateway(t *testing.T) {
 		"/v1/config/service-defaults/web":   `{"Kind":"service-defaults","Name":"web","Destination":{"Addresses":["w.example"],"Port":443}}`,
 		"/v1/health/service/web": `[{"Node":{"Node":"n","Address":"10.0.0.1"},"Service":{"ID":"1","Service":"web","Port":443}},` +
 			strings.TrimPrefix(sidecars("web", "10.0.0.2"), "["),
-	}, func(t *testing.T, _ *fakeAgent, w *running) {
+	}, func(t *testing.T, _ *fakeAgent, w *runningWatcher) {
 		state := w.state()
 		services := state.Snapshot.Gateway.Services
 		if len(services) != 1 || state.Err == nil {
@@ -103,13 +104,13 @@ func TestTerminatingGateway(t *testing.T) {
 
 func TestAPIGateway(t *testing.T) {
 	const listener = `"Name":"main","Port":8443,"Protocol":"http","TLS":{"Certificates":[{"Kind":"inline-certificate","Name":"c"}]}`
-	atGateway(t, proxycfg.APIGateway, map[string]string{
+	withGatewayWatcher(t, proxycfg.APIGateway, map[string]string{
 		"/v1/config/api-gateway/gw": `{"Kind":"api-gateway","Name":"gw","Listeners":[{` + listener + `}]}`,
 		"/v1/config/bound-api-gateway/gw": `{"Kind":"bound-api-gateway","Name":"gw","Listeners":[{"Name":"main",
 			"Routes":[{"Kind":"http-route","Name":"r"},{"Kind":"http-route","Name":"deleted"}],"Certificates":[{"Kind":"inline-certificate","Name":"c"}]}]}`,
 		"/v1/config/http-route/r":         `{"Kind":"http-route","Name":"r","Hostnames":["a.example"],"Rules":[{"Services":[{"Name":"api","Weight":1}]},{"Services":[{"Name":"api"}]}]}`,
 		"/v1/config/inline-certificate/c": `{"Kind":"inline-certificate","Name":"c","Certificate":"x"}`,
-	}, func(t *testing.T, _ *fakeAgent, w *running) {
+	}, func(t *testing.T, _ *fakeAgent, w *runningWatcher) {
 		state := w.state()
 		l := state.Snapshot.Gateway.Listeners[0]
 		if state.Err != nil || l.Name != "main" || !l.TLS || len(l.Routes) != 1 || len(l.Certificates) != 1 || len(l.Upstreams) != 1 || !slices.Equal(l.Hosts["api"], []string{"a.example"}) {
@@ -124,7 +125,7 @@ func TestMeshGateway(t *testing.T) {
 			"TaggedAddresses":{"lan":{"Address":"10.0.0.8","Port":8443},"wan":{"Address":"` + address + `","Port":443}}},"Checks":[]}]`
 	}
 	const servicesPath = "/v1/catalog/services"
-	atGateway(t, proxycfg.MeshGateway, map[string]string{
+	withGatewayWatcher(t, proxycfg.MeshGateway, map[string]string{
 		servicesPath:                            `{"api":["a"],"DB":[]}`,
 		"/v1/catalog/datacenters":               `["dc2","dc1"]`,
 		"/v1/config/service-resolver":           `[{"Kind":"service-resolver","Name":"api","Subsets":{"v1":{"Filter":"Service.Meta.v == 1"}}}]`,
@@ -134,7 +135,7 @@ func TestMeshGateway(t *testing.T) {
 		"/v1/config/mesh/mesh":                  `{"Kind":"mesh","Peering":{"PeerThroughMeshGateways":true}}`,
 		"/v1/ctl/peering-servers":               `{"server.dc1.peering.x.consul":["10.0.0.4:8503"],"server.dc1.peering.Y.consul":["192.0.2.8:8503"],"server.dc2.internal.x.consul":["192.0.2.7:8503"]}`,
 		"/v1/ctl/peers/gw":                      `[{"Name":"west","Datacenter":"dc1","TrustDomain":"y.consul","Gateways":[{"Host":"192.0.2.9","Port":443}]}]`,
-	}, func(t *testing.T, f *fakeAgent, w *running) {
+	}, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		for _, tt := range []struct{ name, want string }{
 			{"api.default.dc1.internal.x.consul", "10.0.0.1"},
 			{"db.default.dc1.internal.x.consul", "10.0.0.2"},
@@ -142,14 +143,14 @@ func TestMeshGateway(t *testing.T) {
 			{"any.default.dc2.internal.x.consul", "192.0.2.1"},
 			{"v2.any.default.dc2.internal.x.consul", "192.0.2.1"},
 			{"other.default.dc1.internal.x.consul", ""},
-			{"api.default.dc1.internal.y.consul", "192.0.2.9"}, // a cluster with a peering
+			{"api.default.dc1.internal.y.consul", "192.0.2.9"}, // a peer
 			{"api.default.dc1.internal.z.consul", ""},
-			{"server.dc1.peering.x.consul", "10.0.0.4"}, // the own servers
+			{"server.dc1.peering.x.consul", "10.0.0.4"}, // the local servers
 			{"server.dc1.peering.y.consul", "192.0.2.8"},
 			{"server.dc1.peering.z.consul", ""},
 		} {
 			got := ""
-			to, known := w.snapshot().Gateway.Passes(tt.name)
+			to, known := w.snapshot().Gateway.EndpointsForSNI(tt.name)
 			if to != nil {
 				got = to.Instances[0].Address
 			}
@@ -161,35 +162,35 @@ func TestMeshGateway(t *testing.T) {
 		if f.set(apiPath, sidecars("api", "10.0.0.1")); w.snapshot() != s {
 			t.Error("got a new snapshot without a change")
 		}
-		// Others name the address of this gateway as theirs.
+		// Other gateways advertise this gateway's address as their own.
 		f.set(registrationPath, `{"Kind":"mesh-gateway","ID":"web-proxy","Service":"gw","Address":"192.0.2.9","Port":443,"Datacenter":"dc1","Proxy":{},
 			"TaggedAddresses":{"wan":{"Address":"192.0.2.1"},"other":{"Address":"192.0.2.8","Port":8503}}}`)
 		for _, name := range []string{"api.default.dc1.internal.y.consul", "any.default.dc2.internal.x.consul", "server.dc1.peering.y.consul"} {
-			if to, known := w.snapshot().Gateway.Passes(name); !known || to == nil || len(to.Instances) != 0 {
+			if to, known := w.snapshot().Gateway.EndpointsForSNI(name); !known || to == nil || len(to.Instances) != 0 {
 				t.Errorf("connections for %s go to %+v, want no gateway but this one, which is left out", name, to)
 			}
 		}
 		f.set(servicesPath, `{"DB":[]}`)
-		if _, known := w.snapshot().Gateway.Passes("api.default.dc1.internal.x.consul"); known {
+		if _, known := w.snapshot().Gateway.EndpointsForSNI("api.default.dc1.internal.x.consul"); known {
 			t.Error("the gateway knows a service that was deregistered")
 		}
 
-		// A proxy that only passes connections follows the services that are needed.
-		lazy := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", Connections: true})
+		// An L4-only proxy watches only the requested services.
+		lazy := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", L4Only: true})
 		defer lazy.stop()
 		const name = "db.default.dc1.internal.x.consul"
-		if to, known := lazy.snapshot().Gateway.Passes(name); to != nil || !known {
+		if to, known := lazy.snapshot().Gateway.EndpointsForSNI(name); to != nil || !known {
 			t.Errorf("before Need: got %v, %v, want a known name without instances", to, known)
 		}
-		lazy.Need(name)
-		if to, _ := lazy.snapshot().Gateway.Passes(name); to == nil {
+		lazy.RequestService(name)
+		if to, _ := lazy.snapshot().Gateway.EndpointsForSNI(name); to == nil {
 			t.Error("after Need: got no instances")
 		}
 	})
 }
 
-// TestModesOfMeshGateways checks where connections to an instance in dc2 go.
-func TestModesOfMeshGateways(t *testing.T) {
+// TestMeshGatewayModes checks where connections to an instance in dc2 go.
+func TestMeshGatewayModes(t *testing.T) {
 	gateways := func(address, status string) string {
 		return `[{"Node":{"Node":"n","Address":"` + address + `","TaggedAddresses":{"wan":"1.` + address + `"}},"Service":{"ID":"gw","Service":"gw","Kind":"mesh-gateway","Port":8443},
 			"Checks":[{"Status":"` + status + `"}]}]`
@@ -206,22 +207,22 @@ func TestModesOfMeshGateways(t *testing.T) {
 	} {
 		t.Run(tt.mode+" "+tt.instance, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := complete(t)
+				f := newPopulatedFake(t)
 				f.set(apiChainPath, strings.ReplaceAll(chain("api@dc2"), `"Subset"`, `"MeshGateway":{"Mode":"`+tt.mode+`"},"Subset"`))
 				f.set(apiPath+" dc=dc2", strings.ReplaceAll(sidecars("api", "10.0.0.1"), "passing", tt.instance))
 				f.set("/v1/ctl/mesh-gateways", gateways("10.0.0.8", "passing"))
 				f.set("/v1/ctl/mesh-gateways dc=dc2", gateways("10.0.0.9", "passing"))
-				w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+				w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 				defer w.stop()
 				got := ""
-				for _, e := range w.snapshot().Upstreams[0].Reach("api@dc2").Instances {
+				for _, e := range w.snapshot().Upstreams[0].DialEndpoints("api@dc2").Instances {
 					if e.Service != "api" {
 						t.Errorf("the certificate must contain %q, want api", e.Service)
 					}
-					if e.Lost {
+					if e.AgentDown {
 						got += "lost "
 					}
-					if e.Passing || e.Lost {
+					if e.Passing || e.AgentDown {
 						got += e.Address + ":" + strconv.Itoa(e.Port)
 					}
 				}

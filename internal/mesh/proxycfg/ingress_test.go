@@ -31,7 +31,7 @@ func TestIngressLimits(t *testing.T) {
 			"map[limits:map[max_concurrent_requests:30 max_connections:10 max_pending_requests:20] passive_health_check:map[MaxFailures:3]]",
 		},
 	} {
-		if got := fmt.Sprint(ingressConfig(c.defaults, c.services, c.service)); got != c.want {
+		if got := fmt.Sprint(ingressUpstreamConfig(c.defaults, c.services, c.service)); got != c.want {
 			t.Errorf("%s: settings\n%s, want\n%s", c.name, got, c.want)
 		}
 	}

@@ -18,38 +18,38 @@ type TaggedAddress struct {
 
 // ListenAddress is an address at which a gateway accepts connections.
 type ListenAddress struct {
-	// Name is "default" for that of the registration.
+	// Name is "default" for the registration's address.
 	Name string
 	// Host is an IP address.
 	Host string
 	Port int
 }
 
-// anyHost stands for all addresses of the machine.
+// anyHost is the wildcard address.
 const anyHost = "0.0.0.0"
 
-// port is a port in settings, which may be a text.
-type port int
+// configPort is a port in proxy config, which may be a string.
+type configPort int
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (p *port) UnmarshalJSON(text []byte) error {
+func (p *configPort) UnmarshalJSON(text []byte) error {
 	n, err := strconv.ParseUint(strings.Trim(string(text), `"`), 10, 16)
-	*p = port(n)
+	*p = configPort(n)
 	return err
 }
 
-// ListenAddresses returns the addresses at which a mesh or terminating gateway accepts connections: that of the registration
-// first, and the others by name. It also returns the names of settings that are invalid, which have no effect.
+// ListenAddresses returns the addresses that a mesh or terminating gateway listens on: the registration's first, then
+// the others sorted by name. It also returns the names of invalid settings, which are ignored.
 //
 // Source: the public documentation of the gateway options for Envoy.
 func (r *Registration) ListenAddresses() (all []ListenAddress, invalid []string) {
 	var (
 		host              string
-		number            port
+		number            configPort
 		tagged, noDefault bool
 		others            map[string]struct {
 			Address string
-			Port    port
+			Port    configPort
 		}
 	)
 	for name, to := range map[string]any{
@@ -74,7 +74,7 @@ func (r *Registration) ListenAddresses() (all []ListenAddress, invalid []string)
 	slices.Sort(invalid)
 	add := func(name, host string, port int) {
 		if _, err := netip.ParseAddr(host); err != nil {
-			host = anyHost // a host name may be that of a load balancer
+			host = anyHost // a hostname may be a load balancer's
 		}
 		all = append(all, ListenAddress{Name: name, Host: host, Port: port})
 	}
@@ -89,11 +89,11 @@ func (r *Registration) ListenAddresses() (all []ListenAddress, invalid []string)
 	for _, name := range slices.Sorted(maps.Keys(others)) {
 		add(name, others[name].Address, int(others[name].Port))
 	}
-	return distinct(all), invalid
+	return dedupeListenAddresses(all), invalid
 }
 
-// distinct removes the addresses that an earlier one, or all addresses of the machine with the same port, include.
-func distinct(all []ListenAddress) (list []ListenAddress) {
+// dedupeListenAddresses removes duplicates, and addresses covered by the wildcard address on the same port.
+func dedupeListenAddresses(all []ListenAddress) (list []ListenAddress) {
 	for i, a := range all {
 		included := slices.ContainsFunc(all, func(b ListenAddress) bool { return b.Port == a.Port && b.Host == anyHost && a.Host != anyHost }) ||
 			slices.ContainsFunc(all[:i], func(b ListenAddress) bool { return b.Port == a.Port && b.Host == a.Host })

@@ -19,68 +19,65 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// kind is the kind of an object in the API.
-type kind uint8
+// objectKind is the kind of an API object.
+type objectKind uint8
 
 const (
-	registrations kind = iota // *registered
-	agents                    // *agent
-	roots                     // *Roots
-	leaves                    // *Leaf
-	rules                     // *intention.Rules
-	virtuals                  // *Virtual
-	entries                   // *configured
-	links                     // *linked
-	chains                    // *discochain.Chain
-	instances                 // *Endpoints
-	queries                   // *Endpoints
-	gateways                  // *Endpoints, the mesh gateways of a datacenter
-	datacenters               // *names
-	services                  // *names
-	resolvers                 // *[]entry.ServiceResolver
-	peers                     // *Peers
-	servers                   // *serverAddresses
+	kindRegistration     objectKind = iota // *registrationResponse
+	kindAgent                              // *agentSelfResponse
+	kindRoots                              // *Roots
+	kindLeaf                               // *Leaf
+	kindIntentions                         // *intention.Rules
+	kindVirtualAddresses                   // *VirtualAddresses
+	kindConfigEntry                        // *optionalEntry
+	kindGatewayServices                    // *gatewayServices
+	kindChain                              // *discochain.Chain
+	kindInstances                          // *Endpoints
+	kindPreparedQuery                      // *Endpoints
+	kindMeshGateways                       // *Endpoints, the mesh gateways of a datacenter
+	kindDatacenters                        // *sortedNames
+	kindServices                           // *sortedNames
+	kindResolvers                          // *[]entry.ServiceResolver
+	kindPeers                              // *Peers
+	kindPeeringServers                     // *serverAddresses
 )
 
-// key identifies an object, as a token sees it.
-type key struct {
+// objectKey identifies an object, as a token sees it.
+type objectKey struct {
 	api        *client.Client
 	token      string
-	kind       kind
+	kind       objectKind
 	datacenter string
 	name       string
 	// overrides are for chains.
 	overrides discochain.Overrides
-	// peer, filter and onlyPassing are for instances. outside selects those that do not use the mesh.
+	// peer, filter and onlyPassing are for instances. nonMesh selects those that do not use the mesh.
 	peer, filter         string
-	onlyPassing, outside bool
+	onlyPassing, nonMesh bool
 }
 
-// registered is the response for a registration.
-type registered struct {
+type registrationResponse struct {
 	Registration
 	Datacenter string
 }
 
-// agent is the response for an agent.
-type agent struct {
+type agentSelfResponse struct {
 	Config struct{ NodeName, Datacenter string }
 	Member struct{ Addr string }
 }
 
-// configured is a configuration entry, or nil if it does not exist.
-type configured struct{ entry entry.Entry }
+// optionalEntry holds a config entry, which is nil if it does not exist.
+type optionalEntry struct{ entry entry.Entry }
 
-// names are sorted.
-type names []string
+type sortedNames []string
 
-// serverAddresses contains the addresses of the servers of clusters by the server name in their TLS handshakes.
+// serverAddresses maps SNI to the addresses of a cluster's servers.
 type serverAddresses map[string][]string
 
-// linked contains the services that a gateway leads to.
-type linked struct{ services []link }
+// gatewayServices lists the services linked to a gateway.
+type gatewayServices struct{ services []linkedService }
 
-type link struct {
+type linkedService struct {
 	Service               struct{ Name string }
 	Port                  int
 	Hosts                 []string
@@ -88,94 +85,94 @@ type link struct {
 	KeyFile               string
 }
 
-// target returns the percent-encoded path of the object, and the options of a read.
-func (k *key) target() (path string, o client.Options) {
+// requestPathAndOptions returns the object's percent-encoded path and the options for reading it.
+func (k *objectKey) requestPathAndOptions() (path string, o client.Options) {
 	name := url.PathEscape(k.name)
-	o = client.Options{Token: k.token, Datacenter: k.datacenter, Wait: wait, Query: url.Values{}}
+	o = client.Options{Token: k.token, Datacenter: k.datacenter, Wait: blockingQueryWait, Query: url.Values{}}
 	set := func(param, value string) {
 		if value != "" {
 			o.Query.Set(param, value)
 		}
 	}
 	switch k.kind {
-	case registrations:
+	case kindRegistration:
 		path = "/v1/agent/service/" + name
 		set("exposed-checks", "true")
-	case agents:
+	case kindAgent:
 		path = "/v1/agent/self"
-	case roots:
+	case kindRoots:
 		path = "/v1/agent/connect/ca/roots"
-	case leaves:
+	case kindLeaf:
 		path = "/v1/agent/connect/ca/leaf/" + name
-	case rules:
-		// Not stale: a server that lags behind could allow calls that are denied by now.
+	case kindIntentions:
+		// No stale reads: a lagging server could allow traffic that is now denied.
 		path = intention.RulesPath + name
-	case virtuals:
+	case kindVirtualAddresses:
 		path, o.Stale = intention.CallablePath+name, true
-	case entries: // the name is KIND/NAME
+	case kindConfigEntry: // the name is KIND/NAME
 		kind, name, _ := strings.Cut(k.name, "/")
 		path, o.Stale = "/v1/config/"+kind+"/"+url.PathEscape(name), true
-	case links:
+	case kindGatewayServices:
 		path, o.Stale = "/v1/catalog/gateway-services/"+name, true
-	case chains:
+	case kindChain:
 		path, o.Datacenter, o.Stale = "/v1/discovery-chain/"+name, "", true
 		set("compile-dc", k.datacenter)
-	case instances:
+	case kindInstances:
 		path, o.Stale = "/v1/health/connect/"+name, true
-		if k.outside {
+		if k.nonMesh {
 			path = "/v1/health/service/" + name
 		}
 		set("peer", k.peer)
 		set("filter", k.filter)
-	case queries:
+	case kindPreparedQuery:
 		path, o.Stale = "/v1/query/"+name+"/execute", true
 		set("connect", "true")
-	case peers:
-		path = "/v1/ctl/peers/" + name // not stale, for the same reason as the rules
-	case servers:
+	case kindPeers:
+		path = "/v1/ctl/peers/" + name // no stale reads, as for intentions
+	case kindPeeringServers:
 		path = "/v1/ctl/peering-servers"
-	case gateways:
+	case kindMeshGateways:
 		path, o.Stale = "/v1/ctl/mesh-gateways", true
-	case datacenters:
+	case kindDatacenters:
 		path = "/v1/catalog/datacenters"
-	case services:
+	case kindServices:
 		path, o.Stale = "/v1/catalog/services", true
-	case resolvers:
+	case kindResolvers:
 		path, o.Stale = "/v1/config/"+entry.KindServiceResolver, true
 	}
 	return path, o
 }
 
-// reader returns a function that reads the object for client.Watch.
-func (k *key) reader() func(ctx context.Context, index uint64) (any, uint64, error) {
-	path, o := k.target()
+// newFetchFunc returns a function that reads the object for client.Watch.
+func (k *objectKey) newFetchFunc() func(ctx context.Context, index uint64) (any, uint64, error) {
+	path, o := k.requestPathAndOptions()
 	return func(ctx context.Context, index uint64) (any, uint64, error) {
 		o.Index = index
-		if k.kind == registrations { // it has a hash instead of an index
+		if k.kind == kindRegistration { // it has a hash instead of an index
 			if o.Index = 0; index == 0 {
 				o.Hash = ""
 			}
 		}
-		answer, err := k.read(ctx, path, o)
-		at := answer.Index
+		resp, err := k.sendRequest(ctx, path, o)
+		at := resp.Index
 		switch k.kind {
-		case registrations:
-			o.Hash, at = answer.Hash, 1
-		case queries, datacenters, servers:
+		case kindRegistration:
+			o.Hash, at = resp.Hash, 1
+		case kindPreparedQuery, kindDatacenters, kindPeeringServers:
 			at = 0
 		}
-		if k.kind == entries && failure.Is(err, failure.NotFound) {
-			return &configured{}, at, nil
+		if k.kind == kindConfigEntry && failure.Is(err, failure.NotFound) {
+			return &optionalEntry{}, at, nil
 		}
 		if err != nil {
 			return nil, at, client.StripStatus(err)
 		}
-		value, err := k.decode(answer.Body)
+		value, err := k.decodeResponse(resp.Body)
 		return value, at, err
 	}
 }
 
-func (k *key) read(ctx context.Context, path string, o client.Options) (client.Response, error) {
+func (k *objectKey) sendRequest(ctx context.Context, path string, o client.Options) (client.Response, error) {
 	if k.overrides == (discochain.Overrides{}) {
 		return k.api.Get(ctx, path, o, nil)
 	}
@@ -189,66 +186,65 @@ func (k *key) read(ctx context.Context, path string, o client.Options) (client.R
 	return k.api.Post(ctx, path, o, body, nil)
 }
 
-// decode parses a response.
-func (k *key) decode(body []byte) (any, error) {
+func (k *objectKey) decodeResponse(body []byte) (any, error) {
 	switch k.kind {
-	case registrations:
-		return into(body, &registered{})
-	case servers:
-		return into(body, &serverAddresses{})
-	case agents:
-		return into(body, &agent{})
-	case roots:
+	case kindRegistration:
+		return decodeJSON(body, &registrationResponse{})
+	case kindPeeringServers:
+		return decodeJSON(body, &serverAddresses{})
+	case kindAgent:
+		return decodeJSON(body, &agentSelfResponse{})
+	case kindRoots:
 		return decodeRoots(body)
-	case leaves:
+	case kindLeaf:
 		return decodeLeaf(body)
-	case rules:
-		return into(body, &intention.Rules{})
-	case virtuals:
-		return into(body, &Virtual{})
-	case entries:
+	case kindIntentions:
+		return decodeJSON(body, &intention.Rules{})
+	case kindVirtualAddresses:
+		return decodeJSON(body, &VirtualAddresses{})
+	case kindConfigEntry:
 		kind, _, _ := strings.Cut(k.name, "/")
 		e, err := entry.New(kind)
 		if err == nil {
-			_, err = into(body, e)
+			_, err = decodeJSON(body, e)
 		}
-		return &configured{e}, err
-	case links:
-		l := &linked{}
-		_, err := into(body, &l.services)
+		return &optionalEntry{e}, err
+	case kindGatewayServices:
+		l := &gatewayServices{}
+		_, err := decodeJSON(body, &l.services)
 		return l, err
-	case chains:
-		var answer struct{ Chain *discochain.Chain }
-		if _, err := into(body, &answer); err != nil || answer.Chain == nil {
+	case kindChain:
+		var resp struct{ Chain *discochain.Chain }
+		if _, err := decodeJSON(body, &resp); err != nil || resp.Chain == nil {
 			return nil, cmp.Or(err, failure.New(failure.Internal, "the response contains no discovery chain"))
 		}
-		return answer.Chain, nil
-	case peers:
+		return resp.Chain, nil
+	case kindPeers:
 		return decodePeers(body)
-	case datacenters:
-		all, err := into(body, &names{})
+	case kindDatacenters:
+		all, err := decodeJSON(body, &sortedNames{})
 		slices.Sort(*all)
 		return all, err
-	case services:
+	case kindServices:
 		var tags map[string][]string
-		_, err := into(body, &tags)
-		all := names(slices.Sorted(maps.Keys(tags)))
+		_, err := decodeJSON(body, &tags)
+		all := sortedNames(slices.Sorted(maps.Keys(tags)))
 		return &all, err
-	case resolvers:
-		return into(body, &[]entry.ServiceResolver{})
-	case instances, gateways:
-		var rows []row
-		_, err := into(body, &rows)
-		return k.endpoints(rows), err
+	case kindResolvers:
+		return decodeJSON(body, &[]entry.ServiceResolver{})
+	case kindInstances, kindMeshGateways:
+		var rows []serviceEntry
+		_, err := decodeJSON(body, &rows)
+		return k.toEndpoints(rows), err
 	default: // queries
-		var answer struct{ Nodes []row }
-		_, err := into(body, &answer)
-		return k.endpoints(answer.Nodes), err
+		var resp struct{ Nodes []serviceEntry }
+		_, err := decodeJSON(body, &resp)
+		return k.toEndpoints(resp.Nodes), err
 	}
 }
 
-// into decodes JSON and returns value, which points to the result.
-func into[T any](body []byte, value T) (T, error) {
+// decodeJSON unmarshals body into the pointer value and returns it.
+func decodeJSON[T any](body []byte, value T) (T, error) {
 	if err := json.Unmarshal(body, value); err != nil {
 		return value, failure.Newf(failure.Internal, "decode the response: %w", err)
 	}
@@ -256,7 +252,7 @@ func into[T any](body []byte, value T) (T, error) {
 }
 
 func decodePeers(body []byte) (*Peers, error) {
-	var answer []struct {
+	var resp []struct {
 		Name, Datacenter, TrustDomain string
 		Roots                         []string
 		Gateways                      []struct {
@@ -265,11 +261,11 @@ func decodePeers(body []byte) (*Peers, error) {
 		}
 		Exported bool
 	}
-	if _, err := into(body, &answer); err != nil {
+	if _, err := decodeJSON(body, &resp); err != nil {
 		return nil, err
 	}
 	all := &Peers{ByName: map[string]*Peer{}, text: string(body)}
-	for _, a := range answer {
+	for _, a := range resp {
 		p := &Peer{Name: a.Name, Datacenter: a.Datacenter, Exported: a.Exported, Gateways: &Endpoints{}}
 		p.Roots = &Roots{Pool: x509.NewCertPool(), TrustDomain: a.TrustDomain}
 		for _, text := range a.Roots {
@@ -285,20 +281,20 @@ func decodePeers(body []byte) (*Peers, error) {
 }
 
 func decodeRoots(body []byte) (*Roots, error) {
-	var answer struct {
+	var resp struct {
 		ActiveRootID, TrustDomain string
 		Roots                     []struct{ ID, RootCert string }
 	}
-	if _, err := into(body, &answer); err != nil {
+	if _, err := decodeJSON(body, &resp); err != nil {
 		return nil, err
 	}
-	r := &Roots{TrustDomain: answer.TrustDomain, Pool: x509.NewCertPool()}
-	for _, root := range answer.Roots {
+	r := &Roots{TrustDomain: resp.TrustDomain, Pool: x509.NewCertPool()}
+	for _, root := range resp.Roots {
 		text := strings.TrimSpace(root.RootCert) + "\n"
 		if !r.Pool.AppendCertsFromPEM([]byte(text)) {
 			return nil, failure.Newf(failure.Internal, "the root certificate %s cannot be decoded", root.ID)
 		}
-		if root.ID == answer.ActiveRootID {
+		if root.ID == resp.ActiveRootID {
 			r.PEM = text + r.PEM
 		} else {
 			r.PEM += text
@@ -311,19 +307,19 @@ func decodeRoots(body []byte) (*Roots, error) {
 }
 
 func decodeLeaf(body []byte) (*Leaf, error) {
-	var answer struct{ CertPEM, PrivateKeyPEM, ServiceURI string }
-	if _, err := into(body, &answer); err != nil {
+	var resp struct{ CertPEM, PrivateKeyPEM, ServiceURI string }
+	if _, err := decodeJSON(body, &resp); err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair([]byte(answer.CertPEM), []byte(answer.PrivateKeyPEM))
+	pair, err := tls.X509KeyPair([]byte(resp.CertPEM), []byte(resp.PrivateKeyPEM))
 	if err != nil {
 		return nil, failure.Newf(failure.Internal, "decode the certificate: %w", err)
 	}
-	return &Leaf{Certificate: pair, CertPEM: answer.CertPEM, KeyPEM: answer.PrivateKeyPEM, URI: answer.ServiceURI}, nil
+	return &Leaf{Certificate: pair, CertPEM: resp.CertPEM, KeyPEM: resp.PrivateKeyPEM, URI: resp.ServiceURI}, nil
 }
 
-// row is an instance in responses of the API, without what proxies do not need.
-type row struct {
+// serviceEntry is an instance in an API response, reduced to the fields that proxies need.
+type serviceEntry struct {
 	Node struct {
 		Node, Address   string
 		TaggedAddresses map[string]string
@@ -339,8 +335,8 @@ type row struct {
 	Checks []struct{ CheckID, Status string }
 }
 
-// nodeHealth is the check with which the cluster reports whether a node's agent responds.
-const nodeHealth = "serfHealth"
+// serfHealthCheckID is the check that reports whether a node's agent is alive.
+const serfHealthCheckID = "serfHealth"
 
 // Status of a check.
 const (
@@ -349,11 +345,11 @@ const (
 	critical = "critical"
 )
 
-// choose sets the address at which a gateway accepts connections: that for its own datacenter, or with outside that for all
-// others. Source: the public documentation of mesh gateways.
-func (r *row) choose(e *Endpoint, outside bool) {
+// setGatewayAddress sets e to the gateway's LAN address, or to its WAN address for other datacenters. Source: the
+// public documentation of mesh gateways.
+func (r *serviceEntry) setGatewayAddress(e *Endpoint, wan bool) {
 	tag := "lan"
-	if outside {
+	if wan {
 		tag = "wan"
 	}
 	if a := r.Service.TaggedAddresses[tag]; a.Address != "" {
@@ -363,17 +359,16 @@ func (r *row) choose(e *Endpoint, outside bool) {
 	e.Address = cmp.Or(r.Service.Address, r.Node.TaggedAddresses[tag], r.Node.Address)
 }
 
-// endpoints converts instances.
-func (k *key) endpoints(rows []row) *Endpoints {
+func (k *objectKey) toEndpoints(rows []serviceEntry) *Endpoints {
 	e := &Endpoints{Instances: make([]Endpoint, 0, len(rows))}
 	for i := range rows {
 		r := &rows[i]
-		if k.outside && (r.Service.Kind != "" || r.Service.Connect.Native) {
+		if k.nonMesh && (r.Service.Kind != "" || r.Service.Connect.Native) {
 			continue
 		}
-		health, lost := passing, false // the worst status, except for a lost agent
+		health, lost := passing, false // the worst status, ignoring serfHealth
 		for _, c := range r.Checks {
-			if c.CheckID == nodeHealth && c.Status == critical {
+			if c.CheckID == serfHealthCheckID && c.Status == critical {
 				lost = true
 			} else if c.Status != passing && health != critical {
 				health = c.Status
@@ -381,31 +376,32 @@ func (k *key) endpoints(rows []row) *Endpoints {
 		}
 		usable := health == passing || health == warning && !k.onlyPassing
 		one := Endpoint{
-			Address: cmp.Or(r.Service.Address, r.Node.Address),
-			Port:    r.Service.Port,
-			Service: r.Service.Service,
-			Passing: usable && !lost,
-			Lost:    usable && lost,
-			Weight:  r.Service.Weights.Passing,
-			Node:    r.Node.Node,
-			ID:      r.Service.ID,
+			Address:   cmp.Or(r.Service.Address, r.Node.Address),
+			Port:      r.Service.Port,
+			Service:   r.Service.Service,
+			Passing:   usable && !lost,
+			AgentDown: usable && lost,
+			Weight:    r.Service.Weights.Passing,
+			Node:      r.Node.Node,
+			ID:        r.Service.ID,
 		}
 		switch r.Service.Kind {
-		case "": // it supports the mesh itself
+		case "": // a mesh-native service
 		case Sidecar:
 			one.Service = r.Service.Proxy.DestinationServiceName
 		default: // a gateway has the certificates of the services behind it
 			one.Service, one.Gateway = k.name, true
 		}
-		if k.kind == instances {
-			// The catalog ignores letter case, but rights and certificates do not: a token for DB must not receive the calls to db.
+		if k.kind == kindInstances {
+			// The catalog is case-insensitive, but ACLs and certificates are not: a token for DB must not receive db's
+			// traffic.
 			one.Service = k.name
 		}
 		if k.peer != "" {
 			one.Gateway = true
 		}
-		if k.kind == gateways {
-			r.choose(&one, k.datacenter != "")
+		if k.kind == kindMeshGateways {
+			r.setGatewayAddress(&one, k.datacenter != "")
 		}
 		if health == warning {
 			one.Weight = r.Service.Weights.Warning

@@ -31,12 +31,12 @@ func TestInstances(t *testing.T) {
 		{"critical", `"Service":{"ID":"1","Service":"api"},"Checks":[{"Status":"warning"},{"Status":"critical"},{"Status":"warning"}]`,
 			proxycfg.Endpoint{Address: "10.0.0.1", Service: "api", Weight: 1, Node: "n", ID: "1"}},
 		{"lost agent", `"Service":{"ID":"1","Service":"api"},"Checks":[{"CheckID":"serfHealth","Status":"critical"},{"Status":"passing"}]`,
-			proxycfg.Endpoint{Address: "10.0.0.1", Service: "api", Lost: true, Weight: 1, Node: "n", ID: "1"}},
+			proxycfg.Endpoint{Address: "10.0.0.1", Service: "api", AgentDown: true, Weight: 1, Node: "n", ID: "1"}},
 		{"lost agent and critical", `"Service":{"ID":"1","Service":"api"},"Checks":[{"CheckID":"serfHealth","Status":"critical"},{"Status":"critical"}]`,
 			proxycfg.Endpoint{Address: "10.0.0.1", Service: "api", Weight: 1, Node: "n", ID: "1"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+			withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 				f.set(apiPath, "[{"+node+","+c.row+"}]")
 				if d := cmp.Diff(w.snapshot().Upstreams[0].Endpoints["api"].Instances, []proxycfg.Endpoint{c.want}); d != "" {
 					t.Errorf("got -, want +:\n%s", d)
@@ -50,12 +50,12 @@ func TestInstances(t *testing.T) {
 func upstreamOf(t *testing.T, f *fakeAgent, settings string, connections bool) *proxycfg.Upstream {
 	t.Helper()
 	f.set(registrationPath, registration(settings))
-	w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", Connections: connections})
+	w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", L4Only: connections})
 	defer w.stop()
 	return w.snapshot().Upstreams[0]
 }
 
-func TestOverridesOfChains(t *testing.T) {
+func TestChainOverrides(t *testing.T) {
 	const named = `{"DestinationName":"api","Datacenter":"dc2","MeshGateway":{"Mode":%q},"Config":{"protocol":%q,"connect_timeout_ms":%d}}`
 	for _, c := range []struct {
 		name, settings string
@@ -70,7 +70,7 @@ func TestOverridesOfChains(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := complete(t)
+				f := newPopulatedFake(t)
 				delete(f.objects, apiChainPath)
 				f.set(c.path, chain("api"))
 				if u := upstreamOf(t, f, c.settings, c.connections); u.Chain == nil {
@@ -81,9 +81,9 @@ func TestOverridesOfChains(t *testing.T) {
 	}
 }
 
-func TestUpstreamOfAnotherCluster(t *testing.T) {
+func TestPeerUpstream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := complete(t)
+		f := newPopulatedFake(t)
 		f.set(apiPath+" peer=east", sidecars("api", "10.3.0.1"))
 		u := upstreamOf(t, f, `{"DestinationName":"api","DestinationPeer":"east"}`, true)
 		if u.Err != nil || u.Chain == nil {
@@ -97,7 +97,7 @@ func TestUpstreamOfAnotherCluster(t *testing.T) {
 }
 
 func TestPreparedQuery(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		const path = "/v1/query/near/execute dc=dc2"
 		f.set(path, `{"Service":"api","Nodes":`+sidecars("api", "10.0.0.1")+`}`)
 		f.set(registrationPath, registration(`{"DestinationType":"prepared_query","DestinationName":"near","Datacenter":"dc2"}`))

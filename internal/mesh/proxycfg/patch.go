@@ -5,23 +5,24 @@ import (
 	"slices"
 )
 
-// A proxy with thousands of upstreams gets a new snapshot whenever an instance of one of them changes. An update therefore
-// creates only the upstreams whose objects have changed.
+// A proxy with thousands of upstreams gets a new snapshot whenever any instance changes. An update therefore rebuilds
+// only the upstreams whose objects have changed.
 
-// use is an object that determines an upstream, with the result from which the upstream was created.
-type use struct {
+// dependency is an object that an upstream depends on, with the result that the upstream was built from.
+type dependency struct {
 	*object
 	seen *result
 }
 
-// current reports whether the newest results are those from which the upstream was created. If so, its objects remain in use.
-func (b *built) current(w *Watcher) bool {
-	for _, u := range b.uses {
-		if u.newest.Load() != u.seen {
+// retainIfUnchanged reports whether the upstream was built from the latest results. If so, it marks its objects as in
+// use.
+func (b *builtUpstream) retainIfUnchanged(w *Watcher) bool {
+	for _, u := range b.deps {
+		if u.latest.Load() != u.seen {
 			return false
 		}
 	}
-	for _, u := range b.uses {
+	for _, u := range b.deps {
 		if u.round = w.round; u.seen == nil {
 			w.pending++
 		}
@@ -29,49 +30,49 @@ func (b *built) current(w *Watcher) bool {
 	return true
 }
 
-// woken adds an object to the changes for the next update. nil means that everything may have changed.
-func (w *Watcher) woken(f *follower) {
+// enqueueChange records a changed object for the next update. nil means that anything may have changed.
+func (w *Watcher) enqueueChange(f *sharedWatch) {
 	w.mu.Lock()
 	w.changes = append(w.changes, f)
 	w.mu.Unlock()
 	w.wake()
 }
 
-// patch replaces the upstreams that changed objects determine, in a snapshot that is otherwise still valid. It returns false
-// if the changes can have other effects.
-func (w *Watcher) patch(ctx context.Context, changes []*follower) bool {
+// patchUpstreams rebuilds the upstreams that depend on the changed objects, in a snapshot that is otherwise still
+// valid. It returns false if the changes can have other effects.
+func (w *Watcher) patchUpstreams(ctx context.Context, changes []*sharedWatch) bool {
 	state := w.State.Get()
 	old := state.Snapshot
 	if old == nil || old.Gateway != nil || len(changes) == 0 || len(w.order) == 0 {
 		return false
 	}
-	if w.users == nil {
-		w.users = map[*follower][]int{}
+	if w.dependents == nil {
+		w.dependents = map[*sharedWatch][]int{}
 		for i, b := range w.order {
-			w.use(i, b)
+			w.indexDependencies(i, b)
 		}
 	}
-	var places []int
+	var indexes []int
 	for _, f := range changes {
-		if w.users[f] == nil {
+		if w.dependents[f] == nil {
 			return false
 		}
-		places = append(places, w.users[f]...)
+		indexes = append(indexes, w.dependents[f]...)
 	}
 	s := *old
 	s.Upstreams = slices.Clone(old.Upstreams)
 	w.last = w.upstreams
-	for _, i := range places {
+	for _, i := range indexes {
 		b := w.order[i]
-		s.Upstreams[i] = w.upstream(ctx, &s, b.id, b.settings)
+		s.Upstreams[i] = w.buildUpstream(ctx, &s, b.id, b.settings)
 		next := w.upstreams[b.id]
-		for _, u := range b.uses {
-			if !slices.ContainsFunc(next.uses, func(o use) bool { return o.object == u.object }) {
+		for _, u := range b.deps {
+			if !slices.ContainsFunc(next.deps, func(o dependency) bool { return o.object == u.object }) {
 				return false // it may be unused now
 			}
 		}
-		if len(next.uses) > len(b.uses) {
-			w.use(i, next)
+		if len(next.deps) > len(b.deps) {
+			w.indexDependencies(i, next)
 		}
 		w.order[i] = next
 	}
@@ -81,18 +82,18 @@ func (w *Watcher) patch(ctx context.Context, changes []*follower) bool {
 	return true
 }
 
-// ordered records whether a snapshot contains the upstreams of the last update.
-func (w *Watcher) ordered(s *Snapshot) {
-	if s == nil || !slices.EqualFunc(s.Upstreams, w.order, func(u *Upstream, b *built) bool { return u == b.upstream }) {
+// dropStaleOrder clears w.order unless the snapshot contains exactly the last update's upstreams.
+func (w *Watcher) dropStaleOrder(s *Snapshot) {
+	if s == nil || !slices.EqualFunc(s.Upstreams, w.order, func(u *Upstream, b *builtUpstream) bool { return u == b.upstream }) {
 		w.order = nil
 	}
 }
 
-// use records the objects that determine the upstream at a place of the snapshot.
-func (w *Watcher) use(place int, b *built) {
-	for _, u := range b.uses {
-		if places := w.users[u.follower]; len(places) == 0 || places[len(places)-1] != place {
-			w.users[u.follower] = append(places, place)
+// indexDependencies records which objects the upstream at a snapshot index depends on.
+func (w *Watcher) indexDependencies(index int, b *builtUpstream) {
+	for _, u := range b.deps {
+		if indexes := w.dependents[u.sharedWatch]; len(indexes) == 0 || indexes[len(indexes)-1] != index {
+			w.dependents[u.sharedWatch] = append(indexes, index)
 		}
 	}
 }

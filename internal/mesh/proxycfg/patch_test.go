@@ -15,12 +15,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
-// TestChangesLeadToTheSameSnapshot changes random instances and chains. The upstreams must be those of a new Watcher, and the
-// others shared with the last snapshot.
+// TestChangesLeadToTheSameSnapshot changes random instances and chains. The upstreams must match a new Watcher's, and
+// unchanged ones must be shared with the previous snapshot.
 func TestChangesLeadToTheSameSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 1))
-		f := complete(t)
+		f := newPopulatedFake(t)
 		services := []string{"a", "b", "c", "d"}
 		targets := map[string]string{}
 		var upstreams []string
@@ -31,7 +31,7 @@ func TestChangesLeadToTheSameSnapshot(t *testing.T) {
 			f.set("/v1/health/connect/"+name, sidecars(name, "10.0.0.1"))
 		}
 		f.set(registrationPath, registration(upstreams...))
-		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+		w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		last := w.snapshot()
 		for n := range 200 {
@@ -43,16 +43,16 @@ func TestChangesLeadToTheSameSnapshot(t *testing.T) {
 				f.set("/v1/health/connect/"+name, sidecars(name, fmt.Sprintf("10.0.1.%d", n)))
 			}
 			s := w.snapshot()
-			var followed []string
-			for _, path := range f.waiting() {
+			var watched []string
+			for _, path := range f.blockedPaths() {
 				if service, ok := strings.CutPrefix(path, "/v1/health/connect/"); ok {
-					followed = append(followed, service)
+					watched = append(watched, service)
 				}
 			}
-			if want := slices.Compact(slices.Sorted(maps.Values(targets))); !slices.Equal(followed, want) {
-				t.Fatalf("change %d: follows the instances of %q, want %q", n, followed, want)
+			if want := slices.Compact(slices.Sorted(maps.Values(targets))); !slices.Equal(watched, want) {
+				t.Fatalf("change %d: follows the instances of %q, want %q", n, watched, want)
 			}
-			fresh := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+			fresh := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 			want := fresh.snapshot()
 			fresh.stop()
 			if d := cmp.Diff(s.Upstreams, want.Upstreams); d != "" {

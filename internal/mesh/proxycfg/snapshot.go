@@ -1,15 +1,15 @@
-// Package proxycfg collects everything that a proxy of the mesh needs: its registration, certificate and roots, the
-// intentions for its service, and for each upstream the discovery chain and the instances.
+// Package proxycfg collects everything that a mesh proxy needs: its registration, certificate and CA roots, its
+// service's intentions, and each upstream's discovery chain and instances.
 //
-// It reads the HTTP API with the proxy's token, so that it works the same within an agent and in a process of its own. Each
-// object is followed by one blocking query, which Watchers with the same Cache and token share. The built-in proxy (package
-// proxy) and the configuration of Envoy and gRPC (package xds) both use its snapshots.
+// It reads the HTTP API with the proxy's token, so it works the same inside an agent and in a separate process. Each
+// object is watched by one blocking query, shared by Watchers with the same Cache and token. Both the built-in proxy
+// (package proxy) and the Envoy and gRPC configuration (package xds) use its snapshots.
 //
-// Rules: a snapshot is complete and immutable; parts that have not changed are shared with the previous one and can be
-// compared as pointers. While no agent or server can be reached, the last snapshot remains in force. Only objects that the
-// proxy needs are followed; see Watcher.Need for transparent proxies.
+// Invariants: a snapshot is complete and immutable; unchanged fields are shared with the previous snapshot and can be
+// compared by pointer. While the agent or servers are unreachable, the last snapshot remains in effect. Only objects
+// that the proxy needs are watched; see Watcher.RequestService for transparent proxies.
 //
-// Source: the public documentation of proxy registrations, and of the routes that are read.
+// Source: the public documentation of proxy registrations, and of the endpoints that are read.
 package proxycfg
 
 import (
@@ -32,31 +32,31 @@ const (
 	APIGateway         = "api-gateway"
 )
 
-// Snapshot is the configuration of a proxy at one moment. It never changes.
+// Snapshot is a proxy's configuration at one point in time. It is immutable.
 type Snapshot struct {
 	Registration *Registration
-	// Node and Datacenter are those of the agent.
+	// Node and Datacenter identify the local agent.
 	Node, Datacenter string
-	// AgentAddress is the IP address of the agent, from which it runs checks. It is "" if the token may not read it.
+	// AgentAddress is the IP address from which the agent runs checks. It is "" if the token is not allowed to read it.
 	AgentAddress string
 	Roots        *Roots
-	// Leaf is the certificate of the represented service, of a gateway, or of a service that supports the mesh itself.
+	// Leaf is the certificate of the proxied service, the gateway or the mesh-native service.
 	Leaf *Leaf
-	// Rules decides who may connect to the represented service. It is nil for gateways, which have rules per service.
+	// Rules holds the proxied service's intentions. It is nil for gateways, which have them per service.
 	Rules *intention.Rules
-	// Mesh is the configuration entry for the whole mesh, or nil.
+	// Mesh is the mesh config entry, or nil.
 	Mesh *entry.Mesh
-	// Peers are the other clusters with which the service may exchange connections, or nil while they are not known.
+	// Peers are the peer clusters that the service can exchange traffic with, or nil while they are unknown.
 	Peers *Peers
-	// Upstreams are those of the registration, in its order, and then those that Watcher.Need has added.
+	// Upstreams lists the registration's upstreams in order, then those added by Watcher.RequestService.
 	Upstreams []*Upstream
-	// Virtual contains the services that a transparent proxy may call. It is nil for other proxies.
-	Virtual *Virtual
+	// Virtual holds the services that a transparent proxy is allowed to reach. It is nil for other proxies.
+	Virtual *VirtualAddresses
 	// Gateway is only set for gateways, once their configuration entry has been read.
 	Gateway *Gateway
 }
 
-// Registration is a proxy as it is registered at its agent, completed by the configuration entries.
+// Registration is a proxy's service registration at its agent, merged with the config entries.
 type Registration struct {
 	ID string
 	// Service is the name of the proxy in the catalog, such as web-sidecar-proxy.
@@ -71,9 +71,9 @@ type Registration struct {
 	Proxy           Settings
 }
 
-// Settings is the member Proxy of a registration.
+// Settings is the Proxy field of a registration.
 type Settings struct {
-	// DestinationServiceName is the represented service, and DestinationServiceID its instance.
+	// DestinationServiceName is the proxied service, and DestinationServiceID its instance.
 	DestinationServiceName string
 	DestinationServiceID   string
 	// LocalServiceAddress, LocalServicePort and LocalServiceSocketPath are the address of the application.
@@ -82,7 +82,7 @@ type Settings struct {
 	LocalServiceSocketPath string
 	// Mode is "", direct or transparent.
 	Mode string
-	// Config contains settings of any name, as decoded from JSON.
+	// Config holds opaque settings, as decoded from JSON.
 	Config           map[string]any
 	Upstreams        []UpstreamSettings
 	MeshGateway      entry.MeshGateway
@@ -92,8 +92,8 @@ type Settings struct {
 	EnvoyExtensions  []entry.EnvoyExtension
 }
 
-// OutboundPort returns the port at which a transparent proxy accepts the connections of the application. Source of the default:
-// the public documentation of the transparent mode.
+// OutboundPort returns the port on which a transparent proxy accepts the application's connections. Source of the
+// default: the public documentation of transparent mode.
 func (s *Settings) OutboundPort() int {
 	if t := s.TransparentProxy; t != nil && t.OutboundListenerPort != 0 {
 		return t.OutboundListenerPort
@@ -107,7 +107,7 @@ type UpstreamSettings struct {
 	DestinationType string
 	DestinationName string
 	DestinationPeer string
-	// Datacenter is "" for that of the agent.
+	// Datacenter is "" for the local datacenter.
 	Datacenter string
 	// LocalBindAddress is "" for 127.0.0.1.
 	LocalBindAddress    string
@@ -126,24 +126,24 @@ type Upstream struct {
 	// Chain is nil for a prepared query, and while it is not known. Err then contains the reason.
 	Chain *discochain.Chain
 	Err   error
-	// Endpoints contains the instances of each target of the chain by its ID; for a prepared query, those under "". A target
-	// is missing while its instances are not known, for example because its datacenter cannot be reached.
+	// Endpoints maps the chain's target IDs to their instances; a prepared query uses the key "". A target is missing
+	// while its instances are unknown, for example because its datacenter is unreachable.
 	Endpoints map[string]*Endpoints
-	// Gateways contains the mesh gateways through which a target is reached, by its ID. Connections to all other targets go
-	// directly to the instances. Reach combines both.
+	// Gateways maps target IDs to the mesh gateways through which they are reached. Connections to other targets go
+	// directly to the instances. DialEndpoints combines both.
 	Gateways map[string]*Endpoints
 	// VirtualAddresses are those through which a transparent proxy reaches the service. Other proxies have none.
 	VirtualAddresses []string
 }
 
-// Virtual contains services by virtual address. It is the response at intention.CallablePath.
-type Virtual struct {
+// VirtualAddresses maps virtual addresses to services. It is the response from intention.CallablePath.
+type VirtualAddresses struct {
 	Services map[netip.Addr]string
-	// Destinations contains the addresses outside the mesh through which applications also call a service, by its name.
+	// Destinations maps service names to the addresses outside the mesh at which applications also reach them.
 	Destinations map[string]*entry.Destination
 }
 
-// Endpoints are the instances of a target, healthy or not: proxies that accept connections of the mesh.
+// Endpoints are a target's instances, healthy or not: the proxies that accept mesh connections.
 type Endpoints struct {
 	Instances []Endpoint
 }
@@ -155,19 +155,19 @@ type Endpoint struct {
 	Port    int
 	// Service is the name that the certificate of the instance must contain.
 	Service string
-	// Gateway reports whether it is a gateway, which needs the server name of the target in the TLS handshake.
+	// Gateway reports whether the instance is a gateway, which needs the target's SNI.
 	Gateway bool
-	// Passing reports whether connections may go there, by the checks and the target's settings.
+	// Passing reports whether the instance can receive connections, given its checks and the target's settings.
 	Passing bool
-	// Lost reports whether the only problem of the instance is that the agent of its node does not respond. It may be well.
-	Lost bool
+	// AgentDown reports that the instance's only problem is an unreachable agent on its node. It may still be healthy.
+	AgentDown bool
 	// Weight is at least 1.
 	Weight int
 	Node   string
 	ID     string
 }
 
-// Roots are the certificates that verify other proxies.
+// Roots are the CA certificates that verify other proxies.
 type Roots struct {
 	Pool *x509.CertPool
 	// PEM contains all of them, the active one first.
@@ -175,7 +175,7 @@ type Roots struct {
 	TrustDomain string
 }
 
-// Peers contains clusters by the name that they have here.
+// Peers holds the peer clusters by their local name.
 type Peers struct {
 	ByName map[string]*Peer
 
@@ -183,18 +183,18 @@ type Peers struct {
 	text string
 }
 
-// Peer is another cluster.
+// Peer is a peered cluster.
 type Peer struct {
 	Name, Datacenter string
 	// Roots verify its proxies.
 	Roots *Roots
 	// Gateways are its mesh gateways.
 	Gateways *Endpoints
-	// Exported reports whether it may call the represented service.
+	// Exported reports whether the proxied service is exported to it.
 	Exported bool
 }
 
-// Get returns the cluster with a name, or nil.
+// Get returns the named peer, or nil.
 func (p *Peers) Get(name string) *Peer {
 	if p == nil {
 		return nil
@@ -202,8 +202,8 @@ func (p *Peers) Get(name string) *Peer {
 	return p.ByName[strings.ToLower(name)]
 }
 
-// With returns the cluster that has a trust domain and a datacenter, or nil.
-func (p *Peers) With(trustDomain, datacenter string) *Peer {
+// ByTrustDomain returns the peer with the given trust domain and datacenter, or nil.
+func (p *Peers) ByTrustDomain(trustDomain, datacenter string) *Peer {
 	if p == nil {
 		return nil
 	}
@@ -215,7 +215,7 @@ func (p *Peers) With(trustDomain, datacenter string) *Peer {
 	return nil
 }
 
-// ServerName returns the name of a service in TLS handshakes, by which gateways find it.
+// ServerName returns the SNI by which gateways route to one of the peer's services.
 func (p *Peer) ServerName(service string) string {
 	return service + ".default." + p.Datacenter + ".internal." + p.Roots.TrustDomain
 }
@@ -235,16 +235,16 @@ type Gateway struct {
 	Entry entry.Entry
 	// Listeners are those of an ingress or API gateway.
 	Listeners []*GatewayListener
-	// Services are those that a terminating gateway leads to. A service is missing while its certificate or its rules are not
-	// known.
+	// Services are a terminating gateway's linked services. A service is missing while its certificate or intentions
+	// are unknown.
 	Services []*GatewayService
-	// Names contains where a mesh gateway passes connections, by the server name of the TLS handshake in lower case. A name
-	// that begins with "*." stands for all that end in the rest: other datacenters and clusters choose the addresses there. The value is nil while the instances are not known; if
-	// Config.Connections is set, that is until the argument of a call of Watcher.Need.
-	Names map[string]*Endpoints
+	// EndpointsBySNI holds a mesh gateway's routes, by lowercase server name. A name that starts with "*." is a
+	// wildcard; other datacenters and peers choose the addresses for those. The value is nil while the instances are
+	// unknown; with Config.L4Only, that is until the name is passed to Watcher.RequestService.
+	EndpointsBySNI map[string]*Endpoints
 
-	// parts contains pointers to everything that the gateway was created from.
-	parts []any
+	// inputs holds pointers to everything that the gateway was built from.
+	inputs []any
 }
 
 // GatewayListener is a port of a gateway with the services behind it.
@@ -262,12 +262,12 @@ type GatewayListener struct {
 	Routes, Certificates []entry.Entry
 }
 
-// GatewayService is a service outside the mesh that a terminating gateway leads to.
+// GatewayService is a service outside the mesh that is linked to a terminating gateway.
 type GatewayService struct {
 	Link  entry.LinkedService
 	Leaf  *Leaf
 	Rules *intention.Rules
-	// Peers are the other clusters, of which some may call the service, or nil while they are not known.
+	// Peers are the peer clusters, to some of which the service may be exported, or nil while they are unknown.
 	Peers *Peers
 	// Protocol is tcp, http, http2 or grpc.
 	Protocol string

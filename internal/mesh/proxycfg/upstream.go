@@ -23,37 +23,37 @@ const (
 	typePreparedQuery = "prepared_query"
 )
 
-// identity distinguishes the upstreams of a proxy, also while their other settings change.
-type identity struct {
+// upstreamID identifies a proxy's upstream, even as its other settings change.
+type upstreamID struct {
 	kind, name, peer, datacenter string
 	address, socket              string
 	port                         int
 }
 
-// built is an upstream of the last update. settings points to the part of the registration from which it was created.
-type built struct {
-	id       identity
+// builtUpstream is an upstream from the last update. settings points into the registration that it was built from.
+type builtUpstream struct {
+	id       upstreamID
 	settings *UpstreamSettings
 	upstream *Upstream
-	uses     []use
+	deps     []dependency
 }
 
-// base contains the parts of a snapshot that determine all upstreams.
-type base struct {
+// upstreamInputs holds the snapshot fields that all upstreams depend on.
+type upstreamInputs struct {
 	datacenter string
 	virtual    bool
 }
 
-// addUpstreams adds the upstreams of the registration, and for a transparent proxy or without a proxy the needed ones. Those
-// that have not changed are shared with the last update.
+// addUpstreams adds the registration's upstreams and, for a transparent proxy or a proxyless service, the requested
+// ones. Unchanged upstreams are shared with the last update.
 func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
-	if b := (base{s.Datacenter, s.Virtual != nil}); b != w.base {
+	if b := (upstreamInputs{s.Datacenter, s.Virtual != nil}); b != w.base {
 		w.base, w.last = b, nil
 	}
-	w.order, w.users = nil, nil
+	w.order, w.dependents = nil, nil
 	settings := s.Registration.Proxy.Upstreams
-	add := func(id identity, u *UpstreamSettings) {
-		s.Upstreams = append(s.Upstreams, w.upstream(ctx, s, id, u))
+	add := func(id upstreamID, u *UpstreamSettings) {
+		s.Upstreams = append(s.Upstreams, w.buildUpstream(ctx, s, id, u))
 		w.order = append(w.order, w.upstreams[id])
 	}
 	others := &UpstreamSettings{} // settings for the services that the registration does not name
@@ -64,8 +64,8 @@ func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
 			others = u
 			continue
 		}
-		named[u.DestinationName] = named[u.DestinationName] || u.here(s.Datacenter)
-		add(identity{
+		named[u.DestinationName] = named[u.DestinationName] || u.isLocalService(s.Datacenter)
+		add(upstreamID{
 			kind: cmp.Or(u.DestinationType, typeService), name: u.DestinationName, peer: u.DestinationPeer, datacenter: u.Datacenter,
 			address: u.LocalBindAddress, socket: u.LocalBindSocketPath, port: u.LocalBindPort,
 		}, u)
@@ -74,9 +74,9 @@ func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
 		return
 	}
 	w.mu.Lock()
-	needed := w.needed // existing elements never change
+	requested := w.requested // existing elements never change
 	w.mu.Unlock()
-	for _, service := range needed {
+	for _, service := range requested {
 		if named[service] {
 			continue
 		}
@@ -86,24 +86,24 @@ func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
 			u.Config = maps.Clone(u.Config)
 			delete(u.Config, "protocol")
 		}
-		add(identity{name: service}, &u)
+		add(upstreamID{name: service}, &u)
 	}
 }
 
-// here reports whether an upstream leads to a service of this datacenter and cluster.
-func (u *UpstreamSettings) here(datacenter string) bool {
-	return u.DestinationType != typePreparedQuery && u.DestinationPeer == "" && elsewhere(u.Datacenter, datacenter) == ""
+// isLocalService reports whether the upstream is a service in the local datacenter and cluster.
+func (u *UpstreamSettings) isLocalService(datacenter string) bool {
+	return u.DestinationType != typePreparedQuery && u.DestinationPeer == "" && remoteDatacenter(u.Datacenter, datacenter) == ""
 }
 
-// upstream returns an upstream, which is shared with the last update if it has not changed.
-func (w *Watcher) upstream(ctx context.Context, s *Snapshot, id identity, settings *UpstreamSettings) *Upstream {
+// buildUpstream returns an upstream, which is shared with the last update if it has not changed.
+func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID, settings *UpstreamSettings) *Upstream {
 	last := w.last[id]
 	equal := last != nil && (last.settings == settings || reflect.DeepEqual(last.settings, settings))
-	if equal && last.current(w) {
+	if equal && last.retainIfUnchanged(w) {
 		last.settings, w.upstreams[id] = settings, last
 		return last.upstream
 	}
-	w.building = &built{id: id, settings: settings}
+	w.building = &builtUpstream{id: id, settings: settings}
 	datacenter := s.Datacenter
 	u := &Upstream{UpstreamSettings: *settings, Endpoints: map[string]*Endpoints{}, Gateways: map[string]*Endpoints{}}
 	u.DestinationType = cmp.Or(u.DestinationType, typeService)
@@ -111,12 +111,12 @@ func (w *Watcher) upstream(ctx context.Context, s *Snapshot, id identity, settin
 	switch {
 	case u.DestinationType == typePreparedQuery:
 		var e *Endpoints
-		if e, err = get[Endpoints](ctx, w, key{kind: queries, name: u.DestinationName, datacenter: elsewhere(u.Datacenter, datacenter)}); e != nil {
+		if e, err = watchObject[Endpoints](ctx, w, objectKey{kind: kindPreparedQuery, name: u.DestinationName, datacenter: remoteDatacenter(u.Datacenter, datacenter)}); e != nil {
 			u.Endpoints[""] = e
 		}
 	case u.DestinationPeer == "":
-		u.Chain, err = get[discochain.Chain](ctx, w, key{
-			kind: chains, name: u.DestinationName, datacenter: u.Datacenter, overrides: u.overrides(w.c.Connections),
+		u.Chain, err = watchObject[discochain.Chain](ctx, w, objectKey{
+			kind: kindChain, name: u.DestinationName, datacenter: u.Datacenter, overrides: u.chainOverrides(w.c.L4Only),
 		})
 	case equal:
 		u.Chain = last.upstream.Chain
@@ -125,19 +125,19 @@ func (w *Watcher) upstream(ctx context.Context, s *Snapshot, id identity, settin
 	}
 	if u.Chain != nil {
 		w.addEndpoints(ctx, u, datacenter)
-		if s.Virtual != nil && u.here(datacenter) {
+		if s.Virtual != nil && u.isLocalService(datacenter) {
 			u.VirtualAddresses = slices.Concat(u.Chain.AutoVirtualIPs, u.Chain.ManualVirtualIPs)
 		}
 	}
 	switch known := u.Chain != nil || len(u.Endpoints) > 0; {
-	case err != nil && (!known || refused(err)):
+	case err != nil && (!known || isRejection(err)):
 		u.Err = err
 	case !known:
 		u.Err = errNotRead
 	}
 	if equal && u.equal(last.upstream) {
 		u = last.upstream
-	} else if refused(u.Err) && (last == nil || !sameError(u.Err, last.upstream.Err)) {
+	} else if isRejection(u.Err) && (last == nil || !sameError(u.Err, last.upstream.Err)) {
 		w.c.Logger.Warn("the configuration of an upstream cannot be updated; will retry",
 			"proxy", w.c.ID, logging.KeyService, u.DestinationName, logging.KeyError, u.Err, "usable", u.Chain != nil || len(u.Endpoints) > 0)
 	}
@@ -148,9 +148,9 @@ func (w *Watcher) upstream(ctx context.Context, s *Snapshot, id identity, settin
 
 var errNotRead = failure.New(failure.Unavailable, "the upstream has not been read yet")
 
-// refused reports whether err is the response to a request that was processed. In contrast to other errors, it can remain
+// isRejection reports whether err is the response to a request that was processed. Unlike other errors, it can persist
 // until the configuration changes.
-func refused(err error) bool {
+func isRejection(err error) bool {
 	switch failure.KindOf(err) {
 	case failure.Invalid, failure.BadRequest, failure.NotFound, failure.PermissionDenied:
 		return true
@@ -162,26 +162,26 @@ func refused(err error) bool {
 // addEndpoints adds the instances of the chain's targets.
 func (w *Watcher) addEndpoints(ctx context.Context, u *Upstream, datacenter string) {
 	for id, t := range u.Chain.Targets {
-		e, _ := get[Endpoints](ctx, w, key{
-			kind: instances, name: t.Service, datacenter: elsewhere(t.Datacenter, datacenter), peer: t.Peer, filter: t.Subset.Filter,
+		e, _ := watchObject[Endpoints](ctx, w, objectKey{
+			kind: kindInstances, name: t.Service, datacenter: remoteDatacenter(t.Datacenter, datacenter), peer: t.Peer, filter: t.Subset.Filter,
 			onlyPassing: t.Subset.OnlyPassing,
 		})
 		if e != nil {
 			u.Endpoints[id] = e
 		}
-		if at, through := gatewaysTo(t, datacenter); through {
-			u.Gateways[id], _ = get[Endpoints](ctx, w, key{kind: gateways, datacenter: at})
+		if at, viaGateway := meshGatewayDatacenter(t, datacenter); viaGateway {
+			u.Gateways[id], _ = watchObject[Endpoints](ctx, w, objectKey{kind: kindMeshGateways, datacenter: at})
 		}
 	}
 }
 
-// gatewaysTo reports whether connections to a target go through mesh gateways, and returns the datacenter of these gateways,
-// or "" for that of the agent. Source: the public documentation of the modes of mesh gateways.
-func gatewaysTo(t *discochain.Target, own string) (datacenter string, through bool) {
+// meshGatewayDatacenter reports whether connections to a target go through mesh gateways, and returns the gateways'
+// datacenter, or "" for the local one. Source: the public documentation of mesh gateway modes.
+func meshGatewayDatacenter(t *discochain.Target, localDC string) (datacenter string, viaGateway bool) {
 	if t.Peer != "" { // its instances are gateways
 		return "", t.MeshGateway.Mode == "local"
 	}
-	if elsewhere(t.Datacenter, own) == "" || t.External {
+	if remoteDatacenter(t.Datacenter, localDC) == "" || t.External {
 		return "", false
 	}
 	switch t.MeshGateway.Mode {
@@ -194,32 +194,32 @@ func gatewaysTo(t *discochain.Target, own string) (datacenter string, through bo
 	}
 }
 
-// Reach returns where connections to a target of the chain go: to its instances or, if it is reached through mesh gateways,
-// to these as long as an instance is healthy. It returns nil while that is not known.
-func (u *Upstream) Reach(id string) *Endpoints {
+// DialEndpoints returns what to dial for a chain target: its instances or, if it is reached through mesh gateways,
+// those gateways as long as an instance is healthy. It returns nil while that is unknown.
+func (u *Upstream) DialEndpoints(id string) *Endpoints {
 	e := u.Endpoints[id]
-	through, ok := u.Gateways[id]
+	viaGateway, ok := u.Gateways[id]
 	if !ok {
 		return e
 	}
-	if e == nil || through == nil {
+	if e == nil || viaGateway == nil {
 		return nil
 	}
 	healthy := slices.ContainsFunc(e.Instances, func(i Endpoint) bool { return i.Passing })
-	usable := healthy || slices.ContainsFunc(e.Instances, func(i Endpoint) bool { return i.Lost })
-	all := &Endpoints{Instances: slices.Clone(through.Instances)}
+	usable := healthy || slices.ContainsFunc(e.Instances, func(i Endpoint) bool { return i.AgentDown })
+	all := &Endpoints{Instances: slices.Clone(viaGateway.Instances)}
 	for i := range all.Instances {
 		one := &all.Instances[i]
 		one.Service = u.Chain.Targets[id].Service
 		up := one.Passing && healthy
-		one.Passing, one.Lost = up, !up && usable && (one.Passing || one.Lost)
+		one.Passing, one.AgentDown = up, !up && usable && (one.Passing || one.AgentDown)
 	}
 	return all
 }
 
-// elsewhere returns the datacenter for a request, or "" for that of the agent.
-func elsewhere(datacenter, own string) string {
-	if strings.EqualFold(datacenter, own) {
+// remoteDatacenter returns datacenter, or "" if it is the local one.
+func remoteDatacenter(datacenter, localDC string) string {
+	if strings.EqualFold(datacenter, localDC) {
 		return ""
 	}
 	return datacenter
@@ -230,11 +230,11 @@ func (u *Upstream) equal(o *Upstream) bool {
 	return u.Chain == o.Chain && sameError(u.Err, o.Err) && maps.Equal(u.Endpoints, o.Endpoints) && maps.Equal(u.Gateways, o.Gateways) && slices.Equal(u.VirtualAddresses, o.VirtualAddresses)
 }
 
-// overrides returns what the settings of an upstream change in its chain.
-func (u *UpstreamSettings) overrides(connections bool) discochain.Overrides {
+// chainOverrides returns the discovery chain overrides in an upstream's settings.
+func (u *UpstreamSettings) chainOverrides(l4Only bool) discochain.Overrides {
 	var o discochain.Overrides
 	o.MeshGateway.Mode = u.MeshGateway.Mode
-	if o.Protocol, _ = u.Config["protocol"].(string); connections {
+	if o.Protocol, _ = u.Config["protocol"].(string); l4Only {
 		o.Protocol = "tcp"
 	}
 	if ms, _ := u.Config["connect_timeout_ms"].(float64); ms > 0 {
@@ -249,18 +249,18 @@ func (u *UpstreamSettings) MaxConnections() (n int, limited bool) {
 	for name, value := range limits {
 		// Registrations contain max_connections, and configuration entries MaxConnections.
 		if strings.EqualFold(strings.ReplaceAll(name, "_", ""), "maxconnections") {
-			number, err := strconv.ParseFloat(fmt.Sprint(value), 64) // it may be a text, as for Envoy
+			number, err := strconv.ParseFloat(fmt.Sprint(value), 64) // it may be a string, as for Envoy
 			return max(int(number), 0), err == nil
 		}
 	}
 	return 0, false
 }
 
-// peerChain returns a chain that leads to a service of another cluster. That cluster applies its own configuration.
+// peerChain returns a chain that resolves to a peer's service. The peer applies its own configuration.
 func peerChain(u *UpstreamSettings, datacenter string) *discochain.Chain {
 	const namespace = "default"
 	id := strings.Join([]string{u.DestinationName, namespace, namespace, "external", u.DestinationPeer}, ".")
-	timeout := entry.Duration(cmp.Or(u.overrides(true).ConnectTimeout, 5*time.Second))
+	timeout := entry.Duration(cmp.Or(u.chainOverrides(true).ConnectTimeout, 5*time.Second))
 	protocol, _ := u.Config["protocol"].(string)
 	start := discochain.TypeResolver + ":" + id
 	return &discochain.Chain{

@@ -23,13 +23,12 @@ type Config struct {
 	// API sends requests to the agent at which the proxy is registered.
 	API   *client.Client
 	Token string
-	// ID is that of the proxy's registration.
+	// ID is the proxy's service ID.
 	ID string
 	// Registration is used for a proxy that is not registered at the agent. It must not be modified.
 	Registration *Registration
-	// Connections leaves out everything that decides about single requests, for a proxy that does not read HTTP: chains
-	// have no routers and splitters.
-	Connections bool
+	// L4Only omits all L7 configuration, for a proxy that does not parse HTTP: chains have no routers or splitters.
+	L4Only bool
 	// Cache shares queries with other Watchers that have the same API and token. If it is nil, the Watcher shares none.
 	Cache  *Cache
 	Logger *slog.Logger
@@ -37,27 +36,27 @@ type Config struct {
 
 // State is the newest result of a Watcher.
 type State struct {
-	// Snapshot is nil until everything has been read once. It becomes nil again when the proxy must no longer accept
-	// connections: its certificate has expired, or it has not been registered for Grace.
+	// Snapshot is nil until everything has been read once. It becomes nil again when the proxy must stop accepting
+	// connections: its certificate has expired, or it has been deregistered for DeregistrationGrace.
 	Snapshot *Snapshot
-	// Err is the reason why there is no newer Snapshot, or nil. Its failure kind is that of the agent: NotFound for a proxy
-	// that is not registered, PermissionDenied for a token without the right.
+	// Err is why there is no newer Snapshot, or nil. It keeps the agent's failure kind: NotFound for an unregistered
+	// proxy, PermissionDenied for a token that lacks permission.
 	//
-	// Problems of a single upstream are in Upstream.Err.
+	// Errors of a single upstream are in Upstream.Err.
 	Err error
 }
 
-// Grace is how long the Snapshot of a proxy remains after its deregistration. A proxy that is registered again in the
-// meantime keeps its connections.
-const Grace = 10 * time.Second
+// DeregistrationGrace is how long a proxy's Snapshot outlives its deregistration. A proxy that is re-registered in that
+// time keeps its connections.
+const DeregistrationGrace = 10 * time.Second
 
-// settle is the longest time that the first Snapshot waits for chains and instances.
-const settle = time.Second
+// firstSnapshotWait is how long the first Snapshot waits at most for chains and instances.
+const firstSnapshotWait = time.Second
 
 // Watcher keeps the snapshot of one proxy up to date.
 //
-// While the agent, the servers or another datacenter cannot be reached, everything that was read last remains in force; a
-// certificate until it expires. The same applies if the token loses its rights.
+// While the agent, the servers or another datacenter are unreachable, the last values read remain in effect, a
+// certificate until it expires. The same applies if the token loses its permissions.
 type Watcher struct {
 	// State contains the newest state.
 	State watchable.Value[State]
@@ -67,36 +66,36 @@ type Watcher struct {
 	changed chan struct{}
 
 	mu sync.Mutex
-	// needed contains the arguments of Need, in the order of the first calls, and isNeeded the same as a set.
-	needed   []string
-	isNeeded map[string]bool
-	// changes contains the objects that have changed since the last update, and nil for everything else.
-	changes []*follower
+	// requested holds the arguments of RequestService in first-call order, and isRequested the same as a set.
+	requested   []string
+	isRequested map[string]bool
+	// changes lists the objects that have changed since the last update; nil stands for any other change.
+	changes []*sharedWatch
 
 	// The other fields are only used by Run.
 
-	// fixed contains Config.Registration.
-	fixed   *registered
-	objects map[key]*object
+	// staticRegistration holds Config.Registration.
+	staticRegistration *registrationResponse
+	objects            map[objectKey]*object
 	// round counts the updates, and pending the objects of the current one that have no value and no error.
 	round   uint64
 	pending int
 	// upstreams contains the upstreams of the current update, and last those of the previous one.
-	upstreams, last map[identity]*built
-	base            base
+	upstreams, last map[upstreamID]*builtUpstream
+	base            upstreamInputs
 	// building is the upstream that is being created, or nil.
-	building *built
-	// order contains the upstreams of the snapshot in its order, and users their places by the objects that determine them. Both
-	// are nil while they are not known.
-	order []*built
-	users map[*follower][]int
-	// complete and missing are the times since when everything essential is known, and since when the proxy is not registered.
-	complete, missing time.Time
+	building *builtUpstream
+	// order lists the snapshot's upstreams in order, and dependents maps each watch to the indexes of the upstreams
+	// that depend on it. Both are nil while unknown.
+	order      []*builtUpstream
+	dependents map[*sharedWatch][]int
+	// completeSince is when everything essential became known, and missingSince when the proxy was found unregistered.
+	completeSince, missingSince time.Time
 }
 
-// object is an object that a Watcher follows.
+// object is an API object that a Watcher watches.
 type object struct {
-	*follower
+	*sharedWatch
 	round uint64 // of the last update that has read it
 }
 
@@ -108,19 +107,19 @@ func New(c Config) *Watcher {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Watcher{c: c, changed: make(chan struct{}, 1), isNeeded: map[string]bool{}, objects: map[key]*object{}}
+	return &Watcher{c: c, changed: make(chan struct{}, 1), isRequested: map[string]bool{}, objects: map[objectKey]*object{}}
 }
 
-// Run follows the configuration until ctx ends. It continues after all errors, which State contains.
+// Run watches the configuration until ctx is done. It keeps running after errors, which it reports in State.
 func (w *Watcher) Run(ctx context.Context) error {
 	defer func() {
-		w.c.Cache.drop(w, w.objects)
+		w.c.Cache.releaseWatches(w, w.objects)
 		clear(w.objects)
 	}()
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
-		var changes []*follower
+		var changes []*sharedWatch
 		select {
 		case <-w.changed:
 			w.mu.Lock()
@@ -133,26 +132,26 @@ func (w *Watcher) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if w.patch(ctx, changes) {
+		if w.patchUpstreams(ctx, changes) {
 			continue
 		}
-		if next := w.update(ctx); next > 0 {
+		if next := w.updateState(ctx); next > 0 {
 			due.Reset(next)
 		}
 	}
 }
 
-// Need adds an upstream for a service to the snapshots of a transparent proxy, or of a service without a proxy; for a mesh
-// gateway, the argument is a server name among Gateway.Names, and Need adds its instances. It remains
-// until Run ends. A proxy calls Need for the first connection to a virtual address, so that it follows only services that its
-// application uses, and not all that it may call. Need may be called at any time, also again for the same service; it does
-// not block.
-func (w *Watcher) Need(service string) {
+// RequestService adds an upstream for a service to the snapshots of a transparent proxy or a proxyless service. For a
+// mesh gateway, the argument is a server name in Gateway.EndpointsBySNI, whose instances it adds. The request lasts
+// until Run returns. A proxy calls it on the first connection to a virtual address, so that it watches only the
+// services its application uses, not all that it is allowed to reach. It does not block, and may be called at any time
+// and repeatedly.
+func (w *Watcher) RequestService(service string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.isNeeded[service] {
-		w.isNeeded[service] = true
-		w.needed, w.changes = append(w.needed, service), append(w.changes, nil)
+	if !w.isRequested[service] {
+		w.isRequested[service] = true
+		w.requested, w.changes = append(w.requested, service), append(w.changes, nil)
 		w.wake()
 	}
 }
@@ -161,17 +160,17 @@ func (w *Watcher) Need(service string) {
 func (w *Watcher) wake() {
 	select {
 	case w.changed <- struct{}{}:
-	default: // it has not yet processed an earlier change
+	default: // a wakeup is already pending
 	}
 }
 
-// update publishes the state that results from the objects, and follows exactly the objects that it needs. It returns the
-// time after which the state changes even if no object does, or 0.
-func (w *Watcher) update(ctx context.Context) time.Duration {
+// updateState publishes the state computed from the objects, and watches exactly the objects it needs. It returns the
+// time until the state changes even if no object does, or 0.
+func (w *Watcher) updateState(ctx context.Context) time.Duration {
 	w.round, w.pending = w.round+1, 0
 	old := w.State.Get()
-	next, due := w.state(ctx, old.Snapshot)
-	unused := map[key]*object{}
+	next, due := w.computeState(ctx, old.Snapshot)
+	unused := map[objectKey]*object{}
 	for k, o := range w.objects {
 		if o.round < w.round {
 			unused[k] = o
@@ -179,39 +178,40 @@ func (w *Watcher) update(ctx context.Context) time.Duration {
 		}
 	}
 	if len(unused) > 0 {
-		w.c.Cache.drop(w, unused)
+		w.c.Cache.releaseWatches(w, unused)
 	}
 	if next.Snapshot != old.Snapshot || !sameError(next.Err, old.Err) {
-		w.report(old, next)
+		w.logStateChange(old, next)
 		w.State.Set(next)
 	}
-	w.ordered(next.Snapshot)
+	w.dropStaleOrder(next.Snapshot)
 	return due
 }
 
-// report logs when updates begin and cease to fail. While the agent is lost, each read fails with another text, of which the
-// first is enough; a refusal needs an action.
-func (w *Watcher) report(old, next State) {
+// logStateChange logs when updates start and stop failing. While the agent is unreachable, each read fails with a
+// different message, and the first is enough; a rejection needs operator action.
+func (w *Watcher) logStateChange(old, next State) {
 	switch log := w.c.Logger.With("proxy", w.c.ID); {
-	case next.Err != nil && (old.Err == nil || next.Snapshot == nil && old.Snapshot != nil || refused(next.Err) && !sameError(next.Err, old.Err)):
+	case next.Err != nil && (old.Err == nil || next.Snapshot == nil && old.Snapshot != nil || isRejection(next.Err) && !sameError(next.Err, old.Err)):
 		log.Warn("the configuration of a proxy cannot be updated; will retry", logging.KeyError, next.Err, "usable", next.Snapshot != nil)
 	case next.Err == nil && old.Err != nil:
 		log.Info("the configuration of a proxy is updated again")
 	}
 }
 
-// get returns the newest value of an object and the error of the last read. The value is nil if it is not known yet.
-func get[T any](ctx context.Context, w *Watcher, k key) (value *T, err error) {
+// watchObject returns an object's latest value and the last read error, starting a watch if necessary. The value is nil
+// while it is unknown.
+func watchObject[T any](ctx context.Context, w *Watcher, k objectKey) (value *T, err error) {
 	k.api, k.token = w.c.API, w.c.Token
 	o := w.objects[k]
 	if o == nil {
-		o = &object{follower: w.c.Cache.use(ctx, k, w)}
+		o = &object{sharedWatch: w.c.Cache.acquireWatch(ctx, k, w)}
 		w.objects[k] = o
 	}
 	o.round = w.round
-	r := o.newest.Load()
+	r := o.latest.Load()
 	if w.building != nil {
-		w.building.uses = append(w.building.uses, use{o, r})
+		w.building.deps = append(w.building.deps, dependency{o, r})
 	}
 	if r == nil {
 		w.pending++
@@ -221,18 +221,18 @@ func get[T any](ctx context.Context, w *Watcher, k key) (value *T, err error) {
 	return value, r.err
 }
 
-// state returns the state that results from the objects, and the time until it changes by itself, or 0.
-func (w *Watcher) state(ctx context.Context, old *Snapshot) (State, time.Duration) {
+// computeState returns the state computed from the objects, and the time until it changes by itself, or 0.
+func (w *Watcher) computeState(ctx context.Context, old *Snapshot) (State, time.Duration) {
 	now := time.Now()
-	r, err := w.registration(ctx)
+	r, err := w.currentRegistration(ctx)
 	if err != nil {
 		err = fmt.Errorf("read the registration %s: %w", w.c.ID, err)
 	}
-	due := w.grace(now, failure.Is(err, failure.NotFound))
+	due := w.remainingGrace(now, failure.Is(err, failure.NotFound))
 	if r == nil || due < 0 {
 		return State{Err: err}, max(due, 0)
 	}
-	s, problem := w.assemble(ctx, r, old)
+	s, problem := w.buildSnapshot(ctx, r, old)
 	if err == nil {
 		err = problem
 	}
@@ -249,35 +249,35 @@ func (w *Watcher) state(ctx context.Context, old *Snapshot) (State, time.Duratio
 	if due == 0 || valid < due {
 		due = valid
 	}
-	if w.complete.IsZero() {
-		w.complete = now
+	if w.completeSince.IsZero() {
+		w.completeSince = now
 	}
-	if rest := w.complete.Add(settle).Sub(now); old == nil && w.pending > 0 && rest > 0 {
+	if rest := w.completeSince.Add(firstSnapshotWait).Sub(now); old == nil && w.pending > 0 && rest > 0 {
 		return State{Err: err}, min(due, rest)
 	}
 	return State{Snapshot: s, Err: err}, due
 }
 
-// grace returns the rest of the time for which a proxy that is not registered keeps its snapshot, or a negative value if it
-// is over. It is 0 for a registered proxy.
-func (w *Watcher) grace(now time.Time, missing bool) time.Duration {
+// remainingGrace returns how much longer an unregistered proxy keeps its snapshot, or a negative value once the grace
+// period is over. It returns 0 for a registered proxy.
+func (w *Watcher) remainingGrace(now time.Time, missing bool) time.Duration {
 	if !missing {
-		w.missing = time.Time{}
+		w.missingSince = time.Time{}
 		return 0
 	}
-	if w.missing.IsZero() {
-		w.missing = now
+	if w.missingSince.IsZero() {
+		w.missingSince = now
 	}
-	if rest := w.missing.Add(Grace).Sub(now); rest > 0 {
+	if rest := w.missingSince.Add(DeregistrationGrace).Sub(now); rest > 0 {
 		return rest
 	}
-	w.complete = time.Time{}
+	w.completeSince = time.Time{}
 	return -1
 }
 
-// assemble returns a snapshot for a registration, and the first error of its parts. It is old if nothing has changed or if
-// something essential has not been read yet.
-func (w *Watcher) assemble(ctx context.Context, r *registered, old *Snapshot) (s *Snapshot, problem error) {
+// buildSnapshot returns a snapshot for a registration, and the first read error. It returns old if nothing has changed
+// or something essential has not been read yet.
+func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, old *Snapshot) (s *Snapshot, problem error) {
 	check := func(what string, err error) {
 		if err == nil || problem != nil {
 			return
@@ -287,37 +287,37 @@ func (w *Watcher) assemble(ctx context.Context, r *registered, old *Snapshot) (s
 		}
 	}
 	s = &Snapshot{Registration: &r.Registration, Datacenter: r.Datacenter}
-	service := r.Service // of a gateway, or of a service that supports the mesh itself
+	service := r.Service // for a gateway or a mesh-native service
 	if r.Kind == Sidecar {
 		service = r.Proxy.DestinationServiceName
 	}
 	var err error
-	s.Roots, err = get[Roots](ctx, w, key{kind: roots})
+	s.Roots, err = watchObject[Roots](ctx, w, objectKey{kind: kindRoots})
 	check("the root certificates", err)
-	s.Leaf, err = get[Leaf](ctx, w, key{kind: leaves, name: service})
+	s.Leaf, err = watchObject[Leaf](ctx, w, objectKey{kind: kindLeaf, name: service})
 	check("the certificate of "+service, err)
-	mesh, err := get[configured](ctx, w, key{kind: entries, name: entry.KindMesh + "/" + entry.MeshName})
+	mesh, err := watchObject[optionalEntry](ctx, w, objectKey{kind: kindConfigEntry, name: entry.KindMesh + "/" + entry.MeshName})
 	check("the settings of the mesh", err)
 	complete := s.Roots != nil && s.Leaf != nil && mesh != nil
 	if mesh != nil {
 		s.Mesh, _ = mesh.entry.(*entry.Mesh)
 	}
-	if a, _ := get[agent](ctx, w, key{kind: agents}); a != nil {
+	if a, _ := watchObject[agentSelfResponse](ctx, w, objectKey{kind: kindAgent}); a != nil {
 		s.Node, s.AgentAddress = a.Config.NodeName, a.Member.Addr
 	}
-	s.Peers, _ = get[Peers](ctx, w, key{kind: peers, name: service}) // without them, only services of this cluster can be reached
+	s.Peers, _ = watchObject[Peers](ctx, w, objectKey{kind: kindPeers, name: service}) // without them, only services of this cluster can be reached
 	represents := r.Kind == Sidecar || r.Kind == ""
 	if represents {
-		s.Rules, err = get[intention.Rules](ctx, w, key{kind: rules, name: service})
+		s.Rules, err = watchObject[intention.Rules](ctx, w, objectKey{kind: kindIntentions, name: service})
 		check("the intentions for "+service, err)
 		complete = complete && s.Rules != nil
 	}
 	if r.Kind == Sidecar && r.Proxy.Mode == proxydefaults.ModeTransparent {
-		s.Virtual, err = get[Virtual](ctx, w, key{kind: virtuals, name: service})
+		s.Virtual, err = watchObject[VirtualAddresses](ctx, w, objectKey{kind: kindVirtualAddresses, name: service})
 		check("the services that "+service+" may call", err)
 		complete = complete && s.Virtual != nil
 	}
-	w.last, w.upstreams = w.upstreams, map[identity]*built{}
+	w.last, w.upstreams = w.upstreams, map[upstreamID]*builtUpstream{}
 	switch err := checkExtensions(r.Kind, r.Proxy.EnvoyExtensions); {
 	case err != nil && represents:
 		problem, s.Rules = cmp.Or(problem, err), denyAll
@@ -335,13 +335,13 @@ func (w *Watcher) assemble(ctx context.Context, r *registered, old *Snapshot) (s
 	return s, problem
 }
 
-// equal reports whether all parts of two snapshots are the same.
+// equal reports whether two snapshots have identical fields.
 func (s *Snapshot) equal(o *Snapshot) bool {
-	return s.EqualBase(o) && slices.Equal(s.Upstreams, o.Upstreams)
+	return s.EqualExceptUpstreams(o) && slices.Equal(s.Upstreams, o.Upstreams)
 }
 
-// EqualBase reports whether all parts of two snapshots except the upstreams are the same.
-func (s *Snapshot) EqualBase(o *Snapshot) bool {
+// EqualExceptUpstreams reports whether two snapshots have identical fields, ignoring Upstreams.
+func (s *Snapshot) EqualExceptUpstreams(o *Snapshot) bool {
 	return s.Registration == o.Registration && s.Node == o.Node && s.AgentAddress == o.AgentAddress && s.Datacenter == o.Datacenter && s.Roots == o.Roots &&
 		s.Leaf == o.Leaf && s.Rules == o.Rules && s.Mesh == o.Mesh && s.Virtual == o.Virtual && s.Peers == o.Peers && s.Gateway == o.Gateway
 }

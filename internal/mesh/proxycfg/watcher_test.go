@@ -18,7 +18,7 @@ import (
 )
 
 func TestSnapshotContainsEverything(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *fakeAgent, w *running) {
+	withWatcher(t, func(t *testing.T, _ *fakeAgent, w *runningWatcher) {
 		state := w.state()
 		s := state.Snapshot
 		if s == nil || state.Err != nil {
@@ -46,10 +46,10 @@ func TestNoSnapshotWithoutAnEssentialPart(t *testing.T) {
 	for _, path := range []string{registrationPath, rootsPath, leafPath, rulesPath, meshPath} {
 		t.Run(path, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := complete(t)
+				f := newPopulatedFake(t)
 				before := f.objects[path]
 				f.fail(path, failure.PermissionDenied, "Permission denied")
-				w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+				w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 				defer w.stop()
 				time.Sleep(time.Minute)
 				if s := w.state(); s.Snapshot != nil || !failure.Is(s.Err, failure.PermissionDenied) {
@@ -68,10 +68,10 @@ func TestNoSnapshotWithoutAnEssentialPart(t *testing.T) {
 // TestFirstSnapshotDoesNotWaitLongForInstances has a datacenter that does not respond.
 func TestFirstSnapshotDoesNotWaitLongForInstances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := complete(t)
+		f := newPopulatedFake(t)
 		f.set(apiChainPath, chain("api", "api@dc2"))
 		f.stuck = apiPath + " dc=dc2"
-		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+		w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		if s := w.snapshot(); s != nil {
 			t.Errorf("got a snapshot before the instances of a target were known or a second had passed")
@@ -84,7 +84,7 @@ func TestFirstSnapshotDoesNotWaitLongForInstances(t *testing.T) {
 }
 
 func TestChangeSharesAllOtherParts(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		f.set(registrationPath, registration(api, strings.ReplaceAll(api, "api", "db")))
 		f.set("/v1/discovery-chain/db", chain("db", "db/Service.Meta.v == 1"))
 		f.set("/v1/health/connect/db", sidecars("db", "10.0.0.2"))
@@ -104,7 +104,7 @@ func TestChangeSharesAllOtherParts(t *testing.T) {
 			t.Error("parts that have not changed are not shared")
 		}
 
-		// A response without a difference that concerns proxies.
+		// A change that does not affect proxies.
 		f.set(apiPath, strings.ReplaceAll(sidecars("api", "10.0.0.1"), `"Status"`, `"Output":"200 OK","Status"`))
 		if w.snapshot() != s {
 			t.Error("got a new snapshot after a change of the output of a check")
@@ -114,7 +114,7 @@ func TestChangeSharesAllOtherParts(t *testing.T) {
 		if renewed.Leaf == s.Leaf || renewed.Roots != s.Roots || !slices.Equal(renewed.Upstreams, s.Upstreams) {
 			t.Error("after a change of the leaf: want only a new leaf")
 		}
-		f.set(rootsPath, roots(t))
+		f.set(rootsPath, kindRoots(t))
 		if rotated := w.snapshot(); rotated.Roots == s.Roots || rotated.Leaf != renewed.Leaf {
 			t.Error("after a change of the roots: want only new roots")
 		}
@@ -125,12 +125,12 @@ func TestChangeSharesAllOtherParts(t *testing.T) {
 	})
 }
 
-func TestRemovedUpstreamEndsItsQueries(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+func TestRemovedUpstreamStopsItsQueries(t *testing.T) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		with := []string{leafPath, rootsPath, registrationPath, meshPath, apiChainPath, apiPath, rulesPath}
 		slices.Sort(with)
 		w.state()
-		if got := f.waiting(); !slices.Equal(got, with) {
+		if got := f.blockedPaths(); !slices.Equal(got, with) {
 			t.Errorf("with an upstream: got queries for %q, want %q", got, with)
 		}
 		f.set(registrationPath, registration())
@@ -138,14 +138,14 @@ func TestRemovedUpstreamEndsItsQueries(t *testing.T) {
 			t.Errorf("got the upstreams %+v, want none", s.Upstreams)
 		}
 		without := slices.DeleteFunc(with, func(path string) bool { return path == apiChainPath || path == apiPath })
-		if got := f.waiting(); !slices.Equal(got, without) {
+		if got := f.blockedPaths(); !slices.Equal(got, without) {
 			t.Errorf("without upstreams: got queries for %q, want %q", got, without)
 		}
 	})
 }
 
 func TestInvalidChain(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		old := w.snapshot()
 		f.fail(apiChainPath, failure.Invalid, "detected circular reference")
 		state := w.state()
@@ -164,7 +164,7 @@ func TestInvalidChain(t *testing.T) {
 
 		// A new proxy has no last valid chain.
 		f.fail(apiChainPath, failure.Invalid, "detected circular reference")
-		other := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
+		other := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer other.stop()
 		if s := other.snapshot(); s == nil || s.Upstreams[0].Chain != nil || s.Upstreams[0].Err == nil {
 			t.Errorf("a new proxy: got %+v, want a snapshot with the reason", s)
@@ -172,8 +172,8 @@ func TestInvalidChain(t *testing.T) {
 	})
 }
 
-func TestLostDatacenterKeepsItsInstances(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+func TestUnreachableDatacenterKeepsItsInstances(t *testing.T) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		f.set(apiPath+" dc=dc2", sidecars("api", "10.2.0.1"))
 		f.set(apiChainPath, chain("api", "api@dc2"))
 		time.Sleep(10 * time.Second)
@@ -189,10 +189,10 @@ func TestLostDatacenterKeepsItsInstances(t *testing.T) {
 	})
 }
 
-func TestLostAgentKeepsTheSnapshotUntilTheLeafExpires(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+func TestSnapshotOutlivesAgentUntilLeafExpires(t *testing.T) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		old := w.snapshot()
-		f.lose(errors.New("connection refused"))
+		f.setUnreachable(errors.New("connection refused"))
 		for _, after := range []time.Duration{0, 59 * time.Minute} {
 			time.Sleep(after)
 			if s := w.state(); s.Snapshot != old || s.Err == nil || !strings.Contains(s.Err.Error(), "connection refused") {
@@ -203,7 +203,7 @@ func TestLostAgentKeepsTheSnapshotUntilTheLeafExpires(t *testing.T) {
 		if s := w.state(); s.Snapshot != nil || s.Err == nil {
 			t.Errorf("got a snapshot with an expired certificate, %v", s.Err)
 		}
-		f.lose(nil)
+		f.setUnreachable(nil)
 		f.set(leafPath, leaf(t, time.Hour))
 		time.Sleep(10 * time.Second)
 		if s := w.state(); s.Snapshot == nil || s.Err != nil || s.Snapshot.Upstreams[0] != old.Upstreams[0] {
@@ -213,10 +213,10 @@ func TestLostAgentKeepsTheSnapshotUntilTheLeafExpires(t *testing.T) {
 }
 
 func TestDeregistration(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		old := w.snapshot()
 		f.fail(registrationPath, failure.NotFound, "unknown service ID: web-proxy")
-		time.Sleep(proxycfg.Grace - 2*time.Second)
+		time.Sleep(proxycfg.DeregistrationGrace - 2*time.Second)
 		if s := w.state(); s.Snapshot != old || !failure.Is(s.Err, failure.NotFound) {
 			t.Errorf("before the end of the grace period: got %p, %v", s.Snapshot, s.Err)
 		}
@@ -226,11 +226,11 @@ func TestDeregistration(t *testing.T) {
 			t.Errorf("registered again: got %p, %v, want the same snapshot", s.Snapshot, s.Err)
 		}
 		f.fail(registrationPath, failure.NotFound, "unknown service ID: web-proxy")
-		time.Sleep(proxycfg.Grace)
+		time.Sleep(proxycfg.DeregistrationGrace)
 		if s := w.state(); s.Snapshot != nil || !failure.Is(s.Err, failure.NotFound) {
 			t.Errorf("after the grace period: got %p, %v, want no snapshot", s.Snapshot, s.Err)
 		}
-		if got := f.waiting(); len(got) != 0 {
+		if got := f.blockedPaths(); len(got) != 0 {
 			t.Errorf("got queries for %q of a proxy that is not registered", got)
 		}
 		f.set(registrationPath, registration(api))
@@ -243,13 +243,13 @@ func TestDeregistration(t *testing.T) {
 
 func TestWatchersShareQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := complete(t)
+		f := newPopulatedFake(t)
 		client, cache := client.New(f), &proxycfg.Cache{}
-		var all []*running
+		var all []*runningWatcher
 		for range 3 {
-			all = append(all, run(t, proxycfg.Config{API: client, ID: "web-proxy", Cache: cache}))
+			all = append(all, startWatcher(t, proxycfg.Config{API: client, ID: "web-proxy", Cache: cache}))
 		}
-		other := run(t, proxycfg.Config{API: client, ID: "web-proxy", Cache: cache, Token: "other"})
+		other := startWatcher(t, proxycfg.Config{API: client, ID: "web-proxy", Cache: cache, Token: "other"})
 		defer other.stop()
 		queries := func() int {
 			synctest.Wait()
@@ -275,8 +275,8 @@ func TestWatchersShareQueries(t *testing.T) {
 	})
 }
 
-func TestTransparentProxyFollowsNeededServices(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeAgent, w *running) {
+func TestTransparentProxyWatchesRequestedServices(t *testing.T) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		explicit := w.snapshot()
 		if explicit.Virtual != nil {
 			t.Errorf("got the virtual addresses %+v for a proxy that is not transparent", explicit.Virtual)
@@ -294,8 +294,8 @@ func TestTransparentProxyFollowsNeededServices(t *testing.T) {
 		if name := old.Virtual.Services[netip.MustParseAddr("240.0.0.2")]; name != "db" || len(old.Upstreams) != 1 {
 			t.Fatalf("got the service %q for an address, and %d upstreams, want db and 1", name, len(old.Upstreams))
 		}
-		w.Need("db")
-		w.Need("api") // the registration names it
+		w.RequestService("db")
+		w.RequestService("api") // the registration names it
 		s := w.snapshot()
 		if len(s.Upstreams) != 2 || s.Upstreams[0] != old.Upstreams[0] {
 			t.Fatalf("got the upstreams %+v, want the old one and db", s.Upstreams)
@@ -304,7 +304,7 @@ func TestTransparentProxyFollowsNeededServices(t *testing.T) {
 		if db.Err != nil || db.DestinationName != "db" || len(db.Endpoints) != 1 || !slices.Equal(db.VirtualAddresses, []string{"240.0.0.2"}) {
 			t.Errorf("got %+v", db)
 		}
-		if w.Need("db"); w.snapshot() != s {
+		if w.RequestService("db"); w.snapshot() != s {
 			t.Error("got another snapshot after the same service was needed again")
 		}
 	})
@@ -312,29 +312,30 @@ func TestTransparentProxyFollowsNeededServices(t *testing.T) {
 
 func TestServiceWithoutProxyAndRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := complete(t)
+		f := newPopulatedFake(t)
 		f.set(selfPath, `{"Config":{"NodeName":"node1","Datacenter":"dc1"}}`)
 		f.set("/v1/discovery-chain/db", chain("db"))
 		f.set("/v1/health/connect/db", sidecars("db", "10.0.0.2"))
-		w := run(t, proxycfg.Config{API: client.New(f), Registration: &proxycfg.Registration{ID: "web", Service: "web"}})
+		w := startWatcher(t, proxycfg.Config{API: client.New(f), Registration: &proxycfg.Registration{ID: "web", Service: "web"}})
 		defer w.stop()
 		s := w.snapshot()
 		if s.Leaf == nil || s.Rules == nil || len(s.Upstreams) != 0 {
 			t.Fatalf("got %+v, want the certificate and the rules of web, and no upstreams", s)
 		}
-		w.Need("db")
+		w.RequestService("db")
 		if s = w.snapshot(); len(s.Upstreams) != 1 || len(s.Upstreams[0].Endpoints) != 1 {
 			t.Errorf("got the upstreams %+v, want db with its instances", s.Upstreams)
 		}
 	})
 }
 
-// TestEachProblemIsLoggedOnce loses the servers, so that each read fails with another text, and has an invalid discovery chain.
+// TestEachProblemIsLoggedOnce makes the servers unreachable, so that each read fails with a different message, and then
+// breaks a discovery chain.
 func TestEachProblemIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		f := complete(t)
-		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		f := newPopulatedFake(t)
+		w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		defer w.stop()
 		logged := func(when string, want ...string) {
 			t.Helper()

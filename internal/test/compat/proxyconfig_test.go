@@ -37,7 +37,7 @@ func (address overHTTP) Do(ctx context.Context, method, path string, query url.V
 
 // follow follows the configuration of a proxy until the end of the test. The result waits for a snapshot.
 func follow(t *testing.T, v *via, proxy string) (await func(what string, met func(*proxycfg.Snapshot) bool)) {
-	w := proxycfg.New(proxycfg.Config{API: client.New(overHTTP(v.p.Spec.HTTPAddr())), ID: proxy, Connections: true})
+	w := proxycfg.New(proxycfg.Config{API: client.New(overHTTP(v.p.Spec.HTTPAddr())), ID: proxy, L4Only: true})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {

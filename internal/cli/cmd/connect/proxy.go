@@ -117,9 +117,9 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 		}
 		running.Go(func() { r.run(ctx) })
 	}
-	w := proxycfg.New(proxycfg.Config{API: client.New(cli.Transport{Conn: o.conn}), ID: id, Registration: registration, Connections: true, Logger: log})
+	w := proxycfg.New(proxycfg.Config{API: client.New(cli.Transport{Conn: o.conn}), ID: id, Registration: registration, L4Only: true, Logger: log})
 	running.Go(func() { _ = w.Run(ctx) }) // has no errors
-	err = proxy.New(proxy.Config{State: &w.State, Need: w.Need, Logger: log}).Run(ctx)
+	err = proxy.New(proxy.Config{State: &w.State, RequestService: w.RequestService, Logger: log}).Run(ctx)
 	running.Wait()
 	return errors.Join(err, logs.Close())
 }

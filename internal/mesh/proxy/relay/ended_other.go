@@ -4,5 +4,5 @@ package relay
 
 import "net"
 
-// PeerEnded is only supported on Linux. Elsewhere it returns false.
-func PeerEnded(net.Conn) bool { return false }
+// PeerClosed is only supported on Linux. Elsewhere it returns false.
+func PeerClosed(net.Conn) bool { return false }

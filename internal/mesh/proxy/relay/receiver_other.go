@@ -4,7 +4,7 @@ package relay
 
 import "net"
 
-// receiver reads from a connection. On this system it keeps its buffer while it waits.
+// receiver reads from a connection. On this platform it holds its buffer while it waits.
 type receiver struct {
 	conn net.Conn
 	// data is the part of buf that has been received but not consumed.
@@ -14,8 +14,8 @@ type receiver struct {
 
 func newReceiver(c net.Conn) receiver { return receiver{conn: c} }
 
-// receive blocks until data has arrived. It returns io.EOF at its end.
-func (r *receiver) receive() error {
+// fillBuffer blocks until data arrives. It returns io.EOF at the end of the stream.
+func (r *receiver) fillBuffer() error {
 	r.buf = buffers.Get().(*buffer)
 	n, err := r.conn.Read(r.buf[:])
 	r.data = r.buf[:n]

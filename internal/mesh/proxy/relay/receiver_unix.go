@@ -8,10 +8,10 @@ import (
 	"syscall"
 )
 
-// receiver reads from a connection. While it waits, it has no buffer.
+// receiver reads from a connection without holding a buffer while it waits.
 type receiver struct {
 	conn syscall.RawConn
-	// try is the method tryRead, stored because each use of a method as a value allocates memory.
+	// try caches the method value tryRead, which would otherwise allocate on each use.
 	try func(fd uintptr) bool
 	// data is the part of buf that has been received but not consumed.
 	data []byte
@@ -25,8 +25,8 @@ func newReceiver(c net.Conn) receiver {
 	return receiver{conn: conn}
 }
 
-// receive blocks until data has arrived. It returns io.EOF at its end.
-func (r *receiver) receive() error {
+// fillBuffer blocks until data arrives. It returns io.EOF at the end of the stream.
+func (r *receiver) fillBuffer() error {
 	if r.try == nil {
 		r.try = r.tryRead
 	}

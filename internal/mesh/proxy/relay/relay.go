@@ -1,8 +1,8 @@
-// Package relay passes data between two connections, of which each may use TLS.
+// Package relay copies data between two connections, either of which may use TLS.
 //
-// It does not open connections and does not decide which ones may exist. Rules: the end of one direction, a reset, and a
-// reader that is slower than the writer have the same effect as without the relay; while no data arrives, a connection
-// holds no buffer; data of TLS that ends without a close_notify alert may be incomplete, so the other side is reset.
+// It neither opens nor authorizes connections. Invariants: half-closes, resets and backpressure have the same effect as
+// without the relay; an idle connection holds no buffer; a TLS stream that ends without a close_notify alert may be
+// truncated, so the other side is reset.
 package relay
 
 import (
@@ -19,10 +19,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxy/tlsbuffer"
 )
 
-// bufferSize is the size of all buffers. It contains two TLS records.
+// bufferSize is the size of every buffer: two TLS records.
 const bufferSize = 2 * maxRecord
 
-// maxRecord is the longest content of a TLS record. Source: RFC 8446, section 5.1.
+// maxRecord is the maximum payload of a TLS record. Source: RFC 8446, section 5.1.
 const maxRecord = 1 << 14
 
 type buffer [bufferSize]byte
@@ -35,22 +35,21 @@ type Conn struct {
 	// tls is nil for a connection without TLS.
 	tls *tls.Conn
 	// in reads from raw.
-	in receiver
-	// relayed is set after the handshake.
-	relayed bool
+	in            receiver
+	handshakeDone bool
 }
 
-// Plain returns a side without TLS. raw must be a TCP connection or a unix socket.
+// Plain returns a plaintext Conn. raw must be a TCP connection or a unix socket.
 func Plain(raw net.Conn) *Conn { return &Conn{raw: raw, in: newReceiver(raw)} }
 
-// Server returns a side that accepts TLS. The caller must call Handshake. raw is as in Plain.
+// Server returns a Conn that acts as a TLS server. The caller must call Handshake. raw is as in Plain.
 func Server(raw net.Conn, config *tls.Config) *Conn {
 	c := Plain(raw)
 	c.tls = tls.Server((*transport)(c), config)
 	return c
 }
 
-// Client returns a side that requests TLS. The caller must call Handshake. raw is as in Plain.
+// Client returns a Conn that acts as a TLS client. The caller must call Handshake. raw is as in Plain.
 func Client(raw net.Conn, config *tls.Config) *Conn {
 	c := Plain(raw)
 	c.tls = tls.Client((*transport)(c), config)
@@ -65,16 +64,16 @@ func (c *Conn) Handshake(timeout time.Duration) error {
 	if err := c.tls.Handshake(); err != nil {
 		return err
 	}
-	c.relayed = true
+	c.handshakeDone = true
 	return c.raw.SetDeadline(time.Time{})
 }
 
-// PeerCertificate returns the certificate of the peer after a handshake in which it had to send one.
+// PeerCertificate returns the peer's certificate after a handshake that required one.
 func (c *Conn) PeerCertificate() *x509.Certificate {
 	return c.tls.ConnectionState().PeerCertificates[0]
 }
 
-// Reset closes the connection so that its peer notices a failure, not the end of the data. It may be called at any time.
+// Reset closes the connection so that its peer sees an error rather than EOF. It may be called at any time.
 func Reset(raw net.Conn) {
 	if t, ok := raw.(*net.TCPConn); ok {
 		_ = t.SetLinger(0) // fails if it is closed already
@@ -82,22 +81,22 @@ func Reset(raw net.Conn) {
 	_ = raw.Close()
 }
 
-// transport is the connection on which TLS runs. After the handshake its reads do not block, so that no buffer is in use
-// while a connection is idle: they fail with errNoData, which crypto/tls treats like a timeout.
+// transport is the connection underneath TLS. After the handshake its reads do not block, so an idle connection holds
+// no buffer: they fail with errNoData, which crypto/tls treats like a timeout.
 type transport Conn
 
-// noData is a temporary net.Error.
-type noData struct{}
+// noDataError is a temporary net.Error.
+type noDataError struct{}
 
-func (noData) Error() string   { return "no data has arrived" }
-func (noData) Timeout() bool   { return true }
-func (noData) Temporary() bool { return true }
+func (noDataError) Error() string   { return "no data has arrived" }
+func (noDataError) Timeout() bool   { return true }
+func (noDataError) Temporary() bool { return true }
 
-var errNoData net.Error = noData{}
+var errNoData net.Error = noDataError{}
 
 // Read implements net.Conn.
 func (t *transport) Read(p []byte) (int, error) {
-	if !t.relayed {
+	if !t.handshakeDone {
 		return t.raw.Read(p)
 	}
 	if len(t.in.data) == 0 {
@@ -129,37 +128,36 @@ func (t *transport) SetReadDeadline(d time.Time) error { return t.raw.SetReadDea
 // SetWriteDeadline implements net.Conn. It has no effect after the handshake: crypto/tls allows only five seconds for the
 // close_notify alert, but the alert has to wait until a slow peer has read the data before it.
 func (t *transport) SetWriteDeadline(d time.Time) error {
-	if t.relayed {
+	if t.handshakeDone {
 		return nil
 	}
 	return t.raw.SetWriteDeadline(d)
 }
 
-// Join passes data between two sides until both directions have ended. Then it closes the connections and calls ended with
-// the reason if they did not end in order. It returns immediately. To end it earlier, Reset the connections.
-func Join(a, b *Conn, ended func(error)) {
-	l := &link{ended: ended}
+// Join copies data between a and b in the background until both directions are closed. It then closes the connections
+// and calls onDone, with the error if they did not close cleanly. To stop it early, Reset the connections.
+func Join(a, b *Conn, onDone func(error)) {
+	l := &connPair{onDone: onDone}
 	l.open.Store(2)
-	go l.pass(a, b)
-	go l.pass(b, a)
+	go l.copyDirection(a, b)
+	go l.copyDirection(b, a)
 }
 
-// link is a pair of sides.
-type link struct {
-	open  atomic.Int32 // directions
-	ended func(error)
+// connPair is the state shared by both directions of a Join.
+type connPair struct {
+	open   atomic.Int32 // directions
+	onDone func(error)
 	// err is the first error. failed reports whether it has been set.
 	failed atomic.Bool
 	err    error
 }
 
-// pass passes one direction.
-func (l *link) pass(from, to *Conn) {
+func (l *connPair) copyDirection(from, to *Conn) {
 	var err error
 	if from.tls == nil {
-		err = from.sendPlain(to)
+		err = from.copyPlainTo(to)
 	} else {
-		err = from.sendDecrypted(to)
+		err = from.copyDecryptedTo(to)
 	}
 	if err == nil {
 		err = to.closeWrite()
@@ -174,14 +172,14 @@ func (l *link) pass(from, to *Conn) {
 	if l.open.Add(-1) == 0 {
 		_ = from.raw.Close()
 		_ = to.raw.Close()
-		l.ended(l.err)
+		l.onDone(l.err)
 	}
 }
 
-// sendPlain passes data without TLS. It returns nil at its end.
-func (c *Conn) sendPlain(to *Conn) error {
+// copyPlainTo copies from a plaintext connection. It returns nil at EOF.
+func (c *Conn) copyPlainTo(to *Conn) error {
 	for {
-		switch err := c.in.receive(); {
+		switch err := c.in.fillBuffer(); {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
@@ -191,7 +189,7 @@ func (c *Conn) sendPlain(to *Conn) error {
 		err := to.write(c.in.data)
 		c.in.consume(len(c.in.data))
 		if err == nil && more && to.tls == nil {
-			err = spliceArrived(to.raw, c.raw)
+			err = spliceAvailable(to.raw, c.raw)
 		}
 		if err != nil {
 			return err
@@ -199,8 +197,8 @@ func (c *Conn) sendPlain(to *Conn) error {
 	}
 }
 
-// sendDecrypted passes data that arrives with TLS. It returns nil after a close_notify alert.
-func (c *Conn) sendDecrypted(to *Conn) error {
+// copyDecryptedTo copies from a TLS connection. It returns nil after a close_notify alert.
+func (c *Conn) copyDecryptedTo(to *Conn) error {
 	for {
 		// The buffer has room for a whole record at each read, so that crypto/tls never keeps a part of one.
 		b := buffers.Get().(*buffer)
@@ -210,20 +208,20 @@ func (c *Conn) sendDecrypted(to *Conn) error {
 			more, err = c.tls.Read(b[n:])
 			n += more
 		}
-		var failed error
+		var writeErr error
 		if n > 0 {
-			failed = to.write(b[:n])
+			writeErr = to.write(b[:n])
 		}
 		buffers.Put(b)
 		switch {
-		case failed != nil:
-			return failed
+		case writeErr != nil:
+			return writeErr
 		case errors.Is(err, io.EOF):
 			return nil
 		case err == errNoData: //nolint:errorlint // crypto/tls returns it as it is
 			tlsbuffer.Release(c.tls)
-			if err := c.in.receive(); err != nil {
-				return err // also io.EOF: the peer has not announced the end
+			if err := c.in.fillBuffer(); err != nil {
+				return err // including io.EOF: the peer sent no close_notify
 			}
 		case err != nil:
 			return err
@@ -240,7 +238,7 @@ func (c *Conn) write(p []byte) error {
 	return err
 }
 
-// closeWrite announces the end of the data to the peer, which may still send.
+// closeWrite half-closes the connection. The peer can still send.
 func (c *Conn) closeWrite() error {
 	if c.tls != nil {
 		return c.tls.CloseWrite()

@@ -14,19 +14,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
-// slow is a connection whose peer reads so slowly that every deadline for a write passes.
-type slow struct{ *net.TCPConn }
+// slowConn is a connection whose peer reads so slowly that every write deadline expires.
+type slowConn struct{ *net.TCPConn }
 
 // SetWriteDeadline implements net.Conn.
-func (s slow) SetWriteDeadline(d time.Time) error {
+func (s slowConn) SetWriteDeadline(d time.Time) error {
 	if !d.IsZero() {
 		d = time.Unix(1, 0)
 	}
 	return s.TCPConn.SetWriteDeadline(d)
 }
 
-// connected returns both ends of a connection.
-func connected(t testing.TB) (client, server *net.TCPConn) {
+// tcpPair returns both ends of a connection.
+func tcpPair(t testing.TB) (client, server *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -45,8 +45,8 @@ func connected(t testing.TB) (client, server *net.TCPConn) {
 	return one.(*net.TCPConn), other.(*net.TCPConn)
 }
 
-// TestEndWaitsForSlowPeer ends the data before the peer has read it.
-func TestEndWaitsForSlowPeer(t *testing.T) {
+// TestCloseWaitsForSlowPeer half-closes before the peer has read the data.
+func TestCloseWaitsForSlowPeer(t *testing.T) {
 	t.Parallel()
 	a, err := certgen.NewCA(certgen.CAOptions{Domain: "x", Validity: time.Hour})
 	if err != nil {
@@ -56,17 +56,17 @@ func TestEndWaitsForSlowPeer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	application, local := connected(t)
-	client, remote := connected(t)
-	peer := tls.Client(client, &tls.Config{InsecureSkipVerify: true})                            //nolint:gosec // the identity does not matter
-	to := relay.Server(slow{remote}, &tls.Config{Certificates: []tls.Certificate{*certificate}}) //nolint:gosec // the version does not matter
+	application, local := tcpPair(t)
+	client, remote := tcpPair(t)
+	peer := tls.Client(client, &tls.Config{InsecureSkipVerify: true})                                //nolint:gosec // the identity does not matter
+	to := relay.Server(slowConn{remote}, &tls.Config{Certificates: []tls.Certificate{*certificate}}) //nolint:gosec // the version does not matter
 	ready := make(chan error, 1)
 	go func() { ready <- peer.Handshake() }()
 	if err := errors.Join(to.Handshake(time.Minute), <-ready); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	relay.Join(relay.Plain(local), to, func(err error) { ended <- err })
+	done := make(chan error, 1)
+	relay.Join(relay.Plain(local), to, func(err error) { done <- err })
 	if _, err := io.WriteString(application, "data"); err != nil {
 		t.Fatal(err)
 	}
@@ -75,15 +75,15 @@ func TestEndWaitsForSlowPeer(t *testing.T) {
 		t.Errorf("received %q, %v, want all data and its end", got, err)
 	}
 	_ = peer.CloseWrite() // the relay notices a failure
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Errorf("the relay ended with %v", err)
 	}
 }
 
 // plainRelay returns the ends of a relay without TLS, and a channel with its result.
-func plainRelay(t testing.TB) (sender, receiver *net.TCPConn, ended <-chan error) {
-	sender, in := connected(t)
-	out, receiver := connected(t)
+func plainRelay(t testing.TB) (sender, receiver *net.TCPConn, done <-chan error) {
+	sender, in := tcpPair(t)
+	out, receiver := tcpPair(t)
 	result := make(chan error, 1)
 	relay.Join(relay.Plain(in), relay.Plain(out), func(err error) { result <- err })
 	return sender, receiver, result
@@ -92,7 +92,7 @@ func plainRelay(t testing.TB) (sender, receiver *net.TCPConn, ended <-chan error
 // TestPlainStreamKeepsItsOrder sends much more than a buffer holds, so that the relay both copies and splices.
 func TestPlainStreamKeepsItsOrder(t *testing.T) {
 	t.Parallel()
-	sender, receiver, ended := plainRelay(t)
+	sender, receiver, done := plainRelay(t)
 	want := make([]byte, 16<<20+1)
 	rand.Read(want)
 	go func() { // the receiver notices a failure
@@ -103,15 +103,15 @@ func TestPlainStreamKeepsItsOrder(t *testing.T) {
 		t.Errorf("received %d bytes, %v, want the %d bytes that were sent, and their end", len(got), err, len(want))
 	}
 	_ = receiver.CloseWrite() // the relay notices a failure
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Errorf("the relay ended with %v", err)
 	}
 }
 
-// BenchmarkPlain passes a stream as a mesh gateway does. Its time includes that of the sender and the receiver.
+// BenchmarkPlain relays a stream as a mesh gateway does. The time includes the sender and the receiver.
 func BenchmarkPlain(b *testing.B) {
 	sender, receiver, _ := plainRelay(b)
-	go func() { // ends with the connection
+	go func() { // exits when the connection closes
 		for buf := make([]byte, 1<<20); ; {
 			if _, err := receiver.Read(buf); err != nil {
 				return

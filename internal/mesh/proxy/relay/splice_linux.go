@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spliceArrived passes the data that has arrived at from without copying it into this process, as long as it is at least a
-// buffer full. It never waits for data: package net holds a pipe, which is two file descriptors, during a copy.
-// BenchmarkPlain measures the gain. Source: splice(2), tcp(7).
-func spliceArrived(to, from net.Conn) error {
+// spliceAvailable splices the data already received on from, without copying it into this process, as long as at least
+// a full buffer is available. It never waits for data, because package net holds a pipe (two file descriptors) during a
+// copy. BenchmarkPlain measures the gain. Source: splice(2), tcp(7).
+func spliceAvailable(to, from net.Conn) error {
 	tcp, ok := from.(*net.TCPConn)
 	if _, both := to.(*net.TCPConn); !ok || !both {
 		return nil
@@ -19,15 +19,15 @@ func spliceArrived(to, from net.Conn) error {
 	if err != nil {
 		return err
 	}
-	var arrived int
-	ask := func(fd uintptr) {
-		arrived, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) // after an error it is 0, and the next read reports it
+	var available int
+	queryAvailable := func(fd uintptr) {
+		available, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) // after an error it is 0, and the next read reports it
 	}
 	for {
-		if err := conn.Control(ask); err != nil || arrived < bufferSize {
+		if err := conn.Control(queryAvailable); err != nil || available < bufferSize {
 			return err
 		}
-		if _, err := io.CopyN(to, from, int64(arrived)); err != nil {
+		if _, err := io.CopyN(to, from, int64(available)); err != nil {
 			return err
 		}
 	}

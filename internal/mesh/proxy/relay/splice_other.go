@@ -4,5 +4,5 @@ package relay
 
 import "net"
 
-// spliceArrived is only supported on Linux. Elsewhere it passes nothing.
-func spliceArrived(_, _ net.Conn) error { return nil }
+// spliceAvailable is only supported on Linux. Elsewhere it does nothing.
+func spliceAvailable(_, _ net.Conn) error { return nil }

@@ -164,7 +164,7 @@ func (t *translation) chainTarget(u *proxycfg.Upstream, id, name string, balance
 	one := &target{
 		name: name, statistics: statistics,
 		timeout:   time.Duration(to.ConnectTimeout),
-		endpoints: u.Reach(id),
+		endpoints: u.DialEndpoints(id),
 		balancer:  balancer,
 		custom:    u.Chain.Default,
 	}

@@ -28,7 +28,7 @@ type object = map[string]any
 func TestMeshGateway(t *testing.T) {
 	s := snapshot("", 8443, nil, nil)
 	s.Registration.Kind = proxycfg.MeshGateway
-	s.Gateway = &proxycfg.Gateway{Names: map[string]*proxycfg.Endpoints{
+	s.Gateway = &proxycfg.Gateway{EndpointsBySNI: map[string]*proxycfg.Endpoints{
 		"api.default.dc1.internal.td.consul": {Instances: instance(21000, true)},
 		"db.default.dc1.internal.td.consul":  {}, // it has no proxies
 		"*.dc2.internal.td.consul":           {Instances: instance(8443, false)},

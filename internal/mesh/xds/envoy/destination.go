@@ -30,7 +30,7 @@ func (t *translation) toDestination(u *proxycfg.Upstream) []*listener.FilterChai
 	}
 	var chains []*listener.FilterChain
 	for _, address := range d.Addresses {
-		name := proxycfg.DestinationName(address, to.Name)
+		name := proxycfg.DestinationServerName(address, to.Name)
 		one := t.chainTarget(u, to.ID, name, nil)
 		one.custom, one.security = false, t.outgoingTLS(name, t.Roots, identityIn(t.Roots, to.Service, to.Datacenter))
 		t.targetCluster(protocolTCP, u.Config, one)

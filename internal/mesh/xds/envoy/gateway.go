@@ -417,13 +417,13 @@ func (t *translation) terminating() {
 		name := strings.Join([]string{s.Link.Name, "default", t.Datacenter, "internal", t.Roots.TrustDomain}, ".")
 		all := s.Endpoints
 		if d := s.Destination; d != nil {
-			all = proxycfg.Addresses(d.Port, d.Addresses...)
+			all = proxycfg.StaticEndpoints(d.Port, d.Addresses...)
 			for _, address := range d.Addresses {
 				protocol := s.Protocol
 				if !isIP(address) {
 					protocol = protocolTCP // the application encrypts these connections itself
 				}
-				t.outsideService(l, s, proxycfg.DestinationName(address, name), protocol, proxycfg.Addresses(d.Port, address))
+				t.outsideService(l, s, proxycfg.DestinationServerName(address, name), protocol, proxycfg.StaticEndpoints(d.Port, address))
 			}
 		}
 		t.outsideService(l, s, name, s.Protocol, all)

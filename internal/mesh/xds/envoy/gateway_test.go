@@ -156,7 +156,7 @@ func TestRequestsThroughATerminatingGateway(t *testing.T) {
 		address       string
 		keep, rewrite bool
 	}{{"api.example.com", false, true}, {"api.example.com", true, false}, {"10.0.0.1", false, false}} {
-		s := &proxycfg.GatewayService{Protocol: "http", Endpoints: proxycfg.Addresses(443, c.address)}
+		s := &proxycfg.GatewayService{Protocol: "http", Endpoints: proxycfg.StaticEndpoints(443, c.address)}
 		s.Link.DisableAutoHostRewrite = c.keep
 		chains, _ := outsideChains(t, s)
 		manager := chains[name]

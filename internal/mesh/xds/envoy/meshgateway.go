@@ -23,8 +23,8 @@ func (t *translation) mesh() {
 			networkFilter("envoy.filters.network.sni_cluster", &snicluster.SniCluster{}), tcpProxy("mesh_gateway_local", ""),
 		}},
 	}
-	for _, name := range slices.Sorted(maps.Keys(t.Gateway.Names)) {
-		e := t.Gateway.Names[name]
+	for _, name := range slices.Sorted(maps.Keys(t.Gateway.EndpointsBySNI)) {
+		e := t.Gateway.EndpointsBySNI[name]
 		cluster, all := strings.CutPrefix(name, "*.")
 		if !all && (e == nil || len(e.Instances) == 0) {
 			continue // a service without proxies

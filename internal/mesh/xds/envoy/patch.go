@@ -15,7 +15,7 @@ import (
 // changed, or if resources are added or removed.
 func (x *Translator) patch(s *proxycfg.Snapshot) bool {
 	last := x.snapshot
-	if last == nil || s.Gateway != nil || len(s.Upstreams) != len(last.Upstreams) || !s.EqualBase(last) {
+	if last == nil || s.Gateway != nil || len(s.Upstreams) != len(last.Upstreams) || !s.EqualExceptUpstreams(last) {
 		return false
 	}
 	type change struct {
@@ -81,7 +81,7 @@ func onlyInstances(u, old *proxycfg.Upstream) bool {
 		return false
 	}
 	for id := range u.Chain.Targets {
-		if hasHostNames(u.Reach(id)) || hasHostNames(old.Reach(id)) {
+		if hasHostNames(u.DialEndpoints(id)) || hasHostNames(old.DialEndpoints(id)) {
 			return false
 		}
 	}

@@ -68,7 +68,7 @@ func (p *Proxies) Follow(ctx context.Context, c *xds.Client, to *watchable.Value
 				}
 				if s.Virtual != nil && (current == nil || current.Virtual != s.Virtual) {
 					for _, name := range s.Virtual.Services { // Envoy cannot ask for one when its application calls it
-						w.Need(name)
+						w.RequestService(name)
 					}
 				}
 				current = s

@@ -58,7 +58,7 @@ func (p *Programs) Follow(ctx context.Context, c *xds.Client, to *watchable.Valu
 		names := requested[xds.Listeners]
 		for _, name := range names {
 			if isService(name) {
-				p.Watcher.Need(name)
+				p.Watcher.RequestService(name)
 			}
 		}
 		state, changed := p.Watcher.State.Watch()

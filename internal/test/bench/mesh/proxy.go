@@ -150,7 +150,7 @@ func (p *proxy) complete() bool {
 
 // watch receives the configuration like the built-in proxy.
 func (p *proxy) watch(ctx context.Context) error {
-	w := proxycfg.New(proxycfg.Config{API: client.New(p.of), ID: p.id, Token: p.token, Connections: true})
+	w := proxycfg.New(proxycfg.Config{API: client.New(p.of), ID: p.id, Token: p.token, L4Only: true})
 	ended := make(chan error)
 	go func() { ended <- w.Run(ctx) }()
 	var last *proxycfg.Snapshot
@@ -190,7 +190,7 @@ func (p *proxy) snapshot(s, last *proxycfg.Snapshot) {
 	switch {
 	case !ready && known == p.calls && s.Node != "" && s.Peers != nil:
 		close(p.ready)
-	case ready && same && s.EqualBase(last): // a proxy needs every change of its own registration, certificate or rules
+	case ready && same && s.EqualExceptUpstreams(last): // a proxy needs every change of its own registration, certificate or rules
 		p.of.arrived(p, "a snapshot", nil)
 	}
 }
