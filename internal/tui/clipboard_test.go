@@ -14,7 +14,7 @@ func TestCopyNamesClipboard(t *testing.T) {
 		name    string
 		command []string
 		shows   string
-		want    string // content of the desktop's clipboard
+		want    string // content of the desktop clipboard
 	}{
 		{"the terminal alone", nil, "Copied the value of greeting to the terminal's clipboard (OSC 52): hello", ""},
 		{"a program as well", []string{"/bin/sh", "-c", `cat >"$0"`, file}, "Copied the value of greeting by sh and OSC 52: hello", "hello\nworld"},
@@ -25,9 +25,9 @@ func TestCopyNamesClipboard(t *testing.T) {
 			d := newDriver(t, tuitest.Live(), "kv/greeting")
 			d.c.Clipboard = c.command
 			d.press("c")
-			d.shows(c.shows)
-			if d.copy != "hello\nworld" {
-				t.Errorf("the terminal has %q", d.copy)
+			d.assertShows(c.shows)
+			if d.copied != "hello\nworld" {
+				t.Errorf("the terminal has %q", d.copied)
 			}
 			if c.want == "" {
 				return

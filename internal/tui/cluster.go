@@ -9,30 +9,29 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// cluster is the cluster on the screen: its session, its newest state, and the point in time that
-// is shown.
-type cluster struct {
+// clusterView is the displayed cluster: its session, its latest state and the playback position.
+type clusterView struct {
 	*Config
-	state *source.State
-	ended chan struct{} // closed when the session ends
+	state  *source.State
+	closed chan struct{} // closed together with the session
 	playback
 }
 
-// newCluster returns the cluster of the configured session.
-func newCluster(c *Config) cluster {
-	return cluster{Config: c, state: c.Session.Feed.Current(), ended: make(chan struct{})}
+// newClusterView returns the view of the configured session.
+func newClusterView(c *Config) clusterView {
+	return clusterView{Config: c, state: c.Session.Feed.Current(), closed: make(chan struct{})}
 }
 
-// end closes the session and stops waiting for its changes.
-func (c *cluster) end() {
-	close(c.ended)
+// close closes the session and stops waiting for its changes.
+func (c *clusterView) close() {
+	close(c.closed)
 	if c.Session.Close != nil {
 		c.Session.Close()
 	}
 }
 
-// name returns the name of the cluster, as shown in questions.
-func (c *cluster) name() string {
+// displayName returns the cluster's name as shown in dialogs.
+func (c *clusterView) displayName() string {
 	conn := &c.state.Connection
 	name := conn.Agent.Datacenter
 	if c.Session.Datacenter != "" {
@@ -50,8 +49,8 @@ func (c *cluster) name() string {
 	return name + " at " + conn.Address
 }
 
-// readOnly returns the reason why nothing can be changed now, or "".
-func (c *cluster) readOnly() string {
+// readOnlyReason returns why writes are currently disabled, or "".
+func (c *clusterView) readOnlyReason() string {
 	conn := &c.state.Connection
 	switch {
 	case conn.ReadOnly:
@@ -59,9 +58,9 @@ func (c *cluster) readOnly() string {
 			return "the dashboard is read-only"
 		}
 		return conn.ReadOnlyReason
-	case c.earlier != nil:
-		return "the screen shows the state of " + c.earlier.AsOf.Format("15:04:05") + "; " + c.Keys.Key(ui.Present) + " returns to now"
-	case !c.paused.IsZero():
+	case c.historical != nil:
+		return "the screen shows the state of " + c.historical.AsOf.Format("15:04:05") + "; " + c.Keys.Key(ui.Present) + " returns to now"
+	case !c.pausedAt.IsZero():
 		return "updates are paused, so the screen may be outdated"
 	case conn.Link == source.Lost:
 		return "the agent cannot be reached"
@@ -71,21 +70,21 @@ func (c *cluster) readOnly() string {
 	return ""
 }
 
-// wait returns a command that waits for the next change of the state, after a pause.
-func (c *cluster) wait(pause time.Duration) tea.Cmd {
-	changed, gone := c.Session.Feed.Changed(), c.ended
+// waitForChange returns a command that sleeps for delay and then waits for the next state change.
+func (c *clusterView) waitForChange(delay time.Duration) tea.Cmd {
+	changed, closed := c.Session.Feed.Changed(), c.closed
 	return func() tea.Msg {
-		if pause > 0 {
+		if delay > 0 {
 			select {
-			case <-time.After(pause):
-			case <-gone:
+			case <-time.After(delay):
+			case <-closed:
 				return nil
 			}
 		}
 		select {
 		case <-changed:
-			return changedMsg{gone}
-		case <-gone:
+			return stateChangedMsg{closed}
+		case <-closed:
 			return nil
 		}
 	}

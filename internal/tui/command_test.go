@@ -19,8 +19,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// own returns a configured command, on key X unless c has another.
-func own(t *testing.T, c command.Command, words ...string) command.Command {
+// newTestCommand returns a custom command, bound to X unless c specifies a key.
+func newTestCommand(t *testing.T, c command.Command, words ...string) command.Command {
 	t.Helper()
 	if c.Key == "" {
 		c.Key = "X"
@@ -32,8 +32,7 @@ func own(t *testing.T, c command.Command, words ...string) command.Command {
 	return c
 }
 
-// commanding returns a dashboard with configured commands.
-func commanding(t *testing.T, s *source.State, path string, commands ...command.Command) *driver {
+func newDriverWithCommands(t *testing.T, s *source.State, path string, commands ...command.Command) *driver {
 	t.Helper()
 	d := newDriver(t, s, path)
 	d.c.Commands = commands
@@ -64,72 +63,72 @@ func TestCommands(t *testing.T) {
 		hides    []string
 	}{
 		{"output", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", On: node}, "sh", "-c", script, "sh", "{{.Address}}", "0")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node}, "sh", "-c", script, "sh", "{{.Address}}", "0")}
 		}, []string{"j", "X"}, []string{"Nodes › look", "node server-3, address 10.0.0.6", "at 127.0.0.1:8500 as secret in prod", "exit code 0"}, nil},
 		{"failure with its exit code", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", On: node}, "sh", "-c", "echo what is wrong >&2; exit 7")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node}, "sh", "-c", "echo what is wrong >&2; exit 7")}
 		}, []string{"X"}, []string{"what is wrong", "look failed: exit code 7"}, nil},
 		{"missing program", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look"}, "no-such-program-anywhere")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look"}, "no-such-program-anywhere")}
 		}, []string{"X"}, []string{"look failed", "no-such-program-anywhere", "not found"}, nil},
 		{"timeout", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", Timeout: 30 * time.Millisecond}, "sh", "-c", "echo begun; sleep 100")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Timeout: 30 * time.Millisecond}, "sh", "-c", "echo begun; sleep 100")}
 		}, []string{"X"}, []string{"it was stopped after 30ms"}, nil},
 		{"command on the key that supports the object", tuitest.Live, "services", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "a", On: node}, "echo", "of a node"), own(t, command.Command{Name: "b", On: []string{"service"}}, "echo", "of", "{{.Service}}", "{{.Health}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "a", On: node}, "echo", "of a node"), newTestCommand(t, command.Command{Name: "b", On: []string{"service"}}, "echo", "of", "{{.Service}}", "{{.Health}}")}
 		}, []string{"X"}, []string{"of web critical"}, nil},
 		{"no command supports the object", tuitest.Live, "services", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", On: []string{"node", "key"}}, "echo")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"node", "key"}}, "echo")}
 		}, []string{"X"}, []string{"Look is for a node, a key, and a service is selected."}, nil},
 		{"by name", tuitest.Live, "kv/greeting", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", On: []string{"key"}}, "echo", "key={{.Key}} in {{.Datacenter}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"key"}}, "echo", "key={{.Key}} in {{.Datacenter}}")}
 		}, strings.Split(":|r|u|n| |l|o|o|k|enter", "|"), []string{"key=greeting in dc1"}, nil},
 		{"confirmation", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is", "a b")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is", "a b")}
 		}, []string{"X"}, []string{"Run look?", "object   client-2", "prod / dc1", "command  echo 'client-2 it is' 'a b'"}, []string{"exit code"}},
 		{"answered with yes", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
 		}, []string{"X", "y"}, []string{"client-2 it is"}, nil},
 		{"answered with no", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
 		}, []string{"X", "esc"}, []string{"Nothing was done."}, []string{"it is"}},
 		{"command that writes in read-only mode", tuitest.ReadOnly, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look", Writes: true}, "echo", "written")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Writes: true}, "echo", "written")}
 		}, []string{"X"}, []string{"Nothing can be changed now: the context prod is read-only."}, []string{"written"}},
 		{"command that reads in read-only mode", tuitest.ReadOnly, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "look"}, "echo", "only", "read")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look"}, "echo", "only", "read")}
 		}, []string{"X"}, []string{"only read"}, nil},
 		{"name that begins with a dash", func() *source.State {
 			s := tuitest.Live()
 			s.Nodes.Rows = []*source.Node{{Name: "-oProxyCommand=evil"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "ssh", On: node}, "echo", "{{.Node}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "echo", "{{.Node}}")}
 		}, []string{"X"}, []string{"begins with a dash, so the program would treat it as an option"}, []string{"exit code"}},
 		{"name that begins with a dash after --", func() *source.State {
 			s := tuitest.Live()
 			s.Nodes.Rows = []*source.Node{{Name: "-oProxyCommand=evil"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "ssh", On: node}, "echo", "--", "{{.Node}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "echo", "--", "{{.Node}}")}
 		}, []string{"X"}, []string{"-- -oProxyCommand=evil"}, nil},
 		{"name with shell syntax is not executed", func() *source.State {
 			s := tuitest.Live()
 			s.Nodes.Rows = []*source.Node{{Name: "$(echo gone); x"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{own(t, command.Command{Name: "ssh", On: node}, "sh", "-c", `echo "$1 $CTL_SELECTED_NODE"`, "sh", "{{.Node}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "sh", "-c", `echo "$1 $CTL_SELECTED_NODE"`, "sh", "{{.Node}}")}
 		}, []string{"X"}, []string{"$(echo gone); x $(echo gone); x"}, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			d := commanding(t, c.state(), c.path, c.commands(t)...)
+			d := newDriverWithCommands(t, c.state(), c.path, c.commands(t)...)
 			for _, k := range c.keys {
 				d.press(k)
 			}
-			d.shows(c.shows...)
+			d.assertShows(c.shows...)
 			for _, no := range c.hides {
-				if s := d.screen(); strings.Contains(s, no) {
+				if s := d.screenText(); strings.Contains(s, no) {
 					t.Errorf("%q is on the screen:\n%s", no, s)
 				}
 			}
@@ -137,21 +136,21 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-// TestCommandThatWritesInProtectedContext expects that the name must be typed, even if the command
-// has no question.
+// TestCommandThatWritesInProtectedContext checks that the context name must be typed even if the command does not set
+// Confirm.
 func TestCommandThatWritesInProtectedContext(t *testing.T) {
-	d := commanding(t, tuitest.Live(), "nodes", own(t, command.Command{Name: "change", Writes: true}, "echo", "was changed"))
-	d.c.Session.Require = "prod"
+	d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "change", Writes: true}, "echo", "was changed"))
+	d.c.Session.ConfirmText = "prod"
 	d.press("X")
 	d.press("y")
 	d.press("enter")
-	if s := d.screen(); strings.Contains(s, "exit code") {
+	if s := d.screenText(); strings.Contains(s, "exit code") {
 		t.Fatalf("it ran:\n%s", s)
 	}
 	d.press("X")
-	d.write("prod")
+	d.typeText("prod")
 	d.press("enter")
-	d.shows("was changed")
+	d.assertShows("was changed")
 }
 
 // TestCommandWithTerminal runs a command that uses the terminal; its error output is shown
@@ -167,24 +166,24 @@ func TestCommandWithTerminal(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			d := commanding(t, tuitest.Live(), "nodes", own(t, command.Command{Name: "edit", Terminal: true}, "sh", "-c", c.script))
+			d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "edit", Terminal: true}, "sh", "-c", c.script))
 			_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 			msg, ok := cmd().(tea.BatchMsg)
-			var e editMsg
+			var e execMsg
 			if ok && len(msg) == 1 {
-				e, ok = msg[0]().(editMsg)
+				e, ok = msg[0]().(execMsg)
 			} else {
-				e, ok = cmd().(editMsg)
+				e, ok = cmd().(execMsg)
 			}
 			if !ok {
 				t.Fatal("the command has no terminal")
 			}
 			var out bytes.Buffer
-			o := &terminalCommand{Cmd: e.cmd, errors: e.errors}
+			o := &terminalCommand{Cmd: e.cmd, stderr: e.stderr}
 			o.SetStdout(&out)
 			o.SetStderr(io.Discard)
 			d.Update(e.then(o.Run()))
-			d.shows(c.shows)
+			d.assertShows(c.shows)
 			if strings.Contains(c.script, "seen") && out.String() != "seen\n" {
 				t.Errorf("it wrote %q to the terminal", out.String())
 			}
@@ -195,28 +194,28 @@ func TestCommandWithTerminal(t *testing.T) {
 // TestOutputAfterNavigation navigates while a command runs: its output must not replace the new
 // page.
 func TestOutputAfterNavigation(t *testing.T) {
-	d := commanding(t, tuitest.Live(), "nodes", own(t, command.Command{Name: "look"}, "echo", "late news"))
+	d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "look"}, "echo", "late news"))
 	_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 	d.press("3")
-	d.do(cmd)
-	d.shows("Services", "look is done: exit code 0", ":output shows its output")
+	d.runCmd(cmd)
+	d.assertShows("Services", "look is done: exit code 0", ":output shows its output")
 	d.press(":")
-	d.write("output")
+	d.typeText("output")
 	d.press("enter")
-	d.shows("late news")
+	d.assertShows("late news")
 	d.press("esc")
-	d.shows("Nodes")
+	d.assertShows("Nodes")
 }
 
-// TestCommandsEndWithDashboard checks that no command remains running.
-func TestCommandsEndWithDashboard(t *testing.T) {
-	d := commanding(t, tuitest.Live(), "nodes", own(t, command.Command{Name: "look", Timeout: time.Hour}, "sh", "-c", "sleep 3600"))
+// TestCommandsStopWithDashboard checks that no command is left running.
+func TestCommandsStopWithDashboard(t *testing.T) {
+	d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "look", Timeout: time.Hour}, "sh", "-c", "sleep 3600"))
 	_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 	done := make(chan tea.Msg, 1)
 	go func() { done <- cmd() }()
 	d.commands.End()
 	msg := <-done // a message, or nil if it had not started
-	if r, ok := msg.(ranMsg); ok && r.err == nil {
+	if r, ok := msg.(commandDoneMsg); ok && r.err == nil {
 		t.Error("the command ended before the dashboard")
 	}
 	if _, _, ok := d.commands.Begin(); ok {
@@ -281,12 +280,12 @@ func TestColumns(t *testing.T) {
 			t.Parallel()
 			var b strings.Builder
 			for _, size := range sizes {
-				c := config(t, tuitest.NewFeed(tuitest.Live()), path)
+				c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), path)
 				c.Columns = columns
 				m := New(c)
-				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(screen(t, m, size[0], size[1]), "\n"))
+				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(renderScreen(t, m, size[0], size[1]), "\n"))
 			}
-			golden(t, "things/columns-"+strings.ReplaceAll(path, "/", "-"), b.String())
+			assertGolden(t, "things/columns-"+strings.ReplaceAll(path, "/", "-"), b.String())
 		})
 	}
 	for list, titles := range map[string][]string{"checks": {"Says", "flaps"}, "instances": {"Says"}} {
@@ -319,15 +318,15 @@ func TestColumns(t *testing.T) {
 }
 
 func TestCommandsInLineMode(t *testing.T) {
-	c := config(t, tuitest.NewFeed(tuitest.Live()), "nodes")
-	c.Commands = []command.Command{own(t, command.Command{Name: "look", On: []string{"node"}, Confirm: true}, "echo", "it is {{.Node}}")}
+	c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), "nodes")
+	c.Commands = []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"node"}, Confirm: true}, "echo", "it is {{.Node}}")}
 	k, err := pages.Keys().WithCommands([]ui.Binding{{Action: ui.CommandAction("look"), Keys: []string{"X"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.Keys = k
 	var out bytes.Buffer
-	if err := Lines(t.Context(), c, Streams{In: strings.NewReader("do run:look 2\nno\ndo run:look 3\nyes\nquit\n"), Out: &out}); err != nil {
+	if err := RunLineMode(t.Context(), c, Streams{In: strings.NewReader("do run:look 2\nno\ndo run:look 3\nyes\nquit\n"), Out: &out}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"Nothing was done.", "Running: echo 'it is client-1'", "it is client-1", "look: exit code 0"} {

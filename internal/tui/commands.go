@@ -12,79 +12,78 @@ import (
 	proc "github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
-// commands are the configured commands that are running, and the output of the last one.
-type commands struct {
+// commandRunner tracks the running custom commands and the output of the last one.
+type commandRunner struct {
 	command.Group
-	output *visit // nil if there is none
-	// confirmed starts a command after its question was answered; run takes it from here.
+	lastOutput *pageVisit // nil if there is none
+	// confirmed starts a command that the operator has confirmed; applyEffect picks it up.
 	confirmed tea.Cmd
 }
 
-// ranMsg reports that a command has ended.
-type ranMsg struct {
+// commandDoneMsg reports that a command has exited.
+type commandDoneMsg struct {
 	*command.Prepared
-	at     *visit
-	output string
-	err    error
-	took   time.Duration
+	origin  *pageVisit
+	output  string
+	err     error
+	elapsed time.Duration
 }
 
-// maxErrors is the maximum size of the error output that is kept of a command that uses the
-// terminal.
-const maxErrors = 64 << 10
+// maxStderrBytes limits the stderr that is kept from a command that uses the terminal.
+const maxStderrBytes = 64 << 10
 
-// start returns a tea.Cmd that runs a configured command for the page at.
-func (c *commands) start(p *command.Prepared, at *visit, now func() time.Time) tea.Cmd {
-	began := now()
+// startCommand returns a tea.Cmd that runs a custom command on behalf of the page origin.
+func (c *commandRunner) startCommand(p *command.Prepared, origin *pageVisit, now func() time.Time) tea.Cmd {
+	startedAt := now()
 	if p.Terminal {
-		errs := proc.NewTailBuffer(maxErrors)
+		errs := proc.NewTailBuffer(maxStderrBytes)
 		return func() tea.Msg {
-			return editMsg{p.Program(), errs, func(err error) tea.Msg {
-				return ranMsg{p, at, errs.String(), err, now().Sub(began)}
+			return execMsg{p.Program(), errs, func(err error) tea.Msg {
+				return commandDoneMsg{p, origin, errs.String(), err, now().Sub(startedAt)}
 			}}
 		}
 	}
 	return func() tea.Msg {
-		ctx, end, ok := c.Begin()
+		ctx, done, ok := c.Begin()
 		if !ok {
 			return nil
 		}
-		defer end()
+		defer done()
 		output, err := p.Run(ctx)
-		return ranMsg{p, at, output, err, now().Sub(began)}
+		return commandDoneMsg{p, origin, output, err, now().Sub(startedAt)}
 	}
 }
 
-// prepare finds a configured command by name and fills in its template.
-func (m *Model) prepare(name string) (*command.Prepared, error) {
-	env := m.env()
-	at := command.Target{ReadOnly: env.ReadOnly, Values: env.Common(m.c.Session.Context), Environ: m.c.Session.environ(m.cluster.state.Connection.Address)}
+// prepareCommand looks up a custom command by name and expands its templates.
+func (m *Model) prepareCommand(name string) (*command.Prepared, error) {
+	env := m.pageEnv()
+	target := command.Target{ReadOnly: env.ReadOnly, Values: env.Common(m.c.Session.Context), Environ: m.c.Session.commandEnviron(m.cluster.state.Connection.Address)}
 	if p, ok := m.history.current.page.(page.Chooser); ok {
-		at.Object, at.Chosen = p.Object()
+		target.Object, target.Chosen = p.Object()
 	}
-	return command.Prepare(m.c.Commands, name, at)
+	return command.Prepare(m.c.Commands, name, target)
 }
 
-// runCommand runs a configured command, after its question if it has one.
+// runCommand runs a custom command, after confirmation if it requires one.
 func (m *Model) runCommand(name string) tea.Cmd {
-	p, err := m.prepare(name)
+	p, err := m.prepareCommand(name)
 	if err != nil {
 		text := err.Error()
-		m.notify(ui.Warning, strings.ToUpper(text[:1])+text[1:]+".")
+		m.setNotice(ui.Warning, strings.ToUpper(text[:1])+text[1:]+".")
 		return nil
 	}
 	start := func() tea.Cmd {
-		m.command = p.Line()
+		m.lastCommand = p.Line()
 		if !p.Terminal {
-			m.notify(ui.Info, "Running "+p.Name+"…")
+			m.setNotice(ui.Info, "Running "+p.Name+"…")
 		}
-		return m.commands.start(p, m.history.current, m.c.Now)
+		return m.commands.startCommand(p, m.history.current, m.c.Now)
 	}
-	q := p.Question(m.cluster.name(), m.c.Session.Require)
+	q := p.Question(m.cluster.displayName(), m.c.Session.ConfirmText)
 	if q == nil {
 		return start()
 	}
-	return m.run(page.Effect{Ask: q, Then: func(a ui.Answer) page.Effect {
+	return m.applyEffect(page.Effect{Ask: q, Then: func(a ui.Answer) page.Effect {
 		if !a.OK {
 			return page.Effect{Message: "Nothing was done.", Level: ui.Info}
 		}
@@ -92,27 +91,27 @@ func (m *Model) runCommand(name string) tea.Cmd {
 	}})
 }
 
-// ran shows the result and the output of a command.
-func (m *Model) ran(msg ranMsg) {
+// handleCommandDone shows a command's result and output.
+func (m *Model) handleCommandDone(msg commandDoneMsg) {
 	m.notice = "" // removes "Running …"
 	level, verb := ui.Passing, " is done: "
 	if msg.err != nil {
 		level, verb = ui.Critical, " failed: "
 	}
-	ended := command.Ended(msg.err, msg.took)
-	text := msg.Name + verb + ended
+	exitStatus := command.Ended(msg.err, msg.elapsed)
+	text := msg.Name + verb + exitStatus
 	if msg.Terminal && (msg.err == nil || strings.TrimSpace(msg.output) == "") {
-		m.notify(level, text)
+		m.setNotice(level, text)
 		return
 	}
-	body := "$ " + msg.Line() + "\n" + ended + "\n\n" + msg.output
-	m.commands.output = &visit{page: page.NewOutput(msg.Name, body), from: msg.at}
-	if m.history.current != msg.at || m.busy() {
-		m.notify(level, text+"; :output shows its output")
+	body := "$ " + msg.Line() + "\n" + exitStatus + "\n\n" + msg.output
+	m.commands.lastOutput = &pageVisit{page: page.NewOutput(msg.Name, body), parent: msg.origin}
+	if m.history.current != msg.origin || m.isInputCaptured() {
+		m.setNotice(level, text+"; :output shows its output")
 		return
 	}
-	m.visit(m.commands.output)
+	m.showVisit(m.commands.lastOutput)
 	if msg.err != nil {
-		m.notify(level, text)
+		m.setNotice(level, text)
 	}
 }

@@ -25,15 +25,14 @@ const (
 	enhancedContrast = 7
 )
 
-// palette contains the colours of a terminal: text and background, and the first 16 colours if the
-// dashboard uses them.
+// palette contains a terminal's colors: text and background, and the first 16 colors if the dashboard uses them.
 type palette struct {
 	name             string
 	text, background string
-	colours          []string
+	colors           []string
 }
 
-// The default palettes of terminals that may support only 16 colours.
+// The default palettes of terminals that may support only 16 colors.
 var (
 	xterm = []string{"000000", "cd0000", "00cd00", "cdcd00", "0000ee", "cd00cd", "00cdcd", "e5e5e5",
 		"7f7f7f", "ff0000", "00ff00", "ffff00", "5c5cff", "ff00ff", "00ffff", "ffffff"}
@@ -45,8 +44,8 @@ var (
 		"555753", "ef2929", "8ae234", "fce94f", "729fcf", "ad7fa8", "34e2e2", "eeeeec"}
 )
 
-// palettes returns the terminals on which a theme must be readable.
-func palettes(l ui.Looks) []palette {
+// palettesFor returns the terminals on which a theme must be readable.
+func palettesFor(l ui.Looks) []palette {
 	switch {
 	case l.Depth == ui.Sixteen && l.Light:
 		return []palette{{"xterm", "000000", "ffffff", xterm}, {"VGA", "000000", "ffffff", vga}, {"Windows", "0c0c0c", "ffffff", campbell}, {"Tango", "000000", "ffffff", tango}}
@@ -59,12 +58,12 @@ func palettes(l ui.Looks) []palette {
 		{name: "Nord", text: "d8dee9", background: "2e3440"}, {name: "Solarized dark", text: "93a1a1", background: "002b36"}}
 }
 
-// linear is a colour as linear RGB, from 0 to 1.
-type linear [3]float64
+// linearColor is a color as linear RGB, from 0 to 1.
+type linearColor [3]float64
 
-func linearRGB(c color.Color) linear {
+func linearRGB(c color.Color) linearColor {
 	r, g, b, _ := c.RGBA()
-	var out linear
+	var out linearColor
 	for i, v := range []uint32{r, g, b} {
 		x := float64(v) / 0xffff
 		if out[i] = x / 12.92; x > 0.04045 {
@@ -74,7 +73,7 @@ func linearRGB(c color.Color) linear {
 	return out
 }
 
-func hexRGB(hex string) linear {
+func hexRGB(hex string) linearColor {
 	var c color.RGBA
 	if _, err := fmt.Sscanf(hex, "%02x%02x%02x", &c.R, &c.G, &c.B); err != nil {
 		panic(err)
@@ -83,43 +82,43 @@ func hexRGB(hex string) linear {
 	return linearRGB(c)
 }
 
-func (c linear) luminance() float64 { return 0.2126*c[0] + 0.7152*c[1] + 0.0722*c[2] }
+func (c linearColor) luminance() float64 { return 0.2126*c[0] + 0.7152*c[1] + 0.0722*c[2] }
 
-// contrast is the contrast ratio of WCAG.
-func contrast(a, b linear) float64 {
+// contrastRatio returns the WCAG contrast ratio.
+func contrastRatio(a, b linearColor) float64 {
 	x, y := a.luminance(), b.luminance()
 	return (max(x, y) + 0.05) / (min(x, y) + 0.05)
 }
 
-// resolve returns the colour that the terminal shows for c; none is its default.
-func (p *palette) resolve(c color.Color, none string) linear {
+// resolveColor returns the color that the terminal shows for c, or defaultHex if c is nil.
+func (p *palette) resolveColor(c color.Color, defaultHex string) linearColor {
 	switch c := c.(type) {
 	case nil:
-		return hexRGB(none)
+		return hexRGB(defaultHex)
 	case ansi.BasicColor:
-		return hexRGB(p.colours[c])
+		return hexRGB(p.colors[c])
 	case ansi.IndexedColor:
-		if int(c) < len(p.colours) {
-			return hexRGB(p.colours[c])
+		if int(c) < len(p.colors) {
+			return hexRGB(p.colors[c])
 		}
 	}
 	return linearRGB(c)
 }
 
-// shown returns the colours of the text and the background of a cell.
-func (p *palette) shown(s *uv.Style) (text, background linear) {
-	text, background = p.resolve(s.Fg, p.text), p.resolve(s.Bg, p.background)
+// cellColors returns a cell's text and background colors.
+func (p *palette) cellColors(s *uv.Style) (text, background linearColor) {
+	text, background = p.resolveColor(s.Fg, p.text), p.resolveColor(s.Bg, p.background)
 	if s.Attrs&uv.AttrReverse != 0 {
 		return background, text
 	}
 	return text, background
 }
 
-// painted are the styles of the characters on screens, with one place for each.
-type painted map[uv.Style]string
+// styleLocations maps each style seen on a screen to one location where it is used.
+type styleLocations map[uv.Style]string
 
 // add adds the styles of a screen.
-func (p painted) add(name, screen string) {
+func (p styleLocations) add(name, screen string) {
 	for y, line := range uv.NewStyledString(screen).Lines(ansi.GraphemeWidth) {
 		for _, c := range line {
 			if strings.TrimSpace(c.Content) != "" && p[c.Style] == "" {
@@ -129,17 +128,17 @@ func (p painted) add(name, screen string) {
 	}
 }
 
-// themes are all themes, on dark and light backgrounds, with all numbers of colours.
-func themes() map[string]ui.Looks {
+// allThemes returns every theme on dark and light backgrounds at every color depth.
+func allThemes() map[string]ui.Looks {
 	all := map[string]ui.Looks{}
 	for _, name := range ui.Themes() {
 		for _, light := range []bool{false, true} {
-			for depth, colours := range map[ui.Depth]string{ui.Sixteen: "16", ui.Indexed: "256", ui.True: "24 bits"} {
+			for depth, colors := range map[ui.Depth]string{ui.Sixteen: "16", ui.Indexed: "256", ui.True: "24 bits"} {
 				background := "dark"
 				if light {
 					background = "light"
 				}
-				all[name+", "+background+", "+colours] = ui.Looks{Name: name, Light: light, Depth: depth}
+				all[name+", "+background+", "+colors] = ui.Looks{Name: name, Light: light, Depth: depth}
 			}
 		}
 	}
@@ -148,10 +147,10 @@ func themes() map[string]ui.Looks {
 
 // TestContrast draws all pages in all themes and computes the contrast of each character.
 func TestContrast(t *testing.T) {
-	for name, looks := range themes() {
+	for name, looks := range allThemes() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			seen, all := painted{}, strings.Builder{}
+			seen, all := styleLocations{}, strings.Builder{}
 			add := func(name string, m *Model) {
 				content := m.View().Content
 				seen.add(name, content)
@@ -170,7 +169,7 @@ func TestContrast(t *testing.T) {
 			}
 			for _, accent := range contextfile.Colors() {
 				d := start(tuitest.ReadOnly(), "services", accent)
-				d.c.Session.Require = "prod"
+				d.c.Session.ConfirmText = "prod"
 				add("context "+accent, d.Model)
 			}
 			for _, c := range []struct {
@@ -187,14 +186,14 @@ func TestContrast(t *testing.T) {
 				}
 				add(c.path+" after "+strings.Join(c.keys, " "), d.Model)
 			}
-			everyStyle(t, ui.NewTheme(looks), all.String())
-			readable(t, looks, seen)
+			assertAllStylesUsed(t, ui.NewTheme(looks), all.String())
+			assertReadable(t, looks, seen)
 		})
 	}
 }
 
-// everyStyle fails if a style of the theme is on no screen.
-func everyStyle(t *testing.T, th *ui.Theme, screens string) {
+// assertAllStylesUsed fails if a style of the theme appears on no screen.
+func assertAllStylesUsed(t *testing.T, th *ui.Theme, screens string) {
 	t.Helper()
 	for f, v := range reflect.ValueOf(*th).Fields() {
 		if !f.IsExported() {
@@ -206,23 +205,23 @@ func everyStyle(t *testing.T, th *ui.Theme, screens string) {
 	}
 }
 
-// readable fails if the contrast of a style is too low.
-func readable(t *testing.T, looks ui.Looks, seen painted) {
+// assertReadable fails if the contrast of a style is too low.
+func assertReadable(t *testing.T, looks ui.Looks, seen styleLocations) {
 	t.Helper()
 	if len(seen) < 8 {
 		t.Errorf("the screens have %d styles, want more", len(seen))
 	}
-	for _, p := range palettes(looks) {
+	for _, p := range palettesFor(looks) {
 		want := minContrast
 		if looks.Name == "high-contrast" && looks.Depth == ui.True && (p.name == "black" || p.name == "white") {
 			want = enhancedContrast
 		}
 		for style, where := range seen {
 			if style.Fg == nil && style.Bg == nil {
-				continue // the terminal's own text and background
+				continue // the terminal's default colors
 			}
-			text, background := p.shown(&style)
-			if got := contrast(text, background); got < want {
+			text, background := p.cellColors(&style)
+			if got := contrastRatio(text, background); got < want {
 				t.Errorf("%s: contrast of %q = %.1f, want %.1f; %s", p.name, style.String(), got, want, where)
 			}
 		}
@@ -232,7 +231,7 @@ func readable(t *testing.T, looks ui.Looks, seen painted) {
 // TestSelectedRowIsOneBar checks that the selected row has one background, from its first to its
 // last cell, and no other row has one.
 func TestSelectedRowIsOneBar(t *testing.T) {
-	for name, looks := range themes() {
+	for name, looks := range allThemes() {
 		if looks.Name == "high-contrast" {
 			continue // the worst states have a background of their own in other rows
 		}
@@ -259,27 +258,27 @@ func TestSelectedRowIsOneBar(t *testing.T) {
 	}
 }
 
-// colourVision are matrices that simulate how people with complete colour vision deficiencies see
-// linear RGB. Source: Machado, Oliveira, Fernandes: A physiologically-based model for simulation of
-// color vision deficiency, 2009, severity 1.0.
-var colourVision = map[string][3]linear{
+// colorVision contains matrices that simulate how people with complete color vision deficiencies see linear RGB.
+// Source: Machado, Oliveira, Fernandes: A physiologically-based model for simulation of color vision deficiency, 2009,
+// severity 1.0.
+var colorVision = map[string][3]linearColor{
 	"normal":       {{1, 0, 0}, {0, 1, 0}, {0, 0, 1}},
 	"protanopia":   {{0.152286, 1.052583, -0.204868}, {0.114503, 0.786281, 0.099216}, {-0.003882, -0.048116, 1.051998}},
 	"deuteranopia": {{0.367322, 0.860646, -0.227968}, {0.280085, 0.672501, 0.047413}, {-0.011820, 0.042940, 0.968881}},
 	"tritanopia":   {{1.255528, -0.076749, -0.178779}, {-0.078411, 0.930809, 0.147602}, {0.004733, 0.691367, 0.303900}},
 }
 
-func simulate(m [3]linear, c linear) linear {
-	var out linear
+func simulateVision(m [3]linearColor, c linearColor) linearColor {
+	var out linearColor
 	for i, row := range m {
 		out[i] = min(1, max(0, row[0]*c[0]+row[1]*c[1]+row[2]*c[2]))
 	}
 	return out
 }
 
-// difference76 is the distance of two colours in CIELAB. About 2 can be noticed side by side.
-func difference76(a, b linear) float64 {
-	lab := func(c linear) [3]float64 {
+// deltaE76 returns the CIELAB distance between two colors. About 2 is noticeable side by side.
+func deltaE76(a, b linearColor) float64 {
+	lab := func(c linearColor) [3]float64 {
 		f := func(t float64) float64 {
 			if t > 0.008856 {
 				return math.Cbrt(t)
@@ -293,27 +292,26 @@ func difference76(a, b linear) float64 {
 	return math.Sqrt((p[0]-q[0])*(p[0]-q[0]) + (p[1]-q[1])*(p[1]-q[1]) + (p[2]-q[2])*(p[2]-q[2]))
 }
 
-// TestColourBlindTheme checks that people with any kind of colour vision can distinguish the colours
-// of the states in this theme. That they have different symbols is tested in package ui. Sixteen
-// colours are not enough for maintenance, too.
-func TestColourBlindTheme(t *testing.T) {
+// TestColorBlindTheme checks that people with any kind of color vision can distinguish this theme's status colors.
+// Package ui tests that their symbols differ. Sixteen colors are too few to include maintenance.
+func TestColorBlindTheme(t *testing.T) {
 	const enough = 20
 	levels := map[ui.Level]string{ui.Passing: "passing", ui.Warning: "warning", ui.Critical: "critical", ui.Maintenance: "maintenance"}
-	for name, looks := range themes() {
+	for name, looks := range allThemes() {
 		if looks.Name != "colour-blind" {
 			continue
 		}
 		th := ui.NewTheme(looks)
-		for _, p := range palettes(looks) {
-			for vision, matrix := range colourVision {
+		for _, p := range palettesFor(looks) {
+			for vision, matrix := range colorVision {
 				for a, first := range levels {
 					for b, second := range levels {
 						if a >= b || looks.Depth == ui.Sixteen && (a == ui.Maintenance || b == ui.Maintenance) {
 							continue
 						}
-						text1, under1 := p.shown(styleOf(th.Level(a)))
-						text2, under2 := p.shown(styleOf(th.Level(b)))
-						got := max(difference76(simulate(matrix, text1), simulate(matrix, text2)), difference76(simulate(matrix, under1), simulate(matrix, under2)))
+						text1, under1 := p.cellColors(styleOf(th.Level(a)))
+						text2, under2 := p.cellColors(styleOf(th.Level(b)))
+						got := max(deltaE76(simulateVision(matrix, text1), simulateVision(matrix, text2)), deltaE76(simulateVision(matrix, under1), simulateVision(matrix, under2)))
 						if got < enough {
 							t.Errorf("%s on %s: difference of %s and %s with %s = %.0f, want %d", name, p.name, first, second, vision, got, enough)
 						}

@@ -11,47 +11,47 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-func TestDetailsOfTheSelectedRow(t *testing.T) {
+func TestSelectedRowDetails(t *testing.T) {
 	s := tuitest.Live()
 	c := s.Service.Rows[2].Checks[0]
 	c.Output += strings.Repeat("a line of a long output\n", 20) + "its last line"
 	d := newDriver(t, s, "services/web/client-2/web-3")
 	d.Update(tea.WindowSizeMsg{Width: 80, Height: 30})
-	d.shows("503 database is gone, critical for 2 min", "not in DNS; 2 of 3 instances of web are", "more lines: v enlarges this part")
-	if strings.Contains(d.screen(), "its last line") {
+	d.assertShows("503 database is gone, critical for 2 min", "not in DNS; 2 of 3 instances of web are", "more lines: v enlarges this part")
+	if strings.Contains(d.screenText(), "its last line") {
 		t.Error("the last line of the output fits into the small pane")
 	}
 	d.Update(tea.MouseClickMsg{X: 5, Y: 20, Button: tea.MouseLeft})
 	d.press("v")
-	d.shows("▸ ✗ critical  web answers", "more lines")
+	d.assertShows("▸ ✗ critical  web answers", "more lines")
 	d.Update(tea.WindowSizeMsg{Width: 80, Height: 45})
-	d.shows("its last line")
+	d.assertShows("its last line")
 	d.press("v")
-	if d.shows("v shows them again"); strings.Contains(d.screen(), "database is gone, critical for") {
-		t.Errorf("the details are not hidden:\n%s", d.screen())
+	if d.assertShows("v shows them again"); strings.Contains(d.screenText(), "database is gone, critical for") {
+		t.Errorf("the details are not hidden:\n%s", d.screenText())
 	}
 	d.press("v")
 	d.press("down")
-	d.shows("Agent not live or unreachable, critical for 2 min")
+	d.assertShows("Agent not live or unreachable, critical for 2 min")
 }
 
 func TestNewFailureIsVisible(t *testing.T) {
 	s := tuitest.Many(500)
 	d := newDriver(t, s, "services")
-	d.shows("▸ service-00000")
+	d.assertShows("▸ service-00000")
 	d.press("down")
 	now := tuitest.Many(500)
 	now.Services.Version = 2
 	r := now.Services.Rows[333]
 	r.Passing, r.Critical = 0, 3
-	d.set(now)
-	lines := strings.Split(d.screen(), "\n")
+	d.setState(now)
+	lines := strings.Split(d.screenText(), "\n")
 	if !strings.HasPrefix(lines[3], "  service-00333  ✗ critical  none of 3") || !strings.HasPrefix(lines[5], "▸ service-00100") {
-		t.Errorf("the service without a healthy instance is not the first row, or the selection has moved:\n%s", d.screen())
+		t.Errorf("the service without a healthy instance is not the first row, or the selection has moved:\n%s", d.screenText())
 	}
 }
 
-func TestMaintenanceOfANodeNamesTheLostServices(t *testing.T) {
+func TestNodeMaintenanceListsAffectedServices(t *testing.T) {
 	s := tuitest.Live()
 	cache := s.Services.Rows[1]
 	cache.Instances, cache.Passing = 1, 0
@@ -63,10 +63,10 @@ func TestMaintenanceOfANodeNamesTheLostServices(t *testing.T) {
 	d.press("M") // server-3 is in maintenance
 	d.press("down")
 	d.press("M")
-	d.shows("Maintenance of node client-1", "No healthy instance would be left of cache.")
-	d.write("new disk")
+	d.assertShows("Maintenance of node client-1", "No healthy instance would be left of cache.")
+	d.typeText("new disk")
 	d.press("enter")
-	d.shows("Start maintenance?", "no healthy instance is left of cache", "ctl drain -reason='new disk' client-1")
+	d.assertShows("Start maintenance?", "no healthy instance is left of cache", "ctl drain -reason='new disk' client-1")
 	d.press("y")
 	want := []source.Action{source.MaintainNode{Node: "server-3"},
 		source.MaintainNode{Node: "client-1", Enable: true, Reason: "new disk"}}
@@ -75,5 +75,5 @@ func TestMaintenanceOfANodeNamesTheLostServices(t *testing.T) {
 	}
 	d.press("home")
 	d.press("M")
-	d.shows("The services on client-2 are still being read; press M again.")
+	d.assertShows("The services on client-2 are still being read; press M again.")
 }

@@ -32,35 +32,35 @@ func TestSearchEverywhere(t *testing.T) {
 				return []source.Key{{Key: "a"}, {Key: "deep/down/secret"}}, nil
 			}
 			d.press("ctrl+p")
-			d.shows("Search everywhere", "page  ", "overview")
-			d.write(c.text)
-			d.shows(c.lists...)
+			d.assertShows("Search everywhere", "page  ", "overview")
+			d.typeText(c.text)
+			d.assertShows(c.lists...)
 			d.press("enter")
-			d.shows(c.opens)
+			d.assertShows(c.opens)
 		})
 	}
 }
 
-// TestSearchIgnoresLateAnswers checks that the result for an earlier text is dropped, and that
-// nothing is asked again while a complete result is narrowed.
-func TestSearchIgnoresLateAnswers(t *testing.T) {
+// TestSearchIgnoresLateResponses checks that the response to a superseded query is dropped, and that narrowing a
+// complete result sends no new request.
+func TestSearchIgnoresLateResponses(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "overview")
-	asked := 0
+	requests := 0
 	d.feed.OnKeys = func(source.Range) ([]source.Key, error) {
-		asked++
+		requests++
 		return []source.Key{{Key: "zebra"}, {Key: "zeal"}}, nil
 	}
 	d.press("ctrl+p")
 	_, late := d.Update(tea.PasteMsg{Content: "ze"})
 	_, current := d.Update(tea.PasteMsg{Content: "b"})
-	d.do(late)
-	d.shows("searching keys…")
-	d.do(current)
-	d.shows("zebra")
-	d.write("ra")
-	d.shows("zebra")
-	if asked != 1 {
-		t.Errorf("the servers were asked %d times, want once", asked)
+	d.runCmd(late)
+	d.assertShows("searching keys…")
+	d.runCmd(current)
+	d.assertShows("zebra")
+	d.typeText("ra")
+	d.assertShows("zebra")
+	if requests != 1 {
+		t.Errorf("the servers were asked %d times, want once", requests)
 	}
 	d.press("esc")
 	if d.search.Interest() != 0 {
@@ -75,70 +75,69 @@ func TestSearchWithoutKeys(t *testing.T) {
 		return nil, errors.New("cannot read keys: there is no connection to an agent")
 	}
 	d.press("ctrl+p")
-	d.write("web")
-	d.shows("service  ✗ web", "incomplete: cannot read keys: there is no connection to an agent")
+	d.typeText("web")
+	d.assertShows("service  ✗ web", "incomplete: cannot read keys: there is no connection to an agent")
 }
 
-func TestSearchFollowsChanges(t *testing.T) {
+func TestSearchReflectsStateChanges(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "overview")
 	d.press("ctrl+p")
-	d.write("new-")
+	d.typeText("new-")
 	s := tuitest.Live()
 	s.Services.Version++
 	s.Services.Rows = append(slices.Clone(s.Services.Rows), &source.Service{Name: "new-service"})
-	d.set(s)
-	d.shows("new-service")
+	d.setState(s)
+	d.assertShows("new-service")
 	if d.feed.Wanted().Sections&source.SectionServices == 0 {
 		t.Error("the search has no interest in services")
 	}
 }
 
-func TestHelpFindsAndDoes(t *testing.T) {
+func TestHelpFiltersAndRunsActions(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services")
 	d.press("?")
-	if s := d.screen(); strings.Index(s, "show only problems") > strings.Index(s, "reverse the order") {
+	if s := d.screenText(); strings.Index(s, "show only problems") > strings.Index(s, "reverse the order") {
 		t.Errorf("the keys of the page are not first:\n%s", s)
 	}
-	d.write("ma")
-	if s := d.screen(); strings.Index(s, "maintenance mode") > strings.Index(s, "command line") {
+	d.typeText("ma")
+	if s := d.screenText(); strings.Index(s, "maintenance mode") > strings.Index(s, "command line") {
 		t.Errorf("a word that begins with the text is not before one that contains it:\n%s", s)
 	}
 	d.press("ctrl+u")
-	d.write("only prob")
+	d.typeText("only prob")
 	d.press("enter")
-	if s := d.screen(); strings.Contains(s, "consul ") || !strings.Contains(s, "web") {
+	if s := d.screenText(); strings.Contains(s, "consul ") || !strings.Contains(s, "web") {
 		t.Errorf("enter did not show only problems:\n%s", s)
 	}
 	for _, key := range []string{"?", "esc"} {
 		d.press("?")
 		d.press(key)
-		if d.question.open() {
+		if d.modal.isOpen() {
 			t.Errorf("%s does not close the help", key)
 		}
 	}
 }
 
-// TestDNSPageLeavesDigits checks that the page of DNS does not take the keys of other pages.
-func TestDNSPageLeavesDigits(t *testing.T) {
+// TestDNSPageDoesNotCaptureDigits checks that the DNS page does not capture the shortcuts of other pages.
+func TestDNSPageDoesNotCaptureDigits(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "overview")
 	d.press("8")
-	d.shows("press enter and type a name")
+	d.assertShows("press enter and type a name")
 	d.press("3")
-	d.shows("consul", "api")
+	d.assertShows("consul", "api")
 	d.press("8")
 	d.press("enter")
-	d.write("8.web")
-	d.shows("> 8.web")
+	d.typeText("8.web")
+	d.assertShows("> 8.web")
 }
 
-// BenchmarkSearchEverywhere measures a key in the search, until the screen is drawn, with 50,000
-// services.
+// BenchmarkSearchEverywhere measures the time from a keystroke in the search to the drawn screen, with 50,000 services.
 func BenchmarkSearchEverywhere(b *testing.B) {
-	m := New(config(b, tuitest.NewFeed(tuitest.Many(50_000)), "services"))
+	m := New(newTestConfig(b, tuitest.NewFeed(tuitest.Many(50_000)), "services"))
 	m.width, m.height = 200, 60
-	m.do(ui.Search)
+	m.doAction(ui.Search)
 	for b.Loop() {
-		m.question.key("ctrl+u", "")
+		m.modal.handleKey("ctrl+u", "")
 		m.Update(tea.PasteMsg{Content: "service-04"})
 		m.View()
 	}

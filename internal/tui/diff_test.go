@@ -19,28 +19,28 @@ func TestCompareKeys(t *testing.T) {
 		return []source.Key{k("app/a", "1"), k("app/key", "\xff"), k("app/url", "host: db2\nport: 5432\n")}, nil
 	}
 	d.press("=")
-	d.retype("app/")
-	d.shows("Enter another name")
-	d.retype("@nowhere")
-	d.shows("There is no context nowhere.")
-	d.retype("old/")
-	d.shows("3 of 4 keys differ: - is app/, + is old/", "app/url", "  -host: db2", "  +host: db1", "   port: 5432",
+	d.replaceInput("app/")
+	d.assertShows("Enter another name")
+	d.replaceInput("@nowhere")
+	d.assertShows("There is no context nowhere.")
+	d.replaceInput("old/")
+	d.assertShows("3 of 4 keys differ: - is app/, + is old/", "app/url", "  -host: db2", "  +host: db1", "   port: 5432",
 		"only in app/: app/key", "1 and 0 bytes that are not text", "only in old/: old/z", "  +gone")
 	d.press("C")
-	d.shows("ctl kv diff -values app/ old/")
+	d.assertShows("ctl kv diff -values app/ old/")
 	d.press("esc")
 
-	var asked source.Range
+	var requested source.Range
 	d.c.ReadKeys = func(_ context.Context, r source.Range) ([]source.Key, error) {
-		asked = r
+		requested = r
 		return []source.Key{k("app/a", "1"), k("app/key", "\xff"), k("app/url", "host: db2\nport: 5433\n")}, nil
 	}
 	d.press("=")
-	d.retype("@test")
-	d.shows("1 of 3 keys differ: - is app/, + is @test app/", "  -port: 5432", "  +port: 5433")
-	if asked.Context != "test" || asked.Key != "app/" || !asked.Below {
-		t.Errorf("read %+v", asked)
+	d.replaceInput("@test")
+	d.assertShows("1 of 3 keys differ: - is app/, + is @test app/", "  -port: 5432", "  +port: 5433")
+	if requested.Context != "test" || requested.Key != "app/" || !requested.Below {
+		t.Errorf("read %+v", requested)
 	}
 	d.press("C")
-	d.shows("ctl kv diff -values -against-context=test app/ app/")
+	d.assertShows("ctl kv diff -values -against-context=test app/ app/")
 }

@@ -103,10 +103,10 @@ func (d *display) options(ctx context.Context) []tea.ProgramOption {
 
 // filtered applies Filter to the model in a program.
 func filtered(m tea.Model, msg tea.Msg) tea.Msg {
-	if p, ok := m.(*program); ok {
+	if p, ok := m.(*terminalModel); ok {
 		m = p.m
 	}
-	return Filter(m, msg)
+	return FilterMouseEvents(m, msg)
 }
 
 // input opens the source of keys: that of t, or the controlling terminal.

@@ -1,10 +1,9 @@
-// Package tui is the dashboard in the terminal. A model shows pages, processes keys and the mouse,
-// and executes the effects that pages request.
+// Package tui implements the terminal dashboard. A model shows pages, handles keyboard and mouse input, and executes
+// the effects that pages request.
 //
-// Package source defines the data, packages page and pages the pages, package layout the header and
-// footer around them, package ui the widgets. Rules: there is one model and one loop; Update
-// performs no input or output, which commands do; there is at most one pending message about
-// changed data, so that a terminal that does not read causes no backlog; a frame is only drawn if
-// its content has changed; a lost connection is displayed and never ends the dashboard; the
-// terminal is always restored.
+// Package source defines the data, packages page and pages the pages, package layout the header and footer around them,
+// and package ui the widgets. Invariants: there is one model and one event loop; Update performs no I/O, only commands
+// do; at most one state change message is pending, so a stalled terminal causes no backlog; a frame is drawn only if
+// its content has changed; a lost connection is displayed and never makes the dashboard exit; the terminal is always
+// restored.
 package tui

@@ -12,15 +12,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-// driver runs a model without a terminal. Each command ends before the next key is pressed.
+// driver runs a model without a terminal. Each command completes before the next key is pressed.
 type driver struct {
 	*Model
-	t    *testing.T
-	feed *tuitest.Feed
-	copy string // last text copied to the clipboard
-	quit bool
-	// edits is the last value opened in the editor.
-	edits *page.Edit
+	t      *testing.T
+	feed   *tuitest.Feed
+	copied string // last text copied to the clipboard
+	quit   bool
+	// lastEdit is the last value opened in the editor.
+	lastEdit *page.Edit
 }
 
 func newDriver(t *testing.T, s *source.State, path string) *driver {
@@ -30,20 +30,19 @@ func newDriver(t *testing.T, s *source.State, path string) *driver {
 		return source.Answer{Question: q, Server: "127.0.0.1:8600", Took: 300 * time.Microsecond, Code: "NOERROR", Size: 120,
 			Answers: []source.Record{{Name: q.Name + ".", Type: "A", Data: "10.0.0.7", Instance: "client-1/web-1"}, {Name: q.Name + ".", Type: "A", Data: "10.0.0.8", Instance: "server-1/web-2"}}}, nil
 	}
-	d := &driver{Model: New(config(t, feed, path)), t: t, feed: feed}
+	d := &driver{Model: New(newTestConfig(t, feed, path)), t: t, feed: feed}
 	d.Update(tea.WindowSizeMsg{Width: 120, Height: 40})
-	d.do(d.begin())
+	d.runCmd(d.runInitialEffect())
 	return d
 }
 
-// set changes the state of the cluster.
-func (d *driver) set(s *source.State) {
+func (d *driver) setState(s *source.State) {
 	d.feed.Set(s)
-	d.Update(changedMsg{d.cluster.ended})
+	d.Update(stateChangedMsg{d.cluster.closed})
 }
 
-// do runs a command and those that follow it.
-func (d *driver) do(cmd tea.Cmd) {
+// runCmd runs a command and the commands that result from it.
+func (d *driver) runCmd(cmd tea.Cmd) {
 	if cmd == nil {
 		return
 	}
@@ -51,40 +50,40 @@ func (d *driver) do(cmd tea.Cmd) {
 	go func() { done <- cmd() }()
 	select {
 	case msg := <-done:
-		d.take(msg)
+		d.deliverMsg(msg)
 	case <-time.After(30 * time.Second):
 		d.t.Error("a command is still running")
 	}
 }
 
-func (d *driver) take(msg tea.Msg) {
+func (d *driver) deliverMsg(msg tea.Msg) {
 	switch msg := msg.(type) {
 	case nil:
 	case tea.BatchMsg:
 		for _, c := range msg {
-			d.do(c)
+			d.runCmd(c)
 		}
-	case draftMsg:
+	case draftWrittenMsg:
 		if msg.err != nil {
 			d.t.Error(msg.err)
 		}
-		d.edits = msg.edit
+		d.lastEdit = msg.edit
 	case tea.QuitMsg:
 		d.quit = true
-	case changedMsg:
+	case stateChangedMsg:
 		d.Update(msg) // without waiting for the next change, which the driver triggers
-	case surveyedMsg:
+	case surveyResultMsg:
 		d.Update(msg) // without repeating the survey
 	default:
 		if text, ok := msg.(copyMsg); ok {
-			d.copy = string(text)
+			d.copied = string(text)
 		}
 		_, cmd := d.Update(msg)
-		d.do(cmd)
+		d.runCmd(cmd)
 	}
 }
 
-var named = map[string]tea.Key{
+var namedKeys = map[string]tea.Key{
 	"enter": {Code: tea.KeyEnter}, "esc": {Code: tea.KeyEscape}, "space": {Code: tea.KeySpace, Text: " "}, "tab": {Code: tea.KeyTab},
 	"up": {Code: tea.KeyUp}, "down": {Code: tea.KeyDown}, "left": {Code: tea.KeyLeft}, "right": {Code: tea.KeyRight},
 	"end": {Code: tea.KeyEnd}, "home": {Code: tea.KeyHome}, "backspace": {Code: tea.KeyBackspace},
@@ -93,7 +92,7 @@ var named = map[string]tea.Key{
 // press presses a key, given by its name.
 func (d *driver) press(name string) {
 	d.t.Helper()
-	k, ok := named[name]
+	k, ok := namedKeys[name]
 	switch {
 	case ok:
 	case strings.HasPrefix(name, "ctrl+"):
@@ -104,25 +103,23 @@ func (d *driver) press(name string) {
 		d.t.Fatalf("no key is called %q", name)
 	}
 	_, cmd := d.Update(tea.KeyPressMsg(k))
-	d.do(cmd)
+	d.runCmd(cmd)
 }
 
-// write types a text.
-func (d *driver) write(text string) {
+func (d *driver) typeText(text string) {
 	for _, r := range text {
 		d.press(string(r))
 	}
 }
 
-// screen returns the content of the screen.
-func (d *driver) screen() string {
-	return strings.Join(Plain(strings.Split(d.View().Content, "\n")), "\n")
+func (d *driver) screenText() string {
+	return strings.Join(StripStyles(strings.Split(d.View().Content, "\n")), "\n")
 }
 
-// shows fails unless all texts are on the screen.
-func (d *driver) shows(texts ...string) {
+// assertShows fails unless all texts are on the screen.
+func (d *driver) assertShows(texts ...string) {
 	d.t.Helper()
-	s := d.screen()
+	s := d.screenText()
 	for _, want := range texts {
 		if !strings.Contains(s, want) {
 			d.t.Errorf("%q is not on the screen:\n%s", want, s)

@@ -19,25 +19,25 @@ import (
 // editor edits values in steps: it writes a draft, runs the configured editor, and reads the file
 // again. The text is always on disk, so it is not lost if a step fails.
 type editor struct {
-	program string // its command line
-	drafts  string // directory of the drafts
-	// unsaved is the draft that is being written to the cluster, or "".
-	unsaved string
+	command  string // command line
+	draftDir string
+	// unsavedDraft is the draft that is being written to the cluster, or "".
+	unsavedDraft string
 }
 
-// The messages after each step.
+// Messages that report the completion of each step.
 type (
-	draftMsg struct {
+	draftWrittenMsg struct {
 		edit *page.Edit
 		file string
 		err  error
 	}
-	editedMsg struct {
+	editorExitedMsg struct {
 		edit *page.Edit
 		file string
 		err  error
 	}
-	textMsg struct {
+	draftReadMsg struct {
 		edit *page.Edit
 		file string
 		text []byte
@@ -45,12 +45,12 @@ type (
 	}
 )
 
-// begin starts editing a value.
-func (e *editor) begin(v *page.Edit) tea.Cmd {
-	dir := e.drafts
+// startEdit starts editing a value by writing its draft.
+func (e *editor) startEdit(v *page.Edit) tea.Cmd {
+	dir := e.draftDir
 	return func() tea.Msg {
 		file, err := writeDraft(dir, v)
-		return draftMsg{v, file, err}
+		return draftWrittenMsg{v, file, err}
 	}
 }
 
@@ -85,72 +85,72 @@ func writeDraft(dir string, e *page.Edit) (string, error) {
 	return f.Name(), nil
 }
 
-// next executes the step after msg.
-func (e *editor) next(msg tea.Msg) (page.Effect, tea.Cmd) {
+// handleStep runs the step that comes after msg.
+func (e *editor) handleStep(msg tea.Msg) (page.Effect, tea.Cmd) {
 	switch msg := msg.(type) {
-	case draftMsg:
+	case draftWrittenMsg:
 		if msg.err != nil {
 			return page.Effect{Message: msg.err.Error(), Level: ui.Critical}, nil
 		}
-		cmd := editing(e.program, msg.file)
+		cmd := editorCommand(e.command, msg.file)
 		return page.Effect{}, func() tea.Msg {
-			return editMsg{cmd, nil, func(err error) tea.Msg { return editedMsg{msg.edit, msg.file, err} }}
+			return execMsg{cmd, nil, func(err error) tea.Msg { return editorExitedMsg{msg.edit, msg.file, err} }}
 		}
-	case editedMsg:
+	case editorExitedMsg:
 		if msg.err != nil {
-			return page.Effect{Message: "The editor " + e.program + " failed: " + msg.err.Error() + "; set EDITOR. The text is in " + msg.file, Level: ui.Critical}, nil
+			return page.Effect{Message: "The editor " + e.command + " failed: " + msg.err.Error() + "; set EDITOR. The text is in " + msg.file, Level: ui.Critical}, nil
 		}
 		return page.Effect{}, func() tea.Msg {
 			text, err := os.ReadFile(msg.file)
-			return textMsg{msg.edit, msg.file, text, err}
+			return draftReadMsg{msg.edit, msg.file, text, err}
 		}
-	case textMsg:
-		return e.edited(msg)
+	case draftReadMsg:
+		return e.saveEditedText(msg)
 	}
 	return page.Effect{}, nil
 }
 
-// editing returns the command that opens a file in the editor. A shell parses it, because the
-// setting may contain options.
-func editing(command, file string) *exec.Cmd {
+// editorCommand returns the command that opens a file in the editor. It runs through a shell because the setting may
+// contain flags.
+func editorCommand(command, file string) *exec.Cmd {
 	return exec.Command("sh", "-c", command+` "$1"`, "sh", file)
 }
 
-// edited processes the edited text.
-func (e *editor) edited(msg textMsg) (page.Effect, tea.Cmd) {
+// saveEditedText saves the edited text if it has changed.
+func (e *editor) saveEditedText(msg draftReadMsg) (page.Effect, tea.Cmd) {
 	if msg.err != nil {
 		return page.Effect{Message: "Could not read the text: " + msg.err.Error(), Level: ui.Critical}, nil
 	}
 	text := msg.text
-	// Editors add a line break at the end of the file. It is removed if the value had none.
+	// Editors append a trailing newline. Remove it if the value had none.
 	if !bytes.HasSuffix(msg.edit.Text, []byte("\n")) {
 		text = bytes.TrimSuffix(text, []byte("\n"))
 	}
 	if bytes.Equal(text, msg.edit.Text) {
-		return page.Effect{Message: "Not changed, so nothing was written.", Level: ui.Info}, remove(msg.file)
+		return page.Effect{Message: "Not changed, so nothing was written.", Level: ui.Info}, removeDraft(msg.file)
 	}
-	e.unsaved = msg.file
+	e.unsavedDraft = msg.file
 	return msg.edit.Saved(text), nil
 }
 
-// written removes a draft after its text was written to the cluster, unless that failed with err.
-func (e *editor) written(draft string, err error) tea.Cmd {
+// finishDraft removes a draft after its text was written to the cluster, unless the write failed with err.
+func (e *editor) finishDraft(draft string, err error) tea.Cmd {
 	if draft == "" {
 		return nil
 	}
-	if e.unsaved == draft {
-		e.unsaved = ""
+	if e.unsavedDraft == draft {
+		e.unsavedDraft = ""
 	}
 	if err != nil {
 		return nil
 	}
-	return remove(draft)
+	return removeDraft(draft)
 }
 
-func remove(file string) tea.Cmd {
+func removeDraft(file string) tea.Cmd {
 	return func() tea.Msg {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return saidMsg{"The draft " + file + " could not be deleted: " + err.Error(), ui.Warning}
+			return noticeMsg{"The draft " + file + " could not be deleted: " + err.Error(), ui.Warning}
 		}
 		return nil
 	}

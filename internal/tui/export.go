@@ -12,39 +12,39 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
-// save asks for a file name and writes the page to that file.
-func save(p page.Page, env *page.Env) page.Effect {
-	ask := &ui.Ask{Question: "Save this view", Hint: "A new file; its extension is the format: .csv, .json, .yaml or .txt", Check: func(s string) string {
+// promptSavePage prompts for a file name and writes the page to that file.
+func promptSavePage(p page.Page, env *page.Env) page.Effect {
+	prompt := &ui.Ask{Question: "Save this view", Hint: "A new file; its extension is the format: .csv, .json, .yaml or .txt", Check: func(s string) string {
 		switch filepath.Ext(s) {
 		case ".csv", ".json", ".yaml", ".txt":
 			return ""
 		}
 		return "The name must end in .csv, .json, .yaml or .txt; esc cancels."
 	}}
-	ask.Input.Set(strings.ReplaceAll(strings.Trim(p.Path(), "/"), "/", "-") + ".csv")
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
-		if !a.OK {
+	prompt.Input.Set(strings.ReplaceAll(strings.Trim(p.Path(), "/"), "/", "-") + ".csv")
+	return page.Effect{Ask: prompt, Then: func(result ui.Answer) page.Effect {
+		if !result.OK {
 			return page.Effect{}
 		}
-		text, err := export(filepath.Ext(a.Text), p, env)
+		text, err := encodePage(filepath.Ext(result.Text), p, env)
 		if err != nil {
 			return page.Effect{Message: "Not saved: " + err.Error(), Level: ui.Critical}
 		}
-		return page.Effect{File: &page.File{Name: a.Text, Text: append([]byte{}, text...), Then: func(_ []byte, err error) page.Effect {
+		return page.Effect{File: &page.File{Name: result.Text, Text: append([]byte{}, text...), Then: func(_ []byte, err error) page.Effect {
 			if err != nil {
 				return page.Effect{Message: "Not saved: " + err.Error(), Level: ui.Critical}
 			}
-			return page.Effect{Message: "Saved to " + a.Text, Level: ui.Passing}
+			return page.Effect{Message: "Saved to " + result.Text, Level: ui.Passing}
 		}}}
 	}}
 }
 
-// export encodes a page in the format of a file extension.
-func export(ext string, p page.Page, env *page.Env) ([]byte, error) {
+// encodePage encodes a page in the format that the file extension ext implies.
+func encodePage(ext string, p page.Page, env *page.Env) ([]byte, error) {
 	var b bytes.Buffer
 	switch ext {
 	case ".json":
-		return jsonText(p.Data(env))
+		return marshalIndentedJSON(p.Data(env))
 	case ".yaml":
 		return []byte(page.YAML(p.Data(env))), nil
 	case ".csv":
@@ -57,7 +57,7 @@ func export(ext string, p page.Page, env *page.Env) ([]byte, error) {
 		for _, row := range rows {
 			cells := make([]string, len(row))
 			for i, text := range row {
-				cells[i] = cell(text)
+				cells[i] = escapeCSVCell(text)
 			}
 			if err := w.Write(cells); err != nil {
 				return nil, fmt.Errorf("write csv: %w", err)
@@ -67,16 +67,16 @@ func export(ext string, p page.Page, env *page.Env) ([]byte, error) {
 			return nil, fmt.Errorf("write csv: %w", w.Error())
 		}
 	default:
-		for _, l := range sheetLines(p.Sheet(env)) {
+		for _, l := range formatSheet(p.Sheet(env)) {
 			b.WriteString(l + "\n")
 		}
 	}
 	return b.Bytes(), nil
 }
 
-// cell returns a text as the cell of a CSV file. Anyone who may register a service chooses its name, and spreadsheets
-// compute one such as "=cmd()": an apostrophe before it makes it a text. The web UI does the same.
-func cell(text string) string {
+// escapeCSVCell guards against CSV formula injection. Anyone allowed to register a service chooses its name, and
+// spreadsheets evaluate a name such as "=cmd()"; a leading apostrophe makes it plain text. The web UI does the same.
+func escapeCSVCell(text string) string {
 	number, negative := strings.CutPrefix(text, "-")
 	if text != "" && strings.Contains("=+@\t\r", text[:1]) || negative && (number == "" || strings.Trim(number, "0123456789.") != "") {
 		return "'" + text
@@ -84,7 +84,7 @@ func cell(text string) string {
 	return text
 }
 
-func jsonText(v any) ([]byte, error) {
+func marshalIndentedJSON(v any) ([]byte, error) {
 	b, err := iostreams.MarshalJSON(v, "", "  ")
 	if err != nil {
 		return nil, fmt.Errorf("encode output: %w", err)
@@ -92,8 +92,8 @@ func jsonText(v any) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// sheetLines returns the sheet as lines with padded columns.
-func sheetLines(s page.Sheet) []string {
+// formatSheet returns the sheet as lines with padded columns.
+func formatSheet(s page.Sheet) []string {
 	out := append([]string(nil), s.Facts...)
 	if s.Note != "" {
 		return append(out, s.Note)

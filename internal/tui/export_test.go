@@ -2,9 +2,9 @@ package tui
 
 import "testing"
 
-func TestFormulas(t *testing.T) {
+func TestCSVFormulasAreEscaped(t *testing.T) {
 	for text, want := range map[string]string{"=1+1": "'=1+1", "@a": "'@a", "+1": "'+1", "-x": "'-x", "-5": "-5", "-0.5": "-0.5", "web": "web", "": "", "a=b": "a=b"} {
-		if got := cell(text); got != want {
+		if got := escapeCSVCell(text); got != want {
 			t.Errorf("cell(%q) = %q, want %q", text, got, want)
 		}
 	}

@@ -9,71 +9,71 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// restTime is the time for which a row must be selected before more data about it is read, so that moving
-// through a list causes no requests.
-const restTime = 100 * time.Millisecond
+// selectionDebounce is how long a row must stay selected before its details are fetched, so that scrolling through a
+// list causes no requests.
+const selectionDebounce = 100 * time.Millisecond
 
-// follower determines which data about the selected row is read for its details.
-type follower struct {
-	at      followed // what the details need
-	read    followed // what is read
-	waiting bool     // a restedMsg is pending
+// detailWatcher determines which data to watch for the selected row's details.
+type detailWatcher struct {
+	wanted  watchTarget // what the details need
+	watched watchTarget // what is being watched
+	waiting bool        // a selectionSettledMsg is pending
 }
 
-// followed is the object whose data is read.
-type followed struct {
+// watchTarget is the object whose data is watched, with its page.
+type watchTarget struct {
 	page page.Page
 	page.Followed
 }
 
-// restedMsg is sent when at may have been selected for restTime.
-type restedMsg struct{ at followed }
+// selectionSettledMsg is sent selectionDebounce after target was selected.
+type selectionSettledMsg struct{ target watchTarget }
 
-// follow looks at the selected row. It returns a command if more data about it has to be read.
-func (f *follower) follow(p page.Page) tea.Cmd {
-	f.at = followed{page: p}
+// trackSelection records the selected row. It returns a command if more data must be fetched for it.
+func (f *detailWatcher) trackSelection(p page.Page) tea.Cmd {
+	f.wanted = watchTarget{page: p}
 	if t, ok := p.(page.Follower); ok {
-		f.at.Followed = t.Follows()
+		f.wanted.Followed = t.Follows()
 	}
-	if f.read.page != p {
-		f.read = followed{page: p}
+	if f.watched.page != p {
+		f.watched = watchTarget{page: p}
 	}
-	if f.waiting || f.at == f.read {
+	if f.waiting || f.wanted == f.watched {
 		return nil
 	}
-	return f.wait()
+	return f.startDebounce()
 }
 
-func (f *follower) wait() tea.Cmd {
+func (f *detailWatcher) startDebounce() tea.Cmd {
 	f.waiting = true
-	msg := restedMsg{f.at}
-	return tea.Tick(restTime, func(time.Time) tea.Msg { return msg })
+	msg := selectionSettledMsg{f.wanted}
+	return tea.Tick(selectionDebounce, func(time.Time) tea.Msg { return msg })
 }
 
-// rested reads the data if the row is still selected. Otherwise it waits for the next one.
-func (f *follower) rested(msg restedMsg) tea.Cmd {
+// handleSettled starts watching the row if it is still selected. Otherwise it restarts the debounce timer.
+func (f *detailWatcher) handleSettled(msg selectionSettledMsg) tea.Cmd {
 	f.waiting = false
-	if f.at != msg.at {
-		return f.wait()
+	if f.wanted != msg.target {
+		return f.startDebounce()
 	}
-	f.read = f.at
+	f.watched = f.wanted
 	return nil
 }
 
-// readNow reads the data about the selected row immediately.
-func (f *follower) readNow() { f.read = f.at }
+// watchNow starts watching the selected row without debouncing.
+func (f *detailWatcher) watchNow() { f.watched = f.wanted }
 
-// loaded reports whether the data for the page p has been read.
-func (f *follower) loaded(p page.Page, s *source.State) bool {
-	return f.read.page != p ||
-		(f.read.Service == "" || s.Service.Name == f.read.Service && page.Loaded(s.Service.Status)) &&
-			(f.read.Node == "" || s.Node.Name == f.read.Node && page.Loaded(s.Node.Status)) &&
-			(f.read.ACL == "" || s.ACL.Rules.Of == f.read.ACL)
+// isLoaded reports whether the watched data for page p has been loaded.
+func (f *detailWatcher) isLoaded(p page.Page, s *source.State) bool {
+	return f.watched.page != p ||
+		(f.watched.Service == "" || s.Service.Name == f.watched.Service && page.Loaded(s.Service.Status)) &&
+			(f.watched.Node == "" || s.Node.Name == f.watched.Node && page.Loaded(s.Node.Status)) &&
+			(f.watched.ACL == "" || s.ACL.Rules.Of == f.watched.ACL)
 }
 
-// add adds the followed object to the interest of the page p.
-func (f *follower) add(p page.Page, in *source.Interest) {
-	if f.read.page == p && f.read.Followed != (page.Followed{}) {
-		in.Service, in.Node, in.ACL = f.read.Service, f.read.Node, f.read.ACL
+// addInterest adds the watched object to the interest of page p.
+func (f *detailWatcher) addInterest(p page.Page, interest *source.Interest) {
+	if f.watched.page == p && f.watched.Followed != (page.Followed{}) {
+		interest.Service, interest.Node, interest.ACL = f.watched.Service, f.watched.Node, f.watched.ACL
 	}
 }

@@ -22,23 +22,23 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden screens")
 
-// sizes are the sizes of the screen with which each page is tested.
+// sizes are the screen sizes at which each page is tested.
 var sizes = [][2]int{{40, 8}, {80, 24}, {120, 40}, {200, 60}}
 
-// config returns a dashboard that starts at a path, with the time of the test data.
-func config(t testing.TB, feed source.Feed, path string) Config {
+// newTestConfig returns a Config that starts at path and uses the test data's clock.
+func newTestConfig(t testing.TB, feed source.Feed, path string) Config {
 	t.Helper()
 	p, err := pages.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Config{Session: Session{Feed: feed, Context: "prod"}, Start: p, Now: tuitest.Now, Editor: "true", Drafts: t.TempDir(),
+	return Config{Session: Session{Feed: feed, Context: "prod"}, Start: p, Now: tuitest.Now, Editor: "true", DraftDir: t.TempDir(),
 		Contexts: []page.Context{{Name: "prod", Addresses: []string{"127.0.0.1:8500"}, Protected: true, Current: true, From: "config.json"},
 			{Name: "test", Addresses: []string{"10.1.0.1:8500", "10.1.0.2:8500"}, ReadOnly: true, From: "config.json"}}}
 }
 
-// screen returns the screen, and fails if its size is wrong.
-func screen(t *testing.T, m *Model, width, height int) string {
+// renderScreen returns the screen, and fails if its size is wrong.
+func renderScreen(t *testing.T, m *Model, width, height int) string {
 	t.Helper()
 	m.Update(tea.WindowSizeMsg{Width: width, Height: height})
 	lines := strings.Split(m.View().Content, "\n")
@@ -50,11 +50,11 @@ func screen(t *testing.T, m *Model, width, height int) string {
 			t.Errorf("%dx%d: line %d takes %d cells: %q", width, height, i, w, l)
 		}
 	}
-	return strings.Join(Plain(lines), "\n")
+	return strings.Join(StripStyles(lines), "\n")
 }
 
-// golden compares got with a golden file, or updates it.
-func golden(t *testing.T, name, got string) {
+// assertGolden compares got with a golden file, or updates it.
+func assertGolden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", "screens", name+".txt")
 	if *update {
@@ -71,12 +71,12 @@ func golden(t *testing.T, name, got string) {
 		t.Fatalf("%v; make it with -update and look at it", err)
 	}
 	if got != string(want) {
-		t.Errorf("%s is not what it was; look at the difference and, if it is right, run with -update:\n%s", file, difference(string(want), got))
+		t.Errorf("%s is not what it was; look at the difference and, if it is right, run with -update:\n%s", file, diffLines(string(want), got))
 	}
 }
 
-// difference returns the first lines that differ.
-func difference(want, got string) string {
+// diffLines returns the first lines that differ.
+func diffLines(want, got string) string {
 	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
 	var b strings.Builder
 	for i, shown := 0, 0; i < max(len(w), len(g)) && shown < 8; i++ {
@@ -127,21 +127,21 @@ func TestScreens(t *testing.T) {
 				var b strings.Builder
 				for _, size := range sizes {
 					feed := tuitest.NewFeed(s.state())
-					m := New(config(t, feed, p.path))
+					m := New(newTestConfig(t, feed, p.path))
 					if s.filter != "" {
 						g, _, _ := m.history.current.page.Grid()
 						g.SetFilter(s.filter)
 					}
-					fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(screen(t, m, size[0], size[1]), "\n"))
+					fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(renderScreen(t, m, size[0], size[1]), "\n"))
 				}
-				golden(t, p.name+"/"+s.name, b.String())
+				assertGolden(t, p.name+"/"+s.name, b.String())
 			})
 		}
 	}
 }
 
-// TestScreensOfThings draws the pages that are opened from others, and the dialogs.
-func TestScreensOfThings(t *testing.T) {
+// TestSubpageAndDialogScreens draws the pages that are opened from others, and the dialogs.
+func TestSubpageAndDialogScreens(t *testing.T) {
 	for _, c := range []struct {
 		name, path string
 		keys       []string
@@ -194,31 +194,31 @@ func TestScreensOfThings(t *testing.T) {
 				for _, k := range c.keys {
 					m.press(k)
 				}
-				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(screen(t, m.Model, size[0], size[1]), "\n"))
+				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(renderScreen(t, m.Model, size[0], size[1]), "\n"))
 			}
-			golden(t, "things/"+c.name, b.String())
+			assertGolden(t, "things/"+c.name, b.String())
 		})
 	}
 }
 
 func TestOnce(t *testing.T) {
 	for _, path := range []string{"overview", "services", "services/web", "raft", "events", "sessions", "acl", "mesh", "mesh/db", "dns/web.service.consul"} {
-		for _, form := range []Form{AsScreen, AsJSON} {
+		for _, form := range []OutputFormat{AsScreen, AsJSON} {
 			name := fmt.Sprintf("%s-%d", strings.ReplaceAll(path, "/", "-"), form)
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 				defer stop()
-				c := config(t, tuitest.NewFeed(tuitest.Live()), path)
+				c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), path)
 				c.Looks.Plain = true
 				var out bytes.Buffer
-				if err := Once(ctx, c, &out, form, 100); err != nil {
+				if err := PrintOnce(ctx, c, &out, form, 100); err != nil {
 					t.Fatal(err)
 				}
 				if bytes.ContainsRune(out.Bytes(), 0x1b) {
 					t.Error("there are escape codes in it")
 				}
-				golden(t, "once/"+name, out.String())
+				assertGolden(t, "once/"+name, out.String())
 			})
 		}
 	}

@@ -17,34 +17,34 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// Model is the dashboard. It implements tea.Model and is used by one loop.
+// Model is the dashboard. It implements tea.Model and is used by one event loop.
 //
-// Its parts do not know each other: the cluster and the point in time that is shown, the visited
-// pages, the prompt, the question and the screen. Each message is passed to the part that handles
-// it; run executes the effects that pages request.
+// Its components are independent of each other: the cluster view with its playback position, the page history, the
+// prompt, the modal dialog and the screen. Each message is dispatched to the component that handles it; applyEffect
+// executes the effects that pages request.
 type Model struct {
-	c        Config
-	cluster  cluster
-	history  history
-	prompt   prompt
-	question question
-	search   dialogs.Search
-	menu     dialogs.Menu
-	editor   editor
-	commands commands
-	surveys  surveys
-	mouse    mouse
-	details  page.DetailsSize
-	follower follower
-	rights   *rights.Rights
+	c             Config
+	cluster       clusterView
+	history       history
+	prompt        filterPrompt
+	modal         modalDialog
+	search        dialogs.Search
+	menu          dialogs.Menu
+	editor        editor
+	commands      commandRunner
+	surveys       contextSurveyor
+	mouse         mouseState
+	details       page.DetailsSize
+	detailWatcher detailWatcher
+	permissions   *rights.Rights
 
-	tokenAsked bool // the operator was asked for a token in this session
+	tokenPrompted bool // the operator was prompted for a token in this session
 
-	notice    string
-	noticeLvl ui.Level
-	command   string // equivalent of the last action, for copying
+	notice      string
+	noticeLevel ui.Level
+	lastCommand string // CLI equivalent of the last action, for copying
 
-	shown         playback // point in time of the page's data
+	shownPlayback playback // playback position of the page's data
 	interest      source.Interest
 	versions      [4]uint64 // versions of the page's data
 	headerVersion uint64    // sum of the versions of the header's data
@@ -52,29 +52,30 @@ type Model struct {
 	screen        *layout.Screen
 	width, height int
 	dirty         bool // the content of the screen has changed since it was drawn
-	drawn         tea.View
-	pace          pace
+	lastView      tea.View
+	pacer         framePacer
 }
 
-// pace measures how long drawing a change takes, so that frequent changes of many rows cause fewer
-// frames.
-type pace struct {
-	began time.Time     // time of the first change that has not been drawn; zero if there is none
-	cost  time.Duration // duration from the last change to its frame
+// framePacer measures how long it takes to draw a change, so that frequent changes to many rows produce fewer frames.
+type framePacer struct {
+	changedAt time.Time     // time of the first change that has not been drawn; zero if there is none
+	cost      time.Duration // duration from the last change to its frame
 }
 
-// share limits the time for drawing changes to one part in share of the total time.
-const share = 10
+// drawTimeRatio limits the time spent drawing changes to 1/drawTimeRatio of the total.
+const drawTimeRatio = 10
 
-// pause returns the time to wait before processing the next change.
-func (p *pace) pause() time.Duration { return min(share*p.cost-p.cost, 500*time.Millisecond) }
+// nextDelay returns how long to wait before processing the next change.
+func (p *framePacer) nextDelay() time.Duration {
+	return min(drawTimeRatio*p.cost-p.cost, 500*time.Millisecond)
+}
 
-func (p *pace) begin() { p.began = time.Now() }
+func (p *framePacer) markChanged() { p.changedAt = time.Now() }
 
-// drawn records that all changes have been drawn.
-func (p *pace) drawn() {
-	if !p.began.IsZero() {
-		p.cost, p.began = time.Since(p.began), time.Time{}
+// markDrawn records that all changes have been drawn.
+func (p *framePacer) markDrawn() {
+	if !p.changedAt.IsZero() {
+		p.cost, p.changedAt = time.Since(p.changedAt), time.Time{}
 	}
 }
 
@@ -86,157 +87,159 @@ func New(c Config) *Model {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	m := &Model{c: c, mouse: mouse{on: !c.NoMouse}, editor: editor{program: c.Editor, drafts: c.Drafts}, dirty: true}
-	m.cluster, m.rights = newCluster(&m.c), rights.New(c.Session.Feed)
+	m := &Model{c: c, mouse: mouseState{enabled: !c.NoMouse}, editor: editor{command: c.Editor, draftDir: c.DraftDir}, dirty: true}
+	m.cluster, m.permissions = newClusterView(&m.c), rights.New(c.Session.Feed)
 	m.surveys.commands = &m.commands.Group
-	m.screen = layout.New(m.c.looks())
-	m.visit(&visit{page: c.Start})
+	m.screen = layout.New(m.c.looksWithAccent())
+	m.showVisit(&pageVisit{page: c.Start})
 	return m
 }
 
-// updateTheme creates the theme again after its properties have changed.
+// updateTheme rebuilds the theme after its properties have changed.
 func (m *Model) updateTheme() {
-	m.screen.SetLooks(m.c.looks())
+	m.screen.SetLooks(m.c.looksWithAccent())
 	m.dirty = true
 }
 
-// env returns the data and settings for the current page.
-func (m *Model) env() *page.Env {
-	env := &page.Env{State: m.cluster.state, Theme: m.screen.Theme, Keys: m.c.Keys, Now: m.c.Now(), Cluster: m.cluster.name(),
-		Require: m.c.Session.Require, ReadOnly: m.cluster.readOnly(), Contexts: m.c.Contexts, Details: m.details}
-	m.cluster.apply(env, m.history.current.page)
+// pageEnv returns the data and settings for the current page.
+func (m *Model) pageEnv() *page.Env {
+	env := &page.Env{State: m.cluster.state, Theme: m.screen.Theme, Keys: m.c.Keys, Now: m.c.Now(), Cluster: m.cluster.displayName(),
+		Require: m.c.Session.ConfirmText, ReadOnly: m.cluster.readOnlyReason(), Contexts: m.c.Contexts, Details: m.details}
+	m.cluster.applyToEnv(env, m.history.current.page)
 	return env
 }
 
-// busy reports whether a dialog or the prompt receives the keys.
-func (m *Model) busy() bool { return m.question.open() || m.prompt.open() }
+// isInputCaptured reports whether a dialog or the prompt receives keyboard input.
+func (m *Model) isInputCaptured() bool { return m.modal.isOpen() || m.prompt.isOpen() }
 
-// Messages of the loop.
+// Messages of the event loop.
 type (
-	changedMsg struct{ session chan struct{} }
-	tickMsg    struct{}
-	flushMsg   struct{}
+	stateChangedMsg struct{ session chan struct{} }
+	tickMsg         struct{}
+	wheelFlushMsg   struct{}
 )
 
 // Init implements tea.Model.
 func (m *Model) Init() tea.Cmd {
-	return tea.Batch(m.cluster.wait(0), tick(), m.surveys.follow(m.history.current.page, &m.c), m.begin())
+	return tea.Batch(m.cluster.waitForChange(0), scheduleTick(), m.surveys.syncWithPage(m.history.current.page, &m.c), m.runInitialEffect())
 }
 
-// tick updates displayed ages, and data whose changes are not signalled.
-func tick() tea.Cmd { return tea.Tick(time.Second, func(time.Time) tea.Msg { return tickMsg{} }) }
+// scheduleTick schedules the tick that updates displayed ages and data whose changes are not signaled.
+func scheduleTick() tea.Cmd {
+	return tea.Tick(time.Second, func(time.Time) tea.Msg { return tickMsg{} })
+}
 
 // Update implements tea.Model.
 func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	switch msg := msg.(type) {
-	case changedMsg:
-		if msg.session != m.cluster.ended {
-			return m, nil // from a session that has ended
+	case stateChangedMsg:
+		if msg.session != m.cluster.closed {
+			return m, nil // from a closed session
 		}
-		m.pace.begin()
-		m.update()
+		m.pacer.markChanged()
+		m.loadLatestState()
 		m.dirty = m.dirty || m.search.Interest() != 0
-		return m, tea.Batch(m.cluster.wait(m.pace.pause()), m.follow(), m.requestToken())
+		return m, tea.Batch(m.cluster.waitForChange(m.pacer.nextDelay()), m.syncBackgroundReads(), m.maybePromptForToken())
 	case tickMsg:
-		m.update()
+		m.loadLatestState()
 		m.dirty = true
-		return m, tick()
+		return m, scheduleTick()
 	}
-	cmd := m.handle(msg)
-	m.followPlayback()
-	if read := m.follow(); read != nil {
+	cmd := m.dispatchMsg(msg)
+	m.syncPlayback()
+	if read := m.syncBackgroundReads(); read != nil {
 		cmd = tea.Batch(cmd, read)
 	}
 	m.updateInterest()
-	if look := m.surveys.follow(m.history.current.page, &m.c); look != nil {
-		cmd = tea.Batch(cmd, look)
+	if survey := m.surveys.syncWithPage(m.history.current.page, &m.c); survey != nil {
+		cmd = tea.Batch(cmd, survey)
 	}
 	return m, cmd
 }
 
-// follow reads more data about the selected row for its details, and for the text in the search.
-func (m *Model) follow() tea.Cmd {
-	return tea.Batch(m.follower.follow(m.history.current.page), m.search.Follow(m.question.dialog, m.c.Session.Feed),
-		m.rights.Follow(m.env(), m.history.current.page))
+// syncBackgroundReads starts the reads that the selected row's details and permissions and the search text need.
+func (m *Model) syncBackgroundReads() tea.Cmd {
+	return tea.Batch(m.detailWatcher.trackSelection(m.history.current.page), m.search.Follow(m.modal.dialog, m.c.Session.Feed),
+		m.permissions.Follow(m.pageEnv(), m.history.current.page))
 }
 
-// handle passes a message to the part that handles it. Most messages change the screen.
-func (m *Model) handle(msg tea.Msg) tea.Cmd {
+// dispatchMsg passes a message to the component that handles it. Most messages change the screen.
+func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 	dirty := m.dirty
 	m.dirty = true
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
 		m.width, m.height = msg.Width, msg.Height
 	case tea.KeyPressMsg:
-		return m.key(msg.String(), msg.Key().Text)
+		return m.handleKey(msg.String(), msg.Key().Text)
 	case tea.PasteMsg:
 		switch {
-		case m.question.open():
-			m.question.paste(msg.Content)
-		case m.prompt.open():
-			m.prompt.paste(msg.Content, m.history.grid(), m.c.Filters)
+		case m.modal.isOpen():
+			m.modal.paste(msg.Content)
+		case m.prompt.isOpen():
+			m.prompt.paste(msg.Content, m.history.currentGrid(), m.c.Filters)
 		}
-	case tea.MouseClickMsg, tea.MouseWheelMsg, flushMsg:
-		return m.mouseMsg(msg)
+	case tea.MouseClickMsg, tea.MouseWheelMsg, wheelFlushMsg:
+		return m.handleMouse(msg)
 	case tea.BackgroundColorMsg:
 		m.c.Looks.Light = !msg.IsDark()
 		m.updateTheme()
 	case tea.ColorProfileMsg:
-		m.c.setProfile(msg.Profile)
+		m.c.setColorProfile(msg.Profile)
 		m.updateTheme()
 	case tea.ResumeMsg:
-	case actedMsg:
-		return m.acted(msg)
-	case repliedMsg:
-		return m.run(msg.reply(msg.answer, msg.err))
+	case actionsDoneMsg:
+		return m.handleActionsDone(msg)
+	case dnsResponseMsg:
+		return m.applyEffect(msg.reply(msg.response, msg.err))
 	case dialogs.FoundMsg:
 		m.search.Answered(msg)
-	case listedMsg:
-		cmd := m.run(msg.then())
-		m.refresh()
+	case searchDoneMsg:
+		cmd := m.applyEffect(msg.then())
+		m.refreshPage()
 		return cmd
-	case saidMsg:
-		m.notify(msg.level, msg.text)
-	case nextMsg:
-		return m.next(msg)
-	case draftMsg, editedMsg, textMsg:
-		e, cmd := m.editor.next(msg)
-		return tea.Batch(cmd, m.run(e))
-	case switchedMsg:
-		return m.switched(msg)
-	case ranMsg:
-		m.ran(msg)
-	case restedMsg:
+	case noticeMsg:
+		m.setNotice(msg.level, msg.text)
+	case continuationMsg:
+		return m.handleContinuation(msg)
+	case draftWrittenMsg, editorExitedMsg, draftReadMsg:
+		e, cmd := m.editor.handleStep(msg)
+		return tea.Batch(cmd, m.applyEffect(e))
+	case sessionSwitchedMsg:
+		return m.handleSessionSwitched(msg)
+	case commandDoneMsg:
+		m.handleCommandDone(msg)
+	case selectionSettledMsg:
 		m.dirty = dirty
-		return m.follower.rested(msg)
+		return m.detailWatcher.handleSettled(msg)
 	case rights.RestedMsg:
 		m.dirty = dirty
-		return m.rights.Rested(msg, m.env(), m.history.current.page)
+		return m.permissions.Rested(msg, m.pageEnv(), m.history.current.page)
 	case rights.AnsweredMsg:
-		m.rights.Answered(msg, m.c.Now())
-	case surveyedMsg:
+		m.permissions.Answered(msg, m.c.Now())
+	case surveyResultMsg:
 		m.dirty = dirty
-		return m.surveyed(msg)
+		return m.handleSurveyResult(msg)
 	default:
 		m.dirty = dirty
 	}
 	return nil
 }
 
-// update reads the newest state, unless updates are paused.
-func (m *Model) update() {
+// loadLatestState reads the feed's latest state, unless updates are paused.
+func (m *Model) loadLatestState() {
 	state := m.c.Session.Feed.Current() // also while paused, because the feed signals only after a read
-	if !m.cluster.paused.IsZero() {
+	if !m.cluster.pausedAt.IsZero() {
 		return
 	}
-	why := m.cluster.readOnly()
+	reason := m.cluster.readOnlyReason()
 	m.cluster.state = state
-	if why != "" && why != m.cluster.readOnly() && m.notice == page.Refused(why).Message {
-		m.notice, m.dirty = "", true // the reason has ended
+	if reason != "" && reason != m.cluster.readOnlyReason() && m.notice == page.Refused(reason).Message {
+		m.notice, m.dirty = "", true // the reason no longer applies
 	}
 	if v := m.history.current.page.Versions(state); v != m.versions && !m.cluster.appliesTo(m.history.current.page) {
 		m.versions = v
-		m.refresh()
+		m.refreshPage()
 	}
 	if seen := state.Connection.Version + state.Cluster.Version; seen != m.headerVersion {
 		m.headerVersion = seen
@@ -245,29 +248,29 @@ func (m *Model) update() {
 	m.updateInterest()
 }
 
-// refresh updates the page from the state that is shown.
-func (m *Model) refresh() {
-	m.history.current.page.Update(m.env())
+// refreshPage updates the page from the displayed state.
+func (m *Model) refreshPage() {
+	m.history.current.page.Update(m.pageEnv())
 	m.dirty = true
 }
 
-// followPlayback updates the page if the point in time that is shown has changed.
-func (m *Model) followPlayback() {
-	if m.shown == m.cluster.playback {
+// syncPlayback updates the page if the playback position has changed.
+func (m *Model) syncPlayback() {
+	if m.shownPlayback == m.cluster.playback {
 		return
 	}
-	m.shown = m.cluster.playback
-	if m.cluster.live() {
+	m.shownPlayback = m.cluster.playback
+	if m.cluster.isLive() {
 		m.versions = [4]uint64{}
-		m.update()
+		m.loadLatestState()
 	}
-	m.refresh()
+	m.refreshPage()
 }
 
 // updateInterest reports to the feed which data is visible, if that has changed.
 func (m *Model) updateInterest() {
 	want := m.history.current.page.Interest()
-	m.follower.add(m.history.current.page, &want)
+	m.detailWatcher.addInterest(m.history.current.page, &want)
 	want.Sections |= m.search.Interest()
 	if !sameInterest(want, m.interest) {
 		m.interest = want
@@ -280,19 +283,19 @@ func sameInterest(a, b source.Interest) bool {
 		a.Session == b.Session && a.ACL == b.ACL && a.LogLevel == b.LogLevel && slices.Equal(a.Prefixes, b.Prefixes)
 }
 
-// requestToken asks for a token, once a session, if the agent requires one.
-func (m *Model) requestToken() tea.Cmd {
-	why := dialogs.NeedsToken(&m.cluster.state.Connection)
-	if why == "" || m.tokenAsked || m.busy() || m.c.Connect == nil {
+// maybePromptForToken prompts for a token, once per session, if the agent requires one.
+func (m *Model) maybePromptForToken() tea.Cmd {
+	reason := dialogs.NeedsToken(&m.cluster.state.Connection)
+	if reason == "" || m.tokenPrompted || m.isInputCaptured() || m.c.Connect == nil {
 		return nil
 	}
-	m.tokenAsked = true
-	return m.run(dialogs.Token(m.env(), m.c.Session.Datacenter, why))
+	m.tokenPrompted = true
+	return m.applyEffect(dialogs.Token(m.pageEnv(), m.c.Session.Datacenter, reason))
 }
 
-// visit shows a page and adds it to the history.
-func (m *Model) visit(v *visit) {
-	m.history.visit(v)
+// showVisit shows a page and adds it to the history.
+func (m *Model) showVisit(v *pageVisit) {
+	m.history.push(v)
 	m.showCurrent()
 }
 
@@ -305,88 +308,88 @@ func (m *Model) showCurrent() {
 		v.customized = true
 	}
 	m.versions = v.page.Versions(m.cluster.state)
-	m.refresh()
+	m.refreshPage()
 	m.updateInterest()
 }
 
-// open opens a page from another one; if that is nil, the page is a screen.
-func (m *Model) open(p page.Page, from *visit) tea.Cmd {
-	m.visit(&visit{page: p, from: from})
-	return m.begin()
+// openPage opens p as a child of parent or, if parent is nil, as a top-level screen.
+func (m *Model) openPage(p page.Page, parent *pageVisit) tea.Cmd {
+	m.showVisit(&pageVisit{page: p, parent: parent})
+	return m.runInitialEffect()
 }
 
-// begin executes the first effect of the page, if it has one.
-func (m *Model) begin() tea.Cmd {
+// runInitialEffect executes the page's initial effect, if it has one.
+func (m *Model) runInitialEffect() tea.Cmd {
 	if b, ok := m.history.current.page.(pages.Beginner); ok {
-		return m.run(b.Begin(m.env()))
+		return m.applyEffect(b.Begin(m.pageEnv()))
 	}
 	return nil
 }
 
-// notify shows a message until the next key.
-func (m *Model) notify(l ui.Level, text string) {
-	m.notice, m.noticeLvl = text, l
+// setNotice shows a message until the next key press.
+func (m *Model) setNotice(l ui.Level, text string) {
+	m.notice, m.noticeLevel = text, l
 }
 
-// run executes the effects that a page requests.
-func (m *Model) run(e page.Effect) tea.Cmd {
+// applyEffect executes the effects that a page requests.
+func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 	var cmds []tea.Cmd
-	if e.Back && m.history.back() {
+	if e.Back && m.history.goBack() {
 		m.showCurrent()
 	}
 	if e.Open != nil {
-		cmds = append(cmds, m.open(e.Open, m.history.current))
+		cmds = append(cmds, m.openPage(e.Open, m.history.current))
 	}
 	if e.Message != "" {
-		m.notify(e.Level, e.Message)
+		m.setNotice(e.Level, e.Message)
 	}
 	if e.Ask != nil {
-		m.question.ask(e)
+		m.modal.openFromEffect(e)
 		return tea.Batch(cmds...)
 	}
-	feed, by := m.c.Session.Feed, requester{m.history.current, m.cluster.ended}
+	feed, origin := m.c.Session.Feed, requester{m.history.current, m.cluster.closed}
 	if len(e.Act) > 0 {
-		m.command = e.Act[len(e.Act)-1].Command()
-		m.notify(ui.Info, "Working: "+e.Act[0].Describe()+"…")
-		cmds = append(cmds, act(feed, e, m.editor.unsaved))
+		m.lastCommand = e.Act[len(e.Act)-1].Command()
+		m.setNotice(ui.Info, "Working: "+e.Act[0].Describe()+"…")
+		cmds = append(cmds, executeActionsCmd(feed, e, m.editor.unsavedDraft))
 	}
 	if e.Probe != nil {
-		cmds = append(cmds, probe(feed, e))
+		cmds = append(cmds, queryDNSCmd(feed, e))
 	}
 	if e.Find != "" {
-		cmds = append(cmds, find(feed, e))
+		cmds = append(cmds, searchServersCmd(feed, e))
 	}
 	if e.Copy != "" {
-		said, cmd := clipboard(m.c.Clipboard).put(e.What, e.Copy, ui.Cut(ui.Clean(e.Copy), 60, m.screen.Theme.Glyphs.Ellipsis))
-		m.notify(said.level, said.text)
+		notice, cmd := clipboard(m.c.Clipboard).copyText(e.What, e.Copy, ui.Cut(ui.Clean(e.Copy), 60, m.screen.Theme.Glyphs.Ellipsis))
+		m.setNotice(notice.level, notice.text)
 		cmds = append(cmds, cmd)
 	}
 	if e.Fetch != nil {
-		m.notify(ui.Info, "Reading "+e.Fetch.What+"…")
-		cmds = append(cmds, fetch(&m.c, *e.Fetch, by))
+		m.setNotice(ui.Info, "Reading "+e.Fetch.What+"…")
+		cmds = append(cmds, fetchKeysCmd(&m.c, *e.Fetch, origin))
 	}
 	if e.File != nil {
-		cmds = append(cmds, openFile(*e.File, by))
+		cmds = append(cmds, readOrCreateFileCmd(*e.File, origin))
 	}
 	if e.Edit != nil {
-		cmds = append(cmds, m.editor.begin(e.Edit))
+		cmds = append(cmds, m.editor.startEdit(e.Edit))
 	}
 	if e.Switch != nil {
 		if connect, to := m.c.Connect, *e.Switch; connect == nil {
-			m.notify(ui.Warning, "There are no other contexts.")
+			m.setNotice(ui.Warning, "There are no other contexts.")
 		} else {
 			to.Context = cmp.Or(to.Context, m.c.Session.Context) // only the datacenter changes
 			cmds = append(cmds, func() tea.Msg {
 				s, err := connect(to)
-				return switchedMsg{s, to, err}
+				return sessionSwitchedMsg{s, to, err}
 			})
 		}
 	}
 	if e.Do != ui.NoAction {
-		cmds = append(cmds, m.do(e.Do))
+		cmds = append(cmds, m.doAction(e.Do))
 	}
 	if e.Line != "" {
-		cmds = append(cmds, m.execute(e.Line))
+		cmds = append(cmds, m.executeCommandLine(e.Line))
 	}
 	if e.Run != nil {
 		e.Run()
@@ -396,10 +399,10 @@ func (m *Model) run(e page.Effect) tea.Cmd {
 	return tea.Batch(cmds...)
 }
 
-// acted shows the result of an action and continues with its next effect.
-func (m *Model) acted(msg actedMsg) tea.Cmd {
+// handleActionsDone shows the result of an effect's actions and continues with the next effect.
+func (m *Model) handleActionsDone(msg actionsDoneMsg) tea.Cmd {
 	m.notice = "" // removes "Working: …"
-	drop := m.editor.written(msg.draft, msg.err)
+	cleanup := m.editor.finishDraft(msg.draft, msg.err)
 	if msg.err == nil && msg.unselect != nil {
 		msg.unselect()
 	}
@@ -409,42 +412,42 @@ func (m *Model) acted(msg actedMsg) tea.Cmd {
 		if msg.err != nil && msg.draft != "" && e.Message != "" {
 			e.Message += "; your text is kept in " + msg.draft
 		}
-		return tea.Batch(drop, m.run(e))
+		return tea.Batch(cleanup, m.applyEffect(e))
 	case msg.err != nil:
-		m.notify(ui.Critical, msg.failure())
+		m.setNotice(ui.Critical, msg.failureMessage())
 	default:
-		m.notify(ui.Passing, msg.outcome.Text+" · "+m.c.Keys.Key(ui.CopyCtl)+" copies: "+m.command)
+		m.setNotice(ui.Passing, msg.outcome.Text+" · "+m.c.Keys.Key(ui.CopyCtl)+" copies: "+m.lastCommand)
 	}
-	return drop
+	return cleanup
 }
 
-// next continues with the result of a read. If the operator has opened another page or dialog
-// meanwhile, it drops the result: the next key could otherwise answer an unexpected question.
-func (m *Model) next(msg nextMsg) tea.Cmd {
+// handleContinuation continues with the result of a read. If the operator has opened another page or dialog in the
+// meantime, it drops the result: the next key press could otherwise confirm an unexpected dialog.
+func (m *Model) handleContinuation(msg continuationMsg) tea.Cmd {
 	e := msg.then()
-	if e.Message == "" && (msg.requester != requester{m.history.current, m.cluster.ended} || m.busy()) {
-		m.notify(ui.Warning, "The action was cancelled, because you opened another page; repeat it.")
+	if e.Message == "" && (msg.requester != requester{m.history.current, m.cluster.closed} || m.isInputCaptured()) {
+		m.setNotice(ui.Warning, "The action was cancelled, because you opened another page; repeat it.")
 		return nil
 	}
 	m.notice = "" // removes "Reading …"
-	return m.run(e)
+	return m.applyEffect(e)
 }
 
-// switched shows another cluster.
-func (m *Model) switched(msg switchedMsg) tea.Cmd {
+// handleSessionSwitched replaces the session and shows the new cluster.
+func (m *Model) handleSessionSwitched(msg sessionSwitchedMsg) tea.Cmd {
 	if msg.err != nil {
-		m.notify(ui.Critical, msg.err.Error())
+		m.setNotice(ui.Critical, msg.err.Error())
 		return nil
 	}
-	m.end()
+	m.close()
 	m.c.Session = msg.session
 	for i := range m.c.Contexts {
 		m.c.Contexts[i].Current = m.c.Contexts[i].Name == cmp.Or(msg.session.Context, page.NoContext)
 	}
-	m.cluster = newCluster(&m.c)
+	m.cluster = newClusterView(&m.c)
 	m.updateTheme()
-	m.command, m.editor.unsaved = "", ""
-	m.rights, m.tokenAsked = rights.New(m.c.Session.Feed), false
+	m.lastCommand, m.editor.unsavedDraft = "", ""
+	m.permissions, m.tokenPrompted = rights.New(m.c.Session.Feed), false
 	// Show the same screen in the other cluster, but not the objects that were open.
 	name, _, _ := strings.Cut(m.history.current.page.Path(), "/")
 	if msg.to.Path != "" {
@@ -455,62 +458,62 @@ func (m *Model) switched(msg switchedMsg) tea.Cmd {
 		p = m.c.Start
 	}
 	m.history, m.interest = history{}, source.Interest{}
-	m.visit(&visit{page: p})
+	m.showVisit(&pageVisit{page: p})
 	m.c.Session.Feed.Interest(m.interest)
-	m.notify(ui.Passing, "Now in "+m.cluster.name())
-	return tea.Batch(m.cluster.wait(0), m.begin())
+	m.setNotice(ui.Passing, "Now in "+m.cluster.displayName())
+	return tea.Batch(m.cluster.waitForChange(0), m.runInitialEffect())
 }
 
-// end closes the session and stops the surveys.
-func (m *Model) end() {
-	m.surveys.end()
-	m.cluster.end()
+// close closes the session and stops the surveys.
+func (m *Model) close() {
+	m.surveys.stop()
+	m.cluster.close()
 }
 
 // View implements tea.Model. It is called after every message, so it draws only if the content has
 // changed.
 func (m *Model) View() tea.View {
 	if m.dirty {
-		v, lines := m.draw()
+		v, lines := m.drawScreen()
 		v.Content = strings.Join(lines, "\n")
-		m.drawn = v
+		m.lastView = v
 	}
-	return m.drawn
+	return m.lastView
 }
 
-// draw draws the screen and returns its lines and the settings of the terminal.
-func (m *Model) draw() (tea.View, []string) {
+// drawScreen draws the screen and returns the terminal settings and the lines.
+func (m *Model) drawScreen() (tea.View, []string) {
 	m.dirty = false
 	v := tea.NewView("")
 	v.AltScreen = true
 	v.WindowTitle = "ctl " + ui.Clean(m.history.current.page.Path())
-	if m.mouse.on {
+	if m.mouse.enabled {
 		v.MouseMode = tea.MouseModeCellMotion
 	}
-	lines, cursor := m.screen.Draw(m.scene(), m.width, m.height)
+	lines, cursor := m.screen.Draw(m.buildScene(), m.width, m.height)
 	v.Cursor = cursor
-	m.pace.drawn()
+	m.pacer.markDrawn()
 	return v, lines
 }
 
-// scene returns the content of the screen.
-func (m *Model) scene() *layout.Scene {
-	c, env := &m.cluster, m.env()
-	env.Lacks = m.rights.Lacking(env, m.history.current.page)
+// buildScene returns the content of the screen.
+func (m *Model) buildScene() *layout.Scene {
+	c, env := &m.cluster, m.pageEnv()
+	env.Lacks = m.permissions.Lacking(env, m.history.current.page)
 	return &layout.Scene{
 		Env:          env,
 		State:        c.state,
 		Now:          m.c.Now(),
-		Earlier:      c.earlier,
+		Earlier:      c.historical,
 		ShowsEarlier: c.appliesTo(m.history.current.page),
-		Paused:       c.paused,
+		Paused:       c.pausedAt,
 		Context:      m.c.Session.Context,
 		Datacenter:   m.c.Session.Datacenter,
-		Protected:    m.c.Session.Require != "",
-		Path:         m.history.current.path(),
+		Protected:    m.c.Session.ConfirmText != "",
+		Path:         m.history.current.breadcrumbs(),
 		Notice:       m.notice,
-		NoticeLevel:  m.noticeLvl,
+		NoticeLevel:  m.noticeLevel,
 		Typed:        m.prompt.input,
-		Dialog:       m.question.dialog,
+		Dialog:       m.modal.dialog,
 	}
 }

@@ -23,15 +23,15 @@ import (
 
 func TestFindAFailingCheck(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "overview")
-	d.shows("web answers", "503 Service Unavail")
+	d.assertShows("web answers", "503 Service Unavail")
 	d.press("enter")
-	d.shows("Overview › web answers", "database is gone", "passing")
+	d.assertShows("Overview › web answers", "database is gone", "passing")
 	d.press("c")
-	if !strings.Contains(d.copy, "database is gone") {
-		t.Errorf("copied %q", d.copy)
+	if !strings.Contains(d.copied, "database is gone") {
+		t.Errorf("copied %q", d.copied)
 	}
 	d.press("esc")
-	d.shows("Recent changes")
+	d.assertShows("Recent changes")
 }
 
 func TestDrillDownAndHistory(t *testing.T) {
@@ -39,26 +39,26 @@ func TestDrillDownAndHistory(t *testing.T) {
 	d.press("3")
 	d.press("home")
 	d.press("enter")
-	d.shows("Services › web", "client-2")
+	d.assertShows("Services › web", "client-2")
 	if got := d.feed.Wanted().Service; got != "web" {
 		t.Errorf("watched is %q", got)
 	}
 	d.press("home")
 	d.press("enter")
-	d.shows("Services › web › web-3 on client-2")
+	d.assertShows("Services › web › web-3 on client-2")
 	d.press("[")
-	d.shows("Services › web ")
+	d.assertShows("Services › web ")
 	d.press("]")
-	d.shows("web-3 on client-2")
+	d.assertShows("web-3 on client-2")
 	d.press("4")
-	d.shows("Nodes")
+	d.assertShows("Nodes")
 	d.press("-")
-	d.shows("web-3 on client-2")
+	d.assertShows("web-3 on client-2")
 	d.press("esc")
 	d.press("esc")
-	d.shows("consul", "api")
+	d.assertShows("consul", "api")
 	d.press("3")
-	if r := d.screen(); !strings.Contains(r, "▸ web") {
+	if r := d.screenText(); !strings.Contains(r, "▸ web") {
 		t.Errorf("the screen of services forgot what was selected:\n%s", r)
 	}
 }
@@ -66,37 +66,37 @@ func TestDrillDownAndHistory(t *testing.T) {
 func TestScreenList(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services")
 	d.press("end")
-	d.shows("▸ consul")
+	d.assertShows("▸ consul")
 	d.press("o")
-	d.shows("Open a page", "1  overview", "5  keys", "9  contexts")
+	d.assertShows("Open a page", "1  overview", "5  keys", "9  contexts")
 	d.press("4")
-	d.shows("Nodes", "client-2")
+	d.assertShows("Nodes", "client-2")
 	d.press("o")
 	d.press("down")
 	d.press("down")
 	d.press("enter")
-	d.shows("▸ consul") // with its previous selection
+	d.assertShows("▸ consul") // with its previous selection
 	d.press("o")
 	d.press("esc")
-	d.shows("▸ consul")
+	d.assertShows("▸ consul")
 }
 
 func TestFilterWhileTyped(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services")
 	d.press("/")
-	d.write("web")
-	d.shows("web", "(4)")
-	if strings.Contains(d.screen(), "consul") {
+	d.typeText("web")
+	d.assertShows("web", "(4)")
+	if strings.Contains(d.screenText(), "consul") {
 		t.Error("rows that do not match are shown")
 	}
 	d.press("enter")
-	d.shows("▸ web")
+	d.assertShows("▸ web")
 	d.press("esc")
-	d.shows("consul", "▸ web")
+	d.assertShows("consul", "▸ web")
 	d.press("/")
-	d.write("x")
+	d.typeText("x")
 	d.press("esc")
-	d.shows("consul")
+	d.assertShows("consul")
 }
 
 func TestActionsNeedTheSelectedObject(t *testing.T) {
@@ -105,70 +105,70 @@ func TestActionsNeedTheSelectedObject(t *testing.T) {
 	s := tuitest.Live()
 	s.Service.Version = 2
 	s.Service.Rows = s.Service.Rows[:2]
-	d.set(s)
-	d.shows("client-2/web-3 is no longer listed", "maintenance")
+	d.setState(s)
+	d.assertShows("client-2/web-3 is no longer listed", "maintenance")
 	d.press("ctrl+d")
-	d.shows("client-2/web-3 is no longer listed; nothing was done")
-	if acts := d.feed.Acts(); len(acts) != 0 {
-		t.Errorf("done: %v", acts)
+	d.assertShows("client-2/web-3 is no longer listed; nothing was done")
+	if actions := d.feed.Acts(); len(actions) != 0 {
+		t.Errorf("done: %v", actions)
 	}
 	d.press("up")
 	d.press("ctrl+d")
-	d.shows("Deregister?", "web-1 of web on client-1")
+	d.assertShows("Deregister?", "web-1 of web on client-1")
 }
 
-func TestEndOfMaintenanceSelectsAnotherRow(t *testing.T) {
+func TestLeavingMaintenanceSelectsAnotherRow(t *testing.T) {
 	s := tuitest.Live()
 	checks := s.Node.Checks
 	s.Node.Checks = append(slices.Clone(checks), tuitest.Check(s.Node.Name, "_node_maintenance", "Node Maintenance Mode", source.MaintenanceState, "new disk"))
 	d := newDriver(t, s, "nodes/"+s.Node.Name)
 	for range len(s.Node.Services) + len(checks) {
-		if strings.Contains(d.screen(), "▸ Node Maintenance Mode") {
+		if strings.Contains(d.screenText(), "▸ Node Maintenance Mode") {
 			break
 		}
 		d.press("down")
 	}
-	d.shows("▸ Node Maintenance Mode")
+	d.assertShows("▸ Node Maintenance Mode")
 	s = tuitest.Live()
 	s.Node.Version = 2
-	d.set(s)
-	if text := d.screen(); strings.Contains(text, "no longer listed") || !strings.Contains(text, "▸") {
+	d.setState(s)
+	if text := d.screenText(); strings.Contains(text, "no longer listed") || !strings.Contains(text, "▸") {
 		t.Errorf("after the end of the maintenance no row is selected:\n%s", text)
 	}
 }
 
-func TestDeregisterAsksFirst(t *testing.T) {
+func TestDeregisterRequiresConfirmation(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services/web")
 	d.press("down")
 	d.press("ctrl+d")
-	d.shows("Deregister?", "web-1 of web on client-1 (passing)", "prod / dc1 at 127.0.0.1:8500", "2 left", "ctl services deregister")
+	d.assertShows("Deregister?", "web-1 of web on client-1 (passing)", "prod / dc1 at 127.0.0.1:8500", "2 left", "ctl services deregister")
 	d.press("enter")
 	if len(d.feed.Acts()) != 0 {
 		t.Fatal("enter without a choice confirmed the action")
 	}
-	d.shows("Nothing was done")
+	d.assertShows("Nothing was done")
 	d.press("space")
 	d.press("space")
 	d.press("ctrl+d")
 	d.press("y")
-	acts := d.feed.Acts()
-	if len(acts) != 2 || acts[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) || acts[1] != (source.DeregisterService{Node: "server-1", ID: "web-2"}) {
-		t.Errorf("done: %v", acts)
+	actions := d.feed.Acts()
+	if len(actions) != 2 || actions[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) || actions[1] != (source.DeregisterService{Node: "server-1", ID: "web-2"}) {
+		t.Errorf("done: %v", actions)
 	}
-	d.shows("done: deregister service web-2", "C copies: ctl services deregister")
+	d.assertShows("done: deregister service web-2", "C copies: ctl services deregister")
 	d.press("C")
-	if d.copy != acts[1].Command() {
-		t.Errorf("copied %q", d.copy)
+	if d.copied != actions[1].Command() {
+		t.Errorf("copied %q", d.copied)
 	}
 }
 
 func TestProtectedContextRequiresItsName(t *testing.T) {
 	feed := tuitest.NewFeed(tuitest.Live())
-	c := config(t, feed, "services/web")
-	c.Session.Require = "prod"
+	c := newTestConfig(t, feed, "services/web")
+	c.Session.ConfirmText = "prod"
 	d := &driver{Model: New(c), t: t, feed: feed}
 	d.Update(tea.WindowSizeMsg{Width: 80, Height: 24})
-	d.shows("PROTECTED")
+	d.assertShows("PROTECTED")
 	d.press("ctrl+d")
 	d.press("y")
 	d.press("enter")
@@ -176,7 +176,7 @@ func TestProtectedContextRequiresItsName(t *testing.T) {
 		t.Fatal("y confirmed the action in a protected context")
 	}
 	d.press("ctrl+d")
-	d.write("prod")
+	d.typeText("prod")
 	d.press("enter")
 	if len(feed.Acts()) != 1 {
 		t.Error("the name did not confirm the action")
@@ -184,17 +184,17 @@ func TestProtectedContextRequiresItsName(t *testing.T) {
 }
 
 func TestReadOnlyStates(t *testing.T) {
-	held := func(d *driver) { d.press("p") }
+	pauseUpdates := func(d *driver) { d.press("p") }
 	for _, c := range []struct {
-		name  string
-		state *source.State
-		do    func(*driver)
-		why   string
+		name   string
+		state  *source.State
+		do     func(*driver)
+		reason string
 	}{
 		{"the context is read-only", tuitest.ReadOnly(), nil, "the context prod is read-only"},
 		{"there is no leader", tuitest.Leaderless(), nil, "there is no leader"},
 		{"the agent is lost", tuitest.Lost(), nil, "the agent cannot be reached"},
-		{"updates are paused", tuitest.Live(), held, "updates are paused"},
+		{"updates are paused", tuitest.Live(), pauseUpdates, "updates are paused"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDriver(t, c.state, "services/web")
@@ -203,14 +203,14 @@ func TestReadOnlyStates(t *testing.T) {
 			}
 			for _, key := range []string{"ctrl+d", "M"} {
 				d.press(key)
-				d.shows(c.why)
-				if d.question.open() {
+				d.assertShows(c.reason)
+				if d.modal.isOpen() {
 					t.Errorf("%s asks a question", key)
 				}
 			}
 			d.press("?")
-			if strings.Contains(d.screen(), "ctrl+d") {
-				t.Errorf("the help offers what cannot be done:\n%s", d.screen())
+			if strings.Contains(d.screenText(), "ctrl+d") {
+				t.Errorf("the help offers what cannot be done:\n%s", d.screenText())
 			}
 			if len(d.feed.Acts()) != 0 {
 				t.Error("an action was executed")
@@ -219,28 +219,28 @@ func TestReadOnlyStates(t *testing.T) {
 	}
 }
 
-// TestRefusalEndsWithItsReason loses the agent, requests an action, and reaches the agent again.
-func TestRefusalEndsWithItsReason(t *testing.T) {
+// TestReadOnlyNoticeClearsOnReconnect disconnects, requests an action, and reconnects.
+func TestReadOnlyNoticeClearsOnReconnect(t *testing.T) {
 	d := newDriver(t, tuitest.Lost(), "services/web")
 	d.press("M")
-	d.shows("Nothing can be changed now: the agent cannot be reached")
-	d.set(tuitest.Live())
-	if s := d.screen(); strings.Contains(s, "cannot be reached") {
+	d.assertShows("Nothing can be changed now: the agent cannot be reached")
+	d.setState(tuitest.Live())
+	if s := d.screenText(); strings.Contains(s, "cannot be reached") {
 		t.Errorf("the agent is back:\n%s", s)
 	}
 }
 
-// TestReplacementIsShown shows which member replaces the configured agent.
-func TestReplacementIsShown(t *testing.T) {
+// TestFailoverAgentIsShown checks that the member that replaces the configured agent is shown.
+func TestFailoverAgentIsShown(t *testing.T) {
 	s := *tuitest.Live()
 	s.Connection.Instead = "10.0.0.9:8500"
-	newDriver(t, &s, "overview").shows("10.0.0.9:8500 does not answer: using client-1 at 127.0.0.1:8500")
+	newDriver(t, &s, "overview").assertShows("10.0.0.9:8500 does not answer: using client-1 at 127.0.0.1:8500")
 }
 
-func TestAwayWithOneWrite(t *testing.T) {
+func TestReconnectSummaryWithOneWrite(t *testing.T) {
 	s := *tuitest.Live()
 	s.Connection.Away = &source.Away{From: tuitest.Now().Add(-time.Minute), To: tuitest.Now(), Writes: 1}
-	newDriver(t, &s, "overview").shows("while away for 1 min: 1 write (")
+	newDriver(t, &s, "overview").assertShows("while away for 1 min: 1 write (")
 }
 
 func TestFailedActionShowsReason(t *testing.T) {
@@ -251,20 +251,20 @@ func TestFailedActionShowsReason(t *testing.T) {
 	d.press("down")
 	d.press("ctrl+d")
 	d.press("y")
-	d.shows("Could not deregister service web-1 on client-1: Permission denied: service:write is missing")
+	d.assertShows("Could not deregister service web-1 on client-1: Permission denied: service:write is missing")
 }
 
 // TestEditWithAConflict edits a key that changes meanwhile: all three texts must be shown, nothing
 // written, and the draft kept until its text has been written.
 func TestEditWithAConflict(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "kv/greeting")
-	saw := 0
+	writes := 0
 	d.feed.OnDo = func(a source.Action) (source.Outcome, error) {
 		p, ok := a.(source.PutKey)
 		if !ok {
 			return source.Outcome{}, errors.New("not a write")
 		}
-		if saw++; p.Index != 95 {
+		if writes++; p.Index != 95 {
 			theirs := source.Key{Key: "greeting", Found: true, Value: []byte("hello\nplanet"), ModifyIndex: 95}
 			return source.Outcome{}, &source.Conflict{Key: theirs, Problem: &source.Problem{Kind: source.Conflicted, Text: "somebody else wrote it"}}
 		}
@@ -273,7 +273,7 @@ func TestEditWithAConflict(t *testing.T) {
 	edit := func(text string) {
 		t.Helper()
 		d.press("e")
-		files, err := filepath.Glob(filepath.Join(d.c.Drafts, "*"))
+		files, err := filepath.Glob(filepath.Join(d.c.DraftDir, "*"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no draft: %v", err)
 		}
@@ -285,20 +285,20 @@ func TestEditWithAConflict(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The driver cannot run an editor, so the test sends its result.
-		_, cmd := d.Update(editedMsg{d.edits, file, nil})
-		d.do(cmd)
+		_, cmd := d.Update(editorExitedMsg{d.lastEdit, file, nil})
+		d.runCmd(cmd)
 	}
 	edit("hello\nmoon\n")
-	d.shows("conflict on greeting", "+ planet", "+ moon", "world", "Nothing was written", "edit again")
-	if files, _ := filepath.Glob(filepath.Join(d.c.Drafts, "*")); len(files) != 1 {
+	d.assertShows("conflict on greeting", "+ planet", "+ moon", "world", "Nothing was written", "edit again")
+	if files, _ := filepath.Glob(filepath.Join(d.c.DraftDir, "*")); len(files) != 1 {
 		t.Errorf("drafts after a conflict: %v", files)
 	}
 	d.press("ctrl+d")
-	d.shows("Overwrite key", "greeting", "index 95")
+	d.assertShows("Overwrite key", "greeting", "index 95")
 	d.press("y")
-	d.shows("wrote key greeting")
-	if saw != 2 {
-		t.Errorf("written %d times", saw)
+	d.assertShows("wrote key greeting")
+	if writes != 2 {
+		t.Errorf("written %d times", writes)
 	}
 }
 
@@ -313,26 +313,26 @@ func TestSwitchContext(t *testing.T) {
 		}
 		return Session{Feed: other, Context: "test"}, nil
 	}
-	old := d.cluster.ended
+	old := d.cluster.closed
 	d.press("D")
 	d.press("down")
 	d.press("enter")
-	d.shows(" test ", "Now in test")
+	d.assertShows(" test ", "Now in test")
 	if !closed {
 		t.Error("the old session was not closed")
 	}
-	if _, cmd := d.Update(changedMsg{old}); cmd != nil {
+	if _, cmd := d.Update(stateChangedMsg{old}); cmd != nil {
 		t.Error("the model still waits for changes of the old session")
 	}
 	d.press("3")
-	d.shows("service-00002")
+	d.assertShows("service-00002")
 	if other.Wanted().Sections&source.SectionServices == 0 {
 		t.Error("the new feed has no interest in services")
 	}
 	d.press(":")
-	d.write("ctx nowhere")
+	d.typeText("ctx nowhere")
 	d.press("enter")
-	d.shows("no context is called nowhere")
+	d.assertShows("no context is called nowhere")
 }
 
 // TestSwitchDatacenter selects a datacenter: the context must remain.
@@ -344,9 +344,9 @@ func TestSwitchDatacenter(t *testing.T) {
 		got = to
 		return Session{Feed: tuitest.NewFeed(tuitest.Many(3)), Context: "prod", Datacenter: to.Datacenter}, nil
 	}
-	d.shows("prod / dc2")
+	d.assertShows("prod / dc2")
 	d.press("G")
-	d.shows("west-2 is a member of the WAN pool", "Requests use another port than gossip", "copy of access control from dc1: 3 min behind")
+	d.assertShows("west-2 is a member of the WAN pool", "Requests use another port than gossip", "copy of access control from dc1: 3 min behind")
 	d.press("enter")
 	if want := (page.Switch{Context: "prod", Datacenter: "dc2"}); got != want {
 		t.Errorf("switched to %+v, want %+v", got, want)
@@ -356,26 +356,26 @@ func TestSwitchDatacenter(t *testing.T) {
 func TestPausedUpdates(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services")
 	d.press("p")
-	d.shows("PAUSED since 15:09:26")
+	d.assertShows("PAUSED since 15:09:26")
 	s := tuitest.Many(2)
 	s.Services.Version = 9
-	d.set(s)
-	d.shows("consul")
+	d.setState(s)
+	d.assertShows("consul")
 	d.press("p")
-	d.shows("service-00001")
-	if strings.Contains(d.screen(), "PAUSED") {
+	d.assertShows("service-00001")
+	if strings.Contains(d.screenText(), "PAUSED") {
 		t.Error("still paused")
 	}
 }
 
 func TestUnrelatedMessagesDrawNothing(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services")
-	d.set(tuitest.Live())
+	d.setState(tuitest.Live())
 	d.View()
 	before := d.View().Content
 	s := tuitest.Live()
 	s.Nodes.Version = 99 // not on this screen
-	d.set(s)
+	d.setState(s)
 	if d.dirty {
 		t.Error("a change of invisible data draws the screen")
 	}
@@ -384,7 +384,7 @@ func TestUnrelatedMessagesDrawNothing(t *testing.T) {
 	}
 	s = tuitest.Many(1)
 	s.Services.Version = 5
-	d.set(s)
+	d.setState(s)
 	if !d.dirty {
 		t.Error("a change on the screen does not draw it")
 	}
@@ -395,53 +395,53 @@ func TestMouse(t *testing.T) {
 	d.View()
 	click := func(x, y int) {
 		_, cmd := d.Update(tea.MouseClickMsg{X: x, Y: y, Button: tea.MouseLeft})
-		d.do(cmd)
+		d.runCmd(cmd)
 		d.View()
 	}
 	click(5, 2+4) // two header lines, the titles, fourth row
-	d.shows("▸ service-00300")
+	d.assertShows("▸ service-00300")
 	click(5, 2+4)
-	d.shows("Services › service-00300")
+	d.assertShows("Services › service-00300")
 	click(2, 1)
-	d.shows("service-00000")
+	d.assertShows("service-00000")
 	for range 50 {
-		if msg := Filter(d.Model, tea.MouseWheelMsg{Button: tea.MouseWheelDown}); msg != nil {
+		if msg := FilterMouseEvents(d.Model, tea.MouseWheelMsg{Button: tea.MouseWheelDown}); msg != nil {
 			_, cmd := d.Update(msg)
-			d.do(cmd)
+			d.runCmd(cmd)
 		}
 	}
-	d.Update(flushMsg{})
-	d.shows("service-00150")
-	if Filter(d.Model, tea.MouseMotionMsg{}) != nil {
+	d.Update(wheelFlushMsg{})
+	d.assertShows("service-00150")
+	if FilterMouseEvents(d.Model, tea.MouseMotionMsg{}) != nil {
 		t.Error("movements of the mouse reach the model")
 	}
-	line := strings.Split(d.screen(), "\n")[39]
+	line := strings.Split(d.screenText(), "\n")[39]
 	click(strings.Index(line, "help"), 39)
-	d.shows("Keys of Services")
+	d.assertShows("Keys of Services")
 }
 
 func TestCommandLine(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "overview")
 	d.press(":")
-	d.write("nodes/client-2")
+	d.typeText("nodes/client-2")
 	d.press("enter")
-	d.shows("serfHealth")
+	d.assertShows("serfHealth")
 	d.press(":")
-	d.write("serv")
+	d.typeText("serv")
 	d.press("tab")
 	d.press("enter")
-	d.shows("Services")
+	d.assertShows("Services")
 	d.press(":")
-	d.shows("services        recent", "overview page", "at TIME")
+	d.assertShows("services        recent", "overview page", "at TIME")
 	d.press("down")
 	d.press("enter")
-	d.shows("serfHealth")
+	d.assertShows("serfHealth")
 	d.press(":")
-	d.write("nonsense")
+	d.typeText("nonsense")
 	d.press("enter")
-	d.shows(`there is no page "nonsense"`)
+	d.assertShows(`there is no page "nonsense"`)
 	d.press(":")
-	d.write("q")
+	d.typeText("q")
 	d.press("enter")
 	if !d.quit {
 		t.Error("q does not quit")
@@ -456,18 +456,18 @@ func TestSave(t *testing.T) {
 		d := newDriver(t, tuitest.Live(), "services")
 		d.press("ctrl+s")
 		d.press("ctrl+u")
-		d.write("out" + c.ext)
+		d.typeText("out" + c.ext)
 		d.press("enter")
-		d.shows("Saved to out" + c.ext)
+		d.assertShows("Saved to out" + c.ext)
 		got, err := os.ReadFile("out" + c.ext)
 		if err != nil || !strings.Contains(string(got), c.want) {
 			t.Errorf("%s: %v\n%s", c.ext, err, got)
 		}
 		d.press("ctrl+s")
 		d.press("ctrl+u")
-		d.write("out" + c.ext)
+		d.typeText("out" + c.ext)
 		d.press("enter")
-		d.shows("Not saved")
+		d.assertShows("Not saved")
 	}
 }
 
@@ -477,7 +477,7 @@ func TestOnceWaitsForAll(t *testing.T) {
 	defer stop()
 	var out bytes.Buffer
 	done := make(chan error)
-	go func() { done <- Once(ctx, config(t, feed, "services"), &out, AsScreen, 80) }()
+	go func() { done <- PrintOnce(ctx, newTestConfig(t, feed, "services"), &out, AsScreen, 80) }()
 	feed.Set(tuitest.Live())
 	if err := <-done; err != nil || !strings.Contains(out.String(), "consul") {
 		t.Errorf("%v\n%s", err, out.String())
@@ -488,7 +488,7 @@ func TestOnceFailsWithAnUnknownToken(t *testing.T) {
 	s := tuitest.Live()
 	s.Connection.Unauthorized = &source.Problem{Kind: source.Denied, Text: "ACL not found"}
 	var out bytes.Buffer
-	err := Once(t.Context(), config(t, tuitest.NewFeed(s), "overview"), &out, AsScreen, 80)
+	err := PrintOnce(t.Context(), newTestConfig(t, tuitest.NewFeed(s), "overview"), &out, AsScreen, 80)
 	if err == nil || !strings.Contains(err.Error(), "ACL not found") || out.Len() > 0 {
 		t.Errorf("got error %v and %d bytes of output, want only ACL not found", err, out.Len())
 	}
@@ -506,19 +506,19 @@ func TestOnceWaitsForEverythingShown(t *testing.T) {
 		{"the value of the selected key", "kv/greeting", func(s *source.State) { s.Key = source.Key{} }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			whole, part := tuitest.Live(), tuitest.Live()
-			c.late(part)
-			feed := tuitest.NewFeed(part)
-			m := New(config(t, feed, c.path))
+			complete, partial := tuitest.Live(), tuitest.Live()
+			c.late(partial)
+			feed := tuitest.NewFeed(partial)
+			m := New(newTestConfig(t, feed, c.path))
 			take := func() {
-				m.update()
-				m.history.current.page.Update(m.env())
+				m.loadLatestState()
+				m.history.current.page.Update(m.pageEnv())
 			}
 			take()
 			if m.history.current.page.Ready(m.cluster.state) {
 				t.Error("ready without it")
 			}
-			feed.Set(whole)
+			feed.Set(complete)
 			take()
 			if !m.history.current.page.Ready(m.cluster.state) {
 				t.Error("not ready although all data is loaded")
@@ -527,7 +527,7 @@ func TestOnceWaitsForEverythingShown(t *testing.T) {
 	}
 }
 
-// TestPathOfKeyOrPrefix opens paths without a slash at the end, which are the names of keys or prefixes.
+// TestPathOfKeyOrPrefix opens paths without a trailing slash, which may name a key or a prefix.
 func TestPathOfKeyOrPrefix(t *testing.T) {
 	for _, c := range []struct {
 		name, path string
@@ -541,21 +541,21 @@ func TestPathOfKeyOrPrefix(t *testing.T) {
 		{"neither", "kv/none", false, "kv"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			whole := tuitest.Live()
+			complete := tuitest.Live()
 			if c.key {
-				root := whole.KV.Levels[""]
+				root := complete.KV.Levels[""]
 				root.Children = append([]source.Child{{Key: "app"}}, root.Children...)
 			}
-			part := tuitest.Live()
-			part.KV.Levels = nil
-			d := newDriver(t, part, c.path)
-			whole.KV.Version++
-			d.set(whole)
+			partial := tuitest.Live()
+			partial.KV.Levels = nil
+			d := newDriver(t, partial, c.path)
+			complete.KV.Version++
+			d.setState(complete)
 			if got := d.history.current.page.Path(); got != c.want {
-				t.Errorf("the path is %s, want %s:\n%s", got, c.want, d.screen())
+				t.Errorf("the path is %s, want %s:\n%s", got, c.want, d.screenText())
 			}
 			if c.want == "kv/app/" {
-				d.shows("colour", "limits.json")
+				d.assertShows("colour", "limits.json")
 			}
 		})
 	}
@@ -564,33 +564,33 @@ func TestPathOfKeyOrPrefix(t *testing.T) {
 func TestOnceReportsErrors(t *testing.T) {
 	s := tuitest.Loading()
 	s.Connection.Problem = &source.Problem{Kind: source.Unreachable, Text: "connection refused", Hint: "is the agent up?"}
-	over, stop := context.WithDeadline(t.Context(), time.Unix(1, 0))
+	expired, stop := context.WithDeadline(t.Context(), time.Unix(1, 0))
 	defer stop()
-	err := Once(over, config(t, tuitest.NewFeed(s), "services"), &bytes.Buffer{}, AsScreen, 80)
+	err := PrintOnce(expired, newTestConfig(t, tuitest.NewFeed(s), "services"), &bytes.Buffer{}, AsScreen, 80)
 	if err == nil || !strings.Contains(err.Error(), "connection refused") || !strings.Contains(err.Error(), "is the agent up?") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestLines(t *testing.T) {
+func TestLineMode(t *testing.T) {
 	in := strings.NewReader(strings.Join([]string{
 		"go services", "1", "1", "1", "back", "back", "find node:client-1", "do deregister", "do delete 1", "yes", "go dns/web.service.consul", "nonsense", "quit",
 	}, "\n"))
 	var out bytes.Buffer
 	feed := tuitest.NewFeed(tuitest.Live())
-	if err := Lines(t.Context(), config(t, feed, "overview"), Streams{In: in, Out: &out}); err != nil {
+	if err := RunLineMode(t.Context(), newTestConfig(t, feed, "overview"), Streams{In: in, Out: &out}); err != nil {
 		t.Fatal(err)
 	}
 	if strings.ContainsRune(out.String(), 0x1b) || strings.ContainsAny(out.String(), "╭│▁") {
 		t.Error("the output contains escape codes or box characters")
 	}
-	if acts := feed.Acts(); len(acts) != 1 || acts[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) {
-		t.Errorf("done: %v", acts)
+	if actions := feed.Acts(); len(actions) != 1 || actions[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) {
+		t.Errorf("done: %v", actions)
 	}
-	golden(t, "lines", out.String())
+	assertGolden(t, "lines", out.String())
 }
 
-func TestThemeFollowsTheTerminal(t *testing.T) {
+func TestThemeAdaptsToTerminal(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services")
 	d.Update(tea.ColorProfileMsg{Profile: colorprofile.ANSI})
 	dark := d.View().Content
@@ -604,33 +604,33 @@ func TestThemeFollowsTheTerminal(t *testing.T) {
 		t.Error("a terminal with 24-bit colours has a theme with 16")
 	}
 	d.press(":")
-	d.write("theme colour-blind")
+	d.typeText("theme colour-blind")
 	d.press("enter")
 	if d.Model.screen.Theme.Name != "colour-blind" {
 		t.Error("the theme did not change")
 	}
-	plain := drawnPlain(t)
+	plain := renderPlainScreen(t)
 	if strings.Contains(plain, "\x1b[9") || strings.Contains(plain, "\x1b[3") {
 		t.Errorf("there is colour with NO_COLOR: %q", plain)
 	}
 }
 
-// drawnPlain returns a screen without colours.
-func drawnPlain(t *testing.T) string {
-	c := config(t, tuitest.NewFeed(tuitest.Live()), "services")
+// renderPlainScreen returns a screen without colors.
+func renderPlainScreen(t *testing.T) string {
+	c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), "services")
 	c.Looks.Plain = true
 	m := New(c)
 	m.Update(tea.WindowSizeMsg{Width: 80, Height: 24})
 	return m.View().Content
 }
 
-// TestAnyKeysAnyTime presses random keys while the state changes: it must not panic, and no line
+// TestRandomKeyPresses presses random keys while the state changes: it must not panic, and no line
 // may be too wide.
-func TestAnyKeysAnyTime(t *testing.T) {
+func TestRandomKeyPresses(t *testing.T) {
 	all := []string{}
 	for _, b := range pages.Keys().Bindings() {
 		for _, k := range b.Keys {
-			if k != "ctrl+z" && (named[k].Code != 0 || len([]rune(k)) == 1 || strings.HasPrefix(k, "ctrl+")) {
+			if k != "ctrl+z" && (namedKeys[k].Code != 0 || len([]rune(k)) == 1 || strings.HasPrefix(k, "ctrl+")) {
 				all = append(all, k)
 			}
 		}
@@ -650,23 +650,23 @@ func TestAnyKeysAnyTime(t *testing.T) {
 			for _, v := range []*uint64{&s.Services.Version, &s.Service.Version, &s.Problems.Version, &s.Nodes.Version, &s.Node.Version, &s.KV.Version, &s.Key.Version, &s.Members.Version, &s.Cluster.Version} {
 				*v = uint64(i)
 			}
-			d.set(s)
+			d.setState(s)
 		case 1:
 			size := sizes[next(len(sizes))]
-			screen(t, d.Model, size[0], size[1])
+			renderScreen(t, d.Model, size[0], size[1])
 		case 2:
-			screen(t, d.Model, 1+next(60), 1+next(20))
+			renderScreen(t, d.Model, 1+next(60), 1+next(20))
 		default:
 			k := all[next(len(all))]
-			_, cmd := d.Update(tea.KeyPressMsg(key(k)))
+			_, cmd := d.Update(tea.KeyPressMsg(keyByName(k)))
 			_ = cmd // its side effects are not wanted here
 		}
 		d.View()
 	}
 }
 
-func key(name string) tea.Key {
-	if k, ok := named[name]; ok {
+func keyByName(name string) tea.Key {
+	if k, ok := namedKeys[name]; ok {
 		return k
 	}
 	if rest, ok := strings.CutPrefix(name, "ctrl+"); ok {

@@ -8,43 +8,41 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// mouse is the state of the mouse.
-type mouse struct {
-	on       bool // otherwise the terminal processes it
-	turned   int  // lines of the wheel that have not been scrolled yet
-	flushing bool // a flushMsg is pending
+type mouseState struct {
+	enabled      bool // otherwise the terminal handles the mouse
+	pendingLines int  // wheel lines that have not been scrolled yet
+	flushing     bool // a wheelFlushMsg is pending
 }
 
-// Wheels send many events at once. All events within this time are scrolled together.
-const wheelPace = 16 * time.Millisecond
+// Wheels send bursts of events. All events within this interval are scrolled together.
+const wheelBatchInterval = 16 * time.Millisecond
 
-// wheelLines is the number of lines per event of the wheel.
+// wheelLines is the number of lines to scroll per wheel event.
 const wheelLines = 3
 
-// turn adds an event of the wheel.
-func (m *mouse) turn(b tea.MouseButton) {
-	switch b {
+func (m *mouseState) addWheelEvent(button tea.MouseButton) {
+	switch button {
 	case tea.MouseWheelUp:
-		m.turned -= wheelLines
+		m.pendingLines -= wheelLines
 	case tea.MouseWheelDown:
-		m.turned += wheelLines
+		m.pendingLines += wheelLines
 	default: // not used
 	}
 }
 
-// take returns the number of lines to scroll now, and a command that checks for further events.
-func (m *mouse) take() (lines int, next tea.Cmd) {
-	if m.turned == 0 {
+// takePendingLines returns the number of lines to scroll now, and a command that checks for further events.
+func (m *mouseState) takePendingLines() (lines int, next tea.Cmd) {
+	if m.pendingLines == 0 {
 		m.flushing = false
 		return 0, nil
 	}
-	lines, m.turned, m.flushing = m.turned, 0, true
-	return lines, tea.Tick(wheelPace, func(time.Time) tea.Msg { return flushMsg{} })
+	lines, m.pendingLines, m.flushing = m.pendingLines, 0, true
+	return lines, tea.Tick(wheelBatchInterval, func(time.Time) tea.Msg { return wheelFlushMsg{} })
 }
 
-// Filter reduces the events of the mouse before the loop processes them: it drops movements and
-// combines events of the wheel. It is an argument of tea.WithFilter.
-func Filter(model tea.Model, msg tea.Msg) tea.Msg {
+// FilterMouseEvents thins out mouse events before the event loop sees them: it drops motion events and coalesces wheel
+// events. Pass it to tea.WithFilter.
+func FilterMouseEvents(model tea.Model, msg tea.Msg) tea.Msg {
 	m, ok := model.(*Model)
 	if !ok {
 		return msg
@@ -53,7 +51,7 @@ func Filter(model tea.Model, msg tea.Msg) tea.Msg {
 	case tea.MouseMotionMsg, tea.MouseReleaseMsg:
 		return nil
 	case tea.MouseWheelMsg:
-		m.mouse.turn(msg.Mouse().Button)
+		m.mouse.addWheelEvent(msg.Mouse().Button)
 		if m.mouse.flushing {
 			return nil
 		}
@@ -61,47 +59,47 @@ func Filter(model tea.Model, msg tea.Msg) tea.Msg {
 	return msg
 }
 
-// mouseMsg processes clicks and the combined events of the wheel.
-func (m *Model) mouseMsg(msg tea.Msg) tea.Cmd {
+// handleMouse handles clicks and coalesced wheel events.
+func (m *Model) handleMouse(msg tea.Msg) tea.Cmd {
 	if click, ok := msg.(tea.MouseClickMsg); ok {
-		at := click.Mouse()
+		pos := click.Mouse()
 		switch {
-		case at.Button != tea.MouseLeft:
-		case !m.busy():
-			return m.click(at.X, at.Y)
-		case m.question.open():
-			return m.run(m.question.click(m.screen.InDialog(at.X, at.Y)))
+		case pos.Button != tea.MouseLeft:
+		case !m.isInputCaptured():
+			return m.handleClick(pos.X, pos.Y)
+		case m.modal.isOpen():
+			return m.applyEffect(m.modal.handleClick(m.screen.InDialog(pos.X, pos.Y)))
 		}
 		return nil
 	}
-	lines, next := m.mouse.take()
+	lines, next := m.mouse.takePendingLines()
 	switch {
 	case lines == 0:
-	case m.question.open():
-		m.question.scroll(lines)
+	case m.modal.isOpen():
+		m.modal.scrollItems(lines)
 	default:
-		m.history.grid().Scroll(lines)
+		m.history.currentGrid().Scroll(lines)
 	}
 	return next
 }
 
-// click processes a click on the header, the hints or the page.
-func (m *Model) click(x, y int) tea.Cmd {
+// handleClick handles a click on the header, the hints or the page.
+func (m *Model) handleClick(x, y int) tea.Cmd {
 	m.notice = ""
 	spot := m.screen.At(x, y)
 	switch g, gx, gy := m.history.current.page.Grid(); {
 	case spot.Crumb >= 0:
 		v := m.history.current
-		for range len(v.path()) - 1 - spot.Crumb {
-			v = v.from
+		for range len(v.breadcrumbs()) - 1 - spot.Crumb {
+			v = v.parent
 		}
 		if v != m.history.current {
-			m.visit(v)
+			m.showVisit(v)
 		}
 	case !spot.InPage:
-		return m.do(spot.Action)
+		return m.doAction(spot.Action)
 	case spot.Y >= gy && g.Click(spot.X-gx, spot.Y-gy):
-		return m.do(ui.Open)
+		return m.doAction(ui.Open)
 	}
 	return nil
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-// written returns the steps of the only action, as "index:key=value -deleted@index".
-func written(t *testing.T, d *driver) string {
+// writtenSteps returns the steps of the only action, as "index:key=value -deleted@index".
+func writtenSteps(t *testing.T, d *driver) string {
 	t.Helper()
-	acts := d.feed.Acts()
-	if len(acts) != 1 {
-		t.Fatalf("done: %v", acts)
+	actions := d.feed.Acts()
+	if len(actions) != 1 {
+		t.Fatalf("done: %v", actions)
 	}
-	w, ok := acts[0].(source.WriteKeys)
+	w, ok := actions[0].(source.WriteKeys)
 	if !ok {
-		t.Fatalf("done: %T", acts[0])
+		t.Fatalf("done: %T", actions[0])
 	}
 	var out []string
 	for _, s := range w.Steps {
@@ -33,17 +33,17 @@ func written(t *testing.T, d *driver) string {
 	return strings.Join(out, " ")
 }
 
-// retype replaces the text that the dialog suggests.
-func (d *driver) retype(text string) {
+// replaceInput replaces the text that the dialog suggests and submits it.
+func (d *driver) replaceInput(text string) {
 	d.t.Helper()
 	d.press("ctrl+u")
-	d.write(text)
+	d.typeText(text)
 	d.press("enter")
 }
 
 func TestRenameAndCopy(t *testing.T) {
 	// One key below old/ has another value, with an index that is 1 modulo 7, and one has the same.
-	there := func(r source.Range) ([]source.Key, error) {
+	existingKeys := func(r source.Range) ([]source.Key, error) {
 		k := func(name, value string, index uint64) source.Key {
 			return source.Key{Key: name, Found: true, Value: []byte(value), ModifyIndex: index}
 		}
@@ -73,16 +73,16 @@ func TestRenameAndCopy(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDriver(t, tuitest.Live(), c.path)
-			d.feed.OnKeys = there
+			d.feed.OnKeys = existingKeys
 			d.press(c.key)
-			d.retype(c.to)
-			d.shows(c.shows...)
-			d.shows("127.0.0.1:8500", "No")
+			d.replaceInput(c.to)
+			d.assertShows(c.shows...)
+			d.assertShows("127.0.0.1:8500", "No")
 			if len(d.feed.Acts()) != 0 {
 				t.Error("executed without confirmation")
 			}
 			d.press("y")
-			if got := written(t, d); got != c.want {
+			if got := writtenSteps(t, d); got != c.want {
 				t.Errorf("wrote %s\nwant  %s", got, c.want)
 			}
 			if got := d.feed.Acts()[0].Command(); got != c.command {
@@ -93,7 +93,7 @@ func TestRenameAndCopy(t *testing.T) {
 }
 
 func TestInvalidNames(t *testing.T) {
-	for _, c := range []struct{ path, to, why string }{
+	for _, c := range []struct{ path, to, reason string }{
 		{"kv/greeting", "", "Enter a name"},
 		{"kv/greeting", "greeting", "already its name"},
 		{"kv/greeting", "/x", "does not begin with a slash"},
@@ -102,8 +102,8 @@ func TestInvalidNames(t *testing.T) {
 	} {
 		d := newDriver(t, tuitest.Live(), c.path)
 		d.press("r")
-		d.retype(c.to)
-		d.shows(c.why)
+		d.replaceInput(c.to)
+		d.assertShows(c.reason)
 		d.press("esc")
 		if len(d.feed.Acts()) != 0 {
 			t.Errorf("%s to %q was done", c.path, c.to)
@@ -114,10 +114,10 @@ func TestInvalidNames(t *testing.T) {
 func TestDeleteCountsFirst(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "kv/app/")
 	d.press("ctrl+d")
-	d.shows("Delete all keys below?", "app/ (2 keys)", "app/colour, app/limits.json")
+	d.assertShows("Delete all keys below?", "app/ (2 keys)", "app/colour, app/limits.json")
 	d.press("y")
-	if acts := d.feed.Acts(); len(acts) != 1 || acts[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) {
-		t.Errorf("done: %v", acts)
+	if actions := d.feed.Acts(); len(actions) != 1 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) {
+		t.Errorf("done: %v", actions)
 	}
 
 	// A marked key below a marked prefix counts once.
@@ -126,23 +126,23 @@ func TestDeleteCountsFirst(t *testing.T) {
 		d.press("space")
 	}
 	d.press("ctrl+d")
-	d.shows("app/ (2 keys)", "greeting", "3 keys in all")
+	d.assertShows("app/ (2 keys)", "greeting", "3 keys in all")
 	d.press("y")
-	if acts := d.feed.Acts(); len(acts) != 2 || acts[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) || acts[1] != (source.DeleteKey{Key: "greeting", Index: 90}) {
-		t.Errorf("done: %v", acts)
+	if actions := d.feed.Acts(); len(actions) != 2 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) || actions[1] != (source.DeleteKey{Key: "greeting", Index: 90}) {
+		t.Errorf("done: %v", actions)
 	}
 }
 
-// TestAnswerAfterNavigation opens another page while keys are being read: the question about them
-// must not appear there.
-func TestAnswerAfterNavigation(t *testing.T) {
+// TestFetchResultAfterNavigation opens another page while keys are being read: their confirmation dialog must not
+// appear there.
+func TestFetchResultAfterNavigation(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "kv/app/")
-	late := d.run(page.Effect{Fetch: &page.Fetch{Ranges: []source.Range{{Key: "app/", Below: true}}, Then: func([][]source.Key, error) page.Effect {
+	late := d.applyEffect(page.Effect{Fetch: &page.Fetch{Ranges: []source.Range{{Key: "app/", Below: true}}, Then: func([][]source.Key, error) page.Effect {
 		return page.Effect{Act: []source.Action{source.DeleteTree{Prefix: "app/"}}}
 	}}})
 	d.press("3")
-	d.do(late)
-	d.shows("was cancelled", "consul")
+	d.runCmd(late)
+	d.assertShows("was cancelled", "consul")
 	if len(d.feed.Acts()) != 0 {
 		t.Errorf("done: %v", d.feed.Acts())
 	}
@@ -152,37 +152,37 @@ func TestExportAndImport(t *testing.T) {
 	t.Chdir(t.TempDir())
 	d := newDriver(t, tuitest.Live(), "kv/app/")
 	d.press("x")
-	d.shows("Export all below app/", "app.json")
+	d.assertShows("Export all below app/", "app.json")
 	d.press("enter")
-	d.shows("2 keys exported to app.json")
+	d.assertShows("2 keys exported to app.json")
 	if st, err := os.Stat("app.json"); err != nil || st.Mode().Perm() != 0o600 {
 		t.Fatalf("the file: %v, %v", st, err)
 	}
 	d.press("x")
 	d.press("enter")
-	d.shows("Not exported", "file exists")
+	d.assertShows("Not exported", "file exists")
 
 	// Importing the same file again changes nothing.
 	d.press("I")
-	d.retype("app.json")
-	d.shows("Nothing to do: 2 keys")
+	d.replaceInput("app.json")
+	d.assertShows("Nothing to do: 2 keys")
 
 	file := `[{"key":"app/colour","flags":0,"value":"dmFsdWU="},{"key":"app/new","flags":3,"value":"bmV3"},{"key":"greeting","flags":0,"value":"eA=="}]`
 	if err := os.WriteFile("more.json", []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	d.press("I")
-	d.retype("more.json")
-	d.shows("Import?", "1 new key", "1 key overwritten: greeting", "1 key with the same value already", "ctl kv import @more.json")
+	d.replaceInput("more.json")
+	d.assertShows("Import?", "1 new key", "1 key overwritten: greeting", "1 key with the same value already", "ctl kv import @more.json")
 	d.press("y")
-	if got := written(t, d); got != "app/new=new ******greeting=x" {
+	if got := writtenSteps(t, d); got != "app/new=new ******greeting=x" {
 		t.Errorf("wrote %s", got)
 	}
 }
 
 func TestImportReportsErrors(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, c := range []struct{ name, text, why string }{
+	for _, c := range []struct{ name, text, reason string }{
 		{"no JSON", "[\n{\"key\": \"a\"},\nx", "bad.json: line 3"},
 		{"no list", `{"key": "a"}`, "a list of"},
 		{"a value that is no base64", "[\n{\"key\": \"a\", \"value\": \"%\"}]", "bad.json: line 2"},
@@ -197,8 +197,8 @@ func TestImportReportsErrors(t *testing.T) {
 				t.Fatal(err)
 			}
 			d.press("I")
-			d.retype("bad.json")
-			d.shows(c.why, "nothing was written")
+			d.replaceInput("bad.json")
+			d.assertShows(c.reason, "nothing was written")
 			if len(d.feed.Acts()) != 0 {
 				t.Error("written all the same")
 			}
@@ -206,6 +206,6 @@ func TestImportReportsErrors(t *testing.T) {
 	}
 	d := newDriver(t, tuitest.Live(), "kv")
 	d.press("I")
-	d.retype("none.json")
-	d.shows("Not imported", "no such file")
+	d.replaceInput("none.json")
+	d.assertShows("Not imported", "no such file")
 }

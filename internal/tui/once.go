@@ -16,46 +16,46 @@ import (
 	"github.com/charmbracelet/x/ansi"
 )
 
-// Form is the output format of Once.
-type Form uint8
+// OutputFormat is the output format of PrintOnce.
+type OutputFormat uint8
 
-// The formats of Once.
+// The output formats.
 const (
 	// AsScreen is the page as on the screen, in full length.
-	AsScreen Form = iota
+	AsScreen OutputFormat = iota
 	// AsJSON is the data of the page.
 	AsJSON
 )
 
-// Once writes the first page as soon as all of its data has been loaded. It fails if the agent
-// cannot be reached before ctx ends, or if the object of the page cannot be read.
-func Once(ctx context.Context, c Config, w io.Writer, form Form, width int) error {
-	m, err := load(ctx, c)
+// PrintOnce writes the start page as soon as all of its data has been loaded. It fails if the agent cannot be reached
+// before ctx is done, or if the page's object cannot be read.
+func PrintOnce(ctx context.Context, c Config, w io.Writer, output OutputFormat, width int) error {
+	m, err := loadModel(ctx, c)
 	if err != nil {
 		return err
 	}
-	defer m.end()
-	if form == AsJSON {
-		b, err := jsonText(m.history.current.page.Data(m.env()))
+	defer m.close()
+	if output == AsJSON {
+		b, err := marshalIndentedJSON(m.history.current.page.Data(m.pageEnv()))
 		if err != nil {
 			return err
 		}
 		_, err = w.Write(b)
 		return err
 	}
-	// Enough space for all rows, the facts around them and the figures of the overview.
-	height := max(40, m.history.grid().Len()+30)
-	lines := m.screen.Page(m.scene(), width, height)
+	// Enough space for all rows, the facts around them and the overview's statistics.
+	height := max(40, m.history.currentGrid().Len()+30)
+	lines := m.screen.Page(m.buildScene(), width, height)
 	if m.c.Looks.Plain || m.c.Looks.Dumb {
-		lines = Plain(lines)
+		lines = StripStyles(lines)
 	}
-	lines = removeFillers(lines, m.screen.Theme.Glyphs.Vertical)
+	lines = collapseBlankLines(lines, m.screen.Theme.Glyphs.Vertical)
 	return iostreams.WriteStyled(w, []byte(strings.TrimRight(strings.Join(lines, "\n"), "\n ")+"\n"))
 }
 
-// removeFillers keeps only one of consecutive lines that contain nothing, or only the line between
-// two columns.
-func removeFillers(lines []string, rule string) []string {
+// collapseBlankLines collapses each run of lines that are empty or contain only the column separator rule into one
+// line.
+func collapseBlankLines(lines []string, rule string) []string {
 	kept, filler := lines[:0:0], false
 	for _, l := range lines {
 		text := strings.TrimSpace(ansi.Strip(l))
@@ -71,40 +71,40 @@ func removeFillers(lines []string, rule string) []string {
 // maxAttempts is the number of attempts to reach the agent.
 const maxAttempts = 3
 
-// load returns a model whose first page has all of its data.
-func load(ctx context.Context, c Config) (*Model, error) {
+// loadModel returns a model whose start page has all of its data.
+func loadModel(ctx context.Context, c Config) (*Model, error) {
 	m := New(c)
 	m.details = page.NoDetails // nothing is selected
 	feed := c.Session.Feed
 	if b, ok := m.history.current.page.(pages.Beginner); ok {
-		if err := askNow(ctx, feed, b.Begin(m.env())); err != nil {
-			m.end()
+		if err := runInitialQuery(ctx, feed, b.Begin(m.pageEnv())); err != nil {
+			m.close()
 			return nil, err
 		}
 	}
 	for {
-		m.update()
+		m.loadLatestState()
 		conn := &m.cluster.state.Connection
 		switch {
 		case conn.Unauthorized != nil && strings.Contains(conn.Unauthorized.Text, "ACL not found"): // no read can succeed
-			m.end()
+			m.close()
 			return nil, conn.Unauthorized
 		case conn.Link == source.Connected && m.history.current.page.Ready(m.cluster.state) && page.Loaded(m.cluster.state.Recent.Status) &&
 			!m.cluster.state.Gaps.Pending:
-			m.history.current.page.Update(m.env())
+			m.history.current.page.Update(m.pageEnv())
 			m.surveyOnce(ctx)
 			return m, nil
 		case conn.Link != source.Connected && conn.Problem != nil && conn.Problem.Kind == source.Denied:
-			m.end()
+			m.close()
 			return nil, conn.Problem
 		case conn.Link != source.Connected && conn.Problem != nil && conn.Attempt >= maxAttempts:
-			m.end()
+			m.close()
 			return nil, fmt.Errorf("reach the agent at %s: %w", conn.Address, conn.Problem)
 		}
 		select {
 		case <-feed.Changed():
 		case <-ctx.Done():
-			m.end()
+			m.close()
 			if conn.Problem != nil {
 				return nil, fmt.Errorf("reach the agent at %s: %w", conn.Address, conn.Problem)
 			}
@@ -113,9 +113,8 @@ func load(ctx context.Context, c Config) (*Model, error) {
 	}
 }
 
-// askNow executes the DNS query or the search with which a page begins. It ignores other effects,
-// which need an operator.
-func askNow(ctx context.Context, feed source.Feed, e page.Effect) error {
+// runInitialQuery executes a page's initial DNS query or search. It ignores other effects, which need an operator.
+func runInitialQuery(ctx context.Context, feed source.Feed, e page.Effect) error {
 	if e.Probe == nil && e.Find == "" {
 		return nil
 	}
@@ -136,11 +135,11 @@ func askNow(ctx context.Context, feed source.Feed, e page.Effect) error {
 	return err
 }
 
-// OnceTimeout is the recommended timeout of Once.
+// OnceTimeout is the recommended timeout for PrintOnce.
 const OnceTimeout = 10 * time.Second
 
-// Plain removes styles and trailing spaces.
-func Plain(lines []string) []string {
+// StripStyles removes styles and trailing spaces.
+func StripStyles(lines []string) []string {
 	out := make([]string, len(lines))
 	for i, l := range lines {
 		out[i] = strings.TrimRight(ansi.Strip(l), " ")

@@ -10,9 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-// TestOverviewBeginsWithTheWorst checks the order of what fails, and that maintenance is not part of
-// it.
-func TestOverviewBeginsWithTheWorst(t *testing.T) {
+// TestOverviewListsWorstFirst checks the order of failures, and that maintenance does not count as one.
+func TestOverviewListsWorstFirst(t *testing.T) {
 	s := tuitest.Live()
 	check := func(node, id, service, status string) *source.Check {
 		c := tuitest.Check(node, id, id, status, "")
@@ -33,7 +32,7 @@ func TestOverviewBeginsWithTheWorst(t *testing.T) {
 	}
 	d := newDriver(t, s, "overview")
 	var got []string
-	lines := strings.Split(d.screen(), "\n")
+	lines := strings.Split(d.screenText(), "\n")
 	for _, l := range lines[3 : 3+6] {
 		got = append(got, strings.Join(strings.Fields(strings.TrimLeft(l, "▸ "))[:3], " "))
 	}
@@ -41,26 +40,25 @@ func TestOverviewBeginsWithTheWorst(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("rows %q, want %q", got, want)
 	}
-	d.shows("✗ 2 services fail", "◌ n5 in maintenance")
+	d.assertShows("✗ 2 services fail", "◌ n5 in maintenance")
 }
 
-// TestRecoveredCheckStays checks that a check that fails now and then keeps its row and the selection
-// for some seconds.
+// TestRecoveredCheckStays checks that a flapping check keeps its row and the selection for some seconds.
 func TestRecoveredCheckStays(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "overview")
 	now := tuitest.Now()
 	d.c.Now = func() time.Time { return now }
-	d.shows("▸ ✗ web ")
+	d.assertShows("▸ ✗ web ")
 	s := tuitest.Live()
-	over := *s.Problems.Rows[0]
-	over.Status = source.Passing
-	over.History = &source.History{Entries: append(slices.Clone(over.History.Entries), source.HistoryEntry{At: now, Status: source.Passing})}
-	s.Problems.Rows, s.Problems.Recovered, s.Problems.Version = s.Problems.Rows[1:], []*source.Check{&over}, 2
-	d.set(s)
-	d.shows("▸ ✓ web ", "no longer fails")
+	recovered := *s.Problems.Rows[0]
+	recovered.Status = source.Passing
+	recovered.History = &source.History{Entries: append(slices.Clone(recovered.History.Entries), source.HistoryEntry{At: now, Status: source.Passing})}
+	s.Problems.Rows, s.Problems.Recovered, s.Problems.Version = s.Problems.Rows[1:], []*source.Check{&recovered}, 2
+	d.setState(s)
+	d.assertShows("▸ ✓ web ", "no longer fails")
 	now = now.Add(source.ShowRecovered)
 	d.Update(tickMsg{})
-	if text := d.screen(); strings.Contains(text, "no longer fails") {
+	if text := d.screenText(); strings.Contains(text, "no longer fails") {
 		t.Errorf("it is still there:\n%s", text)
 	}
 }
@@ -74,8 +72,8 @@ func TestRecentChangesWithFlappingCheck(t *testing.T) {
 		s.Recent.Events = append(s.Recent.Events, c.Describe(tuitest.Now(), i%2 == 0))
 	}
 	d := newDriver(t, s, "overview")
-	d.shows("member n5 failed", "n4 is critical")
-	if text := d.screen(); strings.Contains(text, "n4 no longer fails") {
+	d.assertShows("member n5 failed", "n4 is critical")
+	if text := d.screenText(); strings.Contains(text, "n4 no longer fails") {
 		t.Errorf("an earlier change of the flapping check is on the overview:\n%s", text)
 	}
 }

@@ -9,32 +9,31 @@ import (
 	"time"
 )
 
-// Faults collects panics of all goroutines of a dashboard, so that it restores the terminal and
-// writes a report before it ends. It is safe for concurrent use.
-type Faults struct{ all chan fault }
+// PanicCollector collects panics from all goroutines of a dashboard, so that it can restore the terminal and write a
+// report before it exits. It is safe for concurrent use.
+type PanicCollector struct{ first chan recoveredPanic }
 
-// NewFaults returns an empty Faults.
-func NewFaults() *Faults { return &Faults{make(chan fault, 1)} }
+// NewPanicCollector returns an empty PanicCollector.
+func NewPanicCollector() *PanicCollector { return &PanicCollector{make(chan recoveredPanic, 1)} }
 
-// fault is a recovered panic.
-type fault struct {
+type recoveredPanic struct {
 	value any
 	stack []byte
 }
 
 // Report records a panic with its value and stack. It never blocks; only the first panic counts.
-func (f *Faults) Report(value any, stack []byte) {
+func (f *PanicCollector) Report(value any, stack []byte) {
 	select {
-	case f.all <- fault{value, stack}:
+	case f.first <- recoveredPanic{value, stack}:
 	default: // later panics are consequences of the first one
 	}
 }
 
-// report writes the report and returns the error of Run. If it cannot write a file, it writes the
-// report to w.
-func (f fault) report(dir, version string, w io.Writer) error {
+// reportAsError writes the panic report and returns the error for Run. If it cannot write a file, it writes the report
+// to w.
+func (f recoveredPanic) reportAsError(dir, version string, w io.Writer) error {
 	text := fmt.Sprintf("%s %s/%s %s\n\n%v\n\n%s", version, runtime.GOOS, runtime.GOARCH, runtime.Version(), f.value, f.stack)
-	file, err := writeReport(dir, text)
+	file, err := writePanicReport(dir, text)
 	if err != nil {
 		fmt.Fprintln(w, text)
 		return fmt.Errorf("%w: %v; please report it with the text above and the output of `ctl debug` (%w)", ErrPanic, f.value, err)
@@ -42,9 +41,9 @@ func (f fault) report(dir, version string, w io.Writer) error {
 	return fmt.Errorf("%w: %v; please report it with %s and the output of `ctl debug`", ErrPanic, f.value, file)
 }
 
-// writeReport writes a file that only the operator can read, because a panic's value may contain
+// writePanicReport writes a file that only the operator can read, because a panic's value may contain
 // data from the screen.
-func writeReport(dir, text string) (string, error) {
+func writePanicReport(dir, text string) (string, error) {
 	if dir == "" {
 		return "", fmt.Errorf("there is no directory for reports")
 	}

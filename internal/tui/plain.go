@@ -18,111 +18,111 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// Streams are the input and output of the line mode.
+// Streams are the input and output of line mode.
 type Streams struct {
 	In  io.Reader
 	Out io.Writer
 }
 
-// listedRows is the number of rows that are listed at once.
-const listedRows = 20
+// rowsPerListing is the number of rows that are listed at once.
+const rowsPerListing = 20
 
-// reader is the dashboard in line mode: for screen readers, for terminals that cannot position the
-// cursor, and for scripts. It only appends lines; rows have numbers, and each answer is a line.
-type reader struct {
-	m    *Model
-	in   *bufio.Scanner
-	out  io.Writer
-	from int    // first row of the list
-	seen uint64 // last event that was reported
+// lineMode is the line-oriented dashboard for screen readers, dumb terminals and scripts. It only appends lines; rows
+// are numbered, and each input is one line.
+type lineMode struct {
+	m            *Model
+	in           *bufio.Scanner
+	out          io.Writer
+	firstRow     int    // first row of the list
+	lastEventSeq uint64 // last event that was reported
 }
 
-// Lines runs the dashboard in line mode until the input ends, the operator quits or ctx ends.
-func Lines(ctx context.Context, c Config, s Streams) error {
+// RunLineMode runs the dashboard in line mode until EOF, until the operator quits or until ctx is done.
+func RunLineMode(ctx context.Context, c Config, s Streams) error {
 	c.Looks.Dumb = true
-	m, err := load(ctx, c)
+	m, err := loadModel(ctx, c)
 	if err != nil {
 		return err
 	}
-	r := &reader{m: m, in: bufio.NewScanner(s.In), out: s.Out}
-	defer r.m.end()
+	r := &lineMode{m: m, in: bufio.NewScanner(s.In), out: s.Out}
+	defer r.m.close()
 	defer r.m.commands.End()
 	for _, e := range m.cluster.state.Recent.Events {
-		r.seen = max(r.seen, e.Seq)
+		r.lastEventSeq = max(r.lastEventSeq, e.Seq)
 	}
-	r.list()
+	r.printPage()
 	for ctx.Err() == nil {
-		r.say("Number opens a row. back, next, find TEXT here, search TEXT everywhere, go PAGE, do ACTION [NUMBER], again, help, quit.")
+		r.printLine("Number opens a row. back, next, find TEXT here, search TEXT everywhere, go PAGE, do ACTION [NUMBER], again, help, quit.")
 		fmt.Fprint(r.out, "> ")
 		if !r.in.Scan() {
 			fmt.Fprintln(r.out)
 			return r.in.Err()
 		}
-		r.m.update()
-		r.news()
-		if quit := r.command(ctx, strings.TrimSpace(r.in.Text())); quit {
+		r.m.loadLatestState()
+		r.printNewEvents()
+		if quit := r.handleInput(ctx, strings.TrimSpace(r.in.Text())); quit {
 			return nil
 		}
 	}
 	return nil
 }
 
-func (r *reader) say(text string) { fmt.Fprintln(r.out, text) }
+func (r *lineMode) printLine(text string) { fmt.Fprintln(r.out, text) }
 
-// news reports the changes since the last input.
-func (r *reader) news() {
-	told, seen := 0, r.seen
+// printNewEvents prints the changes since the last input.
+func (r *lineMode) printNewEvents() {
+	count, seen := 0, r.lastEventSeq
 	for _, e := range r.m.cluster.state.Recent.Events {
 		if e.Seq <= seen {
 			continue
 		}
-		r.seen = max(r.seen, e.Seq)
-		if told++; told <= 10 {
-			r.say("Changed at " + e.At.Format("15:04:05") + ": " + ui.Clean(e.Kind.String()+" "+e.Object+" "+e.Text))
+		r.lastEventSeq = max(r.lastEventSeq, e.Seq)
+		if count++; count <= 10 {
+			r.printLine("Changed at " + e.At.Format("15:04:05") + ": " + ui.Clean(e.Kind.String()+" "+e.Object+" "+e.Text))
 		}
 	}
-	if told > 10 {
-		r.say("And " + strconv.Itoa(told-10) + " more changes: go events")
+	if count > 10 {
+		r.printLine("And " + strconv.Itoa(count-10) + " more changes: go events")
 	}
 }
 
-// list writes the page: its path, facts, and numbered rows.
-func (r *reader) list() {
-	r.m.history.current.page.Update(r.m.env())
+// printPage prints the page's path, facts and numbered rows.
+func (r *lineMode) printPage() {
+	r.m.history.current.page.Update(r.m.pageEnv())
 	var titles []string
-	for v := r.m.history.current; v != nil; v = v.from {
+	for v := r.m.history.current; v != nil; v = v.parent {
 		titles = append([]string{v.page.Title()}, titles...)
 	}
-	r.say(strings.Join(titles, ", ") + ". " + r.m.cluster.name() + ", " + r.m.cluster.state.Connection.Link.String() + ".")
-	if r.m.cluster.earlier != nil {
+	r.printLine(strings.Join(titles, ", ") + ". " + r.m.cluster.displayName() + ", " + r.m.cluster.state.Connection.Link.String() + ".")
+	if r.m.cluster.historical != nil {
 		now := r.m.c.Now()
-		r.say("State of " + r.m.cluster.earlier.AsOf.Format("15:04:05") + ", " + format.Age(now.Sub(r.m.cluster.earlier.AsOf)) + " ago.")
+		r.printLine("State of " + r.m.cluster.historical.AsOf.Format("15:04:05") + ", " + format.Age(now.Sub(r.m.cluster.historical.AsOf)) + " ago.")
 	}
-	if why := r.m.cluster.readOnly(); why != "" {
-		r.say("Nothing can be changed: " + why + ".")
+	if reason := r.m.cluster.readOnlyReason(); reason != "" {
+		r.printLine("Nothing can be changed: " + reason + ".")
 	}
-	s := r.m.history.current.page.Sheet(r.m.env())
+	s := r.m.history.current.page.Sheet(r.m.pageEnv())
 	for _, f := range s.Facts {
-		r.say(f)
+		r.printLine(f)
 	}
 	if s.Note != "" {
-		r.say(s.Note)
+		r.printLine(s.Note)
 		return
 	}
-	if f := r.m.history.grid().Filter(); f != "" {
-		r.say("Found with " + f + ": " + strconv.Itoa(len(s.Rows)))
+	if f := r.m.history.currentGrid().Filter(); f != "" {
+		r.printLine("Found with " + f + ": " + strconv.Itoa(len(s.Rows)))
 	}
-	end := min(r.from+listedRows, len(s.Rows))
-	for i := r.from; i < end; i++ {
-		r.say(strconv.Itoa(i+1) + ") " + rowText(s.Titles, s.Rows[i]))
+	end := min(r.firstRow+rowsPerListing, len(s.Rows))
+	for i := r.firstRow; i < end; i++ {
+		r.printLine(strconv.Itoa(i+1) + ") " + formatRow(s.Titles, s.Rows[i]))
 	}
 	if end < len(s.Rows) {
-		r.say("Rows " + strconv.Itoa(r.from+1) + " to " + strconv.Itoa(end) + " of " + strconv.Itoa(len(s.Rows)) + "; next goes on.")
+		r.printLine("Rows " + strconv.Itoa(r.firstRow+1) + " to " + strconv.Itoa(end) + " of " + strconv.Itoa(len(s.Rows)) + "; next goes on.")
 	}
 }
 
-// rowText returns a row as one line: the first column, then titles with values.
-func rowText(titles, row []string) string {
+// formatRow returns a row as one line: the first column, then titles with values.
+func formatRow(titles, row []string) string {
 	var parts []string
 	for i, c := range row {
 		c = strings.TrimSpace(ui.Clean(c))
@@ -139,14 +139,14 @@ func rowText(titles, row []string) string {
 
 const searchUsage = "search TEXT lists the services, nodes, checks, keys and pages with this name."
 
-// command executes a line of input. It returns true to quit.
-func (r *reader) command(ctx context.Context, line string) (quit bool) {
+// handleInput executes a line of input. It returns true to quit.
+func (r *lineMode) handleInput(ctx context.Context, line string) (quit bool) {
 	word, rest, _ := strings.Cut(line, " ")
 	rest = strings.TrimSpace(rest)
 	if n, err := strconv.Atoi(word); err == nil {
-		if r.choose(n) {
-			r.execute(ctx, r.m.history.current.page.Do(r.m.env(), ui.Open))
-			r.list()
+		if r.selectRow(n) {
+			r.applyEffect(ctx, r.m.history.current.page.Do(r.m.pageEnv(), ui.Open))
+			r.printPage()
 		}
 		return false
 	}
@@ -155,184 +155,184 @@ func (r *reader) command(ctx context.Context, line string) (quit bool) {
 		return true
 	case "":
 	case "b", "back":
-		r.from = 0
-		r.back()
-		r.list()
+		r.firstRow = 0
+		r.goBack()
+		r.printPage()
 	case "n", "next":
-		if r.from += listedRows; r.from >= len(r.m.history.current.page.Sheet(r.m.env()).Rows) {
-			r.from = 0
-			r.say("From the beginning.")
+		if r.firstRow += rowsPerListing; r.firstRow >= len(r.m.history.current.page.Sheet(r.m.pageEnv()).Rows) {
+			r.firstRow = 0
+			r.printLine("From the beginning.")
 		}
-		r.list()
+		r.printPage()
 	case "f", "find":
-		r.m.history.grid().SetFilter(rest)
-		r.from = 0
-		r.list()
+		r.m.history.currentGrid().SetFilter(rest)
+		r.firstRow = 0
+		r.printPage()
 	case "r", "again":
-		r.settle(ctx)
-		r.list()
+		r.waitUntilLoaded(ctx)
+		r.printPage()
 	case "s", "search":
 		if rest == "" {
-			r.say(searchUsage)
+			r.printLine(searchUsage)
 			return false
 		}
 		r.openPath(ctx, "search/"+rest)
 	case "g", "go":
 		r.openPath(ctx, rest)
 	case "do":
-		r.act(ctx, rest)
+		r.doNamedAction(ctx, rest)
 	case "at":
-		r.reportTime(r.m.cluster.showAtText(rest))
+		r.printPlayback(r.m.cluster.parseAndShowTime(rest))
 	case "h", "help", "?":
 		for _, b := range r.m.c.Keys.Bindings() {
-			r.say("do " + string(b.Action) + ": " + b.Help)
+			r.printLine("do " + string(b.Action) + ": " + b.Help)
 		}
-		r.say("at TIME: the state at a time of day such as 14:03, or some time ago, such as 5m")
+		r.printLine("at TIME: the state at a time of day such as 14:03, or some time ago, such as 5m")
 	default:
-		r.say("Not understood: " + ui.Clean(word) + ".")
+		r.printLine("Not understood: " + ui.Clean(word) + ".")
 	}
 	return false
 }
 
-// openPath opens the page with a path, or reports that there is none.
-func (r *reader) openPath(ctx context.Context, path string) {
+// openPath opens the page at path, or reports that there is none.
+func (r *lineMode) openPath(ctx context.Context, path string) {
 	p, err := pages.Open(path)
 	if err != nil {
-		r.say(err.Error())
+		r.printLine(err.Error())
 		return
 	}
-	r.open(ctx, p)
+	r.openPage(ctx, p)
 }
 
-func (r *reader) open(ctx context.Context, p page.Page) {
-	r.from = 0
-	r.m.visit(&visit{page: p, from: r.m.history.current})
+func (r *lineMode) openPage(ctx context.Context, p page.Page) {
+	r.firstRow = 0
+	r.m.showVisit(&pageVisit{page: p, parent: r.m.history.current})
 	if b, ok := p.(pages.Beginner); ok {
-		r.execute(ctx, b.Begin(r.m.env()))
+		r.applyEffect(ctx, b.Begin(r.m.pageEnv()))
 	}
-	r.settle(ctx)
-	r.list()
+	r.waitUntilLoaded(ctx)
+	r.printPage()
 }
 
-// choose selects row n of the list and reports its name.
-func (r *reader) choose(n int) bool {
-	s := r.m.history.current.page.Sheet(r.m.env())
+// selectRow selects row n of the list and reports its name.
+func (r *lineMode) selectRow(n int) bool {
+	s := r.m.history.current.page.Sheet(r.m.pageEnv())
 	if n < 1 || n > len(s.Rows) || s.Select == nil {
-		r.say("There is no row " + strconv.Itoa(n) + ".")
+		r.printLine("There is no row " + strconv.Itoa(n) + ".")
 		return false
 	}
 	s.Select(n - 1)
-	r.say("Selected: " + rowText(s.Titles, s.Rows[n-1]))
+	r.printLine("Selected: " + formatRow(s.Titles, s.Rows[n-1]))
 	return true
 }
 
-// act executes an action by its name, on a row if a number follows.
-func (r *reader) act(ctx context.Context, text string) {
+// doNamedAction executes the action named in text, on a row if the name is followed by a number.
+func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 	name, number, _ := strings.Cut(text, " ")
 	b := r.m.c.Keys.Binding(ui.Action(name))
 	if b.Action == ui.NoAction {
-		r.say("No action is called " + ui.Clean(name) + "; help lists them.")
+		r.printLine("No action is called " + ui.Clean(name) + "; help lists them.")
 		return
 	}
 	if b.Mutates {
-		if why := r.m.cluster.readOnly(); why != "" {
-			r.say("Nothing can be changed: " + why + ".")
+		if reason := r.m.cluster.readOnlyReason(); reason != "" {
+			r.printLine("Nothing can be changed: " + reason + ".")
 			return
 		}
 	}
 	if number != "" {
 		n, err := strconv.Atoi(strings.TrimSpace(number))
-		if err != nil || !r.choose(n) {
+		if err != nil || !r.selectRow(n) {
 			return
 		}
 	}
 	if p := pages.ByAction(b.Action); p != nil {
-		r.open(ctx, p)
+		r.openPage(ctx, p)
 		return
 	}
 	switch b.Action {
 	case ui.Screens:
-		r.say("go PAGE opens one: there are " + strings.Join(pages.Names(), ", ") + ".")
+		r.printLine("go PAGE opens one: there are " + strings.Join(pages.Names(), ", ") + ".")
 		return
 	case ui.Older, ui.Newer, ui.Present:
-		r.reportTime(r.m.cluster.control(b.Action, r.m.history.current.page))
+		r.printPlayback(r.m.cluster.doPlaybackAction(b.Action, r.m.history.current.page))
 		return
 	case ui.Token:
-		r.say("Restart with --token-file or CTL_HTTP_TOKEN: a token would be visible here.")
+		r.printLine("Restart with --token-file or CTL_HTTP_TOKEN: a token would be visible here.")
 		return
 	case ui.Search:
-		r.say(searchUsage)
+		r.printLine(searchUsage)
 		return
 	case ui.Rewind:
-		r.say("at TIME shows the state at a time of day such as 14:03, or some time ago, such as 5m.")
+		r.printLine("at TIME shows the state at a time of day such as 14:03, or some time ago, such as 5m.")
 		return
 	default: // actions of the page, below
 	}
 	if name, ok := b.Action.Command(); ok {
-		r.run(ctx, name)
+		r.runCustomCommand(ctx, name)
 		return
 	}
 	if b.Action == ui.Maintain {
-		// The question names the effects, for which more data about the selected row is necessary.
-		r.m.follow()
-		r.m.follower.readNow()
-		r.settle(ctx)
+		// The dialog lists the impact, which needs more data about the selected row.
+		r.m.syncBackgroundReads()
+		r.m.detailWatcher.watchNow()
+		r.waitUntilLoaded(ctx)
 	}
 	before := r.m.history.current
-	r.execute(ctx, r.m.history.current.page.Do(r.m.env(), b.Action))
+	r.applyEffect(ctx, r.m.history.current.page.Do(r.m.pageEnv(), b.Action))
 	if r.m.history.current != before {
-		r.list()
+		r.printPage()
 	}
 }
 
-// run runs a configured command and writes its output.
-func (r *reader) run(ctx context.Context, name string) {
-	p, err := r.m.prepare(name)
+// runCustomCommand runs a custom command and prints its output.
+func (r *lineMode) runCustomCommand(ctx context.Context, name string) {
+	p, err := r.m.prepareCommand(name)
 	if err != nil {
-		r.say(err.Error())
+		r.printLine(err.Error())
 		return
 	}
-	if q := p.Question(r.m.cluster.name(), r.m.c.Session.Require); q != nil && !r.ask(q).OK {
-		r.say("Nothing was done.")
+	if confirm := p.Question(r.m.cluster.displayName(), r.m.c.Session.ConfirmText); confirm != nil && !r.runDialog(confirm).OK {
+		r.printLine("Nothing was done.")
 		return
 	}
-	r.say("Running: " + p.Line())
-	began := r.m.c.Now()
+	r.printLine("Running: " + p.Line())
+	startedAt := r.m.c.Now()
 	output, err := p.Run(ctx)
 	for _, l := range ui.Lines(output) {
-		r.say(ui.Clean(l))
+		r.printLine(ui.Clean(l))
 	}
-	r.say(p.Name + ": " + command.Ended(err, r.m.c.Now().Sub(began)))
+	r.printLine(p.Name + ": " + command.Ended(err, r.m.c.Now().Sub(startedAt)))
 }
 
-// reportTime writes which point in time is shown, and the message of e.
-func (r *reader) reportTime(e page.Effect) {
-	r.from = 0
-	r.m.followPlayback()
+// printPlayback prints e's message and the page at the new playback position.
+func (r *lineMode) printPlayback(e page.Effect) {
+	r.firstRow = 0
+	r.m.syncPlayback()
 	if e.Message != "" {
-		r.say(e.Message)
+		r.printLine(e.Message)
 	}
-	r.list()
+	r.printPage()
 }
 
-// back returns to the page from which this one was opened.
-func (r *reader) back() {
-	if r.m.history.back() {
+// goBack returns to the current page's parent.
+func (r *lineMode) goBack() {
+	if r.m.history.goBack() {
 		r.m.showCurrent()
 	}
 }
 
-// settle waits until all data of the page has been loaded.
-func (r *reader) settle(ctx context.Context) {
+// waitUntilLoaded waits until all data of the page has been loaded.
+func (r *lineMode) waitUntilLoaded(ctx context.Context) {
 	ctx, stop := context.WithTimeout(ctx, OnceTimeout)
 	defer stop()
 	r.m.updateInterest()
 	r.m.surveyOnce(ctx)
 	for {
-		r.m.update()
+		r.m.loadLatestState()
 		p, state := r.m.history.current.page, r.m.cluster.state
-		if p.Ready(state) && r.m.follower.loaded(p, state) || state.Connection.Link == source.Lost {
-			r.m.history.current.page.Update(r.m.env())
+		if p.Ready(state) && r.m.detailWatcher.isLoaded(p, state) || state.Connection.Link == source.Lost {
+			r.m.history.current.page.Update(r.m.pageEnv())
 			return
 		}
 		select {
@@ -343,22 +343,22 @@ func (r *reader) settle(ctx context.Context) {
 	}
 }
 
-// execute executes the effects that a page requests, with questions in line mode.
-func (r *reader) execute(ctx context.Context, e page.Effect) {
+// applyEffect executes the effects that a page requests, running dialogs in line mode.
+func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 	if e.Back {
-		r.back()
+		r.goBack()
 	}
 	if e.Message != "" {
-		r.say(e.Message)
+		r.printLine(e.Message)
 	}
 	if e.Open != nil {
-		r.from = 0
-		r.m.visit(&visit{page: e.Open, from: r.m.history.current})
-		r.settle(ctx)
+		r.firstRow = 0
+		r.m.showVisit(&pageVisit{page: e.Open, parent: r.m.history.current})
+		r.waitUntilLoaded(ctx)
 	}
 	if e.Ask != nil {
 		if e.Then != nil {
-			r.execute(ctx, e.Then(r.ask(e.Ask)))
+			r.applyEffect(ctx, e.Then(r.runDialog(e.Ask)))
 		}
 		return
 	}
@@ -366,47 +366,47 @@ func (r *reader) execute(ctx context.Context, e page.Effect) {
 		o, err := r.m.c.Session.Feed.Do(ctx, a)
 		switch {
 		case e.Done != nil:
-			r.execute(ctx, e.Done(o, err))
+			r.applyEffect(ctx, e.Done(o, err))
 		case err != nil:
-			r.say("Could not " + a.Describe() + ": " + err.Error())
+			r.printLine("Could not " + a.Describe() + ": " + err.Error())
 			return
 		default:
-			r.say("Done: " + o.Text + ". The same by command: " + a.Command())
+			r.printLine("Done: " + o.Text + ". The same by command: " + a.Command())
 		}
 	}
 	if e.Probe != nil {
 		a, err := r.m.c.Session.Feed.Probe(ctx, *e.Probe)
-		r.execute(ctx, e.Reply(a, err))
+		r.applyEffect(ctx, e.Reply(a, err))
 	}
 	if e.Find != "" {
-		r.execute(ctx, e.Found(search.Ask(ctx, r.m.c.Session.Feed, e.Find)))
+		r.applyEffect(ctx, e.Found(search.Ask(ctx, r.m.c.Session.Feed, e.Find)))
 	}
 	if e.Do != ui.NoAction {
-		r.act(ctx, string(e.Do))
+		r.doNamedAction(ctx, string(e.Do))
 	}
 	if e.Fetch != nil {
-		read, err := readRanges(ctx, r.m.c.reader(), e.Fetch.Ranges)
-		r.execute(ctx, e.Fetch.Then(read, err))
+		read, err := readRanges(ctx, r.m.c.keyReader(), e.Fetch.Ranges)
+		r.applyEffect(ctx, e.Fetch.Then(read, err))
 	}
 	if e.File != nil {
-		text, err := onDisk(*e.File)
-		r.execute(ctx, e.File.Then(text, err))
+		text, err := readOrCreateFile(*e.File)
+		r.applyEffect(ctx, e.File.Then(text, err))
 	}
 	if e.Copy != "" {
-		r.say("The " + e.What + ": " + ui.Clean(e.Copy))
+		r.printLine("The " + e.What + ": " + ui.Clean(e.Copy))
 	}
 	if e.Edit != nil {
-		r.edit(ctx, e.Edit)
+		r.editValue(ctx, e.Edit)
 	}
 	if e.Switch != nil {
-		r.say("Restart with --context or --datacenter for another cluster.")
+		r.printLine("Restart with --context or --datacenter for another cluster.")
 	}
 }
 
-// ask reads the answer to a dialog.
-func (r *reader) ask(d ui.Dialog) ui.Answer {
+// runDialog prints a dialog and reads the operator's input.
+func (r *lineMode) runDialog(d ui.Dialog) ui.Answer {
 	for _, l := range d.Plain() {
-		r.say(l)
+		r.printLine(l)
 	}
 	switch d := d.(type) {
 	case *ui.Confirm:
@@ -415,21 +415,21 @@ func (r *reader) ask(d ui.Dialog) ui.Answer {
 			want = "yes"
 		}
 		fmt.Fprint(r.out, "Type "+want+" to go on, anything else is no: ")
-		return ui.Answer{OK: r.line() == want}
+		return ui.Answer{OK: r.readLine() == want}
 	case *ui.Choose:
 		fmt.Fprint(r.out, "Number: ")
-		n, err := strconv.Atoi(r.line())
+		n, err := strconv.Atoi(r.readLine())
 		return ui.Answer{OK: err == nil && n >= 1 && n <= len(d.Options), Choice: n - 1}
 	case *ui.Ask:
 		for {
 			fmt.Fprint(r.out, "Text, or a single dot to cancel: ")
-			text := r.line()
+			text := r.readLine()
 			if text == "." {
 				return ui.Answer{}
 			}
 			if d.Check != nil {
-				if wrong := d.Check(text); wrong != "" {
-					r.say(wrong)
+				if problem := d.Check(text); problem != "" {
+					r.printLine(problem)
 					if text == "" {
 						return ui.Answer{}
 					}
@@ -442,31 +442,31 @@ func (r *reader) ask(d ui.Dialog) ui.Answer {
 	return ui.Answer{}
 }
 
-func (r *reader) line() string {
+func (r *lineMode) readLine() string {
 	if !r.in.Scan() {
 		return ""
 	}
 	return strings.TrimSpace(r.in.Text())
 }
 
-// edit reads a new value that ends with a line that contains a single dot.
-func (r *reader) edit(ctx context.Context, e *page.Edit) {
-	r.say("The value of " + ui.Clean(e.Name) + " is now:")
+// editValue reads a new value, terminated by a line with a single dot.
+func (r *lineMode) editValue(ctx context.Context, e *page.Edit) {
+	r.printLine("The value of " + ui.Clean(e.Name) + " is now:")
 	for _, l := range ui.Lines(string(e.Text)) {
-		r.say("  " + l)
+		r.printLine("  " + l)
 	}
-	r.say("Enter the new value, then a line with a single dot; only a dot keeps the old value.")
+	r.printLine("Enter the new value, then a line with a single dot; only a dot keeps the old value.")
 	var lines []string
 	for r.in.Scan() && r.in.Text() != "." {
 		lines = append(lines, r.in.Text())
 	}
 	if err := r.in.Err(); err != nil && !errors.Is(err, io.EOF) {
-		r.say("Could not read the text: " + err.Error())
+		r.printLine("Could not read the text: " + err.Error())
 		return
 	}
 	if len(lines) == 0 {
-		r.say("Not changed.")
+		r.printLine("Not changed.")
 		return
 	}
-	r.execute(ctx, e.Saved([]byte(strings.Join(lines, "\n"))))
+	r.applyEffect(ctx, e.Saved([]byte(strings.Join(lines, "\n"))))
 }

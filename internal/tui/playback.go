@@ -10,141 +10,140 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// The dashboard can show earlier states. All pages with recorded data then show the same point in
-// time and do not change, nothing can be modified, and a line across the screen reports this. The
-// feed continues to record changes.
+// The dashboard can show historical states. All pages with recorded data are then frozen at the same point in time,
+// writes are disabled, and a banner says so. The feed continues to record changes.
 
-// playback is the point in time that is shown. The zero value is the current state.
+// playback is the displayed point in time. The zero value is the live state.
 type playback struct {
-	paused  time.Time     // when updates were paused; zero if they are not
-	earlier *source.State // earlier state that is shown; nil for the current state
+	pausedAt   time.Time     // when updates were paused; zero if they are not
+	historical *source.State // displayed historical state; nil for the live state
 }
 
-// live reports whether the screen shows the current state.
-func (m *playback) live() bool { return m.earlier == nil && m.paused.IsZero() }
+// isLive reports whether the screen shows the current state.
+func (m *playback) isLive() bool { return m.historical == nil && m.pausedAt.IsZero() }
 
-// appliesTo reports whether a page shows an earlier state.
+// appliesTo reports whether p shows a historical state.
 func (m *playback) appliesTo(p page.Page) bool {
-	if m.earlier == nil {
+	if m.historical == nil {
 		return false
 	}
-	_, now := p.(page.Unrecorded)
-	return !now
+	_, unrecorded := p.(page.Unrecorded)
+	return !unrecorded
 }
 
-// apply sets the state in the environment of a page, if an earlier one is shown.
-func (m *playback) apply(env *page.Env, p page.Page) {
-	if m.earlier == nil {
+// applyToEnv puts the historical state, if one is shown, into the page's environment.
+func (m *playback) applyToEnv(env *page.Env, p page.Page) {
+	if m.historical == nil {
 		return
 	}
-	env.AsOf = m.earlier.AsOf
+	env.AsOf = m.historical.AsOf
 	if m.appliesTo(p) {
-		env.State, env.Now = m.earlier, m.earlier.AsOf
+		env.State, env.Now = m.historical, m.historical.AsOf
 	}
 }
 
-// control executes an action that changes the point in time, on a page.
-func (c *cluster) control(a ui.Action, from page.Page) page.Effect {
+// doPlaybackAction executes an action that changes the playback position while the page current is shown.
+func (c *clusterView) doPlaybackAction(a ui.Action, current page.Page) page.Effect {
 	switch a {
 	case ui.Pause:
 		switch {
-		case c.earlier != nil:
+		case c.historical != nil:
 			return page.Effect{Message: "Earlier states do not change. " + c.Keys.Key(ui.Present) + " returns to now.", Level: ui.Info}
-		case c.live():
-			c.paused = c.Now()
+		case c.isLive():
+			c.pausedAt = c.Now()
 			return page.Effect{}
 		}
 	case ui.Rewind:
-		if p, ok := from.(page.Timed); ok {
+		if p, ok := current.(page.Timed); ok {
 			if at, ok := p.Time(); ok {
-				return c.showAt(at)
+				return c.showStateAt(at)
 			}
 		}
-		return c.askTime()
+		return c.promptForTime()
 	case ui.Older, ui.Newer:
-		return c.step(a == ui.Older)
+		return c.stepPlayback(a == ui.Older)
 	default: // return to the current state
 	}
-	return c.resume()
+	return c.resumeLive()
 }
 
-// step shows the state before the last change, or after the next one.
-func (c *cluster) step(back bool) page.Effect {
-	from := c.paused // the time that is shown
-	if c.earlier != nil {
-		from = c.earlier.AsOf
+// stepPlayback shows the state before the last change, or after the next one.
+func (c *clusterView) stepPlayback(backward bool) page.Effect {
+	from := c.pausedAt // the time that is shown
+	if c.historical != nil {
+		from = c.historical.AsOf
 	}
-	if !back && c.earlier == nil {
+	if !backward && c.historical == nil {
 		return page.Effect{Message: "This is the current state.", Level: ui.Info}
 	}
-	to, ok := c.Session.Feed.Step(from, back)
+	to, ok := c.Session.Feed.Step(from, backward)
 	switch {
 	case ok:
-		return c.showAt(to)
-	case back:
+		return c.showStateAt(to)
+	case backward:
 		return page.Effect{Message: "There are no earlier states.", Level: ui.Info}
 	}
-	return c.resume()
+	return c.resumeLive()
 }
 
-// showAt shows the state at a point in time.
-func (c *cluster) showAt(at time.Time) page.Effect {
-	past := c.Session.Feed.At(at)
-	c.playback = playback{earlier: past}
-	if past.AsOf.Sub(at) >= time.Second {
-		return page.Effect{Message: "The earliest recorded state is of " + past.AsOf.Format("15:04:05") + ".", Level: ui.Info}
+// showStateAt shows the state at a point in time.
+func (c *clusterView) showStateAt(at time.Time) page.Effect {
+	state := c.Session.Feed.At(at)
+	c.playback = playback{historical: state}
+	if state.AsOf.Sub(at) >= time.Second {
+		return page.Effect{Message: "The earliest recorded state is of " + state.AsOf.Format("15:04:05") + ".", Level: ui.Info}
 	}
 	return page.Effect{}
 }
 
-// resume shows the current state and resumes updates.
-func (c *cluster) resume() page.Effect {
-	if c.live() {
+// resumeLive shows the current state and resumes updates.
+func (c *clusterView) resumeLive() page.Effect {
+	if c.isLive() {
 		return page.Effect{Message: "This is the current state.", Level: ui.Info}
 	}
 	c.playback = playback{}
 	return page.Effect{}
 }
 
-// askTime asks for the point in time to show.
-func (c *cluster) askTime() page.Effect {
-	ask := &ui.Ask{Question: "Show the state at", Hint: "A time of day such as 14:03 or 14:03:12, or some time ago, such as 5m or 90s", Check: func(s string) string {
+// promptForTime prompts for the point in time to show.
+func (c *clusterView) promptForTime() page.Effect {
+	prompt := &ui.Ask{Question: "Show the state at", Hint: "A time of day such as 14:03 or 14:03:12, or some time ago, such as 5m or 90s", Check: func(s string) string {
 		if _, err := parseTime(s, c.Now()); err != nil {
 			return err.Error() + "; esc cancels."
 		}
 		return ""
 	}}
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: prompt, Then: func(a ui.Answer) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
-		return c.showAtText(a.Text)
+		return c.parseAndShowTime(a.Text)
 	}}
 }
 
-// showAtText shows the state at a typed point in time.
-func (c *cluster) showAtText(text string) page.Effect {
+// parseAndShowTime shows the state at a typed point in time.
+func (c *clusterView) parseAndShowTime(text string) page.Effect {
 	at, err := parseTime(text, c.Now())
 	if err != nil {
 		return page.Effect{Message: err.Error(), Level: ui.Warning}
 	}
-	return c.showAt(at)
+	return c.showStateAt(at)
 }
 
-// parseTime parses a time of day, which is the latest one in the past, or a duration before now.
+// parseTime parses a time of day, meaning its most recent occurrence, or a duration before now.
 func parseTime(text string, now time.Time) (time.Time, error) {
 	text = strings.TrimSpace(text)
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
-	for _, form := range []string{"15:04:05", "15:04"} {
-		t, err := time.ParseInLocation(form, text, now.Location())
+	for _, layout := range []string{"15:04:05", "15:04"} {
+		t, err := time.ParseInLocation(layout, text, now.Location())
 		if err != nil {
 			continue
 		}
 		y, month, d := now.Date()
 		at := time.Date(y, month, d, t.Hour(), t.Minute(), t.Second(), 0, now.Location())
-		if form == "15:04:05" {
+		if layout == "15:04:05" {
 			at = at.Add(time.Second - 1) // including that second
 		}
 		if at.Sub(now) >= time.Second {

@@ -15,9 +15,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-// TestScreensOfEarlierStates draws all pages at three points in time: with recorded data, after the
+// TestHistoricalStateScreens draws all pages at three points in time: with recorded data, after the
 // recording, and before it.
-func TestScreensOfEarlierStates(t *testing.T) {
+func TestHistoricalStateScreens(t *testing.T) {
 	for _, p := range everyPage {
 		for back, moment := range []string{"left", "past", "unseen"} {
 			t.Run(p.name+"/"+moment, func(t *testing.T) {
@@ -30,78 +30,78 @@ func TestScreensOfEarlierStates(t *testing.T) {
 					for range back + 1 {
 						m.press("<")
 					}
-					fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(screen(t, m.Model, size[0], size[1]), "\n"))
+					fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(renderScreen(t, m.Model, size[0], size[1]), "\n"))
 				}
-				golden(t, p.name+"/"+moment, b.String())
+				assertGolden(t, p.name+"/"+moment, b.String())
 			})
 		}
 	}
 }
 
-func TestEarlierStates(t *testing.T) {
+func TestHistoricalStates(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "services")
 	d.feed.Earlier = tuitest.EarlierStates()
-	d.shows("critical", "1 of 4")
+	d.assertShows("critical", "1 of 4")
 	d.press(">")
-	d.shows("This is the current state.")
+	d.assertShows("This is the current state.")
 	d.press("<")
 	d.press("<")
-	d.shows("state of 15:04:26, 5 min ago", "0 returns to now", "last raft: server-2 is the leader")
-	if s := d.screen(); strings.Contains(s, "critical") {
+	d.assertShows("state of 15:04:26, 5 min ago", "0 returns to now", "last raft: server-2 is the leader")
+	if s := d.screenText(); strings.Contains(s, "critical") {
 		t.Errorf("what came later is shown:\n%s", s)
 	}
 	// Later changes are recorded but not shown.
 	more := tuitest.Live()
 	more.Version, more.Services.Version = 2, 2
 	more.Services.Rows = append(more.Services.Rows, &source.Service{Name: "zebra", Counted: true})
-	d.set(more)
-	if s := d.screen(); strings.Contains(s, "zebra") || !strings.Contains(s, "state of 15:04:26") {
+	d.setState(more)
+	if s := d.screenText(); strings.Contains(s, "zebra") || !strings.Contains(s, "state of 15:04:26") {
 		t.Errorf("the screen changed while an earlier state was shown:\n%s", s)
 	}
 	// Nothing can be changed.
 	d.press("3")
 	d.press("enter")
 	d.press("ctrl+d")
-	d.shows("Nothing can be changed now: the screen shows the state of 15:04:26; 0 returns to now.")
+	d.assertShows("Nothing can be changed now: the screen shows the state of 15:04:26; 0 returns to now.")
 	d.press("p")
-	d.shows("Earlier states do not change.")
-	if a := d.feed.Acts(); len(a) > 0 || d.question.open() {
+	d.assertShows("Earlier states do not change.")
+	if a := d.feed.Acts(); len(a) > 0 || d.modal.isOpen() {
 		t.Errorf("actions while an earlier state was shown: %v", a)
 	}
 	// Pages without recorded data show the current state, with a note.
 	d.press("5")
-	d.shows("this page shows now, others the state of 15:04:26", "greeting")
+	d.assertShows("this page shows now, others the state of 15:04:26", "greeting")
 	d.press("e")
-	d.shows("Nothing can be changed now")
+	d.assertShows("Nothing can be changed now")
 	d.press("3")
 	d.press("<")
 	d.press("<")
-	d.shows("There are no earlier states.")
+	d.assertShows("There are no earlier states.")
 	for range 3 {
 		d.press(">")
 	}
-	d.shows("zebra")
-	if s := d.screen(); strings.Contains(s, "as of") {
+	d.assertShows("zebra")
+	if s := d.screenText(); strings.Contains(s, "as of") {
 		t.Errorf("forward does not end at now:\n%s", s)
 	}
 	d.press("b")
-	d.write("yesterday")
+	d.typeText("yesterday")
 	d.press("enter")
-	d.shows("is not a time")
+	d.assertShows("is not a time")
 	d.press("ctrl+u")
-	d.write("15:04:30")
+	d.typeText("15:04:30")
 	d.press("enter")
-	d.shows("state of 15:04:30, 4 min ago")
+	d.assertShows("state of 15:04:30, 4 min ago")
 	d.press("esc")
-	if s := d.screen(); strings.Contains(s, "as of") {
+	if s := d.screenText(); strings.Contains(s, "as of") {
 		t.Errorf("esc does not return:\n%s", s)
 	}
 	d.press(":")
-	d.write("at 6m")
+	d.typeText("at 6m")
 	d.press("enter")
-	d.shows("state of 15:03:26")
+	d.assertShows("state of 15:03:26")
 	d.press("0")
-	d.shows("zebra")
+	d.assertShows("zebra")
 }
 
 // TestEventSelectsTime shows the state at the time of the selected event.
@@ -109,15 +109,15 @@ func TestEventSelectsTime(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "events")
 	d.feed.Earlier = tuitest.EarlierStates()
 	d.press("G")
-	d.write("kk")
+	d.typeText("kk")
 	d.press("b")
-	d.shows("state of 15:06:56", "this page shows now", "faint after 15:06:56", "web answers on client-2")
+	d.assertShows("state of 15:06:56", "this page shows now", "faint after 15:06:56", "web answers on client-2")
 	d.press("2")
-	d.shows("state of 15:06:56", "failed")
+	d.assertShows("state of 15:06:56", "failed")
 	d.press("6")
 	d.press("0")
 	d.press("<")
-	d.shows("state of 15:06:26")
+	d.assertShows("state of 15:06:26")
 	p, ok := d.history.current.page.(page.Timed)
 	if !ok {
 		t.Fatal("the page events does not implement Timed")
@@ -168,7 +168,7 @@ func TestSelectionNeverMovesBetweenStates(t *testing.T) {
 		rt.Repeat(map[string]func(*rapid.T){
 			"step":   func(rt *rapid.T) { d.press(rapid.SampledFrom([]string{"<", ">", "0"}).Draw(rt, "key")) },
 			"order":  func(rt *rapid.T) { d.press(rapid.SampledFrom([]string{"s", "S", "!"}).Draw(rt, "key")) },
-			"change": func(*rapid.T) { d.set(state(0)) },
+			"change": func(*rapid.T) { d.setState(state(0)) },
 			"move": func(rt *rapid.T) {
 				d.press(rapid.SampledFrom([]string{"j", "k", "g", "G"}).Draw(rt, "key"))
 				if id, ok := selected(); ok {
@@ -183,7 +183,7 @@ func TestSelectionNeverMovesBetweenStates(t *testing.T) {
 				if ok && id != chosen {
 					rt.Fatalf("%s is selected, %s was chosen", id, chosen)
 				}
-				shown := d.env().State.Services.Rows
+				shown := d.pageEnv().State.Services.Rows
 				there := false
 				for _, r := range shown {
 					there = there || r.Name == chosen
@@ -215,13 +215,13 @@ func TestParseTime(t *testing.T) {
 	}
 }
 
-func TestEarlierStatesInLineMode(t *testing.T) {
+func TestHistoricalStatesInLineMode(t *testing.T) {
 	feed := tuitest.NewFeed(tuitest.Live())
 	feed.Earlier = tuitest.EarlierStates()
 	var out bytes.Buffer
-	c := config(t, feed, "services")
+	c := newTestConfig(t, feed, "services")
 	in := "do older\ndo older\ndo delete 1\nat soon\nat 4m\ndo now\nquit\n"
-	if err := Lines(t.Context(), c, Streams{In: strings.NewReader(in), Out: &out}); err != nil {
+	if err := RunLineMode(t.Context(), c, Streams{In: strings.NewReader(in), Out: &out}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"State of 15:06:26, 3 min ago.", "State of 15:04:26, 5 min ago.", "Nothing can be changed: the screen shows the state of 15:04:26", `"soon" is not a time`, "State of 15:05:26, 4 min ago."} {

@@ -16,27 +16,27 @@ type (
 	redrawMsg  struct{}
 	suspendMsg struct{}
 	copyMsg    string
-	editMsg    struct {
+	execMsg    struct {
 		cmd *exec.Cmd
-		// errors also receives the error output, unless it is nil.
-		errors io.Writer
+		// stderr, if not nil, also receives the command's standard error.
+		stderr io.Writer
 		then   func(error) tea.Msg
 	}
 )
 
-// program runs the model in the loop. It sends frames to the painter, or, if there is none, to the
-// library, and controls the terminal.
-type program struct {
+// terminalModel wraps the Model for the event loop. It controls the terminal and sends frames to the painter or, if
+// there is none, to Bubble Tea.
+type terminalModel struct {
 	m       *Model
-	display *display // nil if the library draws
-	faults  *Faults
-	redraws int // counter of complete redraws
+	display *display // nil if Bubble Tea renders
+	panics  *PanicCollector
+	redraws int // number of full redraws
 }
 
 // Init implements tea.Model.
-func (p *program) Init() (cmd tea.Cmd) {
-	defer p.caught(&cmd)
-	cmd = p.guard(p.m.Init())
+func (p *terminalModel) Init() (cmd tea.Cmd) {
+	defer p.recoverAndQuit(&cmd)
+	cmd = p.withRecover(p.m.Init())
 	if p.display == nil {
 		return tea.Batch(cmd, tea.RequestBackgroundColor)
 	}
@@ -44,9 +44,9 @@ func (p *program) Init() (cmd tea.Cmd) {
 }
 
 // Update implements tea.Model.
-func (p *program) Update(msg tea.Msg) (model tea.Model, cmd tea.Cmd) {
+func (p *terminalModel) Update(msg tea.Msg) (model tea.Model, cmd tea.Cmd) {
 	model = p // also after a panic
-	defer p.caught(&cmd)
+	defer p.recoverAndQuit(&cmd)
 	switch msg := msg.(type) {
 	case redrawMsg:
 		if p.display == nil {
@@ -63,33 +63,33 @@ func (p *program) Update(msg tea.Msg) (model tea.Model, cmd tea.Cmd) {
 		}
 		p.display.sequence(ansi.SetSystemClipboard(string(msg)))
 		return p, nil
-	case editMsg:
-		return p, tea.Exec(&terminalCommand{Cmd: msg.cmd, display: p.display, errors: msg.errors}, func(err error) tea.Msg { return msg.then(err) })
+	case execMsg:
+		return p, tea.Exec(&terminalCommand{Cmd: msg.cmd, display: p.display, stderr: msg.stderr}, func(err error) tea.Msg { return msg.then(err) })
 	case tea.ResumeMsg:
 		if p.display != nil {
 			p.display.take()
 		}
 	case tea.ModeReportMsg:
-		p.modes(msg)
+		p.enableSupportedMode(msg)
 	}
 	_, cmd = p.m.Update(msg)
-	return p, p.guard(cmd)
+	return p, p.withRecover(cmd)
 }
 
-// View implements tea.Model. The library calls it after every message.
-func (p *program) View() (v tea.View) {
-	defer p.caught(nil)
+// View implements tea.Model. Bubble Tea calls it after every message.
+func (p *terminalModel) View() (v tea.View) {
+	defer p.recoverAndQuit(nil)
 	if p.display == nil {
 		return p.m.View()
 	}
 	if p.m.dirty {
-		p.display.painter.Show(p.frame())
+		p.display.painter.Show(p.buildFrame())
 	}
 	return v
 }
 
-// modes enables modes that the terminal reports as supported.
-func (p *program) modes(msg tea.ModeReportMsg) {
+// enableSupportedMode enables a mode that the terminal reports as supported.
+func (p *terminalModel) enableSupportedMode(msg tea.ModeReportMsg) {
 	switch {
 	case p.display == nil:
 	case msg.Mode == ansi.ModeSynchronizedOutput && msg.Value == ansi.ModeReset:
@@ -101,39 +101,39 @@ func (p *program) modes(msg tea.ModeReportMsg) {
 }
 
 // suspend restores the terminal and stops the process until it is resumed.
-func (p *program) suspend() tea.Msg {
+func (p *terminalModel) suspend() tea.Msg {
 	if p.display != nil {
 		p.display.release()
 	}
 	return tea.SuspendMsg{}
 }
 
-// guard makes a command report its panics, so that the terminal can be restored.
-func (p *program) guard(cmd tea.Cmd) tea.Cmd {
+// withRecover wraps cmd to recover and report its panics, so that the terminal can be restored.
+func (p *terminalModel) withRecover(cmd tea.Cmd) tea.Cmd {
 	if cmd == nil {
 		return nil
 	}
 	return func() (msg tea.Msg) {
 		defer func() {
 			if r := recover(); r != nil {
-				p.faults.Report(r, debug.Stack())
+				p.panics.Report(r, debug.Stack())
 				msg = tea.QuitMsg{}
 			}
 		}()
 		msg = cmd()
 		if all, ok := msg.(tea.BatchMsg); ok {
 			for i := range all {
-				all[i] = p.guard(all[i])
+				all[i] = p.withRecover(all[i])
 			}
 		}
 		return msg
 	}
 }
 
-// caught reports a panic of the model and ends the dashboard.
-func (p *program) caught(cmd *tea.Cmd) {
+// recoverAndQuit recovers and reports a panic in the model and quits the dashboard.
+func (p *terminalModel) recoverAndQuit(cmd *tea.Cmd) {
 	if r := recover(); r != nil {
-		p.faults.Report(r, debug.Stack())
+		p.panics.Report(r, debug.Stack())
 		if cmd != nil {
 			*cmd = tea.Quit
 		}
@@ -144,7 +144,7 @@ func (p *program) caught(cmd *tea.Cmd) {
 type terminalCommand struct {
 	*exec.Cmd
 	display *display
-	errors  io.Writer
+	stderr  io.Writer
 }
 
 // SetStdin implements tea.ExecCommand.
@@ -160,8 +160,8 @@ func (o *terminalCommand) SetStdout(w io.Writer) {
 
 // SetStderr implements tea.ExecCommand.
 func (o *terminalCommand) SetStderr(w io.Writer) {
-	if o.errors != nil {
-		w = io.MultiWriter(w, o.errors)
+	if o.stderr != nil {
+		w = io.MultiWriter(w, o.stderr)
 	}
 	o.Stderr = w
 }
@@ -175,10 +175,10 @@ func (o *terminalCommand) Run() error {
 	return o.Cmd.Run()
 }
 
-// frame returns the content of the screen.
-func (p *program) frame() *paint.Frame {
-	v, lines := p.m.draw()
-	f := &paint.Frame{Width: p.m.width, Height: p.m.height, Lines: lines, Line: -1, Title: v.WindowTitle, Mouse: p.m.mouse.on, Redraw: p.redraws}
+// buildFrame returns the content of the screen.
+func (p *terminalModel) buildFrame() *paint.Frame {
+	v, lines := p.m.drawScreen()
+	f := &paint.Frame{Width: p.m.width, Height: p.m.height, Lines: lines, Line: -1, Title: v.WindowTitle, Mouse: p.m.mouse.enabled, Redraw: p.redraws}
 	if v.Cursor != nil {
 		f.Column, f.Line = v.Cursor.X, v.Cursor.Y
 	}

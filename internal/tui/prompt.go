@@ -9,28 +9,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// prompt is the last line of the screen while a filter is typed. The zero value is closed.
-type prompt struct {
-	input  *ui.Input // nil while it is closed
-	before string    // filter before the prompt was opened
+// filterPrompt is the last line of the screen while a filter is being typed. The zero value is closed.
+type filterPrompt struct {
+	input          *ui.Input // nil while it is closed
+	previousFilter string    // filter before the prompt was opened
 }
 
-// open reports whether the prompt is open.
-func (p *prompt) open() bool { return p.input != nil }
+func (p *filterPrompt) isOpen() bool { return p.input != nil }
 
-// find opens the prompt for a filter of g.
-func (p *prompt) find(g ui.Grid, saved filters) {
-	p.before = g.Filter()
-	p.input = &ui.Input{Complete: func(text string) []string { return saved.complete("", text) }}
+// openForGrid opens the prompt to edit g's filter.
+func (p *filterPrompt) openForGrid(g ui.Grid, saved savedFilters) {
+	p.previousFilter = g.Filter()
+	p.input = &ui.Input{Complete: func(text string) []string { return saved.completeName("", text) }}
 	p.input.Set(g.Filter())
 }
 
-// key processes a key. The filter is applied to g while it is typed. Enter closes the prompt and
-// returns the line with entered set.
-func (p *prompt) key(key, text string, g ui.Grid, saved filters) (line string, entered bool) {
+// handleKey handles a key press. The filter is applied to g as it is typed. Enter closes the prompt and returns the
+// line with entered set.
+func (p *filterPrompt) handleKey(key, text string, g ui.Grid, saved savedFilters) (line string, entered bool) {
 	switch key {
 	case "esc", "ctrl+c":
-		g.SetFilter(p.before)
+		g.SetFilter(p.previousFilter)
 		p.input = nil
 		return "", false
 	case "enter":
@@ -39,31 +38,31 @@ func (p *prompt) key(key, text string, g ui.Grid, saved filters) (line string, e
 		return line, true
 	}
 	p.input.Key(key, text)
-	p.typed(g, saved)
+	p.previewFilter(g, saved)
 	return "", false
 }
 
-// paste inserts a text.
-func (p *prompt) paste(text string, g ui.Grid, saved filters) {
+// paste inserts text.
+func (p *filterPrompt) paste(text string, g ui.Grid, saved savedFilters) {
 	p.input.Insert(text)
-	p.typed(g, saved)
+	p.previewFilter(g, saved)
 }
 
-// typed applies the current text.
-func (p *prompt) typed(g ui.Grid, saved filters) {
-	f, ok := saved.get(p.input.Text())
+// previewFilter applies the text typed so far.
+func (p *filterPrompt) previewFilter(g ui.Grid, saved savedFilters) {
+	f, ok := saved.resolve(p.input.Text())
 	if !ok {
-		f = p.before // the name of a saved filter is incomplete
+		f = p.previousFilter // the name of a saved filter is incomplete
 	}
 	g.SetFilter(f)
 }
 
-// filters are the saved filters by name, used as @name.
-type filters map[string]string
+// savedFilters maps names to filters, which are used as @name.
+type savedFilters map[string]string
 
-// get returns the filter for a text: the saved filter for @name, otherwise the text itself. ok is
+// resolve returns the filter for a text: the saved filter for @name, otherwise the text itself. ok is
 // false if there is no such saved filter.
-func (f filters) get(text string) (filter string, ok bool) {
+func (f savedFilters) resolve(text string) (filter string, ok bool) {
 	name, saved := strings.CutPrefix(text, "@")
 	if !saved {
 		return text, true
@@ -72,27 +71,27 @@ func (f filters) get(text string) (filter string, ok bool) {
 	return filter, ok
 }
 
-// apply applies a filter to g. If there is no such saved filter, it returns a message with their
+// applyToGrid applies a filter to g. If there is no such saved filter, it returns a message with their
 // names.
-func (f filters) apply(g ui.Grid, text string) page.Effect {
-	filter, ok := f.get(text)
+func (f savedFilters) applyToGrid(g ui.Grid, text string) page.Effect {
+	filter, ok := f.resolve(text)
 	if !ok {
-		there := "there are none in dashboard.json"
-		if names := f.complete("", ""); len(names) > 0 {
-			there = "there are " + strings.Join(names, ", ")
+		available := "there are none in dashboard.json"
+		if names := f.completeName("", ""); len(names) > 0 {
+			available = "there are " + strings.Join(names, ", ")
 		}
-		return page.Effect{Message: "There is no saved filter " + ui.Clean(text) + ": " + there, Level: ui.Warning}
+		return page.Effect{Message: "There is no saved filter " + ui.Clean(text) + ": " + available, Level: ui.Warning}
 	}
 	g.SetFilter(filter)
 	g.First()
 	return page.Effect{}
 }
 
-// complete returns the saved filters, as text after prefix, that begin with text.
-func (f filters) complete(lead, text string) []string {
+// completeName returns the completions of text, each of the form prefix@name.
+func (f savedFilters) completeName(prefix, text string) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(f)) {
-		if s := lead + "@" + name; strings.HasPrefix(s, text) && s != text {
+		if s := prefix + "@" + name; strings.HasPrefix(s, text) && s != text {
 			out = append(out, s)
 		}
 	}

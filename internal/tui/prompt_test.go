@@ -7,38 +7,38 @@ import (
 )
 
 func TestPrompt(t *testing.T) {
-	saved := filters{"bad": "health:crit"}
+	saved := savedFilters{"bad": "health:crit"}
 	g := ui.NewViewer("one\ntwo", false)
 	g.SetFilter("old")
-	var p prompt
+	var p filterPrompt
 	typed := func(keys ...string) (line string, entered bool) {
 		for _, k := range keys {
 			text := ""
 			if len(k) == 1 {
 				text = k
 			}
-			line, entered = p.key(k, text, g, saved)
+			line, entered = p.handleKey(k, text, g, saved)
 		}
 		return line, entered
 	}
-	p.find(g, saved)
+	p.openForGrid(g, saved)
 	if typed("x"); g.Filter() != "oldx" {
 		t.Errorf("the filter while it is typed is %q, want %q", g.Filter(), "oldx")
 	}
-	if typed("esc"); p.open() || g.Filter() != "old" {
-		t.Errorf("after esc the prompt is open: %v, the filter is %q, want it closed and %q", p.open(), g.Filter(), "old")
+	if typed("esc"); p.isOpen() || g.Filter() != "old" {
+		t.Errorf("after esc the prompt is open: %v, the filter is %q, want it closed and %q", p.isOpen(), g.Filter(), "old")
 	}
-	p.find(g, saved)
+	p.openForGrid(g, saved)
 	typed("ctrl+u")
 	p.paste("@ba", g, saved)
 	if g.Filter() != "old" {
 		t.Errorf("half a name filters by %q, want the filter before, %q", g.Filter(), "old")
 	}
 	line, entered := typed("d", "enter")
-	if line != "@bad" || !entered || p.open() {
+	if line != "@bad" || !entered || p.isOpen() {
 		t.Errorf("entered is %q, %v, want %q", line, entered, "@bad")
 	}
-	if e := saved.apply(g, line); e.Message != "" || g.Filter() != "health:crit" {
+	if e := saved.applyToGrid(g, line); e.Message != "" || g.Filter() != "health:crit" {
 		t.Errorf("filter %q, said %q, want the saved filter", g.Filter(), e.Message)
 	}
 }

@@ -1,8 +1,8 @@
 //go:build !race
 
-// These tests run the library's reader for terminals, which closes its file while still reading
-// from it when the program ends (cancelreader 0.2.2). This is harmless, but the race detector
-// sometimes reports it. The race detector checks the rest of this package in tests of the model.
+// These tests run Bubble Tea's terminal reader, which closes its file while still reading from it on exit (cancelreader
+// 0.2.2). This is harmless, but the race detector sometimes reports it. The model tests cover the rest of this package
+// under the race detector.
 
 package tui
 
@@ -30,7 +30,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-const patient = 30 * time.Second
+const waitTimeout = 30 * time.Second
 
 // The sequences that enable and disable the alternate screen.
 const (
@@ -38,15 +38,15 @@ const (
 	leaveScreen = "\x1b[?1049l"
 )
 
-// show runs a dashboard on a pseudo terminal.
-func show(t *testing.T, feed source.Feed, start page.Page) (*ptyterm.Terminal, <-chan error) {
+// startOnPTY runs a dashboard on a pseudo-terminal.
+func startOnPTY(t *testing.T, feed source.Feed, start page.Page) (*ptyterm.Terminal, <-chan error) {
 	t.Helper()
 	pty, err := ptyterm.Open(100, 30)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(pty.Close)
-	c := config(t, feed, "services")
+	c := newTestConfig(t, feed, "services")
 	if start != nil {
 		c.Start = start
 	}
@@ -54,27 +54,27 @@ func show(t *testing.T, feed source.Feed, start page.Page) (*ptyterm.Terminal, <
 	go func() {
 		done <- Run(t.Context(), c, Terminal{In: pty.Slave, Out: pty.Slave, Env: []string{"TERM=xterm-256color", "LANG=C.UTF-8"}})
 	}()
-	if !pty.Await(enterScreen, patient) {
+	if !pty.Await(enterScreen, waitTimeout) {
 		t.Fatalf("no full screen: %q", pty.Read())
 	}
 	return pty, done
 }
 
-func await(t *testing.T, done <-chan error) error {
+func waitForExit(t *testing.T, done <-chan error) error {
 	t.Helper()
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(patient):
+	case <-time.After(waitTimeout):
 		t.Fatal("the dashboard does not end")
 		return nil
 	}
 }
 
-// restored fails unless the terminal has its previous settings.
-func restored(t *testing.T, pty *ptyterm.Terminal, before any) {
+// assertTerminalRestored fails unless the terminal has its previous settings.
+func assertTerminalRestored(t *testing.T, pty *ptyterm.Terminal, before any) {
 	t.Helper()
-	if !pty.Await(leaveScreen, patient) {
+	if !pty.Await(leaveScreen, waitTimeout) {
 		t.Errorf("the screen was not given back: %q", tail(pty.Read()))
 	}
 	after, err := pty.Settings()
@@ -88,7 +88,7 @@ func restored(t *testing.T, pty *ptyterm.Terminal, before any) {
 
 func tail(b []byte) []byte { return b[max(0, len(b)-300):] }
 
-func settings(t *testing.T) any {
+func defaultPTYSettings(t *testing.T) any {
 	t.Helper()
 	pty, err := ptyterm.Open(80, 24)
 	if err != nil {
@@ -104,45 +104,45 @@ func settings(t *testing.T) any {
 
 // TestTerminalIsRestored is not parallel, because its signals are sent to the whole process.
 func TestTerminalIsRestored(t *testing.T) {
-	before := settings(t)
+	before := defaultPTYSettings(t)
 	t.Run("after q", func(t *testing.T) {
-		pty, done := show(t, tuitest.NewFeed(tuitest.Live()), nil)
-		if !pty.Await("consul", patient) {
+		pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.Live()), nil)
+		if !pty.Await("consul", waitTimeout) {
 			t.Fatal("no services")
 		}
 		if err := pty.Type("q"); err != nil {
 			t.Fatal(err)
 		}
-		if err := await(t, done); err != nil {
+		if err := waitForExit(t, done); err != nil {
 			t.Error(err)
 		}
-		restored(t, pty, before)
+		assertTerminalRestored(t, pty, before)
 	})
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
 		t.Run("after "+s.String(), func(t *testing.T) {
-			pty, done := show(t, tuitest.NewFeed(tuitest.Live()), nil)
-			if !pty.Await("consul", patient) {
+			pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.Live()), nil)
+			if !pty.Await("consul", waitTimeout) {
 				t.Fatal("no services")
 			}
 			if err := syscall.Kill(os.Getpid(), s); err != nil {
 				t.Fatal(err)
 			}
-			var by Signal
-			if err := await(t, done); !errors.As(err, &by) || by.Signal != s {
+			var sig SignalError
+			if err := waitForExit(t, done); !errors.As(err, &sig) || sig.Signal != s {
 				t.Errorf("ended with %v", err)
 			}
-			restored(t, pty, before)
+			assertTerminalRestored(t, pty, before)
 		})
 	}
 }
 
-// faulty is a page that panics.
-type faulty struct {
+// faultyPage is a page that panics.
+type faultyPage struct {
 	page.Page
 	in string // name of the method that panics
 }
 
-func (f faulty) Do(*page.Env, ui.Action) page.Effect {
+func (f faultyPage) Do(*page.Env, ui.Action) page.Effect {
 	if f.in == "a command" {
 		return page.Effect{Fetch: &page.Fetch{Ranges: []source.Range{{Key: "a"}}}}
 	}
@@ -151,17 +151,17 @@ func (f faulty) Do(*page.Env, ui.Action) page.Effect {
 
 func faultyKeys(source.Range) ([]source.Key, error) { panic("a fault, on purpose") }
 
-func (f faulty) View(env *page.Env, width, height int) []string {
+func (f faultyPage) View(env *page.Env, width, height int) []string {
 	if f.in == "drawing" && env.State.Connection.Link == source.Lost {
 		panic("a fault, on purpose")
 	}
 	return f.Page.View(env, width, height)
 }
 
-// TestFaults causes panics in all kinds of goroutines: the terminal must be restored, and a report
-// must contain the position.
-func TestFaults(t *testing.T) {
-	before := settings(t)
+// TestPanicsAreReported causes panics in all kinds of goroutines: the terminal must be restored, and a report must
+// contain the location.
+func TestPanicsAreReported(t *testing.T) {
+	before := defaultPTYSettings(t)
 	for _, in := range []string{"the model", "a command", "drawing", "the source"} {
 		t.Run("in "+in, func(t *testing.T) {
 			p, err := pages.Open("services")
@@ -175,13 +175,13 @@ func TestFaults(t *testing.T) {
 			t.Cleanup(pty.Close)
 			feed := tuitest.NewFeed(tuitest.Live())
 			feed.OnKeys = faultyKeys
-			c := config(t, feed, "services")
-			c.Start, c.Reports, c.Version, c.Faults = faulty{p, in}, t.TempDir(), "ctl 1.2.3", NewFaults()
+			c := newTestConfig(t, feed, "services")
+			c.Start, c.ReportDir, c.Version, c.Panics = faultyPage{p, in}, t.TempDir(), "ctl 1.2.3", NewPanicCollector()
 			done := make(chan error, 1)
 			go func() {
 				done <- Run(t.Context(), c, Terminal{In: pty.Slave, Out: pty.Slave, Env: []string{"TERM=xterm-256color", "LANG=C.UTF-8"}})
 			}()
-			if !pty.Await("consul", patient) {
+			if !pty.Await("consul", waitTimeout) {
 				t.Fatalf("no services: %q", tail(pty.Read()))
 			}
 			switch in {
@@ -192,24 +192,24 @@ func TestFaults(t *testing.T) {
 				lost.Version++
 				feed.Set(&lost)
 			case "the source":
-				src, err := watcher.New(watcher.Config{Fault: c.Faults.Report, Endpoints: []api.Endpoint{{URL: "http://127.0.0.1", HTTP: &http.Client{Transport: faultyTransport{}}}}})
+				src, err := watcher.New(watcher.Config{Fault: c.Panics.Report, Endpoints: []api.Endpoint{{URL: "http://127.0.0.1", HTTP: &http.Client{Transport: faultyTransport{}}}}})
 				if err != nil {
 					t.Fatal(err)
 				}
 				ctx, stop := context.WithCancel(t.Context())
-				ended := make(chan struct{})
-				go func() { defer close(ended); _ = src.Run(ctx) }()
-				defer func() { stop(); <-ended }()
+				stopped := make(chan struct{})
+				go func() { defer close(stopped); _ = src.Run(ctx) }()
+				defer func() { stop(); <-stopped }()
 			default:
 				if err := pty.Type("y"); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err = await(t, done); !errors.Is(err, ErrPanic) || !strings.Contains(err.Error(), "on purpose") {
+			if err = waitForExit(t, done); !errors.Is(err, ErrPanic) || !strings.Contains(err.Error(), "on purpose") {
 				t.Errorf("ended with %v", err)
 			}
-			restored(t, pty, before)
-			files, err2 := filepath.Glob(filepath.Join(c.Reports, "*"))
+			assertTerminalRestored(t, pty, before)
+			files, err2 := filepath.Glob(filepath.Join(c.ReportDir, "*"))
 			if err2 != nil || len(files) != 1 || !strings.Contains(err.Error(), files[0]) {
 				t.Fatalf("reports %v, %v; the error says %v", files, err2, err)
 			}
@@ -244,15 +244,15 @@ func (faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // not block or use more and more memory, and after the terminal reads again, it must show the
 // current state.
 func TestFrozenTerminal(t *testing.T) {
-	feed := tuitest.NewFeed(state(0))
-	pty, done := show(t, feed, nil)
-	if !pty.Await("round-0-", patient) {
+	feed := tuitest.NewFeed(stateForRound(0))
+	pty, done := startOnPTY(t, feed, nil)
+	if !pty.Await("round-0-", waitTimeout) {
 		t.Fatalf("no services: %q", tail(pty.Read()))
 	}
 	pty.Hold()
-	// Fill the kernel's buffer of the terminal.
+	// Fill the kernel's terminal buffer.
 	for i := range 2000 {
-		feed.Set(state(i))
+		feed.Set(stateForRound(i))
 	}
 	var before, after runtime.MemStats
 	runtime.GC()
@@ -260,7 +260,7 @@ func TestFrozenTerminal(t *testing.T) {
 	goroutines := runtime.NumGoroutine()
 	const changes = 20000
 	for i := range changes { // blocks here if changes wait for the terminal
-		feed.Set(state(i))
+		feed.Set(stateForRound(i))
 	}
 	runtime.GC()
 	runtime.ReadMemStats(&after)
@@ -270,30 +270,30 @@ func TestFrozenTerminal(t *testing.T) {
 	if n := runtime.NumGoroutine(); n > goroutines+5 {
 		t.Errorf("%d goroutines, %d before", n, goroutines)
 	}
-	feed.Set(state(777777))
+	feed.Set(stateForRound(777777))
 	pty.Forget()
 	pty.Release()
-	if !pty.Await("777777", patient) {
+	if !pty.Await("777777", waitTimeout) {
 		t.Errorf("after the terminal reads again it does not show what is: %q", tail(pty.Read()))
 	}
 	if err := pty.Type("q"); err != nil {
 		t.Fatal(err)
 	}
-	if err := await(t, done); err != nil {
+	if err := waitForExit(t, done); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestFrozenTerminalCanBeEnded sends a signal while the terminal does not read.
-func TestFrozenTerminalCanBeEnded(t *testing.T) {
-	feed := tuitest.NewFeed(state(0))
-	pty, done := show(t, feed, nil)
-	if !pty.Await("round-0-", patient) {
+// TestFrozenTerminalExitsOnSignal sends a signal while the terminal does not read.
+func TestFrozenTerminalExitsOnSignal(t *testing.T) {
+	feed := tuitest.NewFeed(stateForRound(0))
+	pty, done := startOnPTY(t, feed, nil)
+	if !pty.Await("round-0-", waitTimeout) {
 		t.Fatalf("no services: %q", tail(pty.Read()))
 	}
 	pty.Hold()
 	for i := range 5000 {
-		feed.Set(state(i))
+		feed.Set(stateForRound(i))
 		if i%100 == 0 {
 			runtime.Gosched()
 		}
@@ -301,14 +301,14 @@ func TestFrozenTerminalCanBeEnded(t *testing.T) {
 	if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	var by Signal
-	if err := await(t, done); !errors.As(err, &by) {
+	var sig SignalError
+	if err := waitForExit(t, done); !errors.As(err, &sig) {
 		t.Errorf("ended with %v", err)
 	}
 }
 
-// state returns a state in which every row depends on n.
-func state(n int) *source.State {
+// stateForRound returns a state in which every row depends on n.
+func stateForRound(n int) *source.State {
 	s := tuitest.Many(0)
 	s.Services.Version = uint64(n + 1)
 	for i := range 25 {
@@ -320,12 +320,12 @@ func state(n int) *source.State {
 // TestFirstFrameIsImmediate draws the first frame before the feed has data.
 func TestFirstFrameIsImmediate(t *testing.T) {
 	feed := tuitest.NewFeed(tuitest.Loading())
-	pty, done := show(t, feed, nil)
-	if !pty.Await("Waiting for the agent", patient) {
+	pty, done := startOnPTY(t, feed, nil)
+	if !pty.Await("Waiting for the agent", waitTimeout) {
 		t.Errorf("got %q", tail(pty.Read()))
 	}
 	feed.Set(tuitest.Live())
-	if !pty.Await("consul", patient) {
+	if !pty.Await("consul", waitTimeout) {
 		t.Errorf("got %q", tail(pty.Read()))
 	}
 	if err := pty.Resize(40, 8); err != nil {
@@ -334,7 +334,7 @@ func TestFirstFrameIsImmediate(t *testing.T) {
 	if err := pty.Type("q"); err != nil {
 		t.Fatal(err)
 	}
-	if err := await(t, done); err != nil {
+	if err := waitForExit(t, done); err != nil {
 		t.Error(err)
 	}
 	if bytes.Contains(pty.Read(), []byte("panic")) {

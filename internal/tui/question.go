@@ -5,17 +5,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// question is an open dialog. The zero value means that there is none.
-type question struct {
+// modalDialog is the open dialog with its continuation. The zero value means that none is open.
+type modalDialog struct {
 	dialog ui.Dialog // nil if there is none
 	then   func(ui.Answer) page.Effect
 }
 
-// open reports whether a dialog is open.
-func (q *question) open() bool { return q.dialog != nil }
+func (q *modalDialog) isOpen() bool { return q.dialog != nil }
 
-// ask opens the dialog of an effect. If the answer is positive, marks are removed after the action.
-func (q *question) ask(e page.Effect) {
+// openFromEffect opens e's dialog. If the operator confirms it, marks are cleared after the action.
+func (q *modalDialog) openFromEffect(e page.Effect) {
 	q.dialog, q.then = e.Ask, e.Then
 	if e.Unselect == nil {
 		return
@@ -29,8 +28,8 @@ func (q *question) ask(e page.Effect) {
 	}
 }
 
-// key processes a key and returns the next effect if it answers the question.
-func (q *question) key(key, text string) page.Effect {
+// handleKey handles a key press and returns the next effect if it closes the dialog.
+func (q *modalDialog) handleKey(key, text string) page.Effect {
 	a, done := q.dialog.Key(key, text)
 	if !done {
 		return page.Effect{}
@@ -43,23 +42,23 @@ func (q *question) key(key, text string) page.Effect {
 	return then(a)
 }
 
-// scroll scrolls the items of the dialog, if it has any.
-func (q *question) scroll(lines int) {
+// scrollItems scrolls the items of the dialog, if it has any.
+func (q *modalDialog) scrollItems(lines int) {
 	if p, ok := q.dialog.(*ui.Picker); ok {
 		p.Scroll(lines)
 	}
 }
 
-// click selects the item at a position in the dialog. The second click on it answers the question.
-func (q *question) click(x, y int) page.Effect {
+// handleClick selects the item at a position in the dialog. A second click on it confirms the dialog.
+func (q *modalDialog) handleClick(x, y int) page.Effect {
 	if p, ok := q.dialog.(*ui.Picker); ok && p.Click(x, y) {
-		return q.key("enter", "")
+		return q.handleKey("enter", "")
 	}
 	return page.Effect{}
 }
 
-// paste inserts a text, if the dialog accepts text.
-func (q *question) paste(text string) {
+// paste inserts text, if the dialog accepts text.
+func (q *modalDialog) paste(text string) {
 	if p, ok := q.dialog.(ui.Paster); ok {
 		p.Paste(text)
 	}

@@ -13,19 +13,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-// guarded returns a driver for a cluster with access control, after the first selection has rested.
-func guarded(t *testing.T, s *source.State, path string, allowed func(source.Right) bool) *driver {
+// newDriverWithACLs returns a driver for a cluster with ACLs enabled, after the first selection has settled.
+func newDriverWithACLs(t *testing.T, s *source.State, path string, allowed func(source.Right) bool) *driver {
 	d := newDriver(t, s, path)
 	d.feed.OnAllowed = allowed
-	d.rights = rights.New(d.feed) // newDriver does not run the command that asks
+	d.permissions = rights.New(d.feed) // newDriver does not run the command that queries permissions
 	_, cmd := d.Update(nil)
-	d.do(cmd)
+	d.runCmd(cmd)
 	return d
 }
 
-// TestMissingRights checks that actions without a right are marked, name it, and do nothing, and that those with it work.
-func TestMissingRights(t *testing.T) {
-	for _, c := range []struct{ name, path, key, hint, right string }{
+// TestMissingPermissions checks that denied actions are marked, name the missing permission and do nothing, and that
+// allowed ones work.
+func TestMissingPermissions(t *testing.T) {
+	for _, c := range []struct{ name, path, key, hint, permission string }{
 		{"a key", "kv/greeting", "ctrl+d", "delete", "key:write greeting"},
 		{"a session", "sessions", "ctrl+d", "end session", "session:write client-1"},
 		{"a node", "nodes", "ctrl+d", "deregister", "node:write client-2"},
@@ -39,30 +40,30 @@ func TestMissingRights(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			for _, allowed := range []bool{true, false} {
-				d := guarded(t, tuitest.Guarded(), c.path, func(r source.Right) bool { return allowed || r.String() != c.right })
-				marked := strings.Contains(d.screen(), "("+c.hint+")")
+				d := newDriverWithACLs(t, tuitest.Guarded(), c.path, func(r source.Right) bool { return allowed || r.String() != c.permission })
+				marked := strings.Contains(d.screenText(), "("+c.hint+")")
 				d.press("?")
-				d.write("missing")
-				listed := strings.Contains(d.screen(), "missing is "+c.right)
+				d.typeText("missing")
+				listed := strings.Contains(d.screenText(), "missing is "+c.permission)
 				d.press("esc")
 				d.press(c.key)
-				refused := strings.Contains(d.screen(), "Your token may not do this: missing is "+c.right)
-				if marked == allowed || listed == allowed || refused == allowed || d.question.open() != allowed {
-					t.Errorf("allowed %t: marked %t, in the help %t, refused %t, question %t\n%s", allowed, marked, listed, refused, d.question.open(), d.screen())
+				denied := strings.Contains(d.screenText(), "Your token may not do this: missing is "+c.permission)
+				if marked == allowed || listed == allowed || denied == allowed || d.modal.isOpen() != allowed {
+					t.Errorf("allowed %t: marked %t, in the help %t, refused %t, question %t\n%s", allowed, marked, listed, denied, d.modal.isOpen(), d.screenText())
 				}
 			}
 		})
 	}
 }
 
-// TestRightsAreAskedOnce checks that the agent is asked once for each right, and never without access control.
-func TestRightsAreAskedOnce(t *testing.T) {
+// TestPermissionsAreQueriedOnce checks that each permission is queried once, and never with ACLs disabled.
+func TestPermissionsAreQueriedOnce(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		s := tuitest.Guarded()
 		s.Connection.Agent.ACL = on
-		asked := map[source.Right]int{}
-		d := guarded(t, s, "sessions", func(r source.Right) bool {
-			asked[r]++
+		requests := map[source.Right]int{}
+		d := newDriverWithACLs(t, s, "sessions", func(r source.Right) bool {
+			requests[r]++
 			return true
 		})
 		for _, k := range []string{"down", "up", "down", "down", "up"} {
@@ -72,10 +73,10 @@ func TestRightsAreAskedOnce(t *testing.T) {
 		if on {
 			want = 2 // nodes
 		}
-		if len(asked) != want {
-			t.Errorf("with access control %t: asked for %v, want %d rights", on, asked, want)
+		if len(requests) != want {
+			t.Errorf("with access control %t: asked for %v, want %d rights", on, requests, want)
 		}
-		for r, n := range asked {
+		for r, n := range requests {
 			if n != 1 {
 				t.Errorf("asked %d times for %s", n, r)
 			}
@@ -83,23 +84,23 @@ func TestRightsAreAskedOnce(t *testing.T) {
 	}
 }
 
-// TestTokenPrompt checks when the dashboard asks for a token, and that its secret is only used to connect.
+// TestTokenPrompt checks when the dashboard prompts for a token, and that its secret is only used to connect.
 func TestTokenPrompt(t *testing.T) {
 	const secret = "5ec4e700-0000-4000-8000-000000000000"
-	refused := func(token, rule string) *source.State {
+	denied := func(token, rule string) *source.State {
 		s := tuitest.Guarded()
 		s.Connection.Unauthorized = &source.Problem{Kind: source.Denied, Text: "ACL not found", Token: token, Rule: rule}
 		return s
 	}
 	for _, c := range []struct {
-		name  string
-		state *source.State
-		asks  bool
+		name    string
+		state   *source.State
+		prompts bool
 	}{
-		{"no token", refused("", "agent:read"), true},
-		{"an entered token that does not exist", refused(page.EnteredToken, ""), true},
-		{"an entered token with few rights", refused(page.EnteredToken, "agent:read"), false},
-		{"a configured token with few rights", refused("CTL_HTTP_TOKEN", "agent:read"), false},
+		{"no token", denied("", "agent:read"), true},
+		{"an entered token that does not exist", denied(page.EnteredToken, ""), true},
+		{"an entered token with few rights", denied(page.EnteredToken, "agent:read"), false},
+		{"a configured token with few rights", denied("CTL_HTTP_TOKEN", "agent:read"), false},
 		{"all rights", tuitest.Guarded(), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -110,28 +111,28 @@ func TestTokenPrompt(t *testing.T) {
 				return Session{}, errors.New("not now")
 			}
 			d.feed.Set(c.state)
-			_, cmd := d.Update(changedMsg{d.cluster.ended})
+			_, cmd := d.Update(stateChangedMsg{d.cluster.closed})
 			_ = cmd // waits for the next change
-			if d.question.open() != c.asks {
-				t.Fatalf("question %t, want %t", d.question.open(), c.asks)
+			if d.modal.isOpen() != c.prompts {
+				t.Fatalf("question %t, want %t", d.modal.isOpen(), c.prompts)
 			}
-			if !c.asks {
+			if !c.prompts {
 				return
 			}
 			d.Update(tea.PasteMsg{Content: secret})
-			d.shows("Token for", strings.Repeat("*", len(secret)))
-			if strings.Contains(d.screen(), secret[:8]) {
-				t.Errorf("the secret is on the screen:\n%s", d.screen())
+			d.assertShows("Token for", strings.Repeat("*", len(secret)))
+			if strings.Contains(d.screenText(), secret[:8]) {
+				t.Errorf("the secret is on the screen:\n%s", d.screenText())
 			}
 			d.press("enter")
 			if len(got) != 1 || got[0].Token != secret {
 				t.Errorf("connected with %+v", got)
 			}
-			if strings.Contains(d.screen(), secret[:8]) || strings.Contains(d.command, secret) {
-				t.Errorf("the secret is shown:\n%s", d.screen())
+			if strings.Contains(d.screenText(), secret[:8]) || strings.Contains(d.lastCommand, secret) {
+				t.Errorf("the secret is shown:\n%s", d.screenText())
 			}
-			d.set(c.state)
-			if d.question.open() {
+			d.setState(c.state)
+			if d.modal.isOpen() {
 				t.Error("asked again in the same session")
 			}
 		})

@@ -25,33 +25,33 @@ type Terminal struct {
 	Env []string // nil means the environment of the process
 }
 
-// Signal is returned by Run if a signal ended it. The terminal has been restored.
-type Signal struct{ os.Signal }
+// SignalError is returned by Run if a signal terminated it. The terminal has been restored.
+type SignalError struct{ os.Signal }
 
 // Error implements error.
-func (s Signal) Error() string { return "ended by signal: " + s.String() }
+func (s SignalError) Error() string { return "ended by signal: " + s.String() }
 
 // restoreTimeout is the maximum time for sending the last output. If the terminal does not read it,
 // only its settings are restored.
 const restoreTimeout = 2 * time.Second
 
-// Run shows the dashboard until the operator quits, ctx ends or a signal arrives. Then it restores
-// the terminal and closes the session, including those that were opened by switching.
+// Run shows the dashboard until the operator quits, ctx is done or a signal arrives. Then it restores the terminal and
+// closes the session, including those that were opened by switching.
 func Run(ctx context.Context, c Config, t Terminal) error {
 	m := New(c)
-	defer m.end()
+	defer m.close()
 	defer m.commands.End()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	r := &run{m: m, faults: c.Faults, signals: make(chan os.Signal, 4), resized: make(chan os.Signal, 1)}
-	// Before the terminal's mode is changed: afterwards a signal must not end the process without
-	// restoring it.
+	r := &runner{m: m, panics: c.Panics, signals: make(chan os.Signal, 4), resized: make(chan os.Signal, 1)}
+	// Register before changing the terminal's mode: from then on, a signal must not kill the process without restoring
+	// it.
 	signal.Notify(r.signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	defer signal.Stop(r.signals)
 	notifyResize(r.resized)
 	defer signal.Stop(r.resized)
-	if r.faults == nil {
-		r.faults = NewFaults()
+	if r.panics == nil {
+		r.panics = NewPanicCollector()
 	}
 	if t.Env == nil {
 		t.Env = os.Environ()
@@ -61,42 +61,42 @@ func Run(ctx context.Context, c Config, t Terminal) error {
 		return err
 	}
 	defer closeInput()
-	if err := r.begin(ctx, t); err != nil {
+	if err := r.initTerminal(ctx, t); err != nil {
 		return err
 	}
-	err = r.wait(ctx)
+	err = r.runUntilExit(ctx)
 	stop()
 	r.restore()
 	select {
-	case f := <-r.faults.all: // ended the program before wait received it
-		r.fault = &f
+	case f := <-r.panics.first: // the loop exited before runUntilExit received the panic
+		r.recovered = &f
 	default:
 	}
-	if r.fault != nil {
-		return r.fault.report(c.Reports, c.Version, os.Stderr)
+	if r.recovered != nil {
+		return r.recovered.reportAsError(c.ReportDir, c.Version, os.Stderr)
 	}
 	return err
 }
 
-// run is the state of one call of Run.
-type run struct {
-	m       *Model
-	faults  *Faults
-	fault   *fault   // the panic that ended it
-	display *display // nil if the library draws
-	program *tea.Program
-	restore func() // restores the terminal
+// runner is the state of one call to Run.
+type runner struct {
+	m         *Model
+	panics    *PanicCollector
+	recovered *recoveredPanic // the panic that caused the exit
+	display   *display        // nil if Bubble Tea renders
+	program   *tea.Program
+	restore   func() // restores the terminal
 
 	signals, resized chan os.Signal
 }
 
-// begin enables raw mode and shows the first frame immediately.
-func (r *run) begin(ctx context.Context, t Terminal) error {
-	p := &program{m: r.m, faults: r.faults}
+// initTerminal enables raw mode and shows the first frame immediately.
+func (r *runner) initTerminal(ctx context.Context, t Terminal) error {
+	p := &terminalModel{m: r.m, panics: r.panics}
 	if runtime.GOOS == "windows" {
-		// The library sets up consoles itself.
-		r.restore = saveSettings(t)
-		r.program = tea.NewProgram(p, t.options(ctx)...)
+		// Bubble Tea sets up Windows consoles itself.
+		r.restore = saveTerminalState(t)
+		r.program = tea.NewProgram(p, t.teaOptions(ctx)...)
 		return nil
 	}
 	d, err := newDisplay(t)
@@ -104,14 +104,14 @@ func (r *run) begin(ctx context.Context, t Terminal) error {
 		return err
 	}
 	r.m.width, r.m.height = d.width, d.height
-	r.m.c.setProfile(d.profile)
+	r.m.c.setColorProfile(d.profile)
 	r.m.updateTheme()
-	d.painter.Show(p.frame())
+	d.painter.Show(p.buildFrame())
 	d.take()
 	d.sequence(questions)
 	r.program = tea.NewProgram(p, d.options(ctx)...)
 	d.send = r.program.Send
-	painting, still := context.WithCancel(ctx)
+	painting, stopPainting := context.WithCancel(ctx)
 	painted := make(chan struct{})
 	go func() {
 		defer close(painted)
@@ -119,68 +119,67 @@ func (r *run) begin(ctx context.Context, t Terminal) error {
 	}()
 	p.display, r.display = d, d
 	r.restore = func() {
-		still()
+		stopPainting()
 		if d.release() {
 			<-painted
-		} // otherwise it is blocked in a write, and ends with the process
+		} // otherwise the painter is blocked in a write until the process exits
 	}
 	return nil
 }
 
-// wait runs the program until it ends or must end.
-func (r *run) wait(ctx context.Context) error {
+// runUntilExit runs the event loop until it exits, or until a signal or panic stops it.
+func (r *runner) runUntilExit(ctx context.Context) error {
 	finished := make(chan error, 1)
 	go func() {
 		_, err := r.program.Run()
 		finished <- err
 	}()
-	var by os.Signal
-	var late <-chan time.Time
-	end := func() {
-		late = time.After(restoreTimeout)
-		// Quit waits for the loop, which may be blocked in a write. It returns when the program's
-		// context ends.
+	var sig os.Signal
+	var deadline <-chan time.Time
+	quit := func() {
+		deadline = time.After(restoreTimeout)
+		// Quit waits for the loop, which may be blocked in a write. It returns when the tea.Program's context is done.
 		go r.program.Quit()
 	}
 	for {
 		select {
 		case err := <-finished:
-			if by != nil {
-				return Signal{by}
+			if sig != nil {
+				return SignalError{sig}
 			}
-			return outcome(ctx, err)
+			return translateRunError(ctx, err)
 		case s := <-r.signals:
-			if by == nil {
-				by = s
-				end()
+			if sig == nil {
+				sig = s
+				quit()
 			}
 		case <-r.resized:
 			if r.display != nil {
 				r.display.resized()
 			}
-		case f := <-r.faults.all:
-			r.fault = &f
-			if late == nil {
-				end()
+		case f := <-r.panics.first:
+			r.recovered = &f
+			if deadline == nil {
+				quit()
 			}
 			select {
 			case <-finished: //nolint:errcheck // the panic is reported instead
-			case <-late:
+			case <-deadline:
 			}
 			return nil
-		case <-late:
-			// The loop is blocked in a write and ends with the process.
-			return Signal{by}
+		case <-deadline:
+			// The loop is blocked in a write until the process exits.
+			return SignalError{sig}
 		}
 	}
 }
 
-func (t Terminal) options(ctx context.Context) []tea.ProgramOption {
+func (t Terminal) teaOptions(ctx context.Context) []tea.ProgramOption {
 	return []tea.ProgramOption{tea.WithContext(ctx), tea.WithInput(t.In), tea.WithOutput(t.Out), tea.WithEnvironment(t.Env), tea.WithFilter(filtered), tea.WithoutSignalHandler()}
 }
 
-// saveSettings returns a function that restores the current settings of the terminal.
-func saveSettings(t Terminal) (restore func()) {
+// saveTerminalState returns a function that restores the current settings of the terminal.
+func saveTerminalState(t Terminal) (restore func()) {
 	f := t.In
 	if f == nil || !term.IsTerminal(f.Fd()) {
 		f = t.Out
@@ -194,8 +193,8 @@ func saveSettings(t Terminal) (restore func()) {
 	}
 }
 
-// outcome converts the error of the program to that of Run.
-func outcome(ctx context.Context, err error) error {
+// translateRunError converts the tea.Program's error to the error that Run returns.
+func translateRunError(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, tea.ErrProgramPanic):
 		return ErrPanic

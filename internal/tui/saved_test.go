@@ -25,21 +25,21 @@ func TestSavedFilters(t *testing.T) {
 			d := newDriver(t, tuitest.Live(), "services")
 			d.c.Filters = map[string]string{"bad": "health:crit"}
 			for _, k := range c.keys {
-				if _, special := named[k]; special || k == "ctrl+u" {
+				if _, special := namedKeys[k]; special || k == "ctrl+u" {
 					d.press(k)
 				} else {
-					d.write(k)
+					d.typeText(k)
 				}
 			}
 			if g, _, _ := d.history.current.page.Grid(); g.Filter() != c.want {
 				t.Errorf("the filter is %q, want %q", g.Filter(), c.want)
 			}
-			d.shows(c.shows)
+			d.assertShows(c.shows)
 		})
 	}
 	d := newDriver(t, tuitest.Live(), "services")
 	d.press("/")
-	d.write("@bad")
+	d.typeText("@bad")
 	d.press("enter")
-	d.shows("there are none in dashboard.json")
+	d.assertShows("there are none in dashboard.json")
 }

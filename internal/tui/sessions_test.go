@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-// TestBreakLocks checks which action breaks a lock: only a session without other locks ends.
+// TestBreakLocks checks which action breaks a lock: the session is destroyed only if it holds no other locks.
 func TestBreakLocks(t *testing.T) {
 	rows := tuitest.Live().Sessions.Rows
 	for _, c := range []struct {
@@ -39,8 +39,8 @@ func TestBreakLocks(t *testing.T) {
 	for _, path := range []string{"sessions", "kv/locks/deploy"} {
 		d := newDriver(t, readOnly, path)
 		d.press("u")
-		d.shows("the context prod is read-only")
-		if d.question.open() {
+		d.assertShows("the context prod is read-only")
+		if d.modal.isOpen() {
 			t.Errorf("%s: a question in a read-only context", path)
 		}
 	}
@@ -60,16 +60,16 @@ func TestSessionsAreReadWhenVisible(t *testing.T) {
 	expect(false, "")
 	d.press("ctrl+p")
 	expect(true, "")
-	d.write("deploy-web")
-	d.shows("session  ", "holds locks/deploy")
+	d.typeText("deploy-web")
+	d.assertShows("session  ", "holds locks/deploy")
 	d.press("enter")
-	d.shows("Sessions", "locked since 14:43:26 (26 min)")
+	d.assertShows("Sessions", "locked since 14:43:26 (26 min)")
 	expect(true, "")
 	d.press("enter") // the key
-	d.shows("locked by deploy-web on client-1 since 14:43:26 (26 min)", "expires in 1 h 30 min")
+	d.assertShows("locked by deploy-web on client-1 since 14:43:26 (26 min)", "expires in 1 h 30 min")
 	expect(false, holder)
 	d.press("enter") // the session again
-	d.shows("Sessions")
+	d.assertShows("Sessions")
 	expect(true, "")
 	d.press("1")
 	expect(false, "")
@@ -80,7 +80,7 @@ func TestLockOfAnotherKey(t *testing.T) {
 	d := newDriver(t, tuitest.Locked(), "kv/greeting")
 	d.press("enter") // its page
 	d.press("enter") // would open the session
-	if got := d.screen(); strings.Contains(got, "break lock") || strings.Contains(got, "Sessions") {
+	if got := d.screenText(); strings.Contains(got, "break lock") || strings.Contains(got, "Sessions") {
 		t.Errorf("the page uses the lock of another key:\n%s", got)
 	}
 	if in := d.feed.Wanted(); in.Key != "greeting" || in.Session != "" {

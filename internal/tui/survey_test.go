@@ -17,8 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
 
-// seen returns the state of a context in the tests.
-func seen(name string) *source.Survey {
+// fakeSurvey returns the state of a context in the tests.
+func fakeSurvey(name string) *source.Survey {
 	s := &source.Survey{At: tuitest.Now(), Took: 3 * time.Millisecond, Address: "10.0.0.1:8500", Agent: source.Agent{Version: "1.21.4", Build: "ctl 0.5.0"}, Leader: "server-2", Alive: 5, Members: 5}
 	switch name {
 	case "prod":
@@ -37,9 +37,9 @@ func seen(name string) *source.Survey {
 	return s
 }
 
-func surveying(t *testing.T, path string, survey func(context.Context, string) *source.Survey) Config {
+func newConfigWithSurvey(t *testing.T, path string, survey func(context.Context, string) *source.Survey) Config {
 	t.Helper()
-	c := config(t, tuitest.NewFeed(tuitest.Live()), path)
+	c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), path)
 	c.Contexts = append(c.Contexts, page.Context{Name: "gone", Addresses: []string{"10.9.0.1:8500"}, From: "config.json"}, page.Context{Name: "shut", Addresses: []string{"10.8.0.1:8500"}, From: "config.json"})
 	c.Survey = survey
 	return c
@@ -48,7 +48,7 @@ func surveying(t *testing.T, path string, survey func(context.Context, string) *
 func TestScreensOfContexts(t *testing.T) {
 	for _, c := range []struct {
 		name, path string
-		look       bool
+		surveyed   bool
 	}{
 		{"contexts-asking", "contexts", false}, {"contexts-seen", "contexts", true}, {"failing-asking", "contexts/failing", false}, {"failing-seen", "contexts/failing", true},
 	} {
@@ -56,13 +56,13 @@ func TestScreensOfContexts(t *testing.T) {
 			t.Parallel()
 			var b strings.Builder
 			for _, size := range sizes {
-				m := New(surveying(t, c.path, func(_ context.Context, name string) *source.Survey { return seen(name) }))
-				if c.look {
+				m := New(newConfigWithSurvey(t, c.path, func(_ context.Context, name string) *source.Survey { return fakeSurvey(name) }))
+				if c.surveyed {
 					m.surveyOnce(t.Context())
 				}
-				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(screen(t, m, size[0], size[1]), "\n"))
+				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(renderScreen(t, m, size[0], size[1]), "\n"))
 			}
-			golden(t, "things/"+c.name, b.String())
+			assertGolden(t, "things/"+c.name, b.String())
 		})
 	}
 }
@@ -71,16 +71,16 @@ func TestScreensOfContexts(t *testing.T) {
 // that each has a timeout, and that none remains running.
 func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var looks, running atomic.Int64
-		m := New(surveying(t, "overview", func(ctx context.Context, name string) *source.Survey {
-			looks.Add(1)
+		var surveyCount, running atomic.Int64
+		m := New(newConfigWithSurvey(t, "overview", func(ctx context.Context, name string) *source.Survey {
+			surveyCount.Add(1)
 			running.Add(1)
 			defer running.Add(-1)
 			if name == "gone" { // it never responds
 				<-ctx.Done()
 				return &source.Survey{Problem: &source.Problem{Kind: source.Unreachable, Text: "no answer"}}
 			}
-			return seen(name)
+			return fakeSurvey(name)
 		}))
 		m.width, m.height = 120, 40
 		// Run the loop, with concurrent commands.
@@ -107,7 +107,7 @@ func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 			for {
 				select {
 				case msg := <-messages:
-					if _, ok := msg.(surveyedMsg); ok {
+					if _, ok := msg.(surveyResultMsg); ok {
 						_, cmd := m.Update(msg)
 						run(cmd)
 					}
@@ -121,39 +121,39 @@ func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 			run(cmd)
 		}
 		loop(time.Minute)
-		if n := looks.Load(); n != 0 {
+		if n := surveyCount.Load(); n != 0 {
 			t.Fatalf("%d looks before anybody asked", n)
 		}
 		press("9")
 		loop(2 * time.Second)
-		if n := looks.Load(); n != 4 {
+		if n := surveyCount.Load(); n != 4 {
 			t.Errorf("%d looks at first, want one at each of 4", n)
 		}
 		loop(2 * time.Second)
-		text := strings.Join(Plain(strings.Split(m.View().Content, "\n")), "\n")
+		text := strings.Join(StripStyles(strings.Split(m.View().Content, "\n")), "\n")
 		for _, want := range []string{"answers in 3", "does not answer", "4/5", "denied"} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%q is not on the screen:\n%s", want, text)
 			}
 		}
 		loop(30 * time.Second)
-		if n := looks.Load(); n < 12 || n > 17 {
+		if n := surveyCount.Load(); n < 12 || n > 17 {
 			t.Errorf("%d looks in 34 s", n)
 		}
 		press("3")
 		loop(time.Second)
-		before := looks.Load()
+		before := surveyCount.Load()
 		loop(5 * time.Minute)
-		if n := looks.Load(); n != before || running.Load() != 0 {
+		if n := surveyCount.Load(); n != before || running.Load() != 0 {
 			t.Errorf("%d looks after the page was left, %d run", n-before, running.Load())
 		}
 		press("9")
 		loop(time.Second)
-		if n := looks.Load() - before; n != 4 {
+		if n := surveyCount.Load() - before; n != 4 {
 			t.Errorf("%d looks at the return, want 4", n)
 		}
 		m.commands.End()
-		m.end()
+		m.close()
 		if n := running.Load(); n != 0 {
 			t.Errorf("%d looks go on after the end", n)
 		}
@@ -163,7 +163,7 @@ func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 // TestFromAFailingCheckToItsContext opens the context of a failing check.
 func TestFromAFailingCheckToItsContext(t *testing.T) {
 	d := newDriver(t, tuitest.Live(), "contexts")
-	d.c.Survey = func(_ context.Context, name string) *source.Survey { return seen(name) }
+	d.c.Survey = func(_ context.Context, name string) *source.Survey { return fakeSurvey(name) }
 	var to page.Switch
 	d.c.Connect = func(s page.Switch) (Session, error) {
 		to = s
@@ -171,7 +171,7 @@ func TestFromAFailingCheckToItsContext(t *testing.T) {
 	}
 	d.Model.surveyOnce(t.Context())
 	d.press("d")
-	d.shows("Failing checks of all", "web answers", "Serf Health Status", "disk has room")
+	d.assertShows("Failing checks of all", "web answers", "Serf Health Status", "disk has room")
 	d.press("j")
 	d.press("enter")
 	if want := (page.Switch{Context: "test", Path: "nodes/t1"}); to != want {
@@ -183,11 +183,11 @@ func TestFromAFailingCheckToItsContext(t *testing.T) {
 }
 
 func TestContextsOnce(t *testing.T) {
-	for _, form := range []Form{AsScreen, AsJSON} {
-		c := surveying(t, "contexts", func(_ context.Context, name string) *source.Survey { return seen(name) })
+	for _, form := range []OutputFormat{AsScreen, AsJSON} {
+		c := newConfigWithSurvey(t, "contexts", func(_ context.Context, name string) *source.Survey { return fakeSurvey(name) })
 		c.Looks.Plain = true
 		var out bytes.Buffer
-		if err := Once(t.Context(), c, &out, form, 120); err != nil {
+		if err := PrintOnce(t.Context(), c, &out, form, 120); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range []string{"server-2", "1.21.4"}[form:] {

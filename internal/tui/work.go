@@ -18,7 +18,7 @@ import (
 
 // Slow operations run outside the loop, in commands that return one of these messages.
 type (
-	actedMsg struct {
+	actionsDoneMsg struct {
 		actions  []source.Action
 		outcome  source.Outcome
 		err      error
@@ -26,24 +26,24 @@ type (
 		unselect func()
 		draft    string
 	}
-	repliedMsg struct {
-		answer source.Answer
-		err    error
-		reply  func(source.Answer, error) page.Effect
+	dnsResponseMsg struct {
+		response source.Answer
+		err      error
+		reply    func(source.Answer, error) page.Effect
 	}
-	saidMsg struct {
+	noticeMsg struct {
 		text  string
 		level ui.Level
 	}
-	// nextMsg contains the continuation after an operation, with the page and the session that
+	// continuationMsg contains the continuation after an operation, with the page and the session that
 	// requested it.
-	nextMsg struct {
+	continuationMsg struct {
 		requester
 		then func() page.Effect
 	}
-	// listedMsg contains the continuation after the servers have been asked for a page.
-	listedMsg   struct{ then func() page.Effect }
-	switchedMsg struct {
+	// searchDoneMsg contains the continuation after a page's server-side search.
+	searchDoneMsg      struct{ then func() page.Effect }
+	sessionSwitchedMsg struct {
 		session Session
 		to      page.Switch
 		err     error
@@ -52,24 +52,24 @@ type (
 
 // requester identifies the page and the session that requested an operation.
 type requester struct {
-	at      *visit
+	visit   *pageVisit
 	session chan struct{}
 }
 
 // requestTimeout limits requests to the agent, which itself waits up to ten seconds for a leader.
 const requestTimeout = 30 * time.Second
 
-// act returns a command that executes the actions of an effect. draft is the file of the text that
-// it writes, or "".
-func act(feed source.Feed, e page.Effect, draft string) tea.Cmd {
+// executeActionsCmd returns a command that executes an effect's actions. draft is the file whose text they write, or
+// "".
+func executeActionsCmd(feed source.Feed, e page.Effect, draft string) tea.Cmd {
 	return func() tea.Msg {
-		bound := requestTimeout
+		timeout := requestTimeout
 		for _, a := range e.Act {
-			bound = max(bound, source.Timeout(a))
+			timeout = max(timeout, source.Timeout(a))
 		}
-		ctx, stop := context.WithTimeout(context.Background(), bound)
+		ctx, stop := context.WithTimeout(context.Background(), timeout)
 		defer stop()
-		msg := actedMsg{actions: e.Act, done: e.Done, unselect: e.Unselect, draft: draft}
+		msg := actionsDoneMsg{actions: e.Act, done: e.Done, unselect: e.Unselect, draft: draft}
 		for i, a := range e.Act {
 			if msg.outcome, msg.err = feed.Do(ctx, a); msg.err != nil {
 				msg.actions = e.Act[i:]
@@ -80,8 +80,8 @@ func act(feed source.Feed, e page.Effect, draft string) tea.Cmd {
 	}
 }
 
-// failure returns a message with the action that failed and the actions that were not tried.
-func (msg *actedMsg) failure() string {
+// failureMessage returns a message with the action that failed and the actions that were not tried.
+func (msg *actionsDoneMsg) failureMessage() string {
 	text := "Could not " + msg.actions[0].Describe() + ": " + msg.err.Error()
 	if n := len(msg.actions) - 1; n > 0 {
 		text += "; not tried: " + msg.actions[1].Describe()
@@ -92,17 +92,17 @@ func (msg *actedMsg) failure() string {
 	return text
 }
 
-// fetch returns a command that reads keys.
-func fetch(c *Config, f page.Fetch, by requester) tea.Cmd {
-	reader := c.reader()
+// fetchKeysCmd returns a command that reads KV keys.
+func fetchKeysCmd(c *Config, f page.Fetch, origin requester) tea.Cmd {
+	reader := c.keyReader()
 	return func() tea.Msg {
 		read, err := readRanges(context.Background(), reader, f.Ranges)
-		return nextMsg{by, func() page.Effect { return f.Then(read, err) }}
+		return continuationMsg{origin, func() page.Effect { return f.Then(read, err) }}
 	}
 }
 
-// reader returns a function that reads keys from the current cluster or that of a context.
-func (c *Config) reader() func(context.Context, source.Range) ([]source.Key, error) {
+// keyReader returns a function that reads KV keys from the current cluster or another context's.
+func (c *Config) keyReader() func(context.Context, source.Range) ([]source.Key, error) {
 	feed, others := c.Session.Feed, c.ReadKeys
 	return func(ctx context.Context, r source.Range) ([]source.Key, error) {
 		switch {
@@ -115,63 +115,63 @@ func (c *Config) reader() func(context.Context, source.Range) ([]source.Key, err
 	}
 }
 
-func readRanges(ctx context.Context, keys func(context.Context, source.Range) ([]source.Key, error), ranges []source.Range) ([][]source.Key, error) {
+func readRanges(ctx context.Context, readKeys func(context.Context, source.Range) ([]source.Key, error), ranges []source.Range) ([][]source.Key, error) {
 	ctx, stop := context.WithTimeout(ctx, requestTimeout)
 	defer stop()
 	read := make([][]source.Key, len(ranges))
 	for i, r := range ranges {
 		var err error
-		if read[i], err = keys(ctx, r); err != nil {
+		if read[i], err = readKeys(ctx, r); err != nil {
 			return nil, err
 		}
 	}
 	return read, nil
 }
 
-// probe returns a command that sends a DNS query.
-func probe(feed source.Feed, e page.Effect) tea.Cmd {
+// queryDNSCmd returns a command that sends a DNS query.
+func queryDNSCmd(feed source.Feed, e page.Effect) tea.Cmd {
 	q := *e.Probe
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), requestTimeout)
 		defer stop()
 		a, err := feed.Probe(ctx, q)
-		return repliedMsg{a, err, e.Reply}
+		return dnsResponseMsg{a, err, e.Reply}
 	}
 }
 
-// find returns a command that asks the servers for keys and checks.
-func find(feed source.Feed, e page.Effect) tea.Cmd {
+// searchServersCmd returns a command that searches the servers for KV keys and checks.
+func searchServersCmd(feed source.Feed, e page.Effect) tea.Cmd {
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), requestTimeout)
 		defer stop()
 		found, err := search.Ask(ctx, feed, e.Find)
-		return listedMsg{func() page.Effect { return e.Found(found, err) }}
+		return searchDoneMsg{func() page.Effect { return e.Found(found, err) }}
 	}
 }
 
-// openFile returns a command that reads or writes a file.
-func openFile(f page.File, by requester) tea.Cmd {
+// readOrCreateFileCmd returns a command that reads or writes a file.
+func readOrCreateFileCmd(f page.File, origin requester) tea.Cmd {
 	return func() tea.Msg {
-		text, err := onDisk(f)
-		return nextMsg{by, func() page.Effect { return f.Then(text, err) }}
+		text, err := readOrCreateFile(f)
+		return continuationMsg{origin, func() page.Effect { return f.Then(text, err) }}
 	}
 }
 
-// maxFile is the maximum size of a file to read.
-const maxFile = 64 << 20
+// maxFileBytes is the maximum size of a file to read.
+const maxFileBytes = 64 << 20
 
-// onDisk reads a file, or creates it, readable only by the operator because it may contain secret
+// readOrCreateFile reads a file, or creates it, readable only by the operator because it may contain secret
 // values. It does not overwrite existing files.
-func onDisk(f page.File) ([]byte, error) {
+func readOrCreateFile(f page.File) ([]byte, error) {
 	if f.Text == nil {
 		r, err := os.Open(f.Name)
 		if err != nil {
 			return nil, err
 		}
 		defer r.Close()
-		text, err := io.ReadAll(io.LimitReader(r, maxFile+1))
-		if err == nil && len(text) > maxFile {
-			err = fmt.Errorf("%s is larger than %d MiB: use ctl kv import", f.Name, maxFile>>20)
+		text, err := io.ReadAll(io.LimitReader(r, maxFileBytes+1))
+		if err == nil && len(text) > maxFileBytes {
+			err = fmt.Errorf("%s is larger than %d MiB: use ctl kv import", f.Name, maxFileBytes>>20)
 		}
 		return text, err
 	}

@@ -52,7 +52,7 @@ type options struct {
 	targets map[string]*agentconn.Target // resolved contexts, by name
 	tokens  map[string]string            // entered tokens, by context; guarded by mu and never stored
 	feeds   sync.WaitGroup               // running sources
-	faults  *tui.Faults                  // collects panics of the sources; nil without a screen to restore
+	faults  *tui.PanicCollector          // collects panics of the sources; nil without a screen to restore
 }
 
 // NewCommand returns `ctl dashboard`.
@@ -143,14 +143,14 @@ func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) er
 	defer o.feeds.Wait()
 	form := o.form()
 	if form == onScreen {
-		o.faults = tui.NewFaults()
+		o.faults = tui.NewPanicCollector()
 	}
 	session, err := o.open(target, target.Datacenter, start.Interest())
 	if err != nil {
 		return err
 	}
 	c := tui.Config{Session: session, Start: start, Keys: keys, Looks: o.looks(set), Contexts: o.contexts(target), Filters: set.Filters, Columns: set.allColumns(), Commands: set.commands(), Editor: o.editor(), Clipboard: o.clipboard(runtime.GOOS, exec.LookPath),
-		Drafts: o.kept("drafts"), NoMouse: o.noMouse || set.NoMouse, Faults: o.faults, Reports: o.kept("reports"),
+		DraftDir: o.kept("drafts"), NoMouse: o.noMouse || set.NoMouse, Panics: o.faults, ReportDir: o.kept("reports"),
 		Version:  "ctl " + o.f.Build.Version + " " + o.f.Build.Commit,
 		Connect:  func(to page.Switch) (tui.Session, error) { return o.connect(target, to) },
 		ReadKeys: o.readKeys,
@@ -202,7 +202,7 @@ func (o *options) show(ctx context.Context, c tui.Config, f form) error {
 	case once:
 		return o.print(ctx, c)
 	case lineByLine:
-		if err := tui.Lines(ctx, c, tui.Streams{In: s.In, Out: s.Out}); err != nil {
+		if err := tui.RunLineMode(ctx, c, tui.Streams{In: s.In, Out: s.Out}); err != nil {
 			return cli.Failf("Error showing the dashboard: %w", err)
 		}
 		return nil
@@ -219,7 +219,7 @@ func (o *options) show(ctx context.Context, c tui.Config, f form) error {
 		return cli.Failf("The dashboard reads keys from a terminal, but standard input is not one: use --once to print the screen, or --plain for line-by-line output")
 	}
 	err := tui.Run(ctx, c, t)
-	if by, ok := errors.AsType[tui.Signal](err); ok {
+	if by, ok := errors.AsType[tui.SignalError](err); ok {
 		if by.Signal == syscall.SIGTERM {
 			return cli.ErrTerminated
 		}
@@ -244,7 +244,7 @@ func (o *options) print(ctx context.Context, c tui.Config) error {
 		if !o.f.Streams.OutTerminal && o.env("COLUMNS") == "" {
 			width = pipeWidth
 		}
-		err = tui.Once(ctx, c, o.f.Streams.Out, tui.AsScreen, width)
+		err = tui.PrintOnce(ctx, c, o.f.Streams.Out, tui.AsScreen, width)
 	} else {
 		err = o.printData(ctx, c)
 	}
@@ -258,7 +258,7 @@ func (o *options) print(ctx context.Context, c tui.Config) error {
 // other screens.
 func (o *options) printData(ctx context.Context, c tui.Config) error {
 	var b bytes.Buffer
-	if err := tui.Once(ctx, c, &b, tui.AsJSON, 0); err != nil {
+	if err := tui.PrintOnce(ctx, c, &b, tui.AsJSON, 0); err != nil {
 		return err
 	}
 	if o.format.JSON() {
@@ -319,7 +319,7 @@ func (o *options) open(t *agentconn.Target, datacenter string, in source.Interes
 	})
 	s := tui.Session{Feed: src, Context: t.Context, Datacenter: datacenter, Accent: t.Color, Environ: t.Environ, Close: stop}
 	if t.Protected {
-		s.Require = t.Context
+		s.ConfirmText = t.Context
 	}
 	return s, nil
 }
