@@ -167,7 +167,7 @@ func TestPush(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ programs, push, want string }{
 		{t.TempDir(), "", "has no ARCHITECTURE/ctl: `make image` builds it"},

@@ -1,9 +1,8 @@
-// Package lock holds the command that runs a program while it holds a lock.
+// Package lock implements the command that runs a child process while holding a lock.
 //
-// Flags, texts, exit codes and the keys that it uses are those of Consul's command line, so that both can
-// compete for the same lock.
+// Flags, output, exit codes and KV keys match Consul's CLI, so that both can compete for the same lock.
 //
-// Invariant: the program and its descendants have exited before the lock is released, and before it can expire. See
+// Invariant: the child and its descendants have exited before the lock is released, and before it can expire. See
 // docs/decisions/0067-locks-exclude-by-deadline.md.
 package lock
 
@@ -27,26 +26,26 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// exitChild is the exit code if the program has failed, with -child-exit-code.
-const exitChild = 2
+// exitCodeChildFailed is the exit code with -child-exit-code if the child fails.
+const exitCodeChildFailed = 2
 
-type options struct {
-	f         *cli.Factory
-	conn      *cli.Conn
-	name      string
-	holders   int
-	retries   int
-	try       time.Duration
-	timeout   time.Duration
-	childCode bool
-	stdin     bool
-	shell     bool
-	verbose   bool
+type lockOptions struct {
+	f             *cli.Factory
+	conn          *cli.Conn
+	name          string
+	maxHolders    int
+	retries       int
+	tryTimeout    time.Duration
+	timeout       time.Duration
+	childExitCode bool
+	passStdin     bool
+	shell         bool
+	verbose       bool
 }
 
 // NewCommand returns `ctl lock`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{f: f}
+	o := &lockOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "lock [options] PREFIX CHILD...",
 		Short: "Run a program while holding a lock",
@@ -62,31 +61,31 @@ Linux tracks descendants that leave the program's process group.`,
 		Example: `ctl lock deploy ./deploy.sh
 ctl lock -try 10s backup ./backup.sh      # give up after 10 s
 ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runLock(cmd, args) },
 	}
 	argv.FreeTail(cmd)
 	flags := cmd.Flags()
-	flags.IntVarP(&o.holders, "limit", "n", 1, "`NUMBER` of programs that can hold the lock at the same time")
+	flags.IntVarP(&o.maxHolders, "limit", "n", 1, "`NUMBER` of programs that can hold the lock at the same time")
 	flags.StringVar(&o.name, "name", "", "`NAME` of the session; by default it contains the program")
-	flags.DurationVar(&o.try, "try", 0, "give up after `TIME` if the lock is not free; 0 waits forever")
+	flags.DurationVar(&o.tryTimeout, "try", 0, "give up after `TIME` if the lock is not free; 0 waits forever")
 	flags.DurationVar(&o.timeout, "timeout", 0, "old name of -try")
 	flags.IntVar(&o.retries, "monitor-retry", 3, "ignored `NUMBER`; requests are retried until the session's deadline")
-	flags.BoolVar(&o.childCode, "child-exit-code", false, "exit with 2 if the program fails, not with 0")
-	flags.BoolVar(&o.stdin, "pass-stdin", false, "pass standard input on to the program")
+	flags.BoolVar(&o.childExitCode, "child-exit-code", false, "exit with 2 if the program fails, not with 0")
+	flags.BoolVar(&o.passStdin, "pass-stdin", false, "pass standard input on to the program")
 	flags.BoolVar(&o.shell, "shell", true, "run CHILD with a shell, as one command line")
 	flags.BoolVar(&o.verbose, "verbose", false, "print each step")
 	o.conn = f.ConnectServer(cmd)
 	return cmd
 }
 
-func (o *options) run(cmd *cobra.Command, args []string) error {
-	o.try = cmp.Or(o.try, o.timeout)
+func (o *lockOptions) runLock(cmd *cobra.Command, args []string) error {
+	o.tryTimeout = cmp.Or(o.tryTimeout, o.timeout)
 	switch {
 	case len(args) < 2:
 		return cli.Usagef(cmd, "Key prefix and child command must be specified")
-	case o.holders < 1:
+	case o.maxHolders < 1:
 		return cli.Usagef(cmd, "-n must be at least 1")
-	case o.try < 0:
+	case o.tryTimeout < 0:
 		return cli.Usagef(cmd, "-try must be at least 0")
 	case o.retries < 0:
 		return cli.Usagef(cmd, "-monitor-retry must be at least 0")
@@ -98,65 +97,65 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	prefix, line := strings.TrimPrefix(args[0], "/"), strings.Join(args[1:], " ")
 	name := cmp.Or(o.name, fmt.Sprintf("Consul lock for '%s' at '%s'", line, prefix))
 	behavior := api.SessionBehaviorRelease
-	if o.holders > 1 {
+	if o.maxHolders > 1 {
 		behavior = api.SessionBehaviorDelete // for the contender key
 	}
 	s, err := createSession(cmd.Context(), o.conn, client, name, behavior)
 	if err != nil {
 		return cli.Failf("Lock setup failed: %w", err)
 	}
-	c := contender{session: s, keys: keys{
+	c := contender{session: s, keys: lockKeys{
 		kv:      client.KV(),
 		conn:    o.conn,
 		dir:     strings.TrimSuffix(path.Join(prefix, api.DefaultSemaphoreKey), api.DefaultSemaphoreKey),
 		session: s.id,
-		limit:   o.holders,
+		limit:   o.maxHolders,
 	}}
-	run := args[1:]
+	childArgs := args[1:]
 	if o.shell {
 		shell, _ := o.f.LookupEnv("SHELL")
-		run = subprocess.ShellArgs(shell, line)
+		childArgs = subprocess.ShellArgs(shell, line)
 	}
-	return o.runLocked(cmd.Context(), c, run)
+	return o.runChildUnderLock(cmd.Context(), c, childArgs)
 }
 
-// runLocked acquires the lock, runs a program, releases the lock and destroys the session.
-func (o *options) runLocked(ctx context.Context, c contender, args []string) error {
-	defer background(ctx, c.session.keepAlive)()
+// runChildUnderLock acquires the lock, runs the child, releases the lock and destroys the session.
+func (o *lockOptions) runChildUnderLock(ctx context.Context, c contender, args []string) error {
+	defer runInBackground(ctx, c.session.keepAlive)()
 	signals := make(chan os.Signal, 8)
-	supervisor.Notify(signals)
+	supervisor.NotifySignals(signals)
 	defer signal.Stop(signals)
 
-	var failed error
+	var childErr error
 	lost := false
-	err := o.acquire(ctx, c, signals)
+	err := o.acquireOrInterrupt(ctx, c, signals)
 	if err == nil {
-		o.say("The lock is held; starting the program")
-		lost, failed = o.supervise(ctx, c, args, signals)
-		o.say("Releasing the lock")
+		o.logVerbose("The lock is held; starting the program")
+		lost, childErr = o.superviseChild(ctx, c, args, signals)
+		o.logVerbose("Releasing the lock")
 	}
-	signal.Stop(signals) // a signal may now end a release that hangs
+	signal.Stop(signals) // a signal may now interrupt a hanging release
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	released := c.release(ctx)
+	releaseErr := c.releaseLock(ctx)
 	c.session.destroy(ctx)
 	switch {
 	case err != nil:
 		return err
-	case released != nil:
-		return cli.Failf("Lock release failed: %w", released)
-	case lost && (failed == nil || !o.childCode):
+	case releaseErr != nil:
+		return cli.Failf("Lock release failed: %w", releaseErr)
+	case lost && (childErr == nil || !o.childExitCode):
 		return cli.Failf("The program may not have finished, because the lock was lost")
-	case failed == nil:
+	case childErr == nil:
 		return nil
-	case o.childCode:
-		return cli.ExitAs(exitChild, cli.Failf("Error running handler: %w", failed))
+	case o.childExitCode:
+		return cli.ExitAs(exitCodeChildFailed, cli.Failf("Error running handler: %w", childErr))
 	}
-	return cli.ExitAs(cli.ExitOK, cli.Failf("Error running handler: %w", failed))
+	return cli.ExitAs(cli.ExitOK, cli.Failf("Error running handler: %w", childErr))
 }
 
-// background runs f in a goroutine. stop cancels its context and waits for it.
-func background(ctx context.Context, f func(context.Context)) (stop func()) {
+// runInBackground runs f in a goroutine. stop cancels its context and waits for it.
+func runInBackground(ctx context.Context, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { f(ctx) })
@@ -166,17 +165,17 @@ func background(ctx context.Context, f func(context.Context)) (stop func()) {
 	}
 }
 
-func (o *options) say(text string) {
+func (o *lockOptions) logVerbose(text string) {
 	if o.verbose {
 		fmt.Fprintln(o.f.Streams.Err, text)
 	}
 }
 
-// acquire waits for the lock, until a signal asks this process to end.
-func (o *options) acquire(ctx context.Context, c contender, signals <-chan os.Signal) error {
-	o.say("Waiting for the lock")
+// acquireOrInterrupt waits until the lock is held or a termination signal arrives.
+func (o *lockOptions) acquireOrInterrupt(ctx context.Context, c contender, signals <-chan os.Signal) error {
+	o.logVerbose("Waiting for the lock")
 	done := make(chan error, 1)
-	defer background(ctx, func(ctx context.Context) { done <- c.acquire(ctx, o.try) })()
+	defer runInBackground(ctx, func(ctx context.Context) { done <- c.acquireLock(ctx, o.tryTimeout) })()
 	for {
 		select {
 		case s := <-signals:
@@ -193,29 +192,29 @@ func (o *options) acquire(ctx context.Context, c contender, signals <-chan os.Si
 	}
 }
 
-// supervise runs the program while the lock is held, and returns its result once its descendants have exited too.
-// lost is whether it was ended because the lock was lost.
-func (o *options) supervise(ctx context.Context, c contender, args []string, signals <-chan os.Signal) (lost bool, err error) {
-	p := supervisor.Program{
+// superviseChild runs the child while the lock is held, and returns its result once its descendants have exited too.
+// lost reports whether it was terminated because the lock was lost.
+func (o *lockOptions) superviseChild(ctx context.Context, c contender, args []string, signals <-chan os.Signal) (lost bool, err error) {
+	p := supervisor.Command{
 		Args:     args,
 		Env:      append(os.Environ(), "CONSUL_LOCK_HELD=true"),
 		Stdout:   o.f.Streams.Out.Raw(),
 		Stderr:   o.f.Streams.Err.Raw(),
 		Terminal: subprocess.HasTerminal(),
 	}
-	if o.stdin {
+	if o.passStdin {
 		p.Stdin = o.f.Streams.In
 	}
-	_, renewed := c.session.renewed.Watch()
-	child, err := supervisor.Start(p, c.session.deadline())
+	_, renewed := c.session.lastRenewal.Watch()
+	child, err := supervisor.Start(p, c.session.childDeadline())
 	if err != nil {
 		return false, err
 	}
-	losses := make(chan loss)
-	defer background(ctx, func(ctx context.Context) { c.watch(ctx, losses) })()
-	ended := c.session.ended
+	losses := make(chan lockLoss)
+	defer runInBackground(ctx, func(ctx context.Context) { c.watchForLoss(ctx, losses) })()
+	invalidated := c.session.invalidated
 	for {
-		var l loss
+		var l lockLoss
 		select {
 		case result := <-child.Done:
 			if result.Expired && !lost {
@@ -226,15 +225,15 @@ func (o *options) supervise(ctx context.Context, c contender, args []string, sig
 			child.Signal(s)
 			continue
 		case <-renewed:
-			_, renewed = c.session.renewed.Watch()
-			child.SetDeadline(c.session.deadline())
+			_, renewed = c.session.lastRenewal.Watch()
+			child.SetDeadline(c.session.childDeadline())
 			continue
-		case <-ended:
-			ended, l = nil, loss{errSessionEnded, supervisor.Grace}
+		case <-invalidated:
+			invalidated, l = nil, lockLoss{errSessionInvalidated, supervisor.GracePeriod}
 		case l = <-losses:
 		}
 		renewed = nil
-		d := c.session.deadline()
+		d := c.session.childDeadline()
 		d.Term = time.Now()
 		d.Kill = d.Term.Add(min(l.grace, d.Kill.Sub(d.Term)))
 		child.SetDeadline(d)

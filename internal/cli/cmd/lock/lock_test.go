@@ -51,11 +51,11 @@ func newContender(t *testing.T, limit int, handle http.HandlerFunc) contender {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(background(t.Context(), s.keepAlive))
-	return contender{keys{client.KV(), conn, "job/", s.id, limit}, s}
+	t.Cleanup(runInBackground(t.Context(), s.keepAlive))
+	return contender{lockKeys{client.KV(), conn, "job/", s.id, limit}, s}
 }
 
-func pause(ctx context.Context, d time.Duration) {
+func sleepContext(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
@@ -66,7 +66,7 @@ func TestDeadline(t *testing.T) {
 	const s = time.Second
 	for _, c := range []struct {
 		name string
-		// respond returns the delay and the status of a renewal that arrives at a time.
+		// respond returns the delay and status for a renewal that arrives at the given time.
 		respond func(at time.Duration) (time.Duration, int)
 		renewed time.Duration // after 9.5 s
 		ended   bool
@@ -90,26 +90,26 @@ func TestDeadline(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				began := time.Now()
+				start := time.Now()
 				session := newContender(t, 1, func(w http.ResponseWriter, r *http.Request) {
-					delay, status := c.respond(time.Since(began))
-					pause(r.Context(), delay)
+					delay, status := c.respond(time.Since(start))
+					sleepContext(r.Context(), delay)
 					w.WriteHeader(status)
 					fmt.Fprint(w, `[{"TTL":"15s"}]`)
 				}).session
 				time.Sleep(9*s + s/2)
-				d := session.deadline()
-				if term, kill := d.Term.Sub(began), d.Kill.Sub(began); term != c.renewed+10*s || kill != c.renewed+14*s {
+				d := session.childDeadline()
+				if term, kill := d.Term.Sub(start), d.Kill.Sub(start); term != c.renewed+10*s || kill != c.renewed+14*s {
 					t.Errorf("SIGTERM at %v and SIGKILL at %v, want 10s and 14s after %v", term, kill, c.renewed)
 				}
-				ended := false
+				invalidated := false
 				select {
-				case <-session.ended:
-					ended = true
+				case <-session.invalidated:
+					invalidated = true
 				default:
 				}
-				if ended != c.ended {
-					t.Errorf("ended is %t, want %t", ended, c.ended)
+				if invalidated != c.ended {
+					t.Errorf("ended is %t, want %t", invalidated, c.ended)
 				}
 			})
 		})
@@ -119,10 +119,10 @@ func TestDeadline(t *testing.T) {
 // fakeKV serves fixed keys, which never change for a blocking query, and records the writes that it accepts.
 type fakeKV struct {
 	pairs  api.KVPairs
-	status int           // of reads until outage has passed
-	outage time.Duration // since began
-	delay  time.Duration // lock-delay of job/.lock and of the key of deadID, since began
-	began  time.Time
+	status int           // of reads during the outage
+	outage time.Duration // since start
+	delay  time.Duration // lock-delay of job/.lock and of deadID's key, since start
+	start  time.Time
 	writes []string
 }
 
@@ -131,15 +131,15 @@ func (f *fakeKV) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !isKV:
 		fmt.Fprint(w, `[{"TTL":"15s"}]`)
-	case time.Since(f.began) < f.outage:
+	case time.Since(f.start) < f.outage:
 		w.WriteHeader(f.status)
 	case r.Method == http.MethodGet:
 		wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
 		if r.URL.Query().Has("index") {
-			pause(r.Context(), wait)
+			sleepContext(r.Context(), wait)
 		}
 		_ = json.NewEncoder(w).Encode(f.pairs)
-	case r.URL.Query().Has("acquire") && key != "job/"+ownID && time.Since(f.began) < f.delay:
+	case r.URL.Query().Has("acquire") && key != "job/"+ownID && time.Since(f.start) < f.delay:
 		fmt.Fprint(w, false)
 	default:
 		body, _ := io.ReadAll(r.Body)
@@ -148,20 +148,20 @@ func (f *fakeKV) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func mutexOf(session string) api.KVPairs {
+func mutexPairs(session string) api.KVPairs {
 	return api.KVPairs{{Key: "job/.lock", Flags: api.LockFlagValue, Session: session}}
 }
 
-// semaphoreOf returns the keys of a semaphore with two slots, for which ownID and otherID contend.
-func semaphoreOf(holders ...string) api.KVPairs {
+// semaphorePairs returns the keys of a semaphore with two slots, for which ownID and otherID contend.
+func semaphorePairs(holders ...string) api.KVPairs {
 	return api.KVPairs{
-		{Key: "job/.lock", Flags: api.SemaphoreFlagValue, Value: []byte(holding(holders...))},
+		{Key: "job/.lock", Flags: api.SemaphoreFlagValue, Value: []byte(holdersJSON(holders...))},
 		{Key: "job/" + ownID, Session: ownID},
 		{Key: "job/" + otherID, Session: otherID},
 	}
 }
 
-func holding(holders ...string) string {
+func holdersJSON(holders ...string) string {
 	return `{"Limit":2,"Holders":{"` + strings.Join(holders, `":true,"`) + `":true}}`
 }
 
@@ -178,33 +178,33 @@ func TestAcquire(t *testing.T) {
 	}{
 		{name: "a free lock", limit: 1, try: 1, writes: taken},
 		{name: "the end of a lock-delay", limit: 1, kv: fakeKV{delay: 3 * s}, took: 3 * s, writes: taken},
-		{name: "an acquisition whose response was lost", limit: 1, kv: fakeKV{pairs: mutexOf(ownID)}},
-		{name: "a held lock", limit: 1, kv: fakeKV{pairs: mutexOf(otherID)}, try: 20 * s, took: 20 * s, err: "not free within 20s"},
+		{name: "an acquisition whose response was lost", limit: 1, kv: fakeKV{pairs: mutexPairs(ownID)}},
+		{name: "a held lock", limit: 1, kv: fakeKV{pairs: mutexPairs(otherID)}, try: 20 * s, took: 20 * s, err: "not free within 20s"},
 		{name: "an election", limit: 1, kv: fakeKV{status: 500, outage: 9 * s}, took: 9 * s, writes: taken},
 		{name: "a long outage", limit: 1, kv: fakeKV{status: 500, outage: time.Hour}, took: outageLimit + retryInterval, err: "500"},
 		{name: "no permission", limit: 1, kv: fakeKV{status: 403, outage: time.Hour}, err: "403"},
-		{name: "a semaphore is no mutex", limit: 1, kv: fakeKV{pairs: semaphoreOf(otherID)[:1]}, err: api.ErrLockConflict.Error()},
-		{name: "a mutex is no semaphore", limit: 2, kv: fakeKV{pairs: mutexOf("")}, err: api.ErrSemaphoreConflict.Error()},
-		{name: "another limit", limit: 3, kv: fakeKV{pairs: semaphoreOf(otherID)}, err: "limit conflict (lock: 2, local: 3)"},
+		{name: "a semaphore is no mutex", limit: 1, kv: fakeKV{pairs: semaphorePairs(otherID)[:1]}, err: api.ErrLockConflict.Error()},
+		{name: "a mutex is no semaphore", limit: 2, kv: fakeKV{pairs: mutexPairs("")}, err: api.ErrSemaphoreConflict.Error()},
+		{name: "another limit", limit: 3, kv: fakeKV{pairs: semaphorePairs(otherID)}, err: "limit conflict (lock: 2, local: 3)"},
 		{
 			name: "a dead holder keeps its slot for the lock-delay", limit: 2,
-			kv: fakeKV{pairs: semaphoreOf(otherID, deadID), delay: 15 * s}, took: 15 * s,
-			writes: []string{"PUT job/" + deadID, "DELETE job/" + deadID, "PUT job/.lock " + holding(ownID, otherID)},
+			kv: fakeKV{pairs: semaphorePairs(otherID, deadID), delay: 15 * s}, took: 15 * s,
+			writes: []string{"PUT job/" + deadID, "DELETE job/" + deadID, "PUT job/.lock " + holdersJSON(ownID, otherID)},
 		},
 		{
-			name: "a free slot beside a dead holder", limit: 2, kv: fakeKV{pairs: semaphoreOf(deadID), delay: 15 * s},
-			writes: []string{"PUT job/.lock " + holding(ownID, deadID)},
+			name: "a free slot beside a dead holder", limit: 2, kv: fakeKV{pairs: semaphorePairs(deadID), delay: 15 * s},
+			writes: []string{"PUT job/.lock " + holdersJSON(ownID, deadID)},
 		},
 		{
-			name: "a forged holder selects no key", limit: 2, kv: fakeKV{pairs: semaphoreOf(otherID, "../secret")},
-			writes: []string{"PUT job/.lock " + holding(ownID, otherID)},
+			name: "a forged holder selects no key", limit: 2, kv: fakeKV{pairs: semaphorePairs(otherID, "../secret")},
+			writes: []string{"PUT job/.lock " + holdersJSON(ownID, otherID)},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c.kv.began = time.Now()
-				err := newContender(t, c.limit, c.kv.ServeHTTP).acquire(t.Context(), c.try)
-				if took := time.Since(c.kv.began); took != c.took || (err == nil) != (c.err == "") || !strings.Contains(fmt.Sprint(err), c.err) {
+				c.kv.start = time.Now()
+				err := newContender(t, c.limit, c.kv.ServeHTTP).acquireLock(t.Context(), c.try)
+				if took := time.Since(c.kv.start); took != c.took || (err == nil) != (c.err == "") || !strings.Contains(fmt.Sprint(err), c.err) {
 					t.Errorf("ended after %v with %v, want %v and %q", took, err, c.took, c.err)
 				}
 				if !slices.Equal(c.kv.writes, c.writes) {
@@ -223,19 +223,19 @@ func TestWatch(t *testing.T) {
 		kv    fakeKV
 		grace time.Duration
 	}{
-		{"errors lose no lock", 1, fakeKV{pairs: mutexOf(ownID), status: 500, outage: 30 * time.Second}, kept},
-		{"a held slot", 2, fakeKV{pairs: semaphoreOf(ownID, otherID)}, kept},
+		{"errors lose no lock", 1, fakeKV{pairs: mutexPairs(ownID), status: 500, outage: 30 * time.Second}, kept},
+		{"a held slot", 2, fakeKV{pairs: semaphorePairs(ownID, otherID)}, kept},
 		{"the key cannot be read", 1, fakeKV{status: 403, outage: time.Hour}, 5 * time.Second},
-		{"the key is unlocked", 1, fakeKV{pairs: mutexOf("")}, 5 * time.Second},
-		{"the contender key is gone", 2, fakeKV{pairs: semaphoreOf(ownID)[:1]}, 5 * time.Second},
-		{"a successor leaves no grace", 1, fakeKV{pairs: mutexOf(otherID)}, 0},
+		{"the key is unlocked", 1, fakeKV{pairs: mutexPairs("")}, 5 * time.Second},
+		{"the contender key is gone", 2, fakeKV{pairs: semaphorePairs(ownID)[:1]}, 5 * time.Second},
+		{"a successor leaves no grace", 1, fakeKV{pairs: mutexPairs(otherID)}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c.kv.began = time.Now()
-				contender, losses := newContender(t, c.limit, c.kv.ServeHTTP), make(chan loss)
-				defer background(t.Context(), func(ctx context.Context) { contender.watch(ctx, losses) })()
-				got := loss{grace: kept}
+				c.kv.start = time.Now()
+				contender, losses := newContender(t, c.limit, c.kv.ServeHTTP), make(chan lockLoss)
+				defer runInBackground(t.Context(), func(ctx context.Context) { contender.watchForLoss(ctx, losses) })()
+				got := lockLoss{grace: kept}
 				select {
 				case got = <-losses:
 				case <-time.After(time.Minute):
@@ -248,12 +248,12 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-func TestSignalEndsTheWait(t *testing.T) {
+func TestSignalInterruptsAcquire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 1)
 		signals <- syscall.SIGTERM
-		c := newContender(t, 1, (&fakeKV{pairs: mutexOf(otherID)}).ServeHTTP)
-		if err := (&options{}).acquire(t.Context(), c, signals); !errors.Is(err, cli.ErrInterrupted) {
+		c := newContender(t, 1, (&fakeKV{pairs: mutexPairs(otherID)}).ServeHTTP)
+		if err := (&lockOptions{}).acquireOrInterrupt(t.Context(), c, signals); !errors.Is(err, cli.ErrInterrupted) {
 			t.Errorf("got %v, want an interruption", err)
 		}
 	})

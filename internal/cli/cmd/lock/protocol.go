@@ -11,24 +11,25 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// snapshot is the state of a mutex or semaphore at one index, from the view of one session.
-type snapshot interface {
-	// held reports whether the session holds the lock.
-	held() bool
-	// full reports whether other live sessions hold all slots.
-	full() bool
-	// take tries to acquire a lock that is not full. It returns false if another session was faster, or during a lock-delay.
-	take(context.Context) (bool, error)
-	// release does the next step of releasing the lock and deleting unused keys. If it returns false, it must be called
-	// again on a newer snapshot.
-	release(context.Context) (done bool, err error)
+// lockState is the state of a mutex or semaphore at one index, as seen by one session.
+type lockState interface {
+	// isHeld reports whether the session holds the lock.
+	isHeld() bool
+	// isFull reports whether other live sessions hold all slots.
+	isFull() bool
+	// tryAcquire tries to acquire a lock that is not full. It returns false if another session won the race, or during
+	// a lock-delay.
+	tryAcquire(context.Context) (bool, error)
+	// tryRelease performs the next step of releasing the lock and deleting unused keys. If it returns false, it must be
+	// called again on a newer state.
+	tryRelease(context.Context) (done bool, err error)
 }
 
-// conflictError reports that the keys are used in another way. Retrying does not help.
+// conflictError reports that the keys are in use in an incompatible way. Retrying does not help.
 type conflictError struct{ error }
 
-// keys identifies a lock and a session that competes for it.
-type keys struct {
+// lockKeys identifies a lock and a session that competes for it.
+type lockKeys struct {
 	kv      *api.KV
 	conn    *cli.Conn
 	dir     string // empty, or ends with a slash
@@ -36,10 +37,10 @@ type keys struct {
 	limit   int // 1 is a mutex
 }
 
-func (k keys) lockKey() string { return k.dir + api.DefaultSemaphoreKey }
+func (k lockKeys) lockKey() string { return k.dir + api.DefaultSemaphoreKey }
 
-// read returns the state of the lock and its index.
-func (k keys) read(q *api.QueryOptions) (snapshot, uint64, error) {
+// readState returns the state of the lock and its index.
+func (k lockKeys) readState(q *api.QueryOptions) (lockState, uint64, error) {
 	if k.limit == 1 {
 		return k.readMutex(q)
 	}
@@ -48,42 +49,42 @@ func (k keys) read(q *api.QueryOptions) (snapshot, uint64, error) {
 
 // mutex is the key PREFIX/.lock, which the holder's session has locked.
 type mutex struct {
-	keys
+	lockKeys
 	pair *api.KVPair // nil if the key does not exist
 }
 
-func (k keys) readMutex(q *api.QueryOptions) (snapshot, uint64, error) {
+func (k lockKeys) readMutex(q *api.QueryOptions) (lockState, uint64, error) {
 	pair, meta, err := k.kv.Get(k.lockKey(), q)
 	if err != nil {
 		return nil, 0, fmt.Errorf("failed to read lock: %w", err)
 	}
 	m := mutex{k, pair}
 	// A write without flags resets them, but leaves the key locked.
-	if pair != nil && pair.Flags != api.LockFlagValue && !m.held() {
+	if pair != nil && pair.Flags != api.LockFlagValue && !m.isHeld() {
 		return nil, 0, conflictError{api.ErrLockConflict}
 	}
 	return m, meta.LastIndex, nil
 }
 
-func (m mutex) held() bool { return m.pair != nil && m.pair.Session == m.session }
-func (m mutex) full() bool { return m.pair != nil && m.pair.Session != "" && !m.held() }
+func (m mutex) isHeld() bool { return m.pair != nil && m.pair.Session == m.session }
+func (m mutex) isFull() bool { return m.pair != nil && m.pair.Session != "" && !m.isHeld() }
 
-func (m mutex) entry() *api.KVPair {
+func (m mutex) lockPair() *api.KVPair {
 	return &api.KVPair{Key: m.lockKey(), Session: m.session, Flags: api.LockFlagValue}
 }
 
-func (m mutex) take(ctx context.Context) (bool, error) {
-	ok, _, err := m.kv.Acquire(m.entry(), m.conn.Write(ctx))
+func (m mutex) tryAcquire(ctx context.Context) (bool, error) {
+	ok, _, err := m.kv.Acquire(m.lockPair(), m.conn.Write(ctx))
 	return ok, err
 }
 
-func (m mutex) release(ctx context.Context) (done bool, err error) {
-	if m.held() {
-		_, _, err = m.kv.Release(m.entry(), m.conn.Write(ctx))
+func (m mutex) tryRelease(ctx context.Context) (done bool, err error) {
+	if m.isHeld() {
+		_, _, err = m.kv.Release(m.lockPair(), m.conn.Write(ctx))
 		return false, err
 	}
-	if m.pair != nil && !m.full() {
-		_, _, err = m.kv.DeleteCAS(m.pair, m.conn.Write(ctx)) // false if the next holder was faster
+	if m.pair != nil && !m.isFull() {
+		_, _, err = m.kv.DeleteCAS(m.pair, m.conn.Write(ctx)) // false if the next holder won the race
 	}
 	return err == nil, err
 }
@@ -91,12 +92,12 @@ func (m mutex) release(ctx context.Context) (done bool, err error) {
 // semaphore is the key PREFIX/.lock, which lists the holders, and a contender key PREFIX/SESSION that each holder's
 // session has locked. A holder without a locked key is dead.
 type semaphore struct {
-	keys
+	lockKeys
 	index uint64 // ModifyIndex of PREFIX/.lock; 0 if it does not exist
 	value semaphoreValue
 	alive map[string]bool // sessions that have locked a key
-	// contends is set if this session has locked its contender key.
-	contends bool
+	// hasContenderKey is set if this session has locked its contender key.
+	hasContenderKey bool
 }
 
 // semaphoreValue is the JSON value of PREFIX/.lock.
@@ -105,15 +106,15 @@ type semaphoreValue struct {
 	Holders map[string]bool // by session ID
 }
 
-func (k keys) readSemaphore(q *api.QueryOptions) (snapshot, uint64, error) {
+func (k lockKeys) readSemaphore(q *api.QueryOptions) (lockState, uint64, error) {
 	pairs, meta, err := k.kv.List(k.dir, q)
 	if err != nil {
 		return nil, 0, fmt.Errorf("failed to read prefix: %w", err)
 	}
-	s := semaphore{keys: k, value: semaphoreValue{Limit: k.limit}, alive: map[string]bool{}}
+	s := semaphore{lockKeys: k, value: semaphoreValue{Limit: k.limit}, alive: map[string]bool{}}
 	for _, pair := range pairs {
 		s.alive[pair.Session] = pair.Session != ""
-		s.contends = s.contends || pair.Key == k.dir+k.session && pair.Session == k.session
+		s.hasContenderKey = s.hasContenderKey || pair.Key == k.dir+k.session && pair.Session == k.session
 		if pair.Key != k.lockKey() {
 			continue
 		}
@@ -131,34 +132,34 @@ func (k keys) readSemaphore(q *api.QueryOptions) (snapshot, uint64, error) {
 	return s, meta.LastIndex, nil
 }
 
-func (s semaphore) held() bool { return s.contends && s.value.Holders[s.session] }
+func (s semaphore) isHeld() bool { return s.hasContenderKey && s.value.Holders[s.session] }
 
-// others returns the holders except this session, in a new map.
-func (s semaphore) others() map[string]bool {
+// otherHolders returns the holders except this session, in a new map.
+func (s semaphore) otherHolders() map[string]bool {
 	holders := map[string]bool{}
 	maps.Copy(holders, s.value.Holders)
 	delete(holders, s.session)
 	return holders
 }
 
-func (s semaphore) full() bool {
-	live := s.others()
+func (s semaphore) isFull() bool {
+	live := s.otherHolders()
 	maps.DeleteFunc(live, func(id string, _ bool) bool { return !s.alive[id] })
 	return len(live) >= s.limit
 }
 
-func (s semaphore) take(ctx context.Context) (bool, error) {
-	if !s.contends {
+func (s semaphore) tryAcquire(ctx context.Context) (bool, error) {
+	if !s.hasContenderKey {
 		if ok, err := s.lockContenderKey(ctx, s.session); !ok {
 			return false, err
 		}
 	}
-	holders := s.others()
+	holders := s.otherHolders()
 	for id := range holders {
 		if s.alive[id] {
 			continue
 		}
-		over, err := s.lockDelayOver(ctx, id)
+		over, err := s.isLockDelayOver(ctx, id)
 		if err != nil {
 			return false, err
 		}
@@ -170,14 +171,14 @@ func (s semaphore) take(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	holders[s.session] = true
-	return s.store(ctx, holders)
+	return s.writeHolders(ctx, holders)
 }
 
-// lockDelayOver reports whether the slot of a dead holder may be reused.
+// isLockDelayOver reports whether a dead holder's slot may be reused.
 //
-// The slot has no lock-delay, although the holder's program may still run. But the contender key has one, which the
-// servers enforce, so it is over when that key can be locked.
-func (s semaphore) lockDelayOver(ctx context.Context, holder string) (bool, error) {
+// The slot has no lock-delay, although the holder's child may still be running. But the contender key has one, which
+// the servers enforce, so the delay is over when that key can be locked.
+func (s semaphore) isLockDelayOver(ctx context.Context, holder string) (bool, error) {
 	if len(holder) != len(s.session) || strings.Trim(holder, "0123456789abcdef-") != "" {
 		return true, nil // not a session ID, so it must not select a key to overwrite
 	}
@@ -188,14 +189,14 @@ func (s semaphore) lockDelayOver(ctx context.Context, holder string) (bool, erro
 	return err == nil, err
 }
 
-// lockContenderKey locks the contender key of the session id with this session.
+// lockContenderKey locks session id's contender key with this session.
 func (s semaphore) lockContenderKey(ctx context.Context, id string) (bool, error) {
 	ok, _, err := s.kv.Acquire(&api.KVPair{Key: s.dir + id, Session: s.session, Flags: api.SemaphoreFlagValue}, s.conn.Write(ctx))
 	return ok, err
 }
 
-// store replaces the holders, or deletes the key if there are none. It returns false if the key has changed.
-func (s semaphore) store(ctx context.Context, holders map[string]bool) (ok bool, err error) {
+// writeHolders replaces the holders, or deletes the key if there are none. It returns false if the key has changed.
+func (s semaphore) writeHolders(ctx context.Context, holders map[string]bool) (ok bool, err error) {
 	pair := &api.KVPair{Key: s.lockKey(), Flags: api.SemaphoreFlagValue, ModifyIndex: s.index}
 	if len(holders) == 0 {
 		ok, _, err = s.kv.DeleteCAS(pair, s.conn.Write(ctx))
@@ -208,13 +209,13 @@ func (s semaphore) store(ctx context.Context, holders map[string]bool) (ok bool,
 	return ok, err
 }
 
-func (s semaphore) release(ctx context.Context) (done bool, err error) {
+func (s semaphore) tryRelease(ctx context.Context) (done bool, err error) {
 	if s.value.Holders[s.session] {
-		if ok, err := s.store(ctx, s.others()); !ok {
+		if ok, err := s.writeHolders(ctx, s.otherHolders()); !ok {
 			return false, err
 		}
 	}
-	if s.contends {
+	if s.hasContenderKey {
 		_, err = s.kv.Delete(s.dir+s.session, s.conn.Write(ctx))
 	}
 	return err == nil, err

@@ -18,23 +18,23 @@ const (
 	// expires or is destroyed.
 	sessionTTL = 15 * time.Second
 	// killAfter and termAfter are the times from sending the last successful renewal to SIGKILL and SIGTERM. The last
-	// second is for the processes to exit, and for clocks that run at different rates.
+	// second allows for process exit and clock drift.
 	killAfter = sessionTTL - time.Second
 	termAfter = killAfter - 4*time.Second
-	// renewInterval is the time between two renewals that succeed. Until one does, another is sent after half of it. An
-	// outage shorter than termAfter - 1.5*renewInterval costs no lock.
+	// renewInterval is the interval between successful renewals. Until one succeeds, it is retried at half the
+	// interval. An outage shorter than termAfter - 1.5*renewInterval does not lose the lock.
 	renewInterval = 2 * time.Second
 )
 
-var errSessionEnded = errors.New("the session has ended")
+var errSessionInvalidated = errors.New("the session has ended")
 
-// session is a session that renews itself.
+// session is a self-renewing session.
 type session struct {
 	id string
-	// renewed is the time at which the last successful renewal, or the creation, was sent.
-	renewed watchable.Value[time.Time]
-	// ended is closed when a server has reported that the session does not exist.
-	ended chan struct{}
+	// lastRenewal is the time at which the last successful renewal, or the creation, was sent.
+	lastRenewal watchable.Value[time.Time]
+	// invalidated is closed when a server has reported that the session does not exist.
+	invalidated chan struct{}
 
 	api  *api.Session
 	conn *cli.Conn
@@ -42,13 +42,13 @@ type session struct {
 
 // createSession creates a session. The caller must run keepAlive.
 //
-// The session has no health checks. With serfHealth, gossip could end it before its TTL, for example during a restart of
-// the agent.
+// The session has no health checks. With serfHealth, gossip could invalidate it before its TTL, for example during an
+// agent restart.
 func createSession(ctx context.Context, conn *cli.Conn, client *api.Client, name, behavior string) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	s := &session{ended: make(chan struct{}), api: client.Session(), conn: conn}
-	s.renewed.Set(time.Now())
+	s := &session{invalidated: make(chan struct{}), api: client.Session(), conn: conn}
+	s.lastRenewal.Set(time.Now())
 	var err error
 	s.id, _, err = s.api.CreateNoChecks(&api.SessionEntry{
 		Name:      name,
@@ -59,11 +59,11 @@ func createSession(ctx context.Context, conn *cli.Conn, client *api.Client, name
 	return s, err
 }
 
-// keepAlive renews the session until ctx ends. Renewals overlap, so that one that hangs does not delay the next.
+// keepAlive renews the session until ctx is done. Renewals overlap, so that one that hangs does not delay the next.
 func (s *session) keepAlive(ctx context.Context) {
 	var renewals sync.WaitGroup
 	defer renewals.Wait()
-	end := sync.OnceFunc(func() { close(s.ended) })
+	markInvalidated := sync.OnceFunc(func() { close(s.invalidated) })
 	tick := time.NewTicker(renewInterval / 2)
 	defer tick.Stop()
 	for {
@@ -72,7 +72,7 @@ func (s *session) keepAlive(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if time.Since(s.renewed.Get()) < renewInterval*3/4 {
+		if time.Since(s.lastRenewal.Get()) < renewInterval*3/4 {
 			continue
 		}
 		renewals.Go(func() {
@@ -81,11 +81,11 @@ func (s *session) keepAlive(ctx context.Context) {
 			sent := time.Now()
 			entry, _, err := s.api.Renew(s.id, s.conn.Write(ctx))
 			switch {
-			case err != nil: // the deadline stays
+			case err != nil: // the deadline is unchanged
 			case entry == nil:
-				end()
+				markInvalidated()
 			default:
-				s.renewed.Update(func(last time.Time) time.Time {
+				s.lastRenewal.Update(func(last time.Time) time.Time {
 					if last.After(sent) {
 						return last
 					}
@@ -96,9 +96,9 @@ func (s *session) keepAlive(ctx context.Context) {
 	}
 }
 
-// deadline returns the times at which the program must be ended unless another renewal succeeds.
-func (s *session) deadline() supervisor.Deadline {
-	renewed := s.renewed.Get()
+// childDeadline returns the times at which the child must be terminated unless another renewal succeeds.
+func (s *session) childDeadline() supervisor.Deadline {
+	renewed := s.lastRenewal.Get()
 	return supervisor.Deadline{Term: renewed.Add(termAfter), Kill: renewed.Add(killAfter)}
 }
 

@@ -19,20 +19,20 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// dnsService is a service with its instances on one node, as SRV records name them.
+// dnsService is a service and the SRV targets of its instances on one node.
 type dnsService struct {
 	name, datacenter string
 	targets          []dnsTarget
 }
 
-// dnsTarget is the beginning of the target of an SRV record, in lower case, and its port.
+// dnsTarget is the lowercase prefix of an SRV record's target, and its port.
 type dnsTarget struct {
 	host string
 	port int
 }
 
-// targetOf returns the target of an instance: its node or, if it has an address of its own, that.
-func targetOf(e *api.ServiceEntry) dnsTarget {
+// srvTargetFor returns an instance's SRV target: its own address if it has one, otherwise its node.
+func srvTargetFor(e *api.ServiceEntry) dnsTarget {
 	host := e.Node.Node + ".node."
 	if e.Service.Address != "" {
 		host = e.Service.Address + "."
@@ -43,10 +43,9 @@ func targetOf(e *api.ServiceEntry) dnsTarget {
 	return dnsTarget{strings.ToLower(host), e.Service.Port}
 }
 
-// awaitDNS waits until the DNS server of the agent returns none of the services' targets. If it still
-// does after the timeout, the name of that service is returned. An error means that the server cannot
-// be queried.
-func (d *drain) awaitDNS(ctx context.Context, agent *agentconn.Agent, services []dnsService) (remaining string, err error) {
+// waitForDNSRemoval waits until the agent's DNS server returns none of the services' targets. On timeout it returns the
+// name of a service that is still listed. An error means that the server cannot be queried.
+func (d *drainOptions) waitForDNSRemoval(ctx context.Context, agent *agentconn.Agent, services []dnsService) (remaining string, err error) {
 	if agent.DNSPort <= 0 {
 		return "", cli.Failf("agent %s has no DNS server", agent.Node)
 	}
@@ -60,9 +59,9 @@ func (d *drain) awaitDNS(ctx context.Context, agent *agentconn.Agent, services [
 		return (&net.Dialer{}).DialContext(ctx, "tcp", server)
 	}}
 	domain := strings.TrimSuffix(cmp.Or(agent.DNSDomain, "consul"), ".")
-	end := time.Now().Add(d.timeout)
+	deadline := time.Now().Add(d.timeout)
 	for _, s := range services {
-		for ; ; backoff.Sleep(ctx, pollTime) {
+		for ; ; backoff.Sleep(ctx, pollInterval) {
 			_, records, err := resolver.LookupSRV(ctx, "", "", s.name+".service."+s.datacenter+"."+domain+".")
 			if missing, ok := errors.AsType[*net.DNSError](err); ok && missing.IsNotFound {
 				break
@@ -70,10 +69,10 @@ func (d *drain) awaitDNS(ctx context.Context, agent *agentconn.Agent, services [
 			if err != nil {
 				return "", err
 			}
-			if !slices.ContainsFunc(records, s.contains) {
+			if !slices.ContainsFunc(records, s.hasTarget) {
 				break
 			}
-			if time.Now().After(end) {
+			if time.Now().After(deadline) {
 				return s.name, nil
 			}
 		}
@@ -81,7 +80,7 @@ func (d *drain) awaitDNS(ctx context.Context, agent *agentconn.Agent, services [
 	return "", nil
 }
 
-func (s *dnsService) contains(r *net.SRV) bool {
+func (s *dnsService) hasTarget(r *net.SRV) bool {
 	return slices.ContainsFunc(s.targets, func(t dnsTarget) bool {
 		return int(r.Port) == t.port && strings.HasPrefix(strings.ToLower(r.Target), t.host)
 	})

@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// drain sets the maintenance mode of a node through the agent of that node, which owns it.
-type drain struct {
+// drainOptions sets a node's maintenance mode through the node's agent, which owns that state.
+type drainOptions struct {
 	conn   *cli.Conn
 	change *cli.Change
 
@@ -28,12 +28,12 @@ type drain struct {
 	timeout      time.Duration
 }
 
-// drainTime is the default time to wait until a node is no longer found.
-const drainTime = 30 * time.Second
+// defaultDrainTimeout is the default time to wait until a node is no longer discoverable.
+const defaultDrainTimeout = 30 * time.Second
 
 // NewDrainCommand returns `ctl drain`.
 func NewDrainCommand(f *cli.Factory) *cobra.Command {
-	d := &drain{}
+	d := &drainOptions{}
 	cmd := &cobra.Command{
 		Use:   "drain [options] NODE",
 		Short: "Put any node into maintenance mode and wait for DNS",
@@ -64,14 +64,14 @@ ctl drain -undo n2`,
 			case d.undo && d.reason != "":
 				return cli.Usagef(cmd, "-reason cannot be combined with -undo")
 			}
-			return d.run(cmd.Context(), args[0])
+			return d.runDrain(cmd.Context(), args[0])
 		},
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&d.undo, "undo", false, "end the maintenance mode")
 	flags.StringVar(&d.reason, "reason", "", "`TEXT` that explains the reason, shown to other operators")
 	flags.StringVar(&d.addr, "addr", "", "HTTP `ADDRESS` of the node's agent")
-	flags.DurationVar(&d.timeout, "timeout", drainTime, "`TIME` to wait until the node is no longer found")
+	flags.DurationVar(&d.timeout, "timeout", defaultDrainTimeout, "`TIME` to wait until the node is no longer found")
 	d.conn = f.ConnectServer(cmd)
 	d.change = f.Change(cmd, d.conn)
 	cmd.ValidArgsFunction = d.conn.Complete(agentconn.LiveNodes, 1)
@@ -79,28 +79,28 @@ ctl drain -undo n2`,
 	return cmd
 }
 
-func (d *drain) run(ctx context.Context, name string) error {
+func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	client, err := d.conn.Client()
 	if err != nil {
 		return err
 	}
-	node, asked, owner, err := d.find(ctx, client, name)
+	node, queried, nodeAgent, err := d.findNodeAndAgents(ctx, client, name)
 	if err != nil {
 		return err
 	}
 	name = node.Node.Node
-	before, err := d.maintenance(ctx, client, name)
+	before, err := d.fetchMaintenanceCheck(ctx, client, name)
 	if err != nil {
 		return err
 	}
-	if owner == nil {
-		return d.endInCatalog(ctx, client, node.Node, before, "Node "+name)
+	if nodeAgent == nil {
+		return d.disableViaCatalog(ctx, client, node.Node, before, "Node "+name)
 	}
 	if d.undo {
 		if ok, err := d.change.Begin("end the maintenance of node %s", name); !ok {
 			return err
 		}
-		if err := d.set(ctx, client, owner, name); err != nil {
+		if err := d.setNodeMaintenance(ctx, client, nodeAgent, name); err != nil {
 			return err
 		}
 		if before == nil {
@@ -108,7 +108,7 @@ func (d *drain) run(ctx context.Context, name string) error {
 		}
 		return d.change.Made(name, "Node %s is no longer in maintenance.", name)
 	}
-	found, lost, err := d.affected(ctx, client, node)
+	found, lost, err := d.findAffectedServices(ctx, client, node)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (d *drain) run(ctx context.Context, name string) error {
 	if ok, err := d.change.Begin("drain node %s (%s)", name, effect); !ok {
 		return err
 	}
-	if err := d.set(ctx, client, owner, name); err != nil {
+	if err := d.setNodeMaintenance(ctx, client, nodeAgent, name); err != nil {
 		return err
 	}
 	if before != nil { // the agent keeps the first reason
@@ -128,8 +128,8 @@ func (d *drain) run(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	// Another node may have been drained since the question.
-	if lost, err = d.lost(ctx, client, name, found); err != nil {
+	// Another node may have been drained since the prompt.
+	if lost, err = d.servicesWithoutOtherInstances(ctx, client, name, found); err != nil {
 		return err
 	}
 	if len(lost) > 0 {
@@ -137,8 +137,8 @@ func (d *drain) run(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	remaining, dnsErr := d.awaitDNS(ctx, asked, found)
-	after, err := d.maintenance(ctx, client, name)
+	remaining, dnsErr := d.waitForDNSRemoval(ctx, queried, found)
+	after, err := d.fetchMaintenanceCheck(ctx, client, name)
 	switch {
 	case err != nil:
 		return err
@@ -147,18 +147,17 @@ func (d *drain) run(ctx context.Context, name string) error {
 	case dnsErr != nil:
 		return d.change.Made(name, "Node %s is in maintenance: the catalog no longer returns its instances. DNS could not be checked: %v", name, dnsErr)
 	case remaining != "":
-		return cli.Fail(failure.Timeout, "Node %s is in maintenance, but after %v the DNS server of agent %s still returns its instance of %s.", name, d.timeout, asked.Node, remaining)
+		return cli.Fail(failure.Timeout, "Node %s is in maintenance, but after %v the DNS server of agent %s still returns its instance of %s.", name, d.timeout, queried.Node, remaining)
 	}
 	return d.change.Made(name, "Node %s is in maintenance: the catalog and DNS no longer return its instances.", name)
 }
 
-// endInCatalog ends the maintenance mode of a node, or of a service on it, while no agent runs there: it
-// removes check, which represents the mode, from the catalog. An agent that starts again ends the mode,
-// too, because it drops what was removed from the catalog. check is nil if the mode is off; object names
-// the node or service in messages.
-func (d *drain) endInCatalog(ctx context.Context, client *api.Client, node *api.Node, check *api.HealthCheck, object string) error {
+// disableViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by removing
+// the maintenance check from the catalog. A restarted agent disables the mode too, because it drops what was removed
+// from the catalog. check is nil if the mode is off; subject names the node or service in messages.
+func (d *drainOptions) disableViaCatalog(ctx context.Context, client *api.Client, node *api.Node, check *api.HealthCheck, subject string) error {
 	if check == nil {
-		return d.change.Made(node.Node, "%s was not in maintenance.", object)
+		return d.change.Made(node.Node, "%s was not in maintenance.", subject)
 	}
 	if ok, err := d.change.Begin("remove the check %s of node %s from the catalog, because no agent runs there", check.CheckID, node.Node); !ok {
 		return err
@@ -167,71 +166,70 @@ func (d *drain) endInCatalog(ctx context.Context, client *api.Client, node *api.
 	if _, err := client.Catalog().Deregister(removal, d.conn.Write(ctx)); err != nil {
 		return cli.Failf("No agent runs on node %s, and the check %s cannot be removed from the catalog: %w", node.Node, check.CheckID, err)
 	}
-	return d.change.Made(node.Node, "%s is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.", object)
+	return d.change.Made(node.Node, "%s is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.", subject)
 }
 
-// maintenance returns the check that represents the maintenance mode of a node; nil if it is not in it.
-func (d *drain) maintenance(ctx context.Context, client *api.Client, name string) (*api.HealthCheck, error) {
-	return d.check(ctx, client, name, nodeCheck)
+// fetchMaintenanceCheck returns a node's maintenance check, or nil if it is not in maintenance mode.
+func (d *drainOptions) fetchMaintenanceCheck(ctx context.Context, client *api.Client, nodeName string) (*api.HealthCheck, error) {
+	return d.fetchNodeCheck(ctx, client, nodeName, nodeMaintCheckID)
 }
 
-// check returns a check of a node, or nil.
-func (d *drain) check(ctx context.Context, client *api.Client, name, id string) (*api.HealthCheck, error) {
-	checks, _, err := client.Health().Node(name, d.conn.Query(ctx))
+// fetchNodeCheck returns one of a node's checks, or nil.
+func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *api.Client, nodeName, checkID string) (*api.HealthCheck, error) {
+	checks, _, err := client.Health().Node(nodeName, d.conn.Query(ctx))
 	if err != nil {
-		return nil, cli.Failf("Error reading the checks of node %s: %w", name, err)
+		return nil, cli.Failf("Error reading the checks of node %s: %w", nodeName, err)
 	}
-	if i := slices.IndexFunc(checks, func(c *api.HealthCheck) bool { return c.CheckID == id }); i >= 0 {
+	if i := slices.IndexFunc(checks, func(c *api.HealthCheck) bool { return c.CheckID == checkID }); i >= 0 {
 		return checks[i], nil
 	}
 	return nil, nil
 }
 
-// find returns a node, the queried agent, and the agent of the node, which may be the same. owner is nil if
-// no agent runs on the node and maintenance is to be ended, which is possible without it.
-func (d *drain) find(ctx context.Context, client *api.Client, name string) (node *api.CatalogNode, asked, owner *agentconn.Agent, err error) {
-	if node, _, err = client.Catalog().Node(name, d.conn.Query(ctx)); err != nil {
-		return nil, nil, nil, cli.Failf("Error reading node %q: %w", name, err)
+// findNodeAndAgents returns a node, the queried agent and the node's agent, which may be the same. nodeAgent is nil if
+// no agent runs on the node and maintenance is being disabled, which works without one.
+func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *api.Client, nodeName string) (node *api.CatalogNode, queried, nodeAgent *agentconn.Agent, err error) {
+	if node, _, err = client.Catalog().Node(nodeName, d.conn.Query(ctx)); err != nil {
+		return nil, nil, nil, cli.Failf("Error reading node %q: %w", nodeName, err)
 	}
 	if node == nil {
-		return nil, nil, nil, cli.Fail(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", name)
+		return nil, nil, nil, cli.Fail(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", nodeName)
 	}
-	if asked, err = d.conn.AgentAt(ctx, ""); err != nil {
+	if queried, err = d.conn.AgentAt(ctx, ""); err != nil {
 		return nil, nil, nil, cli.Failf("Error reading the settings of the agent: %w", err)
 	}
 	if d.addr == "" {
-		stopped, err := asked.Stopped(ctx, node.Node)
+		stopped, err := queried.Stopped(ctx, node.Node)
 		switch {
 		case err != nil:
 			return nil, nil, nil, cli.Failf("Error looking for the agent of node %s: %w", node.Node.Node, err)
 		case stopped != "" && d.undo:
-			return node, asked, nil, nil
+			return node, queried, nil, nil
 		case stopped != "":
 			return nil, nil, nil, cli.Fail(failure.Unavailable, "Only the node's own agent can start its maintenance mode, but %s. Nothing was changed.", stopped)
 		}
 	}
-	if owner, err = d.conn.AgentOf(ctx, asked, node.Node, d.addr); err != nil {
+	if nodeAgent, err = d.conn.AgentOf(ctx, queried, node.Node, d.addr); err != nil {
 		return nil, nil, nil, cli.ExitAs(failure.Unavailable.ExitCode(), cli.Failf("Only the node's own agent can change its maintenance mode, but %w. Nothing was changed.", err))
 	}
-	return node, asked, owner, nil
+	return node, queried, nodeAgent, nil
 }
 
-// setService changes the maintenance mode of one service of a node.
-func (d *drain) setService(ctx context.Context, name, service string) error {
+func (d *drainOptions) setServiceMaintenance(ctx context.Context, nodeName, service string) error {
 	client, err := d.conn.Client()
 	if err != nil {
 		return err
 	}
-	node, _, owner, err := d.find(ctx, client, name)
+	node, _, nodeAgent, err := d.findNodeAndAgents(ctx, client, nodeName)
 	if err != nil {
 		return err
 	}
-	if owner == nil {
-		check, err := d.check(ctx, client, node.Node.Node, servicePrefix+service)
+	if nodeAgent == nil {
+		check, err := d.fetchNodeCheck(ctx, client, node.Node.Node, serviceMaintCheckPrefix+service)
 		if err != nil {
 			return err
 		}
-		return d.endInCatalog(ctx, client, node.Node, check, fmt.Sprintf("Service %q on node %s", service, node.Node.Node))
+		return d.disableViaCatalog(ctx, client, node.Node, check, fmt.Sprintf("Service %q on node %s", service, node.Node.Node))
 	}
 	verb := "enable"
 	if d.undo {
@@ -240,67 +238,67 @@ func (d *drain) setService(ctx context.Context, name, service string) error {
 	if ok, err := d.change.Begin("%s maintenance of service %q on node %s", verb, service, node.Node.Node); !ok {
 		return err
 	}
-	if err := owner.SetMaintenance(ctx, service, !d.undo, d.reason); err != nil {
+	if err := nodeAgent.SetMaintenance(ctx, service, !d.undo, d.reason); err != nil {
 		return cli.Failf("Error setting service maintenance: %w", err)
 	}
 	return d.change.Made(service, "Service maintenance is now %sd for %q on node %s", verb, service, node.Node.Node)
 }
 
-// pollTime is the interval of checks whether a change has arrived.
-const pollTime = 100 * time.Millisecond
+// pollInterval is how often to check whether a change has propagated.
+const pollInterval = 100 * time.Millisecond
 
-// set changes the maintenance mode and waits until the catalog contains the change.
-func (d *drain) set(ctx context.Context, client *api.Client, owner *agentconn.Agent, name string) error {
-	if err := owner.SetMaintenance(ctx, "", !d.undo, d.reason); err != nil {
+// setNodeMaintenance changes the maintenance mode and waits until the catalog reflects it.
+func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *api.Client, nodeAgent *agentconn.Agent, nodeName string) error {
+	if err := nodeAgent.SetMaintenance(ctx, "", !d.undo, d.reason); err != nil {
 		if status, ok := errors.AsType[api.StatusError](err); ok && (status.Code == http.StatusConflict || status.Code == http.StatusServiceUnavailable) {
-			return cli.Fail(failure.Unavailable, "The agent of node %s did not confirm the change: %s.", name, status.Body)
+			return cli.Fail(failure.Unavailable, "The agent of node %s did not confirm the change: %s.", nodeName, status.Body)
 		}
-		return cli.Failf("Error setting the maintenance of node %s: %w", name, err)
+		return cli.Failf("Error setting the maintenance of node %s: %w", nodeName, err)
 	}
-	for end := time.Now().Add(d.timeout); ; backoff.Sleep(ctx, pollTime) {
-		now, err := d.maintenance(ctx, client, name)
+	for deadline := time.Now().Add(d.timeout); ; backoff.Sleep(ctx, pollInterval) {
+		check, err := d.fetchMaintenanceCheck(ctx, client, nodeName)
 		if err != nil {
-			return cli.Failf("The maintenance of node %s was set, but the catalog cannot be read: %w", name, err)
+			return cli.Failf("The maintenance of node %s was set, but the catalog cannot be read: %w", nodeName, err)
 		}
-		if (now == nil) == d.undo {
+		if (check == nil) == d.undo {
 			return nil
 		}
-		if time.Now().After(end) {
-			return cli.Fail(failure.Timeout, "The maintenance of node %s was set at its agent, but after %v the catalog does not contain the change: another operator has reverted it, or the agent cannot reach a server (see its log).", name, d.timeout)
+		if time.Now().After(deadline) {
+			return cli.Fail(failure.Timeout, "The maintenance of node %s was set at its agent, but after %v the catalog does not contain the change: another operator has reverted it, or the agent cannot reach a server (see its log).", nodeName, d.timeout)
 		}
 	}
 }
 
-// affected returns the services of node that DNS returns now, and the names of those that have no
+// findAffectedServices returns the node's services that DNS currently returns, and the names of those that have no
 // healthy instance on other nodes.
-func (d *drain) affected(ctx context.Context, client *api.Client, node *api.CatalogNode) (found []dnsService, lost []string, err error) {
+func (d *drainOptions) findAffectedServices(ctx context.Context, client *api.Client, node *api.CatalogNode) (found []dnsService, lost []string, err error) {
 	var names []string
 	for _, s := range node.Services {
 		names = append(names, s.Service)
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		own, others, err := d.healthy(ctx, client, node.Node.Node, name)
+		onNode, others, err := d.fetchHealthyTargets(ctx, client, node.Node.Node, name)
 		if err != nil {
 			return nil, nil, err
 		}
-		if len(own) == 0 {
+		if len(onNode) == 0 {
 			continue
 		}
 		if len(others) == 0 {
 			lost = append(lost, name)
 		}
-		// An address that other nodes have registered, too, remains in DNS.
-		own = slices.DeleteFunc(own, func(t dnsTarget) bool { return slices.Contains(others, t) })
-		found = append(found, dnsService{name: name, datacenter: node.Node.Datacenter, targets: own})
+		// An address that other nodes have also registered remains in DNS.
+		onNode = slices.DeleteFunc(onNode, func(t dnsTarget) bool { return slices.Contains(others, t) })
+		found = append(found, dnsService{name: name, datacenter: node.Node.Datacenter, targets: onNode})
 	}
 	return found, lost, nil
 }
 
-// lost returns the names of the services that have no healthy instance on other nodes.
-func (d *drain) lost(ctx context.Context, client *api.Client, node string, services []dnsService) (names []string, err error) {
+// servicesWithoutOtherInstances returns the names of the services that have no healthy instance on other nodes.
+func (d *drainOptions) servicesWithoutOtherInstances(ctx context.Context, client *api.Client, node string, services []dnsService) (names []string, err error) {
 	for _, s := range services {
-		_, others, err := d.healthy(ctx, client, node, s.name)
+		_, others, err := d.fetchHealthyTargets(ctx, client, node, s.name)
 		if err != nil {
 			return nil, err
 		}
@@ -311,8 +309,8 @@ func (d *drain) lost(ctx context.Context, client *api.Client, node string, servi
 	return names, nil
 }
 
-// healthy returns the healthy instances of a service on the node and on others.
-func (d *drain) healthy(ctx context.Context, client *api.Client, node, service string) (own, others []dnsTarget, err error) {
+// fetchHealthyTargets returns the healthy instances of a service on the node and on others.
+func (d *drainOptions) fetchHealthyTargets(ctx context.Context, client *api.Client, node, service string) (onNode, others []dnsTarget, err error) {
 	entries, _, err := client.Health().Service(service, "", false, d.conn.Query(ctx))
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the health of service %q: %w", service, err)
@@ -321,10 +319,10 @@ func (d *drain) healthy(ctx context.Context, client *api.Client, node, service s
 		switch {
 		case e.Checks.AggregatedStatus() == api.HealthCritical, e.Checks.AggregatedStatus() == api.HealthMaint:
 		case e.Node.Node == node:
-			own = append(own, targetOf(e))
+			onNode = append(onNode, srvTargetFor(e))
 		default:
-			others = append(others, targetOf(e))
+			others = append(others, srvTargetFor(e))
 		}
 	}
-	return own, others, nil
+	return onNode, others, nil
 }

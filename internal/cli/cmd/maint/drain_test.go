@@ -26,72 +26,72 @@ const (
 	node = `{"Node":{"Node":"n1","Address":"127.0.0.1","Datacenter":"dc1"},"Services":{"web":{"ID":"web","Service":"web"}}}`
 	web1 = `{"Node":{"Node":"n1"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[]}`
 	web2 = `{"Node":{"Node":"n2"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[]}`
-	// inIt are the checks of a node in maintenance.
-	inIt = `[{"CheckID":"_node_maintenance","Status":"critical","Notes":"new disk"}]`
-	sick = `{"Node":{"Node":"n2"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[{"CheckID":"c","Status":"critical"}]}`
+	// maintenanceChecks are the checks of a node in maintenance.
+	maintenanceChecks = `[{"CheckID":"_node_maintenance","Status":"critical","Notes":"new disk"}]`
+	criticalWeb2      = `{"Node":{"Node":"n2"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[{"CheckID":"c","Status":"critical"}]}`
 )
 
-// onNode returns an agent on node n1, whose DNS server has the port dns.
-func onNode(dns int, web string) map[string]clitest.Answer {
+// nodeResponses returns the responses of an agent on node n1 whose DNS server listens on port dns.
+func nodeResponses(dns int, web string) map[string]clitest.Answer {
 	return map[string]clitest.Answer{
 		selfURL: {Body: fmt.Sprintf(self, dns)}, nodeURL: {Body: node}, webURL: {Body: "[" + web + "]"},
-		stateURL: {Body: "[]"}, onURL: {Then: map[string]clitest.Answer{stateURL: {Body: inIt}}},
+		stateURL: {Body: "[]"}, onURL: {Then: map[string]clitest.Answer{stateURL: {Body: maintenanceChecks}}},
 	}
 }
 
 func TestDrain(t *testing.T) {
-	// Agents on node n9 with which n1 is drained.
+	// Agents on node n9, through which n1 is drained.
 	onOther := func(config, members string) map[string]clitest.Answer {
-		answers := onNode(0, web1)
-		delete(answers, onURL)
-		answers[selfURL] = clitest.Answer{Body: `{"Config":{"NodeName":"n9","Datacenter":"dc1"},"DebugConfig":{` + config + `}}`}
-		answers["GET /v1/agent/members"] = clitest.Answer{Body: members}
-		return answers
+		responses := nodeResponses(0, web1)
+		delete(responses, onURL)
+		responses[selfURL] = clitest.Answer{Body: `{"Config":{"NodeName":"n9","Datacenter":"dc1"},"DebugConfig":{` + config + `}}`}
+		responses["GET /v1/agent/members"] = clitest.Answer{Body: members}
+		return responses
 	}
 	const reachable = `[{"Name":"n1","Tags":{"remote_acts":"1"}},{"Name":"n9"}]`
 	through := onOther(`"RemoteActs":false`, reachable)
-	through["PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk"] = onNode(0, "")[onURL]
+	through["PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk"] = nodeResponses(0, "")[onURL]
 	through["PUT /v1/ctl/node/n1/maintenance?enable=false&service=web"] = clitest.Answer{}
 	// Node n1 without its agent.
 	dead := onOther(`"RemoteActs":false`, `[{"Name":"n1","Status":4},{"Name":"n9","Status":1}]`)
-	dead[stateURL] = clitest.Answer{Body: inIt}
+	dead[stateURL] = clitest.Answer{Body: maintenanceChecks}
 	dead["PUT /v1/catalog/deregister"] = clitest.Answer{Body: "true"}
-	undone := onNode(0, web1)
-	undone[stateURL] = clitest.Answer{Body: inIt}
+	undone := nodeResponses(0, web1)
+	undone[stateURL] = clitest.Answer{Body: maintenanceChecks}
 	undone["PUT /v1/agent/maintenance?enable=false"] = clitest.Answer{Then: map[string]clitest.Answer{stateURL: {Body: "[]"}}}
-	with := func(answers map[string]clitest.Answer, url string, a clitest.Answer) map[string]clitest.Answer {
-		answers = maps.Clone(answers)
-		answers[url] = a
-		return answers
+	with := func(responses map[string]clitest.Answer, url string, a clitest.Answer) map[string]clitest.Answer {
+		responses = maps.Clone(responses)
+		responses[url] = a
+		return responses
 	}
 	const noDNS = " DNS could not be checked: agent n1 has no DNS server\n"
 	clitest.Check(t, maint.NewDrainCommand, []clitest.Case{
 		{
-			Name: "without a terminal and --yes nothing is changed", Args: "drain n1", Answers: onNode(0, web1+","+sick), Code: 1,
+			Name: "without a terminal and --yes nothing is changed", Args: "drain n1", Answers: nodeResponses(0, web1+","+criticalWeb2), Code: 1,
 			Err:   "To drain node n1 (no healthy instance would be left of web), at http://127.0.0.1:",
 			Asked: []string{nodeURL, selfURL, stateURL, webURL},
 		},
 		{
-			Name: "the last healthy instance", Args: "drain --yes n1", Answers: onNode(0, web1+","+sick),
+			Name: "the last healthy instance", Args: "drain --yes n1", Answers: nodeResponses(0, web1+","+criticalWeb2),
 			Out: "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
-			Name: "a healthy instance elsewhere", Args: "drain --yes n1", Answers: onNode(0, web1+","+web2),
+			Name: "a healthy instance elsewhere", Args: "drain --yes n1", Answers: nodeResponses(0, web1+","+web2),
 			Out: "Node n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
-			Name: "already in maintenance", Args: "drain --yes n1", Answers: with(onNode(0, web2), stateURL, clitest.Answer{Body: inIt}),
+			Name: "already in maintenance", Args: "drain --yes n1", Answers: with(nodeResponses(0, web2), stateURL, clitest.Answer{Body: maintenanceChecks}),
 			Out: "Node n1 was already in maintenance, and its reason remains: new disk\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "the other instance was drained after the question", Args: "drain --yes n1",
-			Answers: with(onNode(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{stateURL: {Body: inIt}, webURL: {Body: "[" + web1 + "," + sick + "]"}}}),
+			Answers: with(nodeResponses(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{stateURL: {Body: maintenanceChecks}, webURL: {Body: "[" + web1 + "," + criticalWeb2 + "]"}}}),
 			Out:     "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "another operator ends the maintenance", Args: "drain --yes n1", Code: 14,
-			Answers: with(onNode(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{
-				stateURL: {Body: inIt, Then: map[string]clitest.Answer{stateURL: {Body: "[]"}}},
+			Answers: with(nodeResponses(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{
+				stateURL: {Body: maintenanceChecks, Then: map[string]clitest.Answer{stateURL: {Body: "[]"}}},
 			}}),
 			Err: "Node n1 is no longer in maintenance: another operator has ended it.\n",
 		},
@@ -164,19 +164,18 @@ func TestDrain(t *testing.T) {
 
 func TestDrainWaitsForDNS(t *testing.T) {
 	port, queries := serveDNS(t, 2)
-	r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "n1"}, Agent: clitest.NewAgent(t, onNode(port, web1+","+web2))})
+	r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "n1"}, Agent: clitest.NewAgent(t, nodeResponses(port, web1+","+web2))})
 	if want := "the catalog and DNS no longer return its instances.\n"; r.Code != 0 || !strings.HasSuffix(r.Out, want) || queries.Load() != 3 {
 		t.Errorf("%d queries and %+v, want 3 and an output that ends with %q", queries.Load(), r, want)
 	}
 	port, _ = serveDNS(t, 1<<30)
-	r = clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "-timeout=1ms", "n1"}, Agent: clitest.NewAgent(t, onNode(port, web1+","+web2))})
+	r = clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "-timeout=1ms", "n1"}, Agent: clitest.NewAgent(t, nodeResponses(port, web1+","+web2))})
 	if want := "after 1ms the DNS server of agent n1 still returns its instance of web."; r.Code != 15 || !strings.Contains(r.Err, want) {
 		t.Errorf("got %+v, want code 15 and %q", r, want)
 	}
 }
 
-// serveDNS starts a DNS server on TCP that returns port 80 of node n1 to the first queries, and then that
-// of n2.
+// serveDNS starts a TCP DNS server that answers the first queries with n1:80, and later ones with n2:80.
 func serveDNS(t *testing.T, first int32) (port int, queries *atomic.Int32) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -212,13 +211,13 @@ func serveDNS(t *testing.T, first int32) (port int, queries *atomic.Int32) {
 	return ln.Addr().(*net.TCPAddr).Port, queries
 }
 
-func TestDrainAsksOnATerminal(t *testing.T) {
+func TestDrainPromptsOnATerminal(t *testing.T) {
 	for _, c := range []struct {
 		name, answer string
 		changed      bool
 	}{{"yes", "y\n", true}, {"anything else is no", "\n", false}} {
 		t.Run(c.name, func(t *testing.T) {
-			agent := clitest.NewAgent(t, onNode(0, web1))
+			agent := clitest.NewAgent(t, nodeResponses(0, web1))
 			r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "n1"}, In: c.answer, Terminal: true, Agent: agent})
 			if want := "About to drain node n1 (no healthy instance would be left of web), at "; !strings.HasPrefix(r.Err, want) {
 				t.Errorf("standard error %q, want it to begin with %q", r.Err, want)

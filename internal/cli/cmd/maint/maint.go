@@ -1,7 +1,7 @@
-// Package maint holds the commands that start and end maintenance mode: maint for the queried agent's
-// node and services, and drain for any node.
+// Package maint implements the commands that enable and disable maintenance mode: maint for the queried agent's node
+// and services, and drain for any node.
 //
-// Texts and exit codes of maint follow Consul's command line.
+// The output and exit codes of maint match Consul's CLI.
 package maint
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-type options struct {
+type maintOptions struct {
 	conn   *cli.Conn
 	change *cli.Change
 
@@ -28,7 +28,7 @@ type options struct {
 
 // NewCommand returns `ctl maint`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{}
+	o := &maintOptions{}
 	cmd := &cobra.Command{
 		Use:   "maint [options]",
 		Short: "Put a node or service into maintenance mode",
@@ -43,7 +43,7 @@ ctl maint -disable -service web1
 ctl maint -enable -node n2      # the same as ctl drain n2
 ctl maint -enable -node n2 -service web1`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMaint(cmd) },
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.enable, "enable", false, "start maintenance mode")
@@ -58,7 +58,7 @@ ctl maint -enable -node n2 -service web1`,
 	return cmd
 }
 
-func (o *options) run(cmd *cobra.Command) error {
+func (o *maintOptions) runMaint(cmd *cobra.Command) error {
 	switch {
 	case o.enable && o.disable:
 		return cli.Usagef(cmd, "Only one of -enable or -disable may be provided")
@@ -69,24 +69,24 @@ func (o *options) run(cmd *cobra.Command) error {
 	case o.node != "" && !o.enable && !o.disable:
 		return cli.Usagef(cmd, "Node requires either -enable or -disable")
 	case o.node != "":
-		d := &drain{conn: o.conn, change: o.change, undo: o.disable, reason: o.reason, timeout: drainTime}
+		d := &drainOptions{conn: o.conn, change: o.change, undo: o.disable, reason: o.reason, timeout: defaultDrainTimeout}
 		if o.service != "" {
-			return d.setService(cmd.Context(), o.node, o.service)
+			return d.setServiceMaintenance(cmd.Context(), o.node, o.service)
 		}
-		return d.run(cmd.Context(), o.node)
+		return d.runDrain(cmd.Context(), o.node)
 	}
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
 	if !o.enable && !o.disable {
-		return o.list(client, cmd)
+		return o.listMaintenance(client, cmd)
 	}
-	return o.set(client.Agent(), o.conn.Query(cmd.Context()))
+	return o.setLocalMaintenance(client.Agent(), o.conn.Query(cmd.Context()))
 }
 
-// set starts or ends maintenance mode and reports it with Consul's text.
-func (o *options) set(agent *api.Agent, q *api.QueryOptions) error {
+// setLocalMaintenance enables or disables maintenance mode on the queried agent, and prints Consul's message.
+func (o *maintOptions) setLocalMaintenance(agent *api.Agent, q *api.QueryOptions) error {
 	state, what := "disabled", "node maintenance"
 	if o.enable {
 		state = "enabled"
@@ -121,27 +121,27 @@ func (o *options) set(agent *api.Agent, q *api.QueryOptions) error {
 	return o.change.Printf("Node maintenance is now %s", state)
 }
 
-// Ids of the checks that represent maintenance mode.
+// IDs of the checks that represent maintenance mode.
 const (
-	nodeCheck     = "_node_maintenance"
-	servicePrefix = "_service_maintenance:"
+	nodeMaintCheckID        = "_node_maintenance"
+	serviceMaintCheckPrefix = "_service_maintenance:"
 )
 
-// view lists the node and the services that are in maintenance mode.
-var view = cli.View[*api.AgentCheck]{
+// maintenanceView lists the node and the services that are in maintenance mode.
+var maintenanceView = cli.View[*api.AgentCheck]{
 	Columns: []cli.Column[*api.AgentCheck]{
 		{Name: "Kind", Value: func(c *api.AgentCheck) string {
-			if c.CheckID == nodeCheck {
+			if c.CheckID == nodeMaintCheckID {
 				return "node"
 			}
 			return "service"
 		}},
-		{Name: "ID", Value: object},
+		{Name: "ID", Value: nodeOrServiceID},
 		{Name: "Reason", Value: func(c *api.AgentCheck) string { return c.Notes }},
 	},
-	Name: object,
+	Name: nodeOrServiceID,
 	Line: func(w io.Writer, _ int, c *api.AgentCheck) {
-		if c.CheckID == nodeCheck {
+		if c.CheckID == nodeMaintCheckID {
 			fmt.Fprintf(w, "Node:\n  Name:   %s\n  Reason: %s\n\n", c.Node, c.Notes)
 			return
 		}
@@ -149,24 +149,23 @@ var view = cli.View[*api.AgentCheck]{
 	},
 }
 
-// object returns the node's name or the service's id.
-func object(c *api.AgentCheck) string {
-	if c.CheckID == nodeCheck {
+func nodeOrServiceID(c *api.AgentCheck) string {
+	if c.CheckID == nodeMaintCheckID {
 		return c.Node
 	}
 	return c.ServiceID
 }
 
-func (o *options) list(client *api.Client, cmd *cobra.Command) error {
+func (o *maintOptions) listMaintenance(client *api.Client, cmd *cobra.Command) error {
 	checks, err := client.Agent().ChecksWithFilterOpts("", o.conn.Query(cmd.Context()))
 	if err != nil {
 		return cli.Failf("Error getting checks: %w", err)
 	}
 	var found []*api.AgentCheck
 	for _, id := range slices.Sorted(maps.Keys(checks)) {
-		if id == nodeCheck || strings.HasPrefix(id, servicePrefix) {
+		if id == nodeMaintCheckID || strings.HasPrefix(id, serviceMaintCheckPrefix) {
 			found = append(found, checks[id])
 		}
 	}
-	return cli.Show(o.change.List(), view, found)
+	return cli.Show(o.change.List(), maintenanceView, found)
 }

@@ -10,7 +10,7 @@ import (
 
 const checks = "GET /v1/agent/checks"
 
-func TestADryRunAsksForNothing(t *testing.T) {
+func TestDryRunSendsNoRequests(t *testing.T) {
 	agent := clitest.NewAgent(t, nil)
 	r := clitest.Do(t, maint.NewCommand, clitest.Run{Args: strings.Fields("maint -enable -service=web -dry-run"), Agent: agent})
 	if want := `Would enable maintenance of service "web"`; r.Code != 0 || !strings.Contains(r.Out, want) || len(agent.Lines()) > 0 {

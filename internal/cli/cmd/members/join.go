@@ -27,7 +27,7 @@ if one of them answers. One server joins one server of the other datacenter; the
 others follow.`,
 		Example: `ctl join 192.168.17.161
 ctl join -wan dc2-server1.example.com`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runJoin(cmd, args) },
 	}
 	cmd.Flags().BoolVar(&o.wan, "wan", false, "join servers of another datacenter (WAN gossip)")
 	o.conn = f.Connect(cmd)
@@ -35,7 +35,7 @@ ctl join -wan dc2-server1.example.com`,
 	return cmd
 }
 
-func (o *joinOptions) run(cmd *cobra.Command, addrs []string) error {
+func (o *joinOptions) runJoin(cmd *cobra.Command, addrs []string) error {
 	if len(addrs) == 0 {
 		return cli.Usagef(cmd, "At least one address to join must be specified.")
 	}

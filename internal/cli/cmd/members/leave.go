@@ -71,7 +71,7 @@ ctl force-leave server03 -prune`,
 			if ok, err := change.Begin("mark member %s as left", args[0]); !ok {
 				return err
 			}
-			alive := isAlive(client, args[0], opts.WAN)
+			alive := isMemberAlive(client, args[0], opts.WAN)
 			if err := client.Agent().ForceLeaveOptions(args[0], opts, conn.Query(cmd.Context())); err != nil {
 				return cli.Failf("Error force leaving: %w", err)
 			}
@@ -93,13 +93,13 @@ ctl force-leave server03 -prune`,
 // statusAlive is the status of a running member, as numbered by Serf.
 const statusAlive = 1
 
-// isAlive reports whether the agent sees the member as alive. If the query fails, it returns false,
+// isMemberAlive reports whether the agent sees the member as alive. If the query fails, it returns false,
 // because the error of force-leave is more useful.
-func isAlive(client *api.Client, name string, wan bool) bool {
-	which := api.MembersOpts{WAN: wan, Filter: "Name == " + strconv.Quote(name)}
+func isMemberAlive(client *api.Client, name string, wan bool) bool {
+	opts := api.MembersOpts{WAN: wan, Filter: "Name == " + strconv.Quote(name)}
 	if !wan {
-		which.Segment = api.AllSegments
+		opts.Segment = api.AllSegments
 	}
-	members, err := client.Agent().MembersOpts(which)
+	members, err := client.Agent().MembersOpts(opts)
 	return err == nil && slices.ContainsFunc(members, func(m *api.AgentMember) bool { return m.Name == name && m.Status == statusAlive })
 }

@@ -1,7 +1,6 @@
-// Package members holds the commands for the members of the cluster: members, join, leave and
-// force-leave.
+// Package members implements the cluster membership commands: members, join, leave and force-leave.
 //
-// Texts, columns and exit codes follow Consul's command line.
+// Output, columns and exit codes match Consul's CLI.
 package members
 
 import (
@@ -48,22 +47,22 @@ ctl members -detailed
 ctl members -format json
 ctl members -watch`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMembers(cmd.Context()) },
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.wan, "wan", false, "list the servers of all datacenters (WAN gossip) instead")
 	flags.BoolVar(&o.detailed, "detailed", false, "show the gossip tags of every member")
 	flags.StringVar(&o.status, "status", ".*", "list only members whose status matches `REGEX`")
 	flags.StringVar(&o.filter, "filter", "", "only members that match this filter `EXPRESSION`, such as 'Tags[\"role\"] == consul'")
-	// Names are fixed; this fails only for a flag that does not exist.
-	_ = cmd.RegisterFlagCompletionFunc("status", cobra.FixedCompletions(statusWords()[1:], cobra.ShellCompDirectiveNoFileComp))
+	// This fails only if the flag does not exist.
+	_ = cmd.RegisterFlagCompletionFunc("status", cobra.FixedCompletions(statusNames()[1:], cobra.ShellCompDirectiveNoFileComp))
 	o.out = f.Output(cmd)
 	o.conn = f.Connect(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	return cmd
 }
 
-func (o *membersOptions) run(ctx context.Context) error {
+func (o *membersOptions) runMembers(ctx context.Context) error {
 	status, err := regexp.Compile(o.status)
 	if err != nil {
 		return cli.Failf("Failed to compile status regexp: %w", err)
@@ -71,18 +70,18 @@ func (o *membersOptions) run(ctx context.Context) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	view := overview
+	view := memberView
 	if o.detailed {
-		view = details
+		view = detailedMemberView
 	}
 	name := func(m *api.AgentMember) string { return m.Name }
 	found, err := cli.Read(ctx, o.watch, view, name, func(q *api.QueryOptions) ([]*api.AgentMember, *api.QueryMeta, error) {
-		all, err := o.list(q.Context())
+		all, err := o.fetchMembers(q.Context())
 		if err != nil {
 			return nil, nil, cli.Failf("Error retrieving members: %w", err)
 		}
-		found := slices.DeleteFunc(all, func(m *api.AgentMember) bool { return !status.MatchString(statusWord(m.Status)) })
-		slices.SortFunc(found, order)
+		found := slices.DeleteFunc(all, func(m *api.AgentMember) bool { return !status.MatchString(statusName(m.Status)) })
+		slices.SortFunc(found, compareMembers)
 		return found, nil, nil
 	})
 	if err == nil && len(found) == 0 {
@@ -91,12 +90,11 @@ func (o *membersOptions) run(ctx context.Context) error {
 	return err
 }
 
-// list queries all members. It does not use the official client's method, which cannot be
-// cancelled.
-func (o *membersOptions) list(ctx context.Context) ([]*api.AgentMember, error) {
+// fetchMembers queries all members. It does not use the official client's method, which cannot be canceled.
+func (o *membersOptions) fetchMembers(ctx context.Context) ([]*api.AgentMember, error) {
 	params := url.Values{"segment": {api.AllSegments}}
 	if o.wan {
-		params = url.Values{"segment": {""}, "wan": {"1"}} // the agent rejects a segment there
+		params = url.Values{"segment": {""}, "wan": {"1"}} // the agent rejects a segment for the WAN pool
 	}
 	if o.filter != "" {
 		params.Set("filter", o.filter)
@@ -111,71 +109,70 @@ func (o *membersOptions) list(ctx context.Context) ([]*api.AgentMember, error) {
 	return all, err
 }
 
-// order sorts servers first, then by segment, partition and name.
-func order(a, b *api.AgentMember) int {
+// compareMembers sorts servers first, then by segment, partition and name.
+func compareMembers(a, b *api.AgentMember) int {
 	return cmp.Or(
-		cmp.Compare(segment(a), segment(b)),
-		cmp.Compare(partition(a), partition(b)),
+		cmp.Compare(memberSegment(a), memberSegment(b)),
+		cmp.Compare(memberPartition(a), memberPartition(b)),
 		cmp.Compare(a.Name, b.Name),
 	)
 }
 
-// overview is the view of the listing. For a member of unknown role, the columns that apply only to
-// agents are empty.
-var overview = cli.View[*api.AgentMember]{
+// memberView is the default table. For a member of unknown role, the agent-only columns are empty.
+var memberView = cli.View[*api.AgentMember]{
 	Columns: []cli.Column[*api.AgentMember]{
 		{Name: "Node", Value: func(m *api.AgentMember) string { return m.Name }},
-		{Name: "Address", Value: address},
-		{Name: "Status", Value: func(m *api.AgentMember) string { return statusWord(m.Status) }, Tone: tone},
-		{Name: "Type", Value: role},
-		{Name: "Build", Value: ofAgent(build)},
-		{Name: "Protocol", Value: ofAgent(func(m *api.AgentMember) string { return m.Tags["vsn"] })},
-		{Name: "DC", Value: ofAgent(func(m *api.AgentMember) string { return m.Tags["dc"] })},
-		{Name: "Partition", Value: ofAgent(partition)},
-		{Name: "Segment", Value: ofAgent(segment)},
-		{Name: "ID", Wide: true, Value: ofAgent(func(m *api.AgentMember) string { return m.Tags["id"] })},
-		{Name: "Tags", Wide: true, Value: tags},
+		{Name: "Address", Value: gossipAddress},
+		{Name: "Status", Value: func(m *api.AgentMember) string { return statusName(m.Status) }, Tone: statusTone},
+		{Name: "Type", Value: memberRole},
+		{Name: "Build", Value: blankForUnknownRole(buildVersion)},
+		{Name: "Protocol", Value: blankForUnknownRole(func(m *api.AgentMember) string { return m.Tags["vsn"] })},
+		{Name: "DC", Value: blankForUnknownRole(func(m *api.AgentMember) string { return m.Tags["dc"] })},
+		{Name: "Partition", Value: blankForUnknownRole(memberPartition)},
+		{Name: "Segment", Value: blankForUnknownRole(memberSegment)},
+		{Name: "ID", Wide: true, Value: blankForUnknownRole(func(m *api.AgentMember) string { return m.Tags["id"] })},
+		{Name: "Tags", Wide: true, Value: formatTags},
 	},
 }
 
-// details is the view of the listing with -detailed.
-var details = cli.View[*api.AgentMember]{
+// detailedMemberView is the table for -detailed.
+var detailedMemberView = cli.View[*api.AgentMember]{
 	Columns: []cli.Column[*api.AgentMember]{
 		{Name: "Node", Value: func(m *api.AgentMember) string { return m.Name }},
-		{Name: "Address", Value: address},
-		{Name: "Status", Value: func(m *api.AgentMember) string { return statusWord(m.Status) }, Tone: tone},
-		{Name: "Tags", Value: tags},
+		{Name: "Address", Value: gossipAddress},
+		{Name: "Status", Value: func(m *api.AgentMember) string { return statusName(m.Status) }, Tone: statusTone},
+		{Name: "Tags", Value: formatTags},
 	},
 }
 
-func ofAgent(value func(*api.AgentMember) string) func(*api.AgentMember) string {
+func blankForUnknownRole(value func(*api.AgentMember) string) func(*api.AgentMember) string {
 	return func(m *api.AgentMember) string {
-		if role(m) == "unknown" {
+		if memberRole(m) == "unknown" {
 			return ""
 		}
 		return value(m)
 	}
 }
 
-func build(m *api.AgentMember) string {
+func buildVersion(m *api.AgentMember) string {
 	number, _, _ := strings.Cut(m.Tags["build"], ":")
 	return number
 }
 
-func tags(m *api.AgentMember) string {
+func formatTags(m *api.AgentMember) string {
 	list := []string{}
 	for k, v := range m.Tags {
 		list = append(list, k+"="+v)
 	}
 	if _, ok := m.Tags["ap"]; !ok {
-		list = append(list, "ap="+partition(m))
+		list = append(list, "ap="+memberPartition(m))
 	}
 	slices.Sort(list)
 	return strings.Join(list, ",")
 }
 
-func tone(m *api.AgentMember) iostreams.Tone {
-	switch statusWord(m.Status) {
+func statusTone(m *api.AgentMember) iostreams.Tone {
+	switch statusName(m.Status) {
 	case "alive":
 		return iostreams.Good
 	case "failed":
@@ -187,11 +184,11 @@ func tone(m *api.AgentMember) iostreams.Tone {
 	}
 }
 
-func address(m *api.AgentMember) string {
+func gossipAddress(m *api.AgentMember) string {
 	return net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port)))
 }
 
-func role(m *api.AgentMember) string {
+func memberRole(m *api.AgentMember) string {
 	switch m.Tags["role"] {
 	case "consul":
 		return "server"
@@ -202,30 +199,30 @@ func role(m *api.AgentMember) string {
 	}
 }
 
-func segment(m *api.AgentMember) string {
+func memberSegment(m *api.AgentMember) string {
 	if s := m.Tags["segment"]; s != "" {
 		return s
 	}
-	if role(m) == "server" {
+	if memberRole(m) == "server" {
 		return "<all>"
 	}
 	return "<default>"
 }
 
-func partition(m *api.AgentMember) string {
+func memberPartition(m *api.AgentMember) string {
 	if p := m.Tags["ap"]; p != "" {
 		return p
 	}
 	return "default"
 }
 
-// statusWords returns the words for the status numbers of the HTTP API.
-func statusWords() []string { return []string{"none", "alive", "leaving", "left", "failed"} }
+// statusNames returns the status names, indexed by the HTTP API's status numbers.
+func statusNames() []string { return []string{"none", "alive", "leaving", "left", "failed"} }
 
-func statusWord(status int) string {
-	words := statusWords()
-	if status < 0 || status >= len(words) {
+func statusName(status int) string {
+	names := statusNames()
+	if status < 0 || status >= len(names) {
 		return "unknown"
 	}
-	return words[status]
+	return names[status]
 }

@@ -8,12 +8,12 @@ import (
 )
 
 const (
-	ask    = "GET /v1/agent/members?segment=_all"
-	askWAN = "GET /v1/agent/members?segment=&wan=1"
+	listRequest    = "GET /v1/agent/members?segment=_all"
+	listWANRequest = "GET /v1/agent/members?segment=&wan=1"
 )
 
-// The answer of an agent, in no order, as the HTTP API gives it.
-const four = `[
+// membersResponse is an agent's response, unsorted as the HTTP API returns it.
+const membersResponse = `[
 {"Name":"web1","Addr":"10.0.0.9","Port":8301,"Tags":{"role":"node","dc":"dc1","build":"1.21.4:59b8b905","vsn":"2"},"Status":4,"ProtocolMin":1,"ProtocolMax":5,"ProtocolCur":2,"DelegateMin":2,"DelegateMax":5,"DelegateCur":4},
 {"Name":"s2","Addr":"fd00::2","Port":8301,"Tags":{"role":"consul","dc":"dc1","build":"1.21.4","vsn":"2","port":"8300"},"Status":1},
 {"Name":"app","Addr":"10.0.0.8","Port":8301,"Tags":{"role":"node","dc":"dc1","build":"1.21.4","vsn":"2","segment":"zone-a","ap":"team"},"Status":3},
@@ -22,19 +22,19 @@ const four = `[
 ]`
 
 func TestMembers(t *testing.T) {
-	answer := func(line, body string) map[string]clitest.Answer {
+	respondWith := func(line, body string) map[string]clitest.Answer {
 		return map[string]clitest.Answer{line: {Body: body}}
 	}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
 			Name: "one server, as Consul prints it", Args: "members",
-			Answers: answer(ask, `[{"Name":"n1","Addr":"127.0.0.1","Port":8301,"Tags":{"role":"consul","dc":"dc1","build":"1.21.4:59b8b905","vsn":"2"},"Status":1}]`),
+			Answers: respondWith(listRequest, `[{"Name":"n1","Addr":"127.0.0.1","Port":8301,"Tags":{"role":"consul","dc":"dc1","build":"1.21.4:59b8b905","vsn":"2"},"Status":1}]`),
 			Out: "Node  Address         Status  Type    Build   Protocol  DC   Partition  Segment\n" +
 				"n1    127.0.0.1:8301  alive   server  1.21.4  2         dc1  default    <all>\n",
-			Asked: []string{ask},
+			Asked: []string{listRequest},
 		},
 		{
-			Name: "servers first, then segment, partition, name", Args: "members", Answers: answer(ask, four),
+			Name: "servers first, then segment, partition, name", Args: "members", Answers: respondWith(listRequest, membersResponse),
 			Out: "" +
 				"Node  Address         Status   Type     Build   Protocol  DC   Partition  Segment\n" +
 				"s1    10.0.0.1:8301   alive    server   1.21.4  2         dc1  default    <all>\n" +
@@ -44,28 +44,28 @@ func TestMembers(t *testing.T) {
 				"app   10.0.0.8:8301   left     client   1.21.4  2         dc1  team       zone-a\n",
 		},
 		{
-			Name: "detailed: sorted tags, ap added", Args: "members -detailed -status alive", Answers: answer(ask, four),
+			Name: "detailed: sorted tags, ap added", Args: "members -detailed -status alive", Answers: respondWith(listRequest, membersResponse),
 			Out: "" +
 				"Node  Address         Status  Tags\n" +
 				"s1    10.0.0.1:8301   alive   ap=default,build=1.21.4,dc=dc1,role=consul,vsn=2\n" +
 				"s2    [fd00::2]:8301  alive   ap=default,build=1.21.4,dc=dc1,port=8300,role=consul,vsn=2\n",
 		},
 		{
-			Name: "status is a regular expression", Args: "members -status ^(left|failed)$ -format json", Answers: answer(ask, four),
+			Name: "status is a regular expression", Args: "members -status ^(left|failed)$ -format json", Answers: respondWith(listRequest, membersResponse),
 			Out: jsonLeftAndFailed,
 		},
-		{Name: "nothing matched", Args: "members -status none", Answers: answer(ask, four), Code: 2},
-		{Name: "nothing matched, JSON", Args: "members -status none -format json", Answers: answer(ask, four), Code: 2, Out: "[]\n"},
-		{Name: "null from the agent", Args: "members", Answers: answer(ask, `null`), Code: 2},
-		{Name: "wan", Args: "members -wan -status x", Answers: answer(askWAN, four), Code: 2, Asked: []string{askWAN}},
+		{Name: "nothing matched", Args: "members -status none", Answers: respondWith(listRequest, membersResponse), Code: 2},
+		{Name: "nothing matched, JSON", Args: "members -status none -format json", Answers: respondWith(listRequest, membersResponse), Code: 2, Out: "[]\n"},
+		{Name: "null from the agent", Args: "members", Answers: respondWith(listRequest, `null`), Code: 2},
+		{Name: "wan", Args: "members -wan -status x", Answers: respondWith(listWANRequest, membersResponse), Code: 2, Asked: []string{listWANRequest}},
 		{
 			Name: "filter", Args: "members -filter Name==s1 -status x", Code: 2,
-			Answers: answer("GET /v1/agent/members?filter=Name%3D%3Ds1&segment=_all", four),
+			Answers: respondWith("GET /v1/agent/members?filter=Name%3D%3Ds1&segment=_all", membersResponse),
 		},
 		{Name: "wrong expression", Args: "members -status (", Code: 1, Err: "Failed to compile status regexp: error parsing regexp"},
 		{
 			Name: "error of the agent", Args: "members", Code: 1,
-			Answers: map[string]clitest.Answer{ask: {Status: http.StatusForbidden, Body: "ACL not found"}},
+			Answers: map[string]clitest.Answer{listRequest: {Status: http.StatusForbidden, Body: "ACL not found"}},
 			Err:     "Error retrieving members: Unexpected response code: 403 (ACL not found)\n",
 		},
 		{Name: "argument", Args: "members x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
@@ -115,7 +115,7 @@ const jsonLeftAndFailed = `[
 `
 
 func TestJoin(t *testing.T) {
-	const refused = "1 error occurred:\n\t* Failed to join 10.0.0.2:8301: connection refused"
+	const connRefused = "1 error occurred:\n\t* Failed to join 10.0.0.2:8301: connection refused"
 	clitest.Check(t, NewJoinCommand, []clitest.Case{
 		{
 			Name: "all answer", Args: "join 10.0.0.1 10.0.0.2:9301",
@@ -124,15 +124,15 @@ func TestJoin(t *testing.T) {
 		},
 		{
 			Name: "one of two answers", Args: "join 10.0.0.2 10.0.0.1",
-			Answers: map[string]clitest.Answer{"PUT /v1/agent/join/10.0.0.1": {}, "PUT /v1/agent/join/10.0.0.2": {Status: 500, Body: refused}},
+			Answers: map[string]clitest.Answer{"PUT /v1/agent/join/10.0.0.1": {}, "PUT /v1/agent/join/10.0.0.2": {Status: 500, Body: connRefused}},
 			Out:     "Successfully joined cluster by contacting 1 nodes.\n",
-			Err:     "Error joining address '10.0.0.2': Unexpected response code: 500 (" + refused + ")\n",
+			Err:     "Error joining address '10.0.0.2': Unexpected response code: 500 (" + connRefused + ")\n",
 		},
 		{
 			Name: "no agent responds", Args: "join 10.0.0.2",
-			Answers: map[string]clitest.Answer{"PUT /v1/agent/join/10.0.0.2": {Status: 500, Body: refused}},
+			Answers: map[string]clitest.Answer{"PUT /v1/agent/join/10.0.0.2": {Status: 500, Body: connRefused}},
 			Code:    1,
-			Err:     "Error joining address '10.0.0.2': Unexpected response code: 500 (" + refused + ")\nFailed to join any nodes.\n",
+			Err:     "Error joining address '10.0.0.2': Unexpected response code: 500 (" + connRefused + ")\nFailed to join any nodes.\n",
 		},
 		{
 			Name: "wan", Args: "join -wan 10.0.0.1",

@@ -23,19 +23,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// logs follows the logs of several agents.
-type logs struct {
+// logsOptions streams the logs of several agents.
+type logsOptions struct {
 	f     *cli.Factory
 	conn  *cli.Conn
 	level string
 	json  bool
 
-	mu sync.Mutex // guards the streams, so that lines are written as a whole
+	mu sync.Mutex // guards the streams, so that lines do not interleave
 }
 
 // NewLogsCommand returns `ctl logs`.
 func NewLogsCommand(f *cli.Factory) *cobra.Command {
-	l := &logs{f: f}
+	l := &logsOptions{f: f}
 	cmd := &cobra.Command{
 		Use:        "logs [options] NODE...",
 		SuggestFor: []string{"log"},
@@ -57,7 +57,7 @@ ctl logs -log-json s1 s2 | jq 'select(."@level" == "error")'`,
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			return l.run(ctx, args)
+			return l.runLogs(ctx, args)
 		},
 	}
 	cmd.Flags().StringVar(&l.level, "log-level", "INFO", "lowest `LEVEL` to show: trace, debug, info, warn or error")
@@ -68,12 +68,12 @@ ctl logs -log-json s1 s2 | jq 'select(."@level" == "error")'`,
 	return cmd
 }
 
-func (l *logs) run(ctx context.Context, names []string) error {
+func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 	client, err := l.conn.Client()
 	if err != nil {
 		return err
 	}
-	asked, err := l.conn.AgentAt(ctx, "")
+	queried, err := l.conn.AgentAt(ctx, "")
 	if err != nil {
 		return cli.Failf("Error reading the settings of the agent: %w", err)
 	}
@@ -94,64 +94,64 @@ func (l *logs) run(ctx context.Context, names []string) error {
 			width = max(width, len(node.Node))
 		}
 	}
-	var following sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, node := range nodes {
-		following.Go(func() {
-			agent, err := l.conn.AgentOf(ctx, asked, node, "")
+		wg.Go(func() {
+			agent, err := l.conn.AgentOf(ctx, queried, node, "")
 			if err == nil {
-				err = l.follow(ctx, agent, width)
+				err = l.streamAgentLog(ctx, agent, width)
 			}
 			if ctx.Err() == nil {
-				l.report(node.Node, "not followed: %v", err)
+				l.printNodeStatus(node.Node, "not followed: %v", err)
 			}
 		})
 	}
-	following.Wait()
+	wg.Wait()
 	if ctx.Err() == nil {
 		return cli.ErrReported
 	}
 	return nil
 }
 
-// retryTime is the interval of attempts to connect to an agent that has ended its stream.
-const retryTime = time.Second
+// reconnectInterval is the delay before reconnecting to an agent that has closed its stream.
+const reconnectInterval = time.Second
 
-// follow copies the log of agent until ctx ends or the agent refuses the request, which is an error.
-func (l *logs) follow(ctx context.Context, agent *agentconn.Agent, width int) error {
-	for lost := false; ; backoff.Sleep(ctx, retryTime) {
+// streamAgentLog copies agent's log until ctx is done or the agent rejects the request, which is an error.
+func (l *logsOptions) streamAgentLog(ctx context.Context, agent *agentconn.Agent, width int) error {
+	for disconnected := false; ; backoff.Sleep(ctx, reconnectInterval) {
 		resp, err := agent.Monitor(ctx, l.level, l.json)
-		if refused(err) || ctx.Err() != nil {
+		if isPermanentError(err) || ctx.Err() != nil {
 			return err
 		}
 		if err == nil {
-			if lost {
-				l.report(agent.Node, "connected again")
+			if disconnected {
+				l.printNodeStatus(agent.Node, "connected again")
 			}
-			lost = false
-			err = l.copy(resp.Body, agent.Node, width)
+			disconnected = false
+			err = l.copyLinesWithNodeName(resp.Body, agent.Node, width)
 			_ = resp.Body.Close()
 		}
 		switch status, ok := errors.AsType[api.StatusError](err); {
-		case lost || ctx.Err() != nil:
+		case disconnected || ctx.Err() != nil:
 		case ok:
-			l.report(agent.Node, "no log: %s; waiting for the agent", status.Body)
+			l.printNodeStatus(agent.Node, "no log: %s; waiting for the agent", status.Body)
 		default:
-			l.report(agent.Node, "the log stream ended (%v); waiting for the agent", err)
+			l.printNodeStatus(agent.Node, "the log stream ended (%v); waiting for the agent", err)
 		}
-		lost = true
+		disconnected = true
 	}
 }
 
-// refused reports whether err is an answer that does not change when the agent runs again. The queried
-// agent answers 409 or 503 while it cannot reach the agent of a node.
-func refused(err error) bool {
+// isPermanentError reports whether err is a response that will not change once the agent is back up. The queried agent
+// responds with 409 or 503 while it cannot reach a node's agent.
+func isPermanentError(err error) bool {
 	status, ok := errors.AsType[api.StatusError](err)
 	return ok && status.Code != http.StatusConflict && status.Code != http.StatusServiceUnavailable
 }
 
-// copy writes the lines of an agent until its stream ends, and returns the reason.
-func (l *logs) copy(from io.Reader, node string, width int) error {
-	r := bufio.NewReader(from)
+// copyLinesWithNodeName prints an agent's log lines until its stream is closed, and returns the cause.
+func (l *logsOptions) copyLinesWithNodeName(src io.Reader, node string, width int) error {
+	r := bufio.NewReader(src)
 	for {
 		line, err := r.ReadString('\n')
 		if line = strings.TrimRight(line, "\r\n"); line != "" {
@@ -170,8 +170,8 @@ func (l *logs) copy(from io.Reader, node string, width int) error {
 	}
 }
 
-// report writes a message about an agent to standard error.
-func (l *logs) report(node, format string, args ...any) {
+// printNodeStatus writes a message about an agent to standard error.
+func (l *logsOptions) printNodeStatus(node, format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	fmt.Fprintf(l.f.Streams.Err, "%s: %s\n", node, fmt.Sprintf(format, args...))

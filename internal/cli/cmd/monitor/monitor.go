@@ -1,5 +1,5 @@
-// Package monitor holds the commands that stream logs: monitor for the queried agent, and logs for any
-// number of agents.
+// Package monitor implements the commands that stream logs: monitor for the queried agent, and logs for any number of
+// agents.
 package monitor
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-type options struct {
+type monitorOptions struct {
 	f     *cli.Factory
 	conn  *cli.Conn
 	level string
@@ -22,7 +22,7 @@ type options struct {
 
 // NewCommand returns `ctl monitor`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{f: f}
+	o := &monitorOptions{f: f}
 	cmd := &cobra.Command{
 		Use:        "monitor [options]",
 		SuggestFor: []string{"log"},
@@ -36,7 +36,7 @@ ctl monitor -log-json | jq .`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			return o.run(ctx)
+			return o.runMonitor(ctx)
 		},
 	}
 	cmd.Flags().StringVar(&o.level, "log-level", "INFO", "lowest `LEVEL` to show: trace, debug, info, warn or error")
@@ -45,9 +45,8 @@ ctl monitor -log-json | jq .`,
 	return cmd
 }
 
-// run copies log lines until ctx ends, which is success, or the agent ends the stream, which is an
-// error.
-func (o *options) run(ctx context.Context) error {
+// runMonitor copies log lines until ctx is done, which is success, or the agent closes the stream, which is an error.
+func (o *monitorOptions) runMonitor(ctx context.Context) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
@@ -56,8 +55,8 @@ func (o *options) run(ctx context.Context) error {
 	if o.json {
 		start = client.Agent().MonitorJSON
 	}
-	// A goroutine of the official client reads the stream. stop ends it, even if it is waiting to
-	// deliver a line.
+	// A goroutine in the official client reads the stream. Closing stop terminates it, even if it is waiting to deliver
+	// a line.
 	stop := make(chan struct{})
 	lines, err := start(o.level, stop, o.conn.Query(ctx))
 	if err != nil {

@@ -35,8 +35,7 @@ func TestMonitor(t *testing.T) {
 	})
 }
 
-// TestInterrupted checks that ending the command while the agent streams is
-// success, and leaves no goroutine behind.
+// TestInterrupted checks that interrupting the command while the agent streams is success, and leaks no goroutine.
 func TestInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

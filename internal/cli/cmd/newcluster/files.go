@@ -24,61 +24,59 @@ const (
 	domain    = "consul" // of certificates
 	httpsPort = 8501
 
-	authorityLife = 10 * 365 * 24 * time.Hour
-	// certificateLife is the longest validity that browsers of Apple accept.
-	certificateLife = 825 * 24 * time.Hour
-	// clockDifference is how far the clock of a machine may be behind that of the operator's.
-	clockDifference = time.Hour
+	caValidity = 10 * 365 * 24 * time.Hour
+	// certValidity is the longest validity that Apple's browsers accept.
+	certValidity = 825 * 24 * time.Hour
+	// maxClockSkew is how far a host's clock may be behind the operator's.
+	maxClockSkew = time.Hour
 )
 
-// The files of a cluster's directory. Names of files with a secret contain "secret" or end with "-key.pem".
+// The files in a cluster's directory. Names of files with a secret contain "secret" or end with "-key.pem".
 const (
-	clusterFile      = "cluster.json"
-	readmeFile       = "README.md"
-	installFile      = "install.sh"
-	authorityFile    = "authority.pem"
-	authorityKeyFile = "secret/authority-key.pem"
-	managementFile   = "secret/management.token"
+	clusterFile         = "cluster.json"
+	readmeFile          = "README.md"
+	installFile         = "install.sh"
+	caCertFile          = "authority.pem"
+	caKeyFile           = "secret/authority-key.pem"
+	managementTokenFile = "secret/management.token"
 )
 
-// machineDir returns the directory of a machine.
-func machineDir(name string) string { return "machines/" + name }
+func hostDir(name string) string { return "machines/" + name }
 
-// The scripts. scripts/packaging/ctl.service is the same unit; a test compares them.
+// Embedded files. scripts/packaging/ctl.service is the same unit; a test compares them.
 var (
 	//go:embed install.sh
-	installAll []byte
+	clusterInstallScript []byte
 	//go:embed machine.sh
-	installOne []byte
+	hostInstallScript []byte
 	//go:embed ctl.service
-	unit []byte
+	systemdUnit []byte
 	//go:embed README.txt
 	readmeText string
 )
 
-func readme(c *cluster) []byte {
+func renderReadme(c *clusterSpec) []byte {
 	return []byte(strings.NewReplacer("{CLUSTER}", c.String(), "{DATACENTER}", c.Datacenter).Replace(readmeText))
 }
 
-// keys contains the secrets of a cluster.
-type keys struct {
-	gossip     string
-	management string            // "" for a machine that is added later
-	agents     map[string]string // tokens by name of the machine
+type clusterSecrets struct {
+	gossipKey       string
+	managementToken string            // "" for a host that is added later
+	agentTokens     map[string]string // by host name
 }
 
-func newKeys(c *cluster) *keys {
+func generateClusterSecrets(c *clusterSpec) *clusterSecrets {
 	gossip := make([]byte, 32)
-	rand.Read(gossip) // never fails: on an error it terminates the process
-	k := &keys{gossip: base64.StdEncoding.EncodeToString(gossip), management: uuid.NewString(), agents: map[string]string{}}
+	rand.Read(gossip) // never fails: it terminates the process on error
+	k := &clusterSecrets{gossipKey: base64.StdEncoding.EncodeToString(gossip), managementToken: uuid.NewString(), agentTokens: map[string]string{}}
 	for _, m := range c.Machines {
-		k.agents[m.Name] = uuid.NewString()
+		k.agentTokens[m.Name] = uuid.NewString()
 	}
 	return k
 }
 
-// settings is the configuration of an agent, without secrets.
-type settings struct {
+// agentConfig is the configuration of an agent, without secrets.
+type agentConfig struct {
 	Datacenter       string            `json:"datacenter"`
 	NodeName         string            `json:"node_name"`
 	DataDir          string            `json:"data_dir"`
@@ -91,35 +89,35 @@ type settings struct {
 	Ports            map[string]int    `json:"ports"`
 	Addresses        map[string]string `json:"addresses"`
 	UI               map[string]bool   `json:"ui_config"`
-	ACL              access            `json:"acl"`
+	ACL              aclConfig         `json:"acl"`
 	TLS              struct {
-		Defaults    certificates    `json:"defaults"`
+		Defaults    tlsDefaults     `json:"defaults"`
 		InternalRPC map[string]bool `json:"internal_rpc"`
 	} `json:"tls"`
 }
 
-type access struct {
+type aclConfig struct {
 	Enabled       bool   `json:"enabled"`
 	DefaultPolicy string `json:"default_policy"`
 	StoreTokens   bool   `json:"enable_token_persistence"`
 }
 
-type certificates struct {
+type tlsDefaults struct {
 	CAFile         string `json:"ca_file"`
 	CertFile       string `json:"cert_file"`
 	KeyFile        string `json:"key_file"`
 	VerifyOutgoing bool   `json:"verify_outgoing"`
 }
 
-// secrets is the part of an agent's configuration that only the agent may read.
-type secrets struct {
+// agentSecretConfig is the part of an agent's configuration that only the agent may read.
+type agentSecretConfig struct {
 	Encrypt string `json:"encrypt"`
 	ACL     struct {
-		Tokens tokens `json:"tokens"`
+		Tokens aclTokens `json:"tokens"`
 	} `json:"acl"`
 }
 
-type tokens struct {
+type aclTokens struct {
 	InitialManagement string            `json:"initial_management,omitempty"`
 	InitialAgents     map[string]string `json:"initial_agents,omitempty"`
 	Agent             string            `json:"agent"`
@@ -127,67 +125,66 @@ type tokens struct {
 	DNS               string            `json:"dns"`
 }
 
-// The files of a machine. Those below ctl.d are copied to /etc/ctl.d.
+// A host's files. Those under ctl.d are copied to /etc/ctl.d.
 const (
-	settingsFile = "ctl.d/ctl.json" // the name of the package's own file, which it replaces
-	secretsFile  = "ctl.d/secret.json"
-	caFile       = "ctl.d/tls/authority.pem"
-	certFile     = "ctl.d/tls/agent.pem"
-	keyFile      = "ctl.d/tls/agent-key.pem"
+	configFile  = "ctl.d/ctl.json" // replaces the distribution package's file of the same name
+	secretsFile = "ctl.d/secret.json"
+	caFile      = "ctl.d/tls/authority.pem"
+	certFile    = "ctl.d/tls/agent.pem"
+	keyFile     = "ctl.d/tls/agent-key.pem"
 )
 
-// machineFiles returns the files of a machine.
-func (k *keys) machineFiles(c *cluster, m machine, ca *certgen.CA) (files, error) {
-	all, err := certificate(ca, c.Datacenter, m)
+func (k *clusterSecrets) generateHostFiles(c *clusterSpec, m hostSpec, ca *certgen.CA) (fileSet, error) {
+	all, err := issueHostCertificate(ca, c.Datacenter, m)
 	if err != nil {
 		return nil, err
 	}
-	if all[settingsFile], err = indented(settingsOf(c, m)); err != nil {
+	if all[configFile], err = marshalIndentedJSON(buildAgentConfig(c, m)); err != nil {
 		return nil, err
 	}
-	var s secrets
-	s.Encrypt = k.gossip
-	s.ACL.Tokens = tokens{Agent: k.agents[m.Name], Services: k.agents[m.Name], DNS: k.agents[m.Name]}
-	if m.Server && k.management != "" {
-		s.ACL.Tokens.InitialManagement, s.ACL.Tokens.InitialAgents = k.management, k.agents
+	var s agentSecretConfig
+	s.Encrypt = k.gossipKey
+	s.ACL.Tokens = aclTokens{Agent: k.agentTokens[m.Name], Services: k.agentTokens[m.Name], DNS: k.agentTokens[m.Name]}
+	if m.Server && k.managementToken != "" {
+		s.ACL.Tokens.InitialManagement, s.ACL.Tokens.InitialAgents = k.managementToken, k.agentTokens
 	}
-	if all[secretsFile], err = indented(s); err != nil {
+	if all[secretsFile], err = marshalIndentedJSON(s); err != nil {
 		return nil, err
 	}
 	all["host"], all["name"] = []byte(m.Host+"\n"), []byte(m.Name+"\n")
-	all[installFile], all["ctl.service"] = installOne, unit
+	all[installFile], all["ctl.service"] = hostInstallScript, systemdUnit
 	return all, nil
 }
 
-func settingsOf(c *cluster, m machine) settings {
-	s := settings{
+func buildAgentConfig(c *clusterSpec, m hostSpec) agentConfig {
+	s := agentConfig{
 		Datacenter: c.Datacenter, NodeName: m.Name, DataDir: "/var/lib/ctl", BindAddr: m.Address.String(), Server: m.Server,
-		RetryJoin: c.addresses(), RejoinAfterLeave: true,
+		RetryJoin: c.serverAddresses(), RejoinAfterLeave: true,
 		Ports: map[string]int{"https": httpsPort},
-		// Programs on the machine use HTTP at 127.0.0.1:8500.
+		// Local applications use HTTP at 127.0.0.1:8500.
 		Addresses: map[string]string{"https": m.Address.String()},
 		UI:        map[string]bool{"enabled": true},
-		ACL:       access{Enabled: true, DefaultPolicy: "deny", StoreTokens: true},
+		ACL:       aclConfig{Enabled: true, DefaultPolicy: "deny", StoreTokens: true},
 	}
 	if m.Server {
 		s.BootstrapExpect = len(s.RetryJoin)
-		if s.BootstrapExpect > 2 { // all keep their votes while one of them fails
+		if s.BootstrapExpect > 2 { // all remain voters while one of them is down
 			s.Autopilot = map[string]int{"min_quorum": s.BootstrapExpect}
 		}
 	}
-	at := func(file string) string { return "/etc/" + file }
-	s.TLS.Defaults = certificates{CAFile: at(caFile), CertFile: at(certFile), KeyFile: at(keyFile), VerifyOutgoing: true}
+	etcPath := func(file string) string { return "/etc/" + file }
+	s.TLS.Defaults = tlsDefaults{CAFile: etcPath(caFile), CertFile: etcPath(certFile), KeyFile: etcPath(keyFile), VerifyOutgoing: true}
 	s.TLS.InternalRPC = map[string]bool{"verify_incoming": true, "verify_server_hostname": true}
 	return s
 }
 
-// certificate returns the files of a new certificate for a machine. The authority's certificate follows the machine's own,
-// so that a machine that is invited can compare it.
-func certificate(ca *certgen.CA, datacenter string, m machine) (files, error) {
+// issueHostCertificate returns the files of a new certificate for a host. The CA certificate is appended to the host's
+// own, so that an invited host can check its hash.
+func issueHostCertificate(ca *certgen.CA, datacenter string, m hostSpec) (fileSet, error) {
 	o := certgen.Options{
 		Role: certgen.Client, Datacenter: datacenter, Domain: domain, Node: m.Name,
 		DNSNames: []string{m.Name}, IPs: []net.IP{m.Address.AsSlice()},
-		NotBefore: time.Now().Add(-clockDifference), Validity: min(certificateLife, time.Until(ca.Cert.NotAfter)),
+		NotBefore: time.Now().Add(-maxClockSkew), Validity: min(certValidity, time.Until(ca.Cert.NotAfter)),
 	}
 	if m.Server {
 		o.Role = certgen.Server
@@ -200,21 +197,20 @@ func certificate(ca *certgen.CA, datacenter string, m machine) (files, error) {
 	if err != nil {
 		return nil, fmt.Errorf("certificate of %s: %w", m.Name, err)
 	}
-	return files{caFile: ca.CertPEM, certFile: slices.Concat(cert, ca.CertPEM), keyFile: key}, nil
+	return fileSet{caFile: ca.CertPEM, certFile: slices.Concat(cert, ca.CertPEM), keyFile: key}, nil
 }
 
-// files contains files by path below a directory, with slashes.
-type files map[string][]byte
+// fileSet maps slash-separated relative paths to file contents.
+type fileSet map[string][]byte
 
-// below adds the files of a subdirectory.
-func (f files) below(dir string, of files) {
-	for name, data := range of {
+// addSubdir adds subFiles under dir.
+func (f fileSet) addSubdir(dir string, subFiles fileSet) {
+	for name, data := range subFiles {
 		f[path.Join(dir, name)] = data
 	}
 }
 
-// mode returns the permissions of a file.
-func mode(name string) fs.FileMode {
+func fileModeFor(name string) fs.FileMode {
 	switch {
 	case strings.HasSuffix(name, ".sh"):
 		return 0o755
@@ -225,53 +221,53 @@ func mode(name string) fs.FileMode {
 	}
 }
 
-// unfinished begins the names of files and directories that are being written.
-const unfinished = ".new-"
+// tempPrefix marks files and directories that are still being written.
+const tempPrefix = ".new-"
 
-// isEmpty reports whether a directory does not exist or is empty, apart from what an interrupted write has left.
-func isEmpty(dir string) (bool, error) {
+// isEmptyDir reports whether a directory is missing or empty, ignoring leftovers of an interrupted write.
+func isEmptyDir(dir string) (bool, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
 	}
-	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), unfinished) }), err
+	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), tempPrefix) }), err
 }
 
-// write writes all files or none into a directory that is empty or does not exist.
-func (f files) write(dir string) error {
+// writeToEmptyDir writes all files or none into a directory that is empty or does not exist.
+func (f fileSet) writeToEmptyDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	if err := os.Chmod(dir, 0o700); err != nil {
 		return err
 	}
-	left, err := filepath.Glob(filepath.Join(dir, unfinished+"*"))
+	leftovers, err := filepath.Glob(filepath.Join(dir, tempPrefix+"*"))
 	if err != nil {
 		return err
 	}
-	for _, name := range left {
+	for _, name := range leftovers {
 		if err := os.RemoveAll(name); err != nil {
 			return err
 		}
 	}
-	complete, err := os.MkdirTemp(dir, unfinished) // mode 0700
+	tempDir, err := os.MkdirTemp(dir, tempPrefix) // mode 0700
 	if err != nil {
 		return err
 	}
-	if err := f.replace(complete); err != nil {
-		return errors.Join(err, os.RemoveAll(complete))
+	if err := f.replaceInDir(tempDir); err != nil {
+		return errors.Join(err, os.RemoveAll(tempDir))
 	}
-	for _, name := range f.top() {
-		if err := os.Rename(filepath.Join(complete, name), filepath.Join(dir, name)); err != nil {
-			return errors.Join(err, os.RemoveAll(complete))
+	for _, name := range f.topLevelNames() {
+		if err := os.Rename(filepath.Join(tempDir, name), filepath.Join(dir, name)); err != nil {
+			return errors.Join(err, os.RemoveAll(tempDir))
 		}
 	}
-	return os.Remove(complete)
+	return os.Remove(tempDir)
 }
 
-// top returns the files and directories at the top, directories first: of two commands that write into the same directory at
-// once, the second one fails with its first directory.
-func (f files) top() []string {
+// topLevelNames returns the top-level entries, directories first: if two commands write into the same directory
+// concurrently, the second one fails on its first directory.
+func (f fileSet) topLevelNames() []string {
 	var dirs, plain []string
 	for name := range f {
 		if top, _, isDir := strings.Cut(name, "/"); !isDir {
@@ -285,9 +281,9 @@ func (f files) top() []string {
 	return append(dirs, plain...)
 }
 
-// checkNames returns an error if a name is not a clean path below the directory. The author of an invitation chooses
-// the names.
-func (f files) checkNames() error {
+// validatePaths returns an error if a name is not a clean path inside the directory. The author of an invitation
+// chooses the names.
+func (f fileSet) validatePaths() error {
 	for name := range f {
 		if _, err := filepath.Localize(name); err != nil || name == "." || strings.ContainsFunc(name, unicode.IsControl) {
 			return fmt.Errorf("the file name %q is not a path inside the directory", name)
@@ -296,10 +292,10 @@ func (f files) checkNames() error {
 	return nil
 }
 
-// replace writes files into a directory, and never outside of it, not even through a symbolic link. Each file is
-// complete or unchanged.
-func (f files) replace(dir string) error {
-	if err := f.checkNames(); err != nil {
+// replaceInDir writes the files into a directory, and never outside it, not even through a symlink. Each file is
+// replaced atomically.
+func (f fileSet) replaceInDir(dir string) error {
+	if err := f.validatePaths(); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -323,13 +319,13 @@ func replaceFile(root *os.Root, name string, data []byte) error {
 	if err := root.MkdirAll(path.Dir(name), 0o700); err != nil {
 		return err
 	}
-	tempName := path.Join(path.Dir(name), unfinished+rand.Text())
+	tempName := path.Join(path.Dir(name), tempPrefix+rand.Text())
 	temp, err := root.OpenFile(tempName, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = temp.Write(data)
-	err = errors.Join(err, temp.Chmod(mode(name)), temp.Sync(), temp.Close())
+	err = errors.Join(err, temp.Chmod(fileModeFor(name)), temp.Sync(), temp.Close())
 	if err == nil {
 		err = root.Rename(tempName, name)
 	}
@@ -339,9 +335,9 @@ func replaceFile(root *os.Root, name string, data []byte) error {
 	return nil
 }
 
-// read returns all files of a directory.
-func read(dir string) (files, error) {
-	all := files{}
+// readFileSet reads all files under dir.
+func readFileSet(dir string) (fileSet, error) {
+	all := fileSet{}
 	root := os.DirFS(dir)
 	return all, fs.WalkDir(root, ".", func(name string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {

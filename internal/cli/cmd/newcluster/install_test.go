@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// TestCopyScript runs install.sh with an ssh that runs the commands here, and a script in place of that which installs a machine.
-// One machine cannot be reached, on one the installation fails, and none has ctl.
+// TestCopyScript runs install.sh with a fake ssh that runs commands locally, and a stub for the per-host install
+// script. One host is unreachable, the installation fails on one, and none has ctl.
 func TestCopyScript(t *testing.T) {
 	t.Parallel()
-	dir, _ := newFiles(t, "-servers", "10.0.0.1,user@10.0.0.2,10.0.0.3", "-clients", "10.0.0.4")
+	dir, _ := createTestCluster(t, "-servers", "10.0.0.1,user@10.0.0.2,10.0.0.3", "-clients", "10.0.0.4")
 	tools, remote := t.TempDir(), t.TempDir()
-	machine := "cd ${0%/*}; cat host; cat ctl; [ -h ctl ] && echo a link; stat -c %u:%a . ctl.d/secret.json; ! grep -q 10.0.0.3 host\n"
+	script := "cd ${0%/*}; cat host; cat ctl; [ -h ctl ] && echo a link; stat -c %u:%a . ctl.d/secret.json; ! grep -q 10.0.0.3 host\n"
 	login := "sh"
 	if fish, err := exec.LookPath("fish"); err == nil { // has another syntax
 		login = fish
@@ -32,7 +32,7 @@ func TestCopyScript(t *testing.T) {
 	if err := os.Symlink("program", filepath.Join(tools, "ctl")); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"sh", "cat", "grep", "id", "mktemp", "rm", "stat", "tar"} { // and no ctl, if this machine has one
+	for _, name := range []string{"sh", "cat", "grep", "id", "mktemp", "rm", "stat", "tar"} { // but not ctl, even if this host has it
 		tool, err := exec.LookPath(name)
 		if err != nil {
 			t.Fatal(err)
@@ -42,11 +42,11 @@ func TestCopyScript(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"server1", "server2", "server3", "client1"} {
-		if err := os.WriteFile(filepath.Join(dir, machineDir(name), installFile), []byte(machine), 0o755); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, hostDir(name), installFile), []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if os.Geteuid() == 0 { // the operator is a user whose number another user has on the machines
+	if os.Geteuid() == 0 { // the operator's UID belongs to another user on the hosts
 		if err := exec.Command("chown", "-R", "12345", dir).Run(); err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +64,7 @@ func TestCopyScript(t *testing.T) {
 		"install.sh: not installed: server1 server3. Correct the cause, and run install.sh server1 server3\n"; err == nil || failures.String() != want {
 		t.Errorf("%v, %q, want a failure and %q", err, &failures, want)
 	}
-	if left, err := filepath.Glob(filepath.Join(remote, "tmp*")); len(left) > 0 || err != nil {
-		t.Errorf("%v are left on the machines, %v", left, err)
+	if leftovers, err := filepath.Glob(filepath.Join(remote, "tmp*")); len(leftovers) > 0 || err != nil {
+		t.Errorf("%v are left on the machines, %v", leftovers, err)
 	}
 }

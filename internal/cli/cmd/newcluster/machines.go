@@ -17,38 +17,39 @@ import (
 )
 
 var (
-	datacenterName = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	// machineName is narrower than names of nodes, because it is part of host names, certificates and tokens.
-	machineName = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	// hostName does not match options of ssh.
-	hostName = lazyregexp.New(`^([A-Za-z0-9_][A-Za-z0-9._-]*@)?[A-Za-z0-9:][A-Za-z0-9.:-]*$`)
+	datacenterNamePattern = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	// nodeNamePattern is stricter than node names in general, because the name becomes part of host names, certificates
+	// and tokens.
+	nodeNamePattern = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	// sshHostPattern does not match ssh options.
+	sshHostPattern = lazyregexp.New(`^([A-Za-z0-9_][A-Za-z0-9._-]*@)?[A-Za-z0-9:][A-Za-z0-9.:-]*$`)
 )
 
-// machine is a machine of a cluster.
-type machine struct {
-	// Name is the name of its node.
+// hostSpec describes one host of a cluster.
+type hostSpec struct {
+	// Name is the node name.
 	Name string `json:"name"`
-	// Host is its destination for ssh.
+	// Host is the ssh destination.
 	Host string `json:"host"`
-	// Address is its address for the other machines.
+	// Address is the address at which the other hosts reach it.
 	Address netip.Addr `json:"address"`
 	Server  bool       `json:"server"`
 
 	added bool // by this run
 }
 
-// cluster is the content of the file with the machines of a cluster.
-type cluster struct {
-	Datacenter string    `json:"datacenter"`
-	Machines   []machine `json:"machines"`
+// clusterSpec is the content of cluster.json, which lists a cluster's hosts.
+type clusterSpec struct {
+	Datacenter string     `json:"datacenter"`
+	Machines   []hostSpec `json:"machines"`
 }
 
-func readCluster(file string) (*cluster, error) {
+func readClusterSpec(file string) (*clusterSpec, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{}
+	c := &clusterSpec{}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(c); err != nil {
@@ -57,15 +58,14 @@ func readCluster(file string) (*cluster, error) {
 	return c, nil
 }
 
-func (c *cluster) encode() ([]byte, error) { return indented(c) }
+func (c *clusterSpec) marshalIndented() ([]byte, error) { return marshalIndentedJSON(c) }
 
-func indented(v any) ([]byte, error) {
+func marshalIndentedJSON(v any) ([]byte, error) {
 	text, err := json.MarshalIndent(v, "", "  ")
 	return append(text, '\n'), err
 }
 
-// addresses returns those of the servers.
-func (c *cluster) addresses() []string {
+func (c *clusterSpec) serverAddresses() []string {
 	var list []string
 	for _, m := range c.Machines {
 		if m.Server {
@@ -75,31 +75,31 @@ func (c *cluster) addresses() []string {
 	return list
 }
 
-// urls returns those of the servers' HTTP API.
-func (c *cluster) urls() []string {
+// serverURLs returns the base URLs of the servers' HTTP APIs.
+func (c *clusterSpec) serverURLs() []string {
 	var list []string
-	for _, a := range c.addresses() {
+	for _, a := range c.serverAddresses() {
 		list = append(list, "https://"+net.JoinHostPort(a, fmt.Sprint(httpsPort)))
 	}
 	return list
 }
 
-// include adds the machines of a flag, or replaces those with the same names.
-func (c *cluster) include(ctx context.Context, flag string, entries []string, server bool) error {
+// addOrReplaceHosts adds the hosts given in a flag, replacing those with the same names.
+func (c *clusterSpec) addOrReplaceHosts(ctx context.Context, flag string, entries []string, server bool) error {
 	for _, entry := range entries {
-		m, err := parseMachine(ctx, strings.TrimSpace(entry))
+		m, err := parseHostSpec(ctx, strings.TrimSpace(entry))
 		if err != nil {
 			return cli.Failf("%s: %w", flag, err)
 		}
 		m.Server, m.added = server, true
 		if m.Name == "" {
-			m.Name = c.freeName(server)
+			m.Name = c.nextUnusedName(server)
 		}
 		if err := certgen.ValidateClientHostname(m.Name); err != nil && !server {
 			return cli.Failf("%s: %w: give another name, NAME=%s", flag, err, m.Host)
 		}
-		same := slices.IndexFunc(c.Machines, func(o machine) bool { return o.Name == m.Name })
-		if i := slices.IndexFunc(c.Machines, func(o machine) bool { return o.Address == m.Address }); i >= 0 && i != same {
+		same := slices.IndexFunc(c.Machines, func(o hostSpec) bool { return o.Name == m.Name })
+		if i := slices.IndexFunc(c.Machines, func(o hostSpec) bool { return o.Address == m.Address }); i >= 0 && i != same {
 			return cli.Failf("%s: %s and %s have the same address, %s: each machine runs one agent", flag, c.Machines[i].Name, m.Name, m.Address)
 		}
 		switch {
@@ -123,54 +123,54 @@ func (c *cluster) include(ctx context.Context, flag string, entries []string, se
 	return nil
 }
 
-// freeName returns the first unused name of a role, such as server1.
-func (c *cluster) freeName(server bool) string {
+// nextUnusedName returns the first unused name of a role, such as server1.
+func (c *clusterSpec) nextUnusedName(server bool) string {
 	role := certgen.Client
 	if server {
 		role = certgen.Server
 	}
 	for n := 1; ; n++ {
 		name := fmt.Sprint(role, n)
-		if !slices.ContainsFunc(c.Machines, func(m machine) bool { return m.Name == name }) {
+		if !slices.ContainsFunc(c.Machines, func(m hostSpec) bool { return m.Name == name }) {
 			return name
 		}
 	}
 }
 
-// parseMachine parses [NAME=][USER@]HOST. The name is "" if HOST is an IP address and has none.
-func parseMachine(ctx context.Context, entry string) (m machine, err error) {
+// parseHostSpec parses [NAME=][USER@]HOST. The name is "" if NAME is omitted and HOST is an IP address.
+func parseHostSpec(ctx context.Context, entry string) (m hostSpec, err error) {
 	name, host, named := strings.Cut(entry, "=")
 	if !named {
 		name, host = "", entry
 	}
-	if !hostName().MatchString(host) {
+	if !sshHostPattern().MatchString(host) {
 		return m, fmt.Errorf("%q is not a machine: write [NAME=][USER@]HOST, with an IP address or a host name", entry)
 	}
 	m.Host = host
-	_, at, hasUser := strings.Cut(host, "@")
+	_, hostname, hasUser := strings.Cut(host, "@")
 	if !hasUser {
-		at = host
+		hostname = host
 	}
-	if m.Address, err = netip.ParseAddr(at); err != nil {
-		if m.Address, err = lookUp(ctx, at); err != nil {
+	if m.Address, err = netip.ParseAddr(hostname); err != nil {
+		if m.Address, err = resolveHostAddress(ctx, hostname); err != nil {
 			return m, err
 		}
 		if !named {
-			name, _, _ = strings.Cut(strings.ToLower(at), ".")
+			name, _, _ = strings.Cut(strings.ToLower(hostname), ".")
 		}
 	}
 	if m.Address = m.Address.Unmap(); m.Address.IsUnspecified() || m.Address.IsMulticast() {
 		return m, fmt.Errorf("%s is not the address of a machine", m.Address)
 	}
-	if (named || name != "") && !machineName().MatchString(name) {
+	if (named || name != "") && !nodeNamePattern().MatchString(name) {
 		return m, fmt.Errorf("%q cannot be the name of a machine: write NAME=%s, with a name of lower-case letters, digits and -", name, host)
 	}
 	m.Name = name
 	return m, nil
 }
 
-// lookUp returns the address of a host that other machines use, IPv4 if it has one.
-func lookUp(ctx context.Context, host string) (netip.Addr, error) {
+// resolveHostAddress returns an address of host that other hosts can reach, preferring IPv4.
+func resolveHostAddress(ctx context.Context, host string) (netip.Addr, error) {
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("the address of %s is unknown here: %w; give the IP address, NAME=ADDRESS", host, err)

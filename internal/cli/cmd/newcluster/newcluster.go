@@ -1,10 +1,9 @@
-// Package newcluster holds `ctl init`. It writes the files of a secure cluster, a directory for each machine:
+// Package newcluster implements `ctl init`. It writes the files of a secure cluster, one directory per host:
 // configuration, certificates, the gossip key, tokens, and scripts that install them and start the agents.
 //
-// The directory belongs to the operator. It also contains the key of the certificate authority, which no machine has, and
-// with which machines are added later. Rules: only that directory is written, apart from -join, which installs an agent on
-// the machine on which it runs; a file with a secret is readable only by its owner; the directory is complete or does not
-// exist.
+// The directory belongs to the operator. It also contains the CA key, which no host has, and which is used to add hosts
+// later. Invariants: only that directory is written, apart from -join, which installs an agent on the local host; a
+// file with a secret is readable only by its owner; the directory is complete or does not exist.
 package newcluster
 
 import (
@@ -28,7 +27,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-type options struct {
+type initOptions struct {
 	f                *cli.Factory
 	change           *cli.Change
 	servers, clients []string
@@ -39,7 +38,7 @@ type options struct {
 
 // NewCommand returns `ctl init`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{f: f}
+	o := &initOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "init [options] [DIR]",
 		Short: "Create the files of a secure cluster, or add a machine to it",
@@ -59,7 +58,7 @@ ctl init -add -clients db=10.0.0.5 my-cluster
 ctl init -join INVITATION       # on the new machine, as root
 ctl init -renew my-cluster      # new certificates`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runInit(cmd, args) },
 	}
 	fl := cmd.Flags()
 	fl.StringSliceVar(&o.servers, "servers", nil, "`MACHINES` that are servers, separated by commas: one, three or five")
@@ -72,8 +71,8 @@ ctl init -renew my-cluster      # new certificates`,
 	return cmd
 }
 
-func (o *options) run(cmd *cobra.Command, args []string) error {
-	given := len(o.servers)+len(o.clients) > 0
+func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
+	hasHosts := len(o.servers)+len(o.clients) > 0
 	modes := 0
 	for _, on := range []bool{o.add, o.renew, o.join != ""} {
 		if on {
@@ -85,40 +84,39 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 		return cli.Usagef(cmd, "-add, -join and -renew cannot be used together")
 	case len(args) > 1:
 		return cli.Usagef(cmd, "Too many arguments: give the machines with -servers and -clients, separated by commas, and one directory")
-	case o.join != "" && given:
+	case o.join != "" && hasHosts:
 		return cli.Usagef(cmd, "-join needs no machines: the invitation is for one machine")
 	case o.join != "":
 		return o.joinCluster(cmd.Context(), args)
 	case len(args) == 0:
 		return cli.Usagef(cmd, "The directory of the cluster's files is missing")
-	case o.renew && given:
+	case o.renew && hasHosts:
 		return cli.Usagef(cmd, "-renew creates certificates for all machines of the directory: remove -servers and -clients")
 	case o.renew:
 		return o.renewCertificates(args[0])
-	case o.add && !given:
+	case o.add && !hasHosts:
 		return cli.Usagef(cmd, "-add needs machines: give them with -clients or -servers")
 	case o.add && cmd.Flags().Changed("datacenter"):
 		return cli.Usagef(cmd, "-datacenter is for new clusters: remove it")
 	case o.add:
-		return o.addMachines(cmd.Context(), args[0])
+		return o.addHosts(cmd.Context(), args[0])
 	case len(o.servers) == 0:
 		return cli.Usagef(cmd, "A cluster needs a server: give its address with -servers, or three, separated by commas")
-	case !datacenterName().MatchString(o.datacenter):
+	case !datacenterNamePattern().MatchString(o.datacenter):
 		return cli.Usagef(cmd, "-datacenter %q cannot be part of a name in a certificate: use lower-case letters, digits and -", o.datacenter)
 	default:
-		return o.create(cmd.Context(), args[0])
+		return o.createClusterDir(cmd.Context(), args[0])
 	}
 }
 
-// create writes the directory of a new cluster.
-func (o *options) create(ctx context.Context, dir string) error {
-	if empty, err := isEmpty(dir); err != nil {
+func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
+	if empty, err := isEmptyDir(dir); err != nil {
 		return err
 	} else if !empty {
 		return cli.Failf("%s is not empty. Nothing was written: give another directory, or -add to add machines to its cluster", dir)
 	}
-	c := &cluster{Datacenter: o.datacenter}
-	if err := o.include(ctx, c); err != nil {
+	c := &clusterSpec{Datacenter: o.datacenter}
+	if err := o.addHostsFromFlags(ctx, c); err != nil {
 		return err
 	}
 	if n := len(o.servers); n%2 == 0 {
@@ -128,43 +126,43 @@ func (o *options) create(ctx context.Context, dir string) error {
 		return err
 	}
 	ca, err := certgen.NewCA(certgen.CAOptions{
-		Domain: domain, CommonName: "ctl " + c.Datacenter + " " + uuid.NewString()[:8], NotBefore: time.Now().Add(-clockDifference), Validity: authorityLife,
+		Domain: domain, CommonName: "ctl " + c.Datacenter + " " + uuid.NewString()[:8], NotBefore: time.Now().Add(-maxClockSkew), Validity: caValidity,
 	})
 	if err != nil {
 		return err
 	}
-	k := newKeys(c)
-	all := files{authorityFile: ca.CertPEM, authorityKeyFile: ca.KeyPEM, managementFile: []byte(k.management + "\n"), installFile: installAll}
-	all[readmeFile], all[".gitignore"] = readme(c), []byte("*secret*\n*-key.pem\n")
+	k := generateClusterSecrets(c)
+	all := fileSet{caCertFile: ca.CertPEM, caKeyFile: ca.KeyPEM, managementTokenFile: []byte(k.managementToken + "\n"), installFile: clusterInstallScript}
+	all[readmeFile], all[".gitignore"] = renderReadme(c), []byte("*secret*\n*-key.pem\n")
 	for _, m := range c.Machines {
-		of, err := k.machineFiles(c, m, ca)
+		hostFiles, err := k.generateHostFiles(c, m, ca)
 		if err != nil {
 			return err
 		}
-		all.below(machineDir(m.Name), of)
+		all.addSubdir(hostDir(m.Name), hostFiles)
 	}
-	if all[clusterFile], err = c.encode(); err != nil {
+	if all[clusterFile], err = c.marshalIndented(); err != nil {
 		return err
 	}
-	if err := all.write(dir); err != nil {
+	if err := all.writeToEmptyDir(dir); err != nil {
 		return err
 	}
-	if err := o.change.Made(dir, "Created %s with the files of %s. The certificates are valid until %s.", dir, c, time.Now().Add(certificateLife).Format(time.DateOnly)); err != nil {
+	if err := o.change.Made(dir, "Created %s with the files of %s. The certificates are valid until %s.", dir, c, time.Now().Add(certValidity).Format(time.DateOnly)); err != nil {
 		return err
 	}
-	fmt.Fprint(o.f.Streams.Err, next(dir, c))
+	fmt.Fprint(o.f.Streams.Err, formatNextSteps(dir, c))
 	return nil
 }
 
-// next returns the commands that follow the creation of a cluster.
-func next(dir string, c *cluster) string {
+// formatNextSteps returns the commands to run after creating a cluster.
+func formatNextSteps(dir string, c *clusterSpec) string {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
 		abs = dir
 	}
-	ctl := program()
+	ctl := selfShellCommand()
 	var addresses strings.Builder
-	for _, url := range c.urls() {
+	for _, url := range c.serverURLs() {
 		addresses.WriteString(" -http-addr " + shellquote.Quote(url))
 	}
 	return fmt.Sprintf(`
@@ -176,20 +174,20 @@ Next, copy the files to the machines by ssh and start the agents, and give ctl a
   %s wait -timeout 2m "members>=%d"
   %s doctor -all
 `, installCommand(abs),
-		ctl, c.Datacenter, &addresses, shellquote.Quote(filepath.Join(abs, authorityFile)), shellquote.Quote(filepath.Join(abs, managementFile)),
+		ctl, c.Datacenter, &addresses, shellquote.Quote(filepath.Join(abs, caCertFile)), shellquote.Quote(filepath.Join(abs, managementTokenFile)),
 		ctl, c.Datacenter,
 		ctl, len(c.Machines),
 		ctl)
 }
 
-// program returns the word with which a shell runs this program: its path, unless that is the ctl of PATH.
-func program() string {
+// selfShellCommand returns the shell word that runs this binary: "ctl" if PATH resolves to it, otherwise its path.
+func selfShellCommand() string {
 	self, err := os.Executable()
 	if err != nil {
 		return "ctl"
 	}
 	if found, err := exec.LookPath("ctl"); err == nil {
-		this, _ := os.Stat(self) // nil is no file
+		this, _ := os.Stat(self) // nil matches no file
 		other, _ := os.Stat(found)
 		if os.SameFile(this, other) {
 			return "ctl"
@@ -198,9 +196,9 @@ func program() string {
 	return shellquote.Quote(self)
 }
 
-// scriptIn returns the path of the script that installs the files of a directory, as a command. A shell does not search the
-// working directory for it.
-func scriptIn(dir string) string {
+// installScriptPath returns the path of dir's install script as a shell command. A shell does not search the working
+// directory for it.
+func installScriptPath(dir string) string {
 	path := filepath.Join(dir, installFile)
 	if path == installFile {
 		path = "./" + path
@@ -208,33 +206,31 @@ func scriptIn(dir string) string {
 	return shellquote.Quote(path)
 }
 
-// installCommand returns the command that installs the files of a directory. It copies this program to machines that have none.
+// installCommand returns the command that installs dir's files. It copies this binary to hosts that lack it.
 func installCommand(dir string) string {
-	command := scriptIn(dir)
-	if ctl := program(); ctl != "ctl" {
+	command := installScriptPath(dir)
+	if ctl := selfShellCommand(); ctl != "ctl" {
 		command = "CTL=" + ctl + " " + command
 	}
 	return command
 }
 
-// include adds the machines of the flags to a cluster.
-func (o *options) include(ctx context.Context, c *cluster) error {
-	if err := c.include(ctx, "-servers", o.servers, true); err != nil {
+func (o *initOptions) addHostsFromFlags(ctx context.Context, c *clusterSpec) error {
+	if err := c.addOrReplaceHosts(ctx, "-servers", o.servers, true); err != nil {
 		return err
 	}
-	return c.include(ctx, "-clients", o.clients, false)
+	return c.addOrReplaceHosts(ctx, "-clients", o.clients, false)
 }
 
-// open reads the directory of a cluster.
-func open(dir string) (*cluster, *certgen.CA, error) {
-	c, err := readCluster(filepath.Join(dir, clusterFile))
+func loadClusterDir(dir string) (*clusterSpec, *certgen.CA, error) {
+	c, err := readClusterSpec(filepath.Join(dir, clusterFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, cli.Failf("%s does not contain the files of a cluster: %w. Create them with `ctl init -servers`", dir, err)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	certFile, keyFile := filepath.Join(dir, authorityFile), filepath.Join(dir, authorityKeyFile)
+	certFile, keyFile := filepath.Join(dir, caCertFile), filepath.Join(dir, caKeyFile)
 	cert, err := os.ReadFile(certFile)
 	if err != nil {
 		return nil, nil, err
@@ -248,8 +244,8 @@ func open(dir string) (*cluster, *certgen.CA, error) {
 }
 
 // renewCertificates replaces the certificates in a directory.
-func (o *options) renewCertificates(dir string) error {
-	c, ca, err := open(dir)
+func (o *initOptions) renewCertificates(dir string) error {
+	c, ca, err := loadClusterDir(dir)
 	if err != nil {
 		return err
 	}
@@ -257,11 +253,11 @@ func (o *options) renewCertificates(dir string) error {
 		return err
 	}
 	for _, m := range c.Machines {
-		of, err := certificate(ca, c.Datacenter, m)
+		hostFiles, err := issueHostCertificate(ca, c.Datacenter, m)
 		if err != nil {
 			return err
 		}
-		if err := of.replace(filepath.Join(dir, machineDir(m.Name))); err != nil {
+		if err := hostFiles.replaceInDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
 			return err
 		}
 		if err := o.change.Made(m.Name, "%s has a new certificate.", m.Name); err != nil {
@@ -272,64 +268,64 @@ func (o *options) renewCertificates(dir string) error {
 	return nil
 }
 
-// addMachines adds machines to a running cluster, or replaces those that it has.
-func (o *options) addMachines(ctx context.Context, dir string) error {
-	c, ca, err := open(dir)
+// addHosts adds hosts to a running cluster, or replaces existing ones.
+func (o *initOptions) addHosts(ctx context.Context, dir string) error {
+	c, ca, err := loadClusterDir(dir)
 	if err != nil {
 		return err
 	}
-	known := c.urls() // new servers do not run yet
-	if err := o.include(ctx, c); err != nil {
+	serverURLs := c.serverURLs() // new servers are not running yet
+	if err := o.addHostsFromFlags(ctx, c); err != nil {
 		return err
 	}
-	var added []machine
+	var added []hostSpec
 	for _, m := range c.Machines {
 		if m.added {
 			added = append(added, m)
 		}
 	}
-	if ok, err := o.change.Begin("add %s to the cluster of %s", &cluster{Machines: added}, dir); !ok {
+	if ok, err := o.change.Begin("add %s to the cluster of %s", &clusterSpec{Machines: added}, dir); !ok {
 		return err
 	}
-	tokenFile := filepath.Join(dir, managementFile)
+	tokenFile := filepath.Join(dir, managementTokenFile)
 	token, err := os.ReadFile(tokenFile)
 	if err != nil {
 		return err
 	}
-	api, err := connect(ctx, known, pinned(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
+	client, err := connectToFirstServer(ctx, serverURLs, pinnedCATLSConfig(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
 	if err != nil {
 		return err
 	}
-	if err := api.call(ctx, http.MethodGet, "/v1/acl/token/self", nil, nil); refusedWith(err, http.StatusForbidden) {
+	if err := client.doRequest(ctx, http.MethodGet, "/v1/acl/token/self", nil, nil); hasStatusCode(err, http.StatusForbidden) {
 		return cli.Failf("The cluster does not know the token in %s: %w. Write the secret of a management token into the file", tokenFile, err)
 	} else if err != nil {
 		return err
 	}
-	k := &keys{agents: map[string]string{}}
-	if k.gossip, err = api.gossipKey(ctx); err != nil {
+	k := &clusterSecrets{agentTokens: map[string]string{}}
+	if k.gossipKey, err = client.fetchGossipKey(ctx); err != nil {
 		return err
 	}
 	for _, m := range added {
-		if k.agents[m.Name], err = api.agentToken(ctx, c.Datacenter, m.Name); err != nil {
+		if k.agentTokens[m.Name], err = client.ensureAgentToken(ctx, c.Datacenter, m.Name); err != nil {
 			return err
 		}
-		of, err := k.machineFiles(c, m, ca)
+		hostFiles, err := k.generateHostFiles(c, m, ca)
 		if err != nil {
 			return err
 		}
-		if err := of.replace(filepath.Join(dir, machineDir(m.Name))); err != nil {
+		if err := hostFiles.replaceInDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
 			return err
 		}
 	}
-	list, err := c.encode()
+	list, err := c.marshalIndented()
 	if err != nil {
 		return err
 	}
-	if err := (files{clusterFile: list, readmeFile: readme(c)}).replace(dir); err != nil {
+	if err := (fileSet{clusterFile: list, readmeFile: renderReadme(c)}).replaceInDir(dir); err != nil {
 		return err
 	}
 	for _, m := range added {
-		invitation, err := api.invite(ctx, known, ca.Cert, m.Name, filepath.Join(dir, machineDir(m.Name)))
+		invitation, err := client.createInvitation(ctx, serverURLs, ca.Cert, m.Name, filepath.Join(dir, hostDir(m.Name)))
 		if err != nil {
 			return err
 		}
@@ -344,8 +340,8 @@ or run this on %s as root, within an hour:
 	return nil
 }
 
-// String describes the machines: "3 servers and 1 client".
-func (c *cluster) String() string {
+// String describes the hosts: "3 servers and 1 client".
+func (c *clusterSpec) String() string {
 	servers := 0
 	for _, m := range c.Machines {
 		if m.Server {

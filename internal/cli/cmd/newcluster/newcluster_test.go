@@ -22,26 +22,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
-func run(t *testing.T, args ...string) clitest.Result {
+func runInitCommand(t *testing.T, args ...string) clitest.Result {
 	t.Helper()
 	return clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"init"}, args...)})
 }
 
-// newFiles creates a cluster and returns its directory and files.
-func newFiles(t *testing.T, args ...string) (string, files) {
+// createTestCluster creates a cluster and returns its directory and files.
+func createTestCluster(t *testing.T, args ...string) (string, fileSet) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "cluster")
-	if got := run(t, append(args, dir)...); got.Code != 0 {
+	if got := runInitCommand(t, append(args, dir)...); got.Code != 0 {
 		t.Fatalf("exit code %d: %s", got.Code, got.Err)
 	}
-	all, err := read(dir)
+	all, err := readFileSet(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return dir, all
 }
 
-func decode[T any](t *testing.T, text []byte) (v T) {
+func decodeJSON[T any](t *testing.T, text []byte) (v T) {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
@@ -51,7 +51,7 @@ func decode[T any](t *testing.T, text []byte) (v T) {
 	return v
 }
 
-func certificateIn(t *testing.T, text []byte) *x509.Certificate {
+func parseCertificate(t *testing.T, text []byte) *x509.Certificate {
 	t.Helper()
 	block, _ := pem.Decode(text)
 	c, err := x509.ParseCertificate(block.Bytes)
@@ -63,24 +63,24 @@ func certificateIn(t *testing.T, text []byte) *x509.Certificate {
 
 func TestFilesOfACluster(t *testing.T) {
 	t.Parallel()
-	_, all := newFiles(t, "-servers", "10.0.0.1,db=root@10.0.0.2,10.0.0.3", "-clients", "10.0.0.4", "-datacenter", "west")
+	_, all := createTestCluster(t, "-servers", "10.0.0.1,db=root@10.0.0.2,10.0.0.3", "-clients", "10.0.0.4", "-datacenter", "west")
 	roots := x509.NewCertPool()
-	roots.AddCert(certificateIn(t, all[authorityFile]))
+	roots.AddCert(parseCertificate(t, all[caCertFile]))
 	var gossip []string
 	agents := map[string]string{}
 	for _, m := range []struct {
 		name, address string
 		server        bool
 	}{{"server1", "10.0.0.1", true}, {"db", "10.0.0.2", true}, {"server2", "10.0.0.3", true}, {"client1", "10.0.0.4", false}} {
-		dir := machineDir(m.name) + "/"
-		set := decode[settings](t, all[dir+settingsFile])
+		dir := hostDir(m.name) + "/"
+		set := decodeJSON[agentConfig](t, all[dir+configFile])
 		if set.NodeName != m.name || set.BindAddr != m.address || set.Server != m.server || set.Datacenter != "west" || !slices.Equal(set.RetryJoin, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}) {
 			t.Errorf("%s: settings %+v", m.name, set)
 		}
 		if want := map[bool]int{true: 3}[m.server]; set.BootstrapExpect != want || set.Autopilot["min_quorum"] != want {
 			t.Errorf("%s: bootstrap_expect %d and autopilot %v, want %d", m.name, set.BootstrapExpect, set.Autopilot, want)
 		}
-		cert := certificateIn(t, all[dir+certFile])
+		cert := parseCertificate(t, all[dir+certFile])
 		role := map[bool]certgen.Role{true: certgen.Server, false: certgen.Client}[m.server]
 		for _, name := range []string{role.DNSName("west", domain), m.name, m.address, "localhost"} {
 			if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err != nil {
@@ -90,7 +90,7 @@ func TestFilesOfACluster(t *testing.T) {
 		if _, err := tls.X509KeyPair(all[dir+certFile], all[dir+keyFile]); err != nil {
 			t.Errorf("%s: %v", m.name, err)
 		}
-		s := decode[secrets](t, all[dir+secretsFile])
+		s := decodeJSON[agentSecretConfig](t, all[dir+secretsFile])
 		gossip = append(gossip, s.Encrypt)
 		agents[m.name] = s.ACL.Tokens.Agent
 		if has := s.ACL.Tokens.InitialManagement != ""; has != m.server {
@@ -100,20 +100,20 @@ func TestFilesOfACluster(t *testing.T) {
 	if n := len(slices.Compact(gossip)); n != 1 {
 		t.Errorf("%d gossip keys, want 1", n)
 	}
-	first := decode[secrets](t, all[machineDir("server1")+"/"+secretsFile])
+	first := decodeJSON[agentSecretConfig](t, all[hostDir("server1")+"/"+secretsFile])
 	if d := cmp.Diff(first.ACL.Tokens.InitialAgents, agents); d != "" {
 		t.Errorf("tokens that the servers create (- got), and those that the agents have (+ want):\n%s", d)
 	}
-	if got, want := string(all[managementFile]), first.ACL.Tokens.InitialManagement+"\n"; got != want {
-		t.Errorf("%s contains %q, want %q", managementFile, got, want)
+	if got, want := string(all[managementTokenFile]), first.ACL.Tokens.InitialManagement+"\n"; got != want {
+		t.Errorf("%s contains %q, want %q", managementTokenFile, got, want)
 	}
 }
 
 // TestSecretsAreMarked checks that only files that are marked as secret, and readable only by their owner, contain one.
 func TestSecretsAreMarked(t *testing.T) {
 	t.Parallel()
-	dir, all := newFiles(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2")
-	s := decode[secrets](t, all[machineDir("server1")+"/"+secretsFile])
+	dir, all := createTestCluster(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2")
+	s := decodeJSON[agentSecretConfig](t, all[hostDir("server1")+"/"+secretsFile])
 	hidden := []string{"PRIVATE KEY", s.Encrypt, s.ACL.Tokens.InitialManagement}
 	for _, token := range s.ACL.Tokens.InitialAgents {
 		hidden = append(hidden, token)
@@ -138,11 +138,11 @@ func TestSecretsAreMarked(t *testing.T) {
 
 func TestRenewedCertificates(t *testing.T) {
 	t.Parallel()
-	dir, before := newFiles(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2")
-	if got := run(t, "-renew", dir); got.Code != 0 {
+	dir, before := createTestCluster(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2")
+	if got := runInitCommand(t, "-renew", dir); got.Code != 0 {
 		t.Fatal(got.Err)
 	}
-	after, err := read(dir)
+	after, err := readFileSet(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,9 +159,9 @@ func TestRenewedCertificates(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestInvalidArguments(t *testing.T) {
 	t.Parallel()
-	full, _ := newFiles(t, "-servers", "10.0.0.1")
+	full, _ := createTestCluster(t, "-servers", "10.0.0.1")
 	for _, c := range []struct{ args, want string }{
 		{"", "The directory of the cluster's files is missing"},
 		{"x", "A cluster needs a server: give its address with -servers"},
@@ -185,7 +185,7 @@ func TestMistakes(t *testing.T) {
 		{"-join x", "The invitation is damaged or incomplete"},
 		{"-renew -clients 10.0.0.2 " + full, "-renew creates certificates for all machines"},
 	} {
-		if got := run(t, strings.Fields(c.args)...); got.Code != 1 || !strings.HasPrefix(got.Err, c.want) || got.Out != "" {
+		if got := runInitCommand(t, strings.Fields(c.args)...); got.Code != 1 || !strings.HasPrefix(got.Err, c.want) || got.Out != "" {
 			t.Errorf("ctl init %s: exit code %d, %q, %q, want 1 and %q", c.args, got.Code, got.Out, got.Err, c.want)
 		}
 	}
@@ -196,7 +196,7 @@ func TestMistakes(t *testing.T) {
 
 func TestEvenNumberOfServers(t *testing.T) {
 	t.Parallel()
-	got := run(t, "-dry-run", "-servers", "10.0.0.1,10.0.0.2", "x")
+	got := runInitCommand(t, "-dry-run", "-servers", "10.0.0.1,10.0.0.2", "x")
 	if want := "Warning: 2 servers tolerate no more failures than 1."; !strings.HasPrefix(got.Err, want) || got.Code != 0 {
 		t.Errorf("exit code %d, %q, want 0 and %q", got.Code, got.Err, want)
 	}
@@ -205,27 +205,27 @@ func TestEvenNumberOfServers(t *testing.T) {
 	}
 }
 
-// TestOnlyServersOfTheAuthorityAreTrusted connects to servers with the certificates of a server and a client, and of another
-// cluster.
-func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
+// TestOnlyServersOfTheCAAreTrusted connects to servers that present a server certificate, a client certificate, and one
+// from another cluster.
+func TestOnlyServersOfTheCAAreTrusted(t *testing.T) {
 	t.Parallel()
-	var authorities [2]*certgen.CA
-	for i := range authorities {
+	var cas [2]*certgen.CA
+	for i := range cas {
 		ca, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
-		authorities[i] = ca
+		cas[i] = ca
 	}
 	for _, c := range []struct {
-		name   string
-		ca     *certgen.CA
-		role   certgen.Role
-		refuse string
+		name    string
+		ca      *certgen.CA
+		role    certgen.Role
+		wantErr string
 	}{
-		{"a server", authorities[0], certgen.Server, ""},
-		{"a client", authorities[0], certgen.Client, "the certificate is not that of a server"},
-		{"another cluster", authorities[1], certgen.Server, "the certificate was not issued by the authority of the cluster"},
+		{"a server", cas[0], certgen.Server, ""},
+		{"a client", cas[0], certgen.Client, "the certificate is not that of a server"},
+		{"another cluster", cas[1], certgen.Server, "the certificate was not issued by the authority of the cluster"},
 	} {
 		cert, key, err := c.ca.Issue(certgen.Options{Role: c.role, Datacenter: "dc1", Domain: domain, Validity: time.Hour})
 		if err != nil {
@@ -240,37 +240,37 @@ func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
 		srv.Config.ErrorLog = nil
 		srv.StartTLS()
 		defer srv.Close()
-		for _, known := range [][]*x509.Certificate{nil, {authorities[0].Cert}} { // of a new machine, and of the operator
-			_, err = connect(t.Context(), []string{srv.URL}, pinned(sha256.Sum256(authorities[0].Cert.Raw), known...), "secret")
-			if (err == nil) != (c.refuse == "") || err != nil && !strings.Contains(err.Error(), c.refuse) {
-				t.Errorf("%s: %v, want %q", c.name, err, c.refuse)
+		for _, known := range [][]*x509.Certificate{nil, {cas[0].Cert}} { // a new host's, and the operator's
+			_, err = connectToFirstServer(t.Context(), []string{srv.URL}, pinnedCATLSConfig(sha256.Sum256(cas[0].Cert.Raw), known...), "secret")
+			if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+				t.Errorf("%s: %v, want %q", c.name, err, c.wantErr)
 			}
 		}
 	}
 }
 
-// TestInterruptedWrite checks that a command that was killed does not stand in the way of the next one, and that a failed write
-// leaves nothing.
+// TestInterruptedWrite checks that a killed command does not block the next one, and that a failed write leaves nothing
+// behind.
 func TestInterruptedWrite(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(dir, unfinished+"1", "secret"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, tempPrefix+"1", "secret"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := (files{"a/b": nil, "a/b/c": nil}).write(dir); err == nil {
+	if err := (fileSet{"a/b": nil, "a/b/c": nil}).writeToEmptyDir(dir); err == nil {
 		t.Error("a file below a file was written")
 	}
-	if left, err := os.ReadDir(dir); len(left) > 0 || err != nil {
-		t.Errorf("a failed write has left %v, %v", left, err)
+	if leftovers, err := os.ReadDir(dir); len(leftovers) > 0 || err != nil {
+		t.Errorf("a failed write has left %v, %v", leftovers, err)
 	}
-	if err := os.MkdirAll(filepath.Join(dir, unfinished+"1", "secret"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, tempPrefix+"1", "secret"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got := run(t, "-servers", "10.0.0.1", dir); got.Code != 0 {
+	if got := runInitCommand(t, "-servers", "10.0.0.1", dir); got.Code != 0 {
 		t.Fatalf("exit code %d after an interrupted command: %s", got.Code, got.Err)
 	}
-	if left, err := filepath.Glob(filepath.Join(dir, ".new-*")); len(left) > 0 || err != nil {
-		t.Errorf("%v are left, %v", left, err)
+	if leftovers, err := filepath.Glob(filepath.Join(dir, ".new-*")); len(leftovers) > 0 || err != nil {
+		t.Errorf("%v are left, %v", leftovers, err)
 	}
 }
 
@@ -281,10 +281,10 @@ func TestFilesStayInTheDirectory(t *testing.T) {
 		"a\x00b", "a\nb",
 	} {
 		parent := t.TempDir()
-		if err := (files{"name": nil, name: nil}).write(filepath.Join(parent, "above", "files")); err == nil {
+		if err := (fileSet{"name": nil, name: nil}).writeToEmptyDir(filepath.Join(parent, "above", "files")); err == nil {
 			t.Errorf("write(%q) succeeded, want an error", name)
 		}
-		if written, err := read(parent); len(written) > 0 || err != nil {
+		if written, err := readFileSet(parent); len(written) > 0 || err != nil {
 			t.Errorf("write(%q) left %v, %v, want no files", name, written, err)
 		}
 	}
@@ -292,12 +292,13 @@ func TestFilesStayInTheDirectory(t *testing.T) {
 	if err := os.Symlink(outside, filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}
-	if err := (files{"link/escaped": nil}).replace(dir); err == nil {
+	if err := (fileSet{"link/escaped": nil}).replaceInDir(dir); err == nil {
 		t.Error("replace wrote through a symbolic link, want an error")
 	}
 }
 
-// TestGossipKeyWhileAServerIsDown has the responses of a cluster of three servers, one of which is down, during a rotation.
+// TestGossipKeyWhileAServerIsDown uses the responses of a three-server cluster with one server down, during a key
+// rotation.
 func TestGossipKeyWhileAServerIsDown(t *testing.T) {
 	t.Parallel()
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{
@@ -305,38 +306,38 @@ func TestGossipKeyWhileAServerIsDown(t *testing.T) {
 		"GET /v1/operator/keyring?local-only": {Body: `[{"WAN":false,"Datacenter":"dc1","Messages":{"server1":"its keys are unknown: it is failed"},` +
 			`"Keys":{"new":4,"old":4},"PrimaryKeys":{"new":3,"old":1},"NumNodes":4}]`},
 	})
-	a := &api{http: http.DefaultClient, url: agent.URL}
-	if got, err := a.gossipKey(t.Context()); got != "new" || err != nil {
+	a := &apiClient{http: http.DefaultClient, url: agent.URL}
+	if got, err := a.fetchGossipKey(t.Context()); got != "new" || err != nil {
 		t.Errorf("gossip key %q, %v, want \"new\"", got, err)
 	}
 }
 
-// TestAgentToken checks which existing token an added machine gets.
+// TestAgentToken checks which existing token an added host gets.
 func TestAgentToken(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ name, rights, want string }{
+	for _, c := range []struct{ name, permissions, want string }{
 		{"that of its node", `"NodeIdentities":[{"NodeName":"web","Datacenter":"dc1"}]`, "old"},
 		{"not one with only the same description", `"Policies":[{"Name":"global-management"}]`, "new"},
 		{"not that of another datacenter", `"NodeIdentities":[{"NodeName":"web","Datacenter":"dc2"}]`, "new"},
 	} {
 		agent := clitest.NewAgent(t, map[string]clitest.Answer{
-			"GET /v1/acl/tokens": {Body: `[{"SecretID":"old","Description":"Agent web",` + c.rights + `}]`},
+			"GET /v1/acl/tokens": {Body: `[{"SecretID":"old","Description":"Agent web",` + c.permissions + `}]`},
 			"PUT /v1/acl/token":  {Body: `{"SecretID":"new"}`},
 		})
-		a := &api{http: http.DefaultClient, url: agent.URL}
-		if got, err := a.agentToken(t.Context(), "dc1", "web"); got != c.want || err != nil {
+		a := &apiClient{http: http.DefaultClient, url: agent.URL}
+		if got, err := a.ensureAgentToken(t.Context(), "dc1", "web"); got != c.want || err != nil {
 			t.Errorf("%s: token %q, %v, want %q", c.name, got, err, c.want)
 		}
 	}
 }
 
-func TestInvitationIsAWord(t *testing.T) {
+func TestInvitationRoundTrip(t *testing.T) {
 	t.Parallel()
-	i := &invitation{machine: "web", urls: []string{"https://10.0.0.1:8501", "https://[fd00::1]:8501"}}
+	i := &invitation{hostName: "web", urls: []string{"https://10.0.0.1:8501", "https://[fd00::1]:8501"}}
 	i.Key[3], i.ID[5], i.Authority[7] = 1, 2, 3
 	text := i.String()
 	got, err := parseInvitation(text)
-	if err != nil || got.fixed != i.fixed || got.machine != i.machine || !slices.Equal(got.urls, i.urls) {
+	if err != nil || got.invitationHeader != i.invitationHeader || got.hostName != i.hostName || !slices.Equal(got.urls, i.urls) {
 		t.Errorf("%s = %+v, %v, want %+v", text, got, err, i)
 	}
 	for n := range text {
@@ -346,17 +347,17 @@ func TestInvitationIsAWord(t *testing.T) {
 	}
 }
 
-func TestUnitIsThatOfThePackage(t *testing.T) {
+func TestSystemdUnitMatchesPackaging(t *testing.T) {
 	t.Parallel()
 	packaged, err := os.ReadFile("../../../../scripts/packaging/ctl.service")
-	if err != nil || !bytes.Equal(packaged, unit) {
+	if err != nil || !bytes.Equal(packaged, systemdUnit) {
 		t.Errorf("ctl.service differs from scripts/packaging/ctl.service, %v: copy it", err)
 	}
 }
 
-func TestScriptIn(t *testing.T) {
+func TestInstallScriptPath(t *testing.T) {
 	for dir, want := range map[string]string{".": "./install.sh", "my-cluster": "my-cluster/install.sh", "/a b": "'/a b/install.sh'"} {
-		if got := scriptIn(dir); got != want {
+		if got := installScriptPath(dir); got != want {
 			t.Errorf("the command for %q is %s, want %s", dir, got, want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newGetConfig(f *cli.Factory) *cobra.Command {
+func newGetConfigCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -33,13 +33,13 @@ ctl operator autopilot get-config -format json`,
 			if err != nil {
 				return err
 			}
-			name := func(e entry) string { return e.Key }
-			_, err = cli.ReadDocument(cmd.Context(), watch, setting, name, func(q *api.QueryOptions) (cli.Document[entry], *api.QueryMeta, error) {
+			name := func(e configRow) string { return e.Key }
+			_, err = cli.ReadDocument(cmd.Context(), watch, configRowView, name, func(q *api.QueryOptions) (cli.Document[configRow], *api.QueryMeta, error) {
 				conf, err := client.Operator().AutopilotGetConfiguration(q)
 				if err != nil {
-					return cli.Document[entry]{}, nil, cli.Failf("Error querying Autopilot configuration: %w", err)
+					return cli.Document[configRow]{}, nil, cli.Failf("Error querying Autopilot configuration: %w", err)
 				}
-				return cli.Document[entry]{JSON: conf, Rows: settings(conf)}, nil, nil
+				return cli.Document[configRow]{JSON: conf, Rows: autopilotConfigRows(conf)}, nil, nil
 			})
 			return err
 		},
@@ -50,24 +50,24 @@ ctl operator autopilot get-config -format json`,
 	return cmd
 }
 
-// entry is one line of the configuration.
-type entry struct {
+// configRow is one line of the configuration.
+type configRow struct {
 	Key   string
 	Value any
 }
 
-var setting = cli.View[entry]{
-	Line: func(w io.Writer, _ int, e entry) {
+var configRowView = cli.View[configRow]{
+	Line: func(w io.Writer, _ int, e configRow) {
 		if text, ok := e.Value.(string); ok {
 			e.Value = strconv.Quote(text)
 		}
 		fmt.Fprintf(w, "%s = %v\n", e.Key, e.Value)
 	},
-	Columns: []cli.Column[entry]{
-		{Name: "Key", Value: func(e entry) string { return e.Key }},
-		{Name: "Value", Value: func(e entry) string { return fmt.Sprint(e.Value) }},
+	Columns: []cli.Column[configRow]{
+		{Name: "Key", Value: func(e configRow) string { return e.Key }},
+		{Name: "Value", Value: func(e configRow) string { return fmt.Sprint(e.Value) }},
 	},
-	JSON: func(e entry) any {
+	JSON: func(e configRow) any {
 		if d, ok := e.Value.(time.Duration); ok {
 			e.Value = d.String()
 		}
@@ -75,20 +75,20 @@ var setting = cli.View[entry]{
 	},
 }
 
-func settings(c *api.AutopilotConfiguration) []entry {
-	return []entry{
+func autopilotConfigRows(c *api.AutopilotConfiguration) []configRow {
+	return []configRow{
 		{"CleanupDeadServers", c.CleanupDeadServers},
-		{"LastContactThreshold", duration(c.LastContactThreshold)},
+		{"LastContactThreshold", durationOrZero(c.LastContactThreshold)},
 		{"MaxTrailingLogs", c.MaxTrailingLogs},
 		{"MinQuorum", c.MinQuorum},
-		{"ServerStabilizationTime", duration(c.ServerStabilizationTime)},
+		{"ServerStabilizationTime", durationOrZero(c.ServerStabilizationTime)},
 		{"RedundancyZoneTag", c.RedundancyZoneTag},
 		{"DisableUpgradeMigration", c.DisableUpgradeMigration},
 		{"UpgradeVersionTag", c.UpgradeVersionTag},
 	}
 }
 
-func duration(d *api.ReadableDuration) time.Duration {
+func durationOrZero(d *api.ReadableDuration) time.Duration {
 	if d == nil {
 		return 0
 	}
@@ -109,7 +109,7 @@ type setConfigOptions struct {
 	versionTag    string
 }
 
-func newSetConfig(f *cli.Factory) *cobra.Command {
+func newSetConfigCommand(f *cli.Factory) *cobra.Command {
 	o := &setConfigOptions{}
 	cmd := &cobra.Command{
 		Use:   "set-config [options]",
@@ -119,7 +119,7 @@ change is refused if the configuration was changed at the same time.`,
 		Example: `ctl operator autopilot set-config -cleanup-dead-servers=false
 ctl operator autopilot set-config -min-quorum=3 -last-contact-threshold=500ms`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runSetConfig(cmd) },
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.cleanup, "cleanup-dead-servers", false, "remove failed servers if enough healthy ones remain")
@@ -135,7 +135,7 @@ ctl operator autopilot set-config -min-quorum=3 -last-contact-threshold=500ms`,
 	return cmd
 }
 
-func (o *setConfigOptions) run(cmd *cobra.Command) error {
+func (o *setConfigOptions) runSetConfig(cmd *cobra.Command) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
@@ -150,7 +150,7 @@ func (o *setConfigOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return cli.Failf("Error querying Autopilot configuration: %w", err)
 	}
-	o.apply(cmd, conf)
+	o.applyChangedFlags(cmd, conf)
 	ok, err := client.Operator().AutopilotCASConfiguration(conf, o.conn.Write(cmd.Context()))
 	if err != nil {
 		return cli.Failf("Error setting Autopilot configuration: %w", err)
@@ -161,8 +161,8 @@ func (o *setConfigOptions) run(cmd *cobra.Command) error {
 	return o.change.Printf("Configuration updated!")
 }
 
-// apply sets the fields of conf for which options were given.
-func (o *setConfigOptions) apply(cmd *cobra.Command, conf *api.AutopilotConfiguration) {
+// applyChangedFlags sets the fields of conf whose flags were given.
+func (o *setConfigOptions) applyChangedFlags(cmd *cobra.Command, conf *api.AutopilotConfiguration) {
 	for name, set := range map[string]func(){
 		"cleanup-dead-servers":      func() { conf.CleanupDeadServers = o.cleanup },
 		"last-contact-threshold":    func() { conf.LastContactThreshold = api.NewReadableDuration(o.lastContact) },
@@ -179,7 +179,7 @@ func (o *setConfigOptions) apply(cmd *cobra.Command, conf *api.AutopilotConfigur
 	}
 }
 
-func newState(f *cli.Factory) *cobra.Command {
+func newStateCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -198,7 +198,7 @@ ctl operator autopilot state -format json`,
 				return err
 			}
 			id := func(s api.AutopilotServer) string { return s.ID }
-			_, err = cli.ReadDocument(cmd.Context(), watch, health, id, func(q *api.QueryOptions) (cli.Document[api.AutopilotServer], *api.QueryMeta, error) {
+			_, err = cli.ReadDocument(cmd.Context(), watch, serverHealthView, id, func(q *api.QueryOptions) (cli.Document[api.AutopilotServer], *api.QueryMeta, error) {
 				state, err := client.Operator().AutopilotState(q)
 				if err != nil {
 					return cli.Document[api.AutopilotServer]{}, nil, cli.Failf("Error querying Autopilot state: %w", err)
@@ -220,20 +220,20 @@ func stateDocument(state *api.AutopilotState) cli.Document[api.AutopilotServer] 
 		Servers any `json:",omitempty"` // shown as rows
 	}{AutopilotState: *state}
 	head.AutopilotState.Servers = nil
-	return cli.Document[api.AutopilotServer]{JSON: state, Head: head, Rows: servers(state), Text: func(w io.Writer) error {
+	return cli.Document[api.AutopilotServer]{JSON: state, Head: head, Rows: sortedServers(state), Text: func(w io.Writer) error {
 		writeState(w, state)
 		return nil
 	}}
 }
 
-// health is the view of the servers for -o table.
-var health = cli.View[api.AutopilotServer]{
+// serverHealthView is the view of the servers for -o table.
+var serverHealthView = cli.View[api.AutopilotServer]{
 	Columns: []cli.Column[api.AutopilotServer]{
 		{Name: "Name", Value: func(s api.AutopilotServer) string { return s.Name }},
 		{Name: "Address", Value: func(s api.AutopilotServer) string { return s.Address }},
 		{Name: "Status", Value: func(s api.AutopilotServer) string { return string(s.Status) }},
-		{Name: "Healthy", Value: func(s api.AutopilotServer) string { return strconv.FormatBool(s.Healthy) }, Tone: tone},
-		{Name: "Last Contact", Value: func(s api.AutopilotServer) string { return duration(s.LastContact).String() }},
+		{Name: "Healthy", Value: func(s api.AutopilotServer) string { return strconv.FormatBool(s.Healthy) }, Tone: healthTone},
+		{Name: "Last Contact", Value: func(s api.AutopilotServer) string { return durationOrZero(s.LastContact).String() }},
 		{Name: "Last Index", Value: func(s api.AutopilotServer) string { return strconv.FormatUint(s.LastIndex, 10) }},
 		{Name: "ID", Wide: true, Value: func(s api.AutopilotServer) string { return s.ID }},
 		{Name: "Version", Wide: true, Value: func(s api.AutopilotServer) string { return s.Version }},
@@ -242,15 +242,15 @@ var health = cli.View[api.AutopilotServer]{
 	},
 }
 
-func tone(s api.AutopilotServer) iostreams.Tone {
+func healthTone(s api.AutopilotServer) iostreams.Tone {
 	if s.Healthy {
 		return iostreams.Good
 	}
 	return iostreams.Bad
 }
 
-// servers returns the servers of s, sorted by id.
-func servers(s *api.AutopilotState) []api.AutopilotServer {
+// sortedServers returns the servers of s, sorted by ID.
+func sortedServers(s *api.AutopilotState) []api.AutopilotServer {
 	var list []api.AutopilotServer
 	for _, id := range slices.Sorted(maps.Keys(s.Servers)) {
 		list = append(list, s.Servers[id])
@@ -268,7 +268,7 @@ func writeState(w io.Writer, s *api.AutopilotState) {
 		writeIDs(w, "Read Replicas", s.ReadReplicas)
 	}
 	fmt.Fprintln(w, "Servers:")
-	for _, server := range servers(s) {
+	for _, server := range sortedServers(s) {
 		writeServer(w, server)
 	}
 }
@@ -290,7 +290,7 @@ func writeServer(w io.Writer, s api.AutopilotServer) {
 	line("Node Type", s.NodeType)
 	line("Node Status", s.NodeStatus)
 	line("Healthy", s.Healthy)
-	line("Last Contact", duration(s.LastContact))
+	line("Last Contact", durationOrZero(s.LastContact))
 	line("Last Term", s.LastTerm)
 	line("Last Index", s.LastIndex)
 	if len(s.Meta) > 0 {

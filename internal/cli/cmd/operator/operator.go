@@ -1,7 +1,7 @@
-// Package operator holds the commands for operators of servers: operator raft, operator autopilot,
-// operator replication and operator usage.
+// Package operator implements the server administration commands: operator raft, operator autopilot, operator
+// replication and operator usage.
 //
-// Texts, columns and exit codes follow Consul's command line.
+// Output, columns and exit codes match Consul's CLI.
 package operator
 
 import (
@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl operator` with its commands.
+// NewCommand returns `ctl operator` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("operator", "Manage the servers", `ctl operator raft list-peers
 ctl operator autopilot state
@@ -17,17 +17,17 @@ ctl operator raft transfer-leader`,
 		cli.Group("raft", "Manage the Raft configuration", `ctl operator raft list-peers
 ctl operator raft transfer-leader
 ctl operator raft remove-peer -address 10.0.0.3:8300`,
-			newListPeers(f), newRemovePeer(f), newTransferLeader(f)),
+			newListPeersCommand(f), newRemovePeerCommand(f), newTransferLeaderCommand(f)),
 		cli.Group("autopilot", "Show and configure the automatic management of servers",
 			`ctl operator autopilot state
 ctl operator autopilot get-config
 ctl operator autopilot set-config -cleanup-dead-servers=false`,
-			newGetConfig(f), newSetConfig(f), newState(f)),
+			newGetConfigCommand(f), newSetConfigCommand(f), newStateCommand(f)),
 		cli.Group("replication", "Manage replication from other datacenters", `ctl operator replication accept -dry-run dc1
 ctl operator replication accept -datacenter dc2 -yes dc1`,
-			newAccept(f)),
+			newAcceptCommand(f)),
 		cli.Group("usage", "See how much is registered", `ctl operator usage instances
 ctl operator usage instances -all-datacenters`,
-			newUsage(f)),
+			newUsageCommand(f)),
 	)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-type answers = map[string]clitest.Answer
+type responses = map[string]clitest.Answer
 
 func TestRaft(t *testing.T) {
 	const three = `{"Servers":[
@@ -20,7 +20,7 @@ func TestRaft(t *testing.T) {
 	conf := "GET /v1/operator/raft/configuration"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "list-peers", Args: "operator raft list-peers", Answers: answers{conf: {Body: three}},
+			Name: "list-peers", Args: "operator raft list-peers", Answers: responses{conf: {Body: three}},
 			Out: "" +
 				"Node       ID    Address         State     Voter  RaftProtocol  Commit Index  Trails Leader By\n" +
 				"n1         id-1  127.0.0.1:8300  leader    true   3             225           -\n" +
@@ -28,13 +28,13 @@ func TestRaft(t *testing.T) {
 				"(unknown)  id-3  127.0.0.3:8300  follower  false  3             226           0 commits\n",
 		},
 		{
-			Name: "list-peers without a leader", Args: "operator raft list-peers -stale", Answers: answers{conf + "?stale=": {Body: noLeader}},
+			Name: "list-peers without a leader", Args: "operator raft list-peers -stale", Answers: responses{conf + "?stale=": {Body: noLeader}},
 			Out: "" +
 				"Node  ID    Address         State     Voter  RaftProtocol  Commit Index  Trails Leader By\n" +
 				"n2    id-2  127.0.0.2:8300  follower  true   3             223           -\n",
 		},
 		{
-			Name: "list-peers as JSON", Args: "operator raft list-peers -format json", Answers: answers{conf: {Body: noLeader}},
+			Name: "list-peers as JSON", Args: "operator raft list-peers -format json", Answers: responses{conf: {Body: noLeader}},
 			Out: `{
     "Servers": [
         {
@@ -52,41 +52,41 @@ func TestRaft(t *testing.T) {
 `,
 		},
 		{
-			Name: "list-peers refused", Args: "operator raft list-peers", Code: 1, Answers: answers{conf: {Status: 500, Body: "No cluster leader"}},
+			Name: "list-peers refused", Args: "operator raft list-peers", Code: 1, Answers: responses{conf: {Status: 500, Body: "No cluster leader"}},
 			Err: "Error getting peers: Unexpected response code: 500 (No cluster leader)\n",
 		},
 		{Name: "list-peers with an argument", Args: "operator raft list-peers x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
 		{
-			Name: "remove-peer by id", Args: "operator raft remove-peer -id x", Answers: answers{"DELETE /v1/operator/raft/peer?id=x": {}},
+			Name: "remove-peer by id", Args: "operator raft remove-peer -id x", Answers: responses{"DELETE /v1/operator/raft/peer?id=x": {}},
 			Out: "Removed peer with id \"x\"\n",
 		},
 		{
 			Name: "remove-peer by address", Args: "operator raft remove-peer -address 127.0.0.1:8300",
-			Answers: answers{"DELETE /v1/operator/raft/peer?address=127.0.0.1%3A8300": {}}, Out: "Removed peer with address \"127.0.0.1:8300\"\n",
+			Answers: responses{"DELETE /v1/operator/raft/peer?address=127.0.0.1%3A8300": {}}, Out: "Removed peer with address \"127.0.0.1:8300\"\n",
 		},
 		{
 			Name: "remove-peer unknown", Args: "operator raft remove-peer -id x", Code: 1,
-			Answers: answers{"DELETE /v1/operator/raft/peer?id=x": {Status: 500, Body: `id "x" was not found in the Raft configuration`}},
+			Answers: responses{"DELETE /v1/operator/raft/peer?id=x": {Status: 500, Body: `id "x" was not found in the Raft configuration`}},
 			Err:     "Error removing peer: Unexpected response code: 500 (id \"x\" was not found in the Raft configuration)\n",
 		},
 		{Name: "remove-peer without a server", Args: "operator raft remove-peer", Code: 1, Err: "Give either -id or -address"},
 		{Name: "remove-peer of two", Args: "operator raft remove-peer -id x -address y", Code: 1, Err: "Give either -id or -address"},
 		{
-			Name: "transfer-leader", Args: "operator raft transfer-leader", Answers: answers{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":true}`}},
+			Name: "transfer-leader", Args: "operator raft transfer-leader", Answers: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":true}`}},
 			Out: "Success\n",
 		},
 		{
 			Name: "transfer-leader to one", Args: "operator raft transfer-leader -id x",
-			Answers: answers{"POST /v1/operator/raft/transfer-leader?id=x": {Body: `{"Success":true}`}}, Out: "Success\n",
+			Answers: responses{"POST /v1/operator/raft/transfer-leader?id=x": {Body: `{"Success":true}`}}, Out: "Success\n",
 		},
 		{
 			Name: "transfer-leader refused", Args: "operator raft transfer-leader", Code: 1,
-			Answers: answers{"POST /v1/operator/raft/transfer-leader": {Status: 500, Body: "cannot find peer"}},
+			Answers: responses{"POST /v1/operator/raft/transfer-leader": {Status: 500, Body: "cannot find peer"}},
 			Err:     "Error transferring leadership: Unexpected response code: 500 (cannot find peer)\n",
 		},
 		{
 			Name: "transfer-leader not carried out", Args: "operator raft transfer-leader", Code: 1,
-			Answers: answers{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":false}`}}, Err: "Error transferring leadership: ",
+			Answers: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":false}`}}, Err: "Error transferring leadership: ",
 		},
 		{Name: "group alone", Args: "operator raft", Code: 1, Err: "ctl operator raft: a command is missing\n"},
 	})
@@ -99,7 +99,7 @@ const configURL = "/v1/operator/autopilot/configuration"
 func TestAutopilotConfig(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "get-config", Args: "operator autopilot get-config", Answers: answers{"GET " + configURL: {Body: config}},
+			Name: "get-config", Args: "operator autopilot get-config", Answers: responses{"GET " + configURL: {Body: config}},
 			Out: `CleanupDeadServers = true
 LastContactThreshold = 200ms
 MaxTrailingLogs = 250
@@ -111,7 +111,7 @@ UpgradeVersionTag = ""
 `,
 		},
 		{
-			Name: "get-config as JSON", Args: "operator autopilot get-config -o json", Answers: answers{"GET " + configURL: {Body: config}},
+			Name: "get-config as JSON", Args: "operator autopilot get-config -o json", Answers: responses{"GET " + configURL: {Body: config}},
 			Out: `{
     "CleanupDeadServers": true,
     "LastContactThreshold": "200ms",
@@ -128,12 +128,12 @@ UpgradeVersionTag = ""
 		},
 		{
 			Name: "set-config", Args: "operator autopilot set-config -stale -min-quorum=3",
-			Answers: answers{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "true"}},
+			Answers: responses{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "true"}},
 			Out:     "Configuration updated!\n",
 		},
 		{
 			Name: "set-config overtaken", Args: "operator autopilot set-config -min-quorum=3", Code: 1,
-			Answers: answers{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "false"}},
+			Answers: responses{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "false"}},
 			Err:     "Configuration could not be atomically updated, please try again\n",
 		},
 		{
@@ -163,7 +163,7 @@ func TestSetConfigChangesOnlyWhatIsGiven(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			agent := clitest.NewAgent(t, answers{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "true"}})
+			agent := clitest.NewAgent(t, responses{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "true"}})
 			got := clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"operator", "autopilot", "set-config"}, c.args...), Agent: agent})
 			if got.Code != 0 {
 				t.Fatal(got.Err)
@@ -188,7 +188,7 @@ func TestAutopilotState(t *testing.T) {
 "id-1":{"ID":"id-1","Name":"n1","Address":"127.0.0.1:8300","NodeStatus":"alive","Version":"1.21.4","LastContact":"0s","LastTerm":2,"LastIndex":225,"Healthy":true,"StableSince":"2026-11-23T10:00:00Z","ReadReplica":false,"Status":"leader","Meta":{"consul-version":"1.21.4","a":"b"},"NodeType":"voter"},
 "id-0":{"ID":"id-0","Name":"n0","Address":"127.0.0.2:8300","NodeStatus":"failed","Version":"1.21.4","LastContact":"1m0s","LastTerm":1,"LastIndex":20,"Healthy":false,"StableSince":"2026-11-23T10:00:00Z","Status":"non-voter","Meta":null,"NodeType":"voter"}}}`
 	clitest.Check(t, NewCommand, []clitest.Case{{
-		Name: "state", Args: "operator autopilot state", Answers: answers{"GET /v1/operator/autopilot/state": {Body: state}},
+		Name: "state", Args: "operator autopilot state", Answers: responses{"GET /v1/operator/autopilot/state": {Body: state}},
 		Out: `Healthy:                      true
 Failure Tolerance:            0
 Optimistic Failure Tolerance: 0
@@ -224,7 +224,7 @@ Servers:
 `,
 	}, {
 		Name: "refused", Args: "operator autopilot state -format json", Code: 1,
-		Answers: answers{"GET /v1/operator/autopilot/state": {Status: 403, Body: "Permission denied"}},
+		Answers: responses{"GET /v1/operator/autopilot/state": {Status: 403, Body: "Permission denied"}},
 		Err:     "{\n    \"Class\": \"permission-denied\",\n",
 	}})
 }
@@ -234,8 +234,8 @@ func TestUsage(t *testing.T) {
 		dc1 = `{"Usage":{"dc1":{"Services":8,"ServiceInstances":9,"ConnectServiceInstances":{"connect-proxy":1,"connect-native":12},"BillableServiceInstances":6,"Nodes":2}},"Index":72}`
 		dc2 = `{"Usage":{"dc2":{"Services":1,"ServiceInstances":1,"ConnectServiceInstances":{"connect-proxy":0},"BillableServiceInstances":0,"Nodes":1}},"Index":7}`
 	)
-	one := answers{"GET /v1/operator/usage": {Body: dc1}}
-	all := answers{"GET /v1/catalog/datacenters": {Body: `["dc1","dc2"]`}, "GET /v1/operator/usage?dc=dc1": {Body: dc1}, "GET /v1/operator/usage?dc=dc2": {Body: dc2}}
+	one := responses{"GET /v1/operator/usage": {Body: dc1}}
+	all := responses{"GET /v1/catalog/datacenters": {Body: `["dc1","dc2"]`}, "GET /v1/operator/usage?dc=dc1": {Body: dc1}, "GET /v1/operator/usage?dc=dc2": {Body: dc2}}
 	const billable = "Billable Service Instances Total: 6\ndc1 Billable Service Instances: 6\n\nBillable Services\nServices  Service instances\n8         6\n"
 	const connect = "Connect Services\nType            Service instances\nconnect-native  12\nconnect-proxy   1\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
@@ -255,7 +255,7 @@ func TestUsage(t *testing.T) {
 		},
 		{
 			Name: "a datacenter that does not answer", Args: "operator usage instances -all-datacenters", Code: 1,
-			Answers: answers{"GET /v1/catalog/datacenters": {Body: `["dc1"]`}, "GET /v1/operator/usage?dc=dc1": {Status: 500, Body: "No path to datacenter"}},
+			Answers: responses{"GET /v1/catalog/datacenters": {Body: `["dc1"]`}, "GET /v1/operator/usage?dc=dc1": {Status: 500, Body: "No path to datacenter"}},
 			Err:     "Error fetching usage information: datacenter dc1: Unexpected response code: 500 (No path to datacenter)\n",
 		},
 	})

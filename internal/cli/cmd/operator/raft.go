@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newListPeers(f *cli.Factory) *cobra.Command {
+func newListPeersCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -29,13 +29,13 @@ ctl operator raft list-peers -stale -format json`,
 			if err != nil {
 				return err
 			}
-			id := func(p peer) string { return p.ID }
-			_, err = cli.ReadDocument(cmd.Context(), watch, peers, id, func(q *api.QueryOptions) (cli.Document[peer], *api.QueryMeta, error) {
+			id := func(p peerRow) string { return p.ID }
+			_, err = cli.ReadDocument(cmd.Context(), watch, peerView, id, func(q *api.QueryOptions) (cli.Document[peerRow], *api.QueryMeta, error) {
 				conf, err := client.Operator().RaftGetConfiguration(q)
 				if err != nil {
-					return cli.Document[peer]{}, nil, cli.Failf("Error getting peers: %w", err)
+					return cli.Document[peerRow]{}, nil, cli.Failf("Error getting peers: %w", err)
 				}
-				return cli.Document[peer]{JSON: conf, Rows: rows(conf.Servers)}, nil, nil
+				return cli.Document[peerRow]{JSON: conf, Rows: buildPeerRows(conf.Servers)}, nil, nil
 			})
 			return err
 		},
@@ -46,35 +46,35 @@ ctl operator raft list-peers -stale -format json`,
 	return cmd
 }
 
-// peer is a server with the leader that it follows; the leader is nil if unknown.
-type peer struct {
+// peerRow is a Raft server and its leader, which is nil if unknown.
+type peerRow struct {
 	*api.RaftServer
 	leader *api.RaftServer
 }
 
-func rows(servers []*api.RaftServer) []peer {
+func buildPeerRows(servers []*api.RaftServer) []peerRow {
 	var leader *api.RaftServer
 	for _, s := range servers {
 		if s.Leader {
 			leader = s
 		}
 	}
-	list := make([]peer, len(servers))
+	list := make([]peerRow, len(servers))
 	for i, s := range servers {
-		list[i] = peer{s, leader}
+		list[i] = peerRow{s, leader}
 	}
 	return list
 }
 
-func (p peer) state() string {
+func (p peerRow) raftState() string {
 	if p.Leader {
 		return "leader"
 	}
 	return "follower"
 }
 
-// trails describes how many entries the peer's log is behind the leader's.
-func (p peer) trails() string {
+// formatLag describes how many entries the peer's log is behind the leader's.
+func (p peerRow) formatLag() string {
 	switch {
 	case p.Leader || p.leader == nil:
 		return "-"
@@ -85,21 +85,21 @@ func (p peer) trails() string {
 	}
 }
 
-var peers = cli.View[peer]{
-	JSON: func(p peer) any { return p.RaftServer },
-	Columns: []cli.Column[peer]{
-		{Name: "Node", Value: func(p peer) string { return p.Node }},
-		{Name: "ID", Value: func(p peer) string { return p.ID }},
-		{Name: "Address", Value: func(p peer) string { return p.Address }},
-		{Name: "State", Value: peer.state},
-		{Name: "Voter", Value: func(p peer) string { return strconv.FormatBool(p.Voter) }},
-		{Name: "RaftProtocol", Value: func(p peer) string { return p.ProtocolVersion }},
-		{Name: "Commit Index", Value: func(p peer) string { return strconv.FormatUint(p.LastIndex, 10) }},
-		{Name: "Trails Leader By", Value: peer.trails},
+var peerView = cli.View[peerRow]{
+	JSON: func(p peerRow) any { return p.RaftServer },
+	Columns: []cli.Column[peerRow]{
+		{Name: "Node", Value: func(p peerRow) string { return p.Node }},
+		{Name: "ID", Value: func(p peerRow) string { return p.ID }},
+		{Name: "Address", Value: func(p peerRow) string { return p.Address }},
+		{Name: "State", Value: peerRow.raftState},
+		{Name: "Voter", Value: func(p peerRow) string { return strconv.FormatBool(p.Voter) }},
+		{Name: "RaftProtocol", Value: func(p peerRow) string { return p.ProtocolVersion }},
+		{Name: "Commit Index", Value: func(p peerRow) string { return strconv.FormatUint(p.LastIndex, 10) }},
+		{Name: "Trails Leader By", Value: peerRow.formatLag},
 	},
 }
 
-func newRemovePeer(f *cli.Factory) *cobra.Command {
+func newRemovePeerCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn        *cli.Conn
 		change      *cli.Change
@@ -122,17 +122,17 @@ ctl operator raft remove-peer -address 192.168.17.161:8300`,
 			if err != nil {
 				return err
 			}
-			remove, what, which := client.Operator().RaftRemovePeerByID, "id", id
+			remove, idKind, idValue := client.Operator().RaftRemovePeerByID, "id", id
 			if address != "" {
-				remove, what, which = client.Operator().RaftRemovePeerByAddress, "address", address
+				remove, idKind, idValue = client.Operator().RaftRemovePeerByAddress, "address", address
 			}
-			if ok, err := change.Begin("remove the server with %s %s from the Raft configuration", what, which); !ok {
+			if ok, err := change.Begin("remove the server with %s %s from the Raft configuration", idKind, idValue); !ok {
 				return err
 			}
-			if err := remove(which, conn.Write(cmd.Context())); err != nil {
+			if err := remove(idValue, conn.Write(cmd.Context())); err != nil {
 				return cli.Failf("Error removing peer: %w", err)
 			}
-			return change.Printf("Removed peer with %s %q", what, which)
+			return change.Printf("Removed peer with %s %q", idKind, idValue)
 		},
 	}
 	cmd.Flags().StringVar(&id, "id", "", "`ID` of the server")
@@ -142,7 +142,7 @@ ctl operator raft remove-peer -address 192.168.17.161:8300`,
 	return cmd
 }
 
-func newTransferLeader(f *cli.Factory) *cobra.Command {
+func newTransferLeaderCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change
@@ -168,11 +168,11 @@ ctl operator raft transfer-leader -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a`,
 			if ok, err := change.Begin("transfer leadership to %s", to); !ok {
 				return err
 			}
-			answer, err := client.Operator().RaftLeaderTransfer(id, conn.Query(cmd.Context()))
+			resp, err := client.Operator().RaftLeaderTransfer(id, conn.Query(cmd.Context()))
 			if err != nil {
 				return cli.Failf("Error transferring leadership: %w", err)
 			}
-			if !answer.Success {
+			if !resp.Success {
 				return cli.Failf("Error transferring leadership: the servers refused it")
 			}
 			return change.Printf("Success")

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newAccept(f *cli.Factory) *cobra.Command {
+func newAcceptCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change

@@ -18,10 +18,10 @@ type usageOptions struct {
 	out   *cli.Output
 	watch *cli.Watch
 
-	all, billable, connect bool
+	allDatacenters, billable, connect bool
 }
 
-func newUsage(f *cli.Factory) *cobra.Command {
+func newUsageCommand(f *cli.Factory) *cobra.Command {
 	o := &usageOptions{}
 	cmd := &cobra.Command{
 		Use:   "instances [options]",
@@ -36,22 +36,22 @@ ctl operator usage instances -all-datacenters -format json`,
 			if err != nil {
 				return err
 			}
-			name := func(u usage) string { return u.Datacenter }
-			_, err = cli.ReadDocument(cmd.Context(), o.watch, usages, name, func(q *api.QueryOptions) (cli.Document[usage], *api.QueryMeta, error) {
-				answer, meta, err := o.fetch(client, q)
+			name := func(u datacenterUsage) string { return u.Datacenter }
+			_, err = cli.ReadDocument(cmd.Context(), o.watch, usageView, name, func(q *api.QueryOptions) (cli.Document[datacenterUsage], *api.QueryMeta, error) {
+				resp, meta, err := o.fetchUsage(client, q)
 				if err != nil {
-					return cli.Document[usage]{}, nil, cli.Failf("Error fetching usage information: %w", err)
+					return cli.Document[datacenterUsage]{}, nil, cli.Failf("Error fetching usage information: %w", err)
 				}
-				rows := make([]usage, 0, len(answer.Usage))
-				for _, dc := range slices.Sorted(maps.Keys(answer.Usage)) {
-					rows = append(rows, usage{dc, answer.Usage[dc]})
+				rows := make([]datacenterUsage, 0, len(resp.Usage))
+				for _, dc := range slices.Sorted(maps.Keys(resp.Usage)) {
+					rows = append(rows, datacenterUsage{dc, resp.Usage[dc]})
 				}
-				return cli.Document[usage]{JSON: answer, Rows: rows, Text: func(w io.Writer) error { return o.write(w, rows) }}, meta, nil
+				return cli.Document[datacenterUsage]{JSON: resp, Rows: rows, Text: func(w io.Writer) error { return o.writeUsageTables(w, rows) }}, meta, nil
 			})
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&o.all, "all-datacenters", false, "count in all datacenters")
+	cmd.Flags().BoolVar(&o.allDatacenters, "all-datacenters", false, "count in all datacenters")
 	cmd.Flags().BoolVar(&o.billable, "billable", false, "show only billable instances")
 	cmd.Flags().BoolVar(&o.connect, "connect", false, "show only instances of the service mesh")
 	o.out = f.Output(cmd)
@@ -60,9 +60,9 @@ ctl operator usage instances -all-datacenters -format json`,
 	return cmd
 }
 
-// fetch asks one datacenter, or each of them: the answers have no common index to wait for.
-func (o *usageOptions) fetch(client *api.Client, q *api.QueryOptions) (*api.Usage, *api.QueryMeta, error) {
-	if !o.all {
+// fetchUsage queries one datacenter, or all of them. In that case the responses have no common index to block on.
+func (o *usageOptions) fetchUsage(client *api.Client, q *api.QueryOptions) (*api.Usage, *api.QueryMeta, error) {
+	if !o.allDatacenters {
 		return client.Operator().Usage(q)
 	}
 	datacenters, err := client.Catalog().Datacenters()
@@ -71,9 +71,9 @@ func (o *usageOptions) fetch(client *api.Client, q *api.QueryOptions) (*api.Usag
 	}
 	all := &api.Usage{Usage: map[string]api.ServiceUsage{}}
 	for _, dc := range datacenters {
-		there := *q
-		there.Datacenter, there.WaitIndex = dc, 0
-		one, _, err := client.Operator().Usage(&there)
+		dcQuery := *q
+		dcQuery.Datacenter, dcQuery.WaitIndex = dc, 0
+		one, _, err := client.Operator().Usage(&dcQuery)
 		if err != nil {
 			return nil, nil, fmt.Errorf("datacenter %s: %w", dc, err)
 		}
@@ -82,24 +82,24 @@ func (o *usageOptions) fetch(client *api.Client, q *api.QueryOptions) (*api.Usag
 	return all, nil, nil
 }
 
-// usage contains the numbers of objects in one datacenter.
-type usage struct {
+// datacenterUsage holds the object counts of one datacenter.
+type datacenterUsage struct {
 	Datacenter string
 	api.ServiceUsage
 }
 
-var usages = cli.View[usage]{
-	Columns: []cli.Column[usage]{
-		{Name: "Datacenter", Value: func(u usage) string { return u.Datacenter }},
-		{Name: "Nodes", Value: func(u usage) string { return strconv.Itoa(u.Nodes) }},
-		{Name: "Services", Value: func(u usage) string { return strconv.Itoa(u.Services) }},
-		{Name: "Instances", Value: func(u usage) string { return strconv.Itoa(u.ServiceInstances) }},
-		{Name: "Billable", Value: func(u usage) string { return strconv.Itoa(u.BillableServiceInstances) }},
+var usageView = cli.View[datacenterUsage]{
+	Columns: []cli.Column[datacenterUsage]{
+		{Name: "Datacenter", Value: func(u datacenterUsage) string { return u.Datacenter }},
+		{Name: "Nodes", Value: func(u datacenterUsage) string { return strconv.Itoa(u.Nodes) }},
+		{Name: "Services", Value: func(u datacenterUsage) string { return strconv.Itoa(u.Services) }},
+		{Name: "Instances", Value: func(u datacenterUsage) string { return strconv.Itoa(u.ServiceInstances) }},
+		{Name: "Billable", Value: func(u datacenterUsage) string { return strconv.Itoa(u.BillableServiceInstances) }},
 	},
 }
 
-// write writes the tables of Consul's command. Datacenters have a column where all were asked.
-func (o *usageOptions) write(out io.Writer, rows []usage) error {
+// writeUsageTables writes the same tables as Consul's command. With -all-datacenters they have a datacenter column.
+func (o *usageOptions) writeUsageTables(out io.Writer, rows []datacenterUsage) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	var services, billable, nodes int
 	for _, u := range rows {
@@ -111,12 +111,12 @@ func (o *usageOptions) write(out io.Writer, rows []usage) error {
 			fmt.Fprintf(w, "%s Billable Service Instances: %d\n", u.Datacenter, u.BillableServiceInstances)
 		}
 		fmt.Fprintln(w, "\nBillable Services")
-		o.line(w, "Datacenter", "Services", "Service instances")
+		o.writeTableRow(w, "Datacenter", "Services", "Service instances")
 		for _, u := range rows {
-			o.line(w, u.Datacenter, u.Services, u.BillableServiceInstances)
+			o.writeTableRow(w, u.Datacenter, u.Services, u.BillableServiceInstances)
 		}
-		if o.all {
-			o.line(w, "Total", services, billable)
+		if o.allDatacenters {
+			o.writeTableRow(w, "Total", services, billable)
 		}
 	}
 	if !o.billable && !o.connect {
@@ -128,19 +128,19 @@ func (o *usageOptions) write(out io.Writer, rows []usage) error {
 	}
 	if o.connect || !o.billable {
 		fmt.Fprintln(w, "Connect Services")
-		o.line(w, "Datacenter", "Type", "Service instances")
+		o.writeTableRow(w, "Datacenter", "Type", "Service instances")
 		for _, u := range rows {
 			for _, kind := range slices.Sorted(maps.Keys(u.ConnectServiceInstances)) {
-				o.line(w, u.Datacenter, kind, u.ConnectServiceInstances[kind])
+				o.writeTableRow(w, u.Datacenter, kind, u.ConnectServiceInstances[kind])
 			}
 		}
 	}
 	return w.Flush()
 }
 
-// line writes a line of a table, with its datacenter where all were asked.
-func (o *usageOptions) line(w io.Writer, datacenter string, first, second any) {
-	if o.all {
+// writeTableRow writes one row, with the datacenter column if -all-datacenters is set.
+func (o *usageOptions) writeTableRow(w io.Writer, datacenter string, first, second any) {
+	if o.allDatacenters {
 		fmt.Fprintf(w, "%s\t", datacenter)
 	}
 	fmt.Fprintf(w, "%v\t%v\n", first, second)

@@ -1,6 +1,6 @@
-// Package peering holds the commands for connections to other clusters, which share only exported services.
+// Package peering implements the commands for cluster peering, in which clusters share only exported services.
 //
-// Texts and exit codes follow Consul's command line.
+// Output and exit codes match Consul's CLI.
 package peering
 
 import (
@@ -25,24 +25,24 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		`ctl peering generate-token -name east                 # in one cluster
 ctl peering establish -name west -peering-token TOKEN  # in the other one
 ctl peering list`,
-		newGenerate(f), newEstablish(f), newList(f), newRead(f), newExported(f), newDelete(f))
+		newGenerateTokenCommand(f), newEstablishCommand(f), newListCommand(f), newReadCommand(f), newExportedServicesCommand(f), newDeleteCommand(f))
 }
 
-var view = cli.View[*api.Peering]{
+var peeringView = cli.View[*api.Peering]{
 	Empty: "There are no peering connections.",
 	Columns: []cli.Column[*api.Peering]{
-		{Name: "Name", Value: key},
-		{Name: "State", Value: func(p *api.Peering) string { return string(p.State) }, Tone: tone},
+		{Name: "Name", Value: peeringName},
+		{Name: "State", Value: func(p *api.Peering) string { return string(p.State) }, Tone: stateTone},
 		{Name: "Imported Svcs", Value: func(p *api.Peering) string { return strconv.Itoa(len(p.StreamStatus.ImportedServices)) }},
 		{Name: "Exported Svcs", Value: func(p *api.Peering) string { return strconv.Itoa(len(p.StreamStatus.ExportedServices)) }},
-		{Name: "Meta", Value: func(p *api.Peering) string { return strings.Join(pairs(p.Meta), ",") }},
+		{Name: "Meta", Value: func(p *api.Peering) string { return strings.Join(formatMetaPairs(p.Meta), ",") }},
 	},
-	Name: key,
+	Name: peeringName,
 }
 
-func key(p *api.Peering) string { return p.Name }
+func peeringName(p *api.Peering) string { return p.Name }
 
-func tone(p *api.Peering) iostreams.Tone {
+func stateTone(p *api.Peering) iostreams.Tone {
 	switch p.State {
 	case api.PeeringStateActive:
 		return iostreams.Good
@@ -53,8 +53,8 @@ func tone(p *api.Peering) iostreams.Tone {
 	}
 }
 
-// pairs returns metadata as KEY=VALUE, by key.
-func pairs(meta map[string]string) []string {
+// formatMetaPairs returns metadata as KEY=VALUE, sorted by key.
+func formatMetaPairs(meta map[string]string) []string {
 	var all []string
 	for _, k := range slices.Sorted(maps.Keys(meta)) {
 		all = append(all, k+"="+meta[k])
@@ -62,8 +62,8 @@ func pairs(meta map[string]string) []string {
 	return all
 }
 
-// nameFlag adds the flag for the name of a peering, and returns it together with a function that fails if it is missing.
-func nameFlag(cmd *cobra.Command) (name *string, required func() error) {
+// addNameFlag adds the -name flag, and returns its value and a function that fails if it is missing.
+func addNameFlag(cmd *cobra.Command) (name *string, requireName func() error) {
 	name = cmd.Flags().String("name", "", "`NAME` of the other cluster here, which is required")
 	return name, func() error {
 		if *name == "" {
@@ -73,14 +73,13 @@ func nameFlag(cmd *cobra.Command) (name *string, required func() error) {
 	}
 }
 
-// metaFlag adds the flag for metadata.
-func metaFlag(cmd *cobra.Command) *map[string]string {
+func addMetaFlag(cmd *cobra.Command) *map[string]string {
 	meta := cmd.Flags().StringToString("meta", nil, "`KEY=VALUE` to store with the peering; may be repeated")
 	cmd.Flags().Lookup("meta").DefValue = "" // help would show "(default [])"
 	return meta
 }
 
-func newGenerate(f *cli.Factory) *cobra.Command {
+func newGenerateTokenCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "generate-token [options]", Short: "Create a token for another cluster", Args: cli.NoArguments,
 		Long: `Create a token with which another cluster connects to this one, and print it. It
@@ -90,14 +89,14 @@ secret: the first cluster that uses it is the peer.
 The servers of this cluster need the setting ports.grpc_tls.`,
 		Example: "ctl peering generate-token -name east\nctl peering generate-token -name east -server-external-addresses lb:8503",
 	}
-	name, required := nameFlag(cmd)
-	meta := metaFlag(cmd)
+	name, requireName := addNameFlag(cmd)
+	meta := addMetaFlag(cmd)
 	external := cmd.Flags().StringSlice("server-external-addresses", nil, "`HOST:PORT` at which the other cluster reaches this one, instead of the addresses of the servers; separated by commas")
 	conn := f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := required(); err != nil {
+		if err := requireName(); err != nil {
 			return err
 		}
 		client, err := conn.Client()
@@ -108,15 +107,15 @@ The servers of this cluster need the setting ports.grpc_tls.`,
 			return err
 		}
 		request := api.PeeringGenerateTokenRequest{PeerName: *name, Meta: *meta, ServerExternalAddresses: *external}
-		answer, _, err := client.Peerings().GenerateToken(cmd.Context(), request, conn.Write(cmd.Context()))
+		resp, _, err := client.Peerings().GenerateToken(cmd.Context(), request, conn.Write(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Error generating peering token for %s: %w", *name, err)
 		}
 		columns := cli.View[*api.PeeringGenerateTokenResponse]{Columns: []cli.Column[*api.PeeringGenerateTokenResponse]{
 			{Name: "PeeringToken", Value: func(r *api.PeeringGenerateTokenResponse) string { return r.PeeringToken }},
 		}}
-		return cli.ShowDocument(out, columns, answer, []*api.PeeringGenerateTokenResponse{answer}, func(w io.Writer) error {
-			_, err := fmt.Fprintln(w, answer.PeeringToken)
+		return cli.ShowDocument(out, columns, resp, []*api.PeeringGenerateTokenResponse{resp}, func(w io.Writer) error {
+			_, err := fmt.Fprintln(w, resp.PeeringToken)
 			return err
 		})
 	}
@@ -125,7 +124,7 @@ The servers of this cluster need the setting ports.grpc_tls.`,
 	return cmd
 }
 
-func newEstablish(f *cli.Factory) *cobra.Command {
+func newEstablishCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "establish [options]", Short: "Connect to the cluster that has created a token", Args: cli.NoArguments,
 		Long: `Connect to the cluster that has created a token. The servers of this cluster must be
@@ -133,12 +132,12 @@ able to connect to the addresses in the token. The connection is ready when
 ctl peering list shows the state ACTIVE.`,
 		Example: "ctl peering establish -name west -peering-token @west.token",
 	}
-	name, required := nameFlag(cmd)
+	name, requireName := addNameFlag(cmd)
 	token := cmd.Flags().String("peering-token", "", "the `TOKEN`, @FILE with it, or - for standard input")
-	meta, conn := metaFlag(cmd), f.ConnectServer(cmd)
+	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := required(); err != nil {
+		if err := requireName(); err != nil {
 			return err
 		}
 		if *token == "" {
@@ -168,7 +167,7 @@ ctl peering list shows the state ACTIVE.`,
 	return cmd
 }
 
-func newList(f *cli.Factory) *cobra.Command {
+func newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [options]", Short: "List the connections to other clusters", Args: cli.NoArguments,
 		Example: "ctl peering list",
@@ -180,7 +179,7 @@ func newList(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, err = cli.Read(cmd.Context(), watch, view, key, func(q *api.QueryOptions) ([]*api.Peering, *api.QueryMeta, error) {
+		_, err = cli.Read(cmd.Context(), watch, peeringView, peeringName, func(q *api.QueryOptions) ([]*api.Peering, *api.QueryMeta, error) {
 			all, meta, err := client.Peerings().List(cmd.Context(), q)
 			if err != nil {
 				err = cli.Failf("Error listing peerings: %w", err)
@@ -192,8 +191,7 @@ func newList(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-// find returns the peering with a name.
-func find(cmd *cobra.Command, conn *cli.Conn, name string, q *api.QueryOptions) (*api.Peering, *api.QueryMeta, error) {
+func fetchPeering(cmd *cobra.Command, conn *cli.Conn, name string, q *api.QueryOptions) (*api.Peering, *api.QueryMeta, error) {
 	client, err := conn.Client()
 	if err != nil {
 		return nil, nil, err
@@ -208,22 +206,22 @@ func find(cmd *cobra.Command, conn *cli.Conn, name string, q *api.QueryOptions) 
 	return p, meta, nil
 }
 
-func newRead(f *cli.Factory) *cobra.Command {
+func newReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "read [options]", Short: "Show the connection to another cluster", Args: cli.NoArguments,
 		Example: "ctl peering read -name east",
 	}
-	name, required := nameFlag(cmd)
+	name, requireName := addNameFlag(cmd)
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	watch := f.Watch(cmd, out, conn)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := required(); err != nil {
+		if err := requireName(); err != nil {
 			return err
 		}
-		_, err := cli.ReadDocument(cmd.Context(), watch, view, key, func(q *api.QueryOptions) (d cli.Document[*api.Peering], meta *api.QueryMeta, err error) {
-			p, meta, err := find(cmd, conn, *name, q)
+		_, err := cli.ReadDocument(cmd.Context(), watch, peeringView, peeringName, func(q *api.QueryOptions) (d cli.Document[*api.Peering], meta *api.QueryMeta, err error) {
+			p, meta, err := fetchPeering(cmd, conn, *name, q)
 			if err == nil {
-				d = cli.Document[*api.Peering]{JSON: p, Rows: []*api.Peering{p}, Text: func(w io.Writer) error { return write(w, p) }}
+				d = cli.Document[*api.Peering]{JSON: p, Rows: []*api.Peering{p}, Text: func(w io.Writer) error { return writePeeringDetails(w, p) }}
 			}
 			return d, meta, err
 		})
@@ -232,12 +230,12 @@ func newRead(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-// write writes a peering as Consul does.
-func write(w io.Writer, p *api.Peering) error {
+// writePeeringDetails writes a peering in Consul's format.
+func writePeeringDetails(w io.Writer, p *api.Peering) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Name:         %s\nID:           %s\nState:        %s\n", p.Name, p.ID, p.State)
 	if len(p.Meta) > 0 {
-		fmt.Fprintf(&b, "Meta:\n    %s\n", strings.Join(pairs(p.Meta), "\n    "))
+		fmt.Fprintf(&b, "Meta:\n    %s\n", strings.Join(formatMetaPairs(p.Meta), "\n    "))
 	}
 	fmt.Fprintf(&b, "\nPeer ID:               %s\nPeer Server Name:      %s\nPeer CA Pems:          %d\n", p.PeerID, p.PeerServerName, len(p.PeerCAPems))
 	if len(p.PeerServerAddresses) > 0 {
@@ -245,37 +243,37 @@ func write(w io.Writer, p *api.Peering) error {
 	}
 	s := p.StreamStatus
 	fmt.Fprintf(&b, "\nImported Services: %d\nExported Services: %d\n", len(s.ImportedServices), len(s.ExportedServices))
-	fmt.Fprintf(&b, "\nLast Heartbeat:    %s\nLast Send:         %s\nLast Receive:      %s\n", at(s.LastHeartbeat), at(s.LastSend), at(s.LastReceive))
+	fmt.Fprintf(&b, "\nLast Heartbeat:    %s\nLast Send:         %s\nLast Receive:      %s\n", formatOptionalTime(s.LastHeartbeat), formatOptionalTime(s.LastSend), formatOptionalTime(s.LastReceive))
 	fmt.Fprintf(&b, "\nCreate Index: %d\nModify Index: %d\n", p.CreateIndex, p.ModifyIndex)
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-// at returns a time of the connection, or "-" if it has not happened yet.
-func at(t *time.Time) string {
+// formatOptionalTime returns t as local time, or "-" if it is nil.
+func formatOptionalTime(t *time.Time) string {
 	if t == nil {
 		return "-"
 	}
 	return t.Local().Format(time.RFC3339)
 }
 
-func newExported(f *cli.Factory) *cobra.Command {
+func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "exported-services [options]", Short: "List the services that another cluster may use", Args: cli.NoArguments,
 		Long:    "List the services that another cluster may use. The configuration entry exported-services determines them.",
 		Example: "ctl peering exported-services -name east",
 	}
-	name, required := nameFlag(cmd)
+	name, requireName := addNameFlag(cmd)
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	watch := f.Watch(cmd, out, conn)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := required(); err != nil {
+		if err := requireName(); err != nil {
 			return err
 		}
-		self := func(s string) string { return s }
-		services := cli.View[string]{Empty: "No services are exported to " + *name + ".", Columns: []cli.Column[string]{{Name: "Service", Value: self}}, Name: self}
-		_, err := cli.Read(cmd.Context(), watch, services, self, func(q *api.QueryOptions) ([]string, *api.QueryMeta, error) {
-			p, meta, err := find(cmd, conn, *name, q)
+		identity := func(s string) string { return s }
+		services := cli.View[string]{Empty: "No services are exported to " + *name + ".", Columns: []cli.Column[string]{{Name: "Service", Value: identity}}, Name: identity}
+		_, err := cli.Read(cmd.Context(), watch, services, identity, func(q *api.QueryOptions) ([]string, *api.QueryMeta, error) {
+			p, meta, err := fetchPeering(cmd, conn, *name, q)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -286,7 +284,7 @@ func newExported(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-func newDelete(f *cli.Factory) *cobra.Command {
+func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete [options]", Short: "End the connection to another cluster", Args: cli.NoArguments,
 		Long: `End the connection to another cluster. Both clusters remove the services that they have
@@ -294,11 +292,11 @@ imported. The peering stays in the other cluster with the state TERMINATED, unti
 deleted there, too.`,
 		Example: "ctl peering delete -name east",
 	}
-	name, required := nameFlag(cmd)
+	name, requireName := addNameFlag(cmd)
 	conn := f.ConnectServer(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := required(); err != nil {
+		if err := requireName(); err != nil {
 			return err
 		}
 		client, err := conn.Client()

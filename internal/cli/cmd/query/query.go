@@ -1,4 +1,4 @@
-// Package query holds the commands for prepared queries. Consul's command line has none.
+// Package query implements the commands for prepared queries. Consul's CLI has none.
 package query
 
 import (
@@ -16,26 +16,26 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("query", "Show and run prepared queries",
 		`ctl query list
 ctl query run db
-ctl query explain geo-db-main`, newList(f), newShow(f), newRun(f), newExplain(f))
+ctl query explain geo-db-main`, newListCommand(f), newShowCommand(f), newRunCommand(f), newExplainCommand(f))
 }
 
-type query = api.PreparedQueryDefinition
+type preparedQuery = api.PreparedQueryDefinition
 
-var view = cli.View[*query]{
+var queryView = cli.View[*preparedQuery]{
 	Empty: "No prepared queries",
-	Columns: []cli.Column[*query]{
-		{Name: "Name", Value: func(q *query) string { return q.Name }},
-		{Name: "Service", Value: func(q *query) string { return q.Service.Service }},
-		{Name: "Template", Value: func(q *query) string { return strconv.FormatBool(q.Template.Type != "") }},
-		{Name: "Failover", Value: failover},
-		{Name: "ID", Value: func(q *query) string { return q.ID }},
-		{Name: "Tags", Wide: true, Value: func(q *query) string { return strings.Join(q.Service.Tags, ",") }},
-		{Name: "Session", Wide: true, Value: func(q *query) string { return q.Session }},
+	Columns: []cli.Column[*preparedQuery]{
+		{Name: "Name", Value: func(q *preparedQuery) string { return q.Name }},
+		{Name: "Service", Value: func(q *preparedQuery) string { return q.Service.Service }},
+		{Name: "Template", Value: func(q *preparedQuery) string { return strconv.FormatBool(q.Template.Type != "") }},
+		{Name: "Failover", Value: formatFailoverTargets},
+		{Name: "ID", Value: func(q *preparedQuery) string { return q.ID }},
+		{Name: "Tags", Wide: true, Value: func(q *preparedQuery) string { return strings.Join(q.Service.Tags, ",") }},
+		{Name: "Session", Wide: true, Value: func(q *preparedQuery) string { return q.Session }},
 	},
 }
 
-// failover returns the datacenters and peers that are asked, in order.
-func failover(q *query) string {
+// formatFailoverTargets lists the datacenters and peers that are tried, in order.
+func formatFailoverTargets(q *preparedQuery) string {
 	f := q.Service.Failover
 	var list []string
 	if f.NearestN > 0 {
@@ -48,7 +48,7 @@ func failover(q *query) string {
 	return strings.Join(list, ",")
 }
 
-func newList(f *cli.Factory) *cobra.Command {
+func newListCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -64,8 +64,8 @@ func newList(f *cli.Factory) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			id := func(q *query) string { return q.ID }
-			_, err = cli.Read(cmd.Context(), watch, view, id, func(q *api.QueryOptions) ([]*query, *api.QueryMeta, error) {
+			id := func(q *preparedQuery) string { return q.ID }
+			_, err = cli.Read(cmd.Context(), watch, queryView, id, func(q *api.QueryOptions) ([]*preparedQuery, *api.QueryMeta, error) {
 				list, meta, err := client.PreparedQuery().List(q)
 				if err != nil {
 					err = cli.Failf("Error listing prepared queries: %w", err)
@@ -81,8 +81,7 @@ func newList(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-// find returns the query with an ID or name.
-func find(conn *cli.Conn, cmd *cobra.Command, name string) (*query, error) {
+func findQuery(conn *cli.Conn, cmd *cobra.Command, nameOrID string) (*preparedQuery, error) {
 	client, err := conn.Client()
 	if err != nil {
 		return nil, err
@@ -92,21 +91,21 @@ func find(conn *cli.Conn, cmd *cobra.Command, name string) (*query, error) {
 		return nil, cli.Failf("Error reading prepared queries: %w", err)
 	}
 	for _, q := range list {
-		if q.ID == name || strings.EqualFold(q.Name, name) {
+		if q.ID == nameOrID || strings.EqualFold(q.Name, nameOrID) {
 			return q, nil
 		}
 	}
-	return nil, cli.Failf("Error! There is no prepared query %q; ctl query list shows them", name)
+	return nil, cli.Failf("Error! There is no prepared query %q; ctl query list shows them", nameOrID)
 }
 
-func oneName(cmd *cobra.Command, args []string) (string, error) {
+func queryNameArg(cmd *cobra.Command, args []string) (string, error) {
 	if len(args) != 1 {
 		return "", cli.Usagef(cmd, "This command takes one argument: the name or ID of a query (got %d)", len(args))
 	}
 	return args[0], nil
 }
 
-func newShow(f *cli.Factory) *cobra.Command {
+func newShowCommand(f *cli.Factory) *cobra.Command {
 	var conn *cli.Conn
 	var out *cli.Output
 	cmd := &cobra.Command{
@@ -114,15 +113,15 @@ func newShow(f *cli.Factory) *cobra.Command {
 		Short:   "Show the definition of a prepared query",
 		Example: `ctl query show db`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := oneName(cmd, args)
+			name, err := queryNameArg(cmd, args)
 			if err != nil {
 				return err
 			}
-			q, err := find(conn, cmd, name)
+			q, err := findQuery(conn, cmd, name)
 			if err != nil {
 				return err
 			}
-			return document(out, q)
+			return showQueryDefinition(out, q)
 		},
 	}
 	out = f.Output(cmd)
@@ -130,12 +129,12 @@ func newShow(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-// document shows a definition, as text in the form in which the API accepts it.
-func document(out *cli.Output, q *query) error {
-	return cli.ShowDocument(out, view, q, []*query{q}, func(w io.Writer) error { return cli.WriteJSON(w, q) })
+// showQueryDefinition prints a definition. The text format is the JSON that the API accepts.
+func showQueryDefinition(out *cli.Output, q *preparedQuery) error {
+	return cli.ShowDocument(out, queryView, q, []*preparedQuery{q}, func(w io.Writer) error { return cli.WriteJSON(w, q) })
 }
 
-func newExplain(f *cli.Factory) *cobra.Command {
+func newExplainCommand(f *cli.Factory) *cobra.Command {
 	var conn *cli.Conn
 	var out *cli.Output
 	cmd := &cobra.Command{
@@ -145,18 +144,18 @@ func newExplain(f *cli.Factory) *cobra.Command {
 longest name that begins it, with its variables replaced.`,
 		Example: `ctl query explain geo-db-main`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := oneName(cmd, args)
+			name, err := queryNameArg(cmd, args)
 			if err != nil {
 				return err
 			}
 			if _, err := conn.Client(); err != nil {
 				return err
 			}
-			var answer struct{ Query *query }
-			if _, err := conn.QueryJSON("/v1/query/"+name+"/explain", conn.Query(cmd.Context()), &answer); err != nil {
+			var resp struct{ Query *preparedQuery }
+			if _, err := conn.QueryJSON("/v1/query/"+name+"/explain", conn.Query(cmd.Context()), &resp); err != nil {
 				return cli.Failf("Error explaining query %q: %w", name, err)
 			}
-			return document(out, answer.Query)
+			return showQueryDefinition(out, resp.Query)
 		},
 	}
 	out = f.Output(cmd)
@@ -164,7 +163,7 @@ longest name that begins it, with its variables replaced.`,
 	return cmd
 }
 
-var results = cli.View[api.ServiceEntry]{
+var resultView = cli.View[api.ServiceEntry]{
 	Empty: "No healthy instances",
 	Columns: []cli.Column[api.ServiceEntry]{
 		{Name: "Service", Value: func(e api.ServiceEntry) string { return e.Service.Service }},
@@ -181,7 +180,7 @@ var results = cli.View[api.ServiceEntry]{
 	},
 }
 
-func newRun(f *cli.Factory) *cobra.Command {
+func newRunCommand(f *cli.Factory) *cobra.Command {
 	var conn *cli.Conn
 	var out *cli.Output
 	cmd := &cobra.Command{
@@ -190,7 +189,7 @@ func newRun(f *cli.Factory) *cobra.Command {
 		Example: `ctl query run db
 dig @127.0.0.1 -p 8600 db.query.consul    # the same over DNS`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := oneName(cmd, args)
+			name, err := queryNameArg(cmd, args)
 			if err != nil {
 				return err
 			}
@@ -202,7 +201,7 @@ dig @127.0.0.1 -p 8600 db.query.consul    # the same over DNS`,
 			if err != nil {
 				return cli.Failf("Error running query %q: %w", name, err)
 			}
-			return cli.Show(out, results, found.Nodes)
+			return cli.Show(out, resultView, found.Nodes)
 		},
 	}
 	out = f.Output(cmd)

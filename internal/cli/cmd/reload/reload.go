@@ -1,4 +1,4 @@
-// Package reload holds the command that makes an agent reload its configuration.
+// Package reload implements the command that makes an agent reload its configuration.
 package reload
 
 import (
@@ -33,15 +33,15 @@ The signal SIGHUP does the same.`,
 			if ok, err := change.Begin("reload the agent's configuration"); !ok {
 				return err
 			}
-			var answer struct{ NeedRestart []string }
-			_, err = client.Raw().Write("/v1/agent/reload", nil, &answer, nil)
+			var resp struct{ NeedRestart []string }
+			_, err = client.Raw().Write("/v1/agent/reload", nil, &resp, nil)
 			if err != nil && err != io.EOF { //nolint:errorlint // Write returns io.EOF for an empty body; another error that wraps it is a failure
 				return cli.Failf("Error reloading: %w", err)
 			}
-			if err := change.Printf("Configuration reload triggered"); err != nil || len(answer.NeedRestart) == 0 {
+			if err := change.Printf("Configuration reload triggered"); err != nil || len(resp.NeedRestart) == 0 {
 				return err
 			}
-			fmt.Fprintf(f.Streams.Err, "Changed settings that take effect only after a restart of the agent: %s\n", strings.Join(answer.NeedRestart, ", "))
+			fmt.Fprintf(f.Streams.Err, "Changed settings that take effect only after a restart of the agent: %s\n", strings.Join(resp.NeedRestart, ", "))
 			return nil
 		},
 	}

@@ -14,20 +14,20 @@ import (
 // Main fails, because there is no supervisor process on Windows.
 func Main([]string) int { return 1 }
 
-// Notify relays Ctrl-C and the closing of the console to c.
-func Notify(c chan<- os.Signal) { signal.Notify(c, os.Interrupt, syscall.SIGTERM) }
+// NotifySignals relays Ctrl-C and the closing of the console to c.
+func NotifySignals(c chan<- os.Signal) { signal.Notify(c, os.Interrupt, syscall.SIGTERM) }
 
-// Supervisor controls a running program. Its methods are not safe for concurrent use.
+// Supervisor controls a running child process. Its methods are not safe for concurrent use.
 type Supervisor struct {
-	// Done receives the result when the program has exited.
+	// Done receives the result when the child has exited.
 	Done <-chan Result
 
-	orders chan order
-	ended  chan struct{}
+	instructions chan instruction
+	stopped      chan struct{}
 }
 
-// Start starts the program. It is killed with its process tree at d.Kill.
-func Start(p Program, d Deadline) (*Supervisor, error) {
+// Start starts the child. It is killed with its process tree at d.Kill.
+func Start(p Command, d Deadline) (*Supervisor, error) {
 	cmd := exec.CommandContext(context.Background(), p.Args[0], p.Args[1:]...) //nolint:gosec // the operator's program
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = p.Env, p.Stdin, p.Stdout, p.Stderr
 	subprocess.SetProcessGroup(cmd) // for cmd.Cancel
@@ -36,10 +36,10 @@ func Start(p Program, d Deadline) (*Supervisor, error) {
 		return nil, err
 	}
 	done := make(chan Result, 1)
-	s := &Supervisor{Done: done, orders: make(chan order), ended: make(chan struct{})}
+	s := &Supervisor{Done: done, instructions: make(chan instruction), stopped: make(chan struct{})}
 	go func() {
-		defer close(s.ended)
-		done <- enforce(&tree{cmd: cmd}, d, s.orders)
+		defer close(s.stopped)
+		done <- enforceDeadline(&osProcessTree{cmd: cmd}, d, s.instructions)
 	}()
 	return s, nil
 }
@@ -47,29 +47,29 @@ func Start(p Program, d Deadline) (*Supervisor, error) {
 // SetDeadline replaces the deadline. Once its Term has passed, it can only make Kill earlier.
 func (s *Supervisor) SetDeadline(d Deadline) {
 	select {
-	case s.orders <- order{deadline: d}:
-	case <-s.ended:
+	case s.instructions <- instruction{deadline: d}:
+	case <-s.stopped:
 	}
 }
 
-// Signal does nothing: the console sends its events to the program too.
+// Signal does nothing: the console sends its events to the child too.
 func (s *Supervisor) Signal(os.Signal) {}
 
-// tree implements processes. Windows can only kill.
-type tree struct {
+// osProcessTree implements processTree. Windows can only kill.
+type osProcessTree struct {
 	cmd    *exec.Cmd
-	reaped atomic.Bool // the program has exited, so its PID may name another process
+	reaped atomic.Bool // the child has exited, so its PID may have been reused
 }
 
-func (t *tree) forward(syscall.Signal) {}
+func (t *osProcessTree) forwardSignal(syscall.Signal) {}
 
-func (t *tree) signalAll(s syscall.Signal) {
+func (t *osProcessTree) signalAll(s syscall.Signal) {
 	if s == syscall.SIGKILL && !t.reaped.Load() {
-		_ = t.cmd.Cancel() // repeated until the program has exited
+		_ = t.cmd.Cancel() // repeated until the child has exited
 	}
 }
 
-func (t *tree) wait(exited chan<- error) {
+func (t *osProcessTree) waitAll(exited chan<- error) {
 	err := t.cmd.Wait()
 	t.reaped.Store(true)
 	exited <- err

@@ -28,13 +28,13 @@ func Main(args []string) int {
 	unix.CloseOnExec(fd)
 	socket := os.NewFile(uintptr(fd), "caller")
 	reports := json.NewEncoder(socket)
-	// A service manager signals every process of a unit, but this one must outlive the program. The program would inherit
-	// watchable.Ignore.
-	Notify(make(chan os.Signal, 1))
-	result := supervise(args[2:], args[1] == "true", readOrders(socket), func(pid int) {
-		_ = reports.Encode(report{PID: pid}) // fails if the caller has ended, which closes the orders
+	// A service manager signals every process of a unit, but this one must outlive the child. The child would inherit
+	// signal.Ignore.
+	NotifySignals(make(chan os.Signal, 1))
+	result := superviseChild(args[2:], args[1] == "true", readInstructions(socket), func(pid int) {
+		_ = reports.Encode(statusReport{PID: pid}) // fails if the caller has exited, which closes the instruction channel
 	})
-	r := report{Done: true, Expired: result.Expired}
+	r := statusReport{Done: true, Expired: result.Expired}
 	if result.Err != nil {
 		r.Err = result.Err.Error()
 	}
@@ -44,35 +44,35 @@ func Main(args []string) int {
 	return 0
 }
 
-// readOrders returns the orders on a socket. The channel is closed when the caller has ended.
-func readOrders(socket io.Reader) <-chan order {
-	orders := make(chan order)
+// readInstructions decodes instructions from socket. The channel is closed when the caller exits.
+func readInstructions(socket io.Reader) <-chan instruction {
+	instructions := make(chan instruction)
 	go func() {
-		defer close(orders)
+		defer close(instructions)
 		for messages := json.NewDecoder(socket); ; {
-			var m message
+			var m controlMessage
 			if messages.Decode(&m) != nil {
 				return
 			}
 			now := time.Now() // read first, so that a delay makes the deadline earlier
-			zero := now.Add(-clock())
-			orders <- order{m.Signal, Deadline{Term: zero.Add(m.Term), Kill: zero.Add(m.Kill)}}
+			zero := now.Add(-monotonicNow())
+			instructions <- instruction{m.Signal, Deadline{Term: zero.Add(m.Term), Kill: zero.Add(m.Kill)}}
 		}
 	}()
-	return orders
+	return instructions
 }
 
-// supervise starts a program and enforces the orders, the first of which is the initial deadline.
-func supervise(args []string, terminal bool, orders <-chan order, started func(pid int)) Result {
+// superviseChild starts the child and executes the instructions, the first of which is the initial deadline.
+func superviseChild(args []string, terminal bool, instructions <-chan instruction, started func(pid int)) Result {
 	if err := becomeSubreaper(); err != nil {
 		return Result{Err: err}
 	}
 	cmd := exec.Command(args[0], args[1:]...) //nolint:gosec,noctx // the operator's program, which only signals end
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.SysProcAttr = programAttributes()
+	cmd.SysProcAttr = childSysProcAttr()
 	cmd.SysProcAttr.Setpgid = !terminal
-	runtime.LockOSThread() // the parent-death signal is sent when the thread ends
-	first := <-orders
+	runtime.LockOSThread() // the parent-death signal is sent when the thread exits
+	first := <-instructions
 	if !time.Now().Before(first.deadline.Term) {
 		return Result{Err: errors.New("the program was not started"), Expired: true}
 	}
@@ -80,11 +80,11 @@ func supervise(args []string, terminal bool, orders <-chan order, started func(p
 		return Result{Err: err}
 	}
 	if terminal {
-		// The program has inherited the caller's process group. Leave it, so that signals to the group miss this process.
+		// The child has inherited the caller's process group. Leave it, so that signals to the group miss this process.
 		_, _ = unix.Setsid() // fails only for the leader of a group
 	}
 	started(cmd.Process.Pid)
-	return enforce(&tree{pid: cmd.Process.Pid, grouped: !terminal}, first.deadline, orders)
+	return enforceDeadline(&osProcessTree{pid: cmd.Process.Pid, hasOwnGroup: !terminal}, first.deadline, instructions)
 }
 
 // exitError returns the error for a wait status, with the text of exec.ExitError, or nil.

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// executable returns a path of this binary that stays valid if an upgrade replaces the file.
-func executable() (string, error) {
+// selfExecutablePath returns a path of this binary that stays valid if an upgrade replaces the file.
+func selfExecutablePath() (string, error) {
 	const path = "/proc/self/exe"
 	if _, err := os.Stat(path); err != nil {
 		return "", fmt.Errorf("mount /proc, which is needed to track the program's descendants: %w", err)
@@ -30,15 +30,15 @@ func becomeSubreaper() error {
 	return nil
 }
 
-// programAttributes makes the kernel kill the program if the supervisor and its caller are killed together.
-func programAttributes() *syscall.SysProcAttr {
+// childSysProcAttr makes the kernel kill the child if the supervisor and its caller are killed together.
+func childSysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// descendants yields the PIDs of this process's descendants, without the PIDs in except and their descendants. It yields
-// each PID as soon as it is known, so that the caller can kill the process before it forks again. It can miss processes
-// that start, or whose parent exits, meanwhile.
-func descendants(except []int) iter.Seq[int] {
+// descendantPIDs yields the PIDs of this process's descendants, skipping the subtrees in excluded. It yields each PID
+// as soon as it is known, so that the caller can kill the process before it forks again. It can miss processes that
+// start, or whose parent exits, meanwhile.
+func descendantPIDs(excluded []int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		children := readChildren
 		if _, err := os.Stat("/proc/thread-self/children"); err != nil {
@@ -47,7 +47,7 @@ func descendants(except []int) iter.Seq[int] {
 		seen := map[int]bool{} // PIDs that are reused meanwhile could form a cycle
 		for queue := []int{os.Getpid()}; len(queue) > 0; queue = queue[1:] {
 			for pid := range children(queue[0]) {
-				if seen[pid] || slices.Contains(except, pid) {
+				if seen[pid] || slices.Contains(excluded, pid) {
 					continue
 				}
 				if !yield(pid) {
@@ -76,10 +76,10 @@ func readChildren(parent int) iter.Seq[int] {
 	}
 }
 
-// scanChildren reads the parents of all processes of the host, and returns a substitute for readChildren.
+// scanChildren reads the parent of every process on the host, and returns a fallback for readChildren.
 func scanChildren() func(parent int) iter.Seq[int] {
 	children := map[int][]int{}
-	entries, _ := os.ReadDir("/proc") // executable has checked that it is mounted
+	entries, _ := os.ReadDir("/proc") // selfExecutablePath has checked that it is mounted
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil {

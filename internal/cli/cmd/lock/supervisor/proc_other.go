@@ -8,12 +8,12 @@ import (
 	"syscall"
 )
 
-func executable() (string, error) { return os.Executable() }
+func selfExecutablePath() (string, error) { return os.Executable() }
 
-// becomeSubreaper does nothing: only the program's process group is tracked.
+// becomeSubreaper does nothing: only the child's process group is tracked.
 func becomeSubreaper() error { return nil }
 
-func programAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
+func childSysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 
-// descendants yields none, because there is no portable way to list processes.
-func descendants([]int) iter.Seq[int] { return func(func(int) bool) {} }
+// descendantPIDs yields none, because there is no portable way to list processes.
+func descendantPIDs([]int) iter.Seq[int] { return func(func(int) bool) {} }

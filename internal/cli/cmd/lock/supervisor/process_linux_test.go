@@ -22,12 +22,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func within(term, kill time.Duration) Deadline {
+func deadlineIn(term, kill time.Duration) Deadline {
 	return Deadline{time.Now().Add(term), time.Now().Add(kill)}
 }
 
-// start runs a shell command and returns its output, which ends when its last descendant has exited.
-func start(t *testing.T, line string, terminal bool, d Deadline) (*Supervisor, *bufio.Reader) {
+// startShell runs a shell command and returns its output, which reaches EOF when its last descendant has exited.
+func startShell(t *testing.T, line string, terminal bool, d Deadline) (*Supervisor, *bufio.Reader) {
 	t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -38,21 +38,21 @@ func start(t *testing.T, line string, terminal bool, d Deadline) (*Supervisor, *
 	if err := r.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Start(Program{Args: []string{"/bin/sh", "-c", line}, Stdout: w, Terminal: terminal}, d)
+	s, err := Start(Command{Args: []string{"/bin/sh", "-c", line}, Stdout: w, Terminal: terminal}, d)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s, bufio.NewReader(r)
 }
 
-func TestDescendantsEnd(t *testing.T) {
+func TestDescendantsAreTerminated(t *testing.T) {
 	// The first line of the output is the PID of the supervisor.
 	const (
 		daemon  = `(setsid sh -c "trap '' TERM; echo $PPID; exec sleep 100" &); sleep 100`
 		cleanup = `(setsid sh -c "trap 'sleep 0.1; echo clean; exit' TERM; echo $PPID; while :; do sleep 0.01; done" &); exec sleep 100`
 	)
 	expire := func(kill time.Duration) func(*Supervisor, int) {
-		return func(s *Supervisor, _ int) { s.SetDeadline(within(0, kill)) }
+		return func(s *Supervisor, _ int) { s.SetDeadline(deadlineIn(0, kill)) }
 	}
 	forward := func(sig syscall.Signal) func(*Supervisor, int) {
 		return func(s *Supervisor, _ int) { s.Signal(sig) }
@@ -86,7 +86,7 @@ func TestDescendantsEnd(t *testing.T) {
 	} {
 		for _, terminal := range []bool{false, true} {
 			t.Run(fmt.Sprint(c.name, ", terminal ", terminal), func(t *testing.T) {
-				s, out := start(t, c.line, terminal, within(time.Hour, time.Hour))
+				s, out := startShell(t, c.line, terminal, deadlineIn(time.Hour, time.Hour))
 				c.end(s, readPID(t, out))
 				if rest, err := io.ReadAll(out); err != nil || string(rest) != c.out {
 					t.Fatalf("output %q, %v; want %q", rest, err, c.out)
@@ -99,18 +99,18 @@ func TestDescendantsEnd(t *testing.T) {
 	}
 }
 
-func TestProgramDoesNotStartAfterDeadline(t *testing.T) {
-	s, out := start(t, "trap '' TERM; echo started", false, within(0, time.Hour))
+func TestChildDoesNotStartAfterDeadline(t *testing.T) {
+	s, out := startShell(t, "trap '' TERM; echo started", false, deadlineIn(0, time.Hour))
 	text, err := io.ReadAll(out)
 	if result := <-s.Done; err != nil || len(text) > 0 || !result.Expired || fmt.Sprint(result.Err) != "the program was not started" {
 		t.Errorf("output %q, %v, result %+v; want no start", text, err, result)
 	}
 }
 
-// A program can only read from the terminal if it is in the foreground process group.
+// A process can only read from the terminal if it is in the foreground process group.
 func TestProcessGroup(t *testing.T) {
 	for _, terminal := range []bool{false, true} {
-		s, out := start(t, `read -r _ _ _ _ group _ </proc/$$/stat; echo $group`, terminal, within(time.Hour, time.Hour))
+		s, out := startShell(t, `read -r _ _ _ _ group _ </proc/$$/stat; echo $group`, terminal, deadlineIn(time.Hour, time.Hour))
 		group, _ := out.ReadString('\n')
 		if result := <-s.Done; result.Err != nil || (group == fmt.Sprintln(syscall.Getpgrp())) != terminal {
 			t.Errorf("terminal %t: group %q, result %+v; the caller's group is %d", terminal, group, result, syscall.Getpgrp())
@@ -129,8 +129,8 @@ func readPID(t *testing.T, out *bufio.Reader) int {
 	return pid
 }
 
-// result waits for the program's result. If there is none in time, it kills the supervisor, whose PID is pid.
-func result(t *testing.T, s *Supervisor, pid int) Result {
+// awaitResult waits for the child's result. On timeout it kills the supervisor, whose PID is pid.
+func awaitResult(t *testing.T, s *Supervisor, pid int) Result {
 	t.Helper()
 	select {
 	case r := <-s.Done:
@@ -143,11 +143,11 @@ func result(t *testing.T, s *Supervisor, pid int) Result {
 }
 
 func TestDeadlineHoldsWhileSupervisorIsStopped(t *testing.T) {
-	s, out := start(t, `trap '' TERM; setsid sleep 100 & echo $PPID; wait`, false, within(time.Hour, time.Hour))
+	s, out := startShell(t, `trap '' TERM; setsid sleep 100 & echo $PPID; wait`, false, deadlineIn(time.Hour, time.Hour))
 	pid := readPID(t, out)
-	s.SetDeadline(within(time.Second, time.Second))
+	s.SetDeadline(deadlineIn(time.Second, time.Second))
 	_ = syscall.Kill(pid, syscall.SIGSTOP)
-	if r := result(t, s, pid); !r.Expired || r.Err == nil {
+	if r := awaitResult(t, s, pid); !r.Expired || r.Err == nil {
 		t.Errorf("result %+v, want an expired deadline and an error", r)
 	}
 	if _, err := io.ReadAll(out); err != nil {
@@ -156,15 +156,15 @@ func TestDeadlineHoldsWhileSupervisorIsStopped(t *testing.T) {
 }
 
 func TestStoppedSupervisorReportsExitAfterRenewal(t *testing.T) {
-	s, out := start(t, `kill -STOP $PPID; echo $PPID; exit 3`, false, within(time.Hour, time.Hour))
+	s, out := startShell(t, `kill -STOP $PPID; echo $PPID; exit 3`, false, deadlineIn(time.Hour, time.Hour))
 	pid := readPID(t, out)
-	s.SetDeadline(within(time.Hour, time.Hour))
-	if r := result(t, s, pid); r.Expired || fmt.Sprint(r.Err) != "exit status 3" {
+	s.SetDeadline(deadlineIn(time.Hour, time.Hour))
+	if r := awaitResult(t, s, pid); r.Expired || fmt.Sprint(r.Err) != "exit status 3" {
 		t.Errorf("result %+v, want exit status 3", r)
 	}
 }
 
-// A descendant that keeps moving to a new PID and session has exited before a scan of all processes ends.
+// A descendant that keeps moving to a new PID and session has exited before a scan of all processes finishes.
 func TestDescendantThatKeepsForkingIsKilled(t *testing.T) {
 	if _, err := os.Stat("/proc/thread-self/children"); err == nil { // without it, the guarantee needs a quiet host
 		for range 1000 {
@@ -176,14 +176,14 @@ func TestDescendantThatKeepsForkingIsKilled(t *testing.T) {
 		}
 	}
 	for name, end := range map[string]func(s *Supervisor, pid int){
-		"at the deadline":        func(s *Supervisor, _ int) { s.SetDeadline(within(0, 0)) },
+		"at the deadline":        func(s *Supervisor, _ int) { s.SetDeadline(deadlineIn(0, 0)) },
 		"without the supervisor": func(_ *Supervisor, pid int) { _ = syscall.Kill(pid, syscall.SIGKILL) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			// The removal of the directory ends a descendant that has escaped.
+			// Removing the directory stops a descendant that has escaped.
 			line := `export dir='` + t.TempDir() + `' hop='[ -d "$dir" ] && { echo; setsid sh -c "$hop" & }'
 				echo $PPID; for i in 1 2 3; do setsid sh -c "$hop"; done; exec sleep 100`
-			s, out := start(t, line, false, within(time.Hour, time.Hour))
+			s, out := startShell(t, line, false, deadlineIn(time.Hour, time.Hour))
 			pid := readPID(t, out)
 			// Each fork writes one byte. Unlike a time limit, their number does not depend on the speed of the host.
 			if _, err := out.Discard(30); err != nil {
@@ -193,19 +193,19 @@ func TestDescendantThatKeepsForkingIsKilled(t *testing.T) {
 			if forks, err := out.Discard(1000); !errors.Is(err, io.EOF) {
 				t.Errorf("descendants are still running after %d more forks (read error: %v)", forks, err)
 			}
-			result(t, s, pid)
+			awaitResult(t, s, pid)
 		})
 	}
 }
 
 func TestScanFindsChildren(t *testing.T) {
-	s, out := start(t, `echo $$; sleep 100 & echo $!; setsid sleep 100 & echo $!; wait`, false, within(time.Hour, time.Hour))
+	s, out := startShell(t, `echo $$; sleep 100 & echo $!; setsid sleep 100 & echo $!; wait`, false, deadlineIn(time.Hour, time.Hour))
 	parent := readPID(t, out)
 	want := []int{readPID(t, out), readPID(t, out)}
 	slices.Sort(want)
 	if got := slices.Sorted(scanChildren()(parent)); !slices.Equal(got, want) {
 		t.Errorf("children of %d: got %v, want %v", parent, got, want)
 	}
-	s.SetDeadline(within(0, 0))
+	s.SetDeadline(deadlineIn(0, 0))
 	<-s.Done
 }

@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// stubborn are processes that only SIGKILL ends, unless the program exits by itself.
-type stubborn struct {
-	began        time.Time
+// fakeProcessTree ignores every signal but SIGKILL. The child can also exit by itself.
+type fakeProcessTree struct {
+	start        time.Time
 	exit, killed chan struct{}
 	kill         sync.Once
 	got          []string
 }
 
-func (s *stubborn) record(what string) {
-	s.got = append(s.got, fmt.Sprint(what, " ", time.Since(s.began)))
+func (s *fakeProcessTree) record(what string) {
+	s.got = append(s.got, fmt.Sprint(what, " ", time.Since(s.start)))
 }
 
-func (s *stubborn) forward(syscall.Signal) { s.record("forward") }
+func (s *fakeProcessTree) forwardSignal(syscall.Signal) { s.record("forward") }
 
-func (s *stubborn) signalAll(sig syscall.Signal) {
+func (s *fakeProcessTree) signalAll(sig syscall.Signal) {
 	if sig != syscall.SIGKILL {
 		s.record("term")
 		return
@@ -35,7 +35,7 @@ func (s *stubborn) signalAll(sig syscall.Signal) {
 	})
 }
 
-func (s *stubborn) wait(exited chan<- error) {
+func (s *fakeProcessTree) waitAll(exited chan<- error) {
 	select {
 	case <-s.exit:
 	case <-s.killed:
@@ -45,16 +45,20 @@ func (s *stubborn) wait(exited chan<- error) {
 }
 
 func TestEnforce(t *testing.T) {
-	type step func(p *stubborn, orders chan order)
-	at := func(p *stubborn, term, kill time.Duration) Deadline {
-		return Deadline{p.began.Add(term * time.Second), p.began.Add(kill * time.Second)}
+	type step func(p *fakeProcessTree, instructions chan instruction)
+	at := func(p *fakeProcessTree, term, kill time.Duration) Deadline {
+		return Deadline{p.start.Add(term * time.Second), p.start.Add(kill * time.Second)}
 	}
 	deadline := func(term, kill time.Duration) step {
-		return func(p *stubborn, orders chan order) { orders <- order{deadline: at(p, term, kill)} }
+		return func(p *fakeProcessTree, instructions chan instruction) {
+			instructions <- instruction{deadline: at(p, term, kill)}
+		}
 	}
-	exit := func(p *stubborn, _ chan order) { close(p.exit) }
-	die := func(_ *stubborn, orders chan order) { close(orders) }
-	hup := func(_ *stubborn, orders chan order) { orders <- order{signal: syscall.SIGHUP} }
+	exit := func(p *fakeProcessTree, _ chan instruction) { close(p.exit) }
+	die := func(_ *fakeProcessTree, instructions chan instruction) { close(instructions) }
+	hup := func(_ *fakeProcessTree, instructions chan instruction) {
+		instructions <- instruction{signal: syscall.SIGHUP}
+	}
 	for _, c := range []struct {
 		name    string
 		second  time.Duration // of the step; the first deadline is 10 and 14
@@ -72,10 +76,10 @@ func TestEnforce(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &stubborn{began: time.Now(), exit: make(chan struct{}), killed: make(chan struct{})}
-				orders := make(chan order)
-				time.AfterFunc(c.second*time.Second, func() { c.step(p, orders) })
-				result := enforce(p, at(p, 10, 14), orders)
+				p := &fakeProcessTree{start: time.Now(), exit: make(chan struct{}), killed: make(chan struct{})}
+				instructions := make(chan instruction)
+				time.AfterFunc(c.second*time.Second, func() { c.step(p, instructions) })
+				result := enforceDeadline(p, at(p, 10, 14), instructions)
 				if !slices.Equal(p.got, c.want) || result.Expired != c.expired {
 					t.Errorf("got %q, expired %t; want %q, %t", p.got, result.Expired, c.want, c.expired)
 				}

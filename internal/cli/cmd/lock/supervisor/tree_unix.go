@@ -12,44 +12,44 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tree implements processes for a program and the other descendants of this process. Errors of kill are ignored: the
-// process has exited, or belongs to another user and is waited for.
-type tree struct {
-	pid     int   // of the program; 0 if it is unknown
-	grouped bool  // the program leads its own process group
-	except  []int // descendants of this process that do not belong to the program
+// osProcessTree implements processTree for the child and this process's other descendants. Errors from kill are
+// ignored: the process has exited, or belongs to another user and is waited for.
+type osProcessTree struct {
+	pid          int   // of the child; 0 if unknown
+	hasOwnGroup  bool  // the child leads its own process group
+	excludedPIDs []int // descendants of this process that do not belong to the child
 
-	reaped atomic.Bool // the program has exited, so pid may name another process
+	reaped atomic.Bool // the child has exited, so pid may have been reused
 }
 
-func (t *tree) forward(s syscall.Signal) {
-	if t.grouped && t.pid > 0 {
+func (t *osProcessTree) forwardSignal(s syscall.Signal) {
+	if t.hasOwnGroup && t.pid > 0 {
 		_ = unix.Kill(-t.pid, s)
 	} else if t.pid > 0 && !t.reaped.Load() {
 		_ = unix.Kill(t.pid, s)
 	}
 }
 
-func (t *tree) signalAll(s syscall.Signal) {
+func (t *osProcessTree) signalAll(s syscall.Signal) {
 	if s == unix.SIGKILL {
-		t.forward(s)
-		for pid := range descendants(t.except) {
+		t.forwardSignal(s)
+		for pid := range descendantPIDs(t.excludedPIDs) {
 			_ = unix.Kill(pid, s)
 		}
 		return
 	}
-	// Other signals are not repeated, so list the processes before any exits and its children move to another parent.
-	pids := slices.Collect(descendants(t.except))
-	t.forward(s)
+	// Other signals are not repeated, so list the processes before one exits and its children are reparented.
+	pids := slices.Collect(descendantPIDs(t.excludedPIDs))
+	t.forwardSignal(s)
 	for _, pid := range pids {
 		group, _ := unix.Getpgid(pid)
-		if forwarded := pid == t.pid || t.grouped && group == t.pid; !forwarded {
+		if forwarded := pid == t.pid || t.hasOwnGroup && group == t.pid; !forwarded {
 			_ = unix.Kill(pid, s)
 		}
 	}
 }
 
-func (t *tree) wait(exited chan<- error) {
+func (t *osProcessTree) waitAll(exited chan<- error) {
 	// A subreaper has children for as long as it has descendants.
 	for {
 		var status unix.WaitStatus
@@ -62,25 +62,25 @@ func (t *tree) wait(exited chan<- error) {
 		}
 	}
 	// On other systems, init has adopted the remaining members of the group.
-	for t.grouped && unix.Kill(-t.pid, 0) == nil {
+	for t.hasOwnGroup && unix.Kill(-t.pid, 0) == nil {
 		time.Sleep(killInterval)
 	}
 }
 
-// killOrphans kills the processes of a supervisor that has died, and returns when those that this process has adopted
-// have exited.
-func (t *tree) killOrphans() {
-	t.forward(unix.SIGKILL)
+// killOrphans kills the processes left by a dead supervisor, and returns when those that this process has adopted have
+// exited.
+func (t *osProcessTree) killOrphans() {
+	t.forwardSignal(unix.SIGKILL)
 	for round := 0; ; round++ {
-		var left []int
-		for pid := range descendants(t.except) {
+		var remaining []int
+		for pid := range descendantPIDs(t.excludedPIDs) {
 			_ = unix.Kill(pid, unix.SIGKILL)
-			left = append(left, pid)
+			remaining = append(remaining, pid)
 		}
-		if len(left) == 0 {
+		if len(remaining) == 0 {
 			return
 		}
-		for _, pid := range left {
+		for _, pid := range remaining {
 			_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // fails until the process has been adopted
 		}
 		time.Sleep(killDelay(round))
