@@ -134,7 +134,7 @@ func (s *services) parseDefinitions(rt *config.Runtime) (definitions.Definitions
 		s.log.Warn(w.String())
 	}
 	if err == nil {
-		err = s.state.Usable(d.Services, d.Checks)
+		err = s.state.ValidateDefinitions(d.Services, d.Checks)
 	}
 	if err != nil {
 		return d, failure.Wrap(failure.Invalid, err)

@@ -96,7 +96,7 @@ func (r *parser) parseServices(list []schema.Definition) []locatedService {
 				r.keepFirstCheckType(from.At, keyService, c)
 			}
 		}
-		if !local.KnownKind(def.Kind) {
+		if !local.IsKnownKind(def.Kind) {
 			r.addWarning(from.At, keyService, "unknown kind %q: it is treated as an ordinary service", def.Kind)
 			def.Kind = ""
 		}
@@ -213,7 +213,7 @@ func (r *parser) keepFirstCheckType(at config.Origin, key string, d *checks.Defi
 }
 
 func (r *parser) validateAndAddService(s locatedService) {
-	if s.RunsProgram() && !r.allowScripts {
+	if s.RunsScript() && !r.allowScripts {
 		r.addProblem(s.at, keyService, errScriptsDisabled)
 		return
 	}

@@ -12,32 +12,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// An alias check copies the status and output of other checks, so its token must be allowed to read them. An alias of
-// another node queries the catalog with that token, and the servers decide. An alias of this node is computed here:
-// its permissions are checked at the registration, and again by AuthorizeAliases, because the target can be registered
-// later, the token can change, and the agent can restart.
+// An alias check mirrors the status and output of other checks, so its token must be allowed to read them. An alias of
+// another node queries the catalog with that token, and the servers enforce the ACLs. An alias of this node is computed
+// here: its permissions are checked at registration, and again by AuthorizeAliases, because the target can be
+// registered later, the token can change, and the agent can restart.
 
 // localAliases computes and authorizes the aliases of this node in a registry, whose mutex guards it.
 type localAliases struct {
 	*registry
 	count int // number of checks for which isLocalAlias is true
-	// targetChanged has size 1. It is full if the permissions of an alias must be checked for another service.
+	// targetChanged has capacity 1. It signals that an alias's permissions must be checked for a different service.
 	targetChanged chan struct{}
 }
 
-// aliasAccess is what the token of a local alias is allowed to read.
-type aliasAccess struct {
+// aliasPermissions is what the token of a local alias is allowed to read.
+type aliasPermissions struct {
 	// known is false from a restart until the token has been resolved.
 	known bool
-	// target is the name of the aliased service at the time of the decision, or "" if there was none.
+	// target is the aliased service's name when the permissions were checked, or "" if there was none.
 	target string
-	// readsTarget and readsNode are whether the token may read that service and this node.
+	// readsTarget and readsNode report whether the token can read that service and this node.
 	readsTarget, readsNode bool
 }
 
-// newAliasAccess returns the permissions of auth for a local alias of the service with the name target.
-func (a *localAliases) newAliasAccess(auth authz.Authorizer, target string) aliasAccess {
-	access := aliasAccess{known: true, target: target}
+// newAliasPermissions returns the permissions of auth for a local alias of the service with the name target.
+func (a *localAliases) newAliasPermissions(auth authz.Authorizer, target string) aliasPermissions {
+	access := aliasPermissions{known: true, target: target}
 	access.readsTarget = target != "" && auth.Allow(authz.Service, target, authz.Read)
 	if l, ok := auth.(authz.Lenient); ok {
 		auth = l.Strict() // the alias works without node:read, so it must not be reported as missing
@@ -48,19 +48,21 @@ func (a *localAliases) newAliasAccess(auth authz.Authorizer, target string) alia
 
 // isLocalAlias reports whether a check is an alias of this node or of one of its services. updateAliases sets its
 // status, not the runner.
-func (r *registry) isLocalAlias(c *check) bool {
+func (r *registry) isLocalAlias(c *mustParseCheck) bool {
 	return c.def != nil && c.def.Kind() == checks.Alias &&
 		(c.def.AliasNode == "" || strings.EqualFold(c.def.AliasNode, r.cfg.Node.Name))
 }
 
-// belongsToClient reports whether a check works with the permissions of a client, not with those of the agent.
-func (c *check) belongsToClient() bool { return c.source == FromAPI && c.token != "" }
+// belongsToClient reports whether a check runs with a client's permissions instead of the agent's.
+func (c *mustParseCheck) belongsToClient() bool { return c.source == FromAPI && c.token != "" }
 
-// isRestricted reports whether aliasAccess applies to a local alias.
-func (a *localAliases) isRestricted(c *check) bool { return a.cfg.Authz != nil && c.belongsToClient() }
+// isRestricted reports whether aliasPermissions apply to a local alias.
+func (a *localAliases) isRestricted(c *mustParseCheck) bool {
+	return a.cfg.Authz != nil && c.belongsToClient()
+}
 
 // aliasTarget returns the name of the service that a local alias names by ID, or "" if there is none.
-func (a *localAliases) aliasTarget(c *check) string {
+func (a *localAliases) aliasTarget(c *mustParseCheck) string {
 	if i := a.services[c.def.AliasService]; i != nil {
 		return i.row.Service
 	}
@@ -72,30 +74,30 @@ func (a *localAliases) aliasTarget(c *check) string {
 
 // ownsTarget reports whether a local alias belongs to the target service, or has the token of a proxy of it. Such
 // registrations require write permission for the target, and the alias outlives its token like any other check.
-func (a *localAliases) ownsTarget(c *check, target string) bool {
+func (a *localAliases) ownsTarget(c *mustParseCheck, target string) bool {
 	i := a.services[c.row.ServiceID]
 	if i == nil {
 		return false
 	}
-	return i.row.Service == target || i.row.Kind == kindProxy && i.represents() == target && i.token == c.token
+	return i.row.Service == target || i.row.Kind == kindProxy && i.destinationService() == target && i.token == c.token
 }
 
 // authorizeAlias requires read permission for the target of a check that is an alias. The caller holds registry.mu.
-func (cl caller) authorizeAlias(c *check) error {
-	r := cl.target
+func (cl caller) authorizeAlias(c *mustParseCheck) error {
+	r := cl.reg
 	switch {
 	case cl.auth == nil || c.def.AliasNode == "" && c.def.AliasService == "":
 		return nil
 	case !r.isLocalAlias(c):
 		// Only the servers know the name of a service on another node. They hide the service from a token without
 		// permission.
-		return cl.require(authz.Node, c.def.AliasNode, authz.Read)
+		return cl.requirePermission(authz.Node, c.def.AliasNode, authz.Read)
 	}
 	target := r.aliases.aliasTarget(c)
-	c.alias = r.aliases.newAliasAccess(cl.auth, target)
+	c.alias = r.aliases.newAliasPermissions(cl.auth, target)
 	switch {
 	case c.def.AliasService == "":
-		return cl.require(authz.Node, r.cfg.Node.Name, authz.Read)
+		return cl.requirePermission(authz.Node, r.cfg.Node.Name, authz.Read)
 	case target != "" && !c.alias.readsTarget:
 		return authz.DeniedError(cl.auth, authz.Service, target, authz.Read)
 	}
@@ -104,13 +106,14 @@ func (cl caller) authorizeAlias(c *check) error {
 
 // Intervals of AuthorizeAliases.
 const (
-	// aliasRecheck is how long an alias can outlive the permissions of its token. It is the default of acl.token_ttl.
-	aliasRecheck = 30 * time.Second
-	// aliasRetry is the delay after a token could not be resolved, for example because no server is reachable.
-	aliasRetry = time.Second
+	// aliasRecheckInterval is how long an alias can outlive its token's permissions. It is the default of
+	// acl.token_ttl.
+	aliasRecheckInterval = 30 * time.Second
+	// aliasRetryDelay is the delay after a token could not be resolved, for example because no server is reachable.
+	aliasRetryDelay = time.Second
 )
 
-// AuthorizeAliases keeps the permissions of local alias checks up to date until ctx ends. It requires Config.Authz.
+// AuthorizeAliases keeps the permissions of local alias checks up to date until ctx is done. It requires Config.Authz.
 func (s *State) AuthorizeAliases(ctx context.Context, ready func()) error {
 	ready()
 	timer := time.NewTimer(0)
@@ -123,9 +126,9 @@ func (s *State) AuthorizeAliases(ctx context.Context, ready func()) error {
 			return nil
 		}
 		if s.registry.aliases.resolveAliasTokens(ctx) {
-			timer.Reset(aliasRecheck)
+			timer.Reset(aliasRecheckInterval)
 		} else {
-			timer.Reset(aliasRetry)
+			timer.Reset(aliasRetryDelay)
 		}
 	}
 }
@@ -148,9 +151,9 @@ func (a *localAliases) resolveAliasTokens(ctx context.Context) (complete bool) {
 	changed := false
 	for token, auth := range resolved {
 		for _, c := range byToken[token] {
-			access := aliasAccess{known: true, target: a.aliasTarget(c)}
+			access := aliasPermissions{known: true, target: a.aliasTarget(c)}
 			if auth != nil {
-				access = a.newAliasAccess(auth, access.target)
+				access = a.newAliasPermissions(auth, access.target)
 			}
 			changed = changed || access != c.alias
 			c.alias = access
@@ -163,13 +166,13 @@ func (a *localAliases) resolveAliasTokens(ctx context.Context) (complete bool) {
 }
 
 // restrictedAliases returns the local aliases of clients by token. It locks mu.
-func (a *localAliases) restrictedAliases() map[string][]*check {
+func (a *localAliases) restrictedAliases() map[string][]*mustParseCheck {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.count == 0 {
 		return nil
 	}
-	byToken := map[string][]*check{}
+	byToken := map[string][]*mustParseCheck{}
 	for _, c := range a.checks {
 		if a.isRestricted(c) && a.isLocalAlias(c) {
 			byToken[c.token] = append(byToken[c.token], c)
@@ -180,13 +183,12 @@ func (a *localAliases) restrictedAliases() map[string][]*check {
 
 // isComputedAlias reports whether updateAliases sets the status of a check. After a restart, an alias of another
 // service keeps its status until its token has been resolved.
-func (a *localAliases) isComputedAlias(c *check) bool {
+func (a *localAliases) isComputedAlias(c *mustParseCheck) bool {
 	return a.isLocalAlias(c) && (c.alias.known || !a.isRestricted(c) || a.ownsTarget(c, a.aliasTarget(c)))
 }
 
-// updateAliases computes the status of the aliases of local services. They begin as passing, and
-// are updated until no status changes. That also works for aliases of aliases, and aliases of each
-// other do not remain critical.
+// updateAliases computes the status of local aliases. They start as passing and are iterated to a fixed point. That
+// also works for aliases of aliases, and mutual aliases do not remain critical.
 func (r *registry) updateAliases() {
 	if r.aliases.count == 0 {
 		return
@@ -214,9 +216,9 @@ func (r *registry) updateAliases() {
 	}
 }
 
-// seesTarget reports whether the service of a local alias exists and the alias may read it. If the service is not the
-// one for which the permissions were checked, it requests a new check.
-func (a *localAliases) seesTarget(c *check) bool {
+// canReadTarget reports whether a local alias's service exists and the alias is allowed to read it. If the service is
+// not the one for which the permissions were checked, it requests a recheck.
+func (a *localAliases) canReadTarget(c *mustParseCheck) bool {
 	switch target := a.aliasTarget(c); {
 	case target == "":
 		return false
@@ -233,7 +235,7 @@ func (a *localAliases) seesTarget(c *check) bool {
 }
 
 // aliasStatus returns the status and output of a local alias, given the status of the other aliases. A target that the
-// alias may not read appears not to exist.
+// alias is not allowed to read appears not to exist.
 func (a *localAliases) aliasStatus(id string, aliases map[string]checks.AliasedCheck) (status, output string) {
 	alias := a.checks[id]
 	serviceID := alias.def.AliasService
@@ -241,7 +243,7 @@ func (a *localAliases) aliasStatus(id string, aliases map[string]checks.AliasedC
 	switch {
 	case serviceID == "" && !readsNode:
 		return checks.Critical, checks.NodeNotFoundOutput(a.cfg.Node.Name)
-	case serviceID != "" && !a.seesTarget(alias):
+	case serviceID != "" && !a.canReadTarget(alias):
 		return checks.Critical, checks.ServiceNotFoundOutput(serviceID, a.cfg.Node.Name)
 	}
 	var seen []checks.AliasedCheck
@@ -254,7 +256,7 @@ func (a *localAliases) aliasStatus(id string, aliases map[string]checks.AliasedC
 			state = computed
 		}
 		state.Name = c.row.Name
-		if c.row.ServiceID == "" && !readsNode { // its status is part of the health of the service
+		if c.row.ServiceID == "" && !readsNode { // its status is part of the service's health
 			state.Name, state.Output = "node check", "the token of this alias needs node:read to show its output"
 		}
 		seen = append(seen, state)

@@ -23,41 +23,41 @@ const (
 	readNode = `node "n1" { policy = "read" } `
 )
 
-func permissions(t *testing.T, text string) authz.Authorizer {
+func newAuthorizer(t *testing.T, text string) authz.Authorizer {
 	t.Helper()
 	list, err := rules.Parse(text)
 	must(t, err)
 	return rules.NewSet([]rules.Policy{{Name: "p", Rules: list}}, false)
 }
 
-// oneToken resolves every token to the same result, which a test can change.
-type oneToken struct {
+// fixedResolver resolves every token to the same result, which a test can change.
+type fixedResolver struct {
 	mu   sync.Mutex
 	auth authz.Authorizer
 	err  error
 }
 
-func (o *oneToken) Resolve(context.Context, string) (authz.Authorizer, error) {
+func (o *fixedResolver) Resolve(context.Context, string) (authz.Authorizer, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.auth, o.err
 }
 
-func (o *oneToken) set(auth authz.Authorizer, err error) {
+func (o *fixedResolver) set(auth authz.Authorizer, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.auth, o.err = auth, err
 }
 
 // startAuthorizing opens a State whose aliases are authorized by tokens until stop is called.
-func startAuthorizing(t *testing.T, dir string, tokens *oneToken) (s *local.State, stop func()) {
+func startAuthorizing(t *testing.T, dir string, tokens *fixedResolver) (s *local.State, stop func()) {
 	t.Helper()
 	s = local.New(local.Config{
 		Node:         local.Node{Name: "n1"},
 		Dir:          dir,
 		Authz:        tokens,
 		SidecarPorts: local.PortRange{Min: 21000, Max: 21009},
-	}, probes{})
+	}, targetRecorder{})
 	must(t, s.Load())
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
@@ -69,9 +69,9 @@ func startAuthorizing(t *testing.T, dir string, tokens *oneToken) (s *local.Stat
 	}
 }
 
-func register(t *testing.T, s *local.State, text string) {
+func mustRegister(t *testing.T, s *local.State, text string) {
 	t.Helper()
-	must(t, s.RegisterService(service(t, text), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, text), local.FromAPI, false, nil))
 }
 
 func expectOutput(t *testing.T, s *local.State, id, when, want string) {
@@ -82,28 +82,28 @@ func expectOutput(t *testing.T, s *local.State, id, when, want string) {
 	}
 }
 
-func TestLocalAliasFollowsPermissionsOfItsToken(t *testing.T) {
+func TestLocalAliasTracksTokenPermissions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const (
 			id      = "service:web"
 			hidden  = "critical: Service db1 could not be found on node n1"
 			visible = `critical: Aliased check "login" failing: `
 		)
-		dir, tokens := t.TempDir(), &oneToken{auth: permissions(t, writeWeb)}
+		dir, tokens := t.TempDir(), &fixedResolver{auth: newAuthorizer(t, writeWeb)}
 		s, stop := startAuthorizing(t, dir, tokens)
-		register(t, s.WithAuthorizer(tokens.auth), `{"Name":"web","Token":"t","Check":{"AliasService":"db1"}}`)
-		register(t, s, `{"ID":"db1","Name":"db","Check":{"Name":"login","TTL":"1h"}}`)
+		mustRegister(t, s.WithAuthorizer(tokens.auth), `{"Name":"web","Token":"t","Check":{"AliasService":"db1"}}`)
+		mustRegister(t, s, `{"ID":"db1","Name":"db","Check":{"Name":"login","TTL":"1h"}}`)
 		expectOutput(t, s, id, "after the target was registered", hidden)
 		stop()
 
 		s, stop = startAuthorizing(t, dir, tokens)
 		expectOutput(t, s, id, "after a restart", hidden)
-		tokens.set(permissions(t, writeWeb+readDB), nil)
+		tokens.set(newAuthorizer(t, writeWeb+readDB), nil)
 		time.Sleep(31 * time.Second)
 		expectOutput(t, s, id, "with permission", visible)
-		register(t, s, `{"ID":"db1","Name":"vault","Check":{"Name":"login","TTL":"1h"}}`)
+		mustRegister(t, s, `{"ID":"db1","Name":"vault","Check":{"Name":"login","TTL":"1h"}}`)
 		expectOutput(t, s, id, "after another service took the ID", hidden)
-		register(t, s, `{"ID":"db1","Name":"db","Check":{"Name":"login","TTL":"1h"}}`)
+		mustRegister(t, s, `{"ID":"db1","Name":"db","Check":{"Name":"login","TTL":"1h"}}`)
 		expectOutput(t, s, id, "after a readable service took the ID", visible)
 		tokens.set(nil, failure.New(failure.NoLeader, "no leader"))
 		time.Sleep(time.Minute)
@@ -113,7 +113,7 @@ func TestLocalAliasFollowsPermissionsOfItsToken(t *testing.T) {
 		s, stop = startAuthorizing(t, dir, tokens)
 		defer stop()
 		expectOutput(t, s, id, "after a restart without servers", "critical: ")
-		tokens.set(permissions(t, writeWeb+readDB), nil)
+		tokens.set(newAuthorizer(t, writeWeb+readDB), nil)
 		time.Sleep(2 * time.Second)
 		expectOutput(t, s, id, "when the servers are back", visible)
 		tokens.set(nil, failure.New(failure.PermissionDenied, "ACL not found"))
@@ -125,11 +125,11 @@ func TestLocalAliasFollowsPermissionsOfItsToken(t *testing.T) {
 func TestSidecarAliasOutlivesItsTokenAndHidesNodeChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id = "service:web-sidecar-proxy:2"
-		tokens := &oneToken{auth: permissions(t, writeWeb+readNode)}
+		tokens := &fixedResolver{auth: newAuthorizer(t, writeWeb+readNode)}
 		s, stop := startAuthorizing(t, "", tokens)
 		defer stop()
-		register(t, s.WithAuthorizer(tokens.auth), `{"Name":"web","Port":1,"Token":"t","Connect":{"SidecarService":{}}}`)
-		must(t, s.RegisterCheck(check(t, `{"Name":"disk","TTL":"1h"}`), local.FromAPI, nil))
+		mustRegister(t, s.WithAuthorizer(tokens.auth), `{"Name":"web","Port":1,"Token":"t","Connect":{"SidecarService":{}}}`)
+		must(t, s.RegisterCheck(mustParseCheck(t, `{"Name":"disk","TTL":"1h"}`), local.FromAPI, nil))
 		expectOutput(t, s, id, "with node:read", `critical: Aliased check "disk" failing: `)
 		tokens.set(nil, failure.New(failure.PermissionDenied, "ACL not found"))
 		time.Sleep(31 * time.Second)
@@ -140,25 +140,25 @@ func TestSidecarAliasOutlivesItsTokenAndHidesNodeChecks(t *testing.T) {
 	})
 }
 
-// tokensOfProbes is a Runner that records the token with which each check runs.
-type tokensOfProbes struct{ probes }
+// tokenRecorder is a Runner that records the token with which each check runs.
+type tokenRecorder struct{ targetRecorder }
 
-func (p tokensOfProbes) Start(id string, d *checks.Definition, _ checks.Notifier) {
-	p.probes[id] = d.Token
+func (p tokenRecorder) Start(id string, d *checks.Definition, _ checks.Notifier) {
+	p.targetRecorder[id] = d.Token
 }
 
 func TestRemoteAliasRunsWithTokenOfRegistration(t *testing.T) {
 	dir := t.TempDir()
 	for _, when := range []string{"after the registration", "after a restart"} {
-		runner := tokensOfProbes{probes{}}
+		runner := tokenRecorder{targetRecorder{}}
 		s := local.New(local.Config{Node: local.Node{Name: "n1"}, Dir: dir}, runner)
 		must(t, s.Load())
 		if s.Service("web") == nil {
-			register(t, s, `{"Name":"web","Token":"t","Checks":[{"AliasNode":"n2"},{"AliasNode":"n2","Token":"own"}],
+			mustRegister(t, s, `{"Name":"web","Token":"t","Checks":[{"AliasNode":"n2"},{"AliasNode":"n2","Token":"own"}],
 				"Connect":{"SidecarService":{"Port":2,"Check":{"AliasNode":"n2"}}}}`)
 		}
 		const want = "map[service:web-sidecar-proxy:t service:web:1:t service:web:2:own]"
-		if got := fmt.Sprint(runner.probes); got != want {
+		if got := fmt.Sprint(runner.targetRecorder); got != want {
 			t.Errorf("%s: got tokens %s, want %s", when, got, want)
 		}
 		must(t, s.Close())
@@ -166,7 +166,7 @@ func TestRemoteAliasRunsWithTokenOfRegistration(t *testing.T) {
 }
 
 func TestProxyExposesOnlyChecksOfTheServiceItRepresents(t *testing.T) {
-	dir, runner := t.TempDir(), probes{}
+	dir, runner := t.TempDir(), targetRecorder{}
 	open := func() *local.State {
 		s := local.New(local.Config{Dir: dir, ExposedPorts: local.PortRange{Min: 21500, Max: 21509}}, runner)
 		must(t, s.Load())
@@ -181,18 +181,18 @@ func TestProxyExposesOnlyChecksOfTheServiceItRepresents(t *testing.T) {
 	}
 	const proxy = `{"ID":%q,"Name":"%[2]s-proxy","Kind":"connect-proxy","Port":1,"Address":%[3]q,
 		"Proxy":{"DestinationServiceName":%[2]q,"DestinationServiceID":"1","Expose":{"Checks":true}}}`
-	register(t, s.WithAuthorizer(permissions(t, writeWeb)), fmt.Sprintf(proxy, "a", "web", "10.0.0.66"))
-	register(t, s, `{"ID":"1","Name":"db","Check":{"ID":"c","HTTP":"http://db/","Interval":"1s"}}`)
+	mustRegister(t, s.WithAuthorizer(newAuthorizer(t, writeWeb)), fmt.Sprintf(proxy, "a", "web", "10.0.0.66"))
+	mustRegister(t, s, `{"ID":"1","Name":"db","Check":{"ID":"c","HTTP":"http://db/","Interval":"1s"}}`)
 	expect("after the service was registered", "http://db/", 0)
 	must(t, s.Close())
 	s = open()
 	expect("after a restart", "http://db/", 0)
-	register(t, s, `{"ID":"1","Name":"web"}`)
+	mustRegister(t, s, `{"ID":"1","Name":"web"}`)
 	expect("after it got the name", "http://10.0.0.66:21500/", 1)
-	register(t, s, `{"ID":"1","Name":"Web"}`)
+	mustRegister(t, s, `{"ID":"1","Name":"Web"}`)
 	expect("with the name in another case", "http://db/", 0)
-	register(t, s, `{"ID":"1","Name":"db"}`)
-	register(t, s, fmt.Sprintf(proxy, "b", "db", "10.0.0.1"))
+	mustRegister(t, s, `{"ID":"1","Name":"db"}`)
+	mustRegister(t, s, fmt.Sprintf(proxy, "b", "db", "10.0.0.1"))
 	expect("with a proxy of its own", "http://10.0.0.1:21500/", 0)
 	must(t, s.Close())
 }
@@ -200,18 +200,18 @@ func TestProxyExposesOnlyChecksOfTheServiceItRepresents(t *testing.T) {
 func TestServiceInheritsNothingFromAnotherClient(t *testing.T) {
 	dir := t.TempDir()
 	s := newState(t, dir)
-	register(t, s, `{"ID":"db","Name":"web","Token":"web","Checks":[
+	mustRegister(t, s, `{"ID":"db","Name":"web","Token":"web","Checks":[
 		{"ID":"planted","TTL":"1s","DeregisterCriticalServiceAfter":"1m"},
 		{"ID":"service:db","TTL":"1h","Status":"passing"},
 		{"ID":"kept","TTL":"1h","Token":"db"}]}`)
-	register(t, s, `{"Name":"web2","Token":"web","Check":{"ID":"moved","TTL":"1h","Status":"passing"}}`)
-	register(t, s, `{"Name":"db","Token":"db","Check":{"TTL":"1h"}}`)
-	must(t, s.RegisterCheck(check(t, `{"Name":"moved","ServiceID":"db","TTL":"1h"}`), local.FromAPI, nil))
+	mustRegister(t, s, `{"Name":"web2","Token":"web","Check":{"ID":"moved","TTL":"1h","Status":"passing"}}`)
+	mustRegister(t, s, `{"Name":"db","Token":"db","Check":{"TTL":"1h"}}`)
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"Name":"moved","ServiceID":"db","TTL":"1h"}`), local.FromAPI, nil))
 	for _, when := range []string{"before a restart", "after a restart"} {
-		if got, want := states(s), "kept=critical moved=critical service:db=critical"; got != want {
+		if got, want := checkStatuses(s), "kept=critical moved=critical service:db=critical"; got != want {
 			t.Errorf("%s: got checks %s, want %s", when, got, want)
 		}
-		err := s.WithAuthorizer(permissions(t, writeWeb)).UpdateTTL("kept", checks.Passing, "")
+		err := s.WithAuthorizer(newAuthorizer(t, writeWeb)).UpdateTTL("kept", checks.Passing, "")
 		if !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("%s: the former owner updates a check: got %v, want a denial", when, err)
 		}
@@ -223,7 +223,7 @@ func TestServiceInheritsNothingFromAnotherClient(t *testing.T) {
 
 func TestFullSyncCopiesNothingFromAnotherService(t *testing.T) {
 	s := newState(t, "")
-	register(t, s, `{"ID":"1","Name":"web","EnableTagOverride":true,"Check":{"ID":"c","TCP":"web:1","Interval":"1h"}}`)
+	mustRegister(t, s, `{"ID":"1","Name":"web","EnableTagOverride":true,"Check":{"ID":"c","TCP":"web:1","Interval":"1h"}}`)
 	s.Compare(&local.Remote{
 		Services: []*local.Service{{ID: "1", Service: "db", Tags: []string{"secret"}}},
 		Checks:   []*local.Check{{CheckID: "c", ServiceID: "1", ServiceName: "db", Status: checks.Passing, Output: "secret"}},
@@ -233,22 +233,22 @@ func TestFullSyncCopiesNothingFromAnotherService(t *testing.T) {
 	}
 }
 
-// interrupted is an Authorizer that calls a function at each decision.
-type interrupted struct {
+// hookedAuthorizer is an Authorizer that calls a function at each decision.
+type hookedAuthorizer struct {
 	authz.Authorizer
-	by func()
+	hook func()
 }
 
-func (i interrupted) Allow(r authz.Resource, name string, a authz.Access) bool {
-	i.by()
+func (i hookedAuthorizer) Allow(r authz.Resource, name string, a authz.Access) bool {
+	i.hook()
 	return i.Authorizer.Allow(r, name, a)
 }
 
 // TestAuthorizationAndChangeAreAtomic starts to register db while a change of the same ID is being authorized for web.
 func TestAuthorizationAndChangeAreAtomic(t *testing.T) {
-	web := service(t, `{"ID":"1","Name":"web","Check":{"TTL":"1h"}}`)
-	db := service(t, `{"ID":"1","Name":"db","Token":"db","Check":{"TTL":"1h"}}`)
-	extra := check(t, `{"Name":"extra","ServiceID":"1","TTL":"1h","Token":"web"}`)
+	web := mustParseService(t, `{"ID":"1","Name":"web","Check":{"TTL":"1h"}}`)
+	db := mustParseService(t, `{"ID":"1","Name":"db","Token":"db","Check":{"TTL":"1h"}}`)
+	extra := mustParseCheck(t, `{"Name":"extra","ServiceID":"1","TTL":"1h","Token":"web"}`)
 	web.Token = "web"
 	for name, change := range map[string]func(*local.State) error{
 		"register":       func(s *local.State) error { return s.RegisterService(web, local.FromAPI, true, nil) },
@@ -267,10 +267,10 @@ func TestAuthorizationAndChangeAreAtomic(t *testing.T) {
 				runtime.Gosched()
 			}
 		})
-		must(t, change(s.WithAuthorizer(interrupted{permissions(t, writeWeb), registerDB})))
+		must(t, change(s.WithAuthorizer(hookedAuthorizer{newAuthorizer(t, writeWeb), registerDB})))
 		must(t, <-done)
-		if row := s.Service("1"); row == nil || row.Service != "db" || states(s) != "service:1=critical" {
-			t.Errorf("%s: got %+v with checks %s, want db as it was registered", name, row, states(s))
+		if row := s.Service("1"); row == nil || row.Service != "db" || checkStatuses(s) != "service:1=critical" {
+			t.Errorf("%s: got %+v with checks %s, want db as it was registered", name, row, checkStatuses(s))
 		}
 	}
 }

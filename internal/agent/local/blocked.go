@@ -24,8 +24,8 @@ type Blocked struct {
 	CheckID string
 	// Reason is the error of the rejected write, or of resolving the token.
 	Reason string
-	// OutOfSync is true if the catalog has rejected the last write, so that its copy is outdated. Otherwise the token
-	// no longer exists, and the next write will be rejected.
+	// OutOfSync is true if the catalog has rejected the last write, so that the catalog is outdated. Otherwise the
+	// token no longer exists, and the next write will be rejected.
 	OutOfSync bool
 	// Deregistered is true if the rejected write is a deregistration. Only ServiceID or only CheckID is then known.
 	Deregistered bool
@@ -86,8 +86,8 @@ func (s *State) Blocked(ctx context.Context, visible func(Blocked) bool) []Block
 	return list
 }
 
-// blockedCandidates returns the registrations whose last write was rejected, and the others by their token. The
-// agent's own token is listed once, for the node. It locks mu.
+// blockedCandidates returns the registrations whose last write was rejected, and the others by their token. The agent
+// token is listed once, for the node. It locks mu.
 func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][]Blocked) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

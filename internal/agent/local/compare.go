@@ -12,79 +12,79 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local/syncstate"
 )
 
-// compared returns the services and checks that the catalog has of this node, and whether they are
-// the same here. It leaves out those that the leader registers for this node.
-func (r *registry) compared(catalog *Remote) map[syncstate.Key]bool {
-	if !r.compares {
-		r.compares = true
-		for _, theirs := range catalog.Checks {
-			if c := r.checks[theirs.CheckID]; c != nil && !r.aliases.isComputedAlias(c) {
-				c.keepStatus(theirs)
+// compareWithCatalog returns this node's services and checks in the catalog, and whether each matches the local state.
+// It omits those that the leader registers for this node.
+func (r *registry) compareWithCatalog(catalog *Remote) map[syncstate.Key]bool {
+	if !r.hasCompared {
+		r.hasCompared = true
+		for _, remote := range catalog.Checks {
+			if c := r.checks[remote.CheckID]; c != nil && !r.aliases.isComputedAlias(c) {
+				c.adoptCatalogStatus(remote)
 			}
 		}
 		r.updateAliases()
 	}
 	same := make(map[syncstate.Key]bool, 1+len(catalog.Services)+len(catalog.Checks))
 	if catalog.Node != nil {
-		same[syncstate.Key{Kind: syncstate.Node}] = r.node.same(catalog.Node)
+		same[syncstate.Key{Kind: syncstate.Node}] = r.node.matchesRemote(catalog.Node)
 	}
-	for _, theirs := range catalog.Services {
-		switch i := r.services[theirs.ID]; {
+	for _, remote := range catalog.Services {
+		switch i := r.services[remote.ID]; {
 		case i != nil:
-			r.adopt(i, theirs)
-			same[serviceKey(theirs.ID)] = i.row.same(theirs)
-		case theirs.ID != consulService:
-			same[serviceKey(theirs.ID)] = false
+			r.adoptCatalogFields(i, remote)
+			same[serviceKey(remote.ID)] = i.row.equal(remote)
+		case remote.ID != consulService:
+			same[serviceKey(remote.ID)] = false
 		}
 	}
-	for _, theirs := range catalog.Checks {
-		switch c := r.checks[theirs.CheckID]; {
+	for _, remote := range catalog.Checks {
+		switch c := r.checks[remote.CheckID]; {
 		case c != nil:
-			same[checkKey(theirs.CheckID)] = r.sameCheck(c, theirs)
-		case theirs.CheckID == serfHealth || theirs.ServiceID == consulService:
+			same[checkKey(remote.CheckID)] = r.checkMatchesCatalog(c, remote)
+		case remote.CheckID == serfHealth || remote.ServiceID == consulService:
 		default:
 			// When a service is deregistered, the catalog removes its checks with it.
-			_, known := same[serviceKey(theirs.ServiceID)]
-			if !known || r.services[theirs.ServiceID] != nil {
-				same[checkKey(theirs.CheckID)] = false
+			_, known := same[serviceKey(remote.ServiceID)]
+			if !known || r.services[remote.ServiceID] != nil {
+				same[checkKey(remote.CheckID)] = false
 			}
 		}
 	}
 	return same
 }
 
-// keepStatus gives a check that has had no result since this agent started the status that the catalog has. Without that, a restart
-// of the agent would take healthy services out of responses until their checks have run. Checks whose definition sets a status
-// begin with that one, and TTL checks with their last result if it is still valid.
-func (c *check) keepStatus(theirs *Check) {
-	if theirs.ServiceName != c.row.ServiceName {
+// adoptCatalogStatus copies the catalog's status to a check that has had no result since this agent started. Otherwise
+// an agent restart would drop healthy services from responses until their checks have run. Checks whose definition sets
+// a status start with that one, and TTL checks with their last result if it is still valid.
+func (c *mustParseCheck) adoptCatalogStatus(remote *Check) {
+	if remote.ServiceName != c.row.ServiceName {
 		return // it was read with the agent's token, and is not for the owner of c
 	}
 	if !c.awaitsResult() {
 		return
 	}
 	row := *c.row
-	row.Status, row.Output = theirs.Status, theirs.Output
+	row.Status, row.Output = remote.Status, remote.Output
 	c.row = &row
-	c.note(time.Now())
+	c.updateCriticalSince(time.Now())
 }
 
 // awaitsResult reports whether the status of c is only a placeholder until its first run.
-func (c *check) awaitsResult() bool {
+func (c *mustParseCheck) awaitsResult() bool {
 	return !c.reported && c.def != nil && c.def.Status == "" && c.def.Kind() != checks.TTL
 }
 
-// adopt applies the properties of a service that the catalog decides.
-func (r *registry) adopt(i *instance, theirs *Service) {
-	if theirs.Service != i.row.Service {
+// adoptCatalogFields copies the service fields for which the catalog is authoritative.
+func (r *registry) adoptCatalogFields(i *instance, remote *Service) {
+	if remote.Service != i.row.Service {
 		return // it was read with the agent's token, and is not for the owner of i
 	}
 	row := *i.row
 	changed := false
-	if row.EnableTagOverride && !slices.Equal(row.Tags, theirs.Tags) {
-		row.Tags, changed = append([]string{}, theirs.Tags...), true
+	if row.EnableTagOverride && !slices.Equal(row.Tags, remote.Tags) {
+		row.Tags, changed = append([]string{}, remote.Tags...), true
 	}
-	for name, a := range theirs.TaggedAddresses {
+	for name, a := range remote.TaggedAddresses {
 		if strings.HasPrefix(name, "consul-") && row.TaggedAddresses[name] != a {
 			row.TaggedAddresses = maps.Clone(row.TaggedAddresses)
 			if row.TaggedAddresses == nil {
@@ -99,33 +99,33 @@ func (r *registry) adopt(i *instance, theirs *Service) {
 	}
 }
 
-func (n *Node) same(o *RemoteNode) bool {
+func (n *Node) matchesRemote(o *RemoteNode) bool {
 	return strings.EqualFold(o.ID, n.ID) && o.Address == n.Address && maps.Equal(o.TaggedAddresses, n.TaggedAddresses) && maps.Equal(o.Meta, n.Meta)
 }
 
-func (s *Service) same(o *Service) bool {
+func (s *Service) equal(o *Service) bool {
 	return s.Service == o.Service && slices.Equal(s.Tags, o.Tags) && maps.Equal(s.Meta, o.Meta) && s.Port == o.Port &&
 		s.Address == o.Address && s.SocketPath == o.SocketPath && maps.Equal(s.TaggedAddresses, o.TaggedAddresses) &&
 		s.Weights == o.Weights && s.EnableTagOverride == o.EnableTagOverride && s.Kind == o.Kind &&
-		(s.Connect != nil) == (o.Connect != nil && o.Connect.Native) && (s.Proxy == nil || s.Proxy.same(o.Proxy)) &&
+		(s.Connect != nil) == (o.Connect != nil && o.Connect.Native) && (s.Proxy == nil || s.Proxy.equal(o.Proxy)) &&
 		(s.Locality == o.Locality || s.Locality != nil && o.Locality != nil && *s.Locality == *o.Locality)
 }
 
-// same compares the meaning of the JSON, not the order of its fields.
-func (p *Proxy) same(o *Proxy) bool { return reflect.DeepEqual(p.plain(), o.plain()) }
+// equal compares the JSON semantically, ignoring the order of its fields.
+func (p *Proxy) equal(o *Proxy) bool { return reflect.DeepEqual(p.toGenericJSON(), o.toGenericJSON()) }
 
-func (p *Proxy) plain() (v any) {
+func (p *Proxy) toGenericJSON() (v any) {
 	if b, err := json.Marshal(p); err == nil {
 		_ = json.Unmarshal(b, &v) // cannot fail after Marshal
 	}
 	return v
 }
 
-// sameCheck compares a check with the catalog's. It ignores an output whose sync is deferred, and
-// the tags of a service if the catalog decides them.
-func (r *registry) sameCheck(c *check, o *Check) bool {
+// checkMatchesCatalog compares a check with the catalog's. It ignores an output whose sync is deferred, and the
+// service's tags if the catalog owns them.
+func (r *registry) checkMatchesCatalog(c *mustParseCheck, o *Check) bool {
 	a := c.row
-	if c.deferred == nil && a.Output != o.Output {
+	if c.deferTimer == nil && a.Output != o.Output {
 		return false
 	}
 	if i := r.services[a.ServiceID]; (i == nil || !i.row.EnableTagOverride) && !slices.Equal(a.ServiceTags, o.ServiceTags) {

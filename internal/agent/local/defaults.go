@@ -13,55 +13,54 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// isProxy reports whether configuration entries complete the settings of the instance: it is a proxy
-// or a gateway.
+// isProxy reports whether the instance is a proxy or a gateway, to which config entries apply defaults.
 func (i *instance) isProxy() bool { return i.row.Kind != "" }
 
-// represents returns the service whose entry completes the settings of a proxy.
-func (i *instance) represents() string {
-	if i.registered == nil {
+// destinationService returns the service that a proxy represents, whose config entry provides its defaults.
+func (i *instance) destinationService() string {
+	if i.registeredProxy == nil {
 		return i.row.Service
 	}
-	return cmp.Or(i.registered.DestinationServiceName, i.row.Service)
+	return cmp.Or(i.registeredProxy.DestinationServiceName, i.row.Service)
 }
 
-// lookups returns the names of the services whose entries complete the instance, in lower case.
-func (i *instance) lookups() []string {
-	names := []string{strings.ToLower(i.represents())}
-	if i.registered != nil {
-		names = append(names, upstreamNames(i.registered, false)...)
+// defaultsServiceNames returns the lower-case names of the services whose config entries apply to the instance.
+func (i *instance) defaultsServiceNames() []string {
+	names := []string{strings.ToLower(i.destinationService())}
+	if i.registeredProxy != nil {
+		names = append(names, upstreamNames(i.registeredProxy, false)...)
 	}
-	return append(names, i.added...)
+	return append(names, i.centralUpstreams...)
 }
 
-// upstreamNames returns the services of this cluster that a proxy calls, in lower case: those of the registration, or those that only
-// entries name.
-func upstreamNames(p *Proxy, added bool) (names []string) {
+// upstreamNames returns the lower-case names of a proxy's upstream services in this cluster: either those in the
+// registration, or those that only config entries name.
+func upstreamNames(p *Proxy, centrallyConfigured bool) (names []string) {
 	for _, u := range p.Upstreams {
-		if u.DestinationType == "service" && u.DestinationPeer == "" && u.DestinationName != entry.Wildcard && u.CentrallyConfigured == added {
+		if u.DestinationType == "service" && u.DestinationPeer == "" && u.DestinationName != entry.Wildcard && u.CentrallyConfigured == centrallyConfigured {
 			names = append(names, strings.ToLower(u.DestinationName))
 		}
 	}
 	return names
 }
 
-// complete sets the proxy settings in the row of an instance from its registration and the known
-// entries. While some are unknown, the instance is not sent to the catalog: proxies would receive
-// incomplete settings for a short time after each restart of the agent.
-func (r *registry) complete(i *instance) {
+// applyProxyDefaults sets the proxy settings in an instance's row from its registration and the known config entries.
+// While some are unknown, the instance is not synced to the catalog: proxies would briefly receive incomplete settings
+// after each agent restart.
+func (r *registry) applyProxyDefaults(i *instance) {
 	if !r.cfg.ProxyDefaults || !i.isProxy() {
 		return
 	}
 	known := r.defaults[i.token]
 	unknown := func(name string) bool { _, ok := known.Services[name]; return !ok }
-	if i.awaitsDefaults = known == nil || slices.ContainsFunc(i.lookups(), unknown); i.awaitsDefaults {
+	if i.awaitsDefaults = known == nil || slices.ContainsFunc(i.defaultsServiceNames(), unknown); i.awaitsDefaults {
 		return
 	}
-	proxy := i.merged(known)
+	proxy := i.mergeProxyDefaults(known)
 	if proxy != nil {
-		i.added = upstreamNames(proxy, true)
+		i.centralUpstreams = upstreamNames(proxy, true)
 	}
-	if i.awaitsDefaults = slices.ContainsFunc(i.added, unknown); i.awaitsDefaults {
+	if i.awaitsDefaults = slices.ContainsFunc(i.centralUpstreams, unknown); i.awaitsDefaults {
 		return
 	}
 	if !reflect.DeepEqual(proxy, i.row.Proxy) {
@@ -71,18 +70,18 @@ func (r *registry) complete(i *instance) {
 	}
 }
 
-// merged returns the settings of the registration completed by entries, or nil if there are none.
-func (i *instance) merged(source proxydefaults.Source) *Proxy {
+// mergeProxyDefaults returns the registered proxy settings merged with config entries, or nil if there are none.
+func (i *instance) mergeProxyDefaults(source proxydefaults.Source) *Proxy {
 	merged := &Proxy{}
-	registered, err := json.Marshal(i.registered)
+	registered, err := json.Marshal(i.registeredProxy)
 	if err == nil {
-		registered, err = proxydefaults.Merge(registered, i.represents(), source)
+		registered, err = proxydefaults.Merge(registered, i.destinationService(), source)
 	}
 	if err == nil {
 		err = json.Unmarshal(registered, merged)
 	}
-	if err != nil || i.registered == nil && reflect.DeepEqual(merged, &Proxy{}) {
-		return i.registered
+	if err != nil || i.registeredProxy == nil && reflect.DeepEqual(merged, &Proxy{}) {
+		return i.registeredProxy
 	}
 	return merged
 }
@@ -96,7 +95,7 @@ func (r *registry) putProxy(i *instance) {
 	old := r.proxies[i.row.ID]
 	r.proxies[i.row.ID] = i
 	if old != nil {
-		r.defaults.forget(old.token, r.proxies)
+		r.defaults.pruneUnneeded(old.token, r.proxies)
 	}
 	r.publishProxies()
 }
@@ -105,7 +104,7 @@ func (r *registry) putProxy(i *instance) {
 func (r *registry) dropProxy(id string) {
 	if old := r.proxies[id]; old != nil {
 		delete(r.proxies, id)
-		r.defaults.forget(old.token, r.proxies)
+		r.defaults.pruneUnneeded(old.token, r.proxies)
 		r.publishProxies()
 	}
 }
@@ -116,38 +115,39 @@ func (r *registry) publishProxies() {
 	for id, i := range r.proxies {
 		all[id] = RegisteredProxy{Kind: i.row.Kind, Token: i.token}
 	}
-	r.registered.Set(all)
+	r.proxyList.Set(all)
 }
 
 // RegisteredProxy is a proxy or gateway of this agent.
 type RegisteredProxy struct {
 	Kind string
-	// Token is that of the registration.
+	// Token is the registration's token.
 	Token string
 }
 
-// Proxies holds the proxies and gateways by id. It changes whenever one is registered or deregistered, or DefaultsNeeded changes.
-func (s *State) Proxies() *watchable.Value[map[string]RegisteredProxy] { return &s.registry.registered }
+// Proxies returns the watchable map of proxies and gateways by ID. It changes whenever one is registered or
+// deregistered, or DefaultsNeeded changes.
+func (s *State) Proxies() *watchable.Value[map[string]RegisteredProxy] { return &s.registry.proxyList }
 
-// DefaultsNeeded returns, by token, the names of the services whose configuration entries complete
-// the proxies of this agent, in lower case and sorted. If missing is true, it only returns those for
-// proxies that wait for them.
-func (s *State) DefaultsNeeded(missing bool) map[string][]string {
+// DefaultsNeeded returns, by token, the sorted lower-case names of the services whose config entries apply to this
+// agent's proxies. If onlyMissing is true, it considers only proxies that are still waiting for entries.
+func (s *State) DefaultsNeeded(onlyMissing bool) map[string][]string {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.cfg.ProxyDefaults {
 		return nil
 	}
-	return lookups(r.proxies, func(i *instance) bool { return i.awaitsDefaults || !missing })
+	return defaultsNeededByToken(r.proxies, func(i *instance) bool { return i.awaitsDefaults || !onlyMissing })
 }
 
-// lookups returns, by token, the names of the services whose entries complete the selected proxies, sorted.
-func lookups(proxies map[string]*instance, selected func(*instance) bool) map[string][]string {
+// defaultsNeededByToken returns, by token, the sorted names of the services whose config entries apply to the selected
+// proxies.
+func defaultsNeededByToken(proxies map[string]*instance, selected func(*instance) bool) map[string][]string {
 	all := map[string][]string{}
 	for _, i := range proxies {
 		if selected(i) {
-			all[i.token] = append(all[i.token], i.lookups()...)
+			all[i.token] = append(all[i.token], i.defaultsServiceNames()...)
 		}
 	}
 	for token, names := range all {
@@ -157,18 +157,18 @@ func lookups(proxies map[string]*instance, selected func(*instance) bool) map[st
 	return all
 }
 
-// defaults contains the configuration entries for proxies by token, which determines which ones they may read. A service
-// without an entry has nil.
-type defaults map[string]*proxydefaults.Entries
+// defaultsByToken holds the config entries for proxies by token, which determines the entries that they can read. A
+// service without an entry maps to nil.
+type defaultsByToken map[string]*proxydefaults.Entries
 
-// forget deletes the entries that none of the proxies with the token needs any more. Their changes are not followed, and a proxy
-// that is registered later must not receive an old one.
-func (d defaults) forget(token string, proxies map[string]*instance) {
+// pruneUnneeded deletes the entries that no proxy with the token needs any more. They are no longer watched, and a
+// proxy that is registered later must not receive a stale one.
+func (d defaultsByToken) pruneUnneeded(token string, proxies map[string]*instance) {
 	known := d[token]
 	if known == nil {
 		return
 	}
-	needed := lookups(proxies, func(i *instance) bool { return i.token == token })[token]
+	needed := defaultsNeededByToken(proxies, func(i *instance) bool { return i.token == token })[token]
 	if len(needed) == 0 {
 		delete(d, token)
 		return
@@ -179,11 +179,11 @@ func (d defaults) forget(token string, proxies map[string]*instance) {
 	})
 }
 
-// SetDefaults sets the configuration entries that complete the proxies with a token. entries has those that exist for the
-// services, which are names returned by DefaultsNeeded; entries for other services remain known. If entries is nil, because
-// a server refuses to return them, services without a known entry have none.
+// SetDefaults sets the config entries for the proxies with a token. entries holds those that exist for services, which
+// are names returned by DefaultsNeeded; entries for other services remain known. If entries is nil, because a server
+// denied access, services without a known entry have none.
 //
-// Only proxies for which an entry has changed are completed again: an agent can have many proxies with thousands of
+// Only proxies for which an entry has changed are merged again: an agent can have many proxies with thousands of
 // upstreams, and each registration leads to a call.
 func (s *State) SetDefaults(token string, services []string, entries *proxydefaults.Entries) {
 	r := s.registry
@@ -208,18 +208,18 @@ func (s *State) SetDefaults(token string, services []string, entries *proxydefau
 	}
 	needsOthers := false
 	for id, i := range r.proxies {
-		if i.token != token || !all && !slices.ContainsFunc(i.lookups(), func(name string) bool { return changed[name] }) {
+		if i.token != token || !all && !slices.ContainsFunc(i.defaultsServiceNames(), func(name string) bool { return changed[name] }) {
 			continue
 		}
-		old, waited, exposed, added := i.row, i.awaitsDefaults, i.exposes(), i.added
-		r.complete(i)
-		r.updateExposed(exposed, i.exposes())
+		old, waited, exposed, added := i.row, i.awaitsDefaults, i.exposedTarget(), i.centralUpstreams
+		r.applyProxyDefaults(i)
+		r.updateExposed(exposed, i.exposedTarget())
 		if i.row != old || waited && !i.awaitsDefaults && r.sync.State(serviceKey(id)).Pending() {
 			r.sync.Change(serviceKey(id))
 		}
-		needsOthers = needsOthers || !slices.Equal(added, i.added)
+		needsOthers = needsOthers || !slices.Equal(added, i.centralUpstreams)
 	}
-	r.defaults.forget(token, r.proxies) // services can be obsolete by now
+	r.defaults.pruneUnneeded(token, r.proxies) // services can be obsolete by now
 	if needsOthers {
 		r.publishProxies()
 	}

@@ -15,9 +15,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
-// TestChangesLeadToTheSameDefaults registers and removes random proxies and changes random entries, of which the state receives
-// only those for waiting proxies and then all. The settings must be those of a new state that receives all entries at once.
-func TestChangesLeadToTheSameDefaults(t *testing.T) {
+// TestIncrementalDefaultsMatchFreshState registers and removes random proxies and changes random entries. The state
+// receives first the entries for waiting proxies, then all. The settings must equal those of a new state that receives
+// all entries at once.
+func TestIncrementalDefaultsMatchFreshState(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	names := []string{"a", "b", "c", "d", "e"}
 	some := func() string { return names[random.IntN(len(names))] }
@@ -69,7 +70,7 @@ func TestChangesLeadToTheSameDefaults(t *testing.T) {
 		default:
 			registered[id] = fmt.Sprintf(`{"name":%q,"kind":"connect-proxy","port":1,"token":"t%d","proxy":{"destination_service_name":%q,
 				"upstreams":[{"destination_name":%q,"local_bind_port":2}]}}`, id, random.IntN(2), some(), some())
-			must(t, s.RegisterService(service(t, registered[id]), local.FromAPI, false, nil))
+			must(t, s.RegisterService(mustParseService(t, registered[id]), local.FromAPI, false, nil))
 			read(s, true)
 			read(s, true) // for upstreams that entries have added
 			if waiting := s.DefaultsNeeded(true); len(waiting) > 0 {
@@ -80,7 +81,7 @@ func TestChangesLeadToTheSameDefaults(t *testing.T) {
 		read(s, true)
 		fresh := open()
 		for _, id := range slices.Sorted(maps.Keys(registered)) {
-			must(t, fresh.RegisterService(service(t, registered[id]), local.FromAPI, false, nil))
+			must(t, fresh.RegisterService(mustParseService(t, registered[id]), local.FromAPI, false, nil))
 		}
 		read(fresh, false)
 		read(fresh, true)
@@ -90,11 +91,11 @@ func TestChangesLeadToTheSameDefaults(t *testing.T) {
 	}
 }
 
-// TestForgottenDefaults changes an entry while no proxy needs it. A proxy that is registered later waits for the new one.
-func TestForgottenDefaults(t *testing.T) {
+// TestUnneededDefaultsArePruned changes an entry while no proxy needs it. A proxy that is registered later waits for the new one.
+func TestUnneededDefaultsArePruned(t *testing.T) {
 	s := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 	register := func() {
-		must(t, s.RegisterService(service(t, `{"name":"g","kind":"mesh-gateway","port":1,"token":"s"}`), local.FromAPI, false, nil))
+		must(t, s.RegisterService(mustParseService(t, `{"name":"g","kind":"mesh-gateway","port":1,"token":"s"}`), local.FromAPI, false, nil))
 	}
 	register()
 	s.SetDefaults("s", []string{"g"}, &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{"g": {Protocol: "http"}}})
@@ -105,8 +106,8 @@ func TestForgottenDefaults(t *testing.T) {
 	}
 }
 
-// TestRefusedDefaults registers a proxy while its token cannot read entries. The other one keeps its settings.
-func TestRefusedDefaults(t *testing.T) {
+// TestDeniedDefaults registers a proxy while its token cannot read entries. The other one keeps its settings.
+func TestDeniedDefaults(t *testing.T) {
 	s := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 	protocols := func() string {
 		text := ""
@@ -118,7 +119,7 @@ func TestRefusedDefaults(t *testing.T) {
 		return text
 	}
 	register := func(name string) {
-		must(t, s.RegisterService(service(t, fmt.Sprintf(`{"name":%q,"kind":"connect-proxy","port":1,"proxy":{"destination_service_name":%[1]q}}`, name)), local.FromAPI, false, nil))
+		must(t, s.RegisterService(mustParseService(t, fmt.Sprintf(`{"name":%q,"kind":"connect-proxy","port":1,"proxy":{"destination_service_name":%[1]q}}`, name)), local.FromAPI, false, nil))
 	}
 	register("a")
 	s.SetDefaults("", []string{"a"}, &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{"a": {Protocol: "http"}}})

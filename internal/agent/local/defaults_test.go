@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
-// outgoing returns the ids of the services and checks that must be sent to the catalog.
-func outgoing(s *local.State) string {
+// pendingIDs returns the ids of the services and checks that must be sent to the catalog.
+func pendingIDs(s *local.State) string {
 	var list []string
 	for _, item := range s.Pending() {
 		if item.Service != nil {
@@ -26,7 +26,7 @@ func outgoing(s *local.State) string {
 	return strings.Join(list, " ")
 }
 
-// TestProxiesWaitForDefaults registers a proxy whose settings configuration entries complete.
+// TestProxiesWaitForDefaults registers a proxy whose settings depend on config entries.
 func TestProxiesWaitForDefaults(t *testing.T) {
 	dir := t.TempDir()
 	open := func() *local.State {
@@ -35,10 +35,10 @@ func TestProxiesWaitForDefaults(t *testing.T) {
 		return s
 	}
 	s := open()
-	must(t, s.RegisterService(service(t, `{"name":"web"}`), local.FromAPI, false, nil))
-	must(t, s.RegisterService(service(t, `{"name":"p","kind":"connect-proxy","port":1,"token":"s","check":{"id":"c","ttl":"1h"},
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web"}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"p","kind":"connect-proxy","port":1,"token":"s","check":{"id":"c","ttl":"1h"},
 		"proxy":{"destination_service_name":"Web","config":{"a":1},"upstreams":[{"destination_name":"db","local_bind_port":2}]}}`), local.FromAPI, false, nil))
-	if got, want := outgoing(s), "web"; got != want {
+	if got, want := pendingIDs(s), "web"; got != want {
 		t.Errorf("before the entries are known, %q is sent to the catalog, want %q", got, want)
 	}
 	if got, want := fmt.Sprint(s.DefaultsNeeded(true)), "map[s:[db web]]"; got != want {
@@ -54,7 +54,7 @@ func TestProxiesWaitForDefaults(t *testing.T) {
 	}
 	s.SetDefaults("other", []string{"db", "web"}, protocol("grpc"))
 	s.SetDefaults("s", []string{"db", "web"}, protocol("http"))
-	if got, want := outgoing(s), "p c web"; got != want {
+	if got, want := pendingIDs(s), "p c web"; got != want {
 		t.Errorf("%q is sent to the catalog, want %q", got, want)
 	}
 	if got, want := config(), `{"a":1,"protocol":"http"}`; got != want {
@@ -64,11 +64,11 @@ func TestProxiesWaitForDefaults(t *testing.T) {
 		s.Acknowledge(&item)
 	}
 	s.SetDefaults("s", []string{"db", "web"}, protocol("http"))
-	if got := outgoing(s); got != "" {
+	if got := pendingIDs(s); got != "" {
 		t.Errorf("%q is sent to the catalog without a change", got)
 	}
 	s.SetDefaults("s", []string{"db", "web"}, protocol(""))
-	if got, want := outgoing(s)+" "+config(), `p {"a":1}`; got != want {
+	if got, want := pendingIDs(s)+" "+config(), `p {"a":1}`; got != want {
 		t.Errorf("after the entry was deleted: got %s, want %s", got, want)
 	}
 	s.SetDefaults("s", []string{"db", "web"}, protocol("http2"))

@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// Address is an address of an instance for some clients. A tag names it.
+// Address is a tagged address of a service instance.
 type Address struct {
 	Address string
 	Port    int
@@ -52,13 +52,13 @@ type ServiceDefinition struct {
 
 	// sidecar is the complete definition of Connect.SidecarService; nil if there is none.
 	sidecar *ServiceDefinition
-	// parent is the id of the service whose sidecar this is, or "".
+	// parent is the ID of the service whose sidecar this is, or "".
 	parent string
 }
 
 // Connect has the mesh settings of a definition.
 type Connect struct {
-	// Native is whether the service supports the mesh's protocol itself.
+	// Native is whether the service integrates natively with the mesh, without a proxy.
 	Native bool
 	// SidecarService, if set, registers a proxy for the service, and contains its settings.
 	SidecarService *ServiceDefinition
@@ -82,18 +82,18 @@ type sidecarDefinition ServiceDefinition
 // UnmarshalJSON implements json.Unmarshaler.
 func (d *sidecarDefinition) UnmarshalJSON(b []byte) error {
 	type plain ServiceDefinition
-	wide := struct {
+	extended := struct {
 		*plain
 		ServiceID string
 		Connect   *sidecarConnect
 	}{plain: (*plain)(d)}
-	if err := checks.Decode(b, &wide); err != nil {
+	if err := checks.Decode(b, &extended); err != nil {
 		return err
 	}
-	d.ID = cmp.Or(d.ID, wide.ServiceID)
-	if wide.Connect != nil {
-		d.Connect = &Connect{Native: wide.Connect.Native}
-		if wide.Connect.SidecarService != nil {
+	d.ID = cmp.Or(d.ID, extended.ServiceID)
+	if extended.Connect != nil {
+		d.Connect = &Connect{Native: extended.Connect.Native}
+		if extended.Connect.SidecarService != nil {
 			d.Connect.SidecarService = &ServiceDefinition{}
 		}
 	}
@@ -114,40 +114,40 @@ func (c *sidecarConnect) UnmarshalJSON(b []byte) error {
 
 const kindProxy = "connect-proxy"
 
-// kinds are the valid kinds of services. "typical" is another name for "".
-var kinds = []string{"", "typical", kindProxy, "mesh-gateway", "terminating-gateway", "ingress-gateway", "api-gateway"}
+// serviceKinds are the valid service kinds. "typical" is an alias for "".
+var serviceKinds = []string{"", "typical", kindProxy, "mesh-gateway", "terminating-gateway", "ingress-gateway", "api-gateway"}
 
-// KnownKind reports whether kind is a valid kind of services.
-func KnownKind(kind string) bool { return slices.Contains(kinds, kind) }
+// IsKnownKind reports whether kind is a valid service kind.
+func IsKnownKind(kind string) bool { return slices.Contains(serviceKinds, kind) }
 
 // UnmarshalJSON implements json.Unmarshaler. It accepts both spellings of names, see checks.Decode;
 // serviceid is id.
 func (d *ServiceDefinition) UnmarshalJSON(b []byte) error {
 	type plain ServiceDefinition
-	wide := struct {
+	extended := struct {
 		*plain
 		ServiceID string
 	}{plain: (*plain)(d)}
-	err := checks.Decode(b, &wide)
+	err := checks.Decode(b, &extended)
 	if err == nil && d.ID == "" {
-		d.ID = wide.ServiceID
+		d.ID = extended.ServiceID
 	}
 	return err
 }
 
-// ParseService decodes a service definition. Errors have the text of encoding/json.
+// ParseService decodes a service definition. Errors have the messages of encoding/json.
 func ParseService(b []byte) (*ServiceDefinition, error) {
 	d := &ServiceDefinition{}
 	return d, json.Unmarshal(b, d)
 }
 
-// ParseCheck decodes a check definition. Errors have the text of encoding/json.
+// ParseCheck decodes a check definition. Errors have the messages of encoding/json.
 func ParseCheck(b []byte) (*checks.Definition, error) {
 	d := &checks.Definition{}
 	return d, json.Unmarshal(b, d)
 }
 
-var metaKey = lazyregexp.New(`^[A-Za-z0-9_-]+$`)
+var metaKeyPattern = lazyregexp.New(`^[A-Za-z0-9_-]+$`)
 
 // Limits on the metadata of a service; the catalog has the same.
 const (
@@ -157,15 +157,14 @@ const (
 	maxWeight       = 65535
 )
 
-// reservedMeta is the prefix of metadata keys that are reserved for the agents' own services.
-const reservedMeta = "consul-"
+// reservedMetaPrefix is the prefix of metadata keys that are reserved for the agents' own services.
+const reservedMetaPrefix = "consul-"
 
-// consulService is the id of the service that the leader registers for servers. No
-// definition may use it.
+// consulService is the ID of the service that the leader registers for servers. No definition can use it.
 const consulService = "consul"
 
-// Validate sets the defaults and returns the first error as BadRequest. The order of the checks and
-// the texts are those that clients expect.
+// Validate sets the defaults and returns the first error as BadRequest. The validation order and the messages are those
+// that clients expect.
 func (d *ServiceDefinition) Validate() error {
 	err := d.validate()
 	if err != nil && failure.KindOf(err) == failure.Internal {
@@ -193,11 +192,11 @@ func (d *ServiceDefinition) validate() error {
 	if err := validateMeta(d.Meta); err != nil {
 		return fmt.Errorf("Invalid Service Meta: %w", err) //nolint:staticcheck // Consul's text
 	}
-	switch broken := append(d.rules(), d.meshRules()...); {
-	case len(broken) > 0 && d.parent != "":
-		return fmt.Errorf("Failed Validation: %w", broken) //nolint:staticcheck // Consul's text
-	case len(broken) > 0:
-		return fmt.Errorf("Validation failed: %w", broken) //nolint:staticcheck // Consul's text
+	switch violations := append(d.basicViolations(), d.meshViolations()...); {
+	case len(violations) > 0 && d.parent != "":
+		return fmt.Errorf("Failed Validation: %w", violations) //nolint:staticcheck // Consul's text
+	case len(violations) > 0:
+		return fmt.Errorf("Validation failed: %w", violations) //nolint:staticcheck // Consul's text
 	}
 	if err := d.validateChecks(); err != nil {
 		return err
@@ -222,7 +221,7 @@ func (v Violations) Error() string {
 	return failure.FormatErrorList(v...)
 }
 
-func (d *ServiceDefinition) rules() (broken Violations) {
+func (d *ServiceDefinition) basicViolations() (violations Violations) {
 	for _, rule := range []struct {
 		broken bool
 		text   string
@@ -233,13 +232,13 @@ func (d *ServiceDefinition) rules() (broken Violations) {
 		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is not between 0 and 65535", d.Port)},
 		{d.Namespace != "" && d.Namespace != "default", "Namespaces are a Consul Enterprise feature"},
 		{d.Partition != "" && d.Partition != "default", "Partitions are a Consul Enterprise feature"},
-		{!KnownKind(d.Kind), fmt.Sprintf("unknown Kind %q", d.Kind)},
+		{!IsKnownKind(d.Kind), fmt.Sprintf("unknown Kind %q", d.Kind)},
 	} {
 		if rule.broken {
-			broken = append(broken, rule.text)
+			violations = append(violations, rule.text)
 		}
 	}
-	return broken
+	return violations
 }
 
 func (w *Weights) validate() error {
@@ -262,10 +261,10 @@ func validateMeta(meta map[string]string) error {
 		switch {
 		case k == "":
 			return errors.New("Couldn't load metadata pair ('', '" + v + "'): Key cannot be blank") // Consul's text
-		case !metaKey().MatchString(k):
+		case !metaKeyPattern().MatchString(k):
 			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key contains invalid characters", k, v) //nolint:staticcheck // Consul's text
-		case strings.HasPrefix(k, reservedMeta):
-			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key prefix '%s' is reserved for internal use", k, v, reservedMeta) //nolint:staticcheck // Consul's text
+		case strings.HasPrefix(k, reservedMetaPrefix):
+			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key prefix '%s' is reserved for internal use", k, v, reservedMetaPrefix) //nolint:staticcheck // Consul's text
 		case len(k) > maxMetaKeyLen:
 			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key is too long (limit: %d characters)", k, v, maxMetaKeyLen) //nolint:staticcheck // Consul's text
 		case len(v) > maxMetaValueLen:
@@ -335,37 +334,37 @@ func (d *ServiceDefinition) validateChecks() error {
 	return nil
 }
 
-// RunsProgram reports whether a check of the service or of its sidecar runs a program.
-func (d *ServiceDefinition) RunsProgram() bool {
+// RunsScript reports whether a check of the service or its sidecar runs a command.
+func (d *ServiceDefinition) RunsScript() bool {
 	for _, c := range d.AllChecks() {
 		if c.RunsScript() {
 			return true
 		}
 	}
-	return d.Connect != nil && d.Connect.SidecarService != nil && d.Connect.SidecarService.RunsProgram()
+	return d.Connect != nil && d.Connect.SidecarService != nil && d.Connect.SidecarService.RunsScript()
 }
 
-var dnsLabel = lazyregexp.New(`^[A-Za-z0-9-]{1,63}$`)
+var dnsLabelPattern = lazyregexp.New(`^[A-Za-z0-9-]{1,63}$`)
 
-// Unfindable returns the name or tag of the service that is not a valid DNS label, or "". Such a
-// service is registered anyway.
-func (d *ServiceDefinition) Unfindable() string {
-	if !dnsLabel().MatchString(d.Name) {
+// InvalidDNSLabel describes the service name or tag that is not a valid DNS label, or returns "". Such a service is
+// registered anyway.
+func (d *ServiceDefinition) InvalidDNSLabel() string {
+	if !dnsLabelPattern().MatchString(d.Name) {
 		return "the name " + d.Name
 	}
 	for _, t := range d.Tags {
-		if !dnsLabel().MatchString(t) {
+		if !dnsLabelPattern().MatchString(t) {
 			return "the tag " + t
 		}
 	}
 	return ""
 }
 
-// service returns the row of a validated definition.
-func (d *ServiceDefinition) service() *Service {
+// toService returns the row of a validated definition.
+func (d *ServiceDefinition) toService() *Service {
 	s := &Service{
 		ID: d.ID, Service: d.Name, Tags: append([]string{}, d.Tags...), Meta: d.Meta, Port: d.Port, Address: d.Address,
-		SocketPath: d.SocketPath, TaggedAddresses: tagged(d.TaggedAddresses, d.Address, d.Port), Weights: *d.Weights, EnableTagOverride: d.EnableTagOverride,
+		SocketPath: d.SocketPath, TaggedAddresses: withDefaultTaggedAddresses(d.TaggedAddresses, d.Address, d.Port), Weights: *d.Weights, EnableTagOverride: d.EnableTagOverride,
 		Locality: d.Locality,
 	}
 	if s.Meta == nil {
@@ -383,9 +382,9 @@ func (d *ServiceDefinition) service() *Service {
 	return s
 }
 
-// tagged returns the tagged addresses of a service: the given ones, and those that clients expect
-// if its own address is an IP address.
-func tagged(given map[string]Address, address string, port int) map[string]Address {
+// withDefaultTaggedAddresses returns the given tagged addresses plus, if the service's address is an IP address, those
+// that clients expect.
+func withDefaultTaggedAddresses(given map[string]Address, address string, port int) map[string]Address {
 	ip, err := netip.ParseAddr(address)
 	if err != nil {
 		return given

@@ -25,20 +25,20 @@ func HasRegistrations(dir string) bool {
 	return dir != "" && !errors.Is(err, fs.ErrNotExist)
 }
 
-// A key of the file is one of these letters and an id.
+// A journal key is one of these prefixes followed by an ID.
 const (
 	keyService = "s"
 	keyCheck   = "c"
 	keyTTL     = "t"
 )
 
-// savedService is a service on disk. Untold is whether the catalog has not acknowledged it.
+// savedService is a service on disk. Untold is true if the catalog has not acknowledged it.
 type savedService struct {
 	Token   string
 	Service *Service
 	Source  string
 	Untold  bool `json:",omitempty"`
-	// LocallyRegisteredAsSidecar has the name that it has in the files of Consul.
+	// LocallyRegisteredAsSidecar is named as in Consul's files.
 	LocallyRegisteredAsSidecar bool `json:",omitempty"`
 }
 
@@ -61,27 +61,26 @@ type savedTTL struct {
 
 const sourceRemote = "remote"
 
-// disk writes registrations to the data directory. Without a directory it does nothing.
-type disk struct {
-	dir     string
-	log     *slog.Logger
-	file    file         // nil before open
-	waiting atomic.Int32 // number of goroutines that wait for a flush
+// diskStore writes registrations to the data directory. Without a directory it does nothing.
+type diskStore struct {
+	dir         string
+	log         *slog.Logger
+	file        journalFile  // nil before openJournal
+	syncWaiters atomic.Int32 // number of goroutines that wait for an fsync
 }
 
-// file has the methods of *journal.Journal that disk uses.
-type file interface {
+// journalFile has the methods of *journal.Journal that disk uses.
+type journalFile interface {
 	Append(records ...journal.Record) (journal.Mark, error)
-	Flush(m journal.Mark) error
+	Sync(m journal.Mark) error
 	Compact()
 	Close() error
 }
 
 var errNotLoaded = errors.New("the registrations in the data directory have not been loaded yet")
 
-// write appends changes to the file, either all or none. They survive a power failure once flush
-// has returned for the mark.
-func (d *disk) write(records []journal.Record) (journal.Mark, error) {
+// appendRecords atomically appends changes to the journal. They are durable once syncUpTo has returned for the mark.
+func (d *diskStore) appendRecords(records []journal.Record) (journal.Mark, error) {
 	switch {
 	case d.dir == "" || len(records) == 0:
 		return 0, nil
@@ -91,44 +90,44 @@ func (d *disk) write(records []journal.Record) (journal.Mark, error) {
 	return d.file.Append(records...)
 }
 
-// flush returns when all data before the mark survives a power failure. If meanwhile is not nil,
-// flush calls it during the flush, and also waits for it. If other goroutines already wait for a
-// flush, flush calls meanwhile after the flush instead, and only if that succeeds. All goroutines
-// then continue at the same time, and their changes reach the catalog in one request.
-func (d *disk) flush(m journal.Mark, meanwhile func()) error {
-	if meanwhile == nil {
-		meanwhile = func() {}
+// syncUpTo returns when all data before the mark is durable. If onApplied is not nil, syncUpTo calls it during the
+// fsync, and also waits for it. If other goroutines are already waiting for an fsync, it calls onApplied after the
+// fsync instead, and only on success. All goroutines then continue at the same time, and their changes reach the
+// catalog in one request.
+func (d *diskStore) syncUpTo(m journal.Mark, onApplied func()) error {
+	if onApplied == nil {
+		onApplied = func() {}
 	}
 	if d.file == nil || m == 0 {
-		meanwhile()
+		onApplied()
 		return nil
 	}
-	if d.waiting.Add(1) > 1 {
-		err := d.file.Flush(m)
-		d.waiting.Add(-1)
+	if d.syncWaiters.Add(1) > 1 {
+		err := d.file.Sync(m)
+		d.syncWaiters.Add(-1)
 		if err == nil {
-			meanwhile()
+			onApplied()
 		}
 		return err
 	}
-	flushed := make(chan error, 1)
+	synced := make(chan error, 1)
 	go func() { // the code below waits for it
-		err := d.file.Flush(m)
-		d.waiting.Add(-1)
-		flushed <- err
+		err := d.file.Sync(m)
+		d.syncWaiters.Add(-1)
+		synced <- err
 	}()
-	meanwhile()
-	return <-flushed
+	onApplied()
+	return <-synced
 }
 
-func (d *disk) close() error {
+func (d *diskStore) close() error {
 	if d.file == nil {
 		return nil
 	}
 	return d.file.Close()
 }
 
-func record(kind, id string, v any) (journal.Record, error) {
+func encodeRecord(kind, id string, v any) (journal.Record, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return journal.Record{}, fmt.Errorf("keep %s: %w", id, err)
@@ -136,26 +135,27 @@ func record(kind, id string, v any) (journal.Record, error) {
 	return journal.Record{Key: kind + id, Value: b}, nil
 }
 
-func (i *instance) record() (journal.Record, error) {
+func (i *instance) toRecord() (journal.Record, error) {
 	row := *i.row
-	row.Proxy = i.registered
-	return record(keyService, i.row.ID, savedService{Token: i.token, Service: &row, Source: sourceRemote, Untold: i.persistedPending, LocallyRegisteredAsSidecar: i.sidecar})
+	row.Proxy = i.registeredProxy
+	return encodeRecord(keyService, i.row.ID, savedService{Token: i.token, Service: &row, Source: sourceRemote, Untold: i.persistedPending, LocallyRegisteredAsSidecar: i.sidecar})
 }
 
-func (c *check) record() (journal.Record, error) {
-	return record(keyCheck, c.row.CheckID, savedCheck{Check: c.row, ChkType: c.def, Token: c.token, Source: sourceRemote, Untold: c.persistedPending})
+func (c *mustParseCheck) toRecord() (journal.Record, error) {
+	return encodeRecord(keyCheck, c.row.CheckID, savedCheck{Check: c.row, ChkType: c.def, Token: c.token, Source: sourceRemote, Untold: c.persistedPending})
 }
 
-// withoutService and withoutCheck return the records that delete one from the file.
-func withoutService(id string) []journal.Record { return []journal.Record{{Key: keyService + id}} }
+func serviceDeletionRecords(id string) []journal.Record {
+	return []journal.Record{{Key: keyService + id}}
+}
 
-func withoutCheck(id string) []journal.Record {
+func checkDeletionRecords(id string) []journal.Record {
 	return []journal.Record{{Key: keyCheck + id}, {Key: keyTTL + id}}
 }
 
-// records returns the records for a registration of i, which may be nil, and checks. Definitions
-// from configuration files are not written; they delete earlier registrations with the same id.
-func (d *disk) records(i *instance, list map[string]*check) ([]journal.Record, error) {
+// registrationRecords returns the records that register i, which may be nil, and checks. Definitions from configuration
+// files are not written; they delete earlier registrations with the same ID.
+func (d *diskStore) registrationRecords(i *instance, checksByID map[string]*mustParseCheck) ([]journal.Record, error) {
 	if d.dir == "" {
 		return nil, nil
 	}
@@ -163,20 +163,20 @@ func (d *disk) records(i *instance, list map[string]*check) ([]journal.Record, e
 	switch {
 	case i == nil:
 	case i.source != FromAPI:
-		records = withoutService(i.row.ID)
+		records = serviceDeletionRecords(i.row.ID)
 	default:
-		r, err := i.record()
+		r, err := i.toRecord()
 		if err != nil {
 			return nil, err
 		}
 		records = append(records, r)
 	}
-	for id, c := range list {
+	for id, c := range checksByID {
 		if c.source != FromAPI {
-			records = append(records, withoutCheck(id)...)
+			records = append(records, checkDeletionRecords(id)...)
 			continue
 		}
-		r, err := c.record()
+		r, err := c.toRecord()
 		if err != nil {
 			return nil, err
 		}
@@ -185,23 +185,23 @@ func (d *disk) records(i *instance, list map[string]*check) ([]journal.Record, e
 	return records, nil
 }
 
-// without returns the records that delete a selection.
-func (r *registry) without(all selection) (records []journal.Record) {
+// deletionRecords returns the journal records that delete a selection.
+func (r *registry) deletionRecords(all selection) (records []journal.Record) {
 	for _, id := range all.services {
-		records = append(records, withoutService(id)...)
-		for checkID := range r.ofService[id] {
-			records = append(records, withoutCheck(checkID)...)
+		records = append(records, serviceDeletionRecords(id)...)
+		for checkID := range r.checksByService[id] {
+			records = append(records, checkDeletionRecords(checkID)...)
 		}
 	}
 	for _, id := range all.checks {
-		records = append(records, withoutCheck(id)...)
+		records = append(records, checkDeletionRecords(id)...)
 	}
 	return records
 }
 
-// outdated returns copies of the registrations that are pending in the file but not in memory, or
-// the reverse, and marks them as written. It locks mu.
-func (r *registry) outdated() (services []instance, list []check) {
+// updatePendingFlags returns copies of the registrations that are pending on disk but not in memory, or the reverse,
+// and marks them as written. It locks mu.
+func (r *registry) updatePendingFlags() (services []instance, checkList []mustParseCheck) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.persistedPending = false
@@ -215,17 +215,17 @@ func (r *registry) outdated() (services []instance, list []check) {
 	for id, c := range r.checks {
 		if c.source == FromAPI && c.persistedPending == r.sync.State(checkKey(id)).Acknowledged() {
 			c.persistedPending = !c.persistedPending
-			list = append(list, *c)
+			checkList = append(checkList, *c)
 		}
 		r.persistedPending = r.persistedPending || c.persistedPending
 	}
-	return services, list
+	return services, checkList
 }
 
-// ttlResult returns the record for the last result of a TTL check, or nil. The same result is only
-// written again after half of its time, and is valid on disk for that much longer, so that
-// thousands of passing checks cause few writes. It locks mu.
-func (r *registry) ttlResult(id string, differs bool, now time.Time) *savedTTL {
+// ttlResultToSave returns the record for a TTL check's last result, or nil. An unchanged result is only rewritten after
+// half the TTL, and is valid on disk for that much longer, so that thousands of passing checks cause few writes. It
+// locks mu.
+func (r *registry) ttlResultToSave(id string, changed bool, now time.Time) *savedTTL {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.checks[id]
@@ -233,9 +233,9 @@ func (r *registry) ttlResult(id string, differs bool, now time.Time) *savedTTL {
 		return nil
 	}
 	ttl := time.Duration(c.def.TTL)
-	if !differs && now.Sub(c.saved) < ttl/2 {
+	if !changed && now.Sub(c.savedAt) < ttl/2 {
 		return nil
 	}
-	c.saved = now
+	c.savedAt = now
 	return &savedTTL{CheckID: id, Output: c.row.Output, Status: c.row.Status, Expires: now.Add(ttl + ttl/2).Unix()}
 }

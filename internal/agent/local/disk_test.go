@@ -23,8 +23,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
 )
 
-// logged loads a State and returns its log.
-func logged(t *testing.T, dir string) (*local.State, string) {
+// loadWithLog loads a State and returns its log.
+func loadWithLog(t *testing.T, dir string) (*local.State, string) {
 	t.Helper()
 	var log bytes.Buffer
 	s := local.New(local.Config{Node: local.Node{Name: "n1"}, Dir: dir, Logger: slog.New(slog.NewTextHandler(&log, nil))}, checks.New(checks.Config{}))
@@ -32,8 +32,8 @@ func logged(t *testing.T, dir string) (*local.State, string) {
 	return s, log.String()
 }
 
-// names returns the ids of the services, separated by spaces.
-func names(s *local.State) string {
+// serviceIDs returns the ids of the services, separated by spaces.
+func serviceIDs(s *local.State) string {
 	var list []string
 	for id := range s.Services() {
 		list = append(list, id)
@@ -42,8 +42,8 @@ func names(s *local.State) string {
 	return strings.Join(list, " ")
 }
 
-// oldFile writes a file as versions before the journal did.
-func oldFile(t *testing.T, dir, sub, id, content string) string {
+// writeLegacyFile writes a file in the format of versions before the journal.
+func writeLegacyFile(t *testing.T, dir, sub, id, content string) string {
 	t.Helper()
 	sum := sha256.Sum256([]byte(id))
 	path := filepath.Join(dir, filepath.FromSlash(sub), hex.EncodeToString(sum[:]))
@@ -52,29 +52,29 @@ func oldFile(t *testing.T, dir, sub, id, content string) string {
 	return path
 }
 
-// TestFilesAreMoved starts with the data directory of a version that had one file per registration.
-func TestFilesAreMoved(t *testing.T) {
+// TestLegacyFilesAreMigrated starts with the data directory of a version that had one file per registration.
+func TestLegacyFilesAreMigrated(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	web := `{"Token":"s","Service":{"ID":"web","Service":"web","Tags":["a"],"Meta":null,"Port":80,"Address":"10.0.0.1","TaggedAddresses":null,"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false},"Source":"remote"}`
 	check := `{"Check":{"Node":"n0","CheckID":"service:web","Name":"c","Status":"critical","Notes":"","Output":"","ServiceID":"web","ServiceName":"web","ServiceTags":["a"],"Type":"ttl","Interval":"","Timeout":"","ExposedPort":0},"ChkType":{"TTL":"1h0m0s"},"Token":"s","Source":"remote"}`
 	state := fmt.Sprintf(`{"CheckID":"service:web","Output":"fine","Status":"passing","Expires":%d}`, time.Now().Add(time.Hour).Unix())
-	oldFile(t, dir, "services", "web", web)
-	oldFile(t, dir, "checks", "service:web", check)
-	oldFile(t, dir, "checks", "orphan", strings.ReplaceAll(strings.ReplaceAll(check, "service:web", "orphan"), `"ServiceID":"web"`, `"ServiceID":"gone"`))
-	oldFile(t, dir, "checks/state", "service:web", state)
+	writeLegacyFile(t, dir, "services", "web", web)
+	writeLegacyFile(t, dir, "checks", "service:web", check)
+	writeLegacyFile(t, dir, "checks", "orphan", strings.ReplaceAll(strings.ReplaceAll(check, "service:web", "orphan"), `"ServiceID":"web"`, `"ServiceID":"gone"`))
+	writeLegacyFile(t, dir, "checks/state", "service:web", state)
 	must(t, os.WriteFile(filepath.Join(dir, "services", "x.tmp"), []byte("{"), 0o600))
-	broken := oldFile(t, dir, "services", "broken", "{broken")
+	violations := writeLegacyFile(t, dir, "services", "broken", "{broken")
 
 	for _, time := range []string{"first", "second"} {
-		s, log := logged(t, dir)
-		if got, want := names(s)+" "+states(s), "web service:web=passing"; got != want {
+		s, log := loadWithLog(t, dir)
+		if got, want := serviceIDs(s)+" "+checkStatuses(s), "web service:web=passing"; got != want {
 			t.Errorf("%s start: %s, want %s", time, got, want)
 		}
 		if items := s.Pending(); len(items) != 1 || items[0].Token != "s" || items[0].Service.Port != 80 || items[0].Service.TaggedAddresses["lan_ipv4"].Port != 80 || items[0].Checks[0].Output != "fine" {
 			t.Errorf("%s start: to tell: %+v", time, items)
 		}
-		if moved := strings.Contains(log, "moved from files"); moved != (time == "first") || !strings.Contains(log, broken) {
+		if moved := strings.Contains(log, "moved from files"); moved != (time == "first") || !strings.Contains(log, violations) {
 			t.Errorf("%s start logged %s", time, log)
 		}
 		must(t, s.Close())
@@ -85,54 +85,52 @@ func TestFilesAreMoved(t *testing.T) {
 			}
 			return err
 		}))
-		if d := cmp.Diff(left, []string{filepath.Join(dir, "registrations"), broken}); d != "" {
+		if d := cmp.Diff(left, []string{filepath.Join(dir, "registrations"), violations}); d != "" {
 			t.Errorf("%s start: files, got - want +:\n%s", time, d)
 		}
 	}
 
 	// Then an earlier version ran again, so its file is newer.
-	oldFile(t, dir, "services", "web", strings.ReplaceAll(web, "80", "81"))
-	s, _ := logged(t, dir)
+	writeLegacyFile(t, dir, "services", "web", strings.ReplaceAll(web, "80", "81"))
+	s, _ := loadWithLog(t, dir)
 	if got := s.Service("web").Port; got != 81 {
 		t.Errorf("port %d, want that of the newer file", got)
 	}
 	must(t, s.Close())
-	s, _ = logged(t, dir)
+	s, _ = loadWithLog(t, dir)
 	if got := s.Service("web").Port; got != 81 {
 		t.Errorf("port %d after another start", got)
 	}
 	must(t, s.Close())
 }
 
-// TestMovingIsBrokenOff finds a file whose content was moved before, but which could not be
-// deleted.
-func TestMovingIsBrokenOff(t *testing.T) {
+// TestInterruptedMigration finds a file that was migrated before, but could not be deleted.
+func TestInterruptedMigration(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for range 2 {
-		oldFile(t, dir, "services", "web", `{"Service":{"ID":"web","Service":"web"}}`)
-		s, _ := logged(t, dir)
-		if names(s) != "web" {
-			t.Errorf("services %q", names(s))
+		writeLegacyFile(t, dir, "services", "web", `{"Service":{"ID":"web","Service":"web"}}`)
+		s, _ := loadWithLog(t, dir)
+		if serviceIDs(s) != "web" {
+			t.Errorf("services %q", serviceIDs(s))
 		}
 		must(t, s.Close())
 	}
-	s, _ := logged(t, dir)
+	s, _ := loadWithLog(t, dir)
 	must(t, s.DeregisterService("web", nil))
 	must(t, s.Close())
-	if s, _ = logged(t, dir); names(s) != "" {
-		t.Errorf("%s came back", names(s))
+	if s, _ = loadWithLog(t, dir); serviceIDs(s) != "" {
+		t.Errorf("%s came back", serviceIDs(s))
 	}
 }
 
-// TestCutFile registers and removes, and then starts with the file cut off at each position. The
-// registrations before that position must exist, those after it must not, and the position must
-// be logged.
-func TestCutFile(t *testing.T) {
+// TestTruncatedFile registers and deregisters, and then starts with the file truncated at each offset. The
+// registrations before that offset must exist, those after it must not, and the offset must be logged.
+func TestTruncatedFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "registrations")
-	s, _ := logged(t, dir)
+	s, _ := loadWithLog(t, dir)
 	type point struct {
 		size int64
 		want string
@@ -141,16 +139,16 @@ func TestCutFile(t *testing.T) {
 	note := func() {
 		info, err := os.Stat(path)
 		must(t, err)
-		points = append(points, point{info.Size(), names(s) + " " + states(s)})
+		points = append(points, point{info.Size(), serviceIDs(s) + " " + checkStatuses(s)})
 	}
 	note()
-	must(t, s.RegisterService(service(t, `{"name":"web","checks":[{"tcp":":1","interval":"1h"},{"tcp":":2","interval":"1h"}]}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","checks":[{"tcp":":1","interval":"1h"},{"tcp":":2","interval":"1h"}]}`), local.FromAPI, false, nil))
 	note()
-	must(t, s.RegisterCheck(check(t, `{"name":"disk","ttl":"1h","status":"passing"}`), local.FromAPI, nil))
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"disk","ttl":"1h","status":"passing"}`), local.FromAPI, nil))
 	note()
 	must(t, s.UpdateTTL("disk", checks.Warning, "hm"))
 	note()
-	must(t, s.RegisterService(service(t, `{"name":"web","check":{"checkid":"service:web:2","tcp":":1","interval":"1h"}}`), local.FromAPI, true, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"checkid":"service:web:2","tcp":":1","interval":"1h"}}`), local.FromAPI, true, nil))
 	note()
 	must(t, s.DeregisterCheck("disk", nil))
 	note()
@@ -167,8 +165,8 @@ func TestCutFile(t *testing.T) {
 		}
 		dir := t.TempDir()
 		must(t, os.WriteFile(filepath.Join(dir, "registrations"), whole[:n], 0o600))
-		s, log := logged(t, dir)
-		if got := names(s) + " " + states(s); got != last.want {
+		s, log := loadWithLog(t, dir)
+		if got := serviceIDs(s) + " " + checkStatuses(s); got != last.want {
 			t.Fatalf("cut at %d: %q, want %q", n, got, last.want)
 		}
 		if said := strings.Contains(log, fmt.Sprintf("offset=%d bytes=%d", last.size, int64(n)-last.size)); said != (int64(n) != last.size) {
@@ -178,22 +176,22 @@ func TestCutFile(t *testing.T) {
 	}
 }
 
-func TestDamagedFile(t *testing.T) {
+func TestCorruptFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "registrations")
-	s, _ := logged(t, dir)
+	s, _ := loadWithLog(t, dir)
 	for _, name := range []string{"a", "b", "c"} {
-		must(t, s.RegisterService(service(t, `{"name":"`+name+`"}`), local.FromAPI, false, nil))
+		must(t, s.RegisterService(mustParseService(t, `{"name":"`+name+`"}`), local.FromAPI, false, nil))
 	}
 	must(t, s.Close())
 	b, err := os.ReadFile(path)
 	must(t, err)
 	b[bytes.Index(b, []byte(`"Service":"b"`))]++
 	must(t, os.WriteFile(path, b, 0o600))
-	s, log := logged(t, dir)
-	if names(s) != "a c" {
-		t.Errorf("services %s, want a c", names(s))
+	s, log := loadWithLog(t, dir)
+	if serviceIDs(s) != "a c" {
+		t.Errorf("services %s, want a c", serviceIDs(s))
 	}
 	for _, want := range []string{"level=ERROR", path, "at offset ", "register again"} {
 		if !strings.Contains(log, want) {
@@ -201,8 +199,8 @@ func TestDamagedFile(t *testing.T) {
 		}
 	}
 	must(t, s.Close())
-	if s, log = logged(t, dir); names(s) != "a c" || log != "" {
-		t.Errorf("the next start has %s and logged %q", names(s), log)
+	if s, log = loadWithLog(t, dir); serviceIDs(s) != "a c" || log != "" {
+		t.Errorf("the next start has %s and logged %q", serviceIDs(s), log)
 	}
 	must(t, s.Close())
 }
@@ -226,8 +224,8 @@ func TestUnreadableRegistrations(t *testing.T) {
 	must(t, err)
 	must(t, file.Close())
 
-	s, log := logged(t, dir)
-	if got, want := names(s)+" "+states(s), "web of web=critical"; got != want {
+	s, log := loadWithLog(t, dir)
+	if got, want := serviceIDs(s)+" "+checkStatuses(s), "web of web=critical"; got != want {
 		t.Errorf("registered %q, want %q", got, want)
 	}
 	if n := strings.Count(log, "cannot be read"); n != 3 {
@@ -246,37 +244,37 @@ func TestUnreadableRegistrations(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeKept registers without being able to write, which fails and changes nothing.
-func TestWhatCannotBeKept(t *testing.T) {
+// TestFailedWriteChangesNothing registers while the journal cannot be written.
+func TestFailedWriteChangesNothing(t *testing.T) {
 	t.Parallel()
-	s, _ := logged(t, t.TempDir())
-	must(t, s.RegisterService(service(t, `{"name":"web","check":{"ttl":"1h"}}`), local.FromAPI, false, nil))
+	s, _ := loadWithLog(t, t.TempDir())
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"ttl":"1h"}}`), local.FromAPI, false, nil))
 	must(t, s.Close())
-	before := names(s) + " " + states(s)
+	before := serviceIDs(s) + " " + checkStatuses(s)
 	for what, err := range map[string]error{
-		"register service": s.RegisterService(service(t, `{"name":"api"}`), local.FromAPI, false, nil), "replace": s.RegisterService(service(t, `{"name":"web","port":1}`), local.FromAPI, true, nil),
-		"register check": s.RegisterCheck(check(t, `{"name":"disk","ttl":"1h"}`), local.FromAPI, nil), "maintenance": s.SetNodeMaintenance(true, "", nil),
+		"register service": s.RegisterService(mustParseService(t, `{"name":"api"}`), local.FromAPI, false, nil), "replace": s.RegisterService(mustParseService(t, `{"name":"web","port":1}`), local.FromAPI, true, nil),
+		"register check": s.RegisterCheck(mustParseCheck(t, `{"name":"disk","ttl":"1h"}`), local.FromAPI, nil), "maintenance": s.SetNodeMaintenance(true, "", nil),
 		"deregister service": s.DeregisterService("web", nil), "deregister check": s.DeregisterCheck("service:web", nil),
 	} {
 		if !errors.Is(err, journal.ErrClosed) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if after := names(s) + " " + states(s); after != before || s.Service("web").Port != 0 {
+	if after := serviceIDs(s) + " " + checkStatuses(s); after != before || s.Service("web").Port != 0 {
 		t.Errorf("now %s, before %s", after, before)
 	}
 	unloaded := local.New(local.Config{Dir: t.TempDir()}, checks.New(checks.Config{}))
-	if err := unloaded.RegisterService(service(t, `{"name":"web"}`), local.FromAPI, false, nil); err == nil {
+	if err := unloaded.RegisterService(mustParseService(t, `{"name":"web"}`), local.FromAPI, false, nil); err == nil {
 		t.Error("registered before Load")
 	}
 }
 
-// TestManyAtOnce registers, replaces and removes from many goroutines. After a restart the
+// TestConcurrentRegistrations registers, replaces and removes from many goroutines. After a restart the
 // registrations must be the same.
-func TestManyAtOnce(t *testing.T) {
+func TestConcurrentRegistrations(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _ := logged(t, dir)
+	s, _ := loadWithLog(t, dir)
 	var group sync.WaitGroup
 	for w := range 8 {
 		group.Go(func() {
@@ -309,7 +307,7 @@ func TestManyAtOnce(t *testing.T) {
 	group.Wait()
 	services, want := s.Services(), s.Checks()
 	must(t, s.Close())
-	again, log := logged(t, dir)
+	again, log := loadWithLog(t, dir)
 	if d := cmp.Diff(again.Services(), services); d != "" || log != "" {
 		t.Errorf("services, got - want +:\n%s%s", d, log)
 	}

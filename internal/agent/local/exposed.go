@@ -12,37 +12,37 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// A proxy with Expose.Checks forwards a port of its own to each HTTP and gRPC check of its service, so that a service that
-// only accepts connections of its proxy can be checked. The agent selects the ports. Source: the public documentation of
-// the proxy configuration, "expose".
+// A proxy with Expose.Checks forwards a dedicated port to each HTTP and gRPC check of its service, so that a service
+// that only accepts connections from its proxy can be checked. The agent selects the ports. Source: the public
+// documentation of the proxy configuration, "expose".
 
 // exposedService identifies the service whose checks a proxy exposes. The proxy receives these checks and decides their
 // results, and its registration was authorized for the name. So a service with the same ID and another name, which may
 // be registered at any time, is not exposed.
 type exposedService struct{ id, name string }
 
-// exposure has the ports for exposed checks of this node.
-type exposure struct {
+// exposedPorts allocates the ports for this node's exposed checks.
+type exposedPorts struct {
 	ports PortRange
 	log   *slog.Logger
-	// addresses has the address of the proxy that exposes the checks of a service.
+	// addresses maps a service to the address of the proxy that exposes its checks.
 	addresses map[exposedService]string
 	taken     map[int]bool
 }
 
-func newExposure(ports PortRange, log *slog.Logger) *exposure {
-	return &exposure{ports: ports, log: log, addresses: map[exposedService]string{}, taken: map[int]bool{}}
+func newExposedPorts(ports PortRange, log *slog.Logger) *exposedPorts {
+	return &exposedPorts{ports: ports, log: log, addresses: map[exposedService]string{}, taken: map[int]bool{}}
 }
 
-// assign sets the port at which a proxy exposes a check. It keeps a port that the check already has. Without a proxy or a
+// assignPort sets the port at which a proxy exposes a check. It keeps a port that the check already has. Without a proxy or a
 // free port, it removes the port from the check.
-func (e *exposure) assign(c *check) {
+func (e *exposedPorts) assignPort(c *mustParseCheck) {
 	address, exposed := e.addresses[exposedService{id: c.row.ServiceID, name: c.row.ServiceName}]
 	if !exposed || c.def == nil || !c.def.IsExposable() {
-		e.release(c)
+		e.releasePort(c)
 		return
 	}
-	port := cmp.Or(c.row.ExposedPort, e.free())
+	port := cmp.Or(c.row.ExposedPort, e.lowestFreePort())
 	if port == 0 {
 		e.log.Warn("a check connects to its service directly instead of through the proxy: no port from ports.expose_min_port to ports.expose_max_port is free",
 			logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID)
@@ -52,14 +52,14 @@ func (e *exposure) assign(c *check) {
 	c.setExposed(port, net.JoinHostPort(address, strconv.Itoa(port)))
 }
 
-// release removes the port from a check, so that another one can have it.
-func (e *exposure) release(c *check) {
+// releasePort frees a check's port for reuse.
+func (e *exposedPorts) releasePort(c *mustParseCheck) {
 	delete(e.taken, c.row.ExposedPort)
 	c.setExposed(0, "")
 }
 
-// free returns the lowest free port, or 0 if there is none.
-func (e *exposure) free() int {
+// lowestFreePort returns the lowest free port, or 0 if there is none.
+func (e *exposedPorts) lowestFreePort() int {
 	for port := e.ports.Min; port > 0 && port <= e.ports.Max; port++ {
 		if !e.taken[port] {
 			return port
@@ -68,17 +68,17 @@ func (e *exposure) free() int {
 	return 0
 }
 
-func (c *check) setExposed(port int, at string) {
+func (c *mustParseCheck) setExposed(port int, address string) {
 	if c.row.ExposedPort != port {
 		row := *c.row
 		row.ExposedPort, c.row = port, &row
 	}
-	c.exposedAt = at
+	c.exposedAt = address
 }
 
-// probed returns the definition that the runner receives: with the port of the proxy, if the check has one, and with the
-// client's token, if it is an alias.
-func (c *check) probed() *checks.Definition {
+// runnerDefinition returns the definition that the runner receives: with the proxy's port, if the check has one, and
+// with the client's token, if it is an alias.
+func (c *mustParseCheck) runnerDefinition() *checks.Definition {
 	if c.def.AliasNode == "" || !c.belongsToClient() {
 		return c.def.WithProxyAddress(c.exposedAt)
 	}
@@ -93,32 +93,32 @@ func ExposedChecks(s *State, proxy string) []ExposePath {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	service := r.services[proxy].exposes()
+	service := r.services[proxy].exposedTarget()
 	var list []ExposePath
-	for _, c := range r.ofService[service.id] {
+	for _, c := range r.checksByService[service.id] {
 		if c.row.ServiceName == service.name && c.row.ExposedPort > 0 {
 			path, port, http2 := c.def.ExposedTarget()
-			one := ExposePath{ListenerPort: c.row.ExposedPort, Path: path, LocalPathPort: port, Protocol: "http", ParsedFromCheck: true}
+			reg := ExposePath{ListenerPort: c.row.ExposedPort, Path: path, LocalPathPort: port, Protocol: "http", ParsedFromCheck: true}
 			if http2 {
-				one.Protocol = "http2"
+				reg.Protocol = "http2"
 			}
-			list = append(list, one)
+			list = append(list, reg)
 		}
 	}
 	slices.SortFunc(list, func(a, b ExposePath) int { return cmp.Compare(a.ListenerPort, b.ListenerPort) })
 	return list
 }
 
-// exposes returns the service whose checks the instance exposes, or the zero value. i may be nil.
-func (i *instance) exposes() exposedService {
+// exposedTarget returns the service whose checks the instance exposes, or the zero value. i may be nil.
+func (i *instance) exposedTarget() exposedService {
 	if i == nil || i.row.Kind != kindProxy || i.row.Proxy == nil || !i.row.Proxy.Expose.Checks {
 		return exposedService{}
 	}
-	return exposedService{id: i.row.Proxy.DestinationServiceID, name: i.represents()}
+	return exposedService{id: i.row.Proxy.DestinationServiceID, name: i.destinationService()}
 }
 
-// updateExposed assigns ports to the checks of services, or takes them back, after a change of a proxy that exposes them
-// or did before. Ids may be "". If several proxies expose the checks of a service, the one with the lowest id is used.
+// updateExposed assigns or releases the ports of the services' checks after a change to a proxy that exposes them or
+// did before. IDs may be "". If several proxies expose a service's checks, the one with the lowest ID is used.
 func (r *registry) updateExposed(services ...exposedService) {
 	for _, service := range services {
 		if service.id == "" {
@@ -127,20 +127,20 @@ func (r *registry) updateExposed(services ...exposedService) {
 		delete(r.exposure.addresses, service)
 		first := ""
 		for id, i := range r.proxies {
-			if i.exposes() == service && (first == "" || id < first) {
+			if i.exposedTarget() == service && (first == "" || id < first) {
 				first = id
 				r.exposure.addresses[service] = cmp.Or(i.row.Address, loopback)
 			}
 		}
-		for _, id := range slices.Sorted(maps.Keys(r.ofService[service.id])) {
+		for _, id := range slices.Sorted(maps.Keys(r.checksByService[service.id])) {
 			c := r.checks[id]
 			before := *c
-			r.exposure.assign(c)
+			r.exposure.assignPort(c)
 			if c.row != before.row {
 				r.sync.Change(checkKey(id))
 			}
 			if c.exposedAt != before.exposedAt {
-				r.runner.Start(id, c.probed(), r)
+				r.runner.Start(id, c.runnerDefinition(), r)
 			}
 		}
 	}

@@ -13,25 +13,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
-// probes is a Runner that records where the last start of each check connects to.
-type probes map[string]string
+// targetRecorder is a Runner that records where the last start of each check connects to.
+type targetRecorder map[string]string
 
-func (p probes) Start(id string, d *checks.Definition, _ checks.Notifier) {
+func (p targetRecorder) Start(id string, d *checks.Definition, _ checks.Notifier) {
 	p[id] = d.HTTP + d.GRPC
 	if through := d.ProxyHTTP + d.ProxyGRPC; through != "" {
 		p[id] = through
 	}
 }
 
-func (p probes) Stop(id string) { delete(p, id) }
+func (p targetRecorder) Stop(id string) { delete(p, id) }
 
-func (probes) Report(string, string, string) error { return nil }
+func (targetRecorder) Report(string, string, string) error { return nil }
 
 // TestExposedChecks lets proxies expose the checks of a service, with two ports.
 func TestExposedChecks(t *testing.T) {
 	var log strings.Builder
 	dir := t.TempDir()
-	runner := probes{}
+	runner := targetRecorder{}
 	open := func() *local.State {
 		s := local.New(local.Config{
 			Node: local.Node{Name: "n1"}, Dir: dir, ExposedPorts: local.PortRange{Min: 21500, Max: 21501}, ProxyDefaults: true,
@@ -55,7 +55,10 @@ func TestExposedChecks(t *testing.T) {
 			t.Errorf("%s:\n got %s\nwant %s", when, got, want)
 		}
 	}
-	register := func(text string) { t.Helper(); must(t, s.RegisterService(service(t, text), local.FromAPI, false, nil)) }
+	register := func(text string) {
+		t.Helper()
+		must(t, s.RegisterService(mustParseService(t, text), local.FromAPI, false, nil))
+	}
 	entries := func(expose string) {
 		found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{"web": {}}}
 		if expose != "" {
@@ -85,13 +88,13 @@ func TestExposedChecks(t *testing.T) {
 	expect("with two proxies", "a=21500 b=21501 c=0 http://[::1]:21500/x?y [::1]:21501/s")
 	must(t, s.DeregisterService("o", nil))
 
-	must(t, s.RegisterCheck(check(t, `{"id":"d","name":"d","service_id":"1","http":"http://app","interval":"1s"}`), local.FromAPI, nil))
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"id":"d","name":"d","service_id":"1","http":"http://app","interval":"1s"}`), local.FromAPI, nil))
 	expect("without a free port", "a=21500 b=21501 c=0 d=0 http://10.0.0.1:21500/x?y 10.0.0.1:21501/s")
 	if want := "check=d"; !strings.Contains(log.String(), want) {
 		t.Errorf("log %q, want a warning with %s", log.String(), want)
 	}
 	must(t, s.DeregisterCheck("a", nil))
-	must(t, s.RegisterCheck(check(t, `{"id":"d","name":"d","service_id":"1","http":"http://app","interval":"1s"}`), local.FromAPI, nil))
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"id":"d","name":"d","service_id":"1","http":"http://app","interval":"1s"}`), local.FromAPI, nil))
 	expect("after a port was given back", "b=21501 c=0 d=21500  10.0.0.1:21501/s")
 
 	must(t, s.Close())
@@ -105,7 +108,7 @@ func TestExposedChecks(t *testing.T) {
 	}
 	entries("checks")
 	expect("exposed by a configuration entry", "b=21500 c=0  127.0.0.1:21500/s")
-	if got, want := outgoing(s), "p b"; got != want {
+	if got, want := pendingIDs(s), "p b"; got != want {
 		t.Errorf("%q is sent to the catalog, want %q", got, want)
 	}
 	entries("")

@@ -9,28 +9,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// slowFile is a file whose flushes end when the test wants, with the result that it wants.
+// slowFile is a journalFile for which the test controls when Sync returns, and its result.
 type slowFile struct {
-	flushing chan struct{}
-	result   chan error
-	refuses  error
+	syncStarted chan struct{}
+	result      chan error
+	appendErr   error
 }
 
-func (f *slowFile) Append(...journal.Record) (journal.Mark, error) { return 1, f.refuses }
-func (f *slowFile) Flush(journal.Mark) error {
-	close(f.flushing)
+func (f *slowFile) Append(...journal.Record) (journal.Mark, error) { return 1, f.appendErr }
+func (f *slowFile) Sync(journal.Mark) error {
+	close(f.syncStarted)
 	return <-f.result
 }
 func (*slowFile) Compact()     {}
 func (*slowFile) Close() error { return nil }
 
-func on(f file) *State {
-	s := New(Config{Node: Node{Name: "n"}}, stopping{})
+func newStateWithFile(f journalFile) *State {
+	s := New(Config{Node: Node{Name: "n"}}, stopOnlyRunner{})
 	s.disk.dir, s.disk.file = "somewhere", f
 	return s
 }
 
-func web(t *testing.T) *ServiceDefinition {
+func webDefinition(t *testing.T) *ServiceDefinition {
 	t.Helper()
 	d := &ServiceDefinition{ID: "web", Name: "web"}
 	if err := d.Validate(); err != nil {
@@ -39,29 +39,29 @@ func web(t *testing.T) *ServiceDefinition {
 	return d
 }
 
-// TestMeanwhile sends a change to the catalog during the flush. The flush ends only after the
-// sending, which begins only after the start of the flush.
-func TestMeanwhile(t *testing.T) {
-	broken := errors.New("the disk is broken")
+// TestOnAppliedRunsDuringFsync syncs a change to the catalog during the fsync. The callback starts after the fsync has
+// started, and the fsync returns only after the callback.
+func TestOnAppliedRunsDuringFsync(t *testing.T) {
+	errDisk := errors.New("the disk is broken")
 	for _, test := range []struct {
-		name   string
-		change func(t *testing.T, s *State, meanwhile func()) error
-		holds  func(s *State) bool
-		flush  error
+		name    string
+		change  func(t *testing.T, s *State, onApplied func()) error
+		applied func(s *State) bool
+		flush   error
 	}{
 		{
 			"a registration",
 			func(t *testing.T, s *State, m func()) error {
-				return s.RegisterService(web(t), FromAPI, false, m)
+				return s.RegisterService(webDefinition(t), FromAPI, false, m)
 			},
 			func(s *State) bool { return s.Service("web") != nil }, nil,
 		},
 		{
 			"a registration that cannot be flushed",
 			func(t *testing.T, s *State, m func()) error {
-				return s.RegisterService(web(t), FromAPI, false, m)
+				return s.RegisterService(webDefinition(t), FromAPI, false, m)
 			},
-			func(s *State) bool { return s.Service("web") != nil }, broken,
+			func(s *State) bool { return s.Service("web") != nil }, errDisk,
 		},
 		{
 			"a removal",
@@ -76,7 +76,7 @@ func TestMeanwhile(t *testing.T) {
 		{
 			"maintenance of a service",
 			func(_ *testing.T, s *State, m func()) error { return s.SetServiceMaintenance("old", true, "", m) },
-			func(s *State) bool { return s.Check(serviceMaintenance+"old") != nil }, nil,
+			func(s *State) bool { return s.Check(serviceMaintenancePrefix+"old") != nil }, nil,
 		},
 		{
 			"the removal of a check",
@@ -86,18 +86,18 @@ func TestMeanwhile(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := &slowFile{flushing: make(chan struct{}), result: make(chan error)}
-				s := on(f)
+				f := &slowFile{syncStarted: make(chan struct{}), result: make(chan error)}
+				s := newStateWithFile(f)
 				s.registry.services["old"] = &instance{row: &Service{ID: "old", Service: "old"}}
-				s.registry.insert("c", &check{row: &Check{CheckID: "c"}})
+				s.registry.indexCheck("c", &mustParseCheck{row: &Check{CheckID: "c"}})
 				called := 0
 				err := test.change(t, s, func() {
 					called++
-					<-f.flushing
-					if !test.holds(s) {
+					<-f.syncStarted
+					if !test.applied(s) {
 						t.Error("told before it holds here")
 					}
-					go func() { f.result <- test.flush }() // Flush receives it
+					go func() { f.result <- test.flush }() // received by the fake file
 				})
 				if called != 1 || !errors.Is(err, test.flush) {
 					t.Errorf("told %d times, %v; want once, and %v", called, err, test.flush)
@@ -107,28 +107,28 @@ func TestMeanwhile(t *testing.T) {
 	}
 }
 
-// TestWhoSharesAFlushTellsAfterwards registers a second service while the first waits for the disk.
-func TestWhoSharesAFlushTellsAfterwards(t *testing.T) {
+// TestOnAppliedRunsAfterSharedFsync registers a second service while the first waits for the disk.
+func TestOnAppliedRunsAfterSharedFsync(t *testing.T) {
 	t.Parallel()
-	for _, flush := range []error{nil, errors.New("the disk is broken")} {
+	for _, syncErr := range []error{nil, errors.New("the disk is broken")} {
 		synctest.Test(t, func(t *testing.T) {
-			first := &slowFile{flushing: make(chan struct{}), result: make(chan error)}
-			s := on(first)
+			first := &slowFile{syncStarted: make(chan struct{}), result: make(chan error)}
+			s := newStateWithFile(first)
 			done := make(chan error, 2)
 			go func() { done <- s.SetNodeMaintenance(true, "", nil) }() // the test waits for it below
-			<-first.flushing
-			second := &slowFile{flushing: make(chan struct{}), result: make(chan error)}
+			<-first.syncStarted
+			second := &slowFile{syncStarted: make(chan struct{}), result: make(chan error)}
 			s.disk.file = second
-			told := false
-			go func() { done <- s.RegisterService(web(t), FromAPI, false, func() { told = true }) }() // the test waits for it below
-			<-second.flushing
+			notified := false
+			go func() { done <- s.RegisterService(webDefinition(t), FromAPI, false, func() { notified = true }) }() // the test waits for it below
+			<-second.syncStarted
 			synctest.Wait()
-			if told || s.Service("web") == nil {
-				t.Errorf("told %v while the disk is waited for, registered %v", told, s.Service("web"))
+			if notified || s.Service("web") == nil {
+				t.Errorf("told %v while the disk is waited for, registered %v", notified, s.Service("web"))
 			}
-			second.result <- flush
-			if err := <-done; !errors.Is(err, flush) || told != (flush == nil) {
-				t.Errorf("then told %v, %v", told, err)
+			second.result <- syncErr
+			if err := <-done; !errors.Is(err, syncErr) || notified != (syncErr == nil) {
+				t.Errorf("then told %v, %v", notified, err)
 			}
 			first.result <- nil
 			if err := <-done; err != nil {
@@ -138,20 +138,20 @@ func TestWhoSharesAFlushTellsAfterwards(t *testing.T) {
 	}
 }
 
-// stopping is a runner whose checks are only stopped.
-type stopping struct{ Runner }
+// stopOnlyRunner is a runner whose checks are only stopped.
+type stopOnlyRunner struct{ Runner }
 
-func (stopping) Stop(string) {}
+func (stopOnlyRunner) Stop(string) {}
 
-func TestWhatWasNotMadeIsNotTold(t *testing.T) {
+func TestOnAppliedIsSkippedOnFailure(t *testing.T) {
 	t.Parallel()
-	full := errors.New("the disk is full")
-	s := on(&slowFile{refuses: full})
-	told := func() { t.Error("told") }
-	if err := s.RegisterService(web(t), FromAPI, false, told); !errors.Is(err, full) {
+	errFull := errors.New("the disk is full")
+	s := newStateWithFile(&slowFile{appendErr: errFull})
+	notified := func() { t.Error("told") }
+	if err := s.RegisterService(webDefinition(t), FromAPI, false, notified); !errors.Is(err, errFull) {
 		t.Errorf("a registration that cannot be written: %v", err)
 	}
-	if err := s.DeregisterService("unknown", told); !failure.Is(err, failure.NotFound) {
+	if err := s.DeregisterService("unknown", notified); !failure.Is(err, failure.NotFound) {
 		t.Errorf("the removal of nothing: %v", err)
 	}
 }

@@ -22,69 +22,67 @@ func (s *State) Load() error {
 	if s.disk.dir == "" {
 		return nil
 	}
-	s.registering.Lock()
-	defer s.registering.Unlock()
-	values, err := s.disk.open()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	values, err := s.disk.openJournal()
 	if err != nil {
 		return err
 	}
 	s.registry.mu.Lock()
 	defer s.registry.mu.Unlock()
 	l := loader{registry: s.registry, disk: &s.disk, values: values}
-	_, err = s.disk.write(l.load())
+	_, err = s.disk.appendRecords(l.loadAll())
 	return err
 }
 
-// open opens the file and returns its content.
-func (d *disk) open() (map[string][]byte, error) {
+// openJournal opens the journal and returns its content.
+func (d *diskStore) openJournal() (map[string][]byte, error) {
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return nil, err
 	}
-	file, found, err := journal.Open(d.path())
+	file, found, err := journal.Open(d.journalPath())
 	if err != nil {
 		return nil, err
 	}
 	d.file = file
-	d.logDamage(found)
-	if err := d.moveFiles(found.Values); err != nil {
+	d.logCorruption(found)
+	if err := d.migrateLegacyFiles(found.Values); err != nil {
 		return nil, errors.Join(fmt.Errorf("move registrations from files of their own: %w", err), file.Close())
 	}
 	return found.Values, nil
 }
 
-func (d *disk) path() string { return filepath.Join(d.dir, registrationsFile) }
+func (d *diskStore) journalPath() string { return filepath.Join(d.dir, registrationsFile) }
 
-// logDamage logs the damage of the file.
-func (d *disk) logDamage(found *journal.Found) {
-	if found.Cut > 0 {
+func (d *diskStore) logCorruption(found *journal.OpenResult) {
+	if found.TruncatedBytes > 0 {
 		d.log.Warn("the last registrations were not written completely when the agent or its machine stopped, and were not acknowledged; all others are restored",
-			logging.KeyFile, d.path(), "offset", found.CutAt, "bytes", found.Cut)
+			logging.KeyFile, d.journalPath(), "offset", found.TruncatedAt, "bytes", found.TruncatedBytes)
 	}
-	for _, damage := range found.Damage {
+	for _, corruption := range found.Corruption {
 		d.log.Error("registrations are lost because their file is damaged; the readable ones are restored, and the file is renamed: register again those that are missing, and check the disk",
-			logging.KeyFile, found.Aside, logging.KeyError, damage)
+			logging.KeyFile, found.CorruptPath, logging.KeyError, corruption)
 	}
 }
 
 // loader registers the content of the file in a registry.
 type loader struct {
 	registry *registry
-	disk     *disk
+	disk     *diskStore
 	values   map[string][]byte
 }
 
-// load registers everything, and returns the records that delete checks without a service from the
-// file.
-func (l *loader) load() (orphans []journal.Record) {
+// loadAll registers everything, and returns the records that delete orphaned checks from the journal.
+func (l *loader) loadAll() (orphans []journal.Record) {
 	keys := slices.Sorted(maps.Keys(l.values))
 	for _, key := range keys {
-		if id, is := strings.CutPrefix(key, keyService); is {
-			l.service(id)
+		if id, ok := strings.CutPrefix(key, keyService); ok {
+			l.loadService(id)
 		}
 	}
 	for _, key := range keys {
-		if id, is := strings.CutPrefix(key, keyCheck); is && !l.check(id) {
-			orphans = append(orphans, withoutCheck(id)...)
+		if id, ok := strings.CutPrefix(key, keyCheck); ok && !l.loadCheck(id) {
+			orphans = append(orphans, checkDeletionRecords(id)...)
 		}
 	}
 	l.registry.persistedPending = true // some registrations may be pending
@@ -92,27 +90,27 @@ func (l *loader) load() (orphans []journal.Record) {
 	return orphans
 }
 
-func (l *loader) service(id string) {
+func (l *loader) loadService(id string) {
 	var k savedService
 	if err := json.Unmarshal(l.values[keyService+id], &k); err != nil || k.Service == nil || k.Service.ID != id || id == "" {
-		l.unreadable(logging.KeyService, id, err)
+		l.logUnreadable(logging.KeyService, id, err)
 		return
 	}
 	// Older versions only wrote the tagged addresses that the definition contains.
-	k.Service.TaggedAddresses = tagged(k.Service.TaggedAddresses, k.Service.Address, k.Service.Port)
+	k.Service.TaggedAddresses = withDefaultTaggedAddresses(k.Service.TaggedAddresses, k.Service.Address, k.Service.Port)
 	l.registry.putService(&instance{
-		row: k.Service, registered: k.Service.Proxy, tags: k.Service.Tags, token: k.Token, source: FromAPI, sidecar: k.LocallyRegisteredAsSidecar, persistedPending: k.Untold,
+		row: k.Service, registeredProxy: k.Service.Proxy, tags: k.Service.Tags, token: k.Token, source: FromAPI, sidecar: k.LocallyRegisteredAsSidecar, persistedPending: k.Untold,
 	})
 	if !k.Untold {
 		l.registry.sync.Restore(serviceKey(id))
 	}
 }
 
-// check registers a check, and returns false if it must be deleted from the file.
-func (l *loader) check(id string) bool {
+// loadCheck registers a check, and returns false if it must be deleted from the file.
+func (l *loader) loadCheck(id string) bool {
 	var k savedCheck
 	if err := json.Unmarshal(l.values[keyCheck+id], &k); err != nil || k.Check == nil || k.Check.CheckID != id || id == "" {
-		l.unreadable(logging.KeyCheck, id, err)
+		l.logUnreadable(logging.KeyCheck, id, err)
 		return true
 	}
 	if k.Check.ServiceID != "" && l.registry.services[k.Check.ServiceID] == nil {
@@ -122,7 +120,7 @@ func (l *loader) check(id string) bool {
 		l.disk.log.Warn("a stored check is skipped: it runs a program, which is no longer allowed", logging.KeyCheck, id)
 		return true
 	}
-	if k.ChkType != nil && isReservedCheck(id) { // earlier versions accepted it in the definition of a service
+	if k.ChkType != nil && isReservedCheck(id) { // earlier versions accepted it in a service definition
 		l.disk.log.Warn("a stored check is deleted: its ID is reserved", logging.KeyCheck, id)
 		return false
 	}
@@ -130,7 +128,7 @@ func (l *loader) check(id string) bool {
 	if i := l.registry.services[k.Check.ServiceID]; i != nil {
 		k.Check.ServiceName = i.row.Service // it determines the permissions, and the service may have been renamed
 	}
-	c := &check{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.Untold}
+	c := &mustParseCheck{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.Untold}
 	c.row.Output, c.row.ExposedPort = "", 0 // the port is assigned again
 	if c.def != nil {
 		c.row.Status = checks.Critical
@@ -138,7 +136,7 @@ func (l *loader) check(id string) bool {
 			c.row.Status = c.def.Status
 		}
 		if c.def.Kind() == checks.TTL {
-			l.ttlResult(c)
+			l.restoreTTLResult(c)
 		}
 	}
 	l.registry.putCheck(id, c)
@@ -148,15 +146,15 @@ func (l *loader) check(id string) bool {
 	return true
 }
 
-// ttlResult restores the last result of a TTL check if it is still valid.
-func (l *loader) ttlResult(c *check) {
+// restoreTTLResult restores the last result of a TTL check if it is still valid.
+func (l *loader) restoreTTLResult(c *mustParseCheck) {
 	b := l.values[keyTTL+c.row.CheckID]
 	if len(b) == 0 {
 		return // the file has no result
 	}
 	var k savedTTL
 	if err := json.Unmarshal(b, &k); err != nil || !checks.ValidStatus(k.Status) {
-		l.unreadable(logging.KeyCheck, c.row.CheckID, err)
+		l.logUnreadable(logging.KeyCheck, c.row.CheckID, err)
 		return
 	}
 	if time.Now().Unix() < k.Expires {
@@ -164,7 +162,7 @@ func (l *loader) ttlResult(c *check) {
 	}
 }
 
-// unreadable logs a registration that cannot be decoded. key is the log attribute of id.
-func (l *loader) unreadable(key, id string, err error) {
-	l.disk.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, l.disk.path(), key, id, logging.KeyError, err)
+// logUnreadable logs a registration that cannot be decoded. key is the log attribute of id.
+func (l *loader) logUnreadable(key, id string, err error) {
+	l.disk.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, l.disk.journalPath(), key, id, logging.KeyError, err)
 }

@@ -1,23 +1,23 @@
-// Package local has the registrations of this agent: the services and checks of this node, the
-// status of each check, and whether the catalog has acknowledged them.
+// Package local holds this agent's registrations: the node's services and checks, the status of each check, and whether
+// the catalog has acknowledged them.
 //
-// The agent is the authority on them, and the catalog has a copy: package antientropy compares both
-// and corrects the catalog. Package checks runs the checks. This package sends no requests.
+// The agent is the source of truth for them: package antientropy compares them with the catalog and corrects the
+// catalog. Package checks runs the checks. This package sends no requests.
 //
 //	State ──── operations of the HTTP API, configuration files and anti-entropy
-//	 ├─ disk ──────────── registrations from the HTTP API, in the data directory
-//	 └─ registry ──────── all registrations in memory, and the status of checks
-//	     └─ syncstate ─── whether the catalog has acknowledged them
+//	  ├─ diskStore ─────── registrations from the HTTP API, in the data directory
+//	  └─ registry ──────── all registrations in memory, and the status of checks
+//	       └─ syncstate ── whether the catalog has acknowledged them
 //
-// Rules:
+// Invariants:
 //
 //   - A registration over HTTP is on disk before the client receives the response, and is
 //     restored after a restart. Definitions from configuration files are not written.
-//   - A client's change is authorized by the rows that it creates, replaces, deletes or names, under the
-//     lock that it is made under: see [State.WithAuthorizer].
-//   - Rows are replaced, never changed, so that callers may keep them.
-//   - A change that must reach the catalog signals Changed at once. A change of only a check's
-//     output waits for Config.CheckUpdateInterval, unless it is the reason of a failure.
+//   - A client's change is authorized against the rows that it creates, replaces, deletes or
+//     references, under the lock that protects the change: see [State.WithAuthorizer].
+//   - Rows are replaced, never modified, so that callers may keep them.
+//   - A change that must reach the catalog signals Changed immediately. A change of only a check's
+//     output waits for Config.CheckUpdateInterval, unless it is the reason for a failure.
 //
 // Source: the public documentation of the agent's services and checks and of anti-entropy.
 package local
@@ -56,13 +56,13 @@ type Service struct {
 	Locality          *Locality `json:",omitempty" bexpr:"-"`
 }
 
-// Locality is the place of a service, for clients that prefer near instances.
+// Locality is the region and zone of a service, for clients that prefer nearby instances.
 type Locality struct {
 	Region string
 	Zone   string
 }
 
-// Native is whether a service supports the mesh's protocol itself, without a proxy.
+// Native is whether a service integrates natively with the mesh, without a proxy.
 type Native struct {
 	Native bool `json:",omitempty"`
 }
@@ -87,18 +87,18 @@ type Check struct {
 	ModifyIndex uint64   `bexpr:"-"`
 }
 
-// Reserved ids and types of checks.
+// Reserved check IDs and types.
 const (
-	NodeMaintenance    = "_node_maintenance"
-	serviceMaintenance = "_service_maintenance:"
-	serfHealth         = "serfHealth"
-	typeMaintenance    = "maintenance"
+	NodeMaintenance          = "_node_maintenance"
+	serviceMaintenancePrefix = "_service_maintenance:"
+	serfHealth               = "serfHealth"
+	typeMaintenance          = "maintenance"
 )
 
 // Source is the origin of a definition.
 type Source uint8
 
-// The sources.
+// Sources of definitions.
 const (
 	FromAPI  Source = iota // the HTTP API; written to the data directory
 	FromFile               // the configuration files
@@ -119,29 +119,28 @@ type Config struct {
 	Server bool
 	// Dir is the data directory; "" writes nothing to disk.
 	Dir string
-	// ProxyDefaults is whether configuration entries complete the settings of proxies. Then SetDefaults
-	// must be called for what DefaultsNeeded returns.
+	// ProxyDefaults enables merging config entries into proxy settings. If it is true, SetDefaults must be called for
+	// what DefaultsNeeded returns.
 	ProxyDefaults bool
 	// SidecarPorts are the ports for sidecars without one.
 	SidecarPorts PortRange
 	// ExposedPorts are the ports at which proxies expose checks of their services.
 	ExposedPorts PortRange
-	// AllowScripts is whether checks from the HTTP API may run programs. If it is false, Load skips
-	// those that were registered while it was true.
+	// AllowScripts allows script checks from the HTTP API. If it is false, Load skips those that were registered while
+	// it was true.
 	AllowScripts bool
-	// CheckUpdateInterval is how long changes of only the output wait on average before they are
-	// synced. The reason of a failure does not wait, unless it changes often. 0 syncs all at once.
+	// CheckUpdateInterval is the average delay before a change of only the output is synced. The reason for a failure
+	// is not delayed, unless it changes often. 0 syncs every change immediately.
 	CheckUpdateInterval time.Duration
-	// Authz resolves the tokens of alias checks. If it is set, AuthorizeAliases must run; if it is nil, aliases may read
-	// everything on this node.
+	// Authz resolves the tokens of alias checks. If it is set, AuthorizeAliases must run; if it is nil, aliases can
+	// read everything on this node.
 	Authz authz.Resolver
 	// Logger receives the log; nil discards it.
 	Logger *slog.Logger
 }
 
-// State has the registrations of this agent. Create it with New, call Load and Reload, and then
-// Run. Any number of goroutines may call its methods. Only those that register and deregister wait
-// for the disk.
+// State holds this agent's registrations. Create it with New, call Load and Reload, and then Run. It is safe for
+// concurrent use. Only the methods that register and deregister wait for the disk.
 type State struct {
 	*storage
 	caller
@@ -150,11 +149,11 @@ type State struct {
 // storage keeps the registry, which is in memory, and the disk consistent.
 type storage struct {
 	log  *slog.Logger
-	disk disk
-	// registering is held from the authorization of a change until the disk and the registry have it, but not during
-	// the flush. It is locked before registry.mu.
-	registering sync.Mutex
-	registry    *registry
+	disk diskStore
+	// writeMu is held from the authorization of a change until it is in the journal and the registry, but not during
+	// the fsync. It is locked before registry.mu.
+	writeMu  sync.Mutex
+	registry *registry
 }
 
 // New returns an empty State that runs its checks in runner.
@@ -163,10 +162,10 @@ func New(cfg Config, runner Runner) *State {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := newRegistry(cfg, runner)
-	return &State{&storage{log: cfg.Logger, disk: disk{dir: cfg.Dir, log: cfg.Logger}, registry: r}, caller{target: r}}
+	return &State{&storage{log: cfg.Logger, disk: diskStore{dir: cfg.Dir, log: cfg.Logger}, registry: r}, caller{reg: r}}
 }
 
-// Services returns the services by id. The map is the caller's; the rows are read-only.
+// Services returns the services by ID. The caller owns the map; the rows are read-only.
 func (s *State) Services() map[string]*Service {
 	r := s.registry
 	r.mu.Lock()
@@ -189,7 +188,7 @@ func (s *State) Service(id string) *Service {
 	return nil
 }
 
-// Checks returns the checks by id. The map is the caller's; the rows are read-only.
+// Checks returns the checks by ID. The caller owns the map; the rows are read-only.
 func (s *State) Checks() map[string]*Check {
 	r := s.registry
 	r.mu.Lock()
@@ -226,20 +225,20 @@ func (s *State) ChecksOf(serviceID string) []*Check {
 	return list
 }
 
-// Changed holds a number that increases with every change that must reach the catalog. It also
-// wakes its readers when a service's row changes.
+// Changed returns a watchable number that increases with every change that must reach the catalog. It also wakes its
+// watchers when a service's row changes.
 func (s *State) Changed() *watchable.Value[uint64] { return s.registry.sync.Version() }
 
-// Times of Run.
+// Timing of the reaper in Run.
 const (
-	reapEvery = 30 * time.Second
-	reapFloor = time.Minute
+	reapInterval          = 30 * time.Second
+	minCriticalBeforeReap = time.Minute
 )
 
-// Run deregisters services whose checks were critical for too long, until ctx ends.
+// Run deregisters services whose checks were critical for too long, until ctx is done.
 func (s *State) Run(ctx context.Context, ready func()) error {
 	ready()
-	tick := time.NewTicker(reapEvery)
+	tick := time.NewTicker(reapInterval)
 	defer tick.Stop()
 	defer s.registry.stopTimers()
 	for {
@@ -248,7 +247,7 @@ func (s *State) Run(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		}
-		for id, check := range s.registry.overdue(time.Now()) {
+		for id, check := range s.registry.servicesToReap(time.Now()) {
 			s.log.Info("deregistering a service that was critical for too long", logging.KeyService, id, logging.KeyCheck, check)
 			if err := s.DeregisterService(id, nil); err != nil {
 				s.log.Warn("a critical service could not be deregistered", logging.KeyService, id, logging.KeyError, err)
@@ -257,25 +256,24 @@ func (s *State) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// Close flushes and closes the file in the data directory. If there is one, registrations fail from
-// then on.
+// Close fsyncs and closes the journal in the data directory. If there is one, registrations fail from then on.
 func (s *State) Close() error { return s.disk.close() }
 
 // UpdateTTL sets the result of a TTL check. It fails with NotFound if there is no such check, and
 // with Invalid if the check has no TTL.
 func (s *State) UpdateTTL(id, status, output string) error {
-	differs, err := s.reportTTL(id, status, output)
+	changed, err := s.reportTTL(id, status, output)
 	if err != nil {
 		return err
 	}
-	s.saveTTL(id, differs)
+	s.saveTTL(id, changed)
 	return nil
 }
 
 // reportTTL authorizes and sets the result of a TTL check, and reports whether it is a new one.
-func (s *State) reportTTL(id, status, output string) (differs bool, err error) {
-	s.registering.Lock()
-	defer s.registering.Unlock()
+func (s *State) reportTTL(id, status, output string) (changed bool, err error) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	row := s.Check(id)
 	if row == nil {
 		return false, errUnknownCheck(id)
@@ -286,21 +284,21 @@ func (s *State) reportTTL(id, status, output string) (differs bool, err error) {
 	return row.Status != status || row.Output != output, s.registry.runner.Report(id, status, output)
 }
 
-// saveTTL writes the last result of a TTL check to disk. It does not flush: after a power failure
-// the latest results may be missing, until the service reports again.
-func (s *storage) saveTTL(id string, differs bool) {
+// saveTTL writes a TTL check's last result to disk. It does not fsync: after a power failure the latest results may be
+// missing, until the service reports again.
+func (s *storage) saveTTL(id string, changed bool) {
 	if s.disk.file == nil {
 		return
 	}
-	s.registering.Lock()
+	s.writeMu.Lock()
 	var err error
-	if result := s.registry.ttlResult(id, differs, time.Now()); result != nil {
+	if result := s.registry.ttlResultToSave(id, changed, time.Now()); result != nil {
 		var r journal.Record
-		if r, err = record(keyTTL, id, result); err == nil {
-			_, err = s.disk.write([]journal.Record{r})
+		if r, err = encodeRecord(keyTTL, id, result); err == nil {
+			_, err = s.disk.appendRecords([]journal.Record{r})
 		}
 	}
-	s.registering.Unlock()
+	s.writeMu.Unlock()
 	if err != nil {
 		s.log.Warn("cannot write the result of a check to disk", logging.KeyCheck, id, logging.KeyError, err)
 		return

@@ -28,7 +28,7 @@ func newState(t *testing.T, dir string) *local.State {
 	return s
 }
 
-func service(t *testing.T, text string) *local.ServiceDefinition {
+func mustParseService(t *testing.T, text string) *local.ServiceDefinition {
 	t.Helper()
 	d, err := local.ParseService([]byte(text))
 	if err == nil {
@@ -40,7 +40,7 @@ func service(t *testing.T, text string) *local.ServiceDefinition {
 	return d
 }
 
-func check(t *testing.T, text string) *checks.Definition {
+func mustParseCheck(t *testing.T, text string) *checks.Definition {
 	t.Helper()
 	d, err := local.ParseCheck([]byte(text))
 	if err == nil {
@@ -59,8 +59,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// states returns the status of each check as id=status, separated by spaces.
-func states(s *local.State) string {
+// checkStatuses returns the status of each check as id=status, separated by spaces.
+func checkStatuses(s *local.State) string {
 	var list []string
 	for id, c := range s.Checks() {
 		list = append(list, id+"="+c.Status)
@@ -70,9 +70,9 @@ func states(s *local.State) string {
 }
 
 func TestBothSpellings(t *testing.T) {
-	camel := service(t, `{"Name":"w","ID":"1","TaggedAddresses":{"lan":{"Address":"a","Port":1}},"EnableTagOverride":true,"Weights":{"Passing":2,"Warning":1},
+	camel := mustParseService(t, `{"Name":"w","ID":"1","TaggedAddresses":{"lan":{"Address":"a","Port":1}},"EnableTagOverride":true,"Weights":{"Passing":2,"Warning":1},
 		"Check":{"CheckID":"c","ScriptArgs":["x"],"Interval":"5s","DeregisterCriticalServiceAfter":"90m","TLSSkipVerify":true,"OutputMaxSize":9},"Kind":"typical"}`)
-	snake := service(t, `{"name":"w","serviceid":"1","tagged_addresses":{"lan":{"address":"a","port":1}},"enable_tag_override":true,"weights":{"passing":2,"warning":1},
+	snake := mustParseService(t, `{"name":"w","serviceid":"1","tagged_addresses":{"lan":{"address":"a","port":1}},"enable_tag_override":true,"weights":{"passing":2,"warning":1},
 		"check":{"check_id":"c","args":["x"],"interval":5000000000,"deregister_critical_service_after":"90m","tlsskipverify":true,"output_max_size":9},"kind":"typical"}`)
 	if d := cmp.Diff(camel, snake, cmpopts.IgnoreUnexported(local.ServiceDefinition{})); d != "" {
 		t.Errorf("camel - snake +:\n%s", d)
@@ -95,7 +95,7 @@ func TestProxyIsShownInOneSpelling(t *testing.T) {
 		`{"Name":"p","Kind":"connect-proxy","Port":1,"Proxy":` + want + `}`,
 	} {
 		s := newState(t, t.TempDir())
-		must(t, s.RegisterService(service(t, text), local.FromAPI, false, nil))
+		must(t, s.RegisterService(mustParseService(t, text), local.FromAPI, false, nil))
 		got, err := json.Marshal(s.Service("p").Proxy)
 		if err != nil || string(got) != want {
 			t.Errorf("got %s %v, want %s", got, err, want)
@@ -113,8 +113,8 @@ func TestProxyIsShownInOneSpelling(t *testing.T) {
 // TestEmptyCheckIsNone registers a service with an empty Check, which some clients always send.
 func TestEmptyCheckIsNone(t *testing.T) {
 	s := newState(t, "")
-	must(t, s.RegisterService(service(t, `{"Name":"w","Check":{"Name":"","TTL":"","Header":null,"TLSSkipVerify":false},"Checks":[{"TTL":"1h"}]}`), local.FromAPI, false, nil))
-	if got, want := states(s), "service:w=critical"; got != want {
+	must(t, s.RegisterService(mustParseService(t, `{"Name":"w","Check":{"Name":"","TTL":"","Header":null,"TLSSkipVerify":false},"Checks":[{"TTL":"1h"}]}`), local.FromAPI, false, nil))
+	if got, want := checkStatuses(s), "service:w=critical"; got != want {
 		t.Errorf("checks %s, want %s", got, want)
 	}
 	d, err := local.ParseService([]byte(`{"Name":"w","Checks":[{}]}`))
@@ -129,10 +129,10 @@ func TestEmptyCheckIsNone(t *testing.T) {
 func TestRestart(t *testing.T) {
 	dir := t.TempDir()
 	s := newState(t, dir)
-	must(t, s.RegisterService(service(t, `{"name":"web","tags":["a"],"token":"s","checks":[{"ttl":"1h"},{"tcp":":1","interval":"1h","status":"passing"}]}`), local.FromAPI, false, nil))
-	must(t, s.RegisterService(service(t, `{"name":"gone"}`), local.FromAPI, false, nil))
-	must(t, s.RegisterService(service(t, `{"name":"file","check":{"ttl":"1h"}}`), local.FromFile, false, nil))
-	must(t, s.RegisterCheck(check(t, `{"name":"disk","ttl":"1h"}`), local.FromAPI, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","tags":["a"],"token":"s","checks":[{"ttl":"1h"},{"tcp":":1","interval":"1h","status":"passing"}]}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"gone"}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"file","check":{"ttl":"1h"}}`), local.FromFile, false, nil))
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"disk","ttl":"1h"}`), local.FromAPI, nil))
 	must(t, s.UpdateTTL("service:web:1", checks.Passing, "fine"))
 	must(t, s.SetNodeMaintenance(true, "why", nil))
 	must(t, s.DeregisterService("gone", nil))
@@ -142,7 +142,7 @@ func TestRestart(t *testing.T) {
 		scripts := local.New(local.Config{Node: local.Node{Name: "n1"}, Dir: dir, AllowScripts: true}, checks.New(checks.Config{}))
 		must(t, scripts.Load())
 		if what == "registered" {
-			must(t, scripts.RegisterCheck(check(t, `{"name":"script","args":["true"],"interval":"1h"}`), local.FromAPI, nil))
+			must(t, scripts.RegisterCheck(mustParseCheck(t, `{"name":"script","args":["true"],"interval":"1h"}`), local.FromAPI, nil))
 		}
 		if scripts.Check("script") == nil {
 			t.Error("a check that may run a program was skipped")
@@ -151,7 +151,7 @@ func TestRestart(t *testing.T) {
 	}
 
 	again := newState(t, dir) // without permission for scripts
-	if got, want := states(again), "_node_maintenance=critical disk=critical service:web:1=passing service:web:2=passing"; got != want {
+	if got, want := checkStatuses(again), "_node_maintenance=critical disk=critical service:web:1=passing service:web:2=passing"; got != want {
 		t.Errorf("checks %s, want %s", got, want)
 	}
 	if d := cmp.Diff(again.Services(), map[string]*local.Service{"web": s.Service("web")}); d != "" {
@@ -167,15 +167,15 @@ func TestRestart(t *testing.T) {
 
 func TestReRegistration(t *testing.T) {
 	s := newState(t, "")
-	must(t, s.RegisterService(service(t, `{"name":"web","checks":[{"ttl":"1h","checkid":"a"},{"ttl":"1h","checkid":"b"}]}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","checks":[{"ttl":"1h","checkid":"a"},{"ttl":"1h","checkid":"b"}]}`), local.FromAPI, false, nil))
 	must(t, s.UpdateTTL("a", checks.Passing, ""))
 	must(t, s.SetServiceMaintenance("web", true, "", nil))
-	must(t, s.RegisterService(service(t, `{"name":"web","check":{"ttl":"2h","checkid":"a"}}`), local.FromAPI, false, nil))
-	if got, want := states(s), "_service_maintenance:web=critical a=passing b=critical"; got != want {
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"ttl":"2h","checkid":"a"}}`), local.FromAPI, false, nil))
+	if got, want := checkStatuses(s), "_service_maintenance:web=critical a=passing b=critical"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	must(t, s.RegisterService(service(t, `{"name":"web","tags":["x"],"check":{"ttl":"2h","checkid":"a"}}`), local.FromAPI, true, nil))
-	if got, want := states(s), "_service_maintenance:web=critical a=passing"; got != want {
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","tags":["x"],"check":{"ttl":"2h","checkid":"a"}}`), local.FromAPI, true, nil))
+	if got, want := checkStatuses(s), "_service_maintenance:web=critical a=passing"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if c := s.Check("a"); !slices.Equal(c.ServiceTags, []string{"x"}) {
@@ -200,10 +200,10 @@ func TestReload(t *testing.T) {
 		}
 		return s.Reload(defs, single)
 	}
-	must(t, s.RegisterService(service(t, `{"name":"api","check":{"ttl":"1h"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"api","check":{"ttl":"1h"}}`), local.FromAPI, false, nil))
 	must(t, load([]string{`{"name":"web","checks":[{"ttl":"1h"},{"ttl":"1h"}]}`, `{"name":"db"}`}, []string{`{"name":"disk","ttl":"1h"}`, `{"name":"extra","ttl":"1h","service_id":"web"}`}))
 	must(t, s.UpdateTTL("service:web:1", checks.Passing, ""))
-	if got, want := states(s), "disk=critical extra=critical service:api=critical service:web:1=passing service:web:2=critical"; got != want {
+	if got, want := checkStatuses(s), "disk=critical extra=critical service:api=critical service:web:1=passing service:web:2=critical"; got != want {
 		t.Errorf("first: %s, want %s", got, want)
 	}
 	before := s.Changed().Get()
@@ -212,7 +212,7 @@ func TestReload(t *testing.T) {
 		t.Errorf("a reload of the same told %d changes", after-before)
 	}
 	must(t, load([]string{`{"name":"web","port":1,"check":{"ttl":"1h","id":"service:web:1"}}`}, nil))
-	if got, want := states(s), "service:api=critical service:web:1=passing"; got != want || len(s.Services()) != 2 {
+	if got, want := checkStatuses(s), "service:api=critical service:web:1=passing"; got != want || len(s.Services()) != 2 {
 		t.Errorf("second: %s, want %s; services %v", got, want, s.Services())
 	}
 	for name, bad := range map[string][]string{"no name": {`{"name":""}`}, "twice": {`{"name":"x"}`, `{"name":"x"}`}, "bad check": {`{"name":"x","check":{"http":"y"}}`}} {
@@ -237,7 +237,7 @@ func TestTaggedAddresses(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newState(t, "")
-			must(t, s.RegisterService(service(t, c.service), local.FromAPI, false, nil))
+			must(t, s.RegisterService(mustParseService(t, c.service), local.FromAPI, false, nil))
 			if got, err := json.Marshal(s.Service("w").TaggedAddresses); err != nil || string(got) != c.want {
 				t.Errorf("got %s %v, want %s", got, err, c.want)
 			}
@@ -245,15 +245,15 @@ func TestTaggedAddresses(t *testing.T) {
 	}
 }
 
-// TestDurationsOfChecks checks the durations in the HTTP API: only the given ones appear.
-func TestDurationsOfChecks(t *testing.T) {
+// TestCheckDurations checks the durations in the HTTP API: only the given ones appear.
+func TestCheckDurations(t *testing.T) {
 	s := newState(t, "")
-	must(t, s.RegisterService(service(t, `{"name":"w","checks":[{"check_id":"tcp of w","tcp":":1","interval":"1h"},{"check_id":"ttl of w","ttl":"1h"}]}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"w","checks":[{"check_id":"tcp of w","tcp":":1","interval":"1h"},{"check_id":"ttl of w","ttl":"1h"}]}`), local.FromAPI, false, nil))
 	for _, text := range []string{
 		`{"name":"tcp","tcp":":1","interval":"1h"}`, `{"name":"timeout","tcp":":1","interval":"1h","timeout":"3s"}`, `{"name":"ttl","ttl":"1h"}`,
 		`{"name":"alias","alias_service":"w","interval":"1h"}`,
 	} {
-		must(t, s.RegisterCheck(check(t, text), local.FromAPI, nil))
+		must(t, s.RegisterCheck(mustParseCheck(t, text), local.FromAPI, nil))
 	}
 	got := map[string]string{}
 	for id, c := range s.Checks() {
@@ -270,23 +270,23 @@ func TestDurationsOfChecks(t *testing.T) {
 func TestAliasOfTheServersService(t *testing.T) {
 	for server, want := range map[bool]string{true: checks.Passing, false: checks.Critical} {
 		s := local.New(local.Config{Node: local.Node{Name: "n1"}, Server: server}, checks.New(checks.Config{}))
-		must(t, s.RegisterCheck(check(t, `{"name":"a","alias_node":"N1","alias_service":"consul"}`), local.FromAPI, nil))
+		must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"a","alias_node":"N1","alias_service":"consul"}`), local.FromAPI, nil))
 		if got := s.Check("a"); got.Status != want {
 			t.Errorf("server %v: %s %q, want %s", server, got.Status, got.Output, want)
 		}
 	}
 }
 
-// TestAliasesThatLookAtEachOther has two checks of the node that are aliases of each other.
-func TestAliasesThatLookAtEachOther(t *testing.T) {
+// TestMutualAliases has two checks of the node that are aliases of each other.
+func TestMutualAliases(t *testing.T) {
 	s := newState(t, "")
-	must(t, s.RegisterService(service(t, `{"name":"web","check":{"check_id":"w","name":"w","ttl":"1h"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"check_id":"w","name":"w","ttl":"1h"}}`), local.FromAPI, false, nil))
 	for _, name := range []string{"a", "z"} {
-		must(t, s.RegisterCheck(check(t, `{"name":"`+name+`","alias_service":"web"}`), local.FromAPI, nil))
+		must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"`+name+`","alias_service":"web"}`), local.FromAPI, nil))
 	}
 	for _, status := range []string{checks.Critical, checks.Warning, checks.Passing, checks.Critical} {
 		must(t, s.UpdateTTL("w", status, "said"))
-		if got, want := states(s), "a="+status+" w="+status+" z="+status; got != want {
+		if got, want := checkStatuses(s), "a="+status+" w="+status+" z="+status; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -299,15 +299,15 @@ func TestAliasesThatLookAtEachOther(t *testing.T) {
 func TestAliasIsReplaced(t *testing.T) {
 	t.Parallel()
 	s := newState(t, "")
-	must(t, s.RegisterService(service(t, `{"name":"web","check":{"check_id":"w","ttl":"1h"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"check_id":"w","ttl":"1h"}}`), local.FromAPI, false, nil))
 	for _, step := range []struct{ definition, status, want string }{
 		{`{"name":"a","alias_service":"web"}`, checks.Passing, "a=passing w=passing"},
 		{`{"name":"a","alias_service":"web"}`, checks.Warning, "a=warning w=warning"},
 		{`{"name":"a","ttl":"1h"}`, checks.Passing, "a=warning w=passing"},
 	} {
-		must(t, s.RegisterCheck(check(t, step.definition), local.FromAPI, nil))
+		must(t, s.RegisterCheck(mustParseCheck(t, step.definition), local.FromAPI, nil))
 		must(t, s.UpdateTTL("w", step.status, ""))
-		if got := states(s); got != step.want {
+		if got := checkStatuses(s); got != step.want {
 			t.Errorf("%s: got %s, want %s", step.definition, got, step.want)
 		}
 	}
@@ -315,7 +315,7 @@ func TestAliasIsReplaced(t *testing.T) {
 
 func TestAlias(t *testing.T) {
 	s := newState(t, "")
-	must(t, s.RegisterService(service(t, `{"name":"front","check":{"alias_service":"web"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"front","check":{"alias_service":"web"}}`), local.FromAPI, false, nil))
 	step := func(what, want string) {
 		t.Helper()
 		if got := s.Check("service:front").Status; got != want {
@@ -323,14 +323,14 @@ func TestAlias(t *testing.T) {
 		}
 	}
 	step("unknown service", checks.Critical)
-	must(t, s.RegisterService(service(t, `{"name":"web"}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web"}`), local.FromAPI, false, nil))
 	step("no checks", checks.Passing)
-	must(t, s.RegisterCheck(check(t, `{"name":"w","ttl":"1h","service_id":"web","status":"passing"}`), local.FromAPI, nil))
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"w","ttl":"1h","service_id":"web","status":"passing"}`), local.FromAPI, nil))
 	must(t, s.UpdateTTL("w", checks.Warning, "hm"))
 	step("warning", checks.Warning)
 	must(t, s.UpdateTTL("w", checks.Passing, ""))
 	step("passing", checks.Passing)
-	must(t, s.RegisterCheck(check(t, `{"name":"node","ttl":"1h"}`), local.FromAPI, nil))
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"node","ttl":"1h"}`), local.FromAPI, nil))
 	step("a check of the node", checks.Critical)
 	must(t, s.DeregisterCheck("node", nil))
 	step("without it", checks.Passing)
@@ -350,7 +350,7 @@ func TestCriticalServicesAreDeregistered(t *testing.T) {
 			`{"name":"well","check":{"ttl":"1h","deregister_critical_service_after":"1s","status":"passing"}}`,
 			`{"name":"never","check":{"ttl":"1h"}}`,
 		} {
-			must(t, s.RegisterService(service(t, text), local.FromAPI, false, nil))
+			must(t, s.RegisterService(mustParseService(t, text), local.FromAPI, false, nil))
 		}
 		names := func() string {
 			var list []string
@@ -377,7 +377,7 @@ func TestCriticalServicesAreDeregistered(t *testing.T) {
 
 func TestMaintenance(t *testing.T) {
 	s := newState(t, "")
-	must(t, s.RegisterService(service(t, `{"name":"web"}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web"}`), local.FromAPI, false, nil))
 	must(t, s.SetServiceMaintenance("web", true, "first", nil))
 	must(t, s.SetServiceMaintenance("web", true, "second", nil))
 	want := &local.Check{
@@ -391,7 +391,7 @@ func TestMaintenance(t *testing.T) {
 	must(t, s.SetServiceMaintenance("web", false, "", nil))
 	must(t, s.SetNodeMaintenance(false, "", nil))
 	if len(s.Checks()) != 0 {
-		t.Errorf("left %s", states(s))
+		t.Errorf("left %s", checkStatuses(s))
 	}
 	if err := s.SetServiceMaintenance("no", true, "", nil); err == nil {
 		t.Error("an unknown service was taken out")
@@ -419,7 +419,7 @@ func FuzzService(f *testing.F) {
 		}
 		must(t, s.DeregisterService(d.ID, nil))
 		if len(s.Checks()) != 0 {
-			t.Errorf("checks left: %s", states(s))
+			t.Errorf("checks left: %s", checkStatuses(s))
 		}
 	})
 }

@@ -21,10 +21,10 @@ const (
 	stateDir    = "checks/state"
 )
 
-// moveFiles adds the registrations in files of earlier versions to values, and deletes these files.
-// If a registration is in both places, the file is newer: an earlier version wrote it after this
-// one, or moveFiles was interrupted. Files that cannot be decoded remain.
-func (d *disk) moveFiles(values map[string][]byte) error {
+// migrateLegacyFiles adds the registrations in files of earlier versions to values, and deletes these files. If a
+// registration is in both places, the file is newer: an earlier version wrote it after this one, or the migration was
+// interrupted. Files that cannot be decoded remain.
+func (d *diskStore) migrateLegacyFiles(values map[string][]byte) error {
 	var (
 		records []journal.Record
 		moved   []string
@@ -33,7 +33,7 @@ func (d *disk) moveFiles(values map[string][]byte) error {
 		dir, key string
 		id       func(b []byte) (string, error)
 	}{{servicesDir, keyService, serviceIDOf}, {checksDir, keyCheck, checkIDOf}, {stateDir, keyTTL, ttlIDOf}} {
-		err := d.eachFile(kind.dir, func(path string, b []byte) {
+		err := d.forEachLegacyFile(kind.dir, func(path string, b []byte) {
 			id, err := kind.id(b)
 			if err != nil || id == "" {
 				d.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, path, logging.KeyError, err)
@@ -46,9 +46,9 @@ func (d *disk) moveFiles(values map[string][]byte) error {
 			return err
 		}
 	}
-	mark, err := d.write(records)
+	mark, err := d.appendRecords(records)
 	if err == nil {
-		err = d.flush(mark, nil)
+		err = d.syncUpTo(mark, nil)
 	}
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (d *disk) moveFiles(values map[string][]byte) error {
 		_ = os.Remove(filepath.Join(d.dir, filepath.FromSlash(dir)))
 	}
 	if len(moved) > 0 {
-		d.log.Info("registrations were moved from files of earlier versions into one file", logging.KeyFile, d.path(), "registrations", len(moved))
+		d.log.Info("registrations were moved from files of earlier versions into one file", logging.KeyFile, d.journalPath(), "registrations", len(moved))
 	}
 	return nil
 }
@@ -86,8 +86,8 @@ func ttlIDOf(b []byte) (string, error) {
 	return k.CheckID, err
 }
 
-// eachFile calls f with the content of every file in a directory. It deletes unfinished files.
-func (d *disk) eachFile(sub string, f func(path string, b []byte)) error {
+// forEachLegacyFile calls f with the content of every file in a directory. It deletes leftover temporary files.
+func (d *diskStore) forEachLegacyFile(sub string, f func(path string, b []byte)) error {
 	dir := filepath.Join(d.dir, filepath.FromSlash(sub))
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

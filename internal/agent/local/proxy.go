@@ -77,12 +77,12 @@ func (u *Upstream) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// MeshGateway selects a gateway: none, local or remote.
+// MeshGateway selects the mesh gateway mode: none, local or remote.
 type MeshGateway struct {
 	Mode string `json:",omitempty"`
 }
 
-// Expose has the paths that clients may request without the proxy.
+// Expose lists the paths that clients can request without going through the mesh.
 type Expose struct {
 	Checks bool         `json:",omitempty"`
 	Paths  []ExposePath `json:",omitempty"`
@@ -115,7 +115,7 @@ func (t *TransparentProxy) UnmarshalJSON(b []byte) error {
 	return checks.Decode(b, (*plain)(t))
 }
 
-// AccessLogs configures the log of connections.
+// AccessLogs configures the proxy's access logs.
 type AccessLogs struct {
 	Enabled             bool   `json:",omitempty"`
 	DisableListenerLogs bool   `json:",omitempty"`
@@ -131,45 +131,45 @@ func (a *AccessLogs) UnmarshalJSON(b []byte) error {
 	return checks.Decode(b, (*plain)(a))
 }
 
-// meshRules returns the rules of the mesh that the definition violates.
-func (d *ServiceDefinition) meshRules() (broken Violations) {
+// meshViolations returns the service mesh rules that the definition violates.
+func (d *ServiceDefinition) meshViolations() (violations Violations) {
 	if d.Proxy != nil {
-		broken = d.Proxy.configRules()
+		violations = d.Proxy.configViolations()
 	}
 	native, noPort := d.Connect != nil && d.Connect.Native, d.Port == 0 && d.SocketPath == ""
 	if d.Kind == kindProxy {
 		proxy := cmp.Or(d.Proxy, &Proxy{})
 		if noPort && d.parent == "" { // State selects the port of a sidecar
-			broken = append(broken, "Port or SocketPath must be set for a "+kindProxy)
+			violations = append(violations, "Port or SocketPath must be set for a "+kindProxy)
 		}
 		switch proxy.DestinationServiceName {
 		case "":
-			broken = append(broken, "Proxy.DestinationServiceName must be non-empty for Connect proxy services")
+			violations = append(violations, "Proxy.DestinationServiceName must be non-empty for Connect proxy services")
 		case "*":
-			broken = append(broken, "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services")
+			violations = append(violations, "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services")
 		}
 		if native {
-			broken = append(broken, "A Proxy cannot also be Connect Native, only typical services")
+			violations = append(violations, "A Proxy cannot also be Connect Native, only typical services")
 		}
-		broken = append(broken, upstreamRules(proxy.Upstreams)...)
+		violations = append(violations, upstreamViolations(proxy.Upstreams)...)
 	}
 	if native && noPort {
-		broken = append(broken, "Port or SocketPath must be set for a Connect native service.")
+		violations = append(violations, "Port or SocketPath must be set for a Connect native service.")
 	}
 	if d.Connect == nil || d.Connect.SidecarService == nil {
-		return broken
+		return violations
 	}
 	sidecar := d.Connect.SidecarService
 	if sidecar.ID != "" {
-		broken = append(broken, "A SidecarService cannot specify an ID as this is managed by the agent")
+		violations = append(violations, "A SidecarService cannot specify an ID as this is managed by the agent")
 	}
 	if strings.HasSuffix(sidecar.Kind, "-gateway") {
-		broken = append(broken, fmt.Sprintf("A SidecarService is a %s, and cannot have the Kind %q", kindProxy, sidecar.Kind))
+		violations = append(violations, fmt.Sprintf("A SidecarService is a %s, and cannot have the Kind %q", kindProxy, sidecar.Kind))
 	}
 	if sidecar.Connect != nil && sidecar.Connect.SidecarService != nil {
-		broken = append(broken, "A SidecarService cannot have a nested SidecarService")
+		violations = append(violations, "A SidecarService cannot have a nested SidecarService")
 	}
-	return broken
+	return violations
 }
 
 // RestrictedSettings inspects the proxy settings of the service and of its sidecar. It is not part of Validate, because
@@ -189,34 +189,33 @@ func (d *ServiceDefinition) RestrictedSettings() (r proxydefaults.Restricted) {
 	return r
 }
 
-// configRules returns a violation for each Config that is not an object: clients could not decode the service.
-func (p *Proxy) configRules() (broken Violations) {
+// configViolations returns a violation for each Config that is not an object: clients could not decode the service.
+func (p *Proxy) configViolations() (violations Violations) {
 	check := func(field string, config json.RawMessage) {
 		if len(config) > 0 && config[0] != '{' && string(config) != "null" {
-			broken = append(broken, field+" must be an object, such as {\"protocol\": \"http\"}")
+			violations = append(violations, field+" must be an object, such as {\"protocol\": \"http\"}")
 		}
 	}
 	check("Proxy.Config", p.Config)
 	for i, u := range p.Upstreams {
 		check(fmt.Sprintf("Proxy.Upstreams[%d].Config", i), u.Config)
 	}
-	return broken
+	return violations
 }
 
-// upstreamRules returns the rules that the upstreams of a proxy violate.
-func upstreamRules(upstreams []Upstream) (broken Violations) {
+func upstreamViolations(upstreams []Upstream) (violations Violations) {
 	destinations, addresses := map[string]bool{}, map[string]bool{}
 	for _, u := range upstreams {
 		switch {
 		case u.DestinationName == "":
-			broken = append(broken, "upstream destination name cannot be empty")
+			violations = append(violations, "upstream destination name cannot be empty")
 		case u.DestinationName == "*":
-			broken = append(broken, "upstream destination name cannot be a wildcard")
+			violations = append(violations, "upstream destination name cannot be a wildcard")
 		case !slices.Contains([]string{"service", "prepared_query"}, u.DestinationType):
-			broken = append(broken, fmt.Sprintf("unknown upstream destination type: %q", u.DestinationType))
+			violations = append(violations, fmt.Sprintf("unknown upstream destination type: %q", u.DestinationType))
 		}
 		if u.LocalBindPort == 0 && u.LocalBindSocketPath == "" {
-			broken = append(broken, "upstream local bind port or local socket path must be defined and nonzero")
+			violations = append(violations, "upstream local bind port or local socket path must be defined and nonzero")
 			continue
 		}
 		address := u.LocalBindSocketPath
@@ -224,15 +223,15 @@ func upstreamRules(upstreams []Upstream) (broken Violations) {
 			address = fmt.Sprintf("%s:%d", cmp.Or(u.LocalBindAddress, loopback), u.LocalBindPort)
 		}
 		if addresses[address] {
-			broken = append(broken, fmt.Sprintf("upstreams cannot contain duplicates by local bind address and port or unix path; %q is specified twice", address))
+			violations = append(violations, fmt.Sprintf("upstreams cannot contain duplicates by local bind address and port or unix path; %q is specified twice", address))
 		}
 		addresses[address] = true
 		destination := fmt.Sprintf("type=%q, name=%q, partition=%q, namespace=%q, peer=%q, datacenter=%q",
 			u.DestinationType, u.DestinationName, u.DestinationPartition, u.DestinationNamespace, u.DestinationPeer, u.Datacenter)
 		if destinations[destination] {
-			broken = append(broken, "upstreams cannot contain duplicates of ["+destination+"]")
+			violations = append(violations, "upstreams cannot contain duplicates of ["+destination+"]")
 		}
 		destinations[destination] = true
 	}
-	return broken
+	return violations
 }

@@ -9,131 +9,130 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// RegisterService registers a validated service with its checks. It replaces a service with the
-// same id. Existing checks of that service remain unless replace is set; those that are registered
-// again keep their status. If the name changes, the checks of other clients do not remain. If the
-// definition has a sidecar, the same applies to the sidecar.
+// RegisterService registers a validated service with its checks. It replaces a service with the same ID. Existing
+// checks of that service remain unless replace is set; those that are registered again keep their status. If the name
+// changes, the checks of other clients are removed. If the definition has a sidecar, the same applies to the sidecar.
 //
-// It returns when the registration survives a power failure. Registrations at the same time share a
-// flush. If the write fails, nothing changes. If only the flush fails, the registration is active
-// but may be missing after a restart, so RegisterService returns an error.
+// It returns when the registration is durable. Concurrent registrations share an fsync. If the write fails, nothing
+// changes. If only the fsync fails, the registration is active but may be missing after a restart, so RegisterService
+// returns an error.
 //
-// If meanwhile is not nil, it is called once the registration is active: during the flush or, if
-// others already wait for a flush, after it. The registration may be sent to the catalog then.
-// After a power failure the data directory decides, and the next full sync corrects the catalog.
-func (s *State) RegisterService(d *ServiceDefinition, from Source, replace bool, meanwhile func()) error {
-	own, err := s.registration(d, from)
+// If onApplied is not nil, it is called once the registration is active: during the fsync or, if others are already
+// waiting for one, after it. The registration may be sent to the catalog then. After a power failure the data directory
+// is authoritative, and the next full sync corrects the catalog.
+func (s *State) RegisterService(d *ServiceDefinition, source Source, replace bool, onApplied func()) error {
+	reg, err := s.newRegistration(d, source)
 	if err != nil {
 		return err
 	}
-	mark, err := s.addService(own, d.sidecar, replace)
+	mark, err := s.addService(reg, d.sidecar, replace)
 	if err != nil {
 		return err
 	}
-	if what := d.Unfindable(); what != "" && own.isNew {
+	if what := d.InvalidDNSLabel(); what != "" && reg.isNew {
 		s.log.Warn("a service cannot be found by DNS: "+what+" is not a valid DNS label", logging.KeyService, d.ID)
 	}
-	return s.disk.flush(mark, meanwhile)
+	return s.disk.syncUpTo(mark, onApplied)
 }
 
 // registration is a service with its checks, before it is registered.
 type registration struct {
 	instance *instance
-	checks   map[string]*check
-	records  []journal.Record // the same for the disk
+	checks   map[string]*mustParseCheck
+	records  []journal.Record // journal records of the above
 	replaced []string         // existing checks to deregister
 	isNew    bool             // whether no service had its ID
 }
 
-func (s *storage) registration(d *ServiceDefinition, from Source) (*registration, error) {
-	i := &instance{row: d.service(), tags: d.Tags, token: d.Token, source: from, sidecar: d.parent != ""}
-	i.registered = i.row.Proxy
-	list := s.registry.serviceChecks(d, i, from)
-	records, err := s.disk.records(i, list)
+func (s *storage) newRegistration(d *ServiceDefinition, source Source) (*registration, error) {
+	i := &instance{row: d.toService(), tags: d.Tags, token: d.Token, source: source, sidecar: d.parent != ""}
+	i.registeredProxy = i.row.Proxy
+	list := s.registry.newServiceChecks(d, i, source)
+	records, err := s.disk.registrationRecords(i, list)
 	return &registration{instance: i, checks: list, records: records}, err
 }
 
 // addService writes a service and its sidecar, which may be nil, to disk and to the registry.
-func (s *State) addService(own *registration, sidecar *ServiceDefinition, replace bool) (journal.Mark, error) {
-	s.registering.Lock()
-	defer s.registering.Unlock()
-	all, err := s.planService(own, sidecar, replace)
+func (s *State) addService(reg *registration, sidecar *ServiceDefinition, replace bool) (journal.Mark, error) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	all, err := s.planService(reg, sidecar, replace)
 	if err != nil {
 		return 0, err
 	}
 	var records []journal.Record
-	for _, one := range all {
-		for _, id := range one.replaced {
-			records = append(records, withoutCheck(id)...)
+	for _, reg := range all {
+		for _, id := range reg.replaced {
+			records = append(records, checkDeletionRecords(id)...)
 		}
 	}
-	for _, one := range all {
-		records = append(records, one.records...)
+	for _, reg := range all {
+		records = append(records, reg.records...)
 	}
-	mark, err := s.disk.write(records)
+	mark, err := s.disk.appendRecords(records)
 	if err != nil {
 		return 0, err
 	}
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.put(all)
+	r.putRegistrations(all)
 	return mark, nil
 }
 
 // planService authorizes the registration of a service and its sidecar, which may be nil, and returns them with the
-// checks that they deregister. The caller holds registering.
-func (s *State) planService(own *registration, sidecar *ServiceDefinition, replace bool) ([]*registration, error) {
+// checks that they deregister. The caller holds writeMu.
+func (s *State) planService(reg *registration, sidecar *ServiceDefinition, replace bool) ([]*registration, error) {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := s.authorizeService(own); err != nil {
+	if err := s.authorizeService(reg); err != nil {
 		return nil, err
 	}
-	all := []*registration{own}
+	all := []*registration{reg}
 	if sidecar != nil {
-		with, err := s.sidecarOf(sidecar, own.instance.source)
+		sidecarReg, err := s.planSidecar(sidecar, reg.instance.source)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, with)
+		all = append(all, sidecarReg)
 	}
-	for _, one := range all {
-		id := one.instance.row.ID
-		one.isNew = r.services[id] == nil
-		one.replaced = r.foreignChecks(one.instance)
+	for _, reg := range all {
+		id := reg.instance.row.ID
+		reg.isNew = r.services[id] == nil
+		reg.replaced = r.foreignCheckIDs(reg.instance)
 		if replace {
-			one.replaced = append(one.replaced, r.replaced(id, one.checks)...)
+			reg.replaced = append(reg.replaced, r.replacedCheckIDs(id, reg.checks)...)
 		}
 	}
 	return all, nil
 }
 
-// put registers services with their checks.
-func (r *registry) put(all []*registration) {
-	for _, one := range all {
-		for _, id := range one.replaced {
+// putRegistrations registers services with their checks.
+func (r *registry) putRegistrations(all []*registration) {
+	for _, reg := range all {
+		for _, id := range reg.replaced {
 			if r.checks[id] != nil { // it can be listed twice
 				r.dropCheck(id)
 			}
 		}
 	}
-	for _, one := range all {
-		r.putService(one.instance)
-		for id, c := range one.checks {
+	for _, reg := range all {
+		r.putService(reg.instance)
+		for id, c := range reg.checks {
 			r.putCheck(id, c)
 		}
 	}
 	r.updateAliases()
 }
 
-// addCheck writes a check to disk and to the registry. The caller holds registering.
-func (s *storage) addCheck(id string, c *check) (journal.Mark, error) {
-	records, err := s.disk.records(nil, map[string]*check{id: c})
+// addCheck writes a check to disk and to the registry. The caller holds writeMu.
+func (s *storage) addCheck(id string, c *mustParseCheck) (journal.Mark, error) {
+	records, err := s.disk.registrationRecords(nil, map[string]*mustParseCheck{id: c})
 	if err != nil {
 		return 0, err
 	}
-	mark, err := s.disk.write(records)
+	mark, err := s.disk.appendRecords(records)
 	if err != nil {
 		return 0, err
 	}
@@ -144,33 +143,33 @@ func (s *storage) addCheck(id string, c *check) (journal.Mark, error) {
 	return mark, nil
 }
 
-// DeregisterService removes a service with its checks and its sidecar permanently. It fails with
-// NotFound if there is no such service. meanwhile has the same meaning as in RegisterService.
-func (s *State) DeregisterService(id string, meanwhile func()) error {
-	return s.remove(func(r *registry) (selection, error) {
+// DeregisterService removes a service with its checks and its sidecar permanently. It fails with NotFound if there is
+// no such service. onApplied is as in RegisterService.
+func (s *State) DeregisterService(id string, onApplied func()) error {
+	return s.deregisterSelection(func(r *registry) (selection, error) {
 		if r.services[id] == nil {
 			return selection{}, errUnknownService(id)
 		}
 		return selection{services: []string{id}}, s.authorizeDeregistration(r.services[id])
-	}, meanwhile)
+	}, onApplied)
 }
 
-// DeregisterCheck removes a check permanently. It fails with NotFound if there is none. meanwhile
-// has the same meaning as in RegisterService.
-func (s *State) DeregisterCheck(id string, meanwhile func()) error {
-	return s.remove(func(r *registry) (selection, error) {
+// DeregisterCheck removes a check permanently. It fails with NotFound if there is none. onApplied is as in
+// RegisterService.
+func (s *State) DeregisterCheck(id string, onApplied func()) error {
+	return s.deregisterSelection(func(r *registry) (selection, error) {
 		if r.checks[id] == nil {
 			return selection{}, errUnknownCheck(id)
 		}
 		return selection{checks: []string{id}}, s.requireWrite(r.checks[id].row.ServiceName)
-	}, meanwhile)
+	}, onApplied)
 }
 
-// remove deletes the selection that find returns from disk and from the registry.
-func (s *storage) remove(find func(r *registry) (selection, error), meanwhile func()) error {
+// deregisterSelection deletes the selection that find returns from disk and from the registry.
+func (s *storage) deregisterSelection(find func(r *registry) (selection, error), onApplied func()) error {
 	mark, err := func() (journal.Mark, error) {
-		s.registering.Lock()
-		defer s.registering.Unlock()
+		s.writeMu.Lock()
+		defer s.writeMu.Unlock()
 		s.registry.mu.Lock()
 		defer s.registry.mu.Unlock()
 		found, err := find(s.registry)
@@ -178,27 +177,26 @@ func (s *storage) remove(find func(r *registry) (selection, error), meanwhile fu
 			return 0, err
 		}
 		found = s.registry.withSidecars(found)
-		mark, err := s.disk.write(s.registry.without(found))
+		mark, err := s.disk.appendRecords(s.registry.deletionRecords(found))
 		if err != nil {
 			return 0, err
 		}
-		s.registry.drop(found)
+		s.registry.dropSelection(found)
 		return mark, nil
 	}()
 	if err != nil {
 		return err
 	}
-	return s.disk.flush(mark, meanwhile)
+	return s.disk.syncUpTo(mark, onApplied)
 }
 
-// RegisterCheck registers a validated check. It replaces a check with the same id and keeps its
-// status. It fails with NotFound if its service is not registered. Other errors and meanwhile are
-// those of RegisterService.
-func (s *State) RegisterCheck(d *checks.Definition, from Source, meanwhile func()) error {
+// RegisterCheck registers a validated check. It replaces a check with the same ID and keeps its status. It fails with
+// NotFound if its service is not registered. Other errors and onApplied are as in RegisterService.
+func (s *State) RegisterCheck(d *checks.Definition, source Source, onApplied func()) error {
 	mark, err := func() (journal.Mark, error) {
-		s.registering.Lock()
-		defer s.registering.Unlock()
-		c, err := s.planCheck(d, from)
+		s.writeMu.Lock()
+		defer s.writeMu.Unlock()
+		c, err := s.planCheck(d, source)
 		if err != nil {
 			return 0, err
 		}
@@ -207,7 +205,7 @@ func (s *State) RegisterCheck(d *checks.Definition, from Source, meanwhile func(
 	if err != nil {
 		return err
 	}
-	return s.disk.flush(mark, meanwhile)
+	return s.disk.syncUpTo(mark, onApplied)
 }
 
 // AuthorizeCheck returns the error with which RegisterCheck would reject a check now. It changes nothing.
@@ -216,28 +214,27 @@ func (s *State) AuthorizeCheck(d *checks.Definition) error {
 	return err
 }
 
-// planCheck authorizes the registration of a check, and returns it. The result is valid while the caller holds
-// registering.
-func (cl caller) planCheck(d *checks.Definition, from Source) (*check, error) {
-	r := cl.target
+// planCheck authorizes the registration of a check, and returns it. The result is valid while the caller holds writeMu.
+func (cl caller) planCheck(d *checks.Definition, source Source) (*mustParseCheck, error) {
+	r := cl.reg
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var of *Service
+	var service *Service
 	if i := r.services[d.ServiceID]; i != nil {
-		of = i.row
+		service = i.row
 	}
-	c := r.newCheck(d.ID, d, of, from)
+	c := r.newCheck(d.ID, d, service, source)
 	if err := cl.requireWrite(c.row.ServiceName); err != nil {
 		return nil, err
 	}
-	if d.ServiceID != "" && of == nil {
+	if d.ServiceID != "" && service == nil {
 		return nil, failure.Newf(failure.NotFound, "ServiceID %q does not exist", d.ServiceID)
 	}
 	return c, cl.authorizeCheck(d.ID, c)
 }
 
-// Usable returns the error with which Reload would refuse the definitions. It changes nothing.
-func (s *State) Usable(services []*ServiceDefinition, list []*checks.Definition) error {
+// ValidateDefinitions returns the error with which Reload would reject the definitions. It changes nothing.
+func (s *State) ValidateDefinitions(services []*ServiceDefinition, checkDefs []*checks.Definition) error {
 	known := map[string]bool{}
 	for _, d := range services {
 		if err := d.Validate(); err != nil {
@@ -248,7 +245,7 @@ func (s *State) Usable(services []*ServiceDefinition, list []*checks.Definition)
 		}
 		known[d.ID] = true
 	}
-	for _, d := range list {
+	for _, d := range checkDefs {
 		err := ValidateCheck(d)
 		if err == nil && d.ServiceID != "" && !known[d.ServiceID] && s.Service(d.ServiceID) == nil {
 			err = fmt.Errorf("ServiceID %q does not exist", d.ServiceID)
@@ -263,8 +260,8 @@ func (s *State) Usable(services []*ServiceDefinition, list []*checks.Definition)
 // Reload registers the definitions in the configuration files, and deregisters earlier ones that
 // the files no longer contain. Unchanged definitions keep their state. If a definition is invalid,
 // nothing changes.
-func (s *State) Reload(services []*ServiceDefinition, list []*checks.Definition) error {
-	if err := s.Usable(services, list); err != nil {
+func (s *State) Reload(services []*ServiceDefinition, checkDefs []*checks.Definition) error {
+	if err := s.ValidateDefinitions(services, checkDefs); err != nil {
 		return err
 	}
 	known, defined := map[string]bool{}, map[string]bool{}
@@ -280,21 +277,21 @@ func (s *State) Reload(services []*ServiceDefinition, list []*checks.Definition)
 			defined[id] = true
 		}
 	}
-	for _, d := range list {
+	for _, d := range checkDefs {
 		if err := s.RegisterCheck(d, FromFile, nil); err != nil {
 			return err
 		}
 		defined[d.ID] = true
 	}
-	return s.remove(func(r *registry) (selection, error) { return r.undefined(known, defined), nil }, nil)
+	return s.deregisterSelection(func(r *registry) (selection, error) { return r.selectStaleFileDefinitions(known, defined), nil }, nil)
 }
 
-// undefined selects the registrations that files defined before, but not now. services and list
-// have the ids that files define now.
-func (r *registry) undefined(services, list map[string]bool) (found selection) {
+// selectStaleFileDefinitions selects the registrations that the configuration files no longer define. serviceIDs and
+// checkIDs are those that they define now.
+func (r *registry) selectStaleFileDefinitions(serviceIDs, checkIDs map[string]bool) (found selection) {
 	dropped := func(id string) bool {
 		i := r.services[id]
-		return i != nil && i.source == FromFile && !services[id]
+		return i != nil && i.source == FromFile && !serviceIDs[id]
 	}
 	for id := range r.services {
 		if dropped(id) {
@@ -302,7 +299,7 @@ func (r *registry) undefined(services, list map[string]bool) (found selection) {
 		}
 	}
 	for id, c := range r.checks {
-		if c.source == FromFile && c.def != nil && !list[id] && !dropped(c.row.ServiceID) {
+		if c.source == FromFile && c.def != nil && !checkIDs[id] && !dropped(c.row.ServiceID) {
 			found.checks = append(found.checks, id)
 		}
 	}
@@ -311,52 +308,52 @@ func (r *registry) undefined(services, list map[string]bool) (found selection) {
 
 // Default reasons for maintenance.
 const (
-	nodeReason    = "Maintenance mode is enabled for this node, but no reason was provided. This is a default message."
-	serviceReason = "Maintenance mode is enabled for this service, but no reason was provided. This is a default message."
+	defaultNodeReason    = "Maintenance mode is enabled for this node, but no reason was provided. This is a default message."
+	defaultServiceReason = "Maintenance mode is enabled for this service, but no reason was provided. This is a default message."
 )
 
-// SetNodeMaintenance starts or ends the maintenance of the node. If it is already in that state,
-// nothing changes. meanwhile has the same meaning as in RegisterService.
-func (s *State) SetNodeMaintenance(on bool, reason string, meanwhile func()) error {
+// SetNodeMaintenance enables or disables maintenance mode for the node. If it is already in that state, nothing
+// changes. onApplied is as in RegisterService.
+func (s *State) SetNodeMaintenance(on bool, reason string, onApplied func()) error {
 	if reason == "" {
-		reason = nodeReason
+		reason = defaultNodeReason
 	}
 	d := &checks.Definition{ID: NodeMaintenance, Name: "Node Maintenance Mode", Notes: reason}
-	return s.maintain(d, on, meanwhile)
+	return s.setMaintenance(d, on, onApplied)
 }
 
-// SetServiceMaintenance starts or ends the maintenance of a service. It fails with NotFound if
-// there is no such service. meanwhile has the same meaning as in RegisterService.
-func (s *State) SetServiceMaintenance(serviceID string, on bool, reason string, meanwhile func()) error {
+// SetServiceMaintenance enables or disables maintenance mode for a service. It fails with NotFound if there is no such
+// service. onApplied is as in RegisterService.
+func (s *State) SetServiceMaintenance(serviceID string, on bool, reason string, onApplied func()) error {
 	if serviceID == "" {
 		return errUnknownService(serviceID)
 	}
 	if reason == "" {
-		reason = serviceReason
+		reason = defaultServiceReason
 	}
 	d := &checks.Definition{
-		ID:        serviceMaintenance + serviceID,
+		ID:        serviceMaintenancePrefix + serviceID,
 		Name:      "Service Maintenance Mode",
 		Notes:     reason,
 		ServiceID: serviceID,
 	}
-	return s.maintain(d, on, meanwhile)
+	return s.setMaintenance(d, on, onApplied)
 }
 
-// maintain registers or removes the check for the maintenance of a service or the node.
-func (s *State) maintain(d *checks.Definition, on bool, meanwhile func()) error {
+// setMaintenance registers or removes the maintenance check of a service or the node.
+func (s *State) setMaintenance(d *checks.Definition, on bool, onApplied func()) error {
 	if !on {
-		return s.remove(func(r *registry) (found selection, err error) {
+		return s.deregisterSelection(func(r *registry) (found selection, err error) {
 			if r.checks[d.ID] != nil {
 				found.checks = []string{d.ID}
 			}
 			_, err = s.planMaintenance(d)
 			return found, err
-		}, meanwhile)
+		}, onApplied)
 	}
 	mark, err := func() (journal.Mark, error) {
-		s.registering.Lock()
-		defer s.registering.Unlock()
+		s.writeMu.Lock()
+		defer s.writeMu.Unlock()
 		s.registry.mu.Lock()
 		c, err := s.planMaintenance(d)
 		s.registry.mu.Unlock()
@@ -368,20 +365,20 @@ func (s *State) maintain(d *checks.Definition, on bool, meanwhile func()) error 
 	if err != nil {
 		return err
 	}
-	return s.disk.flush(mark, meanwhile)
+	return s.disk.syncUpTo(mark, onApplied)
 }
 
 // planMaintenance authorizes a change of maintenance mode, and returns the check that represents it. The caller holds
-// registering and registry.mu.
-func (cl caller) planMaintenance(d *checks.Definition) (*check, error) {
-	var of *Service
+// writeMu and registry.mu.
+func (cl caller) planMaintenance(d *checks.Definition) (*mustParseCheck, error) {
+	var service *Service
 	token := ""
-	if i := cl.target.services[d.ServiceID]; i != nil {
-		of, token = i.row, i.token
+	if i := cl.reg.services[d.ServiceID]; i != nil {
+		service, token = i.row, i.token
 	} else if d.ServiceID != "" {
 		return nil, errUnknownService(d.ServiceID)
 	}
-	c := cl.target.newCheck(d.ID, d, of, FromAPI)
+	c := cl.reg.newCheck(d.ID, d, service, FromAPI)
 	c.def, c.token = nil, token
 	c.row.Type, c.row.Interval, c.row.Timeout = typeMaintenance, "", ""
 	return c, cl.requireWrite(c.row.ServiceName)

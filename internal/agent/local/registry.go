@@ -13,32 +13,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// registry has the registrations of this node in memory: services, checks with their status, and
-// the sync state of each. It starts and stops the checks. Callers of its methods hold mu, unless
-// a comment states otherwise.
+// registry holds this node's registrations in memory: services, checks with their status, and the sync state of each.
+// It starts and stops the checks. Callers of its methods hold mu, unless a comment states otherwise.
 type registry struct {
-	cfg    Config // Node is the one at the start; the field node is current
+	cfg    Config // cfg.Node is the initial value; the node field is current
 	runner Runner
 
 	mu       sync.Mutex
 	node     Node
 	services map[string]*instance
-	checks   map[string]*check
-	// ofService has the checks by the id of their service, "" for those of the node. An agent may
-	// have thousands of checks, but a registration only needs those of one service.
-	ofService map[string]map[string]*check
-	sync      *syncstate.Tracker
-	// proxies has the registered proxies and gateways by id, defaults has the configuration entries that
-	// complete them, and registered has what Proxies returns.
-	defaults   defaults
-	proxies    map[string]*instance
-	registered watchable.Value[map[string]RegisteredProxy]
-	exposure   *exposure
-	aliases    localAliases
+	checks   map[string]*mustParseCheck
+	// checksByService indexes the checks by service ID, "" for node checks. An agent may have thousands of checks, but
+	// a registration only needs those of one service.
+	checksByService map[string]map[string]*mustParseCheck
+	sync            *syncstate.Tracker
+	// proxies holds the registered proxies and gateways by ID, defaults their config entries, and proxyList the value
+	// that Proxies returns.
+	defaults  defaultsByToken
+	proxies   map[string]*instance
+	proxyList watchable.Value[map[string]RegisteredProxy]
+	exposure  *exposedPorts
+	aliases   localAliases
 	// persistedPending is false only if no registration on disk is marked as pending.
 	persistedPending bool
-	// compares is whether the registrations have been compared with the catalog.
-	compares bool
+	// hasCompared is true once the registrations have been compared with the catalog.
+	hasCompared bool
 	// syncError is the value of SetSyncError.
 	syncError string
 }
@@ -46,25 +45,24 @@ type registry struct {
 // instance is a service with its internal state.
 type instance struct {
 	row    *Service
-	tags   []string // tags of the definition; the catalog may decide those of row
+	tags   []string // tags in the definition; the catalog may override those in row
 	token  string
 	source Source
-	// sidecar is whether the agent registered the instance as a part of another one, with which it is
-	// deregistered.
+	// sidecar is true if the agent registered the instance together with another one, with which it is deregistered.
 	sidecar bool
-	// registered has the settings of the proxy in the registration; those in row are completed by
-	// configuration entries. added has the services that only these name as upstreams, in lower case, and
-	// awaitsDefaults is whether some entries have not been looked up.
-	registered     *Proxy
-	added          []string
-	awaitsDefaults bool
+	// registeredProxy holds the proxy settings as registered; those in row are merged with config entries.
+	// centralUpstreams holds the lower-case names of upstreams that only config entries name. awaitsDefaults is true
+	// while some entries have not been looked up.
+	registeredProxy  *Proxy
+	centralUpstreams []string
+	awaitsDefaults   bool
 	// persistedPending is whether the registration on disk is marked as pending, that is, not
 	// acknowledged by the catalog.
 	persistedPending bool
 }
 
-// check is a check with its internal state.
-type check struct {
+// mustParseCheck is a check with its internal state.
+type mustParseCheck struct {
 	row    *Check
 	def    *checks.Definition // nil for maintenance
 	token  string
@@ -73,42 +71,42 @@ type check struct {
 	persistedPending bool
 	// exposedAt is the address at which a proxy exposes the check, or "".
 	exposedAt string
-	// alias has the permissions of a local alias.
-	alias aliasAccess
+	// alias holds the permissions of a local alias.
+	alias aliasPermissions
 
 	criticalSince time.Time   // zero if it is not critical
-	deferred      *time.Timer // runs while the sync of a new output is deferred
-	saved         time.Time   // time of the last write of a TTL check's status to disk
+	deferTimer    *time.Timer // runs while the sync of a new output is deferred
+	savedAt       time.Time   // when a TTL check's status was last written to disk
 	reported      bool        // whether it has had a result
-	// outputsUsed limits how often a new output is synced at once: it advances by CheckUpdateInterval
-	// with each, and may only be outputBurst of these ahead of the time.
-	outputsUsed time.Time
+	// outputBudgetUsedUntil rate-limits immediate syncs of a new output: each advances it by CheckUpdateInterval, and
+	// it can be at most outputBurst intervals in the future.
+	outputBudgetUsedUntil time.Time
 }
 
 func newRegistry(cfg Config, runner Runner) *registry {
 	r := &registry{
 		cfg: cfg, runner: runner, node: cfg.Node,
-		services: map[string]*instance{}, checks: map[string]*check{}, ofService: map[string]map[string]*check{},
-		sync: syncstate.NewTracker(), defaults: defaults{}, proxies: map[string]*instance{},
-		exposure: newExposure(cfg.ExposedPorts, cfg.Logger),
+		services: map[string]*instance{}, checks: map[string]*mustParseCheck{}, checksByService: map[string]map[string]*mustParseCheck{},
+		sync: syncstate.NewTracker(), defaults: defaultsByToken{}, proxies: map[string]*instance{},
+		exposure: newExposedPorts(cfg.ExposedPorts, cfg.Logger),
 	}
 	r.aliases = localAliases{registry: r, targetChanged: make(chan struct{}, 1)}
 	return r
 }
 
-// serviceChecks returns the checks of a service definition by id. It needs no lock.
-func (r *registry) serviceChecks(d *ServiceDefinition, i *instance, from Source) map[string]*check {
-	list := map[string]*check{}
+// newServiceChecks returns the checks of a service definition by id. It needs no lock.
+func (r *registry) newServiceChecks(d *ServiceDefinition, i *instance, source Source) map[string]*mustParseCheck {
+	list := map[string]*mustParseCheck{}
 	ids := d.CheckIDs()
 	for n, def := range d.AllChecks() {
-		c := r.newCheck(ids[n], def, i.row, from)
+		c := r.newCheck(ids[n], def, i.row, source)
 		if c.token == "" {
 			c.token = d.Token
 		}
 		if c.row.Name == "" {
 			c.row.Name = fmt.Sprintf("Service '%s' check", d.Name)
 		}
-		// Clients expect "" for a duration that a check of a service does not set.
+		// Clients expect "" for a duration that a service check does not set.
 		if def.Interval == 0 {
 			c.row.Interval = ""
 		}
@@ -120,17 +118,17 @@ func (r *registry) serviceChecks(d *ServiceDefinition, i *instance, from Source)
 	return list
 }
 
-// newCheck returns a check of a service, or of the node if of is nil. It needs no lock.
-func (r *registry) newCheck(id string, def *checks.Definition, of *Service, from Source) *check {
-	c := &check{def: def, token: def.Token, source: from, row: &Check{
+// newCheck returns a service check, or a node check if service is nil. It needs no lock.
+func (r *registry) newCheck(id string, def *checks.Definition, service *Service, source Source) *mustParseCheck {
+	c := &mustParseCheck{def: def, token: def.Token, source: source, row: &Check{
 		Node: r.cfg.Node.Name, CheckID: id, Name: def.Name, Notes: def.Notes, Status: def.Status, ServiceTags: []string{}, Type: string(def.Kind()),
 		Interval: time.Duration(def.Interval).String(), Timeout: time.Duration(def.Timeout).String(),
 	}}
 	if c.row.Status == "" {
 		c.row.Status = checks.Critical
 	}
-	if of != nil {
-		c.row.ServiceID, c.row.ServiceName, c.row.ServiceTags = of.ID, of.Service, of.Tags
+	if service != nil {
+		c.row.ServiceID, c.row.ServiceName, c.row.ServiceTags = service.ID, service.Service, service.Tags
 	}
 	return c
 }
@@ -138,9 +136,9 @@ func (r *registry) newCheck(id string, def *checks.Definition, of *Service, from
 // putService registers a service, and replaces one with the same id.
 func (r *registry) putService(i *instance) {
 	old := r.services[i.row.ID]
-	r.complete(i)
+	r.applyProxyDefaults(i)
 	r.putProxy(i)
-	r.updateExposed(old.exposes(), i.exposes())
+	r.updateExposed(old.exposedTarget(), i.exposedTarget())
 	renamed := old != nil && old.row.Service != i.row.Service
 	if old != nil && !renamed && old.row.EnableTagOverride && i.row.EnableTagOverride && slices.Equal(old.tags, i.tags) {
 		row := *i.row
@@ -148,11 +146,11 @@ func (r *registry) putService(i *instance) {
 	}
 	r.services[i.row.ID] = i
 	if old != nil && old.token == i.token && reflect.DeepEqual(old.row, i.row) {
-		r.reregister(serviceKey(i.row.ID), i.source)
+		r.markReregistered(serviceKey(i.row.ID), i.source)
 		return
 	}
 	r.sync.Register(serviceKey(i.row.ID))
-	for id, c := range r.ofService[i.row.ID] {
+	for id, c := range r.checksByService[i.row.ID] {
 		if c.row.ServiceName == i.row.Service && slices.Equal(c.row.ServiceTags, i.row.Tags) {
 			continue
 		}
@@ -166,17 +164,17 @@ func (r *registry) putService(i *instance) {
 	}
 }
 
-// reregister records that a registration was repeated without a change. A client wants it in the
-// catalog even if it was removed there just before. A file was only read again.
-func (r *registry) reregister(k syncstate.Key, from Source) {
-	if from == FromAPI {
+// markReregistered records that a registration was repeated without a change. A client wants it in the catalog even if
+// it was just removed there, whereas a file was merely read again.
+func (r *registry) markReregistered(k syncstate.Key, source Source) {
+	if source == FromAPI {
 		r.sync.Reregister(k)
 	}
 }
 
 // putCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it belonged to
 // a service with another name.
-func (r *registry) putCheck(id string, c *check) {
+func (r *registry) putCheck(id string, c *mustParseCheck) {
 	old := r.checks[id]
 	if old != nil && old.row.ServiceName != c.row.ServiceName {
 		r.dropCheck(id)
@@ -184,56 +182,56 @@ func (r *registry) putCheck(id string, c *check) {
 	}
 	if old != nil {
 		c.row.Status, c.row.Output, c.row.ExposedPort = old.row.Status, old.row.Output, old.row.ExposedPort
-		c.criticalSince, c.saved = old.criticalSince, old.saved
-		c.reported, c.outputsUsed = old.reported, old.outputsUsed
+		c.criticalSince, c.savedAt = old.criticalSince, old.savedAt
+		c.reported, c.outputBudgetUsedUntil = old.reported, old.outputBudgetUsedUntil
 		old.cancelDeferred()
 		if r.isLocalAlias(old) {
 			r.aliases.count--
 		}
 	}
-	c.note(time.Now())
-	r.exposure.assign(c)
-	r.insert(id, c)
+	c.updateCriticalSince(time.Now())
+	r.exposure.assignPort(c)
+	r.indexCheck(id, c)
 	if r.isLocalAlias(c) {
 		r.aliases.count++
 	}
 	if old == nil || old.token != c.token || !reflect.DeepEqual(old.row, c.row) {
 		r.sync.Register(checkKey(id))
 	} else {
-		r.reregister(checkKey(id), c.source)
+		r.markReregistered(checkKey(id), c.source)
 	}
 	switch {
-	case c.def == nil, old != nil && old.def != nil && reflect.DeepEqual(old.probed(), c.probed()) && c.def.Kind() != checks.TTL:
+	case c.def == nil, old != nil && old.def != nil && reflect.DeepEqual(old.runnerDefinition(), c.runnerDefinition()) && c.def.Kind() != checks.TTL:
 		// The schedule continues.
 	case r.isLocalAlias(c):
 		r.runner.Stop(id)
 	default:
-		r.runner.Start(id, c.probed(), r)
+		r.runner.Start(id, c.runnerDefinition(), r)
 	}
 }
 
-// insert puts a check into the maps, and replaces one with the same id.
-func (r *registry) insert(id string, c *check) {
-	r.remove(id)
+// indexCheck puts a check into the maps, and replaces one with the same id.
+func (r *registry) indexCheck(id string, c *mustParseCheck) {
+	r.unindexCheck(id)
 	r.checks[id] = c
-	of := r.ofService[c.row.ServiceID]
-	if of == nil {
-		of = map[string]*check{}
-		r.ofService[c.row.ServiceID] = of
+	byID := r.checksByService[c.row.ServiceID]
+	if byID == nil {
+		byID = map[string]*mustParseCheck{}
+		r.checksByService[c.row.ServiceID] = byID
 	}
-	of[id] = c
+	byID[id] = c
 }
 
-// remove deletes a check from the maps, if it is there.
-func (r *registry) remove(id string) {
+// unindexCheck deletes a check from the maps, if it is there.
+func (r *registry) unindexCheck(id string) {
 	c := r.checks[id]
 	if c == nil {
 		return
 	}
 	delete(r.checks, id)
-	of := r.ofService[c.row.ServiceID]
-	if delete(of, id); len(of) == 0 {
-		delete(r.ofService, c.row.ServiceID)
+	byID := r.checksByService[c.row.ServiceID]
+	if delete(byID, id); len(byID) == 0 {
+		delete(r.checksByService, c.row.ServiceID)
 	}
 }
 
@@ -242,8 +240,8 @@ func (r *registry) dropService(id string) {
 	i := r.services[id]
 	delete(r.services, id)
 	r.dropProxy(id)
-	r.updateExposed(i.exposes())
-	for checkID := range r.ofService[id] {
+	r.updateExposed(i.exposedTarget())
+	for checkID := range r.checksByService[id] {
 		r.dropCheck(checkID)
 	}
 	r.sync.Deregister(serviceKey(id), i.token)
@@ -257,17 +255,15 @@ func (r *registry) dropCheck(id string) {
 		r.aliases.count--
 	}
 	r.runner.Stop(id)
-	r.exposure.release(c)
-	r.remove(id)
+	r.exposure.releasePort(c)
+	r.unindexCheck(id)
 	r.sync.Deregister(checkKey(id), c.token)
 }
 
-// selection has ids of registrations: services, which include their checks, and checks of other
-// services or of the node.
+// selection holds registration IDs: services, which include their checks, and checks of other services or of the node.
 type selection struct{ services, checks []string }
 
-// drop deregisters a selection.
-func (r *registry) drop(all selection) {
+func (r *registry) dropSelection(all selection) {
 	for _, id := range all.services {
 		r.dropService(id)
 	}
@@ -281,9 +277,9 @@ func (r *registry) drop(all selection) {
 
 // checksOf yields the checks that determine the health of an instance: those of the node and,
 // unless serviceID is "", those of the service.
-func (r *registry) checksOf(serviceID string) iter.Seq2[string, *check] {
-	return func(yield func(string, *check) bool) {
-		for id, c := range r.ofService[""] {
+func (r *registry) checksOf(serviceID string) iter.Seq2[string, *mustParseCheck] {
+	return func(yield func(string, *mustParseCheck) bool) {
+		for id, c := range r.checksByService[""] {
 			if !yield(id, c) {
 				return
 			}
@@ -291,7 +287,7 @@ func (r *registry) checksOf(serviceID string) iter.Seq2[string, *check] {
 		if serviceID == "" {
 			return
 		}
-		for id, c := range r.ofService[serviceID] {
+		for id, c := range r.checksByService[serviceID] {
 			if !yield(id, c) {
 				return
 			}
@@ -299,10 +295,10 @@ func (r *registry) checksOf(serviceID string) iter.Seq2[string, *check] {
 	}
 }
 
-// replaced returns the ids of a service's checks that are not in list, except its maintenance.
-func (r *registry) replaced(serviceID string, list map[string]*check) (ids []string) {
-	for id, c := range r.ofService[serviceID] {
-		if _, stays := list[id]; !stays && c.def != nil {
+// replacedCheckIDs returns the IDs of a service's checks that are not in keepChecks, except its maintenance check.
+func (r *registry) replacedCheckIDs(serviceID string, keepChecks map[string]*mustParseCheck) (ids []string) {
+	for id, c := range r.checksByService[serviceID] {
+		if _, keep := keepChecks[id]; !keep && c.def != nil {
 			ids = append(ids, id)
 		}
 	}
@@ -310,13 +306,13 @@ func (r *registry) replaced(serviceID string, list map[string]*check) (ids []str
 	return ids
 }
 
-// foreignChecks returns the IDs of the checks that must not pass to i, because it replaces a service with another name
-// and they were registered with another token. Their owner was never authorized for the new service.
-func (r *registry) foreignChecks(i *instance) (ids []string) {
+// foreignCheckIDs returns the IDs of the checks that i must not inherit, because it replaces a service with another
+// name and they were registered with another token. Their owner was never authorized for the new service.
+func (r *registry) foreignCheckIDs(i *instance) (ids []string) {
 	if old := r.services[i.row.ID]; old == nil || old.row.Service == i.row.Service {
 		return nil
 	}
-	for id, c := range r.ofService[i.row.ID] {
+	for id, c := range r.checksByService[i.row.ID] {
 		if c.belongsToClient() && c.token != i.token {
 			ids = append(ids, id)
 		}

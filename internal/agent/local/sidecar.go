@@ -16,7 +16,7 @@ import (
 // Registering the service again without a sidecar does not deregister the sidecar. Source: the
 // public documentation of sidecar services.
 
-// sidecarSuffix is appended to the id and name of a service for those of its sidecar.
+// sidecarSuffix is appended to a service's ID and name to form its sidecar's.
 const sidecarSuffix = "-sidecar-proxy"
 
 const loopback = "127.0.0.1"
@@ -24,8 +24,8 @@ const loopback = "127.0.0.1"
 // PortRange contains the ports from Min to Max. It is empty if one of them is 0.
 type PortRange struct{ Min, Max int }
 
-// newSidecar returns the definition of the service's sidecar with all settings that follow from the
-// service, or nil if it has no sidecar.
+// newSidecar returns the definition of the service's sidecar with all settings derived from the service, or nil if it
+// has no sidecar.
 func (d *ServiceDefinition) newSidecar() *ServiceDefinition {
 	if d.Connect == nil || d.Connect.SidecarService == nil {
 		return nil
@@ -57,9 +57,9 @@ func (d *ServiceDefinition) newSidecar() *ServiceDefinition {
 	return &s
 }
 
-// listening returns the definition of a sidecar with its port and, if it has no checks, the default
-// ones: of the port, and of the checks of its service.
-func (d *ServiceDefinition) listening(port int) *ServiceDefinition {
+// withSidecarPortAndChecks returns a sidecar's definition with its port and, if it has no checks, the default ones: a
+// TCP check of the port, and an alias of its service.
+func (d *ServiceDefinition) withSidecarPortAndChecks(port int) *ServiceDefinition {
 	s := *d
 	s.Port = port
 	if len(s.AllChecks()) > 0 {
@@ -78,39 +78,38 @@ func (d *ServiceDefinition) listening(port int) *ServiceDefinition {
 func (d *ServiceDefinition) allCheckIDs() []string {
 	ids := d.CheckIDs()
 	if d.sidecar != nil {
-		ids = append(ids, d.sidecar.listening(1).CheckIDs()...) // they do not depend on the port
+		ids = append(ids, d.sidecar.withSidecarPortAndChecks(1).CheckIDs()...) // they do not depend on the port
 	}
 	return ids
 }
 
-// sidecarOf returns the authorized registration of a sidecar with its port. The caller holds registering and
-// registry.mu.
-func (s *State) sidecarOf(d *ServiceDefinition, from Source) (*registration, error) {
+// planSidecar returns the authorized registration of a sidecar with its port. The caller holds writeMu and registry.mu.
+func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration, error) {
 	port, noPort := s.registry.sidecarPort(d)
-	with, err := s.registration(d.listening(port), from)
+	reg, err := s.newRegistration(d.withSidecarPortAndChecks(port), source)
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.authorizeService(with), noPort); err != nil {
+	if err := cmp.Or(s.authorizeService(reg), noPort); err != nil {
 		return nil, err
 	}
-	switch other := s.registry.samePort(with.instance.row); {
+	switch other := s.registry.findSidecarOnSamePort(reg.instance.row); {
 	case other == "":
-	case from == FromFile:
-		// An agent must be able to start with the files of Consul, which does not notice this.
+	case source == FromFile:
+		// An agent must be able to start with Consul's files, and Consul does not detect this conflict.
 		s.log.Warn("two sidecars have the same port: one of them will not be able to listen", logging.KeyService, d.ID, "other", other, "port", port)
-	case s.require(authz.Service, s.registry.services[other].row.Service, authz.Read) != nil:
+	case s.requirePermission(authz.Service, s.registry.services[other].row.Service, authz.Read) != nil:
 		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because another sidecar has it: "+
 			"choose another port, or leave it out so that the agent selects one", d.ID, port)
 	default:
 		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because %q has it: choose another port, leave it out so that the agent selects one, or deregister %q",
 			d.ID, port, other, strings.TrimSuffix(other, sidecarSuffix))
 	}
-	return with, nil
+	return reg, nil
 }
 
-// sidecarPort returns the port for a sidecar: that of the definition, the one it already has, or the
-// lowest of the range that no service has.
+// sidecarPort returns the port for a sidecar: the one in the definition, the one it already has, or the lowest free one
+// in the range.
 func (r *registry) sidecarPort(d *ServiceDefinition) (int, error) {
 	if d.Port != 0 || d.SocketPath != "" {
 		return d.Port, nil
@@ -131,8 +130,8 @@ func (r *registry) sidecarPort(d *ServiceDefinition) (int, error) {
 	return 0, failure.Newf(failure.Invalid, "no port provided for sidecar_service and none left in the configured range [%d, %d]", allowed.Min, allowed.Max)
 }
 
-// samePort returns the id of another sidecar with the same address and port, or "".
-func (r *registry) samePort(row *Service) string {
+// findSidecarOnSamePort returns the id of another sidecar with the same address and port, or "".
+func (r *registry) findSidecarOnSamePort(row *Service) string {
 	for id, i := range r.services {
 		if id != row.ID && i.sidecar && row.Port != 0 && i.row.Port == row.Port && i.row.Address == row.Address {
 			return id

@@ -23,8 +23,8 @@ func meshState(t *testing.T, dir string, log *strings.Builder) *local.State {
 	return s
 }
 
-// ports returns the services as id=port, separated by spaces.
-func ports(s *local.State) string {
+// servicePorts returns the services as id=port, separated by spaces.
+func servicePorts(s *local.State) string {
 	var list []string
 	for id, row := range s.Services() {
 		list = append(list, fmt.Sprintf("%s=%d", strings.Replace(id, "-sidecar-proxy", "~", 1), row.Port))
@@ -33,14 +33,14 @@ func ports(s *local.State) string {
 	return strings.Join(list, " ")
 }
 
-func TestPortsOfSidecars(t *testing.T) {
+func TestSidecarPorts(t *testing.T) {
 	var log strings.Builder
 	dir := t.TempDir()
 	s := meshState(t, dir, &log)
 	register := func(text, want string) {
 		t.Helper()
-		must(t, s.RegisterService(service(t, text), local.FromAPI, false, nil))
-		if got := ports(s); got != want {
+		must(t, s.RegisterService(mustParseService(t, text), local.FromAPI, false, nil))
+		if got := servicePorts(s); got != want {
 			t.Errorf("after %s: got %s, want %s", text, got, want)
 		}
 	}
@@ -51,7 +51,7 @@ func TestPortsOfSidecars(t *testing.T) {
 	must(t, s.DeregisterService("a", nil))
 	register(`{"name":"b",`+sidecar, "b=1 b~=21002 other=21001")
 	register(`{"name":"c",`+sidecar, "b=1 b~=21002 c=1 c~=21000 other=21001")
-	err := s.RegisterService(service(t, `{"name":"d",`+sidecar), local.FromAPI, false, nil)
+	err := s.RegisterService(mustParseService(t, `{"name":"d",`+sidecar), local.FromAPI, false, nil)
 	if want := "no port provided for sidecar_service and none left in the configured range [21000, 21002]"; err == nil || err.Error() != want {
 		t.Errorf("without a free port: error %v, want %s", err, want)
 	}
@@ -62,25 +62,25 @@ func TestPortsOfSidecars(t *testing.T) {
 		t.Errorf("log: %s", log.String())
 	}
 	const same = `{"name":"e","connect":{"sidecar_service":{"port":21002}}}`
-	err = s.RegisterService(service(t, same), local.FromAPI, false, nil)
+	err = s.RegisterService(mustParseService(t, same), local.FromAPI, false, nil)
 	if want := `the sidecar "e-sidecar-proxy" cannot use port 21002, because "b-sidecar-proxy" has it`; err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("with the port of another sidecar: error %v, want %s", err, want)
 	}
 	register(`{"name":"e","connect":{"sidecar_service":{"port":21002,"address":"10.0.0.9"}}}`, "b=1 b~=21002 c=1 c~=21000 e=0 e~=21002 other=21001")
 	must(t, s.DeregisterService("e", nil))
-	before := ports(s)
-	must(t, s.Reload([]*local.ServiceDefinition{service(t, same)}, nil))
+	before := servicePorts(s)
+	must(t, s.Reload([]*local.ServiceDefinition{mustParseService(t, same)}, nil))
 	if want := "two sidecars have the same port"; !strings.Contains(log.String(), want) {
 		t.Errorf("log %q, want %q", log.String(), want)
 	}
 	must(t, s.Close())
-	if got := ports(meshState(t, dir, &log)); got != before {
+	if got := servicePorts(meshState(t, dir, &log)); got != before {
 		t.Errorf("after a restart: got %s, want %s", got, before)
 	}
 }
 
-// TestSettingsOfSidecars derives the settings of proxies from their services, as Consul does.
-func TestSettingsOfSidecars(t *testing.T) {
+// TestSidecarSettings derives the settings of proxies from their services, as Consul does.
+func TestSidecarSettings(t *testing.T) {
 	var log strings.Builder
 	for text, want := range map[string]string{
 		`{"name":"a","id":"1","port":5,"connect":{"sidecar_service":{}}}`:                                                       `{"DestinationServiceName":"a","DestinationServiceID":"1","LocalServiceAddress":"127.0.0.1","LocalServicePort":5,`,
@@ -88,7 +88,7 @@ func TestSettingsOfSidecars(t *testing.T) {
 		`{"name":"a","port":5,"connect":{"sidecar_service":{"proxy":{"destination_service_name":"b","local_service_port":6}}}}`: `{"DestinationServiceName":"b","DestinationServiceID":"a","LocalServiceAddress":"127.0.0.1","LocalServicePort":6,`,
 	} {
 		s := meshState(t, "", &log)
-		d := service(t, text)
+		d := mustParseService(t, text)
 		must(t, s.RegisterService(d, local.FromAPI, false, nil))
 		got, err := json.Marshal(s.Service(d.ID + "-sidecar-proxy").Proxy)
 		if err != nil || !strings.HasPrefix(string(got), want) {
@@ -97,42 +97,42 @@ func TestSettingsOfSidecars(t *testing.T) {
 	}
 }
 
-// TestEndOfSidecars deregisters services in all ways, also after a restart.
-func TestEndOfSidecars(t *testing.T) {
+// TestSidecarDeregistration deregisters services in all ways, also after a restart.
+func TestSidecarDeregistration(t *testing.T) {
 	var log strings.Builder
 	dir := t.TempDir()
 	const with, without = `{"name":"a","port":1,"connect":{"sidecar_service":{}}}`, `{"name":"a","port":1}`
 	s := meshState(t, dir, &log)
-	must(t, s.RegisterService(service(t, with), local.FromAPI, false, nil))
-	must(t, s.RegisterService(service(t, without), local.FromAPI, true, nil))
-	if got, want := ports(s), "a=1 a~=21000"; got != want {
+	must(t, s.RegisterService(mustParseService(t, with), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, without), local.FromAPI, true, nil))
+	if got, want := servicePorts(s), "a=1 a~=21000"; got != want {
 		t.Errorf("registered again without a sidecar: got %s, want %s", got, want)
 	}
 	must(t, s.Close())
 	s = meshState(t, dir, &log)
 	must(t, s.DeregisterService("a", nil))
 	if len(s.Services())+len(s.Checks()) > 0 {
-		t.Errorf("left after the deregistration: %s, %s", ports(s), states(s))
+		t.Errorf("left after the deregistration: %s, %s", servicePorts(s), checkStatuses(s))
 	}
 
-	must(t, s.RegisterService(service(t, `{"id":"p-sidecar-proxy","name":"p","kind":"connect-proxy","port":2,"proxy":{"destination_service_name":"p"}}`), local.FromAPI, false, nil))
-	must(t, s.RegisterService(service(t, `{"name":"p","port":1}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"id":"p-sidecar-proxy","name":"p","kind":"connect-proxy","port":2,"proxy":{"destination_service_name":"p"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"p","port":1}`), local.FromAPI, false, nil))
 	must(t, s.DeregisterService("p", nil))
-	if got, want := ports(s), "p~=2"; got != want {
+	if got, want := servicePorts(s), "p~=2"; got != want {
 		t.Errorf("a proxy that was registered by itself: got %s, want %s", got, want)
 	}
 	must(t, s.DeregisterService("p-sidecar-proxy", nil))
 
-	must(t, s.Reload([]*local.ServiceDefinition{service(t, with)}, nil))
-	must(t, s.Reload([]*local.ServiceDefinition{service(t, with)}, nil))
-	if got, want := ports(s), "a=1 a~=21000"; got != want {
+	must(t, s.Reload([]*local.ServiceDefinition{mustParseService(t, with)}, nil))
+	must(t, s.Reload([]*local.ServiceDefinition{mustParseService(t, with)}, nil))
+	if got, want := servicePorts(s), "a=1 a~=21000"; got != want {
 		t.Errorf("files with a sidecar: got %s, want %s", got, want)
 	}
-	if got, want := states(s), "service:a-sidecar-proxy:1=critical service:a-sidecar-proxy:2=passing"; got != want {
+	if got, want := checkStatuses(s), "service:a-sidecar-proxy:1=critical service:a-sidecar-proxy:2=passing"; got != want {
 		t.Errorf("checks of files with a sidecar: got %s, want %s", got, want)
 	}
-	must(t, s.Reload([]*local.ServiceDefinition{service(t, without)}, nil))
-	if got, want := ports(s), "a=1"; got != want {
+	must(t, s.Reload([]*local.ServiceDefinition{mustParseService(t, without)}, nil))
+	if got, want := servicePorts(s), "a=1"; got != want {
 		t.Errorf("files without the sidecar: got %s, want %s", got, want)
 	}
 }
@@ -141,7 +141,7 @@ func TestEndOfSidecars(t *testing.T) {
 func TestRemovedWithSidecar(t *testing.T) {
 	var log strings.Builder
 	s := meshState(t, "", &log)
-	must(t, s.RegisterService(service(t, `{"name":"a","port":1,"connect":{"sidecar_service":{}}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"a","port":1,"connect":{"sidecar_service":{}}}`), local.FromAPI, false, nil))
 	for _, item := range s.Pending() {
 		s.Acknowledge(&item)
 	}
@@ -152,7 +152,7 @@ func TestRemovedWithSidecar(t *testing.T) {
 		Removed: local.Removed{Services: map[string]bool{"a": true}, Checks: map[string]bool{"service:a-sidecar-proxy:1": true}},
 	})
 	if len(s.Services())+len(s.Checks()) > 0 {
-		t.Errorf("left: %s, %s", ports(s), states(s))
+		t.Errorf("left: %s, %s", servicePorts(s), checkStatuses(s))
 	}
 	var deleted []string
 	for _, item := range s.Pending() {

@@ -20,8 +20,7 @@ func (r *registry) Update(id, status, output string) {
 	}
 }
 
-// setStatus sets the status and output of a check, and returns whether the catalog must receive them
-// at once.
+// setStatus sets the status and output of a check, and reports whether they must be synced to the catalog immediately.
 func (r *registry) setStatus(id, status, output string) bool {
 	c := r.checks[id]
 	if c == nil {
@@ -39,13 +38,13 @@ func (r *registry) setStatus(id, status, output string) bool {
 	row.Status, row.Output = status, output
 	c.row = &row
 	now := time.Now()
-	c.note(now)
+	c.updateCriticalSince(now)
 	if row.Status == old.Status && r.cfg.CheckUpdateInterval > 0 {
-		if !r.mayFollow(c, old.Output, now) {
+		if !r.canSyncOutputNow(c, old.Output, now) {
 			r.deferOutput(id, c)
 			return false
 		}
-		c.outputsUsed = later(c.outputsUsed, now).Add(r.cfg.CheckUpdateInterval)
+		c.outputBudgetUsedUntil = maxTime(c.outputBudgetUsedUntil, now).Add(r.cfg.CheckUpdateInterval)
 	}
 	c.cancelDeferred()
 	r.sync.Change(checkKey(id))
@@ -54,7 +53,7 @@ func (r *registry) setStatus(id, status, output string) bool {
 
 // logStatus logs a new status, and the first result of a check unless it is passing: until then, a
 // check has the status of its definition.
-func (r *registry) logStatus(c *check, status, output string) {
+func (r *registry) logStatus(c *mustParseCheck, status, output string) {
 	args := []any{logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID}
 	if status != checks.Passing {
 		args = append(args, logging.KeyReason, reason.Summarize(output))
@@ -62,8 +61,8 @@ func (r *registry) logStatus(c *check, status, output string) {
 	r.cfg.Logger.Info("check is now "+status, args...)
 }
 
-// note records the time at which a check became critical.
-func (c *check) note(now time.Time) {
+// updateCriticalSince records the time at which a check became critical.
+func (c *mustParseCheck) updateCriticalSince(now time.Time) {
 	switch {
 	case c.row.Status != checks.Critical:
 		c.criticalSince = time.Time{}
@@ -72,28 +71,27 @@ func (c *check) note(now time.Time) {
 	}
 }
 
-func (c *check) cancelDeferred() {
-	if c.deferred != nil {
-		c.deferred.Stop()
-		c.deferred = nil
+func (c *mustParseCheck) cancelDeferred() {
+	if c.deferTimer != nil {
+		c.deferTimer.Stop()
+		c.deferTimer = nil
 	}
 }
 
-// Limits for new outputs of a check whose status stays the same. Each of them costs a write to the
-// log of the servers, and some outputs contain a time or a counter and are new in every run.
+// Limits for new outputs of a check whose status stays the same. Each costs a Raft write, and some outputs contain a
+// time or a counter and are new in every run.
 const (
-	// outputBurst is how many outputs a check may sync at once. Each CheckUpdateInterval allows one
-	// more. A lower limit delays the newest reason of a failure; a higher one costs more writes while
-	// thousands of checks fail.
+	// outputBurst is how many outputs a check can sync without delay. Each CheckUpdateInterval allows one more. A lower
+	// limit delays the newest failure reason; a higher one costs more writes while thousands of checks fail.
 	outputBurst = 10
 	// numbersBurst is the part of outputBurst for outputs in which only numbers are new. The rest is
 	// kept for a new reason.
 	numbersBurst = 2
 )
 
-// mayFollow reports whether a new output may be synced at once. The first output of a check and
-// those of a check that is not passing may, within the limits: they are the reason of a failure.
-func (r *registry) mayFollow(c *check, old string, now time.Time) bool {
+// canSyncOutputNow reports whether a new output can be synced immediately. Within the limits, that applies to a check's
+// first output and to the outputs of a check that is not passing, which give the reason for a failure.
+func (r *registry) canSyncOutputNow(c *mustParseCheck, old string, now time.Time) bool {
 	burst := outputBurst
 	switch {
 	case old == "":
@@ -102,7 +100,7 @@ func (r *registry) mayFollow(c *check, old string, now time.Time) bool {
 	case onlyNumbersDiffer(old, c.row.Output):
 		burst = numbersBurst
 	}
-	return c.outputsUsed.Sub(now) <= time.Duration(burst-1)*r.cfg.CheckUpdateInterval
+	return c.outputBudgetUsedUntil.Sub(now) <= time.Duration(burst-1)*r.cfg.CheckUpdateInterval
 }
 
 // onlyNumbersDiffer reports whether two outputs are the same except for words that contain a digit,
@@ -133,7 +131,7 @@ func firstWord(text string) string {
 	return text[:end]
 }
 
-func later(a, b time.Time) time.Time {
+func maxTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
@@ -141,17 +139,17 @@ func later(a, b time.Time) time.Time {
 }
 
 // deferOutput syncs a new output later.
-func (r *registry) deferOutput(id string, c *check) {
-	if c.deferred != nil || r.sync.State(checkKey(id)).Pending() {
+func (r *registry) deferOutput(id string, c *mustParseCheck) {
+	if c.deferTimer != nil || r.sync.State(checkKey(id)).Pending() {
 		return // that sync will include the newest output
 	}
 	wait := r.cfg.CheckUpdateInterval/2 + rand.N(r.cfg.CheckUpdateInterval)
-	c.deferred = time.AfterFunc(wait, func() {
+	c.deferTimer = time.AfterFunc(wait, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.checks[id] == c && c.deferred != nil {
-			c.deferred = nil
-			c.outputsUsed = later(c.outputsUsed, time.Now().Add(numbersBurst*r.cfg.CheckUpdateInterval))
+		if r.checks[id] == c && c.deferTimer != nil {
+			c.deferTimer = nil
+			c.outputBudgetUsedUntil = maxTime(c.outputBudgetUsedUntil, time.Now().Add(numbersBurst*r.cfg.CheckUpdateInterval))
 			r.sync.Change(checkKey(id))
 			r.updateAliases()
 		}
@@ -167,9 +165,9 @@ func (r *registry) stopTimers() {
 	}
 }
 
-// overdue returns the services that were critical for too long, each with the critical check. It
+// servicesToReap returns the services that were critical for too long, each with the critical check. It
 // locks mu.
-func (r *registry) overdue(now time.Time) map[string]string {
+func (r *registry) servicesToReap(now time.Time) map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	list := map[string]string{}
@@ -177,7 +175,7 @@ func (r *registry) overdue(now time.Time) map[string]string {
 		if c.def == nil || c.def.DeregisterCriticalServiceAfter <= 0 || c.row.ServiceID == "" || c.criticalSince.IsZero() {
 			continue
 		}
-		if now.Sub(c.criticalSince) >= max(time.Duration(c.def.DeregisterCriticalServiceAfter), reapFloor) {
+		if now.Sub(c.criticalSince) >= max(time.Duration(c.def.DeregisterCriticalServiceAfter), minCriticalBeforeReap) {
 			list[c.row.ServiceID] = id
 		}
 	}

@@ -24,7 +24,7 @@ type Remote struct {
 	Node     *RemoteNode
 	Services []*Service
 	Checks   []*Check
-	// Removed has the registrations that others removed from the catalog.
+	// Removed holds the registrations that others removed from the catalog.
 	Removed Removed
 }
 
@@ -34,10 +34,10 @@ type RemoteNode struct {
 	TaggedAddresses, Meta map[string]string
 }
 
-// Removed has ids of registrations that others removed from the catalog.
+// Removed holds the IDs of registrations that others removed from the catalog.
 type Removed struct{ Services, Checks map[string]bool }
 
-func (r *Removed) has(k syncstate.Key) bool {
+func (r *Removed) contains(k syncstate.Key) bool {
 	if k.Kind == syncstate.Service {
 		return r.Services[k.ID]
 	}
@@ -83,13 +83,13 @@ func (s *State) SetNodeMeta(meta map[string]string) {
 // Pending returns the writes that are needed to bring the catalog in sync. Deregistrations are
 // first, and a service is before those of its checks that are not in the same write. The result is
 // empty if everything is in sync.
-func (s *State) Pending() []Item { return s.pending(true) }
+func (s *State) Pending() []Item { return s.pendingItems(true) }
 
 // PendingUncompared is like Pending, for a caller that cannot read the catalog. It omits services that the catalog has
 // acknowledged before, because others may have removed them since, and their checks until these have a result.
-func (s *State) PendingUncompared() []Item { return s.pending(false) }
+func (s *State) PendingUncompared() []Item { return s.pendingItems(false) }
 
-func (s *State) pending(compared bool) []Item {
+func (s *State) pendingItems(compared bool) []Item {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -98,7 +98,7 @@ func (s *State) pending(compared bool) []Item {
 	service := map[string]int{} // index in items by id
 	for _, e := range pending {
 		item := Item{Token: e.Token, entries: []syncstate.Entry{e}}
-		unsure := !compared && e.State.Acknowledged()
+		maybeRemoved := !compared && e.State.Acknowledged()
 		switch {
 		case e.State == syncstate.Deleted && e.Kind == syncstate.Service:
 			item.DeletedService = e.ID
@@ -108,14 +108,14 @@ func (s *State) pending(compared bool) []Item {
 			item.Node = true
 		case e.Kind == syncstate.Service:
 			i := r.services[e.ID]
-			if i.awaitsDefaults || unsure {
+			if i.awaitsDefaults || maybeRemoved {
 				continue
 			}
 			item.Service, item.Token = i.row, i.token
 			service[e.ID] = len(items)
 		default:
 			c := r.checks[e.ID]
-			if i := r.services[c.row.ServiceID]; i != nil && i.awaitsDefaults || unsure && c.awaitsResult() {
+			if i := r.services[c.row.ServiceID]; i != nil && i.awaitsDefaults || maybeRemoved && c.awaitsResult() {
 				continue
 			}
 			if n, ok := service[c.row.ServiceID]; ok && items[n].Token == c.token {
@@ -167,10 +167,10 @@ func (s *State) Verify(unverified []syncstate.Entry, removed Removed) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range unverified { // services are first
-		if !r.sync.Verify(e, removed.has(e.Key)) || e.Kind != syncstate.Service || !removed.has(e.Key) {
+		if !r.sync.Verify(e, removed.contains(e.Key)) || e.Kind != syncstate.Service || !removed.contains(e.Key) {
 			continue
 		}
-		for id := range r.ofService[e.ID] { // the catalog removed them with the service
+		for id := range r.checksByService[e.ID] { // the catalog removed them with the service
 			r.sync.Change(checkKey(id))
 		}
 	}
@@ -178,15 +178,15 @@ func (s *State) Verify(unverified []syncstate.Entry, removed Removed) {
 
 // AnyMissing reports whether the catalog lacks a registration that it has acknowledged.
 func (s *State) AnyMissing(catalog *Remote) bool {
-	has := catalog.keys()
+	has := catalog.containsFunc()
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.sync.Missing(has)) > 0
 }
 
-// keys returns a function that reports whether the catalog has a service or check.
-func (r *Remote) keys() func(syncstate.Key) bool {
+// containsFunc returns a function that reports whether the catalog has a service or check.
+func (r *Remote) containsFunc() func(syncstate.Key) bool {
 	all := Removed{Services: make(map[string]bool, len(r.Services)), Checks: make(map[string]bool, len(r.Checks))}
 	for _, s := range r.Services {
 		all.Services[s.ID] = true
@@ -194,28 +194,28 @@ func (r *Remote) keys() func(syncstate.Key) bool {
 	for _, c := range r.Checks {
 		all.Checks[c.CheckID] = true
 	}
-	return all.has
+	return all.contains
 }
 
-// Compare compares all registrations with the catalog. Afterwards, Pending returns exactly the
-// differences. It also deregisters what others have removed from the catalog, and applies the
-// properties that the catalog decides: the tags of services with enable_tag_override, and addresses
-// tagged "consul-…". Checks that have not run since this agent started keep the status in the catalog.
+// Compare compares all registrations with the catalog. Afterwards, Pending returns exactly the differences. It also
+// deregisters what others have removed from the catalog, and adopts the fields for which the catalog is authoritative:
+// the tags of services with enable_tag_override, and addresses tagged "consul-…". Checks that have not run since this
+// agent started keep the status in the catalog.
 func (s *State) Compare(catalog *Remote) {
-	s.registering.Lock()
-	defer s.registering.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if removed := r.withSidecars(r.removedFrom(catalog)); len(removed.services)+len(removed.checks) > 0 {
+	if removed := r.withSidecars(r.selectRemovedByOthers(catalog)); len(removed.services)+len(removed.checks) > 0 {
 		s.logRemoved(removed)
-		// Without a flush: a registration that returns after a power failure is deregistered again.
-		if _, err := s.disk.write(r.without(removed)); err != nil {
+		// No fsync: a registration that returns after a power failure is deregistered again.
+		if _, err := s.disk.appendRecords(r.deletionRecords(removed)); err != nil {
 			s.log.Warn("cannot write a removal to disk: a registration that was removed from the catalog may return when this agent restarts", logging.KeyError, err)
 		}
-		r.drop(removed)
+		r.dropSelection(removed)
 	}
-	r.sync.Compare(r.compared(catalog))
+	r.sync.Compare(r.compareWithCatalog(catalog))
 }
 
 func (s *storage) logRemoved(removed selection) {
@@ -227,15 +227,15 @@ func (s *storage) logRemoved(removed selection) {
 	}
 }
 
-// removedFrom selects the registrations that others removed from the catalog.
-func (r *registry) removedFrom(catalog *Remote) (found selection) {
+// selectRemovedByOthers selects the registrations that others removed from the catalog.
+func (r *registry) selectRemovedByOthers(catalog *Remote) (found selection) {
 	if len(catalog.Removed.Services)+len(catalog.Removed.Checks) == 0 {
 		return found
 	}
 	services := map[string]bool{}
-	for _, k := range r.sync.Missing(catalog.keys()) { // services are first
+	for _, k := range r.sync.Missing(catalog.containsFunc()) { // services are first
 		switch {
-		case !catalog.Removed.has(k):
+		case !catalog.Removed.contains(k):
 		case k.Kind == syncstate.Service:
 			found.services, services[k.ID] = append(found.services, k.ID), true
 		case !services[r.checks[k.ID].row.ServiceID]:
@@ -267,31 +267,31 @@ func (s *State) PersistAcknowledged() error {
 	return s.persistSync()
 }
 
-// persistSync writes the registrations whose mark on disk is outdated.
+// persistSync rewrites the registrations whose pending flag on disk is outdated.
 func (s *storage) persistSync() error {
 	mark, err := func() (journal.Mark, error) {
-		s.registering.Lock()
-		defer s.registering.Unlock()
+		s.writeMu.Lock()
+		defer s.writeMu.Unlock()
 		var records []journal.Record
-		services, list := s.registry.outdated()
+		services, list := s.registry.updatePendingFlags()
 		for _, i := range services {
-			r, err := i.record()
+			r, err := i.toRecord()
 			if err != nil {
 				return 0, err
 			}
 			records = append(records, r)
 		}
 		for _, c := range list {
-			r, err := c.record()
+			r, err := c.toRecord()
 			if err != nil {
 				return 0, err
 			}
 			records = append(records, r)
 		}
-		return s.disk.write(records)
+		return s.disk.appendRecords(records)
 	}()
 	if err != nil {
 		return err
 	}
-	return s.disk.flush(mark, nil)
+	return s.disk.syncUpTo(mark, nil)
 }

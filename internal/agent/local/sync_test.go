@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local"
 )
 
-// pending returns the writes that a sync has to make, separated by commas.
-func pending(s *local.State) string {
+// formatPending formats the writes that a sync has to make, separated by spaces.
+func formatPending(s *local.State) string {
 	var list []string
 	for _, item := range s.Pending() {
 		var words []string
@@ -37,8 +37,7 @@ func pending(s *local.State) string {
 	return strings.Join(list, " ")
 }
 
-// acknowledge acknowledges all pending writes.
-func acknowledge(s *local.State) {
+func acknowledgeAll(s *local.State) {
 	for _, item := range s.Pending() {
 		s.Acknowledge(&item)
 	}
@@ -107,13 +106,13 @@ func TestCompare(t *testing.T) {
 				`{"name":"free","enable_tag_override":true,"check":{"checkid":"of free","ttl":"1h"}}`,
 				`{"name":"proxy","kind":"connect-proxy","port":1,"proxy":{"destination_service_name":"web","config":{"a":1,"b":2}}}`,
 			} {
-				must(t, s.RegisterService(service(t, text), local.FromAPI, false, nil))
+				must(t, s.RegisterService(mustParseService(t, text), local.FromAPI, false, nil))
 			}
-			acknowledge(s)
+			acknowledgeAll(s)
 			catalog := catalogOf(t, s)
 			test.change(catalog)
 			s.Compare(catalog)
-			if got := pending(s); got != test.want {
+			if got := formatPending(s); got != test.want {
 				t.Errorf("pending %q, want %q", got, test.want)
 			}
 		})
@@ -126,13 +125,13 @@ func TestRestartKeepsStatuses(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := newState(t, dir)
-	must(t, s.RegisterService(service(t, `{"name":"web","port":1,"checks":[
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","port":1,"checks":[
 		{"checkid":"tcp","tcp":"127.0.0.1:1","interval":"10s"},
 		{"checkid":"own","tcp":"127.0.0.1:1","interval":"10s","status":"warning"},
 		{"checkid":"ttl","ttl":"1h"}]}`), local.FromAPI, false, nil))
-	must(t, s.RegisterService(service(t, `{"name":"proxy","port":2,"check":{"checkid":"alias","alias_service":"db"}}`), local.FromAPI, false, nil))
-	must(t, s.RegisterService(service(t, `{"name":"db","port":3,"check":{"checkid":"db","tcp":"127.0.0.1:3","interval":"10s"}}`), local.FromAPI, false, nil))
-	acknowledge(s)
+	must(t, s.RegisterService(mustParseService(t, `{"name":"proxy","port":2,"check":{"checkid":"alias","alias_service":"db"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"db","port":3,"check":{"checkid":"db","tcp":"127.0.0.1:3","interval":"10s"}}`), local.FromAPI, false, nil))
+	acknowledgeAll(s)
 	must(t, s.Close())
 	catalog := catalogOf(t, s)
 	for _, c := range catalog.Checks {
@@ -141,18 +140,18 @@ func TestRestartKeepsStatuses(t *testing.T) {
 
 	s = newState(t, dir)
 	s.Compare(catalog)
-	if got, want := states(s), "alias=passing db=passing own=warning tcp=passing ttl=critical"; got != want {
+	if got, want := checkStatuses(s), "alias=passing db=passing own=warning tcp=passing ttl=critical"; got != want {
 		t.Errorf("after a restart: %s, want %s", got, want)
 	}
 	if c := s.Checks()["tcp"]; c.Output != "a result" {
 		t.Errorf("the output is %q, want that in the catalog", c.Output)
 	}
-	acknowledge(s)
+	acknowledgeAll(s)
 	for _, c := range catalog.Checks {
 		c.Status = checks.Critical
 	}
 	s.Compare(catalog)
-	if got, want := states(s), "alias=passing db=passing own=warning tcp=passing ttl=critical"; got != want {
+	if got, want := checkStatuses(s), "alias=passing db=passing own=warning tcp=passing ttl=critical"; got != want {
 		t.Errorf("after another writer has changed the catalog: %s, want %s", got, want)
 	}
 }
@@ -162,43 +161,43 @@ func TestNodeMeta(t *testing.T) {
 	t.Parallel()
 	s := newState(t, "")
 	s.SetNodeMeta(nil)
-	if got := pending(s); got != "" {
+	if got := formatPending(s); got != "" {
 		t.Errorf("the same metadata: pending %q", got)
 	}
 	s.SetNodeMeta(map[string]string{"rack": "r1"})
-	if got := pending(s); got != "node" || s.Node().Meta["rack"] != "r1" {
+	if got := formatPending(s); got != "node" || s.Node().Meta["rack"] != "r1" {
 		t.Errorf("other metadata: pending %q, node %+v; want the node", got, s.Node())
 	}
 }
 
-// TestOutputGoesWithTheStatus changes the output of a passing check, whose sync is deferred, and then
+// TestOutputSyncsWithStatus changes the output of a passing check, whose sync is deferred, and then
 // its status. Both are synced at once, and there is no later sync.
-func TestOutputGoesWithTheStatus(t *testing.T) {
+func TestOutputSyncsWithStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := local.New(local.Config{Node: local.Node{Name: "n1"}, CheckUpdateInterval: time.Minute}, checks.New(checks.Config{}))
-		must(t, s.RegisterCheck(check(t, `{"name":"c","ttl":"1000h"}`), local.FromAPI, nil))
-		acknowledge(s)
+		must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"c","ttl":"1000h"}`), local.FromAPI, nil))
+		acknowledgeAll(s)
 		must(t, s.UpdateTTL("c", checks.Passing, "one"))
-		acknowledge(s)
+		acknowledgeAll(s)
 		must(t, s.UpdateTTL("c", checks.Passing, "two"))
-		if got := pending(s); got != "" {
+		if got := formatPending(s); got != "" {
 			t.Errorf("pending %q right after a new output", got)
 		}
 		must(t, s.UpdateTTL("c", checks.Critical, "three"))
-		if got := pending(s); got != "c" {
+		if got := formatPending(s); got != "c" {
 			t.Errorf("pending %q after a new status, want the check", got)
 		}
-		acknowledge(s)
+		acknowledgeAll(s)
 		time.Sleep(time.Hour)
-		if got := pending(s); got != "" {
+		if got := formatPending(s); got != "" {
 			t.Errorf("pending %q an hour later", got)
 		}
 	})
 }
 
-// TestReasonsAtOnce reports results of a check and counts the syncs: the first output and a new reason
+// TestFailureReasonsSyncImmediately reports results of a check and counts the syncs: the first output and a new reason
 // of a failure are synced at once, but not every output that is new in each run.
-func TestReasonsAtOnce(t *testing.T) {
+func TestFailureReasonsSyncImmediately(t *testing.T) {
 	const interval = time.Minute
 	repeat := func(n int, format string) (outputs []string) {
 		for i := range n {
@@ -226,8 +225,8 @@ func TestReasonsAtOnce(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := local.New(local.Config{Node: local.Node{Name: "n1"}, CheckUpdateInterval: interval}, checks.New(checks.Config{}))
-				must(t, s.RegisterCheck(check(t, `{"name":"c","ttl":"1000h","status":"`+test.status+`"}`), local.FromAPI, nil))
-				acknowledge(s)
+				must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"c","ttl":"1000h","status":"`+test.status+`"}`), local.FromAPI, nil))
+				acknowledgeAll(s)
 				syncs, synced := 0, ""
 				sync := func() {
 					for _, item := range s.Pending() {
@@ -253,12 +252,12 @@ func TestReasonsAtOnce(t *testing.T) {
 	}
 }
 
-// TestAliasHasTheNewestReason changes the output of a failing check: the output of its alias follows.
+// TestAliasHasTheNewestReason changes the output of a failing check, which its alias must mirror.
 func TestAliasHasTheNewestReason(t *testing.T) {
 	t.Parallel()
 	s := local.New(local.Config{Node: local.Node{Name: "n1"}, CheckUpdateInterval: time.Minute}, checks.New(checks.Config{}))
-	must(t, s.RegisterService(service(t, `{"name":"web","check":{"checkid":"c","name":"c","ttl":"1h"}}`), local.FromAPI, false, nil))
-	must(t, s.RegisterCheck(check(t, `{"id":"alias","name":"alias","alias_service":"web"}`), local.FromAPI, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"checkid":"c","name":"c","ttl":"1h"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"id":"alias","name":"alias","alias_service":"web"}`), local.FromAPI, nil))
 	for _, output := range []string{"refused", "pool exhausted"} {
 		must(t, s.UpdateTTL("c", checks.Critical, output))
 		if got, want := s.Check("alias").Output, `Aliased check "c" failing: `+output; got != want {
@@ -279,7 +278,7 @@ func TestStatusIsLogged(t *testing.T) {
 		return a
 	}}))
 	s := local.New(local.Config{Node: local.Node{Name: "n1"}, Logger: logger}, checks.New(checks.Config{}))
-	must(t, s.RegisterService(service(t, `{"name":"web","check":{"checkid":"c","ttl":"1h"}}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"checkid":"c","ttl":"1h"}}`), local.FromAPI, false, nil))
 	for _, result := range [][2]string{
 		{checks.Critical, "dial tcp 127.0.0.1:80: connect: connection refused"}, {checks.Critical, "still"},
 		{checks.Passing, "fine"}, {checks.Passing, "good"}, {checks.Warning, "slow"},
@@ -302,12 +301,12 @@ func TestRegisteredAgainWithANewOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := local.New(local.Config{Node: local.Node{Name: "n1"}, CheckUpdateInterval: time.Minute}, checks.New(checks.Config{}))
 		text := `{"name":"c","ttl":"1000h"}`
-		must(t, s.RegisterCheck(check(t, text), local.FromAPI, nil))
-		acknowledge(s)
-		must(t, s.RegisterCheck(check(t, text), local.FromAPI, nil))
+		must(t, s.RegisterCheck(mustParseCheck(t, text), local.FromAPI, nil))
+		acknowledgeAll(s)
+		must(t, s.RegisterCheck(mustParseCheck(t, text), local.FromAPI, nil))
 		must(t, s.UpdateTTL("c", checks.Critical, "new"))
 		s.Verify(s.Unverified(), local.Removed{Checks: map[string]bool{"c": true}})
-		if got := pending(s); got != "c" {
+		if got := formatPending(s); got != "c" {
 			t.Errorf("pending %q, want the check", got)
 		}
 	})

@@ -148,7 +148,7 @@ func (a *API) handleRegisterService(ctx context.Context, r *httpapi.Request, sta
 	if err := a.authorizeProxySettings(ctx, r, d); err != nil {
 		return err
 	}
-	if d.RunsProgram() && !a.AllowScripts {
+	if d.RunsScript() && !a.AllowScripts {
 		return cmp.Or(a.requireServiceAccess(ctx, r, d.Name, authz.Write), errScriptsDisabled)
 	}
 	replace, err := parseBoolParam(r, "replace-existing-checks")

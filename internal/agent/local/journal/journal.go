@@ -1,23 +1,22 @@
-// Package journal stores values by key in one file. Changes are only appended, so storing a value
-// costs one write and a share of a flush, however many values there are.
+// Package journal stores values by key in one append-only file, so storing a value costs one write and a share of an
+// fsync, however many values there are.
 //
-// It is for the data of a single process: some thousands of small values, which the process keeps in
-// memory. It therefore has no reads after Open, and does not protect the file from a second process
-// (package dirlock does).
+// It is for the data of a single process: some thousands of small values, which the process keeps in memory. It
+// therefore has no reads after Open, and does not protect the file from a second process (package dirlock does).
 //
-//	0       20          90            170         210         250
-//	| head  | frame     | frame       | frame     | frame     |
-//	|       | put a=1   | put b=2 c=3 | remove b  | put a=4   | <- the next frame
-//	|       |           |             |           | flushed=210
-//	|<------------- on disk -------------------->|<- written->|
+//	0        20        90            170        210          250
+//	| header | frame   | frame       | frame    | frame      |
+//	|        | put a=1 | put b=2 c=3 | remove b | put a=4    | <- the next frame
+//	|        |         |             |          | synced=210 |
+//	|<---------------- on disk ---------------->|<- written->|
 //
-// The changes of one Append are one frame, which is applied completely or not at all. A frame contains
-// the offset up to which the file had been flushed when it was written. With this, Open distinguishes
-// an incomplete write, which it cuts off, from damage, which it reports. When more than half of the
-// file is outdated, such as the first frame above, a new file with the current values replaces it.
+// The changes of one Append are one frame, which is applied atomically. A frame contains the offset up to which the
+// file had been fsynced when it was written. With this, Open distinguishes a torn write, which it truncates, from
+// corruption, which it reports. When more than half of the file is outdated, such as the first frame above, it is
+// compacted into a new file with the current values.
 //
-// BenchmarkKeep compares the package with bbolt: a flushed value takes half the time, and a quarter
-// with 16 clients at the same time. This is most of the time of registering a service. See also
+// BenchmarkKeep compares the package with bbolt: an fsynced value takes half the time, and a quarter with 16 concurrent
+// clients. This is most of the time of registering a service. See also
 // docs/decisions/0040-keep-registrations-in-a-journal.md.
 package journal
 
@@ -42,38 +41,37 @@ type Mark uint64
 
 // file contains the methods of *os.File that a Journal uses.
 type file interface {
-	ReadAt(b []byte, at int64) (int, error)
-	WriteAt(b []byte, at int64) (int, error)
+	ReadAt(b []byte, off int64) (int, error)
+	WriteAt(b []byte, off int64) (int, error)
 	Sync() error
 	Truncate(size int64) error
 	Close() error
 }
 
-// place is the position of a key's record in the file.
-type place struct{ at, size int64 }
+// recordPosition is the position of a key's record in the file.
+type recordPosition struct{ offset, size int64 }
 
-// Journal is an open file. Create it with Open and end it with Close. Its methods may be called
-// concurrently.
+// Journal is an open journal file. Create it with Open and release it with Close. It is safe for concurrent use.
 type Journal struct {
 	path string
 	open func(path string) (file, error)
 
-	// flushing is held while the file is flushed or replaced, so that callers that arrive meanwhile
-	// share the next flush. It is locked before mu.
-	flushing sync.Mutex
-	flushed  Mark // all changes up to it are on disk
+	// syncMu is held while the file is fsynced or replaced, so that callers that arrive meanwhile share the next fsync.
+	// It is locked before mu.
+	syncMu     sync.Mutex
+	syncedMark Mark // all changes up to it are on disk
 
-	mu     sync.Mutex
-	f      file
-	end    int64 // offset of the next frame
-	synced int64 // the file is flushed up to this offset
-	last   Mark  // mark of the last frame
-	places map[string]place
-	live   int64 // total size of the records in places
-	// broken is the error after which the content of the file is uncertain. The file is replaced
+	mu           sync.Mutex
+	f            file
+	end          int64 // offset of the next frame
+	syncedOffset int64 // the file is fsynced up to this offset
+	last         Mark  // mark of the last frame
+	positions    map[string]recordPosition
+	liveBytes    int64 // total size of the records in positions
+	// writeErr is the error after which the content of the file is uncertain. The file is replaced
 	// before the next write.
-	broken error
-	closed bool
+	writeErr error
+	closed   bool
 	// compactAt is the size at which the file may be worth replacing.
 	compactAt int64
 }
@@ -81,21 +79,20 @@ type Journal struct {
 // ErrClosed is returned by a Journal that was closed.
 var ErrClosed = errors.New("the journal is closed: the agent is stopping")
 
-// slack is the number of outdated bytes that a file of any size may contain.
-const slack = 4 << 20
+// minGarbageBytes is the number of outdated bytes that a file of any size can contain before it is compacted.
+const minGarbageBytes = 4 << 20
 
-// Append writes changes, all or none. They survive the end of the process when it returns, and a
-// power cut after Flush has returned for the Mark. Removals of keys that do not exist are not
-// written; if there is nothing to write, it returns the last Mark. Values may be modified
-// afterwards. If it fails, nothing has changed.
+// Append writes changes atomically. They survive a process crash when it returns, and a power failure after Sync has
+// returned for the Mark. Removals of keys that do not exist are not written; if there is nothing to write, it returns
+// the last Mark. Values may be modified afterwards. If it fails, nothing has changed.
 //
-// It only waits for the disk if the file must be replaced because a flush failed before.
+// It only waits for the disk if the file must be replaced because an earlier fsync failed.
 func (j *Journal) Append(records ...Record) (Mark, error) {
 	j.mu.Lock()
-	broken := j.broken
+	broken := j.writeErr
 	j.mu.Unlock()
 	if broken != nil {
-		if err := j.rewrite(); err != nil {
+		if err := j.rewriteIfBroken(); err != nil {
 			return 0, err
 		}
 	}
@@ -104,83 +101,82 @@ func (j *Journal) Append(records ...Record) (Mark, error) {
 	switch {
 	case j.closed:
 		return 0, ErrClosed
-	case j.broken != nil:
-		return 0, j.broken
+	case j.writeErr != nil:
+		return 0, j.writeErr
 	}
-	if records = j.effective(records); len(records) == 0 {
+	if records = j.dropNoOpRemovals(records); len(records) == 0 {
 		return j.last, nil
 	}
-	return j.append(records)
+	return j.appendFrame(records)
 }
 
-// effective omits removals of keys that do not exist. mu is held.
-func (j *Journal) effective(records []Record) []Record {
+// dropNoOpRemovals omits removals of keys that do not exist. mu is held.
+func (j *Journal) dropNoOpRemovals(records []Record) []Record {
 	list := make([]Record, 0, len(records))
 	for i, r := range records {
-		_, there := j.places[r.Key]
+		_, exists := j.positions[r.Key]
 		earlier := func(e Record) bool { return e.Key == r.Key }
-		if r.Value != nil || there || slices.ContainsFunc(records[:i], earlier) {
+		if r.Value != nil || exists || slices.ContainsFunc(records[:i], earlier) {
 			list = append(list, r)
 		}
 	}
 	return list
 }
 
-// append writes a frame. mu is held.
-func (j *Journal) append(records []Record) (Mark, error) {
-	b, err := frameOf(records, j.end, j.synced)
+// appendFrame writes a frame. mu is held.
+func (j *Journal) appendFrame(records []Record) (Mark, error) {
+	b, err := encodeFrame(records, j.end, j.syncedOffset)
 	if err != nil {
 		return 0, fmt.Errorf("write %s: %w", j.path, err)
 	}
 	if _, err := j.f.WriteAt(b, j.end); err != nil {
-		// The remains of an incomplete write would be overwritten, or cut off by Open.
+		// The remains of a torn write would be overwritten, or truncated by Open.
 		_ = j.f.Truncate(j.end)
 		return 0, fmt.Errorf("write %s: %w", j.path, err)
 	}
-	j.index(records, j.end+headerSize)
+	j.indexRecords(records, j.end+frameHeaderSize)
 	j.end += int64(len(b))
 	j.last++
 	return j.last, nil
 }
 
-// index stores the positions of records that begin at an offset. mu is held.
-func (j *Journal) index(records []Record, at int64) {
+// indexRecords stores the positions of records that begin at an offset. mu is held.
+func (j *Journal) indexRecords(records []Record, off int64) {
 	for _, r := range records {
-		size := r.size()
-		j.live -= j.places[r.Key].size
-		delete(j.places, r.Key)
+		size := r.encodedSize()
+		j.liveBytes -= j.positions[r.Key].size
+		delete(j.positions, r.Key)
 		if r.Value != nil {
-			j.places[r.Key] = place{at, size}
-			j.live += size
+			j.positions[r.Key] = recordPosition{off, size}
+			j.liveBytes += size
 		}
-		at += size
+		off += size
 	}
 }
 
-// Flush waits until all changes up to the Mark are on disk. Concurrent callers share a flush. If it
-// fails, the changes may or may not be in the file after a restart; the file is replaced before the
-// next write.
-func (j *Journal) Flush(m Mark) error {
-	j.flushing.Lock()
-	defer j.flushing.Unlock()
-	if m <= j.flushed {
+// Sync waits until all changes up to the Mark are on disk. Concurrent callers share an fsync. If it fails, the changes
+// may or may not be in the file after a restart; the file is replaced before the next write.
+func (j *Journal) Sync(m Mark) error {
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
+	if m <= j.syncedMark {
 		return nil
 	}
-	if err := j.flush(); err != nil {
+	if err := j.syncFile(); err != nil {
 		return err
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !j.closed && j.end >= j.compactAt {
-		j.compact()
+		j.compactLocked()
 	}
 	return nil
 }
 
-// flush flushes everything written so far. flushing is held.
-func (j *Journal) flush() error {
+// syncFile fsyncs everything written so far. syncMu is held.
+func (j *Journal) syncFile() error {
 	j.mu.Lock()
-	f, end, last, err := j.f, j.end, j.last, j.broken
+	f, end, last, err := j.f, j.end, j.last, j.writeErr
 	if j.closed {
 		err = ErrClosed
 	}
@@ -192,17 +188,16 @@ func (j *Journal) flush() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err != nil {
-		// The system may have dropped the data that it could not write, so a successful second
-		// flush would prove nothing.
-		j.broken = fmt.Errorf("flush %s: %w", j.path, err)
-		return j.broken
+		// The OS may have dropped the data that it could not write, so a successful second fsync would prove nothing.
+		j.writeErr = fmt.Errorf("flush %s: %w", j.path, err)
+		return j.writeErr
 	}
-	j.synced, j.flushed = end, last
+	j.syncedOffset, j.syncedMark = end, last
 	return nil
 }
 
-// Compact replaces the file if most of it is outdated. Flush does this itself, so only callers that
-// append without flushing need it. If it fails, the file keeps growing and Compact retries later.
+// Compact replaces the file if most of it is outdated. Sync does this itself, so only callers that append without
+// syncing need it. If it fails, the file keeps growing and Compact retries later.
 func (j *Journal) Compact() {
 	j.mu.Lock()
 	due := !j.closed && j.end >= j.compactAt
@@ -210,54 +205,54 @@ func (j *Journal) Compact() {
 	if !due {
 		return
 	}
-	j.flushing.Lock()
-	defer j.flushing.Unlock()
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !j.closed && j.end >= j.compactAt {
-		j.compact()
+		j.compactLocked()
 	}
 }
 
-// rewrite replaces a file whose content is uncertain.
-func (j *Journal) rewrite() error {
-	j.flushing.Lock()
-	defer j.flushing.Unlock()
+// rewriteIfBroken replaces a file whose content is uncertain.
+func (j *Journal) rewriteIfBroken() error {
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.closed || j.broken == nil {
+	if j.closed || j.writeErr == nil {
 		return nil // another caller has replaced it
 	}
-	if err := j.replace(); err != nil {
-		return errors.Join(j.broken, err)
+	if err := j.rewriteLiveRecords(); err != nil {
+		return errors.Join(j.writeErr, err)
 	}
 	return nil
 }
 
 // Size returns the length of the file and the size of its current records, in bytes.
-func (j *Journal) Size() (whole, live int64) {
+func (j *Journal) Size() (total, live int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.end, j.live
+	return j.end, j.liveBytes
 }
 
-// Close flushes and closes the file. It then appends an empty frame, which records that everything
-// before it was flushed. Further calls do nothing.
+// Close fsyncs and closes the file. It then appends an empty frame, which records that everything before it was
+// fsynced. Further calls do nothing.
 func (j *Journal) Close() error {
-	j.flushing.Lock()
-	defer j.flushing.Unlock()
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
 	j.mu.Lock()
 	closed := j.closed
 	j.mu.Unlock()
 	if closed {
 		return nil
 	}
-	err := j.flush()
+	err := j.syncFile()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.closed = true
 	if err == nil {
-		_, err = j.append(nil)
+		_, err = j.appendFrame(nil)
 	}
 	if err == nil {
 		err = j.f.Sync()

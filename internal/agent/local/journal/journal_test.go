@@ -26,8 +26,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// texts converts values to strings.
-func texts(values map[string][]byte) map[string]string {
+func toStrings(values map[string][]byte) map[string]string {
 	m := map[string]string{}
 	for key, value := range values {
 		m[key] = string(value)
@@ -35,56 +34,56 @@ func texts(values map[string][]byte) map[string]string {
 	return m
 }
 
-func put(key, value string) Record { return Record{Key: key, Value: []byte(value)} }
+func putRecord(key, value string) Record { return Record{Key: key, Value: []byte(value)} }
 
-func remove(key string) Record { return Record{Key: key} }
+func removeRecord(key string) Record { return Record{Key: key} }
 
-// opened opens a file that must be complete and undamaged.
-func opened(t testing.TB, path string) (*Journal, map[string]string) {
+// mustOpen opens a file that must be neither truncated nor corrupt.
+func mustOpen(t testing.TB, path string) (*Journal, map[string]string) {
 	t.Helper()
 	j, found, err := Open(path)
 	must(t, err)
-	if found.Cut != 0 || found.Damage != nil {
-		t.Fatalf("cut %d, damage %v", found.Cut, found.Damage)
+	if found.TruncatedBytes != 0 || found.Corruption != nil {
+		t.Fatalf("cut %d, damage %v", found.TruncatedBytes, found.Corruption)
 	}
-	return j, texts(found.Values)
+	return j, toStrings(found.Values)
 }
 
-func keep(t testing.TB, j *Journal, records ...Record) {
+func appendAndSync(t testing.TB, j *Journal, records ...Record) {
 	t.Helper()
 	m, err := j.Append(records...)
 	must(t, err)
-	must(t, j.Flush(m))
+	must(t, j.Sync(m))
 }
 
 // step is one Append, with the content of the file after it.
 type step struct {
 	records []Record
 	end     int64
-	holds   map[string]string
+	values  map[string]string
 }
 
-// history appends changes of all kinds: several at once, repeated keys, removals, empty values,
+// writeHistory appends changes of all kinds: several at once, repeated keys, removals, empty values,
 // keys and values that look like frames.
-func history(t testing.TB, path string) []step {
+func writeHistory(t testing.TB, path string) []step {
 	t.Helper()
-	j, _ := opened(t, path)
-	steps := []step{{end: j.end, holds: map[string]string{}}}
+	j, _ := mustOpen(t, path)
+	steps := []step{{end: j.end, values: map[string]string{}}}
 	for _, records := range [][]Record{
-		{put("a", "one")}, {put("b", "two"), put("c", ""), put("", "no key")}, {put("a", "three"), remove("b")}, {remove("never"), put("f", "six"), remove("not")},
-		{put("d", string(marker)+strings.Repeat("x", 60)), put(string(marker), "k")}, {put("d", "short"), remove("c"), put("c", "again")}, {put("e", strings.Repeat("long", 40))},
+		{putRecord("a", "one")}, {putRecord("b", "two"), putRecord("c", ""), putRecord("", "no key")}, {putRecord("a", "three"), removeRecord("b")}, {removeRecord("never"), putRecord("f", "six"), removeRecord("not")},
+		{putRecord("d", string(frameMarker)+strings.Repeat("x", 60)), putRecord(string(frameMarker), "k")}, {putRecord("d", "short"), removeRecord("c"), putRecord("c", "again")}, {putRecord("e", strings.Repeat("long", 40))},
 	} {
-		keep(t, j, records...)
-		holds := maps.Clone(steps[len(steps)-1].holds)
+		appendAndSync(t, j, records...)
+		values := maps.Clone(steps[len(steps)-1].values)
 		for _, r := range records {
-			if delete(holds, r.Key); r.Value != nil {
-				holds[r.Key] = string(r.Value)
+			if delete(values, r.Key); r.Value != nil {
+				values[r.Key] = string(r.Value)
 			}
 		}
-		steps = append(steps, step{records, j.end, holds})
+		steps = append(steps, step{records, j.end, values})
 	}
 	before := j.end
-	keep(t, j, remove("never"), remove("not"))
+	appendAndSync(t, j, removeRecord("never"), removeRecord("not"))
 	if j.end != before {
 		t.Error("removals of missing keys were written")
 	}
@@ -95,10 +94,10 @@ func history(t testing.TB, path string) []step {
 func TestValuesSurviveReopening(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "j")
-	steps := history(t, path)
-	want := steps[len(steps)-1].holds
+	steps := writeHistory(t, path)
+	want := steps[len(steps)-1].values
 	for range 3 { // Close appends a frame each time
-		j, got := opened(t, path)
+		j, got := mustOpen(t, path)
 		if d := cmp.Diff(got, want); d != "" {
 			t.Errorf("got - want +:\n%s", d)
 		}
@@ -113,19 +112,19 @@ func TestValuesSurviveReopening(t *testing.T) {
 }
 
 // readFrom reads the content of a file.
-func readFrom(b []byte) (*Journal, *Found) {
-	j := &Journal{path: "file", places: map[string]place{}}
-	return j, j.read(b)
+func readFrom(b []byte) (*Journal, *OpenResult) {
+	j := &Journal{path: "file", positions: map[string]recordPosition{}}
+	return j, j.replayFrames(b)
 }
 
-func TestCutAtEveryByte(t *testing.T) {
+func TestTruncateAtEveryByte(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "j")
-	steps := history(t, path)
+	steps := writeHistory(t, path)
 	whole, err := os.ReadFile(path)
 	must(t, err)
-	for n := headSize; n <= len(whole); n++ {
+	for n := fileHeaderSize; n <= len(whole); n++ {
 		last := steps[0]
 		for _, s := range steps {
 			if s.end <= int64(n) {
@@ -133,8 +132,8 @@ func TestCutAtEveryByte(t *testing.T) {
 			}
 		}
 		j, found := readFrom(whole[:n])
-		if d := cmp.Diff(texts(found.Values), last.holds); d != "" || found.Damage != nil || found.Cut != int64(n)-last.end || j.end != last.end {
-			t.Fatalf("cut at %d: end %d, cut %d, damage %v, got - want +:\n%s", n, j.end, found.Cut, found.Damage, d)
+		if d := cmp.Diff(toStrings(found.Values), last.values); d != "" || found.Corruption != nil || found.TruncatedBytes != int64(n)-last.end || j.end != last.end {
+			t.Fatalf("cut at %d: end %d, cut %d, damage %v, got - want +:\n%s", n, j.end, found.TruncatedBytes, found.Corruption, d)
 		}
 		if n%37 != 0 {
 			continue
@@ -143,23 +142,23 @@ func TestCutAtEveryByte(t *testing.T) {
 		must(t, os.WriteFile(cut, whole[:n], 0o600))
 		j, _, err = Open(cut)
 		must(t, err)
-		keep(t, j, put("after", "x"))
+		appendAndSync(t, j, putRecord("after", "x"))
 		must(t, j.Close())
-		_, got := opened(t, cut)
-		if got["after"] != "x" || len(got) != len(last.holds)+1 {
+		_, got := mustOpen(t, cut)
+		if got["after"] != "x" || len(got) != len(last.values)+1 {
 			t.Fatalf("cut at %d: after it %v", n, got)
 		}
 	}
 }
 
-// TestEveryFlippedBit flips each bit of a closed file, which was flushed completely: Open must
-// report the position, and return all other values.
+// TestEveryFlippedBit flips each bit of a closed file, which was fsynced completely: Open must report the position, and
+// return all other values.
 func TestEveryFlippedBit(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "j")
-	steps := history(t, path)
-	j, _ := opened(t, path)
-	flushed := j.end
+	steps := writeHistory(t, path)
+	j, _ := mustOpen(t, path)
+	synced := j.end
 	must(t, j.Close())
 	whole, err := os.ReadFile(path)
 	must(t, err)
@@ -168,95 +167,95 @@ func TestEveryFlippedBit(t *testing.T) {
 		flipped[bit/8] ^= 1 << (bit % 8)
 		_, found := readFrom(flipped)
 		at := int64(bit / 8)
-		if at >= flushed { // in the last frame
-			if found.Cut == 0 || found.Damage != nil {
+		if at >= synced { // in the last frame
+			if found.TruncatedBytes == 0 || found.Corruption != nil {
 				t.Fatalf("bit %d at the end: %+v", bit, found)
 			}
 			continue
 		}
-		if len(found.Damage) != 1 || !durable.IsCorruption(found.Damage[0]) {
-			t.Fatalf("bit %d: %v", bit, found.Damage)
+		if len(found.Corruption) != 1 || !durable.IsCorruption(found.Corruption[0]) {
+			t.Fatalf("bit %d: %v", bit, found.Corruption)
 		}
-		if d := cmp.Diff(texts(found.Values), without(steps, at)); d != "" {
+		if d := cmp.Diff(toStrings(found.Values), valuesWithoutStep(steps, at)); d != "" {
 			t.Fatalf("bit %d: got - want +:\n%s", bit, d)
 		}
 	}
 }
 
-func TestDamagedFileIsRenamed(t *testing.T) {
+func TestCorruptFileIsRenamed(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "j")
-	steps := history(t, path)
+	steps := writeHistory(t, path)
 	whole, err := os.ReadFile(path)
 	must(t, err)
-	at := steps[2].end + headerSize + 1
+	at := steps[2].end + frameHeaderSize + 1
 	whole[at]++
 	must(t, os.WriteFile(path, whole, 0o600))
 	j, found, err := Open(path)
 	must(t, err)
 	must(t, j.Close())
 	want := fmt.Sprintf("damaged %s: at offset %d: %d bytes are not what was written", path, steps[2].end, steps[3].end-steps[2].end)
-	if len(found.Damage) != 1 || found.Damage[0].Error() != want {
-		t.Errorf("got %v, want %s", found.Damage, want)
+	if len(found.Corruption) != 1 || found.Corruption[0].Error() != want {
+		t.Errorf("got %v, want %s", found.Corruption, want)
 	}
-	if aside, err := os.ReadFile(found.Aside); err != nil || !bytes.Equal(aside, whole) {
-		t.Errorf("the damaged file is not at %q: %v", found.Aside, err)
+	if aside, err := os.ReadFile(found.CorruptPath); err != nil || !bytes.Equal(aside, whole) {
+		t.Errorf("the damaged file is not at %q: %v", found.CorruptPath, err)
 	}
-	_, got := opened(t, path)
-	if d := cmp.Diff(got, without(steps, at)); d != "" {
+	_, got := mustOpen(t, path)
+	if d := cmp.Diff(got, valuesWithoutStep(steps, at)); d != "" {
 		t.Errorf("in the new file - want +:\n%s", d)
 	}
 }
 
-// without returns the values after steps without the step at an offset.
-func without(steps []step, at int64) map[string]string {
-	holds := map[string]string{}
-	begin := int64(headSize)
+// valuesWithoutStep returns the values after steps without the step at an offset.
+func valuesWithoutStep(steps []step, at int64) map[string]string {
+	values := map[string]string{}
+	begin := int64(fileHeaderSize)
 	for _, s := range steps[1:] {
 		if at < begin || at >= s.end {
 			for _, r := range s.records {
-				if delete(holds, r.Key); r.Value != nil {
-					holds[r.Key] = string(r.Value)
+				if delete(values, r.Key); r.Value != nil {
+					values[r.Key] = string(r.Value)
 				}
 			}
 		}
 		begin = s.end
 	}
-	return holds
+	return values
 }
 
-func TestReplacing(t *testing.T) {
+func TestCompaction(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "j")
-	j, _ := opened(t, path)
+	j, _ := mustOpen(t, path)
 	want := map[string]string{}
 	value := strings.Repeat("v", 1000)
 	for i := range 12_000 {
 		key := strconv.Itoa(i % 500)
 		want[key] = value + strconv.Itoa(i)
-		_, err := j.Append(put(key, want[key]))
+		_, err := j.Append(putRecord(key, want[key]))
 		must(t, err)
 		if i%7 == 0 {
-			_, err := j.Append(put("gone", value), remove("gone"))
+			_, err := j.Append(putRecord("gone", value), removeRecord("gone"))
 			must(t, err)
 		}
 		if j.Compact(); i%1000 == 0 {
-			keep(t, j, put("flushed", strconv.Itoa(i)))
+			appendAndSync(t, j, putRecord("flushed", strconv.Itoa(i)))
 		}
 	}
 	want["flushed"] = "11000"
 	size, live := j.Size()
-	if most := live + slack + 10_000; size > most || live < 500*1000 {
-		t.Errorf("file has %d bytes for %d current ones, want at most %d", size, live, most)
+	if maxSize := live + minGarbageBytes + 10_000; size > maxSize || live < 500*1000 {
+		t.Errorf("file has %d bytes for %d current ones, want at most %d", size, live, maxSize)
 	}
 	must(t, j.Close())
-	_, got := opened(t, path)
+	_, got := mustOpen(t, path)
 	if d := cmp.Diff(got, want); d != "" {
 		t.Errorf("got - want +:\n%s", d)
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	newer := filepath.Join(dir, "newer")
@@ -271,44 +270,44 @@ func TestOpenRefuses(t *testing.T) {
 	must(t, os.WriteFile(foreign, []byte("something else, and longer than a head"), 0o600))
 	_, found, err := Open(foreign)
 	must(t, err)
-	if len(found.Damage) == 0 || found.Aside == "" {
+	if len(found.Corruption) == 0 || found.CorruptPath == "" {
 		t.Errorf("Open of a foreign file = %+v, want damage", found)
 	}
 }
 
 func TestClosed(t *testing.T) {
 	t.Parallel()
-	j, _ := opened(t, filepath.Join(t.TempDir(), "j"))
-	m, err := j.Append(put("a", "b"))
+	j, _ := mustOpen(t, filepath.Join(t.TempDir(), "j"))
+	m, err := j.Append(putRecord("a", "b"))
 	must(t, err)
 	must(t, j.Close())
-	if _, err := j.Append(put("a", "c")); !errors.Is(err, ErrClosed) {
+	if _, err := j.Append(putRecord("a", "c")); !errors.Is(err, ErrClosed) {
 		t.Errorf("append: %v", err)
 	}
-	if err := j.Flush(m); err != nil {
+	if err := j.Sync(m); err != nil {
 		t.Errorf("flush of a change before Close: %v", err)
 	}
-	if err := j.Flush(m + 1); !errors.Is(err, ErrClosed) {
+	if err := j.Sync(m + 1); !errors.Is(err, ErrClosed) {
 		t.Errorf("flush: %v", err)
 	}
 }
 
-// TestFlushIsShared blocks a flush until others have appended: these must share the next flush.
-func TestFlushIsShared(t *testing.T) {
+// TestFsyncIsShared blocks an fsync until others have appended: these must share the next one.
+func TestFsyncIsShared(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "j")
-	j, _ := opened(t, path)
-	slow := &slowFlush{file: j.f, began: make(chan struct{}, 2), end: make(chan struct{})}
+	j, _ := mustOpen(t, path)
+	slow := &slowSyncFile{file: j.f, started: make(chan struct{}, 2), end: make(chan struct{})}
 	j.f = slow
 	const others = 20
 	done := make(chan error, others+1)
 	start := func(key string) {
-		m, err := j.Append(put(key, "x"))
+		m, err := j.Append(putRecord(key, "x"))
 		must(t, err)
-		go func() { done <- j.Flush(m) }() // awaited below
+		go func() { done <- j.Sync(m) }() // awaited below
 	}
 	start("first")
-	<-slow.began
+	<-slow.started
 	for i := range others {
 		start(strconv.Itoa(i))
 	}
@@ -316,33 +315,33 @@ func TestFlushIsShared(t *testing.T) {
 	for range others + 1 {
 		must(t, <-done)
 	}
-	if len(slow.began) != 1 {
-		t.Errorf("%d flushes for %d changes during a flush, want 1", len(slow.began), others)
+	if len(slow.started) != 1 {
+		t.Errorf("%d flushes for %d changes during a flush, want 1", len(slow.started), others)
 	}
 	must(t, j.f.Close())
-	if _, got := opened(t, path); len(got) != others+1 {
+	if _, got := mustOpen(t, path); len(got) != others+1 {
 		t.Errorf("file has %d values, want %d", len(got), others+1)
 	}
 }
 
-// slowFlush is a file whose flushes signal their start and wait for a signal to end.
-type slowFlush struct {
+// slowSyncFile is a file whose Sync signals its start and blocks until it is released.
+type slowSyncFile struct {
 	file
-	began, end chan struct{}
+	started, end chan struct{}
 }
 
-func (s *slowFlush) Sync() error {
-	s.began <- struct{}{}
+func (s *slowSyncFile) Sync() error {
+	s.started <- struct{}{}
 	<-s.end
 	return s.file.Sync()
 }
 
-// BenchmarkKeep stores values of 600 bytes and flushes each, with one client and with 16. It
-// compares with bbolt, which uses a transaction per value, and with 16 clients its batches.
+// BenchmarkKeep stores values of 600 bytes and fsyncs each, with one client and with 16. It compares with bbolt, which
+// uses a transaction per value, and with 16 clients its batches.
 func BenchmarkKeep(b *testing.B) {
 	value := bytes.Repeat([]byte("v"), 600)
 	key := func() string { return strconv.Itoa(rand.IntN(1000)) }
-	j, _ := opened(b, filepath.Join(b.TempDir(), "j"))
+	j, _ := mustOpen(b, filepath.Join(b.TempDir(), "j"))
 	db, err := bbolt.Open(filepath.Join(b.TempDir(), "db"), 0o600, nil)
 	must(b, err)
 	defer db.Close()
@@ -357,7 +356,7 @@ func BenchmarkKeep(b *testing.B) {
 		name        string
 		alone, many func() error
 	}{
-		{"journal", func() error { keep(b, j, Record{Key: key(), Value: value}); return nil }, func() error { keep(b, j, Record{Key: key(), Value: value}); return nil }},
+		{"journal", func() error { appendAndSync(b, j, Record{Key: key(), Value: value}); return nil }, func() error { appendAndSync(b, j, Record{Key: key(), Value: value}); return nil }},
 		{"bbolt", func() error { return db.Update(insert) }, func() error { return db.Batch(insert) }},
 	} {
 		b.Run("clients=1/by="+c.name, func(b *testing.B) {

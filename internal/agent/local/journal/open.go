@@ -12,84 +12,84 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
-// Found is the result of reading a file.
-type Found struct {
+// OpenResult describes what Open found in the file.
+type OpenResult struct {
 	// Values are the values by key. The caller owns the map.
 	Values map[string][]byte
 	// New means that there was no file.
 	New bool
-	// Cut is the number of bytes that were removed from the end of the file, and CutAt their
-	// offset: a write that was interrupted by the end of the process or a power cut. Its Flush
-	// cannot have succeeded.
-	Cut, CutAt int64
-	// Damage contains an error with the offset for each damaged part of the file. Only the changes
-	// in these parts are lost. The damaged file was renamed to Aside.
-	Damage []error
-	Aside  string
+	// TruncatedBytes is the number of bytes that were removed from the end of the file, and TruncatedAt their offset: a
+	// write that was torn by a crash or a power failure. Its Sync cannot have succeeded.
+	TruncatedBytes, TruncatedAt int64
+	// Corruption holds an error with the offset for each corrupt range of the file. Only the changes in these ranges
+	// are lost. The corrupt file was renamed to CorruptPath.
+	Corruption  []error
+	CorruptPath string
 }
 
-// Open opens the file at path, or creates it, readable only by its owner. It cuts off an incomplete
-// write. It renames a damaged file and creates a new one from the undamaged frames. Found reports
-// both. It fails if the file cannot be read or written, or has the format of a later version.
-func Open(path string) (*Journal, *Found, error) {
-	j := &Journal{path: path, open: openFile, places: map[string]place{}}
-	// A process may have ended while it replaced the file.
-	if err := os.Remove(j.temporary()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// Open opens the file at path, or creates it, readable only by its owner. It truncates a torn write. It renames a
+// corrupt file and creates a new one from the intact frames. OpenResult reports both. It fails if the file cannot be
+// read or written, or has the format of a later version.
+func Open(path string) (*Journal, *OpenResult, error) {
+	j := &Journal{path: path, open: openFile, positions: map[string]recordPosition{}}
+	// A process may have crashed while it replaced the file.
+	if err := os.Remove(j.tempPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	b, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		err = j.create()
-		return j, &Found{New: true, Values: map[string][]byte{}}, err
+		err = j.createEmptyFile()
+		return j, &OpenResult{New: true, Values: map[string][]byte{}}, err
 	case err != nil:
 		return nil, nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	if len(b) > len(magic) && string(b[:len(magic)]) == magic && b[len(magic)] > version {
 		return nil, nil, fmt.Errorf("open %s: it was written by a newer version of ctl (format %d, this one supports %d): run that version, or move the file away and register the services again", path, b[len(magic)], version)
 	}
-	found := j.read(b)
-	if len(found.Damage) > 0 {
-		err = j.salvage(found)
+	result := j.replayFrames(b)
+	if len(result.Corruption) > 0 {
+		err = j.salvageCorruptFile(result)
 	} else {
-		err = j.resume(found)
+		err = j.reopenForAppend(result)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open %s: %w", path, err)
 	}
-	return j, found, nil
+	return j, result, nil
 }
 
-// resume prepares the file that was read for writing.
-func (j *Journal) resume(found *Found) error {
+// reopenForAppend prepares the file that was read for writing.
+func (j *Journal) reopenForAppend(result *OpenResult) error {
 	f, err := j.open(j.path)
 	if err != nil {
 		return err
 	}
-	if found.Cut > 0 {
+	if result.TruncatedBytes > 0 {
 		err = f.Truncate(j.end)
 	}
 	// The last writes of the previous process may not be on disk yet.
 	if err = errors.Join(err, f.Sync()); err != nil {
 		return errors.Join(err, f.Close())
 	}
-	j.f, j.synced = f, j.end
+	j.f, j.syncedOffset = f, j.end
 	j.setCompactAt()
 	return nil
 }
 
-// create creates a file without frames.
-func (j *Journal) create() error { return j.replaceWith(func(*writer) error { return nil }) }
+func (j *Journal) createEmptyFile() error {
+	return j.replaceFile(func(*frameWriter) error { return nil })
+}
 
-// salvage renames the damaged file and creates a new one with the values that were found.
-func (j *Journal) salvage(found *Found) error {
-	found.Aside = fmt.Sprintf("%s.damaged-%s", j.path, time.Now().UTC().Format("20060102T150405.000"))
-	if err := os.Rename(j.path, found.Aside); err != nil {
+// salvageCorruptFile renames the corrupt file and creates a new one with the values that were found.
+func (j *Journal) salvageCorruptFile(result *OpenResult) error {
+	result.CorruptPath = fmt.Sprintf("%s.damaged-%s", j.path, time.Now().UTC().Format("20060102T150405.000"))
+	if err := os.Rename(j.path, result.CorruptPath); err != nil {
 		return err
 	}
-	return j.replaceWith(func(w *writer) error {
-		for key, value := range found.Values {
-			if err := w.put(Record{Key: key, Value: value}); err != nil {
+	return j.replaceFile(func(w *frameWriter) error {
+		for key, value := range result.Values {
+			if err := w.addRecord(Record{Key: key, Value: value}); err != nil {
 				return err
 			}
 		}
@@ -97,37 +97,37 @@ func (j *Journal) salvage(found *Found) error {
 	})
 }
 
-// read reads the content of a file.
-func (j *Journal) read(b []byte) *Found {
-	found := &Found{Values: map[string][]byte{}}
-	certain, ok := headOf(b)
+// replayFrames rebuilds the values and the index from a file's content.
+func (j *Journal) replayFrames(b []byte) *OpenResult {
+	result := &OpenResult{Values: map[string][]byte{}}
+	headerSynced, ok := parseFileHeader(b)
 	if !ok {
-		found.Damage = append(found.Damage, &durable.CorruptionError{Path: j.path, Reason: "at offset 0: not the beginning of a journal"})
+		result.Corruption = append(result.Corruption, &durable.CorruptionError{Path: j.path, Reason: "at offset 0: not the beginning of a journal"})
 	}
-	at := int64(min(headSize, len(b)))
-	for at < int64(len(b)) {
-		if f, ok := readFrame(b[at:], at); ok {
-			j.apply(f, at, found.Values)
-			at += f.size
+	off := int64(min(fileHeaderSize, len(b)))
+	for off < int64(len(b)) {
+		if f, ok := readFrame(b[off:], off); ok {
+			j.applyFrame(f, off, result.Values)
+			off += f.size
 			continue
 		}
-		next, flushed := nextFrame(b, at)
-		if max(flushed, certain) <= at {
-			// No frame confirms that these bytes, or any after them, were flushed.
-			found.Cut, found.CutAt = int64(len(b))-at, at
+		next, synced := nextFrame(b, off)
+		if max(synced, headerSynced) <= off {
+			// No frame confirms that these bytes, or any after them, were fsynced.
+			result.TruncatedBytes, result.TruncatedAt = int64(len(b))-off, off
 			break
 		}
-		found.Damage = append(found.Damage, &durable.CorruptionError{
-			Path: j.path, Reason: fmt.Sprintf("at offset %d: %d bytes are not what was written", at, next-at),
+		result.Corruption = append(result.Corruption, &durable.CorruptionError{
+			Path: j.path, Reason: fmt.Sprintf("at offset %d: %d bytes are not what was written", off, next-off),
 		})
-		at = next
+		off = next
 	}
-	j.end = at
-	return found
+	j.end = off
+	return result
 }
 
-// apply applies a frame at an offset.
-func (j *Journal) apply(f frame, at int64, values map[string][]byte) {
+// applyFrame applies a frame at an offset.
+func (j *Journal) applyFrame(f frame, off int64, values map[string][]byte) {
 	for _, r := range f.records {
 		if r.Value == nil {
 			delete(values, r.Key)
@@ -135,46 +135,45 @@ func (j *Journal) apply(f frame, at int64, values map[string][]byte) {
 			values[r.Key] = r.Value
 		}
 	}
-	j.index(f.records, at+headerSize)
+	j.indexRecords(f.records, off+frameHeaderSize)
 }
 
-// nextFrame returns the offset of the next valid frame after from, or the end, and the highest
-// flushed offset in the frames from there on.
-func nextFrame(b []byte, from int64) (next, flushed int64) {
+// nextFrame returns the offset of the next valid frame after from, or the end, and the highest synced offset in the
+// frames from there on.
+func nextFrame(b []byte, from int64) (next, synced int64) {
 	next = int64(len(b))
-	for at := from + 1; at < int64(len(b)); {
-		i := bytes.Index(b[at:], marker)
+	for off := from + 1; off < int64(len(b)); {
+		i := bytes.Index(b[off:], frameMarker)
 		if i < 0 {
 			break
 		}
-		at += int64(i)
-		f, ok := readFrame(b[at:], at)
+		off += int64(i)
+		f, ok := readFrame(b[off:], off)
 		if !ok {
-			at++
+			off++
 			continue
 		}
-		next, flushed = min(next, at), max(flushed, f.flushed)
-		at += f.size
+		next, synced = min(next, off), max(synced, f.synced)
+		off += f.size
 	}
-	return next, flushed
+	return next, synced
 }
 
-func (j *Journal) temporary() string { return j.path + ".tmp" }
+func (j *Journal) tempPath() string { return j.path + ".tmp" }
 
 // setCompactAt sets the size at which the file is checked next: twice the size of its current
 // records. mu is held.
-func (j *Journal) setCompactAt() { j.compactAt = max(2*j.live, j.live+slack) }
+func (j *Journal) setCompactAt() { j.compactAt = max(2*j.liveBytes, j.liveBytes+minGarbageBytes) }
 
-// compact replaces the file. If this fails, the file grows until the next attempt. flushing and mu
-// are held.
-func (j *Journal) compact() {
-	if j.end < max(2*j.live, j.live+slack) {
+// compactLocked replaces the file. If this fails, the file grows until the next attempt. syncMu and mu are held.
+func (j *Journal) compactLocked() {
+	if j.end < max(2*j.liveBytes, j.liveBytes+minGarbageBytes) {
 		j.setCompactAt() // the current records have grown since the limit was set
 		return
 	}
-	if err := j.replace(); err != nil && j.broken == nil {
-		j.compactAt = j.end + max(j.end/2, slack)
+	if err := j.rewriteLiveRecords(); err != nil && j.writeErr == nil {
+		j.compactAt = j.end + max(j.end/2, minGarbageBytes)
 	}
 }
 
-func (j *Journal) dir() string { return filepath.Dir(j.path) }
+func (j *Journal) parentDir() string { return filepath.Dir(j.path) }

@@ -9,11 +9,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
-// frameTarget is the approximate size of a frame in a replaced file.
-const frameTarget = 32 << 10
+// targetFrameSize is the approximate size of a frame in a replaced file.
+const targetFrameSize = 32 << 10
 
-// writer writes a new file.
-type writer struct {
+// frameWriter writes a new file.
+type frameWriter struct {
 	f       *os.File
 	end     int64
 	pending []Record
@@ -21,56 +21,56 @@ type writer struct {
 	j       *Journal // receives the positions of the records
 }
 
-func (w *writer) put(r Record) error {
-	w.pending, w.size = append(w.pending, r), w.size+r.size()
-	if w.size < frameTarget {
+func (w *frameWriter) addRecord(r Record) error {
+	w.pending, w.size = append(w.pending, r), w.size+r.encodedSize()
+	if w.size < targetFrameSize {
 		return nil
 	}
-	return w.write()
+	return w.writePending()
 }
 
-func (w *writer) write() error {
+func (w *frameWriter) writePending() error {
 	if len(w.pending) == 0 {
 		return nil
 	}
-	b, err := frameOf(w.pending, w.end, 0)
+	b, err := encodeFrame(w.pending, w.end, 0)
 	if err != nil {
 		return err
 	}
 	if _, err := w.f.Write(b); err != nil {
 		return err
 	}
-	w.j.index(w.pending, w.end+headerSize)
+	w.j.indexRecords(w.pending, w.end+frameHeaderSize)
 	w.end += int64(len(b))
 	w.pending, w.size = w.pending[:0], 0
 	return nil
 }
 
-// replaceWith replaces the file by one with the records that fill writes. The new file is complete
-// and on disk before it is renamed; if it fails, the old one remains. It changes places, live, end
-// and f. The caller holds flushing and mu, or is the only user of the Journal.
-func (j *Journal) replaceWith(fill func(*writer) error) (err error) {
+// replaceFile replaces the file by one with the records that fill writes. The new file is complete and on disk before
+// it is renamed; on failure, the old one remains. It changes positions, liveBytes, end and f. The caller holds syncMu
+// and mu, or is the only user of the Journal.
+func (j *Journal) replaceFile(fill func(*frameWriter) error) (err error) {
 	defer func() {
 		if err != nil {
-			_ = os.Remove(j.temporary()) // otherwise the next Open removes it
+			_ = os.Remove(j.tempPath()) // otherwise the next Open removes it
 			err = fmt.Errorf("rewrite %s: %w", j.path, err)
 		}
 	}()
-	f, err := os.OpenFile(j.temporary(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := os.OpenFile(j.tempPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	fresh := &Journal{path: j.path, places: make(map[string]place, len(j.places))}
-	w := &writer{f: f, end: headSize, j: fresh}
-	_, err = f.Write(make([]byte, headSize))
+	fresh := &Journal{path: j.path, positions: make(map[string]recordPosition, len(j.positions))}
+	w := &frameWriter{f: f, end: fileHeaderSize, j: fresh}
+	_, err = f.Write(make([]byte, fileHeaderSize))
 	if err == nil {
 		err = fill(w)
 	}
 	if err == nil {
-		err = w.write()
+		err = w.writePending()
 	}
 	if err == nil {
-		_, err = f.WriteAt(head(w.end), 0)
+		_, err = f.WriteAt(encodeFileHeader(w.end), 0)
 	}
 	if err == nil {
 		err = f.Sync()
@@ -78,44 +78,44 @@ func (j *Journal) replaceWith(fill func(*writer) error) (err error) {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	return j.adopt(fresh, w.end)
+	return j.installTempFile(fresh, w.end)
 }
 
-// adopt renames the temporary file to path and opens it for writing.
-func (j *Journal) adopt(fresh *Journal, end int64) error {
+// installTempFile renames the temporary file to path and opens it for writing.
+func (j *Journal) installTempFile(fresh *Journal, end int64) error {
 	if j.f != nil {
-		// Some systems cannot replace an open file. The error does not matter: the data was
-		// flushed, or its loss is the reason for replacing the file.
+		// Some operating systems cannot replace an open file. The error does not matter: the data was fsynced, or its
+		// loss is the reason for replacing the file.
 		_ = j.f.Close()
 	}
-	renamed := os.Rename(j.temporary(), j.path)
+	renameErr := os.Rename(j.tempPath(), j.path)
 	f, err := j.open(j.path)
-	if err = errors.Join(renamed, err); renamed == nil && err == nil {
-		err = durable.SyncDir(j.dir())
+	if err = errors.Join(renameErr, err); renameErr == nil && err == nil {
+		err = durable.SyncDir(j.parentDir())
 	}
-	if renamed != nil && f != nil {
+	if renameErr != nil && f != nil {
 		j.f = f // still the old file, with its old state
 		return err
 	}
-	if renamed == nil {
-		j.end, j.synced, j.places, j.live = end, end, fresh.places, fresh.live
+	if renameErr == nil {
+		j.end, j.syncedOffset, j.positions, j.liveBytes = end, end, fresh.positions, fresh.liveBytes
 		j.setCompactAt()
 	}
 	if j.f = f; f == nil {
 		j.f = closedFile{}
 	}
 	if err != nil {
-		// After a power cut, either file may be at path.
-		j.broken = fmt.Errorf("replace %s: %w", j.path, err)
+		// After a power failure, either file may be at path.
+		j.writeErr = fmt.Errorf("replace %s: %w", j.path, err)
 		return err
 	}
-	j.broken, j.flushed = nil, j.last
+	j.writeErr, j.syncedMark = nil, j.last
 	return nil
 }
 
-// replace writes the current records to a new file. It checks each frame, so that damage is not
-// copied. flushing and mu are held.
-func (j *Journal) replace() error {
+// rewriteLiveRecords writes the current records to a new file. It verifies each frame, so that corruption is not
+// copied. syncMu and mu are held.
+func (j *Journal) rewriteLiveRecords() error {
 	if _, closed := j.f.(closedFile); closed {
 		f, err := j.open(j.path)
 		if err != nil {
@@ -123,54 +123,54 @@ func (j *Journal) replace() error {
 		}
 		j.f = f
 	}
-	return j.replaceWith(func(w *writer) error {
-		return j.eachFrame(func(f frame, at int64) error {
-			at += headerSize
+	return j.replaceFile(func(w *frameWriter) error {
+		return j.forEachFrame(func(f frame, off int64) error {
+			off += frameHeaderSize
 			for _, r := range f.records {
-				if p, ok := j.places[r.Key]; ok && p.at == at {
-					if err := w.put(r); err != nil {
+				if p, ok := j.positions[r.Key]; ok && p.offset == off {
+					if err := w.addRecord(r); err != nil {
 						return err
 					}
 				}
-				at += r.size()
+				off += r.encodedSize()
 			}
 			return nil
 		})
 	})
 }
 
-// eachFrame calls visit for each frame of the file. mu is held.
-func (j *Journal) eachFrame(visit func(f frame, at int64) error) error {
-	header := make([]byte, headerSize)
-	for at := int64(headSize); at < j.end; {
-		if _, err := j.f.ReadAt(header, at); err != nil && !errors.Is(err, io.EOF) {
+// forEachFrame calls visit for each frame of the file. mu is held.
+func (j *Journal) forEachFrame(visit func(f frame, off int64) error) error {
+	header := make([]byte, frameHeaderSize)
+	for off := int64(fileHeaderSize); off < j.end; {
+		if _, err := j.f.ReadAt(header, off); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		length, ok := payloadOf(header, at)
-		if !ok || at+headerSize+length > j.end {
-			return j.damageAt(at)
+		length, ok := parsePayloadLength(header, off)
+		if !ok || off+frameHeaderSize+length > j.end {
+			return j.corruptionError(off)
 		}
-		b := make([]byte, headerSize+length) // a new buffer, because the records refer to it
-		if _, err := j.f.ReadAt(b, at); err != nil && !errors.Is(err, io.EOF) {
+		b := make([]byte, frameHeaderSize+length) // a new buffer, because the records refer to it
+		if _, err := j.f.ReadAt(b, off); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		f, ok := readFrame(b, at)
+		f, ok := readFrame(b, off)
 		if !ok {
-			return j.damageAt(at)
+			return j.corruptionError(off)
 		}
-		if err := visit(f, at); err != nil {
+		if err := visit(f, off); err != nil {
 			return err
 		}
-		at += f.size
+		off += f.size
 	}
 	return nil
 }
 
-func (j *Journal) damageAt(at int64) error {
-	return &durable.CorruptionError{Path: j.path, Reason: fmt.Sprintf("at offset %d: not the data that was written; the file is moved away at the next start", at)}
+func (j *Journal) corruptionError(off int64) error {
+	return &durable.CorruptionError{Path: j.path, Reason: fmt.Sprintf("at offset %d: not the data that was written; the file is moved away at the next start", off)}
 }
 
-// closedFile replaces a file that could not be opened again.
+// closedFile stands in for a file that could not be reopened.
 type closedFile struct{}
 
 func (closedFile) ReadAt([]byte, int64) (int, error)  { return 0, os.ErrClosed }

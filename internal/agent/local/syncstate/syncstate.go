@@ -1,12 +1,12 @@
-// Package syncstate records whether the catalog has acknowledged the registrations of this agent.
-// The node, each service and each check have one state, from New over InSync to Deleted.
+// Package syncstate records whether the catalog has acknowledged this agent's registrations. The node, each service and
+// each check have one state, from New through InSync to Deleted.
 //
-// It contains only ids and states. Package local has the registrations, and package antientropy
-// syncs them. DESIGN.md draws the states and explains each.
+// It holds only IDs and states. Package local has the registrations, and package antientropy syncs them. DESIGN.md
+// draws the states and explains each.
 //
-// Rules:
+// Invariants:
 //
-//   - A change that must reach the catalog gets a new version, so that the acknowledgement of an
+//   - A change that must reach the catalog gets a new version, so that the acknowledgment of an
 //     older version does not hide it.
 //   - Others can only have removed from the catalog what the catalog has acknowledged.
 //
@@ -42,14 +42,13 @@ func (k Key) compare(o Key) int { return cmp.Or(cmp.Compare(k.Kind, o.Kind), cmp
 // State is the state of a registration in relation to the catalog.
 type State uint8
 
-// The states.
+// Sync states.
 const (
 	// Unknown is a key that is not registered here, and no deregistration is pending.
 	Unknown State = iota
 	// New is a key that is registered here, but the catalog has not acknowledged this registration.
 	New
-	// Changed is a key that is registered here and acknowledged by the catalog, but different from
-	// the catalog's copy.
+	// Changed is a key that is registered here and acknowledged by the catalog, but differs from the catalog.
 	Changed
 	// InSync is a key that is the same here and in the catalog.
 	InSync
@@ -70,23 +69,22 @@ func (s State) Pending() bool { return s == New || s == Changed || s == Deleted 
 type Entry struct {
 	Key
 	State State
-	// Token authorizes the deregistration; "" is the agent's own token, and the value in other
-	// states.
+	// Token authorizes the deregistration; "" means the agent token. It is "" in other states.
 	Token   string
 	version uint64
 }
 
-// Tracker has the state of every registration. Create it with NewTracker. It has no lock: its owner
-// allows one call at a time, except for Version.
+// Tracker holds the state of every registration. Create it with NewTracker. It is not safe for concurrent use, except
+// for Version.
 type Tracker struct {
 	states map[Key]State
-	// unsynced has the entries of all keys that are not InSync, so that the sync of one change does
-	// not have to search thousands of registrations.
+	// unsynced holds the entries of all keys that are not InSync, so that syncing one change does not have to scan
+	// thousands of registrations.
 	unsynced map[Key]Entry
 	// rejected has the reason for each key whose last write the catalog has rejected.
-	rejected map[Key]string
-	last     uint64 // last version
-	version  watchable.Value[uint64]
+	rejected    map[Key]string
+	lastVersion uint64
+	version     watchable.Value[uint64]
 }
 
 // NewTracker returns a Tracker of a node without services and checks.
@@ -99,45 +97,44 @@ func NewTracker() *Tracker {
 	}
 }
 
-// Version holds a number that increases with every change that must reach the catalog. Notify also
-// wakes its readers.
+// Version returns a watchable number that increases with every change that must reach the catalog. Notify also wakes
+// its watchers.
 func (t *Tracker) Version() *watchable.Value[uint64] { return &t.version }
 
-// Notify wakes the readers of Version without a change for the catalog.
+// Notify wakes the watchers of Version without a change for the catalog.
 func (t *Tracker) Notify() { t.version.Update(func(v uint64) uint64 { return v }) }
 
 // State returns the state of a key.
 func (t *Tracker) State(k Key) State { return t.states[k] }
 
-func (t *Tracker) enter(k Key, s State, token string) {
-	t.last++
+func (t *Tracker) setState(k Key, s State, token string) {
+	t.lastVersion++
 	t.states[k] = s
-	t.unsynced[k] = Entry{Key: k, State: s, Token: token, version: t.last}
+	t.unsynced[k] = Entry{Key: k, State: s, Token: token, version: t.lastVersion}
 	if s.Pending() {
-		t.version.Set(t.last)
+		t.version.Set(t.lastVersion)
 	}
 }
 
-func (t *Tracker) synced(k Key) {
+func (t *Tracker) markInSync(k Key) {
 	t.states[k] = InSync
 	delete(t.unsynced, k)
 }
 
-func (t *Tracker) forget(k Key) {
+func (t *Tracker) deleteKey(k Key) {
 	delete(t.states, k)
 	delete(t.unsynced, k)
 }
 
 // Register records a registration that is new or replaces a different one.
-func (t *Tracker) Register(k Key) { t.enter(k, New, "") }
+func (t *Tracker) Register(k Key) { t.setState(k, New, "") }
 
 // Restore records, after Register, that the catalog had acknowledged the registration before this
 // agent restarted.
-func (t *Tracker) Restore(k Key) { t.enter(k, Changed, "") }
+func (t *Tracker) Restore(k Key) { t.setState(k, Changed, "") }
 
-// Reregister records that a client repeated a registration without a change. The client wants it in
-// the catalog even if others removed it there just before, so the earlier acknowledgement no longer
-// counts.
+// Reregister records that a client repeated a registration without a change. The client wants it in the catalog even if
+// others just removed it there, so the earlier acknowledgment no longer counts.
 func (t *Tracker) Reregister(k Key) {
 	switch e := t.unsynced[k]; e.State {
 	case New:
@@ -145,27 +142,26 @@ func (t *Tracker) Reregister(k Key) {
 		e.State, t.states[k] = New, New
 		t.unsynced[k] = e
 	default:
-		t.enter(k, Unverified, "")
+		t.setState(k, Unverified, "")
 	}
 }
 
-// Change records that a registration differs from the catalog's copy.
+// Change records that a registration differs from the catalog.
 func (t *Tracker) Change(k Key) {
 	if t.states[k].Acknowledged() {
-		t.enter(k, Changed, "")
+		t.setState(k, Changed, "")
 	} else {
-		t.enter(k, New, "")
+		t.setState(k, New, "")
 	}
 }
 
-// Deregister records a deregistration. token authorizes it in the catalog; "" is the agent's own
-// token.
-func (t *Tracker) Deregister(k Key, token string) { t.enter(k, Deleted, token) }
+// Deregister records a deregistration. token authorizes it in the catalog; "" means the agent token.
+func (t *Tracker) Deregister(k Key, token string) { t.setState(k, Deleted, token) }
 
 // Pending returns the entries that a sync must write to the catalog: first deregistrations, then
 // the node, services and checks, each kind sorted by id.
 func (t *Tracker) Pending() []Entry {
-	list := t.list(State.Pending)
+	list := t.filterUnsynced(State.Pending)
 	slices.SortFunc(list, func(a, b Entry) int {
 		switch {
 		case a.State == Deleted && b.State != Deleted:
@@ -180,12 +176,12 @@ func (t *Tracker) Pending() []Entry {
 
 // Unverified returns the entries to look up in the catalog, services first; nil if there are none.
 func (t *Tracker) Unverified() []Entry {
-	list := t.list(func(s State) bool { return s == Unverified })
+	list := t.filterUnsynced(func(s State) bool { return s == Unverified })
 	slices.SortFunc(list, func(a, b Entry) int { return a.compare(b.Key) })
 	return list
 }
 
-func (t *Tracker) list(wanted func(State) bool) (list []Entry) {
+func (t *Tracker) filterUnsynced(wanted func(State) bool) (list []Entry) {
 	for _, e := range t.unsynced {
 		if wanted(e.State) {
 			list = append(list, e)
@@ -200,9 +196,9 @@ func (t *Tracker) Acknowledge(e Entry) {
 	switch {
 	case t.unsynced[e.Key].version != e.version:
 	case e.State == Deleted:
-		t.forget(e.Key)
+		t.deleteKey(e.Key)
 	default:
-		t.synced(e.Key)
+		t.markInSync(e.Key)
 	}
 }
 
@@ -212,8 +208,8 @@ func (t *Tracker) Reject(e Entry, reason string) {
 	t.rejected[e.Key] = reason
 }
 
-// Rejected returns the reasons of the keys whose last write was rejected, and that no full sync has found in sync
-// since. The map is the caller's.
+// Rejected returns the reasons for the keys whose last write was rejected, and that no full sync has found in sync
+// since. The caller owns the map.
 func (t *Tracker) Rejected() map[Key]string { return maps.Clone(t.rejected) }
 
 // Verify records whether others have removed an entry of Unverified from the catalog. If the
@@ -225,7 +221,7 @@ func (t *Tracker) Verify(e Entry, removed bool) bool {
 	if removed {
 		t.Change(e.Key)
 	} else {
-		t.synced(e.Key)
+		t.markInSync(e.Key)
 	}
 	return true
 }
@@ -247,8 +243,8 @@ func (t *Tracker) Missing(has func(Key) bool) (list []Key) {
 // object is the same there. Keys that are not registered here become Deleted.
 func (t *Tracker) Compare(catalog map[Key]bool) {
 	maps.DeleteFunc(t.rejected, func(k Key, _ string) bool {
-		same, there := catalog[k]
-		return same || !there && (t.states[k] == Unknown || t.states[k] == Deleted)
+		same, exists := catalog[k]
+		return same || !exists && (t.states[k] == Unknown || t.states[k] == Deleted)
 	})
 	for k, same := range catalog {
 		switch s := t.states[k]; {
@@ -257,17 +253,17 @@ func (t *Tracker) Compare(catalog map[Key]bool) {
 		case !same:
 			t.Change(k)
 		case s != InSync:
-			t.synced(k)
+			t.markInSync(k)
 		}
 	}
 	if len(t.states) == len(catalog) {
 		return // every key has a state now, so no registration is missing in the catalog
 	}
 	for k, s := range t.states {
-		switch _, there := catalog[k]; {
-		case there:
+		switch _, exists := catalog[k]; {
+		case exists:
 		case s == Deleted:
-			t.forget(k)
+			t.deleteKey(k)
 		default:
 			t.Change(k)
 		}

@@ -9,11 +9,11 @@ import (
 
 var web = Key{Service, "web"}
 
-// names are the names of the states in DESIGN.md.
-var names = map[string]State{"Unknown": Unknown, "New": New, "Changed": Changed, "InSync": InSync, "Unverified": Unverified, "Deleted": Deleted}
+// statesByName are the names of the states in DESIGN.md.
+var statesByName = map[string]State{"Unknown": Unknown, "New": New, "Changed": Changed, "InSync": InSync, "Unverified": Unverified, "Deleted": Deleted}
 
-// in returns a Tracker that has web in a state.
-func in(s State) *Tracker {
+// trackerInState returns a Tracker that has web in a state.
+func trackerInState(s State) *Tracker {
 	t := NewTracker()
 	switch s {
 	case Unknown:
@@ -58,13 +58,13 @@ func TestTransitions(t *testing.T) {
 	_, table, _ := strings.Cut(string(text), "| state |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	lines := strings.Split(table, "\n")
-	columns := cells(lines[0])
-	if len(columns) != len(calls) || len(lines) != 2+len(names) {
-		t.Fatalf("the table has %d calls and %d states, want %d and %d", len(columns), len(lines)-2, len(calls), len(names))
+	columns := splitTableRow(lines[0])
+	if len(columns) != len(calls) || len(lines) != 2+len(statesByName) {
+		t.Fatalf("the table has %d calls and %d states, want %d and %d", len(columns), len(lines)-2, len(calls), len(statesByName))
 	}
 	for _, line := range lines[2:] {
-		row := cells(strings.TrimPrefix(line, "|"))
-		from, ok := names[row[0]]
+		row := splitTableRow(strings.TrimPrefix(line, "|"))
+		from, ok := statesByName[row[0]]
 		if !ok {
 			t.Fatalf("unknown state %q", row[0])
 		}
@@ -72,13 +72,13 @@ func TestTransitions(t *testing.T) {
 			if cell == "–" {
 				continue
 			}
-			tracker := in(from)
+			tracker := trackerInState(from)
 			if got := tracker.State(web); got != from {
 				t.Fatalf("the test begins in state %d, want %s", got, row[0])
 			}
 			before := tracker.Version().Get()
 			calls[columns[i]](tracker)
-			want, ok := names[cell]
+			want, ok := statesByName[cell]
 			if got := tracker.State(web); !ok || got != want {
 				t.Errorf("%s, %s: state %d, want %s", row[0], columns[i], got, cell)
 			}
@@ -93,7 +93,7 @@ func TestTransitions(t *testing.T) {
 	}
 }
 
-func cells(line string) []string {
+func splitTableRow(line string) []string {
 	list := strings.Split(strings.TrimSuffix(strings.TrimSpace(line), "|"), "|")
 	for i := range list {
 		list[i] = strings.TrimSpace(list[i])
@@ -101,12 +101,12 @@ func cells(line string) []string {
 	return list
 }
 
-// TestLateAnswers ends a sync after the registration has changed again.
-func TestLateAnswers(t *testing.T) {
+// TestLateAcknowledgment completes a sync after the registration has changed again.
+func TestLateAcknowledgment(t *testing.T) {
 	t.Parallel()
 	for _, from := range []State{New, Changed, Deleted} {
 		for name, next := range map[string]func(*Tracker){"Change": calls["Change"], "Register": calls["Register"], "Deregister": calls["Deregister"]} {
-			tracker := in(from)
+			tracker := trackerInState(from)
 			sent := tracker.Pending()[0]
 			next(tracker)
 			want := tracker.State(web)
@@ -116,7 +116,7 @@ func TestLateAnswers(t *testing.T) {
 			}
 		}
 	}
-	tracker := in(Unverified)
+	tracker := trackerInState(Unverified)
 	read := tracker.Unverified()[0]
 	tracker.Reregister(web)
 	if tracker.Verify(read, false) || tracker.State(web) != Unverified {
@@ -150,8 +150,8 @@ func TestPendingOrder(t *testing.T) {
 // others.
 func TestMissing(t *testing.T) {
 	t.Parallel()
-	for name, state := range names {
-		tracker := in(state)
+	for name, state := range statesByName {
+		tracker := trackerInState(state)
 		got := tracker.Missing(func(Key) bool { return false })
 		if want := state == InSync || state == Changed; want != slices.Equal(got, []Key{web}) {
 			t.Errorf("%s: missing %v", name, got)
@@ -166,7 +166,7 @@ func TestMissing(t *testing.T) {
 // service.
 func TestDeregistrationKeepsItsToken(t *testing.T) {
 	t.Parallel()
-	tracker := in(Deleted)
+	tracker := trackerInState(Deleted)
 	tracker.Compare(map[Key]bool{{Kind: Node}: true, web: false})
 	if got := tracker.Pending(); len(got) != 1 || got[0].Token != "secret" {
 		t.Errorf("pending %+v, want the deregistration with its token", got)
