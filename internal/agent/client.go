@@ -75,7 +75,7 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 // remoteOpsConfig returns the remoteops settings that servers and clients have in common.
 func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
 	return remoteops.Config{
-		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Allowed: rt.RemoteActs, Gossip: a.lan, Own: a.clientAPI(), Logs: a.cfg.Logs,
+		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Allowed: rt.RemoteActs, Gossip: a.lan, LocalAPI: a.clientAPI(), Logs: a.cfg.Logs,
 		Authz: a.acls, Logger: a.log.With(logging.KeyComponent, "agent.remote_acts"), Pool: a.pool,
 		Credentials: a.newDelegationAgent(rt),
 	}

@@ -77,7 +77,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	rpcConfig.Metrics = rpc.ServerMetrics{Requests: a.metrics.Counter("rpc.request"), Errors: a.metrics.Counter("rpc.request_error")}
 	r.port = port
 	opsConfig := a.remoteOpsConfig(rt)
-	opsConfig.Port, opsConfig.Rights = port, a.acls.PermissionsVersion
+	opsConfig.Port, opsConfig.PermissionsVersion = port, a.acls.PermissionsVersion
 	r.remoteOps = remoteops.New(opsConfig)
 	if r.issuer, err = a.newCredentialIssuer(rt); err != nil {
 		return nil, fmt.Errorf("create the key for credentials: %w", err)
@@ -101,7 +101,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime, LeaderHold: rt.Performance.RPCHoldTimeout,
 		RPCHandlers: []rpc.Registration{
 			forward.NewRPCHandler(serve),
-			r.remoteOps.Handle(),
+			r.remoteOps.RPCHandler(),
 			r.issuer.RegisterRPC(),
 			history.TransferHandler(func() *history.Recorder { return r.history }),
 			rpc.HandleStream(streamapi.Stream, func(ctx context.Context, req *streamapi.Request, send func(*streamapi.Chunk) error) error {

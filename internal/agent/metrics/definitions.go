@@ -8,7 +8,7 @@ import (
 // A Kind is the type of a metric.
 type Kind uint8
 
-// The kinds.
+// Metric kinds.
 const (
 	CounterKind Kind = iota // never decreases
 	GaugeKind               // a current value
@@ -27,8 +27,8 @@ func (k Kind) String() string {
 	}
 }
 
-// textType returns the name of the kind in the Prometheus text format.
-func (k Kind) textType() string {
+// prometheusType returns the name of the kind in the Prometheus text format.
+func (k Kind) prometheusType() string {
 	if k == SampleKind {
 		return "summary"
 	}
@@ -51,8 +51,8 @@ func Definitions() []Definition {
 	return out
 }
 
-// declared returns the definition of a name.
-func declared(name string) (Definition, bool) {
+// findDefinition returns the definition of a name.
+func findDefinition(name string) (Definition, bool) {
 	i := slices.IndexFunc(definitions, func(d Definition) bool { return d.Name == name })
 	if i < 0 {
 		return Definition{}, false
@@ -60,9 +60,8 @@ func declared(name string) (Definition, bool) {
 	return definitions[i], true
 }
 
-// definitions is the table of metrics. The names are those of Consul, which dashboards use, or of
-// the libraries that record them. They never change, which a golden file tests. A metric with
-// labels is exported from its first series on.
+// definitions is the table of metrics. The names are Consul's, which dashboards use, or those of the libraries that
+// record them. They never change, which a golden file tests. A metric with labels is exported once it has a series.
 var definitions = []Definition{
 	// The process.
 	{Name: "runtime.num_goroutines", Kind: GaugeKind, Help: "Number of goroutines."},
@@ -95,7 +94,7 @@ var definitions = []Definition{
 	{Name: "rpc.accept_conn", Kind: CounterKind, Help: "Connections this server accepted."},
 	{Name: "rpc.raft_handoff", Kind: CounterKind, Help: "Connections handed to Raft."},
 
-	// Nouns.
+	// Resources.
 	{Name: "catalog.register", Kind: SampleKind, Help: "Time to apply a registration."},
 	{Name: "catalog.deregister", Kind: SampleKind, Help: "Time to apply a deregistration."},
 	{Name: "autopilot.apply", Kind: SampleKind, Help: "Time to apply a change of autopilot's settings."},

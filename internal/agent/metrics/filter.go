@@ -9,7 +9,7 @@ import (
 // zero Filter allows all metrics.
 type Filter struct {
 	rules []filterRule
-	deny  bool // forbid names that match no rule
+	deny  bool // deny names that match no rule
 }
 
 type filterRule struct {
@@ -36,8 +36,8 @@ func ParseFilter(rules []string, allow bool) (Filter, []string) {
 	return f, warnings
 }
 
-// allows reports whether the metric with a full name is exported. If two rules have the same
-// prefix, the one that forbids it is used.
+// allows reports whether the metric with a full name is exported. If two rules have the same prefix, the deny rule
+// wins.
 func (f *Filter) allows(name string) bool {
 	allow, longest := !f.deny, -1
 	for _, r := range f.rules {

@@ -21,70 +21,70 @@ func BridgeGoMetrics(m *Metrics) error {
 // events, which any client may send. Further keys are exported only if they are in the table.
 const maxBridged = 2000
 
-// bridge is the sink for go-metrics. It finds a series with one look-up, without allocation.
+// bridge is the sink for go-metrics. It finds a series with one lookup, without allocation.
 type bridge struct {
-	counters bridged[*Counter]
-	gauges   bridged[*Gauge]
-	samples  bridged[*Sample]
+	counters seriesCache[*Counter]
+	gauges   seriesCache[*Gauge]
+	samples  seriesCache[*Sample]
 }
 
 func newBridge(m *Metrics) *bridge {
 	return &bridge{
-		counters: bridged[*Counter]{m: m, kind: CounterKind, pick: func(s *series) *Counter { return s.counter }},
-		gauges:   bridged[*Gauge]{m: m, kind: GaugeKind, pick: func(s *series) *Gauge { return s.gauge }},
-		samples:  bridged[*Sample]{m: m, kind: SampleKind, pick: func(s *series) *Sample { return s.sample }},
+		counters: seriesCache[*Counter]{m: m, kind: CounterKind, pick: func(s *series) *Counter { return s.counter }},
+		gauges:   seriesCache[*Gauge]{m: m, kind: GaugeKind, pick: func(s *series) *Gauge { return s.gauge }},
+		samples:  seriesCache[*Sample]{m: m, kind: SampleKind, pick: func(s *series) *Sample { return s.sample }},
 	}
 }
 
-// bridged maps the keys of go-metrics to the series of one kind.
-type bridged[T any] struct {
+// seriesCache maps the keys of go-metrics to the series of one kind.
+type seriesCache[T any] struct {
 	m    *Metrics
 	kind Kind
 	pick func(*series) T
 
 	mu    sync.RWMutex
-	known map[string]T
+	byKey map[string]T
 }
 
-func (b *bridged[T]) find(key []string, labels []gometrics.Label) T {
-	var room [256]byte
-	k := appendKey(room[:0], key, labels)
+func (b *seriesCache[T]) lookupSeries(key []string, labels []gometrics.Label) T {
+	var buf [256]byte
+	k := appendKey(buf[:0], key, labels)
 	b.mu.RLock()
-	t, ok := b.known[string(k)]
+	t, ok := b.byKey[string(k)]
 	b.mu.RUnlock()
 	if ok {
 		return t
 	}
-	return b.learn(string(k), key, labels)
+	return b.addSeries(string(k), key, labels)
 }
 
-// learn determines the series of a new key. If the table has the name with another kind, it is not
+// addSeries determines the series of a new key. If the table has the name with another kind, it is not
 // exported: a change in a library must not stop the agent.
-func (b *bridged[T]) learn(k string, key []string, labels []gometrics.Label) T {
+func (b *seriesCache[T]) addSeries(k string, key []string, labels []gometrics.Label) T {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if t, ok := b.known[k]; ok {
+	if t, ok := b.byKey[k]; ok {
 		return t
 	}
-	name := dotted(key)
-	if _, ok := declared(name); !ok && len(b.known) >= maxBridged {
-		b.m.refused.Inc()
-		return b.pick(&b.m.spare)
+	name := joinKey(key)
+	if _, ok := findDefinition(name); !ok && len(b.byKey) >= maxBridged {
+		b.m.dropped.Inc()
+		return b.pick(&b.m.discard)
 	}
-	own := make([]Label, len(labels))
+	converted := make([]Label, len(labels))
 	for i, l := range labels {
-		own[i] = Label(l)
+		converted[i] = Label(l)
 	}
-	s, err := b.m.lookUp(name, b.kind, own)
+	s, err := b.m.lookupSeries(name, b.kind, converted)
 	if err != nil {
-		b.m.refused.Inc()
-		s = &b.m.spare
+		b.m.dropped.Inc()
+		s = &b.m.discard
 	}
-	if b.known == nil {
-		b.known = map[string]T{}
+	if b.byKey == nil {
+		b.byKey = map[string]T{}
 	}
 	t := b.pick(s)
-	b.known[k] = t
+	b.byKey[k] = t
 	return t
 }
 
@@ -98,9 +98,9 @@ func appendKey(b []byte, key []string, labels []gometrics.Label) []byte {
 	return b
 }
 
-// dotted joins the parts of a key with dots. It truncates keys that are longer than any name in the
+// joinKey joins the parts of a key with dots. It truncates keys that are longer than any name in the
 // table.
-func dotted(key []string) string {
+func joinKey(key []string) string {
 	b := appendKey(nil, key, nil)
 	b = b[:max(len(b)-1, 0)]
 	return string(b[:min(len(b), maxNameBytes)])
@@ -109,36 +109,40 @@ func dotted(key []string) string {
 const maxNameBytes = 200
 
 // SetGauge implements the sink of go-metrics, like the following methods.
-func (b *bridge) SetGauge(key []string, v float32) { b.gauges.find(key, nil).Set(float64(v)) }
+func (b *bridge) SetGauge(key []string, v float32) { b.gauges.lookupSeries(key, nil).Set(float64(v)) }
 
 // SetGaugeWithLabels implements the sink.
 func (b *bridge) SetGaugeWithLabels(key []string, v float32, l []gometrics.Label) {
-	b.gauges.find(key, l).Set(float64(v))
+	b.gauges.lookupSeries(key, l).Set(float64(v))
 }
 
 // SetPrecisionGauge implements the sink.
-func (b *bridge) SetPrecisionGauge(key []string, v float64) { b.gauges.find(key, nil).Set(v) }
+func (b *bridge) SetPrecisionGauge(key []string, v float64) { b.gauges.lookupSeries(key, nil).Set(v) }
 
 // SetPrecisionGaugeWithLabels implements the sink.
 func (b *bridge) SetPrecisionGaugeWithLabels(key []string, v float64, l []gometrics.Label) {
-	b.gauges.find(key, l).Set(v)
+	b.gauges.lookupSeries(key, l).Set(v)
 }
 
 // EmitKey implements the sink. No library in use calls it.
 func (b *bridge) EmitKey([]string, float32) {}
 
 // IncrCounter implements the sink.
-func (b *bridge) IncrCounter(key []string, v float32) { b.counters.find(key, nil).Add(float64(v)) }
+func (b *bridge) IncrCounter(key []string, v float32) {
+	b.counters.lookupSeries(key, nil).Add(float64(v))
+}
 
 // IncrCounterWithLabels implements the sink.
 func (b *bridge) IncrCounterWithLabels(key []string, v float32, l []gometrics.Label) {
-	b.counters.find(key, l).Add(float64(v))
+	b.counters.lookupSeries(key, l).Add(float64(v))
 }
 
 // AddSample implements the sink.
-func (b *bridge) AddSample(key []string, v float32) { b.samples.find(key, nil).Observe(float64(v)) }
+func (b *bridge) AddSample(key []string, v float32) {
+	b.samples.lookupSeries(key, nil).Observe(float64(v))
+}
 
 // AddSampleWithLabels implements the sink.
 func (b *bridge) AddSampleWithLabels(key []string, v float32, l []gometrics.Label) {
-	b.samples.find(key, l).Observe(float64(v))
+	b.samples.lookupSeries(key, l).Observe(float64(v))
 }

@@ -31,7 +31,7 @@ func TestBridge(t *testing.T) {
 		{"sample with labels", "consul_raft_replication_heartbeat_sum{peer_id=\"a\"} 5\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := only(m, c.want[:strings.IndexAny(c.want, "{ ")]); !strings.Contains(got, c.want) {
+			if got := exportLinesFor(m, c.want[:strings.IndexAny(c.want, "{ ")]); !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q in it", got, c.want)
 			}
 		})
@@ -54,11 +54,11 @@ func TestBridgeIsBounded(t *testing.T) {
 		b.IncrCounter([]string{"serf", "events", fmt.Sprint(i)}, 1)
 	}
 	b.IncrCounter([]string{"serf", "events", strings.Repeat("x", 1000)}, 1)
-	if got := len(b.counters.known); got != maxBridged {
+	if got := len(b.counters.byKey); got != maxBridged {
 		t.Errorf("the bridge stores %d keys, want %d", got, maxBridged)
 	}
-	if got := m.undeclared; got != maxMetrics {
-		t.Errorf("%d metrics were created, want %d", got, maxMetrics)
+	if got := m.undeclared; got != maxUndeclaredMetrics {
+		t.Errorf("%d metrics were created, want %d", got, maxUndeclaredMetrics)
 	}
 	b.IncrCounter([]string{"raft", "apply"}, 1)
 	if got := m.Counter("raft.apply").Total(); got != 1 {
@@ -66,12 +66,12 @@ func TestBridgeIsBounded(t *testing.T) {
 	}
 }
 
-func TestBridgeOutlivesAWrongKind(t *testing.T) {
+func TestBridgeToleratesWrongKind(t *testing.T) {
 	m := New(Config{})
 	b := newBridge(m)
 	b.SetGauge([]string{"raft", "apply"}, 7)
 	b.SetGauge([]string{"raft", "apply"}, 8)
-	if m.Counter("raft.apply").Total() != 0 || m.refused.Total() != 1 {
-		t.Errorf("counter is %v, refused %v; want 0 and 1", m.Counter("raft.apply").Total(), m.refused.Total())
+	if m.Counter("raft.apply").Total() != 0 || m.dropped.Total() != 1 {
+		t.Errorf("counter is %v, refused %v; want 0 and 1", m.Counter("raft.apply").Total(), m.dropped.Total())
 	}
 }

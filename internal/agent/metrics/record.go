@@ -9,7 +9,7 @@ import (
 // A Counter counts upwards. Metrics.Counter creates it. Its methods may be called concurrently, and
 // never block or allocate.
 type Counter struct {
-	ones  atomic.Uint64 // number of calls of Inc since the start
+	ones  atomic.Uint64 // number of Inc calls since the start
 	stats stats         // calls of Add
 
 	mark, last uint64 // ones at the start of this interval, and their number in the last one; guarded by Metrics.mu
@@ -38,20 +38,20 @@ func (c *Counter) Add(n float64) {
 // Total returns the count since the start.
 func (c *Counter) Total() float64 { return float64(c.ones.Load()) + c.stats.sum.load() }
 
-func (c *Counter) rotate(next uint32) {
+func (c *Counter) rotateInterval(next uint32) {
 	now := c.ones.Load()
 	c.last, c.mark = now-c.mark, now
-	c.stats.rotate(next)
+	c.stats.rotateInterval(next)
 }
 
-// aggregate returns the summary of the last complete interval or, if complete is false, of the
+// intervalAggregate returns the summary of the last complete interval or, if complete is false, of the
 // current one.
-func (c *Counter) aggregate(complete bool) aggregate {
+func (c *Counter) intervalAggregate(complete bool) aggregate {
 	ones := c.last
 	if !complete {
 		ones = c.ones.Load() - c.mark
 	}
-	a := c.stats.aggregate(complete)
+	a := c.stats.intervalAggregate(complete)
 	if ones == 0 {
 		return a
 	}
@@ -65,7 +65,7 @@ func (c *Counter) aggregate(complete bool) aggregate {
 // A Gauge contains the current value of a metric. Metrics.Gauge creates it. Its methods may be
 // called concurrently, and never block or allocate.
 type Gauge struct {
-	value float
+	value atomicFloat
 	set   atomic.Bool
 }
 
@@ -95,8 +95,8 @@ type Sample struct {
 	stats   stats
 	buckets buckets // since the start, each modulo 2³²
 
-	// Copies of buckets from the start of the last two periods for quantiles; nil means no
-	// observations. Guarded by Metrics.mu.
+	// Copies of buckets from the start of the last two quantile windows; nil means no observations. Guarded by
+	// Metrics.mu.
 	older, newer *[bucketCount]uint32
 	age          int // number of intervals since newer was copied
 }
@@ -126,8 +126,8 @@ func (s *Sample) Since(start time.Time) {
 // describe the last one to two minutes.
 const quantileWindow = 6
 
-func (s *Sample) rotate(next uint32) {
-	s.stats.rotate(next)
+func (s *Sample) rotateInterval(next uint32) {
+	s.stats.rotateInterval(next)
 	if s.age++; s.age < quantileWindow {
 		return
 	}
@@ -145,9 +145,9 @@ func (s *Sample) rotate(next uint32) {
 	s.older, s.newer = s.newer, mark
 }
 
-// quantiles returns the values below which the shares of the observations of the last one to two
-// minutes lie, with an error of up to about 6 %. All are NaN if there are no observations.
-func (s *Sample) quantiles(shares []float64) []float64 {
+// recentQuantiles returns the quantiles qs of the observations in the last one to two minutes, with an error of up to
+// about 6%. All are NaN if there are no observations.
+func (s *Sample) recentQuantiles(qs []float64) []float64 {
 	var counts [bucketCount]uint32
 	for i := range counts {
 		counts[i] = s.buckets[i].Load()
@@ -155,7 +155,7 @@ func (s *Sample) quantiles(shares []float64) []float64 {
 			counts[i] -= s.older[i]
 		}
 	}
-	return quantiles(&counts, shares)
+	return estimateQuantiles(&counts, qs)
 }
 
 // aggregate is the summary of an interval.
@@ -182,10 +182,10 @@ func (a aggregate) stddev() float64 {
 	return math.Sqrt(max(v, 0)) // rounding may make it negative
 }
 
-// slots is the number of intervals that are stored separately: the current one, the last complete
+// intervalSlots is the number of intervals that are stored separately: the current one, the last complete
 // one, and an empty one for the next. A recorder that was delayed by up to one interval therefore
 // still writes to the slot of its own interval.
-const slots = 3
+const intervalSlots = 3
 
 // stats summarizes observations. Count, sum and squares are never reset; those of an interval are
 // the difference from its start. This is not possible for minimum and maximum, which are stored for
@@ -193,52 +193,52 @@ const slots = 3
 type stats struct {
 	interval      *atomic.Uint32 // Metrics.interval
 	count         atomic.Uint64
-	sum, squares  float
-	least, most   [slots]float
+	sum, squares  atomicFloat
+	mins, maxes   [intervalSlots]atomicFloat
 	mark, current aggregate // values at the start of the last interval, and of this one; guarded by Metrics.mu
 }
 
 func (s *stats) init(interval *atomic.Uint32) {
 	s.interval = interval
-	for i := range slots {
-		s.reset(i)
+	for i := range intervalSlots {
+		s.resetSlot(i)
 	}
 }
 
-func (s *stats) reset(slot int) {
-	s.least[slot].store(math.Inf(1))
-	s.most[slot].store(math.Inf(-1))
+func (s *stats) resetSlot(slot int) {
+	s.mins[slot].store(math.Inf(1))
+	s.maxes[slot].store(math.Inf(-1))
 }
 
 func (s *stats) observe(v float64) {
-	i := s.interval.Load() % slots
-	s.least[i].lower(v)
-	s.most[i].raise(v)
+	i := s.interval.Load() % intervalSlots
+	s.mins[i].storeMin(v)
+	s.maxes[i].storeMax(v)
 	s.sum.add(v)
 	s.squares.add(v * v)
 	s.count.Add(1)
 }
 
-func (s *stats) now() aggregate {
+func (s *stats) totals() aggregate {
 	return aggregate{count: s.count.Load(), sum: s.sum.load(), squares: s.squares.load()}
 }
 
-// rotate makes next the current interval.
-func (s *stats) rotate(next uint32) {
-	s.mark, s.current = s.current, s.now()
-	s.reset(int((next + 1) % slots))
+// rotateInterval makes next the current interval.
+func (s *stats) rotateInterval(next uint32) {
+	s.mark, s.current = s.current, s.totals()
+	s.resetSlot(int((next + 1) % intervalSlots))
 }
 
-// aggregate returns the summary of the last complete interval or, if complete is false, of the
+// intervalAggregate returns the summary of the last complete interval or, if complete is false, of the
 // current one.
-func (s *stats) aggregate(complete bool) aggregate {
-	from, to, i := s.current, s.now(), s.interval.Load()
+func (s *stats) intervalAggregate(complete bool) aggregate {
+	from, to, i := s.current, s.totals(), s.interval.Load()
 	if complete {
-		from, to, i = s.mark, s.current, i+slots-1
+		from, to, i = s.mark, s.current, i+intervalSlots-1
 	}
 	a := aggregate{count: to.count - from.count, sum: to.sum - from.sum, squares: to.squares - from.squares}
 	if a.count > 0 {
-		a.min, a.max = s.least[i%slots].load(), s.most[i%slots].load()
+		a.min, a.max = s.mins[i%intervalSlots].load(), s.maxes[i%intervalSlots].load()
 		if a.min > a.max { // its recorder was interrupted between two intervals
 			a.min, a.max = a.mean(), a.mean()
 		}
@@ -246,13 +246,12 @@ func (s *stats) aggregate(complete bool) aggregate {
 	return a
 }
 
-// float is a float64 that may be used concurrently.
-type float struct{ bits atomic.Uint64 }
+type atomicFloat struct{ bits atomic.Uint64 }
 
-func (f *float) load() float64   { return math.Float64frombits(f.bits.Load()) }
-func (f *float) store(v float64) { f.bits.Store(math.Float64bits(v)) }
+func (f *atomicFloat) load() float64   { return math.Float64frombits(f.bits.Load()) }
+func (f *atomicFloat) store(v float64) { f.bits.Store(math.Float64bits(v)) }
 
-func (f *float) add(d float64) {
+func (f *atomicFloat) add(d float64) {
 	for {
 		old := f.bits.Load()
 		if f.bits.CompareAndSwap(old, math.Float64bits(math.Float64frombits(old)+d)) {
@@ -261,7 +260,7 @@ func (f *float) add(d float64) {
 	}
 }
 
-func (f *float) lower(v float64) {
+func (f *atomicFloat) storeMin(v float64) {
 	for {
 		old := f.bits.Load()
 		if math.Float64frombits(old) <= v || f.bits.CompareAndSwap(old, math.Float64bits(v)) {
@@ -270,7 +269,7 @@ func (f *float) lower(v float64) {
 	}
 }
 
-func (f *float) raise(v float64) {
+func (f *atomicFloat) storeMax(v float64) {
 	for {
 		old := f.bits.Load()
 		if math.Float64frombits(old) >= v || f.bits.CompareAndSwap(old, math.Float64bits(v)) {

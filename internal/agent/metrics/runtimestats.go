@@ -12,10 +12,10 @@ type runtimeStats struct {
 	stats runtime.MemStats
 }
 
-// collectRuntime records the state of the Go runtime. Reading it stops the process for about ten
-// microseconds per interval.
+// collectRuntime records the state of the Go runtime. Reading it stops the world for about ten microseconds per
+// interval.
 func (m *Metrics) collectRuntime() {
-	r := &m.collect
+	r := &m.runtimeStats
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	runtime.ReadMemStats(&r.stats)

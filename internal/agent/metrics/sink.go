@@ -13,7 +13,7 @@ import (
 // Protocol is the protocol of a metrics server.
 type Protocol string
 
-// The protocols. In all of them, each value is a line.
+// Sink protocols. All of them send one value per line.
 const (
 	Statsd    Protocol = "statsd"    // over UDP
 	Statsite  Protocol = "statsite"  // over TCP
@@ -30,25 +30,25 @@ type Sink struct {
 }
 
 const (
-	// sinkPacket is the maximum size of a datagram, so that it fits into a usual MTU.
-	sinkPacket = 1400
-	// sinkWait is the maximum time for sending one interval to a server.
-	sinkWait = 2 * time.Second
+	// maxPacketBytes is the maximum size of a datagram, so that it fits into a usual MTU.
+	maxPacketBytes = 1400
+	// sendTimeout bounds the time for sending one interval to a server.
+	sendTimeout = 2 * time.Second
 )
 
-// sender sends every interval to one server. Counters and gauges are sent unchanged. A sample is
+// sinkSender sends every interval to one server. Counters and gauges are sent unchanged. A sample is
 // sent as its mean with the rate 1/count, so that counts and sums on the server are correct; its
 // minimum and maximum are not.
-type sender struct {
+type sinkSender struct {
 	Sink
 	log     *slog.Logger // nil logs nothing
 	failing bool         // the last attempt failed, which was logged
 }
 
-// send sends one interval. It opens a new connection each time, because the address of the server
+// sendSnapshot sends one interval. It opens a new connection each time, because the address of the server
 // may have changed.
-func (s *sender) send(ctx context.Context, snap *Snapshot) {
-	err := s.try(ctx, snap)
+func (s *sinkSender) sendSnapshot(ctx context.Context, snap *Snapshot) {
+	err := s.writeSnapshot(ctx, snap)
 	if s.log != nil && (err != nil) != s.failing {
 		if err != nil {
 			s.log.Warn("could not send metrics; will retry at every interval", "protocol", string(s.Protocol), "address", s.Address, "error", err)
@@ -59,8 +59,8 @@ func (s *sender) send(ctx context.Context, snap *Snapshot) {
 	s.failing = err != nil
 }
 
-// network returns the network and address for net.Dial.
-func (s *Sink) network() (network, address string) {
+// dialTarget returns the network and address for net.Dial.
+func (s *Sink) dialTarget() (network, address string) {
 	if path, ok := strings.CutPrefix(s.Address, "unix://"); ok && s.Protocol == DogStatsD {
 		return "unixgram", path
 	}
@@ -70,21 +70,21 @@ func (s *Sink) network() (network, address string) {
 	return "udp", s.Address
 }
 
-func (s *sender) try(ctx context.Context, snap *Snapshot) error {
-	until := time.Now().Add(sinkWait)
-	d := net.Dialer{Deadline: until}
-	network, address := s.network()
+func (s *sinkSender) writeSnapshot(ctx context.Context, snap *Snapshot) error {
+	deadline := time.Now().Add(sendTimeout)
+	d := net.Dialer{Deadline: deadline}
+	network, address := s.dialTarget()
 	conn, err := d.DialContext(ctx, network, address)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }() // no data is buffered
-	if err := conn.SetWriteDeadline(until); err != nil {
+	if err := conn.SetWriteDeadline(deadline); err != nil {
 		return err
 	}
 	var packet []byte
-	for _, line := range s.lines(snap) {
-		if len(packet) > 0 && len(packet)+len(line) > sinkPacket {
+	for _, line := range s.formatLines(snap) {
+		if len(packet) > 0 && len(packet)+len(line) > maxPacketBytes {
 			if _, err := conn.Write(packet); err != nil {
 				return err
 			}
@@ -99,12 +99,12 @@ func (s *sender) try(ctx context.Context, snap *Snapshot) error {
 	return err
 }
 
-// lines returns the lines of a snapshot, with newlines. Counters that did not change are omitted.
-func (s *Sink) lines(snap *Snapshot) []string {
+// formatLines returns the lines of a snapshot, with newlines. Counters that did not change are omitted.
+func (s *Sink) formatLines(snap *Snapshot) []string {
 	var lines []string
 	add := func(name string, labels map[string]string, value float64, rest string) {
-		name, tags := s.name(name, labels)
-		lines = append(lines, name+":"+number(value)+"|"+rest+tags+"\n")
+		name, tags := s.formatNameAndTags(name, labels)
+		lines = append(lines, name+":"+formatFloat(value)+"|"+rest+tags+"\n")
 	}
 	for _, g := range snap.Gauges {
 		if g.Value < 0 && s.Protocol != DogStatsD { // a sign would mean a relative change: set the gauge to zero first
@@ -120,18 +120,18 @@ func (s *Sink) lines(snap *Snapshot) []string {
 	for _, m := range snap.Samples {
 		rest := "ms"
 		if m.Count > 1 {
-			rest += "|@" + number(1/float64(m.Count))
+			rest += "|@" + formatFloat(1/float64(m.Count))
 		}
 		add(m.Name, m.Labels, m.Mean, rest)
 	}
 	return lines
 }
 
-func number(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+func formatFloat(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
-// name returns the name of a series, and the tags for the end of its line. For protocols without
-// tags, the values of the labels are appended to the name, sorted by the names of the labels.
-func (s *Sink) name(name string, labels map[string]string) (full, tags string) {
+// formatNameAndTags returns a series' name, and the tags for the end of its line. For protocols without tags, the label
+// values are appended to the name, sorted by label name.
+func (s *Sink) formatNameAndTags(name string, labels map[string]string) (full, tags string) {
 	keys := make([]string, 0, len(labels))
 	for k := range labels {
 		keys = append(keys, k)
@@ -141,25 +141,25 @@ func (s *Sink) name(name string, labels map[string]string) (full, tags string) {
 		for _, k := range keys {
 			name += "." + labels[k]
 		}
-		return plain(name, ":"), ""
+		return sanitizeStatsd(name, ":"), ""
 	}
 	list := slices.Clone(s.Tags)
 	for _, k := range keys {
 		list = append(list, k+":"+labels[k])
 	}
 	if len(list) == 0 {
-		return plain(name, ":"), ""
+		return sanitizeStatsd(name, ":"), ""
 	}
 	for i := range list {
-		list[i] = plain(list[i], ",")
+		list[i] = sanitizeStatsd(list[i], ",")
 	}
-	return plain(name, ":"), "|#" + strings.Join(list, ",")
+	return sanitizeStatsd(name, ":"), "|#" + strings.Join(list, ",")
 }
 
-// plain replaces the characters that would end a name or a tag: those of all protocols, and more.
-func plain(text, more string) string {
+// sanitizeStatsd replaces the delimiters of all statsd protocols, and extraChars, with underscores.
+func sanitizeStatsd(text, extraChars string) string {
 	return strings.Map(func(r rune) rune {
-		if strings.ContainsRune("|@ \n\r\t"+more, r) {
+		if strings.ContainsRune("|@ \n\r\t"+extraChars, r) {
 			return '_'
 		}
 		return r

@@ -32,7 +32,7 @@ func TestLines(t *testing.T) {
 			"consul.host.g:1.5|g|#env:test\n", "consul.minus:-2|g|#env:test\n", "consul.c:3|c|#env:test,a:p:q_r_s,b:x_y\n", "consul.s:2.5|ms|@0.25|#env:test\n", "consul.one:7|ms|#env:test\n",
 		}},
 	} {
-		if d := cmp.Diff(c.want, c.sink.lines(snap)); d != "" {
+		if d := cmp.Diff(c.want, c.sink.formatLines(snap)); d != "" {
 			t.Errorf("%+v (-want +got):\n%s", c.sink, d)
 		}
 	}
@@ -58,8 +58,8 @@ func TestSinks(t *testing.T) {
 		Sinks: []Sink{{Protocol: Statsd, Address: udp.LocalAddr().String()}, {Protocol: Statsite, Address: tcp.Addr().String()}, {Protocol: DogStatsD, Address: "unix://" + socket, Tags: []string{"a"}}},
 	})
 	m.Gauge("raft.peers").Set(3)
-	m.send(t.Context())
-	got := map[Protocol]string{Statsd: packet(t, udp), DogStatsD: packet(t, unix)}
+	m.sendToSinks(t.Context())
+	got := map[Protocol]string{Statsd: readPacket(t, udp), DogStatsD: readPacket(t, unix)}
 	conn, err := tcp.Accept()
 	if err != nil {
 		t.Fatal(err)
@@ -80,8 +80,8 @@ func TestSinks(t *testing.T) {
 	}
 }
 
-// packet returns the next datagram.
-func packet(t *testing.T, from net.PacketConn) string {
+// readPacket returns the next datagram.
+func readPacket(t *testing.T, from net.PacketConn) string {
 	t.Helper()
 	if err := from.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func packet(t *testing.T, from net.PacketConn) string {
 	return string(b[:n])
 }
 
-func TestSenderSplitsAndTriesAgain(t *testing.T) {
+func TestSenderSplitsAndRetries(t *testing.T) {
 	server, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -105,20 +105,20 @@ func TestSenderSplitsAndTriesAgain(t *testing.T) {
 		snap.Gauges = append(snap.Gauges, GaugeValue{Name: fmt.Sprintf("consul.gauge.number%03d", i), Value: float64(i)})
 	}
 	var logged bytes.Buffer
-	s := &sender{Sink: Sink{Protocol: Statsd, Address: server.LocalAddr().String()}, log: slog.New(slog.NewTextHandler(&logged, nil))}
-	s.send(t.Context(), snap)
+	s := &sinkSender{Sink: Sink{Protocol: Statsd, Address: server.LocalAddr().String()}, log: slog.New(slog.NewTextHandler(&logged, nil))}
+	s.sendSnapshot(t.Context(), snap)
 	for lines := 0; lines < 200; {
-		p := packet(t, server)
-		if len(p) > sinkPacket || !strings.HasSuffix(p, "\n") {
+		p := readPacket(t, server)
+		if len(p) > maxPacketBytes || !strings.HasSuffix(p, "\n") {
 			t.Errorf("packet of %d bytes ends in %q", len(p), p[len(p)-1])
 		}
 		lines += strings.Count(p, "\n")
 	}
 	s.Address = "127.0.0.1:notaport"
-	s.send(t.Context(), snap)
-	s.send(t.Context(), snap)
+	s.sendSnapshot(t.Context(), snap)
+	s.sendSnapshot(t.Context(), snap)
 	s.Address = server.LocalAddr().String()
-	s.send(t.Context(), snap)
+	s.sendSnapshot(t.Context(), snap)
 	if bad, good := strings.Count(logged.String(), "could not send metrics"), strings.Count(logged.String(), "sending metrics again\""); bad != 1 || good != 1 {
 		t.Errorf("logged %q, want one warning and one message about the end of the failure", logged.String())
 	}

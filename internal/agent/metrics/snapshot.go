@@ -24,7 +24,7 @@ type GaugeValue struct {
 	Labels map[string]string
 }
 
-// A PointValue exists because clients decode it.
+// A PointValue is unused; it exists because clients decode it.
 type PointValue struct {
 	Name   string
 	Points []float64
@@ -44,35 +44,35 @@ type SampledValue struct {
 }
 
 // Snapshot returns the last complete interval.
-func (m *Metrics) Snapshot() *Snapshot { return m.snapshot(m.hostname) }
+func (m *Metrics) Snapshot() *Snapshot { return m.snapshotWithHost(m.hostname) }
 
-// snapshot returns the last complete interval, with host in the names of gauges.
-func (m *Metrics) snapshot(host string) *Snapshot {
+// snapshotWithHost returns the last complete interval, with host in the names of gauges.
+func (m *Metrics) snapshotWithHost(host string) *Snapshot {
 	gauges := m.prefix + "."
 	if host != "" {
 		gauges += host + "."
 	}
 	s := &Snapshot{Gauges: []GaugeValue{}, Points: []PointValue{}, Counters: []SampledValue{}, Samples: []SampledValue{}}
 	m.mu.Lock()
-	complete, at := !m.previous.IsZero(), m.previous
+	complete, at := !m.prevIntervalStart.IsZero(), m.prevIntervalStart
 	if !complete {
-		at = m.began
+		at = m.intervalStart
 	}
 	m.mu.Unlock()
 	s.Timestamp = at.UTC().String()
-	m.export(func(f exported) {
+	m.forEachExported(func(f exportedFamily) {
 		name := m.prefix + "." + f.def.Name
 		for _, x := range f.list {
 			switch f.def.Kind {
 			case CounterKind:
-				s.Counters = append(s.Counters, sampled(name, x.labels, x.counter.aggregate(complete)))
+				s.Counters = append(s.Counters, newSampledValue(name, x.labels, x.counter.intervalAggregate(complete)))
 			case GaugeKind:
 				if v := x.gauge.Value(); !math.IsNaN(v) && !math.IsInf(v, 0) {
 					s.Gauges = append(s.Gauges, GaugeValue{gauges + f.def.Name, v, labelMap(x.labels)})
 				}
 			case SampleKind:
-				if a := x.sample.stats.aggregate(complete); a.count > 0 {
-					s.Samples = append(s.Samples, sampled(name, x.labels, a))
+				if a := x.sample.stats.intervalAggregate(complete); a.count > 0 {
+					s.Samples = append(s.Samples, newSampledValue(name, x.labels, a))
 				}
 			}
 		}
@@ -83,7 +83,7 @@ func (m *Metrics) snapshot(host string) *Snapshot {
 // WriteJSON writes the Snapshot as JSON.
 func (m *Metrics) WriteJSON(w io.Writer) error { return json.NewEncoder(w).Encode(m.Snapshot()) }
 
-func sampled(name string, labels []Label, a aggregate) SampledValue {
+func newSampledValue(name string, labels []Label, a aggregate) SampledValue {
 	return SampledValue{
 		Name: name, Count: a.count, Rate: a.sum / Interval.Seconds(), Sum: a.sum,
 		Min: a.min, Max: a.max, Mean: a.mean(), Stddev: a.stddev(), Labels: labelMap(labels),

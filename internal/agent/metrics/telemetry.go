@@ -1,21 +1,20 @@
-// Package metrics records metrics of the agent and exports them in the Prometheus text format, as
-// the JSON of /v1/agent/metrics, and as lines for statsd servers.
+// Package metrics records the agent's metrics and exports them in the Prometheus text format, as the JSON of
+// /v1/agent/metrics, and as lines for statsd servers.
 //
-// It is not for logs or traces. Rules:
+// It is not for logs or traces. Invariants:
 //
 //   - The name, kind and help of each metric are in one table, in definitions.go.
 //   - Code that records a metric looks up its series once, at construction. Recording then takes a
-//     few atomic operations, without look-up or allocation.
+//     few atomic operations, without lookup or allocation.
 //   - Series never expire, and their number is limited.
-//   - Metrics of the table without labels are exported from the start.
+//   - Metrics in the table without labels are exported from the start.
 //
-// prometheus/client_golang is not used: both formats are written from the same atomic variables, so
-// every value is counted only once. The tests parse the text with the parser of Prometheus.
+// prometheus/client_golang is not used: both formats are written from the same atomic variables, so every value is
+// counted only once. The tests parse the text with the Prometheus parser.
 //
-// Names and formats follow the public description of Consul's telemetry, with two differences: the
-// Prometheus format is always available and its names never contain the host, because Prometheus
-// adds the instance label; and summaries are not reset every ten seconds.
-// seconds.
+// Names and formats follow the public description of Consul's telemetry, with two differences: the Prometheus format is
+// always available and its names never contain the host, because Prometheus adds the instance label; and summaries are
+// not reset every ten seconds.
 package metrics
 
 import (
@@ -39,9 +38,9 @@ const (
 	// maxSeries is the maximum number of label combinations of a metric. Further ones are counted
 	// together in a series whose label values are all "other".
 	maxSeries = 500
-	// maxMetrics is the maximum number of metrics that are not in the table. Serf creates names
+	// maxUndeclaredMetrics is the maximum number of metrics that are not in the table. Serf creates names
 	// from user events, which any client may send. Further metrics are not exported.
-	maxMetrics = 500
+	maxUndeclaredMetrics = 500
 )
 
 // Config determines the names of metrics and the servers that receive them. The zero value is
@@ -66,35 +65,35 @@ type Label struct{ Name, Value string }
 // Metrics is a set of series. Its methods may be called concurrently.
 type Metrics struct {
 	prefix, hostname string
-	senders          []*sender
+	senders          []*sinkSender
 	filter           atomic.Pointer[Filter]
 	interval         atomic.Uint32 // number of the current interval
 
-	mu         sync.Mutex // guards the rest; not held while recording
-	families   map[string]*family
-	undeclared int
-	began      time.Time // start of the current interval
-	previous   time.Time // start of the last complete one; zero if there is none
-	collect    runtimeStats
-	refused    *Counter
-	spare      series // receives the values that are not exported
+	mu                sync.Mutex // guards the rest; not held while recording
+	families          map[string]*family
+	undeclared        int
+	intervalStart     time.Time // start of the current interval
+	prevIntervalStart time.Time // start of the last complete one; zero if there is none
+	runtimeStats      runtimeStats
+	dropped           *Counter
+	discard           series // receives the values that are not exported
 }
 
 // family contains all series of one metric.
 type family struct {
-	def    Definition
-	text   string // the name in the Prometheus format, with the prefix
-	series map[string]*series
+	def      Definition
+	promName string // the name in the Prometheus format, with the prefix
+	series   map[string]*series
 }
 
-// series is a metric with one combination of labels. Exactly one of counter, gauge and sample is
-// set; Metrics.spare has all of them.
+// series is a metric with one combination of labels. Exactly one of counter, gauge and sample is set; Metrics.discard
+// has all of them.
 type series struct {
-	labels  []Label // sorted by name
-	start   bool    // created from the table, before its first use
-	counter *Counter
-	gauge   *Gauge
-	sample  *Sample
+	labels      []Label // sorted by name
+	placeholder bool    // created from the table, before its first use
+	counter     *Counter
+	gauge       *Gauge
+	sample      *Sample
 }
 
 // New returns a set with a series for every metric of the table without labels. It starts no
@@ -105,26 +104,26 @@ func New(c Config) *Metrics {
 	}
 	m := &Metrics{prefix: c.Prefix, hostname: c.Hostname, families: map[string]*family{}}
 	m.SetFilter(c.Filter)
-	m.began = time.Now().Truncate(Interval)
-	m.spare = series{counter: newCounter(&m.interval), gauge: new(Gauge), sample: newSample(&m.interval)}
+	m.intervalStart = time.Now().Truncate(Interval)
+	m.discard = series{counter: newCounter(&m.interval), gauge: new(Gauge), sample: newSample(&m.interval)}
 	for _, s := range c.Sinks {
-		m.senders = append(m.senders, &sender{Sink: s, log: c.Logger})
+		m.senders = append(m.senders, &sinkSender{Sink: s, log: c.Logger})
 	}
 	for _, d := range definitions {
-		f := m.family(d.Name, d.Kind)
+		f := m.getOrCreateFamily(d.Name, d.Kind)
 		if len(d.Labels) == 0 {
-			f.add(m, nil).start = true
+			f.addSeries(m, nil).placeholder = true
 		}
 	}
-	m.refused = m.Counter("telemetry.refused")
+	m.dropped = m.Counter("telemetry.refused")
 	return m
 }
 
 // SetFilter replaces the filter for later exports.
 func (m *Metrics) SetFilter(f Filter) { m.filter.Store(&f) }
 
-// Run ends the intervals and records the runtime metrics until ctx ends, then returns nil. Without
-// Run, recording and the Prometheus format work, but the JSON always describes the first interval.
+// Run rotates the intervals and records the runtime metrics until ctx is done, then returns nil. Without Run, recording
+// and the Prometheus format work, but the JSON always describes the first interval.
 func (m *Metrics) Run(ctx context.Context, ready func()) error {
 	m.collectRuntime()
 	ready()
@@ -136,50 +135,50 @@ func (m *Metrics) Run(ctx context.Context, ready func()) error {
 			return nil
 		case now := <-t.C:
 			m.collectRuntime()
-			m.rotate(now)
-			m.send(ctx)
+			m.rotateInterval(now)
+			m.sendToSinks(ctx)
 		}
 	}
 }
 
-// send sends the last interval to all sinks.
-func (m *Metrics) send(ctx context.Context) {
+// sendToSinks sends the last interval to all sinks.
+func (m *Metrics) sendToSinks(ctx context.Context) {
 	for _, s := range m.senders {
 		host := m.hostname
 		if s.Protocol == DogStatsD {
 			host = ""
 		}
-		s.send(ctx, m.snapshot(host))
+		s.sendSnapshot(ctx, m.snapshotWithHost(host))
 	}
 }
 
 func (m *Metrics) nextTick() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.began.Add(Interval)
+	return m.intervalStart.Add(Interval)
 }
 
-// rotate ends the current interval.
-func (m *Metrics) rotate(now time.Time) {
+// rotateInterval completes the current interval and starts the next.
+func (m *Metrics) rotateInterval(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := m.interval.Load() + 1
 	for _, f := range m.families {
 		for _, s := range f.series {
-			s.rotate(next)
+			s.rotateInterval(next)
 		}
 	}
-	m.spare.rotate(next)
+	m.discard.rotateInterval(next)
 	m.interval.Store(next)
-	m.previous, m.began = m.began, now.Truncate(Interval)
+	m.prevIntervalStart, m.intervalStart = m.intervalStart, now.Truncate(Interval)
 }
 
-func (s *series) rotate(next uint32) {
+func (s *series) rotateInterval(next uint32) {
 	if s.counter != nil {
-		s.counter.rotate(next)
+		s.counter.rotateInterval(next)
 	}
 	if s.sample != nil {
-		s.sample.rotate(next)
+		s.sample.rotateInterval(next)
 	}
 }
 
@@ -187,41 +186,40 @@ func (s *series) rotate(next uint32) {
 // once and keep it. It panics if the table has the name with another kind, which is a bug. A name
 // that is not in the table is exported without help.
 func (m *Metrics) Counter(name string, labels ...Label) *Counter {
-	return m.resolve(name, CounterKind, labels).counter
+	return m.mustLookupSeries(name, CounterKind, labels).counter
 }
 
-// Gauge is Counter for a gauge.
+// Gauge is like Counter, for a gauge.
 func (m *Metrics) Gauge(name string, labels ...Label) *Gauge {
-	return m.resolve(name, GaugeKind, labels).gauge
+	return m.mustLookupSeries(name, GaugeKind, labels).gauge
 }
 
-// Sample is Counter for a sample.
+// Sample is like Counter, for a sample.
 func (m *Metrics) Sample(name string, labels ...Label) *Sample {
-	return m.resolve(name, SampleKind, labels).sample
+	return m.mustLookupSeries(name, SampleKind, labels).sample
 }
 
-func (m *Metrics) resolve(name string, k Kind, labels []Label) *series {
-	s, err := m.lookUp(name, k, labels)
+func (m *Metrics) mustLookupSeries(name string, k Kind, labels []Label) *series {
+	s, err := m.lookupSeries(name, k, labels)
 	if err != nil {
 		panic("telemetry: " + err.Error())
 	}
 	return s
 }
 
-// lookUp returns the series, or Metrics.spare if there are too many. It fails if the name has
-// another kind.
-func (m *Metrics) lookUp(name string, k Kind, labels []Label) (*series, error) {
+// lookupSeries returns the series, or Metrics.discard if there are too many. It fails if the name has another kind.
+func (m *Metrics) lookupSeries(name string, k Kind, labels []Label) (*series, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	f := m.family(name, k)
+	f := m.getOrCreateFamily(name, k)
 	if f == nil {
-		m.refused.Inc()
-		return &m.spare, nil
+		m.dropped.Inc()
+		return &m.discard, nil
 	}
 	if f.def.Kind != k {
 		return nil, fmt.Errorf("%s is a %s, not a %s", name, f.def.Kind, k)
 	}
-	labels = normalized(labels)
+	labels = normalizeLabels(labels)
 	if s := f.series[seriesKey(labels)]; s != nil {
 		return s, nil
 	}
@@ -229,35 +227,35 @@ func (m *Metrics) lookUp(name string, k Kind, labels []Label) (*series, error) {
 		for i := range labels {
 			labels[i].Value = "other"
 		}
-		m.refused.Inc()
+		m.dropped.Inc()
 		if s := f.series[seriesKey(labels)]; s != nil {
 			return s, nil
 		}
 	}
-	return f.add(m, labels), nil
+	return f.addSeries(m, labels), nil
 }
 
-// family returns the family of a name, and creates it if there is room. m.mu must be held, or m not
-// shared yet. Names that are equal in the Prometheus format share a family.
-func (m *Metrics) family(name string, k Kind) *family {
-	text := textName(m.prefix + "." + name)
+// getOrCreateFamily returns the family of a name, and creates it unless the limit is reached. m.mu must be held, or m
+// not shared yet. Names that are equal in the Prometheus format share a family.
+func (m *Metrics) getOrCreateFamily(name string, k Kind) *family {
+	text := prometheusName(m.prefix + "." + name)
 	if f := m.families[text]; f != nil {
 		return f
 	}
-	def, ok := declared(name)
+	def, ok := findDefinition(name)
 	if !ok {
-		if m.undeclared >= maxMetrics {
+		if m.undeclared >= maxUndeclaredMetrics {
 			return nil
 		}
 		m.undeclared++
 		def = Definition{Name: name, Kind: k}
 	}
-	f := &family{def: def, text: text, series: map[string]*series{}}
+	f := &family{def: def, promName: text, series: map[string]*series{}}
 	m.families[text] = f
 	return f
 }
 
-func (f *family) add(m *Metrics, labels []Label) *series {
+func (f *family) addSeries(m *Metrics, labels []Label) *series {
 	s := &series{labels: labels}
 	switch f.def.Kind {
 	case CounterKind:
@@ -271,9 +269,8 @@ func (f *family) add(m *Metrics, labels []Label) *series {
 	return s
 }
 
-// normalized returns a sorted copy of labels. Of labels with the same name it contains the last
-// one.
-func normalized(labels []Label) []Label {
+// normalizeLabels returns a sorted copy of labels. If a name is repeated, the last label wins.
+func normalizeLabels(labels []Label) []Label {
 	if len(labels) == 0 {
 		return nil
 	}
@@ -294,15 +291,15 @@ func seriesKey(labels []Label) string {
 	return b.String()
 }
 
-// exported is one family with its series in a fixed order.
-type exported struct {
+// exportedFamily is one family with its series in a fixed order.
+type exportedFamily struct {
 	*family
 	list []*series
 }
 
-// export calls fn, while holding the lock, for every family that the filter allows and that has
+// forEachExported calls fn, while holding the lock, for every family that the filter allows and that has
 // series, ordered by name.
-func (m *Metrics) export(fn func(exported)) {
+func (m *Metrics) forEachExported(fn func(exportedFamily)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	filter := m.filter.Load()
@@ -316,18 +313,18 @@ func (m *Metrics) export(fn func(exported)) {
 		if !filter.allows(m.prefix + "." + f.def.Name) {
 			continue
 		}
-		if list := f.visible(); len(list) > 0 {
-			fn(exported{f, list})
+		if list := f.exportedSeries(); len(list) > 0 {
+			fn(exportedFamily{f, list})
 		}
 	}
 }
 
-// visible returns the series, ordered by their labels. The series from the table is only included
-// while there is none with labels.
-func (f *family) visible() []*series {
+// exportedSeries returns the series, ordered by their labels. An unused placeholder is only included while there is no
+// series with labels.
+func (f *family) exportedSeries() []*series {
 	keys := make([]string, 0, len(f.series))
 	for k, s := range f.series {
-		if s.start && len(f.series) > 1 && s.untouched() {
+		if s.placeholder && len(f.series) > 1 && s.isUnused() {
 			continue
 		}
 		keys = append(keys, k)
@@ -340,7 +337,7 @@ func (f *family) visible() []*series {
 	return list
 }
 
-func (s *series) untouched() bool {
+func (s *series) isUnused() bool {
 	switch {
 	case s.counter != nil:
 		return s.counter.Total() == 0

@@ -29,8 +29,8 @@ var update = flag.Bool("update", false, "rewrite goldens")
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// text exports m and parses the result with the parser of Prometheus.
-func text(t *testing.T, m *Metrics) map[string]*dto.MetricFamily {
+// parseExport exports m and parses the result with the parser of Prometheus.
+func parseExport(t *testing.T, m *Metrics) map[string]*dto.MetricFamily {
 	t.Helper()
 	var b bytes.Buffer
 	if err := m.WritePrometheus(&b); err != nil {
@@ -44,8 +44,8 @@ func text(t *testing.T, m *Metrics) map[string]*dto.MetricFamily {
 	return out
 }
 
-// only returns the lines about one metric.
-func only(m *Metrics, name string) string {
+// exportLinesFor returns the lines about one metric.
+func exportLinesFor(m *Metrics, name string) string {
 	var b bytes.Buffer
 	_ = m.WritePrometheus(&b)
 	var out strings.Builder
@@ -62,10 +62,10 @@ func TestTableIsGolden(t *testing.T) {
 	seen := map[string]bool{}
 	for _, d := range Definitions() {
 		fmt.Fprintf(&b, "%s %s %s\n", d.Name, d.Kind, strings.Join(d.Labels, ","))
-		if seen[textName(d.Name)] {
+		if seen[prometheusName(d.Name)] {
 			t.Errorf("%s is in the table twice", d.Name)
 		}
-		seen[textName(d.Name)] = true
+		seen[prometheusName(d.Name)] = true
 		if !strings.HasSuffix(d.Help, ".") {
 			t.Errorf("%s: help %q is not a sentence", d.Name, d.Help)
 		}
@@ -85,13 +85,13 @@ func TestTableIsGolden(t *testing.T) {
 	}
 }
 
-func TestEverythingIsThereFromTheStart(t *testing.T) {
-	got := text(t, New(Config{}))
+func TestUnlabeledMetricsExistFromStart(t *testing.T) {
+	got := parseExport(t, New(Config{}))
 	for _, d := range Definitions() {
 		if len(d.Labels) > 0 {
 			continue
 		}
-		f := got[textName("consul."+d.Name)]
+		f := got[prometheusName("consul."+d.Name)]
 		if f == nil {
 			t.Errorf("%s is missing", d.Name)
 			continue
@@ -126,7 +126,7 @@ func TestTextIsWellFormed(t *testing.T) {
 			t.Errorf("%s: %s", p.Metric, p.Text)
 		}
 	}
-	f := text(t, m)["ctl_x_1_undeclared_one"]
+	f := parseExport(t, m)["ctl_x_1_undeclared_one"]
 	if got := f.GetMetric()[0].GetLabel()[0].GetValue(); got != "a\"b\\c\nd" {
 		t.Errorf("label came back as %q", got)
 	}
@@ -146,7 +146,7 @@ func TestCounter(t *testing.T) {
 		t.Errorf("total %v, want 5.5", c.Total())
 	}
 	want := "# HELP consul_rpc_request Requests received by this server.\n# TYPE consul_rpc_request counter\nconsul_rpc_request 5.5\n"
-	if got := only(m, "consul_rpc_request "); got != want {
+	if got := exportLinesFor(m, "consul_rpc_request "); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if m.Counter("rpc.request") != c {
@@ -162,7 +162,7 @@ func TestGauge(t *testing.T) {
 	if g.Value() != 1.5 {
 		t.Errorf("value %v, want 1.5", g.Value())
 	}
-	if got := only(m, "consul_autopilot_healthy "); !strings.HasSuffix(got, " NaN\n") {
+	if got := exportLinesFor(m, "consul_autopilot_healthy "); !strings.HasSuffix(got, " NaN\n") {
 		t.Errorf("unknown health is %q, want NaN", got)
 	}
 	for _, v := range m.Snapshot().Gauges {
@@ -180,7 +180,7 @@ func TestSummary(t *testing.T) {
 	}
 	s.Observe(math.NaN())
 	s.Observe(math.Inf(1))
-	f := text(t, m)["consul_api_http"].GetMetric()
+	f := parseExport(t, m)["consul_api_http"].GetMetric()
 	if len(f) != 1 {
 		t.Fatalf("%d series, want 1", len(f))
 	}
@@ -194,15 +194,15 @@ func TestSummary(t *testing.T) {
 			t.Errorf("quantile %v is %v, want %v within 7 %%", q.GetQuantile(), q.GetValue(), want)
 		}
 	}
-	if got := only(m, "consul_api_http_count"); got != "consul_api_http_count{method=\"GET\",path=\"v1_kv_\"} 1000\n" {
+	if got := exportLinesFor(m, "consul_api_http_count"); got != "consul_api_http_count{method=\"GET\",path=\"v1_kv_\"} 1000\n" {
 		t.Errorf("got %q", got)
 	}
 }
 
-func TestQuantilesForget(t *testing.T) {
+func TestQuantilesExpire(t *testing.T) {
 	m := New(Config{})
 	s := m.Sample("raft.commitTime")
-	median := func() float64 { return s.quantiles([]float64{0.5})[0] }
+	median := func() float64 { return s.recentQuantiles([]float64{0.5})[0] }
 	if !math.IsNaN(median()) {
 		t.Errorf("median of nothing is %v, want NaN", median())
 	}
@@ -211,7 +211,7 @@ func TestQuantilesForget(t *testing.T) {
 	tick := func(n int) {
 		for range n {
 			at = at.Add(Interval)
-			m.rotate(at)
+			m.rotateInterval(at)
 		}
 	}
 	tick(quantileWindow)
@@ -220,18 +220,18 @@ func TestQuantilesForget(t *testing.T) {
 	if got := median(); got > 2 {
 		t.Errorf("median %v, want about 1", got)
 	}
-	if got := s.quantiles([]float64{1})[0]; got < 900 {
+	if got := s.recentQuantiles([]float64{1})[0]; got < 900 {
 		t.Errorf("after a minute the maximum is %v, want still about 1000", got)
 	}
 	tick(quantileWindow)
-	if got := s.quantiles([]float64{1})[0]; got > 2 {
+	if got := s.recentQuantiles([]float64{1})[0]; got > 2 {
 		t.Errorf("after two minutes the maximum is %v, want about 1", got)
 	}
 	tick(quantileWindow)
 	if !math.IsNaN(median()) {
 		t.Errorf("median is %v, want NaN: nothing for two minutes", median())
 	}
-	if f := text(t, m)["consul_raft_commitTime"].GetMetric()[0].GetSummary(); f.GetSampleCount() != 3 {
+	if f := parseExport(t, m)["consul_raft_commitTime"].GetMetric()[0].GetSummary(); f.GetSampleCount() != 3 {
 		t.Errorf("count %d, want 3: counts never reset", f.GetSampleCount())
 	}
 }
@@ -245,20 +245,20 @@ func TestBuckets(t *testing.T) {
 		{"almost two", math.Nextafter(2, 0)}, {"two", 2}, {"an hour", 3.6e6}, {"a gigabyte", 1 << 30}, {"beyond", 1e300},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			i := bucketOf(c.v)
+			i := bucketIndex(c.v)
 			if i < 0 || i >= bucketCount {
 				t.Fatalf("bucket %d", i)
 			}
-			if c.v > 0 && lowerBound(i) > c.v {
-				t.Errorf("%v is in bucket %d, which begins at %v", c.v, i, lowerBound(i))
+			if c.v > 0 && bucketLowerBound(i) > c.v {
+				t.Errorf("%v is in bucket %d, which begins at %v", c.v, i, bucketLowerBound(i))
 			}
-			if i < bucketCount-1 && lowerBound(i+1) <= c.v {
-				t.Errorf("%v is in bucket %d, which ends at %v", c.v, i, lowerBound(i+1))
+			if i < bucketCount-1 && bucketLowerBound(i+1) <= c.v {
+				t.Errorf("%v is in bucket %d, which ends at %v", c.v, i, bucketLowerBound(i+1))
 			}
 		})
 	}
 	for i := range bucketCount - 1 {
-		lo, hi := lowerBound(i), lowerBound(i+1)
+		lo, hi := bucketLowerBound(i), bucketLowerBound(i+1)
 		if hi <= lo || i > 0 && hi/lo > 1.126 {
 			t.Fatalf("bucket %d is [%v, %v)", i, lo, hi)
 		}
@@ -266,7 +266,7 @@ func TestBuckets(t *testing.T) {
 }
 
 func TestSnapshotShape(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // time stands at 2000-01-01
+	synctest.Test(t, func(t *testing.T) { // the fake clock starts at 2000-01-01
 		m := New(Config{Hostname: "host1", Filter: mustFilter(t, []string{"+consul.rpc.request", "+consul.raft.peers", "+consul.fsm.kvs"}, false)})
 		m.Gauge("raft.peers").Set(3)
 		c := m.Counter("rpc.request")
@@ -275,7 +275,7 @@ func TestSnapshotShape(t *testing.T) {
 		m.Sample("fsm.kvs", Label{"op", "set"}).Observe(2)
 		m.Sample("fsm.kvs", Label{"op", "set"}).Observe(4)
 		m.Sample("fsm.kvs", Label{"op", "cas"})
-		m.rotate(time.Now().Add(Interval))
+		m.rotateInterval(time.Now().Add(Interval))
 		c.Inc() // belongs to the next interval
 		var b bytes.Buffer
 		if err := m.WriteJSON(&b); err != nil {
@@ -369,8 +369,8 @@ func TestRuntime(t *testing.T) {
 	if got := float64(m.Sample("runtime.gc_pause_ns").stats.count.Load()); got > runs {
 		t.Errorf("%v pauses of %v collections", got, runs)
 	}
-	m.collect.gcs = 0
-	m.collect.stats.NumGC = 1 << 20 // overwritten by the next reading
+	m.runtimeStats.gcs = 0
+	m.runtimeStats.stats.NumGC = 1 << 20 // overwritten by the next reading
 	m.collectRuntime()
 }
 
@@ -413,22 +413,22 @@ func TestFilter(t *testing.T) {
 	}
 	m := New(Config{})
 	m.SetFilter(mustFilter(t, []string{"+consul.raft.appl"}, false))
-	if got := text(t, m); len(got) != 2 { // raft.apply and raft.applied_index
+	if got := parseExport(t, m); len(got) != 2 { // raft.apply and raft.applied_index
 		t.Errorf("%d metrics, want 2", len(got))
 	}
 }
 
-func TestPlaceholderGivesWayToLabels(t *testing.T) {
+func TestPlaceholderIsHiddenByLabeledSeries(t *testing.T) {
 	m := New(Config{})
-	if got := only(m, "consul_serf_member_join "); !strings.Contains(got, "consul_serf_member_join 0\n") {
+	if got := exportLinesFor(m, "consul_serf_member_join "); !strings.Contains(got, "consul_serf_member_join 0\n") {
 		t.Errorf("before: %q", got)
 	}
 	m.Counter("serf.member.join", Label{"network", "lan"}).Inc()
-	if got := only(m, "consul_serf_member_join"); strings.Contains(got, "join 0") || !strings.Contains(got, `join{network="lan"} 1`) {
+	if got := exportLinesFor(m, "consul_serf_member_join"); strings.Contains(got, "join 0") || !strings.Contains(got, `join{network="lan"} 1`) {
 		t.Errorf("after: %q", got)
 	}
 	m.Counter("serf.member.join").Inc()
-	if got := only(m, "consul_serf_member_join"); !strings.Contains(got, "join 1\n") {
+	if got := exportLinesFor(m, "consul_serf_member_join"); !strings.Contains(got, "join 1\n") {
 		t.Errorf("after a value without labels: %q", got)
 	}
 }
@@ -438,7 +438,7 @@ func TestNumberOfSeriesIsBounded(t *testing.T) {
 	for i := range 3 * maxSeries {
 		m.Counter("dns.query", Label{"type", fmt.Sprint(i)}).Inc()
 	}
-	f := text(t, m)["consul_dns_query"].GetMetric()
+	f := parseExport(t, m)["consul_dns_query"].GetMetric()
 	if len(f) != maxSeries+1 {
 		t.Errorf("%d series, want %d and one for the rest", len(f), maxSeries)
 	}
@@ -447,13 +447,13 @@ func TestNumberOfSeriesIsBounded(t *testing.T) {
 		t.Errorf("the rest counted %v, want %v", rest.Total(), want)
 	}
 	before := len(m.families)
-	for i := range 3 * maxMetrics {
+	for i := range 3 * maxUndeclaredMetrics {
 		m.Counter(fmt.Sprintf("made.up%d", i)).Inc()
 	}
-	if got := len(m.families) - before; got != maxMetrics {
-		t.Errorf("%d new metrics, want %d", got, maxMetrics)
+	if got := len(m.families) - before; got != maxUndeclaredMetrics {
+		t.Errorf("%d new metrics, want %d", got, maxUndeclaredMetrics)
 	}
-	if m.refused.Total() == 0 {
+	if m.dropped.Total() == 0 {
 		t.Error("nothing says that series were refused")
 	}
 }
@@ -472,7 +472,7 @@ func TestLabelsAreASet(t *testing.T) {
 	a := m.Counter("x", Label{"b", "1"}, Label{"a", "2"})
 	b := m.Counter("x", Label{"a", "old"}, Label{"a", "2"}, Label{"b", "1"})
 	if a != b {
-		t.Errorf("order or repetition made another series: %s", only(m, "consul_x"))
+		t.Errorf("order or repetition made another series: %s", exportLinesFor(m, "consul_x"))
 	}
 }
 
@@ -514,7 +514,7 @@ func TestConcurrentUse(t *testing.T) {
 			default:
 			}
 			at = at.Add(Interval)
-			m.rotate(at)
+			m.rotateInterval(at)
 			_ = m.WritePrometheus(io.Discard)
 			m.Snapshot()
 		}
@@ -532,7 +532,7 @@ func TestConcurrentUse(t *testing.T) {
 	recorders.Wait()
 	close(stop)
 	reader.Wait()
-	if got := s.stats.now(); got.count != workers*rounds || got.sum != workers*rounds*(rounds-1)/2 {
+	if got := s.stats.totals(); got.count != workers*rounds || got.sum != workers*rounds*(rounds-1)/2 {
 		t.Errorf("sample lost something: %+v", got)
 	}
 	if want := float64(workers * rounds * 3); c.Total() != want {

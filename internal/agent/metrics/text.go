@@ -8,36 +8,35 @@ import (
 	"strings"
 )
 
-// summaryQuantiles are the quantiles of samples, as Consul's dashboards ask for
-// them.
+// summaryQuantiles are the quantiles that Consul's dashboards query.
 var summaryQuantiles = []float64{0.5, 0.9, 0.99}
 
-// WritePrometheus writes everything in Prometheus' text format, version 0.0.4,
-// sorted by name. It fails only as w does; nothing is locked while w is written.
+// WritePrometheus writes all metrics in the Prometheus text format, version 0.0.4, sorted by name. It fails only if w
+// does, and holds no lock while writing.
 func (m *Metrics) WritePrometheus(w io.Writer) error {
 	b := make([]byte, 0, 32<<10)
-	m.export(func(f exported) { b = f.appendText(b) })
+	m.forEachExported(func(f exportedFamily) { b = f.appendText(b) })
 	_, err := w.Write(b)
 	return err
 }
 
-func (f exported) appendText(b []byte) []byte {
+func (f exportedFamily) appendText(b []byte) []byte {
 	help := f.def.Help
 	if help == "" {
 		help = f.def.Name
 	}
-	b = append(append(append(b, "# HELP "...), f.text...), ' ')
+	b = append(append(append(b, "# HELP "...), f.promName...), ' ')
 	b = append(append(b, helpEscapes.Replace(help)...), '\n')
-	b = append(append(append(b, "# TYPE "...), f.text...), ' ')
-	b = append(append(b, f.def.Kind.textType()...), '\n')
+	b = append(append(append(b, "# TYPE "...), f.promName...), ' ')
+	b = append(append(b, f.def.Kind.prometheusType()...), '\n')
 	for _, s := range f.list {
 		switch f.def.Kind {
 		case CounterKind:
-			b = appendTextLine(b, f.text, "", s.labels, s.counter.Total())
+			b = appendTextLine(b, f.promName, "", s.labels, s.counter.Total())
 		case GaugeKind:
-			b = appendTextLine(b, f.text, "", s.labels, s.gauge.Value())
+			b = appendTextLine(b, f.promName, "", s.labels, s.gauge.Value())
 		case SampleKind:
-			b = s.appendSummary(b, f.text)
+			b = s.appendSummary(b, f.promName)
 		}
 	}
 	return b
@@ -45,11 +44,11 @@ func (f exported) appendText(b []byte) []byte {
 
 func (s *series) appendSummary(b []byte, name string) []byte {
 	labels := append(slices.Clip(s.labels), Label{Name: "quantile"})
-	for i, v := range s.sample.quantiles(summaryQuantiles) {
+	for i, v := range s.sample.recentQuantiles(summaryQuantiles) {
 		labels[len(labels)-1].Value = strconv.FormatFloat(summaryQuantiles[i], 'g', -1, 64)
 		b = appendTextLine(b, name, "", labels, v)
 	}
-	all := s.sample.stats.now()
+	all := s.sample.stats.totals()
 	b = appendTextLine(b, name, "_sum", s.labels, all.sum)
 	return appendTextLine(b, name, "_count", s.labels, float64(all.count))
 }
@@ -62,7 +61,7 @@ func appendTextLine(b []byte, name, suffix string, labels []Label, v float64) []
 		} else {
 			b = append(b, ',')
 		}
-		b = append(append(b, labelName(l.Name)...), '=', '"')
+		b = append(append(b, prometheusLabelName(l.Name)...), '=', '"')
 		b = append(append(b, labelEscapes.Replace(l.Value)...), '"')
 	}
 	if len(labels) > 0 {
@@ -70,7 +69,7 @@ func appendTextLine(b []byte, name, suffix string, labels []Label, v float64) []
 	}
 	b = append(b, ' ')
 	switch {
-	case math.IsInf(v, 0): // only a gauge: the rest refuses it
+	case math.IsInf(v, 0): // only gauges: the other kinds ignore infinite values
 		b = strconv.AppendFloat(b, v, 'g', -1, 64)
 	case v == math.Trunc(v) && math.Abs(v) < 1e15: // counts without exponent
 		b = strconv.AppendInt(b, int64(v), 10)
@@ -85,16 +84,16 @@ var (
 	labelEscapes = strings.NewReplacer(`\`, `\\`, "\n", `\n`, `"`, `\"`)
 )
 
-// textName maps a dotted name to Prometheus' alphabet.
-func textName(name string) string { return alphabet(name, true) }
+// prometheusName converts a dotted name to a valid Prometheus metric name.
+func prometheusName(name string) string { return sanitizePrometheusName(name, true) }
 
-// labelName is textName for labels, which know no colon.
-func labelName(name string) string { return alphabet(name, false) }
+// prometheusLabelName is like prometheusName for labels, which cannot contain a colon.
+func prometheusLabelName(name string) string { return sanitizePrometheusName(name, false) }
 
-func alphabet(name string, colon bool) string {
+func sanitizePrometheusName(name string, allowColon bool) string {
 	out := strings.Map(func(r rune) rune {
 		switch {
-		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '_', r == ':' && colon:
+		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '_', r == ':' && allowColon:
 			return r
 		default:
 			return '_'

@@ -20,94 +20,94 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// nodeOf returns the identity of a member's agent on its connection.
-func nodeOf(m gossip.Member) rpc.Node {
+// nodeIdentity returns the identity of a member's agent on its connection.
+func nodeIdentity(m gossip.Member) rpc.Node {
 	return rpc.Node{Name: strings.ToLower(m.Name), ID: m.Tags["id"], Addr: net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port)))}
 }
 
-// Run accepts the connections of agents on a server, and keeps a connection to a server on a client agent
-// with remote_acts, until ctx ends.
+// Run accepts agent connections on a server, or keeps a connection to a server on a client agent with remote_acts,
+// until ctx is done.
 func (a *API) Run(ctx context.Context, ready func()) error {
 	ready()
 	switch {
 	case a.cfg.Port != nil:
-		a.accept(ctx)
+		a.acceptAgentConns(ctx)
 	case a.cfg.Allowed:
-		a.connect(ctx)
+		a.maintainServerConn(ctx)
 	}
 	<-ctx.Done()
 	return nil
 }
 
 const (
-	// A lost connection is replaced after a random pause between zero and reconnectMin, and up to
-	// reconnectMax if attempts fail repeatedly.
+	// A lost connection is replaced after a random delay between zero and reconnectMin, backing off to reconnectMax if
+	// attempts fail repeatedly.
 	reconnectMin = 200 * time.Millisecond
 	reconnectMax = 3 * time.Second
-	// probeTime is how long the connection may be idle before it is probed. More delays the change to
-	// another server if the machine of this one fails.
-	probeTime = 10 * time.Second
-	// maxRequest is the maximum size of a request in bytes.
-	maxRequest = 64 << 10
+	// keepaliveInterval is how long the connection can be idle before it is probed. A longer one delays failover if the
+	// server's host fails.
+	keepaliveInterval = 10 * time.Second
+	maxRequestBytes   = 64 << 10
 )
 
-func (a *API) connect(ctx context.Context) {
-	pause := backoff.New(reconnectMin, reconnectMax)
-	cfg := rpc.ServerConfig{Logger: a.cfg.Logger, MaxRequestBytes: maxRequest, MaxConcurrentStreams: 2 * maxRunning, KeepaliveInterval: probeTime}
+func (a *API) maintainServerConn(ctx context.Context) {
+	retry := backoff.New(reconnectMin, reconnectMax)
+	cfg := rpc.ServerConfig{Logger: a.cfg.Logger, MaxRequestBytes: maxRequestBytes, MaxConcurrentStreams: 2 * maxRunning, KeepaliveInterval: keepaliveInterval}
 	warnings := rate.Sometimes{Interval: 10 * time.Minute}
 	for ctx.Err() == nil {
-		began := time.Now()
+		start := time.Now()
 		err := a.cfg.ToServer(ctx, func(ctx context.Context, addr string) error {
-			return rpc.ServeReverse(ctx, a.cfg.Pool, addr, nodeOf(a.cfg.Gossip.LocalMember()), cfg, a.Handle())
+			return rpc.ServeReverse(ctx, a.cfg.Pool, addr, nodeIdentity(a.cfg.Gossip.LocalMember()), cfg, a.RPCHandler())
 		})
-		if time.Since(began) > reconnectMax {
-			pause.Reset()
+		if time.Since(start) > reconnectMax {
+			retry.Reset()
 		}
-		if _, refused := errors.AsType[*rpc.RejectedError](err); refused {
+		if _, rejected := errors.AsType[*rpc.RejectedError](err); rejected {
 			warnings.Do(func() { a.cfg.Logger.Warn("a server refused the connection for remote_acts", logging.KeyError, err) })
 		}
 		a.cfg.Logger.Debug("no connection for remote_acts", logging.KeyError, err)
-		backoff.Sleep(ctx, pause.Next())
+		backoff.Sleep(ctx, retry.Next())
 	}
 }
 
-// Handle returns the call by which this agent receives requests of other agents.
-func (a *API) Handle() rpc.Registration {
-	return rpc.HandleStream(method, a.distrustCaller(func(ctx context.Context, req *Request, send func(*Part) error) error {
-		if a.isOwn(req.Node) {
-			return a.answer(ctx, req, send)
+// RPCHandler returns the handler with which this agent receives requests from other agents.
+func (a *API) RPCHandler() rpc.Registration {
+	return rpc.HandleStream(streamMethod, a.guardUntrustedCaller(func(ctx context.Context, req *Request, send func(*ResponseChunk) error) error {
+		if a.isLocalNode(req.Node) {
+			return a.serveRemoteRequest(ctx, req, send)
 		}
-		err := errAbsent
+		err := errNotConnected
 		if a.cfg.Port != nil {
-			m, unusable := a.member(req.Node)
-			if unusable != nil {
-				return unusable
+			m, memberErr := a.findTargetMember(req.Node)
+			if memberErr != nil {
+				return memberErr
 			}
 			// An agent of an older version has sent the token itself.
 			if req, err = a.withCredential(ctx, req); err == nil {
-				err = a.fromServer(ctx, m, req, send)
+				err = a.forwardFromServer(ctx, m, req, send)
 			}
 		}
-		if errors.Is(err, errAbsent) || failure.Is(err, failure.Unavailable) {
-			return send(&Part{Absent: true})
+		if errors.Is(err, errNotConnected) || failure.Is(err, failure.Unavailable) {
+			return send(&ResponseChunk{Absent: true})
 		}
 		return err
 	}))
 }
 
-type handler = func(ctx context.Context, req *Request, send func(*Part) error) error
+type streamHandler = func(ctx context.Context, req *Request, send func(*ResponseChunk) error) error
 
-// distrustCaller returns next for callers that may be compromised client hosts. The log of the node names such a caller
-// by its certificate or address, and a stream ends with the permissions of its token whatever the caller does.
-func (a *API) distrustCaller(next handler) handler {
-	return func(ctx context.Context, req *Request, send func(*Part) error) error {
+// guardUntrustedCaller wraps next for callers that may be compromised client hosts. The node's log identifies such a
+// caller by its certificate or address, and a stream is closed when its token's permissions change, whatever the caller
+// does.
+func (a *API) guardUntrustedCaller(next streamHandler) streamHandler {
+	return func(ctx context.Context, req *Request, send func(*ResponseChunk) error) error {
 		if caller := rpc.CallerOf(ctx); !caller.Server {
 			req.Agent = cmp.Or(caller.Node, rpc.HostOf(ctx), caller.Name)
 		}
-		if a.cfg.Rights != nil && req.Act == monitor {
-			// What this server cannot resolve is left to the agent of the node.
-			if before, err := a.cfg.Rights(ctx, req.Token, false); err == nil {
-				return httpapi.RunUntilPermissionsChange(ctx, a.cfg.Rights, req.Token, before, func(ctx context.Context) error {
+		if a.cfg.PermissionsVersion != nil && req.Act == opMonitor {
+			// A token that this server cannot resolve is left to the target agent.
+			if before, err := a.cfg.PermissionsVersion(ctx, req.Token, false); err == nil {
+				return httpapi.RunUntilPermissionsChange(ctx, a.cfg.PermissionsVersion, req.Token, before, func(ctx context.Context) error {
 					return next(ctx, req, send)
 				})
 			}
@@ -116,14 +116,14 @@ func (a *API) distrustCaller(next handler) handler {
 	}
 }
 
-// callees contains the agents that are connected to this server.
-type callees struct {
+// agentConns contains the agents that are connected to this server.
+type agentConns struct {
 	mu     sync.Mutex
 	byNode map[rpc.Node]*rpc.ReverseConn
 }
 
-// accept accepts connections of agents until ctx ends, and then closes them.
-func (a *API) accept(ctx context.Context) {
+// acceptAgentConns accepts agent connections until ctx is done, and then closes them.
+func (a *API) acceptAgentConns(ctx context.Context) {
 	stop := context.AfterFunc(ctx, a.cfg.Port.CloseReverse)
 	defer stop()
 	var connected sync.WaitGroup
@@ -134,18 +134,18 @@ func (a *API) accept(ctx context.Context) {
 			return // the port is closed
 		}
 		connected.Go(func() {
-			a.callees.add(c)
+			a.agentConns.add(c)
 			select {
 			case <-c.Closed():
 			case <-ctx.Done():
 			}
-			a.callees.remove(c)
+			a.agentConns.remove(c)
 		})
 	}
 }
 
-// add stores c instead of an older connection of the same agent, which is closed.
-func (l *callees) add(c *rpc.ReverseConn) {
+// add stores c, and closes an older connection from the same agent.
+func (l *agentConns) add(c *rpc.ReverseConn) {
 	l.mu.Lock()
 	old := l.byNode[c.Node]
 	if l.byNode == nil {
@@ -158,7 +158,7 @@ func (l *callees) add(c *rpc.ReverseConn) {
 	}
 }
 
-func (l *callees) remove(c *rpc.ReverseConn) {
+func (l *agentConns) remove(c *rpc.ReverseConn) {
 	l.mu.Lock()
 	if l.byNode[c.Node] == c {
 		delete(l.byNode, c.Node)
@@ -167,41 +167,41 @@ func (l *callees) remove(c *rpc.ReverseConn) {
 	c.Close()
 }
 
-func (l *callees) get(n rpc.Node) *rpc.ReverseConn {
+func (l *agentConns) get(n rpc.Node) *rpc.ReverseConn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.byNode[n]
 }
 
-// fromServer sends req from this server to the agent of the member, if it is a server or connected to this
-// one, and otherwise to the other servers.
-func (a *API) fromServer(ctx context.Context, m gossip.Member, req *Request, receive func(*Part) error) error {
+// forwardFromServer sends req from this server to the member's agent, if that is a server or connected to this one, and
+// otherwise to the other servers.
+func (a *API) forwardFromServer(ctx context.Context, m gossip.Member, req *Request, receive func(*ResponseChunk) error) error {
 	direct := *req
 	direct.Direct = true
 	// Forged gossip can give the member the address of another server, which must not relay the request again.
 	if s, ok := gossip.ServerFromMember(m); ok && !req.Direct {
-		return open(ctx, a.cfg.Pool, s.Addr, answerTime, &direct, receive)
+		return openStream(ctx, a.cfg.Pool, s.Addr, acceptTimeout, &direct, receive)
 	}
-	if c := a.callees.get(nodeOf(m)); c != nil {
-		err := open(ctx, c.Pool(), c.Addr(), answerTime, req, receive)
+	if c := a.agentConns.get(nodeIdentity(m)); c != nil {
+		err := openStream(ctx, c.Pool(), c.Addr(), acceptTimeout, req, receive)
 		if failure.Is(err, failure.Unavailable) {
-			c.Close() // the agent connects again
+			c.Close() // the agent reconnects
 		}
 		return err
 	}
 	if req.Direct {
-		return errAbsent
+		return errNotConnected
 	}
 	for _, other := range a.cfg.Gossip.Members() {
 		s, ok := gossip.ServerFromMember(other)
-		if !ok || other.Status != gossip.StatusAlive || a.isOwn(other.Name) {
+		if !ok || other.Status != gossip.StatusAlive || a.isLocalNode(other.Name) {
 			continue
 		}
-		err := open(ctx, a.cfg.Pool, s.Addr, answerTime+answerTime/2, &direct, receive)
-		older := failure.Is(err, failure.Unsupported)
-		if !errors.Is(err, errAbsent) && !failure.Is(err, failure.Unavailable) && !older {
+		err := openStream(ctx, a.cfg.Pool, s.Addr, acceptTimeout+acceptTimeout/2, &direct, receive)
+		unsupported := failure.Is(err, failure.Unsupported)
+		if !errors.Is(err, errNotConnected) && !failure.Is(err, failure.Unavailable) && !unsupported {
 			return err
 		}
 	}
-	return errAbsent
+	return errNotConnected
 }

@@ -14,50 +14,49 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// answer answers the request of another agent for this one.
-func (a *API) answer(ctx context.Context, req *Request, send func(*Part) error) error {
+// serveRemoteRequest serves another agent's request for this node.
+func (a *API) serveRemoteRequest(ctx context.Context, req *Request, send func(*ResponseChunk) error) error {
 	if !a.cfg.Allowed {
-		return refusal(a.cfg.NodeName)
+		return errRemoteOpsDisabled(a.cfg.NodeName)
 	}
-	running, kind := a.running, "requests"
-	if req.Act == monitor {
-		running, kind = a.readers, "readers of its log"
+	slots, kind := a.requestSlots, "requests"
+	if req.Act == opMonitor {
+		slots, kind = a.logReaderSlots, "readers of its log"
 	}
 	select {
-	case running <- struct{}{}:
-		defer func() { <-running }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	default:
 		return failure.Newf(failure.RateLimited, "node %s already answers %d %s through other agents", a.cfg.NodeName, maxRunning, kind)
 	}
 	if !req.Check {
 		a.cfg.Logger.Info("request of another agent", "act", req.Act, "agent", req.Agent, logging.KeyRemote, req.Client)
 	}
-	return a.perform(ctx, req, send)
+	return a.performLocally(ctx, req, send)
 }
 
-// perform performs req on this agent.
-func (a *API) perform(ctx context.Context, req *Request, send func(*Part) error) error {
-	if err := send(&Part{}); err != nil {
+func (a *API) performLocally(ctx context.Context, req *Request, send func(*ResponseChunk) error) error {
+	if err := send(&ResponseChunk{}); err != nil {
 		return err
 	}
-	if req.Act != maintenance && req.Act != monitor {
+	if req.Act != opMaintenance && req.Act != opMonitor {
 		return failure.Newf(failure.Unsupported, "this version of the agent does not know the act %q", req.Act)
 	}
-	method, path, query := req.equivalent()
+	method, path, query := req.equivalentHTTPRequest()
 	var err error
 	a.cfg.Credentials.Serve(ctx, req.Token, method, path+"?"+query.Encode(), func(ctx context.Context) {
-		if req.Act == maintenance {
+		if req.Act == opMaintenance {
 			err = a.setMaintenance(ctx, req)
 		} else {
-			err = a.follow(ctx, req, send)
+			err = a.streamLog(ctx, req, send)
 		}
 	})
 	return err
 }
 
-// equivalent returns the HTTP request to the agent of the node that has the effect of r.
-func (r *Request) equivalent() (method, path string, query url.Values) {
-	if r.Act != maintenance {
+// equivalentHTTPRequest returns the HTTP request to the target agent that has the same effect as r.
+func (r *Request) equivalentHTTPRequest() (method, path string, query url.Values) {
+	if r.Act != opMaintenance {
 		return http.MethodGet, "/v1/agent/monitor", url.Values{"loglevel": {r.Level}}
 	}
 	path = "/v1/agent/maintenance"
@@ -67,19 +66,19 @@ func (r *Request) equivalent() (method, path string, query url.Values) {
 	return http.MethodPut, path, url.Values{"enable": {strconv.FormatBool(r.Enable)}, "reason": {r.Reason}}
 }
 
-// setMaintenance uses the routes for clients of this agent, which check permissions.
+// setMaintenance calls the local HTTP API, which checks permissions.
 func (a *API) setMaintenance(ctx context.Context, req *Request) error {
-	_, path, query := req.equivalent()
-	_, err := a.own.Put(ctx, path, client.Options{Token: req.Token, Query: query}, json.RawMessage(nil), nil)
+	_, path, query := req.equivalentHTTPRequest()
+	_, err := a.localAPI.Put(ctx, path, client.Options{Token: req.Token, Query: query}, json.RawMessage(nil), nil)
 	if status, ok := errors.AsType[*client.StatusError](err); ok {
 		return failure.New(failure.KindOf(err), status.Text)
 	}
 	return err
 }
 
-// follow sends the lines of this agent's log until ctx ends. If the reader is slow, send blocks, and the
-// subscription drops lines.
-func (a *API) follow(ctx context.Context, req *Request, send func(*Part) error) error {
+// streamLog sends this agent's log lines until ctx is done. If the reader is slow, send blocks, and the subscription
+// drops lines.
+func (a *API) streamLog(ctx context.Context, req *Request, send func(*ResponseChunk) error) error {
 	if err := authz.Require(ctx, a.cfg.Authz, req.Token, authz.Agent, a.cfg.NodeName, authz.Read); err != nil {
 		return err
 	}
@@ -100,7 +99,7 @@ func (a *API) follow(ctx context.Context, req *Request, send func(*Part) error) 
 			if !ok {
 				return nil
 			}
-			if err := send(&Part{Lines: line}); err != nil {
+			if err := send(&ResponseChunk{Lines: line}); err != nil {
 				return err
 			}
 		case <-ctx.Done():

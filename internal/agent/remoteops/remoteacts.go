@@ -22,7 +22,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Gossip is the pool of the datacenter; [gossip.Pool] implements it.
+// Gossip is the datacenter's gossip pool; [gossip.Pool] implements it.
 type Gossip interface {
 	Members() []gossip.Member
 	LocalMember() gossip.Member
@@ -42,14 +42,14 @@ type Credentials interface {
 // Config contains the dependencies of an API. All are required, except for those of the other role.
 type Config struct {
 	NodeName, Datacenter string
-	// Allowed is remote_acts of this agent.
+	// Allowed is this agent's remote_acts setting.
 	Allowed bool
 	Gossip  Gossip
-	// Own is the HTTP API of this agent.
-	Own    client.Transport
-	Logs   Logs
-	Authz  authz.Resolver
-	Logger *slog.Logger
+	// LocalAPI is the HTTP API of this agent.
+	LocalAPI client.Transport
+	Logs     Logs
+	Authz    authz.Resolver
+	Logger   *slog.Logger
 	// Credentials keeps the tokens of operators away from the agents of other nodes.
 	Credentials Credentials
 	// Pool holds the connections to servers.
@@ -57,44 +57,44 @@ type Config struct {
 
 	// Port is the cluster port of a server.
 	Port *rpc.Mux
-	// Rights lets a server end the streams of a token whose permissions have changed.
-	Rights httpapi.PermissionsVersionFunc
+	// PermissionsVersion lets a server close the streams of a token whose permissions have changed.
+	PermissionsVersion httpapi.PermissionsVersionFunc
 	// ToServer calls open with the address of a server, on a client agent.
 	ToServer func(ctx context.Context, open func(ctx context.Context, addr string) error) error
 }
 
-// API acts on this agent and passes requests on. Create it with New.
+// API performs operations on this agent and forwards requests for other nodes. Create it with New.
 type API struct {
-	cfg Config
-	own *client.Client
-	// running has an element for each request of another agent in progress, and readers for each reader of
-	// the log. They are separate, so that readers never prevent maintenance.
-	running, readers chan struct{}
-	callees          callees // only on a server
+	cfg      Config
+	localAPI *client.Client
+	// requestSlots and logReaderSlots are semaphores for other agents' requests and for log readers. They are separate,
+	// so that readers never block maintenance.
+	requestSlots, logReaderSlots chan struct{}
+	agentConns                   agentConns // only on a server
 }
 
-// maxRunning is the maximum number of concurrent requests of other agents, and that of readers of the log.
+// maxRunning limits both the concurrent requests from other agents and the log readers.
 const maxRunning = 32
 
 // New returns an API. Run must run for other agents to reach this one.
 func New(cfg Config) *API {
-	return &API{cfg: cfg, own: client.New(cfg.Own), running: make(chan struct{}, maxRunning), readers: make(chan struct{}, maxRunning)}
+	return &API{cfg: cfg, localAPI: client.New(cfg.LocalAPI), requestSlots: make(chan struct{}, maxRunning), logReaderSlots: make(chan struct{}, maxRunning)}
 }
 
-// Routes returns the routes.
+// Routes returns the HTTP routes under /v1/ctl/node.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodPut, Pattern: "/v1/ctl/node/{node}/maintenance", Where: httpapi.Local, Handle: a.maintenance},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/node/{node}/monitor", Where: httpapi.Local, Handle: a.monitor},
+		{Method: http.MethodPut, Pattern: "/v1/ctl/node/{node}/maintenance", Where: httpapi.Local, Handle: a.handleMaintenance},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/node/{node}/monitor", Where: httpapi.Local, Handle: a.handleMonitor},
 	}
 }
 
-// maxReason is the maximum length of the reason for maintenance, in bytes.
-const maxReason = 4 << 10
+// maxReasonBytes is the maximum length of the reason for maintenance, in bytes.
+const maxReasonBytes = 4 << 10
 
-func (a *API) maintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleMaintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx)
-	req, err := a.request(r, maintenance)
+	req, err := a.newRequest(r, opMaintenance)
 	if err != nil {
 		return nil, err
 	}
@@ -102,18 +102,18 @@ func (a *API) maintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Res
 		return nil, failure.Newf(failure.BadRequest, "Invalid value for enable: %q; use enable=true or enable=false", r.Query.Get("enable"))
 	}
 	req.Reason, req.Service = r.Query.Get("reason"), r.Query.Get("service")
-	if len(req.Reason) > maxReason {
-		return nil, failure.Newf(failure.BadRequest, "the reason has %d bytes; at most %d are allowed", len(req.Reason), maxReason)
+	if len(req.Reason) > maxReasonBytes {
+		return nil, failure.Newf(failure.BadRequest, "the reason has %d bytes; at most %d are allowed", len(req.Reason), maxReasonBytes)
 	}
 	if r.Has("service") && req.Service == "" {
 		return nil, failure.New(failure.BadRequest, "Missing service ID")
 	}
-	return nil, a.do(ctx, req, func(*Part) error { return nil })
+	return nil, a.performOnNode(ctx, req, func(*ResponseChunk) error { return nil })
 }
 
-func (a *API) monitor(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleMonitor(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx)
-	req, err := a.request(r, monitor)
+	req, err := a.newRequest(r, opMonitor)
 	if err != nil {
 		return nil, err
 	}
@@ -121,11 +121,11 @@ func (a *API) monitor(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	// The status of a response cannot change after the stream has begun.
 	check := *req
 	check.Check = true
-	if err := a.do(ctx, &check, func(*Part) error { return nil }); err != nil {
+	if err := a.performOnNode(ctx, &check, func(*ResponseChunk) error { return nil }); err != nil {
 		return nil, err
 	}
 	return &httpapi.Response{ContentType: "text/plain; charset=utf-8", Stream: func(ctx context.Context, w io.Writer) error {
-		err := a.do(ctx, req, func(p *Part) error {
+		err := a.performOnNode(ctx, req, func(p *ResponseChunk) error {
 			if len(p.Lines) == 0 {
 				return nil
 			}
@@ -139,68 +139,67 @@ func (a *API) monitor(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	}}, nil
 }
 
-func (a *API) request(r *httpapi.Request, act string) (*Request, error) {
+func (a *API) newRequest(r *httpapi.Request, op string) (*Request, error) {
 	if dc := r.Options.Datacenter; dc != "" && !strings.EqualFold(dc, a.cfg.Datacenter) {
 		return nil, failure.Newf(failure.BadRequest, "nodes of datacenter %q can only be reached through an agent of that datacenter", dc)
 	}
-	return &Request{Act: act, Node: r.PathValue("node"), Token: r.Options.Token, Agent: a.cfg.NodeName, Client: r.RemoteAddr}, nil
+	return &Request{Act: op, Node: r.PathValue("node"), Token: r.Options.Token, Agent: a.cfg.NodeName, Client: r.RemoteAddr}, nil
 }
 
 const (
-	// retryTime is how long a request is repeated while the agent of the node is between two connections.
-	// Less fails requests when a server is killed; more delays the error if the agent hangs.
-	retryTime = 8 * time.Second
-	// retryPause is the time between two attempts.
-	retryPause = 100 * time.Millisecond
+	// retryTimeout is how long a request is retried while the target agent reconnects. A shorter one fails requests
+	// when a server is killed; a longer one delays the error if the agent hangs.
+	retryTimeout = 8 * time.Second
+	retryDelay   = 100 * time.Millisecond
 )
 
-// errAbsent means that the agent of the node has no connection to the asked servers.
-var errAbsent = errors.New("its agent has no connection to a server; with mTLS, its certificate must name the node (ctl init -renew)")
+// errNotConnected means that the target agent has no connection to the queried servers.
+var errNotConnected = errors.New("its agent has no connection to a server; with mTLS, its certificate must name the node (ctl init -renew)")
 
-// errOldAgent means that the agent of the node took a credential for an unknown token.
+// errOldAgent means that the target agent mistook a credential for an unknown token.
 var errOldAgent = errors.New("has an older version, which needs the token itself: use its agent directly")
 
-// do performs req on its node and calls receive with the parts of the answer.
-func (a *API) do(ctx context.Context, req *Request, receive func(*Part) error) error {
-	if a.isOwn(req.Node) {
-		return a.perform(ctx, req, receive)
+// performOnNode performs req on its target node and calls receive with each response chunk.
+func (a *API) performOnNode(ctx context.Context, req *Request, receive func(*ResponseChunk) error) error {
+	if a.isLocalNode(req.Node) {
+		return a.performLocally(ctx, req, receive)
 	}
-	began := false
-	for end := time.Now().Add(retryTime); ; backoff.Sleep(ctx, retryPause) {
-		m, err := a.member(req.Node)
+	streamed := false
+	for deadline := time.Now().Add(retryTimeout); ; backoff.Sleep(ctx, retryDelay) {
+		m, err := a.findTargetMember(req.Node)
 		if err != nil {
 			return err
 		}
-		err = a.pass(ctx, m, req, func(p *Part) error {
-			began = began || len(p.Lines) > 0
+		err = a.forwardWithCredential(ctx, m, req, func(p *ResponseChunk) error {
+			streamed = streamed || len(p.Lines) > 0
 			return receive(p)
 		})
-		older := failure.Is(err, failure.Unsupported)
-		again := errors.Is(err, errAbsent) || failure.KindOf(err).Retryable()
+		unsupported := failure.Is(err, failure.Unsupported)
+		retryable := errors.Is(err, errNotConnected) || failure.KindOf(err).Retryable()
 		switch {
 		case errors.Is(err, errOldAgent):
 			return failure.Newf(failure.Unsupported, "node %s %w", m.Name, err)
-		case err == nil, ctx.Err() != nil, !again && !older:
+		case err == nil, ctx.Err() != nil, !retryable && !unsupported:
 			return err
-		case older:
+		case unsupported:
 			return failure.Newf(failure.Unsupported, "node %s cannot be reached through the cluster, because a server has an older version: %w", m.Name, err)
-		case began || time.Now().After(end):
+		case streamed || time.Now().After(deadline):
 			return failure.Newf(failure.Unavailable, "node %s cannot be reached through the cluster: %w", m.Name, err)
 		}
 	}
 }
 
-func (a *API) isOwn(node string) bool { return strings.EqualFold(node, a.cfg.NodeName) }
+func (a *API) isLocalNode(node string) bool { return strings.EqualFold(node, a.cfg.NodeName) }
 
-// member returns the member of a node, or the reason why its agent cannot answer.
-func (a *API) member(node string) (gossip.Member, error) {
+// findTargetMember returns a node's gossip member, or the reason why its agent cannot serve requests.
+func (a *API) findTargetMember(node string) (gossip.Member, error) {
 	for _, m := range a.cfg.Gossip.Members() {
 		switch {
 		case !strings.EqualFold(m.Name, node):
 		case m.Status != gossip.StatusAlive:
 			return m, failure.Newf(failure.Conflict, "the agent of node %s does not run: its state is %s", m.Name, m.Status)
 		case !m.AcceptsRemoteOperations():
-			return m, refusal(m.Name)
+			return m, errRemoteOpsDisabled(m.Name)
 		default:
 			return m, nil
 		}
@@ -208,48 +207,50 @@ func (a *API) member(node string) (gossip.Member, error) {
 	return gossip.Member{}, failure.Newf(failure.NotFound, "node %q is not a member of datacenter %s", node, a.cfg.Datacenter)
 }
 
-// refusal is the answer for an agent without remote_acts.
-func refusal(node string) error {
+// errRemoteOpsDisabled returns the error for an agent without remote_acts.
+func errRemoteOpsDisabled(node string) error {
 	return failure.Newf(failure.PermissionDenied,
 		`node %s accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it, or use the agent itself`, node)
 }
 
-// pass sends req one step closer to the agent of the member.
-func (a *API) pass(ctx context.Context, m gossip.Member, req *Request, receive func(*Part) error) error {
+// forwardWithCredential replaces the token in req by a credential and sends it one hop closer to the member's agent.
+func (a *API) forwardWithCredential(ctx context.Context, m gossip.Member, req *Request, receive func(*ResponseChunk) error) error {
 	req, err := a.withCredential(ctx, req)
 	if err != nil {
 		return err
 	}
-	err = a.send(ctx, m, req, receive)
-	if failure.Is(err, failure.PermissionDenied) && delegation.IsCredential(req.Token) && unknownToken(err) {
+	err = a.sendToNextHop(ctx, m, req, receive)
+	if failure.Is(err, failure.PermissionDenied) && delegation.IsCredential(req.Token) && isUnknownTokenError(err) {
 		return errOldAgent
 	}
 	return err
 }
 
-// unknownToken reports whether err is the response of an agent, which may be of any version, to an unknown token.
-func unknownToken(err error) bool { return strings.Contains(err.Error(), failure.TextACLNotFound) }
+// isUnknownTokenError reports whether err is the response of an agent, which may be of any version, to an unknown token.
+func isUnknownTokenError(err error) bool {
+	return strings.Contains(err.Error(), failure.TextACLNotFound)
+}
 
-// send is pass for a request that has its credential.
-func (a *API) send(ctx context.Context, m gossip.Member, req *Request, receive func(*Part) error) error {
+// sendToNextHop forwards a request that already has its credential.
+func (a *API) sendToNextHop(ctx context.Context, m gossip.Member, req *Request, receive func(*ResponseChunk) error) error {
 	if a.cfg.Port != nil {
-		return a.fromServer(ctx, m, req, receive)
+		return a.forwardFromServer(ctx, m, req, receive)
 	}
-	var absent error // is no failure of the server
+	var notConnected error // not a failure of the server
 	err := a.cfg.ToServer(ctx, func(ctx context.Context, addr string) error {
-		err := open(ctx, a.cfg.Pool, addr, 3*answerTime, req, receive)
-		if errors.Is(err, errAbsent) {
-			absent, err = err, nil
+		err := openStream(ctx, a.cfg.Pool, addr, 3*acceptTimeout, req, receive)
+		if errors.Is(err, errNotConnected) {
+			notConnected, err = err, nil
 		}
 		return err
 	})
-	return cmp.Or(err, absent)
+	return cmp.Or(err, notConnected)
 }
 
 // withCredential returns a copy of req with a credential in place of its token. Each attempt needs its own, because
 // a credential is lost with the server that issued it.
 func (a *API) withCredential(ctx context.Context, req *Request) (*Request, error) {
-	method, path, query := req.equivalent()
+	method, path, query := req.equivalentHTTPRequest()
 	delegated := delegation.Request{Node: req.Node, Method: method, URI: path + "?" + query.Encode()}
 	credential, err := a.cfg.Credentials.Exchange(ctx, req.Token, delegated)
 	next := *req
@@ -257,25 +258,25 @@ func (a *API) withCredential(ctx context.Context, req *Request) (*Request, error
 	return &next, err
 }
 
-// answerTime is the time for the agent of the node to accept a request. Each step before it has more.
-const answerTime = 2 * time.Second
+// acceptTimeout is how long the target agent has to accept a request. Each earlier hop waits longer.
+const acceptTimeout = 2 * time.Second
 
-// open sends req to another agent, which must begin its answer within a time.
-func open(ctx context.Context, pool *rpc.Pool, addr string, within time.Duration, req *Request, receive func(*Part) error) error {
-	silent := failure.Newf(failure.Unavailable, "%s did not answer within %v", addr, within)
+// openStream sends req to another agent, which must start its response within timeout.
+func openStream(ctx context.Context, pool *rpc.Pool, addr string, timeout time.Duration, req *Request, receive func(*ResponseChunk) error) error {
+	timeoutErr := failure.Newf(failure.Unavailable, "%s did not answer within %v", addr, timeout)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(within, func() { cancel(silent) })
+	timer := time.AfterFunc(timeout, func() { cancel(timeoutErr) })
 	defer timer.Stop()
-	err := rpc.OpenStream(ctx, pool, addr, method, req, func(p *Part) error {
+	err := rpc.OpenStream(ctx, pool, addr, streamMethod, req, func(p *ResponseChunk) error {
 		timer.Stop()
 		if p.Absent {
-			return errAbsent
+			return errNotConnected
 		}
 		return receive(p)
 	})
-	if errors.Is(err, silent) {
-		return silent
+	if errors.Is(err, timeoutErr) {
+		return timeoutErr
 	}
 	return err
 }

@@ -31,7 +31,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// cluster is a datacenter on a network in memory, with gossip that the test controls.
+// cluster is a datacenter on an in-memory network, with gossip that the test controls.
 type cluster struct {
 	t       *testing.T
 	net     *simulation.Network
@@ -43,18 +43,18 @@ type cluster struct {
 
 // agent is one run of an agent.
 type agent struct {
-	name    string
-	addr    netip.Addr
-	host    *simulation.Host
-	api     *remoteops.API
-	mux     *httpapi.Mux
-	logs    *logging.Logs
-	refused string // text of the refusal of all requests
-	old     bool   // of a version that passes tokens on
-	stop    func()
+	name   string
+	addr   netip.Addr
+	host   *simulation.Host
+	api    *remoteops.API
+	mux    *httpapi.Mux
+	logs   *logging.Logs
+	denial string // error message with which all requests are denied
+	old    bool   // an older version, which forwards tokens
+	stop   func()
 
-	mu  sync.Mutex
-	did []string
+	mu       sync.Mutex
+	requests []string
 }
 
 func (c *cluster) Members() []gossip.Member {
@@ -65,24 +65,24 @@ func (c *cluster) Members() []gossip.Member {
 
 func (c *cluster) Changes() *watchable.Value[uint64] { return &c.changes }
 
-// set adds or replaces a member.
-func (c *cluster) set(m gossip.Member) {
+// setMember adds or replaces a member.
+func (c *cluster) setMember(m gossip.Member) {
 	c.mu.Lock()
 	c.members = append(slices.DeleteFunc(c.members, func(o gossip.Member) bool { return o.Name == m.Name }), m)
 	c.mu.Unlock()
 	c.changes.Update(func(n uint64) uint64 { return n + 1 })
 }
 
-// local is the gossip pool of one agent.
-type local struct {
+// localGossip is the gossip pool of one agent.
+type localGossip struct {
 	*cluster
-	own gossip.Member
+	self gossip.Member
 }
 
-func (l local) LocalMember() gossip.Member { return l.own }
+func (l localGossip) LocalMember() gossip.Member { return l.self }
 
-// memberOf returns the member of a server s1, s2 … or a client agent.
-func memberOf(name, id string, addr netip.Addr, allowed bool) gossip.Member {
+// newMember returns the member of a server s1, s2 … or a client agent.
+func newMember(name, id string, addr netip.Addr, allowed bool) gossip.Member {
 	m := gossip.Member{Name: name, Addr: addr.String(), Port: 8301, Status: gossip.StatusAlive, Tags: map[string]string{"id": id, "dc": "dc1", "role": "node"}}
 	if allowed {
 		m.Tags["remote_acts"] = "1"
@@ -93,15 +93,15 @@ func memberOf(name, id string, addr netip.Addr, allowed bool) gossip.Member {
 	return m
 }
 
-// inCluster runs test with three servers and the clients c1 and c2.
-func inCluster(t *testing.T, test func(t *testing.T, c *cluster, agents map[string]*agent)) {
+// withCluster runs test with three servers and the clients c1 and c2.
+func withCluster(t *testing.T, test func(t *testing.T, c *cluster, agents map[string]*agent)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, net: simulation.NewNetwork(1)}
 		agents := map[string]*agent{}
 		for i, name := range []string{"s1", "s2", "s3", "c1", "c2"} {
-			agents[name] = c.start(name, name+"-id", byte(i+1), true, true)
+			agents[name] = c.startAgent(name, name+"-id", byte(i+1), true, true)
 		}
-		time.Sleep(10 * time.Second) // fake
+		time.Sleep(10 * time.Second) // fake time
 		defer func() {
 			for _, a := range agents {
 				a.stop()
@@ -111,19 +111,19 @@ func inCluster(t *testing.T, test func(t *testing.T, c *cluster, agents map[stri
 	})
 }
 
-// start starts an agent; joins is whether gossip admits it.
-func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent {
+// startAgent starts an agent; joins is whether gossip admits it.
+func (c *cluster) startAgent(name, id string, host byte, allowed, joins bool) *agent {
 	a := &agent{name: name, addr: netip.AddrFrom4([4]byte{10, 0, 0, host})}
 	a.host = c.net.Host(a.addr)
-	own := memberOf(name, id, a.addr, allowed)
+	self := newMember(name, id, a.addr, allowed)
 	if joins {
-		c.set(own)
+		c.setMember(self)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	var parts sync.WaitGroup
-	run := func(part func(context.Context, func()) error) {
-		parts.Go(func() {
-			if err := part(ctx, func() {}); err != nil && ctx.Err() == nil {
+	var components sync.WaitGroup
+	run := func(component func(context.Context, func()) error) {
+		components.Go(func() {
+			if err := component(ctx, func() {}); err != nil && ctx.Err() == nil {
 				c.t.Errorf("a part of %s ended: %v", name, err)
 			}
 		})
@@ -135,10 +135,10 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 	}
 	a.logs = logs
 	cfg := remoteops.Config{
-		NodeName: name, Datacenter: "dc1", Allowed: allowed, Gossip: local{c, own}, Own: a, Logs: logs, Authz: authz.Open{},
+		NodeName: name, Datacenter: "dc1", Allowed: allowed, Gossip: localGossip{c, self}, LocalAPI: a, Logs: logs, Authz: authz.Open{},
 		Logger: slog.New(slog.DiscardHandler), Pool: pool, Credentials: a,
 	}
-	place := forward.Config{Datacenter: "dc1", Sources: []routing.Source{c}, Pool: pool}
+	forwardCfg := forward.Config{Datacenter: "dc1", Sources: []routing.Source{c}, Pool: pool}
 	if name[0] == 's' {
 		ln, err := a.host.Listen("tcp", a.addr.String()+":8300")
 		if err != nil {
@@ -149,20 +149,20 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 		}
 		a.api = remoteops.New(cfg)
 		probed := func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse { return &httpapi.WireResponse{} }
-		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPCListener()}, a.api.Handle(), forward.NewRPCHandler(probed))
+		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPCListener()}, a.api.RPCHandler(), forward.NewRPCHandler(probed))
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		run(cfg.Port.Run)
 		run(calls.Run)
 	} else {
-		f := forward.New(place)
+		f := forward.New(forwardCfg)
 		run(f.Run)
 		cfg.ToServer = f.StreamToServer
 		a.api = remoteops.New(cfg)
 	}
 	run(a.api.Run)
-	if a.mux, err = httpapi.NewMux(httpapi.Config{Routes: a.api.Routes(), Dispatcher: forward.New(place)}); err != nil {
+	if a.mux, err = httpapi.NewMux(httpapi.Config{Routes: a.api.Routes(), Dispatcher: forward.New(forwardCfg)}); err != nil {
 		c.t.Fatal(err)
 	}
 	a.stop = sync.OnceFunc(func() {
@@ -171,7 +171,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 		if err := pool.Close(); err != nil {
 			c.t.Error(err)
 		}
-		parts.Wait()
+		components.Wait()
 		if err := logs.Close(); err != nil {
 			c.t.Error(err)
 		}
@@ -179,14 +179,14 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 	return a
 }
 
-// Do is the HTTP API of the agent for itself.
+// Do is the agent's local HTTP API.
 func (a *agent) Do(_ context.Context, method, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
-	if a.refused != "" {
-		return http.StatusForbidden, nil, []byte(a.refused), nil
+	if a.denial != "" {
+		return http.StatusForbidden, nil, []byte(a.denial), nil
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.did = append(a.did, method+" "+path+"?"+query.Encode())
+	a.requests = append(a.requests, method+" "+path+"?"+query.Encode())
 	return http.StatusOK, nil, nil, nil
 }
 
@@ -201,13 +201,13 @@ func (a *agent) Exchange(_ context.Context, token string, req delegation.Request
 // Serve implements remoteops.Credentials.
 func (a *agent) Serve(ctx context.Context, _, _, _ string, handle func(context.Context)) { handle(ctx) }
 
-// take returns the requests that the agent has received since the last call.
-func (a *agent) take() []string {
+// takeRequests returns the requests that the agent has received since the last call.
+func (a *agent) takeRequests() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	did := a.did
-	a.did = nil
-	return did
+	requests := a.requests
+	a.requests = nil
+	return requests
 }
 
 // put sends a request to a as a client would, and returns the status and the body.
@@ -217,50 +217,50 @@ func (a *agent) put(target string) (int, string) {
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
 
-func (a *agent) drain(node string) (int, string) {
+func (a *agent) enableMaintenance(node string) (int, string) {
 	return a.put("/v1/ctl/node/" + node + "/maintenance?enable=true&reason=disk")
 }
 
-const drained = "PUT /v1/agent/maintenance?enable=true&reason=disk"
+const maintenanceRequest = "PUT /v1/agent/maintenance?enable=true&reason=disk"
 
-// expect fails unless a request to from for node was performed there, exactly once.
-func (c *cluster) expect(from, to *agent) {
+// expectReaches fails unless a request to from for node was performed there, exactly once.
+func (c *cluster) expectReaches(from, to *agent) {
 	c.t.Helper()
-	began := time.Now()
-	status, body := from.drain(to.name)
-	if did := to.take(); status != http.StatusOK || len(did) != 1 || did[0] != drained {
-		c.t.Errorf("%s through %s after %v: %d %q, did %q, want %q", to.name, from.name, time.Since(began), status, body, did, drained)
+	start := time.Now()
+	status, body := from.enableMaintenance(to.name)
+	if requests := to.takeRequests(); status != http.StatusOK || len(requests) != 1 || requests[0] != maintenanceRequest {
+		c.t.Errorf("%s through %s after %v: %d %q, did %q, want %q", to.name, from.name, time.Since(start), status, body, requests, maintenanceRequest)
 	}
 }
 
 func TestEveryAgentReachesEveryNode(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+	withCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
 		for _, from := range agents {
 			for _, to := range agents {
-				c.expect(from, to)
+				c.expectReaches(from, to)
 			}
 		}
 		status, body := agents["c1"].put("/v1/ctl/node/C2/maintenance?enable=false&service=a%2Fb&token=secret")
 		want := "PUT /v1/agent/service/maintenance/a%2Fb?enable=false&reason=&token=ctl-credential.c2"
-		if did := agents["c2"].take(); status != http.StatusOK || len(did) != 1 || did[0] != want {
-			t.Errorf("maintenance of a service: %d %q, did %q, want %q", status, body, did, want)
+		if requests := agents["c2"].takeRequests(); status != http.StatusOK || len(requests) != 1 || requests[0] != want {
+			t.Errorf("maintenance of a service: %d %q, did %q, want %q", status, body, requests, want)
 		}
 	})
 }
 
 func TestTokenNeverReachesAnotherNode(t *testing.T) {
-	inCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
-		const target, want = "/v1/ctl/node/c2/maintenance?enable=true&reason=disk&token=secret", drained + "&token=ctl-credential.c2"
+	withCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
+		const target, want = "/v1/ctl/node/c2/maintenance?enable=true&reason=disk&token=secret", maintenanceRequest + "&token=ctl-credential.c2"
 		for _, old := range []bool{false, true} {
 			agents["c1"].old = old
 			for _, from := range []string{"s1", "s2", "s3", "c1"} {
 				status, body := agents[from].put(target)
-				if did := agents["c2"].take(); !slices.Equal(did, []string{want}) {
-					t.Errorf("through %s, c1 is old: %t: got %d %q and %q, want %q", from, old, status, body, did, want)
+				if requests := agents["c2"].takeRequests(); !slices.Equal(requests, []string{want}) {
+					t.Errorf("through %s, c1 is old: %t: got %d %q and %q, want %q", from, old, status, body, requests, want)
 				}
 			}
 		}
-		agents["c2"].refused = failure.TextACLNotFound
+		agents["c2"].denial = failure.TextACLNotFound
 		if _, body := agents["s1"].put(target); !strings.Contains(body, "node c2 has an older version") {
 			t.Errorf("a node that does not know credentials: got %q, want its version as the reason", body)
 		}
@@ -269,17 +269,17 @@ func TestTokenNeverReachesAnotherNode(t *testing.T) {
 
 func TestServersThatFail(t *testing.T) {
 	for _, failing := range []string{"s1", "s2", "s3"} {
-		inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+		withCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
 			// Gossip reports none of the failures.
 			agents[failing].stop()
 			for name, from := range agents {
 				if name != failing {
-					c.expect(from, agents["c1"])
+					c.expectReaches(from, agents["c1"])
 				}
 			}
-			agents[failing] = c.start(failing, "new", failing[1]-'0', true, true)
+			agents[failing] = c.startAgent(failing, "new", failing[1]-'0', true, true)
 			time.Sleep(10 * time.Second)
-			c.expect(agents[failing], agents["c1"])
+			c.expectReaches(agents[failing], agents["c1"])
 			// The network of this server is cut, and connections stay open.
 			for _, a := range agents {
 				if a.name != failing {
@@ -291,7 +291,7 @@ func TestServersThatFail(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			for name, from := range agents {
 				if name != failing {
-					c.expect(from, agents["c1"])
+					c.expectReaches(from, agents["c1"])
 				}
 			}
 			if err := c.net.Heal(); err != nil {
@@ -302,47 +302,47 @@ func TestServersThatFail(t *testing.T) {
 }
 
 func TestAgentThatRestarts(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+	withCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
 		for range 5 {
 			agents["c1"].stop()
-			agents["c1"] = c.start("c1", "c1-id", 4, true, true)
-			c.expect(agents["c2"], agents["c1"])
-			c.expect(agents["s1"], agents["c1"])
+			agents["c1"] = c.startAgent("c1", "c1-id", 4, true, true)
+			c.expectReaches(agents["c2"], agents["c1"])
+			c.expectReaches(agents["s1"], agents["c1"])
 		}
 	})
 }
 
-// TestAnotherAgentNeverAnswersForANode starts agents that have the name, and even the id, of another one.
-func TestAnotherAgentNeverAnswersForANode(t *testing.T) {
+// TestAnotherAgentCannotImpersonateNode starts agents that have the name, and even the id, of another one.
+func TestAnotherAgentCannotImpersonateNode(t *testing.T) {
 	for _, id := range []string{"c1-id", "other-id"} {
-		inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
-			other := c.start("c1", id, 9, true, false)
+		withCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+			other := c.startAgent("c1", id, 9, true, false)
 			defer other.stop()
 			time.Sleep(10 * time.Second)
 			for _, from := range []string{"s1", "s2", "s3", "c2"} {
-				c.expect(agents[from], agents["c1"])
+				c.expectReaches(agents[from], agents["c1"])
 			}
 			agents["c1"].stop()
-			if status, body := agents["c2"].drain("c1"); status != http.StatusServiceUnavailable || len(other.take()) != 0 {
+			if status, body := agents["c2"].enableMaintenance("c1"); status != http.StatusServiceUnavailable || len(other.takeRequests()) != 0 {
 				t.Errorf("without the agent of the node: %d %q, want 503", status, body)
 			}
-			c.set(memberOf("c1", id, other.addr, true)) // gossip gives it the name
-			c.expect(agents["c2"], other)
+			c.setMember(newMember("c1", id, other.addr, true)) // gossip gives it the name
+			c.expectReaches(agents["c2"], other)
 		})
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+func TestRejectedRequests(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
 		for _, name := range []string{"s4", "c4"} {
-			agents[name] = c.start(name, name+"-id", name[0], false, true)
+			agents[name] = c.startAgent(name, name+"-id", name[0], false, true)
 		}
-		liar := memberOf("c4", "c4-id", agents["c4"].addr, true)
+		liar := newMember("c4", "c4-id", agents["c4"].addr, true)
 		time.Sleep(10 * time.Second)
-		failed := memberOf("c5", "c5-id", netip.AddrFrom4([4]byte{10, 0, 0, 55}), true)
+		failed := newMember("c5", "c5-id", netip.AddrFrom4([4]byte{10, 0, 0, 55}), true)
 		failed.Status = gossip.StatusFailed
-		c.set(failed)
-		agents["c2"].refused = "Permission denied: token lacks permission 'node:write'"
+		c.setMember(failed)
+		agents["c2"].denial = "Permission denied: token lacks permission 'node:write'"
 		const off = ` accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it, or use the agent itself`
 		for _, tt := range []struct {
 			name, target string
@@ -365,25 +365,25 @@ func TestRefusals(t *testing.T) {
 				}
 			}
 		}
-		if status, _ := agents["c4"].drain("c4"); status != http.StatusOK || len(agents["c4"].take()) != 1 {
+		if status, _ := agents["c4"].enableMaintenance("c4"); status != http.StatusOK || len(agents["c4"].takeRequests()) != 1 {
 			t.Errorf("a node through its own agent: %d, want 200 without remote_acts", status)
 		}
-		c.set(liar) // gossip is wrong: the agent itself refuses, too
-		s4 := memberOf("s4", "s4-id", agents["s4"].addr, true)
-		c.set(s4)
-		if status, body := agents["c1"].drain("s4"); status != 403 || body != "node s4"+off {
+		c.setMember(liar) // gossip is wrong: the agent itself rejects the request, too
+		s4 := newMember("s4", "s4-id", agents["s4"].addr, true)
+		c.setMember(s4)
+		if status, body := agents["c1"].enableMaintenance("s4"); status != 403 || body != "node s4"+off {
 			t.Errorf("a server that gossip shows with remote_acts: %d %q, want 403", status, body)
 		}
 	})
 }
 
-// follow begins to read the log of node through a. Each line must be received from lines; leave ends it.
-func (a *agent) follow(t *testing.T, node string) (lines <-chan string, leave func()) {
+// streamLog starts reading node's log through a. Each line must be received from lines; stop closes the stream.
+func (a *agent) streamLog(t *testing.T, node string) (lines <-chan string, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	received := make(chan string)
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
-		ended <- a.api.Follow(ctx, node, func(line []byte) error {
+		done <- a.api.StreamLog(ctx, node, func(line []byte) error {
 			select {
 			case received <- string(line):
 			case <-ctx.Done():
@@ -397,16 +397,16 @@ func (a *agent) follow(t *testing.T, node string) (lines <-chan string, leave fu
 	return received, func() {
 		t.Helper()
 		cancel()
-		if err := <-ended; !errors.Is(err, context.Canceled) {
+		if err := <-done; !errors.Is(err, context.Canceled) {
 			t.Errorf("the stream ended with %v, want the reader's reason", err)
 		}
 	}
 }
 
 func TestLogOfAnotherNode(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+	withCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
 		log := agents["c1"].logs.Logger()
-		lines, leave := agents["c2"].follow(t, "c1")
+		lines, stop := agents["c2"].streamLog(t, "c1")
 		time.Sleep(time.Second)
 		log.Debug("first")
 		if line := <-lines; !strings.Contains(line, "first") {
@@ -421,7 +421,7 @@ func TestLogOfAnotherNode(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		c.expect(agents["c2"], agents["c1"])
+		c.expectReaches(agents["c2"], agents["c1"])
 		log.Info("last")
 		received, dropped := 0, false
 		for line := ""; !strings.Contains(line, "last"); received++ {
@@ -431,7 +431,7 @@ func TestLogOfAnotherNode(t *testing.T) {
 		if received >= many || !dropped {
 			t.Errorf("the slow reader received %d of %d lines, dropped lines reported: %v", received, many, dropped)
 		}
-		leave()
+		stop()
 		time.Sleep(time.Second)
 		if log.Enabled(t.Context(), slog.LevelDebug) {
 			t.Error("the agent still writes lines for a reader that has left")
@@ -440,7 +440,7 @@ func TestLogOfAnotherNode(t *testing.T) {
 }
 
 func TestLogOverHTTP(t *testing.T) {
-	inCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
+	withCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
 		for _, tt := range []struct {
 			target string
 			status int
@@ -471,29 +471,29 @@ func TestLogOverHTTP(t *testing.T) {
 }
 
 func TestNumberOfReadersIsLimited(t *testing.T) {
-	inCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
-		var leave []func()
+	withCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
+		var stop []func()
 		for range 32 {
-			_, end := agents["c2"].follow(t, "c1")
-			leave = append(leave, end)
+			_, end := agents["c2"].streamLog(t, "c1")
+			stop = append(stop, end)
 		}
 		another := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			return agents["s1"].api.Follow(ctx, "c1", func([]byte) error { return nil })
+			return agents["s1"].api.StreamLog(ctx, "c1", func([]byte) error { return nil })
 		}
 		if err := another(); !failure.Is(err, failure.RateLimited) {
 			t.Errorf("with 32 readers another one gets %v, want a refusal", err)
 		}
-		if status, body := agents["s1"].drain("c1"); status != http.StatusOK {
+		if status, body := agents["s1"].enableMaintenance("c1"); status != http.StatusOK {
 			t.Errorf("maintenance with 32 readers: %d %q, want 200", status, body)
 		}
-		leave[0]()
+		stop[0]()
 		time.Sleep(time.Second)
 		if err := another(); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("after one has left, the next reader gets %v, want the log until its timeout", err)
 		}
-		for _, end := range leave[1:] {
+		for _, end := range stop[1:] {
 			end()
 		}
 	})

@@ -7,7 +7,7 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Part) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *ResponseChunk) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(2)
@@ -41,7 +41,7 @@ func (z *Part) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Part) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *ResponseChunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -83,7 +83,7 @@ func (z *Part) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Part) Msgsize() (s int) {
+func (z *ResponseChunk) Msgsize() (s int) {
 	s = 1 + 2 + msgp.BytesPrefixSize + len(z.Lines) + 2 + msgp.BoolSize
 	return
 }
