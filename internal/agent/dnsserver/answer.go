@@ -14,9 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Lookup finds nodes and services by name. If there are none, it returns nil without an error; an
-// unknown datacenter is NoPath. If the options do not allow waiting and the data is not in memory,
-// it fails with cache.ErrNotCached.
+// Lookup finds nodes and services by name. If there are none, it returns nil without an error; an unknown datacenter is
+// NoPath. If the options do not allow blocking and the data is not cached, it fails with cache.ErrNotCached.
 type Lookup interface {
 	Service(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error)
 	Connect(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error)
@@ -37,28 +36,28 @@ const (
 
 // exchange processes one query. It is reused, by one goroutine at a time.
 type exchange struct {
-	server *Server
-	ctx    context.Context //nolint:containedctx // valid for one query
-	req    dnswire.Query
-	via    transport
-	client netip.Addr // only valid if the query may wait
-	opts   cache.Options
-	rules  *rules
+	server   *Server
+	ctx      context.Context //nolint:containedctx // valid for one query
+	req      dnswire.Query
+	via      transport
+	client   netip.Addr // only valid if the query may block
+	opts     cache.Options
+	settings *compiledSettings
 
-	msg    dnswire.Message
-	folded [dnswire.MaxNameBytes + 1]byte // name of the query in lower case
-	labels [][]byte                       // its labels, without the zone
-	zone   *zone
-	order  []int32
-	sorted bool // order is that of the response
-	seen   map[recordKey]struct{}
-	random *rand.Rand
-	text   []byte // data of a TXT record
-	relay  []byte // complete response of a recursor
-	places []place
+	msg              dnswire.Message
+	lowerName        [dnswire.MaxNameBytes + 1]byte // the question name in lower case
+	labels           [][]byte                       // its labels, without the zone
+	zone             *zone
+	order            []int32
+	sorted           bool // order is already sorted, and must not be shuffled
+	seen             map[recordKey]struct{}
+	random           *rand.Rand
+	txtBuf           []byte // data of a TXT record
+	recursorResponse []byte // relayed to the client as is
+	suffixes         []cachedSuffix
 }
 
-// zone is one of the server's own domains.
+// zone is a domain for which the server is authoritative.
 type zone struct {
 	wire []byte // wire format in lower case, with the root
 }
@@ -67,36 +66,35 @@ func newExchange(s *Server) *exchange {
 	return &exchange{server: s, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), seen: map[recordKey]struct{}{}} //nolint:gosec // only spreads load
 }
 
-// errUnknown means that the name does not exist.
-var errUnknown = errors.New("no such name")
+// errNXDomain means that the name does not exist.
+var errNXDomain = errors.New("no such name")
 
-// answer returns the response to packet, or nil if there must be none. It is valid until the next
-// call. wait allows requests to other agents and recursors; without it, a query that needs them
-// fails with cache.ErrNotCached.
-func (x *exchange) answer(ctx context.Context, packet []byte, via transport, wait bool) ([]byte, error) {
+// handleQuery returns the response to packet, or nil if there must be none. It is valid until the next call. wait
+// allows requests to other agents and recursors; without it, a query that needs them fails with cache.ErrNotCached.
+func (x *exchange) handleQuery(ctx context.Context, packet []byte, via transport, wait bool) ([]byte, error) {
 	req, ok := dnswire.ParseQuery(packet)
 	if !ok {
 		return nil, nil
 	}
-	x.ctx, x.req, x.via, x.rules = ctx, req, via, x.server.rules.Load()
-	x.opts = cache.Options{Wait: wait, Fresh: !x.rules.AllowStale, MaxStale: x.rules.MaxStale}
+	x.ctx, x.req, x.via, x.settings = ctx, req, via, x.server.settings.Load()
+	x.opts = cache.Options{Wait: wait, Fresh: !x.settings.AllowStale, MaxStale: x.settings.MaxStale}
 	x.msg.Reset()
-	x.relay, x.zone, x.places, x.sorted = nil, nil, x.places[:0], false
-	x.msg.Rcode, x.msg.RecursionAvailable = req.Rcode, len(x.rules.Recursors) > 0
-	x.msg.Uncompressed, x.msg.ReportIncomplete = x.rules.DisableCompression, x.rules.EnableTruncate
+	x.recursorResponse, x.zone, x.suffixes, x.sorted = nil, nil, x.suffixes[:0], false
+	x.msg.Rcode, x.msg.RecursionAvailable = req.Rcode, len(x.settings.Recursors) > 0
+	x.msg.Uncompressed, x.msg.ReportIncomplete = x.settings.DisableCompression, x.settings.EnableTruncate
 	if req.Rcode == dns.RcodeSuccess {
 		start := time.Now()
 		serial := uint32(start.Unix()) //nolint:gosec // serial numbers wrap, RFC 1982
-		x.msg.SOA = dnswire.SOA{Serial: serial, Refresh: x.rules.SOA.Refresh, Retry: x.rules.SOA.Retry, Expire: x.rules.SOA.Expire, MinTTL: x.rules.SOA.MinTTL}
-		if err := x.route(); errors.Is(err, cache.ErrNotCached) {
+		x.msg.SOA = dnswire.SOA{Serial: serial, Refresh: x.settings.SOA.Refresh, Retry: x.settings.SOA.Retry, Expire: x.settings.SOA.Expire, MinTTL: x.settings.SOA.MinTTL}
+		if err := x.routeQuery(); errors.Is(err, cache.ErrNotCached) {
 			return nil, err
 		}
-		x.server.measure(&x.req, x.zone != nil, start)
+		x.server.recordMetrics(&x.req, x.zone != nil, start)
 	}
-	if x.relay != nil {
-		return x.relay, nil
+	if x.recursorResponse != nil {
+		return x.recursorResponse, nil
 	}
-	return x.msg.Pack(&x.req, x.limit()), nil
+	return x.msg.Pack(&x.req, x.maxResponseBytes()), nil
 }
 
 // Sizes of messages: RFC 1035 section 4.2.1; the largest UDP payload less the
@@ -107,7 +105,7 @@ const (
 	maxTCPBytes   = 65535
 )
 
-func (x *exchange) limit() int {
+func (x *exchange) maxResponseBytes() int {
 	switch {
 	case x.via == overTCP:
 		return maxTCPBytes
@@ -117,51 +115,51 @@ func (x *exchange) limit() int {
 	return min(max(int(x.req.UDPSize), plainUDPBytes), maxUDPBytes)
 }
 
-// route selects the handler of a query and converts errors to the response code; it only returns
+// routeQuery dispatches a query to its handler and converts errors to the response code. The only error it returns is
 // cache.ErrNotCached.
-func (x *exchange) route() error {
-	n := copy(x.folded[:], x.req.Name)
-	folded := x.folded[:n]
-	dnswire.Lower(folded)
+func (x *exchange) routeQuery() error {
+	n := copy(x.lowerName[:], x.req.Name)
+	folded := x.lowerName[:n]
+	dnswire.LowerASCII(folded)
 	x.labels = dnswire.SplitLabels(x.labels[:0], folded)
-	x.zone = x.server.zoneOf(folded)
+	x.zone = x.server.findZone(folded)
 	var err error
 	switch arpa := x.zone == nil && len(x.labels) > 0 && string(x.labels[len(x.labels)-1]) == "arpa"; {
 	case x.zone == nil && !arpa:
-		return x.recurse()
+		return x.forwardToRecursors()
 	case arpa:
 		x.zone = &x.server.zones[0]
-		x.begin(0)
-		if err = x.reverse(); errors.Is(err, errUnknown) && len(x.rules.Recursors) > 0 {
-			return x.recurse()
+		x.addQuestionName(0)
+		if err = x.answerReverse(); errors.Is(err, errNXDomain) && len(x.settings.Recursors) > 0 {
+			return x.forwardToRecursors()
 		}
 	default:
 		x.labels = dnswire.SplitLabels(x.labels[:0], folded[:n-len(x.zone.wire)])
-		x.begin(len(x.zone.wire))
-		err = x.inZone()
+		x.addQuestionName(len(x.zone.wire))
+		err = x.answerInZone()
 	}
 	switch {
 	case err == nil, errors.Is(err, cache.ErrNotCached):
 		return err
-	case errors.Is(err, errUnknown), failure.Is(err, failure.NoPath):
-		x.fail(dns.RcodeNameError)
-		x.msg.Authority = append(x.msg.Authority, x.soa())
+	case errors.Is(err, errNXDomain), failure.Is(err, failure.NoPath):
+		x.setErrorRcode(dns.RcodeNameError)
+		x.msg.Authority = append(x.msg.Authority, x.soaRecord())
 	default:
 		x.server.log.Debug("could not answer a DNS query", "error", err)
-		x.fail(dns.RcodeServerFailure)
+		x.setErrorRcode(dns.RcodeServerFailure)
 	}
 	return nil
 }
 
-// fail discards the records found so far.
-func (x *exchange) fail(rcode int) {
+// setErrorRcode sets the response code and discards the records added so far.
+func (x *exchange) setErrorRcode(rcode int) {
 	x.msg.Rcode = rcode
-	x.msg.Clear()
+	x.msg.ClearRecords()
 }
 
-// begin adds the zone and the name of the query to the message's names. The name ends with suffix
-// bytes of the zone's name; 0 if it is in none of the own zones.
-func (x *exchange) begin(suffix int) {
+// addQuestionName adds the zone and the question name to the message's names. suffix is the number of trailing bytes
+// that belong to the zone; 0 if the name is in none of the server's zones.
+func (x *exchange) addQuestionName(suffix int) {
 	m := &x.msg
 	m.Authoritative = true
 	m.Zone = m.AddLabels(x.zone.wire[:len(x.zone.wire)-1], dnswire.Root)
@@ -176,50 +174,50 @@ func (x *exchange) begin(suffix int) {
 	}
 }
 
-// inZone answers a query for one of the own zones.
-func (x *exchange) inZone() error {
+// answerInZone answers a query for one of the server's zones.
+func (x *exchange) answerInZone() error {
 	switch x.req.Type {
 	case dns.TypeAXFR, dns.TypeIXFR:
-		x.fail(dns.RcodeNotImplemented)
+		x.setErrorRcode(dns.RcodeNotImplemented)
 		return nil
 	case dns.TypeSOA:
-		x.msg.Answer = append(x.msg.Answer, x.soa())
-		return x.nameServers(&x.msg.Authority)
+		x.msg.Answer = append(x.msg.Answer, x.soaRecord())
+		return x.addNameServers(&x.msg.Authority)
 	case dns.TypeNS:
-		return x.nameServers(&x.msg.Answer)
+		return x.addNameServers(&x.msg.Answer)
 	}
-	s, ok := parseSubject(x.labels, x.req.Type == dns.TypeSRV)
+	s, ok := parseName(x.labels, x.req.Type == dns.TypeSRV)
 	if !ok {
-		return errUnknown
+		return errNXDomain
 	}
 	switch s.kind {
 	case kindNode:
-		return x.node(s)
+		return x.answerNode(s)
 	case kindAddr:
-		return x.address(s)
+		return x.answerAddr(s)
 	case kindService, kindConnect, kindIngress:
-		return x.service(s)
+		return x.answerService(s)
 	case kindQuery:
-		return x.query(s)
+		return x.answerPreparedQuery(s)
 	case kindVirtual:
-		return x.virtual(s)
+		return x.answerVirtualIP(s)
 	default:
-		return errUnknown
+		return errNXDomain
 	}
 }
 
-func (x *exchange) soa() dnswire.Record {
-	return dnswire.Record{Owner: x.msg.Zone, Type: dns.TypeSOA, TTL: x.rules.SOA.MinTTL}
+func (x *exchange) soaRecord() dnswire.Record {
+	return dnswire.Record{Owner: x.msg.Zone, Type: dns.TypeSOA, TTL: x.settings.SOA.MinTTL}
 }
 
-// reverse answers a reverse lookup.
-func (x *exchange) reverse() error {
+// answerReverse answers a reverse DNS lookup.
+func (x *exchange) answerReverse() error {
 	if x.req.Type == dns.TypeSOA {
-		x.msg.Authority = append(x.msg.Authority, x.soa())
+		x.msg.Authority = append(x.msg.Authority, x.soaRecord())
 	}
-	ip, ok := reverseAddress(x.labels[:len(x.labels)-1])
+	ip, ok := parseReverseAddress(x.labels[:len(x.labels)-1])
 	if !ok {
-		return errUnknown
+		return errNXDomain
 	}
 	owner, err := x.server.cfg.Lookup.Owner(x.ctx, ip, x.opts)
 	if err != nil {
@@ -230,24 +228,24 @@ func (x *exchange) reverse() error {
 		kind, name = "service", owner.Service
 	}
 	if name == "" {
-		return errUnknown
+		return errNXDomain
 	}
-	target, ok := x.msg.AddName(name, x.place(kind, x.server.cfg.Datacenter))
+	target, ok := x.msg.AddName(name, x.nameSuffix(kind, x.server.cfg.Datacenter))
 	if !ok {
-		return errUnknown
+		return errNXDomain
 	}
 	x.msg.Answer = append(x.msg.Answer, dnswire.Record{Owner: x.msg.Question, Target: target, Type: dns.TypePTR})
 	return nil
 }
 
-// place returns the suffix of the names of one kind in one datacenter.
-type place struct {
+// cachedSuffix is the name suffix for one lookup kind in one datacenter.
+type cachedSuffix struct {
 	kind, dc string
 	ref      dnswire.Name
 }
 
-func (x *exchange) place(kind, dc string) dnswire.Name {
-	for _, p := range x.places {
+func (x *exchange) nameSuffix(kind, dc string) dnswire.Name {
+	for _, p := range x.suffixes {
 		if p.kind == kind && p.dc == dc {
 			return p.ref
 		}
@@ -258,6 +256,6 @@ func (x *exchange) place(kind, dc string) dnswire.Name {
 			ref = next
 		}
 	}
-	x.places = append(x.places, place{kind, dc, ref})
+	x.suffixes = append(x.suffixes, cachedSuffix{kind, dc, ref})
 	return ref
 }

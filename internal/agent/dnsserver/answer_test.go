@@ -24,7 +24,7 @@ func defaultSettings() Settings {
 	}
 }
 
-// fakeLookup is a catalog in memory. Names are dc/name; dc is empty for the agent's own.
+// fakeLookup is an in-memory catalog. Keys are dc/name; dc is empty for the local datacenter.
 type fakeLookup struct {
 	services, connect map[string]*cache.Service
 	nodes             map[string]*cache.Node
@@ -34,7 +34,7 @@ type fakeLookup struct {
 	notHere           bool // fail without Wait
 }
 
-func (f *fakeLookup) check(dc string, o cache.Options) error {
+func (f *fakeLookup) lookupError(dc string, o cache.Options) error {
 	switch {
 	case f.notHere && !o.Wait:
 		return cache.ErrNotCached
@@ -46,7 +46,7 @@ func (f *fakeLookup) check(dc string, o cache.Options) error {
 	return nil
 }
 
-func inDC(dc, name string) string {
+func dcKey(dc, name string) string {
 	if dc == "dc1" {
 		dc = ""
 	}
@@ -54,87 +54,87 @@ func inDC(dc, name string) string {
 }
 
 func (f *fakeLookup) Service(_ context.Context, dc, name string, o cache.Options) (*cache.Service, error) {
-	return f.services[inDC(dc, name)], f.check(dc, o)
+	return f.services[dcKey(dc, name)], f.lookupError(dc, o)
 }
 
 func (f *fakeLookup) Connect(_ context.Context, dc, name string, o cache.Options) (*cache.Service, error) {
-	return f.connect[inDC(dc, name)], f.check(dc, o)
+	return f.connect[dcKey(dc, name)], f.lookupError(dc, o)
 }
 
 func (f *fakeLookup) Ingress(_ context.Context, dc, name string, o cache.Options) (*cache.Service, error) {
 	if name != "web" {
-		return nil, f.check(dc, o)
+		return nil, f.lookupError(dc, o)
 	}
-	return f.connect[inDC(dc, name)], f.check(dc, o)
+	return f.connect[dcKey(dc, name)], f.lookupError(dc, o)
 }
 
 func (f *fakeLookup) Virtual(_ context.Context, dc, name string, o cache.Options) (ip netip.Addr, err error) {
 	if name == "web" {
 		ip = netip.MustParseAddr("240.0.0.1")
 	}
-	return ip, f.check(dc, o)
+	return ip, f.lookupError(dc, o)
 }
 
 func (f *fakeLookup) Node(_ context.Context, dc, name string, o cache.Options) (*cache.Node, error) {
-	return f.nodes[inDC(dc, name)], f.check(dc, o)
+	return f.nodes[dcKey(dc, name)], f.lookupError(dc, o)
 }
 
 func (f *fakeLookup) Owner(_ context.Context, ip netip.Addr, o cache.Options) (cache.Owner, error) {
-	return f.owners[ip.String()], f.check("", o)
+	return f.owners[ip.String()], f.lookupError("", o)
 }
 
 func (f *fakeLookup) Query(_ context.Context, dc, name string, from netip.Addr, o cache.Options) (*cache.QueryResult, error) {
 	if from.IsValid() {
 		name += " from " + from.String()
 	}
-	return f.queries[inDC(dc, name)], f.check(dc, o)
+	return f.queries[dcKey(dc, name)], f.lookupError(dc, o)
 }
 
-func addr(text string) cache.Address {
+func parseAddress(text string) cache.Address {
 	ip, _ := netip.ParseAddr(text)
 	return cache.Address{Text: text, IP: ip}
 }
 
-func tagged(pairs ...string) map[string]cache.Address {
+func taggedAddresses(pairs ...string) map[string]cache.Address {
 	m := map[string]cache.Address{}
 	for i := 0; i < len(pairs); i += 2 {
-		m[pairs[i]] = addr(pairs[i+1])
+		m[pairs[i]] = parseAddress(pairs[i+1])
 	}
 	return m
 }
 
-func instances(list ...cache.Instance) *cache.Service { return &cache.Service{Instances: list} }
+func newService(list ...cache.Instance) *cache.Service { return &cache.Service{Instances: list} }
 
-// catalog is the data that most tests use.
-func catalog() *fakeLookup {
-	n1 := &cache.Node{Name: "n1", Address: addr("10.0.0.1"), Tagged: tagged("lan", "10.0.0.1", "lan_ipv4", "10.0.0.1", "wan", "198.51.100.1", "wan_ipv4", "198.51.100.1")}
-	n2 := &cache.Node{Name: "n2", Address: addr("10.0.0.2"), Meta: []cache.Pair{{Key: "a=b", Value: "c"}, {Key: "rfc1035-x", Value: "only value"}}}
-	n6 := &cache.Node{Name: "n6", Address: addr("fd00::6")}
-	dual := &cache.Node{Name: "dual", Address: addr("10.0.0.7"), Tagged: tagged("lan_ipv4", "10.0.0.7", "lan_ipv6", "fd00::7")}
-	named := &cache.Node{Name: "named", Address: addr("n1.node.consul")}
-	outside := &cache.Node{Name: "outside", Address: addr("www.example.com")}
+// newTestCatalog returns the data that most tests use.
+func newTestCatalog() *fakeLookup {
+	n1 := &cache.Node{Name: "n1", Address: parseAddress("10.0.0.1"), Tagged: taggedAddresses("lan", "10.0.0.1", "lan_ipv4", "10.0.0.1", "wan", "198.51.100.1", "wan_ipv4", "198.51.100.1")}
+	n2 := &cache.Node{Name: "n2", Address: parseAddress("10.0.0.2"), Meta: []cache.Pair{{Key: "a=b", Value: "c"}, {Key: "rfc1035-x", Value: "only value"}}}
+	n6 := &cache.Node{Name: "n6", Address: parseAddress("fd00::6")}
+	dual := &cache.Node{Name: "dual", Address: parseAddress("10.0.0.7"), Tagged: taggedAddresses("lan_ipv4", "10.0.0.7", "lan_ipv6", "fd00::7")}
+	named := &cache.Node{Name: "named", Address: parseAddress("n1.node.consul")}
+	outside := &cache.Node{Name: "outside", Address: parseAddress("www.example.com")}
 	return &fakeLookup{
-		nodes: map[string]*cache.Node{"/n1": n1, "/n2": n2, "/n6": n6, "/dual": dual, "/named": named, "/outside": outside, "/a.b": {Name: "a.b", Address: addr("10.0.0.9")}, "dc2/n1": n1, "east.peer/n1": n1},
+		nodes: map[string]*cache.Node{"/n1": n1, "/n2": n2, "/n6": n6, "/dual": dual, "/named": named, "/outside": outside, "/a.b": {Name: "a.b", Address: parseAddress("10.0.0.9")}, "dc2/n1": n1, "east.peer/n1": n1},
 		services: map[string]*cache.Service{
-			"/consul":       instances(cache.Instance{Node: n1, Port: 8300}, cache.Instance{Node: &cache.Node{Name: "bad_name", Address: addr("10.0.0.8")}}),
-			"/web":          instances(cache.Instance{Node: n1, Service: "web", Port: 80, Weight: 1, Tags: []string{"v1", "blue.green"}}),
-			"/own":          instances(cache.Instance{Node: n1, Service: "own", Port: 8080, Weight: 5, Address: addr("10.1.0.1")}),
-			"/meta":         instances(cache.Instance{Node: n2, Port: 1, Weight: 1}, cache.Instance{Node: n2, ID: "2", Port: 2, Weight: 1}),
-			"/sick":         instances(cache.Instance{Node: n1, Port: 1, Health: cache.Critical}, cache.Instance{Node: n2, Port: 1, Health: cache.Warning, Weight: 3}),
-			"/dead":         instances(cache.Instance{Node: n1, Health: cache.Critical}),
-			"/six":          instances(cache.Instance{Node: n6, Port: 6, Weight: 1}),
-			"/dual":         instances(cache.Instance{Node: dual, Port: 7, Weight: 1}),
-			"/alias":        instances(cache.Instance{Node: n2, Port: 1, Weight: 1, Address: addr("n1.node.consul")}),
-			"/self":         instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("Self.service.consul")}),
-			"/far":          instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("www.example.com")}),
-			"/loop":         instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("pool.service.consul")}),
-			"/pool":         instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("loop.service.consul")}),
-			"dc2/web":       instances(cache.Instance{Node: n1, Port: 80, Weight: 1}),
-			"east.peer/web": instances(cache.Instance{Node: n1, Port: 80, Weight: 1}),
-			"east.peer/api": instances(cache.Instance{Node: n1, Address: addr("10.0.0.7"), Port: 81, Weight: 1}),
-			"/ttl-long":     instances(cache.Instance{Node: n1}),
+			"/consul":       newService(cache.Instance{Node: n1, Port: 8300}, cache.Instance{Node: &cache.Node{Name: "bad_name", Address: parseAddress("10.0.0.8")}}),
+			"/web":          newService(cache.Instance{Node: n1, Service: "web", Port: 80, Weight: 1, Tags: []string{"v1", "blue.green"}}),
+			"/own":          newService(cache.Instance{Node: n1, Service: "own", Port: 8080, Weight: 5, Address: parseAddress("10.1.0.1")}),
+			"/meta":         newService(cache.Instance{Node: n2, Port: 1, Weight: 1}, cache.Instance{Node: n2, ID: "2", Port: 2, Weight: 1}),
+			"/sick":         newService(cache.Instance{Node: n1, Port: 1, Health: cache.Critical}, cache.Instance{Node: n2, Port: 1, Health: cache.Warning, Weight: 3}),
+			"/dead":         newService(cache.Instance{Node: n1, Health: cache.Critical}),
+			"/six":          newService(cache.Instance{Node: n6, Port: 6, Weight: 1}),
+			"/dual":         newService(cache.Instance{Node: dual, Port: 7, Weight: 1}),
+			"/alias":        newService(cache.Instance{Node: n2, Port: 1, Weight: 1, Address: parseAddress("n1.node.consul")}),
+			"/self":         newService(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: parseAddress("Self.service.consul")}),
+			"/far":          newService(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: parseAddress("www.example.com")}),
+			"/loop":         newService(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: parseAddress("pool.service.consul")}),
+			"/pool":         newService(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: parseAddress("loop.service.consul")}),
+			"dc2/web":       newService(cache.Instance{Node: n1, Port: 80, Weight: 1}),
+			"east.peer/web": newService(cache.Instance{Node: n1, Port: 80, Weight: 1}),
+			"east.peer/api": newService(cache.Instance{Node: n1, Address: parseAddress("10.0.0.7"), Port: 81, Weight: 1}),
+			"/ttl-long":     newService(cache.Instance{Node: n1}),
 		},
-		connect: map[string]*cache.Service{"/web": instances(cache.Instance{Node: n2, Port: 21000, Weight: 1})},
+		connect: map[string]*cache.Service{"/web": newService(cache.Instance{Node: n2, Port: 21000, Weight: 1})},
 		owners:  map[string]cache.Owner{"10.0.0.1": {Node: "n1"}, "10.1.0.1": {Service: "own"}, "fd00::6": {Node: "n6"}},
 	}
 }
@@ -142,7 +142,7 @@ func catalog() *fakeLookup {
 func testServer(t testing.TB, l Lookup, change func(*Config)) *Server {
 	t.Helper()
 	c := Config{Domain: "consul.", AltDomain: "other.test.", Datacenter: "dc1", Settings: defaultSettings(), Lookup: l}
-	c.Settings.RecursorTimeout = patience
+	c.Settings.RecursorTimeout = testTimeout
 	if change != nil {
 		change(&c)
 	}
@@ -153,21 +153,21 @@ func testServer(t testing.TB, l Lookup, change func(*Config)) *Server {
 	return s
 }
 
-func question(name string, qtype uint16) *dns.Msg {
+func newQuery(name string, qtype uint16) *dns.Msg {
 	m := new(dns.Msg)
 	m.Id = 4711
 	m.Question = []dns.Question{{Name: name, Qtype: qtype, Qclass: dns.ClassINET}}
 	return m
 }
 
-// ask encodes a query and decodes the response.
-func ask(t testing.TB, s *Server, q *dns.Msg, via transport) *dns.Msg {
+// runQuery encodes a query and decodes the response.
+func runQuery(t testing.TB, s *Server, q *dns.Msg, via transport) *dns.Msg {
 	t.Helper()
 	raw, err := q.Pack()
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := newExchange(s).answer(t.Context(), raw, via, true)
+	out, err := newExchange(s).handleQuery(t.Context(), raw, via, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,9 +178,9 @@ func ask(t testing.TB, s *Server, q *dns.Msg, via transport) *dns.Msg {
 	return m
 }
 
-// sections formats a response as text: the code unless it is success, then one line per record,
+// formatSections formats a response as text: the code unless it is success, then one line per record,
 // with 0 as the serial of SOA.
-func sections(m *dns.Msg) []string {
+func formatSections(m *dns.Msg) []string {
 	var lines []string
 	if m.Rcode != dns.RcodeSuccess {
 		lines = append(lines, dns.RcodeToString[m.Rcode])
@@ -318,45 +318,45 @@ func TestAnswers(t *testing.T) {
 		{name: "the root", question: ".", qtype: "NS", want: lines("REFUSED")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := ask(t, testServer(t, catalog(), c.change), question(c.question, dns.StringToType[c.qtype]), overTCP)
-			if d := cmp.Diff(sections(m), c.want); d != "" {
+			m := runQuery(t, testServer(t, newTestCatalog(), c.change), newQuery(c.question, dns.StringToType[c.qtype]), overTCP)
+			if d := cmp.Diff(formatSections(m), c.want); d != "" {
 				t.Errorf("got - want +:\n%s", d)
 			}
 			if m.Authoritative != (m.Rcode != dns.RcodeRefused) || m.RecursionAvailable || !m.Response || m.Id != 4711 {
 				t.Errorf("header %+v", m.MsgHdr)
 			}
-			if d := cmp.Diff(m.Question, question(c.question, dns.StringToType[c.qtype]).Question); d != "" {
+			if d := cmp.Diff(m.Question, newQuery(c.question, dns.StringToType[c.qtype]).Question); d != "" {
 				t.Errorf("question, got - want +:\n%s", d)
 			}
 		})
 	}
 }
 
-func TestLookupThatFailsIsServerFailure(t *testing.T) {
-	l := catalog()
+func TestLookupErrorIsServerFailure(t *testing.T) {
+	l := newTestCatalog()
 	l.err = failure.New(failure.NoLeader, failure.TextNoLeader)
 	for _, q := range []string{"n1.node.consul.", "web.service.consul.", "1.0.0.10.in-addr.arpa."} {
-		if m := ask(t, testServer(t, l, nil), question(q, dns.TypeA), overUDP); m.Rcode != dns.RcodeServerFailure || len(m.Ns) > 0 {
-			t.Errorf("%s: %v", q, sections(m))
+		if m := runQuery(t, testServer(t, l, nil), newQuery(q, dns.TypeA), overUDP); m.Rcode != dns.RcodeServerFailure || len(m.Ns) > 0 {
+			t.Errorf("%s: %v", q, formatSections(m))
 		}
 	}
 }
 
-func TestNamesThatLeadInCirclesEnd(t *testing.T) {
-	m := ask(t, testServer(t, catalog(), nil), question("loop.service.consul.", dns.TypeA), overUDP)
-	if len(m.Answer) == 0 || len(m.Answer) > maxDepth+1 {
-		t.Errorf("answer %v", sections(m))
+func TestCNAMELoopTerminates(t *testing.T) {
+	m := runQuery(t, testServer(t, newTestCatalog(), nil), newQuery("loop.service.consul.", dns.TypeA), overUDP)
+	if len(m.Answer) == 0 || len(m.Answer) > maxCNAMEDepth+1 {
+		t.Errorf("answer %v", formatSections(m))
 	}
 }
 
 func TestPreparedQueries(t *testing.T) {
-	l := catalog()
+	l := newTestCatalog()
 	n1, n2 := l.nodes["/n1"], l.nodes["/n2"]
 	l.queries = map[string]*cache.QueryResult{
-		"/db.main":             {Name: "Web", Datacenter: "dc1", TTL: 7 * time.Second, Service: instances(cache.Instance{Node: n2, Port: 5, Weight: 1}, cache.Instance{Node: n1, Port: 5, Weight: 1})},
-		"/far":                 {Name: "web", Datacenter: "dc2", TTL: -1, Service: instances(cache.Instance{Node: n1, Port: 5, Weight: 1, Health: cache.Critical})},
-		"/empty":               {Name: "web", Datacenter: "dc1", TTL: -1, Service: instances()},
-		"/near from 192.0.2.0": {Name: "web", Datacenter: "dc1", Service: instances(cache.Instance{Node: n1, Port: 5, Weight: 1})},
+		"/db.main":             {Name: "Web", Datacenter: "dc1", TTL: 7 * time.Second, Service: newService(cache.Instance{Node: n2, Port: 5, Weight: 1}, cache.Instance{Node: n1, Port: 5, Weight: 1})},
+		"/far":                 {Name: "web", Datacenter: "dc2", TTL: -1, Service: newService(cache.Instance{Node: n1, Port: 5, Weight: 1, Health: cache.Critical})},
+		"/empty":               {Name: "web", Datacenter: "dc1", TTL: -1, Service: newService()},
+		"/near from 192.0.2.0": {Name: "web", Datacenter: "dc1", Service: newService(cache.Instance{Node: n1, Port: 5, Weight: 1})},
 	}
 	s := testServer(t, l, func(c *Config) {
 		c.Settings.NodeMetaTXT = false
@@ -374,12 +374,12 @@ func TestPreparedQueries(t *testing.T) {
 		{"no.query.consul.", dns.TypeA, "NXDOMAIN"},
 		{"near.query.consul.", dns.TypeA, "near.query.consul. 0 IN A 10.0.0.1"},
 	} {
-		q := question(c.question, c.qtype)
+		q := newQuery(c.question, c.qtype)
 		if c.question == "near.query.consul." {
 			q.SetEdns0(1232, false)
 			q.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: 1, SourceNetmask: 24, Address: net.IP{192, 0, 2, 0}}}
 		}
-		m := ask(t, s, q, overUDP)
+		m := runQuery(t, s, q, overUDP)
 		var got []string
 		if m.Rcode != dns.RcodeSuccess {
 			got = append(got, dns.RcodeToString[m.Rcode])

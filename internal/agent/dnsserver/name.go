@@ -11,11 +11,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/dnsserver/dnswire"
 )
 
-// kind is the kind of object that a name refers to.
-type kind uint8
+// lookupKind is the kind of object that a name refers to.
+type lookupKind uint8
 
 const (
-	kindNone kind = iota
+	kindNone lookupKind = iota
 	kindService
 	kindConnect
 	kindVirtual
@@ -25,15 +25,15 @@ const (
 	kindAddr
 )
 
-// subject is the parsed form of a name in an own zone.
-type subject struct {
-	kind kind
+// parsedName is the parsed form of a name in one of the server's zones.
+type parsedName struct {
+	kind lookupKind
 	name string // name of the service, node or query; hex digits for kindAddr
 	tag  string
-	dc   string // empty means the agent's own; NAME.peer is another cluster
+	dc   string // empty means the local datacenter; NAME.peer is a peer cluster
 }
 
-func kindOf(label []byte) kind {
+func parseLookupKind(label []byte) lookupKind {
 	switch string(label) {
 	case "service":
 		return kindService
@@ -53,12 +53,12 @@ func kindOf(label []byte) kind {
 	return kindNone
 }
 
-// parseSubject parses the labels before the zone, which must be in lower case. srv is true for
+// parseName parses the labels before the zone, which must be in lower case. srv is true for
 // queries of type SRV, in which a label that begins with _ needs no "service" after it. It returns
 // false for names that cannot exist.
-func parseSubject(labels [][]byte, srv bool) (subject, bool) {
+func parseName(labels [][]byte, srv bool) (parsedName, bool) {
 	for i := range slices.Backward(labels) {
-		k := kindOf(labels[i])
+		k := parseLookupKind(labels[i])
 		parts := labels[:i]
 		if k == kindNone && srv && labels[i][0] == '_' {
 			k, parts = kindService, labels[:i+1]
@@ -66,17 +66,17 @@ func parseSubject(labels [][]byte, srv bool) (subject, bool) {
 		if k == kindNone {
 			continue
 		}
-		s := subject{kind: k}
-		if !s.locality(labels[i+1:]) || len(parts) == 0 {
-			return subject{}, false
+		s := parsedName{kind: k}
+		if !s.parseLocality(labels[i+1:]) || len(parts) == 0 {
+			return parsedName{}, false
 		}
-		return s, s.named(parts)
+		return s, s.parseNameAndTag(parts)
 	}
-	return subject{}, false
+	return parsedName{}, false
 }
 
-// locality parses the labels between the kind and the zone.
-func (s *subject) locality(labels [][]byte) bool {
+// parseLocality parses the labels between the kind and the zone.
+func (s *parsedName) parseLocality(labels [][]byte) bool {
 	switch {
 	case s.kind == kindAddr, len(labels) == 0: // the datacenter of an address does not matter
 		return true
@@ -84,16 +84,15 @@ func (s *subject) locality(labels [][]byte) bool {
 		return false
 	case len(labels) == 2 && (s.kind == kindService || s.kind == kindNode) && string(labels[1]) == "peer":
 		s.dc = string(labels[0]) + cache.PeerSuffix
-		return datacenterName(labels[0])
+		return isValidDatacenter(labels[0])
 	case len(labels) == 1, len(labels) == 2 && s.kind != kindQuery && string(labels[1]) == "dc":
 		s.dc = string(labels[0])
-		return datacenterName(labels[0])
+		return isValidDatacenter(labels[0])
 	}
 	return false
 }
 
-// datacenterName reports whether the label is a valid name of a datacenter.
-func datacenterName(label []byte) bool {
+func isValidDatacenter(label []byte) bool {
 	for _, c := range label {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' {
 			return false
@@ -102,13 +101,13 @@ func datacenterName(label []byte) bool {
 	return true
 }
 
-// named parses the labels before the kind.
-func (s *subject) named(parts [][]byte) bool {
+// parseNameAndTag parses the labels before the kind.
+func (s *parsedName) parseNameAndTag(parts [][]byte) bool {
 	last := parts[len(parts)-1]
 	pair := len(parts) == 2 && parts[0][0] == '_' && last[0] == '_'
 	switch s.kind {
 	case kindNode:
-		s.name = join(parts)
+		s.name = joinLabels(parts)
 	case kindAddr:
 		s.name = string(parts[len(parts)-1])
 		return len(parts) == 1
@@ -116,7 +115,7 @@ func (s *subject) named(parts [][]byte) bool {
 		if pair { // as in RFC 2782; the protocol is ignored
 			parts = [][]byte{parts[0][1:]}
 		}
-		s.name = join(parts)
+		s.name = joinLabels(parts)
 	case kindService:
 		if pair {
 			s.name = string(parts[0][1:])
@@ -125,22 +124,22 @@ func (s *subject) named(parts [][]byte) bool {
 			}
 			return s.name != ""
 		}
-		s.name, s.tag = string(last), join(parts[:len(parts)-1])
+		s.name, s.tag = string(last), joinLabels(parts[:len(parts)-1])
 	default:
 		s.name = string(last)
 	}
 	return s.name != ""
 }
 
-func join(parts [][]byte) string {
+func joinLabels(parts [][]byte) string {
 	if len(parts) == 1 {
 		return string(parts[0])
 	}
 	return string(bytes.Join(parts, []byte{'.'}))
 }
 
-// hexAddress parses the address in a name of kindAddr.
-func hexAddress(digits string) (netip.Addr, bool) {
+// parseHexAddress parses the address in a name of kindAddr.
+func parseHexAddress(digits string) (netip.Addr, bool) {
 	raw, err := hex.DecodeString(digits)
 	if err != nil || len(raw) != 4 && len(raw) != 16 {
 		return netip.Addr{}, false
@@ -149,8 +148,8 @@ func hexAddress(digits string) (netip.Addr, bool) {
 	return ip, ok
 }
 
-// reverseAddress parses the address in the labels of a reverse name, without "arpa".
-func reverseAddress(labels [][]byte) (netip.Addr, bool) {
+// parseReverseAddress parses the address in the labels of a reverse name, without "arpa".
+func parseReverseAddress(labels [][]byte) (netip.Addr, bool) {
 	if len(labels) == 5 && string(labels[4]) == "in-addr" {
 		var text []byte
 		for i := 3; i >= 0; i-- {
@@ -169,11 +168,11 @@ func reverseAddress(labels [][]byte) (netip.Addr, bool) {
 		}
 		digits.WriteByte(labels[i][0])
 	}
-	return hexAddress(digits.String())
+	return parseHexAddress(digits.String())
 }
 
-// zoneWire returns a configured domain in wire format, in lower case, with the root.
-func zoneWire(domain string) []byte {
+// encodeZone returns a configured domain in wire format, in lower case, with the root.
+func encodeZone(domain string) []byte {
 	wire, ok := dnswire.AppendLabels(nil, strings.ToLower(domain))
 	if !ok {
 		return nil

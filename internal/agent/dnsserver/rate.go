@@ -7,35 +7,35 @@ import (
 	"time"
 )
 
-// rates limits the queries per second of each client address. Addresses share a fixed number of
+// rateLimiter limits the queries per second of each client address. Addresses share a fixed number of
 // buckets, so that spoofed addresses use no memory; two addresses in the same bucket share its
 // rate.
-type rates struct {
+type rateLimiter struct {
 	perSecond int
 	once      sync.Once
 	seed      maphash.Seed
-	places    [1024]bucket
+	buckets   [1024]tokenBucket
 }
 
-type bucket struct {
-	mu     sync.Mutex
-	tokens float64
-	at     time.Time
+type tokenBucket struct {
+	mu        sync.Mutex
+	tokens    float64
+	updatedAt time.Time
 }
 
 // allow reports whether the address may send another query.
-func (r *rates) allow(ip netip.Addr, now time.Time) bool {
+func (r *rateLimiter) allow(ip netip.Addr, now time.Time) bool {
 	r.once.Do(func() { r.seed = maphash.MakeSeed() })
-	b := &r.places[maphash.Comparable(r.seed, ip)%uint64(len(r.places))]
+	b := &r.buckets[maphash.Comparable(r.seed, ip)%uint64(len(r.buckets))]
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	most := float64(r.perSecond)
-	if b.at.IsZero() {
-		b.tokens = most
+	maxCount := float64(r.perSecond)
+	if b.updatedAt.IsZero() {
+		b.tokens = maxCount
 	} else {
-		b.tokens = min(most, b.tokens+most*now.Sub(b.at).Seconds())
+		b.tokens = min(maxCount, b.tokens+maxCount*now.Sub(b.updatedAt).Seconds())
 	}
-	b.at = now
+	b.updatedAt = now
 	if b.tokens < 1 {
 		return false
 	}

@@ -20,13 +20,13 @@ import (
 // indicate a loop: a recursor forwards our queries back to us.
 const maxSameQuestion = 16
 
-// inFlight counts the pending queries to the recursors.
-type inFlight struct {
+// inFlightQueries counts the pending queries to the recursors.
+type inFlightQueries struct {
 	mu    sync.Mutex
 	count map[string]int
 }
 
-func (f *inFlight) enter(question string) bool {
+func (f *inFlightQueries) tryAcquire(question string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.count[question] >= maxSameQuestion {
@@ -36,7 +36,7 @@ func (f *inFlight) enter(question string) bool {
 	return true
 }
 
-func (f *inFlight) leave(question string) {
+func (f *inFlightQueries) release(question string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.count[question]--; f.count[question] <= 0 {
@@ -45,79 +45,79 @@ func (f *inFlight) leave(question string) {
 }
 
 var (
-	errLoop     = errors.New("the recursors forward our queries back to us")
-	errNoAnswer = errors.New("no recursor answered")
+	errLoop               = errors.New("the recursors forward our queries back to us")
+	errNoRecursorResponse = errors.New("no recursor answered")
 )
 
-// recurse forwards a query for another zone to the recursors.
-func (x *exchange) recurse() error {
+// forwardToRecursors forwards a query for another zone.
+func (x *exchange) forwardToRecursors() error {
 	x.zone = nil
-	x.fail(dns.RcodeRefused)
+	x.setErrorRcode(dns.RcodeRefused)
 	x.msg.Authoritative = false
-	if len(x.rules.Recursors) == 0 {
+	if len(x.settings.Recursors) == 0 {
 		return nil
 	}
 	if !x.opts.Wait {
 		return cache.ErrNotCached
 	}
-	answer, err := x.askRecursors(x.req.Forwarded(), x.via, x.limit())
+	resp, err := x.queryRecursors(x.req.PackForRecursor(), x.via, x.maxResponseBytes())
 	if err != nil {
 		x.server.log.Debug("could not forward a DNS query", "error", err)
 		x.msg.Rcode = dns.RcodeServerFailure
 		return nil
 	}
-	dnswire.Relayed(answer, x.req.ID)
-	x.relay = answer
+	dnswire.RewriteForClient(resp, x.req.ID)
+	x.recursorResponse = resp
 	return nil
 }
 
-// askRecursors returns the first useful response: after SERVFAIL and REFUSED it tries the next
+// queryRecursors returns the first useful response: after SERVFAIL and REFUSED it tries the next
 // recursor. A response longer than limit is truncated to its question section, with TC set.
-func (x *exchange) askRecursors(query []byte, via transport, limit int) ([]byte, error) {
-	question := dnswire.SameQuestion(query)
-	if !x.server.flights.enter(question) {
+func (x *exchange) queryRecursors(query []byte, via transport, limit int) ([]byte, error) {
+	question := dnswire.QuestionKey(query)
+	if !x.server.inFlight.tryAcquire(question) {
 		return nil, errLoop
 	}
-	defer x.server.flights.leave(question)
-	list := x.rules.Recursors
-	err := errNoAnswer
+	defer x.server.inFlight.release(question)
+	list := x.settings.Recursors
+	err := errNoRecursorResponse
 	start := 0
-	if x.rules.RandomRecursors {
+	if x.settings.RandomRecursors {
 		start = x.random.IntN(len(list))
 	}
 	for i := range list {
-		at := list[(start+i)%len(list)]
-		var answer []byte
-		if answer, err = x.ask(at, query, via); err != nil {
+		address := list[(start+i)%len(list)]
+		var resp []byte
+		if resp, err = x.queryRecursor(address, query, via); err != nil {
 			continue
 		}
-		if code := answer[3] & 0xf; code == dns.RcodeServerFailure || code == dns.RcodeRefused {
-			err = errNoAnswer
+		if code := resp[3] & 0xf; code == dns.RcodeServerFailure || code == dns.RcodeRefused {
+			err = errNoRecursorResponse
 			continue
 		}
-		if len(answer) > limit {
-			answer = dnswire.Truncate(answer)
+		if len(resp) > limit {
+			resp = dnswire.Truncate(resp)
 		}
-		return answer, nil
+		return resp, nil
 	}
 	return nil, err
 }
 
-// ask queries one recursor. Neither the id of the query nor its source port can be predicted: the
-// system selects the port of a new socket.
-func (x *exchange) ask(at string, query []byte, via transport) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(x.ctx, x.rules.RecursorTimeout)
+// queryRecursor queries one recursor. Neither the query ID nor the source port is predictable: the OS selects the port
+// of a new socket.
+func (x *exchange) queryRecursor(address string, query []byte, via transport) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(x.ctx, x.settings.RecursorTimeout)
 	defer cancel()
 	network := "udp"
 	if via == overTCP {
 		network = "tcp"
 	}
-	conn, err := x.server.dial(ctx, network, at)
+	conn, err := x.server.dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close() // the response has been read or is not needed
-	// This also ends the read below if ctx is cancelled before its deadline.
+	// This also unblocks the read below if ctx is canceled before its deadline.
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	crand.Read(query[:2]) // cannot fail
 	if via == overTCP {
@@ -125,11 +125,11 @@ func (x *exchange) ask(at string, query []byte, via transport) ([]byte, error) {
 		if _, err := conn.Write(append(framed, query...)); err != nil {
 			return nil, err
 		}
-		answer, err := readFramed(conn)
-		if err == nil && !dnswire.IsResponse(answer, query) {
-			err = errNoAnswer
+		resp, err := readTCPMessage(conn)
+		if err == nil && !dnswire.IsResponse(resp, query) {
+			err = errNoRecursorResponse
 		}
-		return answer, err
+		return resp, err
 	}
 	if _, err := conn.Write(query); err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (x *exchange) ask(at string, query []byte, via transport) ([]byte, error) {
 	}
 }
 
-func readFramed(r io.Reader) ([]byte, error) {
+func readTCPMessage(r io.Reader) ([]byte, error) {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return nil, err
@@ -160,10 +160,10 @@ func readFramed(r io.Reader) ([]byte, error) {
 // EDNS.
 const maxRecursed = 5
 
-// resolveElsewhere adds the addresses of a name in another zone, with the name owner. If no
-// recursor answers, it adds none.
-func (x *exchange) resolveElsewhere(owner dnswire.Name, host string, ttl uint32, to *[]dnswire.Record, of int32) error {
-	if len(x.rules.Recursors) == 0 {
+// resolveViaRecursors adds the addresses of a name in another zone as records of owner. If no recursor responds, it
+// adds none.
+func (x *exchange) resolveViaRecursors(owner dnswire.Name, host string, ttl uint32, section *[]dnswire.Record, answerIndex int32) error {
+	if len(x.settings.Recursors) == 0 {
 		return nil
 	}
 	if !x.opts.Wait {
@@ -175,14 +175,14 @@ func (x *exchange) resolveElsewhere(owner dnswire.Name, host string, ttl uint32,
 	if err != nil {
 		return nil //nolint:nilerr // an invalid name has no address
 	}
-	raw, err := x.askRecursors(query, overUDP, maxTCPBytes)
-	var answer dns.Msg
-	if err != nil || answer.Unpack(raw) != nil {
+	raw, err := x.queryRecursors(query, overUDP, maxTCPBytes)
+	var resp dns.Msg
+	if err != nil || resp.Unpack(raw) != nil {
 		return nil //nolint:nilerr // as documented above
 	}
 	m := &x.msg
 	owners := map[string]dnswire.Name{dns.CanonicalName(host): owner}
-	for i, rr := range answer.Answer {
+	for i, rr := range resp.Answer {
 		if i == maxRecursed && !x.req.EDNS {
 			break
 		}
@@ -190,12 +190,12 @@ func (x *exchange) resolveElsewhere(owner dnswire.Name, host string, ttl uint32,
 		if !ok {
 			continue
 		}
-		r := dnswire.Record{Owner: from, Target: dnswire.Root, Type: rr.Header().Rrtype, TTL: ttl, Of: of}
+		r := dnswire.Record{Owner: from, Target: dnswire.Root, Type: rr.Header().Rrtype, TTL: ttl, AnswerIndex: answerIndex}
 		switch rr := rr.(type) {
 		case *dns.A:
-			r.IP = ipOf(rr.A)
+			r.IP = toNetipAddr(rr.A)
 		case *dns.AAAA:
-			r.IP = ipOf(rr.AAAA)
+			r.IP = toNetipAddr(rr.AAAA)
 		case *dns.CNAME:
 			name := dns.CanonicalName(rr.Target)
 			if r.Target, ok = owners[name]; !ok {
@@ -207,7 +207,7 @@ func (x *exchange) resolveElsewhere(owner dnswire.Name, host string, ttl uint32,
 		default:
 			continue
 		}
-		*to = append(*to, r)
+		*section = append(*section, r)
 	}
 	return nil
 }

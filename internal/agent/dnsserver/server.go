@@ -30,7 +30,7 @@ type Counter interface{ Inc() }
 
 // Metrics are the metrics of a Server; each may be nil.
 type Metrics struct {
-	// Domain and Reverse record the duration of queries for the own zones and of reverse lookups.
+	// Domain and Reverse record the duration of queries for the server's zones and of reverse lookups.
 	Domain, Reverse Sample
 	// ByType returns the counter for queries of a type, such as "A". It is only called by New.
 	ByType func(qtype string) Counter
@@ -38,25 +38,25 @@ type Metrics struct {
 
 // Server answers queries. Create it with New and start it with Run.
 type Server struct {
-	cfg     Config
-	limits  Limits
-	zones   []zone
-	rules   atomic.Pointer[rules]
-	log     *slog.Logger
-	types   map[uint16]Counter
-	other   Counter
-	flights inFlight
-	rates   rates
-	waiting chan struct{}
-	idle    sync.Pool // of *exchange, for queries that wait
-	dial    func(ctx context.Context, network, address string) (net.Conn, error)
-	conns   *connlimit.Limiter
-	open    chan struct{} // one token per TCP connection
-	wg      sync.WaitGroup
+	cfg          Config
+	limits       Limits
+	zones        []zone
+	settings     atomic.Pointer[compiledSettings]
+	log          *slog.Logger
+	typeCounters map[uint16]Counter
+	otherTypes   Counter
+	inFlight     inFlightQueries
+	limiter      rateLimiter
+	waitSlots    chan struct{}
+	exchanges    sync.Pool // of *exchange, for queries that block
+	dial         func(ctx context.Context, network, address string) (net.Conn, error)
+	conns        *connlimit.Limiter
+	connSlots    chan struct{} // one token per TCP connection
+	wg           sync.WaitGroup
 }
 
-// New validates the configuration. It starts nothing. The Server owns the sockets from then on, and
-// closes them when Run ends.
+// New validates the configuration. It starts nothing. The Server owns the sockets from then on, and closes them when
+// Run returns.
 func New(c Config) (*Server, error) {
 	s := &Server{cfg: c, limits: c.Limits.withDefaults(), log: c.Logger}
 	if s.log == nil {
@@ -66,7 +66,7 @@ func New(c Config) (*Server, error) {
 		if domain == "" {
 			continue
 		}
-		wire := zoneWire(domain)
+		wire := encodeZone(domain)
 		if len(wire) < 2 {
 			return nil, fmt.Errorf("%q is not a valid DNS domain; change domain or alt_domain", domain)
 		}
@@ -75,27 +75,27 @@ func New(c Config) (*Server, error) {
 	if len(s.zones) == 0 || c.Domain == "" || c.Lookup == nil {
 		return nil, errors.New("a DNS server needs a domain and a lookup")
 	}
-	s.flights.count = map[string]int{}
+	s.inFlight.count = map[string]int{}
 	s.dial = (&net.Dialer{}).DialContext
-	s.rates.perSecond = s.limits.WaitingPerSecond
-	s.waiting, s.open = make(chan struct{}, s.limits.Waiting), make(chan struct{}, s.limits.Conns)
+	s.limiter.perSecond = s.limits.WaitingPerSecond
+	s.waitSlots, s.connSlots = make(chan struct{}, s.limits.Waiting), make(chan struct{}, s.limits.Conns)
 	s.conns = connlimit.New(s.limits.ConnsPerClient)
-	s.idle.New = func() any { return newExchange(s) }
-	s.countTypes()
+	s.exchanges.New = func() any { return newExchange(s) }
+	s.initTypeCounters()
 	s.SetSettings(c.Settings)
 	return s, nil
 }
 
-// countTypes creates the counters of common types.
-func (s *Server) countTypes() {
+// initTypeCounters creates the counters of common types.
+func (s *Server) initTypeCounters() {
 	if s.cfg.Metrics.ByType == nil {
 		return
 	}
-	s.types = map[uint16]Counter{}
+	s.typeCounters = map[uint16]Counter{}
 	for _, t := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeSRV, dns.TypeANY, dns.TypeTXT, dns.TypeSOA, dns.TypeNS, dns.TypePTR, dns.TypeCNAME, dns.TypeMX, dns.TypeHTTPS} {
-		s.types[t] = s.cfg.Metrics.ByType(dns.TypeToString[t])
+		s.typeCounters[t] = s.cfg.Metrics.ByType(dns.TypeToString[t])
 	}
-	s.other = s.cfg.Metrics.ByType("other")
+	s.otherTypes = s.cfg.Metrics.ByType("other")
 }
 
 // SetSettings changes the settings for later queries. Recursors that are this Server itself are
@@ -110,48 +110,48 @@ func (s *Server) SetSettings(settings Settings) {
 		recursors = append(recursors, at)
 	}
 	settings.Recursors = recursors
-	s.rules.Store(newRules(settings))
+	s.settings.Store(compileSettings(settings))
 }
 
 // isSelf reports whether a query sent to the address would reach this server.
-func (s *Server) isSelf(at string) bool {
-	ap, err := netip.ParseAddrPort(at)
+func (s *Server) isSelf(address string) bool {
+	ap, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return false
 	}
 	for _, pc := range s.cfg.Packets {
-		own, err := netip.ParseAddrPort(pc.LocalAddr().String())
-		if err != nil || own.Port() != ap.Port() {
+		local, err := netip.ParseAddrPort(pc.LocalAddr().String())
+		if err != nil || local.Port() != ap.Port() {
 			continue
 		}
-		if own.Addr().Unmap() == ap.Addr().Unmap() || own.Addr().IsUnspecified() && (ap.Addr().IsLoopback() || ownsAddress(ap.Addr())) {
+		if local.Addr().Unmap() == ap.Addr().Unmap() || local.Addr().IsUnspecified() && (ap.Addr().IsLoopback() || isLocalAddress(ap.Addr())) {
 			return true
 		}
 	}
 	return false
 }
 
-// ownsAddress reports whether ip is an address of this machine.
-func ownsAddress(ip netip.Addr) bool {
+// isLocalAddress reports whether ip belongs to a network interface of this host.
+func isLocalAddress(ip netip.Addr) bool {
 	list, err := net.InterfaceAddrs()
 	if err != nil {
 		return false
 	}
 	for _, a := range list {
-		if n, ok := a.(*net.IPNet); ok && ipOf(n.IP) == ip.Unmap() {
+		if n, ok := a.(*net.IPNet); ok && toNetipAddr(n.IP) == ip.Unmap() {
 			return true
 		}
 	}
 	return false
 }
 
-func ipOf(ip net.IP) netip.Addr {
+func toNetipAddr(ip net.IP) netip.Addr {
 	a, _ := netip.AddrFromSlice(ip)
 	return a.Unmap()
 }
 
-// zoneOf returns the own zone that contains a name in wire format and lower case, or nil.
-func (s *Server) zoneOf(name []byte) *zone {
+// findZone returns the zone that contains name, or nil. name is in wire format and lower case.
+func (s *Server) findZone(name []byte) *zone {
 	for at := 0; at < len(name); at += 1 + int(name[at]) {
 		for i := range s.zones {
 			if string(name[at:]) == string(s.zones[i].wire) {
@@ -162,26 +162,26 @@ func (s *Server) zoneOf(name []byte) *zone {
 	return nil
 }
 
-// measure records a query that was answered.
-func (s *Server) measure(req *dnswire.Query, own bool, start time.Time) {
-	if s.types != nil {
-		if c := s.types[req.Type]; c != nil {
+// recordMetrics records the metrics of an answered query.
+func (s *Server) recordMetrics(req *dnswire.Query, local bool, start time.Time) {
+	if s.typeCounters != nil {
+		if c := s.typeCounters[req.Type]; c != nil {
 			c.Inc()
 		} else {
-			s.other.Inc()
+			s.otherTypes.Inc()
 		}
 	}
 	sample := s.cfg.Metrics.Domain
 	if req.Type == dns.TypePTR {
 		sample = s.cfg.Metrics.Reverse
 	}
-	if own && sample != nil {
+	if local && sample != nil {
 		sample.Observe(float64(time.Since(start)) / float64(time.Millisecond))
 	}
 }
 
-// Run answers queries until ctx ends; then it closes all sockets and completes or drops pending
-// queries. It fails if a socket fails permanently.
+// Run answers queries until ctx is done; then it closes all sockets and completes or drops pending queries. It fails if
+// a socket fails permanently.
 func (s *Server) Run(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -215,18 +215,18 @@ func (s *Server) closeAll() {
 	}
 }
 
-// maxQuestionBytes is the maximum size of a query over UDP.
-const maxQuestionBytes = 4096
+// maxQueryBytes is the maximum size of a query over UDP.
+const maxQueryBytes = 4096
 
-// socketPause prevents a socket that fails repeatedly from using a whole processor.
-const socketPause = 100 * time.Millisecond
+// socketErrorDelay prevents a socket that fails repeatedly from using a whole CPU.
+const socketErrorDelay = 100 * time.Millisecond
 
 // servePackets answers the queries of a packet socket. Several goroutines share a socket; they only
 // block on the socket itself.
 func (s *Server) servePackets(ctx context.Context, pc net.PacketConn) error {
 	socket := newSocket(pc)
 	x := newExchange(s)
-	buffer := make([]byte, maxQuestionBytes)
+	buffer := make([]byte, maxQueryBytes)
 	for failed := 0; ; failed++ {
 		n, from, err := socket.read(buffer)
 		switch {
@@ -236,60 +236,60 @@ func (s *Server) servePackets(ctx context.Context, pc net.PacketConn) error {
 			return fmt.Errorf("read from DNS socket %v: %w", pc.LocalAddr(), err)
 		case err != nil: // such as an ICMP error for the last response; the socket still works
 			if failed > 100 {
-				backoff.Sleep(ctx, socketPause)
+				backoff.Sleep(ctx, socketErrorDelay)
 			}
 			continue
 		}
 		failed = 0
-		answer, err := x.answer(ctx, buffer[:n], overUDP, false)
+		resp, err := x.handleQuery(ctx, buffer[:n], overUDP, false)
 		if errors.Is(err, cache.ErrNotCached) {
-			if !s.later(ctx, append([]byte(nil), buffer[:n]...), socket, from) {
-				x.fail(dns.RcodeServerFailure)
-				answer = x.msg.Pack(&x.req, plainUDPBytes)
+			if !s.tryHandleAsync(ctx, append([]byte(nil), buffer[:n]...), socket, from) {
+				x.setErrorRcode(dns.RcodeServerFailure)
+				resp = x.msg.Pack(&x.req, plainUDPBytes)
 			}
 		}
-		if answer != nil {
-			_ = socket.write(answer, from) // the client may no longer exist
+		if resp != nil {
+			_ = socket.write(resp, from) // the client may no longer exist
 		}
 	}
 }
 
-// later answers a query that memory cannot answer, without delaying the goroutine that reads the
-// socket. It returns false if there are too many such queries.
-func (s *Server) later(ctx context.Context, packet []byte, socket socket, from sender) bool {
-	if !s.rates.allow(from.ip(), time.Now()) {
+// tryHandleAsync handles a cache miss on a new goroutine, so that the socket's reader is not delayed. It returns false
+// if there are too many such queries.
+func (s *Server) tryHandleAsync(ctx context.Context, packet []byte, socket socket, from clientAddr) bool {
+	if !s.limiter.allow(from.ip(), time.Now()) {
 		return false
 	}
 	select {
-	case s.waiting <- struct{}{}:
+	case s.waitSlots <- struct{}{}:
 	default:
 		return false
 	}
 	s.wg.Go(func() {
-		defer func() { <-s.waiting }()
-		if answer, x := s.patiently(ctx, packet, overUDP, from.ip()); x != nil {
-			if answer != nil {
-				_ = socket.write(answer, from)
+		defer func() { <-s.waitSlots }()
+		if resp, x := s.handleBlocking(ctx, packet, overUDP, from.ip()); x != nil {
+			if resp != nil {
+				_ = socket.write(resp, from)
 			}
-			s.idle.Put(x)
+			s.exchanges.Put(x)
 		}
 	})
 	return true
 }
 
-// patiently answers a query that may need requests to others. The result belongs to the exchange,
+// handleBlocking handles a query that may need requests to servers or recursors. The result belongs to the exchange,
 // which the caller must return to the pool.
-func (s *Server) patiently(ctx context.Context, packet []byte, via transport, client netip.Addr) ([]byte, *exchange) {
+func (s *Server) handleBlocking(ctx context.Context, packet []byte, via transport, client netip.Addr) ([]byte, *exchange) {
 	ctx, cancel := context.WithTimeout(ctx, s.limits.Timeout)
 	defer cancel()
-	x, _ := s.idle.Get().(*exchange)
+	x, _ := s.exchanges.Get().(*exchange)
 	x.client = client
-	answer, err := x.answer(ctx, packet, via, true)
+	resp, err := x.handleQuery(ctx, packet, via, true)
 	if err != nil { // a Lookup that violates its contract
-		x.fail(dns.RcodeServerFailure)
-		answer = x.msg.Pack(&x.req, x.limit())
+		x.setErrorRcode(dns.RcodeServerFailure)
+		resp = x.msg.Pack(&x.req, x.maxResponseBytes())
 	}
-	return answer, x
+	return resp, x
 }
 
 // serveConns accepts TCP connections and answers their queries.
@@ -303,29 +303,29 @@ func (s *Server) serveConns(ctx context.Context, ln net.Listener) error {
 			return fmt.Errorf("accept DNS connections on %v: %w", ln.Addr(), err)
 		case err != nil:
 			s.log.Warn("could not accept a DNS connection", logging.KeyError, err)
-			backoff.Sleep(ctx, socketPause)
+			backoff.Sleep(ctx, socketErrorDelay)
 			continue
 		}
-		if !s.admit(ctx, conn) {
+		if !s.tryServeConn(ctx, conn) {
 			_ = conn.Close()
 		}
 	}
 }
 
-// admit serves a connection unless there are too many.
-func (s *Server) admit(ctx context.Context, conn net.Conn) bool {
+// tryServeConn starts serving a connection, unless there are too many.
+func (s *Server) tryServeConn(ctx context.Context, conn net.Conn) bool {
 	release, ok := s.conns.Acquire(conn.RemoteAddr())
 	if !ok {
 		return false
 	}
 	select {
-	case s.open <- struct{}{}:
+	case s.connSlots <- struct{}{}:
 	default:
 		release()
 		return false
 	}
 	s.wg.Go(func() {
-		defer func() { <-s.open }()
+		defer func() { <-s.connSlots }()
 		defer release()
 		defer conn.Close() // all responses have been written
 		defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
@@ -334,53 +334,52 @@ func (s *Server) admit(ctx context.Context, conn net.Conn) bool {
 	return true
 }
 
-// serveConn answers the queries of a connection, one after the other.
+// serveConn answers a connection's queries sequentially.
 func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
-	ip := connIP(conn)
+	ip := remoteIP(conn)
 	for ctx.Err() == nil {
 		_ = conn.SetReadDeadline(time.Now().Add(s.limits.Idle))
-		packet, err := readFramed(conn)
+		packet, err := readTCPMessage(conn)
 		if err != nil {
 			return
 		}
-		answer, x := s.overConn(ctx, packet, ip)
-		if answer == nil {
+		resp, x := s.handleTCPQuery(ctx, packet, ip)
+		if resp == nil {
 			return
 		}
 		_ = conn.SetWriteDeadline(time.Now().Add(s.limits.Idle))
-		framed := append([]byte{byte(len(answer) >> 8), byte(len(answer))}, answer...)
-		s.idle.Put(x)
+		framed := append([]byte{byte(len(resp) >> 8), byte(len(resp))}, resp...)
+		s.exchanges.Put(x)
 		if _, err := conn.Write(framed); err != nil {
 			return
 		}
 	}
 }
 
-// overConn answers from memory if possible; otherwise the query counts towards the client's rate
-// limit.
-func (s *Server) overConn(ctx context.Context, packet []byte, ip netip.Addr) ([]byte, *exchange) {
-	x, _ := s.idle.Get().(*exchange)
-	answer, err := x.answer(ctx, packet, overTCP, false)
+// handleTCPQuery answers from the cache if possible; otherwise the query counts toward the client's rate limit.
+func (s *Server) handleTCPQuery(ctx context.Context, packet []byte, ip netip.Addr) ([]byte, *exchange) {
+	x, _ := s.exchanges.Get().(*exchange)
+	resp, err := x.handleQuery(ctx, packet, overTCP, false)
 	if err == nil {
-		return answer, x
+		return resp, x
 	}
-	if !s.rates.allow(ip, time.Now()) {
-		x.fail(dns.RcodeServerFailure)
-		return x.msg.Pack(&x.req, x.limit()), x
+	if !s.limiter.allow(ip, time.Now()) {
+		x.setErrorRcode(dns.RcodeServerFailure)
+		return x.msg.Pack(&x.req, x.maxResponseBytes()), x
 	}
-	s.idle.Put(x)
-	return s.patiently(ctx, packet, overTCP, ip)
+	s.exchanges.Put(x)
+	return s.handleBlocking(ctx, packet, overTCP, ip)
 }
 
 // Answer returns the response to a query of a client at an address, in wire format, as over TCP and with the same rate
 // limit, or nil if there is none. It may be called before Run.
 func (s *Server) Answer(ctx context.Context, packet []byte, client netip.Addr) []byte {
-	answer, x := s.overConn(ctx, packet, client)
-	defer s.idle.Put(x)
-	return slices.Clone(answer)
+	resp, x := s.handleTCPQuery(ctx, packet, client)
+	defer s.exchanges.Put(x)
+	return slices.Clone(resp)
 }
 
-func connIP(conn net.Conn) netip.Addr {
+func remoteIP(conn net.Conn) netip.Addr {
 	ap, _ := netip.ParseAddrPort(strings.TrimSpace(conn.RemoteAddr().String()))
 	return ap.Addr().Unmap()
 }

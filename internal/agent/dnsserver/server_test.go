@@ -26,13 +26,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// running is a Server on local sockets.
-type running struct {
+// runningServer is a Server on local sockets.
+type runningServer struct {
 	*Server
 	udp, tcp string
 }
 
-func start(t *testing.T, l Lookup, change func(*Config)) running {
+func startServer(t *testing.T, l Lookup, change func(*Config)) runningServer {
 	t.Helper()
 	pc, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -45,7 +45,7 @@ func start(t *testing.T, l Lookup, change func(*Config)) running {
 	return startOn(t, pc, ln, l, change)
 }
 
-func startOn(t *testing.T, pc net.PacketConn, ln net.Listener, l Lookup, change func(*Config)) running {
+func startOn(t *testing.T, pc net.PacketConn, ln net.Listener, l Lookup, change func(*Config)) runningServer {
 	t.Helper()
 	s := testServer(t, l, func(c *Config) {
 		c.Packets, c.Listeners = []net.PacketConn{pc}, []net.Listener{ln}
@@ -63,15 +63,15 @@ func startOn(t *testing.T, pc net.PacketConn, ln net.Listener, l Lookup, change 
 			t.Errorf("Run: %v", err)
 		}
 	})
-	return running{s, pc.LocalAddr().String(), ln.Addr().String()}
+	return runningServer{s, pc.LocalAddr().String(), ln.Addr().String()}
 }
 
-// patience is the timeout for events that must happen.
-const patience = time.Minute
+// testTimeout is the timeout for events that must happen.
+const testTimeout = time.Minute
 
 func exchangeWith(t *testing.T, network, at string, q *dns.Msg) *dns.Msg {
 	t.Helper()
-	c := dns.Client{Net: network, Timeout: patience}
+	c := dns.Client{Net: network, Timeout: testTimeout}
 	m, _, err := c.Exchange(q, at)
 	if err != nil {
 		t.Fatalf("%s over %s: %v", q.Question[0].Name, network, err)
@@ -80,22 +80,22 @@ func exchangeWith(t *testing.T, network, at string, q *dns.Msg) *dns.Msg {
 }
 
 func TestClientsOverSockets(t *testing.T) {
-	l := catalog()
-	l.services["/many"] = many(500)
-	r := start(t, l, nil)
+	l := newTestCatalog()
+	l.services["/many"] = newLargeService(500)
+	r := startServer(t, l, nil)
 	for network, at := range map[string]string{"udp": r.udp, "tcp": r.tcp} {
-		m := exchangeWith(t, network, at, question("Web.Service.Consul.", dns.TypeSRV))
+		m := exchangeWith(t, network, at, newQuery("Web.Service.Consul.", dns.TypeSRV))
 		want := []string{"Web.Service.Consul. 0 IN SRV 1 1 80 n1.node.dc1.consul.", "+ n1.node.dc1.consul. 0 IN A 10.0.0.1"}
-		if d := cmp.Diff(sections(m), want); d != "" {
+		if d := cmp.Diff(formatSections(m), want); d != "" {
 			t.Errorf("%s, got - want +:\n%s", network, d)
 		}
 	}
-	if n := len(exchangeWith(t, "tcp", r.tcp, question("many.service.consul.", dns.TypeSRV)).Answer); n != 500 {
+	if n := len(exchangeWith(t, "tcp", r.tcp, newQuery("many.service.consul.", dns.TypeSRV)).Answer); n != 500 {
 		t.Errorf("%d answers over TCP", n)
 	}
 }
 
-func TestAnswersComeFromTheAskedAddress(t *testing.T) {
+func TestResponseComesFromQueriedAddress(t *testing.T) {
 	pc, err := net.ListenPacket("udp", "0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)
@@ -104,25 +104,25 @@ func TestAnswersComeFromTheAskedAddress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := startOn(t, pc, ln, catalog(), nil)
+	r := startOn(t, pc, ln, newTestCatalog(), nil)
 	_, port, _ := net.SplitHostPort(r.udp)
 	// A connected socket accepts responses only from the address it queried.
-	m := exchangeWith(t, "udp", net.JoinHostPort("127.0.0.1", port), question("n1.node.consul.", dns.TypeA))
+	m := exchangeWith(t, "udp", net.JoinHostPort("127.0.0.1", port), newQuery("n1.node.consul.", dns.TypeA))
 	if len(m.Answer) != 1 {
 		t.Errorf("answer %v", m)
 	}
 }
 
-func TestSeveralQuestionsOnOneConnection(t *testing.T) {
-	r := start(t, catalog(), nil)
-	c := dns.Client{Net: "tcp", Timeout: patience}
+func TestSeveralQueriesOnOneConnection(t *testing.T) {
+	r := startServer(t, newTestCatalog(), nil)
+	c := dns.Client{Net: "tcp", Timeout: testTimeout}
 	conn, err := c.Dial(r.tcp)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	for range 3 {
-		m, _, err := c.ExchangeWithConn(question("n1.node.consul.", dns.TypeA), conn)
+		m, _, err := c.ExchangeWithConn(newQuery("n1.node.consul.", dns.TypeA), conn)
 		if err != nil || len(m.Answer) != 1 {
 			t.Fatal(m, err)
 		}
@@ -130,22 +130,22 @@ func TestSeveralQuestionsOnOneConnection(t *testing.T) {
 }
 
 func TestConnectionsAreLimited(t *testing.T) {
-	r := start(t, catalog(), func(c *Config) { c.Limits.ConnsPerClient = 1 })
-	c := dns.Client{Net: "tcp", Timeout: patience}
+	r := startServer(t, newTestCatalog(), func(c *Config) { c.Limits.ConnsPerClient = 1 })
+	c := dns.Client{Net: "tcp", Timeout: testTimeout}
 	first, err := c.Dial(r.tcp)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer first.Close()
-	if _, _, err := c.ExchangeWithConn(question("n1.node.consul.", dns.TypeA), first); err != nil {
+	if _, _, err := c.ExchangeWithConn(newQuery("n1.node.consul.", dns.TypeA), first); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.Exchange(question("n1.node.consul.", dns.TypeA), r.tcp); err == nil {
+	if _, _, err := c.Exchange(newQuery("n1.node.consul.", dns.TypeA), r.tcp); err == nil {
 		t.Error("a second connection was answered")
 	}
 }
 
-// blockingLookup blocks lookups that may wait until it is released.
+// blockingLookup blocks lookups with Wait set until it is released.
 type blockingLookup struct {
 	*fakeLookup
 	entered chan struct{}
@@ -168,34 +168,34 @@ func (b *blockingLookup) Service(ctx context.Context, dc, name string, o cache.O
 	}
 }
 
-func TestQuestionsThatWaitDoNotHoldUpOthers(t *testing.T) {
-	b := &blockingLookup{catalog(), make(chan struct{}, 10), make(chan struct{})}
-	r := start(t, b, func(c *Config) { c.Limits.Workers, c.Limits.Waiting, c.Limits.Timeout = 1, 2, patience })
-	answers := make(chan *dns.Msg, 2)
+func TestBlockedQueriesDoNotDelayOthers(t *testing.T) {
+	b := &blockingLookup{newTestCatalog(), make(chan struct{}, 10), make(chan struct{})}
+	r := startServer(t, b, func(c *Config) { c.Limits.Workers, c.Limits.Waiting, c.Limits.Timeout = 1, 2, testTimeout })
+	responses := make(chan *dns.Msg, 2)
 	for range 2 {
 		go func() {
-			m, _, _ := (&dns.Client{Timeout: patience}).Exchange(question("slow.service.consul.", dns.TypeA), r.udp)
-			answers <- m
+			m, _, _ := (&dns.Client{Timeout: testTimeout}).Exchange(newQuery("slow.service.consul.", dns.TypeA), r.udp)
+			responses <- m
 		}()
 	}
 	<-b.entered
 	<-b.entered
-	if m := exchangeWith(t, "udp", r.udp, question("web.service.consul.", dns.TypeA)); len(m.Answer) != 1 {
+	if m := exchangeWith(t, "udp", r.udp, newQuery("web.service.consul.", dns.TypeA)); len(m.Answer) != 1 {
 		t.Errorf("beside those that wait: %v", m)
 	}
-	if m := exchangeWith(t, "udp", r.udp, question("slow.service.consul.", dns.TypeA)); m.Rcode != dns.RcodeServerFailure {
+	if m := exchangeWith(t, "udp", r.udp, newQuery("slow.service.consul.", dns.TypeA)); m.Rcode != dns.RcodeServerFailure {
 		t.Errorf("one too many that waits: %v", m)
 	}
 	close(b.release)
 	for range 2 {
-		if m := <-answers; m == nil || len(m.Answer) != 1 {
+		if m := <-responses; m == nil || len(m.Answer) != 1 {
 			t.Errorf("one that waited: %v", m)
 		}
 	}
 }
 
 func TestRate(t *testing.T) {
-	var r rates
+	var r rateLimiter
 	r.perSecond = 2
 	now, a, b := time.Unix(100, 0), netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
 	got := []bool{r.allow(a, now), r.allow(a, now), r.allow(a, now), r.allow(b, now), r.allow(a, now.Add(500*time.Millisecond)), r.allow(a, now.Add(500*time.Millisecond))}
@@ -204,16 +204,16 @@ func TestRate(t *testing.T) {
 	}
 }
 
-// recursor is another DNS server that counts its queries.
-type recursor struct {
-	at    string
-	asked atomic.Int32
-	names chan string
+// fakeRecursor is another DNS server that counts its queries.
+type fakeRecursor struct {
+	addr    string
+	queries atomic.Int32
+	names   chan string
 }
 
-// bothPorts opens UDP and TCP on the same port, because the system only finds a port that is free
-// for one of them.
-func bothPorts(t *testing.T) (net.PacketConn, net.Listener) {
+// listenUDPAndTCP opens UDP and TCP on the same port. It retries, because the OS only finds a port that is free for one
+// of them.
+func listenUDPAndTCP(t *testing.T) (net.PacketConn, net.Listener) {
 	t.Helper()
 	for {
 		pc, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -231,14 +231,14 @@ func bothPorts(t *testing.T) (net.PacketConn, net.Listener) {
 	}
 }
 
-func startRecursor(t *testing.T, answer func(w dns.ResponseWriter, q *dns.Msg)) *recursor {
+func startRecursor(t *testing.T, resp func(w dns.ResponseWriter, q *dns.Msg)) *fakeRecursor {
 	t.Helper()
-	pc, ln := bothPorts(t)
-	r := &recursor{at: pc.LocalAddr().String(), names: make(chan string, 100)}
+	pc, ln := listenUDPAndTCP(t)
+	r := &fakeRecursor{addr: pc.LocalAddr().String(), names: make(chan string, 100)}
 	h := dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
-		r.asked.Add(1)
+		r.queries.Add(1)
 		r.names <- q.Question[0].Name
-		answer(w, q)
+		resp(w, q)
 	})
 	for _, s := range []*dns.Server{{PacketConn: pc, Handler: h}, {Listener: ln, Handler: h}} {
 		up, done := make(chan struct{}), make(chan struct{})
@@ -250,7 +250,7 @@ func startRecursor(t *testing.T, answer func(w dns.ResponseWriter, q *dns.Msg)) 
 	return r
 }
 
-func reply(records ...string) func(dns.ResponseWriter, *dns.Msg) {
+func replyWithRecords(records ...string) func(dns.ResponseWriter, *dns.Msg) {
 	return func(w dns.ResponseWriter, q *dns.Msg) {
 		m := new(dns.Msg).SetReply(q)
 		for _, text := range records {
@@ -264,34 +264,34 @@ func reply(records ...string) func(dns.ResponseWriter, *dns.Msg) {
 	}
 }
 
-func code(rcode int) func(dns.ResponseWriter, *dns.Msg) {
+func replyWithRcode(rcode int) func(dns.ResponseWriter, *dns.Msg) {
 	return func(w dns.ResponseWriter, q *dns.Msg) { _ = w.WriteMsg(new(dns.Msg).SetRcode(q, rcode)) }
 }
 
 func TestRecursors(t *testing.T) {
-	good := startRecursor(t, reply("www.example.com. 9 IN A 192.0.2.1"))
-	failing, refusing, missing := startRecursor(t, code(dns.RcodeServerFailure)), startRecursor(t, code(dns.RcodeRefused)), startRecursor(t, code(dns.RcodeNameError))
+	good := startRecursor(t, replyWithRecords("www.example.com. 9 IN A 192.0.2.1"))
+	failing, refusing, missing := startRecursor(t, replyWithRcode(dns.RcodeServerFailure)), startRecursor(t, replyWithRcode(dns.RcodeRefused)), startRecursor(t, replyWithRcode(dns.RcodeNameError))
 	for _, c := range []struct {
 		name, question, network string
-		recursors               []*recursor
+		recursors               []*fakeRecursor
 		want                    []string
 	}{
-		{"relayed", "www.example.com.", "udp", []*recursor{good}, []string{"www.example.com. 9 IN A 192.0.2.1"}},
-		{"relayed over TCP", "www.example.com.", "tcp", []*recursor{good}, []string{"www.example.com. 9 IN A 192.0.2.1"}},
-		{"the next one after failures", "www.example.com.", "udp", []*recursor{failing, refusing, good}, []string{"www.example.com. 9 IN A 192.0.2.1"}},
-		{"a name that does not exist", "www.example.com.", "udp", []*recursor{missing, good}, []string{"NXDOMAIN"}},
-		{"all fail", "www.example.com.", "udp", []*recursor{failing, refusing}, []string{"SERVFAIL"}},
-		{"service that is a name elsewhere", "far.service.consul.", "udp", []*recursor{good}, []string{"far.service.consul. 0 IN CNAME www.example.com.", "www.example.com. 0 IN A 192.0.2.1"}},
-		{"unknown reverse name", "9.0.0.10.in-addr.arpa.", "udp", []*recursor{missing}, []string{"NXDOMAIN"}},
+		{"relayed", "www.example.com.", "udp", []*fakeRecursor{good}, []string{"www.example.com. 9 IN A 192.0.2.1"}},
+		{"relayed over TCP", "www.example.com.", "tcp", []*fakeRecursor{good}, []string{"www.example.com. 9 IN A 192.0.2.1"}},
+		{"the next one after failures", "www.example.com.", "udp", []*fakeRecursor{failing, refusing, good}, []string{"www.example.com. 9 IN A 192.0.2.1"}},
+		{"a name that does not exist", "www.example.com.", "udp", []*fakeRecursor{missing, good}, []string{"NXDOMAIN"}},
+		{"all fail", "www.example.com.", "udp", []*fakeRecursor{failing, refusing}, []string{"SERVFAIL"}},
+		{"service that is a name elsewhere", "far.service.consul.", "udp", []*fakeRecursor{good}, []string{"far.service.consul. 0 IN CNAME www.example.com.", "www.example.com. 0 IN A 192.0.2.1"}},
+		{"unknown reverse name", "9.0.0.10.in-addr.arpa.", "udp", []*fakeRecursor{missing}, []string{"NXDOMAIN"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := start(t, catalog(), func(cfg *Config) {
+			r := startServer(t, newTestCatalog(), func(cfg *Config) {
 				for _, rec := range c.recursors {
-					cfg.Settings.Recursors = append(cfg.Settings.Recursors, rec.at)
+					cfg.Settings.Recursors = append(cfg.Settings.Recursors, rec.addr)
 				}
 			})
-			m := exchangeWith(t, c.network, map[string]string{"udp": r.udp, "tcp": r.tcp}[c.network], withEDNS(question(c.question, dns.TypeA), 1232))
-			if d := cmp.Diff(sections(m), c.want); d != "" {
+			m := exchangeWith(t, c.network, map[string]string{"udp": r.udp, "tcp": r.tcp}[c.network], withEDNS(newQuery(c.question, dns.TypeA), 1232))
+			if d := cmp.Diff(formatSections(m), c.want); d != "" {
 				t.Errorf("got - want +:\n%s", d)
 			}
 			if !m.RecursionAvailable || m.Id != 4711 {
@@ -301,89 +301,89 @@ func TestRecursors(t *testing.T) {
 	}
 }
 
-// TestSilentRecursors has a recursor that accepts queries and never responds.
-func TestSilentRecursors(t *testing.T) {
+// TestUnresponsiveRecursors has a recursor that accepts queries and never responds.
+func TestUnresponsiveRecursors(t *testing.T) {
 	for _, via := range []transport{overUDP, overTCP} {
 		synctest.Test(t, func(t *testing.T) {
-			s := testServer(t, catalog(), func(c *Config) {
+			s := testServer(t, newTestCatalog(), func(c *Config) {
 				c.Settings.Recursors = []string{"192.0.2.53:53", "192.0.2.54:53"}
 				c.Settings.RecursorTimeout = 7 * time.Second
 			})
-			var asked []string
+			var dialed []string
 			s.dial = func(_ context.Context, _, address string) (net.Conn, error) {
-				asked = append(asked, address)
+				dialed = append(dialed, address)
 				ours, theirs := net.Pipe()
 				t.Cleanup(func() { theirs.Close() })
-				go io.Copy(io.Discard, theirs) // ends with the pipe
+				go io.Copy(io.Discard, theirs) // exits when the pipe is closed
 				return ours, nil
 			}
-			began := time.Now()
-			m := ask(t, s, question("www.example.com.", dns.TypeA), via)
-			if m.Rcode != dns.RcodeServerFailure || len(asked) != 2 || time.Since(began) != 14*time.Second {
-				t.Errorf("%v after %v, asked %v", m, time.Since(began), asked)
+			started := time.Now()
+			m := runQuery(t, s, newQuery("www.example.com.", dns.TypeA), via)
+			if m.Rcode != dns.RcodeServerFailure || len(dialed) != 2 || time.Since(started) != 14*time.Second {
+				t.Errorf("%v after %v, asked %v", m, time.Since(started), dialed)
 			}
 		})
 	}
 }
 
-func TestOwnNamesNeverLeave(t *testing.T) {
-	rec := startRecursor(t, code(dns.RcodeNameError))
-	r := start(t, catalog(), func(c *Config) { c.Settings.Recursors = []string{rec.at} })
+func TestInZoneNamesAreNeverForwarded(t *testing.T) {
+	rec := startRecursor(t, replyWithRcode(dns.RcodeNameError))
+	r := startServer(t, newTestCatalog(), func(c *Config) { c.Settings.Recursors = []string{rec.addr} })
 	for _, q := range []string{"nope.consul.", "n9.node.CONSUL.", "x.other.test.", "consul.", "nope.service.dc9.consul."} {
-		if m := exchangeWith(t, "udp", r.udp, question(q, dns.TypeA)); m.Rcode != dns.RcodeNameError || !m.Authoritative {
+		if m := exchangeWith(t, "udp", r.udp, newQuery(q, dns.TypeA)); m.Rcode != dns.RcodeNameError || !m.Authoritative {
 			t.Errorf("%s: %v", q, m)
 		}
 	}
-	if n := rec.asked.Load(); n > 0 {
+	if n := rec.queries.Load(); n > 0 {
 		t.Errorf("the recursor was asked for %s", <-rec.names)
 	}
 }
 
-func TestLoopsEnd(t *testing.T) {
+func TestRecursionLoopsTerminate(t *testing.T) {
 	t.Run("the agent itself", func(t *testing.T) {
-		r := start(t, catalog(), nil)
+		r := startServer(t, newTestCatalog(), nil)
 		settings := defaultSettings()
 		settings.Recursors = []string{r.udp}
 		r.SetSettings(settings)
-		if m := exchangeWith(t, "udp", r.udp, question("example.com.", dns.TypeA)); m.Rcode != dns.RcodeRefused {
+		if m := exchangeWith(t, "udp", r.udp, newQuery("example.com.", dns.TypeA)); m.Rcode != dns.RcodeRefused {
 			t.Errorf("answer %v", m)
 		}
 	})
 	t.Run("a recursor that asks back", func(t *testing.T) {
 		var back atomic.Pointer[string]
 		rec := startRecursor(t, func(w dns.ResponseWriter, q *dns.Msg) {
-			m, _, err := (&dns.Client{Timeout: patience}).Exchange(q, *back.Load())
+			m, _, err := (&dns.Client{Timeout: testTimeout}).Exchange(q, *back.Load())
 			if err != nil {
 				m = new(dns.Msg).SetRcode(q, dns.RcodeServerFailure)
 			}
 			m.Id = q.Id
 			_ = w.WriteMsg(m)
 		})
-		r := start(t, catalog(), func(c *Config) {
-			c.Settings.Recursors, c.Limits.Timeout = []string{rec.at}, patience
+		r := startServer(t, newTestCatalog(), func(c *Config) {
+			c.Settings.Recursors, c.Limits.Timeout = []string{rec.addr}, testTimeout
 		})
 		back.Store(&r.udp)
-		if m := exchangeWith(t, "udp", r.udp, question("example.com.", dns.TypeA)); m.Rcode != dns.RcodeServerFailure {
+		if m := exchangeWith(t, "udp", r.udp, newQuery("example.com.", dns.TypeA)); m.Rcode != dns.RcodeServerFailure {
 			t.Errorf("answer %v", m)
 		}
-		if n := rec.asked.Load(); n > maxSameQuestion {
+		if n := rec.queries.Load(); n > maxSameQuestion {
 			t.Errorf("the recursor was asked %d times", n)
 		}
 	})
 }
 
-func TestForgedAnswersAreNotTaken(t *testing.T) {
+func TestForgedResponsesAreIgnored(t *testing.T) {
 	rec := startRecursor(t, func(w dns.ResponseWriter, q *dns.Msg) {
 		forged := new(dns.Msg).SetReply(q)
 		forged.Id++
 		_ = w.WriteMsg(forged)
-		forged = new(dns.Msg).SetReply(question("evil.example.", dns.TypeA))
+		forged = new(dns.Msg).SetReply(newQuery("evil.example.", dns.TypeA))
 		forged.Id = q.Id
 		_ = w.WriteMsg(forged)
-		reply("www.example.com. 9 IN A 192.0.2.1")(w, q)
+		replyWithRecords("www.example.com. 9 IN A 192.0.2.1")(w, q)
 	})
-	r := start(t, catalog(), func(c *Config) { c.Settings.Recursors = []string{rec.at} })
-	if m := exchangeWith(t, "udp", r.udp, question("www.example.com.", dns.TypeA)); len(m.Answer) != 1 {
+	r := startServer(t, newTestCatalog(), func(c *Config) { c.Settings.Recursors = []string{rec.addr} })
+	if m := exchangeWith(t, "udp", r.udp, newQuery("www.example.com.", dns.TypeA)); len(m.Answer) != 1 {
 		t.Errorf("answer %v", m)
 	}
 }
@@ -395,7 +395,7 @@ func (s *samples) Inc()            { s.n.Add(1) }
 
 func TestMetrics(t *testing.T) {
 	var domain, reverse, srv, other samples
-	s := testServer(t, catalog(), func(c *Config) {
+	s := testServer(t, newTestCatalog(), func(c *Config) {
 		c.Metrics = Metrics{Domain: &domain, Reverse: &reverse, ByType: func(qtype string) Counter {
 			switch qtype {
 			case "SRV":
@@ -406,10 +406,10 @@ func TestMetrics(t *testing.T) {
 			return &samples{}
 		}}
 	})
-	ask(t, s, question("web.service.consul.", dns.TypeSRV), overUDP)
-	ask(t, s, question("web.service.consul.", dns.TypeLOC), overUDP)
-	ask(t, s, question("1.0.0.10.in-addr.arpa.", dns.TypePTR), overUDP)
-	ask(t, s, question("example.com.", dns.TypeSRV), overUDP)
+	runQuery(t, s, newQuery("web.service.consul.", dns.TypeSRV), overUDP)
+	runQuery(t, s, newQuery("web.service.consul.", dns.TypeLOC), overUDP)
+	runQuery(t, s, newQuery("1.0.0.10.in-addr.arpa.", dns.TypePTR), overUDP)
+	runQuery(t, s, newQuery("example.com.", dns.TypeSRV), overUDP)
 	if got, want := fmt.Sprint(domain.n.Load(), reverse.n.Load(), srv.n.Load(), other.n.Load()), "2 1 2 1"; got != want {
 		t.Errorf("domain, reverse, SRV and other are %s, want %s", got, want)
 	}
@@ -423,7 +423,7 @@ func TestDig(t *testing.T) {
 		}
 		t.Skip("dig is not installed")
 	}
-	r := start(t, catalog(), nil)
+	r := startServer(t, newTestCatalog(), nil)
 	host, port, _ := net.SplitHostPort(r.udp)
 	out, err := exec.Command(dig, "@"+host, "-p", port, "+short", "web.service.consul", "SRV").CombinedOutput()
 	if err != nil || strings.TrimSpace(string(out)) != "1 1 80 n1.node.dc1.consul." {
@@ -431,8 +431,8 @@ func TestDig(t *testing.T) {
 	}
 }
 
-func TestRubbishDoesNotStopTheServer(t *testing.T) {
-	r := start(t, catalog(), nil)
+func TestGarbageDoesNotStopTheServer(t *testing.T) {
+	r := startServer(t, newTestCatalog(), nil)
 	udp, err := net.Dial("udp", r.udp)
 	if err != nil {
 		t.Fatal(err)
@@ -444,11 +444,11 @@ func TestRubbishDoesNotStopTheServer(t *testing.T) {
 	}
 	defer tcp.Close()
 	for n := range 40 {
-		rubbish := []byte(strings.Repeat("\xff\x07", n))
-		_, _ = udp.Write(rubbish)
-		_, _ = tcp.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(rubbish))), rubbish...))
+		garbage := []byte(strings.Repeat("\xff\x07", n))
+		_, _ = udp.Write(garbage)
+		_, _ = tcp.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(garbage))), garbage...))
 	}
-	if m := exchangeWith(t, "udp", r.udp, question("n1.node.consul.", dns.TypeA)); len(m.Answer) != 1 {
+	if m := exchangeWith(t, "udp", r.udp, newQuery("n1.node.consul.", dns.TypeA)); len(m.Answer) != 1 {
 		t.Errorf("answer %v", m)
 	}
 }

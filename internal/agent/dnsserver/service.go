@@ -18,60 +18,59 @@ const (
 	maxSRVAnswers      = 1024
 )
 
-// recordKey identifies equal records.
+// recordKey identifies duplicate records.
 type recordKey struct {
-	what what
+	kind recordKeyKind
 	ip   netip.Addr
 	port uint16
 	text string // a name, or empty
 }
 
-// The kinds of keys in a message.
-type what uint8
+// recordKeyKind separates the namespaces of recordKey.
+type recordKeyKind uint8
 
 const (
-	anInstance what = iota
-	aTarget
-	aHost
-	theMeta
+	keyInstance recordKeyKind = iota
+	keyTarget
+	keyHost
+	keyNodeMeta
 )
 
-// service answers a query for the instances of a service.
-func (x *exchange) service(s subject) error {
-	svc, err := x.instances(s)
+// answerService answers a query for the instances of a service.
+func (x *exchange) answerService(s parsedName) error {
+	svc, err := x.lookupInstances(s)
 	if err != nil {
 		return err
 	}
-	if x.choose(svc, s.tag); len(x.order) == 0 {
-		return errUnknown
+	if x.filterInstances(svc, s.tag); len(x.order) == 0 {
+		return errNXDomain
 	}
-	return x.chosen(svc, s, x.rules.serviceTTL(s.name))
+	return x.answerWithInstances(svc, s, x.settings.serviceTTL(s.name))
 }
 
-// query answers a query for the result of a prepared query.
-func (x *exchange) query(s subject) error {
-	found, err := x.server.cfg.Lookup.Query(x.ctx, s.dc, s.name, x.source(), x.opts)
+func (x *exchange) answerPreparedQuery(s parsedName) error {
+	found, err := x.server.cfg.Lookup.Query(x.ctx, s.dc, s.name, x.sourceAddress(), x.opts)
 	if err != nil {
 		return err
 	}
 	x.req.SubnetScope = true
 	if found == nil || len(found.Service.Instances) == 0 {
-		return errUnknown
+		return errNXDomain
 	}
 	x.order, x.sorted = x.order[:0], true
 	for i := range found.Service.Instances {
 		x.order = append(x.order, int32(i)) //nolint:gosec // the number of instances fits
 	}
-	ttl := x.rules.serviceTTL(strings.ToLower(found.Name))
+	ttl := x.settings.serviceTTL(strings.ToLower(found.Name))
 	if found.TTL >= 0 {
-		ttl = seconds(found.TTL)
+		ttl = ttlSeconds(found.TTL)
 	}
-	return x.chosen(found.Service, subject{kind: kindService, name: found.Name, dc: found.Datacenter}, ttl)
+	return x.answerWithInstances(found.Service, parsedName{kind: kindService, name: found.Name, dc: found.Datacenter}, ttl)
 }
 
-// source returns the address of the client or, if a resolver sent the query for it, that of its subnet.
-func (x *exchange) source() netip.Addr {
-	const header = 4 // family, prefix lengths of the source and the scope
+// sourceAddress returns the client's address or, if a resolver sent the query for it, the EDNS client subnet.
+func (x *exchange) sourceAddress() netip.Addr {
+	const header = 4 // family, source prefix length, scope prefix length
 	if len(x.req.Subnet) <= header {
 		return x.client
 	}
@@ -85,27 +84,27 @@ func (x *exchange) source() netip.Addr {
 	return ip
 }
 
-// chosen answers a query with the instances in x.order.
-func (x *exchange) chosen(svc *cache.Service, s subject, ttl uint32) error {
+// answerWithInstances answers a query with the instances in x.order.
+func (x *exchange) answerWithInstances(svc *cache.Service, s parsedName, ttl uint32) error {
 	if x.req.Type == dns.TypeSRV {
-		return x.srv(svc, s, ttl)
+		return x.addSRVRecords(svc, s, ttl)
 	}
-	f := familyOf(x.req.Type)
-	if err := x.addresses(svc, s, f, ttl); err != nil {
+	f := familyForQueryType(x.req.Type)
+	if err := x.addAddressRecords(svc, s, f, ttl); err != nil {
 		return err
 	}
-	if m := &x.msg; !asksAddress(x.req.Type) && len(m.Answer) > 0 && m.Answer[0].Type != dns.TypeCNAME {
+	if m := &x.msg; !isAddressQuery(x.req.Type) && len(m.Answer) > 0 && m.Answer[0].Type != dns.TypeCNAME {
 		m.Answer, m.Incomplete = m.Answer[:0], false // a service has no records of this type
 	}
 	if len(x.msg.Answer) == 0 {
-		x.msg.Authority = append(x.msg.Authority, x.soa())
+		x.msg.Authority = append(x.msg.Authority, x.soaRecord())
 	}
 	return nil
 }
 
-// asksAddress reports whether queries of this type for a service are answered with addresses. This
+// isAddressQuery reports whether queries of this type for a service are answered with addresses. This
 // includes TXT, as in Consul.
-func asksAddress(qtype uint16) bool {
+func isAddressQuery(qtype uint16) bool {
 	switch qtype {
 	case dns.TypeA, dns.TypeAAAA, dns.TypeANY, dns.TypeTXT:
 		return true
@@ -113,7 +112,7 @@ func asksAddress(qtype uint16) bool {
 	return false
 }
 
-func (x *exchange) instances(s subject) (*cache.Service, error) {
+func (x *exchange) lookupInstances(s parsedName) (*cache.Service, error) {
 	if s.kind == kindConnect {
 		return x.server.cfg.Lookup.Connect(x.ctx, s.dc, s.name, x.opts)
 	}
@@ -123,14 +122,14 @@ func (x *exchange) instances(s subject) (*cache.Service, error) {
 	return x.server.cfg.Lookup.Service(x.ctx, s.dc, s.name, x.opts)
 }
 
-// choose stores the instances for the response in x.order, from which they are drawn.
-func (x *exchange) choose(svc *cache.Service, tag string) {
+// filterInstances stores the indexes of the healthy instances with the tag in x.order.
+func (x *exchange) filterInstances(svc *cache.Service, tag string) {
 	x.order = x.order[:0]
 	if svc == nil {
 		return
 	}
 	worst := cache.Warning
-	if x.rules.OnlyPassing {
+	if x.settings.OnlyPassing {
 		worst = cache.Passing
 	}
 	for i := range svc.Instances {
@@ -147,29 +146,29 @@ type endpoint struct {
 	isNode bool // the node's own address, as registered
 }
 
-// name identifies an address that several instances share.
-func (c endpoint) name(in *cache.Instance) string {
+// dedupName identifies an address that several instances share.
+func (c endpoint) dedupName(in *cache.Instance) string {
 	if c.isNode {
 		return in.Node.Name
 	}
 	return c.Text
 }
 
-// at returns the address of an instance.
-func (x *exchange) at(in *cache.Instance, f family, wan bool) endpoint {
-	c := endpoint{Address: translate(in.Address, in.Tagged, f, wan), port: in.Port}
+// instanceEndpoint returns the address and port of an instance.
+func (x *exchange) instanceEndpoint(in *cache.Instance, f addressFamily, wan bool) endpoint {
+	c := endpoint{Address: selectTaggedAddress(in.Address, in.Tagged, f, wan), port: in.Port}
 	if wan && c.Port != 0 {
 		c.port = c.Port
 	}
-	if c.IsZero() || !c.IP.IsValid() && x.isAsked(c.Text) {
-		c.Address = translate(in.Node.Address, in.Node.Tagged, f, wan)
+	if c.IsZero() || !c.IP.IsValid() && x.isQuestionName(c.Text) {
+		c.Address = selectTaggedAddress(in.Node.Address, in.Node.Tagged, f, wan)
 		c.isNode = c.Text == in.Node.Address.Text
 	}
 	return c
 }
 
-// isAsked reports whether a host name is the name in the query.
-func (x *exchange) isAsked(host string) bool {
+// isQuestionName reports whether host is the name in the question.
+func (x *exchange) isQuestionName(host string) bool {
 	wire, rest := x.req.Name, strings.TrimSuffix(host, ".")
 	for len(wire) > 1 {
 		n := int(wire[0])
@@ -181,10 +180,9 @@ func (x *exchange) isAsked(host string) bool {
 	return rest == ""
 }
 
-// most returns the maximum number of answers in the message. If there are more, it was truncated.
-// For a client that accepts large packets only their size limits the number; one answer more than
-// can fit is sufficient to detect truncation.
-func (x *exchange) most(qtype uint16) int {
+// maxAnswers returns the maximum number of answers in the message; more make it truncated. For a client that accepts
+// large packets only the packet size is a limit, and one answer more than can fit is enough to detect truncation.
+func (x *exchange) maxAnswers(qtype uint16) int {
 	const smallest = 16 // minimum size of an A record
 	switch {
 	case x.via == overTCP && qtype == dns.TypeSRV:
@@ -192,37 +190,37 @@ func (x *exchange) most(qtype uint16) int {
 	case x.via == overTCP:
 		return maxTCPAnswers
 	case x.req.EDNS && x.req.UDPSize > plainUDPBytes:
-		return x.limit()/smallest + 1
-	case x.rules.UDPAnswerLimit > 0:
-		return min(maxPlainUDPAnswers, x.rules.UDPAnswerLimit)
+		return x.maxResponseBytes()/smallest + 1
+	case x.settings.UDPAnswerLimit > 0:
+		return min(maxPlainUDPAnswers, x.settings.UDPAnswerLimit)
 	}
 	return maxPlainUDPAnswers
 }
 
-// addresses adds the addresses of the chosen instances or, if they have only host names, the first
-// of these.
-func (x *exchange) addresses(svc *cache.Service, s subject, f family, ttl uint32) error {
-	m, wan := &x.msg, x.wan(s.dc)
-	most := x.most(x.req.Type)
-	wanted := most
-	if limit := x.rules.ARecordLimit; limit > 0 {
+// addAddressRecords adds the addresses of the selected instances or, if they have only host names, a CNAME for the
+// first one.
+func (x *exchange) addAddressRecords(svc *cache.Service, s parsedName, f addressFamily, ttl uint32) error {
+	m, wan := &x.msg, x.needsWANAddress(s.dc)
+	maxCount := x.maxAnswers(x.req.Type)
+	wanted := maxCount
+	if limit := x.settings.ARecordLimit; limit > 0 {
 		wanted = min(wanted, limit)
 	}
 	host := ""
-	x.forget()
-	for place := range x.order {
-		a := x.at(&svc.Instances[x.draw(place)], f, wan)
+	x.resetSeen()
+	for i := range x.order {
+		a := x.instanceEndpoint(&svc.Instances[x.pickInstance(i)], f, wan)
 		if !a.IP.IsValid() {
 			if host == "" {
 				host = a.Text
 			}
 			continue
 		}
-		if !f.fits(a.IP) || x.again(recordKey{ip: a.IP}) {
+		if !f.includes(a.IP) || x.checkAndMarkSeen(recordKey{ip: a.IP}) {
 			continue
 		}
 		if len(m.Answer) == wanted {
-			m.Incomplete = wanted == most
+			m.Incomplete = wanted == maxCount
 			return nil
 		}
 		m.Answer = append(m.Answer, addressRecord(m.Question, a.IP, ttl))
@@ -230,11 +228,11 @@ func (x *exchange) addresses(svc *cache.Service, s subject, f family, ttl uint32
 	if len(m.Answer) > 0 || host == "" {
 		return nil
 	}
-	return x.cname(m.Question, host, f, ttl, &m.Answer, 0, 0)
+	return x.addCNAME(m.Question, host, f, ttl, &m.Answer, 0, 0)
 }
 
-// forget resets the message. A map that was once large is replaced, because clearing it is slow.
-func (x *exchange) forget() {
+// resetSeen empties x.seen. A map that has grown large is replaced, because clearing it is slow.
+func (x *exchange) resetSeen() {
 	const large = 256
 	if len(x.seen) > large {
 		x.seen = map[recordKey]struct{}{}
@@ -242,41 +240,40 @@ func (x *exchange) forget() {
 	clear(x.seen)
 }
 
-// again reports whether the record has already been added.
-func (x *exchange) again(k recordKey) bool {
-	if _, there := x.seen[k]; there {
+// checkAndMarkSeen marks k as seen and reports whether it had been seen before.
+func (x *exchange) checkAndMarkSeen(k recordKey) bool {
+	if _, ok := x.seen[k]; ok {
 		return true
 	}
 	x.seen[k] = struct{}{}
 	return false
 }
 
-// srv adds a record for each chosen instance, the addresses of the targets and the metadata of the
-// nodes.
-func (x *exchange) srv(svc *cache.Service, s subject, ttl uint32) error {
-	m, wan := &x.msg, x.wan(s.dc)
+// addSRVRecords adds an SRV record for each selected instance, the targets' addresses and the node metadata.
+func (x *exchange) addSRVRecords(svc *cache.Service, s parsedName, ttl uint32) error {
+	m, wan := &x.msg, x.needsWANAddress(s.dc)
 	dc := s.dc
 	if dc == "" {
 		dc = x.server.cfg.Datacenter
 	}
-	most := x.most(dns.TypeSRV)
-	x.forget()
-	for place := range x.order {
-		in := &svc.Instances[x.draw(place)]
-		a := x.at(in, anyFamily, wan)
+	maxCount := x.maxAnswers(dns.TypeSRV)
+	x.resetSeen()
+	for i := range x.order {
+		in := &svc.Instances[x.pickInstance(i)]
+		a := x.instanceEndpoint(in, anyFamily, wan)
 		k := recordKey{ip: a.IP, port: uint16(a.port)} //nolint:gosec // ports are validated at registration
 		if !a.IP.IsValid() || a.isNode {
-			k.text = a.name(in)
+			k.text = a.dedupName(in)
 		}
-		if a.IsZero() || x.again(k) {
+		if a.IsZero() || x.checkAndMarkSeen(k) {
 			continue
 		}
-		if len(m.Answer) == most {
+		if len(m.Answer) == maxCount {
 			m.Incomplete = true
 			break
 		}
-		of := int32(len(m.Answer)) //nolint:gosec // at most 4096
-		target, known, err := x.target(in, a, dc, ttl, of)
+		answerIndex := int32(len(m.Answer)) //nolint:gosec // at most 4096
+		target, known, err := x.addSRVTarget(in, a, dc, ttl, answerIndex)
 		if err != nil {
 			return err
 		}
@@ -286,47 +283,47 @@ func (x *exchange) srv(svc *cache.Service, s subject, ttl uint32) error {
 		})
 		if !known && a.IP.IsValid() {
 			r := addressRecord(target, a.IP, ttl)
-			r.Of = of
+			r.AnswerIndex = answerIndex
 			m.Additional = append(m.Additional, r)
 		}
-		if x.rules.NodeMetaTXT && len(in.Node.Meta) > 0 {
-			x.nodeMeta(in.Node, a, target, dc, of)
+		if x.settings.NodeMetaTXT && len(in.Node.Meta) > 0 {
+			x.addNodeMetaOnce(in.Node, a, target, dc, answerIndex)
 		}
 	}
 	return nil
 }
 
-// nodeMeta adds the metadata of a node, once for all its instances.
-func (x *exchange) nodeMeta(n *cache.Node, a endpoint, target dnswire.Name, dc string, of int32) {
-	if x.again(recordKey{what: theMeta, text: n.Name}) {
+// addNodeMetaOnce adds the metadata of a node, once for all its instances.
+func (x *exchange) addNodeMetaOnce(n *cache.Node, a endpoint, target dnswire.Name, dc string, answerIndex int32) {
+	if x.checkAndMarkSeen(recordKey{kind: keyNodeMeta, text: n.Name}) {
 		return
 	}
 	if !a.isNode {
 		var ok bool
-		if target, ok = x.msg.AddName(n.Name, x.place("node", dc)); !ok {
+		if target, ok = x.msg.AddName(n.Name, x.nameSuffix("node", dc)); !ok {
 			return
 		}
 	}
-	x.meta(&x.msg.Additional, n, target, of)
+	x.addMetaTXT(&x.msg.Additional, n, target, answerIndex)
 }
 
-// target returns the name for an SRV record. It reports whether the additional section already
-// contains the addresses of that name.
-func (x *exchange) target(in *cache.Instance, a endpoint, dc string, ttl uint32, of int32) (target dnswire.Name, known bool, err error) {
+// addSRVTarget adds and returns the target name for an SRV record. It reports whether the additional section already
+// contains that name's addresses.
+func (x *exchange) addSRVTarget(in *cache.Instance, a endpoint, dc string, ttl uint32, answerIndex int32) (target dnswire.Name, known bool, err error) {
 	m := &x.msg
 	if !a.IP.IsValid() {
 		target, ok := m.AddName(a.Text, dnswire.Root)
 		if !ok {
-			return dnswire.Root, true, errUnknown
+			return dnswire.Root, true, errNXDomain
 		}
-		if x.again(recordKey{what: aHost, text: a.Text}) {
+		if x.checkAndMarkSeen(recordKey{kind: keyHost, text: a.Text}) {
 			return target, true, nil
 		}
-		return target, true, x.resolve(target, a.Text, anyFamily, ttl, &m.Additional, 0, of)
+		return target, true, x.resolveHost(target, a.Text, anyFamily, ttl, &m.Additional, 0, answerIndex)
 	}
 	if a.isNode {
-		if target, ok := m.AddName(in.Node.Name, x.place("node", dc)); ok {
-			return target, x.again(recordKey{what: aTarget, ip: a.IP, text: in.Node.Name}), nil
+		if target, ok := m.AddName(in.Node.Name, x.nameSuffix("node", dc)); ok {
+			return target, x.checkAndMarkSeen(recordKey{kind: keyTarget, ip: a.IP, text: in.Node.Name}), nil
 		}
 	}
 	var digits [33]byte
@@ -336,61 +333,61 @@ func (x *exchange) target(in *cache.Instance, a endpoint, dc string, ttl uint32,
 	if strings.HasSuffix(dc, cache.PeerSuffix) {
 		dc = "" // as in Consul; the datacenter of an address does not matter
 	}
-	target = m.AddLabels(digits[:1+2*len(raw)], x.place("addr", dc))
-	return target, x.again(recordKey{what: aTarget, ip: a.IP}), nil
+	target = m.AddLabels(digits[:1+2*len(raw)], x.nameSuffix("addr", dc))
+	return target, x.checkAndMarkSeen(recordKey{kind: keyTarget, ip: a.IP}), nil
 }
 
-// maxDepth limits chains of CNAMEs in the own zones.
-const maxDepth = 3
+// maxCNAMEDepth limits CNAME chains in the server's zones.
+const maxCNAMEDepth = 3
 
-// cname adds a CNAME from owner to host, and the records of host.
-func (x *exchange) cname(owner dnswire.Name, host string, f family, ttl uint32, to *[]dnswire.Record, depth int, of int32) error {
+// addCNAME adds a CNAME from owner to host, and the records of host.
+func (x *exchange) addCNAME(owner dnswire.Name, host string, f addressFamily, ttl uint32, section *[]dnswire.Record, depth int, answerIndex int32) error {
 	target, ok := x.msg.AddName(host, dnswire.Root)
 	if !ok {
-		return errUnknown
+		return errNXDomain
 	}
-	*to = append(*to, dnswire.Record{Owner: owner, Target: target, Type: dns.TypeCNAME, TTL: ttl, Of: of})
-	return x.resolve(target, host, f, ttl, to, depth, of)
+	*section = append(*section, dnswire.Record{Owner: owner, Target: target, Type: dns.TypeCNAME, TTL: ttl, AnswerIndex: answerIndex})
+	return x.resolveHost(target, host, f, ttl, section, depth, answerIndex)
 }
 
-// resolve adds the addresses of a host name, with the name owner: of a name in the own zones from
-// the catalog, of others from recursors.
-func (x *exchange) resolve(owner dnswire.Name, host string, f family, ttl uint32, to *[]dnswire.Record, depth int, of int32) error {
+// resolveHost adds the addresses of host as records of owner. Names in the server's zones are resolved from the
+// catalog, others by the recursors.
+func (x *exchange) resolveHost(owner dnswire.Name, host string, f addressFamily, ttl uint32, section *[]dnswire.Record, depth int, answerIndex int32) error {
 	wire, ok := dnswire.AppendLabels(nil, strings.ToLower(host))
 	if !ok {
 		return nil
 	}
 	wire = append(wire, 0)
-	z := x.server.zoneOf(wire)
+	z := x.server.findZone(wire)
 	if z == nil {
-		return x.resolveElsewhere(owner, host, ttl, to, of)
+		return x.resolveViaRecursors(owner, host, ttl, section, answerIndex)
 	}
-	s, ok := parseSubject(dnswire.SplitLabels(nil, wire[:len(wire)-len(z.wire)]), false)
-	if !ok || depth >= maxDepth {
+	s, ok := parseName(dnswire.SplitLabels(nil, wire[:len(wire)-len(z.wire)]), false)
+	if !ok || depth >= maxCNAMEDepth {
 		return nil
 	}
-	next, err := x.resolveOwn(owner, s, f, ttl, to, of)
+	next, err := x.resolveInZone(owner, s, f, ttl, section, answerIndex)
 	if err != nil || next == "" {
 		return err
 	}
-	return x.cname(owner, next, f, ttl, to, depth+1, of)
+	return x.addCNAME(owner, next, f, ttl, section, depth+1, answerIndex)
 }
 
-// resolveOwn adds the addresses of a name in the own zones. If the name refers to another host
-// name, it returns that name.
-func (x *exchange) resolveOwn(owner dnswire.Name, s subject, f family, ttl uint32, to *[]dnswire.Record, of int32) (next string, err error) {
+// resolveInZone adds the addresses of a name in the server's zones. If the name refers to another host name, it returns
+// that name.
+func (x *exchange) resolveInZone(owner dnswire.Name, s parsedName, f addressFamily, ttl uint32, section *[]dnswire.Record, answerIndex int32) (next string, err error) {
 	add := func(a cache.Address) {
-		if f.fits(a.IP) {
+		if f.includes(a.IP) {
 			r := addressRecord(owner, a.IP, ttl)
-			r.Of = of
-			*to = append(*to, r)
+			r.AnswerIndex = answerIndex
+			*section = append(*section, r)
 		} else if !a.IP.IsValid() {
 			next = a.Text
 		}
 	}
 	switch s.kind {
 	case kindAddr:
-		if ip, ok := hexAddress(s.name); ok {
+		if ip, ok := parseHexAddress(s.name); ok {
 			add(cache.Address{IP: ip.Unmap()})
 		}
 	case kindNode:
@@ -398,17 +395,17 @@ func (x *exchange) resolveOwn(owner dnswire.Name, s subject, f family, ttl uint3
 		if err != nil || n == nil {
 			return "", err
 		}
-		add(translate(n.Address, n.Tagged, f, x.wan(s.dc)))
+		add(selectTaggedAddress(n.Address, n.Tagged, f, x.needsWANAddress(s.dc)))
 	case kindService, kindConnect:
-		svc, err := x.instances(s)
+		svc, err := x.lookupInstances(s)
 		if err != nil {
 			return "", err
 		}
 		order := x.order // the instances of the service that led here
 		x.order = nil
-		x.choose(svc, s.tag)
-		for place := range min(len(x.order), x.most(dns.TypeA)) {
-			add(x.at(&svc.Instances[x.draw(place)], f, x.wan(s.dc)).Address)
+		x.filterInstances(svc, s.tag)
+		for i := range min(len(x.order), x.maxAnswers(dns.TypeA)) {
+			add(x.instanceEndpoint(&svc.Instances[x.pickInstance(i)], f, x.needsWANAddress(s.dc)).Address)
 		}
 		x.order = order
 	default: // other kinds have no address

@@ -17,7 +17,7 @@ type Config struct {
 	Listeners []net.Listener
 	// Domain and AltDomain are the zones; AltDomain may be empty.
 	Domain, AltDomain string
-	// Datacenter is that of this agent.
+	// Datacenter is the local datacenter.
 	Datacenter string
 	// TranslateWAN returns the WAN addresses of objects in other datacenters.
 	TranslateWAN bool
@@ -34,12 +34,11 @@ type Config struct {
 type Limits struct {
 	// Workers is the number of goroutines that read a packet socket. Default 4.
 	Workers int
-	// Waiting is the maximum number of queries that wait for a server or a recursor; further ones
-	// are answered with SERVFAIL. Default 512.
+	// Waiting is the maximum number of queries that are blocked on a server or a recursor; further ones get SERVFAIL.
+	// Default 512.
 	Waiting int
-	// WaitingPerSecond is the maximum number of queries per second and client address that cannot
-	// be answered from memory, with a burst of the same size. Queries answered from memory are not
-	// limited, because counting would cost more than answering. Default 1000.
+	// WaitingPerSecond is the maximum number of cache misses per second and client address, with a burst of the same
+	// size. Cache hits are not limited, because counting would cost more than answering. Default 1000.
 	WaitingPerSecond int
 	// Conns is the maximum number of TCP connections, ConnsPerClient that per client address.
 	// Default 1024 and 128.
@@ -60,8 +59,8 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Settings are the settings that can change while a Server runs: dns_config and recursors. They
-// have the same meaning as the configuration keys of the same names.
+// Settings are the reloadable settings of a Server: dns_config and recursors. They have the same meaning as the
+// configuration settings of the same names.
 type Settings struct {
 	AllowStale         bool
 	MaxStale           time.Duration
@@ -80,11 +79,11 @@ type Settings struct {
 	RecursorTimeout time.Duration
 }
 
-// SOA are the times in the SOA record, in seconds.
+// SOA holds the timers of the SOA record, in seconds.
 type SOA struct{ Refresh, Retry, Expire, MinTTL uint32 }
 
-// rules contains Settings in a form for fast access. It is immutable.
-type rules struct {
+// compiledSettings holds Settings in a form for fast access. It is immutable.
+type compiledSettings struct {
 	Settings
 	exact    map[string]uint32
 	prefixes []prefixTTL // longest first
@@ -96,14 +95,14 @@ type prefixTTL struct {
 	ttl    uint32
 }
 
-func newRules(s Settings) *rules {
-	r := &rules{Settings: s, exact: map[string]uint32{}, nodeTTL: seconds(s.NodeTTL)}
+func compileSettings(s Settings) *compiledSettings {
+	r := &compiledSettings{Settings: s, exact: map[string]uint32{}, nodeTTL: ttlSeconds(s.NodeTTL)}
 	for name, ttl := range s.ServiceTTL {
 		name = strings.ToLower(name)
 		if prefix, ok := strings.CutSuffix(name, "*"); ok {
-			r.prefixes = append(r.prefixes, prefixTTL{prefix, seconds(ttl)})
+			r.prefixes = append(r.prefixes, prefixTTL{prefix, ttlSeconds(ttl)})
 		} else {
-			r.exact[name] = seconds(ttl)
+			r.exact[name] = ttlSeconds(ttl)
 		}
 	}
 	slices.SortFunc(r.prefixes, func(a, b prefixTTL) int {
@@ -112,12 +111,12 @@ func newRules(s Settings) *rules {
 	return r
 }
 
-func seconds(d time.Duration) uint32 {
+func ttlSeconds(d time.Duration) uint32 {
 	return uint32(min(max(d/time.Second, 0), 1<<31-1)) //nolint:gosec // RFC 2181, section 8
 }
 
 // serviceTTL returns the TTL of responses about a service.
-func (r *rules) serviceTTL(name string) uint32 {
+func (r *compiledSettings) serviceTTL(name string) uint32 {
 	if ttl, ok := r.exact[name]; ok {
 		return ttl
 	}

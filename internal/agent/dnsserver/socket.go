@@ -11,21 +11,21 @@ import (
 
 // socket reads queries and writes responses. It may be used concurrently.
 type socket interface {
-	read(b []byte) (int, sender, error)
-	write(b []byte, to sender) error
+	read(b []byte) (int, clientAddr, error)
+	write(b []byte, to clientAddr) error
 }
 
-// sender is the destination of a response. The socket sets one of its fields.
-type sender struct {
-	at      netip.AddrPort
-	session *dns.SessionUDP
-	addr    net.Addr
+// clientAddr is the destination of a response. The socket sets one of its fields.
+type clientAddr struct {
+	addrPort netip.AddrPort
+	session  *dns.SessionUDP
+	addr     net.Addr
 }
 
-func (s sender) ip() netip.Addr {
+func (s clientAddr) ip() netip.Addr {
 	switch {
-	case s.at.IsValid():
-		return s.at.Addr().Unmap()
+	case s.addrPort.IsValid():
+		return s.addrPort.Addr().Unmap()
 	case s.session != nil:
 		s.addr = s.session.RemoteAddr()
 	}
@@ -46,8 +46,8 @@ func newSocket(pc net.PacketConn) socket {
 	// One of the two calls does not match the address family of the socket.
 	err6 := ipv6.NewPacketConn(udp).SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
 	err4 := ipv4.NewPacketConn(udp).SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
-	if err4 != nil && err6 != nil { // not supported by this system
-		return addressSocket{udp} // the system selects the source address
+	if err4 != nil && err6 != nil { // not supported by this OS
+		return addressSocket{udp} // the OS selects the source address
 	}
 	return wildcardSocket{udp}
 }
@@ -55,25 +55,25 @@ func newSocket(pc net.PacketConn) socket {
 // addressSocket is a UDP socket with one address.
 type addressSocket struct{ *net.UDPConn }
 
-func (s addressSocket) read(b []byte) (int, sender, error) {
+func (s addressSocket) read(b []byte) (int, clientAddr, error) {
 	n, at, err := s.ReadFromUDPAddrPort(b)
-	return n, sender{at: at}, err
+	return n, clientAddr{addrPort: at}, err
 }
 
-func (s addressSocket) write(b []byte, to sender) error {
-	_, err := s.WriteToUDPAddrPort(b, to.at)
+func (s addressSocket) write(b []byte, to clientAddr) error {
+	_, err := s.WriteToUDPAddrPort(b, to.addrPort)
 	return err
 }
 
 // wildcardSocket is a UDP socket that listens on all addresses.
 type wildcardSocket struct{ *net.UDPConn }
 
-func (s wildcardSocket) read(b []byte) (int, sender, error) {
+func (s wildcardSocket) read(b []byte) (int, clientAddr, error) {
 	n, session, err := dns.ReadFromSessionUDP(s.UDPConn, b)
-	return n, sender{session: session}, err
+	return n, clientAddr{session: session}, err
 }
 
-func (s wildcardSocket) write(b []byte, to sender) error {
+func (s wildcardSocket) write(b []byte, to clientAddr) error {
 	_, err := dns.WriteToSessionUDP(s.UDPConn, b, to.session)
 	return err
 }
@@ -81,12 +81,12 @@ func (s wildcardSocket) write(b []byte, to sender) error {
 // packetSocket is any other packet connection.
 type packetSocket struct{ net.PacketConn }
 
-func (s packetSocket) read(b []byte) (int, sender, error) {
+func (s packetSocket) read(b []byte) (int, clientAddr, error) {
 	n, from, err := s.ReadFrom(b)
-	return n, sender{addr: from}, err
+	return n, clientAddr{addr: from}, err
 }
 
-func (s packetSocket) write(b []byte, to sender) error {
+func (s packetSocket) write(b []byte, to clientAddr) error {
 	_, err := s.WriteTo(b, to.addr)
 	return err
 }

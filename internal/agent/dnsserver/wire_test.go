@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/cache"
 )
 
-// many returns a service with n instances, each on its own node.
-func many(n int) *cache.Service {
+// newLargeService returns a service with n instances, each on its own node.
+func newLargeService(n int) *cache.Service {
 	s := &cache.Service{}
 	for i := range n {
 		ip := netip.AddrFrom4([4]byte{10, 2, byte(i >> 8), byte(i)})
@@ -34,15 +34,15 @@ func withEDNS(q *dns.Msg, size uint16) *dns.Msg {
 // valid, and contain the records that belong together.
 func TestAnswersFit(t *testing.T) {
 	for _, n := range []int{1, 3, 4, 12, 40, 100, 1000, 2000} {
-		l := catalog()
-		l.services["/many"] = many(n)
+		l := newTestCatalog()
+		l.services["/many"] = newLargeService(n)
 		for _, qtype := range []uint16{dns.TypeA, dns.TypeSRV} {
 			for _, c := range []struct {
-				name string
-				via  transport
-				edns uint16
-				size int
-				most int
+				name  string
+				via   transport
+				edns  uint16
+				size  int
+				limit int
 			}{
 				{"UDP", overUDP, 0, 512, 3}, {"EDNS 512", overUDP, 512, 512, 3}, {"EDNS 1232", overUDP, 1232, 1232, 4096}, {"EDNS 4096", overUDP, 4096, 4096, 4096},
 				{"EDNS largest", overUDP, 65535, maxUDPBytes, 4096}, {"TCP", overTCP, 0, maxTCPBytes, map[uint16]int{dns.TypeA: 4096, dns.TypeSRV: 1024}[qtype]},
@@ -50,16 +50,16 @@ func TestAnswersFit(t *testing.T) {
 				for _, tc := range []bool{false, true} {
 					t.Run(fmt.Sprintf("%s/%d/%s/truncate=%v", dns.TypeToString[qtype], n, c.name, tc), func(t *testing.T) {
 						s := testServer(t, l, func(c *Config) { c.Settings.EnableTruncate = tc })
-						raw, err := withEDNS(question("many.service.consul.", qtype), c.edns).Pack()
+						raw, err := withEDNS(newQuery("many.service.consul.", qtype), c.edns).Pack()
 						if err != nil {
 							t.Fatal(err)
 						}
-						out, err := newExchange(s).answer(t.Context(), raw, c.via, false)
+						out, err := newExchange(s).handleQuery(t.Context(), raw, c.via, false)
 						var m dns.Msg
 						if err != nil || m.Unpack(out) != nil {
 							t.Fatalf("%v: %x", err, out)
 						}
-						got, whole := len(m.Answer), min(n, c.most)
+						got, whole := len(m.Answer), min(n, c.limit)
 						if len(out) > c.size || got == 0 || got > whole {
 							t.Fatalf("%d bytes, %d of %d answers", len(out), got, whole)
 						}
@@ -102,10 +102,10 @@ func checkTargets(t *testing.T, m *dns.Msg) {
 	}
 }
 
-func TestCountsOfAnswers(t *testing.T) {
-	l := catalog()
-	l.services["/many"] = many(20)
-	l.nodes["/many"] = &cache.Node{Name: "many", Address: addr("10.0.0.1"), Meta: make([]cache.Pair, 10)}
+func TestAnswerLimits(t *testing.T) {
+	l := newTestCatalog()
+	l.services["/many"] = newLargeService(20)
+	l.nodes["/many"] = &cache.Node{Name: "many", Address: parseAddress("10.0.0.1"), Meta: make([]cache.Pair, 10)}
 	for _, c := range []struct {
 		name   string
 		change func(*Settings)
@@ -128,7 +128,7 @@ func TestCountsOfAnswers(t *testing.T) {
 			if c.qtype == dns.TypeANY {
 				name = "many.node.consul."
 			}
-			m := ask(t, s, question(name, c.qtype), c.via)
+			m := runQuery(t, s, newQuery(name, c.qtype), c.via)
 			if len(m.Answer) != c.want || m.Truncated != c.tc {
 				t.Errorf("%d answers, TC %v; want %d, %v", len(m.Answer), m.Truncated, c.want, c.tc)
 			}
@@ -137,13 +137,13 @@ func TestCountsOfAnswers(t *testing.T) {
 }
 
 func TestAnswersAreShuffled(t *testing.T) {
-	l := catalog()
-	l.services["/many"] = many(4)
+	l := newTestCatalog()
+	l.services["/many"] = newLargeService(4)
 	x := newExchange(testServer(t, l, nil))
-	raw, _ := question("many.service.consul.", dns.TypeA).Pack()
+	raw, _ := newQuery("many.service.consul.", dns.TypeA).Pack()
 	first := map[string]int{}
 	for range 400 {
-		out, err := x.answer(t.Context(), raw, overTCP, false)
+		out, err := x.handleQuery(t.Context(), raw, overTCP, false)
 		var m dns.Msg
 		if err != nil || m.Unpack(out) != nil {
 			t.Fatal(err)
@@ -184,7 +184,7 @@ func TestPackets(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			out, err := newExchange(testServer(t, catalog(), nil)).answer(t.Context(), raw, overUDP, false)
+			out, err := newExchange(testServer(t, newTestCatalog(), nil)).handleQuery(t.Context(), raw, overUDP, false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -199,38 +199,38 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-// TestAllocations limits the allocations for a response from memory.
+// TestAllocations limits the allocations for a cache hit.
 func TestAllocations(t *testing.T) {
-	l := catalog()
-	l.services["/many"] = many(3)
+	l := newTestCatalog()
+	l.services["/many"] = newLargeService(3)
 	x := newExchange(testServer(t, l, nil))
 	for _, c := range []struct {
 		name  string
 		qtype uint16
-		most  float64
+		limit float64
 	}{{"many.service.consul.", dns.TypeA, 3}, {"many.service.consul.", dns.TypeSRV, 3}, {"n2.node.consul.", dns.TypeA, 3}} {
-		raw, _ := question(c.name, c.qtype).Pack()
+		raw, _ := newQuery(c.name, c.qtype).Pack()
 		got := testing.AllocsPerRun(200, func() {
-			if _, err := x.answer(t.Context(), raw, overUDP, false); err != nil {
+			if _, err := x.handleQuery(t.Context(), raw, overUDP, false); err != nil {
 				t.Fatal(err)
 			}
 		})
-		if got > c.most {
-			t.Errorf("%s %s: %v allocations, want at most %v", c.name, dns.TypeToString[c.qtype], got, c.most)
+		if got > c.limit {
+			t.Errorf("%s %s: %v allocations, want at most %v", c.name, dns.TypeToString[c.qtype], got, c.limit)
 		}
 	}
 }
 
 func BenchmarkAnswer(b *testing.B) {
-	l := catalog()
-	l.services["/many"] = many(3)
+	l := newTestCatalog()
+	l.services["/many"] = newLargeService(3)
 	for _, qtype := range []uint16{dns.TypeA, dns.TypeSRV} {
 		b.Run(dns.TypeToString[qtype], func(b *testing.B) {
 			x := newExchange(testServer(b, l, nil))
-			raw, _ := question("many.service.consul.", qtype).Pack()
+			raw, _ := newQuery("many.service.consul.", qtype).Pack()
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := x.answer(b.Context(), raw, overUDP, false); err != nil {
+				if _, err := x.handleQuery(b.Context(), raw, overUDP, false); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -241,12 +241,12 @@ func BenchmarkAnswer(b *testing.B) {
 // FuzzAnswer sends arbitrary packets: the response, if there is one, must be valid, fit and belong
 // to the query.
 func FuzzAnswer(f *testing.F) {
-	l := catalog()
-	l.services["/many"] = many(300)
+	l := newTestCatalog()
+	l.services["/many"] = newLargeService(300)
 	for _, q := range []*dns.Msg{
-		question("many.service.consul.", dns.TypeSRV), withEDNS(question("meta.service.consul.", dns.TypeSRV), 1232), question("consul.", dns.TypeSOA),
-		question("1.0.0.10.in-addr.arpa.", dns.TypePTR), question("_a._b.service.x.dc.consul.", dns.TypeANY), question("loop.service.consul.", dns.TypeA),
-		withEDNS(question("n2.node.consul.", dns.TypeTXT), 100),
+		newQuery("many.service.consul.", dns.TypeSRV), withEDNS(newQuery("meta.service.consul.", dns.TypeSRV), 1232), newQuery("consul.", dns.TypeSOA),
+		newQuery("1.0.0.10.in-addr.arpa.", dns.TypePTR), newQuery("_a._b.service.x.dc.consul.", dns.TypeANY), newQuery("loop.service.consul.", dns.TypeA),
+		withEDNS(newQuery("n2.node.consul.", dns.TypeTXT), 100),
 	} {
 		raw, err := q.Pack()
 		if err != nil {
@@ -262,7 +262,7 @@ func FuzzAnswer(f *testing.F) {
 			via = overTCP
 		}
 		x := newExchange(s)
-		out, err := x.answer(t.Context(), packet, via, true)
+		out, err := x.handleQuery(t.Context(), packet, via, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -273,7 +273,7 @@ func FuzzAnswer(f *testing.F) {
 		if err := m.Unpack(out); err != nil {
 			t.Fatalf("question %x: %v in %x", packet, err, out)
 		}
-		if len(out) > x.limit() && len(m.Answer) > 0 || !m.Response || out[0] != packet[0] || out[1] != packet[1] {
+		if len(out) > x.maxResponseBytes() && len(m.Answer) > 0 || !m.Response || out[0] != packet[0] || out[1] != packet[1] {
 			t.Fatalf("question %x: answer %x", packet, out)
 		}
 	})

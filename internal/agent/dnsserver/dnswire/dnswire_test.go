@@ -12,8 +12,8 @@ import (
 
 var zone = []byte("\x06consul")
 
-// answerOwn answers a query for instances of a service with a Message, as package dnsserver does.
-func answerOwn(m *Message, query []byte, ips []netip.Addr) []byte {
+// packWithMessage answers a query for instances of a service with a Message, as package dnsserver does.
+func packWithMessage(m *Message, query []byte, ips []netip.Addr) []byte {
 	q, ok := ParseQuery(query)
 	if !ok {
 		return nil
@@ -31,13 +31,13 @@ func answerOwn(m *Message, query []byte, ips []netip.Addr) []byte {
 		}
 		target, _ := m.AddName(nodeNames[i], nodes)
 		m.Answer = append(m.Answer, Record{Owner: m.Question, Target: target, Type: dns.TypeSRV, TTL: 5, Port: 80, Weight: 1})
-		m.Additional = append(m.Additional, Record{Owner: target, Type: dns.TypeA, TTL: 5, IP: ip, Of: int32(i)})
+		m.Additional = append(m.Additional, Record{Owner: target, Type: dns.TypeA, TTL: 5, IP: ip, AnswerIndex: int32(i)})
 	}
 	return m.Pack(&q, 512)
 }
 
-// answerLibrary gives the same answer with package dns.
-func answerLibrary(buffer, query []byte, ips []net.IP) ([]byte, error) {
+// packWithLibrary gives the same answer with package dns.
+func packWithLibrary(buffer, query []byte, ips []net.IP) ([]byte, error) {
 	var q, m dns.Msg
 	if err := q.Unpack(query); err != nil {
 		return nil, err
@@ -70,15 +70,15 @@ var nodeNames = func() (list []string) {
 	return list
 }()
 
-func addresses(n int) (own []netip.Addr, library []net.IP) {
+func testAddresses(n int) (addrs []netip.Addr, library []net.IP) {
 	for i := range n {
 		ip := netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
-		own, library = append(own, ip), append(library, ip.AsSlice())
+		addrs, library = append(addrs, ip), append(library, ip.AsSlice())
 	}
-	return own, library
+	return addrs, library
 }
 
-func query(t testing.TB, qtype uint16, edns bool) []byte {
+func packQuery(t testing.TB, qtype uint16, edns bool) []byte {
 	t.Helper()
 	var q dns.Msg
 	q.SetQuestion("Web.service.consul.", qtype)
@@ -92,19 +92,19 @@ func query(t testing.TB, qtype uint16, edns bool) []byte {
 	return raw
 }
 
-// TestPackEqualsLibrary compares responses byte by byte, compression pointers included.
+// TestPackEqualsLibrary compares responses byte by byte with package dns, compression pointers included.
 func TestPackEqualsLibrary(t *testing.T) {
 	m := &Message{}
 	for _, qtype := range []uint16{dns.TypeA, dns.TypeSRV} {
 		for n := range 6 {
 			for _, edns := range []bool{false, true} {
-				raw := query(t, qtype, edns)
-				own, library := addresses(n)
-				want, err := answerLibrary(nil, raw, library)
+				raw := packQuery(t, qtype, edns)
+				addrs, library := testAddresses(n)
+				want, err := packWithLibrary(nil, raw, library)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if got := answerOwn(m, raw, own); !bytes.Equal(got, want) {
+				if got := packWithMessage(m, raw, addrs); !bytes.Equal(got, want) {
 					t.Errorf("%s, %d instances, EDNS %v:\ngot  %x\nwant %x", dns.TypeToString[qtype], n, edns, got, want)
 				}
 			}
@@ -114,15 +114,15 @@ func TestPackEqualsLibrary(t *testing.T) {
 
 func TestForwardedEqualsQuery(t *testing.T) {
 	for _, edns := range []bool{false, true} {
-		raw := query(t, dns.TypeA, edns)
+		raw := packQuery(t, dns.TypeA, edns)
 		q, ok := ParseQuery(raw)
-		if got := q.Forwarded(); !ok || !bytes.Equal(got[2:], raw[2:]) {
+		if got := q.PackForRecursor(); !ok || !bytes.Equal(got[2:], raw[2:]) {
 			t.Errorf("EDNS %v: got %x, want %x after the id", edns, got, raw)
 		}
 	}
 }
 
-func TestNamesThatAreNotValid(t *testing.T) {
+func TestInvalidNames(t *testing.T) {
 	m := &Message{}
 	m.Reset()
 	long := ""
@@ -147,21 +147,21 @@ func TestNamesThatAreNotValid(t *testing.T) {
 
 // BenchmarkPack answers a query: it parses the query and packs three addresses or instances.
 func BenchmarkPack(b *testing.B) {
-	own, library := addresses(3)
+	addrs, library := testAddresses(3)
 	for _, qtype := range []uint16{dns.TypeA, dns.TypeSRV} {
-		raw := query(b, qtype, true)
+		raw := packQuery(b, qtype, true)
 		b.Run(dns.TypeToString[qtype]+"/by=dnswire", func(b *testing.B) {
 			m := &Message{}
 			b.ReportAllocs()
 			for b.Loop() {
-				answerOwn(m, raw, own)
+				packWithMessage(m, raw, addrs)
 			}
 		})
 		b.Run(dns.TypeToString[qtype]+"/by=library", func(b *testing.B) {
 			buffer := make([]byte, 4096)
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := answerLibrary(buffer, raw, library); err != nil {
+				if _, err := packWithLibrary(buffer, raw, library); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -13,11 +13,11 @@ type Name int32
 // Root is the empty name.
 const Root Name = -1
 
-// name consists of labels and a reference to the name that follows them.
-type name struct {
-	off, size int32 // position of the labels in the message's arena
-	suffix    Name
-	at        int32 // offset in the packed message; 0 if not written yet
+// nameEntry consists of labels and a reference to the name that follows them.
+type nameEntry struct {
+	off, size    int32 // position of the labels in the message's arena
+	suffix       Name
+	packedOffset int32 // offset in the packed message; 0 if not written yet
 }
 
 // Text refers to the data of a TXT record in a Message.
@@ -32,9 +32,9 @@ type Record struct {
 	TTL          uint32
 	IP           netip.Addr // A and AAAA
 	Text         Text       // TXT
-	// Of is the index of the answer that a record in the additional section belongs to. Both are
+	// AnswerIndex is the index of the answer that a record in the additional section belongs to. Both are
 	// omitted together.
-	Of int32
+	AnswerIndex int32
 }
 
 // SOA is the data of SOA records: a serial number, and times in seconds.
@@ -60,12 +60,12 @@ type Message struct {
 
 	Answer, Authority, Additional []Record
 
-	names []name
-	arena []byte // labels and texts
+	names []nameEntry
+	arena []byte // labels and TXT data
 	out   []byte
 }
 
-// Reset removes all content and keeps the memory.
+// Reset removes all content and keeps the buffers.
 func (m *Message) Reset() {
 	*m = Message{
 		Zone: Root, Question: Root, Answer: m.Answer[:0], Authority: m.Authority[:0], Additional: m.Additional[:0],
@@ -73,8 +73,8 @@ func (m *Message) Reset() {
 	}
 }
 
-// Clear removes all records.
-func (m *Message) Clear() {
+// ClearRecords removes all records.
+func (m *Message) ClearRecords() {
 	m.Answer, m.Authority, m.Additional = m.Answer[:0], m.Authority[:0], m.Additional[:0]
 }
 
@@ -88,20 +88,20 @@ func (m *Message) AddName(text string, suffix Name) (Name, bool) {
 		m.arena = m.arena[:off]
 		return Root, false
 	}
-	return m.add(off, suffix), true
+	return m.commitName(off, suffix), true
 }
 
 // AddLabels adds a name whose labels are in wire format, without the root, before suffix.
 func (m *Message) AddLabels(wire []byte, suffix Name) Name {
 	off := len(m.arena)
 	m.arena = append(m.arena, wire...)
-	return m.add(off, suffix)
+	return m.commitName(off, suffix)
 }
 
-// add adds a name whose labels are in the arena from off.
-func (m *Message) add(off int, suffix Name) Name {
-	m.names = append(m.names, name{off: int32(off), size: int32(len(m.arena) - off), suffix: suffix}) //nolint:gosec // the arena has a few kilobytes
-	return Name(len(m.names) - 1)                                                                     //nolint:gosec // as above
+// commitName adds a name whose labels are in the arena from off.
+func (m *Message) commitName(off int, suffix Name) Name {
+	m.names = append(m.names, nameEntry{off: int32(off), size: int32(len(m.arena) - off), suffix: suffix}) //nolint:gosec // the arena has a few kilobytes
+	return Name(len(m.names) - 1)                                                                          //nolint:gosec // as above
 }
 
 // nameSize returns the length of a name in wire format without compression.
@@ -132,35 +132,35 @@ func (m *Message) AddText(b []byte) Text {
 // Pack or Reset.
 func (m *Message) Pack(q *Query, limit int) []byte {
 	all := len(m.Answer)
-	if m.write(q, all, len(m.Additional), true); len(m.out) <= limit {
+	if m.writeMessage(q, all, len(m.Additional), true); len(m.out) <= limit {
 		return m.out
 	}
-	if m.write(q, all, len(m.Additional), false); len(m.out) <= limit {
+	if m.writeMessage(q, all, len(m.Additional), false); len(m.out) <= limit {
 		return m.out
 	}
 	m.Incomplete = true
-	const smallest = 12 // minimum size of a record whose name is compressed
-	most := largest(min(all, limit/smallest), func(k int) bool {
-		m.write(q, k, len(m.Additional), false)
+	const minRecordBytes = 12 // minimum size of a record whose name is compressed
+	answers := largestThatFits(min(all, limit/minRecordBytes), func(k int) bool {
+		m.writeMessage(q, k, len(m.Additional), false)
 		return len(m.out) <= limit
 	})
-	if most == 0 && all > 0 { // an answer is more important than its additional records
-		m.write(q, 1, 0, false)
+	if answers == 0 && all > 0 { // an answer is more important than its additional records
+		m.writeMessage(q, 1, 0, false)
 		if len(m.out) <= limit {
-			most = 1
+			answers = 1
 		}
 	}
-	extra := largest(min(len(m.Additional), limit/smallest), func(k int) bool {
-		m.write(q, most, k, false)
+	extra := largestThatFits(min(len(m.Additional), limit/minRecordBytes), func(k int) bool {
+		m.writeMessage(q, answers, k, false)
 		return len(m.out) <= limit
 	})
-	m.write(q, most, extra, false)
+	m.writeMessage(q, answers, extra, false)
 	return m.out
 }
 
-// largest returns the largest k up to n for which fits returns true; fits must be monotonic, and
+// largestThatFits returns the largest k up to n for which fits returns true; fits must be monotonic, and
 // true for 0.
-func largest(n int, fits func(k int) bool) int {
+func largestThatFits(n int, fits func(k int) bool) int {
 	low := 0
 	for low < n {
 		if mid := (low + n + 1) / 2; fits(mid) {
@@ -172,33 +172,33 @@ func largest(n int, fits func(k int) bool) int {
 	return low
 }
 
-// write encodes the message with the given number of answers, and those of the first additional
+// writeMessage encodes the message with the given number of answers, and those of the first additional
 // records that belong to them.
-func (m *Message) write(q *Query, answers, additional int, authority bool) {
+func (m *Message) writeMessage(q *Query, answers, additional int, authority bool) {
 	for i := range m.names {
-		m.names[i].at = 0
+		m.names[i].packedOffset = 0
 	}
-	m.header(q)
+	m.writeHeader(q)
 	if m.Question != Root {
-		m.names[m.Question].at = headerBytes
+		m.names[m.Question].packedOffset = headerBytes
 		if suffix := m.names[m.Question].suffix; suffix != Root {
-			m.names[suffix].at = headerBytes + m.names[m.Question].size
+			m.names[suffix].packedOffset = headerBytes + m.names[m.Question].size
 		}
 	}
 	for i := range m.Answer[:answers] {
-		m.record(&m.Answer[i])
+		m.writeRecord(&m.Answer[i])
 	}
-	m.count(6, answers)
+	m.setSectionCount(6, answers)
 	if authority {
 		for i := range m.Authority {
-			m.record(&m.Authority[i])
+			m.writeRecord(&m.Authority[i])
 		}
-		m.count(8, len(m.Authority))
+		m.setSectionCount(8, len(m.Authority))
 	}
 	n := 0
 	for i := range m.Additional[:additional] {
-		if r := &m.Additional[i]; int(r.Of) < max(answers, 1) {
-			m.record(r)
+		if r := &m.Additional[i]; int(r.AnswerIndex) < max(answers, 1) {
+			m.writeRecord(r)
 			n++
 		}
 	}
@@ -206,13 +206,15 @@ func (m *Message) write(q *Query, answers, additional int, authority bool) {
 		m.out = q.appendOPT(m.out, m.Rcode)
 		n++
 	}
-	m.count(10, n)
+	m.setSectionCount(10, n)
 }
 
-func (m *Message) count(at, n int) { binary.BigEndian.PutUint16(m.out[at:], uint16(n)) } //nolint:gosec // limited by the size of a message
+func (m *Message) setSectionCount(offset, n int) {
+	binary.BigEndian.PutUint16(m.out[offset:], uint16(n))
+} //nolint:gosec // limited by the size of a message
 
-// header writes the header and the question.
-func (m *Message) header(q *Query) {
+// writeHeader writes the header and the question.
+func (m *Message) writeHeader(q *Query) {
 	flags := uint16(1)<<15 | uint16(q.Opcode)<<11 | uint16(m.Rcode&0xf) //nolint:gosec // four bits
 	if m.Authoritative {
 		flags |= 1 << 10
@@ -230,14 +232,14 @@ func (m *Message) header(q *Query) {
 	m.out = binary.BigEndian.AppendUint16(m.out, flags)
 	m.out = append(m.out, 0, 0, 0, 0, 0, 0, 0, 0)
 	if len(q.Question) > 0 {
-		m.count(4, 1)
+		m.setSectionCount(4, 1)
 		m.out = append(m.out, q.Question...)
 	}
 }
 
-// record writes one record.
-func (m *Message) record(r *Record) {
-	m.name(r.Owner, true)
+// writeRecord writes one record.
+func (m *Message) writeRecord(r *Record) {
+	m.writeName(r.Owner, true)
 	m.out = binary.BigEndian.AppendUint16(m.out, r.Type)
 	m.out = binary.BigEndian.AppendUint16(m.out, dns.ClassINET)
 	m.out = binary.BigEndian.AppendUint32(m.out, r.TTL)
@@ -254,27 +256,27 @@ func (m *Message) record(r *Record) {
 		m.out = binary.BigEndian.AppendUint16(m.out, 1)
 		m.out = binary.BigEndian.AppendUint16(m.out, r.Weight)
 		m.out = binary.BigEndian.AppendUint16(m.out, r.Port)
-		m.name(r.Target, false) // RFC 2782: the target must not be compressed
+		m.writeName(r.Target, false) // RFC 2782: the target must not be compressed
 	case dns.TypeTXT:
-		m.text(m.arena[r.Text.off : r.Text.off+r.Text.size])
+		m.writeTXTData(m.arena[r.Text.off : r.Text.off+r.Text.size])
 	case dns.TypeSOA:
-		m.soaData()
+		m.writeSOAData()
 	default: // CNAME, NS, PTR
-		m.name(r.Target, true)
+		m.writeName(r.Target, true)
 	}
 	binary.BigEndian.PutUint16(m.out[at:], uint16(len(m.out)-at-2)) //nolint:gosec // a record has a few kilobytes
 }
 
-// name writes a name, ending with a compression pointer if its suffix was already written.
-func (m *Message) name(r Name, pointer bool) {
+// writeName writes a name, ending with a compression pointer if its suffix was already written.
+func (m *Message) writeName(r Name, compress bool) {
 	for r != Root {
 		n := &m.names[r]
-		if n.at != 0 && pointer && !m.Uncompressed {
-			m.out = binary.BigEndian.AppendUint16(m.out, 0xc000|uint16(n.at)) //nolint:gosec // below 1<<14
+		if n.packedOffset != 0 && compress && !m.Uncompressed {
+			m.out = binary.BigEndian.AppendUint16(m.out, 0xc000|uint16(n.packedOffset)) //nolint:gosec // below 1<<14
 			return
 		}
-		if n.at == 0 && len(m.out) < 1<<14 && n.size > 0 {
-			n.at = int32(len(m.out)) //nolint:gosec // as above
+		if n.packedOffset == 0 && len(m.out) < 1<<14 && n.size > 0 {
+			n.packedOffset = int32(len(m.out)) //nolint:gosec // as above
 		}
 		m.out = append(m.out, m.arena[n.off:n.off+n.size]...)
 		r = n.suffix
@@ -282,8 +284,8 @@ func (m *Message) name(r Name, pointer bool) {
 	m.out = append(m.out, 0)
 }
 
-// text writes the data of a TXT record as strings of at most 255 bytes.
-func (m *Message) text(b []byte) {
+// writeTXTData writes the data of a TXT record as strings of at most 255 bytes.
+func (m *Message) writeTXTData(b []byte) {
 	for {
 		n := min(len(b), 255)
 		m.out = append(append(m.out, byte(n)), b[:n]...)
@@ -293,16 +295,16 @@ func (m *Message) text(b []byte) {
 	}
 }
 
-func (m *Message) soaData() {
-	m.soaName("ns")
-	m.soaName("hostmaster")
+func (m *Message) writeSOAData() {
+	m.writeSOAName("ns")
+	m.writeSOAName("hostmaster")
 	for _, v := range [...]uint32{m.SOA.Serial, m.SOA.Refresh, m.SOA.Retry, m.SOA.Expire, m.SOA.MinTTL} {
 		m.out = binary.BigEndian.AppendUint32(m.out, v)
 	}
 }
 
-// soaName writes a name that consists of one label and the zone.
-func (m *Message) soaName(label string) {
+// writeSOAName writes a name that consists of one label and the zone.
+func (m *Message) writeSOAName(label string) {
 	m.out = append(append(m.out, byte(len(label))), label...)
-	m.name(m.Zone, true)
+	m.writeName(m.Zone, true)
 }

@@ -29,8 +29,8 @@ func SplitLabels(to [][]byte, wire []byte) [][]byte {
 	return to
 }
 
-// Lower converts ASCII letters to lower case, in place.
-func Lower(b []byte) {
+// LowerASCII converts ASCII letters to lower case, in place.
+func LowerASCII(b []byte) {
 	for i, c := range b {
 		if 'A' <= c && c <= 'Z' {
 			b[i] = c + 'a' - 'A'
@@ -38,9 +38,8 @@ func Lower(b []byte) {
 	}
 }
 
-// skipName returns the end of the name at the offset. Pointers are only valid if data precedes
-// them.
-func skipName(msg []byte, at int, pointers bool) (int, bool) {
+// skipName returns the offset just past the name at the given offset. Pointers are only valid if data precedes them.
+func skipName(msg []byte, at int, allowPointers bool) (int, bool) {
 	start := at
 	for {
 		if at >= len(msg) || at-start >= MaxNameBytes {
@@ -50,7 +49,7 @@ func skipName(msg []byte, at int, pointers bool) (int, bool) {
 		switch {
 		case n == 0:
 			return at + 1, true
-		case n >= 0xc0 && pointers:
+		case n >= 0xc0 && allowPointers:
 			return at + 2, at+2 <= len(msg)
 		case n > 63:
 			return 0, false

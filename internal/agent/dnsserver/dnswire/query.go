@@ -46,12 +46,12 @@ func ParseQuery(msg []byte) (q Query, ok bool) {
 	if count(0) != 1 || count(1) > 1 || count(2) > 1 || count(3) > 2 {
 		return q, true
 	}
-	end, ok := q.question(msg)
+	end, ok := q.parseQuestion(msg)
 	if !ok {
 		return q, true
 	}
 	for i := range count(1) + count(2) + count(3) {
-		if end, ok = q.record(msg, end, i >= count(1)+count(2)); !ok {
+		if end, ok = q.parseRecord(msg, end, i >= count(1)+count(2)); !ok {
 			return q, true
 		}
 	}
@@ -61,8 +61,8 @@ func ParseQuery(msg []byte) (q Query, ok bool) {
 	return q, true
 }
 
-// question parses the question section and returns its end.
-func (q *Query) question(msg []byte) (int, bool) {
+// parseQuestion parses the question section and returns its end.
+func (q *Query) parseQuestion(msg []byte) (int, bool) {
 	end, ok := skipName(msg, headerBytes, false)
 	if !ok || end+4 > len(msg) {
 		return 0, false
@@ -72,8 +72,8 @@ func (q *Query) question(msg []byte) (int, bool) {
 	return end + 4, true
 }
 
-// record parses one record; only OPT is used.
-func (q *Query) record(msg []byte, at int, additional bool) (int, bool) {
+// parseRecord parses one record; only OPT is used.
+func (q *Query) parseRecord(msg []byte, at int, additional bool) (int, bool) {
 	start := at
 	at, ok := skipName(msg, at, true)
 	if !ok || at+10 > len(msg) {
@@ -95,11 +95,11 @@ func (q *Query) record(msg []byte, at int, additional bool) (int, bool) {
 	if version := ttl >> 16 & 0xff; version != 0 {
 		q.Rcode = dns.RcodeBadVers
 	}
-	return data + size, q.options(msg[data : data+size])
+	return data + size, q.parseEDNSOptions(msg[data : data+size])
 }
 
-// options parses the options of OPT.
-func (q *Query) options(b []byte) bool {
+// parseEDNSOptions parses the options of OPT.
+func (q *Query) parseEDNSOptions(b []byte) bool {
 	for len(b) > 0 {
 		if len(b) < 4 || int(binary.BigEndian.Uint16(b[2:])) > len(b)-4 {
 			return false
@@ -116,9 +116,9 @@ func (q *Query) options(b []byte) bool {
 	return true
 }
 
-// Forwarded encodes the query for another server. Its first two bytes, the id, are zero: the caller
-// sets them for each server.
-func (q *Query) Forwarded() []byte {
+// PackForRecursor encodes the query for another server. Its first two bytes, the ID, are zero: the caller sets them for
+// each server.
+func (q *Query) PackForRecursor() []byte {
 	b := make([]byte, headerBytes, headerBytes+len(q.Question)+64)
 	if q.RecursionDesired {
 		b[2] = 1
@@ -159,9 +159,9 @@ func (q *Query) appendOPT(to []byte, rcode int) []byte {
 	return to
 }
 
-// SameQuestion returns the question section of an encoded query in lower case. Equal queries to
-// recursors have equal texts.
-func SameQuestion(query []byte) string { return string(bytes.ToLower(query[headerBytes:])) }
+// QuestionKey returns the question section of an encoded query in lower case. Identical queries to recursors have the
+// same key.
+func QuestionKey(query []byte) string { return string(bytes.ToLower(query[headerBytes:])) }
 
 // IsResponse reports whether msg is a response to the encoded query.
 func IsResponse(msg, query []byte) bool {
@@ -173,7 +173,7 @@ func IsResponse(msg, query []byte) bool {
 		bytes.EqualFold(msg[headerBytes:end+4], query[headerBytes:end+4])
 }
 
-// Truncate returns the response without records and with TC set. It changes msg.
+// Truncate returns the response without records and with TC set. It modifies msg.
 func Truncate(msg []byte) []byte {
 	end, _ := skipName(msg, headerBytes, false) // IsResponse has checked the name
 	msg = msg[:end+4]
@@ -182,8 +182,8 @@ func Truncate(msg []byte) []byte {
 	return msg
 }
 
-// Relayed changes the response of a recursor so that it answers the query with the id.
-func Relayed(msg []byte, id uint16) {
+// RewriteForClient modifies a recursor's response in place so that it answers the query with the given ID.
+func RewriteForClient(msg []byte, id uint16) {
 	binary.BigEndian.PutUint16(msg, id)
 	msg[3] |= 1 << 7 // recursion is available
 }
