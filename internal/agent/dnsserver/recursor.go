@@ -16,9 +16,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/dnsserver/dnswire"
 )
 
-// maxSameQuestion is the maximum number of concurrent identical queries to the recursors. More
+// maxIdenticalQueries is the maximum number of concurrent identical queries to the recursors. More
 // indicate a loop: a recursor forwards our queries back to us.
-const maxSameQuestion = 16
+const maxIdenticalQueries = 16
 
 // inFlightQueries counts the pending queries to the recursors.
 type inFlightQueries struct {
@@ -29,7 +29,7 @@ type inFlightQueries struct {
 func (f *inFlightQueries) tryAcquire(question string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.count[question] >= maxSameQuestion {
+	if f.count[question] >= maxIdenticalQueries {
 		return false
 	}
 	f.count[question]++

@@ -366,7 +366,7 @@ func TestRecursionLoopsTerminate(t *testing.T) {
 		if m := exchangeWith(t, "udp", r.udp, newQuery("example.com.", dns.TypeA)); m.Rcode != dns.RcodeServerFailure {
 			t.Errorf("answer %v", m)
 		}
-		if n := rec.queries.Load(); n > maxSameQuestion {
+		if n := rec.queries.Load(); n > maxIdenticalQueries {
 			t.Errorf("the recursor was asked %d times", n)
 		}
 	})

@@ -289,7 +289,7 @@ func (d *ServiceDefinition) AllChecks() []*checks.Definition {
 	return list
 }
 
-// CheckIDs returns the ids of the checks of a validated definition, including generated ones.
+// CheckIDs returns the check IDs of a validated definition, including generated ones.
 func (d *ServiceDefinition) CheckIDs() []string {
 	defs := d.AllChecks()
 	ids := make([]string, len(defs))

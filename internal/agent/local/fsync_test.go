@@ -47,7 +47,7 @@ func TestOnAppliedRunsDuringFsync(t *testing.T) {
 		name    string
 		change  func(t *testing.T, s *State, onApplied func()) error
 		applied func(s *State) bool
-		flush   error
+		syncErr error
 	}{
 		{
 			"a registration",
@@ -97,10 +97,10 @@ func TestOnAppliedRunsDuringFsync(t *testing.T) {
 					if !test.applied(s) {
 						t.Error("told before it holds here")
 					}
-					go func() { f.result <- test.flush }() // received by the fake file
+					go func() { f.result <- test.syncErr }() // received by the fake file
 				})
-				if called != 1 || !errors.Is(err, test.flush) {
-					t.Errorf("told %d times, %v; want once, and %v", called, err, test.flush)
+				if called != 1 || !errors.Is(err, test.syncErr) {
+					t.Errorf("told %d times, %v; want once, and %v", called, err, test.syncErr)
 				}
 			})
 		})

@@ -74,7 +74,7 @@ func (d *ServiceDefinition) withSidecarPortAndChecks(port int) *ServiceDefinitio
 	return &s
 }
 
-// allCheckIDs returns the ids of the checks of a validated definition and of its sidecar.
+// allCheckIDs returns the check IDs of a validated definition and its sidecar.
 func (d *ServiceDefinition) allCheckIDs() []string {
 	ids := d.CheckIDs()
 	if d.sidecar != nil {

@@ -532,7 +532,7 @@ func TestConcurrentUse(t *testing.T) {
 	recorders.Wait()
 	close(stop)
 	reader.Wait()
-	if got := s.stats.totals(); got.count != workers*rounds || got.sum != workers*rounds*(rounds-1)/2 {
+	if got := s.stats.currentTotals(); got.count != workers*rounds || got.sum != workers*rounds*(rounds-1)/2 {
 		t.Errorf("sample lost something: %+v", got)
 	}
 	if want := float64(workers * rounds * 3); c.Total() != want {

@@ -48,7 +48,7 @@ func (s *series) appendSummary(b []byte, name string) []byte {
 		labels[len(labels)-1].Value = strconv.FormatFloat(summaryQuantiles[i], 'g', -1, 64)
 		b = appendTextLine(b, name, "", labels, v)
 	}
-	all := s.sample.stats.totals()
+	all := s.sample.stats.currentTotals()
 	b = appendTextLine(b, name, "_sum", s.labels, all.sum)
 	return appendTextLine(b, name, "_count", s.labels, float64(all.count))
 }

@@ -17,7 +17,7 @@ type Counter struct {
 
 func newCounter(interval *atomic.Uint32) *Counter {
 	c := &Counter{}
-	c.stats.init(interval)
+	c.stats.initSlots(interval)
 	return c
 }
 
@@ -103,7 +103,7 @@ type Sample struct {
 
 func newSample(interval *atomic.Uint32) *Sample {
 	s := &Sample{}
-	s.stats.init(interval)
+	s.stats.initSlots(interval)
 	return s
 }
 
@@ -198,7 +198,7 @@ type stats struct {
 	mark, current aggregate // values at the start of the last interval, and of this one; guarded by Metrics.mu
 }
 
-func (s *stats) init(interval *atomic.Uint32) {
+func (s *stats) initSlots(interval *atomic.Uint32) {
 	s.interval = interval
 	for i := range intervalSlots {
 		s.resetSlot(i)
@@ -219,20 +219,20 @@ func (s *stats) observe(v float64) {
 	s.count.Add(1)
 }
 
-func (s *stats) totals() aggregate {
+func (s *stats) currentTotals() aggregate {
 	return aggregate{count: s.count.Load(), sum: s.sum.load(), squares: s.squares.load()}
 }
 
 // rotateInterval makes next the current interval.
 func (s *stats) rotateInterval(next uint32) {
-	s.mark, s.current = s.current, s.totals()
+	s.mark, s.current = s.current, s.currentTotals()
 	s.resetSlot(int((next + 1) % intervalSlots))
 }
 
 // intervalAggregate returns the summary of the last complete interval or, if complete is false, of the
 // current one.
 func (s *stats) intervalAggregate(complete bool) aggregate {
-	from, to, i := s.current, s.totals(), s.interval.Load()
+	from, to, i := s.current, s.currentTotals(), s.interval.Load()
 	if complete {
 		from, to, i = s.mark, s.current, i+intervalSlots-1
 	}
