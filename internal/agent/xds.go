@@ -75,12 +75,12 @@ func (p *proxyPorts) xdsComponents(rt *config.Runtime, api client.Transport, cer
 		return nil
 	}
 	server := xds.New(xds.Config{
-		Source: &envoy.Proxies{API: client.New(api), Updates: p.updates, Logger: log},
-		Admit:  tokens.authorizeProxy,
-		Plain:  p.plain,
-		Secure: secure,
-		TLS:    certificates.GRPCConfig(),
-		Logger: log,
+		Source:         &envoy.Source{API: client.New(api), UpdateLimiter: p.updates, Logger: log},
+		AuthorizeToken: tokens.authorizeProxy,
+		PlainListeners: p.plain,
+		TLSListeners:   secure,
+		TLS:            certificates.GRPCConfig(),
+		Logger:         log,
 	})
 	return []lifecycle.Component{{Name: "configuration of proxies", Run: server.Run}}
 }
@@ -93,7 +93,7 @@ func (a *aclState) authorizeProxy(ctx context.Context, token string) error {
 // describeXDSPorts describes the ports to clients, or returns nil.
 func describeXDSPorts(rt *config.Runtime) *agentapi.XDS {
 	x := &agentapi.XDS{
-		SupportedProxies: map[string][]string{"envoy": envoy.Versions()},
+		SupportedProxies: map[string][]string{"envoy": envoy.SupportedVersions()},
 		Ports:            agentapi.XDSPorts{Plaintext: -1, TLS: -1},
 	}
 	if len(rt.GRPCTLS) > 0 && rt.HasGRPCCertificate() {

@@ -13,17 +13,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Limits of the resource names of one type, in a request and on a stream.
+// Limits on the resource names of one type, per request and per stream.
 const (
 	maxNames     = 1 << 17
 	maxNameBytes = 4096
 )
 
-// maxReasonBytes limits the reason of a rejection, which is logged.
+// maxReasonBytes limits a NACK's error message, which is logged.
 const maxReasonBytes = 8192
 
-// rawCodec passes requests on undecoded. The generated decoders would allocate a hundred times the size of a request
-// for fields that the server never reads, such as node.metadata.
+// rawCodec leaves requests undecoded. The generated decoders would allocate a hundred times the size of a request for
+// fields that the server never reads, such as node.metadata.
 type rawCodec struct{}
 
 func (rawCodec) Name() string                  { return "proto" }
@@ -41,14 +41,14 @@ type requestFields struct {
 
 // Source: DiscoveryRequest and DeltaDiscoveryRequest in envoy/service/discovery/v3/discovery.proto.
 var (
-	worldFields = requestFields{node: 2, subscribe: 3, typeURL: 4, nonce: 5, errorDetail: 6}
+	sotwFields  = requestFields{node: 2, subscribe: 3, typeURL: 4, nonce: 5, errorDetail: 6}
 	deltaFields = requestFields{node: 1, typeURL: 2, subscribe: 3, unsubscribe: 4, versions: 5, nonce: 6, errorDetail: 7}
 )
 
-// decode returns the fields of a request that the server uses. The node has only its ID.
-func (f requestFields) decode(message []byte) (*core.Node, *request, error) {
+// decodeRequest decodes the request fields that the server uses. The node has only its ID.
+func (f requestFields) decodeRequest(message []byte) (*core.Node, *request, error) {
 	node, r := &core.Node{}, &request{}
-	err := eachField(message, func(n protowire.Number, value []byte) (err error) {
+	err := forEachBytesField(message, func(n protowire.Number, value []byte) (err error) {
 		var text string
 		switch n {
 		case f.node:
@@ -67,7 +67,7 @@ func (f requestFields) decode(message []byte) (*core.Node, *request, error) {
 		case f.nonce:
 			r.nonce, err = decodeName(value)
 		case f.errorDetail:
-			r.refused, err = decodeReason(value)
+			r.nackReason, err = decodeErrorDetail(value)
 		}
 		if max(len(r.subscribe), len(r.unsubscribe), len(r.versions)) > maxNames {
 			return errTooManyNames
@@ -95,13 +95,13 @@ func (r *request) addVersion(entry []byte) error {
 	return err
 }
 
-// decodeReason returns the message of a google.rpc.Status, or "" if the status is empty.
-func decodeReason(detail []byte) (string, error) {
+// decodeErrorDetail returns the message of a google.rpc.Status, or "" if the status is empty.
+func decodeErrorDetail(detail []byte) (string, error) {
 	if len(detail) == 0 {
 		return "", nil
 	}
 	var reason []byte
-	err := eachField(detail, func(n protowire.Number, value []byte) error {
+	err := forEachBytesField(detail, func(n protowire.Number, value []byte) error {
 		if n == 2 {
 			reason = value[:min(len(value), maxReasonBytes)]
 		}
@@ -123,7 +123,7 @@ func decodeName(value []byte) (string, error) {
 // stringField returns the last value of a string field, or "".
 func stringField(message []byte, number protowire.Number) (string, error) {
 	var last []byte
-	err := eachField(message, func(n protowire.Number, value []byte) error {
+	err := forEachBytesField(message, func(n protowire.Number, value []byte) error {
 		if n == number {
 			last = value
 		}
@@ -135,8 +135,8 @@ func stringField(message []byte, number protowire.Number) (string, error) {
 	return decodeName(last)
 }
 
-// eachField calls use for each string and message field, and skips numbers. It allocates nothing.
-func eachField(message []byte, use func(n protowire.Number, value []byte) error) error {
+// forEachBytesField calls visit for each string and message field, and skips numeric ones. It does not allocate.
+func forEachBytesField(message []byte, visit func(n protowire.Number, value []byte) error) error {
 	for len(message) > 0 {
 		n, typ, size := protowire.ConsumeTag(message)
 		if size < 0 {
@@ -151,7 +151,7 @@ func eachField(message []byte, use func(n protowire.Number, value []byte) error)
 		}
 		if typ == protowire.BytesType {
 			value, _ := protowire.ConsumeBytes(message)
-			if err := use(n, value); err != nil {
+			if err := visit(n, value); err != nil {
 				return err
 			}
 		}

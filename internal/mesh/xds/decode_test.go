@@ -28,11 +28,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-func field(n protowire.Number, value []byte) []byte {
+func bytesField(n protowire.Number, value []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, n, protowire.BytesType), value)
 }
 
-func allocated(f func()) int {
+func bytesAllocatedBy(f func()) int {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	f()
@@ -47,23 +47,23 @@ func TestDecodeAgreesWithGeneratedTypes(t *testing.T) {
 		from   proto.Message
 		want   request
 	}{
-		{worldFields, &discovery.DiscoveryRequest{
+		{sotwFields, &discovery.DiscoveryRequest{
 			VersionInfo: "v", Node: node, ResourceNames: []string{"a", "b"}, TypeUrl: "t", ResponseNonce: "n", ErrorDetail: detail,
-		}, request{typ: "t", subscribe: []string{"a", "b"}, nonce: "n", refused: "bad"}},
+		}, request{typ: "t", subscribe: []string{"a", "b"}, nonce: "n", nackReason: "bad"}},
 		{deltaFields, &discovery.DeltaDiscoveryRequest{
 			Node: node, TypeUrl: "t", ResourceNamesSubscribe: []string{"a"}, ResourceNamesUnsubscribe: []string{"b"},
 			InitialResourceVersions: map[string]string{"c": "1", "d": ""}, ResponseNonce: "n",
 			ErrorDetail: status.New(codes.Internal, "").Proto(),
 		}, request{
 			typ: "t", subscribe: []string{"a"}, unsubscribe: []string{"b"}, versions: map[string]string{"c": "1", "d": ""},
-			nonce: "n", refused: "no reason given",
+			nonce: "n", nackReason: "no reason given",
 		}},
 	} {
 		message, err := proto.Marshal(c.from)
 		if err != nil {
 			t.Fatal(err)
 		}
-		gotNode, got, err := c.fields.decode(message)
+		gotNode, got, err := c.fields.decodeRequest(message)
 		if err != nil || gotNode.GetId() != "web" {
 			t.Fatalf("%v: got node %v, error %v", c.from, gotNode, err)
 		}
@@ -80,28 +80,28 @@ func TestDecodeIsBounded(t *testing.T) {
 		message []byte
 		valid   bool
 	}{
-		{"empty names", bytes.Repeat(field(3, nil), n), false},
-		{"empty names to unsubscribe", bytes.Repeat(field(4, nil), n), false},
-		{"empty versions", bytes.Repeat(field(5, nil), n), true},
-		{"empty extensions of the node", field(1, bytes.Repeat(field(9, nil), n)), true},
-		{"empty resource locators", bytes.Repeat(field(8, nil), n), true},
-		{"empty error details", field(7, bytes.Repeat(field(3, nil), n)), true},
+		{"empty names", bytes.Repeat(bytesField(3, nil), n), false},
+		{"empty names to unsubscribe", bytes.Repeat(bytesField(4, nil), n), false},
+		{"empty versions", bytes.Repeat(bytesField(5, nil), n), true},
+		{"empty extensions of the node", bytesField(1, bytes.Repeat(bytesField(9, nil), n)), true},
+		{"empty resource locators", bytes.Repeat(bytesField(8, nil), n), true},
+		{"empty error details", bytesField(7, bytes.Repeat(bytesField(3, nil), n)), true},
 		{"nested groups", bytes.Repeat([]byte{15<<3 | 3}, n), false},
-		{"long name", field(3, make([]byte, maxNameBytes+1)), false},
-		{"invalid UTF-8", field(3, []byte{0xff}), false},
-		{"truncated", field(3, []byte("name"))[:3], false},
+		{"long name", bytesField(3, make([]byte, maxNameBytes+1)), false},
+		{"invalid UTF-8", bytesField(3, []byte{0xff}), false},
+		{"truncated", bytesField(3, []byte("name"))[:3], false},
 	} {
 		var err error
-		got := allocated(func() { _, _, err = deltaFields.decode(c.message) })
+		got := bytesAllocatedBy(func() { _, _, err = deltaFields.decodeRequest(c.message) })
 		if limit := 20*len(c.message) + 256<<10; got > limit || (err == nil) != c.valid {
 			t.Errorf("%s: allocated %d bytes, error %v; want at most %d, valid %t", c.name, got, err, limit, c.valid)
 		}
 	}
 }
 
-func TestNamesOfAStreamAreBounded(t *testing.T) {
-	s := New(Config{Source: follower(func(ctx context.Context, to *watchable.Value[Resources]) error {
-		to.Set(Resources{})
+func TestNamesPerStreamAreBounded(t *testing.T) {
+	s := New(Config{Source: sourceFunc(func(ctx context.Context, out *watchable.Value[Resources]) error {
+		out.Set(Resources{})
 		<-ctx.Done()
 		return nil
 	})})
@@ -120,19 +120,19 @@ func TestNamesOfAStreamAreBounded(t *testing.T) {
 		}
 		return &core.Node{Id: "x"}, r, nil
 	}
-	err := s.talk(ctx, newDialog(true), receive, func(*response) error { return nil })
+	err := s.serveStream(ctx, newStreamState(true), receive, func(*response) error { return nil })
 	if status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("the stream ended with %v, want ResourceExhausted", err)
 	}
 }
 
-func TestStreamsOfATokenAreBounded(t *testing.T) {
-	s := New(Config{Source: silent{}})
-	s.byToken.Acquire("busy", maxStreamsOfToken-1, maxStreamsOfToken)
-	// open runs during while a stream of the token is open.
+func TestStreamsPerTokenAreBounded(t *testing.T) {
+	s := New(Config{Source: emptySource{}})
+	s.byToken.Acquire("busy", maxStreamsPerToken-1, maxStreamsPerToken)
+	// open calls during while a stream with the token is open.
 	open := func(token string, during func()) codes.Code {
 		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(tokenHeader, token))
-		return status.Code(s.talk(ctx, newDialog(true), func() (*core.Node, *request, error) {
+		return status.Code(s.serveStream(ctx, newStreamState(true), func() (*core.Node, *request, error) {
 			during()
 			return nil, nil, status.Error(codes.Aborted, "admitted")
 		}, nil))
@@ -158,7 +158,7 @@ func (sharedCodec) Marshal(v any) (mem.BufferSlice, error) {
 // TestDeniedCallersAreNotRead sends 64 requests of 1 MB at once, and one with large headers.
 func TestDeniedCallersAreNotRead(t *testing.T) {
 	ln := bufconn.Listen(1 << 12)
-	s := New(Config{Source: silent{}, Plain: []net.Listener{ln}, Admit: func(_ context.Context, token string) error {
+	s := New(Config{Source: emptySource{}, PlainListeners: []net.Listener{ln}, AuthorizeToken: func(_ context.Context, token string) error {
 		if token != "" {
 			t.Errorf("a header of %d bytes was accepted", len(token))
 		}
@@ -169,7 +169,7 @@ func TestDeniedCallersAreNotRead(t *testing.T) {
 	defer serving.Wait()
 	defer cancel()
 	serving.Go(func() { _ = s.Run(ctx, func() {}) })
-	message := slices.Concat(field(1, field(1, []byte("x"))), bytes.Repeat(field(3, []byte("12345678")), 100_000))
+	message := slices.Concat(bytesField(1, bytesField(1, []byte("x"))), bytes.Repeat(bytesField(3, []byte("12345678")), 100_000))
 	call := func(ctx context.Context) error {
 		conn, err := grpc.NewClient("passthrough:///agent", grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))
@@ -181,7 +181,7 @@ func TestDeniedCallersAreNotRead(t *testing.T) {
 		return conn.Invoke(ctx, method, message, nil, grpc.ForceCodecV2(sharedCodec{}))
 	}
 	const callers = 64
-	got := allocated(func() {
+	got := bytesAllocatedBy(func() {
 		var calling sync.WaitGroup
 		for range callers {
 			calling.Go(func() {

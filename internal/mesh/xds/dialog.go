@@ -13,24 +13,23 @@ import (
 // wildcard is the name with which a client requests all resources of a type.
 const wildcard = "*"
 
-// warming is the longest time for which listeners and routes wait until the client can use changed clusters.
-const warming = 3 * time.Second
+// warmingTimeout is how long listeners and routes wait at most for the client to warm changed clusters.
+const warmingTimeout = 3 * time.Second
 
-// request is a message of a client in either variant of the protocol.
+// request is a client message in either protocol variant.
 type request struct {
 	typ Type
-	// subscribe contains additional names and unsubscribe obsolete ones. In the state of the world, subscribe contains
-	// all names.
+	// subscribe lists added names and unsubscribe removed ones. In state-of-the-world mode, subscribe lists all names.
 	subscribe, unsubscribe []string
-	// versions contains the resources that the client has from an earlier stream. Only for delta.
+	// versions lists the resources that the client has from a previous stream. Delta only.
 	versions map[string]string
-	// nonce is that of the response to which this is an answer, or "".
+	// nonce identifies the response being ACKed or NACKed, or is "".
 	nonce string
-	// refused is the reason why the client refused that response, or "".
-	refused string
+	// nackReason is why the client rejected that response, or "".
+	nackReason string
 }
 
-// response is a message to a client. In the state of the world, resources contains all.
+// response is a message to a client. In state-of-the-world mode, resources is the full set.
 type response struct {
 	typ       Type
 	nonce     string
@@ -38,8 +37,8 @@ type response struct {
 	removed   []string
 }
 
-// version returns a version for the state of the world, which has one for all resources of a type.
-func (r *response) version() string {
+// versionHash returns the state-of-the-world version, which covers all resources of a type.
+func (r *response) versionHash() string {
 	h := sha256.New()
 	for _, x := range r.resources {
 		_, _ = fmt.Fprintln(h, x.Name, x.Version) // never fails
@@ -47,83 +46,85 @@ func (r *response) version() string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// dialog is the state of the conversation with one client. It decides what is sent next, but sends nothing itself.
-type dialog struct {
+// streamState is the protocol state of one client's stream. It decides what to send next, but does no I/O.
+type streamState struct {
 	// delta selects the variant of the protocol.
 	delta         bool
 	subscriptions map[Type]*subscription
 	// nonce is the number of responses.
 	nonce uint32
-	// changing is the nonce of the last response with changed clusters, until the client answers it, and until the time until.
-	changing string
-	until    time.Time
+	// warmingNonce is the nonce of the last response with changed clusters, until the client replies to it or
+	// warmingDeadline passes.
+	warmingNonce    string
+	warmingDeadline time.Time
 }
 
-// subscription contains the resources of a type that a client requests and has.
+// subscription tracks the resources of one type that a client has requested and received.
 type subscription struct {
 	// all is true if the client requests all resources.
 	all   bool
 	names map[string]bool
-	// sent contains the version of each resource that the client has received, even if it has refused it, or missing.
+	// sent holds the version of each resource sent to the client, even if it was rejected, or missingVersion.
 	sent map[string]string
-	// open contains the names of all resources of which the client may lack the current version, compared with seen.
-	open map[string]bool
-	seen Resources
-	// nonce is that of the last response, or "", and last contains the names in it.
-	nonce string
-	last  []string
+	// dirty holds the names of all resources whose current version the client may lack, as of seen.
+	dirty map[string]bool
+	seen  Resources
+	// nonce is the last response's nonce, or "", and lastNames lists the resources in it.
+	nonce     string
+	lastNames []string
 }
 
-// missing is the version of a resource that does not exist, if the client knows that.
-const missing = ""
+// missingVersion marks a resource that the client knows does not exist.
+const missingVersion = ""
 
-func newDialog(delta bool) *dialog {
-	return &dialog{delta: delta, subscriptions: map[Type]*subscription{}}
+func newStreamState(delta bool) *streamState {
+	return &streamState{delta: delta, subscriptions: map[Type]*subscription{}}
 }
 
-// receive processes a request. It returns the names of the resources that the client has refused.
-func (d *dialog) receive(r *request) (refused []string) {
+// applyRequest processes a request. It returns the names of the resources that the client has rejected.
+func (d *streamState) applyRequest(r *request) (rejected []string) {
 	switch r.typ {
 	case Clusters, Endpoints, Listeners, Routes:
 	default:
-		return nil // no such resources exist; Envoy expects no answer
+		return nil // no such resources exist; Envoy expects no response
 	}
 	s := d.subscriptions[r.typ]
 	first := s == nil
 	if first {
-		s = &subscription{names: map[string]bool{}, sent: map[string]string{}, open: map[string]bool{}}
+		s = &subscription{names: map[string]bool{}, sent: map[string]string{}, dirty: map[string]bool{}}
 		d.subscriptions[r.typ] = s
 		maps.Copy(s.sent, r.versions)
 		// Old versions of Envoy list what they have after a reconnection, and still want all resources.
-		s.all = r.typ.child() != "" && (len(r.subscribe) == 0 || len(r.versions) > 0)
-		s.reopen()
+		s.all = r.typ.childType() != "" && (len(r.subscribe) == 0 || len(r.versions) > 0)
+		s.markAllDirty()
 	} else if !d.delta && r.nonce != "" && r.nonce != s.nonce {
-		return nil // the client has not seen the last response yet, and will answer it
+		return nil // stale nonce: the client will reply to the last response later
 	}
-	if r.nonce != "" && r.nonce == d.changing {
-		d.changing = ""
+	if r.nonce != "" && r.nonce == d.warmingNonce {
+		d.warmingNonce = ""
 	}
-	if r.refused != "" && r.nonce == s.nonce {
-		refused = s.last
+	if r.nackReason != "" && r.nonce == s.nonce {
+		rejected = s.lastNames
 	}
 	if d.delta {
-		s.change(r.subscribe, r.unsubscribe, r.versions)
+		s.applyDelta(r.subscribe, r.unsubscribe, r.versions)
 	} else {
-		s.replace(r.subscribe)
+		s.replaceNames(r.subscribe)
 	}
-	return refused
+	return rejected
 }
 
-// change adds and removes names. A client that requests a name again has forgotten the resource, unless it lists it.
-func (s *subscription) change(subscribe, unsubscribe []string, has map[string]string) {
+// applyDelta adds and removes names. A client that resubscribes to a name has forgotten the resource, unless it is in
+// initialVersions.
+func (s *subscription) applyDelta(subscribe, unsubscribe []string, initialVersions map[string]string) {
 	for _, name := range subscribe {
 		if name == wildcard {
 			s.all = true
-			s.reopen()
+			s.markAllDirty()
 			continue
 		}
-		s.names[name], s.open[name] = true, true
-		if _, ok := has[name]; !ok {
+		s.names[name], s.dirty[name] = true, true
+		if _, ok := initialVersions[name]; !ok {
 			delete(s.sent, name)
 		}
 	}
@@ -138,8 +139,8 @@ func (s *subscription) change(subscribe, unsubscribe []string, has map[string]st
 	}
 }
 
-// replace sets the requested names. A client that has never sent one requests all resources.
-func (s *subscription) replace(names []string) {
+// replaceNames sets the subscribed names. A client that has never sent one subscribes to all resources.
+func (s *subscription) replaceNames(names []string) {
 	wanted := map[string]bool{}
 	for _, name := range names {
 		if wanted[name] = true; !s.names[name] {
@@ -148,9 +149,9 @@ func (s *subscription) replace(names []string) {
 	}
 	s.all = wanted[wildcard] || s.all && len(names) == 0
 	if !maps.Equal(wanted, s.names) {
-		s.reopen()
-		maps.Copy(s.open, wanted)
-		delete(s.open, wildcard)
+		s.markAllDirty()
+		maps.Copy(s.dirty, wanted)
+		delete(s.dirty, wildcard)
 	}
 	s.names = wanted
 	if !s.all {
@@ -158,101 +159,101 @@ func (s *subscription) replace(names []string) {
 	}
 }
 
-// reopen causes all resources to be compared with those that the client has.
-func (s *subscription) reopen() {
+// markAllDirty forces all resources to be compared with those that the client has.
+func (s *subscription) markAllDirty() {
 	s.seen = nil
 	for name := range s.sent {
-		s.open[name] = true
+		s.dirty[name] = true
 	}
 }
 
-// compare opens the resources of a type that differ from those at the last call.
-func (s *subscription) compare(t Type, all Resources) {
+// markChangedDirty marks the resources of a type that have changed since the last call.
+func (s *subscription) markChangedDirty(t Type, all Resources) {
 	seen := s.seen
-	if is(all, seen) {
+	if isSameMap(all, seen) {
 		return
 	}
 	s.seen = all
-	if is(all[t], seen[t]) {
-		for _, replaced := range []map[string]*Resource{all[t.replaced()], seen[t.replaced()]} {
+	if isSameMap(all[t], seen[t]) {
+		for _, replaced := range []map[string]*Resource{all[t.overlayKey()], seen[t.overlayKey()]} {
 			for name := range replaced {
 				if all.Find(t, name) != seen.Find(t, name) {
-					s.open[name] = true
+					s.dirty[name] = true
 				}
 			}
 		}
 		return
 	}
-	now, before := all.all(t), seen.all(t)
+	now, before := all.allOfType(t), seen.allOfType(t)
 	for name, r := range now {
 		if before[name] != r {
-			s.open[name] = true
+			s.dirty[name] = true
 		}
 	}
 	for name := range before {
 		if now[name] == nil {
-			s.open[name] = true
+			s.dirty[name] = true
 		}
 	}
 }
 
-// is reports whether two maps are the same one.
-func is[M ~map[K]V, K comparable, V any](a, b M) bool {
+// isSameMap reports whether a and b are the same map, not just equal.
+func isSameMap[M ~map[K]V, K comparable, V any](a, b M) bool {
 	return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer()
 }
 
-// changes returns the resources that the client does not have yet, and the names of those that do not exist any more or
-// have never existed.
-func (s *subscription) changes(t Type, all Resources) (changed []*Resource, removed []string) {
-	s.compare(t, all)
-	if len(s.open) == 0 {
+// pendingChanges returns the resources that the client does not have yet, and the names of those that no longer exist
+// or never did.
+func (s *subscription) pendingChanges(t Type, all Resources) (changed []*Resource, removed []string) {
+	s.markChangedDirty(t, all)
+	if len(s.dirty) == 0 {
 		return nil, nil
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.open)) {
+	for _, name := range slices.Sorted(maps.Keys(s.dirty)) {
 		r := all.Find(t, name)
 		sent, known := s.sent[name]
 		switch requested := known || s.names[name] || s.all && r != nil; {
 		case requested && r != nil && (!known || sent != r.Version):
 			changed = append(changed, r)
-		case requested && r == nil && (!known || sent != missing):
+		case requested && r == nil && (!known || sent != missingVersion):
 			removed = append(removed, name)
 		default:
-			delete(s.open, name)
+			delete(s.dirty, name)
 		}
 	}
 	return changed, removed
 }
 
-// next returns the next message to the client, or nil if it has everything. If wait is not 0, there is another message after
-// that time, even if neither the client nor the resources change.
+// nextResponse returns the next message for the client, or nil if it is up to date. If wait is nonzero, another message
+// is due after that time, even if neither the client nor the resources change.
 //
-// New resources are sent before those that refer to them, and removed ones after them: clusters, endpoints, listeners,
-// routes, and then what is no longer needed. Listeners and routes that change wait a moment for changed clusters, so that
-// requests do not reach a cluster that has no endpoints yet.
-func (d *dialog) next(all Resources, now time.Time) (r *response, wait time.Duration) {
+// New resources are sent before those that refer to them, and removals after: clusters, endpoints, listeners, routes,
+// then whatever is no longer needed. Changed listeners and routes wait briefly for changed clusters to warm, so that
+// requests do not reach a cluster with no endpoints yet.
+func (d *streamState) nextResponse(all Resources, now time.Time) (r *response, wait time.Duration) {
 	for _, t := range []Type{Clusters, Endpoints, Listeners, Routes} {
 		s := d.subscriptions[t]
 		if s == nil {
 			continue
 		}
-		if (t == Listeners || t == Routes) && s.nonce != "" && d.changing != "" {
-			if changed, _ := s.changes(t, all); len(changed) > 0 {
-				if wait = d.until.Sub(now); wait > 0 {
+		if (t == Listeners || t == Routes) && s.nonce != "" && d.warmingNonce != "" {
+			if changed, _ := s.pendingChanges(t, all); len(changed) > 0 {
+				if wait = d.warmingDeadline.Sub(now); wait > 0 {
 					return nil, wait
 				}
-				d.changing = ""
+				d.warmingNonce = ""
 			}
 		}
-		if r := d.respond(t, s, all, false); r != nil {
+		if r := d.buildResponse(t, s, all, false); r != nil {
 			if t == Clusters && len(r.resources) > 0 {
-				d.changing, d.until = r.nonce, now.Add(warming)
+				d.warmingNonce, d.warmingDeadline = r.nonce, now.Add(warmingTimeout)
 			}
 			return r, 0
 		}
 	}
 	for _, t := range []Type{Listeners, Routes, Clusters, Endpoints} {
 		if s := d.subscriptions[t]; s != nil {
-			if r := d.respond(t, s, all, true); r != nil {
+			if r := d.buildResponse(t, s, all, true); r != nil {
 				return r, 0
 			}
 		}
@@ -260,21 +261,21 @@ func (d *dialog) next(all Resources, now time.Time) (r *response, wait time.Dura
 	return nil, 0
 }
 
-// respond returns a response with changed resources, or with removed ones. It returns nil if there are none, unless the
-// client waits for its first list.
-func (d *dialog) respond(t Type, s *subscription, all Resources, removals bool) *response {
+// buildResponse returns a response with either changed or removed resources. It returns nil if there are none, unless
+// the client is waiting for its first list.
+func (d *streamState) buildResponse(t Type, s *subscription, all Resources, removals bool) *response {
 	r := &response{typ: t}
-	changed, removed := s.changes(t, all)
+	changed, removed := s.pendingChanges(t, all)
 	needed := s.nonce == "" && s.all
 	switch {
 	case !d.delta:
-		// Clusters and listeners that are missing in a list cease to exist. Other resources cannot be removed.
-		needed = needed || len(changed) > 0 || t.child() != "" && slices.ContainsFunc(removed, func(name string) bool { return s.sent[name] != missing })
-		r.resources = s.complete(all.all(t))
-		s.remove(removed)
+		// Clusters and listeners omitted from a list are deleted. Other resources cannot be removed.
+		needed = needed || len(changed) > 0 || t.childType() != "" && slices.ContainsFunc(removed, func(name string) bool { return s.sent[name] != missingVersion })
+		r.resources = s.subscribedResources(all.allOfType(t))
+		s.recordRemoved(removed)
 	case removals:
 		needed, r.removed = len(removed) > 0, removed
-		s.remove(removed)
+		s.recordRemoved(removed)
 	default:
 		needed, r.resources = needed || len(changed) > 0, changed
 	}
@@ -283,28 +284,27 @@ func (d *dialog) respond(t Type, s *subscription, all Resources, removals bool) 
 	}
 	d.nonce++
 	r.nonce = fmt.Sprintf("%08x", d.nonce)
-	s.nonce, s.last = r.nonce, slices.Clone(r.removed)
+	s.nonce, s.lastNames = r.nonce, slices.Clone(r.removed)
 	for _, x := range r.resources {
 		s.sent[x.Name] = x.Version
-		s.last = append(s.last, x.Name)
+		s.lastNames = append(s.lastNames, x.Name)
 	}
 	for _, x := range changed {
-		d.forget(t.child(), x.Children)
+		d.markForResend(t.childType(), x.Children)
 	}
 	return r
 }
 
-// remove records that the client knows that resources do not exist.
-func (s *subscription) remove(names []string) {
+// recordRemoved records that the client has been told that these resources do not exist.
+func (s *subscription) recordRemoved(names []string) {
 	for _, name := range names {
 		if delete(s.sent, name); s.names[name] {
-			s.sent[name] = missing
+			s.sent[name] = missingVersion
 		}
 	}
 }
 
-// complete returns all existing resources that the client requests.
-func (s *subscription) complete(all map[string]*Resource) []*Resource {
+func (s *subscription) subscribedResources(all map[string]*Resource) []*Resource {
 	var list []*Resource
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if s.all || s.names[name] {
@@ -314,18 +314,18 @@ func (s *subscription) complete(all map[string]*Resource) []*Resource {
 	return list
 }
 
-// forget causes resources to be sent again that the client still requests.
-func (d *dialog) forget(t Type, names []string) {
+// markForResend makes resources be sent again if the client still subscribes to them.
+func (d *streamState) markForResend(t Type, names []string) {
 	if s := d.subscriptions[t]; s != nil {
 		for _, name := range names {
 			delete(s.sent, name)
-			s.open[name] = true
+			s.dirty[name] = true
 		}
 	}
 }
 
-// names returns the names that the client requests, sorted by type.
-func (d *dialog) names() map[Type][]string {
+// subscribedNames returns the sorted names that the client subscribes to, by type.
+func (d *streamState) subscribedNames() map[Type][]string {
 	all := map[Type][]string{}
 	for t, s := range d.subscriptions {
 		all[t] = slices.Sorted(maps.Keys(s.names))

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// made returns resources from a text such as "cluster a=1>a b=1, route r=2": types, names, versions and children.
-func made(text string) Resources {
+// parseResources returns resources from a text such as "cluster a=1>a b=1, route r=2": types, names, versions and children.
+func parseResources(text string) Resources {
 	all := Resources{}
 	for part := range strings.SplitSeq(text, ", ") {
 		words := strings.Fields(part)
@@ -30,7 +30,7 @@ func made(text string) Resources {
 
 var typeNames = map[string]Type{"cluster": Clusters, "endpoint": Endpoints, "listener": Listeners, "route": Routes}
 
-// String returns a response in the form of made, with removed names after a minus.
+// String formats a response like the input of parseResources, with a minus before removed names.
 func (r *response) String() string {
 	if r == nil {
 		return ""
@@ -53,90 +53,90 @@ func (r *response) String() string {
 // client is one side of a test.
 type client struct {
 	*testing.T
-	d   *dialog
+	d   *streamState
 	now time.Time
 }
 
-func (c *client) sends(kind string, r request) {
+func (c *client) send(kind string, r request) {
 	r.typ = typeNames[kind]
-	c.d.receive(&r)
+	c.d.applyRequest(&r)
 }
 
-// receives checks the next messages, up to the one after which there is none.
-func (c *client) receives(all Resources, want ...string) {
+// expectResponses checks the next messages, and that none follows them.
+func (c *client) expectResponses(all Resources, want ...string) {
 	c.Helper()
 	for _, w := range append(want, "") {
-		r, _ := c.d.next(all, c.now)
+		r, _ := c.d.nextResponse(all, c.now)
 		if got := r.String(); got != w {
 			c.Fatalf("next message %q, want %q", got, w)
 		}
 	}
 }
 
-// acknowledges answers the last response of a type.
-func (c *client) acknowledges(kind string) {
-	c.sends(kind, request{nonce: c.d.subscriptions[typeNames[kind]].nonce})
+// ack ACKs the last response of a type.
+func (c *client) ack(kind string) {
+	c.send(kind, request{nonce: c.d.subscriptions[typeNames[kind]].nonce})
 }
 
-func newClient(t *testing.T) *client { return &client{t, newDialog(true), time.Unix(1000, 0)} }
+func newClient(t *testing.T) *client { return &client{t, newStreamState(true), time.Unix(1000, 0)} }
 
 func TestOrderOfAChange(t *testing.T) {
 	c := newClient(t)
-	c.sends("cluster", request{})
-	c.sends("listener", request{})
-	c.sends("endpoint", request{subscribe: []string{"a"}})
-	c.sends("route", request{subscribe: []string{"r"}})
-	c.receives(made("cluster a=1>a, endpoint a=1, listener l=1>r, route r=1"),
+	c.send("cluster", request{})
+	c.send("listener", request{})
+	c.send("endpoint", request{subscribe: []string{"a"}})
+	c.send("route", request{subscribe: []string{"r"}})
+	c.expectResponses(parseResources("cluster a=1>a, endpoint a=1, listener l=1>r, route r=1"),
 		"cluster a=1", "endpoint a=1", "listener l=1", "route r=1")
-	c.acknowledges("cluster")
+	c.ack("cluster")
 
 	// Requests move from a to b: b must be usable first, and a must remain until no route leads to it.
-	next := made("cluster b=1>b, endpoint b=1, listener l=1>r, route r=2")
-	c.receives(next, "cluster b=1")
-	c.sends("endpoint", request{subscribe: []string{"b"}})
-	c.receives(next, "endpoint b=1")
-	c.acknowledges("cluster")
-	c.receives(next, "route r=2", "cluster -a", "endpoint -a")
+	next := parseResources("cluster b=1>b, endpoint b=1, listener l=1>r, route r=2")
+	c.expectResponses(next, "cluster b=1")
+	c.send("endpoint", request{subscribe: []string{"b"}})
+	c.expectResponses(next, "endpoint b=1")
+	c.ack("cluster")
+	c.expectResponses(next, "route r=2", "cluster -a", "endpoint -a")
 }
 
 func TestRoutesDoNotWaitForeverForClusters(t *testing.T) {
 	c := newClient(t)
-	c.sends("cluster", request{})
-	c.sends("listener", request{})
-	c.receives(made("cluster a=1, listener l=1"), "cluster a=1", "listener l=1")
-	next := made("cluster a=2, listener l=2")
-	c.receives(next, "cluster a=2")
-	if _, wait := c.d.next(next, c.now); wait != warming {
-		t.Fatalf("wait of %v, want %v", wait, warming)
+	c.send("cluster", request{})
+	c.send("listener", request{})
+	c.expectResponses(parseResources("cluster a=1, listener l=1"), "cluster a=1", "listener l=1")
+	next := parseResources("cluster a=2, listener l=2")
+	c.expectResponses(next, "cluster a=2")
+	if _, wait := c.d.nextResponse(next, c.now); wait != warmingTimeout {
+		t.Fatalf("wait of %v, want %v", wait, warmingTimeout)
 	}
-	c.now = c.now.Add(warming)
-	c.receives(next, "listener l=2")
+	c.now = c.now.Add(warmingTimeout)
+	c.expectResponses(next, "listener l=2")
 }
 
 func TestChildrenAreSentAgainAfterTheirParent(t *testing.T) {
 	c := newClient(t)
-	c.sends("cluster", request{})
-	c.sends("endpoint", request{subscribe: []string{"a"}})
-	c.receives(made("cluster a=1>a, endpoint a=1"), "cluster a=1", "endpoint a=1")
-	c.receives(made("cluster a=2>a, endpoint a=1"), "cluster a=2", "endpoint a=1")
+	c.send("cluster", request{})
+	c.send("endpoint", request{subscribe: []string{"a"}})
+	c.expectResponses(parseResources("cluster a=1>a, endpoint a=1"), "cluster a=1", "endpoint a=1")
+	c.expectResponses(parseResources("cluster a=2>a, endpoint a=1"), "cluster a=2", "endpoint a=1")
 }
 
-func TestRefusedResourceIsNotRepeated(t *testing.T) {
+func TestRejectedResourceIsNotResent(t *testing.T) {
 	c := newClient(t)
-	c.sends("cluster", request{})
-	all := made("cluster a=1 b=1")
-	c.receives(all, "cluster a=1 b=1")
-	refused := c.d.receive(&request{typ: Clusters, nonce: c.d.subscriptions[Clusters].nonce, refused: "bad"})
-	if got := strings.Join(refused, " "); got != "a b" {
+	c.send("cluster", request{})
+	all := parseResources("cluster a=1 b=1")
+	c.expectResponses(all, "cluster a=1 b=1")
+	rejected := c.d.applyRequest(&request{typ: Clusters, nonce: c.d.subscriptions[Clusters].nonce, nackReason: "bad"})
+	if got := strings.Join(rejected, " "); got != "a b" {
 		t.Errorf("refused names %q, want those of the response", got)
 	}
-	c.receives(all)
-	c.receives(made("cluster a=2 b=1"), "cluster a=2")
+	c.expectResponses(all)
+	c.expectResponses(parseResources("cluster a=2 b=1"), "cluster a=2")
 }
 
 func TestReconnection(t *testing.T) {
 	has := map[string]string{"a": "1", "b": "1", "gone": "1"}
-	all := made("cluster a=1 b=2 c=1")
+	all := parseResources("cluster a=1 b=2 c=1")
 	for name, names := range map[string][]string{
 		"current versions of Envoy": nil,
 		"with the explicit name":    {"*"},
@@ -144,56 +144,56 @@ func TestReconnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newClient(t)
-			c.sends("cluster", request{subscribe: names, versions: has})
-			c.receives(all, "cluster b=2 c=1", "cluster -gone")
+			c.send("cluster", request{subscribe: names, versions: has})
+			c.expectResponses(all, "cluster b=2 c=1", "cluster -gone")
 		})
 	}
 }
 
 func TestNamedResources(t *testing.T) {
 	c := newClient(t)
-	c.sends("route", request{subscribe: []string{"r", "unknown"}})
-	all := made("route r=1 other=1")
-	c.receives(all, "route r=1", "route -unknown")
-	c.sends("route", request{subscribe: []string{"r"}}) // it has forgotten it
-	c.receives(all, "route r=1")
-	c.sends("route", request{unsubscribe: []string{"r"}})
-	c.receives(made("route r=2 other=1"))
-	c.receives(made("route r=2 unknown=1"), "route unknown=1")
+	c.send("route", request{subscribe: []string{"r", "unknown"}})
+	all := parseResources("route r=1 other=1")
+	c.expectResponses(all, "route r=1", "route -unknown")
+	c.send("route", request{subscribe: []string{"r"}}) // it has forgotten it
+	c.expectResponses(all, "route r=1")
+	c.send("route", request{unsubscribe: []string{"r"}})
+	c.expectResponses(parseResources("route r=2 other=1"))
+	c.expectResponses(parseResources("route r=2 unknown=1"), "route unknown=1")
 }
 
 func TestFirstListMayBeEmpty(t *testing.T) {
 	c := newClient(t)
-	c.sends("listener", request{})
-	c.receives(Resources{}, "listener")
-	c.sends("endpoint", request{subscribe: []string{}})
-	c.receives(Resources{})
+	c.send("listener", request{})
+	c.expectResponses(Resources{}, "listener")
+	c.send("endpoint", request{subscribe: []string{}})
+	c.expectResponses(Resources{})
 }
 
-func TestUnknownTypesGetNoAnswer(t *testing.T) {
+func TestUnknownTypesGetNoResponse(t *testing.T) {
 	c := newClient(t)
-	c.d.receive(&request{typ: "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret", subscribe: []string{"x"}})
-	c.receives(made("cluster a=1"))
+	c.d.applyRequest(&request{typ: "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret", subscribe: []string{"x"}})
+	c.expectResponses(parseResources("cluster a=1"))
 }
 
 func TestStateOfTheWorld(t *testing.T) {
-	c := &client{t, newDialog(false), time.Unix(1000, 0)}
-	all := made("listener l=1 m=1 n=1, cluster a=1")
-	c.sends("listener", request{subscribe: []string{"l", "missing"}})
-	c.receives(all, "listener l=1")
+	c := &client{t, newStreamState(false), time.Unix(1000, 0)}
+	all := parseResources("listener l=1 m=1 n=1, cluster a=1")
+	c.send("listener", request{subscribe: []string{"l", "missing"}})
+	c.expectResponses(all, "listener l=1")
 	old := c.d.subscriptions[Listeners].nonce
-	c.sends("listener", request{subscribe: []string{"l", "m"}, nonce: old})
-	c.receives(all, "listener l=1 m=1")
-	c.sends("listener", request{subscribe: []string{"l", "m", "n"}, nonce: old})
-	c.receives(all) // the client has not seen the last response when it sent this
-	c.sends("listener", request{subscribe: []string{"l", "m"}, nonce: c.d.subscriptions[Listeners].nonce})
-	c.receives(made("listener l=1"), "listener l=1") // m is not in the list any more
-	c.receives(made("cluster a=1"), "listener")
+	c.send("listener", request{subscribe: []string{"l", "m"}, nonce: old})
+	c.expectResponses(all, "listener l=1 m=1")
+	c.send("listener", request{subscribe: []string{"l", "m", "n"}, nonce: old})
+	c.expectResponses(all) // the client has not seen the last response when it sent this
+	c.send("listener", request{subscribe: []string{"l", "m"}, nonce: c.d.subscriptions[Listeners].nonce})
+	c.expectResponses(parseResources("listener l=1"), "listener l=1") // m is not in the list any more
+	c.expectResponses(parseResources("cluster a=1"), "listener")
 
-	c.sends("cluster", request{})
-	c.receives(made("cluster a=1 b=1"), "cluster a=1 b=1")
-	c.acknowledges("cluster")
-	c.receives(made("cluster b=1"), "cluster b=1")
+	c.send("cluster", request{})
+	c.expectResponses(parseResources("cluster a=1 b=1"), "cluster a=1 b=1")
+	c.ack("cluster")
+	c.expectResponses(parseResources("cluster b=1"), "cluster b=1")
 }
 
 // TestRandomChanges changes resources and requested names at random. At the end of each exchange, the client must have the
@@ -201,8 +201,8 @@ func TestStateOfTheWorld(t *testing.T) {
 func TestRandomChanges(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for _, delta := range []bool{true, false} {
-		c := &client{t, newDialog(delta), time.Unix(1000, 0)}
-		c.sends("cluster", request{})
+		c := &client{t, newStreamState(delta), time.Unix(1000, 0)}
+		c.send("cluster", request{})
 		has := map[Type]map[string]string{Clusters: {}, Endpoints: {}}
 		named := map[string]bool{}
 		all := Resources{Clusters: {}, Endpoints: {}}
@@ -212,7 +212,7 @@ func TestRandomChanges(t *testing.T) {
 			if all.Find(typ, name) != nil && random.IntN(4) > 0 {
 				all = all.Replace(typ, map[string]*Resource{name: changed})
 			} else {
-				next := Resources{Clusters: all.all(Clusters), Endpoints: all.all(Endpoints)}
+				next := Resources{Clusters: all.allOfType(Clusters), Endpoints: all.allOfType(Endpoints)}
 				next[typ] = maps.Clone(next[typ])
 				if next[typ][name] = changed; random.IntN(3) == 0 {
 					delete(next[typ], name)
@@ -233,10 +233,10 @@ func TestRandomChanges(t *testing.T) {
 						}
 					}
 				}
-				c.sends("endpoint", r)
+				c.send("endpoint", r)
 			}
-			for r, _ := c.d.next(all, c.now); r != nil; r, _ = c.d.next(all, c.now) {
-				if !delta && r.typ.child() != "" {
+			for r, _ := c.d.nextResponse(all, c.now); r != nil; r, _ = c.d.nextResponse(all, c.now) {
+				if !delta && r.typ.childType() != "" {
 					clear(has[r.typ])
 				}
 				for _, x := range r.resources {
@@ -247,7 +247,7 @@ func TestRandomChanges(t *testing.T) {
 				}
 			}
 			for typ := range has {
-				resources := all.all(typ)
+				resources := all.allOfType(typ)
 				for name, r := range resources {
 					if got := has[typ][name]; got != r.Version && (typ == Clusters || named[name]) {
 						t.Fatalf("delta %v, change %d: the client has the version %q of %s %s, want %q", delta, n, got, typ, name, r.Version)

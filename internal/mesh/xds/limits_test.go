@@ -19,10 +19,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// silent is a Source that makes no resources, as for a client without rights.
-type silent struct{}
+// emptySource is a Source that publishes no resources, as for a client without permissions.
+type emptySource struct{}
 
-func (silent) Follow(ctx context.Context, _ *Client, _ *watchable.Value[Resources]) error {
+func (emptySource) WatchResources(ctx context.Context, _ *Client, _ *watchable.Value[Resources]) error {
 	<-ctx.Done()
 	return nil
 }
@@ -31,23 +31,25 @@ func (silent) Follow(ctx context.Context, _ *Client, _ *watchable.Value[Resource
 func TestClientWithoutResources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var logged strings.Builder
-		s := New(Config{Source: silent{}, Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+		s := New(Config{Source: emptySource{}, Logger: slog.New(slog.NewTextHandler(&logged, nil))})
 		ctx, cancel := context.WithCancel(t.Context())
 		received := 0
 		receive := func() (*core.Node, *request, error) {
 			if received++; received > 100 {
 				return nil, nil, io.EOF
 			}
-			return &core.Node{Id: "x"}, &request{typ: Clusters, subscribe: []string{"a"}, refused: "a reason"}, nil
+			return &core.Node{Id: "x"}, &request{typ: Clusters, subscribe: []string{"a"}, nackReason: "a reason"}, nil
 		}
-		ended := make(chan error, 1)
-		go func() { ended <- s.talk(ctx, newDialog(true), receive, func(*response) error { return nil }) }()
+		done := make(chan error, 1)
+		go func() {
+			done <- s.serveStream(ctx, newStreamState(true), receive, func(*response) error { return nil })
+		}()
 		synctest.Wait()
 		if received > 2 {
 			t.Errorf("the server has read %d requests, want the first and one that waits", received)
 		}
 		cancel()
-		if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
+		if err := <-done; err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
 		s.streams.Wait()
@@ -57,22 +59,22 @@ func TestClientWithoutResources(t *testing.T) {
 	})
 }
 
-// follower is a Source for one client.
-type follower func(ctx context.Context, to *watchable.Value[Resources]) error
+// sourceFunc adapts a function to a Source.
+type sourceFunc func(ctx context.Context, out *watchable.Value[Resources]) error
 
-func (f follower) Follow(ctx context.Context, _ *Client, to *watchable.Value[Resources]) error {
-	return f(ctx, to)
+func (f sourceFunc) WatchResources(ctx context.Context, _ *Client, out *watchable.Value[Resources]) error {
+	return f(ctx, out)
 }
 
 // TestClientThatDoesNotRead changes the resources of a client whose connection is full, until its token is deleted.
 func TestClientThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deleted := make(chan struct{})
-		s := New(Config{Source: follower(func(_ context.Context, to *watchable.Value[Resources]) error {
+		s := New(Config{Source: sourceFunc(func(_ context.Context, out *watchable.Value[Resources]) error {
 			for i := range 1000 {
 				r := Resources{}
 				r.Add(Clusters, &Resource{Name: "a", Version: strconv.Itoa(i)})
-				to.Set(r)
+				out.Set(r)
 				time.Sleep(time.Second)
 			}
 			<-deleted
@@ -80,7 +82,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 		})})
 		stream, end := context.WithCancel(t.Context())
 		defer s.streams.Wait()
-		defer end() // as gRPC does after talk has returned
+		defer end() // as gRPC does after serveStream returns
 		first := true
 		receive := func() (*core.Node, *request, error) {
 			if !first {
@@ -96,8 +98,8 @@ func TestClientThatDoesNotRead(t *testing.T) {
 			<-stream.Done()
 			return stream.Err()
 		}
-		ended := make(chan error, 1)
-		go func() { ended <- s.talk(stream, newDialog(true), receive, send) }()
+		done := make(chan error, 1)
+		go func() { done <- s.serveStream(stream, newStreamState(true), receive, send) }()
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if sent != 1 {
@@ -106,7 +108,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 		close(deleted)
 		synctest.Wait()
 		select {
-		case err := <-ended:
+		case err := <-done:
 			if status.Code(err) != codes.Unauthenticated {
 				t.Errorf("the stream ended with %v, want that its token is unknown", err)
 			}

@@ -1,11 +1,11 @@
-// Package xds sends configurations to proxies and to gRPC programs, with the protocol of Envoy (xDS v3).
+// Package xds serves configuration to proxies and gRPC applications over Envoy's xDS v3 protocol.
 //
-// It contains the conversation with the clients: subscriptions, acknowledgements, and the order in which resources are
-// sent. A Source makes the resources; package xds/envoy is the one for proxies. All types of resources are on one stream
-// (ADS), as changes (delta, which Envoy uses) or as complete lists (state of the world, which gRPC uses).
+// It handles subscriptions, ACKs and NACKs, and the order in which resources are sent. A Source generates the
+// resources; package xds/envoy is the one for proxies. All resource types share one stream (ADS), as changes (delta,
+// which Envoy uses) or as complete lists (state of the world, which gRPC uses).
 //
-// Rules: a resource is validated before it is sent. A resource that a client has refused is sent again only after it has
-// changed. There is no check of the client's version.
+// Invariants: a resource is validated before it is sent. A rejected resource is resent only after it has changed. The
+// client's version is not checked.
 //
 // Source: the public documentation of the xDS protocol.
 package xds
@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 )
 
-// Type is the type of a resource: the URL of its message.
+// Type is a resource's type URL.
 type Type string
 
 // The types, in the order in which new resources are sent.
@@ -33,8 +33,8 @@ const (
 	Routes    Type = "type.googleapis.com/envoy.config.route.v3.RouteConfiguration"
 )
 
-// child is the type of the resources that a client requests because of one with this type, or "".
-func (t Type) child() Type {
+// childType returns the type of the resources that a resource of this type makes a client request, or "".
+func (t Type) childType() Type {
 	switch t {
 	case Clusters:
 		return Endpoints
@@ -45,29 +45,29 @@ func (t Type) child() Type {
 	}
 }
 
-// Resource is a resource in the form in which clients receive it. It never changes.
+// Resource is an encoded resource, as clients receive it. It is immutable.
 type Resource struct {
 	Name string
 	// Version is a hash of the body, so that all agents send the same version of the same resource.
 	Version string
 	Body    *anypb.Any
-	// Children are the names of the resources that belong to this one: the endpoints of a cluster, or the routes of a
-	// listener. Clients forget them when this one changes, so that they are sent again.
+	// Children are the names of dependent resources: a cluster's endpoints or a listener's routes. Clients drop them
+	// when this resource changes, so they are resent.
 	Children []string
 }
 
-// Resources contains all resources of a client by type and name. It never changes.
+// Resources holds a client's resources by type and name. It is immutable.
 //
-// A proxy can have thousands of resources, of which one changes. Replace therefore puts new versions into a separate small map:
-// after it, use Find.
+// A proxy can have thousands of resources, of which only one changes. Replace therefore puts new versions in a small
+// overlay map; after that, look resources up with Find.
 type Resources map[Type]map[string]*Resource
 
-// maxReplaced is the size from which on the map of replaced resources is merged with that of the others.
-const maxReplaced = 64
+// maxOverlaySize is the size at which the overlay is merged into the main map.
+const maxOverlaySize = 64
 
-// replaced returns the key of the replaced resources with this type. It allocates nothing: each change of a proxy with thousands
-// of resources calls it thousands of times.
-func (t Type) replaced() Type {
+// overlayKey returns the key of this type's overlay in Resources. It does not allocate, because each change to a proxy
+// with thousands of resources calls it thousands of times.
+func (t Type) overlayKey() Type {
 	switch t {
 	case Clusters:
 		return "replaced " + Clusters
@@ -80,32 +80,32 @@ func (t Type) replaced() Type {
 	}
 }
 
-// Replace returns resources in which those with the names of the given ones are replaced. The others are shared.
-func (r Resources) Replace(t Type, with map[string]*Resource) Resources {
-	next, changed := maps.Clone(r), maps.Clone(r[t.replaced()])
+// Replace returns a copy of r in which the given resources replace those with the same names. The others are shared.
+func (r Resources) Replace(t Type, replacements map[string]*Resource) Resources {
+	next, changed := maps.Clone(r), maps.Clone(r[t.overlayKey()])
 	if changed == nil {
 		changed = map[string]*Resource{}
 	}
-	maps.Copy(changed, with)
-	next[t.replaced()] = changed
-	if len(changed) >= maxReplaced {
-		next[t] = next.all(t)
-		delete(next, t.replaced())
+	maps.Copy(changed, replacements)
+	next[t.overlayKey()] = changed
+	if len(changed) >= maxOverlaySize {
+		next[t] = next.allOfType(t)
+		delete(next, t.overlayKey())
 	}
 	return next
 }
 
 // Find returns a resource, or nil if it does not exist.
 func (r Resources) Find(t Type, name string) *Resource {
-	if x := r[t.replaced()][name]; x != nil {
+	if x := r[t.overlayKey()][name]; x != nil {
 		return x
 	}
 	return r[t][name]
 }
 
-// all returns all resources of a type, which must not be modified.
-func (r Resources) all(t Type) map[string]*Resource {
-	changed := r[t.replaced()]
+// allOfType returns all resources of a type, which must not be modified.
+func (r Resources) allOfType(t Type) map[string]*Resource {
+	changed := r[t.overlayKey()]
 	if changed == nil {
 		return r[t]
 	}
@@ -114,15 +114,15 @@ func (r Resources) all(t Type) map[string]*Resource {
 	return all
 }
 
-// Message is a message with the official rules for its fields.
+// Message is a protobuf message with Envoy's validation rules.
 type Message interface {
 	proto.Message
 	ValidateAll() error
 }
 
-// NewResource returns a resource. It fails if a client would refuse the message.
+// NewResource encodes a resource. It fails if a client would reject the message.
 func NewResource(name string, m Message, children ...string) (*Resource, error) {
-	if err := validate(m); err != nil {
+	if err := validateMessage(m); err != nil {
 		return nil, fmt.Errorf("resource %s is invalid: %w", name, err)
 	}
 	body := &anypb.Any{}
@@ -133,8 +133,8 @@ func NewResource(name string, m Message, children ...string) (*Resource, error) 
 	return &Resource{Name: name, Version: hex.EncodeToString(sum[:16]), Body: body, Children: children}, nil
 }
 
-// validate applies the official rules to a message, and to the extensions in it, which the generated functions leave out.
-func validate(m Message) error {
+// validateMessage validates a message and the extensions in it, which the generated validators skip.
+func validateMessage(m Message) error {
 	if err := m.ValidateAll(); err != nil {
 		return err
 	}

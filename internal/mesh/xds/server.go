@@ -28,35 +28,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Source makes the resources of clients.
+// Source generates the resources for clients.
 type Source interface {
-	// Follow publishes the resources of a client in to, until ctx ends. Until the first value that is not nil, the client
-	// receives nothing; this is also the way to wait for a client that is not known yet.
+	// WatchResources publishes a client's resources to out until ctx is done. The client receives nothing until the
+	// first non-nil value; this is also how to wait for a client that is not known yet.
 	//
-	// An error ends the stream. The client learns its text, and by the kind whether it needs another token.
-	Follow(ctx context.Context, c *Client, to *watchable.Value[Resources]) error
+	// An error closes the stream. The client sees its message, and can tell from its kind whether it needs another
+	// token.
+	WatchResources(ctx context.Context, c *Client, out *watchable.Value[Resources]) error
 }
 
-// Client is the program at the other end of a stream.
+// Client is the proxy or application at the other end of a stream.
 type Client struct {
-	// Node is that of the first request. Only its ID is set, which is not empty.
+	// Node comes from the first request. Only its ID is set, and it is never empty.
 	Node *core.Node
 	// Token is the secret of the ACL token, or "".
 	Token string
-	// Names contains the names that the client currently requests, sorted by type. A Source that cannot make all resources in
-	// advance follows it.
+	// Names holds the sorted names that the client currently subscribes to, by type. A Source that cannot generate all
+	// resources in advance watches it.
 	Names watchable.Value[map[Type][]string]
 }
 
 // Config describes a Server. Source is required.
 type Config struct {
 	Source Source
-	// Admit fails if a token cannot get resources for any client. The stream then ends before its first request is read.
-	// nil admits all streams.
-	Admit func(ctx context.Context, token string) error
-	// Plain are the listeners without TLS, and Secure those with TLS. The server closes them.
-	Plain, Secure []net.Listener
-	// TLS is required for Secure.
+	// AuthorizeToken returns an error if a token cannot get resources for any client. The stream is then closed before
+	// its first request is read. nil admits all streams.
+	AuthorizeToken func(ctx context.Context, token string) error
+	// PlainListeners serve plaintext and TLSListeners serve TLS. The server closes them.
+	PlainListeners, TLSListeners []net.Listener
+	// TLS is required with TLSListeners.
 	TLS    *tls.Config
 	Logger *slog.Logger
 }
@@ -65,7 +66,7 @@ type Config struct {
 type Server struct {
 	discovery.UnimplementedAggregatedDiscoveryServiceServer
 	c Config
-	// streams waits for the goroutines of streams. gRPC lets some of them end only after their stream.
+	// streams waits for the streams' goroutines. gRPC lets some of them exit only after their stream is closed.
 	streams sync.WaitGroup
 	// byToken counts the admitted streams.
 	byToken connlimit.Quota
@@ -79,41 +80,41 @@ func New(c Config) *Server {
 	return &Server{c: c}
 }
 
-// Limits of connections. A client that does not respond to a probe is disconnected after the sum of the first two.
+// Connection limits. A client that does not respond to a keepalive ping is disconnected after the sum of the first two.
 //
-// The others protect the agent from clients without any permission. Each proxy has one connection with one stream, and many
-// proxies may share the address of their machine.
+// The others protect the agent from unauthorized clients. Each proxy has one connection with one stream, and many
+// proxies may share their host's address.
 const (
-	probeInterval     = 30 * time.Second
-	probeTimeout      = 10 * time.Second
-	minPingInterval   = 5 * time.Second
-	maxRequestBytes   = 16 << 20 // a proxy that reconnects lists all its resources
-	maxConnsFrom      = 1024     // one address
-	maxStreams        = 16       // of one connection
-	maxStreamsOfToken = 4096     // the proxies of a host may share a token
-	maxIDBytes        = 1024     // of a node; logs contain it
-	maxHeaderBytes    = 16 << 10 // of a stream, after decompression
+	keepaliveInterval  = 30 * time.Second
+	keepaliveTimeout   = 10 * time.Second
+	minPingInterval    = 5 * time.Second
+	maxRequestBytes    = 16 << 20 // a proxy that reconnects lists all its resources
+	maxConnsPerIP      = 1024
+	maxStreamsPerConn  = 16
+	maxStreamsPerToken = 4096     // the proxies of a host may share a token
+	maxIDBytes         = 1024     // of a node ID, which is logged
+	maxHeaderBytes     = 16 << 10 // per stream, after decompression
 	// windowBytes is what a client can send on a stream before the server reads it.
 	windowBytes      = 64 << 10
 	handshakeTimeout = 10 * time.Second
 	idleTimeout      = time.Minute // of a connection without streams
 )
 
-// Run serves clients until ctx ends.
+// Run serves clients until ctx is done.
 func (s *Server) Run(ctx context.Context, ready func()) error {
 	defer s.streams.Wait()
 	options := []grpc.ServerOption{
 		grpc.WaitForHandlers(true),
 		grpc.MaxRecvMsgSize(maxRequestBytes),
-		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxConcurrentStreams(maxStreamsPerConn),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.StaticStreamWindowSize(windowBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.ForceServerCodec(rawCodec{}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: probeInterval, Timeout: probeTimeout, MaxConnectionIdle: idleTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout, MaxConnectionIdle: idleTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 	}
-	clients := connlimit.New(maxConnsFrom)
+	clients := connlimit.New(maxConnsPerIP)
 	group, ctx := errgroup.WithContext(ctx)
 	serve := func(listeners []net.Listener, more ...grpc.ServerOption) {
 		if len(listeners) == 0 {
@@ -135,22 +136,22 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 			return nil
 		})
 	}
-	serve(s.c.Plain)
-	serve(s.c.Secure, grpc.Creds(credentials.NewTLS(s.c.TLS)))
+	serve(s.c.PlainListeners)
+	serve(s.c.TLSListeners, grpc.Creds(credentials.NewTLS(s.c.TLS)))
 	ready()
 	return group.Wait()
 }
 
-// StreamAggregatedResources implements the state of the world.
+// StreamAggregatedResources implements the state-of-the-world variant.
 func (s *Server) StreamAggregatedResources(stream grpc.BidiStreamingServer[discovery.DiscoveryRequest, discovery.DiscoveryResponse]) error {
 	send := func(r *response) error {
-		m := &discovery.DiscoveryResponse{TypeUrl: string(r.typ), Nonce: r.nonce, VersionInfo: r.version()}
+		m := &discovery.DiscoveryResponse{TypeUrl: string(r.typ), Nonce: r.nonce, VersionInfo: r.versionHash()}
 		for _, x := range r.resources {
 			m.Resources = append(m.Resources, x.Body)
 		}
 		return stream.Send(m)
 	}
-	return s.talk(stream.Context(), newDialog(false), receiver(stream, worldFields), send)
+	return s.serveStream(stream.Context(), newStreamState(false), newRequestReader(stream, sotwFields), send)
 }
 
 // DeltaAggregatedResources implements the incremental variant.
@@ -162,31 +163,31 @@ func (s *Server) DeltaAggregatedResources(stream grpc.BidiStreamingServer[discov
 		}
 		return stream.Send(m)
 	}
-	return s.talk(stream.Context(), newDialog(true), receiver(stream, deltaFields), send)
+	return s.serveStream(stream.Context(), newStreamState(true), newRequestReader(stream, deltaFields), send)
 }
 
-// receiver returns the function that reads the next request of a stream.
-func receiver(stream grpc.ServerStream, fields requestFields) func() (*core.Node, *request, error) {
+// newRequestReader returns the function that reads the next request of a stream.
+func newRequestReader(stream grpc.ServerStream, fields requestFields) func() (*core.Node, *request, error) {
 	return func() (*core.Node, *request, error) {
 		var message []byte
 		if err := stream.RecvMsg(&message); err != nil {
 			return nil, nil, err
 		}
-		return fields.decode(message)
+		return fields.decodeRequest(message)
 	}
 }
 
-// talk runs the conversation on a stream until it ends. It does not wait for a client that does not read: the end of the stream
-// ends its send.
-func (s *Server) talk(ctx context.Context, d *dialog, receive func() (*core.Node, *request, error), send func(*response) error) error {
-	secret := token(ctx)
-	if s.c.Admit != nil {
-		if err := s.c.Admit(ctx, secret); err != nil {
-			return coded(err)
+// serveStream serves a stream until it is closed. It does not wait for a client that is not reading: closing the stream
+// unblocks the send.
+func (s *Server) serveStream(ctx context.Context, d *streamState, receive func() (*core.Node, *request, error), send func(*response) error) error {
+	secret := tokenFromContext(ctx)
+	if s.c.AuthorizeToken != nil {
+		if err := s.c.AuthorizeToken(ctx, secret); err != nil {
+			return toGRPCError(err)
 		}
 	}
-	if !s.byToken.Acquire(secret, 1, maxStreamsOfToken) {
-		return status.Errorf(codes.ResourceExhausted, "the token has %d streams at this agent: use a token for each service", maxStreamsOfToken)
+	if !s.byToken.Acquire(secret, 1, maxStreamsPerToken) {
+		return status.Errorf(codes.ResourceExhausted, "the token has %d streams at this agent: use a token for each service", maxStreamsPerToken)
 	}
 	defer s.byToken.Release(secret, 1)
 	node, first, err := receive()
@@ -199,20 +200,20 @@ func (s *Server) talk(ctx context.Context, d *dialog, receive func() (*core.Node
 	if len(node.GetId()) > maxIDBytes {
 		return status.Errorf(codes.InvalidArgument, "node.id has %d bytes: it may have at most %d", len(node.GetId()), maxIDBytes)
 	}
-	ctx, end := context.WithCancelCause(ctx)
-	defer end(nil)
-	c := &conversation{
-		dialog:   d,
-		client:   &Client{Node: node, Token: secret},
-		requests: make(chan *request),
-		send:     send,
-		log:      s.c.Logger.With("proxy", node.GetId()),
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	c := &streamHandler{
+		streamState: d,
+		client:      &Client{Node: node, Token: secret},
+		requests:    make(chan *request),
+		send:        send,
+		log:         s.c.Logger.With("proxy", node.GetId()),
 	}
 	s.streams.Go(func() {
 		for {
 			_, r, err := receive()
 			if err != nil {
-				end(err)
+				cancel(err)
 				return
 			}
 			select {
@@ -223,21 +224,21 @@ func (s *Server) talk(ctx context.Context, d *dialog, receive func() (*core.Node
 		}
 	})
 	s.streams.Go(func() {
-		if err := s.c.Source.Follow(ctx, c.client, &c.resources); err != nil {
-			end(err)
+		if err := s.c.Source.WatchResources(ctx, c.client, &c.resources); err != nil {
+			cancel(err)
 		}
 	})
-	s.streams.Go(func() { end(c.run(ctx, first)) })
+	s.streams.Go(func() { cancel(c.run(ctx, first)) })
 	<-ctx.Done()
 	if err := context.Cause(ctx); !errors.Is(err, io.EOF) {
-		return coded(err)
+		return toGRPCError(err)
 	}
 	return nil
 }
 
-// conversation sends a client the resources that it requests.
-type conversation struct {
-	*dialog
+// streamHandler sends a client the resources that it subscribes to.
+type streamHandler struct {
+	*streamState
 	client    *Client
 	requests  chan *request
 	resources watchable.Value[Resources]
@@ -245,27 +246,27 @@ type conversation struct {
 	log       *slog.Logger
 }
 
-// run ends with ctx, or with the error of a message that cannot be sent.
-func (c *conversation) run(ctx context.Context, first *request) error {
-	hold := time.NewTimer(0)
-	defer hold.Stop()
+// run returns when ctx is done or a send fails.
+func (c *streamHandler) run(ctx context.Context, first *request) error {
+	warmingTimer := time.NewTimer(0)
+	defer warmingTimer.Stop()
 	for r := first; ; {
 		if r != nil {
-			if err := c.process(r); err != nil {
+			if err := c.handleRequest(r); err != nil {
 				return err
 			}
 			r = nil
 		}
 		all, changed := c.resources.Watch()
-		var more chan *request // nil until the client has shown its rights: without them, it could fill the memory
+		var more chan *request // nil until the client is authorized, so that it cannot exhaust memory
 		if all != nil {
 			more = c.requests
-			message, wait := c.next(all, time.Now())
+			message, wait := c.nextResponse(all, time.Now())
 			if message != nil {
 				if err := c.send(message); err != nil {
 					return err
 				}
-				select { // an answer can change what is sent next
+				select { // an ACK or NACK can change what is sent next
 				case r = <-c.requests:
 				case <-ctx.Done():
 					return ctx.Err()
@@ -273,39 +274,39 @@ func (c *conversation) run(ctx context.Context, first *request) error {
 				}
 				continue
 			}
-			hold.Stop()
+			warmingTimer.Stop()
 			if wait > 0 {
-				hold.Reset(wait)
+				warmingTimer.Reset(wait)
 			}
 		}
 		select {
 		case r = <-more:
 		case <-changed:
-		case <-hold.C:
+		case <-warmingTimer.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-func (c *conversation) process(r *request) error {
-	if names := c.receive(r); len(names) > 0 {
-		c.log.Warn("a proxy refuses resources; they are sent again after a change", "type", string(r.typ), "names", names, "reason", r.refused)
+func (c *streamHandler) handleRequest(r *request) error {
+	if names := c.applyRequest(r); len(names) > 0 {
+		c.log.Warn("a proxy refuses resources; they are sent again after a change", "type", string(r.typ), "names", names, "reason", r.nackReason)
 	}
 	if s := c.subscriptions[r.typ]; s != nil && len(s.names) > maxNames {
 		return status.Error(codes.ResourceExhausted, errTooManyNames.Error())
 	}
 	if c.delta && len(r.subscribe)+len(r.unsubscribe) == 0 {
-		return nil // it is only an answer
+		return nil // only an ACK or NACK
 	}
-	if names := c.names(); !maps.EqualFunc(names, c.client.Names.Get(), slices.Equal) {
+	if names := c.subscribedNames(); !maps.EqualFunc(names, c.client.Names.Get(), slices.Equal) {
 		c.client.Names.Set(names)
 	}
 	return nil
 }
 
-// coded returns an error with the gRPC code for its kind.
-func coded(err error) error {
+// toGRPCError maps an error's failure kind to a gRPC status code.
+func toGRPCError(err error) error {
 	var f *failure.Error
 	if !errors.As(err, &f) {
 		return err
@@ -325,8 +326,8 @@ func coded(err error) error {
 // tokenHeader contains the secret of the ACL token.
 const tokenHeader = "x-consul-token"
 
-// token returns the token of a stream, or "".
-func token(ctx context.Context) string {
+// tokenFromContext returns the token of a stream, or "".
+func tokenFromContext(ctx context.Context) string {
 	if values := metadata.ValueFromIncomingContext(ctx, tokenHeader); len(values) > 0 {
 		return values[0]
 	}

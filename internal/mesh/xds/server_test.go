@@ -33,42 +33,44 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// source provides the same resources to all clients. It ends streams with an error as soon as end is set.
+// source provides the same resources to all clients. It fails their streams as soon as end is set.
 type source struct {
 	resources watchable.Value[xds.Resources]
 	end       watchable.Value[error]
 	clients   chan *xds.Client
 }
 
-func (s *source) Follow(ctx context.Context, c *xds.Client, to *watchable.Value[xds.Resources]) error {
+func (s *source) WatchResources(ctx context.Context, c *xds.Client, out *watchable.Value[xds.Resources]) error {
 	select {
 	case s.clients <- c:
 	default:
 	}
 	for {
 		all, changed := s.resources.Watch()
-		end, ended := s.end.Watch()
+		end, done := s.end.Watch()
 		if end != nil {
 			return end
 		}
-		to.Set(all)
+		out.Set(all)
 		select {
 		case <-changed:
-		case <-ended:
+		case <-done:
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// start returns a server with a connection to it.
-func start(t *testing.T) (*source, discovery.AggregatedDiscoveryServiceClient) {
+// startServer returns a server with a connection to it.
+func startServer(t *testing.T) (*source, discovery.AggregatedDiscoveryServiceClient) {
 	t.Helper()
 	src := &source{clients: make(chan *xds.Client, 1)}
 	ln := bufconn.Listen(1 << 16)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- xds.New(xds.Config{Source: src, Plain: []net.Listener{ln}}).Run(ctx, func() {}) }()
+	done := make(chan error, 1)
+	go func() {
+		done <- xds.New(xds.Config{Source: src, PlainListeners: []net.Listener{ln}}).Run(ctx, func() {})
+	}()
 	conn, err := grpc.NewClient("passthrough:///agent", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))
 	if err != nil {
@@ -77,7 +79,7 @@ func start(t *testing.T) (*source, discovery.AggregatedDiscoveryServiceClient) {
 	t.Cleanup(func() {
 		_ = conn.Close()
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Errorf("the server ended with %v", err)
 		}
 	})
@@ -106,21 +108,21 @@ func clusters(t *testing.T, texts ...string) xds.Resources {
 	return all
 }
 
-// envoy is a client that behaves as Envoy does: it requests clusters, then their endpoints, acknowledges clusters only when
+// fakeEnvoy is a client that behaves as Envoy does: it requests clusters, then their endpoints, acknowledges clusters only when
 // it has these, and requests listeners only afterwards.
-type envoy struct {
+type fakeEnvoy struct {
 	t      *testing.T
 	stream grpc.BidiStreamingClient[discovery.DeltaDiscoveryRequest, discovery.DeltaDiscoveryResponse]
 	// has contains the versions by type and name.
 	has map[xds.Type]map[string]string
-	// warming contains clusters without endpoints, and warm is the nonce to answer when there are none.
+	// warming holds the clusters without endpoints, and warm is the nonce to ACK once there are none.
 	warming map[string]bool
 	warm    string
-	// refuse is a name that the client does not accept.
-	refuse string
+	// reject is a resource name that the client NACKs.
+	reject string
 }
 
-func connect(t *testing.T, c discovery.AggregatedDiscoveryServiceClient, has map[xds.Type]map[string]string) *envoy {
+func connect(t *testing.T, c discovery.AggregatedDiscoveryServiceClient, has map[xds.Type]map[string]string) *fakeEnvoy {
 	t.Helper()
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), "x-consul-token", "secret"))
 	t.Cleanup(cancel)
@@ -128,7 +130,7 @@ func connect(t *testing.T, c discovery.AggregatedDiscoveryServiceClient, has map
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &envoy{t: t, stream: stream, has: has, warming: map[string]bool{}}
+	e := &fakeEnvoy{t: t, stream: stream, has: has, warming: map[string]bool{}}
 	if has == nil {
 		e.has = map[xds.Type]map[string]string{xds.Clusters: {}, xds.Endpoints: {}, xds.Listeners: {}}
 	}
@@ -138,7 +140,7 @@ func connect(t *testing.T, c discovery.AggregatedDiscoveryServiceClient, has map
 	return e
 }
 
-func (e *envoy) send(r *discovery.DeltaDiscoveryRequest) {
+func (e *fakeEnvoy) send(r *discovery.DeltaDiscoveryRequest) {
 	e.t.Helper()
 	if err := e.stream.Send(r); err != nil && !errors.Is(err, io.EOF) {
 		e.t.Fatal(err)
@@ -146,7 +148,7 @@ func (e *envoy) send(r *discovery.DeltaDiscoveryRequest) {
 }
 
 // receive processes the next response, and returns its type, the changed names, and the removed ones after a minus.
-func (e *envoy) receive() string {
+func (e *fakeEnvoy) receive() string {
 	e.t.Helper()
 	r, err := e.stream.Recv()
 	if err != nil {
@@ -154,12 +156,12 @@ func (e *envoy) receive() string {
 	}
 	typ := xds.Type(r.GetTypeUrl())
 	text := string(typ[strings.LastIndex(string(typ), ".")+1:])
-	answer := &discovery.DeltaDiscoveryRequest{TypeUrl: r.GetTypeUrl(), ResponseNonce: r.GetNonce()}
+	ack := &discovery.DeltaDiscoveryRequest{TypeUrl: r.GetTypeUrl(), ResponseNonce: r.GetNonce()}
 	var added []string
 	for _, x := range r.GetResources() {
 		text += " " + x.GetName()
-		if x.GetName() == e.refuse {
-			answer.ErrorDetail = status.New(codes.InvalidArgument, "no such cluster type").Proto()
+		if x.GetName() == e.reject {
+			ack.ErrorDetail = status.New(codes.InvalidArgument, "no such cluster type").Proto()
 			continue
 		}
 		if _, known := e.has[typ][x.GetName()]; !known && typ == xds.Clusters {
@@ -174,7 +176,7 @@ func (e *envoy) receive() string {
 	}
 	first := e.warm == "" && typ == xds.Clusters
 	switch {
-	case typ == xds.Clusters && answer.GetErrorDetail() == nil:
+	case typ == xds.Clusters && ack.GetErrorDetail() == nil:
 		e.warm = r.GetNonce()
 		if len(added) > 0 {
 			e.send(&discovery.DeltaDiscoveryRequest{TypeUrl: string(xds.Endpoints), ResourceNamesSubscribe: added})
@@ -183,7 +185,7 @@ func (e *envoy) receive() string {
 			e.send(&discovery.DeltaDiscoveryRequest{TypeUrl: string(xds.Endpoints), ResourceNamesUnsubscribe: r.GetRemovedResources()})
 		}
 	default:
-		e.send(answer)
+		e.send(ack)
 	}
 	if !slices.Contains(slices.Collect(maps.Values(e.warming)), true) {
 		e.send(&discovery.DeltaDiscoveryRequest{TypeUrl: string(xds.Clusters), ResponseNonce: e.warm})
@@ -195,7 +197,7 @@ func (e *envoy) receive() string {
 }
 
 // next processes responses up to the next one of a type, and returns that.
-func (e *envoy) next(typ xds.Type) string {
+func (e *fakeEnvoy) next(typ xds.Type) string {
 	e.t.Helper()
 	for {
 		text := e.receive()
@@ -205,7 +207,7 @@ func (e *envoy) next(typ xds.Type) string {
 	}
 }
 
-func (e *envoy) receives(want ...string) {
+func (e *fakeEnvoy) expectResponses(want ...string) {
 	e.t.Helper()
 	for _, w := range want {
 		if got := e.receive(); got != w {
@@ -214,8 +216,8 @@ func (e *envoy) receives(want ...string) {
 	}
 }
 
-func TestConversationWithEnvoy(t *testing.T) {
-	src, agent := start(t)
+func TestDeltaStreamWithEnvoy(t *testing.T) {
+	src, agent := startServer(t)
 	e := connect(t, agent, nil)
 	// The proxy waits until it is registered.
 	c := <-src.clients
@@ -223,7 +225,7 @@ func TestConversationWithEnvoy(t *testing.T) {
 		t.Errorf("the client is %v with the token %q", c.Node, c.Token)
 	}
 	src.resources.Set(clusters(t, "a=1", "b=1"))
-	e.receives("Cluster a b", "ClusterLoadAssignment a b", "Listener public")
+	e.expectResponses("Cluster a b", "ClusterLoadAssignment a b", "Listener public")
 
 	src.resources.Set(clusters(t, "a=2", "c=1"))
 	for _, want := range []string{"Cluster a c", "Cluster -b"} {
@@ -235,8 +237,8 @@ func TestConversationWithEnvoy(t *testing.T) {
 		e.next(xds.Endpoints)
 	}
 
-	// After a refusal the same resource does not come again: the next response is about another one.
-	e.refuse = "d"
+	// A rejected resource is not resent: the next response is about another one.
+	e.reject = "d"
 	src.resources.Set(clusters(t, "a=2", "c=1", "d=1"))
 	if got := e.next(xds.Clusters); got != "Cluster d" {
 		t.Errorf("response %q, want the cluster d", got)
@@ -248,19 +250,19 @@ func TestConversationWithEnvoy(t *testing.T) {
 }
 
 func TestReconnectionAfterARestart(t *testing.T) {
-	src, agent := start(t)
+	src, agent := startServer(t)
 	src.resources.Set(clusters(t, "a=1", "b=1"))
 	e := connect(t, agent, nil)
-	e.receives("Cluster a b", "ClusterLoadAssignment a b", "Listener public")
+	e.expectResponses("Cluster a b", "ClusterLoadAssignment a b", "Listener public")
 
-	src, agent = start(t) // the versions are the same at every agent
+	src, agent = startServer(t) // the versions are the same at every agent
 	src.resources.Set(clusters(t, "a=1", "c=1"))
-	connect(t, agent, e.has).receives("Cluster c")
+	connect(t, agent, e.has).expectResponses("Cluster c")
 }
 
 // TestClientThatDoesNotReadDelaysNoOther has a client that does not read responses of 1 MiB, and another one that does.
 func TestClientThatDoesNotReadDelaysNoOther(t *testing.T) {
-	src, agent := start(t)
+	src, agent := startServer(t)
 	connect(t, agent, nil)
 	e := connect(t, agent, nil)
 	for i := range 5 {
@@ -272,17 +274,17 @@ func TestClientThatDoesNotReadDelaysNoOther(t *testing.T) {
 	}
 }
 
-func TestErrorsEndTheStreamWithTheirCode(t *testing.T) {
+func TestErrorsCloseTheStreamWithTheirCode(t *testing.T) {
 	for want, err := range map[codes.Code]error{
 		codes.PermissionDenied: failure.New(failure.PermissionDenied, "Permission denied: token lacks service:write"),
 		codes.Unauthenticated:  failure.New(failure.PermissionDenied, failure.TextACLNotFound),
 		codes.Unavailable:      failure.New(failure.Unavailable, "no server"),
 	} {
 		t.Run(want.String(), func(t *testing.T) {
-			src, agent := start(t)
+			src, agent := startServer(t)
 			e := connect(t, agent, nil)
 			src.resources.Set(clusters(t, "a=1"))
-			e.receives("Cluster a")
+			e.expectResponses("Cluster a")
 			src.end.Set(err) // for example, the token was deleted
 			for {
 				if _, got := e.stream.Recv(); got != nil {
@@ -297,7 +299,7 @@ func TestErrorsEndTheStreamWithTheirCode(t *testing.T) {
 }
 
 func TestStateOfTheWorldForNamedResources(t *testing.T) {
-	src, agent := start(t)
+	src, agent := startServer(t)
 	stream, err := agent.StreamAggregatedResources(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -330,7 +332,7 @@ func TestStateOfTheWorldForNamedResources(t *testing.T) {
 }
 
 func TestInvalidID(t *testing.T) {
-	_, agent := start(t)
+	_, agent := startServer(t)
 	for _, id := range []string{"", strings.Repeat("x", 2000)} {
 		stream, err := agent.DeltaAggregatedResources(t.Context())
 		if err != nil {
@@ -348,17 +350,17 @@ func TestInvalidID(t *testing.T) {
 	}
 }
 
-// TestStreamsOfAConnection opens streams until the client must wait for the end of another one.
-func TestStreamsOfAConnection(t *testing.T) {
-	_, agent := start(t)
+// TestStreamsPerConnectionAreBounded opens streams until the client must wait for one to close.
+func TestStreamsPerConnectionAreBounded(t *testing.T) {
+	_, agent := startServer(t)
 	for range 50 {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		impatient := time.AfterFunc(100*time.Millisecond, cancel)
+		timeout := time.AfterFunc(100*time.Millisecond, cancel)
 		if _, err := agent.DeltaAggregatedResources(ctx); err != nil {
 			return
 		}
-		impatient.Stop()
+		timeout.Stop()
 	}
 	t.Error("a client can open 50 streams on one connection")
 }

@@ -15,7 +15,7 @@ const reference = "../../../docs/reference/cli"
 
 // TestReferenceIsCurrent fails when a command changed and the pages did not.
 func TestReferenceIsCurrent(t *testing.T) {
-	want := pages(commands())
+	want := renderAllPages(newRootCommand())
 	files, err := filepath.Glob(filepath.Join(reference, "*.md"))
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,5 @@
-// Command gen writes the reference of the command line from the command tree: one page per command,
-// one for the environment and one for exit codes. With -man it writes man pages instead, with
-// -completion the completion scripts of shells, both for packages.
+// Command cli generates the CLI reference from the command tree: one page per command, one for the environment and one
+// for exit codes. For packaging, -man writes man pages instead, and -completion shell completion scripts.
 //
 //	go run ./scripts/gen/cli docs/reference/cli
 //	go run ./scripts/gen/cli -man build/man
@@ -45,8 +44,8 @@ func main() {
 	}
 }
 
-// commands returns the whole command tree, as in cmd/ctl.
-func commands() *cobra.Command {
+// newRootCommand returns the whole command tree, as in cmd/ctl.
+func newRootCommand() *cobra.Command {
 	f := cli.NewFactory()
 	f.Agent = agent.NewCommand
 	return cmd.New(f)
@@ -59,7 +58,7 @@ func writePages(dir string) error {
 	if err := removePages(dir); err != nil {
 		return err
 	}
-	for name, text := range pages(commands()) {
+	for name, text := range renderAllPages(newRootCommand()) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return fmt.Errorf("write page: %w", err)
 		}
@@ -88,7 +87,7 @@ func writeManPages(dir string) error {
 		}
 		return nil
 	}
-	return visit(commands())
+	return visit(newRootCommand())
 }
 
 // writeCompletions writes the scripts under the names that shells expect.
@@ -96,7 +95,7 @@ func writeCompletions(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
-	root := commands()
+	root := newRootCommand()
 	for name, script := range map[string]func(io.Writer) error{
 		"ctl.bash": func(w io.Writer) error { return root.GenBashCompletionV2(w, true) },
 		"_ctl":     root.GenZshCompletion,

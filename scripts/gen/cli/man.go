@@ -19,27 +19,27 @@ func manPage(c *cobra.Command) string {
 		about = c.Short + "."
 	}
 	fmt.Fprintf(&b, ".TH \"%s\" \"1\" \"\" \"ctl\" \"ctl manual\"\n.nh\n.ad l\n", strings.ToUpper(name))
-	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", roff(name), roff(c.Short))
+	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", escapeRoff(name), escapeRoff(c.Short))
 	arguments := strings.TrimPrefix(cli.UsageLine(c), c.CommandPath())
-	fmt.Fprintf(&b, ".SH SYNOPSIS\n\\fB%s\\fR%s\n.SH DESCRIPTION\n", roff(c.CommandPath()), roff(arguments))
+	fmt.Fprintf(&b, ".SH SYNOPSIS\n\\fB%s\\fR%s\n.SH DESCRIPTION\n", escapeRoff(c.CommandPath()), escapeRoff(arguments))
 	for i, p := range strings.Split(strings.TrimSpace(about), "\n\n") {
 		if i > 0 {
 			b.WriteString(".PP\n")
 		}
 		if strings.HasPrefix(p, "  ") { // a table
-			b.WriteString(".in 2n\n" + verbatim(strings.ReplaceAll(p[2:], "\n  ", "\n")) + ".in\n")
+			b.WriteString(".in 2n\n" + roffVerbatim(strings.ReplaceAll(p[2:], "\n  ", "\n")) + ".in\n")
 			continue
 		}
-		b.WriteString(roff(p) + "\n")
+		b.WriteString(escapeRoff(p) + "\n")
 	}
 	if c.HasExample() {
-		b.WriteString(".SH EXAMPLE\n" + verbatim(strings.Trim(c.Example, "\n")))
+		b.WriteString(".SH EXAMPLE\n" + roffVerbatim(strings.Trim(c.Example, "\n")))
 	}
 	if c.HasAvailableSubCommands() {
 		b.WriteString(".SH COMMANDS\n")
 		for _, sub := range c.Commands() {
 			if sub.IsAvailableCommand() {
-				fmt.Fprintf(&b, ".TP\n\\fB%s\\fR(1)\n%s\n", roff(strings.ReplaceAll(sub.CommandPath(), " ", "-")), roff(sub.Short))
+				fmt.Fprintf(&b, ".TP\n\\fB%s\\fR(1)\n%s\n", escapeRoff(strings.ReplaceAll(sub.CommandPath(), " ", "-")), escapeRoff(sub.Short))
 			}
 		}
 		return b.String()
@@ -57,25 +57,25 @@ func manPage(c *cobra.Command) string {
 
 func manOption(f *pflag.Flag) string {
 	value, usage := pflag.UnquoteUsage(f)
-	name := "\\fB" + roff("--"+f.Name) + "\\fR"
+	name := "\\fB" + escapeRoff("--"+f.Name) + "\\fR"
 	if f.Shorthand != "" {
-		name = "\\fB" + roff("-"+f.Shorthand) + "\\fR, " + name
+		name = "\\fB" + escapeRoff("-"+f.Shorthand) + "\\fR, " + name
 	}
 	if value != "" {
-		name += " \\fI" + roff(value) + "\\fR"
+		name += " \\fI" + escapeRoff(value) + "\\fR"
 	}
-	if def := defaultOf(f); def != "" {
+	if def := flagDefault(f); def != "" {
 		usage += " (default " + def + ")"
 	}
-	return ".TP\n" + name + "\n" + roff(usage) + "\n"
+	return ".TP\n" + name + "\n" + escapeRoff(usage) + "\n"
 }
 
-// verbatim returns text with its line breaks.
-func verbatim(text string) string { return ".nf\n" + roff(text) + "\n.fi\n" }
+// roffVerbatim returns roff that preserves the text's line breaks.
+func roffVerbatim(text string) string { return ".nf\n" + escapeRoff(text) + "\n.fi\n" }
 
-// roff escapes text: backslashes, dashes that are typed as such, and dots and quotes at the beginning
+// escapeRoff escapes text: backslashes, dashes that are typed as such, and dots and quotes at the beginning
 // of a line, which would be requests.
-func roff(text string) string {
+func escapeRoff(text string) string {
 	lines := strings.Split(strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text), "\n")
 	for i, l := range lines {
 		if strings.HasPrefix(l, ".") || strings.HasPrefix(l, "'") {

@@ -13,9 +13,9 @@ import (
 	"strings"
 )
 
-// commentsSource reads the source of package config in dir and returns a Go file with the comments
+// generateCommentsSource reads the source of package config in dir and returns a Go file with the comments
 // of its fields, by struct and field name.
-func commentsSource(dir fs.FS) ([]byte, error) {
+func generateCommentsSource(dir fs.FS) ([]byte, error) {
 	found := map[string]string{}
 	names, err := fs.Glob(dir, "*.go")
 	if err != nil {
@@ -39,7 +39,7 @@ func commentsSource(dir fs.FS) ([]byte, error) {
 				return true
 			}
 			if s, ok := t.Type.(*ast.StructType); ok {
-				fieldComments(t.Name.Name, s, found)
+				collectFieldComments(t.Name.Name, s, found)
 			}
 			return false
 		})
@@ -53,7 +53,7 @@ func commentsSource(dir fs.FS) ([]byte, error) {
 	return format.Source(b.Bytes())
 }
 
-func fieldComments(typeName string, s *ast.StructType, found map[string]string) {
+func collectFieldComments(typeName string, s *ast.StructType, found map[string]string) {
 	for _, f := range s.Fields.List {
 		if f.Tag == nil || !strings.Contains(f.Tag.Value, `key:"`) {
 			continue

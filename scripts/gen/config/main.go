@@ -1,6 +1,6 @@
-// Command gen writes the files that are derived from the fields of config.Config: first the table
-// of their comments (comments_gen.go), then, from the tables, the JSON Schema and the reference
-// page. It is run by go generate in internal/config.
+// Command config generates the files derived from the fields of config.Config: first the table of their comments
+// (comments_gen.go), then, from the tables, the JSON Schema and the reference page. It is run by go generate in
+// internal/config.
 package main
 
 import (
@@ -23,7 +23,7 @@ func main() {
 // comments written by the first.
 func run(args []string) error {
 	if len(args) == 0 {
-		src, err := commentsSource(os.DirFS("."))
+		src, err := generateCommentsSource(os.DirFS("."))
 		if err != nil {
 			return err
 		}

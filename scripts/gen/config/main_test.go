@@ -7,7 +7,7 @@ import (
 )
 
 func TestCommentsAreFresh(t *testing.T) {
-	want, err := commentsSource(os.DirFS("../../../internal/config"))
+	want, err := generateCommentsSource(os.DirFS("../../../internal/config"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,11 +1,10 @@
-// Command licences writes the licences of the modules that are linked into ctl. They must be
-// distributed with the program.
+// Command licenses writes the licenses of the modules linked into ctl. They must be distributed with the binary.
 //
 //	go run ./scripts/gen/licenses THIRD-PARTY-LICENSES
 //
-// It uses the go command to list the modules of the released program for each operating system, and
-// reads their licences from the module cache. A module with an unknown licence, or without one, is
-// an error, so that adding an import cannot make the program undistributable unnoticed.
+// It uses the go command to list the release binary's modules for each operating system, and reads their licenses from
+// the module cache. An unknown or missing license is an error, so that a new import cannot silently make the binary
+// undistributable.
 package main
 
 //go:generate go run . ../../../THIRD-PARTY-LICENSES
@@ -21,49 +20,48 @@ import (
 	"strings"
 )
 
-// systems are the operating systems of the releases (goreleaser.yaml). The processor makes no
-// difference.
-var systems = []string{"linux", "darwin", "windows", "freebsd"}
+// releaseOSes are the operating systems in goreleaser.yaml. The CPU architecture makes no difference.
+var releaseOSes = []string{"linux", "darwin", "windows", "freebsd"}
 
 func main() {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: licences FILE")
 		os.Exit(1)
 	}
-	if err := write(os.Args[1]); err != nil {
+	if err := writeLicenseFile(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "licences:", err)
 		os.Exit(1)
 	}
 }
 
-func write(file string) error {
-	modules, err := linked()
+func writeLicenseFile(file string) error {
+	modules, err := listLinkedModules()
 	if err != nil {
 		return err
 	}
-	text, err := render(modules)
+	text, err := renderLicenseFile(modules)
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(file, text, 0o644)
 }
 
-// module is a module that is linked into the program.
+// module is a module that is linked into the binary.
 type module struct {
 	path, version string
 	dir           string // directory of its files
 }
 
-// scripts are the libraries in the web UI. Their files are copies of the npm packages.
-var scripts = []module{{"npm: preact", "11.3.0, with @preact/signals 2.11.4", "../../../internal/webui/app/lib"}}
+// webUIModules are the libraries in the web UI. Their files are copies of the npm packages.
+var webUIModules = []module{{"npm: preact", "11.3.0, with @preact/signals 2.11.4", "../../../internal/webui/app/lib"}}
 
-// linked returns the modules from which the program is built on any of the systems, sorted, and the
-// standard library at the end.
-func linked() ([]module, error) {
+// listLinkedModules returns the modules linked into the binary on any release OS, sorted, with the standard library
+// last.
+func listLinkedModules() ([]module, error) {
 	const format = "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}{{end}}{{end}}"
 	seen := map[string]module{}
-	for _, system := range systems {
-		out, err := goCommand(system, "list", "-deps", "-f", format, "github.com/ctl-sh/ctl/cmd/ctl")
+	for _, goos := range releaseOSes {
+		out, err := goCommand(goos, "list", "-deps", "-f", format, "github.com/ctl-sh/ctl/cmd/ctl")
 		if err != nil {
 			return nil, err
 		}
@@ -78,14 +76,14 @@ func linked() ([]module, error) {
 		return nil, err
 	}
 	list := slices.SortedFunc(maps.Values(seen), func(a, b module) int { return strings.Compare(a.path, b.path) })
-	list = append(list, scripts...)
+	list = append(list, webUIModules...)
 	return append(list, module{path: "Go, its standard library and runtime", dir: strings.TrimSpace(root)}), nil
 }
 
-func goCommand(system string, args ...string) (string, error) {
+func goCommand(goos string, args ...string) (string, error) {
 	cmd := exec.Command("go", args...)
-	if system != "" {
-		cmd.Env = append(cmd.Environ(), "GOOS="+system, "GOARCH=amd64", "CGO_ENABLED=0")
+	if goos != "" {
+		cmd.Env = append(cmd.Environ(), "GOOS="+goos, "GOARCH=amd64", "CGO_ENABLED=0")
 	}
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -96,9 +94,8 @@ func goCommand(system string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// licences are the licences under which ctl may distribute code, each with words that occur only in
-// its text.
-var licences = []struct{ name, words string }{
+// allowedLicenses are the licenses under which ctl can distribute code, each with a phrase unique to its text.
+var allowedLicenses = []struct{ name, words string }{
 	{"Apache-2.0", "Apache License Version 2.0"},
 	{"MPL-2.0", "Mozilla Public License"},
 	{"MIT", "Permission is hereby granted, free of charge, to any person obtaining a copy"},
@@ -106,18 +103,18 @@ var licences = []struct{ name, words string }{
 	{"BSD-2-Clause", "Redistribution and use in source and binary forms"},
 }
 
-// refused are licences that must not occur in a text.
-var refused = []string{"GNU GENERAL PUBLIC LICENSE", "GNU AFFERO", "GNU LESSER", "Business Source License", "Server Side Public License"}
+// forbiddenLicenses must not be mentioned in a license text.
+var forbiddenLicenses = []string{"GNU GENERAL PUBLIC LICENSE", "GNU AFFERO", "GNU LESSER", "Business Source License", "Server Side Public License"}
 
-// licenceOf returns the name of the licence with a text.
-func licenceOf(text string) (string, error) {
+// identifyLicense returns the name of the license with the given text.
+func identifyLicense(text string) (string, error) {
 	folded := strings.Join(strings.Fields(text), " ")
-	for _, l := range licences {
+	for _, l := range allowedLicenses {
 		if !strings.Contains(strings.ToLower(folded), strings.ToLower(l.words)) {
 			continue
 		}
-		// The Mozilla licence mentions others as secondary licences.
-		for _, r := range refused {
+		// The Mozilla license mentions others as secondary licenses.
+		for _, r := range forbiddenLicenses {
 			if l.name != "MPL-2.0" && strings.Contains(folded, r) {
 				return "", fmt.Errorf("it mentions the %s", r)
 			}
@@ -127,8 +124,8 @@ func licenceOf(text string) (string, error) {
 	return "", fmt.Errorf("its text is not that of a known licence")
 }
 
-// texts returns the licence of a module, and a notice that must be distributed with it.
-func (m module) texts() (licence, notice string, err error) {
+// readLicenseAndNotice returns a module's license, and any notice that must be distributed with it.
+func (m module) readLicenseAndNotice() (license, notice string, err error) {
 	entries, err := os.ReadDir(m.dir)
 	if err != nil {
 		return "", "", fmt.Errorf("%s: %w", m.path, err)
@@ -144,10 +141,10 @@ func (m module) texts() (licence, notice string, err error) {
 			continue
 		case strings.HasPrefix(name, "LICEN") || strings.HasPrefix(name, "COPYING"):
 			var text string
-			if text, err = read(e.Name()); licence != "" {
-				text = licence + "\n\n" + text
+			if text, err = read(e.Name()); license != "" {
+				text = license + "\n\n" + text
 			}
-			licence = text
+			license = text
 		case strings.HasPrefix(name, "NOTICE"):
 			notice, err = read(e.Name())
 		}
@@ -155,24 +152,24 @@ func (m module) texts() (licence, notice string, err error) {
 			return "", "", fmt.Errorf("%s: %w", m.path, err)
 		}
 	}
-	if licence == "" {
+	if license == "" {
 		return "", "", fmt.Errorf("%s has no licence in its directory", m.path)
 	}
-	return licence, notice, nil
+	return license, notice, nil
 }
 
-// render returns the content of the file: a list of all modules, and each text once.
-func render(modules []module) ([]byte, error) {
+// renderLicenseFile returns the content of the file: a list of all modules, and each text once.
+func renderLicenseFile(modules []module) ([]byte, error) {
 	var list, notices strings.Builder
 	holders := map[string][]string{} // names of the modules with a text
-	original := map[string]string{}  // the text by its words
+	original := map[string]string{}  // original text by whitespace-normalized text
 	var order []string
 	for _, m := range modules {
-		text, notice, err := m.texts()
+		text, notice, err := m.readLicenseAndNotice()
 		if err != nil {
 			return nil, err
 		}
-		name, err := licenceOf(text)
+		name, err := identifyLicense(text)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w: see scripts/gen/licenses", m.path, err)
 		}

@@ -13,7 +13,7 @@ const (
 	gpl    = "GNU GENERAL PUBLIC LICENSE\nVersion 3"
 )
 
-func TestLicenceOf(t *testing.T) {
+func TestIdentifyLicense(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, text, want, err string }{
 		{"other line breaks", apache, "Apache-2.0", ""},
@@ -28,7 +28,7 @@ func TestLicenceOf(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			got, err := licenceOf(c.text)
+			got, err := identifyLicense(c.text)
 			if got != c.want || (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) {
 				t.Errorf("%q, %v; want %q, %q", got, err, c.want, c.err)
 			}
@@ -50,7 +50,7 @@ func TestRender(t *testing.T) {
 	a := module{"x/a", "v1.0.0", at(map[string]string{"LICENSE": mit, "readme": "no"})}
 	b := module{"x/b", "v2.0.0", at(map[string]string{"LICENCE.md": strings.ReplaceAll(mit, "\n", "\r\n")})}
 	c := module{"x/c", "v3.0.0", at(map[string]string{"COPYING": apache, "NOTICE.txt": "By C."})}
-	got, err := render([]module{a, b, c})
+	got, err := renderLicenseFile([]module{a, b, c})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestRender(t *testing.T) {
 		"not that of a known licence": {"x/e", "v1", at(map[string]string{"LICENSE": gpl})},
 		"x/f":                         {"x/f", "v1", filepath.Join(t.TempDir(), "missing")},
 	} {
-		if _, err := render([]module{a, bad}); err == nil || !strings.Contains(err.Error(), name) {
+		if _, err := renderLicenseFile([]module{a, bad}); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("error %v, want %q", err, name)
 		}
 	}

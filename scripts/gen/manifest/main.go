@@ -1,5 +1,5 @@
-// Command gen writes the JSON Schema of documents, for editors. The descriptions are the comments of the fields. It is run
-// by go generate in internal/cli/manifest.
+// Command manifest generates the JSON Schema for manifests, for use in editors. The descriptions are the field
+// comments. It is run by go generate in internal/cli/manifest.
 package main
 
 import (
@@ -32,7 +32,7 @@ func run() error {
 			return err
 		}
 	}
-	text, err := json.MarshalIndent(g.schema(), "", " ")
+	text, err := json.MarshalIndent(g.documentSchema(), "", " ")
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func run() error {
 type object = map[string]any
 
 type generator struct {
-	comments    map[string]string // of types and fields, by the names of package, type and field
+	comments    map[string]string // by PACKAGE.TYPE or PACKAGE.TYPE.FIELD
 	definitions object            // the schemas of types
 }
 
@@ -67,7 +67,7 @@ func (g *generator) readComments(dir string) error {
 			}
 			for _, s := range types.Specs {
 				if t, ok := s.(*ast.TypeSpec); ok {
-					g.add(file.Name.Name+"."+t.Name.Name, types.Doc.Text()+t.Doc.Text(), t.Type)
+					g.addTypeComments(file.Name.Name+"."+t.Name.Name, types.Doc.Text()+t.Doc.Text(), t.Type)
 				}
 			}
 		}
@@ -75,9 +75,9 @@ func (g *generator) readComments(dir string) error {
 	return nil
 }
 
-func (g *generator) add(name, doc string, of ast.Expr) {
+func (g *generator) addTypeComments(name, doc string, typ ast.Expr) {
 	g.comments[name] = strings.Join(strings.Fields(doc), " ")
-	s, ok := of.(*ast.StructType)
+	s, ok := typ.(*ast.StructType)
 	if !ok {
 		return
 	}
@@ -88,17 +88,17 @@ func (g *generator) add(name, doc string, of ast.Expr) {
 	}
 }
 
-// schema returns the schema of a document.
-func (g *generator) schema() object {
+// documentSchema returns the schema of a document.
+func (g *generator) documentSchema() object {
 	var names []string
 	var specs []any
 	for _, k := range manifest.Kinds() {
 		names = append(names, k.Kind())
 		t, fields := manifest.SpecFields(k.Spec())
-		g.definitions[t.String()] = g.structure(t, fields)
+		g.definitions[t.String()] = g.structSchema(t, fields)
 		specs = append(specs, object{
 			"if":   object{"properties": object{"kind": object{"const": k.Kind()}}},
-			"then": object{"properties": object{"spec": reference(t)}},
+			"then": object{"properties": object{"spec": schemaRef(t)}},
 		})
 	}
 	return object{
@@ -118,18 +118,18 @@ func (g *generator) schema() object {
 	}
 }
 
-func reference(t reflect.Type) object { return object{"$ref": "#/definitions/" + t.String()} }
+func schemaRef(t reflect.Type) object { return object{"$ref": "#/definitions/" + t.String()} }
 
-// scalar is the type of texts. They keep the spelling of numbers, which need not be in quotes.
+// scalar is the JSON type of string fields. They keep the spelling of numbers, which need not be quoted.
 var scalar = []string{"string", "number", "boolean"}
 
-func (g *generator) structure(t reflect.Type, fields []manifest.Field) object {
+func (g *generator) structSchema(t reflect.Type, fields []manifest.Field) object {
 	members := object{}
 	for _, f := range fields {
 		if f.Computed {
 			continue
 		}
-		s := g.value(f.Type)
+		s := g.typeSchema(f.Type)
 		owner := t
 		for _, i := range f.Index[:len(f.Index)-1] { // the field may belong to an embedded type
 			owner = owner.Field(i).Type
@@ -145,7 +145,7 @@ func (g *generator) structure(t reflect.Type, fields []manifest.Field) object {
 	return object{"type": "object", "additionalProperties": false, "description": g.comments[t.String()], "properties": members}
 }
 
-func (g *generator) value(t reflect.Type) object {
+func (g *generator) typeSchema(t reflect.Type) object {
 	switch t {
 	case reflect.TypeFor[manifest.Duration](), reflect.TypeFor[entry.Duration](), reflect.TypeFor[entry.Nanoseconds]():
 		return object{"type": "string", "examples": []string{"10s"}}
@@ -154,17 +154,17 @@ func (g *generator) value(t reflect.Type) object {
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		return g.value(t.Elem())
+		return g.typeSchema(t.Elem())
 	case reflect.Struct:
 		if g.definitions[t.String()] == nil {
 			g.definitions[t.String()] = object{} // it may contain itself
-			g.definitions[t.String()] = g.structure(t, manifest.FieldsOf(t))
+			g.definitions[t.String()] = g.structSchema(t, manifest.FieldsOf(t))
 		}
-		return reference(t)
+		return schemaRef(t)
 	case reflect.Map:
-		return object{"type": "object", "additionalProperties": g.value(t.Elem())}
+		return object{"type": "object", "additionalProperties": g.typeSchema(t.Elem())}
 	case reflect.Slice:
-		return object{"type": "array", "items": g.value(t.Elem())}
+		return object{"type": "array", "items": g.typeSchema(t.Elem())}
 	case reflect.String:
 		return object{"type": scalar}
 	case reflect.Bool:

@@ -12,7 +12,7 @@ import (
 // description is the content of api.txt.
 type description struct {
 	sections []*section
-	// wildcards contains the descriptions of the parameters in paths by their names.
+	// wildcards maps path parameter names to their descriptions.
 	wildcards map[string]string
 	// unlisted contains the parameters that handlers may read without being in the document.
 	unlisted []string
@@ -25,8 +25,8 @@ type description struct {
 
 // section is a group of operations.
 type section struct {
-	name, about string
-	operations  []*operation
+	name, doc  string
+	operations []*operation
 }
 
 // operation is a route, or one of several forms of a route.
@@ -34,25 +34,25 @@ type operation struct {
 	line int // in the file, for errors
 	// method and pattern are those of the route, and path is the path in the document.
 	method, pattern, path string
-	name, summary, about  string
+	name, summary, doc    string
 	blocks, indexed       bool
 	parameters            []parameter
 	unlisted              []string // parameters that the handler reads, and the document leaves out
 	body                  string   // type of the request's body; "" for none
 	optional              bool     // the body may be missing
-	answers               []answer
+	responses             []response
 }
 
 // parameter is a parameter in the query of a request.
 type parameter struct {
-	name, typ, about string
-	required         bool
+	name, typ, doc string
+	required       bool
 }
 
-// answer is a response. bodies are the types that its body can have.
-type answer struct {
-	status, about string
-	bodies        []string
+// response is an operation's response. bodies lists the types that its body can have.
+type response struct {
+	status, doc string
+	bodies      []string
 }
 
 // readDescription reads api.txt.
@@ -62,17 +62,17 @@ func readDescription(file string) (*description, error) {
 		return nil, fmt.Errorf("read the operations: %w", err)
 	}
 	d := &description{wildcards: map[string]string{}, names: map[string]string{}, shapes: map[string]string{}, comments: map[string]string{}}
-	read := d.operation
+	read := d.parseOperationLine
 	for i, line := range strings.Split(string(text), "\n") {
 		switch {
 		case line == "" || strings.HasPrefix(line, "#"):
 		case line == "== types":
-			read = d.name
+			read = d.parseTypeNameLine
 		case line == "== JSON":
-			read = d.shape
+			read = d.parseShapeLine
 		case strings.HasPrefix(line, "== "):
-			name, about, _ := strings.Cut(line[len("== "):], ": ")
-			d.sections = append(d.sections, &section{name: name, about: about})
+			name, doc, _ := strings.Cut(line[len("== "):], ": ")
+			d.sections = append(d.sections, &section{name: name, doc: doc})
 		default:
 			if err := read(i+1, line); err != nil {
 				return nil, fmt.Errorf("%s:%d: %w", file, i+1, err)
@@ -82,37 +82,37 @@ func readDescription(file string) (*description, error) {
 	return d, nil
 }
 
-// name reads a line of the section types: NAME = TYPE, and perhaps ": DESCRIPTION".
-func (d *description) name(_ int, line string) error {
+// parseTypeNameLine reads a line of the section types: NAME = TYPE, and perhaps ": DESCRIPTION".
+func (d *description) parseTypeNameLine(_ int, line string) error {
 	name, goType, ok := strings.Cut(line, " = ")
-	goType, about, _ := strings.Cut(goType, ": ")
+	goType, doc, _ := strings.Cut(goType, ": ")
 	if !ok || d.names[goType] != "" {
 		return fmt.Errorf("%q does not have the form NAME = TYPE, or repeats the type", line)
 	}
 	d.names[goType] = name
-	if about != "" {
-		d.comments[name] = about
+	if doc != "" {
+		d.comments[name] = doc
 	}
 	return nil
 }
 
-// shape reads a line of the section JSON: TYPE = TYPE or TYPE.FIELD = TYPE.
-func (d *description) shape(_ int, line string) error {
-	of, shape, ok := strings.Cut(line, " = ")
-	if !ok || d.shapes[of] != "" {
+// parseShapeLine reads a line of the section JSON: TYPE = TYPE or TYPE.FIELD = TYPE.
+func (d *description) parseShapeLine(_ int, line string) error {
+	name, shape, ok := strings.Cut(line, " = ")
+	if !ok || d.shapes[name] != "" {
 		return fmt.Errorf("%q does not have the form TYPE = TYPE, or repeats the first one", line)
 	}
-	d.shapes[of] = shape
+	d.shapes[name] = shape
 	return nil
 }
 
-// operation reads a line of a section with operations.
-func (d *description) operation(number int, line string) error {
-	if name, about, ok := strings.Cut(line, "} "); ok && strings.HasPrefix(line, "{") {
-		d.wildcards[name[1:]] = about
+// parseOperationLine reads a line of a section with operations.
+func (d *description) parseOperationLine(number int, line string) error {
+	if name, doc, ok := strings.Cut(line, "} "); ok && strings.HasPrefix(line, "{") {
+		d.wildcards[name[1:]] = doc
 		return nil
 	}
-	if name, ok := unlisted(line); ok {
+	if name, ok := parseUnlistedLine(line); ok {
 		d.unlisted = append(d.unlisted, name)
 		return nil
 	}
@@ -132,11 +132,11 @@ func (d *description) operation(number int, line string) error {
 	if len(s.operations) == 0 {
 		return errors.New("a property must follow an operation")
 	}
-	return s.operations[len(s.operations)-1].property(strings.TrimPrefix(line, "  "))
+	return s.operations[len(s.operations)-1].parsePropertyLine(strings.TrimPrefix(line, "  "))
 }
 
-// forms returns the operations of a route.
-func (d *description) forms(route string) (all []*operation) {
+// operationsForRoute returns the operations of a route.
+func (d *description) operationsForRoute(route string) (all []*operation) {
 	for _, s := range d.sections {
 		for _, o := range s.operations {
 			if o.method+" "+o.pattern == route {
@@ -147,15 +147,15 @@ func (d *description) forms(route string) (all []*operation) {
 	return all
 }
 
-// unlisted returns the name in a line "!NAME REASON".
-func unlisted(line string) (name string, ok bool) {
+// parseUnlistedLine returns the name in a line "!NAME REASON".
+func parseUnlistedLine(line string) (name string, ok bool) {
 	name, reason, _ := strings.Cut(line, " ")
 	return strings.TrimPrefix(name, "!"), strings.HasPrefix(name, "!") && reason != ""
 }
 
-// property reads a line about the operation.
-func (o *operation) property(line string) error {
-	if name, ok := unlisted(line); ok {
+// parsePropertyLine reads a line about the operation.
+func (o *operation) parsePropertyLine(line string) error {
+	if name, ok := parseUnlistedLine(line); ok {
 		o.unlisted = append(o.unlisted, name)
 		return nil
 	}
@@ -168,21 +168,21 @@ func (o *operation) property(line string) error {
 	case first == "path":
 		o.path = rest
 	case first == "-":
-		o.about = rest
+		o.doc = rest
 	case first == ">":
 		o.body, o.optional = strings.CutSuffix(rest, "?")
 	case first == "<":
-		o.answers = append(o.answers, answer{status: "200", about: "Success.", bodies: strings.Split(rest, " | ")})
+		o.responses = append(o.responses, response{status: "200", doc: "Success.", bodies: strings.Split(rest, " | ")})
 	case strings.HasPrefix(first, "?"):
-		typ, about, _ := strings.Cut(rest, " ")
+		typ, doc, _ := strings.Cut(rest, " ")
 		typ, required := strings.CutSuffix(typ, "!")
-		if parameterTypes[typ] == nil || about == "" {
+		if parameterTypes[typ] == nil || doc == "" {
 			return fmt.Errorf("%q does not have the form ?NAME TYPE DESCRIPTION with one of the types of parameters", line)
 		}
-		o.parameters = append(o.parameters, parameter{name: first[1:], typ: typ, about: about, required: required})
+		o.parameters = append(o.parameters, parameter{name: first[1:], typ: typ, doc: doc, required: required})
 	case len(first) == 3 && "300" <= first && first < "600":
 		parts := strings.Split(rest, " | ")
-		o.answers = append(o.answers, answer{status: first, about: parts[0], bodies: parts[1:]})
+		o.responses = append(o.responses, response{status: first, doc: parts[0], bodies: parts[1:]})
 	default:
 		return fmt.Errorf("%q is not a property of an operation", line)
 	}
@@ -201,14 +201,14 @@ var parameterTypes = map[string]object{
 	"duration": {{"type", "string"}, {"examples", []string{"10s"}}},
 }
 
-// readRights returns the rights of each route, such as "key:read", from the list of package rights. A route that needs none
-// has an empty list.
-func readRights(file string) (map[string][]string, error) {
+// readPermissions returns the ACL permissions, such as "key:read", that each route requires according to the given
+// file. A route that needs none has an empty list.
+func readPermissions(file string) (map[string][]string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read the rights: %w", err)
 	}
-	rights := map[string][]string{}
+	permissions := map[string][]string{}
 	for line := range strings.Lines(string(text)) {
 		columns := strings.Split(line, "|")
 		if strings.HasPrefix(line, "#") || len(columns) < 4 {
@@ -217,14 +217,14 @@ func readRights(file string) (map[string][]string, error) {
 		request := append(strings.Fields(columns[0]), "", "")
 		path, _, _ := strings.Cut(request[1], "?")
 		route := request[0] + " " + cmp.Or(strings.TrimSpace(columns[1]), path)
-		list := rights[route]
+		list := permissions[route]
 		for word := range strings.FieldsSeq(columns[2]) {
 			resource, access, ok := strings.Cut(word, ":")
-			if right := strings.TrimSuffix(resource, "_prefix") + ":" + access; ok && !slices.Contains(list, right) {
-				list = append(list, right)
+			if permission := strings.TrimSuffix(resource, "_prefix") + ":" + access; ok && !slices.Contains(list, permission) {
+				list = append(list, permission)
 			}
 		}
-		rights[route] = list
+		permissions[route] = list
 	}
-	return rights, nil
+	return permissions, nil
 }

@@ -14,9 +14,9 @@ import (
 // document builds the description of the API.
 type document struct {
 	*description
-	rights map[string][]string
-	routes map[string]*httpapi.Route
-	types  *typeSet
+	permissions map[string][]string
+	routes      map[string]*httpapi.Route
+	types       *typeSet
 }
 
 // publicRoutes returns the routes that clients can use, by method and pattern.
@@ -30,30 +30,30 @@ func publicRoutes(all []httpapi.Route) map[string]*httpapi.Route {
 	return routes
 }
 
-// mayBeEmpty is a member of responses that do not always have a body, which OpenAPI cannot express.
+// mayBeEmpty marks responses that do not always have a body, which OpenAPI cannot express.
 const mayBeEmpty = "x-may-be-empty"
 
-const about = `The HTTP API of ctl, which is also that of Consul, version 1. What only ctl has is marked.
+const apiOverview = `The HTTP API of ctl, which is also that of Consul, version 1. What only ctl has is marked.
 
 Any agent accepts any request, and forwards it if necessary. Errors are plain text. Parameters without a value, such as recurse, have an effect whatever their value is: leave them out instead of sending false. Durations have the form 10s or 5m.`
 
 func (d *document) build() ([]byte, error) {
-	if err := d.complete(); err != nil {
+	if err := d.checkRouteCoverage(); err != nil {
 		return nil, err
 	}
 	var tags []object
 	var order []string
 	paths := map[string]object{}
 	for _, s := range d.sections {
-		tags = append(tags, object{{"name", s.name}, {"description", s.about}})
+		tags = append(tags, object{{"name", s.name}, {"description", s.doc}})
 		for _, o := range s.operations {
-			built, err := d.operation(s, o)
+			built, err := d.renderOperation(s, o)
 			if err != nil {
 				return nil, fmt.Errorf("api.txt:%d: %s %s: %w", o.line, o.method, o.path, err)
 			}
 			if paths[o.path] == nil {
 				order = append(order, o.path)
-				if paths[o.path], err = d.wildcards(o.path); err != nil {
+				if paths[o.path], err = d.pathParameters(o.path); err != nil {
 					return nil, err
 				}
 			}
@@ -64,14 +64,14 @@ func (d *document) build() ([]byte, error) {
 	for _, path := range order {
 		all = append(all, member{path, paths[path]})
 	}
-	schemas, err := d.schemas()
+	schemas, err := d.renderSchemas()
 	if err != nil {
 		return nil, err
 	}
-	return encode(object{
+	return marshalJSON(object{
 		{"openapi", "3.1.0"},
 		{"info", object{
-			{"title", "ctl"}, {"version", "1"}, {"description", about},
+			{"title", "ctl"}, {"version", "1"}, {"description", apiOverview},
 			{"license", object{{"name", "Apache 2.0"}, {"identifier", "Apache-2.0"}}},
 		}},
 		{"servers", []object{
@@ -81,12 +81,12 @@ func (d *document) build() ([]byte, error) {
 		{"security", []object{{}, {{"token", []string{}}}, {{"bearer", []string{}}}}},
 		{"tags", tags},
 		{"paths", all},
-		{"components", append(components(), member{"schemas", schemas})},
+		{"components", append(sharedComponents(), member{"schemas", schemas})},
 	})
 }
 
-// complete reports routes without an operation, and operations without a route.
-func (d *document) complete() error {
+// checkRouteCoverage reports routes without an operation, and operations without a route.
+func (d *document) checkRouteCoverage() error {
 	var problems []error
 	described, named := map[string]bool{}, map[string]bool{}
 	for _, s := range d.sections {
@@ -112,15 +112,15 @@ func (d *document) complete() error {
 
 var wildcard = regexp.MustCompile(`{(\w+)}`)
 
-// wildcards returns the beginning of the description of a path: its parameters.
-func (d *document) wildcards(path string) (object, error) {
+// pathParameters returns the start of a path item: its parameters.
+func (d *document) pathParameters(path string) (object, error) {
 	var list []object
 	for _, m := range wildcard.FindAllStringSubmatch(path, -1) {
-		about := d.description.wildcards[m[1]]
-		if about == "" {
+		doc := d.description.wildcards[m[1]]
+		if doc == "" {
 			return nil, fmt.Errorf("api.txt lacks a line that describes {%s}", m[1])
 		}
-		list = append(list, object{{"name", m[1]}, {"in", "path"}, {"required", true}, {"description", about}, {"schema", object{{"type", "string"}}}})
+		list = append(list, object{{"name", m[1]}, {"in", "path"}, {"required", true}, {"description", doc}, {"schema", object{{"type", "string"}}}})
 	}
 	if len(list) == 0 {
 		return object{}, nil
@@ -128,33 +128,33 @@ func (d *document) wildcards(path string) (object, error) {
 	return object{{"parameters", list}}, nil
 }
 
-func (d *document) operation(s *section, o *operation) (object, error) {
+func (d *document) renderOperation(s *section, o *operation) (object, error) {
 	route := d.routes[o.method+" "+o.pattern]
 	built := object{{"tags", []string{s.name}}, {"summary", o.summary}, {"operationId", o.name}}
-	if text := strings.TrimSpace(o.about + " " + d.needs(o)); text != "" {
+	if text := strings.TrimSpace(o.doc + " " + d.describePermissions(o)); text != "" {
 		built = append(built, member{"description", text})
 	}
-	if list := parameters(o, route); len(list) > 0 {
+	if list := queryParameters(o, route); len(list) > 0 {
 		built = append(built, member{"parameters", list})
 	}
 	if o.body != "" {
-		content, err := d.content([]string{o.body}, true)
+		content, err := d.renderContent([]string{o.body}, true)
 		if err != nil {
 			return nil, err
 		}
 		built = append(built, member{"requestBody", object{{"required", !o.optional}, {"content", content}}})
 	}
 	responses := object{}
-	for _, a := range o.answers {
+	for _, a := range o.responses {
 		bodies := a.bodies
 		if a.status != "200" && len(bodies) == 0 {
 			bodies = []string{"text/plain"}
 		}
-		response := object{{"description", a.about}}
+		response := object{{"description", a.doc}}
 		if a.status == "200" && o.indexed {
-			response = append(response, member{"headers", object{{"X-Consul-Index", reference("headers", "Index")}}})
+			response = append(response, member{"headers", object{{"X-Consul-Index", componentRef("headers", "Index")}}})
 		}
-		content, err := d.content(bodies, false)
+		content, err := d.renderContent(bodies, false)
 		if err != nil {
 			return nil, err
 		}
@@ -169,30 +169,30 @@ func (d *document) operation(s *section, o *operation) (object, error) {
 	if len(responses) == 0 || responses[0].name != "200" {
 		return nil, errors.New(`there is no response: add "< TYPE" or "< nothing"`)
 	}
-	return append(built, member{"responses", append(responses, member{"default", reference("responses", "Error")})}), nil
+	return append(built, member{"responses", append(responses, member{"default", componentRef("responses", "Error")})}), nil
 }
 
-// needs returns a sentence about the rights that the operation needs.
-func (d *document) needs(o *operation) string {
-	rights, ok := d.rights[o.method+" "+o.pattern]
+// describePermissions returns a sentence about the permissions that the operation requires.
+func (d *document) describePermissions(o *operation) string {
+	permissions, ok := d.permissions[o.method+" "+o.pattern]
 	switch {
-	case !ok || len(rights) == 0:
+	case !ok || len(permissions) == 0:
 		return "Requires no right."
-	case len(rights) == 1:
-		return "Requires " + rights[0] + "."
+	case len(permissions) == 1:
+		return "Requires " + permissions[0] + "."
 	default:
-		return "Requires, depending on the object, " + strings.Join(rights[:len(rights)-1], ", ") + " or " + rights[len(rights)-1] + "."
+		return "Requires, depending on the object, " + strings.Join(permissions[:len(permissions)-1], ", ") + " or " + permissions[len(permissions)-1] + "."
 	}
 }
 
-// parameters returns the parameters of the operation and those that its route has in common with others.
-func parameters(o *operation, route *httpapi.Route) (list []object) {
+// queryParameters returns the parameters of the operation and those that its route has in common with others.
+func queryParameters(o *operation, route *httpapi.Route) (list []object) {
 	for _, p := range o.parameters {
 		list = append(list, p.render())
 	}
 	common := func(names ...string) {
 		for _, name := range names {
-			list = append(list, reference("parameters", name))
+			list = append(list, componentRef("parameters", name))
 		}
 	}
 	if route.Where != httpapi.Local || route.WhereOf != nil {
@@ -210,12 +210,12 @@ func parameters(o *operation, route *httpapi.Route) (list []object) {
 	return list
 }
 
-// binary contains the media types whose bodies are no texts. Generators know the format "binary" of OpenAPI 3.0, and create no
-// parameter for a body without a schema.
-var binary = map[string]bool{"application/octet-stream": true, "application/x-gzip": true}
+// binaryMediaTypes lists the media types with non-text bodies. Client generators know OpenAPI 3.0's "binary" format,
+// and create no parameter for a body without a schema.
+var binaryMediaTypes = map[string]bool{"application/octet-stream": true, "application/x-gzip": true}
 
-// content returns the types of a body with their schemas.
-func (d *document) content(bodies []string, request bool) (object, error) {
+// renderContent returns the types of a body with their schemas.
+func (d *document) renderContent(bodies []string, isRequest bool) (object, error) {
 	content := object{}
 	var list []*schema
 	var goTypes []string
@@ -224,12 +224,12 @@ func (d *document) content(bodies []string, request bool) (object, error) {
 	for _, body := range bodies {
 		switch {
 		case body == "nothing":
-		case binary[body]:
+		case binaryMediaTypes[body]:
 			content = append(content, member{body, object{{"schema", object{{"type", "string"}, {"format", "binary"}}}}})
 		case strings.Contains(body, "/"):
 			content = append(content, member{body, object{{"schema", object{{"type", "string"}}}}})
 		default:
-			s, err := d.types.of(body)
+			s, err := d.types.schemaForTypeExpr(body)
 			if err != nil {
 				return nil, err
 			}
@@ -243,11 +243,11 @@ func (d *document) content(bodies []string, request bool) (object, error) {
 	if len(list) > 1 { // generated clients have a method for each, with the name of the component
 		for i, s := range list {
 			if name := d.names[goTypes[i]]; name != "" && s.ref == "" {
-				list[i] = d.types.share(name, goTypes[i], s, slices.Clone(uses))
+				list[i] = d.types.registerComponent(name, goTypes[i], s, slices.Clone(uses))
 			}
 		}
 	}
-	d.types.reach(uses, request)
+	d.types.markReachable(uses, isRequest)
 	if len(list) == 0 {
 		return content, nil
 	}
@@ -255,32 +255,32 @@ func (d *document) content(bodies []string, request bool) (object, error) {
 	if len(list) > 1 {
 		all = &schema{anyOf: list}
 	}
-	return append(object{{"application/json", object{{"schema", all.render(use{sent: request, received: !request})}}}}, content...), nil
+	return append(object{{"application/json", object{{"schema", all.render(schemaUsage{inRequest: isRequest, inResponse: !isRequest})}}}}, content...), nil
 }
 
-// reach records that requests or responses contain components, and all those to which they refer.
-func (s *typeSet) reach(names []string, request bool) {
+// markReachable records that requests or responses contain components, and all those to which they refer.
+func (s *typeSet) markReachable(names []string, isRequest bool) {
 	for _, name := range names {
 		c := s.components[name]
-		known := &c.received
-		if request {
-			known = &c.sent
+		known := &c.inResponse
+		if isRequest {
+			known = &c.inRequest
 		}
 		if !*known {
 			*known = true
-			s.reach(c.uses, request)
+			s.markReachable(c.uses, isRequest)
 		}
 	}
 }
 
-// schemas returns the components, sorted by name.
-func (d *document) schemas() (object, error) {
+// renderSchemas returns the components, sorted by name.
+func (d *document) renderSchemas() (object, error) {
 	all := object{}
 	for _, name := range slices.Sorted(maps.Keys(d.types.components)) {
 		c := d.types.components[name]
-		x := c.render(use{sent: c.sent, received: c.received})
-		if c.about != "" {
-			x = append(x, member{"description", c.about})
+		x := c.render(schemaUsage{inRequest: c.inRequest, inResponse: c.inResponse})
+		if c.doc != "" {
+			x = append(x, member{"description", c.doc})
 		}
 		all = append(all, member{name, x})
 	}
@@ -292,10 +292,10 @@ func (d *document) schemas() (object, error) {
 	return all, nil
 }
 
-// components returns what operations have in common.
-func components() object {
-	query := func(name, typ, about string) member {
-		return member{name, parameter{name: name, typ: typ, about: about}.render()}
+// sharedComponents returns what operations have in common.
+func sharedComponents() object {
+	query := func(name, typ, doc string) member {
+		return member{name, parameter{name: name, typ: typ, doc: doc}.render()}
 	}
 	return object{
 		{"securitySchemes", object{

@@ -16,7 +16,7 @@ import (
 
 // handlers finds the query parameters that the handler of each route reads, in the source of the packages with routes.
 type handlers struct {
-	*tree
+	*packageIndex
 	routes    map[string]*httpapi.Route
 	functions map[string]*function // by types.Func.FullName
 	// handlers contains what the expressions do that declare a route: a literal or a call with its pattern.
@@ -49,13 +49,13 @@ const (
 var methods = []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete}
 
 // newHandlers reads the source of all packages that import httpapi.
-func newHandlers(t *tree, routes map[string]*httpapi.Route) (*handlers, error) {
-	h := &handlers{tree: t, routes: routes, functions: map[string]*function{}, handlers: map[string][]*function{}}
+func newHandlers(t *packageIndex, routes map[string]*httpapi.Route) (*handlers, error) {
+	h := &handlers{packageIndex: t, routes: routes, functions: map[string]*function{}, handlers: map[string][]*function{}}
 	for _, path := range slices.Sorted(maps.Keys(t.listed)) {
 		if p := t.listed[path]; p.Standard || !slices.Contains(p.Imports, httpapiPath) {
 			continue
 		}
-		files, err := t.parse(path, parser.SkipObjectResolution)
+		files, err := t.parsePackage(path, parser.SkipObjectResolution)
 		if err != nil {
 			return nil, err
 		}
@@ -248,7 +248,7 @@ func (h *handlers) compare(d *description) error {
 			reads, perhaps = append(reads, more...), append(perhaps, maybe...)
 		}
 		line, listed, unlisted := 0, []string{}, slices.Clone(d.unlisted)
-		for _, o := range d.forms(name) {
+		for _, o := range d.operationsForRoute(name) {
 			line, unlisted = o.line, append(unlisted, o.unlisted...)
 			for _, p := range o.parameters {
 				listed = append(listed, p.name)

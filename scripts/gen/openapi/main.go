@@ -1,10 +1,10 @@
-// Command gen writes the description of the HTTP API in the format OpenAPI 3.1.
+// Command openapi generates the OpenAPI 3.1 description of the HTTP API.
 //
 //	go run ./scripts/gen/openapi API RIGHTS OUTPUT
 //
-// API is api.txt, which explains its format, and RIGHTS the list of the rights that each route needs. The command fails if a
-// route of an agent has no operation in API, or an operation no route, or if the handler of a route reads other parameters in the
-// query than API lists.
+// API is api.txt, which explains its own format, and RIGHTS lists the ACL permissions that each route requires. The
+// command fails if an agent route has no operation in API, if an operation has no route, or if a route's handler reads
+// other query parameters than API lists.
 package main
 
 import (
@@ -22,26 +22,26 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: gen API RIGHTS OUTPUT")
 		os.Exit(1)
 	}
-	if err := generate(os.Args[1], os.Args[2], os.Args[3]); err != nil {
+	if err := generateSpec(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 		fmt.Fprintln(os.Stderr, "gen:", err)
 		os.Exit(1)
 	}
 }
 
-func generate(api, rights, output string) error {
+func generateSpec(api, permissions, output string) error {
 	description, err := readDescription(api)
 	if err != nil {
 		return err
 	}
-	needed, err := readRights(rights)
+	needed, err := readPermissions(permissions)
 	if err != nil {
 		return err
 	}
-	tree, err := loadTree("github.com/ctl-sh/ctl/internal/agent")
+	tree, err := loadPackageIndex("github.com/ctl-sh/ctl/internal/agent")
 	if err != nil {
 		return err
 	}
-	d := &document{description: description, rights: needed, routes: publicRoutes(agent.Routes()), types: newTypes(tree, description)}
+	d := &document{description: description, permissions: needed, routes: publicRoutes(agent.Routes()), types: newTypes(tree, description)}
 	handlers, err := newHandlers(tree, d.routes)
 	if err != nil {
 		return err
@@ -73,8 +73,8 @@ type member struct {
 func (o object) MarshalJSON() ([]byte, error) {
 	text := []byte{'{'}
 	for i, m := range o {
-		name, err := encode(m.name)
-		value, failed := encode(m.value)
+		name, err := marshalJSON(m.name)
+		value, failed := marshalJSON(m.value)
 		if err := errors.Join(err, failed); err != nil {
 			return nil, err
 		}
@@ -86,8 +86,8 @@ func (o object) MarshalJSON() ([]byte, error) {
 	return append(text, '}'), nil
 }
 
-// encode returns the JSON of a value, without escapes for HTML.
-func encode(v any) ([]byte, error) {
+// marshalJSON returns the JSON of a value, without escapes for HTML.
+func marshalJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)

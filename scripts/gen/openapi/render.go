@@ -2,17 +2,16 @@ package main
 
 import "slices"
 
-// use is how a schema is used.
-type use struct {
-	// sent and received are set if requests or responses contain the value.
-	sent, received bool
-	// silent leaves out the comments.
-	silent bool
+// schemaUsage is how a schema is used.
+type schemaUsage struct {
+	// inRequest and received are set if requests or responses contain the value.
+	inRequest, inResponse bool
+	omitComments          bool
 }
 
 // render returns the schema in the document.
-func (s *schema) render(u use) object {
-	if s.null && u.received {
+func (s *schema) render(u schemaUsage) object {
+	if s.null && u.inResponse {
 		with := *s
 		with.null = false
 		x := with.render(u)
@@ -25,7 +24,7 @@ func (s *schema) render(u use) object {
 	}
 	switch {
 	case s.ref != "":
-		return reference("schemas", s.ref)
+		return componentRef("schemas", s.ref)
 	case s.items != nil:
 		return object{{"type", "array"}, {"items", s.items.render(u)}}
 	case s.values != nil:
@@ -36,7 +35,7 @@ func (s *schema) render(u use) object {
 		var list []object
 		var mapping object
 		for _, k := range s.kinds {
-			ref := reference("schemas", k[1])
+			ref := componentRef("schemas", k[1])
 			list = append(list, ref)
 			mapping = append(mapping, member{k[0], ref[0].value})
 		}
@@ -53,17 +52,17 @@ func (s *schema) render(u use) object {
 	return object{}
 }
 
-func (s *schema) renderObject(u use) object {
+func (s *schema) renderObject(u schemaUsage) object {
 	all := object{{"type", "object"}}
 	var required []string
 	properties := object{}
 	for _, p := range s.members {
 		x := p.render(u)
-		if p.about != "" && !u.silent {
-			x = append(slices.DeleteFunc(slices.Clone(x), func(m member) bool { return m.name == "description" }), member{"description", p.about})
+		if p.doc != "" && !u.omitComments {
+			x = append(slices.DeleteFunc(slices.Clone(x), func(m member) bool { return m.name == "description" }), member{"description", p.doc})
 		}
 		properties = append(properties, member{p.name, x})
-		if p.needed || p.always && !u.sent {
+		if p.needed || p.always && !u.inRequest {
 			required = append(required, p.name)
 		}
 	}
@@ -78,7 +77,7 @@ func (s *schema) renderObject(u use) object {
 
 // render returns the parameter in the document.
 func (p parameter) render() object {
-	x := object{{"name", p.name}, {"in", "query"}, {"description", p.about}}
+	x := object{{"name", p.name}, {"in", "query"}, {"description", p.doc}}
 	if p.required {
 		x = append(x, member{"required", true})
 	}
@@ -88,7 +87,7 @@ func (p parameter) render() object {
 	return append(x, member{"schema", parameterTypes[p.typ]})
 }
 
-// reference returns a reference to a component.
-func reference(kind, name string) object {
+// componentRef returns a reference to a component.
+func componentRef(kind, name string) object {
 	return object{{"$ref", "#/components/" + kind + "/" + name}}
 }

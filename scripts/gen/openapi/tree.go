@@ -17,38 +17,38 @@ import (
 	"strings"
 )
 
-// tree finds types in the packages of the program, also unexported ones.
-type tree struct {
+// packageIndex finds types, including unexported ones, in the binary's packages.
+type packageIndex struct {
 	fset     *token.FileSet
-	listed   map[string]*listed // by path
+	listed   map[string]*listedPackage // by path
 	byName   map[string][]string
 	importer types.Importer
 	checked  map[string]*types.Package
 	comments map[string]map[string]string // by path: the comments of types and of TYPE.FIELD
 }
 
-// listed is a package as go list describes it.
-type listed struct {
+// listedPackage is a package as go list describes it.
+type listedPackage struct {
 	ImportPath, Name, Dir, Export string
 	GoFiles, Imports              []string
 	Standard                      bool
 	Module                        *struct{ Main bool }
 }
 
-// loadTree lists the packages on which root depends.
-func loadTree(root string) (*tree, error) {
+// loadPackageIndex lists the packages on which root depends.
+func loadPackageIndex(root string) (*packageIndex, error) {
 	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Name,Dir,Export,GoFiles,Imports,Standard,Module", root)
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
-	t := &tree{
-		fset: token.NewFileSet(), listed: map[string]*listed{}, byName: map[string][]string{},
+	t := &packageIndex{
+		fset: token.NewFileSet(), listed: map[string]*listedPackage{}, byName: map[string][]string{},
 		checked: map[string]*types.Package{}, comments: map[string]map[string]string{},
 	}
 	for d := json.NewDecoder(bytes.NewReader(out)); ; {
-		p := &listed{}
+		p := &listedPackage{}
 		if err := d.Decode(p); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
@@ -69,14 +69,14 @@ func loadTree(root string) (*tree, error) {
 	return t, nil
 }
 
-// find returns the type with a name such as "catalog.Node".
-func (t *tree) find(name string) (types.Type, error) {
+// lookupType returns the type with a name such as "catalog.Node".
+func (t *packageIndex) lookupType(name string) (types.Type, error) {
 	pkg, typ, _ := strings.Cut(name, ".")
 	paths := t.byName[pkg]
 	if len(paths) != 1 {
 		return nil, fmt.Errorf("%s: there are %d packages with the name %q", name, len(paths), pkg)
 	}
-	p, err := t.check(paths[0])
+	p, err := t.typeCheckPackage(paths[0])
 	if err != nil {
 		return nil, err
 	}
@@ -87,12 +87,12 @@ func (t *tree) find(name string) (types.Type, error) {
 	return object.Type(), nil
 }
 
-// check determines the types of a package from its source, because the compiler's data lacks unexported ones.
-func (t *tree) check(path string) (*types.Package, error) {
+// typeCheckPackage determines the types of a package from its source, because the compiler's data lacks unexported ones.
+func (t *packageIndex) typeCheckPackage(path string) (*types.Package, error) {
 	if p := t.checked[path]; p != nil {
 		return p, nil
 	}
-	files, err := t.parse(path, parser.SkipObjectResolution)
+	files, err := t.parsePackage(path, parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (t *tree) check(path string) (*types.Package, error) {
 	return p, nil
 }
 
-func (t *tree) parse(path string, mode parser.Mode) (files []*ast.File, err error) {
+func (t *packageIndex) parsePackage(path string, mode parser.Mode) (files []*ast.File, err error) {
 	p := t.listed[path]
 	for _, name := range p.GoFiles {
 		f, err := parser.ParseFile(t.fset, filepath.Join(p.Dir, name), nil, mode)
@@ -117,14 +117,14 @@ func (t *tree) parse(path string, mode parser.Mode) (files []*ast.File, err erro
 	return files, nil
 }
 
-// comment returns the comment of a type, or of one of its fields if field is set.
-func (t *tree) comment(of *types.TypeName, field string) (string, error) {
-	if of.Pkg() == nil || t.listed[of.Pkg().Path()] == nil || t.listed[of.Pkg().Path()].Standard {
+// docComment returns the comment of a type, or of one of its fields if field is set.
+func (t *packageIndex) docComment(typeName *types.TypeName, field string) (string, error) {
+	if typeName.Pkg() == nil || t.listed[typeName.Pkg().Path()] == nil || t.listed[typeName.Pkg().Path()].Standard {
 		return "", nil
 	}
-	path := of.Pkg().Path()
+	path := typeName.Pkg().Path()
 	if t.comments[path] == nil {
-		files, err := t.parse(path, parser.ParseComments|parser.SkipObjectResolution)
+		files, err := t.parsePackage(path, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			return "", err
 		}
@@ -141,8 +141,8 @@ func (t *tree) comment(of *types.TypeName, field string) (string, error) {
 					if doc == nil && len(g.Specs) == 1 {
 						doc = g.Doc
 					}
-					t.comments[path][spec.Name.Name] = text(doc)
-					fieldComments(t.comments[path], spec.Name.Name, spec.Type)
+					t.comments[path][spec.Name.Name] = firstParagraph(doc)
+					collectFieldComments(t.comments[path], spec.Name.Name, spec.Type)
 				}
 				return false
 			})
@@ -151,11 +151,11 @@ func (t *tree) comment(of *types.TypeName, field string) (string, error) {
 	if field != "" {
 		field = "." + field
 	}
-	return t.comments[path][of.Name()+field], nil
+	return t.comments[path][typeName.Name()+field], nil
 }
 
-// fieldComments adds the comments of the fields of a type, and of those in nested structs.
-func fieldComments(into map[string]string, owner string, typ ast.Expr) {
+// collectFieldComments adds the comments of the fields of a type, and of those in nested structs.
+func collectFieldComments(into map[string]string, owner string, typ ast.Expr) {
 	if p, ok := typ.(*ast.StarExpr); ok {
 		typ = p.X
 	}
@@ -164,19 +164,19 @@ func fieldComments(into map[string]string, owner string, typ ast.Expr) {
 		return
 	}
 	for _, f := range s.Fields.List {
-		doc := text(f.Doc)
+		doc := firstParagraph(f.Doc)
 		if doc == "" {
-			doc = text(f.Comment)
+			doc = firstParagraph(f.Comment)
 		}
 		for _, name := range f.Names {
 			into[owner+"."+name.Name] = doc
-			fieldComments(into, owner+"."+name.Name, f.Type)
+			collectFieldComments(into, owner+"."+name.Name, f.Type)
 		}
 	}
 }
 
-// text returns the first paragraph of a comment as one line, with the words of JSON.
-func text(c *ast.CommentGroup) string {
+// firstParagraph returns a comment's first paragraph as one line, with nil replaced by null.
+func firstParagraph(c *ast.CommentGroup) string {
 	paragraph, _, _ := strings.Cut(c.Text(), "\n\n")
 	return strings.ReplaceAll(strings.Join(strings.Fields(paragraph), " "), " nil", " null")
 }

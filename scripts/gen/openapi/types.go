@@ -30,7 +30,7 @@ type schema struct {
 
 // property is a member of an object.
 type property struct {
-	name, about string
+	name, doc string
 	*schema
 	always bool // responses always contain it
 	needed bool // also in requests
@@ -39,37 +39,37 @@ type property struct {
 // component is a schema with a name.
 type component struct {
 	goType string
-	about  string
+	doc    string
 	*schema
 	// uses contains the names of the components that it refers to.
 	uses []string
-	// sent and received are set if requests or responses contain it.
-	sent, received bool
+	// inRequest and received are set if requests or responses contain it.
+	inRequest, inResponse bool
 }
 
 // typeSet converts Go types to schemas.
 type typeSet struct {
-	*tree
+	*packageIndex
 	*description
 	components map[string]*component
 	// uses collects the names of the components that the schemas refer to.
 	uses *[]string
 }
 
-func newTypes(t *tree, d *description) *typeSet {
-	return &typeSet{tree: t, description: d, components: map[string]*component{}, uses: new([]string)}
+func newTypes(t *packageIndex, d *description) *typeSet {
+	return &typeSet{packageIndex: t, description: d, components: map[string]*component{}, uses: new([]string)}
 }
 
-// of returns the schema of a type in Go's syntax.
-func (s *typeSet) of(text string) (*schema, error) {
+// schemaForTypeExpr returns the schema of a type in Go's syntax.
+func (s *typeSet) schemaForTypeExpr(text string) (*schema, error) {
 	t, err := s.parseType(text)
 	if err != nil {
 		return nil, fmt.Errorf("type %q: %w", text, err)
 	}
-	return s.schema(t, "")
+	return s.schemaForType(t, "")
 }
 
-// durationText is the type of a duration that is a text.
+// durationText is the type of a duration that is encoded as a string.
 var durationText = types.NewNamed(types.NewTypeName(token.NoPos, nil, "duration", nil), types.Typ[types.String], nil)
 
 func (s *typeSet) parseType(text string) (types.Type, error) {
@@ -77,11 +77,11 @@ func (s *typeSet) parseType(text string) (types.Type, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.resolve(e)
+	return s.resolveTypeExpr(e)
 }
 
-// resolve returns the type that an expression means, in which packages have their names.
-func (s *typeSet) resolve(e ast.Expr) (types.Type, error) {
+// resolveTypeExpr returns the type that an expression denotes. Packages are referred to by name.
+func (s *typeSet) resolveTypeExpr(e ast.Expr) (types.Type, error) {
 	switch e := e.(type) {
 	case *ast.Ident:
 		if e.Name == "duration" {
@@ -99,21 +99,21 @@ func (s *typeSet) resolve(e ast.Expr) (types.Type, error) {
 				}
 				return p.Scope().Lookup(e.Sel.Name).Type(), nil
 			}
-			return s.find(pkg.Name + "." + e.Sel.Name)
+			return s.lookupType(pkg.Name + "." + e.Sel.Name)
 		}
 	case *ast.StarExpr:
-		t, err := s.resolve(e.X)
+		t, err := s.resolveTypeExpr(e.X)
 		return types.NewPointer(t), err
 	case *ast.ArrayType:
-		t, err := s.resolve(e.Elt)
+		t, err := s.resolveTypeExpr(e.Elt)
 		return types.NewSlice(t), err
 	case *ast.MapType:
-		t, err := s.resolve(e.Value)
+		t, err := s.resolveTypeExpr(e.Value)
 		return types.NewMap(types.Typ[types.String], t), err
 	case *ast.StructType:
 		var fields []*types.Var
 		for _, f := range e.Fields.List {
-			t, err := s.resolve(f.Type)
+			t, err := s.resolveTypeExpr(f.Type)
 			if err != nil {
 				return nil, err
 			}
@@ -129,45 +129,45 @@ func (s *typeSet) resolve(e ast.Expr) (types.Type, error) {
 	return nil, fmt.Errorf("%s is no type", types.ExprString(e))
 }
 
-// schema returns the schema of a type. owner is the name of the field, such as "catalog.Node.Meta", or "".
-func (s *typeSet) schema(t types.Type, owner string) (*schema, error) {
+// schemaForType returns the schema of a type. owner is the name of the field, such as "catalog.Node.Meta", or "".
+func (s *typeSet) schemaForType(t types.Type, owner string) (*schema, error) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
-		return s.named(t, owner)
+		return s.namedTypeSchema(t, owner)
 	case *types.Pointer:
-		x, err := s.schema(t.Elem(), owner)
-		return nullable(x), err
+		x, err := s.schemaForType(t.Elem(), owner)
+		return makeNullable(x), err
 	case *types.Slice:
 		if b, ok := t.Elem().Underlying().(*types.Basic); ok && b.Kind() == types.Byte {
 			return &schema{basic: object{{"type", "string"}, {"format", "byte"}, {"contentEncoding", "base64"}}, null: true}, nil
 		}
-		x, err := s.element(t.Elem(), owner)
+		x, err := s.elementSchema(t.Elem(), owner)
 		return &schema{items: x, null: true}, err
 	case *types.Map:
-		x, err := s.element(t.Elem(), owner)
+		x, err := s.elementSchema(t.Elem(), owner)
 		return &schema{values: x, null: true}, err
 	case *types.Interface:
 		return &schema{}, nil
 	case *types.Struct:
-		members, err := s.fields(t, owner)
+		members, err := s.structProperties(t, owner)
 		return &schema{object: true, members: members}, err
 	case *types.Basic:
-		return basic(t)
+		return basicTypeSchema(t)
 	}
 	return nil, fmt.Errorf("%s: %s has no JSON", owner, t)
 }
 
-// element returns the schema of the elements of a list or map. Pointers in fields are never nil; only the types in api.txt
+// elementSchema returns the schema of the elements of a list or map. Pointers in fields are never nil; only the types in api.txt
 // have elements that can be null.
-func (s *typeSet) element(t types.Type, owner string) (*schema, error) {
+func (s *typeSet) elementSchema(t types.Type, owner string) (*schema, error) {
 	if p, ok := t.(*types.Pointer); ok && owner != "" {
 		t = p.Elem()
 	}
-	return s.schema(t, owner)
+	return s.schemaForType(t, owner)
 }
 
-// nullable returns the schema for a value that can also be null.
-func nullable(x *schema) *schema {
+// makeNullable returns the schema for a value that can also be null.
+func makeNullable(x *schema) *schema {
 	if x == nil {
 		return nil
 	}
@@ -176,7 +176,7 @@ func nullable(x *schema) *schema {
 	return &with
 }
 
-func basic(t *types.Basic) (*schema, error) {
+func basicTypeSchema(t *types.Basic) (*schema, error) {
 	switch info := t.Info(); {
 	case info&types.IsBoolean != 0:
 		return &schema{basic: object{{"type", "boolean"}}}, nil
@@ -204,10 +204,10 @@ func typeName(t *types.Named) string {
 	return t.Obj().Pkg().Name() + "." + t.Obj().Name()
 }
 
-func (s *typeSet) named(t *types.Named, owner string) (*schema, error) {
+func (s *typeSet) namedTypeSchema(t *types.Named, owner string) (*schema, error) {
 	name := typeName(t)
 	if shape := s.shapes[name]; shape != "" {
-		return s.of(shape)
+		return s.schemaForTypeExpr(shape)
 	}
 	switch name {
 	case "duration":
@@ -217,7 +217,7 @@ func (s *typeSet) named(t *types.Named, owner string) (*schema, error) {
 	case "time.Duration":
 		return &schema{basic: object{{"type", "integer"}, {"format", "int64"}, {"description", "a duration in nanoseconds"}}}, nil
 	case "entry.Entry":
-		return s.entries()
+		return s.configEntrySchema()
 	}
 	_, isStruct := t.Underlying().(*types.Struct)
 	for _, method := range []string{"MarshalJSON", "MarshalText", "UnmarshalJSON"} {
@@ -226,13 +226,13 @@ func (s *typeSet) named(t *types.Named, owner string) (*schema, error) {
 		}
 	}
 	if !isStruct {
-		return s.schema(t.Underlying(), owner)
+		return s.schemaForType(t.Underlying(), owner)
 	}
-	return s.component(t, "")
+	return s.registerStructComponent(t, "")
 }
 
-// component returns a reference to a component with the fields of a type. kind is the value of its member Kind, or "".
-func (s *typeSet) component(t *types.Named, kind string) (*schema, error) {
+// registerStructComponent returns a reference to a component with the fields of a type. kind is the value of its member Kind, or "".
+func (s *typeSet) registerStructComponent(t *types.Named, kind string) (*schema, error) {
 	goType := typeName(t)
 	name := s.names[goType]
 	if name == "" {
@@ -243,18 +243,18 @@ func (s *typeSet) component(t *types.Named, kind string) (*schema, error) {
 	if c := s.components[name]; c != nil && c.goType == goType {
 		return ref, nil
 	}
-	about, err := s.comment(t.Obj(), "")
+	doc, err := s.docComment(t.Obj(), "")
 	if err != nil {
 		return nil, err
 	}
-	c := &component{goType: goType, about: cmp.Or(s.description.comments[name], withoutName(about, t.Obj().Name()))}
+	c := &component{goType: goType, doc: cmp.Or(s.description.comments[name], summarizeComment(doc, t.Obj().Name()))}
 	before := s.components[name]
 	if before == nil {
 		s.components[name] = c // the type may contain itself
 	}
 	uses := s.uses
 	s.uses = &c.uses
-	members, err := s.fields(t.Underlying().(*types.Struct), goType)
+	members, err := s.structProperties(t.Underlying().(*types.Struct), goType)
 	s.uses = uses
 	if err != nil {
 		return nil, err
@@ -265,21 +265,21 @@ func (s *typeSet) component(t *types.Named, kind string) (*schema, error) {
 		}
 	}
 	c.schema = &schema{object: true, members: members}
-	if before != nil && (before.schema == nil || !same(before.schema, c.schema)) {
+	if before != nil && (before.schema == nil || !schemasEqual(before.schema, c.schema)) {
 		return nil, fmt.Errorf("%s and %s have different fields and the same name: add a line %q to the section types", before.goType, goType, "NAME = "+goType)
 	}
 	return ref, nil
 }
 
-// same reports whether two schemas accept the same JSON.
-func same(a, b *schema) bool {
-	x, err := encode(a.render(use{received: true, silent: true}))
-	y, failed := encode(b.render(use{received: true, silent: true}))
+// schemasEqual reports whether two schemas accept the same JSON.
+func schemasEqual(a, b *schema) bool {
+	x, err := marshalJSON(a.render(schemaUsage{inResponse: true, omitComments: true}))
+	y, failed := marshalJSON(b.render(schemaUsage{inResponse: true, omitComments: true}))
 	return err == nil && failed == nil && string(x) == string(y)
 }
 
-// withoutName returns the first sentence of a comment without the name of the type at its beginning.
-func withoutName(comment, name string) string {
+// summarizeComment returns the first sentence of a comment without the name of the type at its beginning.
+func summarizeComment(comment, name string) string {
 	comment, _, _ = strings.Cut(comment+" ", ". ")
 	comment = strings.TrimSuffix(strings.TrimSpace(comment), ".")
 	comment = strings.TrimSuffix(comment, " in the format of the public API")
@@ -293,12 +293,12 @@ func withoutName(comment, name string) string {
 	return strings.ToUpper(comment[:1]) + comment[1:] + "."
 }
 
-// entries returns a reference to the schema of a configuration entry of any kind.
-func (s *typeSet) entries() (*schema, error) {
+// configEntrySchema returns a reference to the schema of a configuration entry of any kind.
+func (s *typeSet) configEntrySchema() (*schema, error) {
 	const goType = "entry.Entry"
 	name := s.names[goType]
 	if s.components[name] != nil {
-		return s.share(name, goType, s.components[name].schema, nil), nil
+		return s.registerComponent(name, goType, s.components[name].schema, nil), nil
 	}
 	all, kinds, uses := &schema{}, []string{}, s.uses
 	s.uses = &kinds
@@ -308,32 +308,32 @@ func (s *typeSet) entries() (*schema, error) {
 		if err != nil {
 			return nil, err
 		}
-		t, err := s.find("entry." + reflect.TypeOf(e).Elem().Name())
+		t, err := s.lookupType("entry." + reflect.TypeOf(e).Elem().Name())
 		if err != nil {
 			return nil, err
 		}
-		ref, err := s.component(t.(*types.Named), kind)
+		ref, err := s.registerStructComponent(t.(*types.Named), kind)
 		if err != nil {
 			return nil, err
 		}
 		all.kinds = append(all.kinds, [2]string{kind, ref.ref})
 	}
 	s.uses = uses
-	return s.share(name, goType, all, kinds), nil
+	return s.registerComponent(name, goType, all, kinds), nil
 }
 
-// share returns a reference to a component with a schema, and adds the component if it is new. uses contains the names of the
+// registerComponent returns a reference to a component with a schema, and adds the component if it is new. uses contains the names of the
 // components to which the schema refers.
-func (s *typeSet) share(name, goType string, x *schema, uses []string) *schema {
+func (s *typeSet) registerComponent(name, goType string, x *schema, uses []string) *schema {
 	if s.components[name] == nil {
-		s.components[name] = &component{goType: goType, about: s.description.comments[name], schema: x, uses: uses}
+		s.components[name] = &component{goType: goType, doc: s.description.comments[name], schema: x, uses: uses}
 	}
 	*s.uses = append(*s.uses, name)
 	return &schema{ref: name}
 }
 
-// fields returns the members of the JSON of a struct. owner is the name of the type or field that has it.
-func (s *typeSet) fields(t *types.Struct, owner string) (members []property, err error) {
+// structProperties returns a struct's JSON properties. owner is the name of the type or field that contains it.
+func (s *typeSet) structProperties(t *types.Struct, owner string) (members []property, err error) {
 	add := func(p property) {
 		if i := slices.IndexFunc(members, func(m property) bool { return m.name == p.name }); i >= 0 {
 			members = slices.Delete(members, i, i+1) // a field has precedence over those of embedded types
@@ -343,8 +343,8 @@ func (s *typeSet) fields(t *types.Struct, owner string) (members []property, err
 	for i := range t.NumFields() {
 		f := t.Field(i)
 		name, options, _ := strings.Cut(reflect.StructTag(t.Tag(i)).Get("json"), ",")
-		of := owner + "." + f.Name()
-		shape, optional := strings.CutSuffix(s.shapes[of], "?")
+		fieldPath := owner + "." + f.Name()
+		shape, optional := strings.CutSuffix(s.shapes[fieldPath], "?")
 		shape, present := strings.CutSuffix(shape, "!")
 		if name == "-" || shape == "-" || !f.Exported() && !f.Embedded() {
 			continue
@@ -352,11 +352,11 @@ func (s *typeSet) fields(t *types.Struct, owner string) (members []property, err
 		typ := f.Type()
 		if shape != "" {
 			if typ, err = s.parseType(shape); err != nil {
-				return nil, fmt.Errorf("%s: %w", of, err)
+				return nil, fmt.Errorf("%s: %w", fieldPath, err)
 			}
 		}
 		if f.Embedded() && name == "" {
-			embedded, err := s.embedded(typ)
+			embedded, err := s.embeddedProperties(typ)
 			if err != nil {
 				return nil, err
 			}
@@ -367,7 +367,7 @@ func (s *typeSet) fields(t *types.Struct, owner string) (members []property, err
 			}
 			continue
 		}
-		x, err := s.schema(typ, of)
+		x, err := s.schemaForType(typ, fieldPath)
 		if err != nil {
 			return nil, err
 		}
@@ -379,7 +379,7 @@ func (s *typeSet) fields(t *types.Struct, owner string) (members []property, err
 			x := *x
 			x.null, p.schema = false, &x
 		}
-		if p.about, err = s.fieldComment(of); err != nil {
+		if p.doc, err = s.fieldComment(fieldPath); err != nil {
 			return nil, err
 		}
 		add(p)
@@ -387,8 +387,8 @@ func (s *typeSet) fields(t *types.Struct, owner string) (members []property, err
 	return members, nil
 }
 
-// embedded returns the fields of an embedded type.
-func (s *typeSet) embedded(t types.Type) ([]property, error) {
+// embeddedProperties returns the fields of an embedded type.
+func (s *typeSet) embeddedProperties(t types.Type) ([]property, error) {
 	pointer, optional := t.(*types.Pointer)
 	if optional {
 		t = pointer.Elem()
@@ -407,7 +407,7 @@ func (s *typeSet) embedded(t types.Type) ([]property, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s is embedded and no struct", t)
 	}
-	members, err := s.fields(fields, owner)
+	members, err := s.structProperties(fields, owner)
 	for i := range members {
 		members[i].always = members[i].always && !optional
 	}
@@ -415,14 +415,14 @@ func (s *typeSet) embedded(t types.Type) ([]property, error) {
 }
 
 // fieldComment returns the comment of a field such as "catalog.Node.Meta".
-func (s *typeSet) fieldComment(of string) (string, error) {
-	parts := strings.SplitN(of, ".", 3)
+func (s *typeSet) fieldComment(fieldPath string) (string, error) {
+	parts := strings.SplitN(fieldPath, ".", 3)
 	if len(parts) != 3 || len(s.byName[parts[0]]) == 0 {
 		return "", nil
 	}
-	t, err := s.find(parts[0] + "." + parts[1])
+	t, err := s.lookupType(parts[0] + "." + parts[1])
 	if err != nil {
 		return "", err
 	}
-	return s.comment(t.(*types.Named).Obj(), parts[2])
+	return s.docComment(t.(*types.Named).Obj(), parts[2])
 }

@@ -1,5 +1,5 @@
-// Command pictures draws the dashboard for the documentation, as SVG files: some of its pages, on small, usual
-// and large terminals, dark and light. It needs tmux, and a cluster to show:
+// Command screenshots renders dashboard pages as SVG files for the documentation, on small, medium and large terminals,
+// dark and light. It needs tmux and a cluster to show:
 //
 //	ctl demo go run ./scripts/gen/screenshots -ctl bin/ctl docs/images
 package main
@@ -19,15 +19,15 @@ import (
 	"time"
 )
 
-// picture is a page of the dashboard.
-type picture struct {
+// screenshot is a page of the dashboard.
+type screenshot struct {
 	name, path string
 	// steps are keys to press, by their names in tmux, and texts to wait for, after a "?". An empty one
 	// waits until all data has arrived.
 	steps []string
 }
 
-var pictures = []picture{
+var screenshots = []screenshot{
 	{"overview", "overview", []string{"?orders", "g"}},
 	{"services", "services", []string{"?orders", "?recommendations", "g"}},
 	{"check", "services/orders/app1/orders", []string{"?orders answers", "Enter", "?hint"}},
@@ -42,7 +42,7 @@ type size struct{ columns, lines int }
 
 var sizes = []size{{80, 24}, {120, 40}, {200, 60}}
 
-// theme contains the colours of a terminal for text and background, which the dashboard asks for.
+// theme holds a terminal's text and background colors, which the dashboard queries.
 type theme struct{ name, text, background string }
 
 var themes = []theme{{"dark", "#d4d9e0", "#11151c"}, {"light", "#1f2328", "#ffffff"}}
@@ -63,11 +63,11 @@ func run(ctx context.Context) (err error) {
 	if flag.NArg() != 1 {
 		return errors.New("usage: pictures [-ctl PROGRAM] DIRECTORY")
 	}
-	program, err := exec.LookPath(*ctl)
+	binary, err := exec.LookPath(*ctl)
 	if err != nil {
 		return err
 	}
-	if program, err = filepath.Abs(program); err != nil {
+	if binary, err = filepath.Abs(binary); err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp("", "pictures-")
@@ -78,7 +78,7 @@ func run(ctx context.Context) (err error) {
 	if err := os.MkdirAll(flag.Arg(0), 0o755); err != nil {
 		return err
 	}
-	for _, p := range pictures {
+	for _, p := range screenshots {
 		for _, th := range themes {
 			for _, s := range sizes {
 				if *only != "" && *only != p.name {
@@ -86,11 +86,11 @@ func run(ctx context.Context) (err error) {
 				}
 				name := fmt.Sprintf("%s-%dx%d-%s", p.name, s.columns, s.lines, th.name)
 				t := terminal{dir: dir, name: name, size: s, theme: th}
-				screen, err := t.show(ctx, program, p)
+				screen, err := t.captureScreen(ctx, binary, p)
 				if err != nil {
 					return fmt.Errorf("draw %s: %w", p.name, err)
 				}
-				if err := os.WriteFile(filepath.Join(flag.Arg(0), name+".svg"), []byte(svg("ctl dash: "+p.name, screen, s, th)), 0o644); err != nil {
+				if err := os.WriteFile(filepath.Join(flag.Arg(0), name+".svg"), []byte(renderSVG("ctl dash: "+p.name, screen, s, th)), 0o644); err != nil {
 					return err
 				}
 			}
@@ -107,9 +107,9 @@ type terminal struct {
 	theme
 }
 
-func (t *terminal) tmux(ctx context.Context, args ...string) (string, error) {
+func (t *terminal) runTmux(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "tmux", append([]string{"-S", filepath.Join(t.dir, t.name), "-f", "/dev/null"}, args...)...)
-	// Settings of the user must not change the pictures.
+	// The user's settings must not affect the screenshots.
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.dir, "CTL_HTTP_ADDR=" + os.Getenv("CTL_HTTP_ADDR"), "LANG=C.UTF-8", "TERM=xterm-256color"}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -118,51 +118,51 @@ func (t *terminal) tmux(ctx context.Context, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// show opens a page and returns the screen, with its styles.
-func (t *terminal) show(ctx context.Context, program string, p picture) (string, error) {
-	// The options must be set before the dashboard starts, because it asks for the colours.
-	// tmux answers with the default colours of its window, and keeps 24-bit colours.
-	line := fmt.Sprintf("exec env -u TMUX TERM=xterm-256color COLORTERM=truecolor %q dash %s", program, p.path)
-	_, err := t.tmux(ctx, "start-server", ";", "set-option", "-g", "exit-empty", "off", ";",
+// captureScreen opens a page and returns the screen, with its styles.
+func (t *terminal) captureScreen(ctx context.Context, binary string, p screenshot) (string, error) {
+	// The options must be set before the dashboard starts, because it queries the colors. tmux responds with its
+	// window's default colors, and keeps 24-bit colors.
+	line := fmt.Sprintf("exec env -u TMUX TERM=xterm-256color COLORTERM=truecolor %q dash %s", binary, p.path)
+	_, err := t.runTmux(ctx, "start-server", ";", "set-option", "-g", "exit-empty", "off", ";",
 		"set-option", "-g", "window-style", "fg="+t.text+",bg="+t.background, ";",
 		"new-session", "-d", "-x", strconv.Itoa(t.columns), "-y", strconv.Itoa(t.lines), line)
 	if err != nil {
 		return "", err
 	}
-	defer func() { _, _ = t.tmux(context.WithoutCancel(ctx), "kill-server") }() // may have ended
+	defer func() { _, _ = t.runTmux(context.WithoutCancel(ctx), "kill-server") }() // may have exited
 	for _, s := range p.steps {
 		text, wait := strings.CutPrefix(s, "?")
 		switch {
 		case wait:
-			err = t.await(ctx, func(screen string) bool { return strings.Contains(screen, text) }, text)
+			err = t.waitForScreen(ctx, func(screen string) bool { return strings.Contains(screen, text) }, text)
 		case s == "":
-			err = t.settle(ctx)
+			err = t.waitUntilStable(ctx)
 		default:
-			_, err = t.tmux(ctx, "send-keys", s)
+			_, err = t.runTmux(ctx, "send-keys", s)
 		}
 		if err != nil {
 			return "", err
 		}
 	}
-	if err := t.settle(ctx); err != nil {
+	if err := t.waitUntilStable(ctx); err != nil {
 		return "", err
 	}
-	return t.tmux(ctx, "capture-pane", "-p", "-e", "-N")
+	return t.runTmux(ctx, "capture-pane", "-p", "-e", "-N")
 }
 
-// settle waits until the screen does not change for some time, apart from its digits.
-func (t *terminal) settle(ctx context.Context) error {
+// waitUntilStable waits until the screen does not change for some time, apart from its digits.
+func (t *terminal) waitUntilStable(ctx context.Context) error {
 	last, since := "", time.Now()
-	return t.await(ctx, func(screen string) bool {
-		if digits(screen) != last {
-			last, since = digits(screen), time.Now()
+	return t.waitForScreen(ctx, func(screen string) bool {
+		if maskDigits(screen) != last {
+			last, since = maskDigits(screen), time.Now()
 		}
 		return time.Since(since) > 700*time.Millisecond
 	}, "the end of changes")
 }
 
-// digits replaces digits, which change every second, by zeros.
-func digits(screen string) string {
+// maskDigits replaces digits, which change every second, by zeros.
+func maskDigits(screen string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' {
 			return '0'
@@ -171,13 +171,13 @@ func digits(screen string) string {
 	}, screen)
 }
 
-// await waits until the text on the terminal is as wanted.
-func (t *terminal) await(ctx context.Context, wanted func(screen string) bool, what string) error {
+// waitForScreen waits until the text on the terminal is as wanted.
+func (t *terminal) waitForScreen(ctx context.Context, wanted func(screen string) bool, what string) error {
 	ctx, stop := context.WithTimeout(ctx, 20*time.Second)
 	defer stop()
 	last := ""
 	for {
-		screen, err := t.tmux(ctx, "capture-pane", "-p")
+		screen, err := t.runTmux(ctx, "capture-pane", "-p")
 		switch {
 		case ctx.Err() != nil:
 			return fmt.Errorf("the terminal does not show %s but\n%s", what, last)

@@ -18,10 +18,9 @@ const (
 	baseline   = 12
 )
 
-// svg draws a screen, given as text with styles. Each of its lines is a line of the file, so that a new
-// picture of a similar screen differs in few lines. Text is stretched to the width of its cells, because the
-// font of the reader is not known.
-func svg(title, screen string, s size, th theme) string {
+// renderSVG draws a screen, given as styled text. Each screen line is one line of the file, so that a similar
+// screenshot produces a small diff. Text is stretched to the width of its cells, because the reader's font is unknown.
+func renderSVG(title, screen string, s size, th theme) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="ui-monospace,SFMono-Regular,Menlo,Consolas,'DejaVu Sans Mono',monospace" font-size="13.3">`+"\n",
 		s.columns*cellWidth+2*border, s.lines*cellHeight+2*border)
@@ -49,7 +48,7 @@ func drawLine(line uv.Line, y int, th theme) string {
 		for ; x < len(line) && line[x].Style == style; x += max(1, line[x].Width) {
 			run += line[x].Content
 		}
-		text, background := colour(style.Fg, th.text), colour(style.Bg, th.background)
+		text, background := svgColor(style.Fg, th.text), svgColor(style.Bg, th.background)
 		if style.Attrs&uv.AttrReverse != 0 {
 			text, background = background, text
 		}
@@ -72,10 +71,10 @@ func drawLine(line uv.Line, y int, th theme) string {
 	return under.String() + over.String()
 }
 
-// colour returns the colour in the notation of SVG; none is used if c is nil.
-func colour(c color.Color, none string) string {
+// svgColor returns c in SVG notation, or fallback if c is nil.
+func svgColor(c color.Color, fallback string) string {
 	if c == nil {
-		return none
+		return fallback
 	}
 	r, g, b, _ := c.RGBA()
 	return fmt.Sprintf("#%02x%02x%02x", r>>8, g>>8, b>>8)

@@ -108,7 +108,7 @@ func (o *grpcOptions) serve(ctx context.Context, dir proxyless.Directory, servic
 		Registration: &proxycfg.Registration{ID: service, Service: service},
 		Logger:       log,
 	})
-	server := xds.New(xds.Config{Source: &proxyless.Programs{Watcher: w, Logger: log}, Plain: []net.Listener{ln}, Logger: log})
+	server := xds.New(xds.Config{Source: &proxyless.Source{Watcher: w, Logger: log}, PlainListeners: []net.Listener{ln}, Logger: log})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx) })
 	group.Go(func() error { return server.Run(ctx, func() {}) })
@@ -128,7 +128,7 @@ func (o *grpcOptions) write(ctx context.Context, dir proxyless.Directory, w *pro
 		var retry <-chan time.Time
 		switch s := state.Snapshot; {
 		case s != nil:
-			err := dir.Write(s)
+			err := dir.WriteFiles(s)
 			if err != nil && !running {
 				return cli.Failf("Error writing the files of the programs: %w", err)
 			}
@@ -138,7 +138,7 @@ func (o *grpcOptions) write(ctx context.Context, dir proxyless.Directory, w *pro
 			}
 			if !running {
 				running = true
-				if _, err := fmt.Fprintf(o.f.Streams.Out, "GRPC_XDS_BOOTSTRAP=%s\n", dir.Bootstrap()); err != nil {
+				if _, err := fmt.Fprintf(o.f.Streams.Out, "GRPC_XDS_BOOTSTRAP=%s\n", dir.BootstrapPath()); err != nil {
 					return err
 				}
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// BenchmarkChangedInstance measures a change of one service among the 5,000 that a proxy calls, with 3 instances each.
+// BenchmarkChangedInstance measures a change to one of a proxy's 5,000 upstreams, which have 3 instances each.
 func BenchmarkChangedInstance(b *testing.B) {
 	all := make([]*proxycfg.Upstream, 5000)
 	for i := range all {
@@ -25,7 +25,7 @@ func BenchmarkChangedInstance(b *testing.B) {
 			UpstreamSettings: proxycfg.UpstreamSettings{DestinationName: name, LocalBindPort: 10000 + i}, Chain: chain, Endpoints: endpoints,
 		}
 	}
-	s := snapshot("web", 21000, nil, allowing, all...)
+	s := snapshot("web", 21000, nil, defaultAllow, all...)
 	var x Translator
 	if _, problems := x.Translate(s); len(problems) > 0 {
 		b.Fatal(problems)
@@ -47,7 +47,7 @@ func BenchmarkNewCertificate(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	s := snapshot("web", 21000, map[string]any{"protocol": "http"}, allowing, &proxycfg.Upstream{
+	s := snapshot("web", 21000, map[string]any{"protocol": "http"}, defaultAllow, &proxycfg.Upstream{
 		UpstreamSettings: proxycfg.UpstreamSettings{DestinationName: "api", LocalBindPort: 9191}, Chain: chain,
 	})
 	var x Translator

@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 )
 
-// callers returns the other clusters that may call the represented service, by name.
-func (t *translation) callers() (all []*proxycfg.Peer) {
+// inboundPeers returns the peers that the proxied service is exported to, sorted by name.
+func (t *translation) inboundPeers() (all []*proxycfg.Peer) {
 	if t.Peers == nil || t.Registration.Kind != proxycfg.Sidecar {
 		return nil
 	}
@@ -28,39 +28,39 @@ func (t *translation) callers() (all []*proxycfg.Peer) {
 	return all
 }
 
-// trustCallers lets the certificates of other clusters be valid, each only for its own trust domain.
-func (t *translation) trustCallers(c *tls.CommonTlsContext) {
-	callers := t.callers()
-	if len(callers) == 0 {
+// trustPeerRoots trusts the peers' roots, each only for its own trust domain.
+func (t *translation) trustPeerRoots(c *tls.CommonTlsContext) {
+	peers := t.inboundPeers()
+	if len(peers) == 0 {
 		return
 	}
-	domains := []*tls.SPIFFECertValidatorConfig_TrustDomain{{Name: t.Roots.TrustDomain, TrustBundle: inline(t.Roots.PEM)}}
-	for i, p := range callers {
+	domains := []*tls.SPIFFECertValidatorConfig_TrustDomain{{Name: t.Roots.TrustDomain, TrustBundle: inlineDataSource(t.Roots.PEM)}}
+	for i, p := range peers {
 		same := func(o *proxycfg.Peer) bool { return strings.EqualFold(o.Roots.TrustDomain, p.Roots.TrustDomain) }
-		if slices.ContainsFunc(callers[:i], same) {
+		if slices.ContainsFunc(peers[:i], same) {
 			continue
 		}
-		// Several datacenters can have one authority. Envoy verifies them alike, so only what all of them name is valid:
-		// one of them could name a root of its own.
+		// Several datacenters can share a CA. Envoy verifies them alike, so only roots that all of them list are
+		// trusted: one of them could list a root of its own.
 		roots := p.Roots.PEM
-		for _, o := range callers[i+1:] {
+		for _, o := range peers[i+1:] {
 			if same(o) {
-				roots = common(roots, o.Roots.PEM)
+				roots = commonCertificates(roots, o.Roots.PEM)
 			}
 		}
 		if roots != "" {
-			domains = append(domains, &tls.SPIFFECertValidatorConfig_TrustDomain{Name: p.Roots.TrustDomain, TrustBundle: inline(roots)})
+			domains = append(domains, &tls.SPIFFECertValidatorConfig_TrustDomain{Name: p.Roots.TrustDomain, TrustBundle: inlineDataSource(roots)})
 		}
 	}
 	c.ValidationContextType = &tls.CommonTlsContext_ValidationContext{ValidationContext: &tls.CertificateValidationContext{
 		CustomValidatorConfig: &core.TypedExtensionConfig{
-			Name: "envoy.tls.cert_validator.spiffe", TypedConfig: Packed(&tls.SPIFFECertValidatorConfig{TrustDomains: domains}),
+			Name: "envoy.tls.cert_validator.spiffe", TypedConfig: MustMarshalAny(&tls.SPIFFECertValidatorConfig{TrustDomains: domains}),
 		},
 	}}
 }
 
-// common returns the certificates that are in both texts, which have the form of proxycfg.Roots.PEM.
-func common(a, b string) string {
+// commonCertificates returns the certificates that are in both bundles, which have the form of proxycfg.Roots.PEM.
+func commonCertificates(a, b string) string {
 	var both strings.Builder
 	for one := range strings.SplitAfterSeq(a, "-----END CERTIFICATE-----\n") {
 		if strings.Contains(b, one) {
@@ -70,13 +70,13 @@ func common(a, b string) string {
 	return both.String()
 }
 
-// inDomain returns a condition for certificates of a trust domain.
-func inDomain(name string) *rbac.Principal {
-	return identity(regexp.QuoteMeta(spiffe.ID{Kind: spiffe.TrustDomain, TrustDomain: name}.String()) + "/.+")
+// trustDomainPrincipal matches any certificate in a trust domain.
+func trustDomainPrincipal(name string) *rbac.Principal {
+	return spiffeRegexPrincipal(regexp.QuoteMeta(spiffe.ID{Kind: spiffe.TrustDomain, TrustDomain: name}.String()) + "/.+")
 }
 
-// except returns a condition for certificates that meet the first condition and none of the others.
-func except(p *rbac.Principal, others ...*rbac.Principal) *rbac.Principal {
+// principalExcept matches certificates that match p and none of the others.
+func principalExcept(p *rbac.Principal, others ...*rbac.Principal) *rbac.Principal {
 	if len(others) == 0 {
 		return p
 	}
@@ -87,23 +87,23 @@ func except(p *rbac.Principal, others ...*rbac.Principal) *rbac.Principal {
 	return &rbac.Principal{Identifier: &rbac.Principal_AndIds{AndIds: &rbac.Principal_Set{Ids: ids}}}
 }
 
-// unknownCallers returns a condition for certificates that belong neither to this cluster nor to a service of the callers. The
-// authority of a caller can also have certified services of datacenters to which nothing is exported.
-func unknownCallers(trustDomain string, callers []*proxycfg.Peer) *rbac.Principal {
-	known := []*rbac.Principal{inDomain(trustDomain)}
-	for _, p := range callers {
-		known = append(known, certificate(entry.Wildcard, spiffe.ID{TrustDomain: p.Roots.TrustDomain, Datacenter: p.Datacenter}))
+// unknownClientsPrincipal matches certificates that belong neither to this cluster nor to a peer's service. A peer's CA
+// may also have signed services in datacenters to which nothing is exported.
+func unknownClientsPrincipal(trustDomain string, peers []*proxycfg.Peer) *rbac.Principal {
+	known := []*rbac.Principal{trustDomainPrincipal(trustDomain)}
+	for _, p := range peers {
+		known = append(known, servicePrincipal(entry.Wildcard, spiffe.ID{TrustDomain: p.Roots.TrustDomain, Datacenter: p.Datacenter}))
 	}
-	return except(&rbac.Principal{Identifier: &rbac.Principal_Any{Any: true}}, known...)
+	return principalExcept(&rbac.Principal{Identifier: &rbac.Principal_Any{Any: true}}, known...)
 }
 
-// otherDomains returns conditions for certificates that also contain a name of another trust domain. Envoy compares all names in
-// a certificate, but verifies only the first: the authority of another cluster could add a name of this one.
-func otherDomains(own, trustDomain string, callers []*proxycfg.Peer) (others []*rbac.Principal) {
-	seen := []string{own}
-	for _, p := range append([]*proxycfg.Peer{{Roots: &proxycfg.Roots{TrustDomain: trustDomain}}}, callers...) {
+// otherDomainPrincipals matches certificates that also contain a SAN from another trust domain. Envoy matches all SANs
+// in a certificate but verifies only the first, so a peer's CA could add a SAN from this cluster.
+func otherDomainPrincipals(sourceDomain, trustDomain string, peers []*proxycfg.Peer) (others []*rbac.Principal) {
+	seen := []string{sourceDomain}
+	for _, p := range append([]*proxycfg.Peer{{Roots: &proxycfg.Roots{TrustDomain: trustDomain}}}, peers...) {
 		if domain := p.Roots.TrustDomain; !slices.Contains(seen, domain) {
-			seen, others = append(seen, domain), append(others, inDomain(domain))
+			seen, others = append(seen, domain), append(others, trustDomainPrincipal(domain))
 		}
 	}
 	return others

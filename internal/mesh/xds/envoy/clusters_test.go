@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// west is another cluster, with gateways.
-func west(exported bool) *proxycfg.Peers {
+// westPeer returns the peer cluster west.
+func westPeer(exported bool) *proxycfg.Peers {
 	return &proxycfg.Peers{ByName: map[string]*proxycfg.Peer{"west": {
 		Name: "west", Datacenter: "dc1", Roots: &proxycfg.Roots{PEM: "<roots of west>", TrustDomain: "W.consul"}, Exported: exported,
 	}}}
@@ -38,15 +38,15 @@ func TestMeshGateway(t *testing.T) {
 	if n := len(all[xds.Clusters]); n != 3 {
 		t.Errorf("%d clusters, want 3", n)
 	}
-	check(t, all, xds.Endpoints, "dc2.internal.td.consul", object{
+	checkResource(t, all, xds.Endpoints, "dc2.internal.td.consul", object{
 		"cluster_name": "dc2.internal.td.consul", "endpoints": []any{object{"lb_endpoints": []any{object{
 			"endpoint":      object{"address": object{"socket_address": object{"address": "127.0.0.1", "port_value": 8443}}},
 			"health_status": "UNHEALTHY", "load_balancing_weight": 1,
 		}}}},
 	})
-	tcp := func(statistics, cluster string) object {
+	tcp := func(statPrefix, cluster string) object {
 		return object{"name": "envoy.filters.network.tcp_proxy", "typed_config": object{
-			"@type": "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", "stat_prefix": statistics, "cluster": cluster,
+			"@type": "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", "stat_prefix": statPrefix, "cluster": cluster,
 		}}
 	}
 	remote := func(name string) object {
@@ -55,7 +55,7 @@ func TestMeshGateway(t *testing.T) {
 			"filters":            []any{tcp("mesh_gateway_remote."+name, name)},
 		}
 	}
-	check(t, all, xds.Listeners, "default:0.0.0.0:8443", object{
+	checkResource(t, all, xds.Listeners, "default:0.0.0.0:8443", object{
 		"name": "default:0.0.0.0:8443", "traffic_direction": "INBOUND",
 		"address": object{"socket_address": object{"address": "0.0.0.0", "port_value": 8443}},
 		"listener_filters": []any{object{"name": "envoy.filters.listener.tls_inspector", "typed_config": object{
@@ -71,8 +71,8 @@ func TestMeshGateway(t *testing.T) {
 	})
 }
 
-// TestCallsToOtherClusters checks which certificates the proxies of both sides accept.
-func TestCallsToOtherClusters(t *testing.T) {
+// TestPeerUpstreamCertificates checks which certificates the proxies on both sides accept.
+func TestPeerUpstreamCertificates(t *testing.T) {
 	u := upstream(t, entries{}, discochain.Overrides{}, nil)
 	const id = "api.default.default.external.west"
 	u.Chain.Nodes[u.Chain.StartNode].Resolver.Target = id
@@ -82,14 +82,14 @@ func TestCallsToOtherClusters(t *testing.T) {
 		name    string
 		peers   *proxycfg.Peers
 		cluster []string
-		rules   string // of the port for other proxies
+		rules   string // of the public listener
 		trusts  bool
 	}{
 		{"not known yet", nil, []string{`"exact":"spiffe://west/ns/default/dc//svc/api"`}, "", false},
-		{"known", west(false), []string{
+		{"known", westPeer(false), []string{
 			`"exact":"spiffe://W.consul/ns/default/dc/dc1/svc/api"`, `"sni":"api.default.dc1.internal.W.consul"`, `"altStatName":"api.default.dc1.internal.W.consul"`, `"inlineString":"\u003croots of west\u003e"`,
 		}, "", false},
-		{"may call", west(true), nil, `^spiffe://W\\.consul/ns/default/dc/dc1/svc/web$`, true},
+		{"may call", westPeer(true), nil, `^spiffe://W\\.consul/ns/default/dc/dc1/svc/web$`, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			rules := &intention.Rules{Intentions: []intention.Intention{{SourceName: "web", SourcePeer: "west", DestinationName: "db", Action: intention.Allow}}}
@@ -128,10 +128,10 @@ func TestCallsToOtherClusters(t *testing.T) {
 	}
 }
 
-// meets evaluates a condition like Envoy, for a certificate with the given names.
-func meets(t *testing.T, p *rbac.Principal, names []string) bool {
+// matchesPrincipal evaluates a principal as Envoy does, for a certificate with the given SANs.
+func matchesPrincipal(t *testing.T, p *rbac.Principal, names []string) bool {
 	t.Helper()
-	one := func(p *rbac.Principal) bool { return meets(t, p, names) }
+	one := func(p *rbac.Principal) bool { return matchesPrincipal(t, p, names) }
 	switch id := p.GetIdentifier().(type) {
 	case *rbac.Principal_Any:
 		return true
@@ -147,11 +147,11 @@ func meets(t *testing.T, p *rbac.Principal, names []string) bool {
 	}
 }
 
-// TestCallersOfOtherClusters checks what the authority of another cluster can reach with its certificates. Envoy has verified that
-// the first name belongs to it.
-func TestCallersOfOtherClusters(t *testing.T) {
+// TestPeerDownstreamCertificates checks what a peer's CA can reach with its certificates. Envoy has verified that the
+// first SAN belongs to it.
+func TestPeerDownstreamCertificates(t *testing.T) {
 	const own, other = "spiffe://td.consul/ns/default/dc/dc1/svc/", "spiffe://W.consul/ns/default/dc/"
-	callers := west(true).ByName["west"]
+	peers := westPeer(true).ByName["west"]
 	web := []intention.Intention{{SourceName: "web", DestinationName: "db", Action: intention.Allow}}
 	all := []intention.Intention{{SourceName: "*", SourcePeer: "west", DestinationName: "db", Action: intention.Deny}}
 	for _, tt := range []struct {
@@ -170,10 +170,10 @@ func TestCallersOfOtherClusters(t *testing.T) {
 		{"an intention allows, another cluster", intention.Rules{Intentions: web}, []string{other + "dc1/svc/web"}, false},
 		{"an intention allows, a second name", intention.Rules{Intentions: web}, []string{other + "dc1/svc/web", own + "web"}, false},
 	} {
-		rules := AccessRules(&tt.rules, "td.consul", false, callers)
+		rules := RBACRules(&tt.rules, "td.consul", false, peers)
 		matches := false
 		for _, p := range rules.GetPolicies() {
-			matches = matches || slices.ContainsFunc(p.GetPrincipals(), func(p *rbac.Principal) bool { return meets(t, p, tt.names) })
+			matches = matches || slices.ContainsFunc(p.GetPrincipals(), func(p *rbac.Principal) bool { return matchesPrincipal(t, p, tt.names) })
 		}
 		if got := matches == (rules.GetAction() == rbac.RBAC_ALLOW); got != tt.want {
 			t.Errorf("%s: %q is allowed: %v, want %v", tt.name, tt.names, got, tt.want)
@@ -186,7 +186,7 @@ func TestRootsOfSharedTrustDomains(t *testing.T) {
 	pem := func(text string) string {
 		return "-----BEGIN CERTIFICATE-----\n" + text + "\n-----END CERTIFICATE-----\n"
 	}
-	if got, want := common(pem("evil")+pem("good"), pem("good")+pem("new")), pem("good"); got != want {
+	if got, want := commonCertificates(pem("evil")+pem("good"), pem("good")+pem("new")), pem("good"); got != want {
 		t.Errorf("common roots are %q, want %q", got, want)
 	}
 }

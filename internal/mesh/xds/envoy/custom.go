@@ -8,10 +8,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 )
 
-// custom decodes a setting with the JSON of a whole resource, such as envoy_local_cluster_json, into m. It returns false if
-// there is none, or if it is invalid.
-func (t *translation) custom(s settings, name string, m xds.Message) bool {
-	text := s.text(name)
+// decodeEscapeHatch decodes a setting that holds a whole resource as JSON, such as envoy_local_cluster_json, into m. It
+// returns false if the setting is missing or invalid.
+func (t *translation) decodeEscapeHatch(s opaqueConfig, name string, m xds.Message) bool {
+	text := s.getString(name)
 	if text == "" {
 		return false
 	}
@@ -20,16 +20,16 @@ func (t *translation) custom(s settings, name string, m xds.Message) bool {
 		err = m.ValidateAll()
 	}
 	if err != nil && name == publicListenerJSON {
-		t.problem("all inbound traffic is denied, because %s cannot be used: %w", name, err)
+		t.addProblem("all inbound traffic is denied, because %s cannot be used: %w", name, err)
 	} else if err != nil {
-		t.problem("%s is not used: %w", name, err)
+		t.addProblem("%s is not used: %w", name, err)
 	}
 	return err == nil
 }
 
-// protect gives the filter chains of a custom public listener the certificates and the rules of the mesh, which no setting
-// can disable.
-func (t *translation) protect(l *listener.Listener, standard *listener.FilterChain) {
+// secureCustomListener adds the mesh's mTLS and intentions to a custom public listener's filter chains. No setting can
+// disable them.
+func (t *translation) secureCustomListener(l *listener.Listener, standard *listener.FilterChain) {
 	chains := l.GetFilterChains()
 	if c := l.GetDefaultFilterChain(); c != nil {
 		chains = append(chains, c)
@@ -43,12 +43,12 @@ func (t *translation) protect(l *listener.Listener, standard *listener.FilterCha
 				continue
 			}
 			requests = true
-			m.HttpFilters = append(t.requestRules(t.Rules), m.GetHttpFilters()...)
-			normalize(m, t.Rules.Normalization)
-			f.ConfigType = &listener.Filter_TypedConfig{TypedConfig: Packed(m)}
+			m.HttpFilters = append(t.httpAuthFilters(t.Rules), m.GetHttpFilters()...)
+			setRequestNormalization(m, t.Rules.Normalization)
+			f.ConfigType = &listener.Filter_TypedConfig{TypedConfig: MustMarshalAny(m)}
 		}
 		if !requests {
-			c.Filters = append([]*listener.Filter{t.connectionRules(t.Rules)}, c.GetFilters()...)
+			c.Filters = append([]*listener.Filter{t.networkRBACFilter(t.Rules)}, c.GetFilters()...)
 		}
 	}
 }
@@ -57,9 +57,9 @@ func (t *translation) protect(l *listener.Listener, standard *listener.FilterCha
 func (t *translation) reportIgnoredSettings() {
 	p := &t.Registration.Proxy
 	for _, x := range p.EnvoyExtensions {
-		t.problem("the Envoy extension %s is not applied", x.Name)
+		t.addProblem("the Envoy extension %s is not applied", x.Name)
 	}
 	if p.AccessLogs != nil && p.AccessLogs.Enabled {
-		t.problem("AccessLogs is not applied: the proxy writes no access logs")
+		t.addProblem("AccessLogs is not applied: the proxy writes no access logs")
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// A service-defaults entry with a Destination makes addresses outside the mesh a service. Transparent proxies recognise
-// connections to them, and send them to a terminating gateway, with a name in the TLS handshake that contains the address.
+// A service-defaults entry with a Destination turns addresses outside the mesh into a service. Transparent proxies
+// recognize connections to them and send them to a terminating gateway, with an SNI that contains the address.
 
-// toDestination returns the filter chains for connections to the addresses of a service outside the mesh, and adds their clusters.
-// A host name is recognised by the TLS handshake of the application.
-func (t *translation) toDestination(u *proxycfg.Upstream) []*listener.FilterChain {
+// addDestinationChains adds the clusters for an external service's addresses and returns their filter chains. A
+// hostname is recognized by the SNI that the application sends.
+func (t *translation) addDestinationChains(u *proxycfg.Upstream) []*listener.FilterChain {
 	if t.Virtual == nil || u.Chain == nil {
 		return nil
 	}
@@ -32,22 +32,22 @@ func (t *translation) toDestination(u *proxycfg.Upstream) []*listener.FilterChai
 	for _, address := range d.Addresses {
 		name := proxycfg.DestinationServerName(address, to.Name)
 		one := t.chainTarget(u, to.ID, name, nil)
-		one.custom, one.security = false, t.outgoingTLS(name, t.Roots, identityIn(t.Roots, to.Service, to.Datacenter))
-		t.targetCluster(protocolTCP, u.Config, one)
-		match := &listener.FilterChainMatch{DestinationPort: number(d.Port)}
+		one.allowOverride, one.transportSocket = false, t.upstreamTLSSocket(name, t.Roots, serviceSPIFFEID(t.Roots, to.Service, to.Datacenter))
+		t.addTargetCluster(protocolTCP, u.Config, one)
+		match := &listener.FilterChainMatch{DestinationPort: uint32Value(d.Port)}
 		if isIP(address) {
-			match.PrefixRanges = append(match.PrefixRanges, single(address))
+			match.PrefixRanges = append(match.PrefixRanges, singleIPRange(address))
 		} else {
 			match.ServerNames = []string{address}
 		}
-		chains = append(chains, &listener.FilterChain{FilterChainMatch: match, Filters: []*listener.Filter{tcpProxy("upstream."+name, name)}})
+		chains = append(chains, &listener.FilterChain{FilterChainMatch: match, Filters: []*listener.Filter{tcpProxyFilter("upstream."+name, name)}})
 	}
 	return chains
 }
 
-// namedPorts returns a condition for connections to other ports than those for which a filter chain needs the server name, or nil
-// if no filter chain does. Where it is read, connections wait for the first bytes of the client, and some clients wait, too.
-func namedPorts(chains []*listener.FilterChain) *listener.ListenerFilterChainMatchPredicate {
+// nonSNIPortsPredicate matches all ports except those on which a filter chain needs the SNI, or returns nil if none
+// does. Reading the SNI makes a connection wait for the client's first bytes, and some clients wait for the server.
+func nonSNIPortsPredicate(chains []*listener.FilterChain) *listener.ListenerFilterChainMatchPredicate {
 	var ports []uint32
 	for _, c := range chains {
 		if m := c.GetFilterChainMatch(); len(m.GetServerNames()) > 0 {

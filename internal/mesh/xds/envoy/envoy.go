@@ -1,13 +1,13 @@
-// Package envoy translates the configuration of a proxy into resources for Envoy.
+// Package envoy translates a proxy's configuration into Envoy resources.
 //
-// A Translator works without clock and network. Names and contents of the resources are those that dashboards and escape
-// hatches of Consul's users know; fields that Envoy has deprecated are replaced by their successors. Proxies makes the
-// resources of the proxies that are registered at an agent.
+// A Translator uses neither the clock nor the network. Resource names and contents are those that Consul users'
+// dashboards and escape hatches expect; fields that Envoy has deprecated are replaced by their successors. Source
+// generates the resources for the proxies registered at an agent.
 //
-// Rules: requests reach the application only if an intention or the default allows them. A part of the configuration that
-// cannot be translated is left out and reported, and never opens a port without its rules.
+// Invariants: requests reach the application only if an intention or the default policy allows them. Configuration that
+// cannot be translated is omitted and reported, and never opens a port without its intentions.
 //
-// Source: the public documentation of Envoy, and of the proxy settings.
+// Based on the public documentation of Envoy and of the proxy settings.
 package envoy
 
 import (
@@ -28,113 +28,113 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// Translator translates the snapshots of one proxy, one after the other. Upstreams that have not changed are not translated
-// again. The zero Translator is ready to use, by one goroutine.
+// Translator translates successive snapshots of one proxy. Unchanged upstreams are not translated again. The zero
+// Translator is ready to use. It is not safe for concurrent use.
 type Translator struct {
 	snapshot  *proxycfg.Snapshot
 	resources xds.Resources
-	upstreams map[*proxycfg.Upstream]*translated
+	upstreams map[*proxycfg.Upstream]*translationResult
 	problems  []error
 }
 
-// translated contains the resources for a part of a snapshot. It does not refer to the snapshot, of which a proxy with thousands of
-// upstreams would otherwise keep thousands.
-type translated struct {
+// translationResult holds the resources for part of a snapshot. It does not reference the snapshot, or a proxy with
+// thousands of upstreams would retain thousands of snapshots.
+type translationResult struct {
 	resources xds.Resources
 	problems  []error
-	// to is how connections to the upstream are processed, if the part is one and its cluster exists.
-	to *outgoing
+	// route is set for an upstream whose cluster exists.
+	route *upstreamRouting
 }
 
 // translation translates a part of a snapshot.
 type translation struct {
 	*proxycfg.Snapshot
-	*translated
+	*translationResult
 	// last contains the resources of the previous snapshot.
 	last xds.Resources
-	// kept contains the resources of an older translation that are used instead of new ones, except for instances.
+	// kept holds resources from an older translation that are reused instead of new ones, except for endpoints.
 	kept xds.Resources
 }
 
-func (x *Translator) begin(s *proxycfg.Snapshot) *translation {
-	return &translation{Snapshot: s, translated: &translated{resources: xds.Resources{}}, last: x.resources}
+func (x *Translator) newTranslation(s *proxycfg.Snapshot) *translation {
+	return &translation{Snapshot: s, translationResult: &translationResult{resources: xds.Resources{}}, last: x.resources}
 }
 
 // Translate returns the resources for a snapshot, and what could not be translated. A resource that has become invalid keeps
 // its last version.
 func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
-	if x.patch(s) {
+	if x.patchUpstreams(s) {
 		return x.resources, x.problems
 	}
 	if o := x.snapshot; o == nil || o.Leaf != s.Leaf || o.Roots != s.Roots || o.Mesh != s.Mesh || o.Peers != s.Peers || o.Gateway != s.Gateway || o.Datacenter != s.Datacenter {
 		x.upstreams = nil // all contain certificates
 	}
-	own := x.begin(s)
-	own.reportIgnoredSettings()
+	base := x.newTranslation(s)
+	base.reportIgnoredSettings()
 	if s.Registration.Kind == proxycfg.Sidecar {
-		own.application()
-		own.public()
-		own.exposed()
+		base.addLocalAppCluster()
+		base.addPublicListener()
+		base.addExposedPathListeners()
 	}
-	upstreams := make(map[*proxycfg.Upstream]*translated, len(s.Upstreams))
-	add := func(u *proxycfg.Upstream, translate func() *translated) {
+	upstreams := make(map[*proxycfg.Upstream]*translationResult, len(s.Upstreams))
+	add := func(u *proxycfg.Upstream, translate func() *translationResult) {
 		t := x.upstreams[u]
 		if t == nil {
 			t = translate()
 		}
 		upstreams[u] = t
-		own.problems = append(own.problems, t.problems...)
+		base.problems = append(base.problems, t.problems...)
 		for typ, all := range t.resources {
 			for _, r := range all {
-				own.resources.Add(typ, r)
+				base.resources.Add(typ, r)
 			}
 		}
 	}
 	for i, u := range s.Upstreams {
-		add(u, func() *translated { return x.upstream(s, i) })
+		add(u, func() *translationResult { return x.translateUpstream(s, i) })
 	}
 	if s.Gateway != nil {
 		for _, l := range s.Gateway.Listeners {
 			for _, u := range l.Upstreams {
-				add(u, func() *translated {
-					t := x.begin(s)
-					t.clusters(u)
-					return t.translated
+				add(u, func() *translationResult {
+					t := x.newTranslation(s)
+					t.addUpstreamClusters(u)
+					return t.translationResult
 				})
 			}
 		}
-		own.gateway()
+		base.addGatewayListeners()
 		switch s.Registration.Kind {
 		case proxycfg.TerminatingGateway:
-			own.terminating()
+			base.addTerminatingListeners()
 		case proxycfg.MeshGateway:
-			own.mesh()
+			base.addMeshGatewayListeners()
 		}
 	}
-	if s.Registration.Proxy.Mode == transparent {
-		own.outbound(upstreams)
+	if s.Registration.Proxy.Mode == modeTransparent {
+		base.addOutboundListener(upstreams)
 	}
-	x.snapshot, x.resources, x.upstreams, x.problems = s, own.resources, upstreams, own.problems
-	return own.resources, own.problems
+	x.snapshot, x.resources, x.upstreams, x.problems = s, base.resources, upstreams, base.problems
+	return base.resources, base.problems
 }
 
-// transparent is the mode of a proxy that receives all connections of its application.
-const transparent = "transparent"
+// modeTransparent is the mode of a proxy that receives all connections of its application.
+const modeTransparent = "transparent"
 
-// problem records that a part could not be translated.
-func (t *translation) problem(format string, args ...any) {
+// addProblem records that something could not be translated.
+func (t *translation) addProblem(format string, args ...any) {
 	t.problems = append(t.problems, fmt.Errorf(format, args...))
 }
 
-// add adds a resource, unless it is invalid.
-func (t *translation) add(typ xds.Type, name string, m xds.Message, children ...string) {
+// addResource adds a resource, unless it is invalid.
+func (t *translation) addResource(typ xds.Type, name string, m xds.Message, children ...string) {
 	if old := t.kept[typ][name]; old != nil && typ != xds.Endpoints {
 		t.resources.Add(typ, old)
 		return
 	}
 	r, err := xds.NewResource(name, m, children...)
 	if err != nil {
-		t.problem("%w", err)
+		t.addProblem("%w", err)
 		if r = t.last.Find(typ, name); r == nil {
 			return
 		}
@@ -142,33 +142,33 @@ func (t *translation) add(typ xds.Type, name string, m xds.Message, children ...
 	t.resources.Add(typ, r)
 }
 
-// Packed returns a message in the form for extensions.
-func Packed(m proto.Message) *anypb.Any {
+// MustMarshalAny wraps a message in an Any, as extensions require. It panics if the message cannot be marshaled.
+func MustMarshalAny(m proto.Message) *anypb.Any {
 	a := &anypb.Any{}
 	if err := anypb.MarshalFrom(a, m, proto.MarshalOptions{Deterministic: true}); err != nil {
-		panic(err) // only for texts that are not UTF-8, and those come from JSON
+		panic(err) // only for invalid UTF-8, and the strings come from JSON
 	}
 	return a
 }
 
-// ADS is the source of resources that are sent on the same stream.
-func ADS() *core.ConfigSource {
+// ADSConfigSource returns the config source for resources that are sent on the same stream.
+func ADSConfigSource() *core.ConfigSource {
 	return &core.ConfigSource{
 		ResourceApiVersion:    core.ApiVersion_V3,
 		ConfigSourceSpecifier: &core.ConfigSource_Ads{Ads: &core.AggregatedConfigSource{}},
 	}
 }
 
-// Address returns the address of a TCP port.
-func Address(host string, port int) *core.Address {
+// TCPAddress returns the address of a TCP port.
+func TCPAddress(host string, port int) *core.Address {
 	return &core.Address{Address: &core.Address_SocketAddress{SocketAddress: &core.SocketAddress{
 		Address:       host,
 		PortSpecifier: &core.SocketAddress_PortValue{PortValue: uint32(port)}, //nolint:gosec // ports are validated at registration
 	}}}
 }
 
-// socket returns the address of a unix socket. mode is octal, or "" for the default.
-func socket(path, mode string) *core.Address {
+// unixSocketAddress returns the address of a unix socket. mode is octal, or "" for the default.
+func unixSocketAddress(path, mode string) *core.Address {
 	bits, _ := strconv.ParseUint(mode, 8, 9) // validated at registration
 	return &core.Address{Address: &core.Address_Pipe{Pipe: &core.Pipe{Path: path, Mode: uint32(bits)}}}
 }
@@ -179,21 +179,21 @@ func isIP(host string) bool {
 	return err == nil
 }
 
-func number[T int | uint32](n T) *wrapperspb.UInt32Value {
+func uint32Value[T int | uint32](n T) *wrapperspb.UInt32Value {
 	return wrapperspb.UInt32(uint32(n)) //nolint:gosec // limits and ports
 }
 
-func duration(d time.Duration) *durationpb.Duration { return durationpb.New(d) }
+func protoDuration(d time.Duration) *durationpb.Duration { return durationpb.New(d) }
 
-// orNil returns a duration, or nil for 0, which selects Envoy's default.
-func orNil(d time.Duration) *durationpb.Duration {
+// durationOrNil returns a duration, or nil for 0, which selects Envoy's default.
+func durationOrNil(d time.Duration) *durationpb.Duration {
 	if d <= 0 {
 		return nil
 	}
 	return durationpb.New(d)
 }
 
-// isHTTP reports whether a proxy reads the requests of a protocol, and isHTTP2 whether they use HTTP/2.
+// isHTTP reports whether a protocol is HTTP-based, and isHTTP2 whether it uses HTTP/2.
 func isHTTP(protocol string) bool  { return discochain.IsHTTP(protocol) }
 func isHTTP2(protocol string) bool { return protocol == "http2" || protocol == protocolGRPC }
 
@@ -202,11 +202,11 @@ const (
 	protocolGRPC = "grpc"
 )
 
-// service returns a service in names of statistics.
-func service(name, datacenter string) string {
+// serviceStatName returns a service's name as it appears in statistics.
+func serviceStatName(name, datacenter string) string {
 	return strings.Join([]string{name, "default", "default", datacenter}, ".")
 }
 
-// Versions returns releases of Envoy, the newest first, for programs that select one. All others that know the stable
-// version 3 of its API work, too.
-func Versions() []string { return []string{"1.40.0", "1.39.0", "1.38.0", "1.37.0"} }
+// SupportedVersions returns Envoy releases, newest first, for tools that select one. Any other release with the stable
+// v3 API works too.
+func SupportedVersions() []string { return []string{"1.40.0", "1.39.0", "1.38.0", "1.37.0"} }

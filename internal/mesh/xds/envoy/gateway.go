@@ -23,28 +23,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// gateway adds the ports of an ingress or API gateway. The clusters of its services exist already.
-func (t *translation) gateway() {
+// addGatewayListeners adds an ingress or API gateway's listeners. Its services' clusters must already exist.
+func (t *translation) addGatewayListeners() {
 	for _, l := range t.Gateway.Listeners {
-		if err := t.gatewayPort(l); err != nil {
-			t.problem("port %d of the gateway %s: %w", l.Port, t.Registration.Service, err)
+		if err := t.addGatewayListener(l); err != nil {
+			t.addProblem("port %d of the gateway %s: %w", l.Port, t.Registration.Service, err)
 		}
 	}
 }
 
-// gatewayPort adds a port, or fails without opening it.
-func (t *translation) gatewayPort(from *proxycfg.GatewayListener) error {
-	if len(from.Upstreams) == 0 {
-		return nil // it leads nowhere yet
+// addGatewayListener adds a listener, or fails without opening its port.
+func (t *translation) addGatewayListener(gl *proxycfg.GatewayListener) error {
+	if len(gl.Upstreams) == 0 {
+		return nil // it has no services yet
 	}
 	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
 		for i := range e.Listeners {
-			if x := &e.Listeners[i]; x.Name == from.Name && x.RequiresJWT() {
-				return errNoTokens
+			if x := &e.Listeners[i]; x.Name == gl.Name && x.RequiresJWT() {
+				return errJWTUnsupported
 			}
 		}
 	}
-	secure, err := t.clientTLS(from)
+	secure, err := t.gatewayTLSSocket(gl)
 	if err != nil {
 		return err
 	}
@@ -52,60 +52,60 @@ func (t *translation) gatewayPort(from *proxycfg.GatewayListener) error {
 	if !isIP(host) {
 		host = anyAddress
 	}
-	at, place := listenAt(host, from.Port, "", "")
-	l := &listener.Listener{Address: at, TrafficDirection: core.TrafficDirection_OUTBOUND}
+	addr, addrName := listenerAddress(host, gl.Port, "", "")
+	l := &listener.Listener{Address: addr, TrafficDirection: core.TrafficDirection_OUTBOUND}
 	chain := &listener.FilterChain{TransportSocket: secure}
 	l.FilterChains = []*listener.FilterChain{chain}
-	if !isHTTP(from.Protocol) {
-		u := from.Upstreams[0]
-		to := t.outgoing(u)
+	if !isHTTP(gl.Protocol) {
+		u := gl.Upstreams[0]
+		to := t.buildUpstreamRouting(u)
 		if to == nil || len(to.routes) > 0 {
 			return fmt.Errorf("connections cannot be sent to %s", u.DestinationName)
 		}
 		chain.Filters = []*listener.Filter{to.filter}
-		l.Name = id(u) + ":" + place
-		t.add(xds.Listeners, l.Name, l)
+		l.Name = upstreamID(u) + ":" + addrName
+		t.addResource(xds.Listeners, l.Name, l)
 		return nil
 	}
-	hosts := t.virtualHosts(from)
-	name := strconv.Itoa(from.Port)
-	t.add(xds.Routes, name, &route.RouteConfiguration{Name: name, VirtualHosts: hosts, ValidateClusters: wrapperspb.Bool(true)})
-	m := httpManager("ingress_upstream_"+name, from.Protocol)
-	if _, ok := t.Gateway.Entry.(*entry.APIGateway); ok { // its routes may compare paths in order to protect them
-		normalize(m, t.normalization())
+	hosts := t.virtualHosts(gl)
+	name := strconv.Itoa(gl.Port)
+	t.addResource(xds.Routes, name, &route.RouteConfiguration{Name: name, VirtualHosts: hosts, ValidateClusters: wrapperspb.Bool(true)})
+	m := httpConnectionManager("ingress_upstream_"+name, gl.Protocol)
+	if _, ok := t.Gateway.Entry.(*entry.APIGateway); ok { // its routes may match paths in order to protect them
+		setRequestNormalization(m, t.requestNormalization())
 	}
-	m.RouteSpecifier = &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ADS(), RouteConfigName: name}}
+	m.RouteSpecifier = &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ADSConfigSource(), RouteConfigName: name}}
 	chain.Filters = []*listener.Filter{networkFilter(httpManagerName, m)}
-	l.Name = from.Protocol + ":" + place
-	t.add(xds.Listeners, l.Name, l, name)
+	l.Name = gl.Protocol + ":" + addrName
+	t.addResource(xds.Listeners, l.Name, l, name)
 	return nil
 }
 
-// normalization returns the settings of the mesh for the normal form of requests.
-func (t *translation) normalization() *entry.RequestNormalization {
+// requestNormalization returns the mesh's request normalization settings.
+func (t *translation) requestNormalization() *entry.RequestNormalization {
 	if t.Mesh == nil || t.Mesh.HTTP == nil || t.Mesh.HTTP.Incoming == nil {
 		return nil
 	}
 	return t.Mesh.HTTP.Incoming.RequestNormalization
 }
 
-// clientTLS returns the TLS settings of a port for clients outside the mesh, or nil without TLS.
-func (t *translation) clientTLS(l *proxycfg.GatewayListener) (*core.TransportSocket, error) {
+// gatewayTLSSocket returns a listener's TLS settings for clients outside the mesh, or nil for plaintext.
+func (t *translation) gatewayTLSSocket(l *proxycfg.GatewayListener) (*core.TransportSocket, error) {
 	if !l.TLS {
 		return nil, nil
 	}
 	common := &tls.CommonTlsContext{TlsParams: &tls.TlsParameters{}}
-	limit := func(oldest, newest string, suites []string) {
-		common.TlsParams.TlsMinimumProtocolVersion = cmp.Or(tlsVersion(oldest), common.TlsParams.TlsMinimumProtocolVersion)
-		common.TlsParams.TlsMaximumProtocolVersion = cmp.Or(tlsVersion(newest), common.TlsParams.TlsMaximumProtocolVersion)
+	limit := func(minVersion, maxVersion string, suites []string) {
+		common.TlsParams.TlsMinimumProtocolVersion = cmp.Or(tlsVersion(minVersion), common.TlsParams.TlsMinimumProtocolVersion)
+		common.TlsParams.TlsMaximumProtocolVersion = cmp.Or(tlsVersion(maxVersion), common.TlsParams.TlsMaximumProtocolVersion)
 		if len(suites) > 0 {
 			common.TlsParams.CipherSuites = suites
 		}
 	}
 	switch e := t.Gateway.Entry.(type) {
 	case *entry.IngressGateway:
-		own := e.TLS
-		limit(own.TLSMinVersion, own.TLSMaxVersion, own.CipherSuites)
+		gatewayTLS := e.TLS
+		limit(gatewayTLS.TLSMinVersion, gatewayTLS.TLSMaxVersion, gatewayTLS.CipherSuites)
 		for i := range e.Listeners {
 			if x := &e.Listeners[i]; x.Port == l.Port && x.TLS != nil {
 				limit(x.TLS.TLSMinVersion, x.TLS.TLSMaxVersion, x.TLS.CipherSuites)
@@ -114,7 +114,7 @@ func (t *translation) clientTLS(l *proxycfg.GatewayListener) (*core.TransportSoc
 		if e.UsesSDS(l.Port) {
 			return nil, errors.New("certificates of other services (SDS) are not supported yet")
 		}
-		common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inline(t.Leaf.CertPEM), PrivateKey: inline(t.Leaf.KeyPEM)}}
+		common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inlineDataSource(t.Leaf.CertPEM), PrivateKey: inlineDataSource(t.Leaf.KeyPEM)}}
 	case *entry.APIGateway:
 		for i := range e.Listeners {
 			if x := &e.Listeners[i]; x.Name == l.Name {
@@ -124,9 +124,9 @@ func (t *translation) clientTLS(l *proxycfg.GatewayListener) (*core.TransportSoc
 		for _, c := range l.Certificates {
 			switch c := c.(type) {
 			case *entry.InlineCertificate:
-				common.TlsCertificates = append(common.TlsCertificates, &tls.TlsCertificate{CertificateChain: inline(c.Certificate), PrivateKey: inline(c.PrivateKey)})
+				common.TlsCertificates = append(common.TlsCertificates, &tls.TlsCertificate{CertificateChain: inlineDataSource(c.Certificate), PrivateKey: inlineDataSource(c.PrivateKey)})
 			case *entry.FileSystemCertificate:
-				common.TlsCertificates = append(common.TlsCertificates, &tls.TlsCertificate{CertificateChain: file(c.Certificate), PrivateKey: file(c.PrivateKey)})
+				common.TlsCertificates = append(common.TlsCertificates, &tls.TlsCertificate{CertificateChain: fileDataSource(c.Certificate), PrivateKey: fileDataSource(c.PrivateKey)})
 			}
 		}
 	}
@@ -136,16 +136,16 @@ func (t *translation) clientTLS(l *proxycfg.GatewayListener) (*core.TransportSoc
 	if isHTTP(l.Protocol) {
 		common.AlpnProtocols = []string{"h2", "http/1.1"}
 	}
-	return transportSocket(Packed(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(false)})), nil
+	return transportSocket(MustMarshalAny(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(false)})), nil
 }
 
-// file returns a file on the gateway's machine.
-func file(path string) *core.DataSource {
+// fileDataSource refers to a file on the proxy's host.
+func fileDataSource(path string) *core.DataSource {
 	return &core.DataSource{Specifier: &core.DataSource_Filename{Filename: path}}
 }
 
-// domains returns the names by which clients reach a host at a port.
-func domains(hosts []string, port int) []string {
+// virtualHostDomains returns the names by which clients reach a host at a port.
+func virtualHostDomains(hosts []string, port int) []string {
 	var list []string
 	for _, h := range hosts {
 		if list = append(list, h); h != "*" {
@@ -158,7 +158,7 @@ func domains(hosts []string, port int) []string {
 // virtualHosts returns the routes of a port by host name.
 func (t *translation) virtualHosts(l *proxycfg.GatewayListener) []*route.VirtualHost {
 	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
-		return t.boundHosts(e, l)
+		return t.apiGatewayVirtualHosts(e, l)
 	}
 	var list []*route.VirtualHost
 	for _, u := range l.Upstreams {
@@ -168,17 +168,17 @@ func (t *translation) virtualHosts(l *proxycfg.GatewayListener) []*route.Virtual
 		}
 		routes, err := ChainRoutes(u.Chain)
 		if err != nil {
-			t.problem("service %s: %w", name, err)
+			t.addProblem("service %s: %w", name, err)
 			continue
 		}
 		hosts := l.Hosts[name]
 		if len(hosts) == 0 {
 			hosts = []string{name + ".ingress.*"}
 		}
-		one := &route.VirtualHost{Name: name, Domains: domains(hosts, l.Port), Routes: routes}
+		one := &route.VirtualHost{Name: name, Domains: virtualHostDomains(hosts, l.Port), Routes: routes}
 		if s := t.ingressService(l.Port, name); s != nil {
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headers(s.RequestHeaders)
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headers(s.ResponseHeaders)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerChanges(s.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerChanges(s.ResponseHeaders)
 		}
 		list = append(list, one)
 	}
@@ -206,8 +206,8 @@ func (t *translation) ingressService(port int, name string) *entry.IngressServic
 	return found
 }
 
-// boundHosts returns the routes of a port of an API gateway by host name.
-func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListener) []*route.VirtualHost {
+// apiGatewayVirtualHosts returns the routes of a port of an API gateway by host name.
+func (t *translation) apiGatewayVirtualHosts(e *entry.APIGateway, l *proxycfg.GatewayListener) []*route.VirtualHost {
 	standard := []string{"*"}
 	for i := range e.Listeners {
 		if x := &e.Listeners[i]; x.Name == l.Name && x.Hostname != "" {
@@ -222,9 +222,9 @@ func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListene
 		}
 		routes, err := httpRoutes(l, r)
 		if err != nil {
-			t.problem("route %s: %w", r.Name, err)
+			t.addProblem("route %s: %w", r.Name, err)
 		}
-		denials := deniedRoutes(r)
+		denials := jwtDenyRoutes(r)
 		if err != nil && len(denials) == 0 {
 			continue
 		}
@@ -238,14 +238,14 @@ func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListene
 	}
 	var list []*route.VirtualHost
 	for _, h := range slices.Sorted(maps.Keys(byHost)) {
-		list = append(list, &route.VirtualHost{Name: h, Domains: domains([]string{h}, l.Port), Routes: byHost[h]})
+		list = append(list, &route.VirtualHost{Name: h, Domains: virtualHostDomains([]string{h}, l.Port), Routes: byHost[h]})
 	}
 	return list
 }
 
-// deniedRoutes returns routes that deny the requests which need a JWT. Without them, these requests could reach the
+// jwtDenyRoutes returns routes that deny requests that require a JWT. Without them, those requests could reach the
 // service through a less specific route.
-func deniedRoutes(r *entry.HTTPRoute) (list []*route.Route) {
+func jwtDenyRoutes(r *entry.HTTPRoute) (list []*route.Route) {
 	for i := range r.Rules {
 		if !r.Rules[i].RequiresJWT() {
 			continue
@@ -267,12 +267,12 @@ func routeMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
 		matches = []entry.HTTPRouteMatch{{}}
 	}
 	for i := range matches {
-		list = append(list, match(&entry.RouteMatch{HTTP: httpMatch(&matches[i])}))
+		list = append(list, buildRouteMatch(&entry.RouteMatch{HTTP: toRouterHTTPMatch(&matches[i])}))
 	}
 	return list
 }
 
-var errNoTokens = errors.New("JSON Web Tokens are not verified yet, so that no request could be allowed")
+var errJWTUnsupported = errors.New("JSON Web Tokens are not verified yet, so that no request could be allowed")
 
 // httpRoutes returns the routes of an entry for an API gateway.
 func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route, error) {
@@ -280,11 +280,11 @@ func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route
 	for i := range r.Rules {
 		rule := &r.Rules[i]
 		if rule.RequiresJWT() {
-			return nil, errNoTokens
+			return nil, errJWTUnsupported
 		}
 		weighted := &route.WeightedCluster{}
 		for j := range rule.Services {
-			shares, err := shareOf(l, &rule.Services[j])
+			shares, err := weightedClustersFor(l, &rule.Services[j])
 			if err != nil {
 				return nil, err
 			}
@@ -304,12 +304,12 @@ func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route
 		if f := rule.Filters.RetryFilter; f != nil {
 			d.NumRetries, d.RetryOn, d.RetryOnStatusCodes, d.RetryOnConnectFailure = f.NumRetries, f.RetryOn, f.RetryOnStatusCodes, f.RetryOnConnectFailure
 		}
-		apply(action, d)
+		applyRouteDestination(action, d)
 		for _, m := range routeMatches(rule) {
 			one := &route.Route{Match: m, Action: &route.Route_Route{Route: action}}
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = filtered(rule.Filters.Headers)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerFilterChanges(rule.Filters.Headers)
 			if f := rule.ResponseFilters; f != nil {
-				one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = filtered(f.Headers)
+				one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerFilterChanges(f.Headers)
 			}
 			list = append(list, one)
 		}
@@ -317,8 +317,8 @@ func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route
 	return list, nil
 }
 
-// shareOf returns the clusters that receive the share of a service.
-func shareOf(l *proxycfg.GatewayListener, s *entry.HTTPRouteService) ([]*route.WeightedCluster_ClusterWeight, error) {
+// weightedClustersFor returns the clusters that receive a service's share of the traffic.
+func weightedClustersFor(l *proxycfg.GatewayListener, s *entry.HTTPRouteService) ([]*route.WeightedCluster_ClusterWeight, error) {
 	i := slices.IndexFunc(l.Upstreams, func(u *proxycfg.Upstream) bool { return strings.EqualFold(u.DestinationName, s.Name) })
 	if i < 0 || l.Upstreams[i].Chain == nil {
 		return nil, fmt.Errorf("the service %s is not known yet", s.Name)
@@ -341,28 +341,27 @@ func shareOf(l *proxycfg.GatewayListener, s *entry.HTTPRouteService) ([]*route.W
 		}
 		one := &route.WeightedCluster_ClusterWeight{
 			Name:   ClusterName(c, next.Resolver.Target),
-			Weight: number(int(float64(max(s.Weight, 1)) * float64(split.Weight))),
+			Weight: uint32Value(int(float64(max(s.Weight, 1)) * float64(split.Weight))),
 		}
-		one.RequestHeadersToAdd, one.RequestHeadersToRemove = filtered(s.Filters.Headers)
+		one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerFilterChanges(s.Filters.Headers)
 		if f := s.ResponseFilters; f != nil {
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = filtered(f.Headers)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerFilterChanges(f.Headers)
 		}
 		list = append(list, one)
 	}
 	return list, nil
 }
 
-// filtered returns the changes of headers by filters.
-func filtered(filters []entry.HeaderFilter) (add []*core.HeaderValueOption, remove []string) {
+func headerFilterChanges(filters []entry.HeaderFilter) (add []*core.HeaderValueOption, remove []string) {
 	for _, f := range filters {
-		a, r := headers(&entry.HeaderChanges{Add: f.Add, Set: f.Set, Remove: f.Remove})
+		a, r := headerChanges(&entry.HeaderChanges{Add: f.Add, Set: f.Set, Remove: f.Remove})
 		add, remove = append(add, a...), append(remove, r...)
 	}
 	return add, remove
 }
 
-// httpMatch converts a condition of an API gateway to that of a router.
-func httpMatch(m *entry.HTTPRouteMatch) *entry.HTTPMatch {
+// toRouterHTTPMatch converts an API gateway match to a service-router match.
+func toRouterHTTPMatch(m *entry.HTTPRouteMatch) *entry.HTTPMatch {
 	to := &entry.HTTPMatch{}
 	switch m.Path.Match {
 	case "exact":
@@ -406,12 +405,12 @@ func httpMatch(m *entry.HTTPRouteMatch) *entry.HTTPMatch {
 	return to
 }
 
-// terminating adds the port of a terminating gateway. Clients name the service in the TLS handshake, and the gateway acts as
-// that service: with its certificate and its intentions.
-func (t *translation) terminating() {
+// addTerminatingListeners adds a terminating gateway's listeners. Clients select a service by SNI, and the gateway acts
+// as that service, with its certificate and intentions.
+func (t *translation) addTerminatingListeners() {
 	l := &listener.Listener{
 		TrafficDirection: core.TrafficDirection_INBOUND,
-		ListenerFilters:  []*listener.ListenerFilter{tlsInspector()},
+		ListenerFilters:  []*listener.ListenerFilter{tlsInspectorFilter()},
 	}
 	for _, s := range t.Gateway.Services {
 		name := strings.Join([]string{s.Link.Name, "default", t.Datacenter, "internal", t.Roots.TrustDomain}, ".")
@@ -423,41 +422,41 @@ func (t *translation) terminating() {
 				if !isIP(address) {
 					protocol = protocolTCP // the application encrypts these connections itself
 				}
-				t.outsideService(l, s, proxycfg.DestinationServerName(address, name), protocol, proxycfg.StaticEndpoints(d.Port, address))
+				t.addLinkedServiceChain(l, s, proxycfg.DestinationServerName(address, name), protocol, proxycfg.StaticEndpoints(d.Port, address))
 			}
 		}
-		t.outsideService(l, s, name, s.Protocol, all)
+		t.addLinkedServiceChain(l, s, name, s.Protocol, all)
 	}
 	if len(l.FilterChains) > 0 {
-		t.listen(l)
+		t.addListenerPerAddress(l)
 	}
 }
 
-// outsideService adds to the port of a terminating gateway what happens with connections for a name in the TLS handshake: they go to
-// instances of a service outside the mesh.
-func (t *translation) outsideService(l *listener.Listener, s *proxycfg.GatewayService, name, protocol string, to *proxycfg.Endpoints) {
-	t.targetCluster(protocol, nil, outsideTarget(name, protocol, s, to))
+// addLinkedServiceChain adds a filter chain and cluster that route the SNI name to the instances of a service outside
+// the mesh.
+func (t *translation) addLinkedServiceChain(l *listener.Listener, s *proxycfg.GatewayService, name, protocol string, endpoints *proxycfg.Endpoints) {
+	t.addTargetCluster(protocol, nil, linkedServiceTarget(name, protocol, s, endpoints))
 	if t.resources[xds.Clusters][name] == nil {
 		return
 	}
-	common := t.certificates(negotiated(protocol)...)
-	common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inline(s.Leaf.CertPEM), PrivateKey: inline(s.Leaf.KeyPEM)}}
-	t.meshTLS(common, true)
-	statistics := "upstream." + service(s.Link.Name, t.Datacenter)
+	common := t.commonTLSContext(alpnProtocols(protocol)...)
+	common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inlineDataSource(s.Leaf.CertPEM), PrivateKey: inlineDataSource(s.Leaf.KeyPEM)}}
+	t.applyMeshTLSSettings(common, true)
+	statPrefix := "upstream." + serviceStatName(s.Link.Name, t.Datacenter)
 	chain := &listener.FilterChain{
 		FilterChainMatch: &listener.FilterChainMatch{ServerNames: []string{name}},
-		TransportSocket:  transportSocket(Packed(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)})),
+		TransportSocket:  transportSocket(MustMarshalAny(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)})),
 	}
 	if isHTTP(protocol) {
-		action := toCluster(name)
-		if !s.Link.DisableAutoHostRewrite && hasHostNames(to) {
+		action := routeToCluster(name)
+		if !s.Link.DisableAutoHostRewrite && hasHostNames(endpoints) {
 			action.HostRewriteSpecifier = &route.RouteAction_AutoHostRewrite{AutoHostRewrite: wrapperspb.Bool(true)}
 		}
-		routes := oneRoute(name, name, action)
-		routes.RequestHeadersToRemove = []string{"x-forwarded-client-cert"} // the certificates of callers are not for others
-		chain.Filters = []*listener.Filter{t.inboundHTTP(statistics, protocol, s.Rules, routes)}
+		routes := catchAllRouteConfig(name, name, action)
+		routes.RequestHeadersToRemove = []string{"x-forwarded-client-cert"} // client certificates must not leave the mesh
+		chain.Filters = []*listener.Filter{t.inboundHTTPFilter(statPrefix, protocol, s.Rules, routes)}
 	} else {
-		chain.Filters = []*listener.Filter{t.connectionRules(s.Rules), tcpProxy(statistics, name)}
+		chain.Filters = []*listener.Filter{t.networkRBACFilter(s.Rules), tcpProxyFilter(statPrefix, name)}
 	}
 	l.FilterChains = append(l.FilterChains, chain)
 }
@@ -467,23 +466,24 @@ func hasHostNames(e *proxycfg.Endpoints) bool {
 	return e != nil && slices.ContainsFunc(e.Instances, func(i proxycfg.Endpoint) bool { return !isIP(i.Address) })
 }
 
-// outsideTarget returns instances of a service outside the mesh. If the entry names an authority, connections use TLS.
-func outsideTarget(name, protocol string, s *proxycfg.GatewayService, endpoints *proxycfg.Endpoints) *target {
-	to := &target{name: name, timeout: connectTimeout, endpoints: endpoints}
+// linkedServiceTarget returns the target for a service outside the mesh. Connections use TLS if the config entry has a
+// CAFile.
+func linkedServiceTarget(name, protocol string, s *proxycfg.GatewayService, endpoints *proxycfg.Endpoints) *clusterTarget {
+	to := &clusterTarget{name: name, timeout: connectTimeout, endpoints: endpoints}
 	if s.Link.CAFile != "" {
 		common := &tls.CommonTlsContext{ValidationContextType: &tls.CommonTlsContext_ValidationContext{
-			ValidationContext: &tls.CertificateValidationContext{TrustedCa: file(s.Link.CAFile)},
+			ValidationContext: &tls.CertificateValidationContext{TrustedCa: fileDataSource(s.Link.CAFile)},
 		}}
 		if s.Link.SNI != "" { // without it, every certificate of the CA would be accepted
-			common.GetValidationContext().MatchTypedSubjectAltNames = hostMatchers(s.Link.SNI)
+			common.GetValidationContext().MatchTypedSubjectAltNames = hostSANMatchers(s.Link.SNI)
 		}
 		if s.Link.CertFile != "" {
-			common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: file(s.Link.CertFile), PrivateKey: file(s.Link.KeyFile)}}
+			common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: fileDataSource(s.Link.CertFile), PrivateKey: fileDataSource(s.Link.KeyFile)}}
 		}
 		if isHTTP2(protocol) {
 			common.AlpnProtocols = []string{"h2"}
 		}
-		to.security = transportSocket(Packed(&tls.UpstreamTlsContext{CommonTlsContext: common, Sni: s.Link.SNI}))
+		to.transportSocket = transportSocket(MustMarshalAny(&tls.UpstreamTlsContext{CommonTlsContext: common, Sni: s.Link.SNI}))
 	}
 	return to
 }

@@ -42,7 +42,7 @@ func TestAPIGateway(t *testing.T) {
 		Filters:  entry.HTTPFilters{URLRewrite: &entry.URLRewrite{Path: "/"}, Headers: []entry.HeaderFilter{{Set: map[string]string{"x-a": "1"}}}},
 		Services: []entry.HTTPRouteService{{Name: "api", Weight: 3}},
 	}}}))
-	check(t, all, xds.Routes, "8443", map[string]any{
+	checkResource(t, all, xds.Routes, "8443", map[string]any{
 		"name": "8443", "validate_clusters": true, "virtual_hosts": []any{map[string]any{
 			"name": "*.example.com", "domains": []any{"*.example.com", "*.example.com:8443"},
 			"routes": []any{map[string]any{
@@ -62,7 +62,7 @@ func TestAPIGateway(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chain := fields(t, m, nil).(map[string]any)["filter_chains"].([]any)[0].(map[string]any)
+	chain := messageFields(t, m, nil).(map[string]any)["filter_chains"].([]any)[0].(map[string]any)
 	common := chain["transport_socket"].(map[string]any)["typed_config"].(map[string]any)["common_tls_context"].(map[string]any)
 	want := []any{map[string]any{
 		"certificate_chain": map[string]any{"inline_string": "<certificate>"}, "private_key": map[string]any{"inline_string": "<key>"},
@@ -72,8 +72,8 @@ func TestAPIGateway(t *testing.T) {
 	}
 }
 
-// TestGatewayWithTokens checks that requests which need a JWT are denied, even if another route matches them.
-func TestGatewayWithTokens(t *testing.T) {
+// TestGatewayWithJWT checks that requests which need a JWT are denied, even if another route matches them.
+func TestGatewayWithJWT(t *testing.T) {
 	api := []entry.HTTPRouteService{{Name: "api"}}
 	s := apiGateway(t, &entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{Services: api}}})
 	l := s.Gateway.Listeners[0]
@@ -115,7 +115,7 @@ func TestPortsWithoutTheirProtectionStayClosed(t *testing.T) {
 }
 
 func TestTerminatingGatewayVerifiesTheName(t *testing.T) {
-	_, all := outsideChains(t, &proxycfg.GatewayService{Protocol: "tcp", Link: entry.LinkedService{CAFile: "ca.pem", SNI: "db.example"}})
+	_, all := terminatingChains(t, &proxycfg.GatewayService{Protocol: "tcp", Link: entry.LinkedService{CAFile: "ca.pem", SNI: "db.example"}})
 	c, config := &cluster.Cluster{}, &tls.UpstreamTlsContext{}
 	if err := all[xds.Clusters]["api.default.dc1.internal.TD.consul"].Body.UnmarshalTo(c); err != nil {
 		t.Fatal(err)
@@ -129,12 +129,12 @@ func TestTerminatingGatewayVerifiesTheName(t *testing.T) {
 	}
 }
 
-// outsideChains returns the filter chains of a terminating gateway for api by server name, and all resources.
-func outsideChains(t *testing.T, s *proxycfg.GatewayService) (map[string]map[string]any, xds.Resources) {
+// terminatingChains returns the filter chains of a terminating gateway for api by server name, and all resources.
+func terminatingChains(t *testing.T, s *proxycfg.GatewayService) (map[string]map[string]any, xds.Resources) {
 	t.Helper()
 	gw := snapshot("", 8443, nil, nil)
 	gw.Registration.Kind, gw.Registration.Service = proxycfg.TerminatingGateway, "gw"
-	s.Link.Name, s.Leaf, s.Rules = "api", gw.Leaf, &intention.Rules{Intentions: []intention.Intention{source("web", "", path("allow", "/a"))}}
+	s.Link.Name, s.Leaf, s.Rules = "api", gw.Leaf, &intention.Rules{Intentions: []intention.Intention{intentionFrom("web", "", pathPermission("allow", "/a"))}}
 	gw.Gateway = &proxycfg.Gateway{Entry: &entry.TerminatingGateway{}, Services: []*proxycfg.GatewayService{s}}
 	all := translate(t, gw)
 	m, err := all[xds.Listeners]["default:0.0.0.0:8443"].Body.UnmarshalNew()
@@ -142,14 +142,15 @@ func outsideChains(t *testing.T, s *proxycfg.GatewayService) (map[string]map[str
 		t.Fatal(err)
 	}
 	chains := map[string]map[string]any{}
-	for _, c := range fields(t, m, nil).(map[string]any)["filter_chains"].([]any) {
+	for _, c := range messageFields(t, m, nil).(map[string]any)["filter_chains"].([]any) {
 		one := c.(map[string]any)
 		chains[one["filter_chain_match"].(map[string]any)["server_names"].([]any)[0].(string)] = one["filters"].([]any)[0].(map[string]any)["typed_config"].(map[string]any)
 	}
 	return chains, all
 }
 
-// TestRequestsThroughATerminatingGateway checks that intentions decide about each request, and that the service gets its own host name.
+// TestRequestsThroughATerminatingGateway checks that intentions apply to each request, and that the service receives
+// its own hostname.
 func TestRequestsThroughATerminatingGateway(t *testing.T) {
 	const name = "api.default.dc1.internal.TD.consul"
 	for _, c := range []struct {
@@ -158,7 +159,7 @@ func TestRequestsThroughATerminatingGateway(t *testing.T) {
 	}{{"api.example.com", false, true}, {"api.example.com", true, false}, {"10.0.0.1", false, false}} {
 		s := &proxycfg.GatewayService{Protocol: "http", Endpoints: proxycfg.StaticEndpoints(443, c.address)}
 		s.Link.DisableAutoHostRewrite = c.keep
-		chains, _ := outsideChains(t, s)
+		chains, _ := terminatingChains(t, s)
 		manager := chains[name]
 		filters, routes := manager["http_filters"].([]any), manager["route_config"].(map[string]any)
 		if first := filters[0].(map[string]any); first["name"] != "envoy.filters.http.rbac" || !strings.Contains(fmt.Sprint(first), "/a") {
@@ -176,7 +177,7 @@ func TestRequestsThroughATerminatingGateway(t *testing.T) {
 
 // TestDestinations checks where a terminating gateway sends connections for a service that the catalog does not contain.
 func TestDestinations(t *testing.T) {
-	chains, all := outsideChains(t, &proxycfg.GatewayService{
+	chains, all := terminatingChains(t, &proxycfg.GatewayService{
 		Protocol: "http", Destination: &entry.Destination{Addresses: []string{"x.example.com", "10.1.1.1"}, Port: 443},
 	})
 	for name, want := range map[string]struct {
@@ -228,7 +229,7 @@ func TestTCPPortOfAnIngressGateway(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := map[string]any{"thresholds": []any{map[string]any{"max_connections": 9.0}}}
-	if diff := cmp.Diff(want, fields(t, m, nil).(map[string]any)["circuit_breakers"]); diff != "" {
+	if diff := cmp.Diff(want, messageFields(t, m, nil).(map[string]any)["circuit_breakers"]); diff != "" {
 		t.Errorf("limits (- want, + got):\n%s", diff)
 	}
 }

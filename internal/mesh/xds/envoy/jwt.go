@@ -23,36 +23,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// tokenFilter is the name of the filter that verifies JSON Web Tokens, and of the metadata that it adds to requests.
-const tokenFilter = "envoy.filters.http.jwt_authn"
+// jwtFilterName is the name of the filter that verifies JSON Web Tokens, and of the metadata that it adds to requests.
+const jwtFilterName = "envoy.filters.http.jwt_authn"
 
-// Keys in the metadata of the filter. The name of the provider follows.
+// Key prefixes in the filter's metadata, followed by the provider name.
 const (
-	tokenPayload = "jwt_payload_" // the claims
-	tokenHeader  = "jwt_header_"
+	jwtPayloadPrefix = "jwt_payload_" // the claims
+	jwtHeaderPrefix  = "jwt_header_"
 )
 
-// Defaults for the keys of a provider.
+// Defaults for fetching a provider's JWKS.
 const (
-	keysTimeout  = 5 * time.Second
-	keysLifetime = 5 * time.Minute
+	defaultJWKSTimeout       = 5 * time.Second
+	defaultJWKSCacheDuration = 5 * time.Minute
 )
 
-// requestRules returns the filters that decide about requests. The first one verifies JSON Web Tokens if an intention requires
-// them; it refuses no request, because the tokens that are needed depend on the caller.
-func (t *translation) requestRules(r *intention.Rules) []*hcm.HttpFilter {
+// httpAuthFilters returns the filters that authorize requests. The first verifies JWTs if an intention requires them;
+// it rejects no request, because the required tokens depend on the downstream.
+func (t *translation) httpAuthFilters(r *intention.Rules) []*hcm.HttpFilter {
 	var filters []*hcm.HttpFilter
 	known := *r
 	known.Providers = nil
 	config := &jwt.JwtAuthentication{Providers: map[string]*jwt.JwtProvider{}}
 	var all []*jwt.JwtRequirement
 	for _, p := range r.Providers {
-		provider, keys, err := tokenProvider(p)
+		provider, keys, err := buildJWTProvider(p)
 		if keys != nil {
-			t.add(xds.Clusters, keys.GetName(), keys)
+			t.addResource(xds.Clusters, keys.GetName(), keys)
 		}
 		if err != nil {
-			t.problem("requests that need a token of the jwt-provider %s are refused: %w", p.Name, err)
+			t.addProblem("requests that need a token of the jwt-provider %s are refused: %w", p.Name, err)
 			continue
 		}
 		known.Providers = append(known.Providers, p)
@@ -69,20 +69,20 @@ func (t *translation) requestRules(r *intention.Rules) []*hcm.HttpFilter {
 		if len(all) > 1 {
 			requirement = &jwt.JwtRequirement{RequiresType: &jwt.JwtRequirement_RequiresAll{RequiresAll: &jwt.JwtRequirementAndList{Requirements: all}}}
 		}
-		config.Rules = []*jwt.RequirementRule{{Match: allRequests(), RequirementType: &jwt.RequirementRule_Requires{Requires: requirement}}}
-		filters = append(filters, HTTPFilter(tokenFilter, config))
+		config.Rules = []*jwt.RequirementRule{{Match: matchAllRequests(), RequirementType: &jwt.RequirementRule_Requires{Requires: requirement}}}
+		filters = append(filters, HTTPFilter(jwtFilterName, config))
 	}
-	return append(filters, HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: AccessRules(&known, t.Roots.TrustDomain, true, t.callers()...)}))
+	return append(filters, HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: RBACRules(&known, t.Roots.TrustDomain, true, t.inboundPeers()...)}))
 }
 
-// tokenProvider returns the settings for the tokens of a provider, and the cluster from which Envoy reads its keys, or nil.
-func tokenProvider(e *entry.JWTProvider) (p *jwt.JwtProvider, from *cluster.Cluster, err error) {
+// buildJWTProvider returns a JWT provider's settings, and the cluster from which Envoy fetches its JWKS, or nil.
+func buildJWTProvider(e *entry.JWTProvider) (p *jwt.JwtProvider, jwksCluster *cluster.Cluster, err error) {
 	p = &jwt.JwtProvider{
 		Issuer:            e.Issuer,
 		Audiences:         e.Audiences,
 		ClockSkewSeconds:  uint32(max(e.ClockSkewSeconds, 0)), //nolint:gosec // seconds
-		PayloadInMetadata: tokenPayload + e.Name,
-		HeaderInMetadata:  tokenHeader + e.Name,
+		PayloadInMetadata: jwtPayloadPrefix + e.Name,
+		HeaderInMetadata:  jwtHeaderPrefix + e.Name,
 	}
 	for _, l := range e.Locations {
 		switch {
@@ -103,31 +103,31 @@ func tokenProvider(e *entry.JWTProvider) (p *jwt.JwtProvider, from *cluster.Clus
 	}
 	switch keys := e.JSONWebKeySet; {
 	case keys == nil:
-		return nil, nil, errNoKeys
+		return nil, nil, errNoJWKS
 	case keys.Remote != nil:
 		var remote *jwt.RemoteJwks
-		if remote, from, err = remoteKeys("jwks_cluster_"+e.Name, keys.Remote); err != nil {
+		if remote, jwksCluster, err = buildRemoteJWKS("jwks_cluster_"+e.Name, keys.Remote); err != nil {
 			return nil, nil, err
 		}
 		p.JwksSourceSpecifier = &jwt.JwtProvider_RemoteJwks{RemoteJwks: remote}
 	case keys.Local == nil:
-		return nil, nil, errNoKeys
+		return nil, nil, errNoJWKS
 	case keys.Local.Filename != "":
-		p.JwksSourceSpecifier = &jwt.JwtProvider_LocalJwks{LocalJwks: file(keys.Local.Filename)}
+		p.JwksSourceSpecifier = &jwt.JwtProvider_LocalJwks{LocalJwks: fileDataSource(keys.Local.Filename)}
 	default:
 		text, err := base64.StdEncoding.DecodeString(keys.Local.JWKS)
 		if err != nil {
 			return nil, nil, fmt.Errorf("decode JWKS: %w", err)
 		}
-		p.JwksSourceSpecifier = &jwt.JwtProvider_LocalJwks{LocalJwks: inline(string(text))}
+		p.JwksSourceSpecifier = &jwt.JwtProvider_LocalJwks{LocalJwks: inlineDataSource(string(text))}
 	}
-	return p, from, p.ValidateAll()
+	return p, jwksCluster, p.ValidateAll()
 }
 
-var errNoKeys = errors.New("it has no keys")
+var errNoJWKS = errors.New("it has no keys")
 
-// remoteKeys returns how Envoy reads keys from a URL, and the cluster for it.
-func remoteKeys(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Cluster, error) {
+// buildRemoteJWKS returns the settings and the cluster for fetching a JWKS from a URL.
+func buildRemoteJWKS(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Cluster, error) {
 	if err := r.CheckEnforced(); err != nil {
 		return nil, nil, err
 	}
@@ -144,7 +144,7 @@ func remoteKeys(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Clu
 			return nil, nil, fmt.Errorf("the URI of the keys has an invalid port: %w", err)
 		}
 	}
-	timeout, lifetime := keysTimeout, keysLifetime
+	timeout, lifetime := defaultJWKSTimeout, defaultJWKSCacheDuration
 	if r.RequestTimeoutMs > 0 {
 		timeout = time.Duration(r.RequestTimeoutMs) * time.Millisecond
 	}
@@ -153,18 +153,18 @@ func remoteKeys(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Clu
 	}
 	keys := &jwt.RemoteJwks{
 		HttpUri: &core.HttpUri{
-			Uri: r.URI, HttpUpstreamType: &core.HttpUri_Cluster{Cluster: name}, Timeout: duration(timeout),
+			Uri: r.URI, HttpUpstreamType: &core.HttpUri_Cluster{Cluster: name}, Timeout: protoDuration(timeout),
 		},
-		CacheDuration: duration(lifetime),
+		CacheDuration: protoDuration(lifetime),
 	}
 	if r.FetchAsynchronously {
 		keys.AsyncFetch = &jwt.JwksAsyncFetch{}
 	}
 	if p := r.RetryPolicy; p != nil {
-		keys.RetryPolicy = &core.RetryPolicy{NumRetries: number(max(p.NumRetries, 0))}
+		keys.RetryPolicy = &core.RetryPolicy{NumRetries: uint32Value(max(p.NumRetries, 0))}
 		if b := p.RetryPolicyBackOff; b != nil && b.BaseInterval > 0 {
 			keys.RetryPolicy.RetryBackOff = &core.BackoffStrategy{
-				BaseInterval: duration(time.Duration(b.BaseInterval)), MaxInterval: orNil(time.Duration(b.MaxInterval)),
+				BaseInterval: protoDuration(time.Duration(b.BaseInterval)), MaxInterval: durationOrNil(time.Duration(b.MaxInterval)),
 			}
 		}
 	}
@@ -176,39 +176,40 @@ func remoteKeys(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Clu
 	if settings.ConnectTimeout > 0 {
 		connect = time.Duration(settings.ConnectTimeout)
 	}
-	c := static(name, connect, Address(u.Hostname(), port))
+	c := staticCluster(name, connect, TCPAddress(u.Hostname(), port))
 	if settings.DiscoveryType == "LOGICAL_DNS" && !isIP(u.Hostname()) {
 		c.ClusterDiscoveryType = &cluster.Cluster_Type{Type: cluster.Cluster_LOGICAL_DNS}
 	}
 	if u.Scheme == "https" {
-		c.TransportSocket = keysTLS(u.Hostname(), settings.TLSCertificates)
+		c.TransportSocket = jwksTLSSocket(u.Hostname(), settings.TLSCertificates)
 	}
 	return keys, c, nil
 }
 
-// keysTLS returns the TLS settings for reading keys. Envoy only verifies the server if the entry names an authority.
-func keysTLS(host string, c *entry.JWKSTLSCertificates) *core.TransportSocket {
+// jwksTLSSocket returns the TLS settings for fetching a JWKS. Envoy verifies the server only if the config entry
+// specifies a CA.
+func jwksTLSSocket(host string, c *entry.JWKSTLSCertificates) *core.TransportSocket {
 	config := &tls.UpstreamTlsContext{CommonTlsContext: &tls.CommonTlsContext{}}
 	if !isIP(host) {
 		config.Sni = host
 	}
 	if c != nil {
-		validation := &tls.CertificateValidationContext{MatchTypedSubjectAltNames: hostMatchers(host)}
+		validation := &tls.CertificateValidationContext{MatchTypedSubjectAltNames: hostSANMatchers(host)}
 		if p := c.CaCertificateProviderInstance; p != nil {
 			validation.CaCertificateProviderInstance = &tls.CertificateProviderPluginInstance{
 				InstanceName: p.InstanceName, CertificateName: p.CertificateName,
 			}
 		}
 		if a := c.TrustedCA; a != nil {
-			validation.TrustedCa = authority(a)
+			validation.TrustedCa = trustedCADataSource(a)
 		}
 		config.CommonTlsContext.ValidationContextType = &tls.CommonTlsContext_ValidationContext{ValidationContext: validation}
 	}
-	return transportSocket(Packed(config))
+	return transportSocket(MustMarshalAny(config))
 }
 
-// hostMatchers returns the condition that a certificate is valid for a host name or IP address.
-func hostMatchers(host string) []*tls.SubjectAltNameMatcher {
+// hostSANMatchers matches certificates that are valid for a hostname or IP address.
+func hostSANMatchers(host string) []*tls.SubjectAltNameMatcher {
 	kind := tls.SubjectAltNameMatcher_DNS
 	if isIP(host) {
 		kind = tls.SubjectAltNameMatcher_IP_ADDRESS
@@ -218,29 +219,28 @@ func hostMatchers(host string) []*tls.SubjectAltNameMatcher {
 	}}
 }
 
-// authority returns where the certificate of an authority is.
-func authority(a *entry.JWKSTrustedCA) *core.DataSource {
+func trustedCADataSource(a *entry.JWKSTrustedCA) *core.DataSource {
 	switch {
 	case a.Filename != "":
-		return file(a.Filename)
+		return fileDataSource(a.Filename)
 	case a.EnvironmentVariable != "":
 		return &core.DataSource{Specifier: &core.DataSource_EnvironmentVariable{EnvironmentVariable: a.EnvironmentVariable}}
 	case a.InlineString != "":
-		return inline(a.InlineString)
+		return inlineDataSource(a.InlineString)
 	default:
 		return &core.DataSource{Specifier: &core.DataSource_InlineBytes{InlineBytes: a.InlineBytes}}
 	}
 }
 
-// verified returns a condition for requests with one of the tokens. It is nil if the proxy can verify none of them.
-func verified(r *intention.Rules, j *entry.IntentionJWT) *rbac.Permission {
+// verifiedJWTPermission matches requests that carry one of the JWTs. It is nil if the proxy can verify none of them.
+func verifiedJWTPermission(r *intention.Rules, j *entry.IntentionJWT) *rbac.Permission {
 	var list []*rbac.Permission
 	for _, p := range j.Providers {
 		if r.Provider(p.Name) == nil {
 			continue
 		}
-		// Every token has the member alg in its header, and only a valid one is in the metadata.
-		rules := []*rbac.Permission{tokenMetadata(&matcher.ValueMatcher{MatchPattern: &matcher.ValueMatcher_PresentMatch{PresentMatch: true}}, tokenHeader+p.Name, "alg")}
+		// Every JWT has alg in its header, and only a valid one appears in the metadata.
+		rules := []*rbac.Permission{jwtMetadataPermission(&matcher.ValueMatcher{MatchPattern: &matcher.ValueMatcher_PresentMatch{PresentMatch: true}}, jwtHeaderPrefix+p.Name, "alg")}
 		for _, c := range p.VerifyClaims {
 			text := &matcher.ValueMatcher{MatchPattern: &matcher.ValueMatcher_StringMatch{
 				StringMatch: &matcher.StringMatcher{MatchPattern: &matcher.StringMatcher_Exact{Exact: c.Value}},
@@ -248,20 +248,20 @@ func verified(r *intention.Rules, j *entry.IntentionJWT) *rbac.Permission {
 			member := &matcher.ValueMatcher{MatchPattern: &matcher.ValueMatcher_ListMatch{
 				ListMatch: &matcher.ListMatcher{MatchPattern: &matcher.ListMatcher_OneOf{OneOf: text}},
 			}}
-			path := append([]string{tokenPayload + p.Name}, c.Path...)
-			rules = append(rules, or([]*rbac.Permission{tokenMetadata(text, path...), tokenMetadata(member, path...)}))
+			path := append([]string{jwtPayloadPrefix + p.Name}, c.Path...)
+			rules = append(rules, orPermissions([]*rbac.Permission{jwtMetadataPermission(text, path...), jwtMetadataPermission(member, path...)}))
 		}
-		list = append(list, and(rules))
+		list = append(list, andPermissions(rules))
 	}
 	if len(list) == 0 {
 		return nil
 	}
-	return or(list)
+	return orPermissions(list)
 }
 
-// tokenMetadata returns a condition for what the filter for tokens has found.
-func tokenMetadata(value *matcher.ValueMatcher, path ...string) *rbac.Permission {
-	m := &matcher.MetadataMatcher{Filter: tokenFilter, Value: value}
+// jwtMetadataPermission matches a value in the JWT filter's metadata.
+func jwtMetadataPermission(value *matcher.ValueMatcher, path ...string) *rbac.Permission {
+	m := &matcher.MetadataMatcher{Filter: jwtFilterName, Value: value}
 	for _, key := range path {
 		m.Path = append(m.Path, &matcher.MetadataMatcher_PathSegment{Segment: &matcher.MetadataMatcher_PathSegment_Key{Key: key}})
 	}

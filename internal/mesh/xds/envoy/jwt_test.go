@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// needs returns the condition for a token of a provider, with a claim if path is not empty.
-func needs(provider, value string, path ...string) *entry.IntentionJWT {
+// requireJWT returns the condition for a token of a provider, with a claim if path is not empty.
+func requireJWT(provider, value string, path ...string) *entry.IntentionJWT {
 	p := &entry.IntentionJWTProvider{Name: provider}
 	if len(path) > 0 {
 		p.VerifyClaims = []*entry.VerifyClaim{{Path: path, Value: value}}
@@ -30,17 +30,17 @@ func provider(name string) *entry.JWTProvider {
 	return p
 }
 
-// request is a request that an RBAC filter decides about, with the metadata of its valid tokens.
+// request is an input to an RBAC filter, with the metadata of its valid JWTs.
 type request struct {
 	path   string
 	tokens map[string]any
 }
 
-// meets evaluates a condition as the documentation of Envoy describes it.
-func (q request) meets(t *testing.T, p *rbac.Permission) bool {
+// matchesPermission evaluates a condition as the documentation of Envoy describes it.
+func (q request) matchesPermission(t *testing.T, p *rbac.Permission) bool {
 	t.Helper()
 	all := func(set *rbac.Permission_Set, want bool) bool {
-		return slices.ContainsFunc(set.GetRules(), func(p *rbac.Permission) bool { return q.meets(t, p) == want })
+		return slices.ContainsFunc(set.GetRules(), func(p *rbac.Permission) bool { return q.matchesPermission(t, p) == want })
 	}
 	switch r := p.GetRule().(type) {
 	case *rbac.Permission_Any:
@@ -50,7 +50,7 @@ func (q request) meets(t *testing.T, p *rbac.Permission) bool {
 	case *rbac.Permission_OrRules:
 		return all(r.OrRules, true)
 	case *rbac.Permission_NotRule:
-		return !q.meets(t, r.NotRule)
+		return !q.matchesPermission(t, r.NotRule)
 	case *rbac.Permission_UrlPath:
 		return strings.HasPrefix(q.path, r.UrlPath.GetPath().GetPrefix())
 	case *rbac.Permission_SourcedMetadata:
@@ -60,14 +60,14 @@ func (q request) meets(t *testing.T, p *rbac.Permission) bool {
 			members, _ := value.(map[string]any)
 			value = members[s.GetKey()]
 		}
-		return m.GetFilter() == tokenFilter && has(value, m.GetValue())
+		return m.GetFilter() == jwtFilterName && matchesValue(value, m.GetValue())
 	default:
 		t.Fatalf("unexpected condition %T", r)
 		return false
 	}
 }
 
-func has(value any, m *matcher.ValueMatcher) bool {
+func matchesValue(value any, m *matcher.ValueMatcher) bool {
 	switch p := m.GetMatchPattern().(type) {
 	case *matcher.ValueMatcher_PresentMatch:
 		_, text := value.(string)
@@ -76,25 +76,25 @@ func has(value any, m *matcher.ValueMatcher) bool {
 		return value == any(p.StringMatch.GetExact())
 	case *matcher.ValueMatcher_ListMatch:
 		list, _ := value.([]any)
-		return slices.ContainsFunc(list, func(v any) bool { return has(v, p.ListMatch.GetOneOf()) })
+		return slices.ContainsFunc(list, func(v any) bool { return matchesValue(v, p.ListMatch.GetOneOf()) })
 	default:
 		return false
 	}
 }
 
-// TestRequestsWithTokens checks which requests of web the rules allow, whatever the default is.
-func TestRequestsWithTokens(t *testing.T) {
-	admin, all := path("allow", "/admin"), path("allow", "/")
-	admin.JWT = needs("okta", "admin", "roles")
+// TestRequestsWithJWT checks which requests of web the rules allow, whatever the default is.
+func TestRequestsWithJWT(t *testing.T) {
+	admin, all := pathPermission("allow", "/admin"), pathPermission("allow", "/")
+	admin.JWT = requireJWT("okta", "admin", "roles")
 	valid := func(provider string, claims map[string]any) map[string]any {
-		return map[string]any{tokenHeader + provider: map[string]any{"alg": "RS256"}, tokenPayload + provider: claims}
+		return map[string]any{jwtHeaderPrefix + provider: map[string]any{"alg": "RS256"}, jwtPayloadPrefix + provider: claims}
 	}
-	protected, whole := source("web", "", admin, all), source("web", "allow")
-	whole.JWT = needs("okta", "")
+	protected, whole := intentionFrom("web", "", admin, all), intentionFrom("web", "allow")
+	whole.JWT = requireJWT("okta", "")
 	both := protected
-	both.JWT = needs("corp", "")
-	denied := source("web", "deny")
-	denied.JWT = needs("okta", "")
+	both.JWT = requireJWT("corp", "")
+	denied := intentionFrom("web", "deny")
+	denied.JWT = requireJWT("okta", "")
 	for _, c := range []struct {
 		name      string
 		intention intention.Intention
@@ -116,7 +116,7 @@ func TestRequestsWithTokens(t *testing.T) {
 		{"token for the service, protected path", both, request{"/admin", valid("corp", nil)}, false},
 	} {
 		for _, byDefault := range []bool{true, false} {
-			r := AccessRules(&intention.Rules{
+			r := RBACRules(&intention.Rules{
 				Allow: byDefault, Intentions: []intention.Intention{c.intention}, Providers: []*entry.JWTProvider{provider("okta"), provider("corp")},
 			}, "TD.consul", true)
 			if err := r.ValidateAll(); err != nil {
@@ -124,7 +124,7 @@ func TestRequestsWithTokens(t *testing.T) {
 			}
 			matches := false
 			for _, p := range r.GetPolicies() {
-				matches = matches || slices.ContainsFunc(p.GetPermissions(), func(p *rbac.Permission) bool { return c.request.meets(t, p) })
+				matches = matches || slices.ContainsFunc(p.GetPermissions(), func(p *rbac.Permission) bool { return c.request.matchesPermission(t, p) })
 			}
 			if got := matches == (r.GetAction() == rbac.RBAC_ALLOW); got != c.want {
 				t.Errorf("%s, default %t: allowed %t, want %t\n%v", c.name, byDefault, got, c.want, r)
@@ -133,7 +133,7 @@ func TestRequestsWithTokens(t *testing.T) {
 	}
 }
 
-func TestTokenFilter(t *testing.T) {
+func TestJWTFilter(t *testing.T) {
 	okta := provider("okta")
 	okta.Issuer, okta.Audiences, okta.ClockSkewSeconds = "https://okta.example.com", []string{"api"}, 30
 	okta.Locations = []*entry.JWTLocation{
@@ -149,13 +149,13 @@ func TestTokenFilter(t *testing.T) {
 			TrustedCA: &entry.JWKSTrustedCA{Filename: "/ca.pem"},
 		}},
 	}}
-	whole := source("web", "allow")
+	whole := intentionFrom("web", "allow")
 	whole.JWT = &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}, {Name: "corp"}}}
 	s := snapshot("api", 21000, map[string]any{"protocol": "http"}, &intention.Rules{
 		Intentions: []intention.Intention{whole}, Providers: []*entry.JWTProvider{okta, corp},
 	})
 	all := translate(t, s)
-	check(t, all, xds.Clusters, "jwks_cluster_corp", map[string]any{
+	checkResource(t, all, xds.Clusters, "jwks_cluster_corp", map[string]any{
 		"name": "jwks_cluster_corp", "type": "LOGICAL_DNS", "connect_timeout": "2s",
 		"load_assignment": map[string]any{"cluster_name": "jwks_cluster_corp", "endpoints": []any{map[string]any{"lb_endpoints": []any{map[string]any{
 			"endpoint": map[string]any{"address": map[string]any{"socket_address": map[string]any{"address": "keys.example.com", "port_value": 443}}},
@@ -173,15 +173,15 @@ func TestTokenFilter(t *testing.T) {
 			map[string]any{"provider_name": name}, map[string]any{"allow_missing_or_failed": map[string]any{}},
 		}}}
 	}
-	filter := (&Translator{}).begin(s).requestRules(s.Rules)[0]
-	if filter.GetName() != tokenFilter {
-		t.Fatalf("the first filter is %s, want %s", filter.GetName(), tokenFilter)
+	filter := (&Translator{}).newTranslation(s).httpAuthFilters(s.Rules)[0]
+	if filter.GetName() != jwtFilterName {
+		t.Fatalf("the first filter is %s, want %s", filter.GetName(), jwtFilterName)
 	}
 	m, err := filter.GetTypedConfig().UnmarshalNew()
 	if err != nil {
 		t.Fatal(err)
 	}
-	compare(t, tokenFilter, m, map[string]any{
+	compareMessage(t, jwtFilterName, m, map[string]any{
 		"providers": map[string]any{
 			"okta": map[string]any{
 				"issuer": "https://okta.example.com", "audiences": []any{"api"}, "clock_skew_seconds": 30, "forward": true,
@@ -205,12 +205,12 @@ func TestTokenFilter(t *testing.T) {
 	})
 }
 
-// TestProviderWithoutUsableKeys checks that requests are refused, and that the reason is reported.
+// TestProviderWithoutUsableKeys checks that requests are denied and the reason is reported.
 func TestProviderWithoutUsableKeys(t *testing.T) {
 	broken := provider("okta")
 	broken.JSONWebKeySet = &entry.JSONWebKeySet{Remote: &entry.RemoteJWKS{URI: "https://a:b/"}}
-	whole := source("web", "allow")
-	whole.JWT = needs("okta", "")
+	whole := intentionFrom("web", "allow")
+	whole.JWT = requireJWT("okta", "")
 	var x Translator
 	all, problems := x.Translate(snapshot("api", 21000, map[string]any{"protocol": "http"}, &intention.Rules{
 		Intentions: []intention.Intention{whole}, Providers: []*entry.JWTProvider{broken},

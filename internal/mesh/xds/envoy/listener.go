@@ -42,56 +42,56 @@ const publicListener = "public_listener"
 // publicListenerJSON is the setting that replaces that listener.
 const publicListenerJSON = "envoy_public_listener_json"
 
-// public adds the listener for other proxies.
-func (t *translation) public() {
-	c := settings(t.Registration.Proxy.Config)
-	host := cmp.Or(c.text("bind_address"), t.Registration.Address)
+// addPublicListener adds the listener for other proxies.
+func (t *translation) addPublicListener() {
+	c := opaqueConfig(t.Registration.Proxy.Config)
+	host := cmp.Or(c.getString("bind_address"), t.Registration.Address)
 	if !isIP(host) {
 		host = anyAddress
 	}
-	port, _ := c.number("bind_port")
-	at, place := listenAt(host, cmp.Or(port, t.Registration.Port), t.Registration.SocketPath, "")
+	port, _ := c.getInt("bind_port")
+	addr, addrName := listenerAddress(host, cmp.Or(port, t.Registration.Port), t.Registration.SocketPath, "")
 	other, rules := &listener.Listener{}, t.Rules
-	replaced := t.custom(c, publicListenerJSON, other)
-	if !replaced && c.text(publicListenerJSON) != "" {
+	replaced := t.decodeEscapeHatch(c, publicListenerJSON, other)
+	if !replaced && c.getString(publicListenerJSON) != "" {
 		// The unusable listener may have filters that restrict access, which the standard one lacks.
 		rules = &intention.Rules{}
 	}
 	chain := &listener.FilterChain{}
-	if n, _ := c.number("max_inbound_connections"); n > 0 {
+	if n, _ := c.getInt("max_inbound_connections"); n > 0 {
 		chain.Filters = append(chain.Filters, networkFilter("envoy.filters.network.connection_limit", &connlimit.ConnectionLimit{
 			StatPrefix: "inbound_connection_limit", MaxConnections: wrapperspb.UInt64(uint64(n)), //nolint:gosec // not negative
 		}))
 	}
-	if protocol := t.protocol(); isHTTP(protocol) {
-		action := toCluster(localApp)
-		action.Timeout = orNil(c.milliseconds("local_request_timeout_ms", 0))
-		action.IdleTimeout = orNil(c.milliseconds("local_idle_timeout_ms", 0))
-		chain.Filters = append(chain.Filters, t.inboundHTTP(publicListener, protocol, rules, oneRoute(publicListener, publicListener, action)))
+	if protocol := t.serviceProtocol(); isHTTP(protocol) {
+		action := routeToCluster(localApp)
+		action.Timeout = durationOrNil(c.getMilliseconds("local_request_timeout_ms", 0))
+		action.IdleTimeout = durationOrNil(c.getMilliseconds("local_idle_timeout_ms", 0))
+		chain.Filters = append(chain.Filters, t.inboundHTTPFilter(publicListener, protocol, rules, catchAllRouteConfig(publicListener, publicListener, action)))
 	} else {
-		chain.Filters = append(chain.Filters, t.connectionRules(rules), tcpProxy(publicListener, localApp))
+		chain.Filters = append(chain.Filters, t.networkRBACFilter(rules), tcpProxyFilter(publicListener, localApp))
 	}
-	common := t.certificates(negotiated(t.protocol())...)
-	t.trustCallers(common)
-	t.meshTLS(common, true)
-	chain.TransportSocket = transportSocket(Packed(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)}))
+	common := t.commonTLSContext(alpnProtocols(t.serviceProtocol())...)
+	t.trustPeerRoots(common)
+	t.applyMeshTLSSettings(common, true)
+	chain.TransportSocket = transportSocket(MustMarshalAny(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)}))
 	if replaced {
-		t.protect(other, chain)
-		t.add(xds.Listeners, other.GetName(), other)
+		t.secureCustomListener(other, chain)
+		t.addResource(xds.Listeners, other.GetName(), other)
 		return
 	}
-	name := publicListener + ":" + place
-	t.add(xds.Listeners, name, &listener.Listener{
+	name := publicListener + ":" + addrName
+	t.addResource(xds.Listeners, name, &listener.Listener{
 		Name:                    name,
-		Address:                 at,
+		Address:                 addr,
 		FilterChains:            []*listener.FilterChain{chain},
 		TrafficDirection:        core.TrafficDirection_INBOUND,
-		ConnectionBalanceConfig: balancing(c.text("balance_inbound_connections")),
+		ConnectionBalanceConfig: connectionBalanceConfig(c.getString("balance_inbound_connections")),
 	})
 }
 
-// negotiated returns what a listener for a protocol offers in the TLS handshake (ALPN).
-func negotiated(protocol string) []string {
+// alpnProtocols returns the ALPN protocols that a listener for a service protocol offers.
+func alpnProtocols(protocol string) []string {
 	switch {
 	case isHTTP2(protocol):
 		return []string{"h2", "http/1.1"}
@@ -102,16 +102,16 @@ func negotiated(protocol string) []string {
 	}
 }
 
-// listenAt returns the address of a listener, and how it appears in the listener's name.
-func listenAt(host string, port int, path, mode string) (at *core.Address, place string) {
+// listenerAddress returns the address of a listener, and how it appears in the listener's name.
+func listenerAddress(host string, port int, path, mode string) (addr *core.Address, addrName string) {
 	if path != "" {
-		return socket(path, mode), path
+		return unixSocketAddress(path, mode), path
 	}
-	return Address(host, port), net.JoinHostPort(host, strconv.Itoa(port))
+	return TCPAddress(host, port), net.JoinHostPort(host, strconv.Itoa(port))
 }
 
-// balancing returns how a listener distributes connections among the threads of the proxy.
-func balancing(setting string) *listener.Listener_ConnectionBalanceConfig {
+// connectionBalanceConfig returns how a listener distributes connections among the threads of the proxy.
+func connectionBalanceConfig(setting string) *listener.Listener_ConnectionBalanceConfig {
 	if setting != "exact_balance" {
 		return nil
 	}
@@ -121,31 +121,31 @@ func balancing(setting string) *listener.Listener_ConnectionBalanceConfig {
 }
 
 func networkFilter(name string, config proto.Message) *listener.Filter {
-	return &listener.Filter{Name: name, ConfigType: &listener.Filter_TypedConfig{TypedConfig: Packed(config)}}
+	return &listener.Filter{Name: name, ConfigType: &listener.Filter_TypedConfig{TypedConfig: MustMarshalAny(config)}}
 }
 
-// HTTPFilter returns a filter for requests.
+// HTTPFilter returns an HTTP filter with the given name and config.
 func HTTPFilter(name string, config proto.Message) *hcm.HttpFilter {
-	return &hcm.HttpFilter{Name: name, ConfigType: &hcm.HttpFilter_TypedConfig{TypedConfig: Packed(config)}}
+	return &hcm.HttpFilter{Name: name, ConfigType: &hcm.HttpFilter_TypedConfig{TypedConfig: MustMarshalAny(config)}}
 }
 
-// connectionRules returns the filter that decides about connections.
-func (t *translation) connectionRules(r *intention.Rules) *listener.Filter {
+// networkRBACFilter returns the filter that enforces intentions on connections.
+func (t *translation) networkRBACFilter(r *intention.Rules) *listener.Filter {
 	return networkFilter("envoy.filters.network.rbac", &netrbac.RBAC{
-		Rules: AccessRules(r, t.Roots.TrustDomain, false, t.callers()...), StatPrefix: "connect_authz",
+		Rules: RBACRules(r, t.Roots.TrustDomain, false, t.inboundPeers()...), StatPrefix: "connect_authz",
 	})
 }
 
-func tcpProxy(statistics, cluster string) *listener.Filter {
+func tcpProxyFilter(statPrefix, cluster string) *listener.Filter {
 	return networkFilter("envoy.filters.network.tcp_proxy", &tcp.TcpProxy{
-		StatPrefix: statistics, ClusterSpecifier: &tcp.TcpProxy_Cluster{Cluster: cluster},
+		StatPrefix: statPrefix, ClusterSpecifier: &tcp.TcpProxy_Cluster{Cluster: cluster},
 	})
 }
 
-// httpManager returns the part that all HTTP listeners have in common. Filters run before the request is routed.
-func httpManager(statistics, protocol string, filters ...*hcm.HttpFilter) *hcm.HttpConnectionManager {
+// httpConnectionManager returns the part that all HTTP listeners have in common. Filters run before the request is routed.
+func httpConnectionManager(statPrefix, protocol string, filters ...*hcm.HttpFilter) *hcm.HttpConnectionManager {
 	m := &hcm.HttpConnectionManager{
-		StatPrefix:     statistics,
+		StatPrefix:     statPrefix,
 		HttpFilters:    filters,
 		Tracing:        &hcm.HttpConnectionManager_Tracing{RandomSampling: &envoytype.Percent{}},
 		UpgradeConfigs: []*hcm.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket"}},
@@ -166,17 +166,17 @@ func httpManager(statistics, protocol string, filters ...*hcm.HttpFilter) *hcm.H
 
 const httpManagerName = "envoy.filters.network.http_connection_manager"
 
-// inboundHTTP returns the filter that receives requests of other services. It is the only function that builds such a
-// filter: paths are always brought to their normal form before the rules compare them.
-func (t *translation) inboundHTTP(name, protocol string, r *intention.Rules, routes *route.RouteConfiguration) *listener.Filter {
+// inboundHTTPFilter returns the filter that receives requests from other services. No other function builds such a
+// filter, so paths are always normalized before intentions match them.
+func (t *translation) inboundHTTPFilter(name, protocol string, r *intention.Rules, routes *route.RouteConfiguration) *listener.Filter {
 	for i := range r.Intentions {
 		for _, p := range r.Intentions[i].Permissions {
-			if err := invalid(p.HTTP); err != nil {
-				t.problem("the intention %s denies requests, because a permission is invalid: %w", &r.Intentions[i], err)
+			if err := validatePermissionRegexps(p.HTTP); err != nil {
+				t.addProblem("the intention %s denies requests, because a permission is invalid: %w", &r.Intentions[i], err)
 			}
 		}
 	}
-	m := httpManager(name, protocol, append(t.requestRules(r), callerMetadata())...)
+	m := httpConnectionManager(name, protocol, append(t.httpAuthFilters(r), clientIdentityMetadataFilter())...)
 	m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: routes}
 	m.ForwardClientCertDetails = hcm.HttpConnectionManager_APPEND_FORWARD
 	m.SetCurrentClientCertDetails = &hcm.HttpConnectionManager_SetCurrentClientCertDetails{
@@ -185,12 +185,11 @@ func (t *translation) inboundHTTP(name, protocol string, r *intention.Rules, rou
 	if t.Mesh != nil && t.Mesh.HTTP != nil && t.Mesh.HTTP.SanitizeXForwardedClientCert {
 		m.ForwardClientCertDetails, m.SetCurrentClientCertDetails = hcm.HttpConnectionManager_SANITIZE, nil
 	}
-	normalize(m, r.Normalization)
+	setRequestNormalization(m, r.Normalization)
 	return networkFilter(httpManagerName, m)
 }
 
-// normalize sets how requests are brought to their normal form.
-func normalize(m *hcm.HttpConnectionManager, n *entry.RequestNormalization) {
+func setRequestNormalization(m *hcm.HttpConnectionManager, n *entry.RequestNormalization) {
 	if n == nil {
 		n = &entry.RequestNormalization{}
 	}
@@ -204,8 +203,8 @@ func normalize(m *hcm.HttpConnectionManager, n *entry.RequestNormalization) {
 	}
 }
 
-// callerMetadata returns the filter that makes the identity of the caller available to extensions.
-func callerMetadata() *hcm.HttpFilter {
+// clientIdentityMetadataFilter returns the filter that exposes the downstream's identity to extensions.
+func clientIdentityMetadataFilter() *hcm.HttpFilter {
 	const identity = `.*URI=spiffe://([^/]+.[^/]+)(?:/ap/([^/]+))?/ns/([^/]+)/dc/([^/]+)/svc/([^/;,]+).*`
 	c := &metadata.Config{}
 	for i, key := range []string{"trust-domain", "partition", "namespace", "datacenter", "service"} {
@@ -223,17 +222,17 @@ func callerMetadata() *hcm.HttpFilter {
 	return HTTPFilter("envoy.filters.http.header_to_metadata", c)
 }
 
-// exposed adds listeners for the paths that clients outside the mesh may request, such as health checks.
-func (t *translation) exposed() {
+// addExposedPathListeners adds listeners for the paths exposed to clients outside the mesh, such as health checks.
+func (t *translation) addExposedPathListeners() {
 	p := &t.Registration.Proxy
 	for _, e := range p.Expose.Paths {
 		protocol := cmp.Or(e.Protocol, "http")
 		cluster := localApp
 		if e.LocalPathPort != p.LocalServicePort {
 			cluster = fmt.Sprintf("exposed_cluster_%d", e.LocalPathPort)
-			app := static(cluster, connectTimeout, Address(cmp.Or(p.LocalServiceAddress, "127.0.0.1"), e.LocalPathPort))
+			app := staticCluster(cluster, connectTimeout, TCPAddress(cmp.Or(p.LocalServiceAddress, "127.0.0.1"), e.LocalPathPort))
 			app.TypedExtensionProtocolOptions = protocolOptions(protocol)
-			t.add(xds.Clusters, cluster, app)
+			t.addResource(xds.Clusters, cluster, app)
 		}
 		path := "exposed_path_" + strings.Trim(strings.Map(func(r rune) rune {
 			if r == '/' || r == ':' {
@@ -241,91 +240,90 @@ func (t *translation) exposed() {
 			}
 			return r
 		}, e.Path), "_")
-		m := httpManager(path, protocol)
-		routes := oneRoute(path, path, toCluster(cluster))
+		m := httpConnectionManager(path, protocol)
+		routes := catchAllRouteConfig(path, path, routeToCluster(cluster))
 		routes.VirtualHosts[0].Routes[0].Match = &route.RouteMatch{PathSpecifier: &route.RouteMatch_Path{Path: e.Path}}
 		m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: routes}
-		normalize(m, t.Rules.Normalization)
-		at, place := listenAt(anyAddress, e.ListenerPort, "", "")
-		name := path + ":" + place
-		l := &listener.Listener{Name: name, Address: at, TrafficDirection: core.TrafficDirection_INBOUND}
+		setRequestNormalization(m, t.Rules.Normalization)
+		addr, addrName := listenerAddress(anyAddress, e.ListenerPort, "", "")
+		name := path + ":" + addrName
+		l := &listener.Listener{Name: name, Address: addr, TrafficDirection: core.TrafficDirection_INBOUND}
 		matches := []*listener.FilterChainMatch{nil}
 		if e.ParsedFromCheck {
-			matches = fromAgent(t.AgentAddress)
+			matches = agentSourceMatches(t.AgentAddress)
 		}
 		for _, match := range matches {
 			l.FilterChains = append(l.FilterChains, &listener.FilterChain{
 				FilterChainMatch: match, Filters: []*listener.Filter{networkFilter(httpManagerName, m)},
 			})
 		}
-		t.add(xds.Listeners, name, l)
+		t.addResource(xds.Listeners, name, l)
 	}
 }
 
-// fromAgent returns conditions for connections of the agent's checks: from this machine or, if the proxy has a network of its own,
+// agentSourceMatches matches connections from the agent's checks: from this host or, if the proxy has its own network,
 // from the agent's address.
-func fromAgent(address string) []*listener.FilterChainMatch {
+func agentSourceMatches(address string) []*listener.FilterChainMatch {
 	list := []*listener.FilterChainMatch{{SourceType: listener.FilterChainMatch_SAME_IP_OR_LOOPBACK}}
 	if isIP(address) {
-		list = append(list, &listener.FilterChainMatch{SourcePrefixRanges: []*core.CidrRange{single(address)}})
+		list = append(list, &listener.FilterChainMatch{SourcePrefixRanges: []*core.CidrRange{singleIPRange(address)}})
 	}
 	return list
 }
 
-// single returns the range that contains one IP address.
-func single(ip string) *core.CidrRange {
+func singleIPRange(ip string) *core.CidrRange {
 	bits := 32
 	if strings.Contains(ip, ":") {
 		bits = 128
 	}
-	return &core.CidrRange{AddressPrefix: ip, PrefixLen: number(bits)}
+	return &core.CidrRange{AddressPrefix: ip, PrefixLen: uint32Value(bits)}
 }
 
-// tlsInspector returns the filter that reads the server name of TLS handshakes.
-func tlsInspector() *listener.ListenerFilter {
+// tlsInspectorFilter returns the filter that reads the server name of TLS handshakes.
+func tlsInspectorFilter() *listener.ListenerFilter {
 	return &listener.ListenerFilter{
 		Name:       "envoy.filters.listener.tls_inspector",
-		ConfigType: &listener.ListenerFilter_TypedConfig{TypedConfig: Packed(&tlsinspector.TlsInspector{})},
+		ConfigType: &listener.ListenerFilter_TypedConfig{TypedConfig: MustMarshalAny(&tlsinspector.TlsInspector{})},
 	}
 }
 
-// outbound adds the listener that receives all connections of the application of a transparent proxy.
-func (t *translation) outbound(upstreams map[*proxycfg.Upstream]*translated) {
-	at, place := listenAt("127.0.0.1", t.Registration.Proxy.OutboundPort(), "", "")
+// addOutboundListener adds a transparent proxy's listener, which receives all of the application's connections.
+func (t *translation) addOutboundListener(upstreams map[*proxycfg.Upstream]*translationResult) {
+	addr, addrName := listenerAddress("127.0.0.1", t.Registration.Proxy.OutboundPort(), "", "")
 	l := &listener.Listener{
-		Name:    "outbound_listener:" + place,
-		Address: at,
+		Name:    "outbound_listener:" + addrName,
+		Address: addr,
 		ListenerFilters: []*listener.ListenerFilter{{
 			Name:       "envoy.filters.listener.original_dst",
-			ConfigType: &listener.ListenerFilter_TypedConfig{TypedConfig: Packed(&originaldst.OriginalDst{})},
+			ConfigType: &listener.ListenerFilter_TypedConfig{TypedConfig: MustMarshalAny(&originaldst.OriginalDst{})},
 		}},
 		TrafficDirection: core.TrafficDirection_OUTBOUND,
 	}
 	var children []string
 	for _, u := range t.Upstreams {
-		to := upstreams[u].to
+		to := upstreams[u].route
 		if to == nil || len(u.VirtualAddresses) == 0 {
 			continue
 		}
-		l.FilterChains = append(l.FilterChains, t.toDestination(u)...)
+		l.FilterChains = append(l.FilterChains, t.addDestinationChains(u)...)
 		match := &listener.FilterChainMatch{}
 		for _, ip := range slices.Sorted(slices.Values(u.VirtualAddresses)) {
-			match.PrefixRanges = append(match.PrefixRanges, single(ip))
+			match.PrefixRanges = append(match.PrefixRanges, singleIPRange(ip))
 		}
 		l.FilterChains = append(l.FilterChains, &listener.FilterChain{FilterChainMatch: match, Filters: []*listener.Filter{to.filter}})
 		children = append(children, to.routes...)
 	}
 	if t.Mesh == nil || !t.Mesh.TransparentProxy.MeshDestinationsOnly {
-		l.DefaultFilterChain = &listener.FilterChain{Filters: []*listener.Filter{tcpProxy("upstream."+originalDestination, originalDestination)}}
-		t.passthrough()
+		l.DefaultFilterChain = &listener.FilterChain{Filters: []*listener.Filter{tcpProxyFilter("upstream."+originalDestination, originalDestination)}}
+		t.addPassthroughCluster()
 	}
-	if ports := namedPorts(l.FilterChains); ports != nil {
-		inspector := tlsInspector()
+	if ports := nonSNIPortsPredicate(l.FilterChains); ports != nil {
+		inspector := tlsInspectorFilter()
 		inspector.FilterDisabled = ports
 		l.ListenerFilters = append(l.ListenerFilters, inspector)
 	}
 	if len(l.FilterChains) == 0 && l.DefaultFilterChain == nil {
-		return // Envoy refuses a listener that leads nowhere
+		return // Envoy rejects a listener without filter chains
 	}
-	t.add(xds.Listeners, l.Name, l, children...)
+	t.addResource(xds.Listeners, l.Name, l, children...)
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 )
 
-// mesh adds the ports of a mesh gateway. They pass TLS connections by their server name, without ending TLS. The cluster of a
-// service has this name, so that the listener does not change with the services.
-func (t *translation) mesh() {
+// addMeshGatewayListeners adds a mesh gateway's listeners. They route connections by SNI without terminating TLS. A
+// service's cluster is named after its SNI, so the listener does not change with the services.
+func (t *translation) addMeshGatewayListeners() {
 	l := &listener.Listener{
 		TrafficDirection: core.TrafficDirection_INBOUND,
-		ListenerFilters:  []*listener.ListenerFilter{tlsInspector()},
+		ListenerFilters:  []*listener.ListenerFilter{tlsInspectorFilter()},
 		DefaultFilterChain: &listener.FilterChain{Filters: []*listener.Filter{
-			networkFilter("envoy.filters.network.sni_cluster", &snicluster.SniCluster{}), tcpProxy("mesh_gateway_local", ""),
+			networkFilter("envoy.filters.network.sni_cluster", &snicluster.SniCluster{}), tcpProxyFilter("mesh_gateway_local", ""),
 		}},
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Gateway.EndpointsBySNI)) {
@@ -29,27 +29,27 @@ func (t *translation) mesh() {
 		if !all && (e == nil || len(e.Instances) == 0) {
 			continue // a service without proxies
 		}
-		t.targetCluster(protocolTCP, nil, &target{name: cluster, timeout: connectTimeout, endpoints: e})
+		t.addTargetCluster(protocolTCP, nil, &clusterTarget{name: cluster, timeout: connectTimeout, endpoints: e})
 		if all {
 			l.FilterChains = append(l.FilterChains, &listener.FilterChain{
 				FilterChainMatch: &listener.FilterChainMatch{ServerNames: []string{name}},
-				Filters:          []*listener.Filter{tcpProxy("mesh_gateway_remote."+cluster, cluster)},
+				Filters:          []*listener.Filter{tcpProxyFilter("mesh_gateway_remote."+cluster, cluster)},
 			})
 		}
 	}
-	t.listen(l)
+	t.addListenerPerAddress(l)
 }
 
-// listen adds a listener for each address of a gateway.
-func (t *translation) listen(l *listener.Listener) {
+// addListenerPerAddress adds a listener for each address of a gateway.
+func (t *translation) addListenerPerAddress(l *listener.Listener) {
 	all, invalid := t.Registration.ListenAddresses()
 	if len(invalid) > 0 {
-		t.problem("the gateway %s has invalid settings, which are ignored: %s", t.Registration.Service, strings.Join(invalid, ", "))
+		t.addProblem("the gateway %s has invalid settings, which are ignored: %s", t.Registration.Service, strings.Join(invalid, ", "))
 	}
 	for _, a := range all {
 		one := proto.CloneOf(l)
-		at, place := listenAt(a.Host, a.Port, "", "")
-		one.Name, one.Address = a.Name+":"+place, at
-		t.add(xds.Listeners, one.Name, one)
+		addr, addrName := listenerAddress(a.Host, a.Port, "", "")
+		one.Name, one.Address = a.Name+":"+addrName, addr
+		t.addResource(xds.Listeners, one.Name, one)
 	}
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 )
 
-// patch replaces the resources of upstreams that have changed, and shares all others with the last snapshot. A proxy can have
-// thousands of upstreams, of which one has a changed instance. It returns false, without an effect, if anything else has
-// changed, or if resources are added or removed.
-func (x *Translator) patch(s *proxycfg.Snapshot) bool {
+// patchUpstreams replaces the resources of changed upstreams and shares all others with the last snapshot, because a
+// proxy can have thousands of upstreams, of which only one has changed. It does nothing and returns false if anything
+// else has changed, or if resources are added or removed.
+func (x *Translator) patchUpstreams(s *proxycfg.Snapshot) bool {
 	last := x.snapshot
 	if last == nil || s.Gateway != nil || len(s.Upstreams) != len(last.Upstreams) || !s.EqualExceptUpstreams(last) {
 		return false
 	}
 	type change struct {
 		from, to *proxycfg.Upstream
-		made     *translated
+		made     *translationResult
 	}
 	var changes []change
 	resources := x.resources
@@ -29,8 +29,8 @@ func (x *Translator) patch(s *proxycfg.Snapshot) bool {
 		if u == from {
 			continue
 		}
-		t, old := x.upstream(s, i), x.upstreams[from]
-		if !replaces(t, old) || s.Registration.Proxy.Mode == transparent && !slices.Equal(u.VirtualAddresses, from.VirtualAddresses) {
+		t, old := x.translateUpstream(s, i), x.upstreams[from]
+		if !canReplaceInPlace(t, old) || s.Registration.Proxy.Mode == modeTransparent && !slices.Equal(u.VirtualAddresses, from.VirtualAddresses) {
 			return false
 		}
 		changes = append(changes, change{from, u, t})
@@ -57,26 +57,26 @@ func (x *Translator) patch(s *proxycfg.Snapshot) bool {
 	return true
 }
 
-// upstream translates the upstream at a place of the snapshot. If only instances differ from the last snapshot, it translates only
-// these.
-func (x *Translator) upstream(s *proxycfg.Snapshot, place int) *translated {
-	u := s.Upstreams[place]
-	if x.upstreams != nil && place < len(x.snapshot.Upstreams) {
-		from := x.snapshot.Upstreams[place]
-		if old := x.upstreams[from]; onlyInstances(u, from) {
-			t := x.begin(s)
-			if keep(t, old, u); replaces(t.translated, old) {
-				return t.translated
+// translateUpstream translates the upstream at a snapshot index. If only its instances differ from the last snapshot,
+// it translates only those.
+func (x *Translator) translateUpstream(s *proxycfg.Snapshot, index int) *translationResult {
+	u := s.Upstreams[index]
+	if x.upstreams != nil && index < len(x.snapshot.Upstreams) {
+		from := x.snapshot.Upstreams[index]
+		if old := x.upstreams[from]; onlyEndpointsDiffer(u, from) {
+			t := x.newTranslation(s)
+			if retranslateEndpoints(t, old, u); canReplaceInPlace(t.translationResult, old) {
+				return t.translationResult
 			}
 		}
 	}
-	t := x.begin(s)
-	t.upstream(u)
-	return t.translated
+	t := x.newTranslation(s)
+	t.addUpstreamResources(u)
+	return t.translationResult
 }
 
-// onlyInstances reports whether two versions of an upstream differ only in instances that are sent separately.
-func onlyInstances(u, old *proxycfg.Upstream) bool {
+// onlyEndpointsDiffer reports whether two versions of an upstream differ only in instances that are sent over EDS.
+func onlyEndpointsDiffer(u, old *proxycfg.Upstream) bool {
 	if u.Chain == nil || u.Chain != old.Chain || !reflect.DeepEqual(&u.UpstreamSettings, &old.UpstreamSettings) {
 		return false
 	}
@@ -88,10 +88,10 @@ func onlyInstances(u, old *proxycfg.Upstream) bool {
 	return true
 }
 
-// keep translates only the instances of an upstream. Everything else is that of an older translation.
-func keep(t *translation, old *translated, u *proxycfg.Upstream) {
-	t.kept, t.to = old.resources, old.to
-	t.clusters(u)
+// retranslateEndpoints translates only an upstream's instances and reuses everything else from old.
+func retranslateEndpoints(t *translation, old *translationResult, u *proxycfg.Upstream) {
+	t.kept, t.route = old.resources, old.route
+	t.addUpstreamClusters(u)
 	for _, typ := range []xds.Type{xds.Listeners, xds.Routes} {
 		if all := old.resources[typ]; all != nil {
 			t.resources[typ] = all
@@ -99,10 +99,9 @@ func keep(t *translation, old *translated, u *proxycfg.Upstream) {
 	}
 }
 
-// replaces reports whether the resources of t have the same names as those of an older translation of the upstream, and connections
-// are processed in the same way.
-func replaces(t, old *translated) bool {
-	if len(t.problems)+len(old.problems) > 0 || len(t.resources) != len(old.resources) || (t.to == nil) != (old.to == nil) {
+// canReplaceInPlace reports whether t has the same resource names and routing as an older translation of the upstream.
+func canReplaceInPlace(t, old *translationResult) bool {
+	if len(t.problems)+len(old.problems) > 0 || len(t.resources) != len(old.resources) || (t.route == nil) != (old.route == nil) {
 		return false
 	}
 	for typ, all := range t.resources {
@@ -115,5 +114,5 @@ func replaces(t, old *translated) bool {
 			}
 		}
 	}
-	return t.to == old.to || slices.Equal(t.to.routes, old.to.routes) && proto.Equal(t.to.filter, old.to.filter)
+	return t.route == old.route || slices.Equal(t.route.routes, old.route.routes) && proto.Equal(t.route.filter, old.route.filter)
 }

@@ -15,7 +15,7 @@ import (
 
 // TestChangesLeadToTheSameResources changes random upstreams. The resources must be those of a new Translator.
 func TestChangesLeadToTheSameResources(t *testing.T) {
-	for _, mode := range []string{"", transparent} {
+	for _, mode := range []string{"", modeTransparent} {
 		t.Run("mode "+mode, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 1))
 			services := []string{"a", "b", "c"}
@@ -26,7 +26,7 @@ func TestChangesLeadToTheSameResources(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			at := func(port, bound int, name string) *proxycfg.Upstream {
+			addr := func(port, bound int, name string) *proxycfg.Upstream {
 				host := "10.0.0.1"
 				if port%10 == 0 {
 					host = "host.example" // its cluster contains the instances
@@ -40,7 +40,7 @@ func TestChangesLeadToTheSameResources(t *testing.T) {
 					VirtualAddresses: []string{fmt.Sprintf("240.0.0.%d", 1+port%3)},
 				}
 			}
-			s := snapshot("web", 21000, nil, allowing, at(1, 9000, "a"), at(1, 9001, "b"), at(1, 9002, "c"), at(1, 9003, "a"))
+			s := snapshot("web", 21000, nil, defaultAllow, addr(1, 9000, "a"), addr(1, 9001, "b"), addr(1, 9002, "c"), addr(1, 9003, "a"))
 			s.Registration.Proxy.Mode = mode
 			var x Translator
 			x.Translate(s)
@@ -53,7 +53,7 @@ func TestChangesLeadToTheSameResources(t *testing.T) {
 					if random.IntN(10) == 0 {
 						name = services[random.IntN(3)]
 					}
-					next.Upstreams[i] = at(100+random.IntN(100), 9000+i, name)
+					next.Upstreams[i] = addr(100+random.IntN(100), 9000+i, name)
 				}
 				if u := *next.Upstreams[3]; u.DestinationName == next.Upstreams[0].DestinationName {
 					u.Endpoints = next.Upstreams[0].Endpoints // a Watcher has one set of instances for a service
@@ -87,20 +87,20 @@ func TestOldSnapshotsAreReleased(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := func(port, bound int) *proxycfg.Upstream {
+	addr := func(port, bound int) *proxycfg.Upstream {
 		return &proxycfg.Upstream{
 			UpstreamSettings: proxycfg.UpstreamSettings{DestinationName: "api", LocalBindPort: bound}, Chain: chain,
 			Endpoints: map[string]*proxycfg.Endpoints{"api.default.default.dc1": {Instances: []proxycfg.Endpoint{{Address: "10.0.0.1", Port: port}}}},
 		}
 	}
-	s := snapshot("web", 21000, nil, allowing, at(1, 9000), at(1, 9001), at(1, 9002))
+	s := snapshot("web", 21000, nil, defaultAllow, addr(1, 9000), addr(1, 9001), addr(1, 9002))
 	var x Translator
 	x.Translate(s)
 	old := []weak.Pointer[proxycfg.Snapshot]{weak.Make(s)}
 	for i := range s.Upstreams {
 		next := *s
 		next.Upstreams = slices.Clone(s.Upstreams)
-		next.Upstreams[i] = at(2, 9000+i)
+		next.Upstreams[i] = addr(2, 9000+i)
 		s = &next
 		x.Translate(s)
 		old = append(old, weak.Make(s))

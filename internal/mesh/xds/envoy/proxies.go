@@ -18,28 +18,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Proxies makes the resources of the proxies that are registered at an agent. It implements xds.Source.
-type Proxies struct {
+// Source generates the resources for the proxies registered at an agent. It implements xds.Source.
+type Source struct {
 	// API sends requests to the agent.
 	API *client.Client
-	// Updates limits how often resources are made, for all proxies together. nil means no limit.
-	Updates *rate.Limiter
-	Logger  *slog.Logger
+	// UpdateLimiter limits how often resources are generated, across all proxies. nil means no limit.
+	UpdateLimiter *rate.Limiter
+	Logger        *slog.Logger
 
 	cache proxycfg.Cache
 }
 
-// checkInterval is the time after which a proxy whose token has been deleted is disconnected.
-const checkInterval = 10 * time.Second
+// tokenCheckInterval is the time after which a proxy whose token has been deleted is disconnected.
+const tokenCheckInterval = 10 * time.Second
 
-// Follow implements xds.Source. The ID of the client's node is that of the proxy's registration. While it is not registered,
-// the client waits.
-func (p *Proxies) Follow(ctx context.Context, c *xds.Client, to *watchable.Value[xds.Resources]) error {
+// WatchResources implements xds.Source. The client's node ID is the proxy's service ID. The client waits while the
+// proxy is not registered.
+func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchable.Value[xds.Resources]) error {
 	w := proxycfg.New(proxycfg.Config{API: p.API, Token: c.Token, ID: c.Node.GetId(), Cache: &p.cache, Logger: p.Logger})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx) })
 	group.Go(func() error {
-		check := time.NewTicker(checkInterval)
+		check := time.NewTicker(tokenCheckInterval)
 		defer check.Stop()
 		var (
 			x        Translator
@@ -52,22 +52,22 @@ func (p *Proxies) Follow(ctx context.Context, c *xds.Client, to *watchable.Value
 			case s == nil && failure.Is(state.Err, failure.PermissionDenied):
 				return state.Err
 			case s != nil && s != current:
-				if p.Updates != nil {
-					if p.Updates.Wait(ctx) != nil {
-						return nil // the client has left
+				if p.UpdateLimiter != nil {
+					if p.UpdateLimiter.Wait(ctx) != nil {
+						return nil // the client has disconnected
 					}
 					if newer := w.State.Get().Snapshot; newer != nil {
 						s = newer
 					}
 				}
 				if current == nil {
-					// The cache may contain what another stream has read before the token lost its rights.
-					if err := p.authorize(ctx, c.Token, s); err != nil {
+					// The cache may hold what another stream read before the token lost its permissions.
+					if err := p.authorizeToken(ctx, c.Token, s); err != nil {
 						return err
 					}
 				}
 				if s.Virtual != nil && (current == nil || current.Virtual != s.Virtual) {
-					for _, name := range s.Virtual.Services { // Envoy cannot ask for one when its application calls it
+					for _, name := range s.Virtual.Services { // Envoy cannot request them on demand
 						w.RequestService(name)
 					}
 				}
@@ -77,12 +77,12 @@ func (p *Proxies) Follow(ctx context.Context, c *xds.Client, to *watchable.Value
 					p.Logger.Warn("a part of a proxy's configuration cannot be sent to it", "proxy", c.Node.GetId(), logging.KeyError, text)
 					problems = text
 				}
-				to.Set(resources)
+				out.Set(resources)
 			}
 			select {
 			case <-changed:
 			case <-check.C:
-				if err := p.authorize(ctx, c.Token, current); err != nil {
+				if err := p.authorizeToken(ctx, c.Token, current); err != nil {
 					return err
 				}
 			case <-ctx.Done():
@@ -93,11 +93,11 @@ func (p *Proxies) Follow(ctx context.Context, c *xds.Client, to *watchable.Value
 	return group.Wait()
 }
 
-// authorize fails if the token does not permit, or not any more, to act as the service of the proxy. A snapshot remains valid if its
-// token loses its rights, so that it does not show this.
-func (p *Proxies) authorize(ctx context.Context, token string, s *proxycfg.Snapshot) error {
+// authorizeToken returns an error if the token is not, or no longer, allowed to act as the proxy's service. The
+// snapshot cannot tell, because it remains valid when its token loses permissions.
+func (p *Source) authorizeToken(ctx context.Context, token string, s *proxycfg.Snapshot) error {
 	if s == nil {
-		return nil // without the right there will be none
+		return nil // without permission, there will be no snapshot
 	}
 	service := s.Registration.Service
 	if s.Registration.Kind == proxycfg.Sidecar {

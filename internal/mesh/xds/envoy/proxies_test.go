@@ -33,12 +33,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeAgent answers requests with prepared bodies by path, and others with 404. A blocking query waits for the next change
-// of any body.
+// fakeAgent serves canned bodies by path, and 404 otherwise. A blocking query waits for the next change to any body.
 type fakeAgent struct {
 	mu      sync.Mutex
 	bodies  map[string]string
-	denied  bool // no token has any right
+	denied  bool // every token is denied
 	changed chan struct{}
 }
 
@@ -118,10 +117,10 @@ func TestProxyThatIsRegisteredLater(t *testing.T) {
 		agent := newFakeAgent(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		var resources watchable.Value[xds.Resources]
-		ended := make(chan error, 1)
+		done := make(chan error, 1)
 		go func() {
-			p := &Proxies{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
-			ended <- p.Follow(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
+			p := &Source{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
+			done <- p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
 		}()
 		time.Sleep(time.Minute)
 		if all := resources.Get(); all != nil {
@@ -136,9 +135,9 @@ func TestProxyThatIsRegisteredLater(t *testing.T) {
 		}
 
 		agent.change(func() { agent.denied = true }) // the token was deleted
-		time.Sleep(checkInterval + time.Second)
+		time.Sleep(tokenCheckInterval + time.Second)
 		select {
-		case err := <-ended:
+		case err := <-done:
 			if !failure.Is(err, failure.PermissionDenied) || err.Error() != failure.TextACLNotFound {
 				t.Errorf("the stream ended with %v, want %s", err, failure.TextACLNotFound)
 			}
@@ -150,7 +149,8 @@ func TestProxyThatIsRegisteredLater(t *testing.T) {
 	})
 }
 
-// TestUpdatesAreLimited changes a proxy more often than resources may be made: it receives the newest ones at the next occasion.
+// TestUpdatesAreLimited changes a proxy faster than the rate limit: it receives the latest resources at the next
+// opportunity.
 func TestUpdatesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -158,9 +158,11 @@ func TestUpdatesAreLimited(t *testing.T) {
 		defer cancel()
 		agent := newFakeAgent(t)
 		agent.bodies[registrationPath] = registration
-		p := &Proxies{API: client.New(agent), Updates: rate.NewLimiter(rate.Every(time.Minute), 1), Logger: slog.New(slog.DiscardHandler)}
+		p := &Source{API: client.New(agent), UpdateLimiter: rate.NewLimiter(rate.Every(time.Minute), 1), Logger: slog.New(slog.DiscardHandler)}
 		var resources watchable.Value[xds.Resources]
-		go func() { _ = p.Follow(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources) }()
+		go func() {
+			_ = p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
+		}()
 		ports := func() (all []string) { return slices.Sorted(maps.Keys(resources.Get()[xds.Listeners])) }
 		time.Sleep(5 * time.Second)
 		first := ports()
@@ -183,8 +185,8 @@ func TestWrongToken(t *testing.T) {
 		agent.bodies[registrationPath] = registration
 		agent.denied = true
 		var resources watchable.Value[xds.Resources]
-		p := &Proxies{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
-		err := p.Follow(t.Context(), &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "wrong"}, &resources)
+		p := &Source{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
+		err := p.WatchResources(t.Context(), &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "wrong"}, &resources)
 		if !failure.Is(err, failure.PermissionDenied) || !strings.Contains(err.Error(), failure.TextACLNotFound) || resources.Get() != nil {
 			t.Errorf("the stream ended with %v, and has the resources %v, want a refusal and none", err, resources.Get())
 		}
@@ -199,28 +201,28 @@ func TestDeletedTokenOfANewStream(t *testing.T) {
 		defer cancel()
 		agent := newFakeAgent(t)
 		agent.bodies[registrationPath] = registration
-		p := &Proxies{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
+		p := &Source{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
 		open := func() (*watchable.Value[xds.Resources], chan error) {
 			var resources watchable.Value[xds.Resources]
-			ended := make(chan error, 1)
+			done := make(chan error, 1)
 			go func() {
-				ended <- p.Follow(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
+				done <- p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
 			}()
-			time.Sleep(checkInterval / 4)
-			return &resources, ended
+			time.Sleep(tokenCheckInterval / 4)
+			return &resources, done
 		}
 		if first, _ := open(); first.Get() == nil {
 			t.Fatal("the first stream has no resources")
 		}
 		agent.mu.Lock()
-		agent.denied = true // blocking queries end much later
+		agent.denied = true // blocking queries return much later
 		agent.mu.Unlock()
-		second, ended := open()
+		second, done := open()
 		if all := second.Get(); all != nil {
 			t.Error("a deleted token gets a private key")
 		}
 		select {
-		case err := <-ended:
+		case err := <-done:
 			if !failure.Is(err, failure.PermissionDenied) {
 				t.Errorf("the stream ended with %v, want that the token is unknown", err)
 			}

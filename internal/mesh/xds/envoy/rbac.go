@@ -16,58 +16,58 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// AccessRules returns the rules for calls to a service. requests reports whether the proxy reads HTTP requests; otherwise
-// an intention with permissions denies all connections, because the requests are not known. r.Providers contains the providers
-// whose JSON Web Tokens the proxy has verified; requests that need another token are denied.
+// RBACRules translates a service's intentions into RBAC rules. isHTTP reports whether the proxy parses HTTP requests;
+// if not, an intention with permissions denies all connections. r.Providers lists the providers whose JWTs the proxy
+// has verified; requests that need any other JWT are denied.
 //
-// If the default allows calls, the rules list those to deny, else those to allow. Without matching rules the default
-// decides.
+// If the default policy allows traffic, the rules list what to deny, otherwise what to allow. The default applies when
+// no rule matches.
 //
-// Callers of other clusters need certificates that are valid for their trust domain.
-func AccessRules(r *intention.Rules, trustDomain string, requests bool, callers ...*proxycfg.Peer) *rbac.RBAC {
+// Downstreams in peers need certificates that are valid for their trust domain.
+func RBACRules(r *intention.Rules, trustDomain string, isHTTP bool, peers ...*proxycfg.Peer) *rbac.RBAC {
 	rules := &rbac.RBAC{Action: rbac.RBAC_ALLOW, Policies: map[string]*rbac.Policy{}}
 	exception := intention.Allow
 	if r.Allow {
 		rules.Action, exception = rbac.RBAC_DENY, intention.Deny
 	}
-	var all []*rbac.Principal // callers whose connections are all exceptions
-	list := deciding(r, "", spiffe.ID{TrustDomain: trustDomain})
-	for _, p := range callers {
-		list = append(list, deciding(r, p.Name, spiffe.ID{TrustDomain: p.Roots.TrustDomain, Datacenter: p.Datacenter})...)
+	var all []*rbac.Principal // downstreams whose connections are all exceptions
+	list := effectiveIntentions(r, "", spiffe.ID{TrustDomain: trustDomain})
+	for _, p := range peers {
+		list = append(list, effectiveIntentions(r, p.Name, spiffe.ID{TrustDomain: p.Roots.TrustDomain, Datacenter: p.Datacenter})...)
 	}
-	if r.Allow && len(callers) > 0 {
-		all = append(all, unknownCallers(trustDomain, callers))
+	if r.Allow && len(peers) > 0 {
+		all = append(all, unknownClientsPrincipal(trustDomain, peers))
 	}
 	for n, i := range list {
-		from := caller(i, r.Allow)
+		from := sourcePrincipal(i, r.Allow)
 		if !r.Allow {
-			from = except(from, otherDomains(i.in.TrustDomain, trustDomain, callers)...)
+			from = principalExcept(from, otherDomainPrincipals(i.scope.TrustDomain, trustDomain, peers)...)
 		}
 		needsToken := intention.RequiresJWT(i.JWT)
 		var token *rbac.Permission
-		if needsToken && requests {
-			token = verified(r, i.JWT)
+		if needsToken && isHTTP {
+			token = verifiedJWTPermission(r, i.JWT)
 		}
 		var matching []*rbac.Permission
 		switch {
-		case needsToken && token == nil, len(i.Permissions) > 0 && !requests:
+		case needsToken && token == nil, len(i.Permissions) > 0 && !isHTTP:
 			if r.Allow {
 				all = append(all, from)
 			}
 			continue
 		case len(i.Permissions) > 0:
-			matching = permissions(r, i.Permissions, exception)
+			matching = permissionsForAction(r, i.Permissions, exception)
 		case i.Action == exception && !needsToken:
 			all = append(all, from)
 			continue
 		case i.Action == exception:
-			matching = []*rbac.Permission{anyRequest()}
+			matching = []*rbac.Permission{anyPermission()}
 		}
 		switch {
 		case needsToken && r.Allow:
-			matching = append(matching, not(token))
+			matching = append(matching, notPermission(token))
 		case needsToken && len(matching) > 0:
-			matching = []*rbac.Permission{and([]*rbac.Permission{token, or(matching)})}
+			matching = []*rbac.Permission{andPermissions([]*rbac.Permission{token, orPermissions(matching)})}
 		}
 		if len(matching) > 0 {
 			rules.Policies[fmt.Sprintf("consul-intentions-layer7-%d", n)] = &rbac.Policy{Permissions: matching, Principals: []*rbac.Principal{from}}
@@ -75,25 +75,25 @@ func AccessRules(r *intention.Rules, trustDomain string, requests bool, callers 
 	}
 	if len(all) > 0 {
 		rules.Policies["consul-intentions-layer4"] = &rbac.Policy{
-			Permissions: []*rbac.Permission{anyRequest()}, Principals: all,
+			Permissions: []*rbac.Permission{anyPermission()}, Principals: all,
 		}
 	}
 	return rules
 }
 
-// decision is an intention with the callers about which it decides: source, or all except some.
-type decision struct {
+// effectiveIntention is an intention with the downstreams it applies to: source, or all but those in except.
+type effectiveIntention struct {
 	*intention.Intention
 	source string
 	except []string
-	// in has the trust domain of the callers, and their datacenter unless they can be in any.
-	in spiffe.ID
+	// scope has the downstreams' trust domain, and their datacenter unless they can be in any.
+	scope spiffe.ID
 }
 
-// deciding returns the intentions that decide about a caller of another cluster, or of this one if peer is "". The others have
-// a lower precedence.
-func deciding(r *intention.Rules, peer string, in spiffe.ID) []decision {
-	var list []decision
+// effectiveIntentions returns the intentions that apply to downstreams in a peer, or in this cluster if peer is "". The
+// others are shadowed by a higher precedence.
+func effectiveIntentions(r *intention.Rules, peer string, scope spiffe.ID) []effectiveIntention {
+	var list []effectiveIntention
 	var named []string
 	seen := map[string]bool{}
 	for n := range r.Intentions {
@@ -103,88 +103,88 @@ func deciding(r *intention.Rules, peer string, in spiffe.ID) []decision {
 		}
 		seen[i.SourceName] = true
 		if i.SourceName == entry.Wildcard {
-			return append(list, decision{i, i.SourceName, named, in})
+			return append(list, effectiveIntention{i, i.SourceName, named, scope})
 		}
 		named = append(named, i.SourceName)
-		list = append(list, decision{Intention: i, source: i.SourceName, in: in})
+		list = append(list, effectiveIntention{Intention: i, source: i.SourceName, scope: scope})
 	}
 	return list
 }
 
-// caller returns a condition for the certificates about which an intention decides. Only services may be allowed to call, but
-// agents and gateways have certificates of the same authority, and must not get around a rule that denies calls of all.
-func caller(d decision, denies bool) *rbac.Principal {
-	p := certificate(d.source, d.in)
-	if denies && d.source == entry.Wildcard && d.in.Datacenter == "" {
-		p = inDomain(d.in.TrustDomain)
+// sourcePrincipal matches the certificates that an intention applies to. Only services can be allowed, but agents and
+// gateways have certificates from the same CA and must not bypass a deny-all rule.
+func sourcePrincipal(d effectiveIntention, denyRule bool) *rbac.Principal {
+	p := servicePrincipal(d.source, d.scope)
+	if denyRule && d.source == entry.Wildcard && d.scope.Datacenter == "" {
+		p = trustDomainPrincipal(d.scope.TrustDomain)
 	}
 	var others []*rbac.Principal
 	for _, name := range d.except {
-		others = append(others, certificate(name, d.in))
+		others = append(others, servicePrincipal(name, d.scope))
 	}
-	return except(p, others...)
+	return principalExcept(p, others...)
 }
 
-// certificate returns a condition for certificates of a service, or of all services, in a datacenter or in any.
-func certificate(source string, in spiffe.ID) *rbac.Principal {
-	// The datacenter is replaced after quoting, as is the name if it stands for all.
+// servicePrincipal matches the certificates of one service or all services, in one datacenter or any.
+func servicePrincipal(source string, scope spiffe.ID) *rbac.Principal {
+	// The datacenter is replaced after quoting, as is a wildcard name.
 	const any = "any"
 	name := source
 	if source == entry.Wildcard {
 		name = any
 	}
-	id := regexp.QuoteMeta(spiffe.ID{Kind: spiffe.Service, TrustDomain: in.TrustDomain, Datacenter: cmp.Or(in.Datacenter, any), Name: name}.String())
-	if in.Datacenter == "" {
+	id := regexp.QuoteMeta(spiffe.ID{Kind: spiffe.Service, TrustDomain: scope.TrustDomain, Datacenter: cmp.Or(scope.Datacenter, any), Name: name}.String())
+	if scope.Datacenter == "" {
 		id = strings.Replace(id, "/dc/any/", "/dc/[^/]+/", 1)
 	}
 	if source == entry.Wildcard {
 		id = strings.TrimSuffix(id, any) + "[^/]+"
 	}
-	return identity(id)
+	return spiffeRegexPrincipal(id)
 }
 
-// identity returns a condition for the SPIFFE ID in a certificate, which must match a regular expression as a whole.
-func identity(expression string) *rbac.Principal {
+// spiffeRegexPrincipal matches certificates whose whole SPIFFE ID matches a regular expression.
+func spiffeRegexPrincipal(expression string) *rbac.Principal {
 	return &rbac.Principal{Identifier: &rbac.Principal_Authenticated_{Authenticated: &rbac.Principal_Authenticated{
 		PrincipalName: &matcher.StringMatcher{MatchPattern: &matcher.StringMatcher_SafeRegex{SafeRegex: &matcher.RegexMatcher{Regex: "^" + expression + "$"}}},
 	}}}
 }
 
-// permissions returns a condition for the requests that an action applies to. The first matching permission decides, so
-// that each one excludes those before it. Neither the default nor a later permission may allow a request without a token that the
+// permissionsForAction matches the requests that an action applies to. The first matching permission wins, so each one
+// excludes those before it. Neither the default nor a later permission can allow a request that lacks the JWT that the
 // first one requires.
-func permissions(r *intention.Rules, all []*entry.Permission, action string) []*rbac.Permission {
-	var list, earlier []*rbac.Permission
+func permissionsForAction(r *intention.Rules, all []*entry.Permission, action string) []*rbac.Permission {
+	var list, preceding []*rbac.Permission
 	for _, p := range all {
-		one, decides := requests(p.HTTP), p.Action
-		if invalid(p.HTTP) != nil {
-			one, decides = anyRequest(), intention.Deny
+		one, decides := httpPermission(p.HTTP), p.Action
+		if validatePermissionRegexps(p.HTTP) != nil {
+			one, decides = anyPermission(), intention.Deny
 		}
 		rules := []*rbac.Permission{one}
 		if decides == intention.Allow && intention.RequiresJWT(p.JWT) {
-			switch token := verified(r, p.JWT); {
+			switch token := verifiedJWTPermission(r, p.JWT); {
 			case token == nil:
 				decides = intention.Deny
 			case action == intention.Allow:
 				rules = append(rules, token)
 			default:
-				decides, rules = intention.Deny, append(rules, not(token))
+				decides, rules = intention.Deny, append(rules, notPermission(token))
 			}
 		}
 		if decides == action {
-			for _, e := range earlier {
-				rules = append(rules, not(e))
+			for _, e := range preceding {
+				rules = append(rules, notPermission(e))
 			}
-			list = append(list, and(rules))
+			list = append(list, andPermissions(rules))
 		}
-		earlier = append(earlier, one)
+		preceding = append(preceding, one)
 	}
 	return list
 }
 
-// invalid returns the error of a permission with an invalid regular expression, or nil. Proxies would refuse all rules because
-// of it, and would not learn of new ones that deny calls.
-func invalid(h *entry.PermissionHTTP) error {
+// validatePermissionRegexps returns an error if a permission has an invalid regular expression. It would make proxies
+// reject all rules, and so miss new ones that deny traffic.
+func validatePermissionRegexps(h *entry.PermissionHTTP) error {
 	if h == nil {
 		return nil
 	}
@@ -197,10 +197,11 @@ func invalid(h *entry.PermissionHTTP) error {
 	return err
 }
 
-// requests returns the condition of a permission. Its path is compared without the query string.
-func requests(h *entry.PermissionHTTP) *rbac.Permission {
+// httpPermission matches the requests that an intention permission describes. The path is compared without the query
+// string.
+func httpPermission(h *entry.PermissionHTTP) *rbac.Permission {
 	if h == nil {
-		return anyRequest()
+		return anyPermission()
 	}
 	var rules []*rbac.Permission
 	path := &matcher.StringMatcher{}
@@ -223,29 +224,30 @@ func requests(h *entry.PermissionHTTP) *rbac.Permission {
 		rules = append(rules, &rbac.Permission{Rule: &rbac.Permission_Header{Header: m}})
 	}
 	if len(rules) == 0 {
-		return anyRequest()
+		return anyPermission()
 	}
-	return and(rules)
+	return andPermissions(rules)
 }
 
-func anyRequest() *rbac.Permission { return &rbac.Permission{Rule: &rbac.Permission_Any{Any: true}} }
+func anyPermission() *rbac.Permission { return &rbac.Permission{Rule: &rbac.Permission_Any{Any: true}} }
 
-// and returns a condition for requests that meet all rules, and or one for those that meet any. There must be at least one rule.
-func and(rules []*rbac.Permission) *rbac.Permission {
+// andPermissions matches requests that match all rules, and orPermissions those that match any. There must be at least
+// one rule.
+func andPermissions(rules []*rbac.Permission) *rbac.Permission {
 	if len(rules) == 1 {
 		return rules[0]
 	}
 	return &rbac.Permission{Rule: &rbac.Permission_AndRules{AndRules: &rbac.Permission_Set{Rules: rules}}}
 }
 
-func or(rules []*rbac.Permission) *rbac.Permission {
+func orPermissions(rules []*rbac.Permission) *rbac.Permission {
 	if len(rules) == 1 {
 		return rules[0]
 	}
 	return &rbac.Permission{Rule: &rbac.Permission_OrRules{OrRules: &rbac.Permission_Set{Rules: rules}}}
 }
 
-func not(rule *rbac.Permission) *rbac.Permission {
+func notPermission(rule *rbac.Permission) *rbac.Permission {
 	return &rbac.Permission{Rule: &rbac.Permission_NotRule{NotRule: rule}}
 }
 

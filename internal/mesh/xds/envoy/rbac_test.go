@@ -14,13 +14,13 @@ import (
 
 // TestPermissionsThatCannotBeChecked compares permissions that Envoy cannot check with those that deny the same requests.
 func TestPermissionsThatCannotBeChecked(t *testing.T) {
-	token := path("allow", "/admin")
+	token := pathPermission("allow", "/admin")
 	token.JWT = &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}}}
 	for _, c := range []struct {
 		name      string
 		p, denies *entry.Permission
 	}{
-		{"a token", token, path("deny", "/admin")},
+		{"a token", token, pathPermission("deny", "/admin")},
 		{"an invalid path", &entry.Permission{Action: "allow", HTTP: &entry.PermissionHTTP{PathRegex: "("}}, &entry.Permission{Action: "deny"}},
 		{
 			"an invalid header",
@@ -30,8 +30,8 @@ func TestPermissionsThatCannotBeChecked(t *testing.T) {
 	} {
 		for _, byDefault := range []bool{true, false} {
 			rules := func(p *entry.Permission) *rbac.RBAC {
-				r := &intention.Rules{Allow: byDefault, Intentions: []intention.Intention{source("web", "", p, path("allow", "/"))}}
-				return AccessRules(r, "TD.consul", true)
+				r := &intention.Rules{Allow: byDefault, Intentions: []intention.Intention{intentionFrom("web", "", p, pathPermission("allow", "/"))}}
+				return RBACRules(r, "TD.consul", true)
 			}
 			if got, want := rules(c.p), rules(c.denies); !proto.Equal(got, want) {
 				t.Errorf("%s, default %t: rules %v, want %v", c.name, byDefault, got, want)
@@ -45,7 +45,7 @@ func TestInvalidPermissionIsReported(t *testing.T) {
 	broken := &entry.Permission{Action: "allow", HTTP: &entry.PermissionHTTP{PathRegex: "("}}
 	var x Translator
 	all, problems := x.Translate(snapshot("api", 21000, map[string]any{"protocol": "http"}, &intention.Rules{
-		Intentions: []intention.Intention{source("web", "", broken)},
+		Intentions: []intention.Intention{intentionFrom("web", "", broken)},
 	}))
 	if len(problems) != 1 || !strings.Contains(problems[0].Error(), "web => ") || len(all[xds.Listeners]) != 1 {
 		t.Errorf("listeners %v, problems %v, want one listener, and one problem that names the intention", all[xds.Listeners], problems)

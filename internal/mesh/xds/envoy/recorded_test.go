@@ -18,8 +18,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// recorded returns a part of a recording of Consul in the form that ctl sends: fields that Envoy has deprecated since then
-// are replaced by their successors, paths are brought to their normal form, and a rule that denies all calls has no gap.
+// recorded returns part of a Consul recording in the form that ctl sends: deprecated Envoy fields are replaced by their
+// successors, paths are normalized, and a deny-all rule has no gap.
 func recorded(t *testing.T, file string, path ...string) any {
 	t.Helper()
 	text, err := os.ReadFile("testdata/mesh-xds-" + file + ".json")
@@ -36,10 +36,10 @@ func recorded(t *testing.T, file string, path ...string) any {
 			t.Fatalf("%s contains no %s", file, path)
 		}
 	}
-	return modern(all)
+	return modernize(all)
 }
 
-func modern(value any) any {
+func modernize(value any) any {
 	switch v := value.(type) {
 	case []any:
 		list := []any{}
@@ -55,7 +55,7 @@ func modern(value any) any {
 			} else if ok && text == "envoy.filters.http.header_to_metadata" {
 				continue // the test removes it from the result, too
 			}
-			list = append(list, modern(x))
+			list = append(list, modernize(x))
 		}
 		return list
 	case map[string]any:
@@ -72,14 +72,14 @@ func modern(value any) any {
 			case "prefix_match":
 				m["string_match"] = map[string]any{"prefix": x}
 			case "safe_regex_match":
-				m["string_match"] = map[string]any{"safe_regex": modern(x)}
+				m["string_match"] = map[string]any{"safe_regex": modernize(x)}
 			case "append":
 				m["append_action"] = "OVERWRITE_IF_EXISTS_OR_ADD"
 			case "regex":
-				// Consul denies calls of all services, ctl those of agents and gateways, too.
+				// Consul denies traffic from all services; ctl also denies agents and gateways.
 				m[key] = strings.NewReplacer("TD.consul", `TD\.consul`, "/ns/default/dc/[^/]+/svc/[^/]+$", "/.+$").Replace(x.(string))
 			default:
-				m[key] = modern(x)
+				m[key] = modernize(x)
 			}
 		}
 		if m["forward_client_cert_details"] != nil {
@@ -91,8 +91,8 @@ func modern(value any) any {
 	}
 }
 
-// check compares a resource with a recording. ignored are names of fields that the recording leaves out.
-func check(t *testing.T, resources xds.Resources, typ xds.Type, name string, want any, ignored ...string) {
+// checkResource compares a resource with a recording. ignored are names of fields that the recording leaves out.
+func checkResource(t *testing.T, resources xds.Resources, typ xds.Type, name string, want any, ignored ...string) {
 	t.Helper()
 	r := resources[typ][name]
 	if r == nil {
@@ -103,10 +103,10 @@ func check(t *testing.T, resources xds.Resources, typ xds.Type, name string, wan
 	if err != nil {
 		t.Fatal(err)
 	}
-	compare(t, name, m, want, ignored...)
+	compareMessage(t, name, m, want, ignored...)
 }
 
-func compare(t *testing.T, name string, got proto.Message, want any, ignored ...string) {
+func compareMessage(t *testing.T, name string, got proto.Message, want any, ignored ...string) {
 	t.Helper()
 	text, err := json.Marshal(want)
 	if err != nil {
@@ -116,13 +116,13 @@ func compare(t *testing.T, name string, got proto.Message, want any, ignored ...
 	if err := protojson.Unmarshal(text, expected); err != nil {
 		t.Fatalf("%s: %v\n%s", name, err, text)
 	}
-	if diff := cmp.Diff(fields(t, expected, ignored), fields(t, got, ignored)); diff != "" {
+	if diff := cmp.Diff(messageFields(t, expected, ignored), messageFields(t, got, ignored)); diff != "" {
 		t.Errorf("%s (- recorded, + made):\n%s", name, diff)
 	}
 }
 
-// fields returns a message as decoded JSON, without some fields.
-func fields(t *testing.T, m proto.Message, ignored []string) any {
+// messageFields returns a message as decoded JSON, without some fields.
+func messageFields(t *testing.T, m proto.Message, ignored []string) any {
 	t.Helper()
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	if err != nil {
@@ -132,10 +132,10 @@ func fields(t *testing.T, m proto.Message, ignored []string) any {
 	if err := json.Unmarshal(text, &all); err != nil {
 		t.Fatal(err)
 	}
-	return without(all, ignored)
+	return withoutFields(all, ignored)
 }
 
-func without(value any, ignored []string) any {
+func withoutFields(value any, ignored []string) any {
 	switch v := value.(type) {
 	case []any:
 		var list []any
@@ -143,7 +143,7 @@ func without(value any, ignored []string) any {
 			if m, ok := x.(map[string]any); ok && m["name"] == "envoy.filters.http.header_to_metadata" && len(ignored) > 0 {
 				continue
 			}
-			list = append(list, without(x, ignored))
+			list = append(list, withoutFields(x, ignored))
 		}
 		return list
 	case map[string]any:
@@ -151,7 +151,7 @@ func without(value any, ignored []string) any {
 			delete(v, name)
 		}
 		for key, x := range v {
-			v[key] = without(x, ignored)
+			v[key] = withoutFields(x, ignored)
 		}
 	}
 	return value
@@ -188,7 +188,7 @@ func upstream(t *testing.T, e entries, o discochain.Overrides, instances map[str
 	return u
 }
 
-// instance returns an instance on this machine.
+// instance returns an instance on localhost.
 func instance(port int, passing bool) []proxycfg.Endpoint {
 	return []proxycfg.Endpoint{{Address: "127.0.0.1", Port: port, Passing: passing, Weight: 1}}
 }
@@ -217,15 +217,15 @@ func translate(t *testing.T, s *proxycfg.Snapshot) xds.Resources {
 	return all
 }
 
-// allowing are the rules without intentions under an allowing default.
-var allowing = &intention.Rules{Allow: true}
+// defaultAllow has no intentions and allows all traffic.
+var defaultAllow = &intention.Rules{Allow: true}
 
-// everything compares all recorded resources of a section, and that there are no others.
-func everything(t *testing.T, all xds.Resources, typ xds.Type, want any, ignored ...string) {
+// checkAllResources compares all recorded resources of a section, and that there are no others.
+func checkAllResources(t *testing.T, all xds.Resources, typ xds.Type, want any, ignored ...string) {
 	t.Helper()
 	m := want.(map[string]any)
 	for name, one := range m {
-		check(t, all, typ, name, one, ignored...)
+		checkResource(t, all, typ, name, one, ignored...)
 	}
 	for name := range all[typ] {
 		if m[name] == nil {
@@ -236,14 +236,14 @@ func everything(t *testing.T, all xds.Resources, typ xds.Type, want any, ignored
 
 func TestTCPSidecar(t *testing.T) {
 	u := upstream(t, entries{}, discochain.Overrides{}, map[string][]proxycfg.Endpoint{"api.default.default.dc1": instance(21000, true)})
-	all := translate(t, snapshot("web", 21002, nil, allowing, u))
-	everything(t, all, xds.Clusters, recorded(t, "tcp", "clusters"))
-	everything(t, all, xds.Endpoints, recorded(t, "tcp", "endpoints"))
-	everything(t, all, xds.Listeners, recorded(t, "tcp", "listeners"))
+	all := translate(t, snapshot("web", 21002, nil, defaultAllow, u))
+	checkAllResources(t, all, xds.Clusters, recorded(t, "tcp", "clusters"))
+	checkAllResources(t, all, xds.Endpoints, recorded(t, "tcp", "endpoints"))
+	checkAllResources(t, all, xds.Listeners, recorded(t, "tcp", "listeners"))
 }
 
-// source returns an intention of a service for api.
-func source(name, action string, permissions ...*entry.Permission) intention.Intention {
+// intentionFrom returns an intention of a service for api.
+func intentionFrom(name, action string, permissions ...*entry.Permission) intention.Intention {
 	i := intention.Intention{SourceName: name, DestinationName: "api", Action: action, Permissions: permissions, Precedence: 9}
 	if name == entry.Wildcard {
 		i.Precedence = 8
@@ -251,17 +251,17 @@ func source(name, action string, permissions ...*entry.Permission) intention.Int
 	return i
 }
 
-func path(action, prefix string) *entry.Permission {
+func pathPermission(action, prefix string) *entry.Permission {
 	return &entry.Permission{Action: action, HTTP: &entry.PermissionHTTP{PathPrefix: prefix}}
 }
 
 func TestHTTPSidecarWithIntentions(t *testing.T) {
-	get := path("allow", "/v1")
+	get := pathPermission("allow", "/v1")
 	get.HTTP.Methods, get.HTTP.Header = []string{"GET"}, []entry.HeaderMatch{{Name: "x-a", Exact: "1"}}
 	all := translate(t, snapshot("api", 21000, map[string]any{"protocol": "http"}, &intention.Rules{
-		Allow: true, Intentions: []intention.Intention{source("web", "", path("deny", "/admin"), get), source("*", "deny")},
+		Allow: true, Intentions: []intention.Intention{intentionFrom("web", "", pathPermission("deny", "/admin"), get), intentionFrom("*", "deny")},
 	}))
-	check(t, all, xds.Listeners, "public_listener:0.0.0.0:21000", recorded(t, "intentions", "public_listener"))
+	checkResource(t, all, xds.Listeners, "public_listener:0.0.0.0:21000", recorded(t, "intentions", "public_listener"))
 }
 
 func TestIntentions(t *testing.T) {
@@ -271,22 +271,22 @@ func TestIntentions(t *testing.T) {
 		intentions   []intention.Intention
 	}{
 		{policy: "default allow", name: "no intentions"},
-		{policy: "default allow", name: "web allow, * deny", intentions: []intention.Intention{source("web", "allow"), source("*", "deny")}},
-		{policy: "default allow", name: "evil deny", intentions: []intention.Intention{source("evil", "deny")}},
+		{policy: "default allow", name: "web allow, * deny", intentions: []intention.Intention{intentionFrom("web", "allow"), intentionFrom("*", "deny")}},
+		{policy: "default allow", name: "evil deny", intentions: []intention.Intention{intentionFrom("evil", "deny")}},
 		{policy: "default deny", name: "no intentions"},
-		{policy: "default deny", name: "web allow", intentions: []intention.Intention{source("web", "allow")}},
+		{policy: "default deny", name: "web allow", intentions: []intention.Intention{intentionFrom("web", "allow")}},
 		{
 			policy: "default deny", name: "http; web: deny /admin, allow /; other: allow", requests: true,
-			intentions: []intention.Intention{source("other", "allow"), source("web", "", path("deny", "/admin"), path("allow", "/"))},
+			intentions: []intention.Intention{intentionFrom("other", "allow"), intentionFrom("web", "", pathPermission("deny", "/admin"), pathPermission("allow", "/"))},
 		},
 	} {
 		t.Run(c.policy+", "+c.name, func(t *testing.T) {
 			r := &intention.Rules{Allow: c.policy == "default allow", Intentions: c.intentions}
-			got := AccessRules(r, "TD.consul", c.requests)
+			got := RBACRules(r, "TD.consul", c.requests)
 			if err := got.ValidateAll(); err != nil {
 				t.Error(err)
 			}
-			compare(t, c.name, got, recorded(t, "intentions", c.policy, c.name))
+			compareMessage(t, c.name, got, recorded(t, "intentions", c.policy, c.name))
 		})
 	}
 }
@@ -302,25 +302,25 @@ func TestRoutesAndFailover(t *testing.T) {
 	u := upstream(t, e, discochain.Overrides{}, map[string][]proxycfg.Endpoint{
 		"admin.default.default.dc1": instance(21001, false), "v2.api.default.default.dc1": instance(21000, false),
 	})
-	all := translate(t, snapshot("web", 21002, nil, allowing, u))
+	all := translate(t, snapshot("web", 21002, nil, defaultAllow, u))
 	clusters := recorded(t, "l7", "clusters").(map[string]any)
 	delete(clusters, "the others")
 	for name, want := range clusters {
-		check(t, all, xds.Clusters, name, want)
+		checkResource(t, all, xds.Clusters, name, want)
 	}
 	if n := len(all[xds.Clusters]); n != 6 {
 		t.Errorf("%d clusters, want 6", n)
 	}
-	everything(t, all, xds.Endpoints, recorded(t, "l7", "endpoints"))
-	check(t, all, xds.Listeners, "api:127.0.0.1:9191", recorded(t, "l7", "listeners", "api:127.0.0.1:9191"))
-	everything(t, all, xds.Routes, recorded(t, "l7", "routes"))
+	checkAllResources(t, all, xds.Endpoints, recorded(t, "l7", "endpoints"))
+	checkResource(t, all, xds.Listeners, "api:127.0.0.1:9191", recorded(t, "l7", "listeners", "api:127.0.0.1:9191"))
+	checkAllResources(t, all, xds.Routes, recorded(t, "l7", "routes"))
 }
 
 func TestHTTPUpstreamWithoutEntries(t *testing.T) {
 	e := entries{}
 	e.put(t, "proxy-defaults", "global", `{"Config":{"protocol":"http"}}`)
-	all := translate(t, snapshot("web", 21002, nil, allowing, upstream(t, e, discochain.Overrides{}, nil)))
-	check(t, all, xds.Listeners, "api:127.0.0.1:9191", recorded(t, "l7", "listener without router, splitter, resolver (route inline)"))
+	all := translate(t, snapshot("web", 21002, nil, defaultAllow, upstream(t, e, discochain.Overrides{}, nil)))
+	checkResource(t, all, xds.Listeners, "api:127.0.0.1:9191", recorded(t, "l7", "listener without router, splitter, resolver (route inline)"))
 }
 
 func TestSettings(t *testing.T) {
@@ -333,14 +333,14 @@ func TestSettings(t *testing.T) {
 	all := translate(t, snapshot("web", 21003, map[string]any{
 		"protocol": "http2", "max_inbound_connections": 7.0, "local_connect_timeout_ms": 800.0, "local_request_timeout_ms": "900",
 		"balance_inbound_connections": "exact_balance",
-	}, allowing, u))
-	everything(t, all, xds.Clusters, recorded(t, "more", "settings", "clusters"), "transport_socket", "alt_stat_name")
-	check(t, all, xds.Listeners, "public_listener:0.0.0.0:21003", recorded(t, "more", "settings", "public_listener"), "transport_socket")
+	}, defaultAllow, u))
+	checkAllResources(t, all, xds.Clusters, recorded(t, "more", "settings", "clusters"), "transport_socket", "alt_stat_name")
+	checkResource(t, all, xds.Listeners, "public_listener:0.0.0.0:21003", recorded(t, "more", "settings", "public_listener"), "transport_socket")
 }
 
 // TestExposedCheck checks that only the agent reaches the port for a check.
 func TestExposedCheck(t *testing.T) {
-	s := snapshot("web", 21000, nil, allowing)
+	s := snapshot("web", 21000, nil, defaultAllow)
 	s.AgentAddress = "10.0.0.9"
 	s.Registration.Proxy.Expose.Paths = []entry.ExposePath{
 		{Path: "/health", ListenerPort: 21500, LocalPathPort: 81, Protocol: "http", ParsedFromCheck: true}, {Path: "/open", ListenerPort: 9000, LocalPathPort: 8080},
@@ -362,7 +362,7 @@ func TestExposedCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got []any
-		for _, c := range fields(t, m, nil).(map[string]any)["filter_chains"].([]any) {
+		for _, c := range messageFields(t, m, nil).(map[string]any)["filter_chains"].([]any) {
 			got = append(got, c.(map[string]any)["filter_chain_match"])
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
@@ -377,11 +377,11 @@ func TestExposedCheck(t *testing.T) {
 func TestTransparentProxy(t *testing.T) {
 	u := upstream(t, entries{}, discochain.Overrides{}, nil)
 	u.LocalBindPort, u.VirtualAddresses = 0, []string{"240.0.0.3"}
-	s := snapshot("web", 21003, nil, allowing, u)
-	s.Registration.Proxy.Mode = transparent
+	s := snapshot("web", 21003, nil, defaultAllow, u)
+	s.Registration.Proxy.Mode = modeTransparent
 	s.Virtual = &proxycfg.VirtualAddresses{Destinations: map[string]*entry.Destination{"api": {Addresses: []string{"x.example.com", "10.1.1.1"}, Port: 443}}}
 	all := translate(t, s)
-	check(t, all, xds.Clusters, originalDestination, recorded(t, "more", "transparent proxy", "original-destination"))
+	checkResource(t, all, xds.Clusters, originalDestination, recorded(t, "more", "transparent proxy", "original-destination"))
 	want := recorded(t, "more", "transparent proxy", "listener").(map[string]any)
 	// The recorded service has another name. The order of the filter chains has no effect, and ctl waits for a server name only at the
 	// port that needs it.
@@ -392,7 +392,7 @@ func TestTransparentProxy(t *testing.T) {
 	}
 	text, _ := json.Marshal(want)
 	_ = json.Unmarshal([]byte(strings.ReplaceAll(string(text), "dst.default", "api.default")), &want)
-	check(t, all, xds.Listeners, "outbound_listener:127.0.0.1:15001", want)
+	checkResource(t, all, xds.Listeners, "outbound_listener:127.0.0.1:15001", want)
 	for _, name := range []string{"destination.x-example-com.api.default.dc1.internal.TD.consul", "destination.10-1-1-1.api.default.dc1.internal.TD.consul"} {
 		if all[xds.Clusters][name] == nil || all[xds.Endpoints][name] == nil {
 			t.Errorf("no cluster %s with endpoints", name)
@@ -411,8 +411,8 @@ func TestIngressGateway(t *testing.T) {
 		Listeners: []*proxycfg.GatewayListener{{Port: 8888, Protocol: "http", Upstreams: []*proxycfg.Upstream{u}}},
 	}
 	all := translate(t, s)
-	everything(t, all, xds.Listeners, recorded(t, "more", "ingress gateway", "listeners"))
-	everything(t, all, xds.Routes, recorded(t, "more", "ingress gateway", "routes"))
+	checkAllResources(t, all, xds.Listeners, recorded(t, "more", "ingress gateway", "listeners"))
+	checkAllResources(t, all, xds.Routes, recorded(t, "more", "ingress gateway", "routes"))
 	if len(all[xds.Clusters]) != 1 {
 		t.Errorf("%d clusters, want that of the service", len(all[xds.Clusters]))
 	}
@@ -429,7 +429,7 @@ func TestTerminatingGateway(t *testing.T) {
 	s := snapshot("", 8443, nil, nil)
 	s.Registration.Kind, s.Registration.Service = proxycfg.TerminatingGateway, "gw"
 	s.Gateway = &proxycfg.Gateway{Entry: &entry.TerminatingGateway{}, Services: []*proxycfg.GatewayService{{
-		Link: entry.LinkedService{Name: "nomesh"}, Leaf: s.Leaf, Rules: allowing,
+		Link: entry.LinkedService{Name: "nomesh"}, Leaf: s.Leaf, Rules: defaultAllow,
 		Endpoints: &proxycfg.Endpoints{Instances: []proxycfg.Endpoint{{Address: "db.example.com", Port: 5432, Passing: true}}},
 	}}}
 	all := translate(t, s)
@@ -441,7 +441,7 @@ func TestTerminatingGateway(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chains := fields(t, m, []string{"transport_socket"}).(map[string]any)["filter_chains"].([]any)
+	chains := messageFields(t, m, []string{"transport_socket"}).(map[string]any)["filter_chains"].([]any)
 	if diff := cmp.Diff([]any{recorded(t, "more", "terminating gateway, one chain a service", "chain")}, chains); diff != "" {
 		t.Errorf("filter chains (- recorded, + made):\n%s", diff)
 	}
@@ -453,7 +453,7 @@ func TestCustomResources(t *testing.T) {
 		{"name":"tcp","typed_config":{"@type":"type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy","stat_prefix":"x","cluster":"local_app"}}]}}`
 	all := translate(t, snapshot("web", 21000, map[string]any{
 		"envoy_public_listener_json": own, "envoy_local_cluster_json": `{"name":"x","type":"STATIC","connect_timeout":"9s"}`,
-	}, allowing))
+	}, defaultAllow))
 	if len(all[xds.Listeners]) != 1 || all[xds.Listeners]["own"] == nil {
 		t.Fatalf("listeners %v, want the one of the setting", all[xds.Listeners])
 	}
@@ -461,14 +461,14 @@ func TestCustomResources(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chain := fields(t, m, nil).(map[string]any)["default_filter_chain"].(map[string]any)
+	chain := messageFields(t, m, nil).(map[string]any)["default_filter_chain"].(map[string]any)
 	if first := chain["filters"].([]any)[0].(map[string]any)["name"]; first != "envoy.filters.network.rbac" || chain["transport_socket"] == nil {
 		t.Errorf("filter chain %v, want the rules and certificates of the mesh", chain)
 	}
-	check(t, all, xds.Clusters, localApp, map[string]any{"name": "local_app", "type": "STATIC", "connect_timeout": "9s"})
+	checkResource(t, all, xds.Clusters, localApp, map[string]any{"name": "local_app", "type": "STATIC", "connect_timeout": "9s"})
 
 	var x Translator
-	all, problems := x.Translate(snapshot("web", 21000, map[string]any{"envoy_public_listener_json": `{"nam":"x"}`}, allowing))
+	all, problems := x.Translate(snapshot("web", 21000, map[string]any{"envoy_public_listener_json": `{"nam":"x"}`}, defaultAllow))
 	if all[xds.Listeners]["public_listener:0.0.0.0:21000"] == nil || len(problems) != 1 {
 		t.Fatalf("listeners %v, problems %v, want the standard listener and one problem", all[xds.Listeners], problems)
 	}
@@ -481,7 +481,7 @@ func TestCustomResources(t *testing.T) {
 func TestUnchangedUpstreams(t *testing.T) {
 	a, b := upstream(t, entries{}, discochain.Overrides{}, nil), upstream(t, entries{}, discochain.Overrides{}, nil)
 	b.LocalBindPort = 9192
-	s := snapshot("web", 21000, nil, allowing, a, b)
+	s := snapshot("web", 21000, nil, defaultAllow, a, b)
 	var x Translator
 	first, _ := x.Translate(s)
 	next := *s
@@ -498,12 +498,12 @@ func TestUnchangedUpstreams(t *testing.T) {
 }
 
 func TestInvalidResourceKeepsItsLastVersion(t *testing.T) {
-	s := snapshot("web", 21000, map[string]any{"protocol": "http"}, allowing)
+	s := snapshot("web", 21000, map[string]any{"protocol": "http"}, defaultAllow)
 	var x Translator
 	first, _ := x.Translate(s)
 	next := *s
 	next.Rules = &intention.Rules{Allow: true, Intentions: []intention.Intention{
-		source("a", "", &entry.Permission{Action: "deny", HTTP: &entry.PermissionHTTP{Header: []entry.HeaderMatch{{Exact: "no name"}}}}),
+		intentionFrom("a", "", &entry.Permission{Action: "deny", HTTP: &entry.PermissionHTTP{Header: []entry.HeaderMatch{{Exact: "no name"}}}}),
 	}}
 	second, problems := x.Translate(&next)
 	const name = "public_listener:0.0.0.0:21000"

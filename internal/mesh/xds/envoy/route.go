@@ -20,33 +20,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// toCluster returns the action that sends requests to a cluster.
-func toCluster(name string) *route.RouteAction {
+// routeToCluster returns the action that sends requests to a cluster.
+func routeToCluster(name string) *route.RouteAction {
 	return &route.RouteAction{ClusterSpecifier: &route.RouteAction_Cluster{Cluster: name}}
 }
 
-// allRequests matches every request.
-func allRequests() *route.RouteMatch {
+// matchAllRequests matches every request.
+func matchAllRequests() *route.RouteMatch {
 	return &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: "/"}}
 }
 
-// oneRoute returns routes that treat all requests alike.
-func oneRoute(name, host string, action *route.RouteAction) *route.RouteConfiguration {
+// catchAllRouteConfig returns routes that treat all requests alike.
+func catchAllRouteConfig(name, host string, action *route.RouteAction) *route.RouteConfiguration {
 	return &route.RouteConfiguration{Name: name, VirtualHosts: []*route.VirtualHost{{
 		Name:    host,
 		Domains: []string{"*"},
-		Routes:  []*route.Route{{Match: allRequests(), Action: &route.Route_Route{Route: action}}},
+		Routes:  []*route.Route{{Match: matchAllRequests(), Action: &route.Route_Route{Route: action}}},
 	}}}
 }
 
-// routes adds the separate routes of an upstream.
-func (t *translation) routes(name string, u *proxycfg.Upstream) {
+// addRouteConfig adds an upstream's RDS route configuration.
+func (t *translation) addRouteConfig(name string, u *proxycfg.Upstream) {
 	list, err := ChainRoutes(u.Chain)
 	if err != nil {
-		t.problem("upstream %s: %w", u.DestinationName, err)
+		t.addProblem("upstream %s: %w", u.DestinationName, err)
 		return
 	}
-	t.add(xds.Routes, name, &route.RouteConfiguration{
+	t.addResource(xds.Routes, name, &route.RouteConfiguration{
 		Name:             name,
 		VirtualHosts:     []*route.VirtualHost{{Name: name, Domains: []string{"*"}, Routes: list}},
 		ValidateClusters: wrapperspb.Bool(true),
@@ -60,28 +60,28 @@ func ChainRoutes(c *discochain.Chain) ([]*route.Route, error) {
 		return nil, fmt.Errorf("the discovery chain has no node %s", c.StartNode)
 	}
 	if start.Type != discochain.TypeRouter {
-		action, err := toNode(c, c.StartNode)
-		return []*route.Route{{Match: allRequests(), Action: &route.Route_Route{Route: action}}}, err
+		action, err := routeToChainNode(c, c.StartNode)
+		return []*route.Route{{Match: matchAllRequests(), Action: &route.Route_Route{Route: action}}}, err
 	}
 	var list []*route.Route
 	for _, r := range start.Routes {
-		action, err := toNode(c, r.NextNode)
+		action, err := routeToChainNode(c, r.NextNode)
 		if err != nil {
 			return nil, err
 		}
-		one := &route.Route{Match: match(r.Definition.Match), Action: &route.Route_Route{Route: action}}
+		one := &route.Route{Match: buildRouteMatch(r.Definition.Match), Action: &route.Route_Route{Route: action}}
 		if d := r.Definition.Destination; d != nil {
-			apply(action, d)
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headers(d.RequestHeaders)
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headers(d.ResponseHeaders)
+			applyRouteDestination(action, d)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerChanges(d.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerChanges(d.ResponseHeaders)
 		}
 		list = append(list, one)
 	}
 	return list, nil
 }
 
-// toNode returns the action that sends requests to a splitter or a resolver.
-func toNode(c *discochain.Chain, key string) (*route.RouteAction, error) {
+// routeToChainNode returns the action that sends requests to a splitter or a resolver.
+func routeToChainNode(c *discochain.Chain, key string) (*route.RouteAction, error) {
 	n := c.Nodes[key]
 	if n == nil {
 		return nil, fmt.Errorf("the discovery chain has no node %s", key)
@@ -93,7 +93,7 @@ func toNode(c *discochain.Chain, key string) (*route.RouteAction, error) {
 			return nil, fmt.Errorf("the target %s is not supported yet", n.Resolver.Target)
 		}
 		action.ClusterSpecifier = &route.RouteAction_Cluster{Cluster: name}
-		action.Timeout = orNil(time.Duration(n.Resolver.RequestTimeout))
+		action.Timeout = durationOrNil(time.Duration(n.Resolver.RequestTimeout))
 		return action, nil
 	}
 	weighted := &route.WeightedCluster{}
@@ -103,11 +103,11 @@ func toNode(c *discochain.Chain, key string) (*route.RouteAction, error) {
 			return nil, fmt.Errorf("the split to %s is not supported yet", s.NextNode)
 		}
 		one := &route.WeightedCluster_ClusterWeight{
-			Name: ClusterName(c, next.Resolver.Target), Weight: number(int(math.Round(float64(s.Weight) * 100))),
+			Name: ClusterName(c, next.Resolver.Target), Weight: uint32Value(int(math.Round(float64(s.Weight) * 100))),
 		}
 		if d := s.Definition; d != nil {
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headers(d.RequestHeaders)
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headers(d.ResponseHeaders)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerChanges(d.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerChanges(d.ResponseHeaders)
 		}
 		weighted.Clusters = append(weighted.Clusters, one)
 	}
@@ -115,9 +115,8 @@ func toNode(c *discochain.Chain, key string) (*route.RouteAction, error) {
 	return action, nil
 }
 
-// match returns the condition of a route.
-func match(m *entry.RouteMatch) *route.RouteMatch {
-	to := allRequests()
+func buildRouteMatch(m *entry.RouteMatch) *route.RouteMatch {
+	to := matchAllRequests()
 	if m == nil || m.HTTP == nil {
 		return to
 	}
@@ -154,13 +153,13 @@ func match(m *entry.RouteMatch) *route.RouteMatch {
 	return to
 }
 
-// apply sets how a route sends its requests.
-func apply(action *route.RouteAction, d *entry.RouteDestination) {
+// applyRouteDestination sets a route's prefix rewrite, timeouts and retry policy.
+func applyRouteDestination(action *route.RouteAction, d *entry.RouteDestination) {
 	action.PrefixRewrite = d.PrefixRewrite
 	if d.RequestTimeout > 0 {
-		action.Timeout = duration(time.Duration(d.RequestTimeout))
+		action.Timeout = protoDuration(time.Duration(d.RequestTimeout))
 	}
-	action.IdleTimeout = cmp.Or(orNil(time.Duration(d.IdleTimeout)), action.IdleTimeout)
+	action.IdleTimeout = cmp.Or(durationOrNil(time.Duration(d.IdleTimeout)), action.IdleTimeout)
 	on := slices.Clone(d.RetryOn)
 	if d.RetryOnConnectFailure {
 		on = append(on, "connect-failure")
@@ -173,12 +172,11 @@ func apply(action *route.RouteAction, d *entry.RouteDestination) {
 	}
 	action.RetryPolicy = &route.RetryPolicy{RetryOn: strings.Join(on, ","), RetriableStatusCodes: d.RetryOnStatusCodes}
 	if d.NumRetries > 0 {
-		action.RetryPolicy.NumRetries = number(d.NumRetries)
+		action.RetryPolicy.NumRetries = uint32Value(d.NumRetries)
 	}
 }
 
-// headers returns changes of headers.
-func headers(c *entry.HeaderChanges) (add []*core.HeaderValueOption, remove []string) {
+func headerChanges(c *entry.HeaderChanges) (add []*core.HeaderValueOption, remove []string) {
 	if c == nil {
 		return nil, nil
 	}
@@ -221,8 +219,8 @@ func hashPolicies(b *entry.LoadBalancer) []*route.RouteAction_HashPolicy {
 			cookie := &route.RouteAction_HashPolicy_Cookie{Name: p.FieldValue}
 			if c := p.CookieConfig; c != nil {
 				cookie.Path = c.Path
-				if cookie.Ttl = orNil(time.Duration(c.TTL)); c.Session {
-					cookie.Ttl = duration(0) // until the browser is closed
+				if cookie.Ttl = durationOrNil(time.Duration(c.TTL)); c.Session {
+					cookie.Ttl = protoDuration(0) // until the browser is closed
 				}
 			}
 			one.PolicySpecifier = &route.RouteAction_HashPolicy_Cookie_{Cookie: cookie}

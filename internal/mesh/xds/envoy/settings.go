@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// settings are the free settings of a proxy or an upstream, as decoded from JSON. Their spelling varies: max_connections in
-// registrations, MaxConnections in configuration entries. Numbers may be texts.
-type settings map[string]any
+// opaqueConfig is a proxy's or upstream's opaque config, as decoded from JSON. Key spelling varies: max_connections in
+// registrations, MaxConnections in config entries. Numbers may be strings.
+type opaqueConfig map[string]any
 
-// value returns a setting, or nil. name is written like max_connections.
-func (s settings) value(name string) any {
+// lookup returns a setting, or nil. name is written like max_connections.
+func (s opaqueConfig) lookup(name string) any {
 	if v, ok := s[name]; ok {
 		return v
 	}
@@ -24,14 +24,14 @@ func (s settings) value(name string) any {
 	return nil
 }
 
-func (s settings) text(name string) string {
-	text, _ := s.value(name).(string)
+func (s opaqueConfig) getString(name string) string {
+	text, _ := s.lookup(name).(string)
 	return text
 }
 
-// number returns a number that is not negative, and whether the setting exists.
-func (s settings) number(name string) (int, bool) {
-	switch v := s.value(name).(type) {
+// getInt returns a number that is not negative, and whether the setting exists.
+func (s opaqueConfig) getInt(name string) (int, bool) {
+	switch v := s.lookup(name).(type) {
 	case float64:
 		return max(int(v), 0), true
 	case string:
@@ -42,25 +42,26 @@ func (s settings) number(name string) (int, bool) {
 	}
 }
 
-// milliseconds returns a duration, or the default.
-func (s settings) milliseconds(name string, standard time.Duration) time.Duration {
-	if n, ok := s.number(name); ok {
+// getMilliseconds returns a duration, or the default.
+func (s opaqueConfig) getMilliseconds(name string, fallback time.Duration) time.Duration {
+	if n, ok := s.getInt(name); ok {
 		return time.Duration(n) * time.Millisecond
 	}
-	return standard
+	return fallback
 }
 
-// duration returns a duration that is a text such as "3s", or a number of nanoseconds. It returns 0 if there is none.
-func (s settings) duration(name string) time.Duration {
-	if d, err := time.ParseDuration(s.text(name)); err == nil {
+// getDuration returns a duration given as a string such as "3s" or as a number of nanoseconds. It returns 0 if there is
+// none.
+func (s opaqueConfig) getDuration(name string) time.Duration {
+	if d, err := time.ParseDuration(s.getString(name)); err == nil {
 		return d
 	}
-	n, _ := s.number(name)
+	n, _ := s.getInt(name)
 	return time.Duration(n)
 }
 
-// group returns the settings below a name.
-func (s settings) group(name string) settings {
-	group, _ := s.value(name).(map[string]any)
+// getSection returns the settings below a name.
+func (s opaqueConfig) getSection(name string) opaqueConfig {
+	group, _ := s.lookup(name).(map[string]any)
 	return group
 }

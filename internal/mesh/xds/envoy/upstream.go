@@ -19,57 +19,57 @@ import (
 // preparedQuery is the type of an upstream whose instances a prepared query selects.
 const preparedQuery = "prepared_query"
 
-// outgoing is how connections to an upstream are processed.
-type outgoing struct {
+// upstreamRouting describes how connections to an upstream are routed.
+type upstreamRouting struct {
 	filter *listener.Filter
-	// routes contains the name of the separate routes, if there are any.
+	// routes holds the name of the RDS route configuration, if there is one.
 	routes []string
 }
 
-// upstream adds the resources of an upstream.
-func (t *translation) upstream(u *proxycfg.Upstream) {
+// addUpstreamResources adds the resources of an upstream.
+func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 	if u.Err != nil && u.Chain == nil && len(u.Endpoints) == 0 {
 		return // the Watcher reports it
 	}
-	t.clusters(u)
-	to := t.outgoing(u)
+	t.addUpstreamClusters(u)
+	to := t.buildUpstreamRouting(u)
 	if to == nil {
 		return
 	}
-	t.to = to
+	t.route = to
 	if len(to.routes) > 0 {
-		t.routes(to.routes[0], u)
+		t.addRouteConfig(to.routes[0], u)
 	}
 	if u.LocalBindPort == 0 && u.LocalBindSocketPath == "" {
-		return // only a transparent proxy leads to it
+		return // only reachable through a transparent proxy
 	}
-	at, place := listenAt(cmp.Or(u.LocalBindAddress, "127.0.0.1"), u.LocalBindPort, u.LocalBindSocketPath, u.LocalBindSocketMode)
-	if other := (&listener.Listener{}); (u.Chain == nil || u.Chain.Default) && t.custom(u.Config, "envoy_listener_json", other) {
-		t.add(xds.Listeners, other.GetName(), other)
+	addr, addrName := listenerAddress(cmp.Or(u.LocalBindAddress, "127.0.0.1"), u.LocalBindPort, u.LocalBindSocketPath, u.LocalBindSocketMode)
+	if other := (&listener.Listener{}); (u.Chain == nil || u.Chain.Default) && t.decodeEscapeHatch(u.Config, "envoy_listener_json", other) {
+		t.addResource(xds.Listeners, other.GetName(), other)
 		return
 	}
-	name := id(u) + ":" + place
-	t.add(xds.Listeners, name, &listener.Listener{
+	name := upstreamID(u) + ":" + addrName
+	t.addResource(xds.Listeners, name, &listener.Listener{
 		Name:                    name,
-		Address:                 at,
+		Address:                 addr,
 		FilterChains:            []*listener.FilterChain{{Filters: []*listener.Filter{to.filter}}},
 		TrafficDirection:        core.TrafficDirection_OUTBOUND,
-		ConnectionBalanceConfig: balancing(settings(u.Config).text("balance_outbound_connections")),
+		ConnectionBalanceConfig: connectionBalanceConfig(opaqueConfig(u.Config).getString("balance_outbound_connections")),
 	}, to.routes...)
 }
 
-// clusters adds the clusters of an upstream, and their endpoints.
-func (t *translation) clusters(u *proxycfg.Upstream) {
+// addUpstreamClusters adds the clusters of an upstream, and their endpoints.
+func (t *translation) addUpstreamClusters(u *proxycfg.Upstream) {
 	switch {
 	case u.DestinationType == preparedQuery:
-		t.queryCluster(u)
+		t.addQueryCluster(u)
 	case u.Chain != nil:
-		t.chainClusters(u)
+		t.addChainClusters(u)
 	}
 }
 
-// id returns the name of an upstream within its proxy.
-func id(u *proxycfg.Upstream) string {
+// upstreamID returns the name of an upstream within its proxy.
+func upstreamID(u *proxycfg.Upstream) string {
 	name := u.DestinationName
 	if u.DestinationType == preparedQuery {
 		name = preparedQuery + ":" + name
@@ -87,14 +87,14 @@ func id(u *proxycfg.Upstream) string {
 	return name
 }
 
-// outgoing returns the filter for connections to an upstream, or nil if there is no cluster for it.
-func (t *translation) outgoing(u *proxycfg.Upstream) *outgoing {
-	host := service(u.DestinationName, cmp.Or(u.Datacenter, t.Datacenter))
-	statistics, protocol := "upstream."+host, protocol(u)
+// buildUpstreamRouting returns the filter for connections to an upstream, or nil if there is no cluster for it.
+func (t *translation) buildUpstreamRouting(u *proxycfg.Upstream) *upstreamRouting {
+	host := serviceStatName(u.DestinationName, cmp.Or(u.Datacenter, t.Datacenter))
+	statPrefix, protocol := "upstream."+host, upstreamProtocol(u)
 	var name string
 	routed := false
 	if u.DestinationType == preparedQuery {
-		name = t.queryName(u)
+		name = t.queryClusterName(u)
 	} else {
 		if u.Chain == nil {
 			return nil
@@ -102,7 +102,7 @@ func (t *translation) outgoing(u *proxycfg.Upstream) *outgoing {
 		start := u.Chain.Nodes[u.Chain.StartNode]
 		if routed = isHTTP(protocol) && !u.Chain.Default; !routed {
 			if start == nil || start.Type != discochain.TypeResolver {
-				return nil // a connection cannot be divided
+				return nil // a TCP connection cannot be split
 			}
 			name = ClusterName(u.Chain, start.Resolver.Target)
 		}
@@ -111,60 +111,59 @@ func (t *translation) outgoing(u *proxycfg.Upstream) *outgoing {
 		return nil
 	}
 	if !isHTTP(protocol) {
-		return &outgoing{filter: tcpProxy(statistics, name)}
+		return &upstreamRouting{filter: tcpProxyFilter(statPrefix, name)}
 	}
-	m := httpManager(statistics, protocol)
-	to := &outgoing{}
+	m := httpConnectionManager(statPrefix, protocol)
+	to := &upstreamRouting{}
 	if routed {
-		to.routes = []string{id(u)}
-		m.RouteSpecifier = &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ADS(), RouteConfigName: id(u)}}
+		to.routes = []string{upstreamID(u)}
+		m.RouteSpecifier = &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ADSConfigSource(), RouteConfigName: upstreamID(u)}}
 	} else {
-		m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: oneRoute(id(u), host, toCluster(name))}
+		m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: catchAllRouteConfig(upstreamID(u), host, routeToCluster(name))}
 	}
 	to.filter = networkFilter(httpManagerName, m)
 	return to
 }
 
-// queryName returns the name of the cluster for a prepared query.
-func (t *translation) queryName(u *proxycfg.Upstream) string {
+// queryClusterName returns the name of the cluster for a prepared query.
+func (t *translation) queryClusterName(u *proxycfg.Upstream) string {
 	return strings.Join([]string{u.DestinationName, "default", cmp.Or(u.Datacenter, t.Datacenter), "query", t.Roots.TrustDomain}, ".")
 }
 
-// queryCluster adds the cluster of a prepared query.
-func (t *translation) queryCluster(u *proxycfg.Upstream) {
-	name := t.queryName(u)
-	to := &target{name: name, endpoints: u.Endpoints[""], timeout: settings(u.Config).milliseconds("connect_timeout_ms", connectTimeout)}
+// addQueryCluster adds the cluster of a prepared query.
+func (t *translation) addQueryCluster(u *proxycfg.Upstream) {
+	name := t.queryClusterName(u)
+	to := &clusterTarget{name: name, endpoints: u.Endpoints[""], timeout: opaqueConfig(u.Config).getMilliseconds("connect_timeout_ms", connectTimeout)}
 	var identities []string
 	if to.endpoints != nil {
 		for i := range to.endpoints.Instances {
 			// The query may find instances in any datacenter, and their certificates name theirs.
 			e := &to.endpoints.Instances[i]
-			if who := identityIn(t.Roots, e.Service, cmp.Or(u.Datacenter, t.Datacenter)); !slices.Contains(identities, who) {
-				identities = append(identities, who)
+			if id := serviceSPIFFEID(t.Roots, e.Service, cmp.Or(u.Datacenter, t.Datacenter)); !slices.Contains(identities, id) {
+				identities = append(identities, id)
 			}
 		}
 	}
 	if len(identities) == 0 { // without a condition, all certificates of the mesh would be valid
-		identities = []string{identityIn(t.Roots, u.DestinationName, cmp.Or(u.Datacenter, t.Datacenter))}
+		identities = []string{serviceSPIFFEID(t.Roots, u.DestinationName, cmp.Or(u.Datacenter, t.Datacenter))}
 	}
-	to.security = t.outgoingTLS(name, t.Roots, identities...)
-	t.targetCluster(protocol(u), u.Config, to)
+	to.transportSocket = t.upstreamTLSSocket(name, t.Roots, identities...)
+	t.addTargetCluster(upstreamProtocol(u), u.Config, to)
 }
 
-// passthrough adds the cluster that leads to the address which the application has called.
-func (t *translation) passthrough() {
-	t.add(xds.Clusters, originalDestination, &cluster.Cluster{
+// addPassthroughCluster adds the cluster that forwards to a connection's original destination.
+func (t *translation) addPassthroughCluster() {
+	t.addResource(xds.Clusters, originalDestination, &cluster.Cluster{
 		Name:                 originalDestination,
 		ClusterDiscoveryType: &cluster.Cluster_Type{Type: cluster.Cluster_ORIGINAL_DST},
-		ConnectTimeout:       duration(5 * time.Second),
+		ConnectTimeout:       protoDuration(5 * time.Second),
 		LbPolicy:             cluster.Cluster_CLUSTER_PROVIDED,
 	})
 }
 
-// protocol returns the protocol of an upstream.
-func protocol(u *proxycfg.Upstream) string {
+func upstreamProtocol(u *proxycfg.Upstream) string {
 	if u.Chain != nil {
 		return cmp.Or(u.Chain.Protocol, protocolTCP)
 	}
-	return cmp.Or(settings(u.Config).text("protocol"), protocolTCP)
+	return cmp.Or(opaqueConfig(u.Config).getString("protocol"), protocolTCP)
 }

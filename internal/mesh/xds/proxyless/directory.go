@@ -15,34 +15,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// Directory is the absolute path of a directory for the files of the programs of one service. Only its owner can use them.
+// Directory is the absolute path of the directory that holds the files for one service's applications. Only its owner
+// can use them.
 type Directory string
 
 // Names of the files.
 const (
-	// certificateFile contains the certificate and its private key. In one file, they are replaced at the same moment.
+	// certificateFile holds both the certificate and its private key, so that they are replaced atomically.
 	certificateFile = "certificate.pem"
 	rootsFile       = "roots.pem"
 	bootstrapFile   = "bootstrap.json"
 	socketFile      = "xds.sock"
 )
 
-// refresh is the time after which programs read changed certificates. It must be much less than the time between the renewal
-// of a certificate and its end, and limits how long a program trusts a root that was removed.
-const refresh = 10 * time.Second
+// certRefreshInterval is how often applications reload certificates. It must be much shorter than the time between a
+// certificate's renewal and its expiry, and it limits how long a removed root stays trusted.
+const certRefreshInterval = 10 * time.Second
 
-// maxSocketPath is the length of the longest path of a unix socket, on all systems.
+// maxSocketPath is the longest unix socket path that all platforms support.
 const maxSocketPath = 103
 
-// Bootstrap returns the path of the file that the environment variable GRPC_XDS_BOOTSTRAP must contain.
-func (d Directory) Bootstrap() string { return d.path(bootstrapFile) }
+// BootstrapPath returns the path of the file that the environment variable GRPC_XDS_BOOTSTRAP must contain.
+func (d Directory) BootstrapPath() string { return d.filePath(bootstrapFile) }
 
-func (d Directory) path(name string) string { return filepath.Join(string(d), name) }
+func (d Directory) filePath(name string) string { return filepath.Join(string(d), name) }
 
-// Listen creates the directory if necessary, and the socket at which programs request resources. It fails if another
-// process uses the directory, or if other users can change it.
+// Listen creates the directory if necessary, and the xDS socket in it. It fails if another process is using the
+// directory, or if other users can write to it.
 func (d Directory) Listen() (net.Listener, error) {
-	path := d.path(socketFile)
+	path := d.filePath(socketFile)
 	if len(path) > maxSocketPath {
 		return nil, fmt.Errorf("the path %s has %d characters, and that of a socket at most %d: choose a directory with a shorter path", path, len(path), maxSocketPath)
 	}
@@ -66,27 +67,27 @@ func (d Directory) Listen() (net.Listener, error) {
 	return ln, nil
 }
 
-// Write writes the certificates of a snapshot, and the bootstrap of the programs. Each file is replaced as a whole, and roots
+// WriteFiles writes a snapshot's certificates and the bootstrap file. Each file is replaced atomically, and the roots
 // before the certificates that they verify.
-func (d Directory) Write(s *proxycfg.Snapshot) error {
+func (d Directory) WriteFiles(s *proxycfg.Snapshot) error {
 	id, err := spiffe.Parse(s.Leaf.URI)
 	if err != nil {
 		return err
 	}
-	bootstrap, err := json.MarshalIndent(d.bootstrap(id), "", "  ")
+	bootstrap, err := json.MarshalIndent(d.bootstrapConfig(id), "", "  ")
 	if err != nil {
 		return err
 	}
 	return errors.Join(
-		d.replace(rootsFile, []byte(s.Roots.PEM)),
-		d.replace(certificateFile, []byte(s.Leaf.CertPEM+"\n"+s.Leaf.KeyPEM)),
-		d.replace(bootstrapFile, append(bootstrap, '\n')),
+		d.writeFileAtomically(rootsFile, []byte(s.Roots.PEM)),
+		d.writeFileAtomically(certificateFile, []byte(s.Leaf.CertPEM+"\n"+s.Leaf.KeyPEM)),
+		d.writeFileAtomically(bootstrapFile, append(bootstrap, '\n')),
 	)
 }
 
-// replace replaces a file in one step, unless it has these contents already.
-func (d Directory) replace(name string, contents []byte) error {
-	path := d.path(name)
+// writeFileAtomically replaces a file, unless it already has these contents.
+func (d Directory) writeFileAtomically(name string, contents []byte) error {
+	path := d.filePath(name)
 	if old, err := os.ReadFile(path); err == nil && string(old) == string(contents) {
 		return nil
 	}
@@ -107,24 +108,24 @@ func (d Directory) replace(name string, contents []byte) error {
 // object is a JSON object.
 type object map[string]any
 
-// bootstrap returns the configuration with which a program starts.
-func (d Directory) bootstrap(id spiffe.ID) object {
+// bootstrapConfig returns the gRPC xDS bootstrap configuration.
+func (d Directory) bootstrapConfig(id spiffe.ID) object {
 	return object{
 		"xds_servers": []object{{
-			"server_uri": "unix:" + d.path(socketFile),
-			// The permissions of the socket decide who may use it. Old versions of gRPC do not know any other way.
+			"server_uri": "unix:" + d.filePath(socketFile),
+			// The socket's file permissions control access. Old gRPC versions support nothing else.
 			"channel_creds":   []object{{"type": "insecure"}},
 			"server_features": []string{"xds_v3"},
 		}},
-		// Without a locality, programs in JavaScript get no answer.
+		// Without a locality, JavaScript clients get no response.
 		"node": object{"id": id.Name, "cluster": id.Name, "locality": object{"region": id.Datacenter}},
 		"certificate_providers": object{CertificateProvider: object{
 			"plugin_name": "file_watcher",
 			"config": object{
-				"certificate_file":    d.path(certificateFile),
-				"private_key_file":    d.path(certificateFile),
-				"ca_certificate_file": d.path(rootsFile),
-				"refresh_interval":    fmt.Sprintf("%ds", refresh/time.Second),
+				"certificate_file":    d.filePath(certificateFile),
+				"private_key_file":    d.filePath(certificateFile),
+				"ca_certificate_file": d.filePath(rootsFile),
+				"refresh_interval":    fmt.Sprintf("%ds", certRefreshInterval/time.Second),
 			},
 		}},
 		"server_listener_resource_name_template": ServerListener,

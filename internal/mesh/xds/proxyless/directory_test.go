@@ -25,15 +25,15 @@ func TestDirectory(t *testing.T) {
 		Leaf:  &proxycfg.Leaf{CertPEM: "certificate", KeyPEM: "key\n", URI: "spiffe://11111111-2222-3333-4444-555555555555.consul/ns/default/dc/dc1/svc/web"},
 	}
 	for range 2 { // the second time, nothing changes
-		if err := d.Write(s); err != nil {
+		if err := d.WriteFiles(s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	text, err := os.ReadFile(d.path(certificateFile))
+	text, err := os.ReadFile(d.filePath(certificateFile))
 	if err != nil || string(text) != "certificate\nkey\n" {
 		t.Errorf("got the certificate %q, %v, want it with its key", text, err)
 	}
-	text, err = os.ReadFile(d.Bootstrap())
+	text, err = os.ReadFile(d.BootstrapPath())
 	if err != nil || !json.Valid(text) || !strings.Contains(string(text), `"region": "dc1"`) {
 		t.Errorf("got the bootstrap %s, %v", text, err)
 	}
@@ -44,7 +44,7 @@ func TestDirectory(t *testing.T) {
 	for _, f := range append(files, nil) {
 		path, want := string(d), os.FileMode(0o700)
 		if f != nil {
-			path, want = d.path(f.Name()), 0o600
+			path, want = d.filePath(f.Name()), 0o600
 		}
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s has the mode %v, %v, want %v", path, info.Mode().Perm(), err, want)

@@ -1,14 +1,14 @@
-// Package proxyless makes the resources with which gRPC programs take part in the mesh without a proxy: a client that calls
-// xds:///NAME, and a server that checks certificates and intentions itself.
+// Package proxyless generates the xDS resources with which gRPC applications join the mesh without a proxy: clients
+// that dial xds:///NAME, and servers that enforce mTLS and intentions themselves.
 //
 // gRPC requests resources by name, one after the other: the listener NAME, its routes, their clusters and endpoints. A
-// server requests a listener for its own address. Certificates are not sent: the programs read them from the files that
-// their bootstrap names.
+// server requests a listener for its own address. Certificates are not sent: applications read them from the files
+// named in their bootstrap.
 //
-// Rules: only what all implementations of gRPC understand is sent, because a resource with one unknown part is refused as a
-// whole. Features of Envoy that gRPC lacks are left out, unless requests would be allowed by that.
+// Invariants: only what all gRPC implementations understand is sent, because a resource with one unknown field is
+// rejected as a whole. Envoy features that gRPC lacks are omitted, unless that would allow more requests.
 //
-// Source: the proposals A27 to A42 of gRPC, and the public documentation of xDS.
+// Based on gRPC proposals A27 to A42 and the public xDS documentation.
 package proxyless
 
 import (
@@ -32,26 +32,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Names that the bootstrap of a program must contain.
+// Names that an application's bootstrap must contain.
 const (
-	// CertificateProvider is the name of the files with the certificate, its key and the roots.
+	// CertificateProvider is the name of the provider of the certificate, key and root files.
 	CertificateProvider = "default"
-	// ServerListener is the template for the names of listeners of servers.
+	// ServerListener is the template for server listener names.
 	ServerListener = serverPrefix + "%s"
 )
 
-// serverPrefix is the start of the name of a server's listener. Its address follows.
+// serverPrefix starts a server listener's name, followed by its address.
 const serverPrefix = "grpc/server?xds.resource.listening_address="
 
-// Programs makes the resources of gRPC programs that belong to one service. It implements xds.Source.
-type Programs struct {
+// Source generates the resources for one service's gRPC applications. It implements xds.Source.
+type Source struct {
 	// Watcher provides the configuration of the service. It must run.
 	Watcher *proxycfg.Watcher
 	Logger  *slog.Logger
 }
 
-// Follow implements xds.Source. It adds called services to those that the Watcher follows.
-func (p *Programs) Follow(ctx context.Context, c *xds.Client, to *watchable.Value[xds.Resources]) error {
+// WatchResources implements xds.Source. It adds the services that the client dials to the Watcher's upstreams.
+func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchable.Value[xds.Resources]) error {
 	problems := ""
 	for {
 		requested, renamed := c.Names.Watch()
@@ -63,13 +63,13 @@ func (p *Programs) Follow(ctx context.Context, c *xds.Client, to *watchable.Valu
 		}
 		state, changed := p.Watcher.State.Watch()
 		if state.Snapshot != nil {
-			resources, errs := translate(state.Snapshot, names)
+			resources, errs := translateSnapshot(state.Snapshot, names)
 			if text := fmt.Sprint(errs); text != problems {
 				if problems = text; len(errs) > 0 {
 					p.Logger.Warn("a part of the configuration cannot be sent to a gRPC program", "program", c.Node.GetId(), logging.KeyError, errors.Join(errs...))
 				}
 			}
-			to.Set(resources)
+			out.Set(resources)
 		}
 		select {
 		case <-renamed:
@@ -80,7 +80,7 @@ func (p *Programs) Follow(ctx context.Context, c *xds.Client, to *watchable.Valu
 	}
 }
 
-// isService reports whether the name of a listener is that of a service to call.
+// isService reports whether a listener name refers to an upstream service.
 func isService(name string) bool {
 	return name != "" && !strings.HasPrefix(name, serverPrefix) && !strings.ContainsAny(name, "/?*")
 }
@@ -92,23 +92,23 @@ type translation struct {
 	problems  []error
 }
 
-// translate returns the resources for the listeners with the given names, and what could not be translated. Listeners of
+// translateSnapshot returns the resources for the listeners with the given names, and what could not be translated. Listeners of
 // services that are not known yet are missing.
-func translate(s *proxycfg.Snapshot, names []string) (xds.Resources, []error) {
+func translateSnapshot(s *proxycfg.Snapshot, names []string) (xds.Resources, []error) {
 	t := &translation{Snapshot: s, resources: xds.Resources{}}
 	if s.Mesh != nil && s.Mesh.TLS != nil && (restrictsTLS(s.Mesh.TLS.Incoming) || restrictsTLS(s.Mesh.TLS.Outgoing)) {
-		t.problem("TLSMinVersion and CipherSuites of the mesh config entry are not applied, because gRPC does not " +
+		t.addProblem("TLSMinVersion and CipherSuites of the mesh config entry are not applied, because gRPC does not " +
 			"accept them: use a proxy to enforce them")
 	}
 	for _, name := range names {
 		if address, ok := strings.CutPrefix(name, serverPrefix); ok {
-			t.server(name, address)
+			t.addServerListener(name, address)
 		}
 	}
 	for _, u := range s.Upstreams {
 		for _, name := range names {
 			if u.DestinationName == name && u.Chain != nil {
-				t.service(u)
+				t.addUpstreamResources(u)
 			}
 		}
 	}
@@ -120,14 +120,14 @@ func restrictsTLS(d *entry.MeshTLSDirection) bool {
 	return d != nil && (d.TLSMinVersion == "TLSv1_3" || len(d.CipherSuites) > 0)
 }
 
-func (t *translation) problem(format string, args ...any) {
+func (t *translation) addProblem(format string, args ...any) {
 	t.problems = append(t.problems, fmt.Errorf(format, args...))
 }
 
-func (t *translation) add(typ xds.Type, name string, m xds.Message, children ...string) {
+func (t *translation) addResource(typ xds.Type, name string, m xds.Message, children ...string) {
 	r, err := xds.NewResource(name, m, children...)
 	if err != nil {
-		t.problem("%w", err)
+		t.addProblem("%w", err)
 		return
 	}
 	t.resources.Add(typ, r)
@@ -138,8 +138,8 @@ func routerFilter() *hcm.HttpFilter {
 	return envoy.HTTPFilter("envoy.filters.http.router", &router.Router{})
 }
 
-// certificates returns the TLS settings for both directions: all certificates come from files.
-func certificates(validation *tls.CertificateValidationContext) *tls.CommonTlsContext {
+// commonTLSContext returns the TLS settings for both directions: all certificates come from files.
+func commonTLSContext(validation *tls.CertificateValidationContext) *tls.CommonTlsContext {
 	provider := &tls.CertificateProviderPluginInstance{InstanceName: CertificateProvider}
 	validation.CaCertificateProviderInstance = provider
 	return &tls.CommonTlsContext{
@@ -149,5 +149,5 @@ func certificates(validation *tls.CertificateValidationContext) *tls.CommonTlsCo
 }
 
 func transportSocket(config proto.Message) *core.TransportSocket {
-	return &core.TransportSocket{Name: "envoy.transport_sockets.tls", ConfigType: &core.TransportSocket_TypedConfig{TypedConfig: envoy.Packed(config)}}
+	return &core.TransportSocket{Name: "envoy.transport_sockets.tls", ConfigType: &core.TransportSocket_TypedConfig{TypedConfig: envoy.MustMarshalAny(config)}}
 }

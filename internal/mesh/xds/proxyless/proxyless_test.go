@@ -24,8 +24,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// calling returns a snapshot with the service api, whose calls go to its own instances and then to those of backup in dc2.
-func calling(own, backup []proxycfg.Endpoint, balancer *entry.LoadBalancer) *proxycfg.Snapshot {
+// snapshotWithUpstream returns a snapshot with the upstream api, which fails over to backup in dc2.
+func snapshotWithUpstream(primary, backup []proxycfg.Endpoint, balancer *entry.LoadBalancer) *proxycfg.Snapshot {
 	const first, second = "api.default.default.dc1", "backup.default.default.dc2"
 	target := func(id, service, datacenter string) *discochain.Target {
 		return &discochain.Target{ID: id, Service: service, Datacenter: datacenter, Name: service + ".name"}
@@ -54,13 +54,13 @@ func calling(own, backup []proxycfg.Endpoint, balancer *entry.LoadBalancer) *pro
 		Upstreams: []*proxycfg.Upstream{{
 			UpstreamSettings: proxycfg.UpstreamSettings{DestinationName: "api"},
 			Chain:            chain,
-			Endpoints:        map[string]*proxycfg.Endpoints{first: {Instances: own}, second: {Instances: backup}},
+			Endpoints:        map[string]*proxycfg.Endpoints{first: {Instances: primary}, second: {Instances: backup}},
 		}},
 	}
 }
 
-// decoded returns the only resource of a type.
-func decoded[T proto.Message](t *testing.T, all xds.Resources, typ xds.Type, name string, m T) T {
+// decodeOnlyResource returns the only resource of a type.
+func decodeOnlyResource[T proto.Message](t *testing.T, all xds.Resources, typ xds.Type, name string, m T) T {
 	t.Helper()
 	r := all[typ][name]
 	if r == nil || len(all[typ]) != 1 {
@@ -95,24 +95,24 @@ func localities(a *endpoint.ClusterLoadAssignment) []string {
 	return list
 }
 
-func TestCalledService(t *testing.T) {
-	sick := instance("10.0.0.9", 80, 1)
-	sick.Passing = false
-	own := []proxycfg.Endpoint{
-		instance("10.0.0.1", 80, 1), instance("10.0.0.2", 80, 5), instance("10.0.0.3", 80, 5), instance("10.0.0.1", 80, 5), sick, instance("host", 80, 1),
+func TestUpstream(t *testing.T) {
+	unhealthy := instance("10.0.0.9", 80, 1)
+	unhealthy.Passing = false
+	primary := []proxycfg.Endpoint{
+		instance("10.0.0.1", 80, 1), instance("10.0.0.2", 80, 5), instance("10.0.0.3", 80, 5), instance("10.0.0.1", 80, 5), unhealthy, instance("host", 80, 1),
 	}
-	s := calling(own, []proxycfg.Endpoint{instance("10.0.1.1", 80, 1), instance("10.0.0.1", 80, 1)}, nil)
-	all, problems := translate(s, []string{"api", "other"})
+	s := snapshotWithUpstream(primary, []proxycfg.Endpoint{instance("10.0.1.1", 80, 1), instance("10.0.0.1", 80, 1)}, nil)
+	all, problems := translateSnapshot(s, []string{"api", "other"})
 	if len(problems) != 1 || !strings.Contains(problems[0].Error(), "host") {
 		t.Errorf("got the problems %v, want one about the instance with a host name", problems)
 	}
 	m := &hcm.HttpConnectionManager{}
-	unpack(t, decoded(t, all, xds.Listeners, "api", &listener.Listener{}).GetApiListener().GetApiListener(), m)
+	unpack(t, decodeOnlyResource(t, all, xds.Listeners, "api", &listener.Listener{}).GetApiListener().GetApiListener(), m)
 	if name := m.GetRds().GetRouteConfigName(); name != "api" {
 		t.Errorf("got the routes %q, want api", name)
 	}
 
-	list := decoded(t, all, xds.Routes, "api", &route.RouteConfiguration{}).GetVirtualHosts()[0].GetRoutes()
+	list := decodeOnlyResource(t, all, xds.Routes, "api", &route.RouteConfiguration{}).GetVirtualHosts()[0].GetRoutes()
 	slow := list[0]
 	if d := slow.GetRoute().GetMaxStreamDuration().GetMaxStreamDuration().AsDuration(); d != time.Minute {
 		t.Errorf("got a limit of %v for calls, want 1m", d)
@@ -122,7 +122,7 @@ func TestCalledService(t *testing.T) {
 	}
 
 	name := list[1].GetRoute().GetCluster()
-	c := decoded(t, all, xds.Clusters, name, &cluster.Cluster{})
+	c := decodeOnlyResource(t, all, xds.Clusters, name, &cluster.Cluster{})
 	secure := &tls.UpstreamTlsContext{}
 	unpack(t, c.GetTransportSocket().GetTypedConfig(), secure)
 	var identities []string
@@ -132,35 +132,35 @@ func TestCalledService(t *testing.T) {
 	if want := []string{"spiffe://x.consul/ns/default/dc/dc1/svc/api", "spiffe://x.consul/ns/default/dc/dc2/svc/backup"}; !slices.Equal(identities, want) {
 		t.Errorf("got the identities %v, want %v", identities, want)
 	}
-	got := localities(decoded(t, all, xds.Endpoints, name, &endpoint.ClusterLoadAssignment{}))
+	got := localities(decodeOnlyResource(t, all, xds.Endpoints, name, &endpoint.ClusterLoadAssignment{}))
 	if want := []string{"0/1 10.0.0.1:80", "0/10 10.0.0.2:80 10.0.0.3:80", "1/1 10.0.1.1:80"}; !slices.Equal(got, want) {
 		t.Errorf("got the instances %q, want %q", got, want)
 	}
 }
 
 func TestPrioritiesHaveNoGaps(t *testing.T) {
-	s := calling(nil, []proxycfg.Endpoint{instance("10.0.1.1", 80, 3), instance("10.0.1.2", 80, 1)}, &entry.LoadBalancer{Policy: "maglev"})
-	all, _ := translate(s, []string{"api"})
-	if c := decoded(t, all, xds.Clusters, "api.name", &cluster.Cluster{}); c.GetLbPolicy() != cluster.Cluster_RING_HASH {
+	s := snapshotWithUpstream(nil, []proxycfg.Endpoint{instance("10.0.1.1", 80, 3), instance("10.0.1.2", 80, 1)}, &entry.LoadBalancer{Policy: "maglev"})
+	all, _ := translateSnapshot(s, []string{"api"})
+	if c := decodeOnlyResource(t, all, xds.Clusters, "api.name", &cluster.Cluster{}); c.GetLbPolicy() != cluster.Cluster_RING_HASH {
 		t.Errorf("got the policy %v, want a hash", c.GetLbPolicy())
 	}
-	got := localities(decoded(t, all, xds.Endpoints, "api.name", &endpoint.ClusterLoadAssignment{}))
+	got := localities(decodeOnlyResource(t, all, xds.Endpoints, "api.name", &endpoint.ClusterLoadAssignment{}))
 	if want := []string{"0/1 10.0.1.1:80 10.0.1.2:80"}; !slices.Equal(got, want) {
 		t.Errorf("got the instances %q, want %q", got, want)
 	}
 }
 
 func TestServer(t *testing.T) {
-	s := calling(nil, nil, nil)
+	s := snapshotWithUpstream(nil, nil, nil)
 	s.Rules = &intention.Rules{Intentions: []intention.Intention{{SourceName: "web", Permissions: []*entry.Permission{
 		{Action: "allow", HTTP: &entry.PermissionHTTP{PathExact: "/demo.Greeter/Hello", Header: []entry.HeaderMatch{{Name: "X", Exact: "y"}}}},
 	}}}}
 	const name = serverPrefix + "[::]:50051"
-	all, problems := translate(s, []string{name, serverPrefix + "nowhere"})
+	all, problems := translateSnapshot(s, []string{name, serverPrefix + "nowhere"})
 	if len(problems) != 1 {
 		t.Errorf("got the problems %v, want one about the invalid address", problems)
 	}
-	l := decoded(t, all, xds.Listeners, name, &listener.Listener{})
+	l := decodeOnlyResource(t, all, xds.Listeners, name, &listener.Listener{})
 	if at := l.GetAddress().GetSocketAddress(); at.GetAddress() != "::" || at.GetPortValue() != 50051 {
 		t.Errorf("got the address %v, want that of the name", at)
 	}

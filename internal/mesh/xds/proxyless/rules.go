@@ -8,25 +8,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// rules returns the intentions for the service without what gRPC cannot check. A server refuses all its rules because of one
-// condition for a header of the protocol, and accepts no calls then.
+// enforceableIntentions returns the service's intentions without what gRPC cannot check. A single match on a reserved
+// header makes a server reject all its rules and accept no RPCs.
 //
 // Source: gRPC proposal A41.
-func (t *translation) rules() *intention.Rules {
+func (t *translation) enforceableIntentions() *intention.Rules {
 	r := *t.Rules
 	r.Providers = nil
 	r.Intentions = slices.Clone(r.Intentions)
 	for n := range r.Intentions {
 		i := &r.Intentions[n]
 		if len(intention.JWTProviderNames(r.Intentions[n:n+1])) > 0 {
-			t.problem("the intention %s denies calls that need a JSON Web Token, because gRPC cannot verify one: use Envoy", i)
+			t.addProblem("the intention %s denies calls that need a JSON Web Token, because gRPC cannot verify one: use Envoy", i)
 		}
 		var all []*entry.Permission
 		for at, p := range i.Permissions {
-			checked, unknown := checkable(p)
-			if unknown != "" {
-				t.problem("permission %d of the intention %s denies all calls that meet its other conditions, because gRPC cannot check the header %s: "+
-					"remove that condition, or use Envoy", at+1, i, unknown)
+			checked, unsupportedHeader := enforceablePermission(p)
+			if unsupportedHeader != "" {
+				t.addProblem("permission %d of the intention %s denies all calls that meet its other conditions, because gRPC cannot check the header %s: "+
+					"remove that condition, or use Envoy", at+1, i, unsupportedHeader)
 			}
 			if checked != nil {
 				all = append(all, checked)
@@ -37,10 +37,10 @@ func (t *translation) rules() *intention.Rules {
 	return &r
 }
 
-// checkable returns a permission that gRPC can check, or nil if no call meets its conditions. unknown is the name of a header that
-// gRPC cannot check, or "". The permission then denies calls, because others than those that it should allow would meet the rest
-// of the conditions.
-func checkable(p *entry.Permission) (checked *entry.Permission, unknown string) {
+// enforceablePermission returns a permission that gRPC can check, or nil if it matches no RPC. unsupportedHeader names
+// a header that gRPC cannot check, or is "". The permission then becomes a deny, because its remaining conditions would
+// match more RPCs than it should allow.
+func enforceablePermission(p *entry.Permission) (checked *entry.Permission, unsupportedHeader string) {
 	if p.HTTP == nil {
 		return p, ""
 	}
@@ -48,11 +48,11 @@ func checkable(p *entry.Permission) (checked *entry.Permission, unknown string) 
 	for _, h := range p.HTTP.Header {
 		switch name := strings.ToLower(h.Name); {
 		case name == ":scheme":
-			if !overTLS(h) {
+			if !matchesHTTPSScheme(h) {
 				return nil, ""
 			}
 		case strings.HasPrefix(name, "grpc-"):
-			unknown = name
+			unsupportedHeader = name
 		default:
 			kept = append(kept, h)
 		}
@@ -62,14 +62,14 @@ func checkable(p *entry.Permission) (checked *entry.Permission, unknown string) 
 	}
 	one, http := *p, *p.HTTP
 	http.Header, one.HTTP = kept, &http
-	if unknown != "" {
+	if unsupportedHeader != "" {
 		one.Action = intention.Deny
 	}
-	return &one, unknown
+	return &one, unsupportedHeader
 }
 
-// overTLS reports whether calls meet a condition for the scheme. It is always https, because servers require TLS.
-func overTLS(h entry.HeaderMatch) bool {
+// matchesHTTPSScheme reports whether a :scheme match accepts https, the only scheme, because servers require TLS.
+func matchesHTTPSScheme(h entry.HeaderMatch) bool {
 	one := intention.Rules{Intentions: []intention.Intention{{SourceName: entry.Wildcard, Permissions: []*entry.Permission{
 		{Action: intention.Allow, HTTP: &entry.PermissionHTTP{Header: []entry.HeaderMatch{h}}},
 	}}}}

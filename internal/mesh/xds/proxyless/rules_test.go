@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// TestHeadersOfTheProtocol checks permissions with conditions for which gRPC would refuse all rules of a server.
-func TestHeadersOfTheProtocol(t *testing.T) {
+// TestReservedHeaders checks permissions that would make gRPC reject all of a server's rules.
+func TestReservedHeaders(t *testing.T) {
 	permission := func(action string, headers ...entry.HeaderMatch) *entry.Permission {
 		return &entry.Permission{Action: action, HTTP: &entry.PermissionHTTP{PathPrefix: "/a", Header: headers}}
 	}
@@ -29,9 +29,9 @@ func TestHeadersOfTheProtocol(t *testing.T) {
 		{"allow with a header of gRPC", permission("allow", entry.HeaderMatch{Name: "GRPC-Timeout", Present: true}, tenant), []*entry.Permission{permission("deny", tenant)}, 1},
 		{"deny with a header of gRPC", permission("deny", entry.HeaderMatch{Name: "grpc-timeout", Present: true}), []*entry.Permission{permission("deny")}, 1},
 	} {
-		tr := &translation{Snapshot: calling(nil, nil, nil)}
+		tr := &translation{Snapshot: snapshotWithUpstream(nil, nil, nil)}
 		tr.Rules = &intention.Rules{Intentions: []intention.Intention{{SourceName: "web", Permissions: []*entry.Permission{c.p}}}}
-		if diff := cmp.Diff(c.want, tr.rules().Intentions[0].Permissions); diff != "" {
+		if diff := cmp.Diff(c.want, tr.enforceableIntentions().Intentions[0].Permissions); diff != "" {
 			t.Errorf("%s (- want, + got):\n%s", c.name, diff)
 		}
 		if len(tr.problems) != c.problems || c.problems > 0 && !strings.Contains(tr.problems[0].Error(), "grpc-timeout") {

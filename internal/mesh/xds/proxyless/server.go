@@ -15,15 +15,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/xds/envoy"
 )
 
-// server adds the listener of a server, which may use any address. It requires certificates of the mesh, and applies the
-// intentions to each call.
-func (t *translation) server(name, address string) {
+// addServerListener adds the listener for a server, which can use any address. It requires mesh certificates and
+// applies the intentions to each RPC.
+func (t *translation) addServerListener(name, address string) {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
-		t.problem("the address of a server is invalid: %w", err)
+		t.addProblem("the address of a server is invalid: %w", err)
 		return
 	}
-	rules := envoy.AccessRules(t.rules(), t.Roots.TrustDomain, true)
+	rules := envoy.RBACRules(t.enforceableIntentions(), t.Roots.TrustDomain, true)
 	for _, p := range rules.GetPolicies() {
 		simplifyPermissions(p.GetPermissions())
 	}
@@ -42,24 +42,24 @@ func (t *translation) server(name, address string) {
 		}},
 		HttpFilters: []*hcm.HttpFilter{envoy.HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: rules}), routerFilter()},
 	}
-	t.add(xds.Listeners, name, &listener.Listener{
+	t.addResource(xds.Listeners, name, &listener.Listener{
 		Name:    name,
-		Address: envoy.Address(at.Addr().String(), int(at.Port())),
+		Address: envoy.TCPAddress(at.Addr().String(), int(at.Port())),
 		FilterChains: []*listener.FilterChain{{
 			Name: "server",
 			Filters: []*listener.Filter{{
 				Name:       "envoy.filters.network.http_connection_manager",
-				ConfigType: &listener.Filter_TypedConfig{TypedConfig: envoy.Packed(manager)},
+				ConfigType: &listener.Filter_TypedConfig{TypedConfig: envoy.MustMarshalAny(manager)},
 			}},
 			TransportSocket: transportSocket(&tls.DownstreamTlsContext{
-				CommonTlsContext:         certificates(&tls.CertificateValidationContext{}),
+				CommonTlsContext:         commonTLSContext(&tls.CertificateValidationContext{}),
 				RequireClientCertificate: wrapperspb.Bool(true),
 			}),
 		}},
 	})
 }
 
-// simplifyPermissions replaces conditions that old versions of gRPC refuse.
+// simplifyPermissions replaces matchers that old gRPC versions reject.
 func simplifyPermissions(all []*rbac.Permission) {
 	for _, p := range all {
 		switch r := p.GetRule().(type) {

@@ -24,18 +24,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// service adds the resources for calls to a service.
-func (t *translation) service(u *proxycfg.Upstream) {
+func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 	name := u.DestinationName
 	for _, n := range u.Chain.Nodes {
 		if n.Resolver != nil && isPeer(u.Chain, n.Resolver.Target) {
-			t.problem("service %s: gRPC without a proxy cannot call other clusters", name)
+			t.addProblem("service %s: gRPC without a proxy cannot call other clusters", name)
 			return
 		}
 	}
 	list, err := envoy.ChainRoutes(u.Chain)
 	if err != nil {
-		t.problem("service %s: %w", name, err)
+		t.addProblem("service %s: %w", name, err)
 		return
 	}
 	for _, r := range list {
@@ -47,29 +46,30 @@ func (t *translation) service(u *proxycfg.Upstream) {
 			action.MaxStreamDuration = &route.RouteAction_MaxStreamDuration{MaxStreamDuration: action.GetTimeout()}
 		}
 	}
-	t.add(xds.Listeners, name, &listener.Listener{Name: name, ApiListener: &listener.ApiListener{ApiListener: envoy.Packed(&hcm.HttpConnectionManager{
+	t.addResource(xds.Listeners, name, &listener.Listener{Name: name, ApiListener: &listener.ApiListener{ApiListener: envoy.MustMarshalAny(&hcm.HttpConnectionManager{
 		StatPrefix:     name,
-		RouteSpecifier: &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: envoy.ADS(), RouteConfigName: name}},
+		RouteSpecifier: &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: envoy.ADSConfigSource(), RouteConfigName: name}},
 		HttpFilters:    []*hcm.HttpFilter{routerFilter()},
 	})}}, name)
-	t.add(xds.Routes, name, &route.RouteConfiguration{
+	t.addResource(xds.Routes, name, &route.RouteConfiguration{
 		Name: name, VirtualHosts: []*route.VirtualHost{{Name: name, Domains: []string{"*"}, Routes: list}},
 	})
 	for _, n := range u.Chain.Nodes {
 		if n.Resolver != nil {
-			t.cluster(u, n)
+			t.addResolverCluster(u, n)
 		}
 	}
 }
 
-// isPeer reports whether a target is in another cluster. It is reached through gateways, for which gRPC has no setting.
+// isPeer reports whether a target is in a peer cluster. Peers are reached through gateways, for which gRPC has no
+// setting.
 func isPeer(c *discochain.Chain, id string) bool {
 	t := c.Targets[id]
 	return t == nil || t.Peer != ""
 }
 
-// cluster adds the cluster of a resolver, with its endpoints. Targets for failover have lower priorities.
-func (t *translation) cluster(u *proxycfg.Upstream, n *discochain.Node) {
+// addResolverCluster adds the cluster of a resolver, with its endpoints. Targets for failover have lower priorities.
+func (t *translation) addResolverCluster(u *proxycfg.Upstream, n *discochain.Node) {
 	name := envoy.ClusterName(u.Chain, n.Resolver.Target)
 	targets := []string{n.Resolver.Target}
 	if f := n.Resolver.Failover; f != nil {
@@ -79,10 +79,10 @@ func (t *translation) cluster(u *proxycfg.Upstream, n *discochain.Node) {
 	validation := &tls.CertificateValidationContext{}
 	assignment := &endpoint.ClusterLoadAssignment{ClusterName: name}
 	known := false
-	a := assigned{used: map[netip.AddrPort]bool{}, ring: hashes(n)}
+	a := localityBuilder{used: map[netip.AddrPort]bool{}, ring: usesHashPolicy(n)}
 	for _, id := range targets {
 		if isPeer(u.Chain, id) {
-			t.problem("service %s: gRPC without a proxy cannot fail over to other clusters", u.DestinationName)
+			t.addProblem("service %s: gRPC without a proxy cannot fail over to other clusters", u.DestinationName)
 			continue
 		}
 		to := u.Chain.Targets[id]
@@ -92,8 +92,8 @@ func (t *translation) cluster(u *proxycfg.Upstream, n *discochain.Node) {
 			&matcher.StringMatcher{MatchPattern: &matcher.StringMatcher_Exact{Exact: identity}})
 		if e := u.Endpoints[id]; e != nil {
 			known = true
-			for _, skipped := range a.add(id, to.Datacenter, e) {
-				t.problem("service %s: the instance at %s is left out, because gRPC needs an IP address", u.DestinationName, skipped)
+			for _, skipped := range a.addTarget(id, to.Datacenter, e) {
+				t.addProblem("service %s: the instance at %s is left out, because gRPC needs an IP address", u.DestinationName, skipped)
 			}
 		}
 	}
@@ -101,39 +101,39 @@ func (t *translation) cluster(u *proxycfg.Upstream, n *discochain.Node) {
 	c := &cluster.Cluster{
 		Name:                 name,
 		ClusterDiscoveryType: &cluster.Cluster_Type{Type: cluster.Cluster_EDS},
-		EdsClusterConfig:     &cluster.Cluster_EdsClusterConfig{EdsConfig: envoy.ADS()},
-		TransportSocket:      transportSocket(&tls.UpstreamTlsContext{CommonTlsContext: certificates(validation)}),
+		EdsClusterConfig:     &cluster.Cluster_EdsClusterConfig{EdsConfig: envoy.ADSConfigSource()},
+		TransportSocket:      transportSocket(&tls.UpstreamTlsContext{CommonTlsContext: commonTLSContext(validation)}),
 	}
 	if a.ring {
 		c.LbPolicy = cluster.Cluster_RING_HASH
 	}
-	t.add(xds.Clusters, name, c, name)
-	if known { // calls wait for the first instances, and fail without any
-		t.add(xds.Endpoints, name, assignment)
+	t.addResource(xds.Clusters, name, c, name)
+	if known { // RPCs wait for the first endpoints, and fail if there are none
+		t.addResource(xds.Endpoints, name, assignment)
 	}
 }
 
-// hashes reports whether the contents of a call select the instance. All other policies become round robin, the only other
-// one that all implementations have.
-func hashes(n *discochain.Node) bool {
+// usesHashPolicy reports whether the load balancer selects instances by hash. All other policies become round robin,
+// the only other one that all implementations have.
+func usesHashPolicy(n *discochain.Node) bool {
 	return n.LoadBalancer != nil && (n.LoadBalancer.Policy == "ring_hash" || n.LoadBalancer.Policy == "maglev")
 }
 
-// assigned collects the healthy instances of the targets of a cluster.
-type assigned struct {
+// localityBuilder groups the healthy instances of a cluster's targets into localities.
+type localityBuilder struct {
 	localities []*endpoint.LocalityLbEndpoints
 	priority   uint32
-	// used contains the addresses so far. A program refuses all instances if an address occurs twice.
+	// used holds the addresses seen so far. gRPC rejects all endpoints if an address occurs twice.
 	used map[netip.AddrPort]bool
 	ring bool
 }
 
-// add adds the instances of a target with the next priority. It returns the addresses of instances that are not IP
+// addTarget adds the instances of a target with the next priority. It returns the addresses of instances that are not IP
 // addresses.
 //
 // gRPC ignores the weights of single instances unless it hashes, but respects those of localities. Instances of equal weight
 // therefore share one.
-func (a *assigned) add(target, datacenter string, e *proxycfg.Endpoints) (skipped []string) {
+func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpoints) (skipped []string) {
 	weights := map[int][]*endpoint.LbEndpoint{}
 	for i := range e.Instances {
 		one := &e.Instances[i]
@@ -156,7 +156,7 @@ func (a *assigned) add(target, datacenter string, e *proxycfg.Endpoints) (skippe
 		}
 		weights[weight] = append(weights[weight], &endpoint.LbEndpoint{
 			HostIdentifier: &endpoint.LbEndpoint_Endpoint{Endpoint: &endpoint.Endpoint{
-				Address: envoy.Address(ip.String(), int(at.Port())),
+				Address: envoy.TCPAddress(ip.String(), int(at.Port())),
 			}},
 			HealthStatus:        core.HealthStatus_HEALTHY,
 			LoadBalancingWeight: wrapperspb.UInt32(uint32(one.Weight)), //nolint:gosec // at most 65535
@@ -181,8 +181,8 @@ func (a *assigned) add(target, datacenter string, e *proxycfg.Endpoints) (skippe
 	return skipped
 }
 
-// simplifyHeader replaces a condition that old versions of gRPC refuse by an equivalent one. They also compare names as they
-// are with those of requests, which are always in lower case: a condition for another name would never be met.
+// simplifyHeader replaces a matcher that old gRPC versions reject with an equivalent one. They also compare names
+// verbatim with request headers, which are always lowercase, so any other name would never match.
 func simplifyHeader(h *route.HeaderMatcher) {
 	h.Name = strings.ToLower(h.GetName())
 	text := h.GetStringMatch()
