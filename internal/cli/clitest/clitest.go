@@ -124,7 +124,7 @@ func Do(t *testing.T, build func(*cli.Factory) *cobra.Command, run Run) Result {
 
 // DoContext is Do with a context.
 func DoContext(ctx context.Context, build func(*cli.Factory) *cobra.Command, run Run) Result {
-	streams, out, errOut := iostreams.Test(run.In)
+	streams, out, errOut := iostreams.NewForTest(run.In)
 	env := map[string]string{}
 	if run.Agent != nil {
 		env["CTL_HTTP_ADDR"] = run.Agent.URL
