@@ -371,9 +371,9 @@ func (s *Server) handleTCPQuery(ctx context.Context, packet []byte, ip netip.Add
 	return s.handleBlocking(ctx, packet, overTCP, ip)
 }
 
-// Answer returns the wire-format response to a client's query, or nil if there is none. It behaves as over TCP, with
+// HandleQuery returns the wire-format response to a client's query, or nil if there is none. It behaves as over TCP, with
 // the same rate limit. It may be called before Run.
-func (s *Server) Answer(ctx context.Context, packet []byte, client netip.Addr) []byte {
+func (s *Server) HandleQuery(ctx context.Context, packet []byte, client netip.Addr) []byte {
 	resp, x := s.handleTCPQuery(ctx, packet, client)
 	defer s.exchanges.Put(x)
 	return slices.Clone(resp)

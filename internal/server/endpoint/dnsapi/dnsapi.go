@@ -24,8 +24,8 @@ import (
 
 // Server answers queries; [dnsserver.Server] implements it.
 type Server interface {
-	// Answer returns the response to a query, both in wire format, or nil if there is none.
-	Answer(ctx context.Context, packet []byte, client netip.Addr) []byte
+	// HandleQuery returns the response to a query, both in wire format, or nil if there is none.
+	HandleQuery(ctx context.Context, packet []byte, client netip.Addr) []byte
 }
 
 // API contains the dependencies of the route.
@@ -165,7 +165,7 @@ func (a *API) runQuery(ctx context.Context, name string, qtype uint16, client ne
 		return nil, failure.Newf(failure.BadRequest, "name=%s is not a name in DNS: %w", name, err)
 	}
 	start := time.Now()
-	response := a.Server.Answer(ctx, packet, client)
+	response := a.Server.HandleQuery(ctx, packet, client)
 	took := time.Since(start)
 	var in dns.Msg
 	if response == nil {

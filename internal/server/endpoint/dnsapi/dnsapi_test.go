@@ -21,8 +21,8 @@ import (
 // zone answers queries with the records of their name and type.
 type zone map[string]string
 
-// Answer implements Server.
-func (z zone) Answer(_ context.Context, packet []byte, _ netip.Addr) []byte {
+// HandleQuery implements Server.
+func (z zone) HandleQuery(_ context.Context, packet []byte, _ netip.Addr) []byte {
 	var q, m dns.Msg
 	if q.Unpack(packet) != nil {
 		return nil
