@@ -248,7 +248,7 @@ func TestFieldsHaveValues(t *testing.T) {
 		if !ok || o.Kind != kind {
 			t.Fatalf("%s: chosen is %+v", kind, o)
 		}
-		for _, f := range object.Fields(kind) {
+		for _, f := range object.FieldsForKind(kind) {
 			text := "{{." + f.Name + "}}"
 			if f.Keyed {
 				text = "{{ ." + f.Name + ".KEY }}"

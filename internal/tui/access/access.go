@@ -1,5 +1,5 @@
-// Package access reads the objects of access control for the dashboard: the token that it uses, and all tokens, roles and
-// policies if that token may list them.
+// Package access reads ACL objects for the dashboard: its own token, and all tokens, roles and policies if that token
+// is allowed to list them.
 package access
 
 import (
@@ -15,141 +15,141 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Objects are the objects that were read. All methods except Readers are called under the lock of the poll.Agent.
-type Objects struct {
-	status poll.Status
+// ACLLoader loads and stores the ACL objects. All methods except Readers are called under the poll.Agent's lock.
+type ACLLoader struct {
+	status poll.StatusReporter
 
-	lists  [3][]*source.ACLObject // by the index in paths; nil until they were read
-	own    *source.ACLObject      // the dashboard's token, or nil
-	known  bool                   // the request for own was answered
-	denied *source.Problem        // the token may not list the objects
-	off    bool
-	of     string // object whose rules are visible
-	rules  source.ACLRules
+	lists         [3][]*source.ACLObject // indexed like aclLists; nil until read
+	selfToken     *source.ACLObject      // the dashboard's token, or nil
+	selfTokenRead bool                   // the request for selfToken has completed
+	denied        *source.Problem        // set if the token is not allowed to list the objects
+	disabled      bool
+	rulesPath     string // object whose rules are visible
+	rules         source.ACLRules
 }
 
-// paths are the paths of the lists, in the order of their display.
-var paths = [...]struct{ kind, path string }{
+// aclLists holds the kind and API path of each list, in display order.
+var aclLists = [...]struct{ kind, path string }{
 	{source.Token, "/v1/acl/tokens"}, {source.Role, "/v1/acl/roles"}, {source.Policy, "/v1/acl/policies"},
 }
 
-// Start sets the receiver of the results.
-func (s *Objects) Start(st poll.Status) { s.status = st }
+// SetReporter sets where read results are reported.
+func (s *ACLLoader) Start(st poll.StatusReporter) { s.status = st }
 
-// Want sets the object whose rules are visible.
-func (s *Objects) Want(in source.Interest) { s.of = in.ACL }
+// SetInterest selects the object whose rules are visible.
+func (s *ACLLoader) Want(in source.Interest) { s.rulesPath = in.ACL }
 
-// Readers returns functions that read the objects until their context ends, by name.
-func (s *Objects) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
-	all := map[string]func(context.Context){api.OwnTokenPath: func(ctx context.Context) {
-		poll.Block(ctx, a, api.OwnTokenPath, nil, poll.BlockPause, func(p *source.Problem) { s.answered(p, nil) }, func(t api.ACLObject, _ bool) {
+// Readers returns the read loops by name. Each runs until its context is canceled.
+func (s *ACLLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
+	all := map[string]func(context.Context){api.SelfTokenPath: func(ctx context.Context) {
+		poll.Watch(ctx, a, api.SelfTokenPath, nil, poll.MinWatchInterval, func(p *source.Problem) { s.setSelfToken(p, nil) }, func(t api.ACLObject, _ bool) {
 			if t.AccessorID == "" {
-				s.answered(nil, nil)
+				s.setSelfToken(nil, nil)
 				return
 			}
-			s.answered(nil, t.Row(source.Token))
+			s.setSelfToken(nil, t.ToRow(source.Token))
 		})
 	}}
-	for i, l := range paths {
+	for i, l := range aclLists {
 		all[l.path] = func(ctx context.Context) {
-			poll.Block(ctx, a, l.path, nil, poll.BlockPause, s.refused, func(objects []*api.ACLObject, stale bool) {
+			poll.Watch(ctx, a, l.path, nil, poll.MinWatchInterval, s.handleListError, func(objects []*api.ACLObject, stale bool) {
 				rows := make([]*source.ACLObject, 0, len(objects))
 				for _, o := range objects {
-					rows = append(rows, o.Row(l.kind))
+					rows = append(rows, o.ToRow(l.kind))
 				}
 				slices.SortFunc(rows, func(a, b *source.ACLObject) int {
 					return cmp.Or(strings.Compare(a.Title(), b.Title()), strings.Compare(a.ID, b.ID))
 				})
-				s.lists[i], s.denied, s.off = rows, nil, false
-				s.settle(stale)
+				s.lists[i], s.denied, s.disabled = rows, nil, false
+				s.updateStatus(stale)
 			})
 		}
 	}
-	if of := in.ACL; of != "" {
-		all["rules of "+of] = func(ctx context.Context) { s.readRules(ctx, a, of) }
+	if objectPath := in.ACL; objectPath != "" {
+		all["rules of "+objectPath] = func(ctx context.Context) { s.pollRules(ctx, a, objectPath) }
 	}
 	return all
 }
 
-// readRules reads the rules of an object repeatedly.
-func (s *Objects) readRules(ctx context.Context, a *poll.Agent, of string) {
+// pollRules polls the rules of an ACL object.
+func (s *ACLLoader) pollRules(ctx context.Context, a *poll.Agent, objectPath string) {
 	for {
-		policies, err := a.Rules(ctx, of)
+		policies, err := a.ReadACLRules(ctx, objectPath)
 		read := func(p *source.Problem) {
-			next := source.ACLRules{Of: of, Policies: policies, Problem: p}
-			repeated := p != nil && s.rules.Problem != nil && s.rules.Of == of
-			if s.of == of && !repeated && !reflect.DeepEqual(next, s.rules) {
+			next := source.ACLRules{Of: objectPath, Policies: policies, Problem: p}
+			repeated := p != nil && s.rules.Problem != nil && s.rules.Of == objectPath
+			if s.rulesPath == objectPath && !repeated && !reflect.DeepEqual(next, s.rules) {
 				s.rules = next
 				s.status.Changed()
 			}
 		}
 		if err != nil {
-			a.Failed(ctx, err, read)
+			a.HandleError(ctx, err, read)
 		} else if ctx.Err() == nil {
 			a.Update(func() { read(nil) })
 		}
-		if !poll.Sleep(ctx, poll.LongPause) {
+		if !poll.Sleep(ctx, poll.SlowInterval) {
 			return
 		}
 	}
 }
 
-// answered records the dashboard's own token, or that it could not be read.
-func (s *Objects) answered(p *source.Problem, own *source.ACLObject) {
-	if s.known && reflect.DeepEqual(own, s.own) {
+// setSelfToken records the dashboard's own token, or the failure to read it.
+func (s *ACLLoader) setSelfToken(p *source.Problem, token *source.ACLObject) {
+	if s.selfTokenRead && reflect.DeepEqual(token, s.selfToken) {
 		return
 	}
-	s.known, s.own = true, own
+	s.selfTokenRead, s.selfToken = true, token
 	if p != nil && p.HTTP == http.StatusUnauthorized {
-		s.refused(p)
+		s.handleListError(p)
 		return
 	}
-	s.settle(false)
+	s.updateStatus(false)
 }
 
-// refused records that a list could not be read. It is called again while this lasts.
-func (s *Objects) refused(p *source.Problem) {
+// handleListError records a failed list request. It is called again for every retry that fails.
+func (s *ACLLoader) handleListError(p *source.Problem) {
 	switch {
 	case p.UnknownPath():
 		s.status.Fail(p)
-	case p.HTTP == http.StatusUnauthorized: // the status for clusters without access control
-		if !s.off {
-			s.off, s.denied, s.lists = true, nil, [3][]*source.ACLObject{}
+	case p.HTTP == http.StatusUnauthorized: // ACLs are disabled
+		if !s.disabled {
+			s.disabled, s.denied, s.lists = true, nil, [3][]*source.ACLObject{}
 			s.status.Ready(false)
 		}
 	case p.Kind != source.Denied:
-		s.off, s.denied = false, nil // the next answer decides again
+		s.disabled, s.denied = false, nil // the next response sets them again
 		s.status.Fail(p)
-	case s.denied == nil || s.own == nil: // without an own token, the page shows the problem at each visit
-		s.off, s.denied = false, p
-		s.settle(false)
+	case s.denied == nil || s.selfToken == nil: // without a token to show, the page shows the error on every visit
+		s.disabled, s.denied = false, p
+		s.updateStatus(false)
 	}
 }
 
-// settle updates the status after an answer: the objects are ready when everything that the token may read was read.
-func (s *Objects) settle(stale bool) {
+// updateStatus marks the section ready once everything the token is allowed to read has been read.
+func (s *ACLLoader) updateStatus(stale bool) {
 	complete := !slices.ContainsFunc(s.lists[:], func(l []*source.ACLObject) bool { return l == nil })
 	switch {
-	case !s.known: // decided with the next answer
-	case s.denied != nil && s.own == nil:
+	case !s.selfTokenRead: // wait for the next response
+	case s.denied != nil && s.selfToken == nil:
 		s.status.Fail(s.denied)
 	case s.denied != nil || complete:
 		s.status.Ready(stale)
 	}
 }
 
-// State returns the objects for display.
-func (s *Objects) State(st source.Status) source.ACL {
-	out := source.ACL{Status: st, Off: s.off, Rules: s.rules}
-	if s.own != nil {
-		out.Own = s.own.ID
+// State returns the ACL objects for display.
+func (s *ACLLoader) State(st source.Status) source.ACL {
+	out := source.ACL{Status: st, Off: s.disabled, Rules: s.rules}
+	if s.selfToken != nil {
+		out.Own = s.selfToken.ID
 	}
 	switch {
-	case s.off:
+	case s.disabled:
 	case s.denied != nil:
 		out.Lacks = cmp.Or(s.denied.Rule, "acl:read")
-		if s.own != nil {
-			out.Rows = []*source.ACLObject{s.own}
+		if s.selfToken != nil {
+			out.Rows = []*source.ACLObject{s.selfToken}
 		}
 	default:
 		out.Rows = slices.Concat(s.lists[:]...)

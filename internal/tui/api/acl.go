@@ -11,17 +11,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// OwnTokenPath is the path of the token with which the request is sent.
-const OwnTokenPath = "/v1/acl/token/self"
+// SelfTokenPath is the path that returns the request's own token.
+const SelfTokenPath = "/v1/acl/token/self"
 
-// link is a link to a policy or role.
-type link struct{ Name string }
+// aclLink is a reference to a policy or role.
+type aclLink struct{ Name string }
 
-// ACLObject is a token, a role or a policy. It has no field for the secret of a token, so that the dashboard never
-// stores one.
+// ACLObject is a token, role or policy. It has no field for a token's secret, so that the dashboard never stores one.
 type ACLObject struct {
 	AccessorID, ID, Name, Description string
-	Policies, Roles                   []link
+	Policies, Roles                   []aclLink
 	ServiceIdentities                 []struct{ ServiceName string }
 	NodeIdentities                    []struct{ NodeName string }
 	TemplatedPolicies                 []struct {
@@ -37,9 +36,9 @@ type ACLObject struct {
 	ExpandedPolicies           []source.PolicyRules
 }
 
-// Row converts it for display.
-func (j *ACLObject) Row(kind string) *source.ACLObject {
-	o := &source.ACLObject{Kind: kind, ID: j.ID, Name: j.Name, Description: j.Description, Policies: names(j.Policies), Roles: names(j.Roles),
+// ToRow converts it for display.
+func (j *ACLObject) ToRow(kind string) *source.ACLObject {
+	o := &source.ACLObject{Kind: kind, ID: j.ID, Name: j.Name, Description: j.Description, Policies: linkNames(j.Policies), Roles: linkNames(j.Roles),
 		Datacenters: j.Datacenters, Method: j.AuthMethod, Local: j.Local, Created: j.CreateTime, Expires: j.ExpirationTime, Index: j.ModifyIndex}
 	if kind == source.Token {
 		o.ID = j.AccessorID
@@ -56,7 +55,7 @@ func (j *ACLObject) Row(kind string) *source.ACLObject {
 	return o
 }
 
-func names(links []link) []string {
+func linkNames(links []aclLink) []string {
 	var all []string
 	for _, l := range links {
 		all = append(all, l.Name)
@@ -64,9 +63,9 @@ func names(links []link) []string {
 	return all
 }
 
-// Rules reads the policies, with their rules, that apply to an object; path is its ACLObject.Path. The rules of a role's
-// identities are not included.
-func (c *Client) Rules(ctx context.Context, path string) ([]source.PolicyRules, error) {
+// ReadACLRules reads the policies that apply to an ACL object, with their rules; path is its ACLObject.Path. Rules from
+// a role's identities are not included.
+func (c *Client) ReadACLRules(ctx context.Context, path string) ([]source.PolicyRules, error) {
 	kind, id, _ := strings.Cut(path, "/")
 	var o ACLObject
 	if _, err := c.Get(ctx, "/v1/acl/"+kind+"/"+url.PathEscape(id), url.Values{"expanded": {"true"}}, &o); err != nil {
@@ -89,25 +88,25 @@ func (c *Client) Rules(ctx context.Context, path string) ([]source.PolicyRules, 
 	return all, nil
 }
 
-// Allowed returns for each right whether the client's token has it.
-func (c *Client) Allowed(ctx context.Context, rights []source.Right) ([]bool, error) {
-	type question struct {
+// CheckPermissions reports, for each permission, whether the client's token has it.
+func (c *Client) CheckPermissions(ctx context.Context, perms []source.Right) ([]bool, error) {
+	type authzRequest struct {
 		Resource, Segment, Access string
 		Allow                     bool
 	}
-	all := make([]question, len(rights))
-	for i, r := range rights {
-		all[i] = question{Resource: r.Resource, Segment: r.Name, Access: r.Access}
+	all := make([]authzRequest, len(perms))
+	for i, r := range perms {
+		all[i] = authzRequest{Resource: r.Resource, Segment: r.Name, Access: r.Access}
 	}
 	body, err := json.Marshal(all)
 	if err != nil {
 		return nil, err
 	}
-	text, err := c.write(ctx, http.MethodPost, "/v1/internal/acl/authorize", nil, body)
+	text, err := c.sendWrite(ctx, http.MethodPost, "/v1/internal/acl/authorize", nil, body)
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal([]byte(text), &all); err != nil || len(all) != len(rights) {
+	if err := json.Unmarshal([]byte(text), &all); err != nil || len(all) != len(perms) {
 		return nil, &source.Problem{Kind: source.Other, Text: "the agent's answer about the rights of the token is not valid", At: c.Now()}
 	}
 	allowed := make([]bool, len(all))

@@ -48,21 +48,21 @@ func NewClient(ep Endpoint, dc, tokenSource string, now func() time.Time) *Clien
 	return &Client{Endpoint: ep, dc: dc, tokenSource: tokenSource, Now: now}
 }
 
-// Datacenter returns the datacenter to which requests are sent; "" is that of the agent.
+// Datacenter returns the datacenter that requests are sent to; "" means the agent's datacenter.
 func (c *Client) Datacenter() string { return c.dc }
 
-// Meta contains the headers of a response.
-type Meta struct {
-	Index uint64
-	Took  time.Duration // time until the headers arrived
-	Cost  time.Duration // time for reading the body
-	Date  time.Time
+// ResponseMeta holds a response's headers and timings.
+type ResponseMeta struct {
+	Index    uint64
+	Latency  time.Duration // time until the headers arrived
+	ReadTime time.Duration // time spent reading the body
+	Date     time.Time
 }
 
 // StreamPath is the path of the change stream; see docs/reference/stream.md.
 const StreamPath = "/v1/ctl/stream"
 
-// maxErrorText is the maximum length of an error's text.
+// maxErrorText is the maximum length of an error body.
 const maxErrorText = 64 << 10
 
 // Request sends a request and returns its response, whose body the caller must close. If the status
@@ -87,22 +87,22 @@ func (c *Client) Request(ctx context.Context, method, path string, query url.Val
 	if err != nil {
 		return nil, &source.Problem{Kind: source.Refused, Text: err.Error(), At: c.Now()}
 	}
-	if ip := net.ParseIP(hostOf(c.Endpoint.URL)); ip != nil && ip.IsLoopback() {
+	if ip := net.ParseIP(hostFromURL(c.Endpoint.URL)); ip != nil && ip.IsLoopback() {
 		req.Header.Set("Accept-Encoding", "identity") // compression costs more than it saves
 	}
 	resp, err := c.Endpoint.HTTP.Do(req)
 	if err != nil {
-		return nil, c.noAnswer(err, sent.Load())
+		return nil, c.transportError(err, sent.Load())
 	}
 	if resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorText)) // an incomplete text is also useful
-		return resp, c.problem(resp, strings.TrimSpace(string(text)))
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorText)) // a partial body is still useful
+		return resp, c.errorFromResponse(resp, strings.TrimSpace(string(text)))
 	}
 	return resp, nil
 }
 
-func (c *Client) noAnswer(err error, sent bool) *source.Problem {
+func (c *Client) transportError(err error, sent bool) *source.Problem {
 	p := &source.Problem{Kind: source.Unreachable, At: c.Now(), Hint: "is the agent running? `ctl doctor` finds the reason"}
 	if ue, ok := errors.AsType[*url.Error](err); ok {
 		err = ue.Err // without the method and URL, which are known
@@ -116,10 +116,9 @@ func (c *Client) noAnswer(err error, sent bool) *source.Problem {
 	return p
 }
 
-// lacks matches the missing permission in an error.
-var lacks = lazyregexp.New(`lacks permission '([^']+)'(?: on ("[^"]*"|\S+))?`)
+var missingPermissionPattern = lazyregexp.New(`lacks permission '([^']+)'(?: on ("[^"]*"|\S+))?`)
 
-func (c *Client) problem(resp *http.Response, text string) *source.Problem {
+func (c *Client) errorFromResponse(resp *http.Response, text string) *source.Problem {
 	p := &source.Problem{Kind: source.Refused, Text: text, HTTP: resp.StatusCode, At: c.Now()}
 	if text == "" {
 		p.Text = resp.Status
@@ -128,7 +127,7 @@ func (c *Client) problem(resp *http.Response, text string) *source.Problem {
 	case failure.OutcomeUnknown:
 		p.Kind, p.Hint = source.Unknown, "check whether it was applied before repeating it"
 	case failure.PermissionDenied:
-		p = c.Denied(p.Text)
+		p = c.DeniedError(p.Text)
 		p.HTTP = resp.StatusCode
 	case failure.NotFound:
 		p.Kind = source.Missing
@@ -144,10 +143,10 @@ func (c *Client) problem(resp *http.Response, text string) *source.Problem {
 	return p
 }
 
-// Denied returns the Problem for a refused request.
-func (c *Client) Denied(text string) *source.Problem {
+// DeniedError returns the Problem for a permission-denied response.
+func (c *Client) DeniedError(text string) *source.Problem {
 	p := &source.Problem{Kind: source.Denied, Text: text, Token: c.tokenSource, At: c.Now()}
-	if m := lacks().FindStringSubmatch(text); m != nil {
+	if m := missingPermissionPattern().FindStringSubmatch(text); m != nil {
 		p.Rule = m[1]
 		if m[2] != "" {
 			p.Rule += " on " + m[2]
@@ -156,40 +155,40 @@ func (c *Client) Denied(text string) *source.Problem {
 	return p
 }
 
-// RequestTimeout is the timeout of requests that do not block.
+// RequestTimeout is the timeout for non-blocking requests.
 const RequestTimeout = 15 * time.Second
 
-// Get reads JSON, without waiting for a change.
-func (c *Client) Get(ctx context.Context, path string, query url.Values, into any) (Meta, error) {
+// Get sends a non-blocking GET request and decodes the JSON response.
+func (c *Client) Get(ctx context.Context, path string, query url.Values, into any) (ResponseMeta, error) {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	return c.Read(ctx, path, query, into)
+	return c.GetBlocking(ctx, path, query, into)
 }
 
-// Read reads JSON. It may wait for a change until ctx ends.
-func (c *Client) Read(ctx context.Context, path string, query url.Values, into any) (Meta, error) {
-	began := c.Now()
+// GetBlocking is like Get without a timeout, so a blocking query can wait until ctx is done.
+func (c *Client) GetBlocking(ctx context.Context, path string, query url.Values, into any) (ResponseMeta, error) {
+	start := c.Now()
 	resp, err := c.Request(ctx, http.MethodGet, path, query, nil)
 	if err != nil {
-		return Meta{Index: indexOf(resp)}, err
+		return ResponseMeta{Index: responseIndex(resp)}, err
 	}
 	defer resp.Body.Close()
-	answered := c.Now()
-	m := Meta{Took: answered.Sub(began), Index: indexOf(resp)}
+	responded := c.Now()
+	m := ResponseMeta{Latency: responded.Sub(start), Index: responseIndex(resp)}
 	m.Date, _ = http.ParseTime(resp.Header.Get("Date"))
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return m, c.noAnswer(err, false)
+		return m, c.transportError(err, false)
 	}
 	if err := json.Unmarshal(body, into); err != nil {
 		return m, &source.Problem{Kind: source.Other, Text: fmt.Sprintf("GET %s: unexpected response: %v", path, err), At: c.Now()}
 	}
-	m.Cost = c.Now().Sub(answered)
+	m.ReadTime = c.Now().Sub(responded)
 	return m, nil
 }
 
-// indexOf returns the index of a response, or zero.
-func indexOf(resp *http.Response) uint64 {
+// responseIndex returns a response's X-Consul-Index, or zero.
+func responseIndex(resp *http.Response) uint64 {
 	if resp == nil {
 		return 0
 	}
@@ -197,8 +196,8 @@ func indexOf(resp *http.Response) uint64 {
 	return n
 }
 
-// write sends a request that changes data, and returns the body of the response.
-func (c *Client) write(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
+// sendWrite sends a write request and returns the response body.
+func (c *Client) sendWrite(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
 	resp, err := c.Request(ctx, method, path, query, body)
 	if err != nil {
 		return "", err
@@ -206,7 +205,7 @@ func (c *Client) write(ctx context.Context, method, path string, query url.Value
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorText))
 	if err != nil {
-		return "", c.noAnswer(err, true)
+		return "", c.transportError(err, true)
 	}
 	return strings.TrimSpace(string(text)), nil
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// DatacenterRow returns a datacenter for the dashboard.
+// DatacenterRow converts a datacenter for display.
 func DatacenterRow(j *health.Datacenter) *source.Datacenter {
 	d := &source.Datacenter{Name: j.Name, Leader: j.Leader, Failing: -1, Problem: j.Error}
 	if j.RoundTrip != nil {
-		d.RoundTrip = seconds(*j.RoundTrip)
+		d.RoundTrip = secondsToDuration(*j.RoundTrip)
 	}
 	if j.Failing != nil {
 		d.Failing = *j.Failing
@@ -20,9 +20,9 @@ func DatacenterRow(j *health.Datacenter) *source.Datacenter {
 		d.Servers = append(d.Servers, source.DatacenterServer{Name: s.Name, Address: s.Address, Status: s.Status, Problem: s.Error})
 	}
 	for _, c := range j.Copies {
-		d.Copies = append(d.Copies, source.Copy{What: c.What, From: c.From, Lag: seconds(c.Lag), Problem: c.Error})
+		d.Copies = append(d.Copies, source.Copy{What: c.What, From: c.From, Lag: secondsToDuration(c.Lag), Problem: c.Error})
 	}
 	return d
 }
 
-func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+func secondsToDuration(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

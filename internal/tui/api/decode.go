@@ -23,16 +23,15 @@ func DecodeFrame(line []byte) (f Frame, err error) {
 	return f, err
 }
 
-// Decode returns the row of a frame as a *T, or nil if it is invalid, for example from a newer
-// agent.
-func Decode[T any](row []byte) any {
-	if r := decode[T](row); r != nil {
+// DecodeRow returns a frame's row as a *T, or nil if it is invalid, for example because it comes from a newer agent.
+func DecodeRow[T any](row []byte) any {
+	if r := unmarshalOrNil[T](row); r != nil {
 		return r
 	}
 	return nil
 }
 
-func decode[T any](row []byte) *T {
+func unmarshalOrNil[T any](row []byte) *T {
 	r := new(T)
 	if json.Unmarshal(row, r) != nil {
 		return nil
@@ -40,50 +39,56 @@ func decode[T any](row []byte) *T {
 	return r
 }
 
-// DecodeService returns a row of the topic services, or nil if it is invalid.
+// DecodeService decodes a row of the services topic. It returns nil if the row is invalid.
 func DecodeService(row []byte) *source.Service {
 	if j, ok := scanSummary(row); ok {
-		return j.Row()
+		return j.ToRow()
 	}
-	return rowOf(decode[ServiceSummary](row), (*ServiceSummary).Row)
+	return convertOrNil(unmarshalOrNil[ServiceSummary](row), (*ServiceSummary).ToRow)
 }
 
-// DecodeNode is DecodeService for the topic nodes.
-func DecodeNode(row []byte) *source.Node { return rowOf(decode[NodeSummary](row), (*NodeSummary).Row) }
+// DecodeNode is like DecodeService for the nodes topic.
+func DecodeNode(row []byte) *source.Node {
+	return convertOrNil(unmarshalOrNil[NodeSummary](row), (*NodeSummary).ToRow)
+}
 
-// DecodeMember is DecodeService for the topic members.
-func DecodeMember(row []byte) *source.Member { return rowOf(decode[Member](row), (*Member).Row) }
+// DecodeMember is like DecodeService for the members topic.
+func DecodeMember(row []byte) *source.Member {
+	return convertOrNil(unmarshalOrNil[Member](row), (*Member).ToRow)
+}
 
-// DecodeCheck is DecodeService for the topic checks.
-func DecodeCheck(row []byte) *source.Check { return rowOf(decode[Check](row), (*Check).Row) }
+// DecodeCheck is like DecodeService for the checks topic.
+func DecodeCheck(row []byte) *source.Check {
+	return convertOrNil(unmarshalOrNil[Check](row), (*Check).ToRow)
+}
 
-// DecodeInstance is DecodeService for the topic service:NAME.
+// DecodeInstance is like DecodeService for the service:NAME topic.
 func DecodeInstance(row []byte) *source.Instance {
-	return rowOf(decode[Instance](row), (*Instance).Row)
+	return convertOrNil(unmarshalOrNil[Instance](row), (*Instance).ToRow)
 }
 
-func rowOf[J, R any](j *J, row func(*J) *R) *R {
+func convertOrNil[J, R any](j *J, row func(*J) *R) *R {
 	if j == nil {
 		return nil
 	}
 	return row(j)
 }
 
-// ServiceSummary is a row of the topic services.
+// ServiceSummary is a row of the services topic.
 type ServiceSummary struct {
 	Name, Kind                            string
 	Tags                                  []string
 	Instances, Passing, Warning, Critical int
 	// Maintenance is the number of critical instances in maintenance mode.
 	Maintenance int
-	// FailingNode is the node of an instance whose own checks fail, or "".
+	// FailingNode is a node that hosts an instance and whose node-level checks fail, or "".
 	FailingNode string
 	// ProxyFor is the service for which the instances are sidecar proxies, or "".
 	ProxyFor string
 }
 
-// Row converts it for display.
-func (j *ServiceSummary) Row() *source.Service {
+// ToRow converts it for display.
+func (j *ServiceSummary) ToRow() *source.Service {
 	return &source.Service{
 		Name: j.Name, Kind: j.Kind, Tags: j.Tags, Instances: j.Instances, Counted: true,
 		Passing: j.Passing, Warning: j.Warning, Critical: j.Critical - j.Maintenance, Maintenance: j.Maintenance,
@@ -91,7 +96,7 @@ func (j *ServiceSummary) Row() *source.Service {
 	}
 }
 
-// NodeSummary is a row of the topic nodes.
+// NodeSummary is a row of the nodes topic.
 type NodeSummary struct {
 	Node
 	Services, Passing, Warning, Critical int
@@ -99,9 +104,9 @@ type NodeSummary struct {
 	MaintenanceReason                    string
 }
 
-// Row converts it for display.
-func (j *NodeSummary) Row() *source.Node {
-	n := j.Node.Row()
+// ToRow converts it for display.
+func (j *NodeSummary) ToRow() *source.Node {
+	n := j.Node.ToRow()
 	n.Services, n.Passing, n.Warning, n.Critical, n.Counted = j.Services, j.Passing, j.Warning, j.Critical, true
 	n.Maintenance, n.MaintenanceReason = j.Maintenance, j.MaintenanceReason
 	return n

@@ -1,7 +1,6 @@
-// Package api reads the data of the dashboard from an agent and executes the operator's actions:
-// with requests of the HTTP API, the change stream, and DNS queries.
+// Package api reads the dashboard's data from an agent and executes the operator's actions, using the HTTP API, the
+// change stream and DNS queries.
 //
-// Types such as [Node] have the field names of the API's JSON, without unused fields; their Row
-// method converts them to types of package source. The package sends each request once; package
-// watcher repeats them and stores the results.
+// Types such as [Node] mirror the API's JSON, without unused fields; their ToRow methods convert them to the types in
+// package source. This package sends each request once; package watcher repeats requests and stores the results.
 package api

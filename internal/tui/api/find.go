@@ -15,7 +15,7 @@ import (
 // FindKeys calls found with the name of every key, in order, until it returns false. It does not
 // keep the names, because there may be millions.
 func (c *Client) FindKeys(ctx context.Context, found func(name string) bool) error {
-	return each(ctx, c, KeyPath(""), url.Values{"keys": {""}}, func(name *string) bool { return found(*name) })
+	return streamJSONArray(ctx, c, KeyPath(""), url.Values{"keys": {""}}, func(name *string) bool { return found(*name) })
 }
 
 // FindChecks calls found with every check whose name, id or service contains a word, ignoring case,
@@ -23,11 +23,11 @@ func (c *Client) FindKeys(ctx context.Context, found func(name string) bool) err
 func (c *Client) FindChecks(ctx context.Context, word string, found func(*source.Check) bool) error {
 	pattern := strconv.Quote("(?i)" + regexp.QuoteMeta(word))
 	filter := "Name matches " + pattern + " or CheckID matches " + pattern + " or ServiceName matches " + pattern
-	return each(ctx, c, "/v1/health/state/any", url.Values{"filter": {filter}, "stale": {""}}, func(j *Check) bool { return found(j.Row()) })
+	return streamJSONArray(ctx, c, "/v1/health/state/any", url.Values{"filter": {filter}, "stale": {""}}, func(j *Check) bool { return found(j.ToRow()) })
 }
 
-// each reads a list and calls found with its elements, until it returns false.
-func each[T any](ctx context.Context, c *Client, path string, query url.Values, found func(*T) bool) error {
+// streamJSONArray reads a JSON array and calls found with each element until it returns false.
+func streamJSONArray[T any](ctx context.Context, c *Client, path string, query url.Values, found func(*T) bool) error {
 	resp, err := c.Request(ctx, http.MethodGet, path, query, nil)
 	if source.KindOf(err) == source.Missing {
 		return nil // there are none

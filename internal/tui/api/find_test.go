@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-func TestFind(t *testing.T) {
+func TestFindKeysAndChecks(t *testing.T) {
 	t.Parallel()
 	var filter string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -10,10 +10,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Keys reads keys, sorted by name. Keys that do not exist are omitted.
-func (c *Client) Keys(ctx context.Context, r source.Range) ([]source.Key, error) {
+// ReadKeys reads keys, sorted by name. Keys that do not exist are omitted.
+func (c *Client) ReadKeys(ctx context.Context, r source.Range) ([]source.Key, error) {
 	if r.Below && (r.Names || r.Most > 0) {
-		names, err := c.names(ctx, r)
+		names, err := c.listKeyNames(ctx, r)
 		if err != nil || r.Names {
 			return names, err
 		}
@@ -22,19 +22,18 @@ func (c *Client) Keys(ctx context.Context, r source.Range) ([]source.Key, error)
 	if r.Below {
 		q.Set("recurse", "")
 	}
-	var entries []*Entry
+	var entries []*KVEntry
 	if _, err := c.Get(ctx, KeyPath(r.Key), q, &entries); err != nil && source.KindOf(err) != source.Missing {
 		return nil, err
 	}
 	out := make([]source.Key, len(entries))
 	for i, e := range entries {
-		out[i] = e.Row()
+		out[i] = e.ToRow()
 	}
 	return out, nil
 }
 
-// names reads only the names of the keys with a prefix.
-func (c *Client) names(ctx context.Context, r source.Range) ([]source.Key, error) {
+func (c *Client) listKeyNames(ctx context.Context, r source.Range) ([]source.Key, error) {
 	var names []string
 	if _, err := c.Get(ctx, KeyPath(r.Key), url.Values{"keys": {""}}, &names); err != nil && source.KindOf(err) != source.Missing {
 		return nil, err
@@ -53,16 +52,16 @@ func (c *Client) names(ctx context.Context, r source.Range) ([]source.Key, error
 // writeKeys executes the steps in order.
 func (c *Client) writeKeys(ctx context.Context, a source.WriteKeys) (string, error) {
 	for i, s := range a.Steps {
-		if err := c.step(ctx, s); err != nil {
+		if err := c.applyKeyStep(ctx, s); err != nil {
 			return "", progressError(err, i, len(a.Steps))
 		}
 	}
 	return a.Done, nil
 }
 
-func (c *Client) step(ctx context.Context, s source.KeyStep) error {
+func (c *Client) applyKeyStep(ctx context.Context, s source.KeyStep) error {
 	if s.To != "" {
-		q := cas(false, s.Index)
+		q := casQuery(false, s.Index)
 		if s.Flags != 0 {
 			q.Set("flags", strconv.FormatUint(s.Flags, 10))
 		}
@@ -73,27 +72,27 @@ func (c *Client) step(ctx context.Context, s source.KeyStep) error {
 	if s.Delete == "" {
 		return nil
 	}
-	_, err := c.changeKey(ctx, http.MethodDelete, s.Delete, cas(false, s.DeleteIndex), nil, "")
+	_, err := c.changeKey(ctx, http.MethodDelete, s.Delete, casQuery(false, s.DeleteIndex), nil, "")
 	return err
 }
 
 // progressError adds the number of completed steps to an error.
-func progressError(err error, done, all int) error {
-	how := fmt.Sprintf(" (%d of %d keys were completed; repeat the action to continue)", done, all)
+func progressError(err error, done, total int) error {
+	suffix := fmt.Sprintf(" (%d of %d keys were completed; repeat the action to continue)", done, total)
 	switch e := err.(type) { //nolint:errorlint // these are changeKey's own, not wrapped
 	case *source.Conflict:
 		p := *e.Problem
-		p.Text += how
+		p.Text += suffix
 		return &source.Conflict{Key: e.Key, Problem: &p}
 	case *source.Problem:
 		p := *e
-		p.Text += how
+		p.Text += suffix
 		return &p
 	}
-	return fmt.Errorf("%w%s", err, how)
+	return fmt.Errorf("%w%s", err, suffix)
 }
 
-// deleteTree deletes all keys with a prefix, if their number is still the confirmed one.
+// deleteTree deletes all keys with a prefix, provided their count still matches the one the operator confirmed.
 func (c *Client) deleteTree(ctx context.Context, a source.DeleteTree) (string, error) {
 	if a.Prefix == "" {
 		return "", &source.Problem{Kind: source.Refused, Text: "an empty prefix selects all keys", Hint: "to delete all keys, use `ctl kv delete -recurse`", At: c.Now()}
@@ -101,18 +100,18 @@ func (c *Client) deleteTree(ctx context.Context, a source.DeleteTree) (string, e
 	if a.Count == 0 {
 		return c.changeKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, "every key below "+a.Prefix+" is deleted")
 	}
-	now, err := c.names(ctx, source.Range{Key: a.Prefix})
+	current, err := c.listKeyNames(ctx, source.Range{Key: a.Prefix})
 	if err != nil {
 		return "", err
 	}
-	if len(now) != a.Count {
-		return "", &source.Problem{Kind: source.Conflicted, Text: fmt.Sprintf("the number of keys has changed from %s below %s to %s; nothing was deleted", countKeys(a.Count), a.Prefix, countKeys(len(now))),
+	if len(current) != a.Count {
+		return "", &source.Problem{Kind: source.Conflicted, Text: fmt.Sprintf("the number of keys has changed from %s below %s to %s; nothing was deleted", formatKeyCount(a.Count), a.Prefix, formatKeyCount(len(current))),
 			Hint: "repeat the action to confirm the new number", At: c.Now()}
 	}
-	return c.changeKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, fmt.Sprintf("%s below %s deleted", countKeys(a.Count), a.Prefix))
+	return c.changeKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, fmt.Sprintf("%s below %s deleted", formatKeyCount(a.Count), a.Prefix))
 }
 
-func countKeys(n int) string {
+func formatKeyCount(n int) string {
 	if n == 1 {
 		return "1 key"
 	}

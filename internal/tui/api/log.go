@@ -8,7 +8,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// logLevels are the levels in brackets of log lines.
+// logLevels are the levels that appear in brackets in log lines.
 var logLevels = []string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR"}
 
 // ParseLogLine splits a line into time, level and text.

@@ -12,22 +12,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// TestMaintainAnotherNode uses one server as the agent of n1, which is asked, and as that of owner.
-func TestMaintainAnotherNode(t *testing.T) {
+// TestMaintenanceOfRemoteNode uses one server both as n1's agent, which receives the request, and as owner's agent.
+func TestMaintenanceOfRemoteNode(t *testing.T) {
 	t.Parallel()
-	const passedOn, direct = "PUT /v1/ctl/node/n2/maintenance?enable=true&reason=new+disk", "PUT /v1/agent/maintenance?enable=true&reason=new+disk"
+	const forwarded, direct = "PUT /v1/ctl/node/n2/maintenance?enable=true&reason=new+disk", "PUT /v1/agent/maintenance?enable=true&reason=new+disk"
 	for _, c := range []struct {
 		name   string
-		status int // of the request that the agent of n1 should pass on
+		status int // of the request that n1's agent should forward
 		owner  string
 		want   []string
 		err    string
 	}{
-		{"the agent passes it on", 200, "n2", []string{passedOn}, ""},
-		{"without remote_acts", 403, "n2", []string{passedOn, direct}, ""},
-		{"an agent without this route", 404, "n2", []string{passedOn, direct}, ""},
-		{"the agent at the address of n2 is another one", 403, "n3", []string{passedOn}, "n2 has no remote_acts, and its agent cannot be asked directly: the agent at"},
-		{"the agent of n2 does not run", 409, "n2", []string{passedOn}, "refused by the test"},
+		{"the agent passes it on", 200, "n2", []string{forwarded}, ""},
+		{"without remote_acts", 403, "n2", []string{forwarded, direct}, ""},
+		{"an agent without this route", 404, "n2", []string{forwarded, direct}, ""},
+		{"the agent at the address of n2 is another one", 403, "n3", []string{forwarded}, "n2 has no remote_acts, and its agent cannot be asked directly: the agent at"},
+		{"the agent of n2 does not run", 409, "n2", []string{forwarded}, "refused by the test"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -44,7 +44,7 @@ func TestMaintainAnotherNode(t *testing.T) {
 			}))
 			t.Cleanup(s.Close)
 			client := NewClient(Endpoint{Name: s.URL, URL: s.URL}, "", "", time.Now)
-			_, err := Do(t.Context(), client, source.Agent{Node: "n1", Datacenter: "dc1"}, func(string) (*Client, error) { return client, nil },
+			_, err := ExecuteAction(t.Context(), client, source.Agent{Node: "n1", Datacenter: "dc1"}, func(string) (*Client, error) { return client, nil },
 				source.MaintainNode{Node: "n2", Enable: true, Reason: "new disk"})
 			if c.err == "" && err != nil || c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) {
 				t.Errorf("error %v, want one with %q", err, c.err)
@@ -56,8 +56,8 @@ func TestMaintainAnotherNode(t *testing.T) {
 	}
 }
 
-// TestEndMaintenanceWithoutAgent ends the maintenance of n2 and of a service on it, through the agent of n1.
-func TestEndMaintenanceWithoutAgent(t *testing.T) {
+// TestDisableMaintenanceWithoutAgent disables maintenance for n2 and for a service on it, through n1's agent.
+func TestDisableMaintenanceWithoutAgent(t *testing.T) {
 	t.Parallel()
 	const (
 		byAgent    = "PUT /v1/ctl/node/n2/maintenance?enable=false "
@@ -67,7 +67,7 @@ func TestEndMaintenanceWithoutAgent(t *testing.T) {
 	node, service := source.MaintainNode{Node: "n2"}, source.MaintainService{Node: "n2", ID: "web"}
 	for _, c := range []struct {
 		name, members string
-		act           source.Action
+		action        source.Action
 		want, text    string
 	}{
 		{"its agent runs", `[{"Name":"n2","Status":1}]`, node, byAgent, "node n2 is out of maintenance"},
@@ -88,7 +88,7 @@ func TestEndMaintenanceWithoutAgent(t *testing.T) {
 			}))
 			t.Cleanup(s.Close)
 			client := NewClient(Endpoint{Name: s.URL, URL: s.URL}, "", "", time.Now)
-			text, err := Do(t.Context(), client, source.Agent{Node: "n1", Datacenter: "dc1"}, nil, c.act)
+			text, err := ExecuteAction(t.Context(), client, source.Agent{Node: "n1", Datacenter: "dc1"}, nil, c.action)
 			if err != nil || text != c.text {
 				t.Errorf("result %q, %v; want %q", text, err, c.text)
 			}

@@ -14,12 +14,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// probeTimeout is the timeout of a query.
-const probeTimeout = 3 * time.Second
+const dnsTimeout = 3 * time.Second
 
-// Probe sends a DNS query over UDP, and again over TCP if the response is truncated. It finds the
-// instances of the records in st.
-func Probe(ctx context.Context, q source.Question, st *source.State, now func() time.Time) (source.Answer, error) {
+// QueryDNS sends a DNS query over UDP, and again over TCP if the response is truncated. It matches the records to the
+// instances in st.
+func QueryDNS(ctx context.Context, q source.Question, st *source.State, now func() time.Time) (source.Answer, error) {
 	q.Server = cmp.Or(q.Server, st.Connection.Agent.DNS)
 	if q.Server == "" {
 		return source.Answer{Question: q}, &source.Problem{Kind: source.Refused, Text: "the agent does not report the address of its DNS server", Hint: "name a server, host:port", At: now()}
@@ -41,38 +40,38 @@ func Probe(ctx context.Context, q source.Question, st *source.State, now func() 
 	var a source.Answer
 	for _, t := range types {
 		var err error
-		if a, err = ask(ctx, q, t, st, now); err != nil || len(a.Answers) > 0 {
+		if a, err = exchangeDNS(ctx, q, t, st, now); err != nil || len(a.Answers) > 0 {
 			return a, err
 		}
 	}
 	return a, nil
 }
 
-func ask(ctx context.Context, q source.Question, t uint16, st *source.State, now func() time.Time) (source.Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+func exchangeDNS(ctx context.Context, q source.Question, t uint16, st *source.State, now func() time.Time) (source.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	q.Type = dns.TypeToString[t]
 	m := new(dns.Msg).SetQuestion(dns.Fqdn(q.Name), t)
 	m.SetEdns0(4096, false)
 	a := source.Answer{Question: q, Server: q.Server}
-	began := now()
-	in, _, err := (&dns.Client{Net: "udp", Timeout: probeTimeout}).ExchangeContext(ctx, m, q.Server)
+	start := now()
+	in, _, err := (&dns.Client{Net: "udp", Timeout: dnsTimeout}).ExchangeContext(ctx, m, q.Server)
 	if err == nil && in.Truncated {
 		a.Truncated = true
-		in, _, err = (&dns.Client{Net: "tcp", Timeout: probeTimeout}).ExchangeContext(ctx, m, q.Server)
+		in, _, err = (&dns.Client{Net: "tcp", Timeout: dnsTimeout}).ExchangeContext(ctx, m, q.Server)
 	}
-	a.Took = now().Sub(began)
+	a.Took = now().Sub(start)
 	if err != nil {
 		return a, &source.Problem{Kind: source.Unreachable, Text: fmt.Sprintf("the name server at %s does not answer: %v", q.Server, err), Hint: "is ports.dns on, and UDP let through?", At: now()}
 	}
 	a.Code, a.Size = dns.RcodeToString[in.Rcode], in.Len()
-	a.Answers, a.Extra, a.Authority = records(in.Answer, st), records(in.Extra, st), records(in.Ns, st)
+	a.Answers, a.Extra, a.Authority = convertDNSRecords(in.Answer, st), convertDNSRecords(in.Extra, st), convertDNSRecords(in.Ns, st)
 	return a, nil
 }
 
-func records(all []dns.RR, st *source.State) []source.Record {
+func convertDNSRecords(rrs []dns.RR, st *source.State) []source.Record {
 	var out []source.Record
-	for _, rr := range all {
+	for _, rr := range rrs {
 		h := rr.Header()
 		if h.Rrtype == dns.TypeOPT {
 			continue
@@ -81,14 +80,14 @@ func records(all []dns.RR, st *source.State) []source.Record {
 			Name: h.Name, Type: dns.TypeToString[h.Rrtype], TTL: time.Duration(h.Ttl) * time.Second,
 			Data: strings.TrimPrefix(rr.String(), h.String()),
 		}
-		r.Instance = instanceOf(rr, st)
+		r.Instance = instanceForRecord(rr, st)
 		out = append(out, r)
 	}
 	return out
 }
 
-// instanceOf returns the visible instance to which a record belongs, or "".
-func instanceOf(rr dns.RR, st *source.State) string {
+// instanceForRecord returns the visible instance to which a record belongs, or "".
+func instanceForRecord(rr dns.RR, st *source.State) string {
 	var match func(i *source.Instance) bool
 	switch rr := rr.(type) {
 	case *dns.A:

@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// AddTo adds autopilot's results to the peers. h may be nil.
-func (h *Health) AddTo(c *source.Cluster) {
+// ApplyToCluster copies autopilot's health data into c and its peers. h may be nil.
+func (h *AutopilotHealth) ApplyToCluster(c *source.Cluster) {
 	if h == nil {
 		return
 	}
@@ -28,8 +28,8 @@ func (h *Health) AddTo(c *source.Cluster) {
 	}
 }
 
-// AddRaft adds the log's indexes of the agent, if it is a server.
-func (s *Self) AddRaft(c *source.Cluster) {
+// ApplyRaftStats copies the agent's Raft log indexes into c, if the agent is a server.
+func (s *AgentSelf) ApplyRaftStats(c *source.Cluster) {
 	raft := s.Stats["raft"]
 	number := func(key string) uint64 {
 		n, _ := strconv.ParseUint(raft[key], 10, 64) // 0 if it is missing, which means unknown

@@ -25,11 +25,11 @@ type Member struct {
 	Status int
 }
 
-// memberStates are the names of the states of the gossip pool, by number.
+// memberStates maps gossip status codes to names.
 var memberStates = [...]string{"none", "alive", "leaving", "left", "failed"}
 
-// Row converts it for display.
-func (j *Member) Row() *source.Member {
+// ToRow converts it for display.
+func (j *Member) ToRow() *source.Member {
 	m := &source.Member{
 		Name: j.Name, ID: j.Tags["id"], Address: j.Addr, Port: j.Port, State: memberStates[0],
 		Server: j.Tags["role"] == "consul", Datacenter: j.Tags["dc"], Tags: j.Tags, RTT: -1,
@@ -42,11 +42,11 @@ func (j *Member) Row() *source.Member {
 	return m
 }
 
-// Members converts members for display.
-func Members(all []*Member) []*source.Member {
+// MemberRows converts members for display.
+func MemberRows(all []*Member) []*source.Member {
 	out := make([]*source.Member, 0, len(all))
 	for _, j := range all {
-		out = append(out, j.Row())
+		out = append(out, j.ToRow())
 	}
 	return out
 }
@@ -58,8 +58,8 @@ type Node struct {
 	ModifyIndex                   uint64
 }
 
-// Row converts it for display.
-func (j *Node) Row() *source.Node {
+// ToRow converts it for display.
+func (j *Node) ToRow() *source.Node {
 	return &source.Node{Name: j.Node, ID: j.ID, Address: j.Address, Datacenter: j.Datacenter, Meta: j.Meta, Index: j.ModifyIndex}
 }
 
@@ -80,16 +80,15 @@ type Check struct {
 	ModifyIndex                                uint64
 }
 
-// Maintains reports whether the check represents maintenance mode of its node or service.
-func (j *Check) Maintains() bool {
-	return j.Status != source.Passing && (j.CheckID == NodeMaintenance || strings.HasPrefix(j.CheckID, serviceMaintenance))
+// IsMaintenance reports whether the check marks its node or service as in maintenance mode.
+func (j *Check) IsMaintenance() bool {
+	return j.Status != source.Passing && (j.CheckID == NodeMaintenanceCheckID || strings.HasPrefix(j.CheckID, serviceMaintenancePrefix))
 }
 
-// Row converts it for display. A check for maintenance mode gets the state maintenance, with the
-// reason as its output.
-func (j *Check) Row() *source.Check {
+// ToRow converts it for display. A maintenance check gets the status maintenance, with the reason as its output.
+func (j *Check) ToRow() *source.Check {
 	short := reason.Summarize(j.Output)
-	if j.Maintains() {
+	if j.IsMaintenance() {
 		as := *j
 		as.Status, as.Output = source.MaintenanceState, cmp.Or(j.Output, j.Notes)
 		j, short = &as, as.Output
@@ -107,22 +106,22 @@ type Instance struct {
 	Checks  []*Check
 }
 
-// Row converts it for display.
-func (j *Instance) Row() *source.Instance {
+// ToRow converts it for display.
+func (j *Instance) ToRow() *source.Instance {
 	i := &source.Instance{
 		Node: j.Node.Node, NodeAddress: j.Node.Address, ID: j.Service.ID, Service: j.Service.Service,
 		Address: cmp.Or(j.Service.Address, j.Node.Address), Port: j.Service.Port,
 		Tags: j.Service.Tags, Meta: j.Service.Meta, Index: j.Service.ModifyIndex,
 	}
 	for _, c := range j.Checks {
-		i.Checks = append(i.Checks, c.Row())
+		i.Checks = append(i.Checks, c.ToRow())
 	}
-	Judge(i)
+	EvaluateInstanceHealth(i)
 	return i
 }
 
-// Judge sorts the checks of an instance and sets its Health.
-func Judge(i *source.Instance) {
+// EvaluateInstanceHealth sorts an instance's checks and sets its Health.
+func EvaluateInstanceHealth(i *source.Instance) {
 	slices.SortFunc(i.Checks, source.WorseCheck)
 	i.Health = source.Passing
 	if len(i.Checks) > 0 {
@@ -136,22 +135,22 @@ func Judge(i *source.Instance) {
 	}
 }
 
-// The ids of the checks that represent maintenance mode.
+// The IDs of maintenance checks.
 const (
-	NodeMaintenance    = "_node_maintenance"
-	serviceMaintenance = "_service_maintenance:"
+	NodeMaintenanceCheckID   = "_node_maintenance"
+	serviceMaintenancePrefix = "_service_maintenance:"
 )
 
-// Entry is a key with its value.
-type Entry struct {
+// KVEntry is a key with its value.
+type KVEntry struct {
 	Key                                        string
 	Value                                      []byte
 	Flags, CreateIndex, ModifyIndex, LockIndex uint64
 	Session                                    string
-	Expires                                    int64 // in milliseconds of Unix time; 0 is never
+	Expires                                    int64 // Unix time in milliseconds; 0 means never
 }
 
-// KeyVersion is a version of a key. Agents that keep none answer with the entry.
+// KeyVersion is a version of a key. Agents that keep no history respond with the current entry.
 type KeyVersion struct {
 	ModifyIndex uint64
 	Time        time.Time
@@ -159,8 +158,8 @@ type KeyVersion struct {
 	Deleted     bool
 }
 
-// Row converts it for display.
-func (j *KeyVersion) Row() source.KeyVersion {
+// ToRow converts it for display.
+func (j *KeyVersion) ToRow() source.KeyVersion {
 	return source.KeyVersion{Index: j.ModifyIndex, At: j.Time, Value: j.Value, Deleted: j.Deleted}
 }
 
@@ -175,8 +174,8 @@ type Session struct {
 	Locks                         []source.Lock // nil if the agent does not report them
 }
 
-// Row converts it for display.
-func (j *Session) Row() *source.Session {
+// ToRow converts it for display.
+func (j *Session) ToRow() *source.Session {
 	s := &source.Session{ID: j.ID, Name: j.Name, Node: j.Node, Behavior: j.Behavior, Checks: j.NodeChecks, Index: j.ModifyIndex,
 		Created: j.Created, Locks: j.Locks, LocksKnown: j.Locks != nil}
 	s.TTL, _ = time.ParseDuration(j.TTL) // "" means none
@@ -189,8 +188,8 @@ func (j *Session) Row() *source.Session {
 	return s
 }
 
-// Health is the result of autopilot for the servers.
-type Health struct {
+// AutopilotHealth is autopilot's report on the servers.
+type AutopilotHealth struct {
 	Healthy          bool
 	FailureTolerance int
 	Servers          []struct {
@@ -202,7 +201,7 @@ type Health struct {
 	}
 }
 
-// duration is a duration as text, or in nanoseconds.
+// duration decodes from a duration string or a number of nanoseconds.
 type duration time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -217,8 +216,8 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// Self is the response of /v1/agent/self.
-type Self struct {
+// AgentSelf is the response of /v1/agent/self.
+type AgentSelf struct {
 	Config struct {
 		Datacenter, NodeName, NodeID, Version, CtlVersion string
 		Server                                            bool
@@ -228,11 +227,11 @@ type Self struct {
 	Member      Member
 }
 
-// Agent converts it for display; ep is the endpoint of the agent.
-func (j *Self) Agent(ep Endpoint) source.Agent {
+// ToAgent converts it for display; ep is the agent's endpoint.
+func (j *AgentSelf) ToAgent(ep Endpoint) source.Agent {
 	a := source.Agent{
 		Node: j.Config.NodeName, ID: j.Config.NodeID, Datacenter: j.Config.Datacenter,
-		Server: j.Config.Server, Version: j.Config.Version, DNS: j.dns(ep),
+		Server: j.Config.Server, Version: j.Config.Version, DNS: j.dnsAddress(ep),
 		ACL: string(j.DebugConfig["ACLsEnabled"]) == "true" || j.Stats["consul"]["acl"] == "enabled",
 	}
 	if j.Config.CtlVersion != "" {
@@ -241,8 +240,8 @@ func (j *Self) Agent(ep Endpoint) source.Agent {
 	return a
 }
 
-// dns returns the address of the agent's DNS server, or "" if its settings do not contain it.
-func (j *Self) dns(ep Endpoint) string {
+// dnsAddress returns the address of the agent's DNS server, or "" if its settings do not contain it.
+func (j *AgentSelf) dnsAddress(ep Endpoint) string {
 	var addrs []string
 	for _, name := range []string{"DNSAddrs", "DNS"} {
 		if text := strings.Trim(string(j.DebugConfig[name]), `[]`); text != "" && text != "null" {
@@ -260,7 +259,7 @@ func (j *Self) dns(ep Endpoint) string {
 			continue
 		}
 		if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
-			host = hostOf(ep.URL)
+			host = hostFromURL(ep.URL)
 		}
 		return net.JoinHostPort(host, port)
 	}
@@ -268,11 +267,11 @@ func (j *Self) dns(ep Endpoint) string {
 	if err != nil || port <= 0 {
 		return ""
 	}
-	return net.JoinHostPort(hostOf(ep.URL), strconv.Itoa(port))
+	return net.JoinHostPort(hostFromURL(ep.URL), strconv.Itoa(port))
 }
 
-// hostOf returns the host of a URL, or a loopback address if there is none.
-func hostOf(url string) string {
+// hostFromURL returns the host of a URL, or a loopback address if there is none.
+func hostFromURL(url string) string {
 	_, rest, _ := strings.Cut(url, "://")
 	rest, _, _ = strings.Cut(rest, "/")
 	host, _, err := net.SplitHostPort(rest)
@@ -285,8 +284,8 @@ func hostOf(url string) string {
 	return host
 }
 
-// Row converts it for display.
-func (j *Entry) Row() source.Key {
+// ToRow converts it for display.
+func (j *KVEntry) ToRow() source.Key {
 	k := source.Key{
 		Key: j.Key, Found: true, Value: j.Value, Flags: j.Flags, Session: j.Session,
 		CreateIndex: j.CreateIndex, ModifyIndex: j.ModifyIndex, LockIndex: j.LockIndex,
@@ -303,7 +302,7 @@ type NodeServices struct {
 	Services []*Service
 }
 
-// Raft is the row of the topic raft.
+// Raft is the row of the raft topic.
 type Raft struct {
 	Leader, LeaderAddr                       string
 	Term, Commit, Applied, LastLog, Snapshot uint64

@@ -20,13 +20,13 @@ func SessionsPath(in source.Interest) string {
 	return ""
 }
 
-// release unlocks a key. Releasing writes a value, so the key must not change after it was read.
-func (c *Client) release(ctx context.Context, a source.ReleaseLock) (string, error) {
-	var now []*Entry
-	if _, err := c.Get(ctx, KeyPath(a.Key), nil, &now); err != nil && source.KindOf(err) != source.Missing {
+// releaseLock unlocks a key. An unlock also writes the value, so it fails if the key has changed since it was read.
+func (c *Client) releaseLock(ctx context.Context, a source.ReleaseLock) (string, error) {
+	var current []*KVEntry
+	if _, err := c.Get(ctx, KeyPath(a.Key), nil, &current); err != nil && source.KindOf(err) != source.Missing {
 		return "", err
 	}
-	if len(now) == 0 || now[0].Session != a.Session {
+	if len(current) == 0 || current[0].Session != a.Session {
 		return "", &source.Problem{Kind: source.Conflicted, Text: "the session no longer holds the lock of " + a.Key, At: c.Now()}
 	}
 	type operation struct {
@@ -34,7 +34,7 @@ func (c *Client) release(ctx context.Context, a source.ReleaseLock) (string, err
 		Value              []byte
 		Flags, Index       uint64
 	}
-	e := now[0]
+	e := current[0]
 	body, err := json.Marshal([]map[string]operation{
 		{"KV": {Verb: "check-index", Key: e.Key, Index: e.ModifyIndex}},
 		{"KV": {Verb: "unlock", Key: e.Key, Session: a.Session, Value: e.Value, Flags: e.Flags}},
@@ -42,7 +42,7 @@ func (c *Client) release(ctx context.Context, a source.ReleaseLock) (string, err
 	if err != nil {
 		return "", err
 	}
-	if _, err = c.write(ctx, http.MethodPut, "/v1/txn", nil, body); err != nil {
+	if _, err = c.sendWrite(ctx, http.MethodPut, "/v1/txn", nil, body); err != nil {
 		p := source.AsProblem(err, c.Now())
 		if p.HTTP == http.StatusConflict {
 			p.Kind, p.Text, p.Hint = source.Conflicted, "key "+a.Key+" has changed at the same time", "try again"

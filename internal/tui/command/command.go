@@ -61,7 +61,7 @@ func New(c Command, words []string) (Command, error) {
 			return c, fmt.Errorf("run: %w", err)
 		}
 		switch {
-		case t.Fixed():
+		case t.IsLiteral():
 		case i == 0:
 			return c, fmt.Errorf("run: %q: the name of the program cannot contain fields", w)
 		case i > 1 && isShell(words[0]) && asksForScript(words[i-1]):
@@ -99,7 +99,7 @@ func (c *Command) words(o object.Object, values func(string) (string, bool)) ([]
 		if strings.ContainsRune(w, 0) {
 			return nil, fmt.Errorf("%s contains a zero byte, which is not allowed in arguments", strconv.Quote(w))
 		}
-		options = options && (w != "--" || !t.Fixed())
+		options = options && (w != "--" || !t.IsLiteral())
 		out = append(out, w)
 	}
 	return out, nil

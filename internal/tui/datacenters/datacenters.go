@@ -1,5 +1,5 @@
-// Package datacenters reads the names and states of the known datacenters for the dashboard. They have no index, so they are
-// polled.
+// Package datacenters reads the names and states of the known datacenters for the dashboard. They have no index, so
+// they are polled.
 package datacenters
 
 import (
@@ -13,44 +13,44 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// List contains the datacenters that were read. All methods except Readers are called under the lock of the poll.Agent.
-type List struct {
-	status poll.Status
+// DatacenterLoader loads and stores the datacenters. All methods except Readers are called under the poll.Agent's lock.
+type DatacenterLoader struct {
+	status poll.StatusReporter
 	names  []string
-	states map[string]*source.Datacenter // nil until they were read
+	states map[string]*source.Datacenter // nil until read
 }
 
-// Start sets the receiver of the results.
-func (l *List) Start(st poll.Status) { l.status = st }
+// SetReporter sets where read results are reported.
+func (l *DatacenterLoader) Start(st poll.StatusReporter) { l.status = st }
 
-// Want does nothing: all datacenters are read.
-func (l *List) Want(source.Interest) {}
+// SetInterest does nothing: all datacenters are always read.
+func (l *DatacenterLoader) Want(source.Interest) {}
 
-// Readers returns the function that reads the datacenters until its context ends.
-func (l *List) Readers(a *poll.Agent, _ source.Interest) map[string]func(context.Context) {
+// Readers returns the loop that polls the datacenters until its context is canceled.
+func (l *DatacenterLoader) Readers(a *poll.Agent, _ source.Interest) map[string]func(context.Context) {
 	return map[string]func(context.Context){"datacenters": func(ctx context.Context) {
 		for {
 			var names []string
 			_, err := a.Get(ctx, "/v1/catalog/datacenters", nil, &names)
 			if err != nil {
-				a.Failed(ctx, err, l.status.Fail)
+				a.HandleError(ctx, err, l.status.Fail)
 			} else {
 				a.Update(func() { l.set(names, l.states) }) // the states may take longer
-				states := readStates(ctx, a)
+				states := readDatacenterStates(ctx, a)
 				if ctx.Err() != nil {
 					return // the states are not complete
 				}
 				a.Update(func() { l.set(names, states) })
 			}
-			if !poll.Sleep(ctx, poll.LongPause) {
+			if !poll.Sleep(ctx, poll.SlowInterval) {
 				return
 			}
 		}
 	}}
 }
 
-// readStates returns nothing if the agent does not report the states, or the token lacks the right.
-func readStates(ctx context.Context, a *poll.Agent) map[string]*source.Datacenter {
+// readDatacenterStates returns an empty map if the agent does not report the states or the token lacks permission.
+func readDatacenterStates(ctx context.Context, a *poll.Agent) map[string]*source.Datacenter {
 	states := map[string]*source.Datacenter{}
 	var rows []*health.Datacenter
 	if _, err := a.Get(ctx, health.DatacentersPath, nil, &rows); err == nil {
@@ -61,14 +61,14 @@ func readStates(ctx context.Context, a *poll.Agent) map[string]*source.Datacente
 	return states
 }
 
-func (l *List) set(names []string, states map[string]*source.Datacenter) {
-	if !l.status.Current() || !slices.Equal(l.names, names) || !reflect.DeepEqual(l.states, states) {
+func (l *DatacenterLoader) set(names []string, states map[string]*source.Datacenter) {
+	if !l.status.IsCurrent() || !slices.Equal(l.names, names) || !reflect.DeepEqual(l.states, states) {
 		l.names, l.states = names, states
 		l.status.Ready(false)
 	}
 }
 
 // State returns the datacenters for display.
-func (l *List) State(st source.Status) source.Datacenters {
+func (l *DatacenterLoader) State(st source.Status) source.Datacenters {
 	return source.Datacenters{Status: st, Names: l.names, States: l.states, Complete: l.states != nil}
 }

@@ -1,7 +1,6 @@
-// Package earlier derives the time before the dashboard was opened from the history that the servers
-// keep: the events, the states of checks, and the lists as they were.
+// Package earlier reconstructs what happened before the dashboard was opened from the history that the servers keep:
+// events, check statuses, and past contents of the lists.
 //
-// It reads nothing. It works with the local clock: [New] converts the times of the servers. The history
-// contains changes of health, instances, members and servers; everything else, such as keys, is
-// unknown for that time.
+// It does no I/O. It uses the local clock: [NewClusterHistory] converts the servers' timestamps. The history covers
+// changes to health, instances, members and servers; everything else, such as KV keys, is unknown for that period.
 package earlier

@@ -14,17 +14,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-var start = time.Date(2026, 1, 31, 8, 0, 0, 0, time.UTC)
+var historyStart = time.Date(2026, 1, 31, 8, 0, 0, 0, time.UTC)
 
-// cluster is a simulated cluster that records its history.
-type cluster struct {
-	instances map[target]string                   // services
-	checks    map[string]map[string]*source.Check // those of nodes and instances, by "node/instance" and id
+// simulatedCluster is a simulated cluster that records its history.
+type simulatedCluster struct {
+	instances map[checkTarget]string              // service names
+	checks    map[string]map[string]*source.Check // node and instance checks, by "node/instance" and ID
 	nodes     []string
 	changes   []api.Change
 }
 
-func (c *cluster) set(at time.Time, t target, id, status string) {
+func (c *simulatedCluster) setCheckStatus(at time.Time, t checkTarget, id, status string) {
 	key := t.node + "/" + t.id
 	was := ""
 	if old := c.checks[key][id]; old != nil {
@@ -44,8 +44,8 @@ func (c *cluster) set(at time.Time, t target, id, status string) {
 	c.changes = append(c.changes, api.Change{Time: at, Kind: api.HealthChange, Node: t.node, ServiceID: t.id, Service: c.instances[t], Check: id, Before: was, After: status})
 }
 
-// state returns the lists as the agent would.
-func (c *cluster) state() *source.State {
+// currentState returns the lists as the agent would.
+func (c *simulatedCluster) currentState() *source.State {
 	st := &source.State{}
 	services := map[string]*source.Service{}
 	nodes := map[string]*source.Node{}
@@ -67,7 +67,7 @@ func (c *cluster) state() *source.State {
 			}
 		}
 		services[name].Instances++
-		count(services[name], worst, 1)
+		addInstanceCount(services[name], worst, 1)
 		nodes[t.node].Services++
 	}
 	for _, checks := range c.checks {
@@ -80,8 +80,8 @@ func (c *cluster) state() *source.State {
 	return st
 }
 
-// describe returns the lists as text.
-func describe(st *source.State) (lines []string) {
+// formatStateLines returns the lists as text.
+func formatStateLines(st *source.State) (lines []string) {
 	for _, s := range st.Services.Rows {
 		lines = append(lines, fmt.Sprintf("service %s: %d, %d pass, %d warn, %d critical, %d in maintenance", s.Name, s.Instances, s.Passing, s.Warning, s.Critical, s.Maintenance))
 	}
@@ -95,8 +95,8 @@ func describe(st *source.State) (lines []string) {
 	return lines
 }
 
-// undo undoes the steps after a time.
-func undo(st *source.State, steps []Step, at time.Time) *source.State {
+// rewindState undoes the steps after the given time.
+func rewindState(st *source.State, steps []HistoryStep, at time.Time) *source.State {
 	services, nodes, checks := map[string]*source.Service{}, map[string]*source.Node{}, map[string]*source.Check{}
 	for _, r := range st.Services.Rows {
 		services[r.Name] = r
@@ -111,7 +111,7 @@ func undo(st *source.State, steps []Step, at time.Time) *source.State {
 		if !s.At.After(at) {
 			break
 		}
-		switch now := s.Now.(type) {
+		switch now := s.New.(type) {
 		case *source.Service:
 			delete(services, now.Name)
 		case *source.Check:
@@ -139,42 +139,41 @@ func undo(st *source.State, steps []Step, at time.Time) *source.State {
 	return was
 }
 
-// TestDerivedStatesEqualThoseOfThen derives each state of a simulated cluster from the last one and the
-// history.
-func TestDerivedStatesEqualThoseOfThen(t *testing.T) {
+// TestDerivedStatesMatchActualStates derives each state of a simulated cluster from its final state and its history.
+func TestDerivedStatesMatchActualStates(t *testing.T) {
 	for seed := range uint64(5) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		c := &cluster{instances: map[target]string{}, checks: map[string]map[string]*source.Check{}, nodes: []string{"n0", "n1", "n2"}}
+		c := &simulatedCluster{instances: map[checkTarget]string{}, checks: map[string]map[string]*source.Check{}, nodes: []string{"n0", "n1", "n2"}}
 		var states [][]string
-		at := func(i int) time.Time { return start.Add(time.Duration(i) * time.Minute) }
+		at := func(i int) time.Time { return historyStart.Add(time.Duration(i) * time.Minute) }
 		for i := range 200 {
-			on := target{node: c.nodes[r.IntN(3)]}
+			on := checkTarget{node: c.nodes[r.IntN(3)]}
 			status := []string{source.Passing, source.Warning, source.Critical, source.MaintenanceState, ""}[r.IntN(5)]
-			instance := target{on.node, fmt.Sprint("i", r.IntN(4))}
+			instance := checkTarget{on.node, fmt.Sprint("i", r.IntN(4))}
 			name, exists := c.instances[instance]
 			switch {
 			case r.IntN(4) == 0:
-				c.set(at(i), on, fmt.Sprint("c", r.IntN(2)), status)
+				c.setCheckStatus(at(i), on, fmt.Sprint("c", r.IntN(2)), status)
 			case !exists:
 				name = fmt.Sprint("s", r.IntN(3))
 				c.instances[instance] = name
 				c.changes = append(c.changes, api.Change{Time: at(i), Kind: api.ServiceChange, Node: on.node, ServiceID: instance.id, Service: name, After: "registered"})
 			case r.IntN(6) == 0:
 				for id := range c.checks[instance.node+"/"+instance.id] {
-					c.set(at(i), instance, id, "")
+					c.setCheckStatus(at(i), instance, id, "")
 				}
 				delete(c.instances, instance)
 				c.changes = append(c.changes, api.Change{Time: at(i), Kind: api.ServiceChange, Node: on.node, ServiceID: instance.id, Service: name, Before: "registered"})
 			default:
-				c.set(at(i), instance, instance.id+fmt.Sprint("c", r.IntN(2)), status)
+				c.setCheckStatus(at(i), instance, instance.id+fmt.Sprint("c", r.IntN(2)), status)
 			}
-			states = append(states, describe(c.state()))
+			states = append(states, formatStateLines(c.currentState()))
 		}
-		last := c.state()
-		h := New(&api.Changes{Begin: start, Changes: c.changes}, time.Time{}, at(1000))
+		last := c.currentState()
+		h := NewClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: c.changes}, time.Time{}, at(1000))
 		instances := func() map[string]map[string]string {
 			all := map[string]map[string]string{}
-			for _, n := range h.Nodes(10) {
+			for _, n := range h.ChangedNodes(10) {
 				all[n] = map[string]string{}
 			}
 			for i, name := range c.instances {
@@ -184,62 +183,62 @@ func TestDerivedStatesEqualThoseOfThen(t *testing.T) {
 			}
 			return all
 		}
-		steps, since := h.Steps(last, instances(), 1<<20)
-		if !since.Equal(start) {
+		steps, since := h.DeriveSteps(last, instances(), 1<<20)
+		if !since.Equal(historyStart) {
 			t.Fatalf("the earliest state is of %v", since)
 		}
 		for i, want := range states {
-			if d := cmp.Diff(want, describe(undo(last, steps, at(i)))); d != "" {
+			if d := cmp.Diff(want, formatStateLines(rewindState(last, steps, at(i)))); d != "" {
 				t.Fatalf("seed %d, minute %d (-then +derived):\n%s", seed, i, d)
 			}
 		}
-		steps, since = h.Steps(last, instances(), 50)
-		if d := cmp.Diff(states[int(since.Sub(start)/time.Minute)], describe(undo(last, steps, since))); d != "" || since.Equal(start) {
+		steps, since = h.DeriveSteps(last, instances(), 50)
+		if d := cmp.Diff(states[int(since.Sub(historyStart)/time.Minute)], formatStateLines(rewindState(last, steps, since))); d != "" || since.Equal(historyStart) {
 			t.Fatalf("seed %d, earliest state of 50 steps, at %v:\n%s", seed, since, d)
 		}
 	}
 }
 
-func change(minute int, kind, node, check, before, after, reason string) api.Change {
-	return api.Change{Time: start.Add(time.Duration(minute) * time.Minute), Kind: kind, Node: node, Check: check, Before: before, After: after, Reason: reason}
+func changeAtMinute(minute int, kind, node, check, before, after, reason string) api.Change {
+	return api.Change{Time: historyStart.Add(time.Duration(minute) * time.Minute), Kind: kind, Node: node, Check: check, Before: before, After: after, Reason: reason}
 }
 
-// TestServersOfThen loses the leader and a server, and adds one.
-func TestServersOfThen(t *testing.T) {
+// TestDerivedRaftConfiguration loses the leader and a server, and adds one.
+func TestDerivedRaftConfiguration(t *testing.T) {
 	now := &source.State{}
-	now.Cluster = source.Cluster{LeaderName: "s2", LeaderSince: start.Add(7 * time.Minute), Leader: "id-2", Peers: []*source.Peer{
+	now.Cluster = source.Cluster{LeaderName: "s2", LeaderSince: historyStart.Add(7 * time.Minute), Leader: "id-2", Peers: []*source.Peer{
 		{Name: "s1", ID: "id-1", Address: "a1", Voter: true, Serf: "failed", Known: true},
 		{Name: "s2", ID: "id-2", Voter: true, Leader: true, Serf: "alive"},
 		{Name: "s4", ID: "id-4", Voter: true, Serf: "alive"},
 	}}
 	now.Members.LAN = []*source.Member{{Name: "s1", State: "failed"}, {Name: "s2", State: "alive"}, {Name: "s4", State: "alive"}}
-	h := New(&api.Changes{Begin: start, Changes: []api.Change{
-		change(1, api.LeaderChange, "s1", "", "", "leader", ""),
-		change(5, api.MemberChange, "s1", "", "alive", "failed", ""),
-		change(6, api.LeaderChange, "s1", "", "leader", "", ""),
-		change(7, api.LeaderChange, "s2", "", "", "leader", ""),
-		change(8, api.ConfigurationChange, "s3", "", "voter", "", ""),
-		change(9, api.MemberChange, "s4", "", "", "alive", ""),
-		change(9, api.ConfigurationChange, "s4", "", "", "non-voter", ""),
-		change(10, api.ConfigurationChange, "s4", "", "non-voter", "voter", ""),
-	}}, time.Time{}, start.Add(time.Hour))
-	if at, exact := h.Leader("s2"); !exact || !at.Equal(start.Add(7*time.Minute)) {
+	h := NewClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: []api.Change{
+		changeAtMinute(1, api.LeaderChange, "s1", "", "", "leader", ""),
+		changeAtMinute(5, api.MemberChange, "s1", "", "alive", "failed", ""),
+		changeAtMinute(6, api.LeaderChange, "s1", "", "leader", "", ""),
+		changeAtMinute(7, api.LeaderChange, "s2", "", "", "leader", ""),
+		changeAtMinute(8, api.ConfigurationChange, "s3", "", "voter", "", ""),
+		changeAtMinute(9, api.MemberChange, "s4", "", "", "alive", ""),
+		changeAtMinute(9, api.ConfigurationChange, "s4", "", "", "non-voter", ""),
+		changeAtMinute(10, api.ConfigurationChange, "s4", "", "non-voter", "voter", ""),
+	}}, time.Time{}, historyStart.Add(time.Hour))
+	if at, exact := h.LeaderSince("s2"); !exact || !at.Equal(historyStart.Add(7*time.Minute)) {
 		t.Errorf("s2 leads since %v, %v", at, exact)
 	}
-	steps, _ := h.Steps(now, nil, 100)
+	steps, _ := h.DeriveSteps(now, nil, 100)
 	for minute, want := range map[int]string{
 		2: "s1 since 1: s1 alive leads, s2 alive, s3 votes", 5: "s1 since 1: s1 failed leads, s2 alive, s3 votes", 6: "none: s1 failed, s2 alive, s3 votes",
 		7: "s2 since 7: s1 failed, s2 alive leads, s3 votes", 8: "s2 since 7: s1 failed, s2 alive leads",
 		9: "s2 since 7: s1 failed, s2 alive leads, s4 alive has no vote",
 	} {
-		then := &now.Cluster
+		prev := &now.Cluster
 		for _, s := range slices.Backward(steps) {
-			if c, ok := s.Old.(*source.Cluster); ok && s.At.After(start.Add(time.Duration(minute)*time.Minute)) {
-				then = c
+			if c, ok := s.Old.(*source.Cluster); ok && s.At.After(historyStart.Add(time.Duration(minute)*time.Minute)) {
+				prev = c
 			}
 		}
 		var peers []string
-		for _, p := range then.Peers {
+		for _, p := range prev.Peers {
 			text := strings.TrimSpace(p.Name + " " + p.Serf)
 			if p.Leader {
 				text += " leads"
@@ -254,8 +253,8 @@ func TestServersOfThen(t *testing.T) {
 		}
 		slices.Sort(peers)
 		got := "none"
-		if then.LeaderName != "" {
-			got = fmt.Sprintf("%s since %d", then.LeaderName, int(then.LeaderSince.Sub(start)/time.Minute))
+		if prev.LeaderName != "" {
+			got = fmt.Sprintf("%s since %d", prev.LeaderName, int(prev.LeaderSince.Sub(historyStart)/time.Minute))
 		}
 		if got += ": " + strings.Join(peers, ", "); got != want {
 			t.Errorf("minute %d: %s\nwant %s", minute, got, want)
@@ -263,29 +262,29 @@ func TestServersOfThen(t *testing.T) {
 	}
 }
 
-// TestEvents reads the history of a server whose clock is an hour ahead.
-func TestEvents(t *testing.T) {
+// TestEventsFromHistory reads the history of a server whose clock is an hour ahead.
+func TestEventsFromHistory(t *testing.T) {
 	hour := time.Hour
-	answer := &api.Changes{Begin: start.Add(hour), Now: start.Add(hour + 30*time.Minute)}
+	resp := &api.ChangesResponse{Begin: historyStart.Add(hour), Now: historyStart.Add(hour + 30*time.Minute)}
 	for _, c := range []api.Change{
-		change(1, api.HealthChange, "c1", "new", "", "critical", ""), // until the check has run
-		change(1, api.HealthChange, "c1", "new", "critical", "passing", "fine"),
-		change(2, api.HealthChange, "c1", "disk", "passing", "critical", "HTTP GET http://10.0.0.9/: 500 Internal Server Error Output: full"),
-		change(6, api.HealthChange, "c1", "disk", "critical", "passing", ""),
-		change(7, api.HealthChange, "c1", "_node_maintenance", "", "maintenance", "new disk"),
-		change(8, api.MemberChange, "c1", "", "alive", "failed", ""),
-		change(9, api.LeaderChange, "s1", "", "leader", "", ""),
-		change(9, api.LeaderChange, "s2", "", "", "leader", ""),
-		change(10, api.LeaderChange, "s2", "", "leader", "", ""),
-		change(40, api.MemberChange, "c1", "", "failed", "alive", ""), // seen by the dashboard itself
+		changeAtMinute(1, api.HealthChange, "c1", "new", "", "critical", ""), // until the check has run
+		changeAtMinute(1, api.HealthChange, "c1", "new", "critical", "passing", "fine"),
+		changeAtMinute(2, api.HealthChange, "c1", "disk", "passing", "critical", "HTTP GET http://10.0.0.9/: 500 Internal Server Error Output: full"),
+		changeAtMinute(6, api.HealthChange, "c1", "disk", "critical", "passing", ""),
+		changeAtMinute(7, api.HealthChange, "c1", "_node_maintenance", "", "maintenance", "new disk"),
+		changeAtMinute(8, api.MemberChange, "c1", "", "alive", "failed", ""),
+		changeAtMinute(9, api.LeaderChange, "s1", "", "leader", "", ""),
+		changeAtMinute(9, api.LeaderChange, "s2", "", "", "leader", ""),
+		changeAtMinute(10, api.LeaderChange, "s2", "", "leader", "", ""),
+		changeAtMinute(40, api.MemberChange, "c1", "", "failed", "alive", ""), // observed by the dashboard itself
 	} {
 		c.Time = c.Time.Add(hour)
-		answer.Changes = append(answer.Changes, c)
+		resp.Changes = append(resp.Changes, c)
 	}
-	h := New(answer, start.Add(30*time.Minute), start.Add(30*time.Minute))
+	h := NewClusterHistory(resp, historyStart.Add(30*time.Minute), historyStart.Add(30*time.Minute))
 	var got []string
-	for _, e := range h.Events(time.Time{}, 100) {
-		got = append(got, fmt.Sprintf("%d %s %s %s: %s", int(e.At.Sub(start)/time.Minute), e.Kind, e.Severity, e.Object, e.Text))
+	for _, e := range h.EventsSince(time.Time{}, 100) {
+		got = append(got, fmt.Sprintf("%d %s %s %s: %s", int(e.At.Sub(historyStart)/time.Minute), e.Kind, e.Severity, e.Object, e.Text))
 	}
 	want := []string{
 		`2 health bad c1: is critical: 500 full (check "disk")`,
@@ -298,40 +297,40 @@ func TestEvents(t *testing.T) {
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if n := len(h.Events(start.Add(7*time.Minute), 2)); n != 2 {
+	if n := len(h.EventsSince(historyStart.Add(7*time.Minute), 2)); n != 2 {
 		t.Errorf("%d events, want the newest 2", n)
 	}
-	h.Checks(func(key string, checked *source.History) {
-		c := source.Check{Status: source.Critical, History: checked}
-		if at, exact := c.Since(); key == source.CheckKey("c1", serfHealth) && (!exact || !at.Equal(start.Add(8*time.Minute))) {
+	h.ForEachCheckHistory(func(key string, history *source.History) {
+		c := source.Check{Status: source.Critical, History: history}
+		if at, exact := c.Since(); key == source.CheckKey("c1", serfHealthCheckID) && (!exact || !at.Equal(historyStart.Add(8*time.Minute))) {
 			t.Errorf("the node fails since %v, %v", at, exact)
 		}
 	})
 }
 
-// TestJoin combines the first observation of a check with its history.
-func TestJoin(t *testing.T) {
-	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
-	entry := func(minute int, status, output string) source.HistoryEntry {
+// TestMergeCheckHistories combines the first observation of a check with its history.
+func TestMergeCheckHistories(t *testing.T) {
+	at := func(minute int) time.Time { return historyStart.Add(time.Duration(minute) * time.Minute) }
+	newEntry := func(minute int, status, output string) source.HistoryEntry {
 		return source.HistoryEntry{At: at(minute), Status: status, Output: output}
 	}
 	for _, c := range []struct {
-		name       string
-		seen, past []source.HistoryEntry
-		complete   bool // past
-		since      int  // -1 means unknown before the first entry
-		exact      bool
-		entries    int
+		name               string
+		observed, recorded []source.HistoryEntry
+		complete           bool // of the recorded history
+		since              int  // -1 means unknown before the first entry
+		exact              bool
+		entries            int
 	}{
-		{"critical since its registration", []source.HistoryEntry{entry(9, "critical", "500 in full")}, []source.HistoryEntry{entry(3, "critical", "")}, true, 3, true, 1},
-		{"critical since a change", []source.HistoryEntry{entry(9, "critical", "500 in full")}, []source.HistoryEntry{entry(0, "passing", ""), entry(4, "critical", "500")}, false, 4, true, 2},
-		{"critical since before the history", []source.HistoryEntry{entry(9, "critical", ""), entry(10, "critical", "x")}, nil, false, 9, false, 2},
-		{"a change that both recorded", []source.HistoryEntry{entry(0, "passing", ""), entry(5, "critical", "x")}, []source.HistoryEntry{entry(5, "critical", "")}, false, 5, true, 2},
+		{"critical since its registration", []source.HistoryEntry{newEntry(9, "critical", "500 in full")}, []source.HistoryEntry{newEntry(3, "critical", "")}, true, 3, true, 1},
+		{"critical since a change", []source.HistoryEntry{newEntry(9, "critical", "500 in full")}, []source.HistoryEntry{newEntry(0, "passing", ""), newEntry(4, "critical", "500")}, false, 4, true, 2},
+		{"critical since before the history", []source.HistoryEntry{newEntry(9, "critical", ""), newEntry(10, "critical", "x")}, nil, false, 9, false, 2},
+		{"a change that both recorded", []source.HistoryEntry{newEntry(0, "passing", ""), newEntry(5, "critical", "x")}, []source.HistoryEntry{newEntry(5, "critical", "")}, false, 5, true, 2},
 	} {
-		h := Join(&source.History{Entries: c.seen}, &source.History{Entries: c.past, Complete: c.complete}, time.Time{})
+		h := MergeCheckHistories(&source.History{Entries: c.observed}, &source.History{Entries: c.recorded, Complete: c.complete}, time.Time{})
 		since, exact := (&source.Check{Status: "critical", History: h}).Since()
-		if !since.Equal(at(c.since)) || exact != c.exact || len(h.Entries) != c.entries || h.Entries[len(h.Entries)-1].Output != c.seen[len(c.seen)-1].Output {
-			t.Errorf("%s: since minute %v, %v: %+v", c.name, since.Sub(start).Minutes(), exact, h.Entries)
+		if !since.Equal(at(c.since)) || exact != c.exact || len(h.Entries) != c.entries || h.Entries[len(h.Entries)-1].Output != c.observed[len(c.observed)-1].Output {
+			t.Errorf("%s: since minute %v, %v: %+v", c.name, since.Sub(historyStart).Minutes(), exact, h.Entries)
 		}
 	}
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// History is the history of a cluster until the dashboard began to follow it.
-type History struct {
-	// Begin is the time at which the history begins.
+// ClusterHistory is a cluster's history up to the time the dashboard began to watch it.
+type ClusterHistory struct {
+	// Begin is the start of the history.
 	Begin   time.Time
-	changes []api.Change // the oldest first
+	changes []api.Change // oldest first
 
-	checks map[string]*source.History // by source.CheckKey
-	states []*source.History          // for each change, the history of its check until then, or nil
+	checks         map[string]*source.History // by source.CheckKey
+	priorHistories []*source.History          // for each change, its check's history up to that point, or nil
 }
 
-// maxSkew is the difference between clocks that is ignored: it is less than what the screen shows.
-const maxSkew = 500 * time.Millisecond
+// maxIgnoredClockSkew is below the resolution of the times on screen.
+const maxIgnoredClockSkew = 500 * time.Millisecond
 
-// New returns the history until a time, after which the dashboard itself has followed the cluster.
-// received is the local time at which the server answered.
-func New(answer *api.Changes, received, until time.Time) *History {
-	skew := answer.Now.Sub(received)
-	if answer.Now.IsZero() || skew.Abs() < maxSkew {
+// NewClusterHistory returns the history up to until, after which the dashboard watched the cluster itself. received is
+// the local time of the server's response.
+func NewClusterHistory(resp *api.ChangesResponse, received, until time.Time) *ClusterHistory {
+	skew := resp.Now.Sub(received)
+	if resp.Now.IsZero() || skew.Abs() < maxIgnoredClockSkew {
 		skew = 0
 	}
 	local := func(t time.Time) time.Time { return t.Add(-skew).In(until.Location()) }
-	h := &History{Begin: local(answer.Begin), changes: answer.Changes, checks: map[string]*source.History{}}
+	h := &ClusterHistory{Begin: local(resp.Begin), changes: resp.Changes, checks: map[string]*source.History{}}
 	for i := range h.changes {
 		h.changes[i].Time = local(h.changes[i].Time)
 	}
@@ -43,30 +43,29 @@ func New(answer *api.Changes, received, until time.Time) *History {
 		return -1
 	})
 	h.changes = h.changes[:end]
-	h.observe()
+	h.buildCheckHistories()
 	return h
 }
 
-// The check for the state of a member. The history contains the change of the member instead.
+// The check that reflects a member's gossip state. The history records the member change instead.
 const (
-	serfHealth     = "serfHealth"
-	serfHealthName = "Serf Health Status"
+	serfHealthCheckID   = "serfHealth"
+	serfHealthCheckName = "Serf Health Status"
 )
 
-// ofMember converts a change of a member to that of its check.
-func ofMember(c api.Change) api.Change {
+// toSerfHealthChange converts a member change to a change of its serfHealth check.
+func toSerfHealthChange(c api.Change) api.Change {
 	states := map[string]string{"alive": source.Passing, "leaving": source.Passing, "failed": source.Critical}
-	c.Kind, c.Check, c.CheckName = api.HealthChange, serfHealth, serfHealthName
+	c.Kind, c.Check, c.CheckName = api.HealthChange, serfHealthCheckID, serfHealthCheckName
 	c.Before, c.After = states[c.Before], states[c.After]
 	return c
 }
 
-// observe fills the histories of checks.
-func (h *History) observe() {
-	h.states = make([]*source.History, len(h.changes))
+func (h *ClusterHistory) buildCheckHistories() {
+	h.priorHistories = make([]*source.History, len(h.changes))
 	for i, c := range h.changes {
 		if c.Kind == api.MemberChange {
-			c = ofMember(c)
+			c = toSerfHealthChange(c)
 		}
 		if c.Kind != api.HealthChange {
 			continue
@@ -79,15 +78,15 @@ func (h *History) observe() {
 				was.Entries = []source.HistoryEntry{{At: h.Begin, Status: c.Before}}
 			}
 		}
-		h.states[i] = was
+		h.priorHistories[i] = was
 		if c.After == "" {
-			continue // without the check there is no state
+			continue // a deleted check has no status
 		}
 		now := *was
 		if len(was.Entries) > 0 {
 			now.Flaps++
 		}
-		// All versions of a history share the array, of which only unused parts are written.
+		// All versions of a history share the backing array; only its unused tail is written.
 		now.Entries = append(was.Entries, source.HistoryEntry{At: c.Time, Status: c.After, Output: c.Reason})
 		if n := len(now.Entries) - source.MaxHistory; n > 0 {
 			now.Entries, now.Complete = now.Entries[n:], true
@@ -96,28 +95,28 @@ func (h *History) observe() {
 	}
 }
 
-// Checks calls visit with the history of each check that has changed.
-func (h *History) Checks(visit func(key string, checked *source.History)) {
-	for key, checked := range h.checks {
-		if len(checked.Entries) > 0 {
-			visit(key, checked)
+// ForEachCheckHistory calls visit with the history of each check that has changed.
+func (h *ClusterHistory) ForEachCheckHistory(visit func(key string, history *source.History)) {
+	for key, history := range h.checks {
+		if len(history.Entries) > 0 {
+			visit(key, history)
 		}
 	}
 }
 
-// Leader returns the time since when a node has been the leader. If it is that of the history's begin,
-// exact is false.
-func (h *History) Leader(node string) (since time.Time, exact bool) {
-	return h.last(len(h.changes), api.LeaderChange, node)
+// LeaderSince returns when node became the leader. If the history has no such change, it returns Begin and exact is
+// false.
+func (h *ClusterHistory) LeaderSince(node string) (since time.Time, exact bool) {
+	return h.lastChangeTime(len(h.changes), api.LeaderChange, node)
 }
 
-// Member returns the time of the last change of a member; if there is none, exact is false.
-func (h *History) Member(name string) (since time.Time, exact bool) {
-	return h.last(len(h.changes), api.MemberChange, name)
+// MemberStateSince returns when a member's state last changed; if the history has no such change, exact is false.
+func (h *ClusterHistory) MemberStateSince(name string) (since time.Time, exact bool) {
+	return h.lastChangeTime(len(h.changes), api.MemberChange, name)
 }
 
-// last returns the time of the last change of a node before the i-th one.
-func (h *History) last(i int, kind, node string) (at time.Time, exact bool) {
+// lastChangeTime returns the time of node's last change of the given kind before change i.
+func (h *ClusterHistory) lastChangeTime(i int, kind, node string) (at time.Time, exact bool) {
 	for _, c := range slices.Backward(h.changes[:i]) {
 		if c.Kind == kind && c.Node == node && c.After != "" {
 			return c.Time, true
@@ -126,11 +125,11 @@ func (h *History) last(i int, kind, node string) (at time.Time, exact bool) {
 	return h.Begin, false
 }
 
-// Events returns at most limit events since a time, the oldest first.
-func (h *History) Events(since time.Time, limit int) []source.Event {
+// EventsSince returns at most limit events after since, oldest first.
+func (h *ClusterHistory) EventsSince(since time.Time, limit int) []source.Event {
 	var all []source.Event
 	for i := len(h.changes) - 1; i >= 0 && len(all) < limit && h.changes[i].Time.After(since); i-- {
-		if e := h.event(i); e.Text != "" {
+		if e := h.eventForChange(i); e.Text != "" {
 			all = append(all, e)
 		}
 	}
@@ -138,24 +137,24 @@ func (h *History) Events(since time.Time, limit int) []source.Event {
 	return all
 }
 
-// noLeaderTime is the time without a leader that is an event of its own.
-const noLeaderTime = time.Second
+// minLeaderlessDuration is how long the cluster must be without a leader for that to be a separate event.
+const minLeaderlessDuration = time.Second
 
-// event returns the event for the i-th change, without a text if it is not important.
-func (h *History) event(i int) source.Event {
+// eventForChange returns the event for change i. Its Text is empty if the change is not worth showing.
+func (h *ClusterHistory) eventForChange(i int) source.Event {
 	c := &h.changes[i]
 	e := source.Event{At: c.Time, Kind: source.EventRaft, Severity: source.Info, Object: c.Node}
 	switch c.Kind {
 	case api.HealthChange:
-		if h.unchecked(i) {
+		if h.isInitialStatusChange(i) {
 			return e
 		}
-		ended := c.After == "" || c.After == source.Passing
+		recovered := c.After == "" || c.After == source.Passing
 		status := c.After
-		if ended {
+		if recovered {
 			status = c.Before
 		}
-		return h.check(i, nil, status).Describe(c.Time, ended)
+		return h.checkBeforeChange(i, nil, status).Describe(c.Time, recovered)
 	case api.MemberChange:
 		return source.DescribeMember(c.Time, c.Node, c.Before, c.After)
 	case api.ServiceChange:
@@ -170,7 +169,7 @@ func (h *History) event(i int) source.Event {
 		case c.After != "":
 			e.Severity, e.Text = source.Warn, c.Node+" leads"
 		case !slices.ContainsFunc(h.changes[i+1:], func(next api.Change) bool {
-			return next.Kind == api.LeaderChange && next.After != "" && next.Time.Sub(c.Time) < noLeaderTime
+			return next.Kind == api.LeaderChange && next.After != "" && next.Time.Sub(c.Time) < minLeaderlessDuration
 		}):
 			e.Severity, e.Text = source.Bad, "there is none; it was "+c.Node
 		}
@@ -187,32 +186,31 @@ func (h *History) event(i int) source.Event {
 	return e
 }
 
-// unchecked reports whether the i-th change begins or ends the state that a new check has until it runs
-// for the first time.
-func (h *History) unchecked(i int) bool {
-	c, was := &h.changes[i], h.states[i]
+// isInitialStatusChange reports whether change i enters or leaves the status that a new check has before its first run.
+func (h *ClusterHistory) isInitialStatusChange(i int) bool {
+	c, was := &h.changes[i], h.priorHistories[i]
 	if c.Before == "" {
 		return c.After == source.Critical && c.Reason == ""
 	}
 	return was.Complete && len(was.Entries) == 1 && was.Entries[0].Status == source.Critical && was.Entries[0].Output == ""
 }
 
-// check returns the check of the i-th change as it was before it, in a state. now is the later row, which
-// has more details, or nil.
-func (h *History) check(i int, now *source.Check, status string) *source.Check {
+// checkBeforeChange returns the check of change i as it was before the change, with the given status. later is a more
+// recent row with more details, or nil.
+func (h *ClusterHistory) checkBeforeChange(i int, later *source.Check, status string) *source.Check {
 	c := h.changes[i]
 	if c.Kind == api.MemberChange {
-		c = ofMember(c)
+		c = toSerfHealthChange(c)
 	}
 	row := &source.Check{Node: c.Node, ID: c.Check, Name: c.CheckName, ServiceID: c.ServiceID, ServiceName: c.Service}
-	if now != nil {
-		*row = *now
+	if later != nil {
+		*row = *later
 	}
-	row.Status, row.Output, row.History = status, "", h.states[i]
+	row.Status, row.Output, row.History = status, "", h.priorHistories[i]
 	if status == c.After {
 		row.Output = c.Reason
-	} else if n := len(h.states[i].Entries); n > 0 {
-		row.Output = h.states[i].Entries[n-1].Output
+	} else if n := len(h.priorHistories[i].Entries); n > 0 {
+		row.Output = h.priorHistories[i].Entries[n-1].Output
 	}
 	row.Reason = row.Output
 	if status != source.MaintenanceState {
@@ -222,21 +220,21 @@ func (h *History) check(i int, now *source.Check, status string) *source.Check {
 	return row
 }
 
-// Join combines the observed states of a check, which may be nil, with its recorded ones since a time.
-func Join(seen, past *source.History, since time.Time) *source.History {
-	if seen == nil {
-		return past
+// MergeCheckHistories merges a check's observed history, which may be nil, with the recorded entries after since.
+func MergeCheckHistories(observed, recorded *source.History, since time.Time) *source.History {
+	if observed == nil {
+		return recorded
 	}
-	joined := &source.History{Flaps: -1, Index: seen.Index}
+	merged := &source.History{Flaps: -1, Index: observed.Index}
 	type entry struct {
 		source.HistoryEntry
-		past bool
+		recorded bool
 	}
 	var all []entry
-	for _, e := range seen.Entries {
+	for _, e := range observed.Entries {
 		all = append(all, entry{e, false})
 	}
-	for _, e := range past.Entries {
+	for _, e := range recorded.Entries {
 		if e.At.After(since) {
 			all = append(all, entry{e, true})
 		}
@@ -244,26 +242,26 @@ func Join(seen, past *source.History, since time.Time) *source.History {
 	slices.SortStableFunc(all, func(a, b entry) int { return a.At.Compare(b.At) })
 	last := entry{}
 	for _, e := range all {
-		n := len(joined.Entries)
+		n := len(merged.Entries)
 		switch {
-		case n > 0 && e.Status == last.Status && last.past != e.past:
-			// The same state: its time is that of the change, and its output the observed one.
-			if last.past {
-				joined.Entries[n-1].Output = e.Output
+		case n > 0 && e.Status == last.Status && last.recorded != e.recorded:
+			// Both saw the same status: use the recorded time and the observed output.
+			if last.recorded {
+				merged.Entries[n-1].Output = e.Output
 			}
 		case n > 0 && e.HistoryEntry.Status == last.Status && e.Output == last.Output:
 		default:
 			if n == 0 || e.Status != last.Status {
-				joined.Flaps++
+				merged.Flaps++
 			}
-			joined.Entries = append(joined.Entries, e.HistoryEntry)
+			merged.Entries = append(merged.Entries, e.HistoryEntry)
 		}
 		last = e
 	}
-	joined.Flaps = max(joined.Flaps, seen.Flaps, past.Flaps)
-	if joined.Complete = seen.Complete; all[0].past {
-		joined.Complete = past.Complete
+	merged.Flaps = max(merged.Flaps, observed.Flaps, recorded.Flaps)
+	if merged.Complete = observed.Complete; all[0].recorded {
+		merged.Complete = recorded.Complete
 	}
-	joined.Shorten()
-	return joined
+	merged.Shorten()
+	return merged
 }

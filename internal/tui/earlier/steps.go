@@ -9,57 +9,56 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Step replaces a row of a State. Old is the row before the change and Now the one after it; nil means
-// that there was none. Rows are of type *source.Service, *source.Node, *source.Check, *source.Member
-// or *source.Cluster.
-type Step struct {
+// HistoryStep replaces one row of a State. Old and New are the row before and after the change; nil means that it did
+// not exist. Rows are of type *source.Service, *source.Node, *source.Check, *source.Member or *source.Cluster.
+type HistoryStep struct {
 	At       time.Time
-	Old, Now any
+	Old, New any
 }
 
-// Nodes returns the nodes whose own checks have changed, at most limit, those with the newest changes
-// first. [History.Steps] needs the instances on them.
-func (h *History) Nodes(limit int) []string {
+// ChangedNodes returns up to limit nodes whose node-level checks have changed, most recent first.
+// [ClusterHistory.DeriveSteps] needs the instances on them.
+func (h *ClusterHistory) ChangedNodes(limit int) []string {
 	var names []string
 	for _, c := range slices.Backward(h.changes) {
-		ofNode := c.Kind == api.HealthChange && c.ServiceID == "" || c.Kind == api.MemberChange
-		if ofNode && len(names) < limit && !slices.Contains(names, c.Node) {
+		isNodeLevel := c.Kind == api.HealthChange && c.ServiceID == "" || c.Kind == api.MemberChange
+		if isNodeLevel && len(names) < limit && !slices.Contains(names, c.Node) {
 			names = append(names, c.Node)
 		}
 	}
 	return names
 }
 
-// Steps returns the steps that lead to a state, the oldest first, and the time of the earliest state
-// that can be derived. instances contains the services of the instances on the Nodes, by node and id.
-// It modifies instances. There are about limit steps, or fewer.
-func (h *History) Steps(state *source.State, instances map[string]map[string]string, limit int) (steps []Step, since time.Time) {
-	r := &rewinder{
-		history: h, instances: instances, failing: map[target]map[string]string{}, cluster: &state.Cluster,
-		services: byKey(state.Services.Rows, func(r *source.Service) string { return r.Name }),
-		nodes:    byKey(state.Nodes.Rows, func(r *source.Node) string { return r.Name }),
-		checks:   byKey(state.Problems.Rows, (*source.Check).Key),
-		members:  byKey(state.Members.LAN, func(r *source.Member) string { return r.Name }),
+// DeriveSteps returns the steps that lead to state, oldest first, and the time of the earliest state that can be
+// derived. instances holds the service name of each instance on the ChangedNodes, by node and ID; it is modified. The
+// result has at most about limit steps.
+func (h *ClusterHistory) DeriveSteps(state *source.State, instances map[string]map[string]string, limit int) (steps []HistoryStep, since time.Time) {
+	r := &historyRewinder{
+		history: h, instances: instances, failing: map[checkTarget]map[string]string{}, cluster: &state.Cluster,
+		services: indexRowsByKey(state.Services.Rows, func(r *source.Service) string { return r.Name }),
+		nodes:    indexRowsByKey(state.Nodes.Rows, func(r *source.Node) string { return r.Name }),
+		checks:   indexRowsByKey(state.Problems.Rows, (*source.Check).Key),
+		members:  indexRowsByKey(state.Members.LAN, func(r *source.Member) string { return r.Name }),
 	}
 	for _, c := range state.Problems.Rows {
-		r.set(target{c.Node, c.ServiceID}, c.ID, c.Status)
+		r.setCheckStatus(checkTarget{c.Node, c.ServiceID}, c.ID, c.Status)
 	}
 	for _, c := range state.Problems.Rows {
-		r.newest = max(r.newest, c.Index)
+		r.indexCeiling = max(r.indexCeiling, c.Index)
 	}
-	r.newest += uint64(len(h.changes))
+	r.indexCeiling += uint64(len(h.changes))
 	for i, c := range slices.Backward(h.changes) {
 		if len(r.steps) >= limit && c.Time.Before(r.steps[len(r.steps)-1].At) {
 			slices.Reverse(r.steps)
 			return r.steps, c.Time
 		}
-		r.undo(i, &c)
+		r.undoChange(i, &c)
 	}
 	slices.Reverse(r.steps)
 	return r.steps, h.Begin
 }
 
-func byKey[R any](rows []*R, key func(*R) string) map[string]*R {
+func indexRowsByKey[R any](rows []*R, key func(*R) string) map[string]*R {
 	all := make(map[string]*R, len(rows))
 	for _, r := range rows {
 		all[key(r)] = r
@@ -67,27 +66,27 @@ func byKey[R any](rows []*R, key func(*R) string) map[string]*R {
 	return all
 }
 
-// target is an instance, or a node if the id is "".
-type target struct{ node, id string }
+// checkTarget is an instance, or a node if id is "".
+type checkTarget struct{ node, id string }
 
-// rewinder undoes changes, the newest first. Its rows are those before the last undone change.
-type rewinder struct {
-	history   *History
-	steps     []Step // the newest first
+// historyRewinder undoes changes, newest first. Its rows are the state before the last undone change.
+type historyRewinder struct {
+	history   *ClusterHistory
+	steps     []HistoryStep // newest first
 	services  map[string]*source.Service
 	nodes     map[string]*source.Node
-	checks    map[string]*source.Check // those that do not pass
+	checks    map[string]*source.Check // non-passing checks
 	members   map[string]*source.Member
 	cluster   *source.Cluster
-	instances map[string]map[string]string // services by node and id
-	// newest is higher than the index of every change. Earlier rows have indexes below it in the order of
-	// their changes, because the real ones are unknown.
-	newest uint64
-	// failing contains the states of checks that do not pass, by target and id.
-	failing map[target]map[string]string
+	instances map[string]map[string]string // service names by node and ID
+	// indexCeiling is higher than every change's index. Historical rows get lower indexes in the order of their
+	// changes, because the real ones are unknown.
+	indexCeiling uint64
+	// failing holds the statuses of non-passing checks, by target and check ID.
+	failing map[checkTarget]map[string]string
 }
 
-func (r *rewinder) set(t target, check, status string) {
+func (r *historyRewinder) setCheckStatus(t checkTarget, check, status string) {
 	if status == source.Passing || status == "" {
 		delete(r.failing[t], check)
 		return
@@ -98,10 +97,9 @@ func (r *rewinder) set(t target, check, status string) {
 	r.failing[t][check] = status
 }
 
-// health returns the state of an instance.
-func (r *rewinder) health(t target) string {
+func (r *historyRewinder) instanceHealth(t checkTarget) string {
 	worst := source.Passing
-	for _, checks := range []map[string]string{r.failing[t], r.failing[target{node: t.node}]} {
+	for _, checks := range []map[string]string{r.failing[t], r.failing[checkTarget{node: t.node}]} {
 		for _, status := range checks {
 			if status == source.MaintenanceState {
 				return status
@@ -114,95 +112,94 @@ func (r *rewinder) health(t target) string {
 	return worst
 }
 
-// undo undoes the i-th change.
-func (r *rewinder) undo(i int, c *api.Change) {
+func (r *historyRewinder) undoChange(i int, c *api.Change) {
 	switch c.Kind {
 	case api.HealthChange:
-		r.undoHealth(i, c)
+		r.undoHealthChange(i, c)
 	case api.ServiceChange:
-		r.undoInstance(c)
+		r.undoInstanceChange(c)
 	case api.MemberChange:
-		r.undoMember(i, c)
+		r.undoMemberChange(i, c)
 	case api.LeaderChange, api.ConfigurationChange:
-		r.undoServer(i, c)
+		r.undoServerChange(i, c)
 	}
 }
 
-// replace records that a row of a map was replaced; nil removes it.
-func replace[R any](r *rewinder, at time.Time, rows map[string]*R, key string, old *R) {
-	now := rows[key]
-	step := Step{At: at} // a nil pointer in an interface is not nil
-	if now != nil {
-		step.Now = now
+// rewindRow sets rows[key] to old, or deletes it if old is nil, and records the step.
+func rewindRow[R any](r *historyRewinder, at time.Time, rows map[string]*R, key string, old *R) {
+	cur := rows[key]
+	step := HistoryStep{At: at} // a nil pointer in an interface is not nil
+	if cur != nil {
+		step.New = cur
 	}
 	if old != nil {
 		step.Old, rows[key] = old, old
 	} else {
 		delete(rows, key)
 	}
-	if old != nil || now != nil {
+	if old != nil || cur != nil {
 		r.steps = append(r.steps, step)
 	}
 }
 
-func (r *rewinder) undoHealth(i int, c *api.Change) {
-	t := target{c.Node, c.ServiceID}
-	affected := []target{t}
+func (r *historyRewinder) undoHealthChange(i int, c *api.Change) {
+	t := checkTarget{c.Node, c.ServiceID}
+	affected := []checkTarget{t}
 	services := map[string]string{c.ServiceID: c.Service}
 	if c.ServiceID == "" {
 		services = r.instances[c.Node]
 		affected = affected[:0]
 		for id := range services {
-			affected = append(affected, target{c.Node, id})
+			affected = append(affected, checkTarget{c.Node, id})
 		}
 	}
 	before := make([]string, len(affected))
 	for k, a := range affected {
-		before[k] = r.health(a)
+		before[k] = r.instanceHealth(a)
 	}
-	is := r.failing[t][c.Check]
-	if is == "" && c.After != "" {
-		is = source.Passing
+	status := r.failing[t][c.Check]
+	if status == "" && c.After != "" {
+		status = source.Passing
 	}
-	r.set(t, c.Check, c.Before)
+	r.setCheckStatus(t, c.Check, c.Before)
 
 	key := source.CheckKey(c.Node, c.Check)
 	var row *source.Check
 	if c.Before != "" && c.Before != source.Passing {
-		row = r.history.check(i, r.checks[key], c.Before)
-		row.Index = r.newest - uint64(len(r.history.changes)-i)
+		row = r.history.checkBeforeChange(i, r.checks[key], c.Before)
+		row.Index = r.indexCeiling - uint64(len(r.history.changes)-i)
 	}
-	replace(r, c.Time, r.checks, key, row)
-	r.countCheck(c, is)
+	rewindRow(r, c.Time, r.checks, key, row)
+	r.updateNodeCheckCounts(c, status)
 
 	changed := map[string]*source.Service{}
 	for k, a := range affected {
-		now := r.health(a)
+		cur := r.instanceHealth(a)
 		name := services[a.id]
-		if now == before[k] || r.services[name] == nil {
+		if cur == before[k] || r.services[name] == nil {
 			continue
 		}
 		if changed[name] == nil {
 			was := *r.services[name]
 			changed[name] = &was
 		}
-		count(changed[name], before[k], -1)
-		count(changed[name], now, +1)
+		addInstanceCount(changed[name], before[k], -1)
+		addInstanceCount(changed[name], cur, +1)
 	}
 	for _, name := range slices.Sorted(maps.Keys(changed)) {
 		if c.ServiceID == "" {
-			if s := r.health(target{node: c.Node}); s == source.Critical || s == source.Warning {
+			if s := r.instanceHealth(checkTarget{node: c.Node}); s == source.Critical || s == source.Warning {
 				changed[name].FailingNode = c.Node
 			} else if changed[name].FailingNode == c.Node {
 				changed[name].FailingNode = ""
 			}
 		}
-		replace(r, c.Time, r.services, name, changed[name])
+		rewindRow(r, c.Time, r.services, name, changed[name])
 	}
 }
 
-// count adds n instances in a state.
-func count(s *source.Service, status string, n int) {
+// addInstanceCount adds n to the service's count for status.
+func addInstanceCount(s *source.Service, status string, n int) {
 	switch status {
 	case source.Critical:
 		s.Critical = max(0, s.Critical+n)
@@ -215,13 +212,13 @@ func count(s *source.Service, status string, n int) {
 	}
 }
 
-// countCheck updates the numbers of a node after a check has returned to the state c.Before from is.
-func (r *rewinder) countCheck(c *api.Change, is string) {
-	now := r.nodes[c.Node]
-	if now == nil {
+// updateNodeCheckCounts updates a node's counts after a check has been reverted from status to c.Before.
+func (r *historyRewinder) updateNodeCheckCounts(c *api.Change, status string) {
+	cur := r.nodes[c.Node]
+	if cur == nil {
 		return
 	}
-	was := *now
+	was := *cur
 	add := func(status string, n int) {
 		switch status {
 		case source.Critical:
@@ -232,19 +229,19 @@ func (r *rewinder) countCheck(c *api.Change, is string) {
 			was.Passing = max(0, was.Passing+n)
 		}
 	}
-	if c.Check == api.NodeMaintenance {
+	if c.Check == api.NodeMaintenanceCheckID {
 		was.Maintenance, was.MaintenanceReason = c.Before == source.MaintenanceState, ""
 		if row := r.checks[source.CheckKey(c.Node, c.Check)]; row != nil {
 			was.MaintenanceReason = row.Output
 		}
 	} else {
-		add(is, -1)
+		add(status, -1)
 		add(c.Before, +1)
 	}
-	replace(r, c.Time, r.nodes, c.Node, &was)
+	rewindRow(r, c.Time, r.nodes, c.Node, &was)
 }
 
-func (r *rewinder) undoInstance(c *api.Change) {
+func (r *historyRewinder) undoInstanceChange(c *api.Change) {
 	n := 1
 	on := r.instances[c.Node]
 	if c.Before == "" {
@@ -254,68 +251,68 @@ func (r *rewinder) undoInstance(c *api.Change) {
 		on[c.ServiceID] = c.Service
 	}
 	was := source.Service{Name: c.Service, Counted: true}
-	if now := r.services[c.Service]; now != nil {
-		was = *now
+	if cur := r.services[c.Service]; cur != nil {
+		was = *cur
 	}
 	was.Instances += n
-	count(&was, r.health(target{c.Node, c.ServiceID}), n)
+	addInstanceCount(&was, r.instanceHealth(checkTarget{c.Node, c.ServiceID}), n)
 	if was.Instances > 0 {
-		replace(r, c.Time, r.services, c.Service, &was)
+		rewindRow(r, c.Time, r.services, c.Service, &was)
 	} else {
-		replace(r, c.Time, r.services, c.Service, nil)
+		rewindRow(r, c.Time, r.services, c.Service, nil)
 	}
-	if now := r.nodes[c.Node]; now != nil {
-		then := *now
-		then.Services = max(0, then.Services+n)
-		replace(r, c.Time, r.nodes, c.Node, &then)
+	if cur := r.nodes[c.Node]; cur != nil {
+		prev := *cur
+		prev.Services = max(0, prev.Services+n)
+		rewindRow(r, c.Time, r.nodes, c.Node, &prev)
 	}
 }
 
-func (r *rewinder) undoMember(i int, c *api.Change) {
+func (r *historyRewinder) undoMemberChange(i int, c *api.Change) {
 	var row *source.Member
 	if c.Before != "" {
 		row = &source.Member{Name: c.Node, RTT: -1}
-		if now := r.members[c.Node]; now != nil {
-			*row = *now
+		if cur := r.members[c.Node]; cur != nil {
+			*row = *cur
 		}
 		row.State, row.Since = c.Before, time.Time{}
-		if at, exact := r.history.last(i, c.Kind, c.Node); exact {
+		if at, exact := r.history.lastChangeTime(i, c.Kind, c.Node); exact {
 			row.Since = at
 		}
 	}
-	replace(r, c.Time, r.members, c.Node, row)
-	check := ofMember(*c)
-	r.undoHealth(i, &check)
+	rewindRow(r, c.Time, r.members, c.Node, row)
+	check := toSerfHealthChange(*c)
+	r.undoHealthChange(i, &check)
 	k := slices.IndexFunc(r.cluster.Peers, func(p *source.Peer) bool { return p.Name == c.Node })
 	if k < 0 {
 		return
 	}
 	r.replaceCluster(c.Time, func(was *source.Cluster) {
 		p := was.Peers[k]
-		p.Serf, p.Known, p.Healthy = c.Before, false, false // the results of autopilot are not recorded
+		p.Serf, p.Known, p.Healthy = c.Before, false, false // autopilot health is not recorded
 	})
 }
 
-// replaceCluster records that the servers have changed. change may modify the copy and its peers.
-func (r *rewinder) replaceCluster(at time.Time, change func(was *source.Cluster)) {
+// replaceCluster records a change to the servers. change may modify the copy it receives, including its peers.
+func (r *historyRewinder) replaceCluster(at time.Time, change func(was *source.Cluster)) {
 	was := *r.cluster
 	was.Peers = make([]*source.Peer, len(r.cluster.Peers))
 	for i, p := range r.cluster.Peers {
-		then := *p
-		was.Peers[i] = &then
+		prev := *p
+		was.Peers[i] = &prev
 	}
 	change(&was)
-	r.steps = append(r.steps, Step{At: at, Old: &was, Now: r.cluster})
+	r.steps = append(r.steps, HistoryStep{At: at, Old: &was, New: r.cluster})
 	r.cluster = &was
 }
 
-func (r *rewinder) undoServer(i int, c *api.Change) {
+func (r *historyRewinder) undoServerChange(i int, c *api.Change) {
 	r.replaceCluster(c.Time, func(was *source.Cluster) {
 		if c.Kind == api.LeaderChange {
 			was.Leader, was.LeaderName, was.LeaderAddr, was.LeaderSince = "", "", "", time.Time{}
 			if c.Before != "" {
 				was.LeaderName = c.Node
-				was.LeaderSince, was.Elected = r.history.last(i, c.Kind, c.Node)
+				was.LeaderSince, was.Elected = r.history.lastChangeTime(i, c.Kind, c.Node)
 			}
 			for _, p := range was.Peers {
 				p.Leader = p.Name != "" && p.Name == was.LeaderName
@@ -328,9 +325,9 @@ func (r *rewinder) undoServer(i int, c *api.Change) {
 		was.Peers = slices.DeleteFunc(was.Peers, func(p *source.Peer) bool { return p.Name == c.Node })
 		if c.Before != "" {
 			p := &source.Peer{Name: c.Node, Voter: c.Before == "voter", Leader: c.Node == was.LeaderName}
-			for _, now := range r.cluster.Peers {
-				if now.Name == c.Node {
-					*p = *now
+			for _, cur := range r.cluster.Peers {
+				if cur.Name == c.Node {
+					*p = *cur
 					p.Voter = c.Before == "voter"
 				}
 			}

@@ -1,4 +1,4 @@
-// Package failing finds the worst failing check of each service and node while checks change.
+// Package failing tracks the worst failing check of each service and node as checks change.
 package failing
 
 import (
@@ -6,101 +6,102 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Checks contains the failing checks of each service and node, the worst first, without those for
-// maintenance mode. It is not safe for concurrent use.
-type Checks struct {
-	groups map[Group]*ordered.Ranking[source.Check]
-	// Changed are the groups whose worst check has changed, and the OnNode groups with any change. The caller clears it.
-	Changed map[Group]bool
+// FailingChecks holds the failing checks of each service and node, worst first, excluding maintenance checks. It is not
+// safe for concurrent use.
+type FailingChecks struct {
+	groups map[CheckGroup]*ordered.Ranking[source.Check]
+	// Changed holds the groups whose worst check has changed, and the GroupAllNodeChecks groups with any change. The
+	// caller clears it.
+	Changed map[CheckGroup]bool
 }
 
-// Group identifies the checks of a service or node.
-type Group struct {
-	Kind Kind
+// CheckGroup identifies the checks of a service or node.
+type CheckGroup struct {
+	Kind CheckGroupKind
 	Name string
 }
 
-// Kind is the kind of a Group.
-type Kind uint8
+// CheckGroupKind is the kind of a CheckGroup.
+type CheckGroupKind uint8
 
 // The kinds of groups.
 const (
-	OfService Kind = iota // the checks of the instances of a service
-	OnNode                // all checks on a node
-	OfNode                // the checks of a node itself
+	GroupServiceChecks CheckGroupKind = iota // the checks of a service's instances
+	GroupAllNodeChecks                       // all checks on a node
+	GroupOwnNodeChecks                       // node-level checks only
 )
 
-// New returns an empty set.
-func New() *Checks {
-	return &Checks{groups: map[Group]*ordered.Ranking[source.Check]{}, Changed: map[Group]bool{}}
+// NewFailingChecks returns an empty set.
+func NewFailingChecks() *FailingChecks {
+	return &FailingChecks{groups: map[CheckGroup]*ordered.Ranking[source.Check]{}, Changed: map[CheckGroup]bool{}}
 }
 
-// groupsOf returns the groups of a check. One for maintenance mode has none.
-func groupsOf(c *source.Check) []Group {
+// groupsForCheck returns the groups that a check belongs to. Maintenance checks belong to none.
+func groupsForCheck(c *source.Check) []CheckGroup {
 	switch {
 	case c == nil || c.Status == source.MaintenanceState || c.Status == source.Passing:
 		return nil
 	case c.ServiceID == "":
-		return []Group{{OfNode, c.Node}, {OnNode, c.Node}}
+		return []CheckGroup{{GroupOwnNodeChecks, c.Node}, {GroupAllNodeChecks, c.Node}}
 	default:
-		return []Group{{OfService, c.ServiceName}, {OnNode, c.Node}}
+		return []CheckGroup{{GroupServiceChecks, c.ServiceName}, {GroupAllNodeChecks, c.Node}}
 	}
 }
 
-// Move removes old and adds now; either may be nil.
-func (f *Checks) Move(old, now *source.Check) {
-	for _, g := range groupsOf(old) {
-		f.update(g, old, nil)
+// Replace removes old and adds cur; either may be nil.
+func (f *FailingChecks) Replace(old, cur *source.Check) {
+	for _, g := range groupsForCheck(old) {
+		f.updateGroup(g, old, nil)
 	}
-	for _, g := range groupsOf(now) {
-		f.update(g, nil, now)
+	for _, g := range groupsForCheck(cur) {
+		f.updateGroup(g, nil, cur)
 	}
 }
 
-func (f *Checks) update(g Group, old, now *source.Check) {
-	before := f.Worst(g)
+func (f *FailingChecks) updateGroup(g CheckGroup, old, cur *source.Check) {
+	before := f.WorstInGroup(g)
 	rows := f.groups[g]
 	if rows == nil {
 		rows = &ordered.Ranking[source.Check]{Order: source.WorseProblem}
 		f.groups[g] = rows
 	}
-	rows.Move(old, now)
+	rows.Update(old, cur)
 	after := rows.First()
 	if after == nil {
 		delete(f.groups, g)
 	}
-	if after != before || g.Kind == OnNode { // any check may change the number of failing services
+	if after != before || g.Kind == GroupAllNodeChecks { // any check may change the number of failing services
 		f.Changed[g] = true
 	}
 }
 
-// Worst returns the worst check of a group, or nil if none fails.
-func (f *Checks) Worst(g Group) *source.Check {
+// WorstInGroup returns the worst check of a group, or nil if none fails.
+func (f *FailingChecks) WorstInGroup(g CheckGroup) *source.Check {
 	if rows := f.groups[g]; rows != nil {
 		return rows.First()
 	}
 	return nil
 }
 
-// OfNode returns the failures on a node.
-func (f *Checks) OfNode(name string) source.NodeFailures {
-	if rows := f.groups[Group{OnNode, name}]; rows != nil {
+// FailuresForNode returns the failures on a node.
+func (f *FailingChecks) FailuresForNode(name string) source.NodeFailures {
+	if rows := f.groups[CheckGroup{GroupAllNodeChecks, name}]; rows != nil {
 		return source.FailuresOf(rows.View())
 	}
 	return source.NodeFailures{}
 }
 
-// OfService returns the worst check of the instances of a service, or nil.
-func (f *Checks) OfService(r *source.Service) *source.Check {
-	own := f.Worst(Group{OfService, r.Name})
+// WorstForService returns the worst check among a service's instances, or nil.
+func (f *FailingChecks) WorstForService(r *source.Service) *source.Check {
+	worst := f.WorstInGroup(CheckGroup{GroupServiceChecks, r.Name})
 	if r.FailingNode == "" {
-		return own
+		return worst
 	}
-	return worse(own, f.Worst(Group{OfNode, r.FailingNode}))
+	return worseOfChecks(worst, f.WorstInGroup(CheckGroup{GroupOwnNodeChecks, r.FailingNode}))
 }
 
-// worse returns the worse one of two checks, which may be nil.
-func worse(a, b *source.Check) *source.Check {
+// worseOfChecks returns the worse of two checks; either may be nil.
+func worseOfChecks(a, b *source.Check) *source.Check {
 	if a == nil || b != nil && source.WorseProblem(b, a) < 0 {
 		return b
 	}

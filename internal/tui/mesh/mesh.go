@@ -1,6 +1,7 @@
-// Package mesh reads the intentions and the configuration entries of the service mesh for the dashboard.
+// Package mesh reads the service mesh's intentions and config entries for the dashboard.
 //
-// Agents without a service mesh refuse intentions, but have configuration entries: what can be read is shown.
+// Agents without a service mesh reject requests for intentions but still have config entries, so the dashboard shows
+// whichever list it can read.
 package mesh
 
 import (
@@ -14,58 +15,59 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Objects are the objects that were read. All methods except Readers are called under the lock of the poll.Agent.
-type Objects struct {
-	status    poll.Status
-	lists     [len(paths)]list
-	byDefault string        // result for calls without an intention, or ""
-	asked     bool          // there was an answer about byDefault, or an error
-	changed   chan struct{} // the intentions have changed
-	topology  source.Topology
+// MeshLoader loads and stores intentions and config entries. All methods except Readers are called under the
+// poll.Agent's lock.
+type MeshLoader struct {
+	status        poll.StatusReporter
+	lists         [len(meshListPaths)]meshList
+	defaultAction string        // action for traffic that matches no intention, or ""
+	defaultRead   bool          // the request for defaultAction has completed or failed
+	changed       chan struct{} // the intentions have changed
+	topology      source.Topology
 }
 
-// list is the result of reading one list.
-type list struct {
-	rows   []*source.MeshObject // nil until they were read
+// meshList is the result of reading one list.
+type meshList struct {
+	rows   []*source.MeshObject // nil until read
 	failed *source.Problem      // the last read failed
 }
 
-// The lists. The second one contains the entries of all kinds.
+// Indexes into MeshLoader.lists. The config entry list contains entries of all kinds.
 const (
-	intentions = iota
-	entries
+	intentionList = iota
+	configEntryList
 )
 
-var paths = [...]string{"/v1/connect/intentions", "/v1/config/"}
+var meshListPaths = [...]string{"/v1/connect/intentions", "/v1/config/"}
 
-// New returns Objects that have read nothing.
-func New() *Objects { return &Objects{changed: make(chan struct{}, 1)} }
+// NewMeshLoader returns an empty loader.
+func NewMeshLoader() *MeshLoader { return &MeshLoader{changed: make(chan struct{}, 1)} }
 
-// Start sets the receiver of the results.
-func (s *Objects) Start(st poll.Status) { s.status = st }
+// SetReporter sets where read results are reported.
+func (s *MeshLoader) Start(st poll.StatusReporter) { s.status = st }
 
-// Want sets the service whose calls are visible. The other objects are always read completely.
-func (s *Objects) Want(in source.Interest) {
+// SetInterest selects the service whose topology is visible. The lists are always read in full.
+func (s *MeshLoader) Want(in source.Interest) {
 	if s.topology.Of != in.Calls {
 		s.topology = source.Topology{Of: in.Calls, Status: source.Status{Phase: source.Loading}}
 		s.status.Changed()
 	}
 }
 
-// Readers returns functions that read the objects until their context ends, by name.
-func (s *Objects) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
-	all := map[string]func(context.Context){"default of intentions": func(ctx context.Context) { s.readDefault(ctx, a) }}
+// Readers returns the read loops by name. Each runs until its context is canceled.
+func (s *MeshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
+	all := map[string]func(context.Context){"default of intentions": func(ctx context.Context) { s.pollDefaultAction(ctx, a) }}
 	if in.Calls != "" {
-		all["calls of "+in.Calls] = func(ctx context.Context) { s.readTopology(ctx, a, in.Calls) }
+		all["calls of "+in.Calls] = func(ctx context.Context) { s.watchTopology(ctx, a, in.Calls) }
 	}
-	for i, path := range paths {
+	for i, path := range meshListPaths {
 		all[path] = func(ctx context.Context) {
-			poll.Block(ctx, a, path, nil, poll.BlockPause, func(p *source.Problem) { s.refused(i, p) }, func(objects []object, stale bool) {
-				s.lists[i] = list{rows: rows(objects)}
-				s.settle(stale)
+			poll.Watch(ctx, a, path, nil, poll.MinWatchInterval, func(p *source.Problem) { s.handleListError(i, p) }, func(objects []meshObjectJSON, stale bool) {
+				s.lists[i] = meshList{rows: toMeshRows(objects)}
+				s.updateStatus(stale)
 				select {
 				case s.changed <- struct{}{}:
-				default: // the default is about to be read
+				default: // a read of the default action is already pending
 				}
 			})
 		}
@@ -73,12 +75,12 @@ func (s *Objects) Readers(a *poll.Agent, in source.Interest) map[string]func(con
 	return all
 }
 
-// readDefault reads the result for calls without an intention: when intentions have changed, because one for all services
-// hides it, and repeatedly, because agents do not report changes of their configuration.
-func (s *Objects) readDefault(ctx context.Context, a *poll.Agent) {
+// pollDefaultAction reads the action for traffic that matches no intention. It does so when intentions change, because
+// a wildcard intention overrides the default, and periodically, because agents do not report configuration changes.
+func (s *MeshLoader) pollDefaultAction(ctx context.Context, a *poll.Agent) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	everything := url.Values{"source": {source.AllServices}, "destination": {source.AllServices}}
+	wildcardQuery := url.Values{"source": {source.AllServices}, "destination": {source.AllServices}}
 	for {
 		select {
 		case <-ctx.Done():
@@ -86,34 +88,34 @@ func (s *Objects) readDefault(ctx context.Context, a *poll.Agent) {
 		case <-s.changed:
 		case <-timer.C:
 		}
-		var answer struct{ Allowed bool }
-		_, err := a.Get(ctx, "/v1/connect/intentions/check", everything, &answer)
+		var resp struct{ Allowed bool }
+		_, err := a.Get(ctx, "/v1/connect/intentions/check", wildcardQuery, &resp)
 		result := source.Deny
-		if answer.Allowed {
+		if resp.Allowed {
 			result = source.Allow
 		}
 		if err != nil {
-			a.Failed(ctx, err, func(*source.Problem) { s.setDefault("") })
+			a.HandleError(ctx, err, func(*source.Problem) { s.setDefaultAction("") })
 		} else if ctx.Err() == nil {
-			a.Update(func() { s.setDefault(result) })
+			a.Update(func() { s.setDefaultAction(result) })
 		}
-		timer.Reset(poll.LongPause)
+		timer.Reset(poll.SlowInterval)
 	}
 }
 
-func (s *Objects) setDefault(result string) {
+func (s *MeshLoader) setDefaultAction(result string) {
 	switch {
-	case !s.asked:
-		s.byDefault, s.asked = result, true
-		s.settle(false)
-	case s.byDefault != result:
-		s.byDefault = result
+	case !s.defaultRead:
+		s.defaultAction, s.defaultRead = result, true
+		s.updateStatus(false)
+	case s.defaultAction != result:
+		s.defaultAction = result
 		s.status.Changed()
 	}
 }
 
-// refused records that a list could not be read. It is called again while this lasts.
-func (s *Objects) refused(i int, p *source.Problem) {
+// handleListError records a failed list request. It is called again for every retry that fails.
+func (s *MeshLoader) handleListError(i int, p *source.Problem) {
 	if p.UnknownPath() {
 		s.status.Fail(p)
 		return
@@ -121,13 +123,13 @@ func (s *Objects) refused(i int, p *source.Problem) {
 	l := &s.lists[i]
 	repeated := l.failed != nil && l.failed.Text == p.Text
 	l.failed = p
-	if !repeated || s.missing() == nil {
-		s.settle(false)
+	if !repeated || s.missingListError() == nil {
+		s.updateStatus(false)
 	}
 }
 
-// missing returns the problem of the list that has never been read, if the other one was read.
-func (s *Objects) missing() *source.Problem {
+// missingListError returns the error of a list that has never been read, provided the other list was read.
+func (s *MeshLoader) missingListError() *source.Problem {
 	for i, l := range s.lists {
 		if other := s.lists[1-i]; l.rows == nil && l.failed != nil && other.rows != nil && other.failed == nil {
 			return l.failed
@@ -136,12 +138,12 @@ func (s *Objects) missing() *source.Problem {
 	return nil
 }
 
-// settle updates the status when there is an answer for everything.
-func (s *Objects) settle(stale bool) {
+// updateStatus updates the status once every request has completed.
+func (s *MeshLoader) updateStatus(stale bool) {
 	first, second := s.lists[0], s.lists[1]
 	switch failed := cmp.Or(first.failed, second.failed); {
-	case !s.asked, first.rows == nil && first.failed == nil, second.rows == nil && second.failed == nil:
-	case failed == nil || s.missing() != nil:
+	case !s.defaultRead, first.rows == nil && first.failed == nil, second.rows == nil && second.failed == nil:
+	case failed == nil || s.missingListError() != nil:
 		s.status.Ready(stale)
 	default:
 		s.status.Fail(failed)
@@ -149,15 +151,15 @@ func (s *Objects) settle(stale bool) {
 }
 
 // State returns the objects for display.
-func (s *Objects) State(st source.Status) source.Mesh {
-	out := source.Mesh{Status: st, Intentions: s.lists[intentions].rows, Default: s.byDefault, Missing: s.missing(), Topology: s.topology}
-	out.Rows = slices.Concat(out.Intentions, s.lists[entries].rows)
-	slices.SortStableFunc(out.Rows, func(a, b *source.MeshObject) int { return cmp.Compare(rank(a), rank(b)) })
+func (s *MeshLoader) State(st source.Status) source.Mesh {
+	out := source.Mesh{Status: st, Intentions: s.lists[intentionList].rows, Default: s.defaultAction, Missing: s.missingListError(), Topology: s.topology}
+	out.Rows = slices.Concat(out.Intentions, s.lists[configEntryList].rows)
+	slices.SortStableFunc(out.Rows, func(a, b *source.MeshObject) int { return cmp.Compare(meshDisplayRank(a), meshDisplayRank(b)) })
 	return out
 }
 
-// rank returns the position of an object in the display.
-func rank(o *source.MeshObject) int {
+// meshDisplayRank returns an object's sort key in the table.
+func meshDisplayRank(o *source.MeshObject) int {
 	switch i := o.Intention; {
 	case i == nil:
 		return 3

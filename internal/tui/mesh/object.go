@@ -11,46 +11,46 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
-// object is an intention or a configuration entry in a response.
-type object struct {
+// meshObjectJSON is an intention or a config entry in an API response.
+type meshObjectJSON struct {
 	Kind, Name                              string
 	SourceName, SourcePeer, DestinationName string
 	Action, Description                     string
 	Permissions                             []json.RawMessage
 	Precedence                              int
 
-	text json.RawMessage
+	raw json.RawMessage
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (o *object) UnmarshalJSON(text []byte) error {
-	type plain object
-	o.text = bytes.Clone(text)
+func (o *meshObjectJSON) UnmarshalJSON(text []byte) error {
+	type plain meshObjectJSON
+	o.raw = bytes.Clone(text)
 	return json.Unmarshal(text, (*plain)(o))
 }
 
-// The kinds of configuration entries with special rules.
+// Config entry kinds that need special handling.
 const (
-	kindIntentions  = "service-intentions" // contains intentions, which are read as such
-	kindMesh        = "mesh"               // its entry has no name
-	kindCertificate = "inline-certificate" // contains a private key
+	kindServiceIntentions = "service-intentions" // contains intentions, which are read separately
+	kindMesh              = "mesh"               // its entry has no name
+	kindInlineCertificate = "inline-certificate" // contains a private key
 )
 
-// rows converts a response for display.
-func rows(objects []object) []*source.MeshObject {
+// toMeshRows converts a response for display.
+func toMeshRows(objects []meshObjectJSON) []*source.MeshObject {
 	all := make([]*source.MeshObject, 0, len(objects))
 	for i := range objects {
 		switch o := &objects[i]; {
 		case o.DestinationName != "":
-			all = append(all, o.intention())
-		case o.Kind != kindIntentions:
-			all = append(all, o.entry())
+			all = append(all, o.toIntentionRow())
+		case o.Kind != kindServiceIntentions:
+			all = append(all, o.toConfigEntryRow())
 		}
 	}
 	return all
 }
 
-func (o *object) intention() *source.MeshObject {
+func (o *meshObjectJSON) toIntentionRow() *source.MeshObject {
 	i := &source.Intention{Source: o.SourceName, Destination: o.DestinationName, Peer: o.SourcePeer, Action: o.Action, Permissions: len(o.Permissions), Precedence: o.Precedence}
 	if i.Permissions > 0 {
 		i.Action = ""
@@ -59,44 +59,44 @@ func (o *object) intention() *source.MeshObject {
 	if i.Peer != "" {
 		name = i.Peer + "/" + name
 	}
-	return &source.MeshObject{Kind: source.KindIntention, Name: name, Summary: o.Description, Intention: i, Text: o.text}
+	return &source.MeshObject{Kind: source.KindIntention, Name: name, Summary: o.Description, Intention: i, Text: o.raw}
 }
 
-// maxSummary limits the length of a summary, in bytes.
-const maxSummary = 200
+// maxEntrySummaryLen is in bytes.
+const maxEntrySummaryLen = 200
 
-func (o *object) entry() *source.MeshObject {
+func (o *meshObjectJSON) toConfigEntryRow() *source.MeshObject {
 	if o.Kind == kindMesh {
 		o.Name = kindMesh
 	}
 	var settings []string
 	length := 0
-	text, _ := jsonutil.EditMembers(o.text, func(name string, value json.RawMessage) json.RawMessage { // is a part of a valid response
+	text, _ := jsonutil.EditMembers(o.raw, func(name string, value json.RawMessage) json.RawMessage { // already parsed, so valid
 		switch name {
-		case "Hash": // of no use to readers
+		case "Hash": // of no use to the operator
 			return nil
 		case "PrivateKey":
-			if o.Kind == kindCertificate {
+			if o.Kind == kindInlineCertificate {
 				value = json.RawMessage(`"(hidden)"`)
 			}
 		case "Splits":
-			settings = append(settings, shares(o.Name, value)...)
+			settings = append(settings, formatServiceSplits(o.Name, value)...)
 		case "Kind", "Name", "Partition", "Namespace", "CreateIndex", "ModifyIndex":
 		default:
-			settings = summarize(settings, name, value, &length)
+			settings = appendSettingSummary(settings, name, value, &length)
 		}
 		return value
 	})
 	return &source.MeshObject{Kind: o.Kind, Name: o.Name, Summary: strings.Join(settings, ", "), Text: text}
 }
 
-// shares returns the splits of a service in the form "90% web".
-func shares(service string, splits json.RawMessage) (all []string) {
+// formatServiceSplits formats each split like "90% web".
+func formatServiceSplits(service string, splits json.RawMessage) (all []string) {
 	var list []struct {
 		Weight                 float64
 		Service, ServiceSubset string
 	}
-	_ = json.Unmarshal(splits, &list) // a newer form shows nothing here; the whole entry is beside it
+	_ = json.Unmarshal(splits, &list) // an unknown format gives no summary; the full entry is shown beside it
 	for _, s := range list {
 		text := strconv.FormatFloat(s.Weight, 'f', -1, 64) + "% " + cmp.Or(s.Service, service)
 		if s.ServiceSubset != "" {
@@ -107,26 +107,27 @@ func shares(service string, splits json.RawMessage) (all []string) {
 	return all
 }
 
-// summarize adds the values that are set, with their names, and the lengths of lists. length is that of the result.
-func summarize(all []string, name string, value json.RawMessage, length *int) []string {
+// appendSettingSummary appends the name and value of each setting that is set; for lists, it appends their length.
+// length tracks the size of the summary.
+func appendSettingSummary(settings []string, name string, value json.RawMessage, length *int) []string {
 	text := string(value)
 	switch {
-	case text == "null" || text == `""` || text == "0" || text == "false" || *length > maxSummary:
-		return all
+	case text == "null" || text == `""` || text == "0" || text == "false" || *length > maxEntrySummaryLen:
+		return settings
 	case text[0] == '{':
 		_ = jsonutil.EachMember(value, func(member string, value json.RawMessage) { // part of a valid object
-			all = summarize(all, name+"."+member, value, length)
+			settings = appendSettingSummary(settings, name+"."+member, value, length)
 		})
-		return all
+		return settings
 	case text[0] == '[':
 		var list []json.RawMessage
 		if json.Unmarshal(value, &list) != nil || len(list) == 0 {
-			return all
+			return settings
 		}
 		text = strconv.Itoa(len(list))
 	case text[0] == '"':
 		_ = json.Unmarshal(value, &text) // part of a valid object
 	}
 	*length += len(name) + len(text)
-	return append(all, name+" "+text)
+	return append(settings, name+" "+text)
 }

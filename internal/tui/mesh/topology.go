@@ -8,8 +8,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// readTopology reads the calls to and from a service after each change.
-func (s *Objects) readTopology(ctx context.Context, a *poll.Agent, service string) {
+// watchTopology watches a service's upstreams and downstreams.
+func (s *MeshLoader) watchTopology(ctx context.Context, a *poll.Agent, service string) {
 	update := func(change func(*source.Topology)) {
 		if s.topology.Of == service {
 			change(&s.topology)
@@ -24,7 +24,7 @@ func (s *Objects) readTopology(ctx context.Context, a *poll.Agent, service strin
 			}
 		})
 	}
-	poll.Block(ctx, a, "/v1/ctl/topology", url.Values{"service": {service}}, poll.BlockPause, fail, func(found source.Topology, stale bool) {
+	poll.Watch(ctx, a, "/v1/ctl/topology", url.Values{"service": {service}}, poll.MinWatchInterval, fail, func(found source.Topology, stale bool) {
 		found.Of, found.Status = service, source.Status{Phase: source.Ready, At: a.Now(), Stale: stale}
 		update(func(t *source.Topology) { *t = found })
 	})

@@ -11,7 +11,7 @@ import (
 // called under the lock of the poll.Agent.
 type objects[T any] interface {
 	// Start sets the receiver of the results.
-	Start(poll.Status)
+	Start(poll.StatusReporter)
 	// Want prepares for an interest.
 	Want(source.Interest)
 	// Readers returns functions that read until their context ends, by name.
@@ -33,7 +33,7 @@ type blocking[T any] struct {
 
 func newBlocking[T any](m *Model, o objects[T], visible source.Section, of func(*source.State) *T) section {
 	s := &blocking[T]{part: part{Model: m}, objects: o, visible: visible, of: of}
-	o.Start(poll.Status{Ready: func(stale bool) { s.ready(stale) }, Current: s.current, Fail: notes(&s.part), Changed: s.touch})
+	o.Start(poll.StatusReporter{Ready: func(stale bool) { s.ready(stale) }, IsCurrent: s.current, Fail: notes(&s.part), Changed: s.touch})
 	return s
 }
 

@@ -24,7 +24,7 @@ func (m *Model) catalog(a *poll.Agent, in source.Interest) []reader {
 // catalogView contains the responses from which the lists of services and nodes are calculated if
 // the agent provides no summaries. It is guarded by the watcher's lock.
 type catalogView struct {
-	summary.Lists
+	summary.CatalogLists
 	sections source.Section
 	have     [5]bool
 	stale    bool
@@ -44,26 +44,26 @@ func (m *Model) readCatalog(ctx context.Context, a *poll.Agent, sections source.
 	}
 	states := func(i int, state string, least time.Duration, into *[]*api.Check) {
 		a.Spawn(func() {
-			poll.Block(ctx, a, "/v1/health/state/"+state, nil, least, fail, func(all []*api.Check, stale bool) {
+			poll.Watch(ctx, a, "/v1/health/state/"+state, nil, least, fail, func(all []*api.Check, stale bool) {
 				*into = all
 				note(i, stale)
 			})
 		})
 	}
-	states(3, source.Critical, poll.BlockPause, &view.Critical)
-	states(4, source.Warning, poll.BlockPause, &view.Warning)
+	states(3, source.Critical, poll.MinWatchInterval, &view.Critical)
+	states(4, source.Warning, poll.MinWatchInterval, &view.Warning)
 	if !view.has(source.SectionServices | source.SectionNodes) {
 		return
 	}
 	states(2, "any", countPause, &view.All)
 	a.Spawn(func() {
-		poll.Block(ctx, a, "/v1/catalog/services", nil, poll.BlockPause, fail, func(names map[string][]string, stale bool) {
+		poll.Watch(ctx, a, "/v1/catalog/services", nil, poll.MinWatchInterval, fail, func(names map[string][]string, stale bool) {
 			view.Names = names
 			note(0, stale)
 		})
 	})
 	a.Spawn(func() {
-		poll.Block(ctx, a, "/v1/catalog/nodes", nil, poll.BlockPause, fail, func(nodes []*api.Node, stale bool) {
+		poll.Watch(ctx, a, "/v1/catalog/nodes", nil, poll.MinWatchInterval, fail, func(nodes []*api.Node, stale bool) {
 			view.Nodes = nodes
 			note(1, stale)
 		})
@@ -90,7 +90,7 @@ func (c *catalogView) parts(m *Model) []*part {
 // publish calculates the rows.
 func (c *catalogView) publish(m *Model) {
 	if c.has(source.SectionProblems) && c.have[3] && c.have[4] {
-		m.problems.set(c.Problems(), c.stale)
+		m.problems.set(c.FailingCheckRows(), c.stale)
 	}
 	if c.has(source.SectionServices) && c.have[0] && c.have[2] && c.have[3] && c.have[4] {
 		rows := c.ServiceRows()

@@ -61,7 +61,7 @@ func (s *Connection) Try(address string, others []string, attempt int) {
 
 // Connected records that the agent at an address has responded. instead is the configured address that it
 // replaces, or "".
-func (s *Connection) Connected(address, instead string, agent source.Agent, got api.Meta) {
+func (s *Connection) Connected(address, instead string, agent source.Agent, got api.ResponseMeta) {
 	was := s.Link
 	s.Address, s.Instead = address, instead
 	s.Link, s.Since, s.Attempt, s.Problem, s.RetryAt = source.Connected, s.now(), 0, nil, time.Time{}
@@ -80,7 +80,7 @@ func (s *Connection) Connected(address, instead string, agent source.Agent, got 
 }
 
 // Pinged records the response to a ping.
-func (s *Connection) Pinged(got api.Meta) {
+func (s *Connection) Pinged(got api.ResponseMeta) {
 	before := s.RTT
 	s.timed(got)
 	if before == 0 || s.RTT > 2*before || s.RTT < before/2 { // smaller differences are not displayed
@@ -153,11 +153,11 @@ func (s *Connection) ForgetAway() {
 }
 
 // timed updates the round-trip time and the clock's difference from a response.
-func (s *Connection) timed(got api.Meta) {
-	s.RTT = got.Took
+func (s *Connection) timed(got api.ResponseMeta) {
+	s.RTT = got.Latency
 	if !got.Date.IsZero() {
 		// The time in the header is truncated to seconds, so half a second is the best estimate.
-		skew := got.Date.Add(500 * time.Millisecond).Sub(s.now().Add(-got.Took / 2))
+		skew := got.Date.Add(500 * time.Millisecond).Sub(s.now().Add(-got.Latency / 2))
 		if s.Skew = skew.Truncate(time.Second); skew > -time.Second && skew < time.Second {
 			s.Skew = 0
 		}

@@ -18,10 +18,10 @@ import (
 // readers reads the history that the servers keep, once for each connection.
 func (s *events) readers(a *poll.Agent, _ source.Interest) []reader {
 	return []reader{{"history", func(ctx context.Context) {
-		if !s.expects(a) || !a.AfterRows(ctx) {
+		if !s.expects(a) || !a.WaitForInitialRows(ctx) {
 			return
 		}
-		for pause := a.Settle; poll.Sleep(ctx, pause) && !s.readHistory(ctx, a); pause = poll.LongPause {
+		for pause := a.StartupDelay; poll.Sleep(ctx, pause) && !s.readHistory(ctx, a); pause = poll.SlowInterval {
 		}
 	}}}
 }
@@ -45,7 +45,7 @@ const maxNodes = 32
 // repeated.
 func (s *events) readHistory(ctx context.Context, a *poll.Agent) (done bool) {
 	var since, until time.Time
-	a.Change(func() bool {
+	a.UpdateIf(func() bool {
 		since, until = s.followed, s.now()
 		return false
 	})
@@ -53,14 +53,14 @@ func (s *events) readHistory(ctx context.Context, a *poll.Agent) (done bool) {
 	if !since.IsZero() {
 		query.Set("since", (until.Sub(since) + overlap).String())
 	}
-	var answer api.Changes
+	var answer api.ChangesResponse
 	got, err := a.Get(ctx, api.ChangesPath, query, &answer)
 	if err != nil {
-		a.Failed(ctx, err, func(*source.Problem) { s.ready(false) })
+		a.HandleError(ctx, err, func(*source.Problem) { s.ready(false) })
 		k := source.KindOf(err)
 		return k == source.Missing || k == source.Denied || k == source.Refused
 	}
-	h := earlier.New(&answer, a.Now().Add(-got.Cost-got.Took/2), until)
+	h := earlier.NewClusterHistory(&answer, a.Now().Add(-got.ReadTime-got.Latency/2), until)
 	var followed *undolog.Recording
 	a.Update(func() {
 		s.addHistory(h, since, until)
@@ -71,8 +71,8 @@ func (s *events) readHistory(ctx context.Context, a *poll.Agent) (done bool) {
 	if !since.IsZero() || followed.Since().After(until) {
 		return true // the time before is known already, or there would be a gap
 	}
-	before := s.derive(h, followed.At(until), instancesOn(ctx, a, h.Nodes(maxNodes)))
-	a.Change(func() bool {
+	before := s.derive(h, followed.At(until), instancesOn(ctx, a, h.ChangedNodes(maxNodes)))
+	a.UpdateIf(func() bool {
 		s.undoLog.Precede(before, until)
 		return false
 	})
@@ -103,9 +103,9 @@ func instancesOn(ctx context.Context, a *poll.Agent, nodes []string) map[string]
 const maxDerived = 4000
 
 // derive returns the recording of the time before a state. It does not need the lock, and owns the state.
-func (s *events) derive(h *earlier.History, state *source.State, instances map[string]map[string]string) *undolog.Recording {
+func (s *events) derive(h *earlier.ClusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
 	if c := &state.Cluster; c.LeaderName != "" && !c.Elected {
-		c.LeaderSince, c.Elected = h.Leader(c.LeaderName)
+		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)
 	}
 	// These numbers are unknown for earlier times.
 	state.Cluster.Commit, state.Cluster.Applied, state.Cluster.LastLog, state.Cluster.Snapshot, state.Cluster.Term = 0, 0, 0, 0, 0
@@ -116,15 +116,15 @@ func (s *events) derive(h *earlier.History, state *source.State, instances map[s
 	}
 	state.Cluster.JudgeByGossip()
 	state.Traffic = source.Traffic{}
-	steps, since := h.Steps(state, instances, maxDerived)
+	steps, since := h.DeriveSteps(state, instances, maxDerived)
 	changes := make([]undolog.Change, 0, len(steps))
 	size := 0
 	for _, step := range steps {
 		row := step.Old
 		if row == nil {
-			row = step.Now
+			row = step.New
 		}
-		c := undolog.Change{At: step.At, Old: step.Old, Now: step.Now} // without a kind if the list was not read
+		c := undolog.Change{At: step.At, Old: step.Old, Now: step.New} // without a kind if the list was not read
 		switch row := row.(type) {
 		case *source.Service:
 			if !state.Services.At.IsZero() {
@@ -153,10 +153,10 @@ func (s *events) derive(h *earlier.History, state *source.State, instances map[s
 
 // addHistory adds the events and the states of checks between two times to the observed ones, and
 // corrects the times that were only observed.
-func (s *events) addHistory(h *earlier.History, since, until time.Time) {
-	s.insert(h.Events(since, source.MaxEvents), since)
-	h.Checks(func(key string, past *source.History) {
-		s.histories[key] = earlier.Join(s.histories[key], past, since)
+func (s *events) addHistory(h *earlier.ClusterHistory, since, until time.Time) {
+	s.insert(h.EventsSince(since, source.MaxEvents), since)
+	h.ForEachCheckHistory(func(key string, past *source.History) {
+		s.histories[key] = earlier.MergeCheckHistories(s.histories[key], past, since)
 	})
 	if since.IsZero() {
 		for key, seen := range s.histories {
@@ -170,14 +170,14 @@ func (s *events) addHistory(h *earlier.History, since, until time.Time) {
 	}
 	s.renewHistories()
 	if c := &s.Raft.cluster; c.LeaderName != "" && !c.Elected {
-		c.LeaderSince, c.Elected = h.Leader(c.LeaderName)
+		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)
 		s.Raft.touch()
 	}
 	for _, r := range slices.Clone(s.members.lan.Rows) {
-		if at, exact := h.Member(r.Name); exact && at.After(since) {
+		if at, exact := h.MemberStateSince(r.Name); exact && at.After(since) {
 			now := *r // published rows are not modified
 			now.Since = at
-			s.members.lan.Renew(&now)
+			s.members.lan.UpdateSilently(&now)
 			s.members.touch()
 		}
 	}
@@ -223,13 +223,13 @@ func (m *Model) renewHistories() {
 	}
 	for _, c := range slices.Clone(m.problems.rows.Rows) {
 		if now := renew(c); now != c {
-			m.problems.rows.Renew(now)
-			m.problems.worst.Move(c, now)
-			m.failing.Move(c, now)
+			m.problems.rows.UpdateSilently(now)
+			m.problems.worst.Update(c, now)
+			m.failing.Replace(c, now)
 		}
 	}
 	for _, c := range slices.Clone(m.node.checks.Rows) {
-		m.node.checks.Renew(renew(c))
+		m.node.checks.UpdateSilently(renew(c))
 	}
 	for _, l := range []*ordered.List[source.Instance]{&m.instances.rows, &m.node.services} {
 		for _, i := range slices.Clone(l.Rows) {
@@ -238,7 +238,7 @@ func (m *Model) renewHistories() {
 			for k, c := range i.Checks {
 				now.Checks[k] = renew(c)
 			}
-			l.Renew(&now)
+			l.UpdateSilently(&now)
 		}
 	}
 	m.problems.touch()

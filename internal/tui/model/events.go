@@ -49,7 +49,7 @@ const maxSilence = 20 * time.Second
 
 // trim removes events that are too old.
 func (s *events) trim(now time.Time) {
-	if s.rows.Drop(func(e *source.Event) bool { return now.Sub(e.At) > source.KeepEvents }) {
+	if s.rows.DropWhile(func(e *source.Event) bool { return now.Sub(e.At) > source.KeepEvents }) {
 		s.touch()
 	}
 }

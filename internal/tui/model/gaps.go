@@ -54,7 +54,7 @@ func (s *gaps) poll(ctx context.Context, a *poll.Agent) {
 		if ctx.Err() != nil {
 			return
 		}
-		a.Change(func() bool { return s.set(now) })
+		a.UpdateIf(func() bool { return s.set(now) })
 		interval := gapsInterval
 		if now.Error != "" || now.NoLeader {
 			interval = raftPause

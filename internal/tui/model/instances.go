@@ -44,7 +44,7 @@ func (s *instances) want(in source.Interest) {
 	if in.Service != s.service {
 		s.record()
 		s.service = in.Service
-		s.rows.Forget()
+		s.rows.Reset()
 		s.forget()
 	}
 	s.setVisible(in.Service != "")
@@ -78,10 +78,10 @@ func (s *instances) readers(a *poll.Agent, in source.Interest) []reader {
 		return nil
 	}
 	return []reader{{"service/" + in.Service, func(ctx context.Context) {
-		poll.Block(ctx, a, "/v1/health/service/"+url.PathEscape(in.Service), nil, poll.BlockPause, notes(&s.part), func(all []*api.Instance, stale bool) {
+		poll.Watch(ctx, a, "/v1/health/service/"+url.PathEscape(in.Service), nil, poll.MinWatchInterval, notes(&s.part), func(all []*api.Instance, stale bool) {
 			rows := make([]*source.Instance, 0, len(all))
 			for _, j := range all {
-				rows = append(rows, j.Row())
+				rows = append(rows, j.ToRow())
 			}
 			s.set(in.Service, rows, stale)
 		})

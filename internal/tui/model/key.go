@@ -40,7 +40,7 @@ func (s *key) readers(a *poll.Agent, in source.Interest) []reader {
 	}
 	// The change stream has only the current version.
 	past := reader{"key-history/" + in.Key, func(ctx context.Context) {
-		poll.Block(ctx, a, api.KeyPath(in.Key), url.Values{"history": {""}}, poll.BlockPause, func(*source.Problem) {}, func(all []*api.KeyVersion, _ bool) {
+		poll.Watch(ctx, a, api.KeyPath(in.Key), url.Values{"history": {""}}, poll.MinWatchInterval, func(*source.Problem) {}, func(all []*api.KeyVersion, _ bool) {
 			s.remember(in.Key, all)
 		})
 	}}
@@ -48,10 +48,10 @@ func (s *key) readers(a *poll.Agent, in source.Interest) []reader {
 		return []reader{past}
 	}
 	return []reader{past, {"key/" + in.Key, func(ctx context.Context) {
-		poll.Block(ctx, a, api.KeyPath(in.Key), nil, poll.BlockPause, notes(&s.part), func(all []*api.Entry, stale bool) {
+		poll.Watch(ctx, a, api.KeyPath(in.Key), nil, poll.MinWatchInterval, notes(&s.part), func(all []*api.KVEntry, stale bool) {
 			k := source.Key{Key: in.Key}
 			if len(all) > 0 {
-				k = all[0].Row()
+				k = all[0].ToRow()
 			}
 			s.set(k, stale)
 		})
@@ -72,7 +72,7 @@ func (s *key) remember(key string, all []*api.KeyVersion) {
 	}
 	s.past = nil
 	for _, v := range all {
-		s.past = append(s.past, v.Row())
+		s.past = append(s.past, v.ToRow())
 	}
 	s.touch()
 }
@@ -99,7 +99,7 @@ type keyReceiver struct {
 	name string
 }
 
-func (t *keyReceiver) Decode(_ string, b []byte) any { return api.Decode[api.Entry](b) }
+func (t *keyReceiver) Decode(_ string, b []byte) any { return api.DecodeRow[api.KVEntry](b) }
 
 func (t *keyReceiver) Replace(_ []string, rows []any) {
 	if len(rows) == 0 {
@@ -110,8 +110,8 @@ func (t *keyReceiver) Replace(_ []string, rows []any) {
 }
 
 func (t *keyReceiver) Put(_ string, row any) {
-	if r, ok := row.(*api.Entry); ok {
-		t.s.set(r.Row(), false)
+	if r, ok := row.(*api.KVEntry); ok {
+		t.s.set(r.ToRow(), false)
 	}
 }
 

@@ -62,13 +62,13 @@ func (s *levels) readers(a *poll.Agent, in source.Interest) []reader {
 			continue
 		}
 		all = append(all, reader{"level/" + prefix, func(ctx context.Context) {
-			least := poll.BlockPause
+			least := poll.MinWatchInterval
 			if i >= maxLevels {
 				least = levelPause
 			}
 			q := url.Values{"keys": {""}, "separator": {"/"}}
 			fail := func(p *source.Problem) { s.failOne(prefix, p) }
-			poll.Block(ctx, a, api.KeyPath(prefix), q, least, fail, func(keys []string, stale bool) {
+			poll.Watch(ctx, a, api.KeyPath(prefix), q, least, fail, func(keys []string, stale bool) {
 				s.set(prefix, childrenOf(prefix, keys), stale)
 			})
 		}})
@@ -128,7 +128,7 @@ type levelReceiver struct {
 	children []source.Child // sorted by bytes; slices that were published are not modified
 }
 
-func (t *levelReceiver) Decode(_ string, b []byte) any { return api.Decode[source.Child](b) }
+func (t *levelReceiver) Decode(_ string, b []byte) any { return api.DecodeRow[source.Child](b) }
 
 func (t *levelReceiver) Replace(_ []string, rows []any) {
 	t.children = make([]source.Child, 0, len(rows))

@@ -55,7 +55,7 @@ func (s *log) follow(ctx context.Context, a *poll.Agent, level string) {
 	for {
 		resp, err := a.Request(ctx, http.MethodGet, "/v1/agent/monitor", url.Values{"loglevel": {level}}, nil)
 		if err != nil {
-			a.Failed(ctx, err, notes(&s.part))
+			a.HandleError(ctx, err, notes(&s.part))
 		} else {
 			a.Update(func() { s.ready(false) })
 			lines := bufio.NewScanner(resp.Body)
@@ -66,7 +66,7 @@ func (s *log) follow(ctx context.Context, a *poll.Agent, level string) {
 			}
 			resp.Body.Close()
 		}
-		if !poll.Sleep(ctx, poll.ErrorPause) {
+		if !poll.Sleep(ctx, poll.ErrorDelay) {
 			return
 		}
 	}

@@ -59,7 +59,7 @@ func (s *members) topics(source.Interest) []Topic {
 // readers polls the coordinates and, without a stream, the members, because they have no index.
 func (s *members) readers(a *poll.Agent, _ source.Interest) []reader {
 	all := []reader{{"coordinates", func(ctx context.Context) {
-		if !a.Streaming || a.AfterRows(ctx) {
+		if !a.Streaming || a.WaitForInitialRows(ctx) {
 			s.pollCoordinates(ctx, a)
 		}
 	}}}
@@ -89,7 +89,7 @@ func (s *members) pollCoordinates(ctx context.Context, a *poll.Agent) {
 				}
 			})
 		}
-		if !poll.Sleep(ctx, poll.Pause(pause, got.Took)) {
+		if !poll.Sleep(ctx, poll.NextInterval(pause, got.Latency)) {
 			return
 		}
 	}
@@ -124,18 +124,18 @@ func (s *members) poll(ctx context.Context, a *poll.Agent) {
 		var all []*api.Member
 		got, err := a.Get(ctx, "/v1/agent/members", nil, &all)
 		if err != nil {
-			a.Failed(ctx, err, notes(&s.part))
-		} else if now := api.Members(all); !loaded || !slices.EqualFunc(last, now, sameMember) {
+			a.HandleError(ctx, err, notes(&s.part))
+		} else if now := api.MemberRows(all); !loaded || !slices.EqualFunc(last, now, sameMember) {
 			last, loaded = now, true
-			a.Update(func() { s.set(api.Members(all), false) })
+			a.Update(func() { s.set(api.MemberRows(all), false) })
 		}
 		if a.Server && i%wanEvery == 0 && err == nil {
 			var wan []*api.Member
 			if _, err := a.Get(ctx, "/v1/agent/members", url.Values{"wan": {"1"}}, &wan); err == nil && len(wan) > 0 {
-				a.Update(func() { s.set(api.Members(wan), true) })
+				a.Update(func() { s.set(api.MemberRows(wan), true) })
 			}
 		}
-		if !poll.Sleep(ctx, poll.Pause(memberPause, got.Took)) {
+		if !poll.Sleep(ctx, poll.NextInterval(memberPause, got.Latency)) {
 			return
 		}
 	}

@@ -31,7 +31,7 @@ type Model struct {
 	recent    *events
 	gaps      *gaps
 
-	failing   *failing.Checks
+	failing   *failing.FailingChecks
 	histories map[string]*source.History // histories of checks, by checkKey
 	away      *beforeLoss                // nil while the agent is connected
 	undoLog   undolog.Log
@@ -46,7 +46,7 @@ type beforeLoss struct {
 
 // New returns an empty model. now returns the time of changes.
 func New(now func() time.Time) *Model {
-	m := &Model{now: now, histories: map[string]*source.History{}, failing: failing.New()}
+	m := &Model{now: now, histories: map[string]*source.History{}, failing: failing.NewFailingChecks()}
 	m.sections = newSections(m)
 	var recorded []*undolog.Section
 	for _, s := range m.sections {

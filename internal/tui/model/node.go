@@ -57,8 +57,8 @@ func (s *nodeDetail) want(in source.Interest) {
 	if in.Node != s.name {
 		s.record()
 		s.name, s.node = in.Node, nil
-		s.services.Forget()
-		s.checks.Forget()
+		s.services.Reset()
+		s.checks.Reset()
 		s.forget()
 	}
 	s.setVisible(in.Node != "")
@@ -101,12 +101,12 @@ func (s *nodeDetail) readers(a *poll.Agent, in source.Interest) []reader {
 			}
 		}
 		a.Spawn(func() {
-			poll.Block(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.BlockPause, notes(&s.part), func(all []*api.Check, stale bool) {
+			poll.Watch(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, notes(&s.part), func(all []*api.Check, stale bool) {
 				checks, have[1] = all, true
 				publish(stale)
 			})
 		})
-		poll.Block(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.BlockPause, notes(&s.part), func(is api.NodeServices, stale bool) {
+		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, notes(&s.part), func(is api.NodeServices, stale bool) {
 			on, have[0] = is, true
 			publish(stale)
 		})
@@ -142,16 +142,16 @@ func (s *nodeDetail) set(name string, node *api.Node, services []*api.Service, c
 		s.checks.Replace(nil, nil)
 		return
 	}
-	n := node.Row()
+	n := node.ToRow()
 	n.Counted, n.Services = true, len(services)
 	rows := make([]*source.Check, 0, len(checks))
 	for _, j := range checks {
-		c := j.Row()
+		c := j.ToRow()
 		s.observe(c, false)
 		if c.Status != source.MaintenanceState {
 			n.Count(c.Status)
 		}
-		if c.ID == api.NodeMaintenance {
+		if c.ID == api.NodeMaintenanceCheckID {
 			n.Maintenance, n.MaintenanceReason = true, c.Notes
 		}
 		rows = append(rows, c)
@@ -161,13 +161,13 @@ func (s *nodeDetail) set(name string, node *api.Node, services []*api.Service, c
 	s.checks.Replace(rows, nil)
 	instances := make([]*source.Instance, 0, len(services))
 	for _, j := range services {
-		i := (&api.Instance{Node: *node, Service: *j}).Row()
+		i := (&api.Instance{Node: *node, Service: *j}).ToRow()
 		for _, c := range rows {
 			if c.ServiceID == "" || c.ServiceID == i.ID {
 				i.Checks = append(i.Checks, c)
 			}
 		}
-		api.Judge(i)
+		api.EvaluateInstanceHealth(i)
 		instances = append(instances, i)
 	}
 	s.services.Replace(instances, nil)
@@ -187,11 +187,11 @@ type nodeReceiver struct {
 func (t *nodeReceiver) Decode(key string, b []byte) any {
 	switch {
 	case strings.HasPrefix(key, "check/"):
-		return api.Decode[api.Check](b)
+		return api.DecodeRow[api.Check](b)
 	case strings.HasPrefix(key, "service/"):
-		return api.Decode[api.Service](b)
+		return api.DecodeRow[api.Service](b)
 	}
-	return api.Decode[api.Node](b)
+	return api.DecodeRow[api.Node](b)
 }
 
 func (t *nodeReceiver) Replace(keys []string, rows []any) {

@@ -79,7 +79,7 @@ func (s *nodes) remove(name string) {
 
 func (s *nodes) changed(old, now *source.Node, first bool) {
 	if now != nil && now != old {
-		now.NodeFailures = s.failing.OfNode(now.Name)
+		now.NodeFailures = s.failing.FailuresForNode(now.Name)
 	}
 	switch {
 	case first:

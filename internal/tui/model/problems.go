@@ -59,7 +59,7 @@ func (s *problems) set(rows []*source.Check, stale bool) {
 	first := s.ready(stale)
 	s.observeAll(rows, !first)
 	s.rows.Replace(rows, func(old, now *source.Check) {
-		s.failing.Move(old, now)
+		s.failing.Replace(old, now)
 		s.changed(old, now, first)
 	})
 	s.worst.Replace(s.rows.Rows)
@@ -70,16 +70,16 @@ func (s *problems) put(r *source.Check) {
 	s.observe(r, true)
 	s.changed(s.rows.Get(checkKey(r)), r, false)
 	old := s.rows.Put(r)
-	s.worst.Move(old, r)
-	s.failing.Move(old, r)
+	s.worst.Update(old, r)
+	s.failing.Replace(old, r)
 	s.touch()
 }
 
 func (s *problems) remove(key string) {
 	if old := s.rows.Remove(key); old != nil {
 		s.changed(old, nil, false)
-		s.worst.Move(old, nil)
-		s.failing.Move(old, nil)
+		s.worst.Update(old, nil)
+		s.failing.Replace(old, nil)
 		s.touch()
 	}
 }

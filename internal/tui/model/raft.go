@@ -31,10 +31,10 @@ type Raft struct {
 	states  *undolog.Kind // changes of cluster
 	kept    time.Time     // time of the last recorded change
 
-	health    *api.Health      // last result of autopilot; nil if there is none
-	servers   []*health.Server // as they were last read, with their indexes
-	minQuorum int              // number of servers that the operator has set, or 0
-	unjudged  bool             // servers or members have changed since they were judged
+	health    *api.AutopilotHealth // last result of autopilot; nil if there is none
+	servers   []*health.Server     // as they were last read, with their indexes
+	minQuorum int                  // number of servers that the operator has set, or 0
+	unjudged  bool                 // servers or members have changed since they were judged
 	// autopilotRead means that autopilot has answered, perhaps with an error.
 	autopilotRead bool
 }
@@ -68,13 +68,13 @@ func (s *Raft) readers(a *poll.Agent, in source.Interest) []reader {
 		return []reader{{"raft", func(ctx context.Context) { s.poll(ctx, a, raftPause) }}}
 	case in.Sections&source.SectionPeers == 0:
 		return []reader{{"raft, now and then", func(ctx context.Context) {
-			if poll.Sleep(ctx, poll.ErrorPause) {
+			if poll.Sleep(ctx, poll.ErrorDelay) {
 				s.poll(ctx, a, seldomPause)
 			}
 		}}}
 	}
 	return []reader{{"raft", func(ctx context.Context) {
-		if a.AfterRows(ctx) {
+		if a.WaitForInitialRows(ctx) {
 			s.poll(ctx, a, raftPause)
 		}
 	}}}
@@ -92,9 +92,9 @@ func (s *Raft) poll(ctx context.Context, a *poll.Agent, pause time.Duration) {
 	for {
 		took, err := s.read(ctx, a, &answered)
 		if err != nil {
-			a.Failed(ctx, err, notes(&s.part))
+			a.HandleError(ctx, err, notes(&s.part))
 		}
-		if !poll.Sleep(ctx, poll.Pause(pause, took)) {
+		if !poll.Sleep(ctx, poll.NextInterval(pause, took)) {
 			return
 		}
 	}
@@ -125,7 +125,7 @@ func readServers(ctx context.Context, a *poll.Agent, answered *int) ([]*health.S
 		}
 		// A busy server may answer too late once. Therefore a second response confirms that one has ended.
 		if err != nil || *answered >= before {
-			return raft.Servers, got.Took, err
+			return raft.Servers, got.Latency, err
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (s *Raft) read(ctx context.Context, a *poll.Agent, answered *int) (time.Dur
 	if err != nil {
 		return took, err
 	}
-	var self api.Self
+	var self api.AgentSelf
 	if a.Server && !a.Streaming {
 		if _, err := a.Get(ctx, "/v1/agent/self", nil, &self); err != nil {
 			return took, err
@@ -152,7 +152,7 @@ func (s *Raft) read(ctx context.Context, a *poll.Agent, answered *int) (time.Dur
 				c.Leader, c.LeaderName, c.LeaderAddr = j.ID, j.Node, j.Address
 			}
 		}
-		s.health.AddTo(&c)
+		s.health.ApplyToCluster(&c)
 		if a.Streaming {
 			// The stream reports the leader and the log's indexes earlier.
 			old := s.cluster
@@ -161,7 +161,7 @@ func (s *Raft) read(ctx context.Context, a *poll.Agent, answered *int) (time.Dur
 				c.SetLeader(old.Leader, old.LeaderName, old.LeaderAddr)
 			}
 		} else {
-			self.AddRaft(&c)
+			self.ApplyRaftStats(&c)
 		}
 		s.set(c, c.LeaderAddr == "")
 	})
@@ -186,10 +186,10 @@ func (s *Raft) pollAutopilot(ctx context.Context, a *poll.Agent, pause time.Dura
 				p.Known = false
 			}
 			c.Healthy, c.Judged = false, false
-			health.AddTo(&c)
+			health.ApplyToCluster(&c)
 			s.set(c, s.status.Stale)
 		})
-		if !poll.Sleep(ctx, poll.Pause(pause, took)) {
+		if !poll.Sleep(ctx, poll.NextInterval(pause, took)) {
 			return
 		}
 	}
@@ -197,16 +197,16 @@ func (s *Raft) pollAutopilot(ctx context.Context, a *poll.Agent, pause time.Dura
 
 // autopilot returns autopilot's result for the servers, or nil if it is not available. If a server
 // has a problem, the status is 429, with the result in the body.
-func autopilot(ctx context.Context, a *poll.Agent) (*api.Health, time.Duration) {
-	var h api.Health
+func autopilot(ctx context.Context, a *poll.Agent) (*api.AutopilotHealth, time.Duration) {
+	var h api.AutopilotHealth
 	got, err := a.Get(ctx, "/v1/operator/autopilot/health", nil, &h)
 	if p := source.AsProblem(err, a.Now()); err != nil && p.HTTP == http.StatusTooManyRequests {
 		err = json.Unmarshal([]byte(p.Text), &h)
 	}
 	if err != nil {
-		return nil, got.Took
+		return nil, got.Latency
 	}
-	return &h, got.Took
+	return &h, got.Latency
 }
 
 func clonePeers(all []*source.Peer) []*source.Peer {
@@ -388,7 +388,7 @@ func (s *Raft) apply(r *api.Raft) {
 // raftReceiver receives the topic of Raft, which has one row.
 type raftReceiver struct{ s *Raft }
 
-func (t raftReceiver) Decode(_ string, b []byte) any { return api.Decode[api.Raft](b) }
+func (t raftReceiver) Decode(_ string, b []byte) any { return api.DecodeRow[api.Raft](b) }
 func (t raftReceiver) Remove(string)                 {}
 
 func (t raftReceiver) Replace(keys []string, rows []any) {

@@ -111,7 +111,7 @@ func (s *services) changed(old, now *source.Service, first bool) {
 	}
 	if now != nil {
 		if now != old {
-			now.Worst = s.failing.OfService(now)
+			now.Worst = s.failing.WorstForService(now)
 		}
 		s.health[now.Health()]++
 	}

@@ -27,7 +27,7 @@ func (s *sessions) want(in source.Interest) {
 	path := api.SessionsPath(in)
 	if path != "" && path != s.shown {
 		s.shown = path
-		s.rows.Forget()
+		s.rows.Reset()
 		s.forget()
 	}
 	s.setVisible(path != "")
@@ -39,14 +39,14 @@ func (s *sessions) readers(a *poll.Agent, in source.Interest) []reader {
 		return nil
 	}
 	return []reader{{path, func(ctx context.Context) {
-		poll.Block(ctx, a, path, url.Values{"locks": {""}}, poll.BlockPause, notes(&s.part), func(all []*api.Session, stale bool) {
+		poll.Watch(ctx, a, path, url.Values{"locks": {""}}, poll.MinWatchInterval, notes(&s.part), func(all []*api.Session, stale bool) {
 			if s.shown != path {
 				return
 			}
 			s.ready(stale)
 			rows := make([]*source.Session, 0, len(all))
 			for _, j := range all {
-				rows = append(rows, j.Row())
+				rows = append(rows, j.ToRow())
 			}
 			s.rows.Replace(rows, nil)
 		})

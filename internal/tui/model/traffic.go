@@ -36,7 +36,7 @@ func (s *traffic) sample(ctx context.Context, a *poll.Agent) {
 		if !poll.Sleep(ctx, trafficPause) {
 			return
 		}
-		a.Change(func() bool {
+		a.UpdateIf(func() bool {
 			s.recent.trim(s.now())
 			before := s.status.Phase
 			c := &s.Raft.cluster

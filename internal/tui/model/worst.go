@@ -17,22 +17,22 @@ func (m *Model) updateWorst() {
 	nodes := false
 	for g := range f.Changed {
 		switch g.Kind {
-		case failing.OfService:
+		case failing.GroupServiceChecks:
 			if r := m.services.rows.Get(g.Name); r != nil {
-				m.services.setWorst(r, f.OfService(r))
+				m.services.setWorst(r, f.WorstForService(r))
 			}
-		case failing.OnNode:
+		case failing.GroupAllNodeChecks:
 			if r := m.nodes.rows.Get(g.Name); r != nil {
-				m.nodes.setFailures(r, f.OfNode(g.Name))
+				m.nodes.setFailures(r, f.FailuresForNode(g.Name))
 			}
-		case failing.OfNode:
+		case failing.GroupOwnNodeChecks:
 			nodes = true
 		}
 	}
 	if nodes {
 		for _, r := range m.services.rows.View() {
-			if r.FailingNode != "" && f.Changed[failing.Group{Kind: failing.OfNode, Name: r.FailingNode}] {
-				m.services.setWorst(r, f.OfService(r))
+			if r.FailingNode != "" && f.Changed[failing.CheckGroup{Kind: failing.GroupOwnNodeChecks, Name: r.FailingNode}] {
+				m.services.setWorst(r, f.WorstForService(r))
 			}
 		}
 	}
@@ -41,13 +41,13 @@ func (m *Model) updateWorst() {
 
 // addWorst sets the worst checks in an earlier state, whose rows may refer to newer ones.
 func addWorst(st *source.State) {
-	f := failing.New()
+	f := failing.NewFailingChecks()
 	for _, c := range st.Problems.Rows {
-		f.Move(nil, c)
+		f.Replace(nil, c)
 	}
 	st.Services.Rows = slices.Clone(st.Services.Rows)
 	for i, r := range st.Services.Rows {
-		if c := f.OfService(r); c != r.Worst {
+		if c := f.WorstForService(r); c != r.Worst {
 			was := *r
 			was.Worst = c
 			st.Services.Rows[i] = &was
@@ -55,7 +55,7 @@ func addWorst(st *source.State) {
 	}
 	st.Nodes.Rows = slices.Clone(st.Nodes.Rows)
 	for i, r := range st.Nodes.Rows {
-		if failures := f.OfNode(r.Name); failures != r.NodeFailures {
+		if failures := f.FailuresForNode(r.Name); failures != r.NodeFailures {
 			was := *r
 			was.NodeFailures = failures
 			st.Nodes.Rows[i] = &was

@@ -1,5 +1,5 @@
-// Package object provides the objects of pages to configured commands and columns: their kinds,
-// their fields, and templates with fields.
+// Package object exposes table rows to user-defined commands and columns: their kinds, their fields, and templates that
+// refer to the fields.
 package object
 
 import (
@@ -32,15 +32,15 @@ func Kinds() []string {
 	return []string{"service", "instance", "node", "member", "check", "key", "server"}
 }
 
-// common are the fields that are available for all objects.
-var common = []Field{
+// commonFields are available for all objects.
+var commonFields = []Field{
 	{"Context", "name of the context, or empty", false},
 	{"Datacenter", "datacenter of the dashboard", false},
 	{"Agent", "address of the connected agent", false},
 }
 
-// Fields returns the fields of a kind; for "", those that are available for all objects.
-func Fields(kind string) []Field {
+// FieldsForKind returns the fields of a kind; for "", the fields common to all objects.
+func FieldsForKind(kind string) []Field {
 	tag := Field{"Tag", "value of the tag KEY=value; KEY for a tag without a value", true}
 	meta := Field{"Meta", "value in the metadata", true}
 	switch kind {
@@ -68,49 +68,49 @@ func Fields(kind string) []Field {
 	case "server":
 		return []Field{{"Node", "name", false}, {"ID", "id", false}, {"Address", "address for Raft", false}, {"Role", "leader, voter or non-voter", false}, {"Version", "version, if known", false}}
 	}
-	return common
+	return commonFields
 }
 
-// Value returns the value of a field, or of a key in it, or "" if it does not exist.
-func (o Object) Value(field, key string) string {
+// FieldValue returns the value of a field, or of a key in it, or "" if it does not exist.
+func (o Object) FieldValue(field, key string) string {
 	switch r := o.row.(type) {
 	case *source.Service:
 		return serviceField(r, field, key)
 	case *source.Instance:
 		return instanceField(r, field, key)
 	case *source.Node:
-		return pick(field, "Node", r.Name, "ID", r.ID, "Address", r.Address, "NodeDatacenter", r.Datacenter, "Health", r.Health(),
+		return lookupPair(field, "Node", r.Name, "ID", r.ID, "Address", r.Address, "NodeDatacenter", r.Datacenter, "Health", r.Health(),
 			"Services", strconv.Itoa(r.Services), "Reason", r.MaintenanceReason, "Meta", r.Meta[key])
 	case *source.Member:
 		kind := "client"
 		if r.Server {
 			kind = "server"
 		}
-		return pick(field, "Node", r.Name, "ID", r.ID, "Address", r.Address, "Port", strconv.Itoa(r.Port), "State", r.State, "Type", kind,
+		return lookupPair(field, "Node", r.Name, "ID", r.ID, "Address", r.Address, "Port", strconv.Itoa(r.Port), "State", r.State, "Type", kind,
 			"Build", r.Build, "Protocol", r.Protocol, "NodeDatacenter", r.Datacenter, "Tag", r.Tags[key])
 	case *source.Check:
-		return pick(field, "Check", cmp.Or(r.Name, r.ID), "ID", r.ID, "Node", r.Node, "Service", r.ServiceName, "ServiceID", r.ServiceID,
+		return lookupPair(field, "Check", cmp.Or(r.Name, r.ID), "ID", r.ID, "Node", r.Node, "Service", r.ServiceName, "ServiceID", r.ServiceID,
 			"Status", r.Status, "Output", r.Output, "Notes", r.Notes, "Type", r.Type, "Interval", r.Interval)
 	case *source.Peer:
-		return pick(field, "Node", r.Name, "ID", r.ID, "Address", r.Address, "Role", Role(r), "Version", r.Version)
+		return lookupPair(field, "Node", r.Name, "ID", r.ID, "Address", r.Address, "Role", RaftRole(r), "Version", r.Version)
 	case string:
-		return pick(field, "Key", r)
+		return lookupPair(field, "Key", r)
 	}
 	return ""
 }
 
 func serviceField(r *source.Service, field, key string) string {
-	return pick(field, "Service", r.Name, "Health", r.Health(), "Kind", r.Kind, "Instances", strconv.Itoa(r.Instances), "Passing", strconv.Itoa(r.Passing),
+	return lookupPair(field, "Service", r.Name, "Health", r.Health(), "Kind", r.Kind, "Instances", strconv.Itoa(r.Instances), "Passing", strconv.Itoa(r.Passing),
 		"Warning", strconv.Itoa(r.Warning), "Critical", strconv.Itoa(r.Critical), "Tags", strings.Join(r.Tags, ","), "Tag", tagValue(r.Tags, key))
 }
 
 func instanceField(r *source.Instance, field, key string) string {
-	return pick(field, "Service", r.Service, "ID", r.ID, "Node", r.Node, "NodeAddress", r.NodeAddress, "Address", r.Address, "Port", strconv.Itoa(r.Port),
+	return lookupPair(field, "Service", r.Service, "ID", r.ID, "Node", r.Node, "NodeAddress", r.NodeAddress, "Address", r.Address, "Port", strconv.Itoa(r.Port),
 		"Health", r.Health, "Tags", strings.Join(r.Tags, ","), "Tag", tagValue(r.Tags, key), "Meta", r.Meta[key])
 }
 
-// pick returns the value for a name from alternating names and values.
-func pick(name string, pairs ...string) string {
+// lookupPair returns the value for a name from alternating names and values.
+func lookupPair(name string, pairs ...string) string {
 	for i := 0; i < len(pairs); i += 2 {
 		if pairs[i] == name {
 			return pairs[i+1]
@@ -133,11 +133,11 @@ func tagValue(tags []string, key string) string {
 	return ""
 }
 
-// Key returns the object for a key or a prefix.
-func Key(key string) Object { return Object{"key", key, key} }
+// FromKey returns the object for a key or a prefix.
+func FromKey(key string) Object { return Object{"key", key, key} }
 
-// Role returns the role of a server in the Raft configuration.
-func Role(p *source.Peer) string {
+// RaftRole returns the role of a server in the Raft configuration.
+func RaftRole(p *source.Peer) string {
 	switch {
 	case p.Leader:
 		return "leader"
@@ -147,12 +147,11 @@ func Role(p *source.Peer) string {
 	return "non-voter"
 }
 
-// Of returns the object for a row of a list. A row that contains another one returns it with its
-// method Row.
-func Of(row any) (Object, bool) {
+// FromRow returns the object for a table row. A row that wraps another one exposes it with a Row method.
+func FromRow(row any) (Object, bool) {
 	switch r := row.(type) {
 	case interface{ Row() any }:
-		return Of(r.Row())
+		return FromRow(r.Row())
 	case *source.Service:
 		return Object{"service", r.Name, r}, true
 	case *source.Instance:
@@ -171,12 +170,12 @@ func Of(row any) (Object, bool) {
 
 // Template is a text with fields, such as {{.Node}}:{{.Port}}.
 type Template struct {
-	text   string
-	pieces []piece
+	text     string
+	segments []segment
 }
 
-// piece is a text, or a field with its key.
-type piece struct{ text, field, key string }
+// segment is literal text, or a field with its key.
+type segment struct{ text, field, key string }
 
 // ParseTemplate parses a template for objects of all given kinds, or of any kind if there are none.
 // If a field does not exist, the error contains the available ones.
@@ -186,7 +185,7 @@ func ParseTemplate(text string, kinds []string) (Template, error) {
 	for rest != "" {
 		before, after, found := strings.Cut(rest, "{{")
 		if before != "" {
-			t.pieces = append(t.pieces, piece{text: before})
+			t.segments = append(t.segments, segment{text: before})
 		}
 		if !found {
 			break
@@ -197,21 +196,21 @@ func ParseTemplate(text string, kinds []string) (Template, error) {
 			return t, fmt.Errorf("%q: fields have the form {{.Name}}", text)
 		}
 		field, key, _ := strings.Cut(name, ".")
-		if err := checkField(field, key, kinds); err != nil {
+		if err := validateField(field, key, kinds); err != nil {
 			return t, fmt.Errorf("%q: %w", text, err)
 		}
-		t.pieces = append(t.pieces, piece{field: field, key: key})
+		t.segments = append(t.segments, segment{field: field, key: key})
 		rest = more
 	}
 	return t, nil
 }
 
-// checkField returns an error for a field that objects of the kinds do not have.
-func checkField(field, key string, kinds []string) error {
+// validateField returns an error unless all the kinds have the field.
+func validateField(field, key string, kinds []string) error {
 	check := func(kind string) error {
-		all := append(slices.Clone(Fields(kind)), common...)
+		all := append(slices.Clone(FieldsForKind(kind)), commonFields...)
 		if kind == "" {
-			all = common
+			all = commonFields
 		}
 		i := slices.IndexFunc(all, func(f Field) bool { return f.Name == field })
 		switch {
@@ -242,18 +241,18 @@ func checkField(field, key string, kinds []string) error {
 // String returns the template's text.
 func (t Template) String() string { return t.text }
 
-// Fixed reports whether the template has no fields.
-func (t Template) Fixed() bool {
-	return !slices.ContainsFunc(t.pieces, func(p piece) bool { return p.field != "" })
+// IsLiteral reports whether the template has no fields.
+func (t Template) IsLiteral() bool {
+	return !slices.ContainsFunc(t.segments, func(p segment) bool { return p.field != "" })
 }
 
 // StartsWithField reports whether the template begins with a field.
-func (t Template) StartsWithField() bool { return len(t.pieces) > 0 && t.pieces[0].field != "" }
+func (t Template) StartsWithField() bool { return len(t.segments) > 0 && t.segments[0].field != "" }
 
-// Common returns the first field that is available for all objects, or "".
-func (t Template) Common() string {
-	for _, f := range common {
-		if slices.ContainsFunc(t.pieces, func(p piece) bool { return p.field == f.Name }) {
+// FirstCommonField returns the first field that is available for all objects, or "".
+func (t Template) FirstCommonField() string {
+	for _, f := range commonFields {
+		if slices.ContainsFunc(t.segments, func(p segment) bool { return p.field == f.Name }) {
 			return f.Name
 		}
 	}
@@ -263,7 +262,7 @@ func (t Template) Common() string {
 // Expand returns the text for an object. values returns the common fields.
 func (t Template) Expand(o Object, values func(field string) (string, bool)) string {
 	var b strings.Builder
-	for _, p := range t.pieces {
+	for _, p := range t.segments {
 		b.WriteString(p.text)
 		if p.field == "" {
 			continue
@@ -274,25 +273,24 @@ func (t Template) Expand(o Object, values func(field string) (string, bool)) str
 				continue
 			}
 		}
-		b.WriteString(o.Value(p.field, p.key))
+		b.WriteString(o.FieldValue(p.field, p.key))
 	}
 	return b.String()
 }
 
-// Environment returns the fields of an object, except those with keys, as variables with a prefix:
-// SERVICE_ID for ServiceID.
+// Environment returns an object's unkeyed fields as environment variables with a prefix. ServiceID becomes SERVICE_ID.
 func (o Object) Environment(prefix string) []string {
 	var out []string
-	for _, f := range Fields(o.Kind) {
+	for _, f := range FieldsForKind(o.Kind) {
 		if o.Kind != "" && !f.Keyed {
-			out = append(out, prefix+upper(f.Name)+"="+strings.ReplaceAll(o.Value(f.Name, ""), "\x00", ""))
+			out = append(out, prefix+toEnvName(f.Name)+"="+strings.ReplaceAll(o.FieldValue(f.Name, ""), "\x00", ""))
 		}
 	}
 	return out
 }
 
-// upper converts the name of a field to that of a variable.
-func upper(name string) string {
+// toEnvName converts a field name to UPPER_SNAKE_CASE.
+func toEnvName(name string) string {
 	var b strings.Builder
 	for i, r := range name {
 		if i > 0 && r >= 'A' && r <= 'Z' && name[i-1] >= 'a' && name[i-1] <= 'z' {

@@ -1,5 +1,4 @@
-// Package ordered contains lists that provide immutable slices of their rows, so that readers need
-// no lock.
+// Package ordered provides lists that hand out immutable slices of their rows, so that readers need no lock.
 package ordered
 
 import (
@@ -14,11 +13,11 @@ import (
 type List[R any] struct {
 	Key    func(*R) string
 	Rows   []*R
-	shared bool // rows was returned by View and must not be modified
+	shared bool // Rows was returned by View and must not be modified
 	// Changed, if set, is called for each row that is replaced, added or removed, after the first
 	// Replace.
-	Changed func(old, now *R)
-	whole   bool // Replace was called
+	Changed     func(old, cur *R)
+	initialized bool // Replace was called
 }
 
 // View returns the rows in order. The caller must not modify the slice.
@@ -27,20 +26,19 @@ func (l *List[R]) View() []*R {
 	return l.Rows
 }
 
-func (l *List[R]) find(key string) (int, bool) {
+func (l *List[R]) searchKey(key string) (int, bool) {
 	return slices.BinarySearchFunc(l.Rows, key, func(r *R, k string) int { return strings.Compare(l.Key(r), k) })
 }
 
 // Get returns the row with the key, or nil.
 func (l *List[R]) Get(key string) *R {
-	if i, ok := l.find(key); ok {
+	if i, ok := l.searchKey(key); ok {
 		return l.Rows[i]
 	}
 	return nil
 }
 
-// own copies rows if they are shared.
-func (l *List[R]) own() {
+func (l *List[R]) cloneIfShared() {
 	if l.shared {
 		l.Rows, l.shared = slices.Clone(l.Rows), false
 	}
@@ -48,52 +46,50 @@ func (l *List[R]) own() {
 
 // Put inserts or replaces the row with its key, and returns the old one, or nil.
 func (l *List[R]) Put(r *R) (old *R) {
-	l.own()
-	i, ok := l.find(l.Key(r))
+	l.cloneIfShared()
+	i, ok := l.searchKey(l.Key(r))
 	if ok {
 		old, l.Rows[i] = l.Rows[i], r
 	} else {
 		l.Rows = slices.Insert(l.Rows, i, r)
 	}
-	l.report(old, r)
+	l.notifyChanged(old, r)
 	return old
 }
 
-// Renew replaces the row with the same key by one with the same content and more details. It does not
-// call Changed.
-func (l *List[R]) Renew(r *R) {
-	if i, ok := l.find(l.Key(r)); ok {
-		l.own()
+// UpdateSilently replaces the row with the same key by an equivalent one with more details. It does not call Changed.
+func (l *List[R]) UpdateSilently(r *R) {
+	if i, ok := l.searchKey(l.Key(r)); ok {
+		l.cloneIfShared()
 		l.Rows[i] = r
 	}
 }
 
-func (l *List[R]) report(old, now *R) {
-	if l.Changed != nil && l.whole {
-		l.Changed(old, now)
+func (l *List[R]) notifyChanged(old, cur *R) {
+	if l.Changed != nil && l.initialized {
+		l.Changed(old, cur)
 	}
 }
 
-// Forget removes all rows, because the list will contain different data.
-func (l *List[R]) Forget() { l.Rows, l.shared, l.whole = nil, false, false }
+// Reset removes all rows so that the list can be reused for different data.
+func (l *List[R]) Reset() { l.Rows, l.shared, l.initialized = nil, false, false }
 
 // Remove removes the row with the key and returns it, or nil.
 func (l *List[R]) Remove(key string) (old *R) {
-	i, ok := l.find(key)
+	i, ok := l.searchKey(key)
 	if !ok {
 		return old
 	}
-	l.own()
+	l.cloneIfShared()
 	old = l.Rows[i]
 	l.Rows = slices.Delete(l.Rows, i, i+1)
-	l.report(old, nil)
+	l.notifyChanged(old, nil)
 	return old
 }
 
-// Replace replaces all rows and takes ownership of the slice. If several rows have the same key,
-// the last one is kept. It calls diff, if set, for each row that is new (old is nil), removed (now
-// is nil) or unchanged.
-func (l *List[R]) Replace(rows []*R, diff func(old, now *R)) {
+// Replace replaces all rows and takes ownership of the slice. If several rows have the same key, the last one is kept.
+// It calls diff, if set, for each row that is new (old is nil), removed (cur is nil) or present in both.
+func (l *List[R]) Replace(rows []*R, diff func(old, cur *R)) {
 	slices.SortStableFunc(rows, func(a, b *R) int { return strings.Compare(l.Key(a), l.Key(b)) })
 	out := rows[:0]
 	for i, r := range rows {
@@ -105,15 +101,15 @@ func (l *List[R]) Replace(rows []*R, diff func(old, now *R)) {
 	clear(rows[len(out):])
 	before := l.Rows
 	l.Rows, l.shared = out, false
-	if diff == nil && (l.Changed == nil || !l.whole) {
-		l.whole = true
+	if diff == nil && (l.Changed == nil || !l.initialized) {
+		l.initialized = true
 		return
 	}
-	each := func(old, now *R) {
+	each := func(old, cur *R) {
 		if diff != nil {
-			diff(old, now)
+			diff(old, cur)
 		}
-		l.report(old, now)
+		l.notifyChanged(old, cur)
 	}
 	i, j := 0, 0
 	for i < len(before) || j < len(out) {
@@ -129,7 +125,7 @@ func (l *List[R]) Replace(rows []*R, diff func(old, now *R)) {
 			i, j = i+1, j+1
 		}
 	}
-	l.whole = true
+	l.initialized = true
 }
 
 // Ranking contains rows in an order that depends on their content.
@@ -153,8 +149,8 @@ func (r *Ranking[R]) First() *R {
 	return r.rows[0]
 }
 
-// Move removes old and inserts now; either may be nil.
-func (r *Ranking[R]) Move(old, now *R) {
+// Update removes old and inserts cur; either may be nil.
+func (r *Ranking[R]) Update(old, cur *R) {
 	if r.shared {
 		r.rows, r.shared = slices.Clone(r.rows), false
 	}
@@ -163,9 +159,9 @@ func (r *Ranking[R]) Move(old, now *R) {
 			r.rows = slices.Delete(r.rows, i, i+1)
 		}
 	}
-	if now != nil {
-		i, _ := slices.BinarySearchFunc(r.rows, now, r.Order)
-		r.rows = slices.Insert(r.rows, i, now)
+	if cur != nil {
+		i, _ := slices.BinarySearchFunc(r.rows, cur, r.Order)
+		r.rows = slices.Insert(r.rows, i, cur)
 	}
 }
 
@@ -175,7 +171,7 @@ func (r *Ranking[R]) Replace(rows []*R) {
 	slices.SortFunc(r.rows, r.Order)
 }
 
-// Ring contains the newest items. It only writes to positions after those that View has returned.
+// Ring holds the newest items. It never overwrites an element that View has returned.
 type Ring[T any] struct {
 	Max   int
 	items []T
@@ -191,16 +187,16 @@ func (r *Ring[T]) Add(item T) {
 		r.start++
 	}
 	if len(r.items) == cap(r.items) {
-		// With space for half as many items again, it copies only every max/2 items.
+		// With 50% spare capacity, the items are copied only once per Max/2 additions.
 		kept := make([]T, 0, max(16, min(2*(len(r.items)-r.start), r.Max+r.Max/2)+1))
 		r.items, r.start = append(kept, r.items[r.start:]...), 0
 	}
 	r.items = append(r.items, item)
 }
 
-// Drop removes the oldest items while old returns true.
-func (r *Ring[T]) Drop(old func(*T) bool) (dropped bool) {
-	for r.start < len(r.items) && old(&r.items[r.start]) {
+// DropWhile removes the oldest items while expired returns true.
+func (r *Ring[T]) DropWhile(expired func(*T) bool) (dropped bool) {
+	for r.start < len(r.items) && expired(&r.items[r.start]) {
 		r.start++
 		dropped = true
 	}

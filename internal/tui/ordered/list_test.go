@@ -14,9 +14,9 @@ type item struct {
 	value int
 }
 
-// TestListsAgainstAMap adds and removes random rows and compares a list and a ranking with a map.
+// TestListsMatchReferenceMap adds and removes random rows and compares a list and a ranking with a map.
 // Views must never change.
-func TestListsAgainstAMap(t *testing.T) {
+func TestListsMatchReferenceMap(t *testing.T) {
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		l := List[item]{Key: func(i *item) string { return i.name }}
@@ -24,13 +24,13 @@ func TestListsAgainstAMap(t *testing.T) {
 			return cmp.Or(cmp.Compare(b.value, a.value), cmp.Compare(a.name, b.name))
 		}}
 		model := map[string]item{}
-		type view struct{ seen, then []*item }
+		type view struct{ got, want []*item }
 		var views []view
 		for range 200 {
 			name := fmt.Sprint(rnd.IntN(20))
 			switch rnd.IntN(8) {
 			case 0:
-				r.Move(l.Remove(name), nil)
+				r.Update(l.Remove(name), nil)
 				delete(model, name)
 			case 1:
 				var rows []*item
@@ -44,16 +44,16 @@ func TestListsAgainstAMap(t *testing.T) {
 				for _, i := range l.Rows {
 					before[i.name] = true
 				}
-				l.Replace(rows, func(old, now *item) {
+				l.Replace(rows, func(old, cur *item) {
 					switch {
-					case old != nil && !before[old.name], now != nil && model[now.name] != *now, old == nil && before[now.name]:
-						t.Fatalf("diff of %v and %v", old, now)
+					case old != nil && !before[old.name], cur != nil && model[cur.name] != *cur, old == nil && before[cur.name]:
+						t.Fatalf("diff of %v and %v", old, cur)
 					}
 				})
 				r.Replace(l.Rows)
 			default:
 				i := item{name, rnd.IntN(5)}
-				r.Move(l.Put(&i), &i)
+				r.Update(l.Put(&i), &i)
 				model[name] = i
 			}
 			if rnd.IntN(3) == 0 {
@@ -77,7 +77,7 @@ func TestListsAgainstAMap(t *testing.T) {
 			}
 		}
 		for _, v := range views {
-			if !slices.Equal(v.seen, v.then) {
+			if !slices.Equal(v.got, v.want) {
 				t.Fatalf("seed %d: a view has changed", seed)
 			}
 		}
@@ -100,7 +100,7 @@ func TestRingKeepsTheNewest(t *testing.T) {
 	if cap(r.items) > 40 {
 		t.Errorf("a ring of 10 has room for %d", cap(r.items))
 	}
-	if !r.Drop(func(i *int) bool { return *i < 95 }) || len(r.View()) != 5 {
+	if !r.DropWhile(func(i *int) bool { return *i < 95 }) || len(r.View()) != 5 {
 		t.Errorf("dropped to %v", r.View())
 	}
 }

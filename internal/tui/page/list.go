@@ -223,5 +223,5 @@ func (l *List[T]) Object() (object.Object, bool) {
 	if !ok {
 		return object.Object{}, false
 	}
-	return object.Of(r)
+	return object.FromRow(r)
 }

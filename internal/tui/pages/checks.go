@@ -330,4 +330,4 @@ func (p *check) Do(_ *page.Env, a ui.Action) page.Effect {
 }
 
 // Object implements Chooser.
-func (p *check) Object() (object.Object, bool) { return object.Of(p.at) }
+func (p *check) Object() (object.Object, bool) { return object.FromRow(p.at) }

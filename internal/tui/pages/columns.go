@@ -147,11 +147,11 @@ func customize(to columned, kind string, c Column) error {
 	if err != nil {
 		return fmt.Errorf("column %q: %w", c.Title, err)
 	}
-	if field := t.Common(); field != "" {
+	if field := t.FirstCommonField(); field != "" {
 		return fmt.Errorf("column %q: {{.%s}} has the same value in every row", c.Title, field)
 	}
 	to.InsertText(ui.TextColumn{Title: c.Title, Max: c.Width, Right: c.Right, Wide: c.Wide, Drop: 1, Compare: numeric, Text: func(row any) string {
-		o, _ := object.Of(row)
+		o, _ := object.FromRow(row)
 		return t.Expand(o, nil)
 	}}, c.After)
 	return nil

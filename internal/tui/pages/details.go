@@ -182,7 +182,7 @@ func describeMember(env *page.Env, m *member, d *page.Details) {
 func describePeer(env *page.Env, x *source.Peer, d *page.Details) {
 	d.Title(cmp.Or(x.Name, x.ID))
 	health := peerHealth(x)
-	d.State(health.Level, object.Role(x)+", "+health.Text)
+	d.State(health.Level, object.RaftRole(x)+", "+health.Text)
 	if loss := lossEffect(&env.State.Cluster, x); x.Voter && healthyVoter(x) {
 		d.State(loss.Level, "if this server fails: "+loss.Text)
 	}

@@ -323,7 +323,7 @@ func (p *node) Object() (object.Object, bool) {
 	case !ok:
 		return object.Object{}, false
 	case r.instance != nil:
-		return object.Of(r.instance)
+		return object.FromRow(r.instance)
 	}
-	return object.Of(r.check)
+	return object.FromRow(r.check)
 }

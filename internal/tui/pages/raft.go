@@ -45,7 +45,7 @@ func newRaft() *raft {
 }
 
 func role(x *source.Peer) ui.Cell {
-	c := ui.Cell{Text: object.Role(x)}
+	c := ui.Cell{Text: object.RaftRole(x)}
 	switch {
 	case x.Leader:
 		c.Level, c.Glyph = ui.Info, true

@@ -1,7 +1,6 @@
-// Package peerings reads the connections to other clusters for the dashboard, and the instances of one service that another
-// cluster exports.
+// Package peerings reads the cluster peerings for the dashboard, and the instances of one imported service.
 //
-// The connections are polled, because their state and their services change without a new index.
+// Peerings are polled, because their state and services change without a new index.
 package peerings
 
 import (
@@ -18,35 +17,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// List contains the connections that were read. All methods except Readers are called under the lock of the poll.Agent.
-type List struct {
-	status  poll.Status
+// PeeringLoader loads and stores the peerings. All methods except Readers are called under the poll.Agent's lock.
+type PeeringLoader struct {
+	status  poll.StatusReporter
 	rows    []*source.Peering
 	service source.ImportedService
 }
 
-// Start sets the receiver of the results.
-func (l *List) Start(st poll.Status) { l.status = st }
+// SetReporter sets where read results are reported.
+func (l *PeeringLoader) Start(st poll.StatusReporter) { l.status = st }
 
-// Want sets the service whose instances are visible.
-func (l *List) Want(in source.Interest) {
+// SetInterest selects the imported service whose instances are visible.
+func (l *PeeringLoader) Want(in source.Interest) {
 	if l.service.Of != in.Imported {
 		l.service = source.ImportedService{Of: in.Imported, Status: source.Status{Phase: source.Loading}}
 		l.status.Changed()
 	}
 }
 
-// Readers returns functions that read the connections and the visible service until their context ends, by name.
-func (l *List) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
-	all := map[string]func(context.Context){"peerings": func(ctx context.Context) { l.read(ctx, a) }}
+// Readers returns the read loops for the peerings and the visible service, by name. Each runs until its context is
+// canceled.
+func (l *PeeringLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
+	all := map[string]func(context.Context){"peerings": func(ctx context.Context) { l.pollPeerings(ctx, a) }}
 	if in.Imported != "" {
-		all["imported service "+in.Imported] = func(ctx context.Context) { l.readService(ctx, a, in.Imported) }
+		all["imported service "+in.Imported] = func(ctx context.Context) { l.watchImportedService(ctx, a, in.Imported) }
 	}
 	return all
 }
 
-// peering is a connection in the response of the API.
-type peering struct {
+// peeringJSON is a peering in an API response.
+type peeringJSON struct {
 	Name, State         string
 	PeerServerAddresses []string
 	Remote              struct{ Datacenter string }
@@ -56,7 +56,7 @@ type peering struct {
 	}
 }
 
-func (j *peering) row() *source.Peering {
+func (j *peeringJSON) toRow() *source.Peering {
 	s := &j.StreamStatus
 	slices.Sort(s.ImportedServices)
 	slices.Sort(s.ExportedServices)
@@ -66,38 +66,38 @@ func (j *peering) row() *source.Peering {
 	}
 }
 
-func (l *List) read(ctx context.Context, a *poll.Agent) {
+func (l *PeeringLoader) pollPeerings(ctx context.Context, a *poll.Agent) {
 	for {
-		var all []*peering
+		var all []*peeringJSON
 		_, err := a.Get(ctx, "/v1/peerings", nil, &all)
 		if err != nil {
-			a.Failed(ctx, err, l.status.Fail)
+			a.HandleError(ctx, err, l.status.Fail)
 		} else {
 			rows := make([]*source.Peering, 0, len(all))
 			for _, j := range all {
-				rows = append(rows, j.row())
+				rows = append(rows, j.toRow())
 			}
 			slices.SortFunc(rows, func(a, b *source.Peering) int { return cmp.Compare(a.Name, b.Name) })
 			a.Update(func() { l.set(rows) })
 		}
-		if !poll.Sleep(ctx, poll.LongPause) {
+		if !poll.Sleep(ctx, poll.SlowInterval) {
 			return
 		}
 	}
 }
 
-func (l *List) set(rows []*source.Peering) {
-	if !l.status.Current() || !reflect.DeepEqual(l.rows, rows) {
+func (l *PeeringLoader) set(rows []*source.Peering) {
+	if !l.status.IsCurrent() || !reflect.DeepEqual(l.rows, rows) {
 		l.rows = rows
 		l.status.Ready(false)
 	}
 }
 
-// readService reads the instances of a service after each change.
-func (l *List) readService(ctx context.Context, a *poll.Agent, of string) {
-	peer, service, _ := strings.Cut(of, "/")
+// watchImportedService watches the instances of an imported service.
+func (l *PeeringLoader) watchImportedService(ctx context.Context, a *poll.Agent, peerService string) {
+	peer, service, _ := strings.Cut(peerService, "/")
 	update := func(change func(*source.ImportedService)) {
-		if l.service.Of == of {
+		if l.service.Of == peerService {
 			change(&l.service)
 			l.status.Changed()
 		}
@@ -105,10 +105,10 @@ func (l *List) readService(ctx context.Context, a *poll.Agent, of string) {
 	fail := func(p *source.Problem) {
 		update(func(s *source.ImportedService) { s.Phase, s.Problem = source.Failed, p })
 	}
-	poll.Block(ctx, a, "/v1/health/service/"+url.PathEscape(service), url.Values{"peer": {peer}}, poll.BlockPause, fail, func(all []*api.Instance, stale bool) {
+	poll.Watch(ctx, a, "/v1/health/service/"+url.PathEscape(service), url.Values{"peer": {peer}}, poll.MinWatchInterval, fail, func(all []*api.Instance, stale bool) {
 		rows := make([]*source.Instance, 0, len(all))
 		for _, j := range all {
-			rows = append(rows, j.Row())
+			rows = append(rows, j.ToRow())
 		}
 		slices.SortFunc(rows, func(a, b *source.Instance) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID)) })
 		update(func(s *source.ImportedService) {
@@ -118,7 +118,7 @@ func (l *List) readService(ctx context.Context, a *poll.Agent, of string) {
 	})
 }
 
-// State returns the connections for display.
-func (l *List) State(st source.Status) source.Peerings {
+// State returns the peerings for display.
+func (l *PeeringLoader) State(st source.Status) source.Peerings {
 	return source.Peerings{Status: st, Rows: l.rows, Service: l.service}
 }

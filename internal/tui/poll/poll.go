@@ -20,97 +20,94 @@ type Agent struct {
 	Server bool
 	// Streaming means that the change stream is used; it is set before the first read.
 	Streaming bool
-	// Filled is closed when the stream has sent all requested rows.
-	Filled chan struct{}
-	// Settle is the time to wait after Filled before less urgent data is read.
-	Settle time.Duration
+	// InitialRowsDone is closed when the stream has sent all requested rows.
+	InitialRowsDone chan struct{}
+	// StartupDelay is how long to wait after InitialRowsDone before reading less urgent data.
+	StartupDelay time.Duration
 	// Leaderless means that the agent knows no leader, so its data may be stale.
 	Leaderless atomic.Bool
-	// Change changes the state under its lock. If the function returns false, the change is not
-	// signalled, because its data is not visible.
-	Change func(change func() (tell bool))
-	// Spawn runs f in a goroutine that must end before another agent is used.
+	// UpdateIf runs change under the state's lock. If change returns false, no notification is sent, because the
+	// changed data is not visible.
+	UpdateIf func(change func() (notify bool))
+	// Spawn runs f in a goroutine that must exit before another agent is used.
 	Spawn func(f func())
-	// Lose ends the connection, because the agent does not respond.
-	Lose func(why *source.Problem)
+	// Disconnect closes the connection because the agent does not respond.
+	Disconnect func(cause *source.Problem)
 }
 
-// Status receives the results of reads for one section of the state. Its functions are called under the lock.
-type Status struct {
+// StatusReporter receives the read results for one section of the state. Its functions are called under the lock.
+type StatusReporter struct {
 	Ready func(stale bool)
-	// Current reports whether the last read succeeded, since the section became visible and the agent was connected. Then
-	// Ready need not be called again for equal data.
-	Current func() bool
-	Fail    func(*source.Problem) // if the agent does not have the path, it does not support the section
-	Changed func()                // the data has changed, but not whether it is complete
+	// IsCurrent reports whether the last read since the section became visible and the agent connected has succeeded.
+	// If so, Ready need not be called again for equal data.
+	IsCurrent func() bool
+	Fail      func(*source.Problem) // an unknown path marks the section as unsupported
+	Changed   func()                // the data has changed, but not its status
 }
 
-// Update changes the state and signals it.
+// Update changes the state and sends a notification.
 func (a *Agent) Update(change func()) {
-	a.Change(func() bool {
+	a.UpdateIf(func() bool {
 		change()
 		return true
 	})
 }
 
-// Failed handles the error of a request. If the agent does not respond, it ends the connection;
-// otherwise it calls note with the problem.
-func (a *Agent) Failed(ctx context.Context, err error, note func(*source.Problem)) {
+// HandleError handles a request error. If the agent is unreachable, it disconnects; otherwise it calls onError.
+func (a *Agent) HandleError(ctx context.Context, err error, onError func(*source.Problem)) {
 	if ctx.Err() != nil {
 		return
 	}
 	p := source.AsProblem(err, a.Now())
 	if p.Kind == source.Unreachable {
-		a.Lose(p)
+		a.Disconnect(p)
 		return
 	}
-	a.Update(func() { note(p) })
+	a.Update(func() { onError(p) })
 }
 
-// AfterRows waits until the stream has sent the rows of the first page, which are more urgent than other data, but not long.
-// It returns false if ctx ended before.
-func (a *Agent) AfterRows(ctx context.Context) bool {
-	late := time.NewTimer(ErrorPause)
-	defer late.Stop()
+// WaitForInitialRows waits briefly for the stream to send the first page's rows, which are more urgent than other data.
+// It returns false if ctx is canceled first.
+func (a *Agent) WaitForInitialRows(ctx context.Context) bool {
+	timeout := time.NewTimer(ErrorDelay)
+	defer timeout.Stop()
 	select {
-	case <-a.Filled:
-	case <-late.C:
+	case <-a.InitialRowsDone:
+	case <-timeout.C:
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
 }
 
-// Sleep waits for d. It returns false if ctx ended before.
+// Sleep waits for d. It returns false if ctx is canceled first.
 func Sleep(ctx context.Context, d time.Duration) bool { return backoff.Sleep(ctx, d) }
 
-// ErrorPause is the pause after an error.
-const ErrorPause = time.Second
+// ErrorDelay is the delay before retrying after an error.
+const ErrorDelay = time.Second
 
-// LongPause is the pause before data without an index is read again.
-const LongPause = 10 * time.Second
+// SlowInterval is the polling interval for data without an index.
+const SlowInterval = 10 * time.Second
 
-// share limits the load of polling: a pause is at least share times as long as the last response
-// took.
-const share = 20
+// latencyFactor limits the polling load: an interval is at least this many times the last response's latency.
+const latencyFactor = 20
 
-// Pause returns the pause before the next read: at least least, and longer if the response took
-// long.
-func Pause(least, took time.Duration) time.Duration { return max(least, share*took) }
+// NextInterval returns the delay before the next poll: at least minInterval, and longer after a slow response.
+func NextInterval(minInterval, latency time.Duration) time.Duration {
+	return max(minInterval, latencyFactor*latency)
+}
 
-// The duration of blocking reads, and the pause after a response: at least BlockPause, and four
-// times as long as reading the response, so that a list that changes permanently uses at most a
-// fifth of the time.
+// Wait times of blocking queries, and the delay after a response. The delay is at least MinWatchInterval and four times
+// the time spent reading the response, so that a list that changes constantly takes at most a fifth of the time.
 const (
-	blockTime  = time.Minute
-	staleWait  = 2 * time.Second
-	BlockPause = 20 * time.Millisecond
-	blockShare = 4
+	blockingWait     = time.Minute
+	staleWait        = 2 * time.Second
+	MinWatchInterval = 20 * time.Millisecond
+	readTimeFactor   = 4
 )
 
-// Block reads path after each change until ctx ends, with pauses of at least least. got and fail
-// are called under the lock; got may keep its argument. If the object does not exist, it is a zero
-// T.
-func Block[T any](ctx context.Context, a *Agent, path string, query url.Values, least time.Duration, fail func(*source.Problem), got func(body T, stale bool)) {
+// Watch runs blocking queries on path, at least minInterval apart, until ctx is canceled. onResult and onError are
+// called under the lock; onResult may retain its argument. If the object does not exist, it receives a zero T.
+func Watch[T any](ctx context.Context, a *Agent, path string, query url.Values, minInterval time.Duration, onError func(*source.Problem), onResult func(body T, stale bool)) {
 	var index uint64
 	for {
 		q := url.Values{}
@@ -121,53 +118,53 @@ func Block[T any](ctx context.Context, a *Agent, path string, query url.Values, 
 		}
 		if index > 0 {
 			q.Set("index", strconv.FormatUint(index, 10))
-			wait := blockTime
+			wait := blockingWait
 			if stale {
 				wait = staleWait
 			}
 			q.Set("wait", wait.String())
 		}
 		var body T
-		m, err := a.blocking(ctx, path, q, &body, index > 0)
+		m, err := a.blockingQuery(ctx, path, q, &body, index > 0)
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
 			index = 0
-			a.Failed(ctx, err, fail)
-			if !Sleep(ctx, ErrorPause) {
+			a.HandleError(ctx, err, onError)
+			if !Sleep(ctx, ErrorDelay) {
 				return
 			}
 			continue
 		}
 		if m.Index != index || stale || index == 0 {
-			a.Update(func() { got(body, stale) })
+			a.Update(func() { onResult(body, stale) })
 		}
 		if m.Index < index {
-			m.Index = 0 // a lower index: another cluster, or a restored one
+			m.Index = 0 // the index went backwards: a different or restored cluster
 		}
 		index = m.Index
-		pause := max(least, blockShare*m.Cost)
+		delay := max(minInterval, readTimeFactor*m.ReadTime)
 		if index == 0 {
-			pause = LongPause // without an index, requests do not block
+			delay = SlowInterval // without an index, requests do not block
 		}
-		if !Sleep(ctx, pause) {
+		if !Sleep(ctx, delay) {
 			return
 		}
 	}
 }
 
-// blocking sends one request that may block.
-func (a *Agent) blocking(ctx context.Context, path string, q url.Values, into any, waits bool) (api.Meta, error) {
-	bound := api.RequestTimeout
-	if waits {
-		bound += blockTime + blockTime/8
+// blockingQuery sends one request that may block.
+func (a *Agent) blockingQuery(ctx context.Context, path string, q url.Values, into any, blocks bool) (api.ResponseMeta, error) {
+	timeout := api.RequestTimeout
+	if blocks {
+		timeout += blockingWait + blockingWait/8
 	}
-	ctx, cancel := context.WithTimeout(ctx, bound)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	m, err := a.Read(ctx, path, q, into)
+	m, err := a.GetBlocking(ctx, path, q, into)
 	if err != nil && source.KindOf(err) == source.Missing && m.Index > 0 {
-		return api.Meta{Index: m.Index}, nil
+		return api.ResponseMeta{Index: m.Index}, nil
 	}
 	return m, err
 }

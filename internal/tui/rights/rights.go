@@ -171,10 +171,10 @@ func of(env *page.Env, p page.Page, a ui.Action) (r source.Right, ok bool) {
 
 // forObject returns the right to change an object.
 func forObject(o object.Object, a ui.Action) (r source.Right, ok bool) {
-	service, node := o.Value("Service", ""), o.Value("Node", "")
+	service, node := o.FieldValue("Service", ""), o.FieldValue("Node", "")
 	switch {
 	case o.Kind == "key" && a != ui.Unlock: // a lock belongs to the node of its session
-		return source.Writes("key", o.Value("Key", "")), true
+		return source.Writes("key", o.FieldValue("Key", "")), true
 	case o.Kind == "member", o.Kind == "server":
 		return source.Writes("operator", ""), true
 	case service != "":

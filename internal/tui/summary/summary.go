@@ -1,5 +1,5 @@
-// Package summary counts the instances of services and the checks of nodes by state, from the lists of
-// an agent that does not count them itself.
+// Package summary counts service instances and node checks by health status, for agents that do not provide the counts
+// themselves.
 package summary
 
 import (
@@ -11,29 +11,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Lists are the responses from which the rows are calculated.
-type Lists struct {
+// CatalogLists holds the responses from which the rows are computed.
+type CatalogLists struct {
 	Names map[string][]string // services with their tags
 	Nodes []*api.Node
-	// All are all checks, which are read periodically; Critical and Warning are those in these states,
-	// which are newer.
+	// All holds every check and is polled. Critical and Warning hold the checks with those statuses and are more
+	// recent.
 	All, Critical, Warning []*api.Check
 }
 
-// Problems returns the failing checks.
-func (c *Lists) Problems() []*source.Check {
+// FailingCheckRows returns the failing checks.
+func (c *CatalogLists) FailingCheckRows() []*source.Check {
 	var out []*source.Check
 	for _, l := range [][]*api.Check{c.Critical, c.Warning} {
 		for _, j := range l {
-			out = append(out, j.Row())
+			out = append(out, j.ToRow())
 		}
 	}
 	return out
 }
 
-// states calls visit with the current state of each check: that of the short lists, and passing for
-// all others.
-func (c *Lists) states(visit func(j *api.Check, status string)) {
+// forEachCheckStatus calls visit with each check's current status: the one in Critical or Warning, otherwise passing.
+func (c *CatalogLists) forEachCheckStatus(visit func(j *api.Check, status string)) {
 	failing := make(map[[2]string]string, len(c.Critical)+len(c.Warning))
 	for _, l := range [][]*api.Check{c.Warning, c.Critical} {
 		for _, j := range l {
@@ -58,18 +57,17 @@ func (c *Lists) states(visit func(j *api.Check, status string)) {
 	}
 }
 
-// inMaintenance is the rank of instances in maintenance mode: before that of all states, because
-// their other checks do not matter.
-const inMaintenance = -1
+// maintenanceRank sorts instances in maintenance mode before every status, because their other checks do not matter.
+const maintenanceRank = -1
 
-// ServiceRows returns the services with the number of their instances by state.
-func (c *Lists) ServiceRows() []*source.Service {
+// ServiceRows returns the services with their instance counts by status.
+func (c *CatalogLists) ServiceRows() []*source.Service {
 	type instance struct{ service, node, id string }
 	worst, nodes := map[instance]int{}, map[string]int{}
-	c.states(func(j *api.Check, status string) {
+	c.forEachCheckStatus(func(j *api.Check, status string) {
 		r := source.Rank(status)
-		if j.Maintains() {
-			r = inMaintenance
+		if j.IsMaintenance() {
+			r = maintenanceRank
 		}
 		if j.ServiceName == "" {
 			if old, ok := nodes[j.Node]; !ok || r < old {
@@ -103,7 +101,7 @@ func (c *Lists) ServiceRows() []*source.Service {
 			r = min(r, n)
 		}
 		switch r {
-		case inMaintenance:
+		case maintenanceRank:
 			row.Maintenance++
 		case 0:
 			row.Critical++
@@ -116,24 +114,24 @@ func (c *Lists) ServiceRows() []*source.Service {
 	return slices.Collect(maps.Values(rows))
 }
 
-// NodeRows returns the nodes with the number of their checks by state.
-func (c *Lists) NodeRows() []*source.Node {
+// NodeRows returns the nodes with their check counts by status.
+func (c *CatalogLists) NodeRows() []*source.Node {
 	rows := make(map[string]*source.Node, len(c.Nodes))
 	for _, j := range c.Nodes {
-		n := j.Row()
+		n := j.ToRow()
 		n.Counted = true
 		rows[n.Name] = n
 	}
 	services := map[[2]string]bool{}
-	c.states(func(j *api.Check, status string) {
+	c.forEachCheckStatus(func(j *api.Check, status string) {
 		row := rows[j.Node]
 		if row == nil {
 			return
 		}
-		if !j.Maintains() {
+		if !j.IsMaintenance() {
 			row.Count(status)
 		}
-		if j.CheckID == api.NodeMaintenance {
+		if j.CheckID == api.NodeMaintenanceCheckID {
 			row.Maintenance, row.MaintenanceReason = true, j.Notes
 		}
 		if id := [2]string{j.Node, j.ServiceID}; j.ServiceID != "" && !services[id] {

@@ -28,7 +28,7 @@ func (s *Watcher) Do(ctx context.Context, a source.Action) (source.Outcome, erro
 	began := s.now()
 	s.update(func(m *model.Model) { m.Acting(a) })
 	owner := func(node string) (*api.Client, error) { return s.agentOf(c, node) }
-	text, err := api.Do(ctx, c, conn.Agent, owner, a)
+	text, err := api.ExecuteAction(ctx, c, conn.Agent, owner, a)
 	out := source.Outcome{Action: a, Text: text, Took: s.now().Sub(began)}
 	s.update(func(m *model.Model) { m.Acted(a, text, err) })
 	if err != nil && ctx.Err() != nil {
@@ -43,7 +43,7 @@ func (s *Watcher) Keys(ctx context.Context, r source.Range) ([]source.Key, error
 	if err != nil {
 		return nil, err
 	}
-	return c.Keys(ctx, r)
+	return c.ReadKeys(ctx, r)
 }
 
 // Allowed implements Feed.
@@ -52,7 +52,7 @@ func (s *Watcher) Allowed(ctx context.Context, rights []source.Right) ([]bool, e
 	if err != nil {
 		return nil, err
 	}
-	return c.Allowed(ctx, rights)
+	return c.CheckPermissions(ctx, rights)
 }
 
 // FindKeys implements Feed.
@@ -85,7 +85,7 @@ func (s *Watcher) reader(what string) (*api.Client, error) {
 
 // Probe implements Feed.
 func (s *Watcher) Probe(ctx context.Context, q source.Question) (source.Answer, error) {
-	return api.Probe(ctx, q, s.Current(), s.now)
+	return api.QueryDNS(ctx, q, s.Current(), s.now)
 }
 
 // At implements Feed.

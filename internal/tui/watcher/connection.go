@@ -28,7 +28,7 @@ type connection struct {
 // newConnection returns a connection that lose ends.
 func newConnection(s *Watcher, c *api.Client, lose context.CancelCauseFunc) *connection {
 	v := &connection{s: s, running: map[string]context.CancelFunc{}}
-	v.Agent = poll.Agent{Client: c, Filled: make(chan struct{}), Settle: s.cfg.Settle, Change: s.change, Lose: func(why *source.Problem) { lose(why) }}
+	v.Agent = poll.Agent{Client: c, InitialRowsDone: make(chan struct{}), StartupDelay: s.cfg.Settle, UpdateIf: s.change, Disconnect: func(why *source.Problem) { lose(why) }}
 	v.Agent.Spawn = func(f func()) {
 		v.wg.Go(func() {
 			defer s.caught()
@@ -144,7 +144,7 @@ func (v *connection) header(ctx context.Context) {
 	for {
 		var leader string
 		pinging, cancel := context.WithTimeout(ctx, selfTimeout)
-		got, err := v.Read(pinging, "/v1/status/leader", nil, &leader)
+		got, err := v.GetBlocking(pinging, "/v1/status/leader", nil, &leader)
 		if late++; err == nil || pinging.Err() == nil {
 			late = 0
 		}
@@ -162,7 +162,7 @@ func (v *connection) header(ctx context.Context) {
 			// The agent is slow. The connection is not lost while the stream sends data, or after a
 			// single late response.
 		default:
-			v.Failed(ctx, err, func(*source.Problem) {})
+			v.HandleError(ctx, err, func(*source.Problem) {})
 		}
 		if !poll.Sleep(ctx, pause) {
 			return

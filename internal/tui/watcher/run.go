@@ -250,8 +250,8 @@ func (s *Watcher) connect(ctx context.Context, c *api.Client, member string) (pr
 	}
 	greeting, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	var self api.Self
-	m, err := c.Read(greeting, "/v1/agent/self", nil, &self)
+	var self api.AgentSelf
+	m, err := c.GetBlocking(greeting, "/v1/agent/self", nil, &self)
 	var refusal *source.Problem
 	if err != nil {
 		refusal = source.AsProblem(err, s.now())
@@ -259,10 +259,10 @@ func (s *Watcher) connect(ctx context.Context, c *api.Client, member string) (pr
 			return refusal, false
 		}
 		// A token without permission to read the agent may allow other reads.
-		self = api.Self{}
+		self = api.AgentSelf{}
 	}
 	v.Server = self.Config.Server
-	agent, instead := self.Agent(c.Endpoint), ""
+	agent, instead := self.ToAgent(c.Endpoint), ""
 	agent.ACL = agent.ACL || refusal != nil
 	switch {
 	case member == "":

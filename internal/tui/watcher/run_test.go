@@ -341,7 +341,7 @@ func TestHealthIsFollowedOnEveryPage(t *testing.T) {
 				stop := start(s)
 				time.Sleep(3 * time.Second)
 				polled.set(func(a *agent) { a.answers["/v1/health/state/critical"] = `[` + failing + `]` })
-				time.Sleep(poll.LongPause)
+				time.Sleep(poll.SlowInterval)
 				if all := s.Current().Recent.Events; len(all) != 1 || all[0].Object != "web on n1" || all[0].Text != `is critical (check "web answers")` {
 					t.Errorf("%s, interest %+v: events %+v", name, page, all)
 				}

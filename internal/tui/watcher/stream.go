@@ -110,13 +110,13 @@ func (v *connection) follow(ctx context.Context, first *opened, topics <-chan []
 			continue
 		}
 		if err != nil {
-			v.Failed(ctx, err, func(p *source.Problem) {
+			v.HandleError(ctx, err, func(p *source.Problem) {
 				for _, t := range want {
 					t.Fail(p)
 				}
 			})
 		}
-		if pause = min(max(2*pause, 20*time.Millisecond), poll.ErrorPause); time.Since(began) > poll.ErrorPause {
+		if pause = min(max(2*pause, 20*time.Millisecond), poll.ErrorDelay); time.Since(began) > poll.ErrorDelay {
 			pause = 0
 		}
 		t := time.NewTimer(pause)
@@ -256,7 +256,7 @@ func (f *follower) apply(frame *api.Frame, row any) {
 		for name, t := range f.topics {
 			f.held[name] = t.ready
 		}
-		f.v.once.Do(func() { close(f.v.Filled) })
+		f.v.once.Do(func() { close(f.v.InitialRowsDone) })
 		return
 	case "hello", "beat", "end":
 		return
@@ -288,7 +288,7 @@ func (f *follower) apply(frame *api.Frame, row any) {
 	case "error":
 		p := &source.Problem{Kind: source.Other, Text: frame.Text, At: f.v.Now()}
 		if strings.Contains(strings.ToLower(frame.Kind), "denied") {
-			p = f.v.Denied(frame.Text)
+			p = f.v.DeniedError(frame.Text)
 		}
 		t.Fail(p)
 	}

@@ -52,7 +52,7 @@ func (s *Watcher) watchPeers(ctx context.Context, ep api.Endpoint) {
 	c := api.NewClient(ep, "", s.cfg.TokenSource, s.now) // the members are those of the agent's datacenter
 	for {
 		var peers []string
-		if _, err := c.Read(ctx, "/v1/status/peers", url.Values{"stale": {""}}, &peers); err == nil {
+		if _, err := c.GetBlocking(ctx, "/v1/status/peers", url.Values{"stale": {""}}, &peers); err == nil {
 			hosts := map[string]bool{}
 			for _, peer := range peers {
 				if host, _, err := net.SplitHostPort(peer); err == nil {
@@ -123,7 +123,7 @@ func (v *connection) awaitOwn(ctx context.Context, lose context.CancelCauseFunc)
 		for _, ep := range v.s.cfg.Endpoints {
 			trying, cancel := context.WithTimeout(ctx, selfTimeout)
 			var leader string
-			_, err := api.NewClient(ep, v.s.cfg.Datacenter, v.s.cfg.TokenSource, v.Now).Read(trying, "/v1/status/leader", nil, &leader)
+			_, err := api.NewClient(ep, v.s.cfg.Datacenter, v.s.cfg.TokenSource, v.Now).GetBlocking(trying, "/v1/status/leader", nil, &leader)
 			cancel()
 			if err == nil || source.KindOf(err) == source.Denied {
 				lose(errOwn)

@@ -39,14 +39,14 @@ func Survey(ctx context.Context, cfg Config) *source.Survey {
 // survey reads from one agent: first its properties, then all other data concurrently.
 func survey(ctx context.Context, c *api.Client) *source.Survey {
 	s := &source.Survey{Address: c.Endpoint.Name, At: c.Now()}
-	var self api.Self
-	m, err := c.Read(ctx, "/v1/agent/self", nil, &self)
-	s.Took = m.Took
+	var self api.AgentSelf
+	m, err := c.GetBlocking(ctx, "/v1/agent/self", nil, &self)
+	s.Took = m.Latency
 	if err != nil && source.KindOf(err) != source.Denied {
 		s.Problem = source.AsProblem(err, c.Now())
 		return s
 	}
-	s.Agent = self.Agent(c.Endpoint)
+	s.Agent = self.ToAgent(c.Endpoint)
 	var leader string
 	var members []*source.Member
 	states := []string{source.Critical, source.Warning}
@@ -54,18 +54,18 @@ func survey(ctx context.Context, c *api.Client) *source.Survey {
 	problems := make([]*source.Problem, len(states))
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_, err := c.Read(ctx, "/v1/status/leader", nil, &leader)
+		_, err := c.GetBlocking(ctx, "/v1/status/leader", nil, &leader)
 		s.LeaderProblem = source.AsProblem(err, c.Now())
 	})
 	wg.Go(func() {
 		var all []*api.Member
-		_, err := c.Read(ctx, "/v1/agent/members", nil, &all)
+		_, err := c.GetBlocking(ctx, "/v1/agent/members", nil, &all)
 		s.MembersProblem = source.AsProblem(err, c.Now())
-		members = api.Members(all)
+		members = api.MemberRows(all)
 	})
 	for i, state := range states {
 		wg.Go(func() {
-			_, err := c.Read(ctx, "/v1/health/state/"+state, url.Values{"stale": {""}}, &checks[i])
+			_, err := c.GetBlocking(ctx, "/v1/health/state/"+state, url.Values{"stale": {""}}, &checks[i])
 			problems[i] = source.AsProblem(err, c.Now())
 		})
 	}
@@ -74,8 +74,8 @@ func survey(ctx context.Context, c *api.Client) *source.Survey {
 	s.ChecksProblem = cmp.Or(problems...)
 	for _, all := range checks {
 		for _, j := range all {
-			if !j.Maintains() {
-				s.Checks = append(s.Checks, j.Row())
+			if !j.IsMaintenance() {
+				s.Checks = append(s.Checks, j.ToRow())
 			}
 		}
 	}

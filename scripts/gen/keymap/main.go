@@ -108,9 +108,9 @@ Commands after ` + "`:`" + ` are the path of a page (` + "`services/web`" + `), 
 `)
 	b.WriteString(strings.Replace(customCommandsDoc, "LISTS", "`"+strings.Join(pages.Lists(), "`, `")+"`", 1))
 	for _, kind := range object.Kinds() {
-		writeFieldTable(&b, "`"+kind+"`", object.Fields(kind))
+		writeFieldTable(&b, "`"+kind+"`", object.FieldsForKind(kind))
 	}
-	writeFieldTable(&b, "every command", object.Fields(""))
+	writeFieldTable(&b, "every command", object.FieldsForKind(""))
 	return b.String()
 }
 

@@ -392,7 +392,7 @@ func (o *options) readKeys(ctx context.Context, r source.Range) (keys []source.K
 		return nil, err
 	}
 	for _, e := range t.Endpoints {
-		keys, err = api.NewClient(endpointOf(e), t.Datacenter, t.TokenFrom, time.Now).Keys(ctx, r)
+		keys, err = api.NewClient(endpointOf(e), t.Datacenter, t.TokenFrom, time.Now).ReadKeys(ctx, r)
 		if source.KindOf(err) != source.Unreachable {
 			break
 		}

@@ -672,11 +672,11 @@ func (p *keyPage) Do(env *page.Env, a ui.Action) page.Effect {
 // Object implements Chooser.
 func (p *keys) Object() (object.Object, bool) {
 	n, ok := p.tree.Selected()
-	return object.Key(n.ID), ok
+	return object.FromKey(n.ID), ok
 }
 
 // Object implements Chooser.
-func (p *keyPage) Object() (object.Object, bool) { return object.Key(p.key), true }
+func (p *keyPage) Object() (object.Object, bool) { return object.FromKey(p.key), true }
 
 var (
 	_ = []page.Chooser{(*keys)(nil), (*keyPage)(nil)}
