@@ -20,16 +20,16 @@ import (
 type (
 	actionsDoneMsg struct {
 		actions  []source.Action
-		outcome  source.Outcome
+		outcome  source.ActionResult
 		err      error
-		done     func(source.Outcome, error) page.Effect
+		done     func(source.ActionResult, error) page.Effect
 		unselect func()
 		draft    string
 	}
 	dnsResponseMsg struct {
-		response source.Answer
+		response source.DNSResponse
 		err      error
-		reply    func(source.Answer, error) page.Effect
+		reply    func(source.DNSResponse, error) page.Effect
 	}
 	noticeMsg struct {
 		text  string
@@ -65,7 +65,7 @@ func executeActionsCmd(feed source.Feed, e page.Effect, draft string) tea.Cmd {
 	return func() tea.Msg {
 		timeout := requestTimeout
 		for _, a := range e.Act {
-			timeout = max(timeout, source.Timeout(a))
+			timeout = max(timeout, source.ActionTimeout(a))
 		}
 		ctx, stop := context.WithTimeout(context.Background(), timeout)
 		defer stop()
@@ -102,12 +102,12 @@ func fetchKeysCmd(c *Config, f page.Fetch, origin requester) tea.Cmd {
 }
 
 // keyReader returns a function that reads KV keys from the current cluster or another context's.
-func (c *Config) keyReader() func(context.Context, source.Range) ([]source.Key, error) {
+func (c *Config) keyReader() func(context.Context, source.KeyRange) ([]source.Key, error) {
 	feed, others := c.Session.Feed, c.ReadKeys
-	return func(ctx context.Context, r source.Range) ([]source.Key, error) {
+	return func(ctx context.Context, r source.KeyRange) ([]source.Key, error) {
 		switch {
 		case r.Context == "":
-			return feed.Keys(ctx, r)
+			return feed.ReadKeys(ctx, r)
 		case others == nil:
 			return nil, errors.New("other contexts cannot be read here")
 		}
@@ -115,7 +115,7 @@ func (c *Config) keyReader() func(context.Context, source.Range) ([]source.Key, 
 	}
 }
 
-func readRanges(ctx context.Context, readKeys func(context.Context, source.Range) ([]source.Key, error), ranges []source.Range) ([][]source.Key, error) {
+func readRanges(ctx context.Context, readKeys func(context.Context, source.KeyRange) ([]source.Key, error), ranges []source.KeyRange) ([][]source.Key, error) {
 	ctx, stop := context.WithTimeout(ctx, requestTimeout)
 	defer stop()
 	read := make([][]source.Key, len(ranges))
@@ -134,7 +134,7 @@ func queryDNSCmd(feed source.Feed, e page.Effect) tea.Cmd {
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), requestTimeout)
 		defer stop()
-		a, err := feed.Probe(ctx, q)
+		a, err := feed.QueryDNS(ctx, q)
 		return dnsResponseMsg{a, err, e.Reply}
 	}
 }

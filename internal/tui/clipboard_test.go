@@ -22,7 +22,7 @@ func TestCopyNamesClipboard(t *testing.T) {
 		{"a program that is gone", []string{"/nowhere/xclip"}, "to the terminal's clipboard only (OSC 52): xclip: ", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDriver(t, tuitest.Live(), "kv/greeting")
+			d := newDriver(t, tuitest.LiveState(), "kv/greeting")
 			d.c.Clipboard = c.command
 			d.press("c")
 			d.assertShows(c.shows)

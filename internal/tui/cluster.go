@@ -64,7 +64,7 @@ func (c *clusterView) readOnlyReason() string {
 		return "updates are paused, so the screen may be outdated"
 	case conn.Link == source.Lost:
 		return "the agent cannot be reached"
-	case c.state.Leaderless():
+	case c.state.IsLeaderless():
 		return "there is no leader to accept writes"
 	}
 	return ""

@@ -62,58 +62,58 @@ func TestCommands(t *testing.T) {
 		shows    []string
 		hides    []string
 	}{
-		{"output", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
+		{"output", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node}, "sh", "-c", script, "sh", "{{.Address}}", "0")}
 		}, []string{"j", "X"}, []string{"Nodes › look", "node server-3, address 10.0.0.6", "at 127.0.0.1:8500 as secret in prod", "exit code 0"}, nil},
-		{"failure with its exit code", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
+		{"failure with its exit code", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node}, "sh", "-c", "echo what is wrong >&2; exit 7")}
 		}, []string{"X"}, []string{"what is wrong", "look failed: exit code 7"}, nil},
-		{"missing program", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
+		{"missing program", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look"}, "no-such-program-anywhere")}
 		}, []string{"X"}, []string{"look failed", "no-such-program-anywhere", "not found"}, nil},
-		{"timeout", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
+		{"timeout", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Timeout: 30 * time.Millisecond}, "sh", "-c", "echo begun; sleep 100")}
 		}, []string{"X"}, []string{"it was stopped after 30ms"}, nil},
-		{"command on the key that supports the object", tuitest.Live, "services", func(t *testing.T) []command.Command {
+		{"command on the key that supports the object", tuitest.LiveState, "services", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "a", On: node}, "echo", "of a node"), newTestCommand(t, command.Command{Name: "b", On: []string{"service"}}, "echo", "of", "{{.Service}}", "{{.Health}}")}
 		}, []string{"X"}, []string{"of web critical"}, nil},
-		{"no command supports the object", tuitest.Live, "services", func(t *testing.T) []command.Command {
+		{"no command supports the object", tuitest.LiveState, "services", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"node", "key"}}, "echo")}
 		}, []string{"X"}, []string{"Look is for a node, a key, and a service is selected."}, nil},
-		{"by name", tuitest.Live, "kv/greeting", func(t *testing.T) []command.Command {
+		{"by name", tuitest.LiveState, "kv/greeting", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"key"}}, "echo", "key={{.Key}} in {{.Datacenter}}")}
 		}, strings.Split(":|r|u|n| |l|o|o|k|enter", "|"), []string{"key=greeting in dc1"}, nil},
-		{"confirmation", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
+		{"confirmation", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is", "a b")}
 		}, []string{"X"}, []string{"Run look?", "object   client-2", "prod / dc1", "command  echo 'client-2 it is' 'a b'"}, []string{"exit code"}},
-		{"answered with yes", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
+		{"answered with yes", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
 		}, []string{"X", "y"}, []string{"client-2 it is"}, nil},
-		{"answered with no", tuitest.Live, "nodes", func(t *testing.T) []command.Command {
+		{"answered with no", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
 		}, []string{"X", "esc"}, []string{"Nothing was done."}, []string{"it is"}},
-		{"command that writes in read-only mode", tuitest.ReadOnly, "nodes", func(t *testing.T) []command.Command {
+		{"command that writes in read-only mode", tuitest.ReadOnlyState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Writes: true}, "echo", "written")}
 		}, []string{"X"}, []string{"Nothing can be changed now: the context prod is read-only."}, []string{"written"}},
-		{"command that reads in read-only mode", tuitest.ReadOnly, "nodes", func(t *testing.T) []command.Command {
+		{"command that reads in read-only mode", tuitest.ReadOnlyState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look"}, "echo", "only", "read")}
 		}, []string{"X"}, []string{"only read"}, nil},
 		{"name that begins with a dash", func() *source.State {
-			s := tuitest.Live()
+			s := tuitest.LiveState()
 			s.Nodes.Rows = []*source.Node{{Name: "-oProxyCommand=evil"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "echo", "{{.Node}}")}
 		}, []string{"X"}, []string{"begins with a dash, so the program would treat it as an option"}, []string{"exit code"}},
 		{"name that begins with a dash after --", func() *source.State {
-			s := tuitest.Live()
+			s := tuitest.LiveState()
 			s.Nodes.Rows = []*source.Node{{Name: "-oProxyCommand=evil"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "echo", "--", "{{.Node}}")}
 		}, []string{"X"}, []string{"-- -oProxyCommand=evil"}, nil},
 		{"name with shell syntax is not executed", func() *source.State {
-			s := tuitest.Live()
+			s := tuitest.LiveState()
 			s.Nodes.Rows = []*source.Node{{Name: "$(echo gone); x"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
@@ -139,7 +139,7 @@ func TestCommands(t *testing.T) {
 // TestCommandThatWritesInProtectedContext checks that the context name must be typed even if the command does not set
 // Confirm.
 func TestCommandThatWritesInProtectedContext(t *testing.T) {
-	d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "change", Writes: true}, "echo", "was changed"))
+	d := newDriverWithCommands(t, tuitest.LiveState(), "nodes", newTestCommand(t, command.Command{Name: "change", Writes: true}, "echo", "was changed"))
 	d.c.Session.ConfirmText = "prod"
 	d.press("X")
 	d.press("y")
@@ -166,7 +166,7 @@ func TestCommandWithTerminal(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "edit", Terminal: true}, "sh", "-c", c.script))
+			d := newDriverWithCommands(t, tuitest.LiveState(), "nodes", newTestCommand(t, command.Command{Name: "edit", Terminal: true}, "sh", "-c", c.script))
 			_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 			msg, ok := cmd().(tea.BatchMsg)
 			var e execMsg
@@ -194,7 +194,7 @@ func TestCommandWithTerminal(t *testing.T) {
 // TestOutputAfterNavigation navigates while a command runs: its output must not replace the new
 // page.
 func TestOutputAfterNavigation(t *testing.T) {
-	d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "look"}, "echo", "late news"))
+	d := newDriverWithCommands(t, tuitest.LiveState(), "nodes", newTestCommand(t, command.Command{Name: "look"}, "echo", "late news"))
 	_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 	d.press("3")
 	d.runCmd(cmd)
@@ -209,7 +209,7 @@ func TestOutputAfterNavigation(t *testing.T) {
 
 // TestCommandsStopWithDashboard checks that no command is left running.
 func TestCommandsStopWithDashboard(t *testing.T) {
-	d := newDriverWithCommands(t, tuitest.Live(), "nodes", newTestCommand(t, command.Command{Name: "look", Timeout: time.Hour}, "sh", "-c", "sleep 3600"))
+	d := newDriverWithCommands(t, tuitest.LiveState(), "nodes", newTestCommand(t, command.Command{Name: "look", Timeout: time.Hour}, "sh", "-c", "sleep 3600"))
 	_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 	done := make(chan tea.Msg, 1)
 	go func() { done <- cmd() }()
@@ -225,7 +225,7 @@ func TestCommandsStopWithDashboard(t *testing.T) {
 
 // TestFieldsHaveValues checks that all documented fields exist.
 func TestFieldsHaveValues(t *testing.T) {
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	s.Services.Rows = []*source.Service{{Name: "api", Kind: "connect-proxy", Tags: []string{"KEY=1"}, Counted: true, Passing: 1}}
 	s.Service.Rows, s.Members.LAN, s.Members.WAN = s.Service.Rows[:1], s.Members.LAN[:1], nil
 	s.Service.Rows[0].Tags, s.Service.Rows[0].Meta = []string{"KEY=1"}, map[string]string{"KEY": "1"}
@@ -280,7 +280,7 @@ func TestColumns(t *testing.T) {
 			t.Parallel()
 			var b strings.Builder
 			for _, size := range sizes {
-				c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), path)
+				c := newTestConfig(t, tuitest.NewFeed(tuitest.LiveState()), path)
 				c.Columns = columns
 				m := New(c)
 				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(renderScreen(t, m, size[0], size[1]), "\n"))
@@ -318,7 +318,7 @@ func TestColumns(t *testing.T) {
 }
 
 func TestCommandsInLineMode(t *testing.T) {
-	c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), "nodes")
+	c := newTestConfig(t, tuitest.NewFeed(tuitest.LiveState()), "nodes")
 	c.Commands = []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"node"}, Confirm: true}, "echo", "it is {{.Node}}")}
 	k, err := pages.Keys().WithCommands([]ui.Binding{{Action: ui.CommandAction("look"), Keys: []string{"X"}}})
 	if err != nil {

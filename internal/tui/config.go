@@ -58,9 +58,9 @@ type Config struct {
 	Connect  func(page.Switch) (Session, error)
 	// Survey reads the state of a context's cluster once, until ctx is done. If it is nil, the state of other contexts
 	// is unknown.
-	Survey func(ctx context.Context, name string) *source.Survey
+	Survey func(ctx context.Context, name string) *source.Overview
 	// ReadKeys reads KV keys from another context's cluster. If it is nil, only the current cluster can be read.
-	ReadKeys func(ctx context.Context, r source.Range) ([]source.Key, error)
+	ReadKeys func(ctx context.Context, r source.KeyRange) ([]source.Key, error)
 	// Editor is the command line of the editor.
 	Editor string
 	// Filters are the saved filters, used as @name.

@@ -168,7 +168,7 @@ func TestContrast(t *testing.T) {
 				}
 			}
 			for _, accent := range contextfile.Colors() {
-				d := start(tuitest.ReadOnly(), "services", accent)
+				d := start(tuitest.ReadOnlyState(), "services", accent)
 				d.c.Session.ConfirmText = "prod"
 				add("context "+accent, d.Model)
 			}
@@ -180,7 +180,7 @@ func TestContrast(t *testing.T) {
 				{"services/web", []string{"ctrl+d"}}, {"services", []string{"G", "space"}}, {"kv/app/", []string{"space", "up"}}, {"kv/greeting", []string{"ctrl+d"}},
 				{"raft", []string{"ctrl+d"}}, {"nodes/client-2", []string{"M"}}, {"kv", []string{"x"}}, {"services", []string{"o"}}, {"services", []string{":"}}, {"services", []string{"ctrl+p", "w", "e"}}, {"services", []string{"?", "s"}}, {"services/web/client-2/web-3", []string{"enter"}},
 			} {
-				d := start(tuitest.Live(), c.path, "")
+				d := start(tuitest.LiveState(), c.path, "")
 				for _, k := range c.keys {
 					d.press(k)
 				}
@@ -238,7 +238,7 @@ func TestSelectedRowIsOneBar(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for _, p := range everyPage {
-				d := newDriver(t, tuitest.Live(), p.path)
+				d := newDriver(t, tuitest.LiveState(), p.path)
 				d.c.Looks = looks
 				d.updateTheme()
 				d.Update(tea.WindowSizeMsg{Width: 80, Height: 24})

@@ -12,7 +12,7 @@ import (
 )
 
 func TestSelectedRowDetails(t *testing.T) {
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	c := s.Service.Rows[2].Checks[0]
 	c.Output += strings.Repeat("a line of a long output\n", 20) + "its last line"
 	d := newDriver(t, s, "services/web/client-2/web-3")
@@ -36,11 +36,11 @@ func TestSelectedRowDetails(t *testing.T) {
 }
 
 func TestNewFailureIsVisible(t *testing.T) {
-	s := tuitest.Many(500)
+	s := tuitest.StateWithServices(500)
 	d := newDriver(t, s, "services")
 	d.assertShows("▸ service-00000")
 	d.press("down")
-	now := tuitest.Many(500)
+	now := tuitest.StateWithServices(500)
 	now.Services.Version = 2
 	r := now.Services.Rows[333]
 	r.Passing, r.Critical = 0, 3
@@ -52,7 +52,7 @@ func TestNewFailureIsVisible(t *testing.T) {
 }
 
 func TestNodeMaintenanceListsAffectedServices(t *testing.T) {
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	cache := s.Services.Rows[1]
 	cache.Instances, cache.Passing = 1, 0
 	s.Node.Name, s.Node.Services = "client-1", []*source.Instance{
@@ -70,7 +70,7 @@ func TestNodeMaintenanceListsAffectedServices(t *testing.T) {
 	d.press("y")
 	want := []source.Action{source.MaintainNode{Node: "server-3"},
 		source.MaintainNode{Node: "client-1", Enable: true, Reason: "new disk"}}
-	if got := d.feed.Acts(); !slices.Equal(got, want) {
+	if got := d.feed.ExecutedActions(); !slices.Equal(got, want) {
 		t.Errorf("done: %+v, want %+v", got, want)
 	}
 	d.press("home")

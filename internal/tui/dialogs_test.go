@@ -27,8 +27,8 @@ func TestSearchEverywhere(t *testing.T) {
 		{"action", "mouse", []string{"action", "turn the mouse on"}, "The mouse is off"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDriver(t, tuitest.Live(), "overview")
-			d.feed.OnKeys = func(source.Range) ([]source.Key, error) {
+			d := newDriver(t, tuitest.LiveState(), "overview")
+			d.feed.OnReadKeys = func(source.KeyRange) ([]source.Key, error) {
 				return []source.Key{{Key: "a"}, {Key: "deep/down/secret"}}, nil
 			}
 			d.press("ctrl+p")
@@ -44,9 +44,9 @@ func TestSearchEverywhere(t *testing.T) {
 // TestSearchIgnoresLateResponses checks that the response to a superseded query is dropped, and that narrowing a
 // complete result sends no new request.
 func TestSearchIgnoresLateResponses(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	requests := 0
-	d.feed.OnKeys = func(source.Range) ([]source.Key, error) {
+	d.feed.OnReadKeys = func(source.KeyRange) ([]source.Key, error) {
 		requests++
 		return []source.Key{{Key: "zebra"}, {Key: "zeal"}}, nil
 	}
@@ -70,8 +70,8 @@ func TestSearchIgnoresLateResponses(t *testing.T) {
 
 // TestSearchWithoutKeys checks that the whole reason is shown if the keys cannot be read.
 func TestSearchWithoutKeys(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
-	d.feed.OnKeys = func(source.Range) ([]source.Key, error) {
+	d := newDriver(t, tuitest.LiveState(), "overview")
+	d.feed.OnReadKeys = func(source.KeyRange) ([]source.Key, error) {
 		return nil, errors.New("cannot read keys: there is no connection to an agent")
 	}
 	d.press("ctrl+p")
@@ -80,21 +80,21 @@ func TestSearchWithoutKeys(t *testing.T) {
 }
 
 func TestSearchReflectsStateChanges(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	d.press("ctrl+p")
 	d.typeText("new-")
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	s.Services.Version++
 	s.Services.Rows = append(slices.Clone(s.Services.Rows), &source.Service{Name: "new-service"})
 	d.setState(s)
 	d.assertShows("new-service")
-	if d.feed.Wanted().Sections&source.SectionServices == 0 {
+	if d.feed.CurrentInterest().Sections&source.SectionServices == 0 {
 		t.Error("the search has no interest in services")
 	}
 }
 
 func TestHelpFiltersAndRunsActions(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services")
+	d := newDriver(t, tuitest.LiveState(), "services")
 	d.press("?")
 	if s := d.screenText(); strings.Index(s, "show only problems") > strings.Index(s, "reverse the order") {
 		t.Errorf("the keys of the page are not first:\n%s", s)
@@ -120,7 +120,7 @@ func TestHelpFiltersAndRunsActions(t *testing.T) {
 
 // TestDNSPageDoesNotCaptureDigits checks that the DNS page does not capture the shortcuts of other pages.
 func TestDNSPageDoesNotCaptureDigits(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	d.press("8")
 	d.assertShows("press enter and type a name")
 	d.press("3")
@@ -133,7 +133,7 @@ func TestDNSPageDoesNotCaptureDigits(t *testing.T) {
 
 // BenchmarkSearchEverywhere measures the time from a keystroke in the search to the drawn screen, with 50,000 services.
 func BenchmarkSearchEverywhere(b *testing.B) {
-	m := New(newTestConfig(b, tuitest.NewFeed(tuitest.Many(50_000)), "services"))
+	m := New(newTestConfig(b, tuitest.NewFeed(tuitest.StateWithServices(50_000)), "services"))
 	m.width, m.height = 200, 60
 	m.doAction(ui.Search)
 	for b.Loop() {

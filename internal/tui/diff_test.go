@@ -11,8 +11,8 @@ import (
 // TestCompareKeys compares a prefix with another one, and with the same one in another context.
 func TestCompareKeys(t *testing.T) {
 	k := func(name, value string) source.Key { return source.Key{Key: name, Found: true, Value: []byte(value)} }
-	d := newDriver(t, tuitest.Live(), "kv/app/")
-	d.feed.OnKeys = func(r source.Range) ([]source.Key, error) {
+	d := newDriver(t, tuitest.LiveState(), "kv/app/")
+	d.feed.OnReadKeys = func(r source.KeyRange) ([]source.Key, error) {
 		if r.Key == "old/" {
 			return []source.Key{k("old/a", "1"), k("old/url", "host: db1\nport: 5432\n"), k("old/z", "gone")}, nil
 		}
@@ -30,15 +30,15 @@ func TestCompareKeys(t *testing.T) {
 	d.assertShows("ctl kv diff -values app/ old/")
 	d.press("esc")
 
-	var requested source.Range
-	d.c.ReadKeys = func(_ context.Context, r source.Range) ([]source.Key, error) {
+	var requested source.KeyRange
+	d.c.ReadKeys = func(_ context.Context, r source.KeyRange) ([]source.Key, error) {
 		requested = r
 		return []source.Key{k("app/a", "1"), k("app/key", "\xff"), k("app/url", "host: db2\nport: 5433\n")}, nil
 	}
 	d.press("=")
 	d.replaceInput("@test")
 	d.assertShows("1 of 3 keys differ: - is app/, + is @test app/", "  -port: 5432", "  +port: 5433")
-	if requested.Context != "test" || requested.Key != "app/" || !requested.Below {
+	if requested.Context != "test" || requested.Key != "app/" || !requested.Recurse {
 		t.Errorf("read %+v", requested)
 	}
 	d.press("C")

@@ -26,9 +26,9 @@ type driver struct {
 func newDriver(t *testing.T, s *source.State, path string) *driver {
 	t.Helper()
 	feed := tuitest.NewFeed(s)
-	feed.OnProbe = func(q source.Question) (source.Answer, error) {
-		return source.Answer{Question: q, Server: "127.0.0.1:8600", Took: 300 * time.Microsecond, Code: "NOERROR", Size: 120,
-			Answers: []source.Record{{Name: q.Name + ".", Type: "A", Data: "10.0.0.7", Instance: "client-1/web-1"}, {Name: q.Name + ".", Type: "A", Data: "10.0.0.8", Instance: "server-1/web-2"}}}, nil
+	feed.OnQueryDNS = func(q source.DNSQuestion) (source.DNSResponse, error) {
+		return source.DNSResponse{Question: q, Server: "127.0.0.1:8600", Took: 300 * time.Microsecond, Code: "NOERROR", Size: 120,
+			Answers: []source.DNSRecord{{Name: q.Name + ".", Type: "A", Data: "10.0.0.7", Instance: "client-1/web-1"}, {Name: q.Name + ".", Type: "A", Data: "10.0.0.8", Instance: "server-1/web-2"}}}, nil
 	}
 	d := &driver{Model: New(newTestConfig(t, feed, path)), t: t, feed: feed}
 	d.Update(tea.WindowSizeMsg{Width: 120, Height: 40})

@@ -108,15 +108,15 @@ var states = []struct {
 	state  func() *source.State
 	filter string
 }{
-	{"live", tuitest.Live, ""},
-	{"loading", tuitest.Loading, ""},
-	{"empty", tuitest.Empty, ""},
-	{"filtered", tuitest.Live, "nothing-is-called-so"},
-	{"denied", tuitest.Denied, ""},
-	{"disconnected", tuitest.Lost, ""},
-	{"leaderless", tuitest.Leaderless, ""},
-	{"read-only", tuitest.ReadOnly, ""},
-	{"back", tuitest.Back, ""},
+	{"live", tuitest.LiveState, ""},
+	{"loading", tuitest.LoadingState, ""},
+	{"empty", tuitest.EmptyState, ""},
+	{"filtered", tuitest.LiveState, "nothing-is-called-so"},
+	{"denied", tuitest.DeniedState, ""},
+	{"disconnected", tuitest.DisconnectedState, ""},
+	{"leaderless", tuitest.LeaderlessState, ""},
+	{"read-only", tuitest.ReadOnlyState, ""},
+	{"back", tuitest.ReconnectedState, ""},
 }
 
 func TestScreens(t *testing.T) {
@@ -182,12 +182,12 @@ func TestSubpageAndDialogScreens(t *testing.T) {
 			t.Parallel()
 			var b strings.Builder
 			for _, size := range sizes {
-				state := tuitest.Live
+				state := tuitest.LiveState
 				if strings.HasPrefix(c.path, "kv/locks/") {
-					state = tuitest.Locked
+					state = tuitest.LockedKeyState
 				}
 				if c.name == "acl-own" {
-					state = tuitest.OwnTokenOnly
+					state = tuitest.SelfTokenOnlyState
 				}
 				m := newDriver(t, state(), c.path)
 				m.Update(tea.WindowSizeMsg{Width: size[0], Height: size[1]})
@@ -209,7 +209,7 @@ func TestOnce(t *testing.T) {
 				t.Parallel()
 				ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 				defer stop()
-				c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), path)
+				c := newTestConfig(t, tuitest.NewFeed(tuitest.LiveState()), path)
 				c.Looks.Plain = true
 				var out bytes.Buffer
 				if err := PrintOnce(ctx, c, &out, form, 100); err != nil {

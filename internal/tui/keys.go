@@ -203,8 +203,8 @@ func (m *Model) backOrClear() {
 	switch {
 	case g.Filter() != "":
 		g.SetFilter("")
-	case m.cluster.state.Connection.Away.News():
-		m.c.Session.Feed.Seen()
+	case m.cluster.state.Connection.Away.IsNoteworthy():
+		m.c.Session.Feed.DismissOutageSummary()
 	case m.history.goBack():
 		m.showCurrent()
 	case m.cluster.historical != nil:

@@ -375,7 +375,7 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		}
 	}
 	if e.Probe != nil {
-		a, err := r.m.c.Session.Feed.Probe(ctx, *e.Probe)
+		a, err := r.m.c.Session.Feed.QueryDNS(ctx, *e.Probe)
 		r.applyEffect(ctx, e.Reply(a, err))
 	}
 	if e.Find != "" {

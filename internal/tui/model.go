@@ -274,7 +274,7 @@ func (m *Model) updateInterest() {
 	want.Sections |= m.search.Interest()
 	if !sameInterest(want, m.interest) {
 		m.interest = want
-		m.c.Session.Feed.Interest(want)
+		m.c.Session.Feed.SetInterest(want)
 	}
 }
 
@@ -459,7 +459,7 @@ func (m *Model) handleSessionSwitched(msg sessionSwitchedMsg) tea.Cmd {
 	}
 	m.history, m.interest = history{}, source.Interest{}
 	m.showVisit(&pageVisit{page: p})
-	m.c.Session.Feed.Interest(m.interest)
+	m.c.Session.Feed.SetInterest(m.interest)
 	m.setNotice(ui.Passing, "Now in "+m.cluster.displayName())
 	return tea.Batch(m.cluster.waitForChange(0), m.runInitialEffect())
 }

@@ -22,7 +22,7 @@ import (
 )
 
 func TestFindAFailingCheck(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	d.assertShows("web answers", "503 Service Unavail")
 	d.press("enter")
 	d.assertShows("Overview › web answers", "database is gone", "passing")
@@ -35,12 +35,12 @@ func TestFindAFailingCheck(t *testing.T) {
 }
 
 func TestDrillDownAndHistory(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	d.press("3")
 	d.press("home")
 	d.press("enter")
 	d.assertShows("Services › web", "client-2")
-	if got := d.feed.Wanted().Service; got != "web" {
+	if got := d.feed.CurrentInterest().Service; got != "web" {
 		t.Errorf("watched is %q", got)
 	}
 	d.press("home")
@@ -64,7 +64,7 @@ func TestDrillDownAndHistory(t *testing.T) {
 }
 
 func TestScreenList(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services")
+	d := newDriver(t, tuitest.LiveState(), "services")
 	d.press("end")
 	d.assertShows("▸ consul")
 	d.press("o")
@@ -82,7 +82,7 @@ func TestScreenList(t *testing.T) {
 }
 
 func TestFilterWhileTyped(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services")
+	d := newDriver(t, tuitest.LiveState(), "services")
 	d.press("/")
 	d.typeText("web")
 	d.assertShows("web", "(4)")
@@ -100,16 +100,16 @@ func TestFilterWhileTyped(t *testing.T) {
 }
 
 func TestActionsNeedTheSelectedObject(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services/web")
+	d := newDriver(t, tuitest.LiveState(), "services/web")
 	d.press("home")
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	s.Service.Version = 2
 	s.Service.Rows = s.Service.Rows[:2]
 	d.setState(s)
 	d.assertShows("client-2/web-3 is no longer listed", "maintenance")
 	d.press("ctrl+d")
 	d.assertShows("client-2/web-3 is no longer listed; nothing was done")
-	if actions := d.feed.Acts(); len(actions) != 0 {
+	if actions := d.feed.ExecutedActions(); len(actions) != 0 {
 		t.Errorf("done: %v", actions)
 	}
 	d.press("up")
@@ -118,9 +118,9 @@ func TestActionsNeedTheSelectedObject(t *testing.T) {
 }
 
 func TestLeavingMaintenanceSelectsAnotherRow(t *testing.T) {
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	checks := s.Node.Checks
-	s.Node.Checks = append(slices.Clone(checks), tuitest.Check(s.Node.Name, "_node_maintenance", "Node Maintenance Mode", source.MaintenanceState, "new disk"))
+	s.Node.Checks = append(slices.Clone(checks), tuitest.NewCheck(s.Node.Name, "_node_maintenance", "Node Maintenance Mode", source.MaintenanceState, "new disk"))
 	d := newDriver(t, s, "nodes/"+s.Node.Name)
 	for range len(s.Node.Services) + len(checks) {
 		if strings.Contains(d.screenText(), "▸ Node Maintenance Mode") {
@@ -129,7 +129,7 @@ func TestLeavingMaintenanceSelectsAnotherRow(t *testing.T) {
 		d.press("down")
 	}
 	d.assertShows("▸ Node Maintenance Mode")
-	s = tuitest.Live()
+	s = tuitest.LiveState()
 	s.Node.Version = 2
 	d.setState(s)
 	if text := d.screenText(); strings.Contains(text, "no longer listed") || !strings.Contains(text, "▸") {
@@ -138,12 +138,12 @@ func TestLeavingMaintenanceSelectsAnotherRow(t *testing.T) {
 }
 
 func TestDeregisterRequiresConfirmation(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services/web")
+	d := newDriver(t, tuitest.LiveState(), "services/web")
 	d.press("down")
 	d.press("ctrl+d")
 	d.assertShows("Deregister?", "web-1 of web on client-1 (passing)", "prod / dc1 at 127.0.0.1:8500", "2 left", "ctl services deregister")
 	d.press("enter")
-	if len(d.feed.Acts()) != 0 {
+	if len(d.feed.ExecutedActions()) != 0 {
 		t.Fatal("enter without a choice confirmed the action")
 	}
 	d.assertShows("Nothing was done")
@@ -151,7 +151,7 @@ func TestDeregisterRequiresConfirmation(t *testing.T) {
 	d.press("space")
 	d.press("ctrl+d")
 	d.press("y")
-	actions := d.feed.Acts()
+	actions := d.feed.ExecutedActions()
 	if len(actions) != 2 || actions[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) || actions[1] != (source.DeregisterService{Node: "server-1", ID: "web-2"}) {
 		t.Errorf("done: %v", actions)
 	}
@@ -163,7 +163,7 @@ func TestDeregisterRequiresConfirmation(t *testing.T) {
 }
 
 func TestProtectedContextRequiresItsName(t *testing.T) {
-	feed := tuitest.NewFeed(tuitest.Live())
+	feed := tuitest.NewFeed(tuitest.LiveState())
 	c := newTestConfig(t, feed, "services/web")
 	c.Session.ConfirmText = "prod"
 	d := &driver{Model: New(c), t: t, feed: feed}
@@ -172,13 +172,13 @@ func TestProtectedContextRequiresItsName(t *testing.T) {
 	d.press("ctrl+d")
 	d.press("y")
 	d.press("enter")
-	if len(feed.Acts()) != 0 {
+	if len(feed.ExecutedActions()) != 0 {
 		t.Fatal("y confirmed the action in a protected context")
 	}
 	d.press("ctrl+d")
 	d.typeText("prod")
 	d.press("enter")
-	if len(feed.Acts()) != 1 {
+	if len(feed.ExecutedActions()) != 1 {
 		t.Error("the name did not confirm the action")
 	}
 }
@@ -191,10 +191,10 @@ func TestReadOnlyStates(t *testing.T) {
 		do     func(*driver)
 		reason string
 	}{
-		{"the context is read-only", tuitest.ReadOnly(), nil, "the context prod is read-only"},
-		{"there is no leader", tuitest.Leaderless(), nil, "there is no leader"},
-		{"the agent is lost", tuitest.Lost(), nil, "the agent cannot be reached"},
-		{"updates are paused", tuitest.Live(), pauseUpdates, "updates are paused"},
+		{"the context is read-only", tuitest.ReadOnlyState(), nil, "the context prod is read-only"},
+		{"there is no leader", tuitest.LeaderlessState(), nil, "there is no leader"},
+		{"the agent is lost", tuitest.DisconnectedState(), nil, "the agent cannot be reached"},
+		{"updates are paused", tuitest.LiveState(), pauseUpdates, "updates are paused"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDriver(t, c.state, "services/web")
@@ -212,7 +212,7 @@ func TestReadOnlyStates(t *testing.T) {
 			if strings.Contains(d.screenText(), "ctrl+d") {
 				t.Errorf("the help offers what cannot be done:\n%s", d.screenText())
 			}
-			if len(d.feed.Acts()) != 0 {
+			if len(d.feed.ExecutedActions()) != 0 {
 				t.Error("an action was executed")
 			}
 		})
@@ -221,10 +221,10 @@ func TestReadOnlyStates(t *testing.T) {
 
 // TestReadOnlyNoticeClearsOnReconnect disconnects, requests an action, and reconnects.
 func TestReadOnlyNoticeClearsOnReconnect(t *testing.T) {
-	d := newDriver(t, tuitest.Lost(), "services/web")
+	d := newDriver(t, tuitest.DisconnectedState(), "services/web")
 	d.press("M")
 	d.assertShows("Nothing can be changed now: the agent cannot be reached")
-	d.setState(tuitest.Live())
+	d.setState(tuitest.LiveState())
 	if s := d.screenText(); strings.Contains(s, "cannot be reached") {
 		t.Errorf("the agent is back:\n%s", s)
 	}
@@ -232,21 +232,21 @@ func TestReadOnlyNoticeClearsOnReconnect(t *testing.T) {
 
 // TestFailoverAgentIsShown checks that the member that replaces the configured agent is shown.
 func TestFailoverAgentIsShown(t *testing.T) {
-	s := *tuitest.Live()
+	s := *tuitest.LiveState()
 	s.Connection.Instead = "10.0.0.9:8500"
 	newDriver(t, &s, "overview").assertShows("10.0.0.9:8500 does not answer: using client-1 at 127.0.0.1:8500")
 }
 
 func TestReconnectSummaryWithOneWrite(t *testing.T) {
-	s := *tuitest.Live()
-	s.Connection.Away = &source.Away{From: tuitest.Now().Add(-time.Minute), To: tuitest.Now(), Writes: 1}
+	s := *tuitest.LiveState()
+	s.Connection.Away = &source.OutageSummary{From: tuitest.Now().Add(-time.Minute), To: tuitest.Now(), Writes: 1}
 	newDriver(t, &s, "overview").assertShows("while away for 1 min: 1 write (")
 }
 
 func TestFailedActionShowsReason(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services/web")
-	d.feed.OnDo = func(source.Action) (source.Outcome, error) {
-		return source.Outcome{}, &source.Problem{Kind: source.Denied, Text: "Permission denied", Hint: "service:write is missing"}
+	d := newDriver(t, tuitest.LiveState(), "services/web")
+	d.feed.OnDo = func(source.Action) (source.ActionResult, error) {
+		return source.ActionResult{}, &source.Problem{Kind: source.Denied, Text: "Permission denied", Hint: "service:write is missing"}
 	}
 	d.press("down")
 	d.press("ctrl+d")
@@ -257,18 +257,18 @@ func TestFailedActionShowsReason(t *testing.T) {
 // TestEditWithAConflict edits a key that changes meanwhile: all three texts must be shown, nothing
 // written, and the draft kept until its text has been written.
 func TestEditWithAConflict(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "kv/greeting")
+	d := newDriver(t, tuitest.LiveState(), "kv/greeting")
 	writes := 0
-	d.feed.OnDo = func(a source.Action) (source.Outcome, error) {
+	d.feed.OnDo = func(a source.Action) (source.ActionResult, error) {
 		p, ok := a.(source.PutKey)
 		if !ok {
-			return source.Outcome{}, errors.New("not a write")
+			return source.ActionResult{}, errors.New("not a write")
 		}
 		if writes++; p.Index != 95 {
 			theirs := source.Key{Key: "greeting", Found: true, Value: []byte("hello\nplanet"), ModifyIndex: 95}
-			return source.Outcome{}, &source.Conflict{Key: theirs, Problem: &source.Problem{Kind: source.Conflicted, Text: "somebody else wrote it"}}
+			return source.ActionResult{}, &source.Conflict{Key: theirs, Problem: &source.Problem{Kind: source.Conflicted, Text: "somebody else wrote it"}}
 		}
-		return source.Outcome{Action: a, Text: "wrote key greeting"}, nil
+		return source.ActionResult{Action: a, Text: "wrote key greeting"}, nil
 	}
 	edit := func(text string) {
 		t.Helper()
@@ -303,8 +303,8 @@ func TestEditWithAConflict(t *testing.T) {
 }
 
 func TestSwitchContext(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
-	other := tuitest.NewFeed(tuitest.Many(3))
+	d := newDriver(t, tuitest.LiveState(), "overview")
+	other := tuitest.NewFeed(tuitest.StateWithServices(3))
 	closed := false
 	d.c.Session.Close = func() { closed = true }
 	d.c.Connect = func(s page.Switch) (Session, error) {
@@ -326,7 +326,7 @@ func TestSwitchContext(t *testing.T) {
 	}
 	d.press("3")
 	d.assertShows("service-00002")
-	if other.Wanted().Sections&source.SectionServices == 0 {
+	if other.CurrentInterest().Sections&source.SectionServices == 0 {
 		t.Error("the new feed has no interest in services")
 	}
 	d.press(":")
@@ -337,12 +337,12 @@ func TestSwitchContext(t *testing.T) {
 
 // TestSwitchDatacenter selects a datacenter: the context must remain.
 func TestSwitchDatacenter(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "contexts")
+	d := newDriver(t, tuitest.LiveState(), "contexts")
 	d.c.Session.Context = "prod"
 	var got page.Switch
 	d.c.Connect = func(to page.Switch) (Session, error) {
 		got = to
-		return Session{Feed: tuitest.NewFeed(tuitest.Many(3)), Context: "prod", Datacenter: to.Datacenter}, nil
+		return Session{Feed: tuitest.NewFeed(tuitest.StateWithServices(3)), Context: "prod", Datacenter: to.Datacenter}, nil
 	}
 	d.assertShows("prod / dc2")
 	d.press("G")
@@ -354,10 +354,10 @@ func TestSwitchDatacenter(t *testing.T) {
 }
 
 func TestPausedUpdates(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services")
+	d := newDriver(t, tuitest.LiveState(), "services")
 	d.press("p")
 	d.assertShows("PAUSED since 15:09:26")
-	s := tuitest.Many(2)
+	s := tuitest.StateWithServices(2)
 	s.Services.Version = 9
 	d.setState(s)
 	d.assertShows("consul")
@@ -369,11 +369,11 @@ func TestPausedUpdates(t *testing.T) {
 }
 
 func TestUnrelatedMessagesDrawNothing(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services")
-	d.setState(tuitest.Live())
+	d := newDriver(t, tuitest.LiveState(), "services")
+	d.setState(tuitest.LiveState())
 	d.View()
 	before := d.View().Content
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	s.Nodes.Version = 99 // not on this screen
 	d.setState(s)
 	if d.dirty {
@@ -382,7 +382,7 @@ func TestUnrelatedMessagesDrawNothing(t *testing.T) {
 	if d.View().Content != before {
 		t.Error("the screen changed")
 	}
-	s = tuitest.Many(1)
+	s = tuitest.StateWithServices(1)
 	s.Services.Version = 5
 	d.setState(s)
 	if !d.dirty {
@@ -391,7 +391,7 @@ func TestUnrelatedMessagesDrawNothing(t *testing.T) {
 }
 
 func TestMouse(t *testing.T) {
-	d := newDriver(t, tuitest.Many(500), "services")
+	d := newDriver(t, tuitest.StateWithServices(500), "services")
 	d.View()
 	click := func(x, y int) {
 		_, cmd := d.Update(tea.MouseClickMsg{X: x, Y: y, Button: tea.MouseLeft})
@@ -421,7 +421,7 @@ func TestMouse(t *testing.T) {
 }
 
 func TestCommandLine(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	d.press(":")
 	d.typeText("nodes/client-2")
 	d.press("enter")
@@ -453,7 +453,7 @@ func TestSave(t *testing.T) {
 	for _, c := range []struct{ ext, want string }{
 		{".csv", "web,critical,2 of 3,2 min,503 database is gone,"}, {".json", `"Name": "web"`}, {".yaml", "Name: web"}, {".txt", "web      critical"},
 	} {
-		d := newDriver(t, tuitest.Live(), "services")
+		d := newDriver(t, tuitest.LiveState(), "services")
 		d.press("ctrl+s")
 		d.press("ctrl+u")
 		d.typeText("out" + c.ext)
@@ -472,20 +472,20 @@ func TestSave(t *testing.T) {
 }
 
 func TestOnceWaitsForAll(t *testing.T) {
-	feed := tuitest.NewFeed(tuitest.Loading())
+	feed := tuitest.NewFeed(tuitest.LoadingState())
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	var out bytes.Buffer
 	done := make(chan error)
 	go func() { done <- PrintOnce(ctx, newTestConfig(t, feed, "services"), &out, AsScreen, 80) }()
-	feed.Set(tuitest.Live())
+	feed.Set(tuitest.LiveState())
 	if err := <-done; err != nil || !strings.Contains(out.String(), "consul") {
 		t.Errorf("%v\n%s", err, out.String())
 	}
 }
 
 func TestOnceFailsWithAnUnknownToken(t *testing.T) {
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	s.Connection.Unauthorized = &source.Problem{Kind: source.Denied, Text: "ACL not found"}
 	var out bytes.Buffer
 	err := PrintOnce(t.Context(), newTestConfig(t, tuitest.NewFeed(s), "overview"), &out, AsScreen, 80)
@@ -506,7 +506,7 @@ func TestOnceWaitsForEverythingShown(t *testing.T) {
 		{"the value of the selected key", "kv/greeting", func(s *source.State) { s.Key = source.Key{} }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			complete, partial := tuitest.Live(), tuitest.Live()
+			complete, partial := tuitest.LiveState(), tuitest.LiveState()
 			c.late(partial)
 			feed := tuitest.NewFeed(partial)
 			m := New(newTestConfig(t, feed, c.path))
@@ -541,12 +541,12 @@ func TestPathOfKeyOrPrefix(t *testing.T) {
 		{"neither", "kv/none", false, "kv"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			complete := tuitest.Live()
+			complete := tuitest.LiveState()
 			if c.key {
 				root := complete.KV.Levels[""]
 				root.Children = append([]source.Child{{Key: "app"}}, root.Children...)
 			}
-			partial := tuitest.Live()
+			partial := tuitest.LiveState()
 			partial.KV.Levels = nil
 			d := newDriver(t, partial, c.path)
 			complete.KV.Version++
@@ -562,7 +562,7 @@ func TestPathOfKeyOrPrefix(t *testing.T) {
 }
 
 func TestOnceReportsErrors(t *testing.T) {
-	s := tuitest.Loading()
+	s := tuitest.LoadingState()
 	s.Connection.Problem = &source.Problem{Kind: source.Unreachable, Text: "connection refused", Hint: "is the agent up?"}
 	expired, stop := context.WithDeadline(t.Context(), time.Unix(1, 0))
 	defer stop()
@@ -577,21 +577,21 @@ func TestLineMode(t *testing.T) {
 		"go services", "1", "1", "1", "back", "back", "find node:client-1", "do deregister", "do delete 1", "yes", "go dns/web.service.consul", "nonsense", "quit",
 	}, "\n"))
 	var out bytes.Buffer
-	feed := tuitest.NewFeed(tuitest.Live())
+	feed := tuitest.NewFeed(tuitest.LiveState())
 	if err := RunLineMode(t.Context(), newTestConfig(t, feed, "overview"), Streams{In: in, Out: &out}); err != nil {
 		t.Fatal(err)
 	}
 	if strings.ContainsRune(out.String(), 0x1b) || strings.ContainsAny(out.String(), "╭│▁") {
 		t.Error("the output contains escape codes or box characters")
 	}
-	if actions := feed.Acts(); len(actions) != 1 || actions[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) {
+	if actions := feed.ExecutedActions(); len(actions) != 1 || actions[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) {
 		t.Errorf("done: %v", actions)
 	}
 	assertGolden(t, "lines", out.String())
 }
 
 func TestThemeAdaptsToTerminal(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services")
+	d := newDriver(t, tuitest.LiveState(), "services")
 	d.Update(tea.ColorProfileMsg{Profile: colorprofile.ANSI})
 	dark := d.View().Content
 	d.Update(tea.BackgroundColorMsg{Color: color.White})
@@ -617,7 +617,7 @@ func TestThemeAdaptsToTerminal(t *testing.T) {
 
 // renderPlainScreen returns a screen without colors.
 func renderPlainScreen(t *testing.T) string {
-	c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), "services")
+	c := newTestConfig(t, tuitest.NewFeed(tuitest.LiveState()), "services")
 	c.Looks.Plain = true
 	m := New(c)
 	m.Update(tea.WindowSizeMsg{Width: 80, Height: 24})
@@ -635,14 +635,14 @@ func TestRandomKeyPresses(t *testing.T) {
 			}
 		}
 	}
-	made := []func() *source.State{tuitest.Live, tuitest.Loading, tuitest.Empty, tuitest.Denied, tuitest.Lost, tuitest.Leaderless, tuitest.Back, func() *source.State { return tuitest.Many(300) }}
+	made := []func() *source.State{tuitest.LiveState, tuitest.LoadingState, tuitest.EmptyState, tuitest.DeniedState, tuitest.DisconnectedState, tuitest.LeaderlessState, tuitest.ReconnectedState, func() *source.State { return tuitest.StateWithServices(300) }}
 	seed := uint64(1)
 	next := func(n int) int {
 		seed = seed*6364136223846793005 + 1442695040888963407
 		return int(seed>>33) % n
 	}
 	t.Chdir(t.TempDir())
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	for i := range 3000 {
 		switch next(12) {
 		case 0:

@@ -13,7 +13,7 @@ import (
 // writtenSteps returns the steps of the only action, as "index:key=value -deleted@index".
 func writtenSteps(t *testing.T, d *driver) string {
 	t.Helper()
-	actions := d.feed.Acts()
+	actions := d.feed.ExecutedActions()
 	if len(actions) != 1 {
 		t.Fatalf("done: %v", actions)
 	}
@@ -43,7 +43,7 @@ func (d *driver) replaceInput(text string) {
 
 func TestRenameAndCopy(t *testing.T) {
 	// One key below old/ has another value, with an index that is 1 modulo 7, and one has the same.
-	existingKeys := func(r source.Range) ([]source.Key, error) {
+	existingKeys := func(r source.KeyRange) ([]source.Key, error) {
 		k := func(name, value string, index uint64) source.Key {
 			return source.Key{Key: name, Found: true, Value: []byte(value), ModifyIndex: index}
 		}
@@ -72,20 +72,20 @@ func TestRenameAndCopy(t *testing.T) {
 		{"a rename onto the same value only deletes", "kv/app/", "r", "old/", nil, "*old/a=1 -app/a -app/b old/c=3 -app/c", "ctl kv mv -recurse -force app/ old/"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDriver(t, tuitest.Live(), c.path)
-			d.feed.OnKeys = existingKeys
+			d := newDriver(t, tuitest.LiveState(), c.path)
+			d.feed.OnReadKeys = existingKeys
 			d.press(c.key)
 			d.replaceInput(c.to)
 			d.assertShows(c.shows...)
 			d.assertShows("127.0.0.1:8500", "No")
-			if len(d.feed.Acts()) != 0 {
+			if len(d.feed.ExecutedActions()) != 0 {
 				t.Error("executed without confirmation")
 			}
 			d.press("y")
 			if got := writtenSteps(t, d); got != c.want {
 				t.Errorf("wrote %s\nwant  %s", got, c.want)
 			}
-			if got := d.feed.Acts()[0].Command(); got != c.command {
+			if got := d.feed.ExecutedActions()[0].Command(); got != c.command {
 				t.Errorf("the command is %s, want %s", got, c.command)
 			}
 		})
@@ -100,35 +100,35 @@ func TestInvalidNames(t *testing.T) {
 		{"kv/app/", "app/old/", "One prefix contains the other"},
 		{"kv/app/", "a", "One prefix contains the other"},
 	} {
-		d := newDriver(t, tuitest.Live(), c.path)
+		d := newDriver(t, tuitest.LiveState(), c.path)
 		d.press("r")
 		d.replaceInput(c.to)
 		d.assertShows(c.reason)
 		d.press("esc")
-		if len(d.feed.Acts()) != 0 {
+		if len(d.feed.ExecutedActions()) != 0 {
 			t.Errorf("%s to %q was done", c.path, c.to)
 		}
 	}
 }
 
 func TestDeleteCountsFirst(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "kv/app/")
+	d := newDriver(t, tuitest.LiveState(), "kv/app/")
 	d.press("ctrl+d")
 	d.assertShows("Delete all keys below?", "app/ (2 keys)", "app/colour, app/limits.json")
 	d.press("y")
-	if actions := d.feed.Acts(); len(actions) != 1 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) {
+	if actions := d.feed.ExecutedActions(); len(actions) != 1 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) {
 		t.Errorf("done: %v", actions)
 	}
 
 	// A marked key below a marked prefix counts once.
-	d = newDriver(t, tuitest.Live(), "kv/app/")
+	d = newDriver(t, tuitest.LiveState(), "kv/app/")
 	for range 4 {
 		d.press("space")
 	}
 	d.press("ctrl+d")
 	d.assertShows("app/ (2 keys)", "greeting", "3 keys in all")
 	d.press("y")
-	if actions := d.feed.Acts(); len(actions) != 2 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) || actions[1] != (source.DeleteKey{Key: "greeting", Index: 90}) {
+	if actions := d.feed.ExecutedActions(); len(actions) != 2 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) || actions[1] != (source.DeleteKey{Key: "greeting", Index: 90}) {
 		t.Errorf("done: %v", actions)
 	}
 }
@@ -136,21 +136,21 @@ func TestDeleteCountsFirst(t *testing.T) {
 // TestFetchResultAfterNavigation opens another page while keys are being read: their confirmation dialog must not
 // appear there.
 func TestFetchResultAfterNavigation(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "kv/app/")
-	late := d.applyEffect(page.Effect{Fetch: &page.Fetch{Ranges: []source.Range{{Key: "app/", Below: true}}, Then: func([][]source.Key, error) page.Effect {
+	d := newDriver(t, tuitest.LiveState(), "kv/app/")
+	late := d.applyEffect(page.Effect{Fetch: &page.Fetch{Ranges: []source.KeyRange{{Key: "app/", Recurse: true}}, Then: func([][]source.Key, error) page.Effect {
 		return page.Effect{Act: []source.Action{source.DeleteTree{Prefix: "app/"}}}
 	}}})
 	d.press("3")
 	d.runCmd(late)
 	d.assertShows("was cancelled", "consul")
-	if len(d.feed.Acts()) != 0 {
-		t.Errorf("done: %v", d.feed.Acts())
+	if len(d.feed.ExecutedActions()) != 0 {
+		t.Errorf("done: %v", d.feed.ExecutedActions())
 	}
 }
 
 func TestExportAndImport(t *testing.T) {
 	t.Chdir(t.TempDir())
-	d := newDriver(t, tuitest.Live(), "kv/app/")
+	d := newDriver(t, tuitest.LiveState(), "kv/app/")
 	d.press("x")
 	d.assertShows("Export all below app/", "app.json")
 	d.press("enter")
@@ -192,19 +192,19 @@ func TestImportReportsErrors(t *testing.T) {
 		{"nothing", `[]`, "no keys"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDriver(t, tuitest.Live(), "kv")
+			d := newDriver(t, tuitest.LiveState(), "kv")
 			if err := os.WriteFile("bad.json", []byte(c.text), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			d.press("I")
 			d.replaceInput("bad.json")
 			d.assertShows(c.reason, "nothing was written")
-			if len(d.feed.Acts()) != 0 {
+			if len(d.feed.ExecutedActions()) != 0 {
 				t.Error("written all the same")
 			}
 		})
 	}
-	d := newDriver(t, tuitest.Live(), "kv")
+	d := newDriver(t, tuitest.LiveState(), "kv")
 	d.press("I")
 	d.replaceInput("none.json")
 	d.assertShows("Not imported", "no such file")

@@ -130,7 +130,7 @@ func runInitialQuery(ctx context.Context, feed source.Feed, e page.Effect) error
 		e.Found(search.Ask(ctx, feed, e.Find)) // the page shows an error
 		return nil
 	}
-	a, err := feed.Probe(ctx, *e.Probe)
+	a, err := feed.QueryDNS(ctx, *e.Probe)
 	e.Reply(a, err)
 	return err
 }

@@ -12,9 +12,9 @@ import (
 
 // TestOverviewListsWorstFirst checks the order of failures, and that maintenance does not count as one.
 func TestOverviewListsWorstFirst(t *testing.T) {
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	check := func(node, id, service, status string) *source.Check {
-		c := tuitest.Check(node, id, id, status, "")
+		c := tuitest.NewCheck(node, id, id, status, "")
 		c.ServiceName, c.ServiceID = service, service
 		return c
 	}
@@ -45,18 +45,18 @@ func TestOverviewListsWorstFirst(t *testing.T) {
 
 // TestRecoveredCheckStays checks that a flapping check keeps its row and the selection for some seconds.
 func TestRecoveredCheckStays(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "overview")
+	d := newDriver(t, tuitest.LiveState(), "overview")
 	now := tuitest.Now()
 	d.c.Now = func() time.Time { return now }
 	d.assertShows("▸ ✗ web ")
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	recovered := *s.Problems.Rows[0]
 	recovered.Status = source.Passing
 	recovered.History = &source.History{Entries: append(slices.Clone(recovered.History.Entries), source.HistoryEntry{At: now, Status: source.Passing})}
 	s.Problems.Rows, s.Problems.Recovered, s.Problems.Version = s.Problems.Rows[1:], []*source.Check{&recovered}, 2
 	d.setState(s)
 	d.assertShows("▸ ✓ web ", "no longer fails")
-	now = now.Add(source.ShowRecovered)
+	now = now.Add(source.RecoveredDisplayTime)
 	d.Update(tickMsg{})
 	if text := d.screenText(); strings.Contains(text, "no longer fails") {
 		t.Errorf("it is still there:\n%s", text)
@@ -65,11 +65,11 @@ func TestRecoveredCheckStays(t *testing.T) {
 
 // TestRecentChangesWithFlappingCheck checks that a flapping check does not displace other changes.
 func TestRecentChangesWithFlappingCheck(t *testing.T) {
-	s := tuitest.Live()
+	s := tuitest.LiveState()
 	s.Recent.Events = []source.Event{{Kind: source.EventMember, Severity: source.Bad, Object: "n5", Text: "failed"}}
 	for i := range 50 {
-		c := tuitest.Check("n4", "http", "http", source.Critical, "")
-		s.Recent.Events = append(s.Recent.Events, c.Describe(tuitest.Now(), i%2 == 0))
+		c := tuitest.NewCheck("n4", "http", "http", source.Critical, "")
+		s.Recent.Events = append(s.Recent.Events, c.ChangeEvent(tuitest.Now(), i%2 == 0))
 	}
 	d := newDriver(t, s, "overview")
 	d.assertShows("member n5 failed", "n4 is critical")

@@ -14,9 +14,9 @@ import (
 )
 
 // newDriverWithACLs returns a driver for a cluster with ACLs enabled, after the first selection has settled.
-func newDriverWithACLs(t *testing.T, s *source.State, path string, allowed func(source.Right) bool) *driver {
+func newDriverWithACLs(t *testing.T, s *source.State, path string, allowed func(source.Permission) bool) *driver {
 	d := newDriver(t, s, path)
-	d.feed.OnAllowed = allowed
+	d.feed.OnCheckPermission = allowed
 	d.permissions = rights.New(d.feed) // newDriver does not run the command that queries permissions
 	_, cmd := d.Update(nil)
 	d.runCmd(cmd)
@@ -40,7 +40,7 @@ func TestMissingPermissions(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			for _, allowed := range []bool{true, false} {
-				d := newDriverWithACLs(t, tuitest.Guarded(), c.path, func(r source.Right) bool { return allowed || r.String() != c.permission })
+				d := newDriverWithACLs(t, tuitest.ACLEnabledState(), c.path, func(r source.Permission) bool { return allowed || r.String() != c.permission })
 				marked := strings.Contains(d.screenText(), "("+c.hint+")")
 				d.press("?")
 				d.typeText("missing")
@@ -59,10 +59,10 @@ func TestMissingPermissions(t *testing.T) {
 // TestPermissionsAreQueriedOnce checks that each permission is queried once, and never with ACLs disabled.
 func TestPermissionsAreQueriedOnce(t *testing.T) {
 	for _, on := range []bool{true, false} {
-		s := tuitest.Guarded()
+		s := tuitest.ACLEnabledState()
 		s.Connection.Agent.ACL = on
-		requests := map[source.Right]int{}
-		d := newDriverWithACLs(t, s, "sessions", func(r source.Right) bool {
+		requests := map[source.Permission]int{}
+		d := newDriverWithACLs(t, s, "sessions", func(r source.Permission) bool {
 			requests[r]++
 			return true
 		})
@@ -88,7 +88,7 @@ func TestPermissionsAreQueriedOnce(t *testing.T) {
 func TestTokenPrompt(t *testing.T) {
 	const secret = "5ec4e700-0000-4000-8000-000000000000"
 	denied := func(token, rule string) *source.State {
-		s := tuitest.Guarded()
+		s := tuitest.ACLEnabledState()
 		s.Connection.Unauthorized = &source.Problem{Kind: source.Denied, Text: "ACL not found", Token: token, Rule: rule}
 		return s
 	}
@@ -101,10 +101,10 @@ func TestTokenPrompt(t *testing.T) {
 		{"an entered token that does not exist", denied(page.EnteredToken, ""), true},
 		{"an entered token with few rights", denied(page.EnteredToken, "agent:read"), false},
 		{"a configured token with few rights", denied("CTL_HTTP_TOKEN", "agent:read"), false},
-		{"all rights", tuitest.Guarded(), false},
+		{"all rights", tuitest.ACLEnabledState(), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDriver(t, tuitest.Live(), "services")
+			d := newDriver(t, tuitest.LiveState(), "services")
 			var got []page.Switch
 			d.c.Connect = func(to page.Switch) (Session, error) {
 				got = append(got, to)

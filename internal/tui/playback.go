@@ -76,7 +76,7 @@ func (c *clusterView) stepPlayback(backward bool) page.Effect {
 	if !backward && c.historical == nil {
 		return page.Effect{Message: "This is the current state.", Level: ui.Info}
 	}
-	to, ok := c.Session.Feed.Step(from, backward)
+	to, ok := c.Session.Feed.StepHistory(from, backward)
 	switch {
 	case ok:
 		return c.showStateAt(to)
@@ -88,7 +88,7 @@ func (c *clusterView) stepPlayback(backward bool) page.Effect {
 
 // showStateAt shows the state at a point in time.
 func (c *clusterView) showStateAt(at time.Time) page.Effect {
-	state := c.Session.Feed.At(at)
+	state := c.Session.Feed.StateAt(at)
 	c.playback = playback{historical: state}
 	if state.AsOf.Sub(at) >= time.Second {
 		return page.Effect{Message: "The earliest recorded state is of " + state.AsOf.Format("15:04:05") + ".", Level: ui.Info}

@@ -24,8 +24,8 @@ func TestHistoricalStateScreens(t *testing.T) {
 				t.Parallel()
 				var b strings.Builder
 				for _, size := range sizes {
-					m := newDriver(t, tuitest.Live(), p.path)
-					m.feed.Earlier = tuitest.EarlierStates()
+					m := newDriver(t, tuitest.LiveState(), p.path)
+					m.feed.History = tuitest.HistoricalStates()
 					m.Update(tea.WindowSizeMsg{Width: size[0], Height: size[1]})
 					for range back + 1 {
 						m.press("<")
@@ -39,8 +39,8 @@ func TestHistoricalStateScreens(t *testing.T) {
 }
 
 func TestHistoricalStates(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "services")
-	d.feed.Earlier = tuitest.EarlierStates()
+	d := newDriver(t, tuitest.LiveState(), "services")
+	d.feed.History = tuitest.HistoricalStates()
 	d.assertShows("critical", "1 of 4")
 	d.press(">")
 	d.assertShows("This is the current state.")
@@ -51,7 +51,7 @@ func TestHistoricalStates(t *testing.T) {
 		t.Errorf("what came later is shown:\n%s", s)
 	}
 	// Later changes are recorded but not shown.
-	more := tuitest.Live()
+	more := tuitest.LiveState()
 	more.Version, more.Services.Version = 2, 2
 	more.Services.Rows = append(more.Services.Rows, &source.Service{Name: "zebra", Counted: true})
 	d.setState(more)
@@ -65,7 +65,7 @@ func TestHistoricalStates(t *testing.T) {
 	d.assertShows("Nothing can be changed now: the screen shows the state of 15:04:26; 0 returns to now.")
 	d.press("p")
 	d.assertShows("Earlier states do not change.")
-	if a := d.feed.Acts(); len(a) > 0 || d.modal.isOpen() {
+	if a := d.feed.ExecutedActions(); len(a) > 0 || d.modal.isOpen() {
 		t.Errorf("actions while an earlier state was shown: %v", a)
 	}
 	// Pages without recorded data show the current state, with a note.
@@ -106,8 +106,8 @@ func TestHistoricalStates(t *testing.T) {
 
 // TestEventSelectsTime shows the state at the time of the selected event.
 func TestEventSelectsTime(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "events")
-	d.feed.Earlier = tuitest.EarlierStates()
+	d := newDriver(t, tuitest.LiveState(), "events")
+	d.feed.History = tuitest.HistoricalStates()
 	d.press("G")
 	d.typeText("kk")
 	d.press("b")
@@ -133,7 +133,7 @@ func TestSelectionNeverMovesBetweenStates(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		version := uint64(1)
 		state := func(ago time.Duration) *source.State {
-			s := tuitest.Live()
+			s := tuitest.LiveState()
 			version++
 			s.Version, s.Services.Version = version, version
 			if ago > 0 {
@@ -149,7 +149,7 @@ func TestSelectionNeverMovesBetweenStates(t *testing.T) {
 		}
 		d := newDriver(t, state(0), "services")
 		for i := range 8 {
-			d.feed.Earlier = append(d.feed.Earlier, state(time.Duration(8-i)*time.Minute))
+			d.feed.History = append(d.feed.History, state(time.Duration(8-i)*time.Minute))
 		}
 		type selecting interface {
 			Selected() (*source.Service, bool)
@@ -216,8 +216,8 @@ func TestParseTime(t *testing.T) {
 }
 
 func TestHistoricalStatesInLineMode(t *testing.T) {
-	feed := tuitest.NewFeed(tuitest.Live())
-	feed.Earlier = tuitest.EarlierStates()
+	feed := tuitest.NewFeed(tuitest.LiveState())
+	feed.History = tuitest.HistoricalStates()
 	var out bytes.Buffer
 	c := newTestConfig(t, feed, "services")
 	in := "do older\ndo older\ndo delete 1\nat soon\nat 4m\ndo now\nquit\n"

@@ -106,7 +106,7 @@ func defaultPTYSettings(t *testing.T) any {
 func TestTerminalIsRestored(t *testing.T) {
 	before := defaultPTYSettings(t)
 	t.Run("after q", func(t *testing.T) {
-		pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.Live()), nil)
+		pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.LiveState()), nil)
 		if !pty.Await("consul", waitTimeout) {
 			t.Fatal("no services")
 		}
@@ -120,7 +120,7 @@ func TestTerminalIsRestored(t *testing.T) {
 	})
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
 		t.Run("after "+s.String(), func(t *testing.T) {
-			pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.Live()), nil)
+			pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.LiveState()), nil)
 			if !pty.Await("consul", waitTimeout) {
 				t.Fatal("no services")
 			}
@@ -144,12 +144,12 @@ type faultyPage struct {
 
 func (f faultyPage) Do(*page.Env, ui.Action) page.Effect {
 	if f.in == "a command" {
-		return page.Effect{Fetch: &page.Fetch{Ranges: []source.Range{{Key: "a"}}}}
+		return page.Effect{Fetch: &page.Fetch{Ranges: []source.KeyRange{{Key: "a"}}}}
 	}
 	panic("a fault, on purpose")
 }
 
-func faultyKeys(source.Range) ([]source.Key, error) { panic("a fault, on purpose") }
+func faultyKeys(source.KeyRange) ([]source.Key, error) { panic("a fault, on purpose") }
 
 func (f faultyPage) View(env *page.Env, width, height int) []string {
 	if f.in == "drawing" && env.State.Connection.Link == source.Lost {
@@ -173,8 +173,8 @@ func TestPanicsAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(pty.Close)
-			feed := tuitest.NewFeed(tuitest.Live())
-			feed.OnKeys = faultyKeys
+			feed := tuitest.NewFeed(tuitest.LiveState())
+			feed.OnReadKeys = faultyKeys
 			c := newTestConfig(t, feed, "services")
 			c.Start, c.ReportDir, c.Version, c.Panics = faultyPage{p, in}, t.TempDir(), "ctl 1.2.3", NewPanicCollector()
 			done := make(chan error, 1)
@@ -186,7 +186,7 @@ func TestPanicsAreReported(t *testing.T) {
 			}
 			switch in {
 			case "drawing":
-				lost := *tuitest.Live()
+				lost := *tuitest.LiveState()
 				lost.Connection.Link = source.Lost
 				lost.Connection.Version++
 				lost.Version++
@@ -309,7 +309,7 @@ func TestFrozenTerminalExitsOnSignal(t *testing.T) {
 
 // stateForRound returns a state in which every row depends on n.
 func stateForRound(n int) *source.State {
-	s := tuitest.Many(0)
+	s := tuitest.StateWithServices(0)
 	s.Services.Version = uint64(n + 1)
 	for i := range 25 {
 		s.Services.Rows = append(s.Services.Rows, &source.Service{Name: "s" + strconv.Itoa(i), Tags: []string{"round-" + strconv.Itoa(n) + "-" + strconv.Itoa(i*7919+n)}, Counted: true, Passing: 1, Instances: 1})
@@ -319,12 +319,12 @@ func stateForRound(n int) *source.State {
 
 // TestFirstFrameIsImmediate draws the first frame before the feed has data.
 func TestFirstFrameIsImmediate(t *testing.T) {
-	feed := tuitest.NewFeed(tuitest.Loading())
+	feed := tuitest.NewFeed(tuitest.LoadingState())
 	pty, done := startOnPTY(t, feed, nil)
 	if !pty.Await("Waiting for the agent", waitTimeout) {
 		t.Errorf("got %q", tail(pty.Read()))
 	}
-	feed.Set(tuitest.Live())
+	feed.Set(tuitest.LiveState())
 	if !pty.Await("consul", waitTimeout) {
 		t.Errorf("got %q", tail(pty.Read()))
 	}

@@ -22,7 +22,7 @@ func TestSavedFilters(t *testing.T) {
 		{"esc restores the filter", []string{"/", "cache", "enter", "/", "ctrl+u", "@bad", "esc"}, "cache", "cache"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDriver(t, tuitest.Live(), "services")
+			d := newDriver(t, tuitest.LiveState(), "services")
 			d.c.Filters = map[string]string{"bad": "health:crit"}
 			for _, k := range c.keys {
 				if _, special := namedKeys[k]; special || k == "ctrl+u" {
@@ -37,7 +37,7 @@ func TestSavedFilters(t *testing.T) {
 			d.assertShows(c.shows)
 		})
 	}
-	d := newDriver(t, tuitest.Live(), "services")
+	d := newDriver(t, tuitest.LiveState(), "services")
 	d.press("/")
 	d.typeText("@bad")
 	d.press("enter")

@@ -11,7 +11,7 @@ import (
 
 // TestBreakLocks checks which action breaks a lock: the session is destroyed only if it holds no other locks.
 func TestBreakLocks(t *testing.T) {
-	rows := tuitest.Live().Sessions.Rows
+	rows := tuitest.LiveState().Sessions.Rows
 	for _, c := range []struct {
 		name, path string
 		keys       []string
@@ -25,17 +25,17 @@ func TestBreakLocks(t *testing.T) {
 		{"refused", "sessions", []string{"u", "n"}, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDriver(t, tuitest.Locked(), c.path)
+			d := newDriver(t, tuitest.LockedKeyState(), c.path)
 			for _, k := range c.keys {
 				d.press(k)
 			}
-			if got := d.feed.Acts(); !slices.Equal(got, c.want) {
+			if got := d.feed.ExecutedActions(); !slices.Equal(got, c.want) {
 				t.Errorf("actions %+v, want %+v", got, c.want)
 			}
 		})
 	}
-	readOnly := tuitest.Locked()
-	readOnly.Connection = tuitest.ReadOnly().Connection
+	readOnly := tuitest.LockedKeyState()
+	readOnly.Connection = tuitest.ReadOnlyState().Connection
 	for _, path := range []string{"sessions", "kv/locks/deploy"} {
 		d := newDriver(t, readOnly, path)
 		d.press("u")
@@ -49,14 +49,14 @@ func TestBreakLocks(t *testing.T) {
 // TestSessionsAreReadWhenVisible checks that pages without sessions do not read them, and that a locked key
 // reads only its holder.
 func TestSessionsAreReadWhenVisible(t *testing.T) {
-	d := newDriver(t, tuitest.Locked(), "overview")
+	d := newDriver(t, tuitest.LockedKeyState(), "overview")
 	expect := func(all bool, one string) {
 		t.Helper()
-		if in := d.feed.Wanted(); in.Sections&source.SectionSessions != 0 != all || in.Session != one {
+		if in := d.feed.CurrentInterest(); in.Sections&source.SectionSessions != 0 != all || in.Session != one {
 			t.Errorf("interest %+v, want all sessions: %t, one: %q", in, all, one)
 		}
 	}
-	holder := tuitest.Live().Sessions.Rows[1].ID
+	holder := tuitest.LiveState().Sessions.Rows[1].ID
 	expect(false, "")
 	d.press("ctrl+p")
 	expect(true, "")
@@ -77,13 +77,13 @@ func TestSessionsAreReadWhenVisible(t *testing.T) {
 
 // TestLockOfAnotherKey opens the page of a key while the state still contains another key, which is locked.
 func TestLockOfAnotherKey(t *testing.T) {
-	d := newDriver(t, tuitest.Locked(), "kv/greeting")
+	d := newDriver(t, tuitest.LockedKeyState(), "kv/greeting")
 	d.press("enter") // its page
 	d.press("enter") // would open the session
 	if got := d.screenText(); strings.Contains(got, "break lock") || strings.Contains(got, "Sessions") {
 		t.Errorf("the page uses the lock of another key:\n%s", got)
 	}
-	if in := d.feed.Wanted(); in.Key != "greeting" || in.Session != "" {
+	if in := d.feed.CurrentInterest(); in.Key != "greeting" || in.Session != "" {
 		t.Errorf("interest %+v", in)
 	}
 }

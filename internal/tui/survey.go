@@ -31,14 +31,14 @@ type contextSurveyor struct {
 type surveyRound struct {
 	ctx    context.Context
 	stop   context.CancelFunc
-	survey func(ctx context.Context, name string) *source.Survey
+	survey func(ctx context.Context, name string) *source.Overview
 }
 
 // surveyResultMsg is the result of surveying a context.
 type surveyResultMsg struct {
 	round  *surveyRound
 	name   string
-	survey *source.Survey
+	survey *source.Overview
 }
 
 // needsSurveys reports whether p shows the states of the contexts and these can be read.

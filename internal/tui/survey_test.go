@@ -18,28 +18,28 @@ import (
 )
 
 // fakeSurvey returns the state of a context in the tests.
-func fakeSurvey(name string) *source.Survey {
-	s := &source.Survey{At: tuitest.Now(), Took: 3 * time.Millisecond, Address: "10.0.0.1:8500", Agent: source.Agent{Version: "1.21.4", Build: "ctl 0.5.0"}, Leader: "server-2", Alive: 5, Members: 5}
+func fakeSurvey(name string) *source.Overview {
+	s := &source.Overview{At: tuitest.Now(), Took: 3 * time.Millisecond, Address: "10.0.0.1:8500", Agent: source.Agent{Version: "1.21.4", Build: "ctl 0.5.0"}, Leader: "server-2", Alive: 5, Members: 5}
 	switch name {
 	case "prod":
 		s.Alive, s.Failing = 4, 2
-		bad := tuitest.Check("client-2", "service:web-3", "web answers", source.Critical, "503 Service Unavailable")
+		bad := tuitest.NewCheck("client-2", "service:web-3", "web answers", source.Critical, "503 Service Unavailable")
 		bad.ServiceID, bad.ServiceName = "web-3", "web"
-		s.Checks = []*source.Check{bad, tuitest.Check("client-1", "disk", "disk has room", source.Warning, "91 % used")}
+		s.Checks = []*source.Check{bad, tuitest.NewCheck("client-1", "disk", "disk has room", source.Warning, "91 % used")}
 	case "gone":
-		return &source.Survey{At: tuitest.Now(), Problem: &source.Problem{Kind: source.Unreachable, Text: "the agent at 10.9.0.1:8500 does not answer: connection refused"}}
+		return &source.Overview{At: tuitest.Now(), Problem: &source.Problem{Kind: source.Unreachable, Text: "the agent at 10.9.0.1:8500 does not answer: connection refused"}}
 	case "shut":
 		s.Leader, s.MembersProblem, s.ChecksProblem = "", &source.Problem{Kind: source.Denied}, &source.Problem{Kind: source.Denied}
 	case "test":
 		s.Failing = 1
-		s.Checks = []*source.Check{tuitest.Check("t1", "serfHealth", "Serf Health Status", source.Critical, "Agent not live or unreachable")}
+		s.Checks = []*source.Check{tuitest.NewCheck("t1", "serfHealth", "Serf Health Status", source.Critical, "Agent not live or unreachable")}
 	}
 	return s
 }
 
-func newConfigWithSurvey(t *testing.T, path string, survey func(context.Context, string) *source.Survey) Config {
+func newConfigWithSurvey(t *testing.T, path string, survey func(context.Context, string) *source.Overview) Config {
 	t.Helper()
-	c := newTestConfig(t, tuitest.NewFeed(tuitest.Live()), path)
+	c := newTestConfig(t, tuitest.NewFeed(tuitest.LiveState()), path)
 	c.Contexts = append(c.Contexts, page.Context{Name: "gone", Addresses: []string{"10.9.0.1:8500"}, From: "config.json"}, page.Context{Name: "shut", Addresses: []string{"10.8.0.1:8500"}, From: "config.json"})
 	c.Survey = survey
 	return c
@@ -56,7 +56,7 @@ func TestScreensOfContexts(t *testing.T) {
 			t.Parallel()
 			var b strings.Builder
 			for _, size := range sizes {
-				m := New(newConfigWithSurvey(t, c.path, func(_ context.Context, name string) *source.Survey { return fakeSurvey(name) }))
+				m := New(newConfigWithSurvey(t, c.path, func(_ context.Context, name string) *source.Overview { return fakeSurvey(name) }))
 				if c.surveyed {
 					m.surveyOnce(t.Context())
 				}
@@ -72,13 +72,13 @@ func TestScreensOfContexts(t *testing.T) {
 func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var surveyCount, running atomic.Int64
-		m := New(newConfigWithSurvey(t, "overview", func(ctx context.Context, name string) *source.Survey {
+		m := New(newConfigWithSurvey(t, "overview", func(ctx context.Context, name string) *source.Overview {
 			surveyCount.Add(1)
 			running.Add(1)
 			defer running.Add(-1)
 			if name == "gone" { // it never responds
 				<-ctx.Done()
-				return &source.Survey{Problem: &source.Problem{Kind: source.Unreachable, Text: "no answer"}}
+				return &source.Overview{Problem: &source.Problem{Kind: source.Unreachable, Text: "no answer"}}
 			}
 			return fakeSurvey(name)
 		}))
@@ -162,12 +162,12 @@ func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 
 // TestFromAFailingCheckToItsContext opens the context of a failing check.
 func TestFromAFailingCheckToItsContext(t *testing.T) {
-	d := newDriver(t, tuitest.Live(), "contexts")
-	d.c.Survey = func(_ context.Context, name string) *source.Survey { return fakeSurvey(name) }
+	d := newDriver(t, tuitest.LiveState(), "contexts")
+	d.c.Survey = func(_ context.Context, name string) *source.Overview { return fakeSurvey(name) }
 	var to page.Switch
 	d.c.Connect = func(s page.Switch) (Session, error) {
 		to = s
-		return Session{Feed: tuitest.NewFeed(tuitest.Live()), Context: s.Context}, nil
+		return Session{Feed: tuitest.NewFeed(tuitest.LiveState()), Context: s.Context}, nil
 	}
 	d.Model.surveyOnce(t.Context())
 	d.press("d")
@@ -184,7 +184,7 @@ func TestFromAFailingCheckToItsContext(t *testing.T) {
 
 func TestContextsOnce(t *testing.T) {
 	for _, form := range []OutputFormat{AsScreen, AsJSON} {
-		c := newConfigWithSurvey(t, "contexts", func(_ context.Context, name string) *source.Survey { return fakeSurvey(name) })
+		c := newConfigWithSurvey(t, "contexts", func(_ context.Context, name string) *source.Overview { return fakeSurvey(name) })
 		c.Looks.Plain = true
 		var out bytes.Buffer
 		if err := PrintOnce(t.Context(), c, &out, form, 120); err != nil {

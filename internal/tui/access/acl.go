@@ -34,10 +34,10 @@ var aclLists = [...]struct{ kind, path string }{
 }
 
 // SetReporter sets where read results are reported.
-func (s *ACLLoader) Start(st poll.StatusReporter) { s.status = st }
+func (s *ACLLoader) SetReporter(st poll.StatusReporter) { s.status = st }
 
 // SetInterest selects the object whose rules are visible.
-func (s *ACLLoader) Want(in source.Interest) { s.rulesPath = in.ACL }
+func (s *ACLLoader) SetInterest(in source.Interest) { s.rulesPath = in.ACL }
 
 // Readers returns the read loops by name. Each runs until its context is canceled.
 func (s *ACLLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
@@ -110,7 +110,7 @@ func (s *ACLLoader) setSelfToken(p *source.Problem, token *source.ACLObject) {
 // handleListError records a failed list request. It is called again for every retry that fails.
 func (s *ACLLoader) handleListError(p *source.Problem) {
 	switch {
-	case p.UnknownPath():
+	case p.IsUnknownPath():
 		s.status.Fail(p)
 	case p.HTTP == http.StatusUnauthorized: // ACLs are disabled
 		if !s.disabled {

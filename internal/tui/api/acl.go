@@ -89,7 +89,7 @@ func (c *Client) ReadACLRules(ctx context.Context, path string) ([]source.Policy
 }
 
 // CheckPermissions reports, for each permission, whether the client's token has it.
-func (c *Client) CheckPermissions(ctx context.Context, perms []source.Right) ([]bool, error) {
+func (c *Client) CheckPermissions(ctx context.Context, perms []source.Permission) ([]bool, error) {
 	type authzRequest struct {
 		Resource, Segment, Access string
 		Allow                     bool

@@ -15,7 +15,7 @@ import (
 // ExecuteAction sends an action's requests and returns a description of the result. agent is the agent that c is
 // connected to; nodeClient is used for actions that only a node's own agent can execute.
 func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClient NodeClientFunc, a source.Action) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*source.Timeout(a))
+	ctx, cancel := context.WithTimeout(ctx, 2*source.ActionTimeout(a))
 	defer cancel()
 	switch a := a.(type) {
 	case source.MaintainNode:
@@ -70,7 +70,7 @@ func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClien
 	case source.ReleaseLock:
 		return c.releaseLock(ctx, a)
 	default:
-		return "", &source.Problem{Kind: source.Refused, Text: fmt.Sprintf("a %T is not a supported action", a), At: c.Now()}
+		return "", &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("a %T is not a supported action", a), At: c.Now()}
 	}
 }
 

@@ -85,7 +85,7 @@ func (c *Client) Request(ctx context.Context, method, path string, query url.Val
 	}
 	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
-		return nil, &source.Problem{Kind: source.Refused, Text: err.Error(), At: c.Now()}
+		return nil, &source.Problem{Kind: source.Rejected, Text: err.Error(), At: c.Now()}
 	}
 	if ip := net.ParseIP(hostFromURL(c.Endpoint.URL)); ip != nil && ip.IsLoopback() {
 		req.Header.Set("Accept-Encoding", "identity") // compression costs more than it saves
@@ -119,7 +119,7 @@ func (c *Client) transportError(err error, sent bool) *source.Problem {
 var missingPermissionPattern = lazyregexp.New(`lacks permission '([^']+)'(?: on ("[^"]*"|\S+))?`)
 
 func (c *Client) errorFromResponse(resp *http.Response, text string) *source.Problem {
-	p := &source.Problem{Kind: source.Refused, Text: text, HTTP: resp.StatusCode, At: c.Now()}
+	p := &source.Problem{Kind: source.Rejected, Text: text, HTTP: resp.StatusCode, At: c.Now()}
 	if text == "" {
 		p.Text = resp.Status
 	}

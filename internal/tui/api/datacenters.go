@@ -20,7 +20,7 @@ func DatacenterRow(j *health.Datacenter) *source.Datacenter {
 		d.Servers = append(d.Servers, source.DatacenterServer{Name: s.Name, Address: s.Address, Status: s.Status, Problem: s.Error})
 	}
 	for _, c := range j.Copies {
-		d.Copies = append(d.Copies, source.Copy{What: c.What, From: c.From, Lag: secondsToDuration(c.Lag), Problem: c.Error})
+		d.Copies = append(d.Copies, source.Replication{What: c.What, From: c.From, Lag: secondsToDuration(c.Lag), Problem: c.Error})
 	}
 	return d
 }

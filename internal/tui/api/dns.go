@@ -18,26 +18,26 @@ const dnsTimeout = 3 * time.Second
 
 // QueryDNS sends a DNS query over UDP, and again over TCP if the response is truncated. It matches the records to the
 // instances in st.
-func QueryDNS(ctx context.Context, q source.Question, st *source.State, now func() time.Time) (source.Answer, error) {
+func QueryDNS(ctx context.Context, q source.DNSQuestion, st *source.State, now func() time.Time) (source.DNSResponse, error) {
 	q.Server = cmp.Or(q.Server, st.Connection.Agent.DNS)
 	if q.Server == "" {
-		return source.Answer{Question: q}, &source.Problem{Kind: source.Refused, Text: "the agent does not report the address of its DNS server", Hint: "name a server, host:port", At: now()}
+		return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: "the agent does not report the address of its DNS server", Hint: "name a server, host:port", At: now()}
 	}
 	if _, _, err := net.SplitHostPort(q.Server); err != nil {
 		q.Server = net.JoinHostPort(q.Server, "53")
 	}
 	if _, ok := dns.IsDomainName(q.Name); !ok || q.Name == "" {
-		return source.Answer{Question: q}, &source.Problem{Kind: source.Refused, Text: fmt.Sprintf("%q is not a valid name in DNS", q.Name), At: now()}
+		return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%q is not a valid name in DNS", q.Name), At: now()}
 	}
 	types := []uint16{dns.TypeSRV, dns.TypeA, dns.TypeAAAA}
 	if q.Type != "" {
 		t, ok := dns.StringToType[strings.ToUpper(q.Type)]
 		if !ok {
-			return source.Answer{Question: q}, &source.Problem{Kind: source.Refused, Text: fmt.Sprintf("%q is not a record type", q.Type), Hint: "use one such as A, AAAA, SRV, TXT or ANY", At: now()}
+			return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%q is not a record type", q.Type), Hint: "use one such as A, AAAA, SRV, TXT or ANY", At: now()}
 		}
 		types = []uint16{t}
 	}
-	var a source.Answer
+	var a source.DNSResponse
 	for _, t := range types {
 		var err error
 		if a, err = exchangeDNS(ctx, q, t, st, now); err != nil || len(a.Answers) > 0 {
@@ -47,13 +47,13 @@ func QueryDNS(ctx context.Context, q source.Question, st *source.State, now func
 	return a, nil
 }
 
-func exchangeDNS(ctx context.Context, q source.Question, t uint16, st *source.State, now func() time.Time) (source.Answer, error) {
+func exchangeDNS(ctx context.Context, q source.DNSQuestion, t uint16, st *source.State, now func() time.Time) (source.DNSResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	q.Type = dns.TypeToString[t]
 	m := new(dns.Msg).SetQuestion(dns.Fqdn(q.Name), t)
 	m.SetEdns0(4096, false)
-	a := source.Answer{Question: q, Server: q.Server}
+	a := source.DNSResponse{Question: q, Server: q.Server}
 	start := now()
 	in, _, err := (&dns.Client{Net: "udp", Timeout: dnsTimeout}).ExchangeContext(ctx, m, q.Server)
 	if err == nil && in.Truncated {
@@ -69,14 +69,14 @@ func exchangeDNS(ctx context.Context, q source.Question, t uint16, st *source.St
 	return a, nil
 }
 
-func convertDNSRecords(rrs []dns.RR, st *source.State) []source.Record {
-	var out []source.Record
+func convertDNSRecords(rrs []dns.RR, st *source.State) []source.DNSRecord {
+	var out []source.DNSRecord
 	for _, rr := range rrs {
 		h := rr.Header()
 		if h.Rrtype == dns.TypeOPT {
 			continue
 		}
-		r := source.Record{
+		r := source.DNSRecord{
 			Name: h.Name, Type: dns.TypeToString[h.Rrtype], TTL: time.Duration(h.Ttl) * time.Second,
 			Data: strings.TrimPrefix(rr.String(), h.String()),
 		}

@@ -11,15 +11,15 @@ import (
 )
 
 // ReadKeys reads keys, sorted by name. Keys that do not exist are omitted.
-func (c *Client) ReadKeys(ctx context.Context, r source.Range) ([]source.Key, error) {
-	if r.Below && (r.Names || r.Most > 0) {
+func (c *Client) ReadKeys(ctx context.Context, r source.KeyRange) ([]source.Key, error) {
+	if r.Recurse && (r.NamesOnly || r.Limit > 0) {
 		names, err := c.listKeyNames(ctx, r)
-		if err != nil || r.Names {
+		if err != nil || r.NamesOnly {
 			return names, err
 		}
 	}
 	q := url.Values{}
-	if r.Below {
+	if r.Recurse {
 		q.Set("recurse", "")
 	}
 	var entries []*KVEntry
@@ -33,13 +33,13 @@ func (c *Client) ReadKeys(ctx context.Context, r source.Range) ([]source.Key, er
 	return out, nil
 }
 
-func (c *Client) listKeyNames(ctx context.Context, r source.Range) ([]source.Key, error) {
+func (c *Client) listKeyNames(ctx context.Context, r source.KeyRange) ([]source.Key, error) {
 	var names []string
 	if _, err := c.Get(ctx, KeyPath(r.Key), url.Values{"keys": {""}}, &names); err != nil && source.KindOf(err) != source.Missing {
 		return nil, err
 	}
-	if n := len(names); r.Most > 0 && n > r.Most {
-		return nil, &source.Problem{Kind: source.Refused, Text: fmt.Sprintf("%d keys begin with %q, more than the limit of %d", n, r.Key, r.Most),
+	if n := len(names); r.Limit > 0 && n > r.Limit {
+		return nil, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%d keys begin with %q, more than the limit of %d", n, r.Key, r.Limit),
 			Hint: "ctl kv cp, mv and export have no limit and show their progress", At: c.Now()}
 	}
 	out := make([]source.Key, len(names))
@@ -56,7 +56,7 @@ func (c *Client) writeKeys(ctx context.Context, a source.WriteKeys) (string, err
 			return "", progressError(err, i, len(a.Steps))
 		}
 	}
-	return a.Done, nil
+	return a.SuccessText, nil
 }
 
 func (c *Client) applyKeyStep(ctx context.Context, s source.KeyStep) error {
@@ -95,12 +95,12 @@ func progressError(err error, done, total int) error {
 // deleteTree deletes all keys with a prefix, provided their count still matches the one the operator confirmed.
 func (c *Client) deleteTree(ctx context.Context, a source.DeleteTree) (string, error) {
 	if a.Prefix == "" {
-		return "", &source.Problem{Kind: source.Refused, Text: "an empty prefix selects all keys", Hint: "to delete all keys, use `ctl kv delete -recurse`", At: c.Now()}
+		return "", &source.Problem{Kind: source.Rejected, Text: "an empty prefix selects all keys", Hint: "to delete all keys, use `ctl kv delete -recurse`", At: c.Now()}
 	}
 	if a.Count == 0 {
 		return c.changeKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, "every key below "+a.Prefix+" is deleted")
 	}
-	current, err := c.listKeyNames(ctx, source.Range{Key: a.Prefix})
+	current, err := c.listKeyNames(ctx, source.KeyRange{Key: a.Prefix})
 	if err != nil {
 		return "", err
 	}

@@ -55,7 +55,7 @@ func (c *Client) setMaintenance(ctx context.Context, agent source.Agent, nodeCli
 	}
 	if unreachable != nil {
 		return "", &source.Problem{
-			Kind: source.Refused, At: c.Now(),
+			Kind: source.Rejected, At: c.Now(),
 			Text: fmt.Sprintf("%s has no remote_acts, and its agent cannot be asked directly: %v", node, unreachable),
 			Hint: "run `ctl maint` on that node",
 		}

@@ -122,7 +122,7 @@ func (j *Instance) ToRow() *source.Instance {
 
 // EvaluateInstanceHealth sorts an instance's checks and sets its Health.
 func EvaluateInstanceHealth(i *source.Instance) {
-	slices.SortFunc(i.Checks, source.WorseCheck)
+	slices.SortFunc(i.Checks, source.CompareChecks)
 	i.Health = source.Passing
 	if len(i.Checks) > 0 {
 		i.Health = i.Checks[0].Status

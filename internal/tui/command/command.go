@@ -214,7 +214,7 @@ func Prepare(all []Command, name string, at Target) (*Prepared, error) {
 }
 
 // Line returns the command line, quoted for a shell.
-func (p *Prepared) Line() string { return source.Words(p.words) }
+func (p *Prepared) Line() string { return source.QuoteCommandLine(p.words) }
 
 // Question returns the question before the command runs, or nil. require is the text that must be
 // typed before a change; if empty, y is sufficient.

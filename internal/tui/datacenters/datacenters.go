@@ -21,10 +21,10 @@ type DatacenterLoader struct {
 }
 
 // SetReporter sets where read results are reported.
-func (l *DatacenterLoader) Start(st poll.StatusReporter) { l.status = st }
+func (l *DatacenterLoader) SetReporter(st poll.StatusReporter) { l.status = st }
 
 // SetInterest does nothing: all datacenters are always read.
-func (l *DatacenterLoader) Want(source.Interest) {}
+func (l *DatacenterLoader) SetInterest(source.Interest) {}
 
 // Readers returns the loop that polls the datacenters until its context is canceled.
 func (l *DatacenterLoader) Readers(a *poll.Agent, _ source.Interest) map[string]func(context.Context) {

@@ -154,9 +154,9 @@ func (h *ClusterHistory) eventForChange(i int) source.Event {
 		if recovered {
 			status = c.Before
 		}
-		return h.checkBeforeChange(i, nil, status).Describe(c.Time, recovered)
+		return h.checkBeforeChange(i, nil, status).ChangeEvent(c.Time, recovered)
 	case api.MemberChange:
-		return source.DescribeMember(c.Time, c.Node, c.Before, c.After)
+		return source.MemberChangeEvent(c.Time, c.Node, c.Before, c.After)
 	case api.ServiceChange:
 		e.Kind, e.Object = source.EventService, c.Service
 		e.Text = fmt.Sprintf("instance %s on %s was registered", c.ServiceID, c.Node)
@@ -262,6 +262,6 @@ func MergeCheckHistories(observed, recorded *source.History, since time.Time) *s
 	if merged.Complete = observed.Complete; all[0].recorded {
 		merged.Complete = recorded.Complete
 	}
-	merged.Shorten()
+	merged.Trim()
 	return merged
 }

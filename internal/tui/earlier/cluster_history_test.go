@@ -61,7 +61,7 @@ func (c *simulatedCluster) currentState() *source.State {
 		worst := source.Passing
 		for _, key := range []string{t.node + "/", t.node + "/" + t.id} {
 			for _, check := range c.checks[key] {
-				if check.Status == source.MaintenanceState || worst != source.MaintenanceState && source.Rank(check.Status) < source.Rank(worst) {
+				if check.Status == source.MaintenanceState || worst != source.MaintenanceState && source.StatusRank(check.Status) < source.StatusRank(worst) {
 					worst = check.Status
 				}
 			}
@@ -302,7 +302,7 @@ func TestEventsFromHistory(t *testing.T) {
 	}
 	h.ForEachCheckHistory(func(key string, history *source.History) {
 		c := source.Check{Status: source.Critical, History: history}
-		if at, exact := c.Since(); key == source.CheckKey("c1", serfHealthCheckID) && (!exact || !at.Equal(historyStart.Add(8*time.Minute))) {
+		if at, exact := c.StatusSince(); key == source.CheckKey("c1", serfHealthCheckID) && (!exact || !at.Equal(historyStart.Add(8*time.Minute))) {
 			t.Errorf("the node fails since %v, %v", at, exact)
 		}
 	})
@@ -328,7 +328,7 @@ func TestMergeCheckHistories(t *testing.T) {
 		{"a change that both recorded", []source.HistoryEntry{newEntry(0, "passing", ""), newEntry(5, "critical", "x")}, []source.HistoryEntry{newEntry(5, "critical", "")}, false, 5, true, 2},
 	} {
 		h := MergeCheckHistories(&source.History{Entries: c.observed}, &source.History{Entries: c.recorded, Complete: c.complete}, time.Time{})
-		since, exact := (&source.Check{Status: "critical", History: h}).Since()
+		since, exact := (&source.Check{Status: "critical", History: h}).StatusSince()
 		if !since.Equal(at(c.since)) || exact != c.exact || len(h.Entries) != c.entries || h.Entries[len(h.Entries)-1].Output != c.observed[len(c.observed)-1].Output {
 			t.Errorf("%s: since minute %v, %v: %+v", c.name, since.Sub(historyStart).Minutes(), exact, h.Entries)
 		}

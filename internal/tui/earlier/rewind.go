@@ -104,7 +104,7 @@ func (r *historyRewinder) instanceHealth(t checkTarget) string {
 			if status == source.MaintenanceState {
 				return status
 			}
-			if source.Rank(status) < source.Rank(worst) {
+			if source.StatusRank(status) < source.StatusRank(worst) {
 				worst = status
 			}
 		}

@@ -62,7 +62,7 @@ func (f *FailingChecks) updateGroup(g CheckGroup, old, cur *source.Check) {
 	before := f.WorstInGroup(g)
 	rows := f.groups[g]
 	if rows == nil {
-		rows = &ordered.Ranking[source.Check]{Order: source.WorseProblem}
+		rows = &ordered.Ranking[source.Check]{Order: source.CompareProblems}
 		f.groups[g] = rows
 	}
 	rows.Update(old, cur)
@@ -86,7 +86,7 @@ func (f *FailingChecks) WorstInGroup(g CheckGroup) *source.Check {
 // FailuresForNode returns the failures on a node.
 func (f *FailingChecks) FailuresForNode(name string) source.NodeFailures {
 	if rows := f.groups[CheckGroup{GroupAllNodeChecks, name}]; rows != nil {
-		return source.FailuresOf(rows.View())
+		return source.SummarizeNodeFailures(rows.View())
 	}
 	return source.NodeFailures{}
 }
@@ -102,7 +102,7 @@ func (f *FailingChecks) WorstForService(r *source.Service) *source.Check {
 
 // worseOfChecks returns the worse of two checks; either may be nil.
 func worseOfChecks(a, b *source.Check) *source.Check {
-	if a == nil || b != nil && source.WorseProblem(b, a) < 0 {
+	if a == nil || b != nil && source.CompareProblems(b, a) < 0 {
 		return b
 	}
 	return a

@@ -374,13 +374,13 @@ func (s *Screen) banners(sc *Scene, width, height int) []string {
 		add(s.Theme.Alarm, text+s.retry(sc))
 	case conn.Link == source.Connecting && conn.Problem != nil:
 		add(s.Theme.Alarm, g.Critical+" no agent yet: "+conn.Problem.Text+s.retry(sc))
-	case sc.State.Leaderless():
+	case sc.State.IsLeaderless():
 		add(s.Theme.Alarm, g.Critical+" no leader: reads are stale, writes are off"+s.peers(sc.State))
 	}
 	if conn.Instead != "" && conn.Link == source.Connected {
 		add(s.Theme.Notice, conn.Instead+" does not answer: using "+conn.Agent.Node+" at "+conn.Address)
 	}
-	if a := conn.Away; a.News() && conn.Link == source.Connected {
+	if a := conn.Away; a.IsNoteworthy() && conn.Link == source.Connected {
 		add(s.Theme.Notice, awayText(a)+" ("+sc.Env.Keys.Key(ui.Back)+" hides this)")
 	}
 	if height < tallHeader && len(out) > 1 {
@@ -431,7 +431,7 @@ func (s *Screen) peers(state *source.State) string {
 }
 
 // awayText summarises the changes while the connection was lost.
-func awayText(a *source.Away) string {
+func awayText(a *source.OutageSummary) string {
 	var parts []string
 	if a.Leader != "" {
 		parts = append(parts, "leader is now "+a.Leader)

@@ -24,7 +24,7 @@ func TestAt(t *testing.T) {
 	}
 	for _, size := range [][2]int{{80, 24}, {80, 10}} {
 		s := New(ui.Looks{})
-		env := &page.Env{State: tuitest.Live(), Theme: s.Theme, Keys: ui.DefaultKeys(), Now: tuitest.Now()}
+		env := &page.Env{State: tuitest.LiveState(), Theme: s.Theme, Keys: ui.DefaultKeys(), Now: tuitest.Now()}
 		web.Update(env)
 		width, height := size[0], size[1]
 		lines, _ := s.Draw(&Scene{Env: env, State: env.State, Now: env.Now, Path: []page.Page{services, web}}, width, height)

@@ -44,12 +44,12 @@ var meshListPaths = [...]string{"/v1/connect/intentions", "/v1/config/"}
 func NewMeshLoader() *MeshLoader { return &MeshLoader{changed: make(chan struct{}, 1)} }
 
 // SetReporter sets where read results are reported.
-func (s *MeshLoader) Start(st poll.StatusReporter) { s.status = st }
+func (s *MeshLoader) SetReporter(st poll.StatusReporter) { s.status = st }
 
 // SetInterest selects the service whose topology is visible. The lists are always read in full.
-func (s *MeshLoader) Want(in source.Interest) {
-	if s.topology.Of != in.Calls {
-		s.topology = source.Topology{Of: in.Calls, Status: source.Status{Phase: source.Loading}}
+func (s *MeshLoader) SetInterest(in source.Interest) {
+	if s.topology.Of != in.Topology {
+		s.topology = source.Topology{Of: in.Topology, Status: source.Status{Phase: source.Loading}}
 		s.status.Changed()
 	}
 }
@@ -57,8 +57,8 @@ func (s *MeshLoader) Want(in source.Interest) {
 // Readers returns the read loops by name. Each runs until its context is canceled.
 func (s *MeshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
 	all := map[string]func(context.Context){"default of intentions": func(ctx context.Context) { s.pollDefaultAction(ctx, a) }}
-	if in.Calls != "" {
-		all["calls of "+in.Calls] = func(ctx context.Context) { s.watchTopology(ctx, a, in.Calls) }
+	if in.Topology != "" {
+		all["calls of "+in.Topology] = func(ctx context.Context) { s.watchTopology(ctx, a, in.Topology) }
 	}
 	for i, path := range meshListPaths {
 		all[path] = func(ctx context.Context) {
@@ -116,7 +116,7 @@ func (s *MeshLoader) setDefaultAction(result string) {
 
 // handleListError records a failed list request. It is called again for every retry that fails.
 func (s *MeshLoader) handleListError(i int, p *source.Problem) {
-	if p.UnknownPath() {
+	if p.IsUnknownPath() {
 		s.status.Fail(p)
 		return
 	}

@@ -19,7 +19,7 @@ func (s *MeshLoader) watchTopology(ctx context.Context, a *poll.Agent, service s
 	fail := func(p *source.Problem) {
 		update(func(t *source.Topology) {
 			t.Phase, t.Problem = source.Failed, p
-			if p.UnknownPath() {
+			if p.IsUnknownPath() {
 				t.Phase = source.Unsupported
 			}
 		})

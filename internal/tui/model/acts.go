@@ -6,42 +6,42 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// act is an action of the operator. It has an event of its own, so that the change that it causes is not
-// another one.
-type act struct {
-	effect func(*source.Event) bool
-	until  time.Time
-	held   *source.Event // the event of the effect, if it came before the response
+// pendingAction is an action by the operator. It gets its own event, so the event for the change it causes is
+// suppressed.
+type pendingAction struct {
+	isEffect  func(*source.Event) bool
+	deadline  time.Time
+	heldEvent *source.Event // the effect's event, if it arrived before the response
 }
 
-// lateEffect is the time after an action in which its effect is expected.
-const lateEffect = 5 * time.Second
+// effectGracePeriod is how long after an action its effect is still expected.
+const effectGracePeriod = 5 * time.Second
 
-// Acting records that an action is being executed.
-func (m *Model) Acting(a source.Action) {
-	m.recent.own = &act{effect: source.EffectOf(a), until: m.now().Add(source.Timeout(a))}
+// BeginAction records that an action has started.
+func (m *Model) BeginAction(a source.Action) {
+	m.recent.lastAction = &pendingAction{isEffect: source.EffectMatcher(a), deadline: m.now().Add(source.ActionTimeout(a))}
 }
 
-// Acted records the result of the action, with a text that describes it.
-func (m *Model) Acted(a source.Action, text string, err error) {
-	own := m.recent.own
+// FinishAction records the action's result, which text describes.
+func (m *Model) FinishAction(a source.Action, text string, err error) {
+	pending := m.recent.lastAction
 	if err == nil {
-		own.until = m.now().Add(lateEffect)
-		m.Event(source.EventSource, source.Info, "ctl", text)
+		pending.deadline = m.now().Add(effectGracePeriod)
+		m.AddEvent(source.EventSource, source.Info, "ctl", text)
 		return
 	}
-	m.recent.own = nil
-	if own.held != nil {
-		m.report(*own.held) // another client made this change
+	m.recent.lastAction = nil
+	if pending.heldEvent != nil {
+		m.appendEvent(*pending.heldEvent) // another client made this change
 	}
-	m.Event(source.EventSource, source.Warn, "could not "+a.Describe(), source.AsProblem(err, m.now()).Text)
+	m.AddEvent(source.EventSource, source.Warn, "could not "+a.Describe(), source.AsProblem(err, m.now()).Text)
 }
 
-// causes reports whether e is the effect of the operator's action. The first one is.
-func (o *act) causes(e *source.Event) bool {
-	if o == nil || o.held != nil || e.At.After(o.until) || !o.effect(e) {
+// claimEffect reports whether e is the effect of the operator's action. Only the first matching event is.
+func (o *pendingAction) claimEffect(e *source.Event) bool {
+	if o == nil || o.heldEvent != nil || e.At.After(o.deadline) || !o.isEffect(e) {
 		return false
 	}
-	o.held = e
+	o.heldEvent = e
 	return true
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// TestOwnActsAreListedOnce writes the visible key, whose change is reported before or after the response.
-func TestOwnActsAreListedOnce(t *testing.T) {
+// TestOperatorActionIsListedOnce writes the visible key, whose change is reported before or after the response.
+func TestOperatorActionIsListedOnce(t *testing.T) {
 	const own, other = "ctl key a is written", "a was written, 1 bytes"
 	for _, c := range []struct {
 		name string
@@ -25,21 +25,21 @@ func TestOwnActsAreListedOnce(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := New(time.Now)
-			m.Wants(source.Interest{Key: "a"})
-			var k *key
+			m.SetInterest(source.Interest{Key: "a"})
+			var k *keySection
 			for _, s := range m.sections {
-				if found, ok := s.(*key); ok {
+				if found, ok := s.(*keySection); ok {
 					k = found
 				}
 			}
 			k.set(source.Key{Key: "a", Found: true, ModifyIndex: 1}, false)
 			index := uint64(1)
 			put := source.PutKey{Key: "a"}
-			m.Acting(put)
+			m.BeginAction(put)
 			c.do(m, func() {
 				index++
 				k.set(source.Key{Key: "a", Found: true, ModifyIndex: index, Value: []byte("x")}, false)
-			}, func(err error) { m.Acted(put, "key a is written", err) })
+			}, func(err error) { m.FinishAction(put, "key a is written", err) })
 			var got []string
 			for _, e := range m.recent.rows.View() {
 				got = append(got, fmt.Sprint(e.Object, " ", e.Text))

@@ -7,55 +7,55 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// objects reads data that the change stream does not contain, of the type T in a State. All methods except Readers are
-// called under the lock of the poll.Agent.
-type objects[T any] interface {
-	// Start sets the receiver of the results.
-	Start(poll.StatusReporter)
-	// Want prepares for an interest.
-	Want(source.Interest)
-	// Readers returns functions that read until their context ends, by name.
+// loader reads data that is not in the change stream and provides it as a State field of type T. All methods except
+// Readers are called under the poll.Agent's lock.
+type loader[T any] interface {
+	// SetReporter sets where read results are reported.
+	SetReporter(poll.StatusReporter)
+	// SetInterest tells the loader what is visible.
+	SetInterest(source.Interest)
+	// Readers returns the read loops by name. Each runs until its context is canceled.
 	Readers(*poll.Agent, source.Interest) map[string]func(context.Context)
 	// State returns the data for display.
 	State(source.Status) T
 }
 
-// blocking is the section for objects that are only read while a page shows them.
-type blocking[T any] struct {
-	part
-	objects objects[T]
-	visible source.Section
-	of      func(*source.State) *T
+// loaderSection is a section whose data is read only while a page shows it.
+type loaderSection[T any] struct {
+	sectionBase
+	loader     loader[T]
+	visible    source.Section
+	stateField func(*source.State) *T
 
-	last  T // the data of the version built
-	built uint64
+	last         T // the data as of builtVersion
+	builtVersion uint64
 }
 
-func newBlocking[T any](m *Model, o objects[T], visible source.Section, of func(*source.State) *T) section {
-	s := &blocking[T]{part: part{Model: m}, objects: o, visible: visible, of: of}
-	o.Start(poll.StatusReporter{Ready: func(stale bool) { s.ready(stale) }, IsCurrent: s.current, Fail: notes(&s.part), Changed: s.touch})
+func newLoaderSection[T any](m *Model, o loader[T], visible source.Section, stateField func(*source.State) *T) section {
+	s := &loaderSection[T]{sectionBase: sectionBase{Model: m}, loader: o, visible: visible, stateField: stateField}
+	o.SetReporter(poll.StatusReporter{Ready: func(stale bool) { s.markReady(stale) }, IsCurrent: s.isCurrent, Fail: errorReporter(&s.sectionBase), Changed: s.markChanged})
 	return s
 }
 
-func (s *blocking[T]) want(in source.Interest) {
-	s.objects.Want(in)
+func (s *loaderSection[T]) applyInterest(in source.Interest) {
+	s.loader.SetInterest(in)
 	s.setVisible(in.Sections&s.visible != 0)
 }
 
-func (s *blocking[T]) readers(a *poll.Agent, in source.Interest) (all []reader) {
+func (s *loaderSection[T]) readers(a *poll.Agent, in source.Interest) (all []reader) {
 	if in.Sections&s.visible != 0 {
-		for name, run := range s.objects.Readers(a, in) {
+		for name, run := range s.loader.Readers(a, in) {
 			all = append(all, reader{name, run})
 		}
 	}
 	return all
 }
 
-func (s *blocking[T]) build(st, _ *source.State) {
-	if s.built != s.status.Version {
-		s.last, s.built = s.objects.State(s.status), s.status.Version
+func (s *loaderSection[T]) buildState(st, _ *source.State) {
+	if s.builtVersion != s.status.Version {
+		s.last, s.builtVersion = s.loader.State(s.status), s.status.Version
 	}
-	*s.of(st) = s.last
+	*s.stateField(st) = s.last
 }
 
-func (s *blocking[T]) finish(st *source.State) { *s.of(st) = *new(T) }
+func (s *loaderSection[T]) finishHistoricalState(st *source.State) { *s.stateField(st) = *new(T) }

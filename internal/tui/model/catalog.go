@@ -11,40 +11,40 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/summary"
 )
 
-// catalog returns the reader of services, nodes and problems for agents without a change stream.
-// One reader serves all visible ones, because they use the same responses.
-func (m *Model) catalog(a *poll.Agent, in source.Interest) []reader {
+// catalogReaders returns the reader of services, nodes and problems for agents without a change stream. One reader
+// serves all visible sections, because they use the same responses.
+func (m *Model) catalogReaders(a *poll.Agent, in source.Interest) []reader {
 	in.Sections &= source.SectionServices | source.SectionNodes | source.SectionProblems
 	if in.Sections == 0 || a.Streaming {
 		return nil
 	}
-	return []reader{{fmt.Sprintf("catalog/%d", in.Sections), func(ctx context.Context) { m.readCatalog(ctx, a, in.Sections) }}}
+	return []reader{{fmt.Sprintf("catalog/%d", in.Sections), func(ctx context.Context) { m.watchCatalog(ctx, a, in.Sections) }}}
 }
 
-// catalogView contains the responses from which the lists of services and nodes are calculated if
-// the agent provides no summaries. It is guarded by the watcher's lock.
-type catalogView struct {
+// catalogResponses holds the responses from which the service and node lists are computed if the agent provides no
+// summaries. It is guarded by the watcher's lock.
+type catalogResponses struct {
 	summary.CatalogLists
 	sections source.Section
-	have     [5]bool
+	received [5]bool
 	stale    bool
 }
 
-// countPause is the pause between reads of all checks, which are needed to count instances. Failing
-// checks are reported immediately by the two short lists.
-const countPause = 5 * time.Second
+// allChecksInterval is the interval between reads of all checks, which are needed to count instances. The critical and
+// warning lists report failing checks immediately.
+const allChecksInterval = 5 * time.Second
 
-// readCatalog reads the lists of services and nodes, and the failing checks, with blocking queries.
-func (m *Model) readCatalog(ctx context.Context, a *poll.Agent, sections source.Section) {
-	view := &catalogView{sections: sections}
-	fail := notes(view.parts(m)...)
+// watchCatalog watches the services, nodes and failing checks with blocking queries.
+func (m *Model) watchCatalog(ctx context.Context, a *poll.Agent, sections source.Section) {
+	view := &catalogResponses{sections: sections}
+	fail := errorReporter(view.affectedSections(m)...)
 	note := func(i int, stale bool) {
-		view.have[i], view.stale = true, stale
-		view.publish(m)
+		view.received[i], view.stale = true, stale
+		view.publishRows(m)
 	}
-	states := func(i int, state string, least time.Duration, into *[]*api.Check) {
+	states := func(i int, state string, minInterval time.Duration, into *[]*api.Check) {
 		a.Spawn(func() {
-			poll.Watch(ctx, a, "/v1/health/state/"+state, nil, least, fail, func(all []*api.Check, stale bool) {
+			poll.Watch(ctx, a, "/v1/health/state/"+state, nil, minInterval, fail, func(all []*api.Check, stale bool) {
 				*into = all
 				note(i, stale)
 			})
@@ -52,10 +52,10 @@ func (m *Model) readCatalog(ctx context.Context, a *poll.Agent, sections source.
 	}
 	states(3, source.Critical, poll.MinWatchInterval, &view.Critical)
 	states(4, source.Warning, poll.MinWatchInterval, &view.Warning)
-	if !view.has(source.SectionServices | source.SectionNodes) {
+	if !view.hasSection(source.SectionServices | source.SectionNodes) {
 		return
 	}
-	states(2, "any", countPause, &view.All)
+	states(2, "any", allChecksInterval, &view.All)
 	a.Spawn(func() {
 		poll.Watch(ctx, a, "/v1/catalog/services", nil, poll.MinWatchInterval, fail, func(names map[string][]string, stale bool) {
 			view.Names = names
@@ -70,29 +70,29 @@ func (m *Model) readCatalog(ctx context.Context, a *poll.Agent, sections source.
 	})
 }
 
-func (c *catalogView) has(s source.Section) bool { return c.sections&s != 0 }
+func (c *catalogResponses) hasSection(s source.Section) bool { return c.sections&s != 0 }
 
-// parts returns the sections that are affected by a failed request.
-func (c *catalogView) parts(m *Model) []*part {
-	var out []*part
-	if c.has(source.SectionServices) {
-		out = append(out, &m.services.part)
+// affectedSections returns the sections that a failed request affects.
+func (c *catalogResponses) affectedSections(m *Model) []*sectionBase {
+	var out []*sectionBase
+	if c.hasSection(source.SectionServices) {
+		out = append(out, &m.services.sectionBase)
 	}
-	if c.has(source.SectionNodes) {
-		out = append(out, &m.nodes.part)
+	if c.hasSection(source.SectionNodes) {
+		out = append(out, &m.nodes.sectionBase)
 	}
-	if c.has(source.SectionProblems) {
-		out = append(out, &m.problems.part)
+	if c.hasSection(source.SectionProblems) {
+		out = append(out, &m.problems.sectionBase)
 	}
 	return out
 }
 
-// publish calculates the rows.
-func (c *catalogView) publish(m *Model) {
-	if c.has(source.SectionProblems) && c.have[3] && c.have[4] {
+// publishRows recomputes the rows and stores them in the model.
+func (c *catalogResponses) publishRows(m *Model) {
+	if c.hasSection(source.SectionProblems) && c.received[3] && c.received[4] {
 		m.problems.set(c.FailingCheckRows(), c.stale)
 	}
-	if c.has(source.SectionServices) && c.have[0] && c.have[2] && c.have[3] && c.have[4] {
+	if c.hasSection(source.SectionServices) && c.received[0] && c.received[2] && c.received[3] && c.received[4] {
 		rows := c.ServiceRows()
 		for i, r := range rows {
 			if old := m.services.rows.Get(r.Name); old != nil && sameService(old, r) {
@@ -101,7 +101,7 @@ func (c *catalogView) publish(m *Model) {
 		}
 		m.services.set(rows, c.stale)
 	}
-	if c.has(source.SectionNodes) && c.have[1] && c.have[2] && c.have[3] && c.have[4] {
+	if c.hasSection(source.SectionNodes) && c.received[1] && c.received[2] && c.received[3] && c.received[4] {
 		rows := c.NodeRows()
 		for i, r := range rows {
 			if old := m.nodes.rows.Get(r.Name); old != nil && sameNode(old, r) {

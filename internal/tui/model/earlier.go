@@ -15,63 +15,62 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// readers reads the history that the servers keep, once for each connection.
-func (s *events) readers(a *poll.Agent, _ source.Interest) []reader {
+// readers returns the reader that loads the servers' history, once per connection.
+func (s *eventsSection) readers(a *poll.Agent, _ source.Interest) []reader {
 	return []reader{{"history", func(ctx context.Context) {
-		if !s.expects(a) || !a.WaitForInitialRows(ctx) {
+		if !s.needsHistory(a) || !a.WaitForInitialRows(ctx) {
 			return
 		}
-		for pause := a.StartupDelay; poll.Sleep(ctx, pause) && !s.readHistory(ctx, a); pause = poll.SlowInterval {
+		for interval := a.StartupDelay; poll.Sleep(ctx, interval) && !s.readHistory(ctx, a); interval = poll.SlowInterval {
 		}
 	}}}
 }
 
-// expects reports whether a history must be read: other agents than those of ctl have none.
-func (s *events) expects(a *poll.Agent) (missing bool) {
+// needsHistory reports whether the history must be read. Only ctl agents have one.
+func (s *eventsSection) needsHistory(a *poll.Agent) (missing bool) {
 	a.Update(func() {
 		missing = !s.complete && (a.Streaming || s.Connection.Agent.Build != "")
 		if !missing {
-			s.ready(false)
+			s.markReady(false)
 		}
 	})
 	return missing
 }
 
-// maxNodes is the maximum number of nodes whose instances are read, to know how the failures of these
-// nodes affected services.
-const maxNodes = 32
+// maxHistoryNodes is the maximum number of nodes whose instances are read to determine how the nodes' failures affected
+// services.
+const maxHistoryNodes = 32
 
-// readHistory reads and adds the changes since the last known ones. It returns false if it must be
-// repeated.
-func (s *events) readHistory(ctx context.Context, a *poll.Agent) (done bool) {
+// readHistory reads and adds the changes since the last known one. It returns false if it must be retried.
+func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bool) {
 	var since, until time.Time
 	a.UpdateIf(func() bool {
-		since, until = s.followed, s.now()
+		since, until = s.knownUntil, s.now()
 		return false
 	})
 	query := url.Values{}
 	if !since.IsZero() {
-		query.Set("since", (until.Sub(since) + overlap).String())
+		query.Set("since", (until.Sub(since) + historyOverlap).String())
 	}
-	var answer api.ChangesResponse
-	got, err := a.Get(ctx, api.ChangesPath, query, &answer)
+	var resp api.ChangesResponse
+	meta, err := a.Get(ctx, api.ChangesPath, query, &resp)
 	if err != nil {
-		a.HandleError(ctx, err, func(*source.Problem) { s.ready(false) })
+		a.HandleError(ctx, err, func(*source.Problem) { s.markReady(false) })
 		k := source.KindOf(err)
-		return k == source.Missing || k == source.Denied || k == source.Refused
+		return k == source.Missing || k == source.Denied || k == source.Rejected
 	}
-	h := earlier.NewClusterHistory(&answer, a.Now().Add(-got.ReadTime-got.Latency/2), until)
-	var followed *undolog.Recording
+	h := earlier.NewClusterHistory(&resp, a.Now().Add(-meta.ReadTime-meta.Latency/2), until)
+	var recording *undolog.Recording
 	a.Update(func() {
 		s.addHistory(h, since, until)
 		s.complete = true
-		s.ready(false)
-		followed = s.Recording(s.now())
+		s.markReady(false)
+		recording = s.Recording(s.now())
 	})
-	if !since.IsZero() || followed.Since().After(until) {
-		return true // the time before is known already, or there would be a gap
+	if !since.IsZero() || recording.Since().After(until) {
+		return true // the preceding period is already known, or there would be a gap
 	}
-	before := s.derive(h, followed.At(until), instancesOn(ctx, a, h.ChangedNodes(maxNodes)))
+	before := s.deriveRecording(h, recording.At(until), readNodeInstances(ctx, a, h.ChangedNodes(maxHistoryNodes)))
 	a.UpdateIf(func() bool {
 		s.undoLog.Precede(before, until)
 		return false
@@ -79,12 +78,12 @@ func (s *events) readHistory(ctx context.Context, a *poll.Agent) (done bool) {
 	return true
 }
 
-// overlap is added to the time since the last known change, because clocks differ.
-const overlap = 10 * time.Second
+// historyOverlap is added to the time since the last known change to allow for clock skew.
+const historyOverlap = 10 * time.Second
 
-// instancesOn reads the services of the instances on nodes, by node and id. Nodes that cannot be read
-// are missing.
-func instancesOn(ctx context.Context, a *poll.Agent, nodes []string) map[string]map[string]string {
+// readNodeInstances returns the service name of each instance on nodes, by node and instance ID. Nodes that cannot be
+// read are omitted.
+func readNodeInstances(ctx context.Context, a *poll.Agent, nodes []string) map[string]map[string]string {
 	all := map[string]map[string]string{}
 	for _, name := range nodes {
 		var on api.NodeServices
@@ -99,24 +98,25 @@ func instancesOn(ctx context.Context, a *poll.Agent, nodes []string) map[string]
 	return all
 }
 
-// maxDerived is the maximum number of rows in derived states that are kept.
-const maxDerived = 4000
+// maxDerivedRows is the maximum number of rows kept for derived states.
+const maxDerivedRows = 4000
 
-// derive returns the recording of the time before a state. It does not need the lock, and owns the state.
-func (s *events) derive(h *earlier.ClusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
+// deriveRecording returns a recording of the period before state. It does not need the lock, and takes ownership of
+// state.
+func (s *eventsSection) deriveRecording(h *earlier.ClusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
 	if c := &state.Cluster; c.LeaderName != "" && !c.Elected {
 		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)
 	}
-	// These numbers are unknown for earlier times.
+	// The history does not contain these values.
 	state.Cluster.Commit, state.Cluster.Applied, state.Cluster.LastLog, state.Cluster.Snapshot, state.Cluster.Term = 0, 0, 0, 0, 0
 	state.Cluster.Healthy, state.Cluster.Judged = false, false
 	state.Cluster.Peers = clonePeers(state.Cluster.Peers)
 	for _, p := range state.Cluster.Peers {
 		*p = source.Peer{ID: p.ID, Name: p.Name, Address: p.Address, Voter: p.Voter, Leader: p.Leader, Serf: p.Serf, Version: p.Version}
 	}
-	state.Cluster.JudgeByGossip()
+	state.Cluster.EvaluateVotersFromGossip()
 	state.Traffic = source.Traffic{}
-	steps, since := h.DeriveSteps(state, instances, maxDerived)
+	steps, since := h.DeriveSteps(state, instances, maxDerivedRows)
 	changes := make([]undolog.Change, 0, len(steps))
 	size := 0
 	for _, step := range steps {
@@ -139,9 +139,9 @@ func (s *events) derive(h *earlier.ClusterHistory, state *source.State, instance
 		case *source.Member:
 			c.Kind = s.members.changes
 		case *source.Cluster:
-			c.Kind = s.Raft.states
-			row.JudgeByGossip()
-			size += bytesOfCluster(row)
+			c.Kind = s.Raft.clusterChanges
+			row.EvaluateVotersFromGossip()
+			size += estimateClusterSize(row)
 		}
 		if c.Kind != nil {
 			size += source.SizeOf(row)
@@ -151,53 +151,53 @@ func (s *events) derive(h *earlier.ClusterHistory, state *source.State, instance
 	return s.undoLog.Derived(state, since, changes, size)
 }
 
-// addHistory adds the events and the states of checks between two times to the observed ones, and
-// corrects the times that were only observed.
-func (s *events) addHistory(h *earlier.ClusterHistory, since, until time.Time) {
-	s.insert(h.EventsSince(since, source.MaxEvents), since)
-	h.ForEachCheckHistory(func(key string, past *source.History) {
-		s.histories[key] = earlier.MergeCheckHistories(s.histories[key], past, since)
+// addHistory merges the events and check statuses between since and until into the observed ones, and replaces
+// observation times with the actual times of the changes.
+func (s *eventsSection) addHistory(h *earlier.ClusterHistory, since, until time.Time) {
+	s.mergeHistoricalEvents(h.EventsSince(since, source.MaxEvents), since)
+	h.ForEachCheckHistory(func(key string, recorded *source.History) {
+		s.histories[key] = earlier.MergeCheckHistories(s.histories[key], recorded, since)
 	})
 	if since.IsZero() {
-		for key, seen := range s.histories {
-			if first := seen.Entries[0]; !seen.Complete && first.Status != source.Passing && first.At.After(h.Begin) && !first.At.After(until) {
-				now := *seen // its state has not changed since the history began
-				now.Entries = slices.Clone(seen.Entries)
+		for key, observed := range s.histories {
+			if first := observed.Entries[0]; !observed.Complete && first.Status != source.Passing && first.At.After(h.Begin) && !first.At.After(until) {
+				now := *observed // its status has not changed since the history began
+				now.Entries = slices.Clone(observed.Entries)
 				now.Entries[0].At = h.Begin
 				s.histories[key] = &now
 			}
 		}
 	}
-	s.renewHistories()
+	s.refreshCheckHistories()
 	if c := &s.Raft.cluster; c.LeaderName != "" && !c.Elected {
 		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)
-		s.Raft.touch()
+		s.Raft.markChanged()
 	}
 	for _, r := range slices.Clone(s.members.lan.Rows) {
 		if at, exact := h.MemberStateSince(r.Name); exact && at.After(since) {
 			now := *r // published rows are not modified
 			now.Since = at
 			s.members.lan.UpdateSilently(&now)
-			s.members.touch()
+			s.members.markChanged()
 		}
 	}
 }
 
-// insert adds events of the past, except those that were observed, too.
-func (s *events) insert(past []source.Event, since time.Time) {
-	seen := slices.Clone(s.rows.View())
-	first, _ := slices.BinarySearchFunc(seen, since, func(e source.Event, t time.Time) int { return e.At.Compare(t) })
-	past = slices.DeleteFunc(past, func(e source.Event) bool {
-		return slices.ContainsFunc(seen[first:], func(o source.Event) bool {
-			return o.Kind == e.Kind && o.Object == e.Object && o.At.Sub(e.At).Abs() < sameEvent &&
+// mergeHistoricalEvents adds recorded events, except those that were also observed.
+func (s *eventsSection) mergeHistoricalEvents(recorded []source.Event, since time.Time) {
+	observed := slices.Clone(s.rows.View())
+	first, _ := slices.BinarySearchFunc(observed, since, func(e source.Event, t time.Time) int { return e.At.Compare(t) })
+	recorded = slices.DeleteFunc(recorded, func(e source.Event) bool {
+		return slices.ContainsFunc(observed[first:], func(o source.Event) bool {
+			return o.Kind == e.Kind && o.Object == e.Object && o.At.Sub(e.At).Abs() < duplicateEventWindow &&
 				(strings.HasPrefix(e.Text, o.Text) || strings.HasPrefix(o.Text, e.Text))
 		})
 	})
-	for i := range past {
+	for i := range recorded {
 		s.seq++
-		past[i].Seq = s.seq
+		recorded[i].Seq = s.seq
 	}
-	all := append(seen, past...)
+	all := append(observed, recorded...)
 	slices.SortStableFunc(all, func(a, b source.Event) int { return a.At.Compare(b.At) })
 	max := s.rows.Max
 	s.rows = ordered.Ring[source.Event]{Max: max}
@@ -206,12 +206,11 @@ func (s *events) insert(past []source.Event, since time.Time) {
 	}
 }
 
-// sameEvent is the maximum difference between the time at which a change was made and that at which it
-// was observed.
-const sameEvent = 2 * time.Second
+// duplicateEventWindow is the maximum delay between a change and its observation.
+const duplicateEventWindow = 2 * time.Second
 
-// renewHistories replaces the rows of checks whose history has changed.
-func (m *Model) renewHistories() {
+// refreshCheckHistories replaces the rows of checks whose history has changed.
+func (m *Model) refreshCheckHistories() {
 	renew := func(c *source.Check) *source.Check {
 		h := m.histories[checkKey(c)]
 		if h == nil || h == c.History {
@@ -241,7 +240,7 @@ func (m *Model) renewHistories() {
 			l.UpdateSilently(&now)
 		}
 	}
-	m.problems.touch()
-	m.node.touch()
-	m.instances.touch()
+	m.problems.markChanged()
+	m.node.markChanged()
+	m.instances.markChanged()
 }

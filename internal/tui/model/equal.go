@@ -9,8 +9,8 @@ import (
 
 // Each response contains new rows. These functions compare their displayed data.
 
-// sameMembers ignores the fields that the model adds.
-func sameMembers(a, b *source.Member) bool {
+// sameMemberDetails ignores the fields that the model adds.
+func sameMemberDetails(a, b *source.Member) bool {
 	return sameMember(a, b) && a.ID == b.ID && a.Server == b.Server && a.Build == b.Build && a.Protocol == b.Protocol && a.Datacenter == b.Datacenter
 }
 

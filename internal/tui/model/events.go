@@ -8,67 +8,66 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// events is the section for observed changes, which other sections report.
-type events struct {
-	part
+// eventsSection is the section for observed changes, which other sections report.
+type eventsSection struct {
+	sectionBase
 	rows ordered.Ring[source.Event]
 	seq  uint64
-	// complete means that the events since the start of the history are known. While the connection is
-	// lost, they are known only until followed.
-	complete bool
-	followed time.Time
-	own      *act // the operator's last action, or nil
+	// complete means that all events since the start of the history are known. While disconnected, they are known only
+	// up to knownUntil.
+	complete   bool
+	knownUntil time.Time
+	lastAction *pendingAction // the operator's last action, or nil
 }
 
-func newEvents(m *Model) section {
-	s := &events{part: part{Model: m, status: source.Status{Phase: source.Loading}}}
+func newEventsSection(m *Model) section {
+	s := &eventsSection{sectionBase: sectionBase{Model: m, status: source.Status{Phase: source.Loading}}}
 	s.rows.Max = source.MaxEvents
 	m.recent = s
 	return s
 }
 
-func (s *events) build(st, _ *source.State) {
+func (s *eventsSection) buildState(st, _ *source.State) {
 	st.Recent = source.Recent{Status: s.status, Events: s.rows.View()}
 }
 
-func (s *events) finish(st *source.State) {
+func (s *eventsSection) finishHistoricalState(st *source.State) {
 	all := st.Recent.Events
 	n := sort.Search(len(all), func(i int) bool { return all[i].At.After(st.AsOf) })
 	st.Recent.Events = all[:n:n]
 }
 
-// lost records that the connection was lost. Events may be missing since the last data has arrived.
-func (s *events) lost() {
+// markIncomplete records that the connection was lost. Events since the last received data may be missing.
+func (s *eventsSection) markIncomplete() {
 	if s.complete {
-		s.complete, s.followed = false, s.now().Add(-maxSilence)
+		s.complete, s.knownUntil = false, s.now().Add(-maxSilence)
 	}
 }
 
-// maxSilence is the maximum time between the last data of an agent and the loss of its connection.
+// maxSilence is the maximum time between an agent's last data and detecting that the connection is lost.
 const maxSilence = 20 * time.Second
 
-// trim removes events that are too old.
-func (s *events) trim(now time.Time) {
-	if s.rows.DropWhile(func(e *source.Event) bool { return now.Sub(e.At) > source.KeepEvents }) {
-		s.touch()
+func (s *eventsSection) dropExpired(now time.Time) {
+	if s.rows.DropWhile(func(e *source.Event) bool { return now.Sub(e.At) > source.EventRetention }) {
+		s.markChanged()
 	}
 }
 
-// Event adds an event.
-func (m *Model) Event(kind source.EventKind, sev source.Severity, object, text string) {
-	m.report(source.Event{At: m.now(), Kind: kind, Severity: sev, Object: object, Text: text})
+// AddEvent adds an event with the current time.
+func (m *Model) AddEvent(kind source.EventKind, sev source.Severity, object, text string) {
+	m.appendEvent(source.Event{At: m.now(), Kind: kind, Severity: sev, Object: object, Text: text})
 }
 
-// report adds an event that has just occurred.
-func (m *Model) report(e source.Event) {
+// appendEvent adds an event that has just occurred.
+func (m *Model) appendEvent(e source.Event) {
 	s := m.recent
-	if s.own.causes(&e) {
+	if s.lastAction.claimEffect(&e) {
 		return
 	}
 	s.seq++
 	e.Seq = s.seq
 	s.rows.Add(e)
-	s.trim(e.At)
+	s.dropExpired(e.At)
 	s.status.At = e.At
-	s.touch()
+	s.markChanged()
 }

@@ -15,26 +15,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// gaps is the section for the reasons why the catalog's data may be incomplete or wrong. It is built last, because it
-// marks the other sections.
-type gaps struct {
-	part
+// gapsSection holds the reasons why catalog data may be incomplete or wrong. It is built last, because it annotates the
+// other sections.
+type gapsSection struct {
+	sectionBase
 	current source.Gaps
 }
 
 // gapsInterval is the time between reads of the gaps, which have no index.
 const gapsInterval = 5 * time.Second
 
-func newGaps(m *Model) section {
-	m.gaps = &gaps{part: part{Model: m}, current: source.Gaps{Pending: true}}
+func newGapsSection(m *Model) section {
+	m.gaps = &gapsSection{sectionBase: sectionBase{Model: m}, current: source.Gaps{Pending: true}}
 	return m.gaps
 }
 
-func (s *gaps) readers(a *poll.Agent, _ source.Interest) []reader {
-	return []reader{{"gaps", func(ctx context.Context) { s.poll(ctx, a) }}}
+func (s *gapsSection) readers(a *poll.Agent, _ source.Interest) []reader {
+	return []reader{{"gaps", func(ctx context.Context) { s.pollGaps(ctx, a) }}}
 }
 
-func (s *gaps) poll(ctx context.Context, a *poll.Agent) {
+func (s *gapsSection) pollGaps(ctx context.Context, a *poll.Agent) {
 	send := clusterhealth.NewSendFunc(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 		ctx, cancel := context.WithTimeout(ctx, api.RequestTimeout)
 		defer cancel()
@@ -50,14 +50,14 @@ func (s *gaps) poll(ctx context.Context, a *poll.Agent) {
 		return resp.StatusCode, resp.Header, text, err
 	})
 	for {
-		now := source.Gaps{Gaps: clusterhealth.ReadCurrentGaps(ctx, send, clusterhealth.Scope{Datacenter: a.Datacenter()})}
+		cur := source.Gaps{Gaps: clusterhealth.ReadCurrentGaps(ctx, send, clusterhealth.Scope{Datacenter: a.Datacenter()})}
 		if ctx.Err() != nil {
 			return
 		}
-		a.UpdateIf(func() bool { return s.set(now) })
+		a.UpdateIf(func() bool { return s.set(cur) })
 		interval := gapsInterval
-		if now.Error != "" || now.NoLeader {
-			interval = raftPause
+		if cur.Error != "" || cur.NoLeader {
+			interval = raftPollInterval
 		}
 		if !poll.Sleep(ctx, interval) {
 			return
@@ -66,21 +66,21 @@ func (s *gaps) poll(ctx context.Context, a *poll.Agent) {
 }
 
 // set replaces the gaps, and reports whether they have changed.
-func (s *gaps) set(now source.Gaps) bool {
-	if reflect.DeepEqual(now, s.current) {
+func (s *gapsSection) set(cur source.Gaps) bool {
+	if reflect.DeepEqual(cur, s.current) {
 		return false
 	}
-	s.current = now
-	for _, p := range []*part{&s.services.part, &s.instances.part, &s.nodes.part, &s.node.part, &s.problems.part, &s.members.part} {
-		p.touch()
+	s.current = cur
+	for _, p := range []*sectionBase{&s.services.sectionBase, &s.instances.sectionBase, &s.nodes.sectionBase, &s.node.sectionBase, &s.problems.sectionBase, &s.members.sectionBase} {
+		p.markChanged()
 	}
-	s.Raft.serverChanged()
+	s.Raft.reevaluateVoters()
 	return true
 }
 
-func (s *gaps) build(st, last *source.State) {
+func (s *gapsSection) buildState(st, last *source.State) {
 	st.Gaps = s.current
-	// The servers report a change of the leader sooner, if the token is allowed to read them.
+	// The servers report a leader change sooner, if the token is allowed to read them.
 	st.Gaps.NoLeader = st.Gaps.NoLeader && st.Cluster.Phase == source.Failed
 	g := st.Gaps.Gaps
 	if g.Any() {
@@ -97,14 +97,14 @@ func (s *gaps) build(st, last *source.State) {
 		st.Service.Gaps, st.Node.Gaps = service.String(), node.String()
 	}
 	if last != nil && last.Problems.Version == st.Problems.Version && sameSlice(last.Services.Down, st.Services.Down) &&
-		last.Leaderless() == st.Leaderless() {
+		last.IsLeaderless() == st.IsLeaderless() {
 		st.Health = last.Health
 		return
 	}
-	st.JudgeServices()
+	st.EvaluateServiceHealth()
 }
 
 // sameSlice reports whether two slices are the same. A published slice is not modified.
 func sameSlice(a, b []string) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
-func (s *gaps) finish(*source.State) {}
+func (s *gapsSection) finishHistoricalState(*source.State) {}

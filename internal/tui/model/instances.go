@@ -11,74 +11,74 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// instances is the section for the instances of the visible service.
-type instances struct {
-	part
-	service string
-	rows    ordered.List[source.Instance]
-	another *undolog.Kind // changes of the visible service
+// instancesSection holds the visible service's instances.
+type instancesSection struct {
+	sectionBase
+	service          string
+	rows             ordered.List[source.Instance]
+	selectionChanges *undolog.Kind // switches to another service
 }
 
-func newInstances(m *Model) section {
-	s := &instances{part: part{Model: m, confirmed: true}}
+func newInstancesSection(m *Model) section {
+	s := &instancesSection{sectionBase: sectionBase{Model: m, leaderConfirmed: true}}
 	s.rows.Key = instanceKey
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Service.Status },
 		Empty:  func(st *source.State) { st.Service.Rows = nil },
 	}
 	rows := undolog.Record(&m.undoLog, m.now, &s.rows, undolog.Rows[source.Instance]{In: func(st *source.State) *[]*source.Instance { return &st.Service.Rows }, Same: sameInstance})
-	s.another = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
+	s.selectionChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
 		if old, ok := c.Old.(*source.ServiceDetail); ok {
 			u.State.Service.Name, u.State.Service.Rows = old.Name, old.Rows
 			u.Replaced(rows)
 		}
 	})
-	s.another.Navigation = true
+	s.selectionChanges.Navigation = true
 	m.instances = s
 	return s
 }
 
 func instanceKey(r *source.Instance) string { return r.Node + "\x00" + r.ID }
 
-func (s *instances) want(in source.Interest) {
+func (s *instancesSection) applyInterest(in source.Interest) {
 	if in.Service != s.service {
-		s.record()
+		s.recordSelection()
 		s.service = in.Service
 		s.rows.Reset()
-		s.forget()
+		s.resetStatus()
 	}
 	s.setVisible(in.Service != "")
 }
 
-// record records which service was visible, with its data.
-func (s *instances) record() {
+// recordSelection records which service was visible, with its data.
+func (s *instancesSection) recordSelection() {
 	was := &source.ServiceDetail{Name: s.service, Rows: s.rows.View()}
 	n := 0
 	for _, r := range was.Rows {
 		n += source.SizeOf(r)
 	}
-	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.another, Old: was}, n)
+	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, n)
 }
 
-func (s *instances) topics(in source.Interest) []Topic {
+func (s *instancesSection) streamTopics(in source.Interest) []Topic {
 	if in.Service == "" {
 		return nil
 	}
 	name := in.Service
 	return []Topic{{"service:" + name, func() Receiver {
-		return &listReceiver[source.Instance]{read: api.DecodeInstance, key: instanceKey,
-			all:     func(rows []*source.Instance) { s.set(name, rows, false) },
-			one:     func(r *source.Instance) { s.put(name, r) },
-			removed: func(key string) { s.remove(name, key) }}
-	}, s.fail}}
+		return &listReceiver[source.Instance]{decode: api.DecodeInstance, key: instanceKey,
+			replaceAll: func(rows []*source.Instance) { s.set(name, rows, false) },
+			put:        func(r *source.Instance) { s.put(name, r) },
+			remove:     func(key string) { s.remove(name, key) }}
+	}, s.markFailed}}
 }
 
-func (s *instances) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *instancesSection) readers(a *poll.Agent, in source.Interest) []reader {
 	if in.Service == "" || a.Streaming {
 		return nil
 	}
 	return []reader{{"service/" + in.Service, func(ctx context.Context) {
-		poll.Watch(ctx, a, "/v1/health/service/"+url.PathEscape(in.Service), nil, poll.MinWatchInterval, notes(&s.part), func(all []*api.Instance, stale bool) {
+		poll.Watch(ctx, a, "/v1/health/service/"+url.PathEscape(in.Service), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.Instance, stale bool) {
 			rows := make([]*source.Instance, 0, len(all))
 			for _, j := range all {
 				rows = append(rows, j.ToRow())
@@ -88,35 +88,35 @@ func (s *instances) readers(a *poll.Agent, in source.Interest) []reader {
 	}}}
 }
 
-func (s *instances) build(st, _ *source.State) {
+func (s *instancesSection) buildState(st, _ *source.State) {
 	st.Service = source.ServiceDetail{Status: s.status, Name: s.service, Rows: s.rows.View()}
 }
 
-func (s *instances) finish(*source.State) {}
+func (s *instancesSection) finishHistoricalState(*source.State) {}
 
-func (s *instances) set(name string, rows []*source.Instance, stale bool) {
+func (s *instancesSection) set(name string, rows []*source.Instance, stale bool) {
 	if s.service != name {
 		return
 	}
-	s.ready(stale)
+	s.markReady(stale)
 	for _, i := range rows {
-		s.observeAll(i.Checks, false)
+		s.recordCheckStatuses(i.Checks, false)
 	}
 	s.rows.Replace(rows, nil)
-	s.forgetHistories()
+	s.pruneCheckHistories()
 }
 
-func (s *instances) put(name string, r *source.Instance) {
+func (s *instancesSection) put(name string, r *source.Instance) {
 	if s.service != name {
 		return
 	}
-	s.observeAll(r.Checks, false)
+	s.recordCheckStatuses(r.Checks, false)
 	s.rows.Put(r)
-	s.touch()
+	s.markChanged()
 }
 
-func (s *instances) remove(name, key string) {
+func (s *instancesSection) remove(name, key string) {
 	if s.service == name && s.rows.Remove(key) != nil {
-		s.touch()
+		s.markChanged()
 	}
 }

@@ -10,45 +10,47 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// key is the section for the key whose value is visible.
-type key struct {
-	part
-	value source.Key
-	past  []source.KeyVersion
+// keySection is the section for the key whose value is visible.
+type keySection struct {
+	sectionBase
+	value    source.Key
+	versions []source.KeyVersion
 }
 
-func newKey(m *Model) section { return &key{part: part{Model: m, confirmed: true}} }
+func newKeySection(m *Model) section {
+	return &keySection{sectionBase: sectionBase{Model: m, leaderConfirmed: true}}
+}
 
-func (s *key) want(in source.Interest) {
+func (s *keySection) applyInterest(in source.Interest) {
 	if in.Key != s.value.Key {
-		s.value, s.past = source.Key{Key: in.Key}, nil
-		s.forget()
+		s.value, s.versions = source.Key{Key: in.Key}, nil
+		s.resetStatus()
 	}
 	s.setVisible(in.Key != "")
 }
 
-func (s *key) topics(in source.Interest) []Topic {
+func (s *keySection) streamTopics(in source.Interest) []Topic {
 	if in.Key == "" {
 		return nil
 	}
-	return []Topic{{"key:" + in.Key, func() Receiver { return &keyReceiver{s, in.Key} }, s.fail}}
+	return []Topic{{"key:" + in.Key, func() Receiver { return &keyReceiver{s, in.Key} }, s.markFailed}}
 }
 
-func (s *key) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *keySection) readers(a *poll.Agent, in source.Interest) []reader {
 	if in.Key == "" {
 		return nil
 	}
 	// The change stream has only the current version.
-	past := reader{"key-history/" + in.Key, func(ctx context.Context) {
+	versions := reader{"key-history/" + in.Key, func(ctx context.Context) {
 		poll.Watch(ctx, a, api.KeyPath(in.Key), url.Values{"history": {""}}, poll.MinWatchInterval, func(*source.Problem) {}, func(all []*api.KeyVersion, _ bool) {
-			s.remember(in.Key, all)
+			s.setVersions(in.Key, all)
 		})
 	}}
 	if a.Streaming {
-		return []reader{past}
+		return []reader{versions}
 	}
-	return []reader{past, {"key/" + in.Key, func(ctx context.Context) {
-		poll.Watch(ctx, a, api.KeyPath(in.Key), nil, poll.MinWatchInterval, notes(&s.part), func(all []*api.KVEntry, stale bool) {
+	return []reader{versions, {"key/" + in.Key, func(ctx context.Context) {
+		poll.Watch(ctx, a, api.KeyPath(in.Key), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.KVEntry, stale bool) {
 			k := source.Key{Key: in.Key}
 			if len(all) > 0 {
 				k = all[0].ToRow()
@@ -58,44 +60,43 @@ func (s *key) readers(a *poll.Agent, in source.Interest) []reader {
 	}}}
 }
 
-func (s *key) build(st, _ *source.State) {
+func (s *keySection) buildState(st, _ *source.State) {
 	st.Key = s.value
-	st.Key.Status, st.Key.History = s.status, s.past
+	st.Key.Status, st.Key.History = s.status, s.versions
 }
 
-func (s *key) finish(st *source.State) { st.Key = source.Key{} }
+func (s *keySection) finishHistoricalState(st *source.State) { st.Key = source.Key{} }
 
-// remember sets the versions of the key.
-func (s *key) remember(key string, all []*api.KeyVersion) {
+func (s *keySection) setVersions(key string, versions []*api.KeyVersion) {
 	if s.value.Key != key {
 		return
 	}
-	s.past = nil
-	for _, v := range all {
-		s.past = append(s.past, v.ToRow())
+	s.versions = nil
+	for _, v := range versions {
+		s.versions = append(s.versions, v.ToRow())
 	}
-	s.touch()
+	s.markChanged()
 }
 
-func (s *key) set(k source.Key, stale bool) {
+func (s *keySection) set(k source.Key, stale bool) {
 	if s.value.Key != k.Key {
 		return
 	}
-	old, first := s.value, s.ready(stale)
+	old, first := s.value, s.markReady(stale)
 	k.Status = source.Status{}
 	s.value = k
 	switch {
 	case first || old.ModifyIndex == k.ModifyIndex && old.Found == k.Found:
 	case !k.Found:
-		s.Event(source.EventKV, source.Warn, k.Key, "was deleted")
+		s.AddEvent(source.EventKV, source.Warn, k.Key, "was deleted")
 	default:
-		s.Event(source.EventKV, source.Info, k.Key, fmt.Sprintf("was written, %d bytes", len(k.Value)))
+		s.AddEvent(source.EventKV, source.Info, k.Key, fmt.Sprintf("was written, %d bytes", len(k.Value)))
 	}
 }
 
-// keyReceiver receives the topic of a key, which has one row.
+// keyReceiver receives a key's topic, which has one row.
 type keyReceiver struct {
-	s    *key
+	s    *keySection
 	name string
 }
 

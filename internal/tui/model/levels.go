@@ -13,70 +13,70 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// levels is the section for the open levels of the key tree, by prefix.
-type levels struct {
-	part
+// kvLevelsSection holds the open levels of the KV tree, by prefix.
+type kvLevelsSection struct {
+	sectionBase
 	open map[string]*source.Level
 }
 
-// Limits for open levels: those beyond maxStreamed are not in the stream, and those beyond
-// maxLevels have no blocking query but are read every levelPause.
+// Limits for open levels: those beyond maxStreamedLevels are not streamed, and those beyond maxWatchedLevels are read
+// at most once per levelPollInterval.
 const (
-	maxStreamed = 48
-	maxLevels   = 24
-	levelPause  = 5 * time.Second
+	maxStreamedLevels = 48
+	maxWatchedLevels  = 24
+	levelPollInterval = 5 * time.Second
 )
 
-func newLevels(m *Model) section {
-	return &levels{part: part{Model: m, confirmed: true}, open: map[string]*source.Level{}}
+func newKVLevelsSection(m *Model) section {
+	return &kvLevelsSection{sectionBase: sectionBase{Model: m, leaderConfirmed: true}, open: map[string]*source.Level{}}
 }
 
-func (s *levels) want(in source.Interest) {
+func (s *kvLevelsSection) applyInterest(in source.Interest) {
 	for p := range s.open {
 		if !slices.Contains(in.Prefixes, p) {
 			delete(s.open, p)
-			s.touch()
+			s.markChanged()
 		}
 	}
 	for _, p := range in.Prefixes {
 		if s.open[p] == nil {
-			s.touch()
+			s.markChanged()
 			s.open[p] = &source.Level{Prefix: p, Status: source.Status{Phase: source.Loading, Version: s.Version}}
 		}
 	}
 	s.setVisible(len(in.Prefixes) > 0)
 }
 
-func (s *levels) topics(in source.Interest) []Topic {
+func (s *kvLevelsSection) streamTopics(in source.Interest) []Topic {
 	var all []Topic
-	for _, prefix := range in.Prefixes[:min(len(in.Prefixes), maxStreamed)] {
-		all = append(all, Topic{"level:" + prefix, func() Receiver { return &levelReceiver{s: s, prefix: prefix} }, func(p *source.Problem) { s.failOne(prefix, p) }})
+	for _, prefix := range in.Prefixes[:min(len(in.Prefixes), maxStreamedLevels)] {
+		all = append(all, Topic{"level:" + prefix, func() Receiver { return &levelReceiver{s: s, prefix: prefix} }, func(p *source.Problem) { s.failLevel(prefix, p) }})
 	}
 	return all
 }
 
-func (s *levels) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *kvLevelsSection) readers(a *poll.Agent, in source.Interest) []reader {
 	var all []reader
 	for i, prefix := range in.Prefixes {
-		if a.Streaming && i < maxStreamed {
+		if a.Streaming && i < maxStreamedLevels {
 			continue
 		}
 		all = append(all, reader{"level/" + prefix, func(ctx context.Context) {
-			least := poll.MinWatchInterval
-			if i >= maxLevels {
-				least = levelPause
+			minInterval := poll.MinWatchInterval
+			if i >= maxWatchedLevels {
+				minInterval = levelPollInterval
 			}
 			q := url.Values{"keys": {""}, "separator": {"/"}}
-			fail := func(p *source.Problem) { s.failOne(prefix, p) }
-			poll.Watch(ctx, a, api.KeyPath(prefix), q, least, fail, func(keys []string, stale bool) {
-				s.set(prefix, childrenOf(prefix, keys), stale)
+			fail := func(p *source.Problem) { s.failLevel(prefix, p) }
+			poll.Watch(ctx, a, api.KeyPath(prefix), q, minInterval, fail, func(keys []string, stale bool) {
+				s.set(prefix, childrenFromKeys(prefix, keys), stale)
 			})
 		}})
 	}
 	return all
 }
 
-func childrenOf(prefix string, keys []string) []source.Child {
+func childrenFromKeys(prefix string, keys []string) []source.Child {
 	out := make([]source.Child, 0, len(keys))
 	for _, k := range keys {
 		if k != prefix { // a key with the same name as its level is shown above it
@@ -86,46 +86,46 @@ func childrenOf(prefix string, keys []string) []source.Child {
 	return out
 }
 
-func (s *levels) build(st, _ *source.State) {
+func (s *kvLevelsSection) buildState(st, _ *source.State) {
 	st.KV = source.KV{Status: s.status, Levels: maps.Clone(s.open)}
 }
 
-func (s *levels) finish(st *source.State) { st.KV = source.KV{} }
+func (s *kvLevelsSection) finishHistoricalState(st *source.State) { st.KV = source.KV{} }
 
-func (s *levels) set(prefix string, children []source.Child, stale bool) {
+func (s *kvLevelsSection) set(prefix string, children []source.Child, stale bool) {
 	if s.open[prefix] == nil {
-		return // closed meanwhile
+		return // closed in the meantime
 	}
-	s.ready(stale)
+	s.markReady(stale)
 	s.open[prefix] = &source.Level{Prefix: prefix, Children: children, Status: s.status}
 }
 
-// failOne records that a level could not be read.
-func (s *levels) failOne(prefix string, err *source.Problem) {
+// failLevel records that a level could not be read.
+func (s *kvLevelsSection) failLevel(prefix string, err *source.Problem) {
 	old := s.open[prefix]
 	if old == nil {
-		return // closed meanwhile
+		return // closed in the meantime
 	}
 	l := new(*old)
-	if err.UnknownPath() {
+	if err.IsUnknownPath() {
 		l.Phase, l.Problem = source.Unsupported, nil
-		s.unsupported()
+		s.markUnsupported()
 	} else {
 		l.Phase, l.Problem = source.Failed, err
 		if prefix == "" {
-			s.fail(err)
+			s.markFailed(err)
 		}
 	}
-	s.touch()
+	s.markChanged()
 	l.Version = s.Version
 	s.open[prefix] = l
 }
 
 // levelReceiver receives the topic of a level.
 type levelReceiver struct {
-	s        *levels
+	s        *kvLevelsSection
 	prefix   string
-	children []source.Child // sorted by bytes; slices that were published are not modified
+	children []source.Child // in byte order; published slices are not modified
 }
 
 func (t *levelReceiver) Decode(_ string, b []byte) any { return api.DecodeRow[source.Child](b) }

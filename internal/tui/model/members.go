@@ -14,128 +14,128 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// Pause between polls of the members, and the factor for those of the WAN pool.
+// The polling interval for LAN members, and its multiplier for WAN members.
 const (
-	memberPause = time.Second
-	wanEvery    = 10
+	memberPollInterval = time.Second
+	wanPollFactor      = 10
 )
 
-// members is the section for the members of the LAN and WAN gossip pools.
-type members struct {
-	part
+// membersSection holds the members of the LAN and WAN gossip pools.
+type membersSection struct {
+	sectionBase
 	lan, wan ordered.List[source.Member]
 	hasWAN   bool
 	changes  *undolog.Kind            // changes of lan
 	rtt      map[string]time.Duration // estimated round-trip times from the agent, by node
 }
 
-func newMembers(m *Model) section {
-	s := &members{part: part{Model: m, status: source.Status{Phase: source.Loading}}}
+func newMembersSection(m *Model) section {
+	s := &membersSection{sectionBase: sectionBase{Model: m, status: source.Status{Phase: source.Loading}}}
 	s.lan.Key, s.wan.Key = memberName, memberName
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Members.Status },
 		Empty:  func(st *source.State) { st.Members.LAN, st.Members.WAN = nil, nil },
 	}
-	s.changes = undolog.Record(&m.undoLog, m.now, &s.lan, undolog.Rows[source.Member]{In: func(st *source.State) *[]*source.Member { return &st.Members.LAN }, Same: sameMembers})
-	undolog.Record(&m.undoLog, m.now, &s.wan, undolog.Rows[source.Member]{In: func(st *source.State) *[]*source.Member { return &st.Members.WAN }, Same: sameMembers})
+	s.changes = undolog.Record(&m.undoLog, m.now, &s.lan, undolog.Rows[source.Member]{In: func(st *source.State) *[]*source.Member { return &st.Members.LAN }, Same: sameMemberDetails})
+	undolog.Record(&m.undoLog, m.now, &s.wan, undolog.Rows[source.Member]{In: func(st *source.State) *[]*source.Member { return &st.Members.WAN }, Same: sameMemberDetails})
 	m.members = s
 	return s
 }
 
 func memberName(r *source.Member) string { return r.Name }
 
-func (s *members) topics(source.Interest) []Topic {
+func (s *membersSection) streamTopics(source.Interest) []Topic {
 	pool := func(name string, wan bool) Topic {
 		return Topic{name, func() Receiver {
-			return &listReceiver[source.Member]{read: api.DecodeMember, key: memberName,
-				all:     func(rows []*source.Member) { s.set(rows, wan) },
-				one:     func(r *source.Member) { s.put(r, wan) },
-				removed: func(key string) { s.remove(key, wan) }}
-		}, s.fail}
+			return &listReceiver[source.Member]{decode: api.DecodeMember, key: memberName,
+				replaceAll: func(rows []*source.Member) { s.set(rows, wan) },
+				put:        func(r *source.Member) { s.put(r, wan) },
+				remove:     func(key string) { s.remove(key, wan) }}
+		}, s.markFailed}
 	}
 	return []Topic{pool("members", false), pool("members:wan", true)}
 }
 
 // readers polls the coordinates and, without a stream, the members, because they have no index.
-func (s *members) readers(a *poll.Agent, _ source.Interest) []reader {
+func (s *membersSection) readers(a *poll.Agent, _ source.Interest) []reader {
 	all := []reader{{"coordinates", func(ctx context.Context) {
 		if !a.Streaming || a.WaitForInitialRows(ctx) {
 			s.pollCoordinates(ctx, a)
 		}
 	}}}
 	if !a.Streaming {
-		all = append(all, reader{"members", func(ctx context.Context) { s.poll(ctx, a) }})
+		all = append(all, reader{"members", func(ctx context.Context) { s.pollMembers(ctx, a) }})
 	}
 	return all
 }
 
-// Pause between polls of the coordinates, which change slowly, and while several members have none.
+// Polling intervals for coordinates, which change slowly: normally, and while several members have none.
 const (
-	coordinatePause   = 30 * time.Second
-	noCoordinatePause = 5 * time.Second
+	coordinateInterval        = 30 * time.Second
+	missingCoordinateInterval = 5 * time.Second
 )
 
 // pollCoordinates estimates the round-trip times. It ignores errors, because the times are optional.
-func (s *members) pollCoordinates(ctx context.Context, a *poll.Agent) {
+func (s *membersSection) pollCoordinates(ctx context.Context, a *poll.Agent) {
 	for {
 		var all []*api.Coordinate
-		got, err := a.Get(ctx, "/v1/coordinate/nodes", url.Values{"stale": {""}}, &all)
-		pause := coordinatePause
+		meta, err := a.Get(ctx, "/v1/coordinate/nodes", url.Values{"stale": {""}}, &all)
+		interval := coordinateInterval
 		if err == nil {
 			a.Update(func() {
-				s.estimate(all)
+				s.estimateRTTs(all)
 				if len(all) < 2 && len(s.lan.Rows) > 1 {
-					pause = noCoordinatePause
+					interval = missingCoordinateInterval
 				}
 			})
 		}
-		if !poll.Sleep(ctx, poll.NextInterval(pause, got.Latency)) {
+		if !poll.Sleep(ctx, poll.NextInterval(interval, meta.Latency)) {
 			return
 		}
 	}
 }
 
-// estimate sets the round-trip times from the agent to the other members.
-func (s *members) estimate(all []*api.Coordinate) {
-	own := slices.IndexFunc(all, func(c *api.Coordinate) bool { return c.Node == s.Connection.Agent.Node })
-	if own < 0 {
+// estimateRTTs sets the round-trip times from the agent to the other members.
+func (s *membersSection) estimateRTTs(coords []*api.Coordinate) {
+	local := slices.IndexFunc(coords, func(c *api.Coordinate) bool { return c.Node == s.Connection.Agent.Node })
+	if local < 0 {
 		return
 	}
-	s.rtt = make(map[string]time.Duration, len(all))
-	for i, c := range all {
-		if d, ok := all[own].RTT(c); ok && i != own {
+	s.rtt = make(map[string]time.Duration, len(coords))
+	for i, c := range coords {
+		if d, ok := coords[local].RTT(c); ok && i != local {
 			s.rtt[c.Node] = d
 		}
 	}
 	for _, r := range slices.Clone(s.lan.Rows) {
 		if d, ok := s.rtt[r.Name]; ok && d != r.RTT {
-			now := *r // published rows are not modified
-			now.RTT = d
-			s.lan.Put(&now)
-			s.touch()
+			cur := *r // published rows are not modified
+			cur.RTT = d
+			s.lan.Put(&cur)
+			s.markChanged()
 		}
 	}
 }
 
-func (s *members) poll(ctx context.Context, a *poll.Agent) {
+func (s *membersSection) pollMembers(ctx context.Context, a *poll.Agent) {
 	var last []*source.Member
 	loaded := false // the first list may be empty, if ACLs hide all members
 	for i := 0; ; i++ {
 		var all []*api.Member
-		got, err := a.Get(ctx, "/v1/agent/members", nil, &all)
+		meta, err := a.Get(ctx, "/v1/agent/members", nil, &all)
 		if err != nil {
-			a.HandleError(ctx, err, notes(&s.part))
-		} else if now := api.MemberRows(all); !loaded || !slices.EqualFunc(last, now, sameMember) {
-			last, loaded = now, true
+			a.HandleError(ctx, err, errorReporter(&s.sectionBase))
+		} else if cur := api.MemberRows(all); !loaded || !slices.EqualFunc(last, cur, sameMember) {
+			last, loaded = cur, true
 			a.Update(func() { s.set(api.MemberRows(all), false) })
 		}
-		if a.Server && i%wanEvery == 0 && err == nil {
+		if a.Server && i%wanPollFactor == 0 && err == nil {
 			var wan []*api.Member
 			if _, err := a.Get(ctx, "/v1/agent/members", url.Values{"wan": {"1"}}, &wan); err == nil && len(wan) > 0 {
 				a.Update(func() { s.set(api.MemberRows(wan), true) })
 			}
 		}
-		if !poll.Sleep(ctx, poll.NextInterval(memberPause, got.Latency)) {
+		if !poll.Sleep(ctx, poll.NextInterval(memberPollInterval, meta.Latency)) {
 			return
 		}
 	}
@@ -145,7 +145,7 @@ func sameMember(a, b *source.Member) bool {
 	return a.Name == b.Name && a.State == b.State && a.Address == b.Address && a.Port == b.Port && maps.Equal(a.Tags, b.Tags)
 }
 
-func (s *members) build(st, _ *source.State) {
+func (s *membersSection) buildState(st, _ *source.State) {
 	st.Members = source.Members{Status: s.status, LAN: s.lan.View()}
 	if s.hasWAN {
 		st.Members.WAN = s.wan.View()
@@ -153,7 +153,7 @@ func (s *members) build(st, _ *source.State) {
 	countMembers(&st.Members)
 }
 
-func (s *members) finish(st *source.State) { countMembers(&st.Members) }
+func (s *membersSection) finishHistoricalState(st *source.State) { countMembers(&st.Members) }
 
 // countMembers counts the members of the LAN pool.
 func countMembers(m *source.Members) {
@@ -170,87 +170,87 @@ func countMembers(m *source.Members) {
 	}
 }
 
-// set replaces the members of a pool. Only those of the LAN pool make the section ready, because
-// those of the WAN pool may arrive earlier or later.
-func (s *members) set(rows []*source.Member, wan bool) {
+// set replaces a pool's members. Only the LAN pool makes the section ready, because the WAN pool may arrive earlier or
+// later.
+func (s *membersSection) set(rows []*source.Member, wan bool) {
 	if wan {
 		s.hasWAN = s.hasWAN || len(rows) > 0
-		s.wan.Replace(rows, func(old, now *source.Member) { s.changed(old, now, true, false) })
-		s.touch()
+		s.wan.Replace(rows, func(old, cur *source.Member) { s.handleChange(old, cur, true, false) })
+		s.markChanged()
 		return
 	}
-	first := s.ready(false)
-	s.lan.Replace(rows, func(old, now *source.Member) { s.changed(old, now, false, first) })
-	s.Raft.serverChanged()
+	first := s.markReady(false)
+	s.lan.Replace(rows, func(old, cur *source.Member) { s.handleChange(old, cur, false, first) })
+	s.Raft.reevaluateVoters()
 }
 
-func (s *members) put(r *source.Member, wan bool) {
+func (s *membersSection) put(r *source.Member, wan bool) {
 	l := &s.lan
 	if wan {
 		l, s.hasWAN = &s.wan, true
 	}
-	s.changed(l.Get(r.Name), r, wan, false)
+	s.handleChange(l.Get(r.Name), r, wan, false)
 	l.Put(r)
-	s.touch()
+	s.markChanged()
 	if r.Server && !wan {
-		s.Raft.serverChanged()
+		s.Raft.reevaluateVoters()
 	}
 }
 
-func (s *members) remove(name string, wan bool) {
+func (s *membersSection) remove(name string, wan bool) {
 	l := &s.lan
 	if wan {
 		l = &s.wan
 	}
 	if old := l.Remove(name); old != nil {
-		s.changed(old, nil, wan, false)
-		s.touch()
+		s.handleChange(old, nil, wan, false)
+		s.markChanged()
 		if old.Server && !wan {
-			s.Raft.serverChanged()
+			s.Raft.reevaluateVoters()
 		}
 	}
 }
 
-func (s *members) changed(old, now *source.Member, wan, first bool) {
-	if now != nil && old != nil {
-		now.Since = old.Since
+func (s *membersSection) handleChange(old, cur *source.Member, wan, first bool) {
+	if cur != nil && old != nil {
+		cur.Since = old.Since
 	}
-	if now != nil && !wan {
-		if d, ok := s.rtt[now.Name]; ok {
-			now.RTT = d
+	if cur != nil && !wan {
+		if d, ok := s.rtt[cur.Name]; ok {
+			cur.RTT = d
 		}
 	}
 	was, is := "", ""
 	if old != nil {
 		was = old.State
 	}
-	if now != nil {
-		is = now.State
+	if cur != nil {
+		is = cur.State
 	}
 	if was == is || wan {
 		return
 	}
 	if first {
-		if s.away != nil {
-			s.away.sum.MembersChanged++
-			if now != nil {
-				now.Since = s.now()
+		if s.outage != nil {
+			s.outage.summary.MembersChanged++
+			if cur != nil {
+				cur.Since = s.now()
 			}
 		}
 		return
 	}
-	if now != nil {
-		now.Since = s.now()
+	if cur != nil {
+		cur.Since = s.now()
 	}
-	if now == nil {
-		s.report(source.DescribeMember(s.now(), old.Name, was, ""))
+	if cur == nil {
+		s.appendEvent(source.MemberChangeEvent(s.now(), old.Name, was, ""))
 		return
 	}
-	s.report(source.DescribeMember(s.now(), now.Name, was, is))
+	s.appendEvent(source.MemberChangeEvent(s.now(), cur.Name, was, is))
 }
 
-// seen returns the state and version of a member of the LAN pool, or "" if it is unknown.
-func (s *members) seen(name string) (state, build string) {
+// stateAndVersion returns a LAN member's state and version, or "" if the member is unknown.
+func (s *membersSection) stateAndVersion(name string) (state, build string) {
 	if r := s.lan.Get(name); r != nil {
 		return r.State, r.Build
 	}

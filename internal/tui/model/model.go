@@ -8,40 +8,39 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// Model is the data of the watcher, from which States are created. All of it is guarded by the
-// watcher's lock.
+// Model holds the watcher's data, from which States are built. All of it is guarded by the watcher's lock.
 type Model struct {
 	// Version increases with each change.
 	Version uint64
 
-	now      func() time.Time
-	built    *source.State // last result of Current
-	sections []section
+	now       func() time.Time
+	lastState *source.State // last result of Current
+	sections  []section
 
 	// The sections that the watcher updates directly.
 	Connection *Connection
 	Raft       *Raft
 	// The sections that other sections use.
-	members   *members
-	services  *services
-	instances *instances
-	nodes     *nodes
-	node      *nodeDetail
-	problems  *problems
-	recent    *events
-	gaps      *gaps
+	members   *membersSection
+	services  *servicesSection
+	instances *instancesSection
+	nodes     *nodesSection
+	node      *nodeDetailSection
+	problems  *problemsSection
+	recent    *eventsSection
+	gaps      *gapsSection
 
 	failing   *failing.FailingChecks
 	histories map[string]*source.History // histories of checks, by checkKey
-	away      *beforeLoss                // nil while the agent is connected
+	outage    *outageState               // nil while the agent is connected
 	undoLog   undolog.Log
 }
 
-// beforeLoss is the state when the connection was lost.
-type beforeLoss struct {
-	leader string
-	commit uint64
-	sum    source.Away
+// outageState holds the state at the time of a disconnect, and the changes since.
+type outageState struct {
+	leader  string
+	commit  uint64
+	summary source.OutageSummary
 }
 
 // New returns an empty model. now returns the time of changes.
@@ -50,7 +49,7 @@ func New(now func() time.Time) *Model {
 	m.sections = newSections(m)
 	var recorded []*undolog.Section
 	for _, s := range m.sections {
-		c := s.common()
+		c := s.base()
 		c.recordedStatus = c.status
 		if c.recorded != nil {
 			recorded = append(recorded, c.recorded)
@@ -58,7 +57,7 @@ func New(now func() time.Time) *Model {
 	}
 	m.undoLog.Begin(now(), recorded, func(st *source.State) {
 		for _, s := range m.sections {
-			s.finish(st)
+			s.finishHistoricalState(st)
 		}
 	})
 	return m
@@ -69,10 +68,9 @@ func (m *Model) Recording(now time.Time) *undolog.Recording {
 	return m.undoLog.Recording(m.Current(), now)
 }
 
-// WithFollowed adds the lists that are read whichever page is open, so that the events and earlier
-// states are complete. Without a change stream these are only the failing checks, because the other
-// lists would be read again every few seconds.
-func (m *Model) WithFollowed(in source.Interest) source.Interest {
+// WithAlwaysWatched adds the lists that are read whichever page is open, so that events and history are complete.
+// Without a change stream it adds only the failing checks, because the other lists would be reread every few seconds.
+func (m *Model) WithAlwaysWatched(in source.Interest) source.Interest {
 	in.Sections |= source.SectionProblems
 	if m.Connection.Transport != source.LongPoll {
 		in.Sections |= source.SectionServices | source.SectionNodes
@@ -80,16 +78,16 @@ func (m *Model) WithFollowed(in source.Interest) source.Interest {
 	return in
 }
 
-// Wants prepares the sections for an interest.
-func (m *Model) Wants(in source.Interest) {
+// SetInterest tells the sections what is visible.
+func (m *Model) SetInterest(in source.Interest) {
 	for _, s := range m.sections {
-		s.want(in)
+		s.applyInterest(in)
 	}
 }
 
-// observe adds the state of c to its history, and sets the history of c. changed means that c had
-// another state before, or did not exist.
-func (m *Model) observe(c *source.Check, changed bool) {
+// recordCheckStatus appends c's status to its history and sets c.History. changed means that c previously had another
+// status or did not exist.
+func (m *Model) recordCheckStatus(c *source.Check, changed bool) {
 	key := checkKey(c)
 	h := m.histories[key]
 	if h != nil {
@@ -109,14 +107,13 @@ func (m *Model) observe(c *source.Check, changed bool) {
 		}
 	}
 	next.Entries = append(next.Entries, source.HistoryEntry{At: m.now(), Status: c.Status, Output: c.Output})
-	next.Shorten()
+	next.Trim()
 	m.histories[key], c.History = next, next
 }
 
-// observeAll adds the states of checks to their histories.
-func (m *Model) observeAll(checks []*source.Check, changed bool) {
+func (m *Model) recordCheckStatuses(checks []*source.Check, changed bool) {
 	for _, c := range checks {
-		m.observe(c, changed)
+		m.recordCheckStatus(c, changed)
 	}
 }
 
@@ -124,8 +121,8 @@ func (m *Model) observeAll(checks []*source.Check, changed bool) {
 // one.
 const maxHistories = 20_000
 
-// forgetHistories removes histories of checks that are not visible if there are too many.
-func (m *Model) forgetHistories() {
+// pruneCheckHistories drops the histories of checks that are not visible, if there are too many.
+func (m *Model) pruneCheckHistories() {
 	if len(m.histories) <= maxHistories {
 		return
 	}
@@ -143,16 +140,16 @@ func (m *Model) forgetHistories() {
 	m.histories = kept
 }
 
-// Current returns the current State. Sections reuse unchanged data of the last one.
+// Current returns the current State. Sections reuse unchanged data from the previous one.
 func (m *Model) Current() *source.State {
-	m.updateWorst()
-	if m.built != nil && m.built.Version == m.Version {
-		return m.built
+	m.updateWorstChecks()
+	if m.lastState != nil && m.lastState.Version == m.Version {
+		return m.lastState
 	}
 	st := &source.State{Version: m.Version}
 	for _, s := range m.sections {
-		s.build(st, m.built)
+		s.buildState(st, m.lastState)
 	}
-	m.built = st
+	m.lastState = st
 	return st
 }

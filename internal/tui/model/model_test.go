@@ -9,9 +9,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// TestFirstMembersAreNoChange reads the pools in any order: the first members must not be reported
+// TestInitialMembersCauseNoEvents reads the pools in any order: the first members must not be reported
 // as changes.
-func TestFirstMembersAreNoChange(t *testing.T) {
+func TestInitialMembersCauseNoEvents(t *testing.T) {
 	lan := func() []*source.Member {
 		return []*source.Member{{Name: "a", State: "alive"}, {Name: "b", State: "alive"}}
 	}
@@ -45,7 +45,7 @@ func TestFirstMembersAreNoChange(t *testing.T) {
 	}
 }
 
-// The numbers of services by state are updated with each row; they must equal a new count.
+// The service counts by status are updated with each row; they must match a full recount.
 func TestServicesAreCountedAsTheyChange(t *testing.T) {
 	m := New(time.Now)
 	m.services.setVisible(true)
@@ -78,15 +78,15 @@ func TestServicesAreCountedAsTheyChange(t *testing.T) {
 	}
 }
 
-// A check that passes again may disappear from the problems before or after its service is read:
-// its history must end with its current output.
+// A check that recovers may disappear from the problems before or after its service is read: its history must end with
+// its current output.
 func TestOutputOfPassingCheckIsKept(t *testing.T) {
 	check := func(status, output string) *source.Check {
 		return &source.Check{Node: "n1", ID: "w", ServiceName: "web", Status: status, Output: output}
 	}
 	for _, c := range []struct {
 		name  string
-		first bool // the problems
+		first bool // the problems are read first
 	}{{"the problems first", true}, {"the service first", false}} {
 		t.Run(c.name, func(t *testing.T) {
 			m := New(time.Now)
@@ -111,12 +111,12 @@ func TestOutputOfPassingCheckIsKept(t *testing.T) {
 	}
 }
 
-// TestOlderRowIsNoChange processes a row that was read before a newer one.
-func TestOlderRowIsNoChange(t *testing.T) {
+// TestOlderRowIsIgnored processes a row that was read before a newer one.
+func TestOlderRowIsIgnored(t *testing.T) {
 	m := New(time.Now)
 	show := func(index uint64, status string) *source.History {
 		c := &source.Check{Node: "n1", ID: "c", Status: status, Index: index}
-		m.observe(c, false)
+		m.recordCheckStatus(c, false)
 		return c.History
 	}
 	show(5, source.Critical)

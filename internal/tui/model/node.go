@@ -13,20 +13,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// nodeDetail is the section for the visible node with its services and checks.
-type nodeDetail struct {
-	part
+// nodeDetailSection is the section for the visible node with its services and checks.
+type nodeDetailSection struct {
+	sectionBase
 	name     string
 	node     *source.Node // nil if it is unknown or does not exist
 	services ordered.List[source.Instance]
 	checks   ordered.List[source.Check]
 
-	another *undolog.Kind // changes of the visible node
-	itself  *undolog.Kind // changes of the node's data
+	selectionChanges *undolog.Kind // switches to another node
+	nodeChanges      *undolog.Kind // changes of the node's data
 }
 
-func newNodeDetail(m *Model) section {
-	s := &nodeDetail{part: part{Model: m, confirmed: true}}
+func newNodeDetailSection(m *Model) section {
+	s := &nodeDetailSection{sectionBase: sectionBase{Model: m, leaderConfirmed: true}}
 	s.services.Key = func(r *source.Instance) string { return r.ID }
 	s.checks.Key = checkKey
 	s.recorded = &undolog.Section{
@@ -34,9 +34,9 @@ func newNodeDetail(m *Model) section {
 		Empty:  func(st *source.State) { st.Node.Node, st.Node.Services, st.Node.Checks = nil, nil, nil },
 	}
 	services := undolog.Record(&m.undoLog, m.now, &s.services, undolog.Rows[source.Instance]{In: func(st *source.State) *[]*source.Instance { return &st.Node.Services }, Same: sameInstance})
-	rows := undolog.Rows[source.Check]{In: checksOfNode, Same: sameCheck, Shown: source.WorseCheck}
+	rows := undolog.Rows[source.Check]{In: checksOfNode, Same: sameCheck, Shown: source.CompareChecks}
 	checks := undolog.Record(&m.undoLog, m.now, &s.checks, rows)
-	s.another = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
+	s.selectionChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
 		if old, ok := c.Old.(*source.NodeDetail); ok {
 			n := &u.State.Node
 			n.Name, n.Node, n.Services, n.Checks = old.Name, old.Node, old.Services, old.Checks
@@ -45,27 +45,27 @@ func newNodeDetail(m *Model) section {
 			undolog.Reorder(u, rows) // they were recorded in the order of their keys
 		}
 	})
-	s.another.Navigation = true
-	s.itself = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) { u.State.Node.Node, _ = c.Old.(*source.Node) })
+	s.selectionChanges.Navigation = true
+	s.nodeChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) { u.State.Node.Node, _ = c.Old.(*source.Node) })
 	m.node = s
 	return s
 }
 
 func checksOfNode(st *source.State) *[]*source.Check { return &st.Node.Checks }
 
-func (s *nodeDetail) want(in source.Interest) {
+func (s *nodeDetailSection) applyInterest(in source.Interest) {
 	if in.Node != s.name {
-		s.record()
+		s.recordSelection()
 		s.name, s.node = in.Node, nil
 		s.services.Reset()
 		s.checks.Reset()
-		s.forget()
+		s.resetStatus()
 	}
 	s.setVisible(in.Node != "")
 }
 
-// record records which node was visible, with its data.
-func (s *nodeDetail) record() {
+// recordSelection records which node was visible, with its data.
+func (s *nodeDetailSection) recordSelection() {
 	was := &source.NodeDetail{Name: s.name, Node: s.node, Services: s.services.View(), Checks: s.checks.View()}
 	n := 0
 	for _, r := range was.Services {
@@ -74,20 +74,20 @@ func (s *nodeDetail) record() {
 	for _, r := range was.Checks {
 		n += source.SizeOf(r)
 	}
-	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.another, Old: was}, n)
+	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, n)
 }
 
-func (s *nodeDetail) topics(in source.Interest) []Topic {
+func (s *nodeDetailSection) streamTopics(in source.Interest) []Topic {
 	if in.Node == "" {
 		return nil
 	}
 	return []Topic{{"node:" + in.Node, func() Receiver {
 		return &nodeReceiver{s: s, name: in.Node, services: map[string]*api.Service{}, checks: map[string]*api.Check{}}
-	}, s.fail}}
+	}, s.markFailed}}
 }
 
 // readers reads a node with its services, and its checks.
-func (s *nodeDetail) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *nodeDetailSection) readers(a *poll.Agent, in source.Interest) []reader {
 	if in.Node == "" || a.Streaming {
 		return nil
 	}
@@ -101,40 +101,40 @@ func (s *nodeDetail) readers(a *poll.Agent, in source.Interest) []reader {
 			}
 		}
 		a.Spawn(func() {
-			poll.Watch(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, notes(&s.part), func(all []*api.Check, stale bool) {
+			poll.Watch(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.Check, stale bool) {
 				checks, have[1] = all, true
 				publish(stale)
 			})
 		})
-		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, notes(&s.part), func(is api.NodeServices, stale bool) {
+		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(is api.NodeServices, stale bool) {
 			on, have[0] = is, true
 			publish(stale)
 		})
 	}}}
 }
 
-func (s *nodeDetail) build(st, last *source.State) {
+func (s *nodeDetailSection) buildState(st, last *source.State) {
 	st.Node = source.NodeDetail{Status: s.status, Name: s.name, Node: s.node, Services: s.services.View()}
 	if last != nil && last.Node.Version == s.status.Version {
 		st.Node.Checks = last.Node.Checks
 		return
 	}
 	st.Node.Checks = slices.Clone(s.checks.Rows)
-	slices.SortFunc(st.Node.Checks, source.WorseCheck)
+	slices.SortFunc(st.Node.Checks, source.CompareChecks)
 }
 
-func (s *nodeDetail) finish(*source.State) {}
+func (s *nodeDetailSection) finishHistoricalState(*source.State) {}
 
-func (s *nodeDetail) set(name string, node *api.Node, services []*api.Service, checks []*api.Check, stale bool) {
+func (s *nodeDetailSection) set(name string, node *api.Node, services []*api.Service, checks []*api.Check, stale bool) {
 	if s.name != name {
 		return
 	}
-	before, known := s.node, s.asked
-	s.ready(stale)
+	before, known := s.node, s.readSinceVisible
+	s.markReady(stale)
 	s.node = nil
 	defer func() {
-		if now := s.node; known && before != now && (before == nil || now == nil || !sameNode(before, now)) {
-			s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.itself, Old: before}, source.SizeOf(before))
+		if cur := s.node; known && before != cur && (before == nil || cur == nil || !sameNode(before, cur)) {
+			s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.nodeChanges, Old: before}, source.SizeOf(before))
 		}
 	}()
 	if node == nil {
@@ -147,16 +147,16 @@ func (s *nodeDetail) set(name string, node *api.Node, services []*api.Service, c
 	rows := make([]*source.Check, 0, len(checks))
 	for _, j := range checks {
 		c := j.ToRow()
-		s.observe(c, false)
+		s.recordCheckStatus(c, false)
 		if c.Status != source.MaintenanceState {
-			n.Count(c.Status)
+			n.CountCheck(c.Status)
 		}
 		if c.ID == api.NodeMaintenanceCheckID {
 			n.Maintenance, n.MaintenanceReason = true, c.Notes
 		}
 		rows = append(rows, c)
 	}
-	n.NodeFailures = source.FailuresOf(rows)
+	n.NodeFailures = source.SummarizeNodeFailures(rows)
 	s.node = n
 	s.checks.Replace(rows, nil)
 	instances := make([]*source.Instance, 0, len(services))
@@ -171,12 +171,12 @@ func (s *nodeDetail) set(name string, node *api.Node, services []*api.Service, c
 		instances = append(instances, i)
 	}
 	s.services.Replace(instances, nil)
-	s.forgetHistories()
+	s.pruneCheckHistories()
 }
 
-// nodeReceiver receives the topic of a node, whose rows are the node, its services and its checks.
+// nodeReceiver receives a node's topic, whose rows are the node, its services and its checks.
 type nodeReceiver struct {
-	s        *nodeDetail
+	s        *nodeDetailSection
 	name     string
 	node     *api.Node
 	services map[string]*api.Service

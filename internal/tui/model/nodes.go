@@ -8,15 +8,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// nodes is the section for the nodes of the catalog.
-type nodes struct {
-	part
+// nodesSection is the section for the nodes of the catalog.
+type nodesSection struct {
+	sectionBase
 	rows    ordered.List[source.Node]
 	changes *undolog.Kind // changes of rows
 }
 
-func newNodes(m *Model) section {
-	s := &nodes{part: part{Model: m, confirmed: true}}
+func newNodesSection(m *Model) section {
+	s := &nodesSection{sectionBase: sectionBase{Model: m, leaderConfirmed: true}}
 	s.rows.Key = nodeName
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Nodes.Status },
@@ -29,63 +29,67 @@ func newNodes(m *Model) section {
 
 func nodeName(r *source.Node) string { return r.Name }
 
-func (s *nodes) want(in source.Interest) { s.setVisible(in.Sections&source.SectionNodes != 0) }
+func (s *nodesSection) applyInterest(in source.Interest) {
+	s.setVisible(in.Sections&source.SectionNodes != 0)
+}
 
-func (s *nodes) topics(in source.Interest) []Topic {
+func (s *nodesSection) streamTopics(in source.Interest) []Topic {
 	if in.Sections&source.SectionNodes == 0 {
 		return nil
 	}
 	return []Topic{{"nodes", func() Receiver {
-		return &listReceiver[source.Node]{read: api.DecodeNode, key: nodeName, all: func(rows []*source.Node) { s.set(rows, false) }, one: s.put, removed: s.remove}
-	}, s.fail}}
+		return &listReceiver[source.Node]{decode: api.DecodeNode, key: nodeName, replaceAll: func(rows []*source.Node) { s.set(rows, false) }, put: s.put, remove: s.remove}
+	}, s.markFailed}}
 }
 
-func (s *nodes) readers(a *poll.Agent, in source.Interest) []reader { return s.catalog(a, in) }
+func (s *nodesSection) readers(a *poll.Agent, in source.Interest) []reader {
+	return s.catalogReaders(a, in)
+}
 
-func (s *nodes) build(st, _ *source.State) {
+func (s *nodesSection) buildState(st, _ *source.State) {
 	st.Nodes = source.Nodes{Status: s.status, Rows: s.rows.View()}
 }
 
-func (s *nodes) finish(*source.State) {}
+func (s *nodesSection) finishHistoricalState(*source.State) {}
 
-func (s *nodes) set(rows []*source.Node, stale bool) {
-	first := s.ready(stale)
-	s.rows.Replace(rows, func(old, now *source.Node) { s.changed(old, now, first) })
+func (s *nodesSection) set(rows []*source.Node, stale bool) {
+	first := s.markReady(stale)
+	s.rows.Replace(rows, func(old, cur *source.Node) { s.handleChange(old, cur, first) })
 }
 
-func (s *nodes) put(r *source.Node) {
-	s.changed(s.rows.Get(r.Name), r, false)
+func (s *nodesSection) put(r *source.Node) {
+	s.handleChange(s.rows.Get(r.Name), r, false)
 	s.rows.Put(r)
-	s.touch()
+	s.markChanged()
 }
 
 // setFailures replaces a row by one with other failures, because published rows are not modified.
-func (s *nodes) setFailures(r *source.Node, failures source.NodeFailures) {
+func (s *nodesSection) setFailures(r *source.Node, failures source.NodeFailures) {
 	if r.NodeFailures == failures {
 		return
 	}
-	now := *r
-	now.NodeFailures = failures
-	s.rows.Put(&now)
-	s.touch()
+	cur := *r
+	cur.NodeFailures = failures
+	s.rows.Put(&cur)
+	s.markChanged()
 }
 
-func (s *nodes) remove(name string) {
+func (s *nodesSection) remove(name string) {
 	if old := s.rows.Remove(name); old != nil {
-		s.changed(old, nil, false)
-		s.touch()
+		s.handleChange(old, nil, false)
+		s.markChanged()
 	}
 }
 
-func (s *nodes) changed(old, now *source.Node, first bool) {
-	if now != nil && now != old {
-		now.NodeFailures = s.failing.FailuresForNode(now.Name)
+func (s *nodesSection) handleChange(old, cur *source.Node, first bool) {
+	if cur != nil && cur != old {
+		cur.NodeFailures = s.failing.FailuresForNode(cur.Name)
 	}
 	switch {
 	case first:
 	case old == nil:
-		s.Event(source.EventNode, source.Good, now.Name, "is new in the catalog")
-	case now == nil:
-		s.Event(source.EventNode, source.Warn, old.Name, "has left the catalog")
-	} // The section problems reports maintenance mode.
+		s.AddEvent(source.EventNode, source.Good, cur.Name, "is new in the catalog")
+	case cur == nil:
+		s.AddEvent(source.EventNode, source.Warn, old.Name, "has left the catalog")
+	} // problemsSection reports maintenance mode.
 }

@@ -8,105 +8,109 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// problems is the section for checks that are not passing.
-type problems struct {
-	part
-	rows    ordered.List[source.Check]
-	changes *undolog.Kind                 // changes of rows
-	worst   ordered.Ranking[source.Check] // rows in their displayed order
-	over    source.Problems               // only its Recovered
+// problemsSection is the section for checks that are not passing.
+type problemsSection struct {
+	sectionBase
+	rows      ordered.List[source.Check]
+	changes   *undolog.Kind                 // changes of rows
+	worst     ordered.Ranking[source.Check] // rows in their displayed order
+	recovered source.Problems               // only Recovered is used
 }
 
-func newProblems(m *Model) section {
-	s := &problems{part: part{Model: m, confirmed: true}}
+func newProblemsSection(m *Model) section {
+	s := &problemsSection{sectionBase: sectionBase{Model: m, leaderConfirmed: true}}
 	s.rows.Key = checkKey
-	s.worst.Order = source.WorseProblem
+	s.worst.Order = source.CompareProblems
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Problems.Status },
 		Empty:  func(st *source.State) { st.Problems.Rows = nil },
 	}
-	s.changes = undolog.Record(&m.undoLog, m.now, &s.rows, undolog.Rows[source.Check]{In: func(st *source.State) *[]*source.Check { return &st.Problems.Rows }, Same: sameCheck, Shown: source.WorseProblem})
+	s.changes = undolog.Record(&m.undoLog, m.now, &s.rows, undolog.Rows[source.Check]{In: func(st *source.State) *[]*source.Check { return &st.Problems.Rows }, Same: sameCheck, Shown: source.CompareProblems})
 	m.problems = s
 	return s
 }
 
 func checkKey(c *source.Check) string { return c.Key() }
 
-func (s *problems) want(in source.Interest) { s.setVisible(in.Sections&source.SectionProblems != 0) }
+func (s *problemsSection) applyInterest(in source.Interest) {
+	s.setVisible(in.Sections&source.SectionProblems != 0)
+}
 
-func (s *problems) topics(in source.Interest) []Topic {
+func (s *problemsSection) streamTopics(in source.Interest) []Topic {
 	if in.Sections&source.SectionProblems == 0 {
 		return nil
 	}
 	return []Topic{{"checks:failing", func() Receiver {
-		return &listReceiver[source.Check]{read: api.DecodeCheck, key: checkKey, all: func(rows []*source.Check) { s.set(rows, false) }, one: s.put, removed: s.remove}
-	}, s.fail}}
+		return &listReceiver[source.Check]{decode: api.DecodeCheck, key: checkKey, replaceAll: func(rows []*source.Check) { s.set(rows, false) }, put: s.put, remove: s.remove}
+	}, s.markFailed}}
 }
 
-func (s *problems) readers(a *poll.Agent, in source.Interest) []reader { return s.catalog(a, in) }
-
-func (s *problems) build(st, _ *source.State) {
-	st.Problems = source.Problems{Status: s.status, Rows: s.worst.View(), Recovered: s.over.Recovered}
+func (s *problemsSection) readers(a *poll.Agent, in source.Interest) []reader {
+	return s.catalogReaders(a, in)
 }
 
-func (s *problems) finish(st *source.State) {
+func (s *problemsSection) buildState(st, _ *source.State) {
+	st.Problems = source.Problems{Status: s.status, Rows: s.worst.View(), Recovered: s.recovered.Recovered}
+}
+
+func (s *problemsSection) finishHistoricalState(st *source.State) {
 	st.Problems.Recovered = nil
-	addWorst(st)
-	st.JudgeServices()
+	fillWorstChecks(st)
+	st.EvaluateServiceHealth()
 }
 
-func (s *problems) set(rows []*source.Check, stale bool) {
-	first := s.ready(stale)
-	s.observeAll(rows, !first)
-	s.rows.Replace(rows, func(old, now *source.Check) {
-		s.failing.Replace(old, now)
-		s.changed(old, now, first)
+func (s *problemsSection) set(rows []*source.Check, stale bool) {
+	first := s.markReady(stale)
+	s.recordCheckStatuses(rows, !first)
+	s.rows.Replace(rows, func(old, cur *source.Check) {
+		s.failing.Replace(old, cur)
+		s.handleChange(old, cur, first)
 	})
 	s.worst.Replace(s.rows.Rows)
-	s.forgetHistories()
+	s.pruneCheckHistories()
 }
 
-func (s *problems) put(r *source.Check) {
-	s.observe(r, true)
-	s.changed(s.rows.Get(checkKey(r)), r, false)
+func (s *problemsSection) put(r *source.Check) {
+	s.recordCheckStatus(r, true)
+	s.handleChange(s.rows.Get(checkKey(r)), r, false)
 	old := s.rows.Put(r)
 	s.worst.Update(old, r)
 	s.failing.Replace(old, r)
-	s.touch()
+	s.markChanged()
 }
 
-func (s *problems) remove(key string) {
+func (s *problemsSection) remove(key string) {
 	if old := s.rows.Remove(key); old != nil {
-		s.changed(old, nil, false)
+		s.handleChange(old, nil, false)
 		s.worst.Update(old, nil)
 		s.failing.Replace(old, nil)
-		s.touch()
+		s.markChanged()
 	}
 }
 
-func (s *problems) changed(old, now *source.Check, first bool) {
+func (s *problemsSection) handleChange(old, cur *source.Check, first bool) {
 	if first {
 		return
 	}
 	switch {
-	case now == nil:
+	case cur == nil:
 		// The check is passing now or was deleted. If another section has already reported its new
 		// state, the history contains it.
-		over := *old
-		over.Status, over.Output, over.Reason = source.Passing, "", ""
+		recovered := *old
+		recovered.Status, recovered.Output, recovered.Reason = source.Passing, "", ""
 		if h := s.histories[checkKey(old)]; h == nil || h.Entries[len(h.Entries)-1].Status != source.Passing {
-			s.observe(&over, true)
+			s.recordCheckStatus(&recovered, true)
 		} else {
-			over.History = h
+			recovered.History = h
 		}
 		if old.Status != source.MaintenanceState {
-			s.over.Recovered = s.over.WithRecovered(&over, s.now())
+			s.recovered.Recovered = s.recovered.WithRecovered(&recovered, s.now())
 		}
-		s.report(old.Describe(s.now(), true))
-	case old == nil || old.Status != now.Status:
-		if len(s.over.Recovered) > 0 {
-			s.over.Recovered = s.over.WithRecovered(now, s.now())
+		s.appendEvent(old.ChangeEvent(s.now(), true))
+	case old == nil || old.Status != cur.Status:
+		if len(s.recovered.Recovered) > 0 {
+			s.recovered.Recovered = s.recovered.WithRecovered(cur, s.now())
 		}
-		s.report(now.Describe(s.now(), false))
+		s.appendEvent(cur.ChangeEvent(s.now(), false))
 	}
 }

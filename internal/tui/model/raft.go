@@ -17,35 +17,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// Pauses between polls of the servers: while they are visible or the stream does not report them,
-// and otherwise. Autopilot judges the servers every two seconds.
+// Polling intervals for the servers: while they are visible or not streamed, and otherwise. Autopilot evaluates the
+// servers every two seconds.
 const (
-	raftPause   = 2 * time.Second
-	seldomPause = 10 * time.Second
+	raftPollInterval = 2 * time.Second
+	raftIdleInterval = 10 * time.Second
 )
 
-// Raft is the section for the leader, the servers and the results of autopilot.
+// Raft is the section for the leader, the servers and autopilot health.
 type Raft struct {
-	part
-	cluster source.Cluster
-	states  *undolog.Kind // changes of cluster
-	kept    time.Time     // time of the last recorded change
+	sectionBase
+	cluster        source.Cluster
+	clusterChanges *undolog.Kind // changes of cluster
+	lastRecorded   time.Time     // time of the last recorded change
 
-	health    *api.AutopilotHealth // last result of autopilot; nil if there is none
-	servers   []*health.Server     // as they were last read, with their indexes
-	minQuorum int                  // number of servers that the operator has set, or 0
-	unjudged  bool                 // servers or members have changed since they were judged
-	// autopilotRead means that autopilot has answered, perhaps with an error.
+	health      *api.AutopilotHealth // last autopilot result, or nil
+	servers     []*health.Server     // as last read, with their log indexes
+	minQuorum   int                  // minimum number of servers set by the operator, or 0
+	votersStale bool                 // servers or members have changed since the last evaluation
+	// autopilotRead means that the autopilot request has completed, perhaps with an error.
 	autopilotRead bool
 }
 
-func newRaft(m *Model) section {
-	s := &Raft{part: part{Model: m, status: source.Status{Phase: source.Loading}}}
+func newRaftSection(m *Model) section {
+	s := &Raft{sectionBase: sectionBase{Model: m, status: source.Status{Phase: source.Loading}}}
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Cluster.Status },
 		Empty:  func(st *source.State) { st.Cluster = source.Cluster{Status: st.Cluster.Status} },
 	}
-	s.states = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
+	s.clusterChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
 		if old, ok := c.Old.(*source.Cluster); ok {
 			status := u.State.Cluster.Status
 			u.State.Cluster = *old
@@ -56,82 +56,81 @@ func newRaft(m *Model) section {
 	return s
 }
 
-func (s *Raft) topics(source.Interest) []Topic {
-	return []Topic{{"raft", func() Receiver { return raftReceiver{s} }, s.fail}}
+func (s *Raft) streamTopics(source.Interest) []Topic {
+	return []Topic{{"raft", func() Receiver { return raftReceiver{s} }, s.markFailed}}
 }
 
-// readers polls the data without an index: the servers and the results of autopilot. With a stream,
-// it polls often only while they are visible, and otherwise seldom, to detect failing servers.
+// readers polls the data without an index: the servers and autopilot health. With a stream, it polls often only while
+// they are visible, and otherwise infrequently, to detect failing servers.
 func (s *Raft) readers(a *poll.Agent, in source.Interest) []reader {
 	switch {
 	case !a.Streaming:
-		return []reader{{"raft", func(ctx context.Context) { s.poll(ctx, a, raftPause) }}}
+		return []reader{{"raft", func(ctx context.Context) { s.pollRaft(ctx, a, raftPollInterval) }}}
 	case in.Sections&source.SectionPeers == 0:
 		return []reader{{"raft, now and then", func(ctx context.Context) {
 			if poll.Sleep(ctx, poll.ErrorDelay) {
-				s.poll(ctx, a, seldomPause)
+				s.pollRaft(ctx, a, raftIdleInterval)
 			}
 		}}}
 	}
 	return []reader{{"raft", func(ctx context.Context) {
 		if a.WaitForInitialRows(ctx) {
-			s.poll(ctx, a, raftPause)
+			s.pollRaft(ctx, a, raftPollInterval)
 		}
 	}}}
 }
 
-// poll reads the servers, and the results of autopilot separately, because the latter waits for a
-// leader.
-func (s *Raft) poll(ctx context.Context, a *poll.Agent, pause time.Duration) {
-	a.Spawn(func() { s.pollAutopilot(ctx, a, pause) })
+// pollRaft polls the servers. It polls autopilot health separately, because that request waits for a leader.
+func (s *Raft) pollRaft(ctx context.Context, a *poll.Agent, interval time.Duration) {
+	a.Spawn(func() { s.pollAutopilot(ctx, a, interval) })
 	var settings struct{ MinQuorum int }
-	if _, err := a.Get(ctx, "/v1/operator/autopilot/configuration", stale(), &settings); err == nil {
+	if _, err := a.Get(ctx, "/v1/operator/autopilot/configuration", staleQuery(), &settings); err == nil {
 		a.Update(func() { s.minQuorum = settings.MinQuorum })
 	}
-	answered := 0
+	responders := 0
 	for {
-		took, err := s.read(ctx, a, &answered)
+		took, err := s.readRaftState(ctx, a, &responders)
 		if err != nil {
-			a.HandleError(ctx, err, notes(&s.part))
+			a.HandleError(ctx, err, errorReporter(&s.sectionBase))
 		}
-		if !poll.Sleep(ctx, poll.NextInterval(pause, took)) {
+		if !poll.Sleep(ctx, poll.NextInterval(interval, took)) {
 			return
 		}
 	}
 }
 
-// stale returns the query for a read that any server answers. Without a leader, other reads wait for
+// staleQuery returns the query parameters for a read that any server can serve. Without a leader, other reads block for
 // seconds.
-func stale() url.Values { return url.Values{"stale": {""}} }
+func staleQuery() url.Values { return url.Values{"stale": {""}} }
 
-func (s *Raft) build(st, _ *source.State) {
+func (s *Raft) buildState(st, _ *source.State) {
 	st.Cluster = s.cluster
 	st.Cluster.Status = s.status
 }
 
-func (s *Raft) finish(*source.State) {}
+func (s *Raft) finishHistoricalState(*source.State) {}
 
-// readServers reads the Raft configuration from any server, which asks the others for the indexes of
-// their logs. answered is the number of servers that reported one the last time.
-func readServers(ctx context.Context, a *poll.Agent, answered *int) ([]*health.Server, time.Duration, error) {
-	for before := *answered; ; before = 0 {
+// readServers reads the Raft configuration from any server, which queries the others for their log indexes. responders
+// is the number of servers that reported one last time.
+func readServers(ctx context.Context, a *poll.Agent, responders *int) ([]*health.Server, time.Duration, error) {
+	for before := *responders; ; before = 0 {
 		var raft struct{ Servers []*health.Server }
-		got, err := a.Get(ctx, "/v1/operator/raft/configuration", stale(), &raft)
-		*answered = 0
+		meta, err := a.Get(ctx, "/v1/operator/raft/configuration", staleQuery(), &raft)
+		*responders = 0
 		for _, p := range raft.Servers {
 			if p.LastIndex > 0 {
-				*answered++
+				*responders++
 			}
 		}
-		// A busy server may answer too late once. Therefore a second response confirms that one has ended.
-		if err != nil || *answered >= before {
-			return raft.Servers, got.Latency, err
+		// A busy server may respond too late once, so a second request confirms that it is down.
+		if err != nil || *responders >= before {
+			return raft.Servers, meta.Latency, err
 		}
 	}
 }
 
-func (s *Raft) read(ctx context.Context, a *poll.Agent, answered *int) (time.Duration, error) {
-	servers, took, err := readServers(ctx, a, answered)
+func (s *Raft) readRaftState(ctx context.Context, a *poll.Agent, responders *int) (time.Duration, error) {
+	servers, took, err := readServers(ctx, a, responders)
 	if err != nil {
 		return took, err
 	}
@@ -142,11 +141,11 @@ func (s *Raft) read(ctx context.Context, a *poll.Agent, answered *int) (time.Dur
 		}
 	}
 	a.Update(func() {
-		s.servers, s.unjudged = servers, true
+		s.servers, s.votersStale = servers, true
 		c := source.Cluster{}
 		for _, j := range servers {
 			p := &source.Peer{ID: j.ID, Name: j.Node, Address: j.Address, Voter: j.Voter, Leader: j.Leader, Match: j.LastIndex}
-			p.Serf, p.Version = s.members.seen(j.Node)
+			p.Serf, p.Version = s.members.stateAndVersion(j.Node)
 			c.Peers = append(c.Peers, p)
 			if j.Leader {
 				c.Leader, c.LeaderName, c.LeaderAddr = j.ID, j.Node, j.Address
@@ -157,7 +156,7 @@ func (s *Raft) read(ctx context.Context, a *poll.Agent, answered *int) (time.Dur
 			// The stream reports the leader and the log's indexes earlier.
 			old := s.cluster
 			c.Term, c.Commit, c.Applied, c.LastLog, c.Snapshot = max(c.Term, old.Term), old.Commit, old.Applied, old.LastLog, old.Snapshot
-			if s.fresh {
+			if s.readSinceConnect {
 				c.SetLeader(old.Leader, old.LeaderName, old.LeaderAddr)
 			}
 		} else {
@@ -168,10 +167,9 @@ func (s *Raft) read(ctx context.Context, a *poll.Agent, answered *int) (time.Dur
 	return took, nil
 }
 
-// pollAutopilot reads the results of autopilot.
-func (s *Raft) pollAutopilot(ctx context.Context, a *poll.Agent, pause time.Duration) {
+func (s *Raft) pollAutopilot(ctx context.Context, a *poll.Agent, interval time.Duration) {
 	for {
-		health, took := autopilot(ctx, a)
+		health, took := readAutopilotHealth(ctx, a)
 		if ctx.Err() != nil {
 			return
 		}
@@ -189,29 +187,29 @@ func (s *Raft) pollAutopilot(ctx context.Context, a *poll.Agent, pause time.Dura
 			health.ApplyToCluster(&c)
 			s.set(c, s.status.Stale)
 		})
-		if !poll.Sleep(ctx, poll.NextInterval(pause, took)) {
+		if !poll.Sleep(ctx, poll.NextInterval(interval, took)) {
 			return
 		}
 	}
 }
 
-// autopilot returns autopilot's result for the servers, or nil if it is not available. If a server
-// has a problem, the status is 429, with the result in the body.
-func autopilot(ctx context.Context, a *poll.Agent) (*api.AutopilotHealth, time.Duration) {
+// readAutopilotHealth returns nil if autopilot health is not available. If a server is unhealthy, the status is 429,
+// with the result in the body.
+func readAutopilotHealth(ctx context.Context, a *poll.Agent) (*api.AutopilotHealth, time.Duration) {
 	var h api.AutopilotHealth
-	got, err := a.Get(ctx, "/v1/operator/autopilot/health", nil, &h)
+	meta, err := a.Get(ctx, "/v1/operator/autopilot/health", nil, &h)
 	if p := source.AsProblem(err, a.Now()); err != nil && p.HTTP == http.StatusTooManyRequests {
 		err = json.Unmarshal([]byte(p.Text), &h)
 	}
 	if err != nil {
-		return nil, got.Latency
+		return nil, meta.Latency
 	}
-	return &h, got.Latency
+	return &h, meta.Latency
 }
 
-func clonePeers(all []*source.Peer) []*source.Peer {
-	out := make([]*source.Peer, 0, len(all))
-	for _, p := range all {
+func clonePeers(peers []*source.Peer) []*source.Peer {
+	out := make([]*source.Peer, 0, len(peers))
+	for _, p := range peers {
 		c := *p
 		out = append(out, &c)
 	}
@@ -221,75 +219,75 @@ func clonePeers(all []*source.Peer) []*source.Peer {
 // set updates the section. Fields that the caller does not know remain unchanged.
 func (s *Raft) set(c source.Cluster, stale bool) {
 	old := s.cluster
-	first := s.ready(stale)
+	first := s.markReady(stale)
 	c.Status = source.Status{}
 	c.LeaderSince, c.Elected, c.Elections = old.LeaderSince, old.Elected, old.Elections
 	if c.LeaderAddr != old.LeaderAddr || old.Leader != "" && c.Leader != old.Leader {
 		c.LeaderSince, c.Elected = s.now(), !first
 	}
-	if s.away != nil {
-		if c.LeaderAddr != "" && s.away.leader != "" && c.LeaderAddr != s.away.leader {
-			s.away.sum.Leader = cmp.Or(c.LeaderName, c.LeaderAddr)
+	if s.outage != nil {
+		if c.LeaderAddr != "" && s.outage.leader != "" && c.LeaderAddr != s.outage.leader {
+			s.outage.summary.Leader = cmp.Or(c.LeaderName, c.LeaderAddr)
 		}
-		if s.away.commit > 0 && c.Commit > s.away.commit {
-			s.away.sum.Writes = c.Commit - s.away.commit
+		if s.outage.commit > 0 && c.Commit > s.outage.commit {
+			s.outage.summary.Writes = c.Commit - s.outage.commit
 		}
 	}
 	if !first && c.LeaderAddr != old.LeaderAddr {
 		if c.LeaderAddr == "" {
-			s.Event(source.EventRaft, source.Bad, "leader", "there is none; it was "+cmp.Or(old.LeaderName, old.LeaderAddr))
+			s.AddEvent(source.EventRaft, source.Bad, "leader", "there is none; it was "+cmp.Or(old.LeaderName, old.LeaderAddr))
 		} else {
 			c.Elections++
 			text := cmp.Or(c.LeaderName, c.LeaderAddr) + " leads"
 			if c.Term > 0 {
 				text += fmt.Sprintf(" in term %d", c.Term)
 			}
-			s.Event(source.EventRaft, source.Warn, "leader", text)
+			s.AddEvent(source.EventRaft, source.Warn, "leader", text)
 		}
 	}
-	s.peersChanged(old.Peers, c.Peers, first)
+	s.reportPeerChanges(old.Peers, c.Peers, first)
 	c.AutopilotRead = s.autopilotRead
-	c.Voting = s.judge(old.Voting)
+	c.Voting = s.evaluateVoters(old.Voting)
 	c.OrderPeers()
-	s.record(&old, &c)
+	s.recordChange(&old, &c)
 	s.cluster = c
 }
 
-// judge returns the state of the voters, or old if it has not changed.
-func (s *Raft) judge(old *health.Servers) *health.Servers {
-	if !s.unjudged || s.servers == nil || !s.members.asked || s.gaps.current.Pending {
+// evaluateVoters returns the state of the voters, or old if it has not changed.
+func (s *Raft) evaluateVoters(old *health.Servers) *health.Servers {
+	if !s.votersStale || s.servers == nil || !s.members.readSinceVisible || s.gaps.current.Pending {
 		return old
 	}
-	s.unjudged = false
+	s.votersStale = false
 	var members []health.Member
 	for _, r := range s.members.lan.Rows {
 		if r.Server {
 			members = append(members, health.Member{Name: r.Name, Alive: r.State == "alive", Tags: r.Tags})
 		}
 	}
-	now := health.EvaluateServers(s.servers, members, s.minQuorum, s.gaps.current.NodesHidden)
-	if old != nil && old.Equal(now) {
+	cur := health.EvaluateServers(s.servers, members, s.minQuorum, s.gaps.current.NodesHidden)
+	if old != nil && old.Equal(cur) {
 		return old
 	}
-	return now
+	return cur
 }
 
-// serverChanged judges the voters again after a change of a member that is a server.
-func (s *Raft) serverChanged() {
-	s.unjudged = true
+// reevaluateVoters is called after a server's gossip membership changes.
+func (s *Raft) reevaluateVoters() {
+	s.votersStale = true
 	c := s.cluster
-	if c.Voting = s.judge(c.Voting); c.Voting == s.cluster.Voting {
+	if c.Voting = s.evaluateVoters(c.Voting); c.Voting == s.cluster.Voting {
 		return
 	}
 	c.Peers = clonePeers(c.Peers)
 	c.OrderPeers()
-	s.record(&s.cluster, &c)
+	s.recordChange(&s.cluster, &c)
 	s.cluster = c
-	s.touch()
+	s.markChanged()
 }
 
-func (s *Raft) peersChanged(old, now []*source.Peer, first bool) {
-	if first || len(old) == 0 || len(now) == 0 {
+func (s *Raft) reportPeerChanges(old, cur []*source.Peer, first bool) {
+	if first || len(old) == 0 || len(cur) == 0 {
 		return
 	}
 	has := func(all []*source.Peer, id string) *source.Peer {
@@ -298,47 +296,47 @@ func (s *Raft) peersChanged(old, now []*source.Peer, first bool) {
 		}
 		return nil
 	}
-	for _, p := range now {
+	for _, p := range cur {
 		before := has(old, p.ID)
 		switch {
 		case before == nil:
-			s.Event(source.EventRaft, source.Good, cmp.Or(p.Name, p.ID), "was added to the servers")
+			s.AddEvent(source.EventRaft, source.Good, cmp.Or(p.Name, p.ID), "was added to the servers")
 		case before.Known && p.Known && before.Healthy != p.Healthy && p.Healthy:
-			s.Event(source.EventRaft, source.Good, cmp.Or(p.Name, p.ID), "is healthy")
+			s.AddEvent(source.EventRaft, source.Good, cmp.Or(p.Name, p.ID), "is healthy")
 		case before.Known && p.Known && before.Healthy != p.Healthy:
-			s.Event(source.EventRaft, source.Bad, cmp.Or(p.Name, p.ID), "is not healthy")
+			s.AddEvent(source.EventRaft, source.Bad, cmp.Or(p.Name, p.ID), "is not healthy")
 		}
 	}
 	for _, p := range old {
-		if has(now, p.ID) == nil {
-			s.Event(source.EventRaft, source.Warn, cmp.Or(p.Name, p.ID), "was removed from the servers")
+		if has(cur, p.ID) == nil {
+			s.AddEvent(source.EventRaft, source.Warn, cmp.Or(p.Name, p.ID), "was removed from the servers")
 		}
 	}
 }
 
-// record records a change, unless only numbers have changed since a recent one.
-func (s *Raft) record(old, now *source.Cluster) {
+// recordChange adds a change to the undo log, unless only counters have changed since a recent entry.
+func (s *Raft) recordChange(old, cur *source.Cluster) {
 	at := s.now()
-	same := old.Leader == now.Leader && old.Voting == now.Voting && old.LeaderAddr == now.LeaderAddr && slices.EqualFunc(old.Peers, now.Peers, func(a, b *source.Peer) bool {
+	same := old.Leader == cur.Leader && old.Voting == cur.Voting && old.LeaderAddr == cur.LeaderAddr && slices.EqualFunc(old.Peers, cur.Peers, func(a, b *source.Peer) bool {
 		return a.ID == b.ID && a.Voter == b.Voter && a.Healthy == b.Healthy && a.Known == b.Known && a.Ended == b.Ended
 	})
-	if old.Commit == now.Commit && same || same && at.Sub(s.kept) < rememberPause || s.recordedStatus.At.IsZero() {
+	if old.Commit == cur.Commit && same || same && at.Sub(s.lastRecorded) < counterRecordInterval || s.recordedStatus.At.IsZero() {
 		return
 	}
-	s.kept = at
+	s.lastRecorded = at
 	was := *old
-	s.Model.undoLog.Add(undolog.Change{At: at, Kind: s.states, Old: &was}, bytesOfCluster(&was))
+	s.Model.undoLog.Add(undolog.Change{At: at, Kind: s.clusterChanges, Old: &was}, estimateClusterSize(&was))
 }
 
-// bytesOfCluster estimates the memory of c.
-func bytesOfCluster(c *source.Cluster) int { return 400 + 240*len(c.Peers) }
+// estimateClusterSize estimates c's memory use in bytes.
+func estimateClusterSize(c *source.Cluster) int { return 400 + 240*len(c.Peers) }
 
-// rememberPause is the maximum age of recorded numbers, which change with every write.
-const rememberPause = 10 * time.Second
+// counterRecordInterval is the maximum age of recorded counters, which change with every write.
+const counterRecordInterval = 10 * time.Second
 
-// Lead updates the leader from the response to a ping, if there is no stream.
-func (s *Raft) Lead(leader string) {
-	if leader == s.cluster.LeaderAddr || leader != "" && !s.fresh {
+// SetLeaderFromPing updates the leader from the response to a ping, if there is no stream.
+func (s *Raft) SetLeaderFromPing(leader string) {
+	if leader == s.cluster.LeaderAddr || leader != "" && !s.readSinceConnect {
 		return
 	}
 	c := s.cluster
@@ -352,8 +350,8 @@ func (s *Raft) Lead(leader string) {
 	s.set(c, leader == "")
 }
 
-// apply updates the section from the stream and keeps the results of autopilot.
-func (s *Raft) apply(r *api.Raft) {
+// applyStreamRow updates the section from the stream and keeps autopilot health.
+func (s *Raft) applyStreamRow(r *api.Raft) {
 	c := s.cluster
 	known := map[string]*source.Peer{}
 	for _, p := range clonePeers(c.Peers) {
@@ -365,7 +363,7 @@ func (s *Raft) apply(r *api.Raft) {
 		p := known[j.ID]
 		if p == nil {
 			p = &source.Peer{ID: j.ID}
-			p.Serf, p.Version = s.members.seen(j.Node)
+			p.Serf, p.Version = s.members.stateAndVersion(j.Node)
 		}
 		p.Name, p.Address, p.Voter, p.Leader, p.Gap = j.Node, j.Address, j.Voter, j.Leader, 0
 		if p.Leader {
@@ -378,14 +376,14 @@ func (s *Raft) apply(r *api.Raft) {
 	stale := r.LeaderAddr == ""
 	s.set(c, stale)
 	for _, other := range s.sections {
-		if p := other.common(); p.confirmed && p.status.Phase == source.Ready && p.status.Stale != stale {
+		if p := other.base(); p.leaderConfirmed && p.status.Phase == source.Ready && p.status.Stale != stale {
 			p.status.Stale = stale
-			p.touch()
+			p.markChanged()
 		}
 	}
 }
 
-// raftReceiver receives the topic of Raft, which has one row.
+// raftReceiver receives the raft topic, which has one row.
 type raftReceiver struct{ s *Raft }
 
 func (t raftReceiver) Decode(_ string, b []byte) any { return api.DecodeRow[api.Raft](b) }
@@ -399,6 +397,6 @@ func (t raftReceiver) Replace(keys []string, rows []any) {
 
 func (t raftReceiver) Put(_ string, row any) {
 	if r, ok := row.(*api.Raft); ok {
-		t.s.apply(r)
+		t.s.applyStreamRow(r)
 	}
 }

@@ -15,26 +15,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// known provides the states of a model like a Feed.
-type known struct{ model *Model }
+// modelFeed provides a model's states like a Feed.
+type modelFeed struct{ model *Model }
 
-// clocked returns a model with a settable time.
-func clocked() (s known, at *time.Time) {
+// newModelWithClock returns a model with a settable time.
+func newModelWithClock() (s modelFeed, at *time.Time) {
 	now := time.Unix(1_700_000_000, 0)
-	return known{New(func() time.Time { return now })}, &now
+	return modelFeed{New(func() time.Time { return now })}, &now
 }
 
-func (s known) update(change func(m *Model))  { change(s.model) }
-func (s known) Interest(in source.Interest)   { s.model.Wants(in) }
-func (s known) Current() *source.State        { return s.model.Current() }
-func (s known) record() *undolog.Recording    { return s.model.Recording(s.model.now()) }
-func (s known) At(at time.Time) *source.State { return s.record().At(at) }
-func (s known) Step(from time.Time, back bool) (to time.Time, ok bool) {
-	return s.record().Step(from, back)
+func (s modelFeed) update(change func(m *Model))  { change(s.model) }
+func (s modelFeed) Interest(in source.Interest)   { s.model.SetInterest(in) }
+func (s modelFeed) Current() *source.State        { return s.model.Current() }
+func (s modelFeed) recording() *undolog.Recording { return s.model.Recording(s.model.now()) }
+func (s modelFeed) At(at time.Time) *source.State { return s.recording().At(at) }
+func (s modelFeed) Step(from time.Time, back bool) (to time.Time, ok bool) {
+	return s.recording().Step(from, back)
 }
 
-// rows contains the data that an earlier state must contain.
-type rows struct {
+// stateRows is the data that a historical state must contain.
+type stateRows struct {
 	Services                []*source.Service
 	Nodes                   []*source.Node
 	Problems                []*source.Check
@@ -47,24 +47,23 @@ type rows struct {
 	Events                  int
 }
 
-func rowsIn(s *source.State) rows {
-	return rows{some(s.Services.Rows), some(s.Nodes.Rows), some(s.Problems.Rows), some(s.Members.LAN), s.Members.Alive, s.Members.Failed,
-		s.Services.Passing, s.Services.Critical, s.Services.Warning, s.Service.Name, some(s.Service.Rows), s.Cluster.Leader, len(s.Recent.Events)}
+func extractRows(s *source.State) stateRows {
+	return stateRows{nilIfEmpty(s.Services.Rows), nilIfEmpty(s.Nodes.Rows), nilIfEmpty(s.Problems.Rows), nilIfEmpty(s.Members.LAN), s.Members.Alive, s.Members.Failed,
+		s.Services.Passing, s.Services.Critical, s.Services.Warning, s.Service.Name, nilIfEmpty(s.Service.Rows), s.Cluster.Leader, len(s.Recent.Events)}
 }
 
-// some returns rows, or nil if there are none.
-func some[R any](rows []*R) []*R {
+func nilIfEmpty[R any](rows []*R) []*R {
 	if len(rows) == 0 {
 		return nil
 	}
 	return rows
 }
 
-// TestEarlierStatesEqualRecordedOnes applies random changes and compares the state at each point in
+// TestHistoricalStatesMatchRecordedStates applies random changes and compares the state at each point in
 // time with the one that was current then.
-func TestEarlierStatesEqualRecordedOnes(t *testing.T) {
+func TestHistoricalStatesMatchRecordedStates(t *testing.T) {
 	for seed := range uint64(8) {
-		s, now := clocked()
+		s, now := newModelWithClock()
 		r := rand.New(rand.NewPCG(seed, 7))
 		health := func() string { return []string{source.Passing, source.Warning, source.Critical}[r.IntN(3)] }
 		name := func() string { return fmt.Sprintf("x%02d", r.IntN(12)) }
@@ -97,7 +96,7 @@ func TestEarlierStatesEqualRecordedOnes(t *testing.T) {
 		})
 		type moment struct {
 			at   time.Time
-			rows rows
+			rows stateRows
 		}
 		var seen []moment
 		for range 200 {
@@ -142,15 +141,15 @@ func TestEarlierStatesEqualRecordedOnes(t *testing.T) {
 				s.Interest(source.Interest{Sections: all, Service: name()})
 				s.update(func(m *Model) { m.instances.set(m.instances.service, []*source.Instance{instance()}, false) })
 			}
-			seen = append(seen, moment{*now, rowsIn(s.Current())})
+			seen = append(seen, moment{*now, extractRows(s.Current())})
 		}
 		for i, m := range seen {
 			old := s.At(m.at)
 			if !old.AsOf.Equal(m.at) {
 				t.Fatalf("seed %d: At(%v).AsOf = %v", seed, m.at, old.AsOf)
 			}
-			// Data that had not been read yet must be missing in the earlier state.
-			if got := rowsIn(old); !reflect.DeepEqual(got, m.rows) {
+			// Data that had not been read yet must be missing from the historical state.
+			if got := extractRows(old); !reflect.DeepEqual(got, m.rows) {
 				t.Fatalf("seed %d: state %d differs from the recorded one (-want +got):\n%s", seed, i, cmp.Diff(m.rows, got))
 			}
 		}
@@ -181,11 +180,11 @@ func TestEarlierStatesEqualRecordedOnes(t *testing.T) {
 	}
 }
 
-func TestStepsOfEarlierStates(t *testing.T) {
-	s, now := clocked()
-	began := *now
+func TestStepThroughHistory(t *testing.T) {
+	s, now := newModelWithClock()
+	start := *now
 	s.Interest(source.Interest{Sections: source.SectionServices})
-	after := func(d time.Duration) time.Time { return began.Add(d) }
+	after := func(d time.Duration) time.Time { return start.Add(d) }
 	put := func(d time.Duration, name string) {
 		*now = after(d)
 		s.update(func(m *Model) { m.services.put(&source.Service{Name: name, Counted: true}) })
@@ -212,15 +211,15 @@ func TestStepsOfEarlierStates(t *testing.T) {
 		{"back from now", time.Time{}, true, after(20*time.Second + 60*time.Millisecond), true, 5},
 		{"simultaneous changes are one step", after(25 * time.Second), true, after(10 * time.Second), true, 2},
 		{"before the first change, as it was read", after(10 * time.Second), true, after(time.Second), true, 1},
-		{"before the first read", after(time.Second), true, began, true, 0},
-		{"before the earliest state", began, true, began, false, 0},
+		{"before the first read", after(time.Second), true, start, true, 0},
+		{"before the earliest state", start, true, start, false, 0},
 		{"forward over simultaneous changes", after(10 * time.Second), false, after(20*time.Second + 60*time.Millisecond), true, 5},
 		{"forward to the current state", after(20*time.Second + 60*time.Millisecond), false, time.Time{}, false, 6},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			to, ok := s.Step(c.from, c.back)
 			if !to.Equal(c.to) || ok != c.ok {
-				t.Errorf("goes to %v, %v, want %v, %v", to.Sub(began), ok, c.to.Sub(began), c.ok)
+				t.Errorf("goes to %v, %v, want %v, %v", to.Sub(start), ok, c.to.Sub(start), c.ok)
 			}
 			if to.IsZero() {
 				to = *now
@@ -232,12 +231,12 @@ func TestStepsOfEarlierStates(t *testing.T) {
 	}
 }
 
-// TestEarlierStatesKnowWhatWasVisible distinguishes sections that were not visible from empty ones.
-func TestEarlierStatesKnowWhatWasVisible(t *testing.T) {
-	s, now := clocked()
-	began := *now
+// TestHistoricalStatesTrackVisibility distinguishes sections that were not visible from empty ones.
+func TestHistoricalStatesTrackVisibility(t *testing.T) {
+	s, now := newModelWithClock()
+	start := *now
 	at := func(d time.Duration, f func()) {
-		*now = began.Add(d)
+		*now = start.Add(d)
 		f()
 	}
 	looking := source.Interest{Sections: source.SectionServices, Service: "web"}
@@ -252,15 +251,15 @@ func TestEarlierStatesKnowWhatWasVisible(t *testing.T) {
 	at(30*time.Second, func() { s.Interest(looking) })
 	at(31*time.Second, func() { s.update(func(m *Model) { m.services.set(nil, false) }) })
 	at(40*time.Second, func() {
-		s.update(func(m *Model) { m.services.fail(&source.Problem{Text: "no"}) })
+		s.update(func(m *Model) { m.services.markFailed(&source.Problem{Text: "no"}) })
 	})
 	at(41*time.Second, func() {
 		s.update(func(m *Model) {
 			m.Connection.Link = source.Lost
-			m.Connection.touch()
+			m.Connection.markChanged()
 		})
 	})
-	*now = began.Add(time.Minute)
+	*now = start.Add(time.Minute)
 	for _, c := range []struct {
 		name      string
 		at        time.Duration
@@ -280,10 +279,10 @@ func TestEarlierStatesKnowWhatWasVisible(t *testing.T) {
 		{"out of reach", 50 * time.Second, source.Failed, 31 * time.Second, 0, "web", 0, source.Lost},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := s.At(began.Add(c.at))
+			p := s.At(start.Add(c.at))
 			since := time.Duration(-1)
 			if !p.Services.At.IsZero() {
-				since = p.Services.At.Sub(began)
+				since = p.Services.At.Sub(start)
 			}
 			if p.Services.Phase != c.phase || since != c.since || len(p.Services.Rows) != c.services {
 				t.Errorf("services are %v since %v, %d rows", p.Services.Phase, since, len(p.Services.Rows))
@@ -296,14 +295,14 @@ func TestEarlierStatesKnowWhatWasVisible(t *testing.T) {
 			}
 		})
 	}
-	if got := s.At(began.Add(-time.Hour)).AsOf; !got.Equal(began) {
-		t.Errorf("before the beginning it is as of %v", got.Sub(began))
+	if got := s.At(start.Add(-time.Hour)).AsOf; !got.Equal(start) {
+		t.Errorf("before the beginning it is as of %v", got.Sub(start))
 	}
 }
 
 // TestRecordingIsImmutable changes the model while a recording is used.
 func TestRecordingIsImmutable(t *testing.T) {
-	s, now := clocked()
+	s, now := newModelWithClock()
 	put := func(i int) {
 		*now = now.Add(time.Second / 4)
 		s.update(func(m *Model) {
@@ -326,7 +325,7 @@ func TestRecordingIsImmutable(t *testing.T) {
 }
 
 func BenchmarkRecording(b *testing.B) {
-	s, now := clocked()
+	s, now := newModelWithClock()
 	var all []*source.Service
 	for i := range 5000 {
 		all = append(all, &source.Service{Name: fmt.Sprintf("service-%05d", i), Counted: true})
@@ -358,13 +357,12 @@ func BenchmarkRecording(b *testing.B) {
 	})
 }
 
-// TestEarlierStatesOfClosedNode checks that showing an older state first does not affect a later
-// one.
-func TestEarlierStatesOfClosedNode(t *testing.T) {
-	s, now := clocked()
-	began := *now
+// TestHistoricalStatesOfClosedNode checks that showing an older state first does not affect a later one.
+func TestHistoricalStatesOfClosedNode(t *testing.T) {
+	s, now := newModelWithClock()
+	start := *now
 	set := func(after time.Duration, node, status string) {
-		*now = began.Add(after)
+		*now = start.Add(after)
 		s.update(func(m *Model) {
 			m.node.set(node, &api.Node{Node: node}, nil, []*api.Check{{Node: node, CheckID: "c", Status: status}}, false)
 		})
@@ -372,14 +370,14 @@ func TestEarlierStatesOfClosedNode(t *testing.T) {
 	s.Interest(source.Interest{Node: "n1"})
 	set(1*time.Second, "n1", source.Passing)
 	set(2*time.Second, "n1", source.Critical)
-	*now = began.Add(3 * time.Second)
+	*now = start.Add(3 * time.Second)
 	s.Interest(source.Interest{Node: "n2"})
 	set(4*time.Second, "n2", source.Passing)
 	for _, c := range []struct {
 		at   time.Duration
 		want string
 	}{{1 * time.Second, source.Passing}, {2 * time.Second, source.Critical}, {1 * time.Second, source.Passing}} {
-		checks := s.At(began.Add(c.at)).Node.Checks
+		checks := s.At(start.Add(c.at)).Node.Checks
 		if len(checks) != 1 || checks[0].Status != c.want {
 			t.Errorf("after %s the checks are %+v, want one that is %s", c.at, checks, c.want)
 		}

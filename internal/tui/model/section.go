@@ -14,148 +14,149 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// section is a part of the State with its sources and its changes. Each has its own file and a line
-// in newSections. part contains default implementations.
+// section is a part of the State, with its data sources and its changes. Each has its own file and a line in
+// newSections. sectionBase provides default implementations.
 type section interface {
-	// common returns the common part.
-	common() *part
-	// want prepares for an interest.
-	want(source.Interest)
-	// topics returns the required topics of the change stream. Like readers, it is called without
-	// the lock.
-	topics(source.Interest) []Topic
+	// base returns the embedded sectionBase.
+	base() *sectionBase
+	// applyInterest tells the section what is visible.
+	applyInterest(source.Interest)
+	// streamTopics returns the change stream topics that the section needs. Like readers, it is called without the
+	// lock.
+	streamTopics(source.Interest) []Topic
 	// readers returns the readers for data that the change stream does not provide.
 	readers(*poll.Agent, source.Interest) []reader
-	// build adds the section to a State. last is the previous State, or nil.
-	build(s, last *source.State)
-	// finish completes an earlier State after changes have been undone: it updates counts, and
-	// removes data that is not recorded. It is called without the lock and does not read the
-	// section.
-	finish(*source.State)
+	// buildState adds the section to a State. last is the previous State, or nil.
+	buildState(s, last *source.State)
+	// finishHistoricalState completes a State after changes have been undone: it updates counts and removes data that
+	// is not recorded. It is called without the lock and does not read the section.
+	finishHistoricalState(*source.State)
 }
 
 // newSections returns all sections.
 func newSections(m *Model) []section {
 	return []section{
-		newConnection(m),
-		newMembers(m),
-		newRaft(m),
-		newServices(m),
-		newInstances(m),
-		newNodes(m),
-		newNodeDetail(m),
-		newProblems(m),
-		newLevels(m),
-		newKey(m),
-		newSessions(m),
-		newBlocking(m, &access.ACLLoader{}, source.SectionACL, func(s *source.State) *source.ACL { return &s.ACL }),
-		newBlocking(m, mesh.NewMeshLoader(), source.SectionMesh, func(s *source.State) *source.Mesh { return &s.Mesh }),
-		newLog(m),
-		newBlocking(m, &datacenters.DatacenterLoader{}, source.SectionDatacenters, func(s *source.State) *source.Datacenters { return &s.Datacenters }),
-		newBlocking(m, &peerings.PeeringLoader{}, source.SectionPeerings, func(s *source.State) *source.Peerings { return &s.Peerings }),
-		newEvents(m),
-		newTraffic(m),
-		newGaps(m),
+		newConnectionSection(m),
+		newMembersSection(m),
+		newRaftSection(m),
+		newServicesSection(m),
+		newInstancesSection(m),
+		newNodesSection(m),
+		newNodeDetailSection(m),
+		newProblemsSection(m),
+		newKVLevelsSection(m),
+		newKeySection(m),
+		newSessionsSection(m),
+		newLoaderSection(m, &access.ACLLoader{}, source.SectionACL, func(s *source.State) *source.ACL { return &s.ACL }),
+		newLoaderSection(m, mesh.NewMeshLoader(), source.SectionMesh, func(s *source.State) *source.Mesh { return &s.Mesh }),
+		newLogSection(m),
+		newLoaderSection(m, &datacenters.DatacenterLoader{}, source.SectionDatacenters, func(s *source.State) *source.Datacenters { return &s.Datacenters }),
+		newLoaderSection(m, &peerings.PeeringLoader{}, source.SectionPeerings, func(s *source.State) *source.Peerings { return &s.Peerings }),
+		newEventsSection(m),
+		newTrafficSection(m),
+		newGapsSection(m),
 	}
 }
 
-// part is the common part of sections: the status.
-type part struct {
+// sectionBase holds the load status that all sections share.
+type sectionBase struct {
 	*Model
-	status source.Status
-	fresh  bool // read since the connection was established
-	asked  bool // read since it became visible
-	// confirmed means that the leader, if there is one, confirms all reads.
-	confirmed bool
+	status           source.Status
+	readSinceConnect bool
+	readSinceVisible bool
+	// leaderConfirmed means that the leader, if there is one, confirms all reads.
+	leaderConfirmed bool
 
 	recordedStatus source.Status    // last recorded value of status
 	recorded       *undolog.Section // nil for sections that are not recorded
 }
 
-func (p *part) common() *part                                 { return p }
-func (p *part) want(source.Interest)                          {}
-func (p *part) topics(source.Interest) []Topic                { return nil }
-func (p *part) readers(*poll.Agent, source.Interest) []reader { return nil }
+func (p *sectionBase) base() *sectionBase                            { return p }
+func (p *sectionBase) applyInterest(source.Interest)                 {}
+func (p *sectionBase) streamTopics(source.Interest) []Topic          { return nil }
+func (p *sectionBase) readers(*poll.Agent, source.Interest) []reader { return nil }
 
-// touch updates the version after a change.
-func (p *part) touch() {
+// markChanged increments the version.
+func (p *sectionBase) markChanged() {
 	p.Version++
 	p.status.Version = p.Version
 	p.recordStatus()
 }
 
 // recordStatus records a change of the section's status.
-func (p *part) recordStatus() {
-	st, noted := &p.status, &p.recordedStatus
-	if st.Phase == noted.Phase && st.Problem == noted.Problem && st.Stale == noted.Stale && st.At.IsZero() == noted.At.IsZero() {
+func (p *sectionBase) recordStatus() {
+	st, recorded := &p.status, &p.recordedStatus
+	if st.Phase == recorded.Phase && st.Problem == recorded.Problem && st.Stale == recorded.Stale && st.At.IsZero() == recorded.At.IsZero() {
 		return
 	}
 	if p.recorded != nil {
-		p.Model.undoLog.AddStatus(p.now(), p.recorded, *noted)
+		p.Model.undoLog.AddStatus(p.now(), p.recorded, *recorded)
 	}
-	*noted = *st
+	*recorded = *st
 }
 
-// ready records a successful read. It returns true for the first one since the section became
-// visible or the connection was established, whose differences are not new changes. If the section
-// is no longer visible, it keeps the data and remains idle.
-func (p *part) ready(stale bool) (first bool) {
+// markReady records a successful read. It returns true for the first read since the section became visible or the
+// connection was established, whose differences are not reported as events. If the section is no longer visible, it
+// keeps the data and remains idle.
+func (p *sectionBase) markReady(stale bool) (first bool) {
 	st := &p.status
 	if st.Phase != source.Idle {
 		st.Phase = source.Ready
 	}
 	st.Problem, st.Stale, st.At = nil, stale, p.now()
-	first = !p.asked || !p.fresh
-	p.asked, p.fresh = true, true
-	p.touch()
+	first = !p.readSinceVisible || !p.readSinceConnect
+	p.readSinceVisible, p.readSinceConnect = true, true
+	p.markChanged()
 	return first
 }
 
-// current reports whether the last read since the section became visible and the connection was established succeeded.
-func (p *part) current() bool { return p.asked && p.fresh && p.status.Phase == source.Ready }
+// isCurrent reports whether the last read since the section became visible and the connection was established succeeded.
+func (p *sectionBase) isCurrent() bool {
+	return p.readSinceVisible && p.readSinceConnect && p.status.Phase == source.Ready
+}
 
-// fail records that the section could not be read, if it is visible.
-func (p *part) fail(err *source.Problem) {
+// markFailed records that the section could not be read, if it is visible.
+func (p *sectionBase) markFailed(err *source.Problem) {
 	st := &p.status
 	if st.Phase == source.Idle || st.Phase == source.Failed && st.Problem != nil && st.Problem.Text == err.Text {
 		return
 	}
 	st.Phase, st.Problem = source.Failed, err
-	p.touch()
+	p.markChanged()
 }
 
-// unsupported records that the agent does not have the data.
-func (p *part) unsupported() {
+// markUnsupported records that the agent does not have the data.
+func (p *sectionBase) markUnsupported() {
 	if ph := p.status.Phase; ph != source.Idle && ph != source.Unsupported {
 		p.status.Phase, p.status.Problem = source.Unsupported, nil
-		p.touch()
+		p.markChanged()
 	}
 }
 
 // setVisible records whether the section is visible.
-func (p *part) setVisible(wanted bool) {
+func (p *sectionBase) setVisible(visible bool) {
 	st := &p.status
 	switch {
-	case !wanted && st.Phase != source.Idle:
-		st.Phase, st.Problem, p.asked = source.Idle, nil, false
-	case wanted && st.Phase == source.Idle && !st.At.IsZero():
+	case !visible && st.Phase != source.Idle:
+		st.Phase, st.Problem, p.readSinceVisible = source.Idle, nil, false
+	case visible && st.Phase == source.Idle && !st.At.IsZero():
 		st.Phase = source.Ready
-	case wanted && st.Phase == source.Idle:
+	case visible && st.Phase == source.Idle:
 		st.Phase = source.Loading
 	default:
 		return
 	}
-	p.touch()
+	p.markChanged()
 }
 
-// forget resets the status before the section contains another object.
-func (p *part) forget() {
+// resetStatus resets the status before the section switches to another object.
+func (p *sectionBase) resetStatus() {
 	p.status = source.Status{}
-	p.asked = false
-	p.touch()
+	p.readSinceVisible = false
+	p.markChanged()
 }
 
-// reader reads data repeatedly until ctx ends. At most one reader per name is running.
+// reader reads data repeatedly until ctx is canceled. At most one reader per name is running.
 type reader struct {
 	name string
 	Run  func(ctx context.Context)
@@ -181,22 +182,22 @@ type Receiver interface {
 	Remove(key string)
 }
 
-// Committer is a Receiver with an operation after each batch of changes.
+// Committer is a Receiver that is notified after each batch of changes.
 type Committer interface{ Commit() }
 
 // listReceiver receives a topic whose rows belong to a list.
 type listReceiver[R any] struct {
-	read    func(row []byte) *R
-	key     func(*R) string
-	all     func([]*R)
-	one     func(*R)
-	removed func(key string)
+	decode     func(row []byte) *R
+	key        func(*R) string
+	replaceAll func([]*R)
+	put        func(*R)
+	remove     func(key string)
 
 	keys map[string]string // keys of rows in the list, by their names in the stream
 }
 
 func (t *listReceiver[R]) Decode(_ string, b []byte) any {
-	if r := t.read(b); r != nil {
+	if r := t.decode(b); r != nil {
 		return r
 	}
 	return nil
@@ -207,30 +208,29 @@ func (t *listReceiver[R]) Replace(keys []string, rows []any) {
 	all := make([]*R, 0, len(rows))
 	for i, row := range rows {
 		if r, ok := row.(*R); ok {
-			t.remember(keys[i], r)
+			t.storeKey(keys[i], r)
 			all = append(all, r)
 		}
 	}
-	t.all(all)
+	t.replaceAll(all)
 }
 
 func (t *listReceiver[R]) Put(key string, row any) {
 	if r, ok := row.(*R); ok {
-		t.remember(key, r)
-		t.one(r)
+		t.storeKey(key, r)
+		t.put(r)
 	}
 }
 
 func (t *listReceiver[R]) Remove(key string) {
 	if listed, ok := t.keys[key]; ok {
 		delete(t.keys, key)
-		t.removed(listed)
+		t.remove(listed)
 	}
 }
 
-// remember stores the list's key of a row. If the name in the stream is equal, both share their
-// memory.
-func (t *listReceiver[R]) remember(key string, r *R) {
+// storeKey maps a row's stream key to its list key. If they are equal, both share one string.
+func (t *listReceiver[R]) storeKey(key string, r *R) {
 	if t.keys == nil {
 		t.keys = map[string]string{}
 	}
@@ -256,7 +256,7 @@ func (m *Model) Readers(a *poll.Agent, in source.Interest) map[string]reader {
 func (m *Model) Topics(in source.Interest) []Topic {
 	var all []Topic
 	for _, s := range m.sections {
-		all = append(all, s.topics(in)...)
+		all = append(all, s.streamTopics(in)...)
 	}
 	slices.SortFunc(all, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
 	return slices.CompactFunc(all, SameTopic)
@@ -265,14 +265,14 @@ func (m *Model) Topics(in source.Interest) []Topic {
 // SameTopic reports whether two topics have the same name.
 func SameTopic(a, b Topic) bool { return a.Name == b.Name }
 
-// notes returns a function that records a problem for sections.
-func notes(parts ...*part) func(*source.Problem) {
+// errorReporter returns a function that marks sections as failed or unsupported.
+func errorReporter(sections ...*sectionBase) func(*source.Problem) {
 	return func(p *source.Problem) {
-		for _, in := range parts {
-			if p.UnknownPath() {
-				in.unsupported()
+		for _, in := range sections {
+			if p.IsUnknownPath() {
+				in.markUnsupported()
 			} else {
-				in.fail(p)
+				in.markFailed(p)
 			}
 		}
 	}

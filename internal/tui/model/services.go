@@ -11,18 +11,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// services is the section for the services of the catalog.
-type services struct {
-	part
+// servicesSection is the section for the services of the catalog.
+type servicesSection struct {
+	sectionBase
 	rows    ordered.List[source.Service]
 	changes *undolog.Kind  // changes of rows
-	health  map[string]int // number of services by hclfile.Service.Health
+	health  map[string]int // number of services by source.Service.Health
 	down    []string       // services without a healthy instance
 	shared  bool           // a State contains down, so it must not be modified
 }
 
-func newServices(m *Model) section {
-	s := &services{part: part{Model: m, confirmed: true}, health: map[string]int{}}
+func newServicesSection(m *Model) section {
+	s := &servicesSection{sectionBase: sectionBase{Model: m, leaderConfirmed: true}, health: map[string]int{}}
 	s.rows.Key = serviceName
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Services.Status },
@@ -35,30 +35,34 @@ func newServices(m *Model) section {
 
 func serviceName(r *source.Service) string { return r.Name }
 
-func (s *services) want(in source.Interest) { s.setVisible(in.Sections&source.SectionServices != 0) }
+func (s *servicesSection) applyInterest(in source.Interest) {
+	s.setVisible(in.Sections&source.SectionServices != 0)
+}
 
-func (s *services) topics(in source.Interest) []Topic {
+func (s *servicesSection) streamTopics(in source.Interest) []Topic {
 	if in.Sections&source.SectionServices == 0 {
 		return nil
 	}
 	return []Topic{{"services", func() Receiver {
-		return &listReceiver[source.Service]{read: api.DecodeService, key: serviceName, all: func(rows []*source.Service) { s.set(rows, false) }, one: s.put, removed: s.remove}
-	}, s.fail}}
+		return &listReceiver[source.Service]{decode: api.DecodeService, key: serviceName, replaceAll: func(rows []*source.Service) { s.set(rows, false) }, put: s.put, remove: s.remove}
+	}, s.markFailed}}
 }
 
-func (s *services) readers(a *poll.Agent, in source.Interest) []reader { return s.catalog(a, in) }
+func (s *servicesSection) readers(a *poll.Agent, in source.Interest) []reader {
+	return s.catalogReaders(a, in)
+}
 
-func (s *services) build(st, _ *source.State) {
+func (s *servicesSection) buildState(st, _ *source.State) {
 	s.shared = true
 	st.Services = source.Services{Status: s.status, Rows: s.rows.View(),
 		Passing: s.health[source.Passing], Warning: s.health[source.Warning], Critical: s.health[source.Critical], Maintenance: s.health[source.MaintenanceState], Down: s.down}
 }
 
-func (s *services) finish(st *source.State) {
+func (s *servicesSection) finishHistoricalState(st *source.State) {
 	all := &st.Services
 	all.Passing, all.Warning, all.Critical, all.Maintenance, all.Down = 0, 0, 0, 0, nil
 	for _, r := range all.Rows {
-		if r.Down() {
+		if r.IsDown() {
 			all.Down = append(all.Down, r.Name)
 		}
 		switch r.Health() {
@@ -74,65 +78,65 @@ func (s *services) finish(st *source.State) {
 	}
 }
 
-func (s *services) set(rows []*source.Service, stale bool) {
-	first := s.ready(stale)
-	s.rows.Replace(rows, func(old, now *source.Service) { s.changed(old, now, first) })
+func (s *servicesSection) set(rows []*source.Service, stale bool) {
+	first := s.markReady(stale)
+	s.rows.Replace(rows, func(old, cur *source.Service) { s.handleChange(old, cur, first) })
 }
 
-func (s *services) put(r *source.Service) {
-	s.changed(s.rows.Get(r.Name), r, false)
+func (s *servicesSection) put(r *source.Service) {
+	s.handleChange(s.rows.Get(r.Name), r, false)
 	s.rows.Put(r)
-	s.touch()
+	s.markChanged()
 }
 
 // setWorst replaces a row by one with another worst check, because published rows are not modified.
-func (s *services) setWorst(r *source.Service, c *source.Check) {
+func (s *servicesSection) setWorst(r *source.Service, c *source.Check) {
 	if r.Worst == c {
 		return
 	}
-	now := *r
-	now.Worst = c
-	s.rows.Put(&now)
-	s.touch()
+	cur := *r
+	cur.Worst = c
+	s.rows.Put(&cur)
+	s.markChanged()
 }
 
-func (s *services) remove(name string) {
+func (s *servicesSection) remove(name string) {
 	if old := s.rows.Remove(name); old != nil {
-		s.changed(old, nil, false)
-		s.touch()
+		s.handleChange(old, nil, false)
+		s.markChanged()
 	}
 }
 
-// changed updates the totals, and reports added and removed instances. Changes of health are reported by the
-// section of the failing checks, which also has the reason.
-func (s *services) changed(old, now *source.Service, first bool) {
+// handleChange updates the totals and reports added and removed instances. Health changes are reported by
+// problemsSection, which also knows the reason.
+func (s *servicesSection) handleChange(old, cur *source.Service, first bool) {
 	if old != nil {
 		s.health[old.Health()]--
 	}
-	if now != nil {
-		if now != old {
-			now.Worst = s.failing.WorstForService(now)
+	if cur != nil {
+		if cur != old {
+			cur.Worst = s.failing.WorstForService(cur)
 		}
-		s.health[now.Health()]++
+		s.health[cur.Health()]++
 	}
-	s.updateDown(old, now)
+	s.updateDown(old, cur)
 	if first {
-		s.whileAway(old, now)
+		s.addToOutageSummary(old, cur)
 		return
 	}
 	switch {
 	case old == nil:
-		s.Event(source.EventService, source.Good, now.Name, "is new")
-	case now == nil:
-		s.Event(source.EventService, source.Warn, old.Name, "has no instances any more")
-	case old.Instances != now.Instances && old.Counted:
-		s.Event(source.EventService, source.Info, now.Name, fmt.Sprintf("has %d instances, had %d", now.Instances, old.Instances))
+		s.AddEvent(source.EventService, source.Good, cur.Name, "is new")
+	case cur == nil:
+		s.AddEvent(source.EventService, source.Warn, old.Name, "has no instances any more")
+	case old.Instances != cur.Instances && old.Counted:
+		s.AddEvent(source.EventService, source.Info, cur.Name, fmt.Sprintf("has %d instances, had %d", cur.Instances, old.Instances))
 	}
 }
 
 // updateDown updates the names of services without a healthy instance.
-func (s *services) updateDown(old, now *source.Service) {
-	was, is := old != nil && old.Down(), now != nil && now.Down()
+func (s *servicesSection) updateDown(old, cur *source.Service) {
+	was, is := old != nil && old.IsDown(), cur != nil && cur.IsDown()
 	if was == is {
 		return
 	}
@@ -140,31 +144,30 @@ func (s *services) updateDown(old, now *source.Service) {
 		s.down, s.shared = slices.Clone(s.down), false
 	}
 	if is {
-		i, _ := slices.BinarySearch(s.down, now.Name)
-		s.down = slices.Insert(s.down, i, now.Name)
+		i, _ := slices.BinarySearch(s.down, cur.Name)
+		s.down = slices.Insert(s.down, i, cur.Name)
 	} else if i, ok := slices.BinarySearch(s.down, old.Name); ok {
 		s.down = slices.Delete(s.down, i, i+1)
 	}
 }
 
-// whileAway adds a change to the summary of changes during a lost connection, if the services were
-// known before.
-func (s *services) whileAway(old, now *source.Service) {
-	if s.away == nil || s.status.At.IsZero() {
+// addToOutageSummary adds a change to the outage summary, if the services were known before the outage.
+func (s *servicesSection) addToOutageSummary(old, cur *source.Service) {
+	if s.outage == nil || s.status.At.IsZero() {
 		return
 	}
-	sum := &s.away.sum
+	summary := &s.outage.summary
 	switch {
 	case old == nil:
-		sum.ServicesNew++
-		if now.Critical > 0 {
-			sum.ServicesCritical = append(sum.ServicesCritical, now.Name)
+		summary.ServicesNew++
+		if cur.Critical > 0 {
+			summary.ServicesCritical = append(summary.ServicesCritical, cur.Name)
 		}
-	case now == nil:
-		sum.ServicesGone++
-	case old.Critical == 0 && now.Critical > 0:
-		sum.ServicesCritical = append(sum.ServicesCritical, now.Name)
-	case old.Critical > 0 && now.Critical == 0:
-		sum.ServicesRecovered = append(sum.ServicesRecovered, now.Name)
+	case cur == nil:
+		summary.ServicesGone++
+	case old.Critical == 0 && cur.Critical > 0:
+		summary.ServicesCritical = append(summary.ServicesCritical, cur.Name)
+	case old.Critical > 0 && cur.Critical == 0:
+		summary.ServicesRecovered = append(summary.ServicesRecovered, cur.Name)
 	}
 }

@@ -10,40 +10,40 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// sessions is the section for sessions, which the change stream does not contain.
-type sessions struct {
-	part
-	rows  ordered.List[source.Session]
-	shown string // path of the rows
+// sessionsSection is the section for sessions, which the change stream does not contain.
+type sessionsSection struct {
+	sectionBase
+	rows ordered.List[source.Session]
+	path string // API path that the rows came from
 }
 
-func newSessions(m *Model) section {
-	s := &sessions{part: part{Model: m}}
+func newSessionsSection(m *Model) section {
+	s := &sessionsSection{sectionBase: sectionBase{Model: m}}
 	s.rows.Key = func(r *source.Session) string { return r.Node + "\x00" + r.ID }
 	return s
 }
 
-func (s *sessions) want(in source.Interest) {
+func (s *sessionsSection) applyInterest(in source.Interest) {
 	path := api.SessionsPath(in)
-	if path != "" && path != s.shown {
-		s.shown = path
+	if path != "" && path != s.path {
+		s.path = path
 		s.rows.Reset()
-		s.forget()
+		s.resetStatus()
 	}
 	s.setVisible(path != "")
 }
 
-func (s *sessions) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *sessionsSection) readers(a *poll.Agent, in source.Interest) []reader {
 	path := api.SessionsPath(in)
 	if path == "" {
 		return nil
 	}
 	return []reader{{path, func(ctx context.Context) {
-		poll.Watch(ctx, a, path, url.Values{"locks": {""}}, poll.MinWatchInterval, notes(&s.part), func(all []*api.Session, stale bool) {
-			if s.shown != path {
+		poll.Watch(ctx, a, path, url.Values{"locks": {""}}, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.Session, stale bool) {
+			if s.path != path {
 				return
 			}
-			s.ready(stale)
+			s.markReady(stale)
 			rows := make([]*source.Session, 0, len(all))
 			for _, j := range all {
 				rows = append(rows, j.ToRow())
@@ -53,8 +53,8 @@ func (s *sessions) readers(a *poll.Agent, in source.Interest) []reader {
 	}}}
 }
 
-func (s *sessions) build(st, _ *source.State) {
+func (s *sessionsSection) buildState(st, _ *source.State) {
 	st.Sessions = source.Sessions{Status: s.status, Rows: s.rows.View()}
 }
 
-func (s *sessions) finish(st *source.State) { st.Sessions = source.Sessions{} }
+func (s *sessionsSection) finishHistoricalState(st *source.State) { st.Sessions = source.Sessions{} }

@@ -9,60 +9,60 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// traffic is the section for the number of new log entries per second.
-type traffic struct {
-	part
+// trafficSection holds the rate of new Raft log entries per second.
+type trafficSection struct {
+	sectionBase
 	writes, elections ordered.Ring[float64]
 }
 
-// trafficPause is the time between samples.
-const trafficPause = time.Second
+const sampleInterval = time.Second
 
-func newTraffic(m *Model) section {
-	s := &traffic{part: part{Model: m, status: source.Status{Phase: source.Loading}}}
+func newTrafficSection(m *Model) section {
+	s := &trafficSection{sectionBase: sectionBase{Model: m, status: source.Status{Phase: source.Loading}}}
 	s.writes.Max, s.elections.Max = source.MaxSamples, source.MaxSamples
 	return s
 }
 
-func (s *traffic) readers(a *poll.Agent, _ source.Interest) []reader {
-	return []reader{{"traffic", func(ctx context.Context) { s.sample(ctx, a) }}}
+func (s *trafficSection) readers(a *poll.Agent, _ source.Interest) []reader {
+	return []reader{{"traffic", func(ctx context.Context) { s.sampleLoop(ctx, a) }}}
 }
 
-// sample adds a sample per second. Only the first one is signalled, because the dashboard draws each second anyway.
-func (s *traffic) sample(ctx context.Context, a *poll.Agent) {
+// sampleLoop adds one sample per second. Only the first triggers a notification, because the dashboard redraws every
+// second anyway.
+func (s *trafficSection) sampleLoop(ctx context.Context, a *poll.Agent) {
 	var last uint64
 	var elections int
 	for first := true; ; first = false {
-		if !poll.Sleep(ctx, trafficPause) {
+		if !poll.Sleep(ctx, sampleInterval) {
 			return
 		}
 		a.UpdateIf(func() bool {
-			s.recent.trim(s.now())
+			s.recent.dropExpired(s.now())
 			before := s.status.Phase
 			c := &s.Raft.cluster
-			now, held := max(c.Commit, c.LastLog), c.Elections
+			now, totalElections := max(c.Commit, c.LastLog), c.Elections
 			switch {
 			case now == 0:
-				s.unsupported()
+				s.markUnsupported()
 			case first || last == 0 || now < last:
 			default:
 				s.status.Phase, s.status.At = source.Ready, s.now()
 				s.writes.Add(float64(now - last))
-				s.elections.Add(float64(held - elections))
-				s.touch()
+				s.elections.Add(float64(totalElections - elections))
+				s.markChanged()
 			}
-			last, elections = now, held
+			last, elections = now, totalElections
 			return s.status.Phase != before
 		})
 	}
 }
 
-func (s *traffic) build(st, _ *source.State) {
+func (s *trafficSection) buildState(st, _ *source.State) {
 	st.Traffic = source.Traffic{Status: s.status, Writes: s.writes.View(), Elections: s.elections.View()}
 }
 
-// finish removes later samples.
-func (s *traffic) finish(st *source.State) {
+// finishHistoricalState removes later samples.
+func (s *trafficSection) finishHistoricalState(st *source.State) {
 	t := &st.Traffic
 	since := max(0, t.At.Sub(st.AsOf))
 	cut := func(all []float64) []float64 {

@@ -7,9 +7,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// updateWorst updates the rows of services and nodes after changes of failing checks. It is called
-// for each State, so that a thousand changes per second copy a row only as often as it is displayed.
-func (m *Model) updateWorst() {
+// updateWorstChecks updates the service and node rows after failing checks have changed. It is called once per State,
+// so that even with a thousand changes per second a row is copied only as often as it is displayed.
+func (m *Model) updateWorstChecks() {
 	f := m.failing
 	if len(f.Changed) == 0 {
 		return
@@ -39,8 +39,8 @@ func (m *Model) updateWorst() {
 	clear(f.Changed)
 }
 
-// addWorst sets the worst checks in an earlier state, whose rows may refer to newer ones.
-func addWorst(st *source.State) {
+// fillWorstChecks sets the worst checks in a historical state, whose rows may refer to newer checks.
+func fillWorstChecks(st *source.State) {
 	f := failing.NewFailingChecks()
 	for _, c := range st.Problems.Rows {
 		f.Replace(nil, c)

@@ -14,7 +14,7 @@ func checkWorst(t *testing.T, st *source.State) {
 	t.Helper()
 	search := func(match func(*source.Check) bool) (found *source.Check) {
 		for _, c := range st.Problems.Rows {
-			if c.Status != source.MaintenanceState && match(c) && (found == nil || source.WorseProblem(c, found) < 0) {
+			if c.Status != source.MaintenanceState && match(c) && (found == nil || source.CompareProblems(c, found) < 0) {
 				found = c
 			}
 		}
@@ -45,7 +45,7 @@ func checkWorst(t *testing.T, st *source.State) {
 func TestWorstCheckOfServicesAndNodes(t *testing.T) {
 	now := time.Unix(1000, 0)
 	m := New(func() time.Time { return now })
-	m.Wants(source.Interest{Sections: source.SectionProblems | source.SectionServices | source.SectionNodes})
+	m.SetInterest(source.Interest{Sections: source.SectionProblems | source.SectionServices | source.SectionNodes})
 	r := rand.New(rand.NewPCG(1, 2))
 	index := uint64(0)
 	check := func() *source.Check {

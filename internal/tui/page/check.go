@@ -97,7 +97,7 @@ func entryReason(e *source.HistoryEntry) string {
 // CheckSince returns the time for which a check has had its state, such as "4 min", or "" if it is
 // unknown. A change before the first observation is "over 4 min" ago, if that is at least a minute.
 func CheckSince(env *Env, c *source.Check) string {
-	at, exact := c.Since()
+	at, exact := c.StatusSince()
 	switch {
 	case at.IsZero(), !exact && env.Now.Sub(at) < time.Minute:
 		return ""

@@ -134,7 +134,7 @@ func Outdated(env *Env, st source.Status) []Note {
 		return []Note{Line(ui.Unknown, "More is not supported by this agent.")}
 	case st.Stale:
 		text := "may be outdated: no leader confirms this"
-		if c := &env.State.Cluster; c.Elected && env.State.Leaderless() {
+		if c := &env.State.Cluster; c.Elected && env.State.IsLeaderless() {
 			text = "may be outdated: no leader for " + format.Since(env.Now, c.LeaderSince) // the content can have been older then
 		}
 		return []Note{Line(ui.Warning, text)}

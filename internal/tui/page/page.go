@@ -38,7 +38,7 @@ type Env struct {
 	ReadOnly string
 	// Lacks contains the actions that the token may not do for the selected object, with the missing rights. It is only
 	// set for drawing.
-	Lacks map[ui.Action]source.Right
+	Lacks map[ui.Action]source.Permission
 	// Details is the size of the pane with the details of the selected row.
 	Details DetailsSize
 	// Contexts are the configured contexts.
@@ -72,7 +72,7 @@ type Context struct {
 	Current   bool
 	From      string // origin of the settings: a file, or the environment
 	// Survey is the last known state, or nil.
-	Survey *source.Survey
+	Survey *source.Overview
 }
 
 // Page is a page of the dashboard. Its methods are called by one goroutine.
@@ -116,7 +116,7 @@ type Chooser interface {
 // Guarded is a page with actions for other objects than the selected one of Chooser.
 type Guarded interface {
 	// Right returns the right that an action needs; ok is false if that depends on the selected object.
-	Right(a ui.Action) (r source.Right, ok bool)
+	Right(a ui.Action) (r source.Permission, ok bool)
 }
 
 // Follower is a page whose details need more data about the selected row than its list contains.
@@ -166,10 +166,10 @@ type Effect struct {
 	// Act executes actions in order. Done returns the next effect; without it, the result is
 	// displayed.
 	Act  []source.Action
-	Done func(source.Outcome, error) Effect
+	Done func(source.ActionResult, error) Effect
 	// Probe sends a DNS query; Reply returns the next effect for the response.
-	Probe *source.Question
-	Reply func(source.Answer, error) Effect
+	Probe *source.DNSQuestion
+	Reply func(source.DNSResponse, error) Effect
 	// Find asks the servers for the keys and checks that match a text; Found returns the next effect.
 	Find  string
 	Found func(*search.Found, error) Effect
@@ -197,7 +197,7 @@ type Effect struct {
 // Fetch reads keys before the next effect is determined.
 type Fetch struct {
 	What   string // name of the keys, for the message
-	Ranges []source.Range
+	Ranges []source.KeyRange
 	// Then receives the keys of each range, or the first error.
 	Then func(read [][]source.Key, err error) Effect
 }

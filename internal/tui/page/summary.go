@@ -87,7 +87,7 @@ func serviceNote(s *source.State) (n Note, known bool) {
 func leaderNote(s *source.State, now time.Time) (n Note, known bool) {
 	c := &s.Cluster
 	switch {
-	case s.Leaderless():
+	case s.IsLeaderless():
 		return Line(ui.Critical, "no leader"), true
 	case c.LeaderAddr == "" && c.Leader == "":
 		return n, false

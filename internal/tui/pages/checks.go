@@ -148,8 +148,8 @@ func (p *instance) Hints(*page.Env) []ui.Hint {
 }
 
 // Right implements page.Guarded.
-func (p *instance) Right(ui.Action) (source.Right, bool) {
-	return source.Writes("service", p.service), true
+func (p *instance) Right(ui.Action) (source.Permission, bool) {
+	return source.WritePermission("service", p.service), true
 }
 
 func (p *instance) Do(env *page.Env, a ui.Action) page.Effect {

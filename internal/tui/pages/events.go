@@ -122,7 +122,7 @@ func (p *events) Update(env *page.Env) {
 			p.line = l.Seq
 		}
 	}
-	oldest := env.Now.Add(-source.KeepEvents)
+	oldest := env.Now.Add(-source.EventRetention)
 	keep := len(p.entries)
 	for keep > 0 && (p.entries[keep-1].at.Before(oldest) || keep > source.MaxEvents) {
 		keep--

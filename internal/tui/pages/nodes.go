@@ -312,8 +312,8 @@ func (p *node) Do(env *page.Env, a ui.Action) page.Effect {
 }
 
 // Right implements page.Guarded.
-func (p *node) Right(a ui.Action) (source.Right, bool) {
-	return source.Writes("node", p.name), a == ui.Maintain
+func (p *node) Right(a ui.Action) (source.Permission, bool) {
+	return source.WritePermission("node", p.name), a == ui.Maintain
 }
 
 // Object implements Chooser.

@@ -96,7 +96,7 @@ func (p *overview) healthy(c *source.Check) ui.Cell {
 	switch {
 	case s == nil || !s.Counted:
 		return ui.Cell{}
-	case s.Down():
+	case s.IsDown():
 		return ui.Cell{Text: "none", Level: ui.Critical}
 	}
 	return ui.Cell{Text: strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances)}
@@ -104,7 +104,7 @@ func (p *overview) healthy(c *source.Check) ui.Cell {
 
 // changedAt returns the time of the last change of a check's state.
 func changedAt(c *source.Check) time.Time {
-	at, _ := c.Since()
+	at, _ := c.StatusSince()
 	return at
 }
 
@@ -142,7 +142,7 @@ func (p *overview) Update(env *page.Env) {
 	p.Table.Set(rows)
 	p.until = time.Time{}
 	for _, c := range rows {
-		if at := changedAt(c).Add(source.ShowRecovered); c.Status == source.Passing && (p.until.IsZero() || at.Before(p.until)) {
+		if at := changedAt(c).Add(source.RecoveredDisplayTime); c.Status == source.Passing && (p.until.IsZero() || at.Before(p.until)) {
 			p.until = at
 		}
 	}
@@ -184,7 +184,7 @@ func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.
 		}
 	}
 	for _, c := range s.Problems.Recovered {
-		if now.Sub(changedAt(c)) >= source.ShowRecovered {
+		if now.Sub(changedAt(c)) >= source.RecoveredDisplayTime {
 			continue
 		}
 		to := &services

@@ -28,7 +28,7 @@ func newServices() *services {
 		page.HealthColumn("Health", (*source.Service).Health),
 		ui.Column[source.Service]{Title: "Healthy", Drop: 3, Cell: healthyInstances, Compare: func(a, b *source.Service) int { return cmp.Compare(a.Passing+a.Warning, b.Passing+b.Warning) }},
 		sinceColumn(&p.Now, func(s *source.Service) *source.Check {
-			if s.ProxyFails() {
+			if s.IsProxyFailing() {
 				return s.Proxy.Worst
 			}
 			return s.Worst
@@ -75,7 +75,7 @@ func serviceRank(s *source.Service) int {
 
 // serviceReason returns the reason of the worst check, or the number of instances in maintenance.
 func serviceReason(s *source.Service) string {
-	if s.ProxyFails() {
+	if s.IsProxyFailing() {
 		return "proxy: " + cmp.Or(reasonOf(s.Proxy.Worst), s.Proxy.Health())
 	}
 	if s.Worst == nil && s.Maintenance > 0 {

@@ -53,7 +53,7 @@ func failingSince(c *source.Check) time.Time {
 	if c == nil {
 		return time.Time{}
 	}
-	at, _ := c.Since()
+	at, _ := c.StatusSince()
 	return at
 }
 

@@ -25,10 +25,10 @@ type PeeringLoader struct {
 }
 
 // SetReporter sets where read results are reported.
-func (l *PeeringLoader) Start(st poll.StatusReporter) { l.status = st }
+func (l *PeeringLoader) SetReporter(st poll.StatusReporter) { l.status = st }
 
 // SetInterest selects the imported service whose instances are visible.
-func (l *PeeringLoader) Want(in source.Interest) {
+func (l *PeeringLoader) SetInterest(in source.Interest) {
 	if l.service.Of != in.Imported {
 		l.service = source.ImportedService{Of: in.Imported, Status: source.Status{Phase: source.Loading}}
 		l.status.Changed()

@@ -22,7 +22,7 @@ import (
 // Rights contains the known rights of a token. Its methods are called by one goroutine.
 type Rights struct {
 	feed    source.Feed
-	known   map[source.Right]verdict
+	known   map[source.Permission]verdict
 	waiting bool // a RestedMsg or an AnsweredMsg is pending
 }
 
@@ -33,7 +33,9 @@ type verdict struct {
 }
 
 // New returns the rights of the token with which a feed reads.
-func New(feed source.Feed) *Rights { return &Rights{feed: feed, known: map[source.Right]verdict{}} }
+func New(feed source.Feed) *Rights {
+	return &Rights{feed: feed, known: map[source.Permission]verdict{}}
+}
 
 const (
 	// restTime is the time for which an object must be selected, so that moving through a list causes no requests.
@@ -52,7 +54,7 @@ type (
 	// AnsweredMsg has an answer of the agent.
 	AnsweredMsg struct {
 		of      *Rights
-		rights  []source.Right
+		rights  []source.Permission
 		allowed []bool
 	}
 )
@@ -78,7 +80,7 @@ func (r *Rights) Rested(msg RestedMsg, env *page.Env, p page.Page) tea.Cmd {
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), requestTimeout)
 		defer stop()
-		allowed, err := r.feed.Allowed(ctx, all)
+		allowed, err := r.feed.CheckPermissions(ctx, all)
 		if err != nil {
 			allowed = slices.Repeat([]bool{true}, len(all))
 		}
@@ -101,7 +103,7 @@ func (r *Rights) Answered(msg AnsweredMsg, now time.Time) {
 }
 
 // Lacking returns the actions that the token may not do for the selected object, with the missing rights.
-func (r *Rights) Lacking(env *page.Env, p page.Page) map[ui.Action]source.Right {
+func (r *Rights) Lacking(env *page.Env, p page.Page) map[ui.Action]source.Permission {
 	out := needs(env, p)
 	for a, need := range out {
 		if v, ok := r.known[need]; !ok || v.allowed {
@@ -112,20 +114,20 @@ func (r *Rights) Lacking(env *page.Env, p page.Page) map[ui.Action]source.Right 
 }
 
 // unknown returns the rights that have to be asked for.
-func (r *Rights) unknown(env *page.Env, p page.Page) []source.Right {
-	var out []source.Right
+func (r *Rights) unknown(env *page.Env, p page.Page) []source.Permission {
+	var out []source.Permission
 	for _, need := range needs(env, p) {
 		if v, ok := r.known[need]; (!ok || env.Now.Sub(v.at) > verdictTime) && !slices.Contains(out, need) {
 			out = append(out, need)
 		}
 	}
-	slices.SortFunc(out, func(a, b source.Right) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(out, func(a, b source.Permission) int { return strings.Compare(a.String(), b.String()) })
 	return out
 }
 
 // needs returns the rights that the actions of a page need for the selected object. It omits actions whose objects are
 // not known yet, and returns none without access control, and while objects are marked.
-func needs(env *page.Env, p page.Page) map[ui.Action]source.Right {
+func needs(env *page.Env, p page.Page) map[ui.Action]source.Permission {
 	if !env.State.Connection.Agent.ACL || env.ReadOnly != "" {
 		return nil
 	}
@@ -133,7 +135,7 @@ func needs(env *page.Env, p page.Page) map[ui.Action]source.Right {
 	if m, ok := g.(interface{ HasMarks() bool }); ok && m.HasMarks() {
 		return nil
 	}
-	all := map[ui.Action]source.Right{}
+	all := map[ui.Action]source.Permission{}
 	for _, h := range p.Hints(env) {
 		if env.Keys.Binding(h.Action).Mutates {
 			if r, ok := of(env, p, h.Action); ok {
@@ -145,12 +147,12 @@ func needs(env *page.Env, p page.Page) map[ui.Action]source.Right {
 }
 
 // of returns the right for an action of a page.
-func of(env *page.Env, p page.Page, a ui.Action) (r source.Right, ok bool) {
+func of(env *page.Env, p page.Page, a ui.Action) (r source.Permission, ok bool) {
 	switch a {
 	case ui.Join:
-		return source.Writes("agent", env.State.Connection.Agent.Node), true
+		return source.WritePermission("agent", env.State.Connection.Agent.Node), true
 	case ui.New, ui.CopyTo, ui.Import:
-		return source.Right{}, false // the operator enters the names
+		return source.Permission{}, false // the operator enters the names
 	default: // the others change the selected object
 	}
 	if own, is := p.(page.Guarded); is {
@@ -160,27 +162,27 @@ func of(env *page.Env, p page.Page, a ui.Action) (r source.Right, ok bool) {
 	}
 	c, ok := p.(page.Chooser)
 	if !ok {
-		return source.Right{}, false
+		return source.Permission{}, false
 	}
 	o, ok := c.Object()
 	if !ok {
-		return source.Right{}, false
+		return source.Permission{}, false
 	}
 	return forObject(o, a)
 }
 
 // forObject returns the right to change an object.
-func forObject(o object.Object, a ui.Action) (r source.Right, ok bool) {
+func forObject(o object.Object, a ui.Action) (r source.Permission, ok bool) {
 	service, node := o.FieldValue("Service", ""), o.FieldValue("Node", "")
 	switch {
 	case o.Kind == "key" && a != ui.Unlock: // a lock belongs to the node of its session
-		return source.Writes("key", o.FieldValue("Key", "")), true
+		return source.WritePermission("key", o.FieldValue("Key", "")), true
 	case o.Kind == "member", o.Kind == "server":
-		return source.Writes("operator", ""), true
+		return source.WritePermission("operator", ""), true
 	case service != "":
-		return source.Writes("service", service), true
+		return source.WritePermission("service", service), true
 	case node != "":
-		return source.Writes("node", node), true
+		return source.WritePermission("node", node), true
 	}
-	return source.Right{}, false
+	return source.Permission{}, false
 }

@@ -45,13 +45,13 @@ func TestBestMatchesFirst(t *testing.T) {
 }
 
 func TestAsk(t *testing.T) {
-	feed := tuitest.NewFeed(tuitest.Live())
+	feed := tuitest.NewFeed(tuitest.LiveState())
 	var keys []source.Key
 	for i := range maxFound + 5 {
 		keys = append(keys, source.Key{Key: fmt.Sprintf("app/%04d/port", i)})
 	}
 	keys = append(keys, source.Key{Key: "port"})
-	feed.OnKeys = func(source.Range) ([]source.Key, error) { return keys, nil }
+	feed.OnReadKeys = func(source.KeyRange) ([]source.Key, error) { return keys, nil }
 	f, err := Ask(context.Background(), feed, "port")
 	if err != nil || len(f.Keys) != maxFound || f.Keys[0] != "port" {
 		t.Fatalf("found %d keys, %v; want %d with the best first", len(f.Keys), err, maxFound)
@@ -66,7 +66,7 @@ func TestAsk(t *testing.T) {
 	if !f.Contains("0001 port") || f.Contains("000") {
 		t.Error("a complete result contains those of longer texts only")
 	}
-	feed.OnKeys = func(source.Range) ([]source.Key, error) { return nil, errors.New("permission denied") }
+	feed.OnReadKeys = func(source.KeyRange) ([]source.Key, error) { return nil, errors.New("permission denied") }
 	f, err = Ask(context.Background(), feed, "web")
 	if err == nil || f == nil || len(f.Checks) == 0 || f.Complete {
 		t.Errorf("without the permission for keys: %+v, %v; want the checks and the error", f, err)
@@ -75,7 +75,7 @@ func TestAsk(t *testing.T) {
 
 // BenchmarkBest measures the search in 50,000 names, which happens for each typed letter.
 func BenchmarkBest(b *testing.B) {
-	s := tuitest.Many(50_000)
+	s := tuitest.StateWithServices(50_000)
 	for _, text := range []string{"s", "service-04", "04999", "sv9"} {
 		b.Run(text, func(b *testing.B) {
 			for b.Loop() {

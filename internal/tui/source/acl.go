@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// ACL is the access control of the cluster: tokens, roles and policies. Secrets are never read.
+// ACL holds the cluster's tokens, roles and policies. Secrets are never read.
 type ACL struct {
 	Status
-	// Off means that there is no access control: every request is allowed.
+	// Off means that ACLs are disabled: every request is allowed.
 	Off bool
-	// Rows are the tokens, roles and policies, in this order and each by name. If the dashboard's token may not list
-	// them, it is the only row, and Lacks is the missing right.
+	// Rows are the tokens, roles and policies, in that order, each sorted by name. If the dashboard's token is not
+	// allowed to list them, it is the only row, and Lacks is the missing permission.
 	Rows  []*ACLObject
 	Lacks string
-	// Own is the accessor id of the dashboard's token, or "" if it is unknown.
+	// Own is the accessor ID of the dashboard's token, or "" if unknown.
 	Own string
 	// Rules are the rules of the object in Interest.ACL.
 	Rules ACLRules
@@ -28,29 +28,29 @@ const (
 	Policy = "policy"
 )
 
-// AnonymousToken is the accessor id of the token that applies to requests without one.
+// AnonymousToken is the accessor ID of the token that applies to requests without one.
 const AnonymousToken = "00000000-0000-0000-0000-000000000002"
 
 // ACLObject is a token, a role or a policy. The fields that its kind does not have are empty.
 type ACLObject struct {
 	Kind string
-	// ID is the accessor id of a token.
+	// ID is the accessor ID for a token.
 	ID   string
 	Name string `json:",omitempty"`
-	// Description is what the operator has written. Tokens have no other name.
+	// Description is free text set by the operator. Tokens have no other name.
 	Description string `json:",omitempty"`
-	// Policies and Roles are the names of those that a token or a role has. Identities are its service identities, node
-	// identities and templated policies, such as "service web".
+	// Policies and Roles are the names of the policies and roles linked to a token or role. Identities are its service
+	// identities, node identities and templated policies, such as "service web".
 	Policies   []string `json:",omitempty"`
 	Roles      []string `json:",omitempty"`
 	Identities []string `json:",omitempty"`
-	// Datacenters are those in which a policy applies; none means all.
+	// Datacenters lists where a policy applies; empty means everywhere.
 	Datacenters []string `json:",omitempty"`
-	// Method is the auth method by which a token was created, or "".
+	// Method is the auth method that created a token, or "".
 	Method string `json:",omitempty"`
 	// Local means that a token exists only in its datacenter.
 	Local bool `json:",omitempty"`
-	// Created and Expires are the times of a token; a zero Expires means never.
+	// Created and Expires are set for tokens; a zero Expires means never.
 	Created time.Time `json:",omitzero"`
 	Expires time.Time `json:",omitzero"`
 	Index   uint64
@@ -79,7 +79,7 @@ type ACLRules struct {
 // PolicyRules is a policy with its rules as text.
 type PolicyRules struct{ Name, Description, Rules string }
 
-// Title returns the name of the policy, or the identity from which the agent has made it.
+// Title returns the policy's name or, for a synthetic policy, the identity that the agent generated it from.
 func (p *PolicyRules) Title() string {
 	if identity, ok := strings.CutPrefix(p.Description, "synthetic policy for "); ok {
 		return identity
@@ -87,20 +87,20 @@ func (p *PolicyRules) Title() string {
 	return p.Name
 }
 
-// Right is a right that an action needs.
-type Right struct {
+// Permission is an ACL permission that an action requires.
+type Permission struct {
 	Resource string // such as key or operator
 	Name     string // name of the object; "" for resources without names
 	Access   string // read or write
 }
 
-// Writes returns the right to change an object.
-func Writes(resource, name string) Right {
-	return Right{Resource: resource, Name: name, Access: "write"}
+// WritePermission returns the permission to write an object.
+func WritePermission(resource, name string) Permission {
+	return Permission{Resource: resource, Name: name, Access: "write"}
 }
 
-// String returns the right as in the reference of rights: key:write app/colour.
-func (r Right) String() string {
+// String formats the permission as the permissions reference does: key:write app/color.
+func (r Permission) String() string {
 	text := r.Resource + ":" + r.Access
 	if r.Name != "" {
 		text += " " + r.Name

@@ -6,7 +6,7 @@ import "time"
 type Action interface {
 	// Command returns the equivalent command line, quoted for a shell.
 	Command() string
-	// Describe describes the change, without a full stop.
+	// Describe describes the change, without a final period.
 	Describe() string
 }
 
@@ -79,22 +79,22 @@ type TransferLeader struct{ ID, Name string }
 // RemovePeer removes the server with the id from Raft. Name is only displayed.
 type RemovePeer struct{ ID, Name string }
 
-// DestroySession ends a session with its locks.
+// DestroySession destroys a session and releases its locks.
 type DestroySession struct{ ID string }
 
 // ReleaseLock unlocks a key, if the session still holds it. The value remains.
 type ReleaseLock struct{ Key, Session string }
 
-// Outcome is the result of an Action.
-type Outcome struct {
+// ActionResult is the result of an Action.
+type ActionResult struct {
 	Action Action
-	// Text describes the result, without a full stop.
+	// Text describes the result, without a final period.
 	Text string
 	Took time.Duration
 }
 
-// Question is a DNS query.
-type Question struct {
+// DNSQuestion is a DNS query.
+type DNSQuestion struct {
 	// Name is the name to look up, such as web.service.consul.
 	Name string
 	// Type is the record type, such as A or SRV; "" queries A, AAAA and SRV.
@@ -103,9 +103,9 @@ type Question struct {
 	Server string
 }
 
-// Answer is a DNS response.
-type Answer struct {
-	Question Question
+// DNSResponse is a DNS response.
+type DNSResponse struct {
+	Question DNSQuestion
 	// Server is the address of the server that responded.
 	Server string
 	Took   time.Duration
@@ -114,14 +114,14 @@ type Answer struct {
 	Truncated bool
 	// Size is the length of the response in bytes.
 	Size                      int
-	Answers, Extra, Authority []Record
+	Answers, Extra, Authority []DNSRecord
 }
 
-// Record is a record of a response.
-type Record struct {
+// DNSRecord is a record of a response.
+type DNSRecord struct {
 	Name, Type string
 	TTL        time.Duration
-	// Data is the data in the format of zone files.
+	// Data is the record data in zone file format.
 	Data string
 	// Instance is "node/id" of the instance to which the record belongs, or "" if it is unknown.
 	Instance string

@@ -11,28 +11,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// operand quotes the first argument of a command that is not a flag. One that begins with "-" would otherwise be a flag, such as
-// -http-addr.
-func operand(s string) string {
+// quoteOperand quotes a command's first positional argument. One that begins with "-" would otherwise be parsed as a
+// flag, such as -http-addr.
+func quoteOperand(s string) string {
 	if strings.HasPrefix(s, "-") {
 		return "-- " + shellquote.Quote(s)
 	}
 	return shellquote.Quote(s)
 }
 
-// Words joins words to a command line, quoted for a shell.
-func Words(all []string) string {
-	quoted := make([]string, len(all))
-	for i, w := range all {
+// QuoteCommandLine shell-quotes args and joins them into a command line.
+func QuoteCommandLine(args []string) string {
+	quoted := make([]string, len(args))
+	for i, w := range args {
 		quoted[i] = shellquote.Quote(w)
 	}
 	return strings.Join(quoted, " ")
 }
 
-// words joins a command line, omitting empty words.
-func words(all ...string) string {
+func joinNonEmpty(args ...string) string {
 	var b strings.Builder
-	for _, w := range all {
+	for _, w := range args {
 		if w == "" {
 			continue
 		}
@@ -44,23 +43,23 @@ func words(all ...string) string {
 	return b.String()
 }
 
-// flag returns -name=value, or "" for an empty value.
-func flag(name, value string) string {
+// formatFlag returns -name=value, or "" for an empty value.
+func formatFlag(name, value string) string {
 	if value == "" {
 		return ""
 	}
 	return "-" + name + "=" + shellquote.Quote(value)
 }
 
-func when(b bool, s string) string {
-	if b {
+func stringIf(cond bool, s string) string {
+	if cond {
 		return s
 	}
 	return ""
 }
 
-// curl returns a command line for requests that no command of ctl supports.
-func curl(method, path string, body any) string {
+// formatCurlCommand returns a command line for a request that no ctl command supports.
+func formatCurlCommand(method, path string, body any) string {
 	data := ""
 	if body != nil {
 		text, err := json.Marshal(body)
@@ -69,32 +68,31 @@ func curl(method, path string, body any) string {
 		}
 		data = "-d " + shellquote.Quote(string(text))
 	}
-	return words("curl -X", method, data, `"${CONSUL_HTTP_ADDR:-127.0.0.1:8500}`+path+`"`)
+	return joinNonEmpty("curl -X", method, data, `"${CONSUL_HTTP_ADDR:-127.0.0.1:8500}`+path+`"`)
 }
 
-// inlineValue is the maximum size of a value in a command line.
-const inlineValue = 4096
+// maxInlineValueSize is the maximum size of a value in a command line.
+const maxInlineValueSize = 4096
 
-// valueWords returns the arguments of kv put that contain the value.
-func valueWords(key string, value []byte) string {
+// formatKeyValueArgs returns the key and value arguments for kv put.
+func formatKeyValueArgs(key string, value []byte) string {
 	text := string(value)
 	printable := utf8.Valid(value) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' })
 	switch {
-	case len(value) > inlineValue:
-		return words(operand(key), "@FILE")
+	case len(value) > maxInlineValueSize:
+		return joinNonEmpty(quoteOperand(key), "@FILE")
 	case len(value) == 0:
-		return operand(key)
+		return quoteOperand(key)
 	case !printable:
-		return words("-base64", operand(key), base64.StdEncoding.EncodeToString(value))
+		return joinNonEmpty("-base64", quoteOperand(key), base64.StdEncoding.EncodeToString(value))
 	case strings.HasPrefix(text, "@") || text == "-":
-		return words("-base64", operand(key), base64.StdEncoding.EncodeToString(value))
+		return joinNonEmpty("-base64", quoteOperand(key), base64.StdEncoding.EncodeToString(value))
 	default:
-		return words(operand(key), shellquote.Quote(text))
+		return joinNonEmpty(quoteOperand(key), shellquote.Quote(text))
 	}
 }
 
-// condition returns the flags of a check-and-set.
-func condition(unconditional bool, index uint64) string {
+func formatCASFlags(unconditional bool, index uint64) string {
 	if unconditional {
 		return ""
 	}
@@ -104,14 +102,14 @@ func condition(unconditional bool, index uint64) string {
 // Command implements Action.
 func (a MaintainNode) Command() string {
 	if a.Enable {
-		return words("ctl drain", flag("reason", a.Reason), operand(a.Node))
+		return joinNonEmpty("ctl drain", formatFlag("reason", a.Reason), quoteOperand(a.Node))
 	}
-	return words("ctl drain -undo", operand(a.Node))
+	return joinNonEmpty("ctl drain -undo", quoteOperand(a.Node))
 }
 
-func maintenance(enable bool, reason string) string {
+func formatMaintenanceFlags(enable bool, reason string) string {
 	if enable {
-		return words("-enable", flag("reason", reason))
+		return joinNonEmpty("-enable", formatFlag("reason", reason))
 	}
 	return "-disable"
 }
@@ -126,7 +124,7 @@ func (a MaintainNode) Describe() string {
 
 // Command implements Action.
 func (a MaintainService) Command() string {
-	return words("ctl maint", maintenance(a.Enable, a.Reason), flag("service", a.ID))
+	return joinNonEmpty("ctl maint", formatMaintenanceFlags(a.Enable, a.Reason), formatFlag("service", a.ID))
 }
 
 // Describe implements Action.
@@ -140,9 +138,9 @@ func (a MaintainService) Describe() string {
 // Command implements Action.
 func (a DeregisterService) Command() string {
 	if !a.Local {
-		return words("ctl services deregister", flag("node", a.Node), flag("id", a.ID))
+		return joinNonEmpty("ctl services deregister", formatFlag("node", a.Node), formatFlag("id", a.ID))
 	}
-	return words("ctl services deregister", flag("id", a.ID))
+	return joinNonEmpty("ctl services deregister", formatFlag("id", a.ID))
 }
 
 // Describe implements Action.
@@ -152,7 +150,7 @@ func (a DeregisterService) Describe() string {
 
 // Command implements Action.
 func (a DeregisterNode) Command() string {
-	return curl("PUT", "/v1/catalog/deregister", map[string]string{"Node": a.Node})
+	return formatCurlCommand("PUT", "/v1/catalog/deregister", map[string]string{"Node": a.Node})
 }
 
 // Describe implements Action.
@@ -164,7 +162,7 @@ func (a PutKey) Command() string {
 	if a.Flags != 0 {
 		flags = fmt.Sprintf("-flags=%d", a.Flags)
 	}
-	return words("ctl kv put", condition(a.Unconditional, a.Index), flags, valueWords(a.Key, a.Value))
+	return joinNonEmpty("ctl kv put", formatCASFlags(a.Unconditional, a.Index), flags, formatKeyValueArgs(a.Key, a.Value))
 }
 
 // Describe implements Action.
@@ -172,35 +170,39 @@ func (a PutKey) Describe() string { return "write key " + a.Key }
 
 // Command implements Action.
 func (a DeleteKey) Command() string {
-	return words("ctl kv delete", condition(a.Unconditional, a.Index), operand(a.Key))
+	return joinNonEmpty("ctl kv delete", formatCASFlags(a.Unconditional, a.Index), quoteOperand(a.Key))
 }
 
 // Describe implements Action.
 func (a DeleteKey) Describe() string { return "delete key " + a.Key }
 
 // Command implements Action.
-func (a DeleteTree) Command() string { return words("ctl kv delete -recurse", operand(a.Prefix)) }
+func (a DeleteTree) Command() string {
+	return joinNonEmpty("ctl kv delete -recurse", quoteOperand(a.Prefix))
+}
 
 // Describe implements Action.
 func (a DeleteTree) Describe() string { return "delete every key below " + a.Prefix }
 
 // Command implements Action.
 func (a ForceLeave) Command() string {
-	return words("ctl force-leave", when(a.Prune, "-prune"), operand(a.Member))
+	return joinNonEmpty("ctl force-leave", stringIf(a.Prune, "-prune"), quoteOperand(a.Member))
 }
 
 // Describe implements Action.
 func (a ForceLeave) Describe() string { return "mark member " + a.Member + " as left" }
 
 // Command implements Action.
-func (a Join) Command() string { return words("ctl join", when(a.WAN, "-wan"), operand(a.Address)) }
+func (a Join) Command() string {
+	return joinNonEmpty("ctl join", stringIf(a.WAN, "-wan"), quoteOperand(a.Address))
+}
 
 // Describe implements Action.
 func (a Join) Describe() string { return "join the member at " + a.Address }
 
 // Command implements Action.
 func (a TransferLeader) Command() string {
-	return words("ctl operator raft transfer-leader", flag("id", a.ID))
+	return joinNonEmpty("ctl operator raft transfer-leader", formatFlag("id", a.ID))
 }
 
 // Describe implements Action.
@@ -208,18 +210,20 @@ func (a TransferLeader) Describe() string {
 	if a.ID == "" {
 		return "hand leadership to another server"
 	}
-	return "hand leadership to " + named(a.Name, a.ID)
+	return "hand leadership to " + nameOrID(a.Name, a.ID)
 }
 
 // Command implements Action.
-func (a RemovePeer) Command() string { return words("ctl operator raft remove-peer", flag("id", a.ID)) }
+func (a RemovePeer) Command() string {
+	return joinNonEmpty("ctl operator raft remove-peer", formatFlag("id", a.ID))
+}
 
 // Describe implements Action.
 func (a RemovePeer) Describe() string {
-	return "remove server " + named(a.Name, a.ID) + " from Raft"
+	return "remove server " + nameOrID(a.Name, a.ID) + " from Raft"
 }
 
-func named(name, id string) string {
+func nameOrID(name, id string) string {
 	if name == "" {
 		return id
 	}
@@ -227,14 +231,16 @@ func named(name, id string) string {
 }
 
 // Command implements Action.
-func (a DestroySession) Command() string { return words("ctl session destroy", operand(a.ID)) }
+func (a DestroySession) Command() string {
+	return joinNonEmpty("ctl session destroy", quoteOperand(a.ID))
+}
 
 // Describe implements Action.
 func (a DestroySession) Describe() string { return "end session " + a.ID }
 
 // Command implements Action.
 func (a ReleaseLock) Command() string {
-	return words("ctl kv put -release", flag("session", a.Session), operand(a.Key), `"$(ctl kv get `+operand(a.Key)+`)"`)
+	return joinNonEmpty("ctl kv put -release", formatFlag("session", a.Session), quoteOperand(a.Key), `"$(ctl kv get `+quoteOperand(a.Key)+`)"`)
 }
 
 // Describe implements Action.

@@ -2,17 +2,17 @@ package source
 
 import "time"
 
-// Datacenter is the state of a datacenter, as a server of the agent's datacenter sees it.
+// Datacenter is the state of a datacenter, as seen by a server in the agent's datacenter.
 type Datacenter struct {
 	Name string
-	// Leader is the node of the leader, or "".
+	// Leader is the leader's node name, or "".
 	Leader string
-	// RoundTrip is the time in which the nearest server answers; 0 if none does.
+	// RoundTrip is the nearest server's response time; 0 if none responds.
 	RoundTrip time.Duration
 	Servers   []DatacenterServer
 	// Failing is the number of critical checks, or -1 if it is unknown.
 	Failing int
-	Copies  []Copy
+	Copies  []Replication
 	// Problem is the reason why requests to the datacenter fail.
 	Problem string
 }
@@ -20,26 +20,26 @@ type Datacenter struct {
 // DatacenterServer is a server of a datacenter.
 type DatacenterServer struct {
 	Name, Address string
-	// Status is that of the member of the gossip pool.
+	// Status is the server's gossip status.
 	Status string
-	// Problem is the reason why its server port does not answer.
+	// Problem is the reason why its server port does not respond.
 	Problem string
 }
 
-// Unreachable reports whether gossip reaches the server, but requests do not.
-func (s *DatacenterServer) Unreachable() bool { return s.Status == "alive" && s.Problem != "" }
+// IsUnreachable reports whether gossip reaches the server, but requests do not.
+func (s *DatacenterServer) IsUnreachable() bool { return s.Status == "alive" && s.Problem != "" }
 
-// Copy is a copy of data of another datacenter.
-type Copy struct {
-	// What names the data, and From the other datacenter.
+// Replication is the status of data replicated from another datacenter.
+type Replication struct {
+	// What names the data, and From the source datacenter.
 	What, From string
-	// Lag is the time since which the copy may differ.
+	// Lag is how long the replica may have been out of date.
 	Lag     time.Duration
 	Problem string
 }
 
-// Answering returns the number of servers that answer.
-func (d *Datacenter) Answering() int {
+// RespondingServers returns the number of servers that respond.
+func (d *Datacenter) RespondingServers() int {
 	n := 0
 	for i := range d.Servers {
 		if d.Servers[i].Problem == "" {

@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// Describe returns the event for a change of the check's state. was is the state before it, and ended
-// the time at which the check stopped failing, or zero if it still fails.
-func (c *Check) Describe(at time.Time, ended bool) Event {
+// ChangeEvent returns the event for a change in the check's status. recovered means that the check stopped failing; c
+// then has its previous status.
+func (c *Check) ChangeEvent(at time.Time, recovered bool) Event {
 	e := Event{At: at, Kind: EventHealth, Severity: SeverityOf(c.Status), Object: c.Node, Check: c.ID}
 	if c.ServiceName != "" {
 		e.Object = c.ServiceName + " on " + c.Node
 	}
-	check := fmt.Sprintf(" (check %q)", cmp.Or(c.Name, c.ID)) // last, because many lines are cut
+	check := fmt.Sprintf(" (check %q)", cmp.Or(c.Name, c.ID)) // last, because long lines are truncated
 	switch {
-	case ended:
+	case recovered:
 		e.Severity, e.Text = Good, "no longer fails"
 		if c.Status == MaintenanceState {
 			e.Text = "is out of maintenance"
 		}
-		if since, exact := c.Since(); exact {
+		if since, exact := c.StatusSince(); exact {
 			e.Text += fmt.Sprintf(", after %v", at.Sub(since).Round(time.Second))
 		}
 		if c.Status != MaintenanceState {
@@ -39,7 +39,7 @@ func (c *Check) Describe(at time.Time, ended bool) Event {
 	return e
 }
 
-// SeverityOf returns the severity of a state.
+// SeverityOf returns the severity of a health status.
 func SeverityOf(health string) Severity {
 	switch health {
 	case Passing:
@@ -53,24 +53,24 @@ func SeverityOf(health string) Severity {
 	}
 }
 
-// DescribeMember returns the event for a change of a member's state; "" means that it was not a member.
-func DescribeMember(at time.Time, name, was, is string) Event {
-	e := Event{At: at, Kind: EventMember, Severity: Warn, Object: name, Text: "is " + is + ", was " + was}
+// MemberChangeEvent returns the event for a change in a member's state; "" means not a member.
+func MemberChangeEvent(at time.Time, name, from, to string) Event {
+	e := Event{At: at, Kind: EventMember, Severity: Warn, Object: name, Text: "is " + to + ", was " + from}
 	switch {
-	case was == "":
-		e.Severity, e.Text = Good, "joined, "+is
-	case is == "":
+	case from == "":
+		e.Severity, e.Text = Good, "joined, "+to
+	case to == "":
 		e.Severity, e.Text = Info, "was removed"
-	case is == "alive":
+	case to == "alive":
 		e.Severity = Good
-	case is == "failed":
+	case to == "failed":
 		e.Severity, e.Text = Bad, "failed"
 	}
 	return e
 }
 
-// EffectOf returns a function that reports whether an event is the effect of an action.
-func EffectOf(a Action) func(*Event) bool {
+// EffectMatcher returns a function that reports whether an event is the effect of an action.
+func EffectMatcher(a Action) func(*Event) bool {
 	is := func(kind EventKind, object string) func(*Event) bool {
 		return func(e *Event) bool { return e.Kind == kind && e.Object == object }
 	}
@@ -101,7 +101,7 @@ func EffectOf(a Action) func(*Event) bool {
 }
 
 // Text describes the changes in one line.
-func (a *Away) Text() string {
+func (a *OutageSummary) Text() string {
 	var parts []string
 	add := func(n int, one, many string) {
 		switch {

@@ -2,19 +2,19 @@ package source
 
 import "time"
 
-// Range identifies keys to read: one key, or all keys with a prefix.
-type Range struct {
+// KeyRange identifies keys to read: one key, or all keys with a prefix.
+type KeyRange struct {
 	Key string
-	// Below selects all keys that begin with Key.
-	Below bool
-	// Names reads only the names of the keys.
-	Names bool
+	// Recurse selects all keys that begin with Key.
+	Recurse bool
+	// NamesOnly reads key names without values.
+	NamesOnly bool
 	// Context is the context of the cluster to read from; "" is the current one, the only one that a Feed
 	// supports.
 	Context string
-	// Most is the maximum number of keys; if there are more, the read fails before it transfers
-	// values. Zero means no limit.
-	Most int
+	// Limit is the maximum number of keys; if there are more, the read fails before it transfers values. Zero means no
+	// limit.
+	Limit int
 }
 
 // KeyStep writes a key, deletes a key, or does both, to move a key.
@@ -33,22 +33,22 @@ type KeyStep struct {
 // WriteKeys executes steps in order. It stops at the first key that has been changed by another
 // client, with a Conflict whose text contains the number of completed steps.
 type WriteKeys struct {
-	// What and Done are the texts for Describe and Outcome.Text.
-	What, Done string
-	// Line is the equivalent command line.
-	Line  string
-	Steps []KeyStep
+	// Description and SuccessText are the texts for Describe and ActionResult.Text.
+	Description, SuccessText string
+	// CommandLine is the equivalent command line.
+	CommandLine string
+	Steps       []KeyStep
 }
 
 // Command implements Action.
-func (a WriteKeys) Command() string { return a.Line }
+func (a WriteKeys) Command() string { return a.CommandLine }
 
 // Describe implements Action.
-func (a WriteKeys) Describe() string { return a.What }
+func (a WriteKeys) Describe() string { return a.Description }
 
-// Timeout returns the maximum duration of an action. A step of WriteKeys waits for the leader once
-// or twice; other actions wait as long as an agent waits for a leader, plus a margin.
-func Timeout(a Action) time.Duration {
+// ActionTimeout returns the maximum duration of an action. A WriteKeys step waits for the leader once or twice; other
+// actions wait as long as an agent waits for a leader, plus a margin.
+func ActionTimeout(a Action) time.Duration {
 	const one, step = 30 * time.Second, 200 * time.Millisecond
 	if w, ok := a.(WriteKeys); ok {
 		return one + time.Duration(len(w.Steps))*step

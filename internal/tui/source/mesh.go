@@ -2,30 +2,29 @@ package source
 
 import "encoding/json"
 
-// Mesh contains the settings of the service mesh: which services may call which others, and the configuration entries.
+// Mesh holds the service mesh's intentions and config entries.
 type Mesh struct {
 	Status
-	// Rows are the intentions, those that deny calls first, and the other configuration entries by kind and name.
+	// Rows are the intentions, deny intentions first, followed by the other config entries by kind and name.
 	Rows []*MeshObject
-	// Intentions are the intentions in the order of their precedence, the highest first: the first one that fits a call
-	// decides.
+	// Intentions are sorted by descending precedence: the first one that matches a connection applies.
 	Intentions []*MeshObject
-	// Default is the result for calls without an intention, Allow or Deny; "" means unknown.
+	// Default is the action for traffic that matches no intention, Allow or Deny; "" means unknown.
 	Default string
 	// Missing is the reason why the intentions or the configuration entries are missing, for example because the agent
 	// has no service mesh; otherwise nil.
 	Missing *Problem
-	// Topology contains the calls of the visible service.
+	// Topology holds the visible service's upstreams and downstreams.
 	Topology Topology
 }
 
-// The results of intentions.
+// Intention actions.
 const (
 	Allow = "allow"
 	Deny  = "deny"
 )
 
-// AllServices is the name in an intention that stands for all services.
+// AllServices is the wildcard service name in an intention.
 const AllServices = "*"
 
 // KindIntention is the MeshObject.Kind of an intention.
@@ -45,15 +44,15 @@ type MeshObject struct {
 	Text json.RawMessage
 }
 
-// MarshalJSON implements json.Marshaler with the whole object.
+// MarshalJSON implements json.Marshaler by returning the whole object.
 func (o *MeshObject) MarshalJSON() ([]byte, error) { return o.Text, nil }
 
-// Intention is a rule about calls from one service, or AllServices, to another one.
+// Intention is a rule for traffic from one service, or AllServices, to another.
 type Intention struct {
 	Source, Destination string
-	// Peer is the cluster of the source, or "" for this one.
+	// Peer is the source's cluster peer, or "" for the local cluster.
 	Peer string
-	// Action is Allow or Deny; it is "" if permissions decide about each HTTP request.
+	// Action is Allow or Deny; it is "" if L7 permissions apply to each HTTP request.
 	Action      string
 	Permissions int // number of permissions
 	Precedence  int

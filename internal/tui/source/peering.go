@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Peerings contains the connections to other clusters, which share only exported services.
+// Peerings holds the cluster peerings. Peered clusters share only exported services.
 type Peerings struct {
 	Status
-	// Rows are the connections, by name.
+	// Rows are the peerings, sorted by name.
 	Rows []*Peering
-	// Service is the visible service of another cluster.
+	// Service is the visible imported service.
 	Service ImportedService
 }
 
-// Find returns the connection with a name, or nil.
+// Find returns the named peering, or nil.
 func (p *Peerings) Find(name string) *Peering {
 	if i := slices.IndexFunc(p.Rows, func(r *Peering) bool { return r.Name == name }); i >= 0 {
 		return p.Rows[i]
@@ -25,19 +25,19 @@ func (p *Peerings) Find(name string) *Peering {
 // Peering is a connection to another cluster.
 type Peering struct {
 	Name string
-	// State is that of the API, such as ACTIVE.
+	// State is the state reported by the API, such as ACTIVE.
 	State string
 	// Datacenter is the name of the other cluster's datacenter, or "" if it is unknown.
 	Datacenter string
-	// Addresses are those of its servers; there are none if the other cluster opens the connection.
+	// Addresses are the peer's server addresses; empty if the peer dials this cluster.
 	Addresses []string
-	// LastReceive is the time of the last message of the other cluster; zero means none.
+	// LastReceive is when the last message from the peer arrived; zero means never.
 	LastReceive time.Time
-	// Imported and Exported are the names of the services that each cluster may use of the other one.
+	// Imported and Exported are the names of the services imported from and exported to the peer.
 	Imported, Exported []string
 }
 
-// ImportedService contains the instances of a service of another cluster.
+// ImportedService holds the instances of a service imported from a peer.
 type ImportedService struct {
 	Status
 	// Of is the service, as in Interest.Imported.

@@ -5,42 +5,40 @@ import (
 	"time"
 )
 
-// Feed provides the states of a cluster. Its methods may be called concurrently. Only Do, Probe, Keys,
-// Allowed, FindKeys and FindChecks block.
+// Feed provides the states of a cluster. Its methods may be called concurrently. Only Do, QueryDNS, ReadKeys,
+// CheckPermissions, FindKeys and FindChecks block.
 type Feed interface {
 	// Current returns the newest state. It is fast if nothing has changed.
 	Current() *State
-	// At returns the state at a point in time, or the earliest recorded one: its AsOf is the actual
-	// time. It contains the lists, Raft, and the events until then. Sections that were not read at
-	// that time contain their last known data, and their phase is Idle. Keys, sessions, the log and
-	// datacenters are not recorded and therefore missing. With thousands of later changes it takes
-	// milliseconds.
-	At(at time.Time) *State
-	// Step returns the time of the state before the last change, or after the next one. The zero
+	// StateAt returns the state at a point in time, or the earliest recorded one; its AsOf is the actual time. It
+	// contains the lists, Raft, and the events up to that time. Sections that were not being read then contain their
+	// last known data and are Idle. KV keys, sessions, the log and datacenters are not recorded and therefore missing.
+	// With thousands of later changes it takes milliseconds.
+	StateAt(at time.Time) *State
+	// StepHistory returns the time of the state before the last change, or after the next one. The zero
 	// time stands for the current state. Simultaneous changes count as one. ok is false if there is
 	// no such state; after the last change, this means the current state.
-	Step(from time.Time, back bool) (to time.Time, ok bool)
-	// Changed receives a signal when there is a newer state than the last result of Current,
-	// immediately after a pause and otherwise after a short delay. The channel contains at most one
-	// signal and is never closed.
+	StepHistory(from time.Time, back bool) (to time.Time, ok bool)
+	// Changed is signaled when there is a newer state than the last result of Current: immediately after an idle
+	// period, otherwise after a short delay. The channel buffers at most one signal and is never closed.
 	Changed() <-chan struct{}
-	// Interest sets which data is read.
-	Interest(Interest)
+	// SetInterest sets which data is read.
+	SetInterest(Interest)
 	// Retry connects immediately if the connection is lost, and repeats failed and polled reads.
 	Retry()
-	// Seen deletes the summary of changes during a lost connection.
-	Seen()
+	// DismissOutageSummary clears the summary of changes made while disconnected.
+	DismissOutageSummary()
 	// SetReadOnly makes all actions fail with a reason; "" allows them again.
 	SetReadOnly(reason string)
 	// Do executes an action. Errors are of type *Problem; if the kind is Conflicted, the error also
 	// contains the current key, see [Conflict].
-	Do(ctx context.Context, a Action) (Outcome, error)
-	// Probe sends a DNS query.
-	Probe(ctx context.Context, q Question) (Answer, error)
-	// Keys reads keys, sorted by name. Keys that do not exist are omitted.
-	Keys(ctx context.Context, r Range) ([]Key, error)
-	// Allowed returns for each right whether the dashboard's token has it.
-	Allowed(ctx context.Context, rights []Right) ([]bool, error)
+	Do(ctx context.Context, a Action) (ActionResult, error)
+	// QueryDNS sends a DNS query.
+	QueryDNS(ctx context.Context, q DNSQuestion) (DNSResponse, error)
+	// ReadKeys reads keys, sorted by name. Keys that do not exist are omitted.
+	ReadKeys(ctx context.Context, r KeyRange) ([]Key, error)
+	// CheckPermissions reports, for each permission, whether the dashboard's token has it.
+	CheckPermissions(ctx context.Context, perms []Permission) ([]bool, error)
 	// FindKeys calls found with the name of every key, in order, until it returns false.
 	FindKeys(ctx context.Context, found func(name string) bool) error
 	// FindChecks calls found with every check whose name, id or service contains a word, ignoring
@@ -96,10 +94,10 @@ type Interest struct {
 	Session string
 	// ACL is the token, role or policy whose rules are visible, as returned by ACLObject.Path, or "".
 	ACL string
-	// Imported is the service of another cluster whose instances are visible, as PEER/SERVICE, or "".
+	// Imported is the imported service whose instances are visible, as PEER/SERVICE, or "".
 	Imported string
-	// Calls is the service whose calls in the mesh are visible, or "".
-	Calls string
+	// Topology is the service whose mesh topology is visible, or "".
+	Topology string
 	// LogLevel is the minimum level of the visible log, such as "info"; "" means no log.
 	LogLevel string
 }

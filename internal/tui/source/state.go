@@ -15,12 +15,12 @@ import (
 type State struct {
 	// Version increases with each change.
 	Version uint64
-	// AsOf is the time of an earlier state, see Feed.At; zero for the current one.
+	// AsOf is the time of a historical state (see Feed.StateAt); zero for the current one.
 	AsOf time.Time
 	// Connection is the connection to the agent. It is always the current one, except for Link.
 	Connection Connection
 
-	// Data of the header, which is always read.
+	// Data for the header, which is always read.
 	Cluster Cluster
 	Members Members
 
@@ -39,34 +39,34 @@ type State struct {
 	Log         Log
 	Datacenters Datacenters
 
-	// Health is the state of the services and checks, judged as by `ctl doctor` and `ctl check`.
+	// Health is the health of the services and checks, evaluated as by `ctl doctor` and `ctl check`.
 	Health health.Services
-	// Gaps are the reasons why the catalog's data may be incomplete or wrong. NoLeader is set only if Cluster cannot
-	// be read; see Leaderless.
+	// Gaps are the reasons why catalog data may be incomplete or wrong. NoLeader is set only if Cluster cannot be read;
+	// see IsLeaderless.
 	Gaps Gaps
-	// Data that the source derives from changes.
+	// Data derived from observed changes.
 	Recent  Recent
 	Traffic Traffic
 }
 
-// Gaps is the section for the gaps of the catalog's data.
+// Gaps is the section for gaps in the catalog data.
 type Gaps struct {
 	health.Gaps
-	// Pending means that they have not been read yet, so that no verdict is possible.
+	// Pending means that the gaps have not been read yet, so health cannot be evaluated.
 	Pending bool
 }
 
-// Leaderless reports whether the cluster is known to have no leader.
-func (s *State) Leaderless() bool {
+// IsLeaderless reports whether the cluster is known to have no leader.
+func (s *State) IsLeaderless() bool {
 	c := &s.Cluster
 	return s.Connection.Link == Connected && (s.Gaps.NoLeader || c.Leader == "" && c.LeaderAddr == "" &&
 		(c.Phase == Ready || c.Phase == Failed && c.Problem != nil && c.Problem.Kind == NoLeader))
 }
 
-// JudgeServices sets Health according to Services, Problems and Gaps.
-func (s *State) JudgeServices() {
+// EvaluateServiceHealth sets Health according to Services, Problems and Gaps.
+func (s *State) EvaluateServiceHealth() {
 	gaps, down := s.Gaps.Gaps, s.Services.Down
-	gaps.NoLeader = s.Problems.Stale || s.Leaderless()
+	gaps.NoLeader = s.Problems.Stale || s.IsLeaderless()
 	if s.Connection.Transport == LongPoll { // the stream counts instances on hidden nodes, too
 		down = gaps.ConfirmDown(down)
 	}
@@ -86,7 +86,7 @@ type Phase uint8
 const (
 	// Idle means that the section is not visible; it may contain old data.
 	Idle Phase = iota
-	// Loading means that the first read has not ended.
+	// Loading means that the first read has not completed.
 	Loading
 	// Ready means that the data is current as of Status.At.
 	Ready
@@ -115,11 +115,11 @@ func (p Phase) String() string {
 	}
 }
 
-// Status contains the properties of a section.
+// Status is the load status of a section.
 type Status struct {
 	Phase Phase
-	// Version changes with the content of the section, so that it can be the key of a cache.
-	// Different contents always have different versions.
+	// Version changes with the section's content, so it can be used as a cache key. Different contents always have
+	// different versions.
 	Version uint64
 	// At is the time at which the content was last known to be current; zero means never. While the
 	// connection is up and the section is Ready, it is the current time.
@@ -149,8 +149,8 @@ const (
 	Conflicted
 	// Missing means that the object does not exist.
 	Missing
-	// Refused means that the agent rejected the request, or that the dashboard is read-only.
-	Refused
+	// Rejected means that the agent rejected the request, or that the dashboard is read-only.
+	Rejected
 	// Unknown means that a write may or may not have been applied.
 	Unknown
 )
@@ -164,15 +164,15 @@ type Problem struct {
 	Hint string
 	// Rule is the missing permission, such as `key:write on "app/"`, if the agent has reported it.
 	Rule string
-	// Token is the origin of the token, for Denied.
+	// Token is where the token came from, for Denied.
 	Token string
 	// HTTP is the status of the response, or 0 without a response.
 	HTTP int
 	At   time.Time
 }
 
-// UnknownPath reports whether the agent does not have the requested path.
-func (p *Problem) UnknownPath() bool {
+// IsUnknownPath reports whether the agent does not have the requested path.
+func (p *Problem) IsUnknownPath() bool {
 	return p.Kind == Missing && strings.HasPrefix(p.Text, "Invalid URL path")
 }
 
@@ -228,7 +228,7 @@ func (l Link) String() string {
 	}
 }
 
-// Transport is the way in which changes are received.
+// Transport is how changes are received.
 type Transport uint8
 
 // The transports.
@@ -263,10 +263,10 @@ type Connection struct {
 	// other addresses.
 	Address string
 	Others  []string
-	// Instead is the configured address, which does not respond, while another member replaces it.
+	// Instead is the unreachable configured address while another member is used as a fallback.
 	Instead string
-	// Context is the name of the configured context, or "". Datacenter is the requested datacenter; ""
-	// is that of the agent.
+	// Context is the name of the configured context, or "". Datacenter is the requested datacenter; "" means the
+	// agent's.
 	Context, Datacenter string
 	Transport           Transport
 	// RTT is the duration of the last small request; zero means unknown.
@@ -282,31 +282,30 @@ type Connection struct {
 	Problem *Problem
 	// Agent is the connected agent; the zero value means none yet.
 	Agent Agent
-	// Unauthorized is the refusal of the first request, if the token may not read the agent; otherwise nil.
+	// Unauthorized is the first request's error if the token is not allowed to read the agent; otherwise nil.
 	Unauthorized *Problem
-	// ReadOnly means that writes are refused, for the reason in ReadOnlyReason.
+	// ReadOnly means that writes are rejected, for the reason in ReadOnlyReason.
 	ReadOnly       bool
 	ReadOnlyReason string
-	// Away contains the changes during a lost connection. It is set after reconnecting, until
-	// [Feed.Seen] or the next reconnection.
-	Away *Away
+	// Away summarizes the changes made while disconnected. It is set after reconnecting, until
+	// [Feed.DismissOutageSummary] or the next reconnection.
+	Away *OutageSummary
 }
 
 // Agent contains the properties of an agent.
 type Agent struct {
 	Node, ID, Datacenter string
 	Server               bool
-	// Version is the version that the agent reports to clients. Build is the name and version of
-	// the program, if reported.
+	// Version is the version that the agent reports to clients. Build is the binary's name and version, if reported.
 	Version, Build string
 	// DNS is the address of the agent's DNS server, host:port, or "".
 	DNS string
-	// ACL means that the agent checks the rights of requests.
+	// ACL means that the agent has ACLs enabled.
 	ACL bool
 }
 
-// Away summarises the changes while the connection was lost.
-type Away struct {
+// OutageSummary summarizes the changes made while the dashboard was disconnected.
+type OutageSummary struct {
 	From, To time.Time
 	// Leader is the name of the new leader if it has changed, or "".
 	Leader string
@@ -317,55 +316,53 @@ type Away struct {
 	ServicesGone      int
 	ServicesNew       int
 	MembersChanged    int
-	// Writes is the number of new entries in the log.
+	// Writes is the number of new Raft log entries.
 	Writes uint64
 }
 
-// Empty reports whether nothing has changed.
-func (a *Away) Empty() bool {
+// IsEmpty reports whether nothing has changed.
+func (a *OutageSummary) IsEmpty() bool {
 	return a == nil || a.Leader == "" && len(a.ServicesCritical) == 0 && len(a.ServicesRecovered) == 0 &&
 		a.ServicesGone == 0 && a.ServicesNew == 0 && a.MembersChanged == 0 && a.Writes == 0
 }
 
-// minAbsence is the duration below which new entries in the log are not reported, because they are
-// normal.
-const minAbsence = 2 * time.Second
+// minReportedOutage is the duration below which new Raft log entries are not reported, because they are routine.
+const minReportedOutage = 2 * time.Second
 
-// News reports whether a change is important enough for a line on the screen.
-func (a *Away) News() bool {
-	if a.Empty() {
+// IsNoteworthy reports whether the summary is worth a line on the screen.
+func (a *OutageSummary) IsNoteworthy() bool {
+	if a.IsEmpty() {
 		return false
 	}
 	rest := *a
 	rest.Writes = 0
-	return !rest.Empty() || a.To.Sub(a.From) >= minAbsence
+	return !rest.IsEmpty() || a.To.Sub(a.From) >= minReportedOutage
 }
 
 // Cluster contains the state of Raft and autopilot.
 type Cluster struct {
 	Status
-	// Leader is its id, LeaderName its node, LeaderAddr host:port; "" if there is none or it is not
-	// known.
+	// Leader is the leader's ID, LeaderName its node name and LeaderAddr its host:port; "" if there is no leader or it
+	// is unknown.
 	Leader, LeaderName, LeaderAddr string
 	// LeaderSince is the time of the leader's election if Elected is set, otherwise the time at which it
 	// was first seen as the leader.
 	LeaderSince time.Time
 	Elected     bool
 	Term        uint64
-	// Commit, Applied and LastLog are log indexes of the server that responds; 0 means unknown.
+	// Commit, Applied and LastLog are the responding server's log indexes; 0 means unknown.
 	Commit, Applied, LastLog uint64
 	Peers                    []*Peer // the leader first, then by name
-	// Voting is the state of the servers with a vote, judged as by `ctl doctor` and `ctl check`. It is
-	// nil until it is known.
+	// Voting is the state of the voters, evaluated as by `ctl doctor` and `ctl check`. It is nil until known.
 	Voting *health.Servers
-	// Healthy is autopilot's result. Judged reports whether there is one, because the leader checks
-	// the servers only periodically.
+	// Healthy is autopilot's result. Judged reports whether there is one yet, because the leader checks the servers
+	// only periodically.
 	Healthy, Judged bool
-	// AutopilotRead means that autopilot has answered, even if there is no result.
+	// AutopilotRead means that the autopilot request has completed, even if there is no result.
 	AutopilotRead bool `json:"-" yaml:"-"`
-	// Elections is the number of changes of the leader since the start.
+	// Elections is the number of leader changes since startup.
 	Elections int
-	// Snapshot is the index of the newest snapshot of the server that responds.
+	// Snapshot is the index of the responding server's latest snapshot.
 	Snapshot uint64
 }
 
@@ -377,18 +374,18 @@ func (c *Cluster) SetLeader(id, name, addr string) {
 	}
 }
 
-// OrderPeers sorts the peers, and determines how far each is behind and whether it has ended.
+// OrderPeers sorts the peers and determines how far each lags and whether it is down.
 func (c *Cluster) OrderPeers() {
-	var top uint64
+	var leaderIndex uint64
 	for _, p := range c.Peers {
 		if p.Leader {
-			top = p.Match
+			leaderIndex = p.Match
 		}
 	}
-	top = max(top, c.LastLog)
+	leaderIndex = max(leaderIndex, c.LastLog)
 	for _, p := range c.Peers {
-		if p.Match > 0 && top > p.Match {
-			p.Gap = top - p.Match
+		if p.Match > 0 && leaderIndex > p.Match {
+			p.Gap = leaderIndex - p.Match
 		}
 		p.Ended = c.Voting != nil && slices.ContainsFunc(c.Voting.Missing, func(s *health.Server) bool { return s.ID == p.ID })
 	}
@@ -403,9 +400,9 @@ func (c *Cluster) OrderPeers() {
 	})
 }
 
-// JudgeByGossip sets Voting and orders the peers, for an earlier time of which only the gossip pool is
+// EvaluateVotersFromGossip sets Voting and sorts the peers, for a historical state in which only gossip membership is
 // known.
-func (c *Cluster) JudgeByGossip() {
+func (c *Cluster) EvaluateVotersFromGossip() {
 	servers := make([]*health.Server, len(c.Peers))
 	members := make([]health.Member, len(c.Peers))
 	for i, p := range c.Peers {
@@ -424,14 +421,14 @@ type Peer struct {
 	// Serf is the state in the gossip pool: alive, failed, left, or "".
 	Serf    string
 	Version string
-	// Ended means that the server has a vote and does not run.
+	// Ended means that the server is a voter and is down.
 	Ended bool
 	// Known means that the leader has reported the following fields.
 	Known       bool
 	Healthy     bool
 	LastContact time.Duration
 	LastTerm    uint64
-	// Match is the peer's last log index, and Gap the difference to that of the leader.
+	// Match is the peer's last log index, and Gap how far it lags the leader.
 	Match, Gap  uint64
 	StableSince time.Time
 }
@@ -442,7 +439,7 @@ type Members struct {
 	LAN []*Member // by name
 	// WAN is nil if the agent is not in that pool.
 	WAN []*Member
-	// Alive, Failed and Left are numbers of members of the LAN pool.
+	// Alive, Failed and Left are member counts for the LAN pool.
 	Alive, Failed, Left int
 }
 
@@ -467,38 +464,38 @@ type Member struct {
 type Services struct {
 	Status
 	Rows []*Service // by name
-	// These are numbers of services by their Health.
+	// Service counts by Health.
 	Passing, Warning, Critical, Maintenance int
 	// Down are the names of the services without a healthy instance.
 	Down []string
 }
 
-// Service is a service with the number of its instances by state.
+// Service is a service with its instance counts by status.
 type Service struct {
 	Name string
 	// Kind is "", or the kind of a proxy or gateway.
 	Kind      string
 	Tags      []string // tags of all instances, sorted
 	Instances int
-	// These are numbers of instances by their Health. They are only valid if Counted is set: some
-	// agents provide no summary without reading every service.
+	// Instance counts by Health. They are valid only if Counted is set: some agents provide no summary without reading
+	// every service.
 	Passing, Warning, Critical, Maintenance int
 	Counted                                 bool
 	// Index is the index of the last change of the service; 0 means unknown.
 	Index uint64
-	// FailingNode is the node with instances of the service whose own checks fail worst, or "".
+	// FailingNode is the node with the worst failing node-level checks among those that host the service, or "".
 	FailingNode string `json:",omitempty"`
 	// ProxyFor is the service for which the instances are sidecar proxies, or "".
 	ProxyFor string `json:",omitempty" yaml:",omitempty"`
-	// Proxy is the service of the sidecar proxies. Only FoldProxies sets it.
+	// Proxy is the service's sidecar proxy service. Only FoldProxies sets it.
 	Proxy *Service `json:",omitempty" yaml:",omitempty"`
-	// Worst is the worst failing check of the instances, including those of their nodes. It is nil if
-	// none fails; checks for maintenance mode do not count.
+	// Worst is the worst failing check of the instances, including their nodes' checks. It is nil if none fails;
+	// maintenance checks do not count.
 	Worst *Check `json:"-"`
 }
 
-// FoldProxies returns rows without the services of sidecar proxies, each of which becomes the Proxy of a copy of its
-// destination. A proxy keeps its row if its destination has no row, or another proxy. rows is not modified.
+// FoldProxies returns rows without the sidecar proxy services, each of which becomes the Proxy field in a copy of its
+// destination's row. A proxy keeps its row if its destination has no row or has another proxy. rows is not modified.
 func FoldProxies(rows []*Service) []*Service {
 	proxies := map[string]*Service{}
 	for _, r := range rows {
@@ -526,26 +523,26 @@ func (s *Service) Health() string {
 	if s.Counted && s.Maintenance > 0 && s.Maintenance == s.Instances {
 		return MaintenanceState
 	}
-	if s.ProxyFails() {
+	if s.IsProxyFailing() {
 		return s.Proxy.Health()
 	}
-	return worst(s.Warning, s.Critical, s.Counted)
+	return statusFromCounts(s.Warning, s.Critical, s.Counted)
 }
 
-// ProxyFails reports whether Proxy is in a worse state than the instances. A sidecar also fails with its instance, so
-// instances in maintenance explain as many critical proxies.
-func (s *Service) ProxyFails() bool {
+// IsProxyFailing reports whether Proxy is less healthy than the instances. A sidecar also fails with its instance, so
+// each instance in maintenance accounts for one critical proxy.
+func (s *Service) IsProxyFailing() bool {
 	p := s.Proxy
 	return p != nil && s.Critical == 0 && (p.Critical > s.Maintenance || p.Warning > 0 && p.Critical == 0 && s.Warning == 0)
 }
 
-// Down reports whether the service has no healthy instance. Instances in maintenance do not count.
-func (s *Service) Down() bool {
+// IsDown reports whether the service has no healthy instance. Instances in maintenance do not count.
+func (s *Service) IsDown() bool {
 	c := health.Service{Passing: s.Passing, Warning: s.Warning, Critical: s.Critical + s.Maintenance, Maintenance: s.Maintenance}
 	return s.Counted && c.IsDown()
 }
 
-func worst(warning, critical int, counted bool) string {
+func statusFromCounts(warning, critical int, counted bool) string {
 	switch {
 	case !counted:
 		return ""
@@ -558,8 +555,8 @@ func worst(warning, critical int, counted bool) string {
 	}
 }
 
-// The states of checks and instances. MaintenanceState is that of the checks for maintenance mode,
-// and of the instances to which they apply. It is not a failure.
+// Health statuses of checks and instances. MaintenanceState applies to maintenance checks and the instances they cover.
+// It is not a failure.
 const (
 	Passing          = "passing"
 	Warning          = "warning"
@@ -567,8 +564,8 @@ const (
 	MaintenanceState = "maintenance"
 )
 
-// Rank returns the rank of a state, the worst first.
-func Rank(status string) int {
+// StatusRank returns the sort key of a health status, worst first.
+func StatusRank(status string) int {
 	switch status {
 	case Critical:
 		return 0
@@ -592,13 +589,13 @@ type ServiceDetail struct {
 type Instance struct {
 	Node, NodeAddress string
 	ID, Service       string
-	Address           string // that of the instance, or of the node
+	Address           string // the instance's address, or else the node's
 	Port              int
 	Tags              []string
 	Meta              map[string]string
 	// Health is the worst state of Checks, or MaintenanceState.
 	Health string
-	// Checks are those of the node and the instance, worst first.
+	// Checks are the node's and the instance's checks, worst first.
 	Checks []*Check
 	Index  uint64
 }
@@ -631,9 +628,9 @@ type Check struct {
 	History *History
 }
 
-// Since returns the time of the change to the current state. If the change was not observed, exact is
-// false, and the time is that of the first observation; it is zero if there is none.
-func (c *Check) Since() (at time.Time, exact bool) {
+// StatusSince returns when the check entered its current status. If the change was not observed, exact is false and the
+// time is that of the first observation, or zero if there is none.
+func (c *Check) StatusSince() (at time.Time, exact bool) {
 	if c.History == nil {
 		return time.Time{}, false
 	}
@@ -652,17 +649,17 @@ func CheckKey(node, id string) string { return node + "\x00" + id }
 // Key identifies the check.
 func (c *Check) Key() string { return CheckKey(c.Node, c.ID) }
 
-// WorseCheck compares checks, the worst first.
-func WorseCheck(a, b *Check) int {
-	return cmp.Or(cmp.Compare(Rank(a.Status), Rank(b.Status)), cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID))
+// CompareChecks orders checks worst first.
+func CompareChecks(a, b *Check) int {
+	return cmp.Or(cmp.Compare(StatusRank(a.Status), StatusRank(b.Status)), cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID))
 }
 
-// WorseProblem compares failing checks: critical ones first, then by service and node, and those of nodes
-// last. It ignores the times, so that rows stay in their places while checks run.
-func WorseProblem(a, b *Check) int {
+// CompareProblems orders failing checks: critical first, then by service and node, with node-level checks last. It
+// ignores times, so that rows do not move while checks run.
+func CompareProblems(a, b *Check) int {
 	switch {
 	case a.Status != b.Status:
-		return cmp.Compare(Rank(a.Status), Rank(b.Status))
+		return cmp.Compare(StatusRank(a.Status), StatusRank(b.Status))
 	case a.ServiceName == "" && b.ServiceName != "":
 		return 1
 	case b.ServiceName == "" && a.ServiceName != "":
@@ -679,7 +676,7 @@ type History struct {
 	// Complete means that the first entry began with a change. Otherwise its time is that of the first
 	// observation.
 	Complete bool
-	// Flaps is the number of changes of the state, including those that are no longer in Entries.
+	// Flaps is the number of status changes, including those no longer in Entries.
 	Flaps int
 	// Index is the ModifyIndex of the newest entry.
 	Index uint64 `json:"-"`
@@ -688,9 +685,9 @@ type History struct {
 // MaxHistory is the maximum length of History.Entries.
 const MaxHistory = 64
 
-// Shorten removes entries if there are too many: first those that only changed the output, then the
+// Trim removes entries if there are too many: first those that only changed the output, then the
 // oldest ones. It modifies the slice.
-func (h *History) Shorten() {
+func (h *History) Trim() {
 	for len(h.Entries) > MaxHistory {
 		i := 1
 		for i < len(h.Entries) && h.Entries[i].Status != h.Entries[i-1].Status {
@@ -716,14 +713,14 @@ type Nodes struct {
 	Rows []*Node // by name
 }
 
-// Node is a node with the number of its checks by state.
+// Node is a node with its check counts by status.
 type Node struct {
 	Name, ID, Address, Datacenter string
 	Meta                          map[string]string
 	// Services is the number of its service instances.
 	Services int
-	// Passing, Warning and Critical are numbers of checks, including those of its services, without
-	// those for maintenance mode. Counted and Index have the same meaning as in Service.
+	// Passing, Warning and Critical are check counts, including service checks but not maintenance checks. Counted and
+	// Index have the same meaning as in Service.
 	Passing, Warning, Critical int
 	Counted                    bool
 	Index                      uint64
@@ -733,35 +730,35 @@ type Node struct {
 	NodeFailures      `yaml:",inline"`
 }
 
-// NodeFailures is what a Node derives from the failing checks on it, without those for maintenance mode.
+// NodeFailures summarizes the failing checks on a node, excluding maintenance checks.
 type NodeFailures struct {
-	// Worst is the worst check of the node itself or, if those pass, of its services; nil if none fails.
+	// Worst is the worst node-level check or, if those pass, the worst service check; nil if none fails.
 	Worst *Check `json:"-"`
 	// FailingServices is the number of its service instances with a failing check.
 	FailingServices int
 }
 
-// FailuresOf returns the failures of a node with these checks.
-func FailuresOf(checks []*Check) NodeFailures {
-	var own, other *Check
+// SummarizeNodeFailures summarizes the failures among a node's checks.
+func SummarizeNodeFailures(checks []*Check) NodeFailures {
+	var nodeCheck, serviceCheck *Check
 	services := map[string]bool{}
 	for _, c := range checks {
 		if c.Status == Passing || c.Status == MaintenanceState {
 			continue
 		}
-		worst := &own
+		worst := &nodeCheck
 		if c.ServiceID != "" {
-			worst, services[c.ServiceID] = &other, true
+			worst, services[c.ServiceID] = &serviceCheck, true
 		}
-		if *worst == nil || WorseProblem(c, *worst) < 0 {
+		if *worst == nil || CompareProblems(c, *worst) < 0 {
 			*worst = c
 		}
 	}
-	return NodeFailures{Worst: cmp.Or(own, other), FailingServices: len(services)}
+	return NodeFailures{Worst: cmp.Or(nodeCheck, serviceCheck), FailingServices: len(services)}
 }
 
-// Count adds a check in a state.
-func (n *Node) Count(status string) {
+// CountCheck increments the count for status.
+func (n *Node) CountCheck(status string) {
 	switch status {
 	case Critical:
 		n.Critical++
@@ -780,7 +777,7 @@ func (n *Node) Health() string {
 	if c := n.Worst; c != nil && c.ServiceID == "" {
 		return c.Status
 	}
-	return worst(0, 0, n.Counted)
+	return statusFromCounts(0, 0, n.Counted)
 }
 
 // NodeDetail is the node in Interest.Node with its services and checks.
@@ -793,27 +790,26 @@ type NodeDetail struct {
 	Checks   []*Check    // worst first
 }
 
-// Problems are the checks that are not passing, including those for maintenance mode.
+// Problems are the checks that are not passing, including maintenance checks.
 type Problems struct {
 	Status
-	Rows []*Check // in the order of WorseProblem
-	// Recovered are checks that no longer fail, since a short time. Their status is Passing.
+	Rows []*Check // in the order of CompareProblems
+	// Recovered are checks that recently stopped failing. Their status is Passing.
 	Recovered []*Check
 }
 
-// ShowRecovered is the time for which a check remains in a list after it has failed. A check that fails
-// now and then stays in its place.
-const ShowRecovered = 10 * time.Second
+// RecoveredDisplayTime is how long a check stays listed after it recovers, so that a flapping check keeps its place.
+const RecoveredDisplayTime = 10 * time.Second
 
 // maxRecovered is the maximum length of Problems.Recovered.
 const maxRecovered = 50
 
-// WithRecovered returns the checks of Recovered that are still shown at a time, without the check with
-// the key of c, and with c if it is passing.
+// WithRecovered returns the checks in Recovered that are still shown at now, minus any with c's key, plus c if it is
+// passing.
 func (p *Problems) WithRecovered(c *Check, now time.Time) []*Check {
 	var all []*Check
 	for _, old := range p.Recovered {
-		if at, _ := old.Since(); old.Key() != c.Key() && now.Sub(at) < ShowRecovered {
+		if at, _ := old.StatusSince(); old.Key() != c.Key() && now.Sub(at) < RecoveredDisplayTime {
 			all = append(all, old)
 		}
 	}
@@ -834,7 +830,7 @@ type KV struct {
 type Level struct {
 	Status
 	Prefix string
-	// Children are sorted by bytes.
+	// Children are in byte order.
 	Children []Child
 }
 
@@ -861,7 +857,7 @@ type Key struct {
 	Session string
 	// Expires is the time at which the key is deleted; zero is never.
 	Expires time.Time
-	// History contains the versions that the servers keep, the newest first, also of a deleted key.
+	// History holds the versions that the servers keep, newest first, even if the key was deleted.
 	History []KeyVersion
 }
 
@@ -895,9 +891,9 @@ type Session struct {
 	Behavior       string
 	Checks         []string
 	Index          uint64
-	// Created is the time of its creation; zero if unknown.
+	// Created is the creation time; zero if unknown.
 	Created time.Time
-	// Locks are the keys that it has locked, by name, if LocksKnown is set: Consul's agents do not report them.
+	// Locks are the keys that it has locked, sorted by name, if LocksKnown is set: Consul agents do not report them.
 	Locks      []Lock
 	LocksKnown bool `json:"-"`
 }
@@ -916,8 +912,8 @@ func (s *Session) Title() string {
 	return s.Name
 }
 
-// Lock returns the session's lock on a key; ok is false if it is unknown.
-func (s *Session) Lock(key string) (l Lock, ok bool) {
+// FindLock returns the session's lock on a key; ok is false if it is unknown.
+func (s *Session) FindLock(key string) (l Lock, ok bool) {
 	i := slices.IndexFunc(s.Locks, func(l Lock) bool { return l.Key == key })
 	if i < 0 {
 		return Lock{Key: key}, false
@@ -987,40 +983,39 @@ const (
 
 // Event is an observed change.
 type Event struct {
-	// Seq is the number of the event in the order in which events became known. It differs from that
-	// of their times after history has been read.
+	// Seq numbers events in the order in which they became known. After history has been loaded, this differs from
+	// chronological order.
 	Seq      uint64
 	At       time.Time
 	Kind     EventKind
 	Severity Severity
 	// Object is the name of the service, node, member or key.
 	Object string
-	// Check is the ID of the check for a change of its state, otherwise "".
+	// Check is the check ID for a status change, otherwise "".
 	Check string
 	// Text describes the change in one line, without Object.
 	Text string
 }
 
-// Recent contains the events of the last day, at most 10,000. It is Loading until the history of the
-// time before the start has been read, if the agent has it.
+// Recent holds the events of the last day, at most 10,000. It is Loading until the history from before startup has been
+// read, if the agent has one.
 type Recent struct {
 	Status
 	Events []Event // the oldest first
 }
 
-// KeepEvents and MaxEvents limit Recent.
+// EventRetention and MaxEvents limit Recent.
 const (
-	KeepEvents = 24 * time.Hour
-	MaxEvents  = 10_000
+	EventRetention = 24 * time.Hour
+	MaxEvents      = 10_000
 )
 
 // Traffic contains rates over time: one sample per second, at most MaxSamples, the newest last.
 type Traffic struct {
 	Status
-	// Writes are log entries per second. Requests are the calls per second that the agent reports,
-	// if it does.
+	// Writes are Raft log entries per second. Requests are requests per second, if the agent reports them.
 	Writes, Requests []float64
-	// Elections are the changes of the leader in each sample.
+	// Elections are the leader changes in each sample.
 	Elections []float64
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestSinceIsTheLastChangeOfTheState(t *testing.T) {
+func TestStatusSinceReturnsLastStatusChange(t *testing.T) {
 	t0 := time.Unix(1000, 0)
 	entry := func(minute int, status string) HistoryEntry {
 		return HistoryEntry{At: t0.Add(time.Duration(minute) * time.Minute), Status: status}
@@ -22,7 +22,7 @@ func TestSinceIsTheLastChangeOfTheState(t *testing.T) {
 		{"output changed later", &History{Entries: []HistoryEntry{entry(1, Passing), entry(2, Critical), entry(3, Critical)}}, 2, true},
 		{"not yet in the history", &History{Entries: []HistoryEntry{entry(1, Passing)}}, -1, true},
 	} {
-		at, exact := (&Check{Status: Critical, History: x.history}).Since()
+		at, exact := (&Check{Status: Critical, History: x.history}).StatusSince()
 		want := time.Time{}
 		if x.minute >= 0 {
 			want = t0.Add(time.Duration(x.minute) * time.Minute)
@@ -33,21 +33,21 @@ func TestSinceIsTheLastChangeOfTheState(t *testing.T) {
 	}
 }
 
-// TestShortenKeepsChangesOfTheState adds the outputs of a check whose output changes with each run.
-func TestShortenKeepsChangesOfTheState(t *testing.T) {
-	began := time.Unix(1000, 0)
-	h := &History{Entries: []HistoryEntry{{At: began, Status: Passing}}}
+// TestTrimKeepsStatusChanges adds the outputs of a check whose output changes with each run.
+func TestTrimKeepsStatusChanges(t *testing.T) {
+	start := time.Unix(1000, 0)
+	h := &History{Entries: []HistoryEntry{{At: start, Status: Passing}}}
 	for i := range 2 * MaxHistory {
-		h.Entries = append(h.Entries, HistoryEntry{At: began.Add(time.Duration(i+1) * time.Second), Status: Critical, Output: "at " + strconv.Itoa(i)})
-		h.Shorten()
+		h.Entries = append(h.Entries, HistoryEntry{At: start.Add(time.Duration(i+1) * time.Second), Status: Critical, Output: "at " + strconv.Itoa(i)})
+		h.Trim()
 	}
-	at, exact := (&Check{Status: Critical, History: h}).Since()
-	if !exact || !at.Equal(began.Add(time.Second)) || len(h.Entries) != MaxHistory || h.Entries[MaxHistory-1].Output != "at 127" {
-		t.Errorf("critical since %v, %v, with %d entries", at.Sub(began), exact, len(h.Entries))
+	at, exact := (&Check{Status: Critical, History: h}).StatusSince()
+	if !exact || !at.Equal(start.Add(time.Second)) || len(h.Entries) != MaxHistory || h.Entries[MaxHistory-1].Output != "at 127" {
+		t.Errorf("critical since %v, %v, with %d entries", at.Sub(start), exact, len(h.Entries))
 	}
 	for i := range 2 * MaxHistory {
 		h.Entries = append(h.Entries, HistoryEntry{Status: []string{Passing, Critical}[i%2]})
-		h.Shorten()
+		h.Trim()
 	}
 	if !h.Complete || len(h.Entries) != MaxHistory {
 		t.Errorf("after many changes of the state: %d entries, complete: %v", len(h.Entries), h.Complete)

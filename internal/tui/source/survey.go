@@ -2,8 +2,8 @@ package source
 
 import "time"
 
-// Survey is the state of a cluster that was read once.
-type Survey struct {
+// Overview is the result of a one-time read of a cluster's state.
+type Overview struct {
 	At time.Time
 	// Address is the agent that responded, or the last one that was tried. Took is the duration.
 	Address string
@@ -11,19 +11,19 @@ type Survey struct {
 	// Problem is the error if no agent responded; the other fields are not valid then.
 	Problem *Problem
 	Agent   Agent
-	// Leader is the node of the leader, or its address if the node is unknown, or "" if there is
-	// none. LeaderProblem is the error of this read, or nil; the other problems are analogous.
+	// Leader is the leader's node name, or its address if the name is unknown, or "" if there is no leader.
+	// LeaderProblem is the error from this read, or nil; the other problems are analogous.
 	Leader        string
 	LeaderProblem *Problem
-	// Alive and Members are numbers of members of the gossip pool, without those that have left.
+	// Alive and Members are gossip member counts, excluding members that have left.
 	Alive, Members int
 	MembersProblem *Problem
-	// Failing is the number of checks that fail, without those for maintenance mode. Checks are the worst of them, at most
-	// MaxSurveyed.
+	// Failing is the number of failing checks, excluding maintenance checks. Checks holds the worst of them, at most
+	// MaxOverviewChecks.
 	Failing       int
 	Checks        []*Check
 	ChecksProblem *Problem
 }
 
-// MaxSurveyed is the maximum length of Survey.Checks.
-const MaxSurveyed = 500
+// MaxOverviewChecks is the maximum length of Overview.Checks.
+const MaxOverviewChecks = 500

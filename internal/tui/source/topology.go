@@ -1,14 +1,14 @@
 package source
 
-// Topology contains the calls to and from one service in the mesh. Agents of Consul do not have it: then only the
+// Topology describes the mesh traffic to and from one service. Consul agents do not provide it; with them only the
 // intentions are known.
 type Topology struct {
 	Status `json:"-"`
-	// Of is the service, as in Interest.Calls.
+	// Of is the service, as in Interest.Topology.
 	Of      string `json:"-"`
 	Proxies []*Proxy
-	Calls   []*Call
-	// Chains contains where calls go, by the name that the caller uses.
+	Calls   []*Flow
+	// Chains holds the discovery chains, by upstream name.
 	Chains map[string]*Chain
 }
 
@@ -19,12 +19,12 @@ type Proxy struct {
 	Status, Reason string
 }
 
-// Call describes the calls from one service to another. AllServices stands for those that no other call names.
-type Call struct {
+// Flow describes the traffic from one service to another. AllServices stands for the services that no other flow names.
+type Flow struct {
 	From, To string
-	// Peer is the cluster of the other service, or "" for this one.
+	// Peer is the other service's cluster peer, or "" for the local cluster.
 	Peer string `json:",omitempty"`
-	// Upstream is the name that From uses, if it is known, and Datacenter the one that it names.
+	// Upstream is the upstream name that From uses, if known, and Datacenter is that upstream's datacenter.
 	Upstream   string `json:",omitempty"`
 	Datacenter string `json:",omitempty"`
 	// Proxies is the number of proxies with the upstream, and Address where From connects.
@@ -32,22 +32,22 @@ type Call struct {
 	Address string `json:",omitempty"`
 	// Result is Allow, Deny, "permissions", or "" if another cluster decides.
 	Result string `json:",omitempty"`
-	// Intention is the one that decides, or nil.
+	// Intention is the intention that applies, or nil.
 	Intention *struct{ Source, Peer, Destination string } `json:",omitempty"`
-	// Steps are the conditions for the calls.
-	Steps []Step
+	// Steps are the conditions that the traffic must meet.
+	Steps []FlowCondition
 }
 
-// Step is a condition for calls. Command changes it or shows more about it.
-type Step struct {
+// FlowCondition is a condition that traffic must meet. Command changes it or shows details.
+type FlowCondition struct {
 	Check   string
 	OK      bool
 	Text    string
 	Command string `json:",omitempty"`
 }
 
-// Problem returns the first condition that is not met, or nil.
-func (c *Call) Problem() *Step {
+// FirstUnmetCondition returns the first condition that is not met, or nil.
+func (c *Flow) FirstUnmetCondition() *FlowCondition {
 	for i := range c.Steps {
 		if !c.Steps[i].OK {
 			return &c.Steps[i]
@@ -56,27 +56,26 @@ func (c *Call) Problem() *Step {
 	return nil
 }
 
-// Chain describes where calls go: each group of requests has shares, and each share a target with those that replace it
-// while it is unhealthy.
+// Chain is a discovery chain: each route has splits, and each split has a target followed by its failover targets.
 type Chain struct {
 	Protocol string
-	Rules    []Requests
+	Rules    []Route
 	Problem  string `json:",omitempty"`
 }
 
-// Requests is a group of requests, such as "GET /admin*", or "all".
-type Requests struct {
+// Route matches a group of requests, such as "GET /admin*", or "all".
+type Route struct {
 	Requests string
-	Shares   []Share
+	Shares   []Split
 }
 
-// Share is a part of requests.
-type Share struct {
+// Split is a percentage of a route's requests.
+type Split struct {
 	Percent float32
 	Targets []Target
 }
 
-// Target is a set of instances. Those with a Datacenter or Peer are elsewhere, and not counted.
+// Target is a set of instances. Targets with a Datacenter or Peer are remote and not counted.
 type Target struct {
 	Service, Subset, Datacenter, Peer string
 	Instances, Healthy                int

@@ -65,7 +65,7 @@ func (c *CatalogLists) ServiceRows() []*source.Service {
 	type instance struct{ service, node, id string }
 	worst, nodes := map[instance]int{}, map[string]int{}
 	c.forEachCheckStatus(func(j *api.Check, status string) {
-		r := source.Rank(status)
+		r := source.StatusRank(status)
 		if j.IsMaintenance() {
 			r = maintenanceRank
 		}
@@ -95,7 +95,7 @@ func (c *CatalogLists) ServiceRows() []*source.Service {
 		row.Counted = true
 		row.Instances++
 		if n, ok := nodes[key.node]; ok {
-			if n == source.Rank(source.Critical) || n == source.Rank(source.Warning) && row.FailingNode == "" {
+			if n == source.StatusRank(source.Critical) || n == source.StatusRank(source.Warning) && row.FailingNode == "" {
 				row.FailingNode = key.node
 			}
 			r = min(r, n)
@@ -129,7 +129,7 @@ func (c *CatalogLists) NodeRows() []*source.Node {
 			return
 		}
 		if !j.IsMaintenance() {
-			row.Count(status)
+			row.CountCheck(status)
 		}
 		if j.CheckID == api.NodeMaintenanceCheckID {
 			row.Maintenance, row.MaintenanceReason = true, j.Notes

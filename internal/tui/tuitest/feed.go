@@ -1,7 +1,7 @@
-// Package tuitest provides data for tests of the dashboard: a feed whose state a test sets, and
-// states that cover many cases.
+// Package tuitest provides test fixtures for the dashboard: a feed whose state the test sets, and states that cover
+// many cases.
 //
-// A Feed records the requests that it receives and returns the configured answers.
+// A Feed records the requests that it receives and returns the configured responses.
 package tuitest
 
 import (
@@ -15,53 +15,53 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Feed is a hclfile.Feed whose state is set by the test. It is safe for concurrent use.
+// Feed is a source.Feed whose state is set by the test. It is safe for concurrent use.
 type Feed struct {
-	mu        sync.Mutex
-	state     *source.State
-	changed   chan struct{}
-	interests []source.Interest
-	acts      []source.Action
-	seen      int
+	mu         sync.Mutex
+	state      *source.State
+	changed    chan struct{}
+	interests  []source.Interest
+	actions    []source.Action
+	dismissals int
 
-	// Earlier are the earlier states, the oldest first; AsOf is the time at which each began. It is
-	// set before the feed is used.
-	Earlier []*source.State
+	// History holds the historical states, oldest first; AsOf is when each began. It must be set before the feed is
+	// used.
+	History []*source.State
 	// OnDo executes an action; nil reports success.
-	OnDo func(source.Action) (source.Outcome, error)
-	// OnProbe answers a DNS query; nil returns no records.
-	OnProbe func(source.Question) (source.Answer, error)
-	// OnKeys reads keys; nil returns those of the state.
-	OnKeys func(source.Range) ([]source.Key, error)
-	// OnAllowed decides about a right; nil allows all.
-	OnAllowed func(source.Right) bool
+	OnDo func(source.Action) (source.ActionResult, error)
+	// OnQueryDNS answers a DNS query; nil returns no records.
+	OnQueryDNS func(source.DNSQuestion) (source.DNSResponse, error)
+	// OnReadKeys reads keys; nil returns the keys in the state.
+	OnReadKeys func(source.KeyRange) ([]source.Key, error)
+	// OnCheckPermission reports whether a permission is granted; nil grants all.
+	OnCheckPermission func(source.Permission) bool
 }
 
 var _ source.Feed = (*Feed)(nil)
 
 // NewFeed returns a feed with a state.
 func NewFeed(s *source.State) *Feed {
-	f := &Feed{state: judged(s), changed: make(chan struct{}, 1)}
+	f := &Feed{state: withDerivedFields(s), changed: make(chan struct{}, 1)}
 	f.changed <- struct{}{}
 	return f
 }
 
-// judged sets the values of a state that are derived from others.
-func judged(s *source.State) *source.State {
+// withDerivedFields fills in the derived fields of s and returns it.
+func withDerivedFields(s *source.State) *source.State {
 	s.Services.Down = nil
 	for _, r := range s.Services.Rows {
-		if r.Down() {
+		if r.IsDown() {
 			s.Services.Down = append(s.Services.Down, r.Name)
 		}
 	}
-	s.JudgeServices()
+	s.EvaluateServiceHealth()
 	return s
 }
 
 // Set changes the state and signals it.
 func (f *Feed) Set(s *source.State) {
 	f.mu.Lock()
-	f.state = judged(s)
+	f.state = withDerivedFields(s)
 	f.mu.Unlock()
 	select {
 	case f.changed <- struct{}{}:
@@ -69,21 +69,21 @@ func (f *Feed) Set(s *source.State) {
 	}
 }
 
-// Current implements hclfile.Feed.
+// Current implements source.Feed.
 func (f *Feed) Current() *source.State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.state
 }
 
-// At implements hclfile.Feed with the states of Earlier.
-func (f *Feed) At(at time.Time) *source.State {
-	if len(f.Earlier) == 0 {
+// StateAt implements source.Feed with the states in History.
+func (f *Feed) StateAt(at time.Time) *source.State {
+	if len(f.History) == 0 {
 		s := *f.Current()
 		s.AsOf = at
 		return &s
 	}
-	s := *judged(f.Earlier[max(0, f.earlier(at)-1)])
+	s := *withDerivedFields(f.History[max(0, f.countStatesUntil(at)-1)])
 	if at.After(s.AsOf) {
 		s.AsOf = at
 	}
@@ -91,16 +91,16 @@ func (f *Feed) At(at time.Time) *source.State {
 	return &s
 }
 
-// earlier returns the number of states in Earlier that began until then.
-func (f *Feed) earlier(at time.Time) int {
-	return sort.Search(len(f.Earlier), func(i int) bool { return f.Earlier[i].AsOf.After(at) })
+// countStatesUntil returns the number of states in History that began no later than at.
+func (f *Feed) countStatesUntil(at time.Time) int {
+	return sort.Search(len(f.History), func(i int) bool { return f.History[i].AsOf.After(at) })
 }
 
-// Step implements hclfile.Feed: every state of Earlier is a step.
-func (f *Feed) Step(from time.Time, back bool) (time.Time, bool) {
-	n := len(f.Earlier)
+// StepHistory implements source.Feed: every state in History is a step.
+func (f *Feed) StepHistory(from time.Time, back bool) (time.Time, bool) {
+	n := len(f.History)
 	if !from.IsZero() {
-		n = f.earlier(from)
+		n = f.countStatesUntil(from)
 		if back {
 			n--
 		}
@@ -108,24 +108,24 @@ func (f *Feed) Step(from time.Time, back bool) (time.Time, bool) {
 	if back {
 		n--
 	}
-	if n < 0 || n >= len(f.Earlier) {
+	if n < 0 || n >= len(f.History) {
 		return time.Time{}, false
 	}
-	return f.Earlier[n].AsOf, true
+	return f.History[n].AsOf, true
 }
 
-// Changed implements hclfile.Feed.
+// Changed implements source.Feed.
 func (f *Feed) Changed() <-chan struct{} { return f.changed }
 
-// Interest implements hclfile.Feed.
-func (f *Feed) Interest(i source.Interest) {
+// SetInterest implements source.Feed.
+func (f *Feed) SetInterest(i source.Interest) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.interests = append(f.interests, i)
 }
 
-// Wanted returns the current interest.
-func (f *Feed) Wanted() source.Interest {
+// CurrentInterest returns the current interest.
+func (f *Feed) CurrentInterest() source.Interest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.interests) == 0 {
@@ -134,17 +134,17 @@ func (f *Feed) Wanted() source.Interest {
 	return f.interests[len(f.interests)-1]
 }
 
-// Retry implements hclfile.Feed. It does nothing.
+// Retry implements source.Feed. It does nothing.
 func (*Feed) Retry() {}
 
-// Seen implements hclfile.Feed.
-func (f *Feed) Seen() {
+// DismissOutageSummary implements source.Feed.
+func (f *Feed) DismissOutageSummary() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.seen++
+	f.dismissals++
 }
 
-// SetReadOnly implements hclfile.Feed.
+// SetReadOnly implements source.Feed.
 func (f *Feed) SetReadOnly(reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -154,41 +154,40 @@ func (f *Feed) SetReadOnly(reason string) {
 	f.state = &s
 }
 
-// Do implements hclfile.Feed.
-func (f *Feed) Do(_ context.Context, a source.Action) (source.Outcome, error) {
+// Do implements source.Feed.
+func (f *Feed) Do(_ context.Context, a source.Action) (source.ActionResult, error) {
 	f.mu.Lock()
-	f.acts = append(f.acts, a)
+	f.actions = append(f.actions, a)
 	on := f.OnDo
 	f.mu.Unlock()
 	if on != nil {
 		return on(a)
 	}
-	return source.Outcome{Action: a, Text: "done: " + a.Describe()}, nil
+	return source.ActionResult{Action: a, Text: "done: " + a.Describe()}, nil
 }
 
-// Acts returns the executed actions.
-func (f *Feed) Acts() []source.Action {
+// ExecutedActions returns the executed actions.
+func (f *Feed) ExecutedActions() []source.Action {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return append([]source.Action(nil), f.acts...)
+	return append([]source.Action(nil), f.actions...)
 }
 
-// Probe implements hclfile.Feed.
-func (f *Feed) Probe(_ context.Context, q source.Question) (source.Answer, error) {
+// QueryDNS implements source.Feed.
+func (f *Feed) QueryDNS(_ context.Context, q source.DNSQuestion) (source.DNSResponse, error) {
 	f.mu.Lock()
-	on := f.OnProbe
+	on := f.OnQueryDNS
 	f.mu.Unlock()
 	if on != nil {
 		return on(q)
 	}
-	return source.Answer{Question: q, Server: "127.0.0.1:8600", Code: "NOERROR"}, nil
+	return source.DNSResponse{Question: q, Server: "127.0.0.1:8600", Code: "NOERROR"}, nil
 }
 
-// Keys implements hclfile.Feed: it returns the keys of the state's tree, and the value of the
-// visible one.
-func (f *Feed) Keys(_ context.Context, r source.Range) ([]source.Key, error) {
+// ReadKeys implements source.Feed: it returns the keys in the state's tree, and the visible key's value.
+func (f *Feed) ReadKeys(_ context.Context, r source.KeyRange) ([]source.Key, error) {
 	f.mu.Lock()
-	s, on := f.state, f.OnKeys
+	s, on := f.state, f.OnReadKeys
 	f.mu.Unlock()
 	if on != nil {
 		return on(r)
@@ -196,7 +195,7 @@ func (f *Feed) Keys(_ context.Context, r source.Range) ([]source.Key, error) {
 	var out []source.Key
 	for _, l := range s.KV.Levels {
 		for _, c := range l.Children {
-			if c.Dir || c.Key != r.Key && !(r.Below && strings.HasPrefix(c.Key, r.Key)) {
+			if c.Dir || c.Key != r.Key && !(r.Recurse && strings.HasPrefix(c.Key, r.Key)) {
 				continue
 			}
 			k := source.Key{Key: c.Key, Found: true, Value: []byte("value"), ModifyIndex: 70, CreateIndex: 17}
@@ -210,18 +209,18 @@ func (f *Feed) Keys(_ context.Context, r source.Range) ([]source.Key, error) {
 	return out, nil
 }
 
-// Allowed implements hclfile.Feed.
-func (f *Feed) Allowed(_ context.Context, rights []source.Right) ([]bool, error) {
-	out := make([]bool, len(rights))
-	for i, r := range rights {
-		out[i] = f.OnAllowed == nil || f.OnAllowed(r)
+// CheckPermissions implements source.Feed.
+func (f *Feed) CheckPermissions(_ context.Context, perms []source.Permission) ([]bool, error) {
+	out := make([]bool, len(perms))
+	for i, r := range perms {
+		out[i] = f.OnCheckPermission == nil || f.OnCheckPermission(r)
 	}
 	return out, nil
 }
 
-// FindKeys implements hclfile.Feed with Keys.
+// FindKeys implements source.Feed with ReadKeys.
 func (f *Feed) FindKeys(ctx context.Context, found func(name string) bool) error {
-	all, err := f.Keys(ctx, source.Range{Below: true, Names: true})
+	all, err := f.ReadKeys(ctx, source.KeyRange{Recurse: true, NamesOnly: true})
 	for _, k := range all {
 		if !found(k.Key) {
 			break
@@ -230,7 +229,7 @@ func (f *Feed) FindKeys(ctx context.Context, found func(name string) bool) error
 	return err
 }
 
-// FindChecks implements hclfile.Feed with the checks of the visible service and node.
+// FindChecks implements source.Feed with the checks of the visible service and node.
 func (f *Feed) FindChecks(_ context.Context, word string, found func(*source.Check) bool) error {
 	s := f.Current()
 	all := slices.Clone(s.Node.Checks)

@@ -12,38 +12,38 @@ import (
 // Now is the time of the states.
 func Now() time.Time { return time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC) }
 
-// ready is the status of a section that was read.
-func ready() source.Status { return source.Status{Phase: source.Ready, Version: 1, At: Now()} }
+// readyStatus is the status of a section that was read.
+func readyStatus() source.Status { return source.Status{Phase: source.Ready, Version: 1, At: Now()} }
 
-// Live returns a cluster with some problems: three servers, a client, services with failing checks,
+// LiveState returns a cluster with some problems: three servers, a client, services with failing checks,
 // keys and a log.
-func Live() *source.State {
+func LiveState() *source.State {
 	s := &source.State{Version: 1}
 	s.Connection = source.Connection{Version: 1, Link: source.Connected, Since: Now().Add(-time.Hour), Address: "127.0.0.1:8500",
 		Transport: source.Stream, RTT: 400 * time.Microsecond,
 		Agent: source.Agent{Node: "client-1", ID: "c1", Datacenter: "dc1", Version: "1.16.0", Build: "ctl 0.5.0", DNS: "127.0.0.1:8600"}}
-	s.Cluster = source.Cluster{Status: ready(), Leader: "id-2", LeaderName: "server-2", LeaderAddr: "10.0.0.2:8300", LeaderSince: Now().Add(-26 * time.Minute), Elected: true,
+	s.Cluster = source.Cluster{Status: readyStatus(), Leader: "id-2", LeaderName: "server-2", LeaderAddr: "10.0.0.2:8300", LeaderSince: Now().Add(-26 * time.Minute), Elected: true,
 		Term: 7, Commit: 4711, Applied: 4711, LastLog: 4711, Voting: &health.Servers{Voters: 3, Alive: 3, Wanted: 3}, Healthy: true, Judged: true, AutopilotRead: true, Elections: 1, Snapshot: 4096}
 	for i, n := range []int{2, 1, 3} {
 		s.Cluster.Peers = append(s.Cluster.Peers, &source.Peer{ID: fmt.Sprint("id-", n), Name: fmt.Sprint("server-", n), Address: fmt.Sprintf("10.0.0.%d:8300", n),
 			Voter: true, Leader: i == 0, Serf: "alive", Version: "1.16.0", Known: true, Healthy: true, LastContact: time.Duration(i) * 7 * time.Millisecond,
 			LastTerm: 7, Match: 4711 - uint64(i), Gap: uint64(i), StableSince: Now().Add(-time.Hour)})
 	}
-	members(s)
-	services(s)
-	nodes(s)
-	keys(s)
-	history(s)
-	s.Datacenters = source.Datacenters{Status: ready(), Names: []string{"dc1", "dc2"}, States: datacenters(), Complete: true}
-	sessions(s)
-	accessControl(s)
-	mesh(s)
-	peerings(s)
+	addMembers(s)
+	addServices(s)
+	addNodes(s)
+	addKeys(s)
+	addEventsAndLog(s)
+	s.Datacenters = source.Datacenters{Status: readyStatus(), Names: []string{"dc1", "dc2"}, States: sampleDatacenters(), Complete: true}
+	addSessions(s)
+	addACLObjects(s)
+	addMeshObjects(s)
+	addPeerings(s)
 	return s
 }
 
-func accessControl(s *source.State) {
-	s.ACL = source.ACL{Status: ready(), Own: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Rows: []*source.ACLObject{
+func addACLObjects(s *source.State) {
+	s.ACL = source.ACL{Status: readyStatus(), Own: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Rows: []*source.ACLObject{
 		{Kind: source.Token, ID: source.AnonymousToken, Created: Now().Add(-900 * time.Hour), Index: 5},
 		{Kind: source.Token, ID: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Description: "deploys of web", Policies: []string{"read-all"}, Roles: []string{"deploy"},
 			Created: Now().Add(-70 * time.Hour), Expires: Now().Add(5 * time.Hour), Method: "ci", Local: true, Index: 31},
@@ -59,7 +59,7 @@ func accessControl(s *source.State) {
 	}}
 }
 
-func mesh(s *source.State) {
+func addMeshObjects(s *source.State) {
 	intention := func(i source.Intention, summary string) *source.MeshObject {
 		text := fmt.Sprintf(`{"SourceName":%q,"DestinationName":%q,"Action":%q,"Precedence":%d}`, i.Source, i.Destination, i.Action, i.Precedence)
 		return &source.MeshObject{Kind: source.KindIntention, Name: i.Source + " => " + i.Destination, Summary: summary, Intention: &i, Text: json.RawMessage(text)}
@@ -68,45 +68,45 @@ func mesh(s *source.State) {
 	permissions.Text = json.RawMessage(`{"SourceName":"web","DestinationName":"api","Permissions":[{"Action":"deny","HTTP":{"PathPrefix":"/admin"}},{"Action":"allow","HTTP":{"PathPrefix":"/"}}],"Precedence":9}`)
 	allow := intention(source.Intention{Source: "api", Destination: "db", Action: source.Allow, Precedence: 9}, "orders")
 	deny := intention(source.Intention{Source: "*", Destination: "db", Action: source.Deny, Precedence: 8}, "")
-	s.Mesh = source.Mesh{Status: ready(), Topology: calls(), Intentions: []*source.MeshObject{permissions, allow, deny}, Default: source.Allow, Rows: []*source.MeshObject{
+	s.Mesh = source.Mesh{Status: readyStatus(), Topology: sampleTopology(), Intentions: []*source.MeshObject{permissions, allow, deny}, Default: source.Allow, Rows: []*source.MeshObject{
 		deny, permissions, allow,
 		{Kind: "proxy-defaults", Name: "global", Summary: "Config.protocol http", Text: json.RawMessage(`{"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"}}`)},
 		{Kind: "service-defaults", Name: "web", Summary: "Protocol http, MeshGateway.Mode local", Text: json.RawMessage(`{"Kind":"service-defaults","Name":"web","Protocol":"http","MeshGateway":{"Mode":"local"}}`)},
 	}}
 }
 
-// calls returns the calls to and from db: web is denied, and api works.
-func calls() source.Topology {
-	step := func(ok bool, text string) source.Step { return source.Step{OK: ok, Text: text} }
+// sampleTopology returns the traffic to and from db: web is denied, and api is allowed.
+func sampleTopology() source.Topology {
+	step := func(ok bool, text string) source.FlowCondition { return source.FlowCondition{OK: ok, Text: text} }
 	listens, reached := step(true, "web reaches db at 127.0.0.1:9191, an upstream of its proxy"), step(true, "2 of 3 instances of db are healthy")
 	denied := step(false, "the intention * => db denies the calls")
 	create := denied
 	create.Command = "ctl intention create web db"
 	all := &struct{ Source, Peer, Destination string }{source.AllServices, "", "db"}
 	return source.Topology{
-		Status: ready(), Of: "db",
+		Status: readyStatus(), Of: "db",
 		Proxies: []*source.Proxy{
 			{Node: "client-1", ID: "db-1-sidecar-proxy", Port: 21000, Status: source.Passing},
 			{Node: "client-2", ID: "db-2-sidecar-proxy", Port: 21000, Status: source.Passing},
 			{Node: "client-3", ID: "db-3-sidecar-proxy", Port: 21000, Status: source.Critical, Reason: "connection refused"},
 		},
-		Calls: []*source.Call{
+		Calls: []*source.Flow{
 			{From: "web", To: "db", Upstream: "db", Proxies: 2, Address: "127.0.0.1:9191", Result: source.Deny, Intention: all,
-				Steps: []source.Step{step(true, "2 of 2 proxies of web are healthy"), listens, create, reached}},
+				Steps: []source.FlowCondition{step(true, "2 of 2 proxies of web are healthy"), listens, create, reached}},
 			{From: "api", To: "db", Result: source.Allow, Intention: &struct{ Source, Peer, Destination string }{"api", "", "db"},
-				Steps: []source.Step{step(false, "api has no proxy: add connect { sidecar_service {} } to its registration"), reached}},
-			{From: source.AllServices, To: "db", Result: source.Deny, Intention: all, Steps: []source.Step{denied}},
+				Steps: []source.FlowCondition{step(false, "api has no proxy: add connect { sidecar_service {} } to its registration"), reached}},
+			{From: source.AllServices, To: "db", Result: source.Deny, Intention: all, Steps: []source.FlowCondition{denied}},
 			{From: "db", To: source.AllServices, Result: source.Allow},
 		},
-		Chains: map[string]*source.Chain{"db": {Protocol: "tcp", Rules: []source.Requests{{Requests: "all", Shares: []source.Share{{Percent: 100, Targets: []source.Target{
+		Chains: map[string]*source.Chain{"db": {Protocol: "tcp", Rules: []source.Route{{Requests: "all", Shares: []source.Split{{Percent: 100, Targets: []source.Target{
 			{Service: "db", Instances: 3, Healthy: 2}, {Service: "db", Datacenter: "west"},
 		}}}}}}},
 	}
 }
 
-// peerings adds two other clusters, and the instances of a service that one of them exports.
-func peerings(s *source.State) {
-	s.Peerings = source.Peerings{Status: ready(), Rows: []*source.Peering{
+// addPeerings adds two other clusters, and the instances of a service that one of them exports.
+func addPeerings(s *source.State) {
+	s.Peerings = source.Peerings{Status: readyStatus(), Rows: []*source.Peering{
 		{Name: "east", State: "ACTIVE", Datacenter: "dc1", Addresses: []string{"192.0.2.11:8503", "192.0.2.12:8503"}, LastReceive: Now().Add(-4 * time.Second),
 			Imported: []string{"billing", "search"}, Exported: []string{"web"}},
 		{Name: "partner", State: "FAILING", Addresses: []string{"198.51.100.7:8503"}, LastReceive: Now().Add(-3 * time.Hour), Exported: []string{"api", "web"}},
@@ -114,29 +114,29 @@ func peerings(s *source.State) {
 	check := func(node, status string) []*source.Check {
 		return []*source.Check{{Node: node, ID: "billing:overall-check", Name: "overall-check", Status: status, ServiceName: "billing"}}
 	}
-	s.Peerings.Service = source.ImportedService{Of: "east/billing", Status: ready(), Rows: []*source.Instance{
+	s.Peerings.Service = source.ImportedService{Of: "east/billing", Status: readyStatus(), Rows: []*source.Instance{
 		{Node: "east-1", ID: "billing-1", Service: "billing", Address: "192.0.2.21", Port: 8080, Tags: []string{"v2"}, Health: source.Passing, Checks: check("east-1", source.Passing)},
 		{Node: "east-2", ID: "billing-2", Service: "billing", Address: "192.0.2.22", Port: 8080, Tags: []string{"v1"}, Health: source.Critical, Checks: check("east-2", source.Critical)},
 	}}
 }
 
-// Guarded returns Live with access control.
-func Guarded() *source.State {
-	s := Live()
+// ACLEnabledState returns LiveState with ACLs enabled.
+func ACLEnabledState() *source.State {
+	s := LiveState()
 	s.Connection.Agent.ACL = true
 	return s
 }
 
-// OwnTokenOnly returns Guarded for a token that may not list tokens.
-func OwnTokenOnly() *source.State {
-	s := Guarded()
+// SelfTokenOnlyState returns ACLEnabledState for a token that is not allowed to list tokens.
+func SelfTokenOnlyState() *source.State {
+	s := ACLEnabledState()
 	s.ACL.Rows, s.ACL.Lacks = s.ACL.Rows[1:2], "acl:read"
 	s.ACL.Rules.Policies, s.ACL.Rules.Problem = nil, &source.Problem{Kind: source.Denied, Rule: "acl:read", At: Now()}
 	return s
 }
 
-func sessions(s *source.State) {
-	s.Sessions = source.Sessions{Status: ready(), Rows: []*source.Session{
+func addSessions(s *source.State) {
+	s.Sessions = source.Sessions{Status: readyStatus(), Rows: []*source.Session{
 		{ID: "0c0e4f4b-9d2c-4b8a-8f1d-2e4f1e5a1c7a", Name: "backup", Node: "client-1", LockDelay: 15 * time.Second, Behavior: "release",
 			Checks: []string{"serfHealth"}, Created: Now().Add(-30 * time.Hour), LocksKnown: true},
 		{ID: "1e5a1c7a-0c0e-4f4b-9d2c-5b8a3f1d2e4f", Name: "deploy-web", Node: "client-1", TTL: 30 * time.Second, LockDelay: 15 * time.Second, Behavior: "release",
@@ -147,19 +147,19 @@ func sessions(s *source.State) {
 	}}
 }
 
-// Locked returns Live with the lock of a session on the visible key, which expires.
-func Locked() *source.State {
-	s := Live()
+// LockedKeyState returns LiveState with a visible key that is locked by a session and expires.
+func LockedKeyState() *source.State {
+	s := LiveState()
 	s.Key.Key, s.Key.Session, s.Key.LockIndex, s.Key.Expires = "locks/deploy", s.Sessions.Rows[1].ID, 3, Now().Add(90*time.Minute)
-	s.KV.Levels["locks/"] = &source.Level{Status: ready(), Prefix: "locks/", Children: []source.Child{{Key: "locks/deploy"}}}
+	s.KV.Levels["locks/"] = &source.Level{Status: readyStatus(), Prefix: "locks/", Children: []source.Child{{Key: "locks/deploy"}}}
 	s.Key.Value = []byte("port: 8080\nworkers: 8\nlog: debug\n")
 	s.Key.History = []source.KeyVersion{{Index: 90, At: Now().Add(-2 * time.Minute), Value: s.Key.Value},
 		{Index: 80, At: Now().Add(-time.Hour), Value: []byte("port: 8080\nworkers: 4\n")}}
 	return s
 }
 
-func members(s *source.State) {
-	s.Members = source.Members{Status: ready(), Alive: 4, Failed: 1}
+func addMembers(s *source.State) {
+	s.Members = source.Members{Status: readyStatus(), Alive: 4, Failed: 1}
 	for i, name := range []string{"client-1", "client-2", "server-1", "server-2", "server-3"} {
 		m := &source.Member{Name: name, ID: fmt.Sprint("m", i), Address: fmt.Sprintf("10.0.0.%d", 10-i), Port: 8301, State: "alive", Server: i > 1,
 			Build: "1.16.0", Protocol: "2", Datacenter: "dc1", RTT: time.Duration(i) * 310 * time.Microsecond,
@@ -175,8 +175,8 @@ func members(s *source.State) {
 	}
 }
 
-// Check returns a check with a history.
-func Check(node, id, name, status, output string) *source.Check {
+// NewCheck returns a check with a history.
+func NewCheck(node, id, name, status, output string) *source.Check {
 	c := &source.Check{Node: node, ID: id, Name: name, Status: status, Output: output, Reason: output, Type: "http", Interval: "10s", Index: 90,
 		History: &source.History{Entries: []source.HistoryEntry{{At: Now().Add(-20 * time.Minute), Status: status, Output: output}}}}
 	if status != source.Passing {
@@ -189,71 +189,71 @@ func Check(node, id, name, status, output string) *source.Check {
 	return c
 }
 
-func services(s *source.State) {
+func addServices(s *source.State) {
 	row := func(name string, p, w, c int, tags ...string) {
 		s.Services.Rows = append(s.Services.Rows, &source.Service{Name: name, Tags: tags, Instances: p + w + c, Passing: p, Warning: w, Critical: c, Counted: true, Index: 77})
 	}
-	s.Services.Status = ready()
+	s.Services.Status = readyStatus()
 	row("api", 3, 0, 0, "v1", "v2")
 	row("cache", 1, 1, 0)
 	row("consul", 3, 0, 0)
 	row("web", 2, 0, 1, "blue", "http")
 	s.Services.Passing, s.Services.Warning, s.Services.Critical = 2, 1, 1
 
-	bad := Check("client-2", "service:web-3", "web answers", source.Critical, "HTTP GET http://10.0.0.9:8080/health: 503 Service Unavailable\nOutput: database is gone\n")
+	bad := NewCheck("client-2", "service:web-3", "web answers", source.Critical, "HTTP GET http://10.0.0.9:8080/health: 503 Service Unavailable\nOutput: database is gone\n")
 	bad.ServiceID, bad.ServiceName, bad.Reason = "web-3", "web", "503 database is gone"
-	slow := Check("client-1", "service:cache-1", "cache is quick", source.Warning, "took 120 ms")
+	slow := NewCheck("client-1", "service:cache-1", "cache is quick", source.Warning, "took 120 ms")
 	slow.ServiceID, slow.ServiceName = "cache-1", "cache"
-	gone := Check("client-2", "serfHealth", "Serf Health Status", source.Critical, "Agent not live or unreachable")
-	kept := Check("server-3", "_node_maintenance", "Node Maintenance Mode", source.MaintenanceState, "new disk")
-	kept.Reason = kept.Output
-	s.Problems = source.Problems{Status: ready(), Rows: []*source.Check{bad, gone, slow, kept}}
+	serfCheck := NewCheck("client-2", "serfHealth", "Serf Health Status", source.Critical, "Agent not live or unreachable")
+	maintenance := NewCheck("server-3", "_node_maintenance", "Node Maintenance Mode", source.MaintenanceState, "new disk")
+	maintenance.Reason = maintenance.Output
+	s.Problems = source.Problems{Status: readyStatus(), Rows: []*source.Check{bad, serfCheck, slow, maintenance}}
 	s.Services.Rows[1].Worst, s.Services.Rows[3].Worst = slow, bad
 
-	s.Service = source.ServiceDetail{Status: ready(), Name: "web"}
+	s.Service = source.ServiceDetail{Status: readyStatus(), Name: "web"}
 	for i, node := range []string{"client-1", "server-1", "client-2"} {
 		id := fmt.Sprint("web-", i+1)
 		in := &source.Instance{Node: node, NodeAddress: "10.0.0.1", ID: id, Service: "web", Address: fmt.Sprintf("10.0.0.%d", 7+i), Port: 8080,
 			Tags: []string{"blue", "http"}, Meta: map[string]string{"version": "1.2"}, Health: source.Passing}
-		in.Checks = []*source.Check{Check(node, "service:"+id, "web answers", source.Passing, "HTTP GET: 200 OK"), Check(node, "serfHealth", "Serf Health Status", source.Passing, "Agent alive and reachable")}
+		in.Checks = []*source.Check{NewCheck(node, "service:"+id, "web answers", source.Passing, "HTTP GET: 200 OK"), NewCheck(node, "serfHealth", "Serf Health Status", source.Passing, "Agent alive and reachable")}
 		if node == "client-2" {
-			in.Health, in.Checks = source.Critical, []*source.Check{bad, gone}
+			in.Health, in.Checks = source.Critical, []*source.Check{bad, serfCheck}
 		}
 		s.Service.Rows = append(s.Service.Rows, in)
 	}
 }
 
-func nodes(s *source.State) {
-	s.Nodes.Status = ready()
+func addNodes(s *source.State) {
+	s.Nodes.Status = readyStatus()
 	for i, name := range []string{"client-1", "client-2", "server-1", "server-2", "server-3"} {
 		n := &source.Node{Name: name, ID: fmt.Sprint("n", i), Address: fmt.Sprintf("10.0.0.%d", 10-i), Datacenter: "dc1", Meta: map[string]string{"rack": "r1"},
 			Services: 1, Passing: 2, Counted: true, Index: 12}
 		switch name {
 		case "client-2":
-			n.Critical, n.Passing, n.NodeFailures = 2, 0, source.FailuresOf(s.Problems.Rows[:2])
+			n.Critical, n.Passing, n.NodeFailures = 2, 0, source.SummarizeNodeFailures(s.Problems.Rows[:2])
 		case "server-3":
 			n.Maintenance, n.MaintenanceReason = true, "new disk"
 		}
 		s.Nodes.Rows = append(s.Nodes.Rows, n)
 	}
-	s.Node = source.NodeDetail{Status: ready(), Name: "client-2", Node: s.Nodes.Rows[1], Services: s.Service.Rows[2:], Checks: s.Service.Rows[2].Checks}
+	s.Node = source.NodeDetail{Status: readyStatus(), Name: "client-2", Node: s.Nodes.Rows[1], Services: s.Service.Rows[2:], Checks: s.Service.Rows[2].Checks}
 }
 
-func keys(s *source.State) {
+func addKeys(s *source.State) {
 	level := func(prefix string, children ...source.Child) {
-		s.KV.Levels[prefix] = &source.Level{Status: ready(), Prefix: prefix, Children: children}
+		s.KV.Levels[prefix] = &source.Level{Status: readyStatus(), Prefix: prefix, Children: children}
 	}
-	s.KV = source.KV{Status: ready(), Levels: map[string]*source.Level{}}
+	s.KV = source.KV{Status: readyStatus(), Levels: map[string]*source.Level{}}
 	level("", source.Child{Key: "app/", Dir: true}, source.Child{Key: "greeting"}, source.Child{Key: "locks/", Dir: true})
 	level("app/", source.Child{Key: "app/colour"}, source.Child{Key: "app/limits.json"})
-	s.Key = source.Key{Status: ready(), Key: "greeting", Found: true, Value: []byte("hello\nworld"), Flags: 42, CreateIndex: 17, ModifyIndex: 90, History: []source.KeyVersion{
+	s.Key = source.Key{Status: readyStatus(), Key: "greeting", Found: true, Value: []byte("hello\nworld"), Flags: 42, CreateIndex: 17, ModifyIndex: 90, History: []source.KeyVersion{
 		{Index: 90, At: Now().Add(-2 * time.Minute), Value: []byte("hello\nworld")}, {Index: 80, At: Now().Add(-time.Hour), Value: []byte("hello")},
 		{Index: 70, At: Now().Add(-2 * time.Hour), Deleted: true}, {Index: 17, Value: []byte("hi")},
 	}}
 }
 
-func history(s *source.State) {
-	s.Recent.Status = ready()
+func addEventsAndLog(s *source.State) {
+	s.Recent.Status = readyStatus()
 	event := func(ago time.Duration, k source.EventKind, sev source.Severity, object, text string) {
 		s.Recent.Events = append(s.Recent.Events, source.Event{Seq: uint64(len(s.Recent.Events) + 1), At: Now().Add(-ago), Kind: k, Severity: sev, Object: object, Text: text})
 	}
@@ -261,12 +261,12 @@ func history(s *source.State) {
 	event(3*time.Minute, source.EventMember, source.Bad, "client-2", "failed")
 	event(2*time.Minute, source.EventHealth, source.Bad, "web", "web answers on client-2: passing, now critical")
 	event(time.Minute, source.EventHealth, source.Warn, "cache", "cache is quick on client-1: passing, now warning")
-	s.Log = source.Log{Status: ready(), Level: "info", Lines: []source.LogLine{
+	s.Log = source.Log{Status: readyStatus(), Level: "info", Lines: []source.LogLine{
 		{Seq: 1, At: Now().Add(-150 * time.Second), Level: "INFO", Text: "agent: synced service: service=cache-1"},
 		{Seq: 2, At: Now().Add(-100 * time.Second), Level: "WARN", Text: "agent: check is now critical: check=service:web-3"},
 		{Seq: 3, At: Now().Add(-30 * time.Second), Level: "ERROR", Text: "gossip: push/pull with client-2 failed: connection refused"},
 	}}
-	s.Traffic.Status = ready()
+	s.Traffic.Status = readyStatus()
 	for i := range 60 {
 		s.Traffic.Writes = append(s.Traffic.Writes, float64((i*i)%17))
 		s.Traffic.Requests = append(s.Traffic.Requests, float64(40+(i*7)%30))
@@ -274,8 +274,7 @@ func history(s *source.State) {
 	}
 }
 
-// sections calls f with the status of each section.
-func sections(s *source.State, f func(*source.Status)) {
+func forEachSectionStatus(s *source.State, f func(*source.Status)) {
 	for _, st := range []*source.Status{&s.Cluster.Status, &s.Members.Status, &s.Services.Status, &s.Service.Status, &s.Nodes.Status, &s.Node.Status,
 		&s.Problems.Status, &s.KV.Status, &s.Key.Status, &s.Sessions.Status, &s.Mesh.Status, &s.Mesh.Topology.Status, &s.Peerings.Status, &s.Log.Status, &s.Datacenters.Status, &s.Recent.Status, &s.Traffic.Status} {
 		f(st)
@@ -287,51 +286,51 @@ func sections(s *source.State, f func(*source.Status)) {
 	}
 }
 
-// Loading returns the state before the first response.
-func Loading() *source.State {
+// LoadingState returns the state before the first response.
+func LoadingState() *source.State {
 	s := &source.State{Version: 1}
 	s.Connection = source.Connection{Version: 1, Address: "127.0.0.1:8500", Since: Now()}
-	sections(s, func(st *source.Status) { st.Phase = source.Loading })
+	forEachSectionStatus(s, func(st *source.Status) { st.Phase = source.Loading })
 	return s
 }
 
-// Empty returns a cluster without services and keys.
-func Empty() *source.State {
+// EmptyState returns a cluster without services and keys.
+func EmptyState() *source.State {
 	s := &source.State{Version: 1}
-	s.Connection = Live().Connection
-	sections(s, func(st *source.Status) { *st = ready() })
+	s.Connection = LiveState().Connection
+	forEachSectionStatus(s, func(st *source.Status) { *st = readyStatus() })
 	s.Cluster.Leader, s.Cluster.LeaderName = "id-2", "server-2"
 	s.Service.Name, s.Node.Name = "web", "client-2"
-	s.Peerings.Service = source.ImportedService{Of: "east/billing", Status: ready()}
-	s.KV.Levels = map[string]*source.Level{"": {Status: ready()}}
+	s.Peerings.Service = source.ImportedService{Of: "east/billing", Status: readyStatus()}
+	s.KV.Levels = map[string]*source.Level{"": {Status: readyStatus()}}
 	s.Key.Key = "greeting"
 	return s
 }
 
-// Denied returns a state in which the token has no permissions.
-func Denied() *source.State {
-	s := Empty()
-	sections(s, func(st *source.Status) {
+// DeniedState returns a state in which the token has no permissions.
+func DeniedState() *source.State {
+	s := EmptyState()
+	forEachSectionStatus(s, func(st *source.Status) {
 		st.Phase = source.Failed
 		st.Problem = &source.Problem{Kind: source.Denied, Text: "Permission denied: token with AccessorID '6e5f' lacks permission", Rule: `service:read on "web"`, Token: "CONSUL_HTTP_TOKEN", HTTP: 403, At: Now()}
 	})
 	return s
 }
 
-// Lost returns Live after the connection was lost.
-func Lost() *source.State {
-	s := Live()
+// DisconnectedState returns LiveState after the connection was lost.
+func DisconnectedState() *source.State {
+	s := LiveState()
 	s.Connection.Version++
 	s.Connection.Link, s.Connection.Since = source.Lost, Now().Add(-12*time.Second)
 	s.Connection.Attempt, s.Connection.RetryAt = 4, Now().Add(2500*time.Millisecond)
 	s.Connection.Problem = &source.Problem{Kind: source.Unreachable, Text: "dial tcp 127.0.0.1:8500: connect: connection refused"}
-	sections(s, func(st *source.Status) { st.At = Now().Add(-12 * time.Second) })
+	forEachSectionStatus(s, func(st *source.Status) { st.At = Now().Add(-12 * time.Second) })
 	return s
 }
 
-// Leaderless returns Live without a leader.
-func Leaderless() *source.State {
-	s := Live()
+// LeaderlessState returns LiveState without a leader.
+func LeaderlessState() *source.State {
+	s := LiveState()
 	c := &s.Cluster
 	c.Version++
 	c.Leader, c.LeaderName, c.LeaderAddr, c.Healthy = "", "", "", false
@@ -345,28 +344,28 @@ func Leaderless() *source.State {
 		}
 		c.Peers[i] = &q
 	}
-	sections(s, func(st *source.Status) { st.Stale, st.At = true, Now().Add(-5*time.Second) })
+	forEachSectionStatus(s, func(st *source.Status) { st.Stale, st.At = true, Now().Add(-5*time.Second) })
 	return s
 }
 
-// ReadOnly returns Live in read-only mode.
-func ReadOnly() *source.State {
-	s := Live()
+// ReadOnlyState returns LiveState in read-only mode.
+func ReadOnlyState() *source.State {
+	s := LiveState()
 	s.Connection.ReadOnly, s.Connection.ReadOnlyReason = true, "the context prod is read-only"
 	return s
 }
 
-// Back returns Live after reconnecting.
-func Back() *source.State {
-	s := Live()
-	s.Connection.Away = &source.Away{From: Now().Add(-40 * time.Second), To: Now(), Leader: "server-2", ServicesCritical: []string{"a", "b", "c"}, MembersChanged: 1, Writes: 41}
+// ReconnectedState returns LiveState after reconnecting.
+func ReconnectedState() *source.State {
+	s := LiveState()
+	s.Connection.Away = &source.OutageSummary{From: Now().Add(-40 * time.Second), To: Now(), Leader: "server-2", ServicesCritical: []string{"a", "b", "c"}, MembersChanged: 1, Writes: 41}
 	return s
 }
 
-// Many returns Live with n services, of which every hundredth is critical.
-func Many(n int) *source.State {
-	s := Live()
-	s.Services = source.Services{Status: ready()}
+// StateWithServices returns LiveState with n services, of which every hundredth is critical.
+func StateWithServices(n int) *source.State {
+	s := LiveState()
+	s.Services = source.Services{Status: readyStatus()}
 	for i := range n {
 		r := &source.Service{Name: fmt.Sprintf("service-%05d", i), Tags: []string{"v1", fmt.Sprint("zone-", i%7)}, Instances: 3, Passing: 3, Counted: true, Index: uint64(i)}
 		if i%100 == 0 {
@@ -380,16 +379,16 @@ func Many(n int) *source.State {
 	return s
 }
 
-// EarlierStates returns the states before Live, the oldest first: before the services were recorded, without
+// HistoricalStates returns the states before LiveState, oldest first: before the services were recorded, without
 // problems, and with a failed node whose checks are still passing.
-func EarlierStates() []*source.State {
-	began := Live()
-	began.AsOf = Now().Add(-10 * time.Minute)
-	began.Services = source.Services{Status: source.Status{Phase: source.Idle}}
-	began.Nodes = source.Nodes{Status: source.Status{Phase: source.Idle}}
-	well, failed := Live(), Live()
-	well.AsOf, failed.AsOf = Now().Add(-5*time.Minute), Now().Add(-3*time.Minute)
-	for _, s := range []*source.State{began, well, failed} {
+func HistoricalStates() []*source.State {
+	initial := LiveState()
+	initial.AsOf = Now().Add(-10 * time.Minute)
+	initial.Services = source.Services{Status: source.Status{Phase: source.Idle}}
+	initial.Nodes = source.Nodes{Status: source.Status{Phase: source.Idle}}
+	healthy, failed := LiveState(), LiveState()
+	healthy.AsOf, failed.AsOf = Now().Add(-5*time.Minute), Now().Add(-3*time.Minute)
+	for _, s := range []*source.State{initial, healthy, failed} {
 		s.Problems.Rows = nil
 		s.Recent.Events = s.Recent.Events[:1]
 		s.Service = source.ServiceDetail{Status: source.Status{Phase: source.Idle}}
@@ -400,8 +399,8 @@ func EarlierStates() []*source.State {
 		}
 		s.Services.Passing, s.Services.Warning, s.Services.Critical = len(s.Services.Rows), 0, 0
 	}
-	failed.Recent.Events = Live().Recent.Events[:2]
-	for _, s := range []*source.State{began, well} {
+	failed.Recent.Events = LiveState().Recent.Events[:2]
+	for _, s := range []*source.State{initial, healthy} {
 		for i, r := range s.Members.LAN {
 			m := *r
 			m.State, m.Since = "alive", time.Time{}
@@ -414,18 +413,18 @@ func EarlierStates() []*source.State {
 			s.Nodes.Rows[i] = &n
 		}
 	}
-	failed.Nodes = source.Nodes{Status: source.Status{Phase: source.Idle, At: Now().Add(-4 * time.Minute)}, Rows: well.Nodes.Rows}
-	return []*source.State{began, well, failed}
+	failed.Nodes = source.Nodes{Status: source.Status{Phase: source.Idle, At: Now().Add(-4 * time.Minute)}, Rows: healthy.Nodes.Rows}
+	return []*source.State{initial, healthy, failed}
 }
 
-// datacenters returns two datacenters. Requests do not reach a server of the second one.
-func datacenters() map[string]*source.Datacenter {
+// sampleDatacenters returns two datacenters. Requests do not reach a server of the second one.
+func sampleDatacenters() map[string]*source.Datacenter {
 	return map[string]*source.Datacenter{
 		"dc1": {Name: "dc1", Leader: "server-1", RoundTrip: 310 * time.Microsecond, Servers: []source.DatacenterServer{
 			{Name: "server-1", Address: "10.0.0.1:8300", Status: "alive"}, {Name: "server-2", Address: "10.0.0.2:8300", Status: "alive"}, {Name: "server-3", Address: "10.0.0.3:8300", Status: "alive"},
 		}},
 		"dc2": {Name: "dc2", Leader: "west-1", RoundTrip: 41 * time.Millisecond, Failing: 2, Servers: []source.DatacenterServer{
 			{Name: "west-1", Address: "10.1.0.1:8300", Status: "alive"}, {Name: "west-2", Address: "192.168.7.2:8300", Status: "alive", Problem: "no answer in 2s"},
-		}, Copies: []source.Copy{{What: "keys config/", From: "dc1"}, {What: "access control", From: "dc1", Lag: 3 * time.Minute}}},
+		}, Copies: []source.Replication{{What: "keys config/", From: "dc1"}, {What: "access control", From: "dc1", Lag: 3 * time.Minute}}},
 	}
 }

@@ -104,7 +104,7 @@ func (p *Log) Add(c Change, n int) {
 	for p.bytes > maxBytes && len(p.chunks) > 1 {
 		p.drop()
 	}
-	for len(p.chunks) > 1 && c.At.Sub(p.chunks[0].last()) > source.KeepEvents {
+	for len(p.chunks) > 1 && c.At.Sub(p.chunks[0].last()) > source.EventRetention {
 		p.drop()
 	}
 }
@@ -228,7 +228,7 @@ type Recording struct {
 // Recording returns the recording up to the current state.
 func (p *Log) Recording(current *source.State, now time.Time) *Recording {
 	r := &Recording{state: current, now: now, since: p.since, recorded: p.recorded, kinds: p.kinds, finish: p.finish}
-	if oldest := now.Add(-source.KeepEvents); oldest.After(r.since) {
+	if oldest := now.Add(-source.EventRetention); oldest.After(r.since) {
 		r.since = oldest
 	}
 	for _, c := range p.chunks {
@@ -256,7 +256,7 @@ func (r *Recording) Since() time.Time { return r.since }
 func (r *Recording) with(events source.Recent, now time.Time) *Recording {
 	state, with := *r.state, *r
 	state.Recent, with.state = events, &state
-	if oldest := now.Add(-source.KeepEvents); oldest.After(r.since) {
+	if oldest := now.Add(-source.EventRetention); oldest.After(r.since) {
 		with.since = oldest
 	}
 	return &with

@@ -81,10 +81,10 @@ func TestLogIsLimited(t *testing.T) {
 		s.rows.Put(&source.Service{Name: "web", Critical: i})
 	}
 	first := s.at(time.Time{})
-	if age := s.now.Sub(first.AsOf); age != source.KeepEvents {
-		t.Errorf("earliest state is %v old, want %v", age, source.KeepEvents)
+	if age := s.now.Sub(first.AsOf); age != source.EventRetention {
+		t.Errorf("earliest state is %v old, want %v", age, source.EventRetention)
 	}
-	if want := 299 - int(source.KeepEvents/(30*time.Minute)); len(first.Services.Rows) != 1 || first.Services.Rows[0].Critical != want {
+	if want := 299 - int(source.EventRetention/(30*time.Minute)); len(first.Services.Rows) != 1 || first.Services.Rows[0].Critical != want {
 		t.Errorf("earliest state has the services %+v, want one with %d critical instances", first.Services.Rows, want)
 	}
 	n := 0
@@ -92,6 +92,6 @@ func TestLogIsLimited(t *testing.T) {
 		n += len(c.changes)
 	}
 	if n > 3*chunkChanges {
-		t.Errorf("%d changes are kept of the last %v", n, source.KeepEvents)
+		t.Errorf("%d changes are kept of the last %v", n, source.EventRetention)
 	}
 }

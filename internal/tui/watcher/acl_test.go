@@ -66,11 +66,11 @@ func TestAccessControlFollowsTheAgent(t *testing.T) {
 			{"none at the next visit", 401, true, source.Ready, true, ""},
 		} {
 			if c.closed {
-				s.Interest(source.Interest{})
+				s.SetInterest(source.Interest{})
 				time.Sleep(3 * time.Second)
 			}
 			g.status.Store(c.status)
-			s.Interest(visit)
+			s.SetInterest(visit)
 			time.Sleep(3 * time.Second)
 			got := s.Current().ACL
 			if got.Phase != c.phase || got.Off != c.off || (got.Problem == nil) != (c.text == "") || got.Problem != nil && !strings.Contains(got.Problem.Text, c.text) {

@@ -11,34 +11,34 @@ import (
 )
 
 // Do implements Feed.
-func (s *Watcher) Do(ctx context.Context, a source.Action) (source.Outcome, error) {
+func (s *Watcher) Do(ctx context.Context, a source.Action) (source.ActionResult, error) {
 	s.mu.Lock()
 	c, conn := s.acting, s.model.Connection.Connection
 	s.mu.Unlock()
 	switch {
 	case conn.ReadOnly:
-		return source.Outcome{Action: a}, &source.Problem{Kind: source.Refused, Text: "cannot " + a.Describe() + ": read-only", Hint: conn.ReadOnlyReason, At: s.now()}
+		return source.ActionResult{Action: a}, &source.Problem{Kind: source.Rejected, Text: "cannot " + a.Describe() + ": read-only", Hint: conn.ReadOnlyReason, At: s.now()}
 	case c == nil || conn.Link != source.Connected:
-		return source.Outcome{Action: a}, &source.Problem{Kind: source.Unreachable, Text: "cannot " + a.Describe() + ": there is no connection to an agent", At: s.now()}
+		return source.ActionResult{Action: a}, &source.Problem{Kind: source.Unreachable, Text: "cannot " + a.Describe() + ": there is no connection to an agent", At: s.now()}
 	}
 	if d, ok := a.(source.DeregisterService); ok {
 		d.Local = d.Node == conn.Agent.Node
 		a = d
 	}
 	began := s.now()
-	s.update(func(m *model.Model) { m.Acting(a) })
+	s.update(func(m *model.Model) { m.BeginAction(a) })
 	owner := func(node string) (*api.Client, error) { return s.agentOf(c, node) }
 	text, err := api.ExecuteAction(ctx, c, conn.Agent, owner, a)
-	out := source.Outcome{Action: a, Text: text, Took: s.now().Sub(began)}
-	s.update(func(m *model.Model) { m.Acted(a, text, err) })
+	out := source.ActionResult{Action: a, Text: text, Took: s.now().Sub(began)}
+	s.update(func(m *model.Model) { m.FinishAction(a, text, err) })
 	if err != nil && ctx.Err() != nil {
 		return out, ctx.Err()
 	}
 	return out, err
 }
 
-// Keys implements Feed.
-func (s *Watcher) Keys(ctx context.Context, r source.Range) ([]source.Key, error) {
+// ReadKeys implements Feed.
+func (s *Watcher) ReadKeys(ctx context.Context, r source.KeyRange) ([]source.Key, error) {
 	c, err := s.reader("keys")
 	if err != nil {
 		return nil, err
@@ -46,8 +46,8 @@ func (s *Watcher) Keys(ctx context.Context, r source.Range) ([]source.Key, error
 	return c.ReadKeys(ctx, r)
 }
 
-// Allowed implements Feed.
-func (s *Watcher) Allowed(ctx context.Context, rights []source.Right) ([]bool, error) {
+// CheckPermissions implements Feed.
+func (s *Watcher) CheckPermissions(ctx context.Context, rights []source.Permission) ([]bool, error) {
 	c, err := s.reader("rights")
 	if err != nil {
 		return nil, err
@@ -83,16 +83,16 @@ func (s *Watcher) reader(what string) (*api.Client, error) {
 	return s.acting, nil
 }
 
-// Probe implements Feed.
-func (s *Watcher) Probe(ctx context.Context, q source.Question) (source.Answer, error) {
+// QueryDNS implements Feed.
+func (s *Watcher) QueryDNS(ctx context.Context, q source.DNSQuestion) (source.DNSResponse, error) {
 	return api.QueryDNS(ctx, q, s.Current(), s.now)
 }
 
-// At implements Feed.
-func (s *Watcher) At(at time.Time) *source.State { return s.record().At(at) }
+// StateAt implements Feed.
+func (s *Watcher) StateAt(at time.Time) *source.State { return s.record().At(at) }
 
-// Step implements Feed.
-func (s *Watcher) Step(from time.Time, back bool) (to time.Time, ok bool) {
+// StepHistory implements Feed.
+func (s *Watcher) StepHistory(from time.Time, back bool) (to time.Time, ok bool) {
 	return s.record().Step(from, back)
 }
 

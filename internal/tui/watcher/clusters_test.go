@@ -22,7 +22,7 @@ func TestPeerings(t *testing.T) {
 		s, stop := run(t, a)
 		defer stop()
 		open := func(service string) {
-			s.Interest(source.Interest{Sections: source.SectionPeerings, Imported: service})
+			s.SetInterest(source.Interest{Sections: source.SectionPeerings, Imported: service})
 			time.Sleep(3 * time.Second)
 		}
 		open("east/web")
@@ -75,7 +75,7 @@ func TestDatacenters(t *testing.T) {
 		a := &agent{answers: map[string]string{"/v1/catalog/datacenters": `["dc1","dc2"]`}}
 		s, stop := run(t, a)
 		defer stop()
-		s.Interest(source.Interest{Sections: source.SectionDatacenters})
+		s.SetInterest(source.Interest{Sections: source.SectionDatacenters})
 		time.Sleep(3 * time.Second)
 		if d := s.Current().Datacenters; d.Phase != source.Ready || !d.Complete || len(d.Names) != 2 || len(d.States) != 0 {
 			t.Errorf("datacenters %+v", d)
@@ -89,18 +89,18 @@ func TestDatacenters(t *testing.T) {
 		// The page is closed while the states are read again: the known ones remain.
 		a.set(func(a *agent) { a.silent = "/v1/ctl/datacenters" })
 		time.Sleep(8 * time.Second) // the next read has begun
-		s.Interest(source.Interest{})
+		s.SetInterest(source.Interest{})
 		time.Sleep(time.Second)
-		s.Interest(source.Interest{Sections: source.SectionDatacenters})
+		s.SetInterest(source.Interest{Sections: source.SectionDatacenters})
 		time.Sleep(time.Second)
 		if d := s.Current().Datacenters; d.States["dc2"] == nil {
 			t.Errorf("datacenters %+v after the page was closed during a request", d)
 		}
 
-		s.Interest(source.Interest{})
+		s.SetInterest(source.Interest{})
 		time.Sleep(time.Second)
 		a.set(func(a *agent) { delete(a.answers, "/v1/catalog/datacenters") })
-		s.Interest(source.Interest{Sections: source.SectionDatacenters})
+		s.SetInterest(source.Interest{Sections: source.SectionDatacenters})
 		time.Sleep(time.Second)
 		if d := s.Current().Datacenters; d.Phase != source.Unsupported {
 			t.Errorf("phase %v of an agent without datacenters", d.Phase)

@@ -54,7 +54,7 @@ func (v *connection) run(ctx context.Context, stream <-chan *opened) {
 	}
 	v.Update(func() {
 		v.s.model.Connection.SetTransport(transport)
-		v.s.model.Wants(v.s.model.WithFollowed(v.s.interest))
+		v.s.model.SetInterest(v.s.model.WithAlwaysWatched(v.s.interest))
 	})
 	v.Spawn(func() { v.header(ctx) })
 	topics := make(chan []model.Topic, 1) // newest topics for the stream
@@ -84,7 +84,7 @@ func (v *connection) run(ctx context.Context, stream <-chan *opened) {
 			return
 		case <-settled.C:
 			v.Update(func() {
-				if !v.s.model.Connection.Reconnected(time.Since(began) >= leaderTime) {
+				if !v.s.model.Connection.PublishOutageSummary(time.Since(began) >= leaderTime) {
 					settled.Reset(settleTime)
 				}
 			})
@@ -153,9 +153,9 @@ func (v *connection) header(ctx context.Context) {
 		case err == nil:
 			v.Leaderless.Store(leader == "")
 			v.Update(func() {
-				v.s.model.Connection.Pinged(got)
+				v.s.model.Connection.RecordPing(got)
 				if !v.Streaming {
-					v.s.model.Raft.Lead(leader)
+					v.s.model.Raft.SetLeaderFromPing(leader)
 				}
 			})
 		case source.KindOf(err) == source.Unreachable && v.alive(), late == 1:

@@ -83,7 +83,7 @@ func TestHistoryFromBefore(t *testing.T) {
 		since := func(id string) string {
 			for _, c := range s.Current().Problems.Rows {
 				if c.ID == id {
-					at, exact := c.Since()
+					at, exact := c.StatusSince()
 					return fmt.Sprint(began.Sub(at).Round(time.Second), " ", exact, " ", c.Output)
 				}
 			}
@@ -108,13 +108,13 @@ func TestHistoryFromBefore(t *testing.T) {
 		if got := strings.Join(events(), "\n"); got != want {
 			t.Errorf("events:\n%s\nwant\n%s", got, want)
 		}
-		if st := s.At(began.Add(-270 * time.Minute)); len(st.Problems.Rows) != 1 || st.Problems.Rows[0].ID != "old" || st.Cluster.LeaderName != "s1" || len(st.Recent.Events) != 1 {
+		if st := s.StateAt(began.Add(-270 * time.Minute)); len(st.Problems.Rows) != 1 || st.Problems.Rows[0].ID != "old" || st.Cluster.LeaderName != "s1" || len(st.Recent.Events) != 1 {
 			t.Errorf("4 h 30 min before: %d problems, leader %q, %d events", len(st.Problems.Rows), st.Cluster.LeaderName, len(st.Recent.Events))
 		}
-		if to, ok := s.Step(began.Add(-time.Hour), true); !ok || began.Sub(to).Round(time.Second) != 5*time.Hour {
+		if to, ok := s.StepHistory(began.Add(-time.Hour), true); !ok || began.Sub(to).Round(time.Second) != 5*time.Hour {
 			t.Errorf("a step back leads to %v before, %v", began.Sub(to), ok)
 		}
-		if to, ok := s.Step(began.Add(-5*time.Hour), false); !ok || began.Sub(to).Round(time.Second) != 4*time.Hour {
+		if to, ok := s.StepHistory(began.Add(-5*time.Hour), false); !ok || began.Sub(to).Round(time.Second) != 4*time.Hour {
 			t.Errorf("a step forward leads to %v before, %v", began.Sub(to), ok)
 		}
 

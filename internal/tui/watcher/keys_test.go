@@ -114,18 +114,18 @@ func TestKeysOfARange(t *testing.T) {
 	on(t, st, func(t *testing.T, s *watcher.Watcher) {
 		for _, c := range []struct {
 			name string
-			r    source.Range
+			r    source.KeyRange
 			want string
 		}{
-			{"all below a prefix", source.Range{Key: "app/", Below: true}, "app/a@7=one app/b@8=two"},
-			{"one key, and none that begins with it", source.Range{Key: "app"}, ""},
-			{"one key", source.Range{Key: "apple"}, "apple@9=three"},
-			{"names alone", source.Range{Key: "app", Below: true, Names: true}, "app/a@0= app/b@0= apple@0="},
-			{"as many as may be", source.Range{Key: "app/", Below: true, Most: 2}, "app/a@7=one app/b@8=two"},
-			{"none is no error", source.Range{Key: "zoo/", Below: true, Most: 2}, ""},
-			{"more than may be", source.Range{Key: "app", Below: true, Most: 2}, `3 keys begin with "app", more than the limit of 2`},
+			{"all below a prefix", source.KeyRange{Key: "app/", Recurse: true}, "app/a@7=one app/b@8=two"},
+			{"one key, and none that begins with it", source.KeyRange{Key: "app"}, ""},
+			{"one key", source.KeyRange{Key: "apple"}, "apple@9=three"},
+			{"names alone", source.KeyRange{Key: "app", Recurse: true, NamesOnly: true}, "app/a@0= app/b@0= apple@0="},
+			{"as many as may be", source.KeyRange{Key: "app/", Recurse: true, Limit: 2}, "app/a@7=one app/b@8=two"},
+			{"none is no error", source.KeyRange{Key: "zoo/", Recurse: true, Limit: 2}, ""},
+			{"more than may be", source.KeyRange{Key: "app", Recurse: true, Limit: 2}, `3 keys begin with "app", more than the limit of 2`},
 		} {
-			keys, err := s.Keys(t.Context(), c.r)
+			keys, err := s.ReadKeys(t.Context(), c.r)
 			var got []string
 			for _, k := range keys {
 				got = append(got, fmt.Sprintf("%s@%d=%s", k.Key, k.ModifyIndex, k.Value))
@@ -170,7 +170,7 @@ func TestWriteKeys(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			st := &store{before: c.before, keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "old/b": "9 there"}}
 			on(t, st, func(t *testing.T, s *watcher.Watcher) {
-				out, err := s.Do(t.Context(), source.WriteKeys{What: "move", Done: "moved", Steps: c.steps})
+				out, err := s.Do(t.Context(), source.WriteKeys{Description: "move", SuccessText: "moved", Steps: c.steps})
 				var conflict *source.Conflict
 				switch {
 				case c.fails == "" && (err != nil || out.Text != "moved"):
@@ -197,7 +197,7 @@ func TestDeleteTreeChecksNumberOfKeys(t *testing.T) {
 		if err != nil || st.text() != "apple=three" || !strings.Contains(out.Text, "2 keys") {
 			t.Errorf("two were shown: %q, %v, %s", out.Text, err, st.text())
 		}
-		if _, err := s.Do(t.Context(), source.DeleteTree{}); source.KindOf(err) != source.Refused {
+		if _, err := s.Do(t.Context(), source.DeleteTree{}); source.KindOf(err) != source.Rejected {
 			t.Errorf("an empty prefix: %v", err)
 		}
 	})

@@ -61,7 +61,7 @@ func TestMesh(t *testing.T) {
 		}
 
 		visit := source.Interest{Sections: source.SectionMesh}
-		s.Interest(visit)
+		s.SetInterest(visit)
 		time.Sleep(time.Second)
 		m := s.Current().Mesh
 		var rows []string
@@ -101,7 +101,7 @@ service-router web: Routes 2, Meta.a.b c`
 			checkMesh(t, c.name, s, c.phase, c.rows, c.missing)
 		}
 
-		s.Interest(source.Interest{})
+		s.SetInterest(source.Interest{})
 		time.Sleep(time.Second)
 		before := a.requests.Load()
 		time.Sleep(time.Minute)
@@ -124,7 +124,7 @@ func TestAgentWithoutMesh(t *testing.T) {
 		}
 		defer start(s)()
 		for _, visit := range []string{"first visit", "second visit"} {
-			s.Interest(source.Interest{Sections: source.SectionMesh})
+			s.SetInterest(source.Interest{Sections: source.SectionMesh})
 			time.Sleep(3 * time.Second)
 			checkMesh(t, visit, s, source.Ready, 1, true)
 			version := s.Current().Mesh.Version
@@ -132,7 +132,7 @@ func TestAgentWithoutMesh(t *testing.T) {
 			if s.Current().Mesh.Version != version {
 				t.Errorf("%s: a repeated refusal changes the page", visit)
 			}
-			s.Interest(source.Interest{})
+			s.SetInterest(source.Interest{})
 			time.Sleep(time.Second)
 		}
 	})

@@ -124,12 +124,12 @@ func (s *Watcher) give() {
 	}
 }
 
-// Interest implements Feed.
-func (s *Watcher) Interest(in source.Interest) {
+// SetInterest implements Feed.
+func (s *Watcher) SetInterest(in source.Interest) {
 	in.Prefixes = slices.Clone(in.Prefixes)
 	s.update(func(m *model.Model) {
 		s.interest = in
-		m.Wants(m.WithFollowed(in))
+		m.SetInterest(m.WithAlwaysWatched(in))
 	})
 	poke(s.wanted)
 }
@@ -138,7 +138,7 @@ func (s *Watcher) Interest(in source.Interest) {
 func (s *Watcher) wish() source.Interest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.model.WithFollowed(s.interest)
+	return s.model.WithAlwaysWatched(s.interest)
 }
 
 func poke(ch chan struct{}) {
@@ -151,9 +151,9 @@ func poke(ch chan struct{}) {
 // Retry implements Feed.
 func (s *Watcher) Retry() { poke(s.again) }
 
-// Seen implements Feed.
-func (s *Watcher) Seen() {
-	s.update(func(m *model.Model) { m.Connection.ForgetAway() })
+// DismissOutageSummary implements Feed.
+func (s *Watcher) DismissOutageSummary() {
+	s.update(func(m *model.Model) { m.Connection.ClearOutageSummary() })
 }
 
 // SetReadOnly implements Feed.
@@ -178,7 +178,7 @@ func (s *Watcher) Run(ctx context.Context) error {
 		ep := s.cfg.Endpoints[i]
 		s.update(func(m *model.Model) {
 			address, others := s.addresses(i)
-			m.Connection.Try(address, others, attempt)
+			m.Connection.RecordAttempt(address, others, attempt)
 		})
 		began := s.now()
 		problem, _ := s.connect(ctx, api.NewClient(ep, s.cfg.Datacenter, s.cfg.TokenSource, s.now), "")
@@ -192,11 +192,11 @@ func (s *Watcher) Run(ctx context.Context) error {
 		}
 		i = (i + 1) % len(s.cfg.Endpoints)
 		if i != 0 && attempt < len(s.cfg.Endpoints) {
-			s.update(func(m *model.Model) { m.Connection.Lost(problem, time.Time{}) })
+			s.update(func(m *model.Model) { m.Connection.RecordDisconnected(problem, time.Time{}) })
 			continue // try the context's other addresses first, without a pause
 		}
 		if i == 0 && attempt > len(s.cfg.Endpoints) {
-			s.update(func(m *model.Model) { m.Connection.Lost(problem, time.Time{}) })
+			s.update(func(m *model.Model) { m.Connection.RecordDisconnected(problem, time.Time{}) })
 			if s.replaceAgent(ctx, round) {
 				attempt, steady = 0, 0
 				pauses.Reset()
@@ -206,7 +206,7 @@ func (s *Watcher) Run(ctx context.Context) error {
 		}
 		steady = min(max(2*steady, firstRetry), lastRetry)
 		wait := min(steady/2+pauses.Next()/2, lastRetry)
-		s.update(func(m *model.Model) { m.Connection.Lost(problem, s.now().Add(wait)) })
+		s.update(func(m *model.Model) { m.Connection.RecordDisconnected(problem, s.now().Add(wait)) })
 		t := time.NewTimer(wait)
 		select {
 		case <-t.C:
@@ -276,20 +276,20 @@ func (s *Watcher) connect(ctx context.Context, c *api.Client, member string) (pr
 	s.update(func(known *model.Model) {
 		s.acting = c
 		known.Connection.Unauthorized = refusal
-		known.Connection.Connected(c.Endpoint.Name, instead, agent, m)
+		known.Connection.RecordConnected(c.Endpoint.Name, instead, agent, m)
 	})
 	v.Spawn(func() { s.watchPeers(visiting, c.Endpoint) })
 	v.run(visiting, stream)
 	cause := context.Cause(visiting)
 	if errors.Is(cause, errOwn) {
-		s.update(func(m *model.Model) { m.Connection.Return() })
+		s.update(func(m *model.Model) { m.Connection.RecordFailback() })
 		return nil, true
 	}
 	if !errors.As(cause, &problem) {
 		problem = &source.Problem{Kind: source.Unreachable, Text: "the connection ended", At: s.now()}
 	}
 	if member != "" {
-		s.update(func(m *model.Model) { m.Connection.Lost(problem, time.Time{}) })
+		s.update(func(m *model.Model) { m.Connection.RecordDisconnected(problem, time.Time{}) })
 	}
 	return problem, true
 }

@@ -180,7 +180,7 @@ func TestSummaryWaitsForALeader(t *testing.T) {
 		a.set(func(a *agent) { a.down = true })
 		time.Sleep(time.Minute)
 		a.set(func(a *agent) { a.down, a.answers = false, raft("", 0) })
-		s.Seen()
+		s.DismissOutageSummary()
 		s.Retry()
 		time.Sleep(30 * time.Second)
 		if away := s.Current().Connection.Away; away == nil || away.Writes != 0 {
@@ -288,7 +288,7 @@ func TestSectionsFailAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &agent{deny: true, answers: map[string]string{"/v1/agent/members": `[{"Name":"n1","Status":1,"Tags":{"role":"consul"}}]`}}
 		s := of(t, a)
-		s.Interest(source.Interest{Sections: source.SectionSessions, Key: "app/x", Prefixes: []string{"app/"}})
+		s.SetInterest(source.Interest{Sections: source.SectionSessions, Key: "app/x", Prefixes: []string{"app/"}})
 		if st := s.Current(); st.Key.Phase != source.Loading || st.KV.Levels["app/"].Phase != source.Loading || st.Datacenters.Phase != source.Idle {
 			t.Errorf("before any answer: key %v, level %v, datacenters %v", st.Key.Phase, st.KV.Levels["app/"].Phase, st.Datacenters.Phase)
 		}
@@ -309,7 +309,7 @@ func TestSectionsFailAlone(t *testing.T) {
 		if st := s.Current(); st.Sessions.Phase != source.Unsupported {
 			t.Errorf("sessions of an agent without them: %v", st.Sessions.Phase)
 		}
-		s.Interest(source.Interest{}) // while its reads are pending
+		s.SetInterest(source.Interest{}) // while its reads are pending
 		if st := s.Current(); st.Key.Phase != source.Idle || len(st.KV.Levels) != 0 {
 			t.Errorf("nobody looks: key %v, %d levels", st.Key.Phase, len(st.KV.Levels))
 		}
@@ -337,7 +337,7 @@ func TestHealthIsFollowedOnEveryPage(t *testing.T) {
 				polled.set(func(a *agent) {
 					a.answers = map[string]string{"/v1/health/state/critical": `[]`, "/v1/health/state/warning": `[]`}
 				})
-				s.Interest(page)
+				s.SetInterest(page)
 				stop := start(s)
 				time.Sleep(3 * time.Second)
 				polled.set(func(a *agent) { a.answers["/v1/health/state/critical"] = `[` + failing + `]` })
@@ -374,7 +374,7 @@ func TestMaintenanceIsNoFailure(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.Interest(source.Interest{Sections: source.SectionServices | source.SectionNodes | source.SectionProblems})
+			s.SetInterest(source.Interest{Sections: source.SectionServices | source.SectionNodes | source.SectionProblems})
 			stop := start(s)
 			time.Sleep(3 * time.Second)
 			st := s.Current()
@@ -423,17 +423,17 @@ func TestRoundTripTimes(t *testing.T) {
 func TestShortAbsenceIsNotReported(t *testing.T) {
 	began := time.Now()
 	for name, c := range map[string]struct {
-		away *source.Away
+		away *source.OutageSummary
 		want bool
 	}{
 		"never away":          {nil, false},
-		"nothing changed":     {&source.Away{From: began, To: began.Add(time.Hour)}, false},
-		"writes in a moment":  {&source.Away{From: began, To: began.Add(300 * time.Millisecond), Writes: 4}, false},
-		"writes in a minute":  {&source.Away{From: began, To: began.Add(time.Minute), Writes: 4}, true},
-		"leader in a moment":  {&source.Away{From: began, To: began.Add(time.Millisecond), Leader: "n2"}, true},
-		"service in a moment": {&source.Away{From: began, To: began.Add(time.Millisecond), ServicesCritical: []string{"web"}, Writes: 1}, true},
+		"nothing changed":     {&source.OutageSummary{From: began, To: began.Add(time.Hour)}, false},
+		"writes in a moment":  {&source.OutageSummary{From: began, To: began.Add(300 * time.Millisecond), Writes: 4}, false},
+		"writes in a minute":  {&source.OutageSummary{From: began, To: began.Add(time.Minute), Writes: 4}, true},
+		"leader in a moment":  {&source.OutageSummary{From: began, To: began.Add(time.Millisecond), Leader: "n2"}, true},
+		"service in a moment": {&source.OutageSummary{From: began, To: began.Add(time.Millisecond), ServicesCritical: []string{"web"}, Writes: 1}, true},
 	} {
-		if got := c.away.News(); got != c.want {
+		if got := c.away.IsNoteworthy(); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -65,7 +65,7 @@ func BenchmarkStream(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		s.Interest(source.Interest{Sections: source.SectionServices | source.SectionNodes})
+		s.SetInterest(source.Interest{Sections: source.SectionServices | source.SectionNodes})
 		ctx, stop := context.WithCancel(context.Background())
 		var run sync.WaitGroup
 		run.Go(func() { _ = s.Run(ctx) })

@@ -16,11 +16,11 @@ import (
 
 // Survey reads the state of a cluster once, until ctx ends. It tries the endpoints in order, each
 // for a part of the time.
-func Survey(ctx context.Context, cfg Config) *source.Survey {
+func Survey(ctx context.Context, cfg Config) *source.Overview {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	var s *source.Survey
+	var s *source.Overview
 	for i, ep := range cfg.Endpoints {
 		mine, stop := ctx, context.CancelFunc(func() {})
 		if deadline, ok := ctx.Deadline(); ok {
@@ -37,8 +37,8 @@ func Survey(ctx context.Context, cfg Config) *source.Survey {
 }
 
 // survey reads from one agent: first its properties, then all other data concurrently.
-func survey(ctx context.Context, c *api.Client) *source.Survey {
-	s := &source.Survey{Address: c.Endpoint.Name, At: c.Now()}
+func survey(ctx context.Context, c *api.Client) *source.Overview {
+	s := &source.Overview{Address: c.Endpoint.Name, At: c.Now()}
 	var self api.AgentSelf
 	m, err := c.GetBlocking(ctx, "/v1/agent/self", nil, &self)
 	s.Took = m.Latency
@@ -80,13 +80,13 @@ func survey(ctx context.Context, c *api.Client) *source.Survey {
 		}
 	}
 	s.Failing = len(s.Checks)
-	slices.SortFunc(s.Checks, source.WorseCheck)
-	s.Checks = s.Checks[:min(len(s.Checks), source.MaxSurveyed)]
+	slices.SortFunc(s.Checks, source.CompareChecks)
+	s.Checks = s.Checks[:min(len(s.Checks), source.MaxOverviewChecks)]
 	return s
 }
 
 // addMembers counts the members and determines the name of the leader.
-func addMembers(s *source.Survey, leader string, members []*source.Member) {
+func addMembers(s *source.Overview, leader string, members []*source.Member) {
 	s.Leader = leader
 	host, _, _ := net.SplitHostPort(leader)
 	for _, m := range members {

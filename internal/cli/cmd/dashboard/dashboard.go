@@ -154,7 +154,7 @@ func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) er
 		Version:  "ctl " + o.f.Build.Version + " " + o.f.Build.Commit,
 		Connect:  func(to page.Switch) (tui.Session, error) { return o.connect(target, to) },
 		ReadKeys: o.readKeys,
-		Survey:   func(ctx context.Context, name string) *source.Survey { return o.survey(ctx, target, name) }}
+		Survey:   func(ctx context.Context, name string) *source.Overview { return o.survey(ctx, target, name) }}
 	return o.show(ctx, c, form)
 }
 
@@ -310,7 +310,7 @@ func (o *options) open(t *agentconn.Target, datacenter string, in source.Interes
 	if err != nil {
 		return tui.Session{}, cli.Failf("Error watching the cluster: %w", err)
 	}
-	src.Interest(in)
+	src.SetInterest(in)
 	ctx, stop := context.WithCancel(context.Background())
 	o.feeds.Go(func() {
 		// The source ends with ctx. It returns no error, because its failures are part of what it
@@ -384,7 +384,7 @@ func configOf(t *agentconn.Target, datacenter string) watcher.Config {
 }
 
 // readKeys reads keys from the cluster of a context. It tries its agents in order.
-func (o *options) readKeys(ctx context.Context, r source.Range) (keys []source.Key, err error) {
+func (o *options) readKeys(ctx context.Context, r source.KeyRange) (keys []source.Key, err error) {
 	o.mu.Lock()
 	t, err := o.f.Target(r.Context)
 	o.mu.Unlock()
@@ -402,12 +402,12 @@ func (o *options) readKeys(ctx context.Context, r source.Range) (keys []source.K
 
 // survey checks a context: the one in use with the settings of the command, others without running
 // a token command.
-func (o *options) survey(ctx context.Context, first *agentconn.Target, name string) *source.Survey {
+func (o *options) survey(ctx context.Context, first *agentconn.Target, name string) *source.Overview {
 	t := first
 	if name != first.Context && name != page.NoContext {
 		var err error
 		if t, err = o.quietly(name); err != nil {
-			return &source.Survey{At: time.Now(), Problem: &source.Problem{Text: err.Error(), At: time.Now()}}
+			return &source.Overview{At: time.Now(), Problem: &source.Problem{Text: err.Error(), At: time.Now()}}
 		}
 	}
 	return watcher.Survey(ctx, configOf(o.withEntered(t), t.Datacenter))

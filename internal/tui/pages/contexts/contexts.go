@@ -106,7 +106,7 @@ func (x *place) marks() string {
 }
 
 // survey returns the state of a context, or nil if it is unknown.
-func (x *place) survey() *source.Survey {
+func (x *place) survey() *source.Overview {
 	if x.context == nil {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (x *place) agent() ui.Cell {
 }
 
 // answer returns value, or the reason why it is not known.
-func (x *place) answer(problem func(*source.Survey) *source.Problem, value func(*source.Survey) ui.Cell) ui.Cell {
+func (x *place) answer(problem func(*source.Overview) *source.Problem, value func(*source.Overview) ui.Cell) ui.Cell {
 	s := x.survey()
 	if s == nil || s.Problem != nil {
 		return notSurveyed
@@ -161,7 +161,7 @@ func (x *place) leader() ui.Cell {
 	if x.state != nil {
 		return leaderOf(x.state)
 	}
-	return x.answer(func(s *source.Survey) *source.Problem { return s.LeaderProblem }, func(s *source.Survey) ui.Cell {
+	return x.answer(func(s *source.Overview) *source.Problem { return s.LeaderProblem }, func(s *source.Overview) ui.Cell {
 		if s.Leader == "" {
 			return ui.Cell{Text: "none", Level: ui.Critical, Glyph: true}
 		}
@@ -171,9 +171,9 @@ func (x *place) leader() ui.Cell {
 
 func (x *place) members() ui.Cell {
 	if x.state != nil {
-		return share(x.state.Answering(), len(x.state.Servers))
+		return share(x.state.RespondingServers(), len(x.state.Servers))
 	}
-	return x.answer(func(s *source.Survey) *source.Problem { return s.MembersProblem }, func(s *source.Survey) ui.Cell {
+	return x.answer(func(s *source.Overview) *source.Problem { return s.MembersProblem }, func(s *source.Overview) ui.Cell {
 		return share(s.Alive, s.Members)
 	})
 }
@@ -191,13 +191,13 @@ func (x *place) failing() ui.Cell {
 	if x.state != nil && x.state.Failing >= 0 {
 		return format.Count(x.state.Failing, ui.Critical)
 	}
-	return x.answer(func(s *source.Survey) *source.Problem { return s.ChecksProblem }, func(s *source.Survey) ui.Cell {
+	return x.answer(func(s *source.Overview) *source.Problem { return s.ChecksProblem }, func(s *source.Overview) ui.Cell {
 		return format.Count(s.Failing, ui.Critical)
 	})
 }
 
 func (x *place) version() ui.Cell {
-	return x.answer(func(*source.Survey) *source.Problem { return nil }, func(s *source.Survey) ui.Cell {
+	return x.answer(func(*source.Overview) *source.Problem { return nil }, func(s *source.Overview) ui.Cell {
 		return ui.Cell{Text: cmp.Or(s.Agent.Build, s.Agent.Version, "-")}
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 // isBad reports whether a datacenter is known to have a problem.
 func isBad(d *source.Datacenter) bool {
-	return d.Leader == "" || d.Failing > 0 || d.Answering() < len(d.Servers) || d.Problem != "" || worst(d) != nil
+	return d.Leader == "" || d.Failing > 0 || d.RespondingServers() < len(d.Servers) || d.Problem != "" || worst(d) != nil
 }
 
 // distance returns the cell with the time in which the nearest server answers.
@@ -34,7 +34,7 @@ func leaderOf(d *source.Datacenter) ui.Cell {
 }
 
 // worst returns the copy that fails or lags behind most, or nil if all are up to date.
-func worst(d *source.Datacenter) (found *source.Copy) {
+func worst(d *source.Datacenter) (found *source.Replication) {
 	for i := range d.Copies {
 		c := &d.Copies[i]
 		if c.Problem == "" && c.Lag < time.Second {
@@ -69,7 +69,7 @@ func describeDatacenter(dc *source.Datacenter, d *page.Details) {
 		switch {
 		case s.Problem == "":
 			d.State(ui.Passing, s.Name+" answers at "+s.Address)
-		case s.Unreachable():
+		case s.IsUnreachable():
 			unreachable = true
 			d.State(ui.Critical, s.Name+" is a member of the WAN pool, but does not answer at "+s.Address+": "+s.Problem)
 		default:

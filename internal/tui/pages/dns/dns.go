@@ -15,7 +15,7 @@ import (
 
 // record is a record of a response, with its section.
 type record struct {
-	source.Record
+	source.DNSRecord
 	id      string
 	section string
 }
@@ -23,8 +23,8 @@ type record struct {
 // lookup sends a DNS query to the agent and shows the response.
 type lookup struct {
 	page.List[record]
-	question source.Question
-	answer   *source.Answer
+	question source.DNSQuestion
+	answer   *source.DNSResponse
 	err      error
 	waiting  bool
 	asked    []string
@@ -48,8 +48,8 @@ func New(query string, instance func(service, node, id string) page.Page) page.P
 }
 
 // question parses "name", "name TYPE" and "name TYPE @server", as dig does.
-func question(text string) source.Question {
-	var q source.Question
+func question(text string) source.DNSQuestion {
+	var q source.DNSQuestion
 	for w := range strings.FieldsSeq(text) {
 		switch {
 		case strings.HasPrefix(w, "@"):
@@ -76,7 +76,7 @@ func (p *lookup) probe() page.Effect {
 	p.waiting, p.answer, p.err = true, nil, nil
 	p.Table.Set(nil)
 	q := p.question
-	return page.Effect{Probe: &q, Reply: func(a source.Answer, err error) page.Effect {
+	return page.Effect{Probe: &q, Reply: func(a source.DNSResponse, err error) page.Effect {
 		p.waiting = false
 		if p.err = err; err == nil {
 			p.answer = &a
@@ -91,9 +91,9 @@ func (p *lookup) fill() {
 		return
 	}
 	var rows []*record
-	add := func(section string, all []source.Record) {
+	add := func(section string, all []source.DNSRecord) {
 		for _, r := range all {
-			rows = append(rows, &record{Record: r, section: section, id: section + strconv.Itoa(len(rows))})
+			rows = append(rows, &record{DNSRecord: r, section: section, id: section + strconv.Itoa(len(rows))})
 		}
 	}
 	add("answer", p.answer.Answers)

@@ -29,7 +29,7 @@ func (p place) String() string {
 	return strings.TrimSpace("@" + p.context + " " + p.key)
 }
 
-func (p place) within() source.Range {
+func (p place) within() source.KeyRange {
 	r := p.subtree.within(maxKeys)
 	r.Context = p.context
 	return r
@@ -70,7 +70,7 @@ func compareWith(env *page.Env, s subtree) page.Effect {
 
 // compare reads two places and shows their differences.
 func compare(a, b place) page.Effect {
-	return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.Range{a.within(), b.within()}, Then: func(read [][]source.Key, err error) page.Effect {
+	return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.KeyRange{a.within(), b.within()}, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Nothing was compared: "+err.Error())
 		}
@@ -88,7 +88,7 @@ func diffCommand(a, b place) string {
 	if b.context != "" {
 		words = append(words, "-against-context="+b.context)
 	}
-	return source.Words(append(words, a.key, b.key))
+	return source.QuoteCommandLine(append(words, a.key, b.key))
 }
 
 // differences returns the keys that differ, with the lines of their values, and their number.

@@ -38,7 +38,7 @@ func export(s subtree) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was written.")
 		}
-		return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.Range{s.within(maxExported)}, Then: func(read [][]source.Key, err error) page.Effect {
+		return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.KeyRange{s.within(maxExported)}, Then: func(read [][]source.Key, err error) page.Effect {
 			if err != nil {
 				return page.Message(ui.Critical, "Nothing was written: "+err.Error())
 			}
@@ -147,9 +147,9 @@ func lineAt(text []byte, at int64) int {
 
 // compareImport reads the current values of the keys and asks for confirmation.
 func compareImport(env *page.Env, file string, keys []exported) page.Effect {
-	ranges := make([]source.Range, len(keys))
+	ranges := make([]source.KeyRange, len(keys))
 	for i, k := range keys {
-		ranges[i] = source.Range{Key: k.Key}
+		ranges[i] = source.KeyRange{Key: k.Key}
 	}
 	return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
@@ -183,6 +183,6 @@ func confirmImport(env *page.Env, file string, keys []exported, read [][]source.
 	if n := len(keys) - len(steps); n > 0 {
 		blast = append(blast, format.Plural(n, "key")+" with the same value already")
 	}
-	return page.Confirm(env, "Import", objects, blast, source.WriteKeys{What: "import " + file, Done: format.Plural(len(steps), "key") + " written from " + file,
-		Line: shellquote.FormatCommand("kv import", "@"+file), Steps: steps})
+	return page.Confirm(env, "Import", objects, blast, source.WriteKeys{Description: "import " + file, SuccessText: format.Plural(len(steps), "key") + " written from " + file,
+		CommandLine: shellquote.FormatCommand("kv import", "@"+file), Steps: steps})
 }

@@ -471,7 +471,7 @@ func edit(base source.Key, text []byte) page.Effect {
 
 func put(base source.Key, mine []byte, force bool) page.Effect {
 	act := source.PutKey{Key: base.Key, Value: mine, Flags: base.Flags, Index: base.ModifyIndex, Unconditional: force}
-	return page.Effect{Act: []source.Action{act}, Done: func(o source.Outcome, err error) page.Effect {
+	return page.Effect{Act: []source.Action{act}, Done: func(o source.ActionResult, err error) page.Effect {
 		var c *source.Conflict
 		switch {
 		case err == nil:

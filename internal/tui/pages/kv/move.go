@@ -31,8 +31,8 @@ func (s subtree) String() string {
 	return s.key
 }
 
-func (s subtree) within(most int) source.Range {
-	return source.Range{Key: s.key, Below: s.below, Most: most}
+func (s subtree) within(most int) source.KeyRange {
+	return source.KeyRange{Key: s.key, Recurse: s.below, Limit: most}
 }
 
 // onSubtree executes an action that keys and prefixes support. It returns false for other actions.
@@ -80,7 +80,7 @@ func (t copying) ask(env *page.Env) page.Effect {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
 		t.to = a.Text
-		return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.Range{t.from.within(maxKeys), subtree{t.to, t.from.below}.within(maxKeys)},
+		return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.KeyRange{t.from.within(maxKeys), subtree{t.to, t.from.below}.within(maxKeys)},
 			Then: func(read [][]source.Key, err error) page.Effect {
 				if err != nil {
 					return page.Message(ui.Critical, "Nothing was changed: "+err.Error())
@@ -130,8 +130,8 @@ func (t copying) confirm(env *page.Env, sources, there []source.Key) page.Effect
 		done = "renamed"
 	}
 	verb := t.verb()
-	act := source.WriteKeys{What: strings.ToLower(verb) + " " + t.from.String() + to, Steps: p.steps, Line: t.command(p),
-		Done: format.Plural(len(sources), "key") + " " + done + to}
+	act := source.WriteKeys{Description: strings.ToLower(verb) + " " + t.from.String() + to, Steps: p.steps, CommandLine: t.command(p),
+		SuccessText: format.Plural(len(sources), "key") + " " + done + to}
 	return page.Confirm(env, verb, p.lines, blast, act)
 }
 
@@ -231,9 +231,9 @@ func deleteKeys(env *page.Env, all []subtree, unmark func()) page.Effect {
 	all = slices.DeleteFunc(slices.Clone(all), func(s subtree) bool {
 		return slices.ContainsFunc(all, func(p subtree) bool { return p.below && p != s && strings.HasPrefix(s.key, p.key) })
 	})
-	ranges := make([]source.Range, len(all))
+	ranges := make([]source.KeyRange, len(all))
 	for i, s := range all {
-		ranges[i] = source.Range{Key: s.key, Below: s.below, Names: s.below}
+		ranges[i] = source.KeyRange{Key: s.key, Recurse: s.below, NamesOnly: s.below}
 	}
 	return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {

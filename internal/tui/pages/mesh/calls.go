@@ -20,7 +20,7 @@ type call struct {
 	Intention *source.MeshObject `json:",omitempty"`
 	others    bool               // From or To are all other services, and there are some
 	// known is nil if the agent only knows the intentions.
-	known *source.Call
+	known *source.Flow
 }
 
 // callsTo returns who may call a service. The last element is the result for all other services of this cluster, unless

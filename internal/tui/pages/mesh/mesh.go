@@ -156,9 +156,9 @@ func (p *objects) Do(env *page.Env, a ui.Action) page.Effect {
 func command(o *source.MeshObject) string {
 	switch i := o.Intention; {
 	case i == nil:
-		return source.Words([]string{"ctl", "config", "read", "-kind=" + o.Kind, "-name=" + o.Name})
+		return source.QuoteCommandLine([]string{"ctl", "config", "read", "-kind=" + o.Kind, "-name=" + o.Name})
 	case i.Peer != "": // ctl intention get only finds those for services of this cluster
-		return source.Words([]string{"ctl", "config", "read", "-kind=service-intentions", "-name=" + i.Destination})
+		return source.QuoteCommandLine([]string{"ctl", "config", "read", "-kind=service-intentions", "-name=" + i.Destination})
 	default:
 		return shellquote.FormatCommand("intention get", i.Source, i.Destination)
 	}

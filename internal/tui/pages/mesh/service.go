@@ -25,7 +25,9 @@ func newCalls(service string) page.Page {
 	p := &serviceCalls{service: service}
 	p.About = page.About("calls", "", "service:read")
 	p.Of, p.Pairs, p.Room = p.status, p.facts, 10
-	p.Bad = func(c *call) bool { return c.known != nil && c.known.Proxies > 0 && c.known.Problem() != nil }
+	p.Bad = func(c *call) bool {
+		return c.known != nil && c.known.Proxies > 0 && c.known.FirstUnmetCondition() != nil
+	}
 	p.Details = p.describe
 	name := func(service, peer string, others bool) ui.Cell {
 		switch {
@@ -124,7 +126,7 @@ func (c *call) upstream() ui.Cell {
 // explanation returns the first condition that is not met, if the calls are wanted, or what decides about them.
 func (c *call) explanation() string {
 	if c.known != nil && c.known.Proxies > 0 {
-		if s := c.known.Problem(); s != nil {
+		if s := c.known.FirstUnmetCondition(); s != nil {
 			return s.Text
 		}
 	}
@@ -251,7 +253,7 @@ func (c *call) command() string {
 }
 
 func (p *serviceCalls) Interest() source.Interest {
-	return source.Interest{Sections: source.SectionMesh, Calls: p.service}
+	return source.Interest{Sections: source.SectionMesh, Topology: p.service}
 }
 func (p *serviceCalls) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Mesh.Version} }
 
@@ -271,7 +273,7 @@ func (p *serviceCalls) Update(env *page.Env) {
 // Data returns the calls as the agent describes them.
 func (p *serviceCalls) Data(*page.Env) any {
 	rows := p.Shown()
-	calls := make([]*source.Call, 0, len(rows))
+	calls := make([]*source.Flow, 0, len(rows))
 	for _, c := range rows {
 		if c.known == nil {
 			return rows

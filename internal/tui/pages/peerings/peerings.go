@@ -109,7 +109,7 @@ func (p *clusters) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.Open:
 			return page.Effect{Open: newServices(r.Name, p.open)}
 		case ui.CopyCtl:
-			return page.Effect{Copy: source.Words([]string{"ctl", "peering", "read", "-name=" + r.Name}), What: "command"}
+			return page.Effect{Copy: source.QuoteCommandLine([]string{"ctl", "peering", "read", "-name=" + r.Name}), What: "command"}
 		default: // not used
 		}
 		return page.Effect{}

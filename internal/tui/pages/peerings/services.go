@@ -42,7 +42,7 @@ func (p *services) Title() string { return "Services shared with " + p.peer }
 
 // Command returns the command that lists the imported services.
 func (p *services) Command() string {
-	return source.Words([]string{"ctl", "services", "list", "-peer=" + p.peer})
+	return source.QuoteCommandLine([]string{"ctl", "services", "list", "-peer=" + p.peer})
 }
 
 func (p *services) Interest() source.Interest {
@@ -93,7 +93,7 @@ func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
 }
 
 func showCommand(peer, service string) string {
-	return source.Words([]string{"ctl", "services", "show", "-peer=" + peer, service})
+	return source.QuoteCommandLine([]string{"ctl", "services", "show", "-peer=" + peer, service})
 }
 
 // instance is an instance in another cluster. Actions on instances of this cluster do not apply to it.

@@ -81,7 +81,7 @@ func Break(env *page.Env, s *source.Session, key string) page.Effect {
 	if env.ReadOnly != "" {
 		return page.Refused(env.ReadOnly)
 	}
-	l, _ := s.Lock(key)
+	l, _ := s.FindLock(key)
 	effects, act := []string{held(env, s, l)}, source.Action(source.DestroySession{ID: s.ID})
 	if len(s.Locks) < 2 {
 		effects = append(effects, "the session ends", ending(s))
@@ -99,7 +99,7 @@ func Holder(env *page.Env, id, key string) string {
 		return id
 	}
 	text := s.Title() + " on " + s.Node
-	if l, ok := s.Lock(key); ok && !l.Since.IsZero() {
+	if l, ok := s.FindLock(key); ok && !l.Since.IsZero() {
 		text += " " + Since(env, l.Since)
 	}
 	return text

@@ -115,12 +115,12 @@ func describe(env *page.Env, s *source.Session, d *page.Details) {
 }
 
 // Right implements page.Guarded.
-func (p *sessions) Right(ui.Action) (r source.Right, ok bool) {
+func (p *sessions) Right(ui.Action) (r source.Permission, ok bool) {
 	s, ok := p.Table.Selected()
 	if !ok {
-		return source.Right{}, false
+		return source.Permission{}, false
 	}
-	return source.Writes("session", s.Node), true
+	return source.WritePermission("session", s.Node), true
 }
 
 func (p *sessions) Path() string    { return "sessions" }

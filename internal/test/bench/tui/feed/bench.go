@@ -155,7 +155,7 @@ func (b *bench) latency(ctx context.Context, noStream bool) error {
 	defer stop()
 	began := time.Now()
 	wg.Go(func() { _ = s.Run(running) })
-	s.Interest(source.Interest{Sections: source.SectionServices | source.SectionProblems})
+	s.SetInterest(source.Interest{Sections: source.SectionServices | source.SectionProblems})
 	until := func(what string, want func(*source.State) bool) error {
 		limit := time.NewTimer(20 * time.Second)
 		defer limit.Stop()
@@ -288,7 +288,7 @@ func Watch(ctx context.Context, base string, noStream bool, in io.Reader, out io
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() { _ = s.Run(ctx) })
-	s.Interest(source.Interest{Sections: source.SectionServices | source.SectionProblems})
+	s.SetInterest(source.Interest{Sections: source.SectionServices | source.SectionProblems})
 	have := make(chan struct{})
 	wg.Go(func() {
 		ready := false

@@ -26,7 +26,7 @@ func TestLeaderChangeThroughAClientAgent(t *testing.T) {
 	client := start(t, agentproc.Spec{Name: "client", Bind: addrs[3], Join: addrs[:3]})
 	serving(t, client)
 	s := watch(t, false, client)
-	s.Interest(source.Interest{Sections: source.SectionServices, Key: "k"})
+	s.SetInterest(source.Interest{Sections: source.SectionServices, Key: "k"})
 	register := func(name string) {
 		t.Helper()
 		put(t, client, "/v1/catalog/register", fmt.Sprintf(`{"Node":"ext","Address":"10.0.0.9","Service":{"Service":%q}}`, name))

@@ -13,7 +13,7 @@ func TestSections(t *testing.T) {
 	both(t, func(t *testing.T, noStream bool) {
 		p := alone(t)
 		s := watch(t, noStream, p)
-		s.Interest(source.Interest{
+		s.SetInterest(source.Interest{
 			Sections: source.SectionServices | source.SectionNodes | source.SectionProblems | source.SectionDatacenters,
 			Service:  "web", Node: "n1", Prefixes: []string{"", "app/"}, Key: "app/a", LogLevel: "info",
 		})
@@ -86,7 +86,7 @@ func TestActions(t *testing.T) {
 	p := alone(t)
 	s := watch(t, false, p)
 	ctx := t.Context()
-	s.Interest(source.Interest{Sections: source.SectionNodes, Node: "n1", Key: "k", Prefixes: []string{""}})
+	s.SetInterest(source.Interest{Sections: source.SectionNodes, Node: "n1", Key: "k", Prefixes: []string{""}})
 	await(t, s, "the connection", func(st *source.State) bool { return st.Connection.Link == source.Connected })
 	do := func(a source.Action) error {
 		t.Helper()
@@ -111,7 +111,7 @@ func TestActions(t *testing.T) {
 	})
 	must(source.MaintainNode{Node: "n1"})
 	await(t, s, "no maintenance", func(st *source.State) bool { return st.Node.Node != nil && !st.Node.Node.Maintenance })
-	if err := do(source.MaintainNode{Node: "other", Enable: true}); source.KindOf(err) != source.Refused {
+	if err := do(source.MaintainNode{Node: "other", Enable: true}); source.KindOf(err) != source.Rejected {
 		t.Errorf("maintenance of another node = %v, want it refused", err)
 	}
 	must(source.PutKey{Key: "k", Value: []byte("one")})
@@ -154,18 +154,18 @@ func TestActions(t *testing.T) {
 	if err := do(source.TransferLeader{}); err == nil {
 		t.Error("leadership transfer without another server = nil, want an error")
 	}
-	if err := do(source.DeleteTree{}); source.KindOf(err) != source.Refused {
+	if err := do(source.DeleteTree{}); source.KindOf(err) != source.Rejected {
 		t.Errorf("deleting all keys = %v, want it refused", err)
 	}
-	answer, err := s.Probe(ctx, source.Question{Name: "n1.node.consul", Type: "a"})
+	answer, err := s.QueryDNS(ctx, source.DNSQuestion{Name: "n1.node.consul", Type: "a"})
 	if err != nil || answer.Code != "NOERROR" || len(answer.Answers) != 1 || answer.Answers[0].Data != p.Spec.Bind {
 		t.Errorf("probe: %+v, %v", answer, err)
 	}
-	if answer, err = s.Probe(ctx, source.Question{Name: "no.service.consul"}); err != nil || answer.Code != "NXDOMAIN" {
+	if answer, err = s.QueryDNS(ctx, source.DNSQuestion{Name: "no.service.consul"}); err != nil || answer.Code != "NXDOMAIN" {
 		t.Errorf("probe of an unknown name = %+v, %v, want NXDOMAIN", answer, err)
 	}
 	s.SetReadOnly("the context says so")
-	if err := do(source.PutKey{Key: "k"}); source.KindOf(err) != source.Refused {
+	if err := do(source.PutKey{Key: "k"}); source.KindOf(err) != source.Rejected {
 		t.Errorf("a write while read-only = %v, want it refused", err)
 	}
 	s.SetReadOnly("")
@@ -181,7 +181,7 @@ func TestAgentLostAndBack(t *testing.T) {
 		p := alone(t)
 		put(t, p, "/v1/catalog/register", `{"Node":"ext","Address":"10.0.0.9","Service":{"Service":"db"},"Check":{"CheckID":"c","ServiceID":"db","Status":"passing"}}`)
 		s := watch(t, noStream, p)
-		s.Interest(source.Interest{Sections: source.SectionServices})
+		s.SetInterest(source.Interest{Sections: source.SectionServices})
 		has := func(st *source.State, name string, critical int) bool {
 			return slices.ContainsFunc(st.Services.Rows, func(r *source.Service) bool { return r.Name == name && r.Critical == critical })
 		}
@@ -203,7 +203,7 @@ func TestAgentLostAndBack(t *testing.T) {
 		if st.Connection.Away.Writes == 0 {
 			t.Errorf("while away: %+v", st.Connection.Away)
 		}
-		s.Seen()
+		s.DismissOutageSummary()
 		await(t, s, "the summary to go", func(st *source.State) bool { return st.Connection.Away == nil })
 	})
 }
