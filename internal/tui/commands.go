@@ -83,7 +83,7 @@ func (m *Model) runCommand(name string) tea.Cmd {
 	if q == nil {
 		return start()
 	}
-	return m.applyEffect(page.Effect{Ask: q, Then: func(a ui.Answer) page.Effect {
+	return m.applyEffect(page.Effect{Ask: q, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{Message: "Nothing was done.", Level: ui.Info}
 		}

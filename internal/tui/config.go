@@ -52,7 +52,7 @@ type Config struct {
 	Keys *ui.KeyMap
 	// Looks are the configured colors and symbols. The terminal reports whether its background is light and how many
 	// colors it supports.
-	Looks ui.Looks
+	Looks ui.ThemeOptions
 	// Contexts are the available contexts; Connect connects to one of them.
 	Contexts []page.Context
 	Connect  func(page.Switch) (Session, error)
@@ -84,7 +84,7 @@ type Config struct {
 	ReportDir, Version string
 }
 
-func (c *Config) looksWithAccent() ui.Looks {
+func (c *Config) looksWithAccent() ui.ThemeOptions {
 	l := c.Looks
 	l.Accent = c.Session.Accent
 	return l
@@ -94,9 +94,9 @@ func (c *Config) looksWithAccent() ui.Looks {
 func (c *Config) setColorProfile(p colorprofile.Profile) {
 	switch p {
 	case colorprofile.TrueColor:
-		c.Looks.Depth = ui.True
+		c.Looks.Depth = ui.DepthTrueColor
 	case colorprofile.ANSI256:
-		c.Looks.Depth = ui.Indexed
+		c.Looks.Depth = ui.Depth256
 	case colorprofile.ASCII, colorprofile.NoTTY:
 		c.Looks.Plain = true
 	default: // the others need no change

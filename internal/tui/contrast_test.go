@@ -45,11 +45,11 @@ var (
 )
 
 // palettesFor returns the terminals on which a theme must be readable.
-func palettesFor(l ui.Looks) []palette {
+func palettesFor(l ui.ThemeOptions) []palette {
 	switch {
-	case l.Depth == ui.Sixteen && l.Light:
+	case l.Depth == ui.Depth16 && l.Light:
 		return []palette{{"xterm", "000000", "ffffff", xterm}, {"VGA", "000000", "ffffff", vga}, {"Windows", "0c0c0c", "ffffff", campbell}, {"Tango", "000000", "ffffff", tango}}
-	case l.Depth == ui.Sixteen:
+	case l.Depth == ui.Depth16:
 		return []palette{{"xterm", "e5e5e5", "000000", xterm}, {"VGA", "aaaaaa", "000000", vga}, {"Windows", "cccccc", "0c0c0c", campbell}, {"Tango", "d3d7cf", "000000", tango}}
 	case l.Light:
 		return []palette{{name: "white", text: "000000", background: "ffffff"}, {name: "Solarized light", text: "586e75", background: "fdf6e3"}, {name: "Gruvbox light", text: "3c3836", background: "fbf1c7"}}
@@ -129,16 +129,16 @@ func (p styleLocations) add(name, screen string) {
 }
 
 // allThemes returns every theme on dark and light backgrounds at every color depth.
-func allThemes() map[string]ui.Looks {
-	all := map[string]ui.Looks{}
-	for _, name := range ui.Themes() {
+func allThemes() map[string]ui.ThemeOptions {
+	all := map[string]ui.ThemeOptions{}
+	for _, name := range ui.ThemeNames() {
 		for _, light := range []bool{false, true} {
-			for depth, colors := range map[ui.Depth]string{ui.Sixteen: "16", ui.Indexed: "256", ui.True: "24 bits"} {
+			for depth, colors := range map[ui.ColorDepth]string{ui.Depth16: "16", ui.Depth256: "256", ui.DepthTrueColor: "24 bits"} {
 				background := "dark"
 				if light {
 					background = "light"
 				}
-				all[name+", "+background+", "+colors] = ui.Looks{Name: name, Light: light, Depth: depth}
+				all[name+", "+background+", "+colors] = ui.ThemeOptions{Name: name, Light: light, Depth: depth}
 			}
 		}
 	}
@@ -206,14 +206,14 @@ func assertAllStylesUsed(t *testing.T, th *ui.Theme, screens string) {
 }
 
 // assertReadable fails if the contrast of a style is too low.
-func assertReadable(t *testing.T, looks ui.Looks, seen styleLocations) {
+func assertReadable(t *testing.T, looks ui.ThemeOptions, seen styleLocations) {
 	t.Helper()
 	if len(seen) < 8 {
 		t.Errorf("the screens have %d styles, want more", len(seen))
 	}
 	for _, p := range palettesFor(looks) {
 		want := minContrast
-		if looks.Name == "high-contrast" && looks.Depth == ui.True && (p.name == "black" || p.name == "white") {
+		if looks.Name == "high-contrast" && looks.Depth == ui.DepthTrueColor && (p.name == "black" || p.name == "white") {
 			want = enhancedContrast
 		}
 		for style, where := range seen {
@@ -306,7 +306,7 @@ func TestColorBlindTheme(t *testing.T) {
 			for vision, matrix := range colorVision {
 				for a, first := range levels {
 					for b, second := range levels {
-						if a >= b || looks.Depth == ui.Sixteen && (a == ui.Maintenance || b == ui.Maintenance) {
+						if a >= b || looks.Depth == ui.Depth16 && (a == ui.Maintenance || b == ui.Maintenance) {
 							continue
 						}
 						text1, under1 := p.cellColors(styleOf(th.Level(a)))

@@ -14,7 +14,7 @@ import (
 
 // promptSavePage prompts for a file name and writes the page to that file.
 func promptSavePage(p page.Page, env *page.Env) page.Effect {
-	prompt := &ui.Ask{Question: "Save this view", Hint: "A new file; its extension is the format: .csv, .json, .yaml or .txt", Check: func(s string) string {
+	prompt := &ui.InputDialog{Question: "Save this view", Hint: "A new file; its extension is the format: .csv, .json, .yaml or .txt", Validate: func(s string) string {
 		switch filepath.Ext(s) {
 		case ".csv", ".json", ".yaml", ".txt":
 			return ""
@@ -22,7 +22,7 @@ func promptSavePage(p page.Page, env *page.Env) page.Effect {
 		return "The name must end in .csv, .json, .yaml or .txt; esc cancels."
 	}}
 	prompt.Input.Set(strings.ReplaceAll(strings.Trim(p.Path(), "/"), "/", "-") + ".csv")
-	return page.Effect{Ask: prompt, Then: func(result ui.Answer) page.Effect {
+	return page.Effect{Ask: prompt, Then: func(result ui.DialogResult) page.Effect {
 		if !result.OK {
 			return page.Effect{}
 		}
@@ -104,13 +104,13 @@ func formatSheet(s page.Sheet) []string {
 	widths := make([]int, len(s.Titles))
 	for _, row := range append([][]string{s.Titles}, s.Rows...) {
 		for i, c := range row {
-			widths[i] = max(widths[i], ui.Width(ui.Clean(c)))
+			widths[i] = max(widths[i], ui.Width(ui.Sanitize(c)))
 		}
 	}
 	for _, row := range append([][]string{s.Titles}, s.Rows...) {
 		var b strings.Builder
 		for i, c := range row {
-			b.WriteString(ui.Pad(ui.Clean(c), widths[i], "") + "  ")
+			b.WriteString(ui.Pad(ui.Sanitize(c), widths[i], "") + "  ")
 		}
 		out = append(out, strings.TrimRight(b.String(), " "))
 	}

@@ -58,8 +58,8 @@ func (m *Model) executeCommandLine(line string) tea.Cmd {
 	case "filter":
 		return m.applyFilter(rest)
 	case "theme":
-		if !slices.Contains(ui.Themes(), rest) {
-			m.setNotice(ui.Warning, "There is no such theme: use "+strings.Join(ui.Themes(), ", ")+".")
+		if !slices.Contains(ui.ThemeNames(), rest) {
+			m.setNotice(ui.Warning, "There is no such theme: use "+strings.Join(ui.ThemeNames(), ", ")+".")
 			return nil
 		}
 		m.c.Looks.Name = rest

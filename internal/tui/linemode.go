@@ -78,7 +78,7 @@ func (r *lineMode) printNewEvents() {
 		}
 		r.lastEventSeq = max(r.lastEventSeq, e.Seq)
 		if count++; count <= 10 {
-			r.printLine("Changed at " + e.At.Format("15:04:05") + ": " + ui.Clean(e.Kind.String()+" "+e.Object+" "+e.Text))
+			r.printLine("Changed at " + e.At.Format("15:04:05") + ": " + ui.Sanitize(e.Kind.String()+" "+e.Object+" "+e.Text))
 		}
 	}
 	if count > 10 {
@@ -125,7 +125,7 @@ func (r *lineMode) printPage() {
 func formatRow(titles, row []string) string {
 	var parts []string
 	for i, c := range row {
-		c = strings.TrimSpace(ui.Clean(c))
+		c = strings.TrimSpace(ui.Sanitize(c))
 		switch {
 		case c == "" || c == "-":
 		case i == 0:
@@ -189,7 +189,7 @@ func (r *lineMode) handleInput(ctx context.Context, line string) (quit bool) {
 		}
 		r.printLine("at TIME: the state at a time of day such as 14:03, or some time ago, such as 5m")
 	default:
-		r.printLine("Not understood: " + ui.Clean(word) + ".")
+		r.printLine("Not understood: " + ui.Sanitize(word) + ".")
 	}
 	return false
 }
@@ -231,7 +231,7 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 	name, number, _ := strings.Cut(text, " ")
 	b := r.m.c.Keys.Binding(ui.Action(name))
 	if b.Action == ui.NoAction {
-		r.printLine("No action is called " + ui.Clean(name) + "; help lists them.")
+		r.printLine("No action is called " + ui.Sanitize(name) + "; help lists them.")
 		return
 	}
 	if b.Mutates {
@@ -299,8 +299,8 @@ func (r *lineMode) runCustomCommand(ctx context.Context, name string) {
 	r.printLine("Running: " + p.Line())
 	startedAt := r.m.c.Now()
 	output, err := p.Run(ctx)
-	for _, l := range ui.Lines(output) {
-		r.printLine(ui.Clean(l))
+	for _, l := range ui.SplitLines(output) {
+		r.printLine(ui.Sanitize(l))
 	}
 	r.printLine(p.Name + ": " + command.Ended(err, r.m.c.Now().Sub(startedAt)))
 }
@@ -393,7 +393,7 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		r.applyEffect(ctx, e.File.Then(text, err))
 	}
 	if e.Copy != "" {
-		r.printLine("The " + e.What + ": " + ui.Clean(e.Copy))
+		r.printLine("The " + e.What + ": " + ui.Sanitize(e.Copy))
 	}
 	if e.Edit != nil {
 		r.editValue(ctx, e.Edit)
@@ -404,42 +404,42 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 }
 
 // runDialog prints a dialog and reads the operator's input.
-func (r *lineMode) runDialog(d ui.Dialog) ui.Answer {
-	for _, l := range d.Plain() {
+func (r *lineMode) runDialog(d ui.Dialog) ui.DialogResult {
+	for _, l := range d.PlainLines() {
 		r.printLine(l)
 	}
 	switch d := d.(type) {
-	case *ui.Confirm:
+	case *ui.ConfirmDialog:
 		want := d.Require
 		if want == "" {
 			want = "yes"
 		}
 		fmt.Fprint(r.out, "Type "+want+" to go on, anything else is no: ")
-		return ui.Answer{OK: r.readLine() == want}
-	case *ui.Choose:
+		return ui.DialogResult{OK: r.readLine() == want}
+	case *ui.ChoiceDialog:
 		fmt.Fprint(r.out, "Number: ")
 		n, err := strconv.Atoi(r.readLine())
-		return ui.Answer{OK: err == nil && n >= 1 && n <= len(d.Options), Choice: n - 1}
-	case *ui.Ask:
+		return ui.DialogResult{OK: err == nil && n >= 1 && n <= len(d.Options), Choice: n - 1}
+	case *ui.InputDialog:
 		for {
 			fmt.Fprint(r.out, "Text, or a single dot to cancel: ")
 			text := r.readLine()
 			if text == "." {
-				return ui.Answer{}
+				return ui.DialogResult{}
 			}
-			if d.Check != nil {
-				if problem := d.Check(text); problem != "" {
+			if d.Validate != nil {
+				if problem := d.Validate(text); problem != "" {
 					r.printLine(problem)
 					if text == "" {
-						return ui.Answer{}
+						return ui.DialogResult{}
 					}
 					continue
 				}
 			}
-			return ui.Answer{OK: true, Text: text}
+			return ui.DialogResult{OK: true, Text: text}
 		}
 	}
-	return ui.Answer{}
+	return ui.DialogResult{}
 }
 
 func (r *lineMode) readLine() string {
@@ -451,8 +451,8 @@ func (r *lineMode) readLine() string {
 
 // editValue reads a new value, terminated by a line with a single dot.
 func (r *lineMode) editValue(ctx context.Context, e *page.Edit) {
-	r.printLine("The value of " + ui.Clean(e.Name) + " is now:")
-	for _, l := range ui.Lines(string(e.Text)) {
+	r.printLine("The value of " + ui.Sanitize(e.Name) + " is now:")
+	for _, l := range ui.SplitLines(string(e.Text)) {
 		r.printLine("  " + l)
 	}
 	r.printLine("Enter the new value, then a line with a single dot; only a dot keeps the old value.")

@@ -8,7 +8,7 @@ import (
 // modalDialog is the open dialog with its continuation. The zero value means that none is open.
 type modalDialog struct {
 	dialog ui.Dialog // nil if there is none
-	then   func(ui.Answer) page.Effect
+	then   func(ui.DialogResult) page.Effect
 }
 
 func (q *modalDialog) isOpen() bool { return q.dialog != nil }
@@ -19,7 +19,7 @@ func (q *modalDialog) openFromEffect(e page.Effect) {
 	if e.Unselect == nil {
 		return
 	}
-	q.then = func(a ui.Answer) page.Effect {
+	q.then = func(a ui.DialogResult) page.Effect {
 		next := e.Then(a)
 		if a.OK {
 			next.Unselect = e.Unselect
@@ -30,7 +30,7 @@ func (q *modalDialog) openFromEffect(e page.Effect) {
 
 // handleKey handles a key press and returns the next effect if it closes the dialog.
 func (q *modalDialog) handleKey(key, text string) page.Effect {
-	a, done := q.dialog.Key(key, text)
+	a, done := q.dialog.HandleKey(key, text)
 	if !done {
 		return page.Effect{}
 	}

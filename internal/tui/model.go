@@ -360,7 +360,7 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 		cmds = append(cmds, searchServersCmd(feed, e))
 	}
 	if e.Copy != "" {
-		notice, cmd := clipboard(m.c.Clipboard).copyText(e.What, e.Copy, ui.Cut(ui.Clean(e.Copy), 60, m.screen.Theme.Glyphs.Ellipsis))
+		notice, cmd := clipboard(m.c.Clipboard).copyText(e.What, e.Copy, ui.Truncate(ui.Sanitize(e.Copy), 60, m.screen.Theme.Glyphs.Ellipsis))
 		m.setNotice(notice.level, notice.text)
 		cmds = append(cmds, cmd)
 	}
@@ -486,7 +486,7 @@ func (m *Model) drawScreen() (tea.View, []string) {
 	m.dirty = false
 	v := tea.NewView("")
 	v.AltScreen = true
-	v.WindowTitle = "ctl " + ui.Clean(m.history.current.page.Path())
+	v.WindowTitle = "ctl " + ui.Sanitize(m.history.current.page.Path())
 	if m.mouse.enabled {
 		v.MouseMode = tea.MouseModeCellMotion
 	}

@@ -107,13 +107,13 @@ func (c *clusterView) resumeLive() page.Effect {
 
 // promptForTime prompts for the point in time to show.
 func (c *clusterView) promptForTime() page.Effect {
-	prompt := &ui.Ask{Question: "Show the state at", Hint: "A time of day such as 14:03 or 14:03:12, or some time ago, such as 5m or 90s", Check: func(s string) string {
+	prompt := &ui.InputDialog{Question: "Show the state at", Hint: "A time of day such as 14:03 or 14:03:12, or some time ago, such as 5m or 90s", Validate: func(s string) string {
 		if _, err := parseTime(s, c.Now()); err != nil {
 			return err.Error() + "; esc cancels."
 		}
 		return ""
 	}}
-	return page.Effect{Ask: prompt, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
@@ -151,5 +151,5 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		}
 		return at, nil
 	}
-	return time.Time{}, fmt.Errorf("%q is not a time: use a form such as 14:03, 14:03:12, 5m or 90s", ui.Clean(text))
+	return time.Time{}, fmt.Errorf("%q is not a time: use a form such as 14:03, 14:03:12, 5m or 90s", ui.Sanitize(text))
 }

@@ -37,7 +37,7 @@ func (p *filterPrompt) handleKey(key, text string, g ui.Grid, saved savedFilters
 		p.input = nil
 		return line, true
 	}
-	p.input.Key(key, text)
+	p.input.HandleKey(key, text)
 	p.previewFilter(g, saved)
 	return "", false
 }
@@ -80,10 +80,10 @@ func (f savedFilters) applyToGrid(g ui.Grid, text string) page.Effect {
 		if names := f.completeName("", ""); len(names) > 0 {
 			available = "there are " + strings.Join(names, ", ")
 		}
-		return page.Effect{Message: "There is no saved filter " + ui.Clean(text) + ": " + available, Level: ui.Warning}
+		return page.Effect{Message: "There is no saved filter " + ui.Sanitize(text) + ": " + available, Level: ui.Warning}
 	}
 	g.SetFilter(filter)
-	g.First()
+	g.EnsureSelection()
 	return page.Effect{}
 }
 

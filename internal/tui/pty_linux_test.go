@@ -192,7 +192,7 @@ func TestPanicsAreReported(t *testing.T) {
 				lost.Version++
 				feed.Set(&lost)
 			case "the source":
-				src, err := watcher.New(watcher.Config{Fault: c.Panics.Report, Endpoints: []api.Endpoint{{URL: "http://127.0.0.1", HTTP: &http.Client{Transport: faultyTransport{}}}}})
+				src, err := watcher.New(watcher.Config{OnPanic: c.Panics.Report, Endpoints: []api.Endpoint{{URL: "http://127.0.0.1", HTTP: &http.Client{Transport: faultyTransport{}}}}})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -181,7 +181,7 @@ type Prepared struct {
 func Prepare(all []Command, name string, at Target) (*Prepared, error) {
 	i := slices.IndexFunc(all, func(c Command) bool { return c.Name == name })
 	if i < 0 {
-		return nil, fmt.Errorf("there is no command %q in dashboard.json", ui.Clean(name))
+		return nil, fmt.Errorf("there is no command %q in dashboard.json", ui.Sanitize(name))
 	}
 	o := at.Object
 	var kinds []string
@@ -218,7 +218,7 @@ func (p *Prepared) Line() string { return source.QuoteCommandLine(p.words) }
 
 // Question returns the question before the command runs, or nil. require is the text that must be
 // typed before a change; if empty, y is sufficient.
-func (p *Prepared) Question(cluster, require string) *ui.Confirm {
+func (p *Prepared) Question(cluster, require string) *ui.ConfirmDialog {
 	if !p.Writes {
 		require = ""
 	}
@@ -230,7 +230,7 @@ func (p *Prepared) Question(cluster, require string) *ui.Confirm {
 		object = "(nothing selected)"
 	}
 	effect := "the effects of this configured command are not known"
-	return &ui.Confirm{Verb: "Run " + p.Name, Objects: []string{object}, Cluster: cluster, Effects: []string{effect}, Command: p.Line(), Require: require}
+	return &ui.ConfirmDialog{Verb: "Run " + p.Name, Objects: []string{object}, Cluster: cluster, Effects: []string{effect}, Command: p.Line(), Require: require}
 }
 
 // Program returns the program with its arguments and environment.

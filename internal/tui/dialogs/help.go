@@ -17,13 +17,13 @@ func Help(env *page.Env, p page.Page) page.Effect {
 	hints := p.Hints(env)
 	return page.Effect{
 		Ask: ui.NewPicker(ui.Picker{
-			Heading: "Keys of " + p.Title() + ", then all others",
-			None:    "No key does this.",
-			Close:   env.Keys.Binding(ui.Help).Keys,
-			Foot:    foot,
-			Find:    func(text string) []*ui.Item { return keyItems(env, hints, p.Title(), text) },
+			Heading:   "Keys of " + p.Title() + ", then all others",
+			EmptyText: "No key does this.",
+			CloseKeys: env.Keys.Binding(ui.Help).Keys,
+			Footer:    foot,
+			Find:      func(text string) []*ui.Item { return keyItems(env, hints, p.Title(), text) },
 		}, ""),
-		Then: func(a ui.Answer) page.Effect { return page.Effect{Do: ui.Action(a.ID)} },
+		Then: func(a ui.DialogResult) page.Effect { return page.Effect{Do: ui.Action(a.ID)} },
 	}
 }
 
@@ -44,18 +44,18 @@ func keyItems(env *page.Env, hints []ui.Hint, title, text string) []*ui.Item {
 		keys := strings.Join(b.Keys, " ")
 		item := &ui.Item{ID: string(b.Action), Label: keys, Name: what, Note: group}
 		switch rank := q.Rank(what + " " + group + " " + keys); {
-		case rank <= ui.InWord:
+		case rank <= ui.MatchWordPrefix:
 			out = append(out, item)
-		case rank == ui.Inside:
+		case rank == ui.MatchSubstring:
 			inside = append(inside, item)
 		}
 	}
 	for _, h := range hints {
-		add(env.Keys.Binding(h.Action), env.Keys.Describe(h), title)
+		add(env.Keys.Binding(h.Action), env.Keys.DescribeHint(h), title)
 	}
 	for _, moves := range []bool{false, true} { // movements last, because they are known
 		for _, b := range env.Keys.Bindings() {
-			if b.Moves() == moves {
+			if b.IsNavigation() == moves {
 				add(b, b.Help, b.Group)
 			}
 		}

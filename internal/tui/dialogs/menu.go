@@ -43,7 +43,7 @@ func typedCommands(env *page.Env, n Names) []typed {
 		{"dc", "NAME", "switch to another datacenter", env.State.Datacenters.Names},
 		{"run", "NAME", "run one of your commands", n.Commands},
 		{"output", "", "show the output of your last command", nil},
-		{"theme", "NAME", "change the colours", ui.Themes()},
+		{"theme", "NAME", "change the colours", ui.ThemeNames()},
 		{"help", "", "list the keys", nil},
 		{"quit", "", "quit", nil},
 	}
@@ -53,13 +53,13 @@ func typedCommands(env *page.Env, n Names) []typed {
 func (m *Menu) Open(env *page.Env, n Names) page.Effect {
 	commands := typedCommands(env, n)
 	menu := ui.NewPicker(ui.Picker{
-		Heading: "Command",
-		Free:    true,
-		None:    "Enter runs what you have typed.",
-		Foot:    "enter runs, tab completes, esc closes",
-		Find:    func(text string) []*ui.Item { return m.items(env, commands, strings.TrimLeft(text, " ")) },
+		Heading:       "Command",
+		AllowFreeText: true,
+		EmptyText:     "Enter runs what you have typed.",
+		Footer:        "enter runs, tab completes, esc closes",
+		Find:          func(text string) []*ui.Item { return m.items(env, commands, strings.TrimLeft(text, " ")) },
 	}, "")
-	return page.Effect{Ask: menu, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: menu, Then: func(a ui.DialogResult) page.Effect {
 		line := strings.TrimSpace(a.Text)
 		if a.ID != "" {
 			line = a.ID
@@ -95,8 +95,8 @@ func (m *Menu) items(env *page.Env, commands []typed, text string) []*ui.Item {
 	add := func(i *ui.Item, name string, also ...string) {
 		r := q.Rank(name)
 		for _, a := range also {
-			if len(text) > 2 && q.Rank(a) <= ui.InWord {
-				r = min(r, ui.Inside)
+			if len(text) > 2 && q.Rank(a) <= ui.MatchWordPrefix {
+				r = min(r, ui.MatchSubstring)
 			}
 		}
 		ranked[r] = append(ranked[r], i)
@@ -109,11 +109,11 @@ func (m *Menu) items(env *page.Env, commands []typed, text string) []*ui.Item {
 	for _, c := range commands {
 		i := &ui.Item{ID: c.name, Name: c.name, Insert: c.name, Note: c.help}
 		if c.argument != "" {
-			i.Name, i.Insert, i.More = c.name+" "+c.argument, c.name+" ", true
+			i.Name, i.Insert, i.Incomplete = c.name+" "+c.argument, c.name+" ", true
 		}
 		add(i, c.name, c.help)
 	}
-	for _, items := range ranked[:ui.Spread] {
+	for _, items := range ranked[:ui.MatchFuzzy] {
 		out = append(out, items...)
 	}
 	return out
@@ -147,7 +147,7 @@ func arguments(commands []typed, word, begun string) []*ui.Item {
 			continue
 		}
 		for _, v := range c.values {
-			if q.Rank(v) <= ui.Inside {
+			if q.Rank(v) <= ui.MatchSubstring {
 				out = append(out, line(word+" "+v))
 			}
 		}

@@ -56,12 +56,12 @@ func (s *Search) Open(env func() *page.Env, recent []*pages.Result) page.Effect 
 	s.end()
 	*s = Search{env: env, recent: recent[:min(maxRecent, len(recent))], found: &search.Found{}, seen: versions(env().State)}
 	s.picker = ui.NewPicker(ui.Picker{
-		Heading: "Search everywhere",
-		None:    "Nothing matches.",
-		Foot:    searchFoot,
-		Find:    s.items,
+		Heading:   "Search everywhere",
+		EmptyText: "Nothing matches.",
+		Footer:    searchFoot,
+		Find:      s.items,
 	}, "")
-	return page.Effect{Ask: s.picker, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: s.picker, Then: func(a ui.DialogResult) page.Effect {
 		i := slices.IndexFunc(s.results, func(r *pages.Result) bool { return r.ID() == a.ID })
 		if !a.OK || i < 0 {
 			return page.Effect{}
@@ -154,10 +154,10 @@ func (s *Search) Answered(msg FoundMsg) {
 	if msg.of != s.picker || msg.found.Text != s.asking {
 		return
 	}
-	s.found, s.picker.Status, s.picker.Foot = msg.found, "", searchFoot
+	s.found, s.picker.Status, s.picker.Footer = msg.found, "", searchFoot
 	s.picker.Refresh()
 	if msg.err != nil {
-		s.picker.Status, s.picker.Foot = "incomplete", "incomplete: "+msg.err.Error()
+		s.picker.Status, s.picker.Footer = "incomplete", "incomplete: "+msg.err.Error()
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 // Token asks for the secret of a token, with which the dashboard then connects to the same datacenter. why is the
 // reason, or "".
 func Token(env *page.Env, datacenter, why string) page.Effect {
-	ask := &ui.Ask{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(why + " The token is used until the dashboard ends, and is not stored."),
-		Check: func(text string) string {
+	ask := &ui.InputDialog{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(why + " The token is used until the dashboard ends, and is not stored."),
+		Validate: func(text string) string {
 			if strings.TrimSpace(text) == "" {
 				return "Enter the secret of a token, or press esc to continue without one."
 			}
@@ -20,7 +20,7 @@ func Token(env *page.Env, datacenter, why string) page.Effect {
 		}}
 	ask.Input.Hidden = true
 	key := env.Keys.Key(ui.Token)
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, key+" asks for a token again.")
 		}

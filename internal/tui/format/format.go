@@ -162,9 +162,9 @@ func Facts(th *ui.Theme, width int, pairs ...string) []string {
 			used += 2
 		}
 		if w > width {
-			value = ui.Cut(value, max(1, width-ui.Width(label)-1), th.Glyphs.Ellipsis)
+			value = ui.Truncate(value, max(1, width-ui.Width(label)-1), th.Glyphs.Ellipsis)
 		}
-		b.WriteString(th.Faint.Render(label) + " " + th.Text.Render(ui.Clean(value)))
+		b.WriteString(th.Faint.Render(label) + " " + th.Text.Render(ui.Sanitize(value)))
 		used += ui.Width(label) + 1 + ui.Width(value)
 	}
 	if used > 0 {
@@ -178,7 +178,7 @@ func PlainFacts(pairs ...string) []string {
 	var out []string
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
-			out = append(out, pairs[i]+": "+ui.Clean(pairs[i+1]))
+			out = append(out, pairs[i]+": "+ui.Sanitize(pairs[i+1]))
 		}
 	}
 	return out

@@ -68,7 +68,7 @@ type Screen struct {
 
 	height int
 	crumbs []crumb
-	hints  []ui.HintPlace
+	hints  []ui.HintPosition
 	bodyY  int
 	// dialogX and dialogY are the position of the dialog's content.
 	dialogX, dialogY int
@@ -78,14 +78,14 @@ type Screen struct {
 type crumb struct{ x, w, page int }
 
 // New returns a Screen with these looks.
-func New(l ui.Looks) *Screen {
+func New(l ui.ThemeOptions) *Screen {
 	s := &Screen{}
 	s.SetLooks(l)
 	return s
 }
 
 // SetLooks changes the looks.
-func (s *Screen) SetLooks(l ui.Looks) {
+func (s *Screen) SetLooks(l ui.ThemeOptions) {
 	s.Theme = ui.NewTheme(l)
 	s.faded = s.Theme.Faded()
 }
@@ -98,7 +98,7 @@ func (s *Screen) Draw(sc *Scene, width, height int) ([]string, *tea.Cursor) {
 	}
 	if width < minWidth || height < minHeight {
 		text := ui.Wrap("ctl needs "+strconv.Itoa(minWidth)+" columns and "+strconv.Itoa(minHeight)+" lines, 80x24 for everything", width)
-		return ui.Fill(text, height), nil
+		return ui.FitLineCount(text, height), nil
 	}
 	lines := s.above(sc, width, height)
 	s.bodyY = len(lines)
@@ -106,8 +106,8 @@ func (s *Screen) Draw(sc *Scene, width, height int) ([]string, *tea.Cursor) {
 	if sc.State.Connection.Link == source.Lost && !sc.ShowsEarlier {
 		sc.Env.Theme = s.faded
 	}
-	lines = append(lines, ui.Fill(sc.page().View(sc.Env, width, body), body)...)
-	lines = ui.Fill(lines, height-1)
+	lines = append(lines, ui.FitLineCount(sc.page().View(sc.Env, width, body), body)...)
+	lines = ui.FitLineCount(lines, height-1)
 	foot, cursor := s.footer(sc, width, height-1)
 	lines = append(lines, foot)
 	if sc.Dialog != nil {
@@ -177,7 +177,7 @@ func (s *Screen) overlay(d ui.Dialog, lines []string, width, height int) ([]stri
 		}
 	}
 	inside, cx, cy := d.View(s.Theme, wide-4, height-2)
-	box := ui.Box(s.Theme, d.Title(), inside, wide)
+	box := ui.RenderBox(s.Theme, d.Title(), inside, wide)
 	x, y := max(0, (width-ui.Width(box[0]))/2), max(0, (height-len(box))/2)
 	lines = ui.Overlay(lines, box, x, y, width)
 	s.dialogX, s.dialogY = x+2, y+1
@@ -258,7 +258,7 @@ func (s *Screen) state(b *segments, sc *Scene) {
 			agent += " " + millis(conn.RTT)
 		}
 		if room := b.width - b.used - ui.Width(agent); room >= 2 {
-			b.add("", ui.Blank(room))
+			b.add("", ui.Spaces(room))
 			b.add(th.Faint, agent)
 			return
 		}
@@ -279,7 +279,7 @@ type segments struct {
 }
 
 func (s *segments) add(style ui.Style, text string) {
-	text = ui.Cut(ui.Clean(text), s.width-s.used, "")
+	text = ui.Truncate(ui.Sanitize(text), s.width-s.used, "")
 	s.used += ui.Width(text)
 	s.b.WriteString(style.Render(text))
 }
@@ -305,7 +305,7 @@ func (s *Screen) crumbView(sc *Scene, width, height int) string {
 			right += " " + link.String()
 		}
 	}
-	right = ui.Cut(right, width*2/3, "")
+	right = ui.Truncate(right, width*2/3, "")
 	first := 0 // index of the first page that fits
 	room := width - ui.Width(right) - 1
 	sep := " " + th.Glyphs.Crumb + " "
@@ -315,7 +315,7 @@ func (s *Screen) crumbView(sc *Scene, width, height int) string {
 			if i > 0 {
 				n += ui.Width(sep)
 			}
-			n += ui.Width(ui.Clean(p.Title()))
+			n += ui.Width(ui.Sanitize(p.Title()))
 		}
 		return n
 	}
@@ -336,7 +336,7 @@ func (s *Screen) crumbView(sc *Scene, width, height int) string {
 		b.add(style, sc.Path[i].Title())
 		s.crumbs = append(s.crumbs, crumb{x, b.used - x, i})
 	}
-	return b.String() + ui.Blank(width-b.used-ui.Width(right)) + th.Faint.Render(right)
+	return b.String() + ui.Spaces(width-b.used-ui.Width(right)) + th.Faint.Render(right)
 }
 
 // position returns "3 of 40", or "3 of 12 (40)" if some rows are hidden.
@@ -359,7 +359,7 @@ func position(g ui.Grid) string {
 func (s *Screen) banners(sc *Scene, width, height int) []string {
 	var out []string
 	add := func(style ui.Style, text string) {
-		out = append(out, style.Render(ui.Pad(ui.Clean(" "+text), width, s.Theme.Glyphs.Ellipsis)))
+		out = append(out, style.Render(ui.Pad(ui.Sanitize(" "+text), width, s.Theme.Glyphs.Ellipsis)))
 	}
 	conn, g := &sc.State.Connection, s.Theme.Glyphs
 	if sc.Earlier != nil {
@@ -466,15 +466,15 @@ func (s *Screen) footer(sc *Scene, width, y int) (string, *tea.Cursor) {
 		return th.Key.Render("/") + text, tea.NewCursor(1+at, y)
 	}
 	if sc.Notice != "" {
-		return th.Level(sc.NoticeLevel).Render(ui.Cut(th.Glyph(sc.NoticeLevel)+" "+ui.Clean(sc.Notice), width, th.Glyphs.Ellipsis)), nil
+		return th.Level(sc.NoticeLevel).Render(ui.Truncate(th.Glyph(sc.NoticeLevel)+" "+ui.Sanitize(sc.Notice), width, th.Glyphs.Ellipsis)), nil
 	}
 	gone, used := deleted(sc), 0
 	if gone != "" {
-		gone = ui.Cut(th.Glyphs.Warning+" "+gone, width/2, th.Glyphs.Ellipsis)
+		gone = ui.Truncate(th.Glyphs.Warning+" "+gone, width/2, th.Glyphs.Ellipsis)
 		used = ui.Width(gone) + 2
-		gone = th.Level(ui.Warning).Render(gone) + ui.Blank(2)
+		gone = th.Level(ui.Warning).Render(gone) + ui.Spaces(2)
 	}
-	line, places := ui.Hints(th, sc.Env.Keys, width-used, hints(sc))
+	line, places := ui.RenderHints(th, sc.Env.Keys, width-used, hints(sc))
 	for i := range places {
 		places[i].X += used
 	}
@@ -485,7 +485,7 @@ func (s *Screen) footer(sc *Scene, width, y int) (string, *tea.Cursor) {
 // deleted returns a message if the selected object does not exist, or "".
 func deleted(sc *Scene) string {
 	g, _, _ := sc.page().Grid()
-	id := ui.Clean(g.Deleted())
+	id := ui.Sanitize(g.DeletedSelection())
 	switch {
 	case id == "", sc.ShowsEarlier && g.Total() == 0: // it is not known whether the object existed
 		return ""
@@ -499,14 +499,14 @@ func deleted(sc *Scene) string {
 func hints(sc *Scene) []ui.Hint {
 	var out []ui.Hint
 	for _, h := range sc.page().Hints(sc.Env) {
-		if _, h.Lacks = sc.Env.Lacks[h.Action]; h.Lacks {
-			h.Word = "(" + h.Word + ")" // also visible without colours
+		if _, h.Denied = sc.Env.Lacks[h.Action]; h.Denied {
+			h.Label = "(" + h.Label + ")" // also visible without colours
 		}
 		if sc.Env.ReadOnly == "" || !sc.Env.Keys.Binding(h.Action).Mutates {
 			out = append(out, h)
 		}
 	}
-	return append(out, ui.Hint{Action: ui.Search, Word: "search"}, ui.Hint{Action: ui.Help, Word: "help"}, ui.Hint{Action: ui.Quit, Word: "quit"})
+	return append(out, ui.Hint{Action: ui.Search, Label: "search"}, ui.Hint{Action: ui.Help, Label: "help"}, ui.Hint{Action: ui.Quit, Label: "quit"})
 }
 
 // earlierText returns the line that shows the time of the earlier state.

@@ -23,7 +23,7 @@ func TestAt(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, size := range [][2]int{{80, 24}, {80, 10}} {
-		s := New(ui.Looks{})
+		s := New(ui.ThemeOptions{})
 		env := &page.Env{State: tuitest.LiveState(), Theme: s.Theme, Keys: ui.DefaultKeys(), Now: tuitest.Now()}
 		web.Update(env)
 		width, height := size[0], size[1]

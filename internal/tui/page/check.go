@@ -190,7 +190,7 @@ func DescribeHistory(env *Env, c *source.Check, d *Details) {
 			if k == 0 {
 				line = th.Faint.Render(clock) + th.Level(level).Render(state) + "  " + th.Text.Render(line)
 			} else {
-				line = ui.Blank(indent) + th.Text.Render(line)
+				line = ui.Spaces(indent) + th.Text.Render(line)
 			}
 			d.lines = append(d.lines, line)
 		}

@@ -37,7 +37,7 @@ func NewDetails(env *Env, width int) *Details { return &Details{env: env, width:
 func (d *Details) Lines() []string { return d.lines }
 
 // Title sets the name of the object.
-func (d *Details) Title(name string) { d.title = ui.Clean(name) }
+func (d *Details) Title(name string) { d.title = ui.Sanitize(name) }
 
 // Text adds a text, which is wrapped.
 func (d *Details) Text(l ui.Level, text string) {
@@ -132,11 +132,11 @@ func (s Split) View(env *Env, width, height int) []string {
 		upper = max(leastList, height/5)
 	}
 	upper = min(upper, s.Rows+1)
-	lines := ui.Fill(s.List(width, upper), upper)
+	lines := ui.FitLineCount(s.List(width, upper), upper)
 	d := &Details{env: env, width: width}
 	s.Details(d)
 	th := env.Theme
-	title := ui.Cut(d.title, max(0, width-8), th.Glyphs.Ellipsis)
+	title := ui.Truncate(d.title, max(0, width-8), th.Glyphs.Ellipsis)
 	rule := strings.Repeat(th.Glyphs.Horizontal, max(0, width-ui.Width(title)-4))
 	lines = append(lines, th.Border.Render(strings.Repeat(th.Glyphs.Horizontal, 2))+" "+th.Title.Render(title)+" "+th.Border.Render(rule))
 	return append(lines, d.fit(height-upper-1)...)
@@ -149,13 +149,13 @@ func (s Split) columns(env *Env, width, height int) []string {
 		left = width / 3
 	}
 	th := env.Theme
-	list := ui.Fill(s.List(left, height), height)
+	list := ui.FitLineCount(s.List(left, height), height)
 	d := &Details{env: env, width: width - left - 3}
 	s.Details(d)
-	right := ui.Fill(append([]string{th.Title.Render(ui.Cut(d.title, d.width, th.Glyphs.Ellipsis))}, d.fit(height-1)...), height)
+	right := ui.FitLineCount(append([]string{th.Title.Render(ui.Truncate(d.title, d.width, th.Glyphs.Ellipsis))}, d.fit(height-1)...), height)
 	lines := make([]string, height)
 	for i := range lines {
-		lines[i] = list[i] + ui.Blank(left-ui.Width(list[i])) + " " + th.Border.Render(th.Glyphs.Vertical) + " " + right[i]
+		lines[i] = list[i] + ui.Spaces(left-ui.Width(list[i])) + " " + th.Border.Render(th.Glyphs.Vertical) + " " + right[i]
 	}
 	return lines
 }
@@ -169,5 +169,5 @@ func (d *Details) fit(height int) []string {
 	if key := d.env.Keys.Key(ui.Details); key != "" && d.env.Details == SomeDetails {
 		more += ": " + key + " enlarges this part"
 	}
-	return append(d.lines[:height-1:height-1], d.env.Theme.Faint.Render(ui.Cut(more, d.width, "")))
+	return append(d.lines[:height-1:height-1], d.env.Theme.Faint.Render(ui.Truncate(more, d.width, "")))
 }

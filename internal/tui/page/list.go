@@ -87,9 +87,9 @@ func (l *List[T]) DoAny(_ *Env, a ui.Action) (e Effect, ok bool) {
 		}
 		l.problems = !l.problems
 		if l.problems {
-			l.Table.Keep(l.Bad)
+			l.Table.SetRowPredicate(l.Bad)
 		} else {
-			l.Table.Keep(nil)
+			l.Table.SetRowPredicate(nil)
 		}
 		return Effect{}, true
 	case ui.ShowJSON, ui.ShowYAML, ui.Describe:
@@ -158,7 +158,7 @@ func (l *List[T]) SheetOf(env *Env, st source.Status, facts []string) Sheet {
 	if n := Outdated(env, st); n != nil {
 		facts = append(facts, JoinNotes(n))
 	}
-	return Sheet{Facts: facts, Titles: titles, Rows: rows, Note: JoinNotes(EmptyNotes(env, st, l.About, l.Table, l.problems)), Select: l.Table.Pick}
+	return Sheet{Facts: facts, Titles: titles, Rows: rows, Note: JoinNotes(EmptyNotes(env, st, l.About, l.Table, l.problems)), Select: l.Table.SelectIndex}
 }
 
 // Shown returns the rows that the table shows.
@@ -184,8 +184,8 @@ func Confirm(env *Env, verb string, objects, blast []string, actions ...source.A
 		command += a.Command()
 	}
 	return Effect{
-		Ask: &ui.Confirm{Verb: verb, Objects: objects, Cluster: env.Cluster, Effects: blast, Command: command, Require: env.Require},
-		Then: func(a ui.Answer) Effect {
+		Ask: &ui.ConfirmDialog{Verb: verb, Objects: objects, Cluster: env.Cluster, Effects: blast, Command: command, Require: env.Require},
+		Then: func(a ui.DialogResult) Effect {
 			if !a.OK {
 				return Message(ui.Info, "Nothing was done.")
 			}

@@ -156,7 +156,7 @@ func DrawNotes(th *ui.Theme, notes []Note, width int) []string {
 			if k > 0 {
 				sign = "  "
 			}
-			lines = append(lines, th.Level(n.Level).Render(ui.Cut("  "+sign+l, width, "")))
+			lines = append(lines, th.Level(n.Level).Render(ui.Truncate("  "+sign+l, width, "")))
 		}
 	}
 	return lines

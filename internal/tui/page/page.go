@@ -162,7 +162,7 @@ type Effect struct {
 	Back bool
 	// Ask opens a dialog; Then returns the next effect for the answer.
 	Ask  ui.Dialog
-	Then func(ui.Answer) Effect
+	Then func(ui.DialogResult) Effect
 	// Act executes actions in order. Done returns the next effect; without it, the result is
 	// displayed.
 	Act  []source.Action
@@ -233,8 +233,8 @@ func Refused(why string) Effect { return Message(ui.Warning, "Nothing can be cha
 
 // NoSelection returns the message for an action without a selected object.
 func NoSelection(g ui.Grid) Effect {
-	if gone := g.Deleted(); gone != "" {
-		return Message(ui.Warning, ui.Clean(gone)+" is no longer listed; nothing was done. Select another object.")
+	if gone := g.DeletedSelection(); gone != "" {
+		return Message(ui.Warning, ui.Sanitize(gone)+" is no longer listed; nothing was done. Select another object.")
 	}
 	return Message(ui.Info, "Nothing is selected.")
 }

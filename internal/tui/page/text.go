@@ -28,7 +28,7 @@ func (t *text) Grid() (ui.Grid, int, int)            { return t.viewer, 0, 0 }
 func (t *text) Ready(*source.State) bool             { return true }
 func (t *text) Command() string                      { return "" }
 func (t *text) Data(*Env) any                        { return t.viewer.Text() }
-func (t *text) Sheet(*Env) Sheet                     { return Sheet{Facts: ui.Lines(t.viewer.Text())} }
+func (t *text) Sheet(*Env) Sheet                     { return Sheet{Facts: ui.SplitLines(t.viewer.Text())} }
 func (t *text) View(env *Env, width, height int) []string {
 	return t.viewer.View(env.Theme, width, height)
 }
@@ -41,7 +41,7 @@ func (t *text) title() string {
 }
 
 func (t *text) Hints(*Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Back, Word: "back"}, {Action: ui.Find, Word: "filter"}, {Action: ui.CopyValue, Word: "copy"}}
+	return []ui.Hint{{Action: ui.Back, Label: "back"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy"}}
 }
 
 func (t *text) Do(_ *Env, a ui.Action) Effect {

@@ -143,8 +143,8 @@ func (p *instance) Sheet(env *page.Env) page.Sheet {
 }
 
 func (p *instance) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "output"}, {Action: ui.Maintain, Word: "maintenance"}, {Action: ui.Delete, Word: "deregister"},
-		{Action: ui.CopyValue, Word: "copy"}, {Action: ui.Find, Word: "filter"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "output"}, {Action: ui.Maintain, Label: "maintenance"}, {Action: ui.Delete, Label: "deregister"},
+		{Action: ui.CopyValue, Label: "copy"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 // Right implements page.Guarded.
@@ -302,7 +302,7 @@ func (p *check) View(env *page.Env, width, height int) []string {
 }
 
 func (p *check) Sheet(env *page.Env) page.Sheet {
-	s := page.Sheet{Facts: append(format.PlainFacts(append([]string{"status", p.at.Status, "reason", p.at.Reason}, p.pairs()...)...), ui.Lines(p.at.Output)...), Titles: []string{"Time", "Status", "Output"}}
+	s := page.Sheet{Facts: append(format.PlainFacts(append([]string{"status", p.at.Status, "reason", p.at.Reason}, p.pairs()...)...), ui.SplitLines(p.at.Output)...), Titles: []string{"Time", "Status", "Output"}}
 	if p.at.History != nil {
 		for _, e := range p.at.History.Entries {
 			s.Rows = append(s.Rows, []string{format.Clock(e.At), e.Status, format.FirstLine(e.Output)})
@@ -312,7 +312,7 @@ func (p *check) Sheet(env *page.Env) page.Sheet {
 }
 
 func (p *check) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Back, Word: "back"}, {Action: ui.CopyValue, Word: "copy output"}, {Action: ui.Find, Word: "filter"}, {Action: ui.ShowJSON, Word: "JSON"}}
+	return []ui.Hint{{Action: ui.Back, Label: "back"}, {Action: ui.CopyValue, Label: "copy output"}, {Action: ui.Find, Label: "filter"}, {Action: ui.ShowJSON, Label: "JSON"}}
 }
 
 func (p *check) Do(_ *page.Env, a ui.Action) page.Effect {

@@ -29,8 +29,8 @@ type Column struct {
 // columned is a table whose columns can be changed.
 type columned interface {
 	Titles() []string
-	Alter(title string, width int, wide, hide bool)
-	InsertText(c ui.TextColumn, after string)
+	ConfigureColumn(title string, width int, wide, hide bool)
+	InsertTextColumn(c ui.TextColumn, after string)
 }
 
 // lists are the lists with configurable columns, with the kinds of their objects.
@@ -136,7 +136,7 @@ func customize(to columned, kind string, c Column) error {
 	case c.Value == "" && !has(c.Title):
 		return fmt.Errorf("column %q does not exist in the list and has no value: add a value, or use %s", c.Title, strings.Join(titles, ", "))
 	case c.Value == "":
-		to.Alter(c.Title, c.Width, c.Wide, c.Hide)
+		to.ConfigureColumn(c.Title, c.Width, c.Wide, c.Hide)
 		return nil
 	case c.Hide:
 		return fmt.Errorf("column %q has a value and is hidden: remove one of the two", c.Title)
@@ -150,7 +150,7 @@ func customize(to columned, kind string, c Column) error {
 	if field := t.FirstCommonField(); field != "" {
 		return fmt.Errorf("column %q: {{.%s}} has the same value in every row", c.Title, field)
 	}
-	to.InsertText(ui.TextColumn{Title: c.Title, Max: c.Width, Right: c.Right, Wide: c.Wide, Drop: 1, Compare: numeric, Text: func(row any) string {
+	to.InsertTextColumn(ui.TextColumn{Title: c.Title, Max: c.Width, Right: c.Right, Wide: c.Wide, Drop: 1, Compare: numeric, Text: func(row any) string {
 		o, _ := object.FromRow(row)
 		return t.Expand(o, nil)
 	}}, c.After)

@@ -247,8 +247,8 @@ func (p *events) Sheet(env *page.Env) page.Sheet {
 }
 
 func (p *events) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Find, Word: "filter"}, {Action: ui.Problems, Word: "problems"}, {Action: ui.Follow, Word: "follow"},
-		{Action: ui.LogLevel, Word: "log level"}, {Action: ui.Rewind, Word: "show that time"}, {Action: ui.Pause, Word: "pause"}, {Action: ui.Open, Word: "object"}, {Action: ui.Save, Word: "save"}}
+	return []ui.Hint{{Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Follow, Label: "follow"},
+		{Action: ui.LogLevel, Label: "log level"}, {Action: ui.Rewind, Label: "show that time"}, {Action: ui.Pause, Label: "pause"}, {Action: ui.Open, Label: "object"}, {Action: ui.Save, Label: "save"}}
 }
 
 func (p *events) Do(env *page.Env, a ui.Action) page.Effect {

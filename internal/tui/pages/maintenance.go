@@ -56,9 +56,9 @@ func maintain(env *page.Env, object string, instances []*source.Instance, act fu
 		effect = "No healthy instance would be left of " + strings.Join(lost, ", ") + "."
 	}
 	return page.Effect{
-		Ask: &ui.Ask{Question: "Maintenance of " + object,
+		Ask: &ui.InputDialog{Question: "Maintenance of " + object,
 			Hint: effect + " DNS leaves out " + format.Plural(len(instances), "instance") + " until maintenance ends. The reason, for other operators (may be empty):"},
-		Then: func(a ui.Answer) page.Effect {
+		Then: func(a ui.DialogResult) page.Effect {
 			switch {
 			case !a.OK:
 				return page.Message(ui.Info, "Nothing was done.")

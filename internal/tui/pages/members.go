@@ -92,8 +92,8 @@ func (p *members) Data(*page.Env) any {
 }
 
 func (p *members) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "node"}, {Action: ui.Find, Word: "filter"}, {Action: ui.Problems, Word: "problems"},
-		{Action: ui.Delete, Word: "force-leave"}, {Action: ui.Join, Word: "join"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "node"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"},
+		{Action: ui.Delete, Label: "force-leave"}, {Action: ui.Join, Label: "join"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *members) Do(env *page.Env, a ui.Action) page.Effect {
@@ -122,14 +122,14 @@ func join(env *page.Env) page.Effect {
 		return page.Refused(env.ReadOnly)
 	}
 	return page.Effect{
-		Ask: &ui.Ask{Question: "Join the agent to", Hint: "Address of any agent of the other cluster, host or host:port:",
-			Check: func(s string) string {
+		Ask: &ui.InputDialog{Question: "Join the agent to", Hint: "Address of any agent of the other cluster, host or host:port:",
+			Validate: func(s string) string {
 				if s == "" {
 					return "Enter an address; esc cancels."
 				}
 				return ""
 			}},
-		Then: func(a ui.Answer) page.Effect {
+		Then: func(a ui.DialogResult) page.Effect {
 			if !a.OK {
 				return page.Message(ui.Info, "Nothing was done.")
 			}

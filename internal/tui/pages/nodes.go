@@ -89,8 +89,8 @@ func (p *nodes) Update(env *page.Env) {
 }
 
 func (p *nodes) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "services"}, {Action: ui.Find, Word: "filter"}, {Action: ui.Problems, Word: "problems"},
-		{Action: ui.Maintain, Word: "maintenance"}, {Action: ui.Delete, Word: "deregister"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "services"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"},
+		{Action: ui.Maintain, Label: "maintenance"}, {Action: ui.Delete, Label: "deregister"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *nodes) Do(env *page.Env, a ui.Action) page.Effect {
@@ -252,8 +252,8 @@ func (p *node) Update(env *page.Env) {
 		rows = append(rows, &row{id: "service/" + i.ID, instance: i})
 	}
 	p.Table.Set(worstFirst(rows, func(r *row) int { return format.Badness(r.health()) }))
-	if p.Table.Deleted() == maintenanceRow {
-		p.Table.First() // the check is removed when an operator ends the maintenance
+	if p.Table.DeletedSelection() == maintenanceRow {
+		p.Table.EnsureSelection() // the check is removed when an operator ends the maintenance
 	}
 }
 
@@ -284,8 +284,8 @@ func (p *node) properties(env *page.Env) []string {
 }
 
 func (p *node) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "open"}, {Action: ui.Maintain, Word: "maintenance"}, {Action: ui.Delete, Word: "deregister"},
-		{Action: ui.Find, Word: "filter"}, {Action: ui.Problems, Word: "problems"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "open"}, {Action: ui.Maintain, Label: "maintenance"}, {Action: ui.Delete, Label: "deregister"},
+		{Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *node) Do(env *page.Env, a ui.Action) page.Effect {

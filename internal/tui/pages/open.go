@@ -180,11 +180,11 @@ func ByAction(a ui.Action) page.Page {
 // Choose asks which screen to open.
 func Choose() page.Effect {
 	all := listed()
-	ask := &ui.Choose{Ask: "Open a page"}
+	ask := &ui.ChoiceDialog{Prompt: "Open a page"}
 	for _, s := range all {
 		ask.Options = append(ask.Options, s.help)
 	}
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}

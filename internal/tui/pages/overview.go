@@ -53,7 +53,7 @@ func newOverview() *overview {
 		ui.Column[source.Check]{Title: "Healthy", Drop: 6, Cell: p.healthy},
 		ui.Column[source.Check]{Title: "Since", Drop: 2, Cell: p.since,
 			Compare: func(a, b *source.Check) int { return changedAt(b).Compare(changedAt(a)) }},
-		ui.Column[source.Check]{Title: "Reason", Elastic: true, Least: 30, Max: 200, Cell: shortReason},
+		ui.Column[source.Check]{Title: "Reason", Elastic: true, MinWidth: 30, Max: 200, Cell: shortReason},
 		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.Count(flaps(c), ui.None) },
 			Compare: func(a, b *source.Check) int { return cmp.Compare(flaps(a), flaps(b)) }},
 		ui.Column[source.Check]{Title: "Last", Drop: 4, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: format.Strip(p.glyphs, c, lastStates)} }},
@@ -319,7 +319,7 @@ func (p *overview) View(env *page.Env, width, height int) []string {
 	upper := min(p.need(env, height), height-len(maintained)-leastRecent)
 	lines := p.rows(env, width, upper)
 	if p.Table.Len() > 0 {
-		lines = ui.Fill(lines, upper)
+		lines = ui.FitLineCount(lines, upper)
 	}
 	lines = append(lines, maintained...)
 	about := append(format.Facts(env.Theme, width, figures(env)...), sparks(env, width)...)
@@ -329,7 +329,7 @@ func (p *overview) View(env *page.Env, width, height int) []string {
 	} else {
 		about = append([]string{""}, about...)
 	}
-	return append(ui.Fill(append(lines, p.recentLines(env, width, rest-len(about))...), height-len(about)), about...)
+	return append(ui.FitLineCount(append(lines, p.recentLines(env, width, rest-len(about))...), height-len(about)), about...)
 }
 
 // need returns the number of lines that the table needs with the details of a row.
@@ -377,10 +377,10 @@ func (p *overview) maintained(env *page.Env, width, height int) []string {
 		}
 		if i == height-1 && len(p.maintenance) > height {
 			more := "and " + strconv.Itoa(len(p.maintenance)-i) + " more in maintenance"
-			return append(lines, "  "+th.Faint.Render(ui.Cut(more, max(1, width-2), th.Glyphs.Ellipsis)))
+			return append(lines, "  "+th.Faint.Render(ui.Truncate(more, max(1, width-2), th.Glyphs.Ellipsis)))
 		}
 		text := th.Glyph(ui.Maintenance) + " " + maintenanceText(env, c)
-		lines = append(lines, "  "+th.Level(ui.Maintenance).Render(ui.Cut(text, max(1, width-2), th.Glyphs.Ellipsis)))
+		lines = append(lines, "  "+th.Level(ui.Maintenance).Render(ui.Truncate(text, max(1, width-2), th.Glyphs.Ellipsis)))
 	}
 	return lines
 }
@@ -398,7 +398,7 @@ func maintenanceText(env *page.Env, c *source.Check) string {
 	if c.Reason != "" {
 		text += ": " + c.Reason
 	}
-	return ui.Clean(text)
+	return ui.Sanitize(text)
 }
 
 // recentLines returns the recent changes with a title, the newest first. Of each check it contains only the
@@ -431,9 +431,9 @@ func changeLine(th *ui.Theme, at time.Time, l ui.Level, state, text string, widt
 	clock := "  " + format.Clock(at) + " "
 	room := width - ui.Width(clock) - ui.Width(state)
 	if room <= 0 {
-		return th.Text.Render(ui.Cut(clock+state, width, th.Glyphs.Ellipsis))
+		return th.Text.Render(ui.Truncate(clock+state, width, th.Glyphs.Ellipsis))
 	}
-	return th.Faint.Render(clock) + th.Level(l).Render(state) + th.Text.Render(ui.Cut(ui.Clean(text), room, th.Glyphs.Ellipsis))
+	return th.Faint.Render(clock) + th.Level(l).Render(state) + th.Text.Render(ui.Truncate(ui.Sanitize(text), room, th.Glyphs.Ellipsis))
 }
 
 func (p *overview) Sheet(env *page.Env) page.Sheet {
@@ -453,8 +453,8 @@ func (p *overview) Sheet(env *page.Env) page.Sheet {
 }
 
 func (p *overview) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "check"}, {Action: ui.ScreenAction("services"), Word: "services"}, {Action: ui.ScreenAction("kv"), Word: "keys"},
-		{Action: ui.ScreenAction("raft"), Word: "raft"}, {Action: ui.Find, Word: "filter"}, {Action: ui.Prompt, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "check"}, {Action: ui.ScreenAction("services"), Label: "services"}, {Action: ui.ScreenAction("kv"), Label: "keys"},
+		{Action: ui.ScreenAction("raft"), Label: "raft"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Prompt, Label: "command"}}
 }
 
 func (p *overview) Do(env *page.Env, a ui.Action) page.Effect {

@@ -148,8 +148,8 @@ func clusterPairs(env *page.Env) []string {
 }
 
 func (p *raft) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Transfer, Word: "transfer leadership"}, {Action: ui.Delete, Word: "remove"}, {Action: ui.Open, Word: "node"},
-		{Action: ui.Wide, Word: "wide"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Transfer, Label: "transfer leadership"}, {Action: ui.Delete, Label: "remove"}, {Action: ui.Open, Label: "node"},
+		{Action: ui.Wide, Label: "wide"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *raft) Do(env *page.Env, a ui.Action) page.Effect {
@@ -199,7 +199,7 @@ func removePeer(env *page.Env, x *source.Peer) page.Effect {
 
 func typed(env *page.Env, verb string, x *source.Peer, blast []string, act source.Action) page.Effect {
 	e := page.Confirm(env, verb, []string{cmp.Or(x.Name, x.ID) + " (" + x.Address + ")"}, blast, act)
-	if c, ok := e.Ask.(*ui.Confirm); ok && c.Require == "" {
+	if c, ok := e.Ask.(*ui.ConfirmDialog); ok && c.Require == "" {
 		c.Require = cmp.Or(x.Name, x.ID)
 	}
 	return e

@@ -49,12 +49,12 @@ func Search(env *page.Env, text string, found *search.Found, most int) (results 
 		return results, len(results)
 	}
 	for _, s := range listed() {
-		b.Add(search.Page, s, ui.Inside, s.help, append(s.alias, s.name)...)
+		b.Add(search.Page, s, ui.MatchSubstring, s.help, append(s.alias, s.name)...)
 	}
 	b.AddState(env.State, found)
 	for _, k := range env.Keys.Bindings() {
-		if k.Findable() && (env.ReadOnly == "" || !k.Mutates) {
-			b.Add(search.Action, k, ui.InWord, k.Help, string(k.Action))
+		if k.IsSearchable() && (env.ReadOnly == "" || !k.Mutates) {
+			b.Add(search.Action, k, ui.MatchWordPrefix, k.Help, string(k.Action))
 		}
 	}
 	for i := range b.Matches {
@@ -191,7 +191,7 @@ func (p *searchPage) Data(*page.Env) any {
 }
 
 func (p *searchPage) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "open"}, {Action: ui.Find, Word: "filter"}}
+	return []ui.Hint{{Action: ui.Open, Label: "open"}, {Action: ui.Find, Label: "filter"}}
 }
 
 func (p *searchPage) Do(env *page.Env, a ui.Action) page.Effect {

@@ -111,8 +111,8 @@ func serviceCounts(s *source.Services) []string {
 }
 
 func (p *services) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "instances"}, {Action: ui.Find, Word: "filter"}, {Action: ui.Problems, Word: "problems"},
-		{Action: ui.Sort, Word: "sort"}, {Action: ui.Wide, Word: "wide"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "instances"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"},
+		{Action: ui.Sort, Label: "sort"}, {Action: ui.Wide, Label: "wide"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
@@ -120,7 +120,7 @@ func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
 		switch a {
 		case ui.Open:
 			return page.Effect{Open: newService(s.Name)}
-		case ui.Calls:
+		case ui.ShowTopology:
 			return page.Effect{Open: mesh.New(s.Name)}
 		case ui.CopyValue:
 			return page.Effect{Copy: s.Name, What: "name of the service"}
@@ -230,15 +230,15 @@ func (p *service) counts(env *page.Env) []string {
 }
 
 func (p *service) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "checks"}, {Action: ui.Find, Word: "filter"}, {Action: ui.Maintain, Word: "maintenance"},
-		{Action: ui.Delete, Word: "deregister"}, {Action: ui.Calls, Word: "calls"}, {Action: ui.Mark, Word: "mark"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "checks"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Maintain, Label: "maintenance"},
+		{Action: ui.Delete, Label: "deregister"}, {Action: ui.ShowTopology, Label: "calls"}, {Action: ui.Mark, Label: "mark"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *service) Do(env *page.Env, a ui.Action) page.Effect {
 	if e, ok := p.DoAny(env, a); ok {
 		return e
 	}
-	if a == ui.Calls {
+	if a == ui.ShowTopology {
 		return page.Effect{Open: mesh.New(p.name)}
 	}
 	rows := p.Table.Marked()
@@ -257,7 +257,7 @@ func (p *service) Do(env *page.Env, a ui.Action) page.Effect {
 	case ui.CopyValue:
 		return page.Effect{Copy: rows[0].Endpoint(), What: "address"}
 	default:
-		return actOnInstances(env, a, rows, env.State.Service.Rows, p.Table.Unmark)
+		return actOnInstances(env, a, rows, env.State.Service.Rows, p.Table.ClearMarks)
 	}
 }
 

@@ -59,7 +59,7 @@ func failingSince(c *source.Check) time.Time {
 
 // reasonColumn returns a column with the short reason of a failure.
 func reasonColumn[T any](why func(*T) string) ui.Column[T] {
-	return ui.Column[T]{Title: "Reason", Elastic: true, Least: 24, Drop: 1, Max: 200, Cell: func(r *T) ui.Cell { return ui.Cell{Text: why(r)} }}
+	return ui.Column[T]{Title: "Reason", Elastic: true, MinWidth: 24, Drop: 1, Max: 200, Cell: func(r *T) ui.Cell { return ui.Cell{Text: why(r)} }}
 }
 
 // reasonOf returns the short reason of a check, or "" if it is nil.

@@ -89,14 +89,14 @@ func (b *Best) Add(k Kind, object any, worst ui.Rank, name string, others ...str
 // AddState adds the objects of a state, and those that the servers have found.
 func (b *Best) AddState(s *source.State, found *Found) {
 	for _, r := range s.Services.Rows {
-		b.Add(Service, r, ui.Spread, r.Name)
+		b.Add(Service, r, ui.MatchFuzzy, r.Name)
 	}
 	for _, n := range s.Nodes.Rows {
-		b.Add(Node, n, ui.Spread, n.Name, n.Address)
+		b.Add(Node, n, ui.MatchFuzzy, n.Name, n.Address)
 	}
 	if len(s.Nodes.Rows) == 0 { // not read yet
 		for _, m := range s.Members.LAN {
-			b.Add(Node, m, ui.Spread, m.Name, m.Address)
+			b.Add(Node, m, ui.MatchFuzzy, m.Name, m.Address)
 		}
 	}
 	failing := make(map[[2]string]bool, len(s.Problems.Rows))
@@ -110,15 +110,15 @@ func (b *Best) AddState(s *source.State, found *Found) {
 		}
 	}
 	for _, r := range s.Sessions.Rows {
-		b.Add(Session, r, ui.InWord, r.Title(), r.ID)
+		b.Add(Session, r, ui.MatchWordPrefix, r.Title(), r.ID)
 	}
 	for _, k := range found.Keys {
-		b.Add(Key, k, ui.Spread, k)
+		b.Add(Key, k, ui.MatchFuzzy, k)
 	}
 }
 
 func (b *Best) addCheck(c *source.Check) {
-	b.Add(Check, c, ui.Inside, cmp.Or(c.Name, c.ID), c.ID, c.ServiceName)
+	b.Add(Check, c, ui.MatchSubstring, cmp.Or(c.Name, c.ID), c.ID, c.ServiceName)
 }
 
 // Found are the objects that the servers have found for a text.
@@ -162,7 +162,7 @@ func Ask(ctx context.Context, feed source.Feed, text string) (*Found, error) {
 	})
 	keys := New(text, maxFound)
 	noKeys := feed.FindKeys(ctx, func(name string) bool {
-		keys.Add(Key, nil, ui.Spread, name)
+		keys.Add(Key, nil, ui.MatchFuzzy, name)
 		return true
 	})
 	reads.Wait()

@@ -7,53 +7,51 @@ import (
 	"github.com/charmbracelet/x/ansi"
 )
 
-// Depth is the number of colours that a terminal supports.
-type Depth uint8
+// ColorDepth is the number of colors that a terminal supports.
+type ColorDepth uint8
 
-// The depths.
+// The color depths.
 const (
-	// Sixteen colours are those of the terminal's palette, which differ between terminals.
-	Sixteen Depth = iota
-	// Indexed are 256 colours, of which 240 are the same in all terminals.
-	Indexed
-	// True are 24-bit colours.
-	True
+	// Depth16 uses the terminal's 16-color palette, which differs between terminals.
+	Depth16 ColorDepth = iota
+	// Depth256 uses 256 colors, of which 240 are the same in all terminals.
+	Depth256
+	// DepthTrueColor uses 24-bit colors.
+	DepthTrueColor
 )
 
-// colours are the styles of a theme that have a colour. Those without a background are for text on
-// that of the terminal.
-type colours struct {
+// palette holds a theme's colored styles. Styles without a background use the terminal's.
+type palette struct {
 	passing, warning, critical, maintenance, accent, faint Style
 	bar                                                    Style // the selected row
 	notice, alarm, readOnly, protected                     Style
 	context                                                Style // name of the context, or "" for accent
 }
 
-// shades are the colours of text, in hexadecimal, and of the selected row: its text and background.
-// grey is the background with 256 colours, which have no similar blue.
-type shades struct{ passing, warning, critical, maintenance, accent, faint, text, bar, grey string }
+// hexColors holds the text colors and the selected row's text and background, in hexadecimal. gray replaces that
+// background in the 256-color palette, which has no similar blue.
+type hexColors struct{ passing, warning, critical, maintenance, accent, faint, text, bar, gray string }
 
-// The shades of text are readable on the selected row, too.
+// The text colors are also readable on the selected row.
 var (
-	onDark = shades{passing: "56d364", warning: "e3b341", critical: "ff8279", maintenance: "d2a8ff", accent: "79c0ff", faint: "a3adb8",
-		text: "f0f6fc", bar: "2a3a52", grey: "3a3a3a"}
-	onLight = shades{passing: "116329", warning: "7d4e00", critical: "b3182a", maintenance: "6639ba", accent: "0550ae", faint: "57606a",
-		text: "1f2328", bar: "dde5f0", grey: "e4e4e4"}
+	darkColors = hexColors{passing: "56d364", warning: "e3b341", critical: "ff8279", maintenance: "d2a8ff", accent: "79c0ff", faint: "a3adb8",
+		text: "f0f6fc", bar: "2a3a52", gray: "3a3a3a"}
+	lightColors = hexColors{passing: "116329", warning: "7d4e00", critical: "b3182a", maintenance: "6639ba", accent: "0550ae", faint: "57606a",
+		text: "1f2328", bar: "dde5f0", gray: "e4e4e4"}
 )
 
-// colours returns the colours for the looks.
-func (l *Looks) colours() *colours {
-	if l.Depth == Sixteen {
-		return l.sixteen()
+func (l *ThemeOptions) buildPalette() *palette {
+	if l.Depth == Depth16 {
+		return l.build16ColorPalette()
 	}
-	s := onDark
+	s := darkColors
 	if l.Light {
-		s = onLight
+		s = lightColors
 	}
-	if l.Depth == Indexed {
-		s.bar = s.grey
+	if l.Depth == Depth256 {
+		s.bar = s.gray
 	}
-	c := &colours{notice: l.ink("000000", "f2cc60"), alarm: l.ink("ffffff", "a01818"), readOnly: l.ink("000000", "76e3ea"), protected: l.ink("ffffff", "7a2596")}
+	c := &palette{notice: l.styleFromHex("000000", "f2cc60"), alarm: l.styleFromHex("ffffff", "a01818"), readOnly: l.styleFromHex("000000", "76e3ea"), protected: l.styleFromHex("ffffff", "7a2596")}
 	switch l.Name {
 	case "high-contrast":
 		s.passing, s.warning, s.maintenance, s.accent = "7ee787", "ffe873", "e2c5ff", "a5d6ff"
@@ -61,25 +59,25 @@ func (l *Looks) colours() *colours {
 			s.passing, s.warning, s.maintenance, s.accent = "0a4d1c", "5c3a00", "4a2494", "0a3a8a"
 		}
 	case "colour-blind":
-		// These differ in the amount of blue and in lightness, which people with all common kinds of
-		// colour vision can see.
+		// These differ in blue content and lightness, which people with any common kind of color blindness can
+		// distinguish.
 		s.passing, s.warning, s.critical, s.maintenance = "79c0ff", "f0e442", "ff8c42", "ffffff"
 		if l.Light {
 			s.passing, s.warning, s.critical, s.maintenance = "1a56db", "7a5500", "5c0011", "5a3a8a"
 		}
 	}
-	c.passing, c.warning, c.critical, c.maintenance = l.ink(s.passing, ""), l.ink(s.warning, ""), l.ink(s.critical, ""), l.ink(s.maintenance, "")
-	c.accent, c.faint, c.bar = l.ink(s.accent, ""), l.ink(s.faint, ""), l.ink(s.text, s.bar)
+	c.passing, c.warning, c.critical, c.maintenance = l.styleFromHex(s.passing, ""), l.styleFromHex(s.warning, ""), l.styleFromHex(s.critical, ""), l.styleFromHex(s.maintenance, "")
+	c.accent, c.faint, c.bar = l.styleFromHex(s.accent, ""), l.styleFromHex(s.faint, ""), l.styleFromHex(s.text, s.bar)
 	if l.Name == "high-contrast" {
-		c.critical, c.faint, c.bar = l.ink("ffffff", "a00000"), "", "7"
+		c.critical, c.faint, c.bar = l.styleFromHex("ffffff", "a00000"), "", "7"
 	}
 	if a, ok := accents[l.Accent]; ok {
-		c.context = l.ink(a.text, a.background)
+		c.context = l.styleFromHex(a.text, a.background)
 	}
 	return c
 }
 
-// accents are the colours for names of contexts: with 256 colours or more, and with 16.
+// accents are the colors for context names: for 256 colors or more, and for 16.
 var accents = map[string]struct {
 	text, background string
 	sixteen          Style
@@ -88,10 +86,10 @@ var accents = map[string]struct {
 	"magenta": {"ffffff", "7a2596", "97;45"}, "cyan": {"000000", "76e3ea", "30;46"}, "white": {"000000", "d0d7de", "30;47"},
 }
 
-// sixteen returns colours of the terminal's palette. Only those are used that are readable with the
-// usual palettes: bright blue is too dark on black, and green, yellow and cyan are too light on white.
-func (l *Looks) sixteen() *colours {
-	c := &colours{passing: "92", warning: "93", critical: "91", maintenance: "96", accent: "96", faint: "37",
+// build16ColorPalette uses only colors that are readable in common terminal palettes: bright blue is too dark on black,
+// and green, yellow and cyan are too light on white.
+func (l *ThemeOptions) build16ColorPalette() *palette {
+	c := &palette{passing: "92", warning: "93", critical: "91", maintenance: "96", accent: "96", faint: "37",
 		bar: "7", notice: "7", alarm: "97;41", readOnly: "30;46", protected: "97;45"}
 	if l.Light {
 		c.passing, c.warning, c.critical, c.maintenance, c.accent, c.faint = "", "35", "31", "34", "34", ""
@@ -109,25 +107,24 @@ func (l *Looks) sixteen() *colours {
 	return c
 }
 
-// levelsInBar reports whether the colours of states are readable in the selected row.
-func (l *Looks) levelsInBar() bool {
-	return l.Depth != Sixteen && !l.Plain && l.Name != "high-contrast"
+// canColorSelectedRow reports whether status colors are readable in the selected row.
+func (l *ThemeOptions) canColorSelectedRow() bool {
+	return l.Depth != Depth16 && !l.Plain && l.Name != "high-contrast"
 }
 
-// ink returns the style for colours of six hexadecimal digits. An empty background is that of the
-// terminal.
-func (l *Looks) ink(text, background string) Style {
-	s := "38;" + l.parameters(text)
+// styleFromHex returns the style for two six-digit hex colors. An empty background means the terminal's.
+func (l *ThemeOptions) styleFromHex(text, background string) Style {
+	s := "38;" + l.sgrColorParams(text)
 	if background != "" {
-		s += ";48;" + l.parameters(background)
+		s += ";48;" + l.sgrColorParams(background)
 	}
 	return Style(s)
 }
 
-func (l *Looks) parameters(hex string) string {
+func (l *ThemeOptions) sgrColorParams(hex string) string {
 	n, _ := strconv.ParseUint(hex, 16, 24) // they are constants
 	r, g, b := uint8(n>>16), uint8(n>>8), uint8(n)
-	if l.Depth == Indexed {
+	if l.Depth == Depth256 {
 		return "5;" + strconv.Itoa(int(ansi.Convert256(color.RGBA{R: r, G: g, B: b, A: 255})))
 	}
 	return "2;" + strconv.Itoa(int(r)) + ";" + strconv.Itoa(int(g)) + ";" + strconv.Itoa(int(b))

@@ -5,35 +5,34 @@ import (
 	"strings"
 )
 
-// Answer is the result of a dialog.
-type Answer struct {
+// DialogResult is the user's response to a dialog.
+type DialogResult struct {
 	OK     bool
 	Text   string // typed text
-	Choice int    // chosen option, from zero
+	Choice int    // zero-based index of the chosen option
 	ID     string // id of the chosen item
 }
 
 // Dialog asks one question. It covers part of the screen and receives all keys until it is
 // answered.
 type Dialog interface {
-	// Key processes a key, given by its name and its text. It returns true when the dialog is
-	// answered.
-	Key(key, text string) (a Answer, done bool)
-	// View draws the content in at most width cells and height lines; Box adds the frame. The
-	// cursor's position is -1 if it is hidden.
+	// HandleKey processes a key press, given by its name and its text. It returns true when the dialog is done.
+	HandleKey(key, text string) (a DialogResult, done bool)
+	// View draws the content in at most width cells and height lines; RenderBox adds the frame. The cursor's position
+	// is -1 if it is hidden.
 	View(th *Theme, width, height int) (lines []string, cursorX, cursorY int)
 	// Title is the title of the frame.
 	Title() string
-	// Plain returns the dialog as lines of text, for line mode.
-	Plain() []string
+	// PlainLines returns the dialog as lines of text, for line mode.
+	PlainLines() []string
 }
 
 // Paster is a dialog that accepts pasted text.
 type Paster interface{ Paste(text string) }
 
-// Confirm asks for confirmation of an action that cannot be undone. It names the objects, the
+// ConfirmDialog asks for confirmation of an action that cannot be undone. It names the objects, the
 // cluster and the effects. The default answer is no; if Require is set, that text must be typed.
-type Confirm struct {
+type ConfirmDialog struct {
 	Verb    string   // "Deregister"
 	Objects []string // names of the objects
 	Cluster string   // context and datacenter
@@ -46,45 +45,45 @@ type Confirm struct {
 }
 
 // Title implements Dialog.
-func (c *Confirm) Title() string { return c.Verb + "?" }
+func (c *ConfirmDialog) Title() string { return c.Verb + "?" }
 
-// Key implements Dialog.
-func (c *Confirm) Key(key, text string) (Answer, bool) {
+// HandleKey implements Dialog.
+func (c *ConfirmDialog) HandleKey(key, text string) (DialogResult, bool) {
 	switch {
 	case key == "esc" || key == "ctrl+c":
-		return Answer{}, true
+		return DialogResult{}, true
 	case c.Require != "":
 		if key == "enter" {
-			return Answer{OK: c.input.Text() == c.Require}, true
+			return DialogResult{OK: c.input.Text() == c.Require}, true
 		}
-		c.input.Key(key, text)
-		return Answer{}, false
+		c.input.HandleKey(key, text)
+		return DialogResult{}, false
 	}
 	switch key {
 	case "y", "Y":
-		return Answer{OK: true}, true
+		return DialogResult{OK: true}, true
 	case "n", "N", "q":
-		return Answer{}, true
+		return DialogResult{}, true
 	case "left", "right", "tab", "shift+tab", "h", "l":
 		c.yes = !c.yes
 	case "enter":
-		return Answer{OK: c.yes}, true
+		return DialogResult{OK: c.yes}, true
 	}
-	return Answer{}, false
+	return DialogResult{}, false
 }
 
 // Paste implements Paster.
-func (c *Confirm) Paste(text string) { c.input.Insert(text) }
+func (c *ConfirmDialog) Paste(text string) { c.input.Insert(text) }
 
 const maxListed = 8 // maximum number of objects that are listed
 
-func (c *Confirm) facts() (labels, texts []string) {
+func (c *ConfirmDialog) labeledDetails() (labels, texts []string) {
 	add := func(label string, values ...string) {
 		for i, v := range values {
 			if i > 0 {
 				label = ""
 			}
-			labels, texts = append(labels, label), append(texts, Clean(v))
+			labels, texts = append(labels, label), append(texts, Sanitize(v))
 		}
 	}
 	objects := c.Objects
@@ -100,19 +99,19 @@ func (c *Confirm) facts() (labels, texts []string) {
 
 // View implements Dialog. On a small screen it omits the command first, then most effects and
 // objects; the first object, the cluster and the question are always visible.
-func (c *Confirm) View(th *Theme, width, height int) (lines []string, x, y int) {
-	question, x, y := c.question(th, width)
-	room := height - len(question)
-	blocks := c.blocks(th, width)
+func (c *ConfirmDialog) View(th *Theme, width, height int) (lines []string, x, y int) {
+	question, x, y := c.renderQuestion(th, width)
+	available := height - len(question)
+	blocks := c.renderDetails(th, width)
 	order := []string{"command", "effect", "object", "cluster"}
 	for _, name := range order {
 		for i := range blocks {
 			if b := &blocks[i]; b.label == name {
-				least := 1
+				minLines := 1
 				if name == "command" {
-					least = 0
+					minLines = 0
 				}
-				for total(blocks) > room && len(b.lines) > least {
+				for countBlockLines(blocks) > available && len(b.lines) > minLines {
 					b.lines = b.lines[:len(b.lines)-1]
 				}
 			}
@@ -121,7 +120,7 @@ func (c *Confirm) View(th *Theme, width, height int) (lines []string, x, y int) 
 	for _, b := range blocks {
 		lines = append(lines, b.lines...)
 	}
-	if len(lines) < room {
+	if len(lines) < available {
 		lines = append(lines, "")
 	}
 	if y >= 0 {
@@ -130,12 +129,12 @@ func (c *Confirm) View(th *Theme, width, height int) (lines []string, x, y int) 
 	return append(lines, question...), x, y
 }
 
-type block struct {
+type detailBlock struct {
 	label string
 	lines []string
 }
 
-func total(blocks []block) int {
+func countBlockLines(blocks []detailBlock) int {
 	n := 0
 	for _, b := range blocks {
 		n += len(b.lines)
@@ -143,14 +142,14 @@ func total(blocks []block) int {
 	return n
 }
 
-// blocks returns the lines above the question, grouped by label.
-func (c *Confirm) blocks(th *Theme, width int) []block {
+// renderDetails returns the lines above the question, grouped by label.
+func (c *ConfirmDialog) renderDetails(th *Theme, width int) []detailBlock {
 	const label = 8
-	var out []block
-	labels, texts := c.facts()
+	var out []detailBlock
+	labels, texts := c.labeledDetails()
 	for i := range texts {
 		if labels[i] != "" {
-			out = append(out, block{label: labels[i]})
+			out = append(out, detailBlock{label: labels[i]})
 		}
 		b := &out[len(out)-1]
 		for _, l := range Wrap(texts[i], max(10, width-label-1)) {
@@ -161,18 +160,18 @@ func (c *Confirm) blocks(th *Theme, width int) []block {
 			if b.label == "object" {
 				style = th.Strong
 			}
-			b.lines = append(b.lines, th.Faint.Render(Pad(name, label, ""))+" "+style.Render(Cut(l, width-label-1, "")))
+			b.lines = append(b.lines, th.Faint.Render(Pad(name, label, ""))+" "+style.Render(Truncate(l, width-label-1, "")))
 		}
 	}
 	return out
 }
 
-// question returns the lines of the question and the position of the cursor.
-func (c *Confirm) question(th *Theme, width int) (lines []string, x, y int) {
+// renderQuestion returns the lines of the question and the position of the cursor.
+func (c *ConfirmDialog) renderQuestion(th *Theme, width int) (lines []string, x, y int) {
 	if c.Require != "" {
-		ask := Wrap("Type "+Clean(c.Require)+" and enter to go on; esc is no:", width)
+		prompt := Wrap("Type "+Sanitize(c.Require)+" and enter to go on; esc is no:", width)
 		text, at := c.input.View(max(2, width-2))
-		return append(ask, "> "+text), at + 2, len(ask)
+		return append(prompt, "> "+text), at + 2, len(prompt)
 	}
 	if c.yes {
 		return []string{"   No (n)   " + th.Glyphs.Select + th.Selected.Render(" Yes ")}, -1, -1
@@ -180,9 +179,9 @@ func (c *Confirm) question(th *Theme, width int) (lines []string, x, y int) {
 	return []string{th.Glyphs.Select + th.Selected.Render(" No ") + "     Yes (y) "}, -1, -1
 }
 
-// Plain implements Dialog.
-func (c *Confirm) Plain() []string {
-	labels, texts := c.facts()
+// PlainLines implements Dialog.
+func (c *ConfirmDialog) PlainLines() []string {
+	labels, texts := c.labeledDetails()
 	out := []string{c.Title()}
 	for i := range texts {
 		line := "  " + texts[i]
@@ -194,42 +193,42 @@ func (c *Confirm) Plain() []string {
 	return out
 }
 
-// Choose asks for one of several options, selected by key or with the arrows.
-type Choose struct {
-	Ask     string
+// ChoiceDialog asks for one of several options, selected by key or with the arrows.
+type ChoiceDialog struct {
+	Prompt  string
 	Text    []string // text above the options
 	Options []string
 	Keys    []string // keys of the options; by default digits, then letters
 
-	at int
+	selected int
 }
 
 // Title implements Dialog.
-func (c *Choose) Title() string { return c.Ask }
+func (c *ChoiceDialog) Title() string { return c.Prompt }
 
-// Key implements Dialog.
-func (c *Choose) Key(key, _ string) (Answer, bool) {
+// HandleKey implements Dialog.
+func (c *ChoiceDialog) HandleKey(key, _ string) (DialogResult, bool) {
 	switch key {
 	case "esc", "ctrl+c":
-		return Answer{}, true
+		return DialogResult{}, true
 	case "up", "k", "shift+tab":
-		c.at = max(0, c.at-1)
-		return Answer{}, false
+		c.selected = max(0, c.selected-1)
+		return DialogResult{}, false
 	case "down", "j", "tab":
-		c.at = min(len(c.Options)-1, c.at+1)
-		return Answer{}, false
+		c.selected = min(len(c.Options)-1, c.selected+1)
+		return DialogResult{}, false
 	case "enter":
-		return Answer{OK: true, Choice: c.at}, true
+		return DialogResult{OK: true, Choice: c.selected}, true
 	}
 	for i := range c.Options {
-		if k := c.key(i); k != "" && key == k {
-			return Answer{OK: true, Choice: i}, true
+		if k := c.shortcutForOption(i); k != "" && key == k {
+			return DialogResult{OK: true, Choice: i}, true
 		}
 	}
-	return Answer{}, false
+	return DialogResult{}, false
 }
 
-func (c *Choose) key(i int) string {
+func (c *ChoiceDialog) shortcutForOption(i int) string {
 	if i < len(c.Keys) {
 		return c.Keys[i]
 	}
@@ -243,14 +242,14 @@ func (c *Choose) key(i int) string {
 const optionKeys = "123456789abcdefghilmnopqrstuvwxyz"
 
 // View implements Dialog.
-func (c *Choose) View(th *Theme, width, height int) (lines []string, x, y int) {
+func (c *ChoiceDialog) View(th *Theme, width, height int) (lines []string, x, y int) {
 	for _, t := range c.Text {
 		lines = append(lines, Wrap(t, width)...)
 	}
 	lines = lines[:min(len(lines), max(0, height-len(c.Options)))]
 	for i, o := range c.Options {
-		text := Pad(Pad(c.key(i), 1, "")+"  "+Clean(o), width-2, th.Glyphs.Ellipsis)
-		if i == c.at {
+		text := Pad(Pad(c.shortcutForOption(i), 1, "")+"  "+Sanitize(o), width-2, th.Glyphs.Ellipsis)
+		if i == c.selected {
 			lines = append(lines, th.Selected.Render(th.Glyphs.Select+" "+text))
 			continue
 		}
@@ -259,52 +258,52 @@ func (c *Choose) View(th *Theme, width, height int) (lines []string, x, y int) {
 	return lines, -1, -1
 }
 
-// Plain implements Dialog.
-func (c *Choose) Plain() []string {
-	out := append([]string{c.Ask}, c.Text...)
+// PlainLines implements Dialog.
+func (c *ChoiceDialog) PlainLines() []string {
+	out := append([]string{c.Prompt}, c.Text...)
 	for i, o := range c.Options {
-		out = append(out, "  "+strconv.Itoa(i+1)+") "+Clean(o))
+		out = append(out, "  "+strconv.Itoa(i+1)+") "+Sanitize(o))
 	}
 	return out
 }
 
-// Ask asks for a line of text.
-type Ask struct {
+// InputDialog asks for a line of text.
+type InputDialog struct {
 	Question string
 	Hint     string
 	Input    Input
-	// Check returns an error message for a text, or "" if it is valid.
-	Check func(text string) string
+	// Validate returns an error message for a text, or "" if it is valid.
+	Validate func(text string) string
 
-	wrong string
+	errText string
 }
 
 // Title implements Dialog.
-func (a *Ask) Title() string { return a.Question }
+func (a *InputDialog) Title() string { return a.Question }
 
-// Key implements Dialog.
-func (a *Ask) Key(key, text string) (Answer, bool) {
+// HandleKey implements Dialog.
+func (a *InputDialog) HandleKey(key, text string) (DialogResult, bool) {
 	switch key {
 	case "esc", "ctrl+c":
-		return Answer{}, true
+		return DialogResult{}, true
 	case "enter":
-		if a.Check != nil {
-			if a.wrong = a.Check(a.Input.Text()); a.wrong != "" {
-				return Answer{}, false
+		if a.Validate != nil {
+			if a.errText = a.Validate(a.Input.Text()); a.errText != "" {
+				return DialogResult{}, false
 			}
 		}
-		return Answer{OK: true, Text: a.Input.Text()}, true
+		return DialogResult{OK: true, Text: a.Input.Text()}, true
 	}
-	a.wrong = ""
-	a.Input.Key(key, text)
-	return Answer{}, false
+	a.errText = ""
+	a.Input.HandleKey(key, text)
+	return DialogResult{}, false
 }
 
 // Paste implements Paster.
-func (a *Ask) Paste(text string) { a.Input.Insert(text) }
+func (a *InputDialog) Paste(text string) { a.Input.Insert(text) }
 
 // View implements Dialog.
-func (a *Ask) View(th *Theme, width, height int) (lines []string, x, y int) {
+func (a *InputDialog) View(th *Theme, width, height int) (lines []string, x, y int) {
 	lines = Wrap(a.Hint, width)
 	if a.Hint == "" {
 		lines = nil
@@ -313,25 +312,25 @@ func (a *Ask) View(th *Theme, width, height int) (lines []string, x, y int) {
 	text, at := a.Input.View(max(2, width-2))
 	lines = append(lines, "> "+text)
 	y = len(lines) - 1
-	if a.wrong != "" {
-		for _, l := range Wrap(a.wrong, width) {
+	if a.errText != "" {
+		for _, l := range Wrap(a.errText, width) {
 			lines = append(lines, th.Level(Critical).Render(l))
 		}
 	}
 	return lines, at + 2, y
 }
 
-// Plain implements Dialog.
-func (a *Ask) Plain() []string {
+// PlainLines implements Dialog.
+func (a *InputDialog) PlainLines() []string {
 	if a.Hint == "" {
 		return []string{a.Question}
 	}
 	return []string{a.Question, a.Hint}
 }
 
-// Box draws a frame with a title around lines. Lines are padded to the longest one, and cut after
+// RenderBox draws a frame with a title around lines. Lines are padded to the longest one, and cut after
 // max cells.
-func Box(th *Theme, title string, lines []string, max int) []string {
+func RenderBox(th *Theme, title string, lines []string, maxWidth int) []string {
 	g := &th.Glyphs
 	inner := Width(title) + 4
 	for _, l := range lines {
@@ -339,18 +338,18 @@ func Box(th *Theme, title string, lines []string, max int) []string {
 			inner = w
 		}
 	}
-	if inner > max-4 {
-		inner = max - 4
+	if inner > maxWidth-4 {
+		inner = maxWidth - 4
 	}
 	if inner < 1 {
 		return lines
 	}
-	title = Cut(title, inner-2, g.Ellipsis)
+	title = Truncate(title, inner-2, g.Ellipsis)
 	side := th.Border.Render(g.Vertical)
 	out := []string{th.Border.Render(g.TopLeft+g.Horizontal) + " " + th.Title.Render(title) + " " +
 		th.Border.Render(strings.Repeat(g.Horizontal, inner-Width(title)-1)+g.TopRight)}
 	for _, l := range lines {
-		out = append(out, side+" "+l+Blank(inner-Width(l))+" "+side)
+		out = append(out, side+" "+l+Spaces(inner-Width(l))+" "+side)
 	}
 	return append(out, th.Border.Render(g.BottomLeft+strings.Repeat(g.Horizontal, inner+2)+g.BottomRight))
 }

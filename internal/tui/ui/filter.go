@@ -26,11 +26,11 @@ func ParseFilter(text string) Filter {
 	f := Filter{text: text}
 	for word := range strings.FieldsSeq(strings.ToLower(text)) {
 		var t term
-		word, t.invert = cutSign(word, "!")
+		word, t.invert = cutOperator(word, "!")
 		if col, rest, ok := strings.Cut(word, ":"); ok && col != "" {
 			t.column, word = col, rest
 		}
-		t.text, t.fuzzy = cutSign(word, "~")
+		t.text, t.fuzzy = cutOperator(word, "~")
 		if t.text != "" {
 			f.terms = append(f.terms, t)
 		}
@@ -38,7 +38,7 @@ func ParseFilter(text string) Filter {
 	return f
 }
 
-func cutSign(s, sign string) (rest string, found bool) {
+func cutOperator(s, sign string) (rest string, found bool) {
 	rest = strings.TrimPrefix(s, sign)
 	return rest, len(rest) < len(s)
 }
@@ -46,22 +46,22 @@ func cutSign(s, sign string) (rest string, found bool) {
 // String returns the text of the filter.
 func (f Filter) String() string { return f.text }
 
-// Empty reports whether the filter matches all rows.
-func (f Filter) Empty() bool { return len(f.terms) == 0 }
+// IsEmpty reports whether the filter matches all rows.
+func (f Filter) IsEmpty() bool { return len(f.terms) == 0 }
 
 // Match reports whether a row with n cells matches.
 func (f Filter) Match(n int, title, cell func(i int) string) bool {
 	for _, t := range f.terms {
 		found := false
 		for i := 0; i < n && !found; i++ {
-			found = t.wants(title(i)) && t.in(cell(i))
+			found = t.appliesToColumn(title(i)) && t.matchesText(cell(i))
 		}
 		// A word with a colon may also be part of a text, such as an address, if there is no such
 		// column.
-		if !found && t.column != "" && !t.anyColumn(n, title) {
+		if !found && t.column != "" && !t.hasMatchingColumn(n, title) {
 			whole := term{text: t.column + ":" + t.text}
 			for i := 0; i < n && !found; i++ {
-				found = whole.in(cell(i))
+				found = whole.matchesText(cell(i))
 			}
 		}
 		if found == t.invert {
@@ -71,11 +71,11 @@ func (f Filter) Match(n int, title, cell func(i int) string) bool {
 	return true
 }
 
-func (t term) wants(title string) bool {
+func (t term) appliesToColumn(title string) bool {
 	return t.column == "" || hasFoldPrefix(title, t.column)
 }
 
-func (t term) anyColumn(n int, title func(int) string) bool {
+func (t term) hasMatchingColumn(n int, title func(int) string) bool {
 	for i := range n {
 		if hasFoldPrefix(title(i), t.column) {
 			return true
@@ -84,9 +84,9 @@ func (t term) anyColumn(n int, title func(int) string) bool {
 	return false
 }
 
-func (t term) in(text string) bool {
+func (t term) matchesText(text string) bool {
 	if t.fuzzy {
-		return fuzzy(text, t.text)
+		return matchesFuzzy(text, t.text)
 	}
 	return containsFold(text, t.text)
 }
@@ -98,7 +98,7 @@ func hasFoldPrefix(s, lower string) bool {
 // containsFold reports whether s contains lower, ignoring the case of s. It does not allocate if s
 // is ASCII.
 func containsFold(s, lower string) bool {
-	if !ascii(s) {
+	if !isPrintableASCII(s) {
 		return strings.Contains(strings.ToLower(s), lower)
 	}
 	n := len(lower)
@@ -114,8 +114,8 @@ func containsFold(s, lower string) bool {
 	return false
 }
 
-// fuzzy reports whether s contains the bytes of lower in this order.
-func fuzzy(s, lower string) bool {
+// matchesFuzzy reports whether s contains the bytes of lower in this order.
+func matchesFuzzy(s, lower string) bool {
 	j := 0
 	for i := 0; i < len(s) && j < len(lower); i++ {
 		if lowerByte(s[i]) == lower[j] {

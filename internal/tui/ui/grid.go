@@ -7,26 +7,26 @@ type Grid interface {
 	// SetFilter hides lines that do not match; Filter returns its text.
 	SetFilter(text string)
 	Filter() string
-	// First selects the first line if no visible one is selected.
-	First()
-	// Deleted returns the name of the selected object if it no longer exists, or "".
-	Deleted() string
-	// Click processes a click in column x of line y. It returns true if that line was already
-	// selected, which opens it. Scroll processes a turn of the wheel.
-	Click(x, y int) (again bool)
+	// EnsureSelection selects the first line if no visible one is selected.
+	EnsureSelection()
+	// DeletedSelection returns the name of the selected object if it no longer exists, or "".
+	DeletedSelection() string
+	// Click processes a click in column x of line y. It returns true if that line was already selected, which opens it.
+	// Scroll processes a mouse wheel event.
+	Click(x, y int) (wasSelected bool)
 	Scroll(d int)
-	// Position returns the number of the selected line from one, or zero; Len returns the number of
-	// shown lines and Total that of all lines.
+	// Position returns the one-based number of the selected line, or zero. Len returns the number of shown lines and
+	// Total the number of all lines.
 	Position() int
 	Len() int
 	Total() int
 }
 
-// First implements Grid; a text has no selection.
-func (v *Viewer) First() {}
+// EnsureSelection implements Grid; a text has no selection.
+func (v *Viewer) EnsureSelection() {}
 
-// Deleted implements Grid.
-func (v *Viewer) Deleted() string { return "" }
+// DeletedSelection implements Grid.
+func (v *Viewer) DeletedSelection() string { return "" }
 
 // Click implements Grid.
 func (v *Viewer) Click(int, int) bool { return false }

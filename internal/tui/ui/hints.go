@@ -2,14 +2,14 @@ package ui
 
 import "strings"
 
-// Hints draws the most useful keys of a screen in one line of width cells, as many as fit. Space for
-// Search and Help is reserved, because they find the others.
-func Hints(th *Theme, k *KeyMap, width int, hints []Hint) (line string, places []HintPlace) {
+// RenderHints draws as many of a screen's most useful shortcuts as fit in one line of width cells. Space is reserved
+// for Search and Help, because they lead to the others.
+func RenderHints(th *Theme, k *KeyMap, width int, hints []Hint) (line string, positions []HintPosition) {
 	var b strings.Builder
-	const some = 60
-	size := func(h Hint) int { return Width(k.Key(h.Action)) + 1 + Width(h.Word) }
+	const minWidthToReserve = 60
+	size := func(h Hint) int { return Width(k.Key(h.Action)) + 1 + Width(h.Label) }
 	isKept := func(h Hint) bool {
-		return (h.Action == Search || h.Action == Help) && width >= some && k.Key(h.Action) != ""
+		return (h.Action == Search || h.Action == Help) && width >= minWidthToReserve && k.Key(h.Action) != ""
 	}
 	x, kept := 0, 0
 	for _, h := range hints {
@@ -17,7 +17,7 @@ func Hints(th *Theme, k *KeyMap, width int, hints []Hint) (line string, places [
 			kept += 2 + size(h)
 		}
 	}
-	full := false // there is only space left for the kept ones
+	full := false // only the reserved space is left
 	for _, h := range hints {
 		key, w, lead := k.Key(h.Action), size(h), 0
 		if isKept(h) {
@@ -32,41 +32,41 @@ func Hints(th *Theme, k *KeyMap, width int, hints []Hint) (line string, places [
 			full = full || h.Action != Search // on narrow screens, Help is more important
 			continue
 		}
-		b.WriteString(Blank(lead))
-		if h.Lacks {
-			b.WriteString(th.Faint.Render(key + " " + h.Word))
+		b.WriteString(Spaces(lead))
+		if h.Denied {
+			b.WriteString(th.Faint.Render(key + " " + h.Label))
 		} else {
-			b.WriteString(th.Key.Render(key) + " " + h.Word)
+			b.WriteString(th.Key.Render(key) + " " + h.Label)
 		}
-		places = append(places, HintPlace{h.Action, x + lead, w})
+		positions = append(positions, HintPosition{h.Action, x + lead, w})
 		x += lead + w
 	}
-	return b.String(), places
+	return b.String(), positions
 }
 
 // Hint is an action with a short label.
 type Hint struct {
 	Action Action
-	Word   string
-	// Lacks means that the token may not do it.
-	Lacks bool
+	Label  string
+	// Denied means that the token lacks permission for the action.
+	Denied bool
 }
 
-// Describe returns the description of an action on a page with this hint: the hint if the action has
-// a special meaning there.
-func (k *KeyMap) Describe(h Hint) string {
+// DescribeHint returns an action's description on a page with this hint: the hint's label if the action has a special
+// meaning there.
+func (k *KeyMap) DescribeHint(h Hint) string {
 	b := k.Binding(h.Action)
 	switch {
 	case h.Action == Open:
-		return "open: " + h.Word
-	case b.Group == groupView && h.Action != Describe, strings.Contains(strings.ToLower(b.Help), strings.ToLower(h.Word)):
+		return "open: " + h.Label
+	case b.Group == groupView && h.Action != Describe, strings.Contains(strings.ToLower(b.Help), strings.ToLower(h.Label)):
 		return b.Help
 	}
-	return h.Word
+	return h.Label
 }
 
-// HintPlace is the position of a hint on the screen, for the mouse.
-type HintPlace struct {
+// HintPosition is the position of a hint on the screen, for the mouse.
+type HintPosition struct {
 	Action   Action
 	X, Width int
 }

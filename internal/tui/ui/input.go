@@ -7,28 +7,28 @@ import (
 	"github.com/charmbracelet/x/ansi"
 )
 
-// Input is a line of text input with a history. Names of keys are those of Bubble Tea.
+// Input is a single-line text input with a history. Key names are Bubble Tea's.
 type Input struct {
 	// Complete returns the completions of a text.
 	Complete func(text string) []string
-	// History contains earlier lines, the oldest first.
+	// History holds previous lines, oldest first.
 	History []string
 	// Hidden shows an asterisk for each character, for secrets.
 	Hidden bool
 
-	text   []string // grapheme clusters
-	at     int      // cursor, in clusters
-	past   int      // position in the history, counted from its end; zero for the line itself
-	draft  string
-	offers []string
-	offer  int
+	text            []string // grapheme clusters
+	pos             int      // cursor, in clusters
+	historyPos      int      // position in the history, counted from its end; zero for the line itself
+	draft           string
+	completions     []string
+	completionIndex int
 }
 
 // Set replaces the text and moves the cursor to its end.
 func (in *Input) Set(text string) {
-	in.text = clusters(Clean(text))
-	in.at = len(in.text)
-	in.offers = nil
+	in.text = splitGraphemes(Sanitize(text))
+	in.pos = len(in.text)
+	in.completions = nil
 }
 
 // Text returns the text.
@@ -36,13 +36,13 @@ func (in *Input) Text() string { return strings.Join(in.text, "") }
 
 // Insert inserts text at the cursor. Line breaks become spaces.
 func (in *Input) Insert(text string) {
-	c := clusters(Clean(text))
-	in.text = append(in.text[:in.at:in.at], append(c, in.text[in.at:]...)...)
-	in.at += len(c)
-	in.offers = nil
+	c := splitGraphemes(Sanitize(text))
+	in.text = append(in.text[:in.pos:in.pos], append(c, in.text[in.pos:]...)...)
+	in.pos += len(c)
+	in.completions = nil
 }
 
-func clusters(s string) []string {
+func splitGraphemes(s string) []string {
 	var out []string
 	for s != "" {
 		c, _ := ansi.FirstGraphemeCluster(s, ansi.GraphemeWidth)
@@ -54,37 +54,36 @@ func clusters(s string) []string {
 	return out
 }
 
-// Key processes a key, given by its name and its text. It returns false for keys without a function
-// here.
-func (in *Input) Key(key, text string) bool {
+// HandleKey processes a key press, given by its name and its text. It returns false for keys that it does not handle.
+func (in *Input) HandleKey(key, text string) bool {
 	if key != "tab" {
-		defer func() { in.offers = nil }()
+		defer func() { in.completions = nil }()
 	}
 	switch key {
 	case "left", "ctrl+b":
-		in.at = max(0, in.at-1)
+		in.pos = max(0, in.pos-1)
 	case "right", "ctrl+f":
-		in.at = min(len(in.text), in.at+1)
+		in.pos = min(len(in.text), in.pos+1)
 	case "home", "ctrl+a":
-		in.at = 0
+		in.pos = 0
 	case "end", "ctrl+e":
-		in.at = len(in.text)
+		in.pos = len(in.text)
 	case "backspace", "ctrl+h":
-		in.cut(in.at-1, in.at)
+		in.deleteRange(in.pos-1, in.pos)
 	case "delete":
-		in.cut(in.at, in.at+1)
+		in.deleteRange(in.pos, in.pos+1)
 	case "ctrl+u":
-		in.cut(0, in.at)
+		in.deleteRange(0, in.pos)
 	case "ctrl+k":
-		in.cut(in.at, len(in.text))
+		in.deleteRange(in.pos, len(in.text))
 	case "ctrl+w", "alt+backspace":
-		in.cut(in.wordStart(), in.at)
+		in.deleteRange(in.wordStart(), in.pos)
 	case "up":
-		in.recall(1)
+		in.moveInHistory(1)
 	case "down":
-		in.recall(-1)
+		in.moveInHistory(-1)
 	case "tab":
-		in.complete()
+		in.nextCompletion()
 	default:
 		if text == "" || strings.ContainsFunc(text, unicode.IsControl) {
 			return false
@@ -94,17 +93,17 @@ func (in *Input) Key(key, text string) bool {
 	return true
 }
 
-func (in *Input) cut(from, to int) {
+func (in *Input) deleteRange(from, to int) {
 	from, to = max(0, from), min(to, len(in.text))
 	if from >= to {
 		return
 	}
 	in.text = append(in.text[:from:from], in.text[to:]...)
-	in.at = from
+	in.pos = from
 }
 
 func (in *Input) wordStart() int {
-	i := in.at
+	i := in.pos
 	for i > 0 && in.text[i-1] == " " {
 		i--
 	}
@@ -114,40 +113,40 @@ func (in *Input) wordStart() int {
 	return i
 }
 
-// recall replaces the text with an earlier line of the history, or a later one.
-func (in *Input) recall(d int) {
-	past := max(0, min(in.past+d, len(in.History)))
-	if past == in.past {
+// moveInHistory replaces the text with an older or newer line from the history.
+func (in *Input) moveInHistory(d int) {
+	pos := max(0, min(in.historyPos+d, len(in.History)))
+	if pos == in.historyPos {
 		return
 	}
-	if in.past == 0 {
+	if in.historyPos == 0 {
 		in.draft = in.Text()
 	}
-	in.past = past
-	if past == 0 {
+	in.historyPos = pos
+	if pos == 0 {
 		in.Set(in.draft)
 		return
 	}
-	in.Set(in.History[len(in.History)-past])
+	in.Set(in.History[len(in.History)-pos])
 }
 
-// complete replaces the text with its next completion.
-func (in *Input) complete() {
+// nextCompletion replaces the text with its next completion.
+func (in *Input) nextCompletion() {
 	if in.Complete == nil {
 		return
 	}
-	if in.offers == nil {
-		offers := in.Complete(in.Text())
-		if len(offers) == 0 {
+	if in.completions == nil {
+		completions := in.Complete(in.Text())
+		if len(completions) == 0 {
 			return
 		}
-		in.Set(offers[0])
-		in.offers, in.offer = offers, 0
+		in.Set(completions[0])
+		in.completions, in.completionIndex = completions, 0
 		return
 	}
-	offers, next := in.offers, (in.offer+1)%len(in.offers)
-	in.Set(offers[next])
-	in.offers, in.offer = offers, next
+	completions, next := in.completions, (in.completionIndex+1)%len(in.completions)
+	in.Set(completions[next])
+	in.completions, in.completionIndex = completions, next
 }
 
 // View returns the part of the text around the cursor that fits into width cells, and the cursor's
@@ -157,14 +156,14 @@ func (in *Input) View(width int) (text string, cursor int) {
 		return "", 0
 	}
 	if in.Hidden {
-		first := max(0, in.at-width+1)
-		return strings.Repeat("*", min(width, len(in.text)-first)), in.at - first
+		first := max(0, in.pos-width+1)
+		return strings.Repeat("*", min(width, len(in.text)-first)), in.pos - first
 	}
-	before := Width(strings.Join(in.text[:in.at], ""))
+	before := Width(strings.Join(in.text[:in.pos], ""))
 	start := 0
-	for start < in.at && before >= width {
+	for start < in.pos && before >= width {
 		before -= Width(in.text[start])
 		start++
 	}
-	return Cut(strings.Join(in.text[start:], ""), width, ""), before
+	return Truncate(strings.Join(in.text[start:], ""), width, ""), before
 }

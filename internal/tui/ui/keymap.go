@@ -7,73 +7,72 @@ import (
 	"strings"
 )
 
-// Action is a function of the dashboard that can have keys.
+// Action is a dashboard function that can be bound to keys.
 type Action string
 
 // The actions. Each screen implements those that apply to it and ignores the others.
 const (
-	NoAction  Action = ""
-	Up        Action = "up"
-	Down      Action = "down"
-	PageUp    Action = "page-up"
-	PageDown  Action = "page-down"
-	Home      Action = "first"
-	End       Action = "last"
-	Left      Action = "left"
-	Right     Action = "right"
-	Open      Action = "open"
-	Back      Action = "back"
-	Previous  Action = "history-back"
-	Next      Action = "history-forward"
-	LastView  Action = "last-view"
-	Sort      Action = "sort"
-	Reverse   Action = "reverse"
-	Wide      Action = "wide"
-	Problems  Action = "problems"
-	Find      Action = "filter"
-	Search    Action = "search"
-	Prompt    Action = "command"
-	ShowYAML  Action = "yaml"
-	ShowJSON  Action = "json"
-	Describe  Action = "describe"
-	Details   Action = "details"
-	Calls     Action = "calls"
-	Edit      Action = "edit"
-	New       Action = "new"
-	Rename    Action = "rename"
-	CopyTo    Action = "copy-to"
-	Compare   Action = "compare"
-	Export    Action = "export"
-	Import    Action = "import"
-	CopyValue Action = "copy"
-	CopyCtl   Action = "copy-command"
-	Mark      Action = "mark"
-	Pause     Action = "pause"
-	Follow    Action = "follow"
-	LogLevel  Action = "log-level"
-	Older     Action = "older"
-	Newer     Action = "newer"
-	Rewind    Action = "rewind"
-	Present   Action = "now"
-	Delete    Action = "delete"
-	Unlock    Action = "unlock"
-	Maintain  Action = "maintenance"
-	Transfer  Action = "transfer-leader"
-	Join      Action = "join"
-	Save      Action = "save"
-	Switch    Action = "switch"
-	Retry     Action = "retry"
-	Token     Action = "token"
-	Mouse     Action = "mouse"
-	Redraw    Action = "redraw"
-	Suspend   Action = "suspend"
-	Help      Action = "help"
-	Quit      Action = "quit"
-	Screens   Action = "screens"
+	NoAction     Action = ""
+	Up           Action = "up"
+	Down         Action = "down"
+	PageUp       Action = "page-up"
+	PageDown     Action = "page-down"
+	Home         Action = "first"
+	End          Action = "last"
+	Left         Action = "left"
+	Right        Action = "right"
+	Open         Action = "open"
+	Back         Action = "back"
+	Previous     Action = "history-back"
+	Next         Action = "history-forward"
+	LastView     Action = "last-view"
+	Sort         Action = "sort"
+	Reverse      Action = "reverse"
+	Wide         Action = "wide"
+	Problems     Action = "problems"
+	Find         Action = "filter"
+	Search       Action = "search"
+	Prompt       Action = "command"
+	ShowYAML     Action = "yaml"
+	ShowJSON     Action = "json"
+	Describe     Action = "describe"
+	Details      Action = "details"
+	ShowTopology Action = "calls"
+	Edit         Action = "edit"
+	New          Action = "new"
+	Rename       Action = "rename"
+	CopyTo       Action = "copy-to"
+	Compare      Action = "compare"
+	Export       Action = "export"
+	Import       Action = "import"
+	CopyValue    Action = "copy"
+	CopyCtl      Action = "copy-command"
+	Mark         Action = "mark"
+	Pause        Action = "pause"
+	Follow       Action = "follow"
+	LogLevel     Action = "log-level"
+	Older        Action = "older"
+	Newer        Action = "newer"
+	Rewind       Action = "rewind"
+	Present      Action = "now"
+	Delete       Action = "delete"
+	Unlock       Action = "unlock"
+	Maintain     Action = "maintenance"
+	Transfer     Action = "transfer-leader"
+	Join         Action = "join"
+	Save         Action = "save"
+	Switch       Action = "switch"
+	Retry        Action = "retry"
+	Token        Action = "token"
+	Mouse        Action = "mouse"
+	Redraw       Action = "redraw"
+	Suspend      Action = "suspend"
+	Help         Action = "help"
+	Quit         Action = "quit"
+	Screens      Action = "screens"
 )
 
-// Binding is an action with its keys and its help text. Names of keys are those of Bubble Tea:
-// "ctrl+d", "space", "shift+tab", "G".
+// Binding is an action with its keys and help text. Key names are Bubble Tea's: "ctrl+d", "space", "shift+tab", "G".
 type Binding struct {
 	Action  Action
 	Keys    []string
@@ -82,33 +81,33 @@ type Binding struct {
 	Mutates bool // changes the cluster; not available in read-only mode
 }
 
-// Moves reports whether the action moves the selection or changes to another page.
-func (b *Binding) Moves() bool { return b.Group == groupMove || b.Group == groupScreen }
+// IsNavigation reports whether the action moves the selection or changes to another page.
+func (b *Binding) IsNavigation() bool { return b.Group == groupMove || b.Group == groupScreen }
 
-// Findable reports whether a search finds the action. It finds the screens as pages.
-func (b *Binding) Findable() bool {
-	return !b.Moves() && b.Action != Search
+// IsSearchable reports whether the action appears in search results. Screens appear there as pages.
+func (b *Binding) IsSearchable() bool {
+	return !b.IsNavigation() && b.Action != Search
 }
 
-// KeyMap maps keys to actions. The help, the reference page, --print-keys and the configuration of
-// keys use it. It is immutable.
+// KeyMap maps keys to actions. It is used by the help, the reference page, --print-keys and the shortcut settings. It
+// is immutable.
 type KeyMap struct {
 	bindings []Binding
 	byKey    map[string]Action
 }
 
-// The groups of bindings, in the order of the help.
+// The binding groups, in the order the help lists them.
 const (
-	groupMove   = "Move"
-	groupScreen = "Pages"
-	groupView   = "View"
-	groupPast   = "Earlier states"
-	groupAct    = "Actions"
-	groupApp    = "Dashboard"
-	groupOwn    = "Your commands"
+	groupMove    = "Move"
+	groupScreen  = "Pages"
+	groupView    = "View"
+	groupHistory = "Earlier states"
+	groupActions = "Actions"
+	groupApp     = "Dashboard"
+	groupCustom  = "Your commands"
 )
 
-// commandPrefix begins the names of actions that run commands.
+// commandPrefix is the prefix of actions that run commands.
 const commandPrefix = "run:"
 
 // CommandAction returns the action that runs the configured command with this name.
@@ -117,7 +116,7 @@ func CommandAction(name string) Action { return commandPrefix + Action(name) }
 // Command returns the name of the configured command that the action runs.
 func (a Action) Command() (name string, ok bool) { return strings.CutPrefix(string(a), commandPrefix) }
 
-// screenPrefix begins the names of actions that open screens.
+// screenPrefix is the prefix of actions that open screens.
 const screenPrefix = "screen-"
 
 // ScreenAction returns the action that opens the screen with this name.
@@ -151,7 +150,7 @@ func DefaultKeys() *KeyMap {
 		{Reverse, []string{"S"}, "reverse the order", groupView, false},
 		{Wide, []string{"w"}, "show more or fewer columns", groupView, false},
 		{Details, []string{"v"}, "enlarge, hide or show the details of the selected row", groupView, false},
-		{Calls, []string{"a"}, "who calls a service, whom it calls, and why calls fail", groupView, false},
+		{ShowTopology, []string{"a"}, "who calls a service, whom it calls, and why calls fail", groupView, false},
 		{Describe, []string{"d"}, "describe the selected object", groupView, false},
 		{ShowYAML, []string{"y"}, "show as YAML", groupView, false},
 		{ShowJSON, []string{"J"}, "show as JSON", groupView, false},
@@ -159,27 +158,27 @@ func DefaultKeys() *KeyMap {
 		{Follow, []string{"f"}, "follow new lines", groupView, false},
 		{LogLevel, []string{"L"}, "change the log level", groupView, false},
 
-		{Older, []string{"<"}, "state before the last change", groupPast, false},
-		{Newer, []string{">"}, "state after the next change", groupPast, false},
-		{Rewind, []string{"b"}, "state at the selected event or at a time", groupPast, false},
-		{Present, []string{"0"}, "current state", groupPast, false},
+		{Older, []string{"<"}, "state before the last change", groupHistory, false},
+		{Newer, []string{">"}, "state after the next change", groupHistory, false},
+		{Rewind, []string{"b"}, "state at the selected event or at a time", groupHistory, false},
+		{Present, []string{"0"}, "current state", groupHistory, false},
 
-		{CopyValue, []string{"c"}, "copy the value", groupAct, false},
-		{CopyCtl, []string{"C"}, "copy the equivalent ctl command", groupAct, false},
-		{Save, []string{"ctrl+s"}, "save this view (.csv, .json, .yaml, .txt)", groupAct, false},
-		{Mark, []string{"space"}, "mark objects, to act on all of them", groupAct, false},
-		{Edit, []string{"e"}, "edit in $EDITOR", groupAct, true},
-		{New, []string{"n"}, "create a key", groupAct, true},
-		{Rename, []string{"r"}, "rename a key or all keys of a prefix", groupAct, true},
-		{CopyTo, []string{"t"}, "copy a key or all keys of a prefix", groupAct, true},
-		{Compare, []string{"="}, "compare the values of two keys or prefixes, or of two contexts", groupAct, false},
-		{Export, []string{"x"}, "export a key or all keys of a prefix", groupAct, false},
-		{Import, []string{"I"}, "import keys from a file", groupAct, true},
-		{Maintain, []string{"M"}, "turn maintenance mode on or off", groupAct, true},
-		{Delete, []string{"ctrl+d"}, "delete, deregister or remove", groupAct, true},
-		{Unlock, []string{"u"}, "break the lock of a key", groupAct, true},
-		{Transfer, []string{"T"}, "transfer leadership", groupAct, true},
-		{Join, []string{"i"}, "join an agent to the cluster", groupAct, true},
+		{CopyValue, []string{"c"}, "copy the value", groupActions, false},
+		{CopyCtl, []string{"C"}, "copy the equivalent ctl command", groupActions, false},
+		{Save, []string{"ctrl+s"}, "save this view (.csv, .json, .yaml, .txt)", groupActions, false},
+		{Mark, []string{"space"}, "mark objects, to act on all of them", groupActions, false},
+		{Edit, []string{"e"}, "edit in $EDITOR", groupActions, true},
+		{New, []string{"n"}, "create a key", groupActions, true},
+		{Rename, []string{"r"}, "rename a key or all keys of a prefix", groupActions, true},
+		{CopyTo, []string{"t"}, "copy a key or all keys of a prefix", groupActions, true},
+		{Compare, []string{"="}, "compare the values of two keys or prefixes, or of two contexts", groupActions, false},
+		{Export, []string{"x"}, "export a key or all keys of a prefix", groupActions, false},
+		{Import, []string{"I"}, "import keys from a file", groupActions, true},
+		{Maintain, []string{"M"}, "turn maintenance mode on or off", groupActions, true},
+		{Delete, []string{"ctrl+d"}, "delete, deregister or remove", groupActions, true},
+		{Unlock, []string{"u"}, "break the lock of a key", groupActions, true},
+		{Transfer, []string{"T"}, "transfer leadership", groupActions, true},
+		{Join, []string{"i"}, "join an agent to the cluster", groupActions, true},
 
 		{Search, []string{"ctrl+p", "ctrl+k"}, "search everywhere: services, nodes, checks, keys, sessions, pages", groupApp, false},
 		{Prompt, []string{":"}, "command line, with a menu and completion", groupApp, false},
@@ -203,7 +202,7 @@ func newKeyMap(bindings []Binding) (*KeyMap, error) {
 	for _, b := range bindings {
 		for _, key := range b.Keys {
 			if other, taken := k.byKey[key]; taken {
-				if b.Group == groupOwn && k.Binding(other).Group == groupOwn {
+				if b.Group == groupCustom && k.Binding(other).Group == groupCustom {
 					continue // for another kind of object; see WithCommands
 				}
 				return nil, fmt.Errorf("key %q is bound to %s and to %s", key, other, b.Action)
@@ -223,8 +222,8 @@ type Screen struct {
 // digitKeys is the number of screens that have a digit as their key.
 const digitKeys = 9
 
-// WithScreens returns a key map with additional screens. The first ones have digits as keys; the
-// others are only in the list that the action Screens opens, unless keys are configured for them.
+// WithScreens returns a key map with additional screens. The first ones are bound to digits; the others appear only in
+// the list that the Screens action opens, unless keys are configured for them.
 func (k *KeyMap) WithScreens(screens []Screen) *KeyMap {
 	var all []Binding
 	for i, s := range screens {
@@ -242,9 +241,9 @@ func (k *KeyMap) WithScreens(screens []Screen) *KeyMap {
 	return out
 }
 
-// find returns the index of the binding of an action, or -1. Screens may also be identified by
+// bindingIndex returns the index of the binding of an action, or -1. Screens may also be identified by
 // their number, as in earlier versions: screen-3 is the third one.
-func (k *KeyMap) find(a Action) int {
+func (k *KeyMap) bindingIndex(a Action) int {
 	i := slices.IndexFunc(k.bindings, func(b Binding) bool { return b.Action == a })
 	name, _ := a.Screen()
 	if n, err := strconv.Atoi(name); i < 0 && err == nil && n >= 1 && n <= digitKeys {
@@ -261,7 +260,7 @@ func (k *KeyMap) find(a Action) int {
 func (k *KeyMap) Rebind(keys map[Action][]string) (*KeyMap, error) {
 	bindings := slices.Clone(k.bindings)
 	for a, ks := range keys {
-		i := k.find(a)
+		i := k.bindingIndex(a)
 		if i < 0 {
 			return nil, fmt.Errorf("no action is called %q; --print-keys lists them", a)
 		}
@@ -275,7 +274,7 @@ func (k *KeyMap) Rebind(keys map[Action][]string) (*KeyMap, error) {
 func (k *KeyMap) WithCommands(commands []Binding) (*KeyMap, error) {
 	bindings := slices.Clone(k.bindings)
 	for _, b := range commands {
-		b.Group = groupOwn
+		b.Group = groupCustom
 		bindings = append(bindings, b)
 	}
 	return newKeyMap(bindings)
@@ -304,5 +303,5 @@ func (k *KeyMap) Binding(a Action) Binding {
 	return Binding{}
 }
 
-// Bindings returns all bindings in the order of the help. They must not be modified.
+// Bindings returns all bindings in the order the help lists them. They must not be modified.
 func (k *KeyMap) Bindings() []Binding { return k.bindings }

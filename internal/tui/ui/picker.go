@@ -18,26 +18,25 @@ type Item struct {
 	Glyph bool
 	// Note is an explanation.
 	Note string
-	// Insert is the text that tab inserts, or "". With More, enter inserts it too, because it is
-	// incomplete.
-	Insert string
-	More   bool
+	// Insert is the text that tab inserts, or "". If Incomplete is set, enter inserts it too.
+	Insert     string
+	Incomplete bool
 }
 
-// Picker is a dialog that finds one of many items while the operator types. The answer contains the
-// typed text and the ID of the selected item.
+// Picker is a dialog that narrows a list of items as the operator types. The result contains the typed text and the
+// selected item's ID.
 type Picker struct {
 	Heading string
 	// Find returns the items for a text, the best first.
 	Find func(text string) []*Item
-	// None is the line that is shown if there are no items.
-	None string
-	// Free means that enter also accepts a text without an item.
-	Free bool
-	// Close are further keys that close the dialog.
-	Close []string
-	// Status is shown beside the typed text, and Foot below the items.
-	Status, Foot string
+	// EmptyText is the line that is shown if there are no items.
+	EmptyText string
+	// AllowFreeText means that enter also accepts a text without an item.
+	AllowFreeText bool
+	// CloseKeys are additional keys that close the dialog.
+	CloseKeys []string
+	// Status is shown beside the typed text, and Footer below the items.
+	Status, Footer string
 
 	input Input
 	table *Table[Item]
@@ -47,7 +46,7 @@ type Picker struct {
 // NewPicker returns p with its items for a text.
 func NewPicker(p Picker, text string) *Picker {
 	p.input.Set(text)
-	p.typed()
+	p.rebuildTable()
 	return &p
 }
 
@@ -63,12 +62,12 @@ func (p *Picker) Refresh() {
 	}
 }
 
-// typed shows the items for a changed text, in a new table, whose columns fit the new items.
-func (p *Picker) typed() {
+// rebuildTable shows the items for the changed text in a new table, so that the columns fit them.
+func (p *Picker) rebuildTable() {
 	p.moved = false
 	p.table = NewTable(func(i *Item) string { return i.ID },
 		Column[Item]{Max: 14, Cell: func(i *Item) Cell { return Cell{Text: i.Label, Level: Info} }},
-		Column[Item]{Max: 60, Elastic: true, Least: 28, Cell: func(i *Item) Cell { return Cell{Text: i.Name, Level: i.Level, Glyph: i.Glyph} }},
+		Column[Item]{Max: 60, Elastic: true, MinWidth: 28, Cell: func(i *Item) Cell { return Cell{Text: i.Name, Level: i.Level, Glyph: i.Glyph} }},
 		Column[Item]{Max: 60, Elastic: true, Drop: 1, Cell: func(i *Item) Cell { return Cell{Text: i.Note, Level: Faint} }},
 	)
 	p.Refresh()
@@ -77,47 +76,47 @@ func (p *Picker) typed() {
 // Title implements Dialog.
 func (p *Picker) Title() string { return p.Heading }
 
-// Key implements Dialog.
-func (p *Picker) Key(key, text string) (Answer, bool) {
-	if slices.Contains(p.Close, key) {
-		return Answer{}, true
+// HandleKey implements Dialog.
+func (p *Picker) HandleKey(key, text string) (DialogResult, bool) {
+	if slices.Contains(p.CloseKeys, key) {
+		return DialogResult{}, true
 	}
 	item, selected := p.table.Selected()
 	before := p.Text()
 	switch key {
 	case "esc", "ctrl+c":
-		return Answer{}, true
+		return DialogResult{}, true
 	case "up", "ctrl+p", "ctrl+k":
-		p.move(Up)
+		p.moveSelection(Up)
 	case "down", "ctrl+n", "ctrl+j":
-		p.move(Down)
+		p.moveSelection(Down)
 	case "pgup":
-		p.move(PageUp)
+		p.moveSelection(PageUp)
 	case "pgdown":
-		p.move(PageDown)
+		p.moveSelection(PageDown)
 	case "tab":
 		if selected && item.Insert != "" {
 			p.input.Set(item.Insert)
 		}
 	case "enter":
 		switch {
-		case selected && item.More:
+		case selected && item.Incomplete:
 			p.input.Set(item.Insert)
 		case selected:
-			return Answer{OK: true, Text: before, ID: item.ID}, true
-		case p.Free:
-			return Answer{OK: true, Text: before}, true
+			return DialogResult{OK: true, Text: before, ID: item.ID}, true
+		case p.AllowFreeText:
+			return DialogResult{OK: true, Text: before}, true
 		}
 	default:
-		p.input.Key(key, text)
+		p.input.HandleKey(key, text)
 	}
 	if p.Text() != before {
-		p.typed()
+		p.rebuildTable()
 	}
-	return Answer{}, false
+	return DialogResult{}, false
 }
 
-func (p *Picker) move(a Action) {
+func (p *Picker) moveSelection(a Action) {
 	p.moved = true
 	p.table.Do(a)
 }
@@ -127,7 +126,7 @@ func (p *Picker) Scroll(d int) { p.table.Scroll(d) }
 
 // Click selects the item at column x of line y of the View. It returns true if it was already
 // selected.
-func (p *Picker) Click(x, y int) (again bool) {
+func (p *Picker) Click(x, y int) (wasSelected bool) {
 	if y < 1 {
 		return false // the typed text
 	}
@@ -138,47 +137,47 @@ func (p *Picker) Click(x, y int) (again bool) {
 // Paste implements Paster.
 func (p *Picker) Paste(text string) {
 	p.input.Insert(text)
-	p.typed()
+	p.rebuildTable()
 }
 
 const (
-	maxItems = 18 // maximum number of items that are visible at once
-	roomy    = 8  // minimum number of lines for Foot
+	maxItems         = 18 // maximum number of items that are visible at once
+	minRowsForFooter = 8
 )
 
 // View implements Dialog. Its size does not depend on the number of items, so that the dialog does
 // not move while the operator types.
 func (p *Picker) View(th *Theme, width, height int) (lines []string, x, y int) {
 	rows := max(0, min(height-1, maxItems))
-	foot := p.Foot != "" && rows >= roomy
-	if foot {
+	showFooter := p.Footer != "" && rows >= minRowsForFooter
+	if showFooter {
 		rows--
 	}
 	status := p.Status
 	if n := p.table.Len(); status == "" && n > rows {
 		status = strconv.Itoa(p.table.Position()) + " of " + strconv.Itoa(n)
 	}
-	status = Cut(status, width/2, th.Glyphs.Ellipsis)
-	room := width - 2 - Width(status)
-	text, at := p.input.View(max(2, room-1))
-	lines = []string{"> " + text + Blank(room-Width(text)) + th.Faint.Render(status)}
+	status = Truncate(status, width/2, th.Glyphs.Ellipsis)
+	available := width - 2 - Width(status)
+	text, at := p.input.View(max(2, available-1))
+	lines = []string{"> " + text + Spaces(available-Width(text)) + th.Faint.Render(status)}
 	switch {
 	case p.table.Len() > 0:
 		lines = append(lines, p.table.View(th, width, rows+1)[1:]...) // without titles
-	case p.None != "":
-		for _, l := range Wrap(p.None, width-2) {
+	case p.EmptyText != "":
+		for _, l := range Wrap(p.EmptyText, width-2) {
 			lines = append(lines, th.Faint.Render("  "+l))
 		}
 	}
-	lines = Fill(lines, rows+1)
-	if foot {
-		lines = append(lines, th.Faint.Render(Cut("  "+p.Foot, width, th.Glyphs.Ellipsis)))
+	lines = FitLineCount(lines, rows+1)
+	if showFooter {
+		lines = append(lines, th.Faint.Render(Truncate("  "+p.Footer, width, th.Glyphs.Ellipsis)))
 	}
 	return lines, at + 2, 0
 }
 
-// Plain implements Dialog.
-func (p *Picker) Plain() []string {
+// PlainLines implements Dialog.
+func (p *Picker) PlainLines() []string {
 	out := []string{p.Heading}
 	for _, i := range p.table.rows {
 		out = append(out, "  "+strings.TrimSpace(i.Label+" "+i.Name+" "+i.Note))

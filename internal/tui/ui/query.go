@@ -2,9 +2,8 @@ package ui
 
 import "strings"
 
-// Query is a text that is searched in names. Each of its words must match; upper and lower case are
-// equal. If a name matches, it also matches every shorter beginning of the text. The zero Query
-// matches all names.
+// Query is a case-insensitive search for names. Each of its words must match. A name that matches a query also matches
+// every prefix of it. The zero Query matches all names.
 type Query struct{ words []string } // lower case
 
 // ParseQuery parses a typed text. Every text is valid.
@@ -15,56 +14,55 @@ type Rank uint8
 
 // The ranks.
 const (
-	Equal   Rank = iota // the name is the word
-	Leading             // the name begins with the word
-	InWord              // a word of the name begins with it
-	Inside              // the name contains it
-	Spread              // the name contains its letters in this order, from the beginning of a word
-	NoMatch             // none of these
+	MatchExact      Rank = iota // the name is the word
+	MatchPrefix                 // the name begins with the word
+	MatchWordPrefix             // a word of the name begins with it
+	MatchSubstring              // the name contains it
+	MatchFuzzy                  // the name contains its letters in order, starting at a word boundary
+	NoMatch                     // none of these
 )
 
-// Rank returns the rank of a name: that of the word that matches worst. It does not allocate if the
-// name is ASCII.
+// Rank returns the rank of the query word that matches name worst. It does not allocate if name is ASCII.
 func (q Query) Rank(name string) Rank {
-	if !ascii(name) {
+	if !isPrintableASCII(name) {
 		name = strings.ToLower(name)
 	}
-	worst := Equal
+	worst := MatchExact
 	for _, w := range q.words {
-		worst = max(worst, rank(name, w))
+		worst = max(worst, rankWord(name, w))
 	}
 	return worst
 }
 
-func rank(name, word string) Rank {
+func rankWord(name, word string) Rank {
 	best, start := NoMatch, -1 // start is the first word of the name with the same first letter
 	for i := 0; i < len(name); i++ {
 		if lowerByte(name[i]) != word[0] {
 			continue
 		}
-		begins := i == 0 || !inWord(name[i-1])
+		begins := i == 0 || !isWordByte(name[i-1])
 		if begins && start < 0 {
 			start = i
 		}
 		switch {
-		case !beginsWith(name[i:], word):
+		case !hasLowerPrefix(name[i:], word):
 		case i == 0 && len(name) == len(word):
-			return Equal
+			return MatchExact
 		case i == 0:
-			return Leading
+			return MatchPrefix
 		case begins:
-			return InWord // for a better one, the name must begin with the word
+			return MatchWordPrefix // a better rank would have matched at index 0
 		default:
-			best = Inside
+			best = MatchSubstring
 		}
 	}
-	if best == NoMatch && start >= 0 && fuzzy(name[start:], word) {
-		return Spread
+	if best == NoMatch && start >= 0 && matchesFuzzy(name[start:], word) {
+		return MatchFuzzy
 	}
 	return best
 }
 
-func beginsWith(s, lower string) bool {
+func hasLowerPrefix(s, lower string) bool {
 	if len(s) < len(lower) {
 		return false
 	}
@@ -76,7 +74,7 @@ func beginsWith(s, lower string) bool {
 	return true
 }
 
-// inWord reports whether c belongs to a word, rather than separating two words.
-func inWord(c byte) bool {
+// isWordByte reports whether c belongs to a word, rather than separating two words.
+func isWordByte(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c >= 0x80
 }

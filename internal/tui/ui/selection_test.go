@@ -9,16 +9,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-type thing struct {
+type testRow struct {
 	id    string
 	group int
 }
 
-func thingTable() *Table[thing] {
-	return NewTable(func(t *thing) string { return t.id },
-		Column[thing]{Title: "Name", Cell: func(t *thing) Cell { return Cell{Text: t.id} }},
-		Column[thing]{Title: "Group", Cell: func(t *thing) Cell { return Cell{Text: fmt.Sprint("g", t.group)} },
-			Compare: func(a, b *thing) int { return a.group - b.group }})
+func newTestTable() *Table[testRow] {
+	return NewTable(func(t *testRow) string { return t.id },
+		Column[testRow]{Title: "Name", Cell: func(t *testRow) Cell { return Cell{Text: t.id} }},
+		Column[testRow]{Title: "Group", Cell: func(t *testRow) Cell { return Cell{Text: fmt.Sprint("g", t.group)} },
+			Compare: func(a, b *testRow) int { return a.group - b.group }})
 }
 
 // TestSelectionNeverMovesToAnotherObject applies random changes of the data, the order and the
@@ -26,17 +26,17 @@ func thingTable() *Table[thing] {
 // selected, or none.
 func TestSelectionNeverMovesToAnotherObject(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := thingTable()
-		var rows []*thing
+		table := newTestTable()
+		var rows []*testRow
 		next := 0
-		chosen, passes := "", func(*thing) bool { return true }
+		chosen, passes := "", func(*testRow) bool { return true }
 		moved := false // the operator has selected a row
 		filter, keep := passes, passes
 		insert := func(n int) {
 			rows = slices.Clone(rows)
 			for range n {
 				at := rapid.IntRange(0, len(rows)).Draw(t, "at")
-				rows = slices.Insert(rows, at, &thing{fmt.Sprintf("o%03d", next), next % 5})
+				rows = slices.Insert(rows, at, &testRow{fmt.Sprintf("o%03d", next), next % 5})
 				next++
 			}
 			table.Set(rows)
@@ -56,13 +56,13 @@ func TestSelectionNeverMovesToAnotherObject(t *testing.T) {
 				table.Set(rows)
 			},
 			"delete what is selected": func(t *rapid.T) {
-				rows = slices.DeleteFunc(slices.Clone(rows), func(r *thing) bool { return r.id == chosen })
+				rows = slices.DeleteFunc(slices.Clone(rows), func(r *testRow) bool { return r.id == chosen })
 				table.Set(rows)
 			},
 			"replace all by new rows of the same objects": func(t *rapid.T) {
 				rows = slices.Clone(rows)
 				for i, r := range rows {
-					rows[i] = &thing{r.id, (r.group + 1) % 5}
+					rows[i] = &testRow{r.id, (r.group + 1) % 5}
 				}
 				table.Set(rows)
 			},
@@ -78,13 +78,13 @@ func TestSelectionNeverMovesToAnotherObject(t *testing.T) {
 			"reverse": func(*rapid.T) { table.Do(Reverse) },
 			"columns": func(*rapid.T) { table.Do(Right) },
 			"click a header": func(t *rapid.T) {
-				table.View(NewTheme(Looks{}), 60, 5)
+				table.View(NewTheme(ThemeOptions{}), 60, 5)
 				table.Click(rapid.IntRange(0, 20).Draw(t, "x"), 0)
 			},
 			"filter": func(t *rapid.T) {
 				text := rapid.SampledFrom([]string{"", "o00", "!o00", "group:g3", "~o1"}).Draw(t, "filter")
 				f := ParseFilter(text)
-				filter = func(r *thing) bool {
+				filter = func(r *testRow) bool {
 					return f.Match(2, func(i int) string { return []string{"Name", "Group"}[i] },
 						func(i int) string { return []string{r.id, fmt.Sprint("g", r.group)}[i] })
 				}
@@ -93,12 +93,12 @@ func TestSelectionNeverMovesToAnotherObject(t *testing.T) {
 			"problems only": func(t *rapid.T) {
 				keep = passes
 				if rapid.Bool().Draw(t, "on") {
-					keep = func(r *thing) bool { return r.group > 2 }
+					keep = func(r *testRow) bool { return r.group > 2 }
 				}
-				table.Keep(keep)
+				table.SetRowPredicate(keep)
 			},
 			"draw": func(t *rapid.T) {
-				table.View(NewTheme(Looks{}), rapid.IntRange(1, 80).Draw(t, "w"), rapid.IntRange(0, 30).Draw(t, "h"))
+				table.View(NewTheme(ThemeOptions{}), rapid.IntRange(1, 80).Draw(t, "w"), rapid.IntRange(0, 30).Draw(t, "h"))
 			},
 			"move": func(t *rapid.T) {
 				table.Do(rapid.SampledFrom([]Action{Up, Down, PageUp, PageDown, Home, End}).Draw(t, "where"))
@@ -110,20 +110,20 @@ func TestSelectionNeverMovesToAnotherObject(t *testing.T) {
 				if !moved {
 					chosen = table.SelectedID() // the first row is selected automatically
 				}
-				i := slices.IndexFunc(rows, func(r *thing) bool { return r.id == chosen })
+				i := slices.IndexFunc(rows, func(r *testRow) bool { return r.id == chosen })
 				got, ok := table.Selected()
 				switch {
 				case ok && got.id != chosen:
 					t.Fatalf("selected = %s, want %s", got.id, chosen)
 				case i < 0 && ok:
 					t.Fatalf("selected = %s, which does not exist", got.id)
-				case i < 0 && chosen != "" && table.Deleted() != chosen:
-					t.Fatalf("after the deletion of %s, Deleted() = %q", chosen, table.Deleted())
+				case i < 0 && chosen != "" && table.DeletedSelection() != chosen:
+					t.Fatalf("after the deletion of %s, Deleted() = %q", chosen, table.DeletedSelection())
 				case i >= 0 && filter(rows[i]) && keep(rows[i]) && !ok:
 					t.Fatalf("%s matches, but is not selected", chosen)
 				case i >= 0 && ok && got != rows[i]:
 					t.Fatalf("Selected() returned an old row of %s", chosen)
-				case i >= 0 && table.Deleted() != "":
+				case i >= 0 && table.DeletedSelection() != "":
 					t.Fatalf("%s exists, but is reported as deleted", chosen)
 				}
 			},
@@ -133,8 +133,8 @@ func TestSelectionNeverMovesToAnotherObject(t *testing.T) {
 
 // TestSelectedRowStaysWhenItNoLongerMatches changes the group of a selected row in a filtered table.
 func TestSelectedRowStaysWhenItNoLongerMatches(t *testing.T) {
-	table := thingTable()
-	rows := func(group int) []*thing { return []*thing{{"a", 1}, {"b", group}, {"c", 1}} }
+	table := newTestTable()
+	rows := func(group int) []*testRow { return []*testRow{{"a", 1}, {"b", group}, {"c", 1}} }
 	shown := func(when string, want ...string) {
 		t.Helper()
 		var got []string
@@ -170,7 +170,7 @@ func TestTreeSelectionNeverMovesToAnotherKey(t *testing.T) {
 			keys[rapid.StringMatching(`[ab](/[abc]){0,3}`).Draw(t, "key")] = true
 		}
 		tree := NewTree()
-		set := func() { tree.Set(func(id string) Branch { return children(keys, id) }) }
+		set := func() { tree.Set(func(id string) Branch { return listChildren(keys, id) }) }
 		set()
 		chosen := ""
 		note := func() {
@@ -196,7 +196,7 @@ func TestTreeSelectionNeverMovesToAnotherKey(t *testing.T) {
 				tree.SetFilter(rapid.SampledFrom([]string{"", "a/b", "!c", "zz"}).Draw(t, "filter"))
 			},
 			"draw": func(t *rapid.T) {
-				tree.View(NewTheme(Looks{}), rapid.IntRange(1, 80).Draw(t, "w"), rapid.IntRange(0, 30).Draw(t, "h"))
+				tree.View(NewTheme(ThemeOptions{}), rapid.IntRange(1, 80).Draw(t, "w"), rapid.IntRange(0, 30).Draw(t, "h"))
 			},
 			"move": func(t *rapid.T) {
 				tree.Do(rapid.SampledFrom([]Action{Up, Down, Home, End, Left, Right}).Draw(t, "where"))
@@ -211,10 +211,10 @@ func TestTreeSelectionNeverMovesToAnotherKey(t *testing.T) {
 			"": func(t *rapid.T) {
 				if n, ok := tree.Selected(); ok && n.ID != chosen && chosen != "" {
 					t.Fatalf("selected = %q, want %q", n.ID, chosen)
-				} else if ok && !there(keys, n.ID) {
+				} else if ok && !keyExists(keys, n.ID) {
 					t.Fatalf("selected = %q, which does not exist", n.ID)
-				} else if !ok && tree.Deleted() != "" && there(keys, tree.Deleted()) {
-					t.Fatalf("%q exists, but is reported as deleted", tree.Deleted())
+				} else if !ok && tree.DeletedSelection() != "" && keyExists(keys, tree.DeletedSelection()) {
+					t.Fatalf("%q exists, but is reported as deleted", tree.DeletedSelection())
 				}
 				note()
 			},
@@ -275,7 +275,7 @@ func TestTreeIsReloadedDuringAMovement(t *testing.T) {
 	}
 }
 
-func there(keys map[string]bool, id string) bool {
+func keyExists(keys map[string]bool, id string) bool {
 	for k := range keys {
 		if k == id || strings.HasSuffix(id, "/") && strings.HasPrefix(k, id) {
 			return true
@@ -284,8 +284,8 @@ func there(keys map[string]bool, id string) bool {
 	return false
 }
 
-// children returns one level of the keys.
-func children(keys map[string]bool, prefix string) Branch {
+// listChildren returns one level of the keys.
+func listChildren(keys map[string]bool, prefix string) Branch {
 	found := map[string]bool{}
 	for k := range keys {
 		if rest, ok := strings.CutPrefix(k, prefix); ok && rest != "" {

@@ -16,7 +16,7 @@ func Sparkline(g *Glyphs, values []float64, n int) string {
 		top = max(top, v)
 	}
 	var b strings.Builder
-	b.WriteString(Blank(n - len(values)))
+	b.WriteString(Spaces(n - len(values)))
 	for _, v := range values {
 		switch {
 		case v < 0:

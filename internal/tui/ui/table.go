@@ -27,15 +27,15 @@ type Column[T any] struct {
 	Right bool
 	// Wide columns are only shown in wide mode.
 	Wide bool
-	// Elastic columns share the remaining space, up to the width of their content. Least is their
-	// minimum width, unless the content is shorter; zero means 12.
-	Elastic bool
-	Least   int
+	// Elastic columns share the remaining space, up to the width of their content. MinWidth is their minimum width,
+	// unless the content is shorter; zero means 12.
+	Elastic  bool
+	MinWidth int
 	// Drop determines the order in which columns are omitted on narrow screens, the highest first;
 	// columns with zero always remain.
 	Drop int
 
-	hidden bool // see Table.Alter
+	hidden bool // see Table.ConfigureColumn
 }
 
 // Table shows rows of T, each of which represents an object with an id.
@@ -46,33 +46,33 @@ type Table[T any] struct {
 	// Name returns the name of an object for Deleted; nil means its id.
 	Name func(*T) string
 
-	columns []Column[T]
-	id      func(*T) string
-	rows    []*T
-	order   []int32 // indexes of the shown rows
-	natural bool    // all rows are shown in their original order
+	columns       []Column[T]
+	id            func(*T) string
+	rows          []*T
+	order         []int32 // indexes of the shown rows
+	identityOrder bool    // all rows are shown in their original order
 
-	cur     cursor
-	last    *T // the selected row before the last change of the rows
-	marks   map[string]bool
-	filter  Filter
-	keep    func(*T) bool // additional filter of a page, such as problems only
-	held    string        // id of an object that is shown even if it does not match, or ""
-	sortBy  int           // index of a column; -1 means the original order
-	reverse bool
-	follow  bool // select the first row when new rows arrive
-	wide    bool
-	shift   int // number of columns that are scrolled out of view, after the first
-	widths  []int
-	places  []place // positions of columns when last drawn, for the mouse
+	cur      cursor
+	last     *T // the selected row before the last change of the rows
+	marks    map[string]bool
+	filter   Filter
+	keep     func(*T) bool // additional filter of a page, such as problems only
+	pinnedID string        // id of an object that is shown even if it does not match, or ""
+	sortBy   int           // index of a column; -1 means the original order
+	reverse  bool
+	follow   bool // select the first row when new rows arrive
+	wide     bool
+	shift    int // number of columns that are scrolled out of view, after the first
+	widths   []int
+	layouts  []columnLayout // positions of columns when last drawn, for the mouse
 }
 
-type place struct{ col, x, w int }
+type columnLayout struct{ col, x, w int }
 
 // NewTable returns an empty table. id returns the id of an object, which must be unique and must
 // not change.
 func NewTable[T any](id func(*T) string, columns ...Column[T]) *Table[T] {
-	return &Table[T]{columns: columns, id: id, marks: map[string]bool{}, sortBy: -1, natural: true, widths: make([]int, len(columns))}
+	return &Table[T]{columns: columns, id: id, marks: map[string]bool{}, sortBy: -1, identityOrder: true, widths: make([]int, len(columns))}
 }
 
 // TextColumn is a column of text for rows of any type. Its fields have the same meaning as those of
@@ -86,10 +86,10 @@ type TextColumn struct {
 	Drop        int
 }
 
-// InsertText inserts a column after the one with the given title, or at the end if there is none.
-func (t *Table[T]) InsertText(c TextColumn, after string) {
+// InsertTextColumn inserts a column after the one with the given title, or at the end if there is none.
+func (t *Table[T]) InsertTextColumn(c TextColumn, after string) {
 	at := len(t.columns)
-	if i := t.titled(after); i >= 0 {
+	if i := t.columnIndex(after); i >= 0 {
 		at = i + 1
 	}
 	t.columns = slices.Insert(t.columns, at, Column[T]{
@@ -112,14 +112,14 @@ func (t *Table[T]) Titles() []string {
 	return out
 }
 
-func (t *Table[T]) titled(title string) int {
+func (t *Table[T]) columnIndex(title string) int {
 	return slices.IndexFunc(t.columns, func(c Column[T]) bool { return strings.EqualFold(c.Title, title) })
 }
 
-// Alter changes the column with a title: its maximum width, unless zero, whether it is only shown
+// ConfigureColumn changes the column with a title: its maximum width, unless zero, whether it is only shown
 // in wide mode, and whether it is hidden.
-func (t *Table[T]) Alter(title string, width int, wide, hide bool) {
-	i := t.titled(title)
+func (t *Table[T]) ConfigureColumn(title string, width int, wide, hide bool) {
+	i := t.columnIndex(title)
 	if i < 0 {
 		return
 	}
@@ -131,71 +131,71 @@ func (t *Table[T]) Alter(title string, width int, wide, hide bool) {
 	c.hidden = hide
 }
 
-// Set replaces the rows, which must be in their default order. The selection remains on its object, which
-// stays visible even if it no longer matches the filter: an object that changes often would otherwise
-// disappear under the operator's hands. Deleted reports whether it no longer exists.
+// Set replaces the rows, which must be in their default order. The selection remains on its object, which stays visible
+// even if it no longer matches the filter: an object that changes often would otherwise disappear while the operator is
+// using it. DeletedSelection reports whether it no longer exists.
 func (t *Table[T]) Set(rows []*T) {
 	if r, ok := t.Selected(); ok {
 		t.last = r
 	}
 	t.rows = rows
 	if t.cur.shown {
-		t.held = t.cur.id
+		t.pinnedID = t.cur.id
 	}
-	t.arrange()
-	t.held = ""
+	t.filterAndSort()
+	t.pinnedID = ""
 	if t.follow {
-		t.cur.choose(0, t.Len(), t.idAt)
+		t.cur.selectLine(0, t.Len(), t.idAt)
 	}
 }
 
-// SetFollow determines whether the first row is selected when new rows arrive, in a list that begins
-// with the newest. It ends when the selection is moved.
+// SetFollow sets whether the first row is selected when new rows arrive, in a list sorted newest first. Moving the
+// selection turns it off.
 func (t *Table[T]) SetFollow(on bool) {
 	t.follow = on
 	if on {
-		t.cur.choose(0, t.Len(), t.idAt)
+		t.cur.selectLine(0, t.Len(), t.idAt)
 	}
 }
 
 // Following reports whether SetFollow is active.
 func (t *Table[T]) Following() bool { return t.follow }
 
-// arrange determines which rows are shown, and their order.
-func (t *Table[T]) arrange() {
-	t.natural = t.filter.Empty() && t.keep == nil && t.sortBy < 0 && !t.reverse
+// filterAndSort determines which rows are shown, and their order.
+func (t *Table[T]) filterAndSort() {
+	t.identityOrder = t.filter.IsEmpty() && t.keep == nil && t.sortBy < 0 && !t.reverse
 	t.order = t.order[:0]
-	if !t.natural {
-		t.selectRows()
-		t.sort()
+	if !t.identityOrder {
+		t.filterRows()
+		t.sortRows()
 	}
 	exists := func(id string) bool {
 		return slices.ContainsFunc(t.rows, func(r *T) bool { return t.id(r) == id })
 	}
-	t.cur.update(t.Len(), t.idAt, exists)
+	t.cur.trackSelection(t.Len(), t.idAt, exists)
 	if t.cur.deleted && !t.cur.moved && t.Len() > 0 {
 		t.cur.id = "" // the operator had not selected it, so the first row is selected again
-		t.cur.update(t.Len(), t.idAt, exists)
+		t.cur.trackSelection(t.Len(), t.idAt, exists)
 	}
 	if len(t.marks) > 0 {
-		t.dropMarks()
+		t.dropDeletedMarks()
 	}
 }
 
-func (t *Table[T]) selectRows() {
+func (t *Table[T]) filterRows() {
 	title := func(i int) string { return t.columns[i].Title }
 	matches := func(r *T) bool {
 		return (t.keep == nil || t.keep(r)) &&
-			(t.filter.Empty() || t.filter.Match(len(t.columns), title, func(c int) string { return t.columns[c].Cell(r).Text }))
+			(t.filter.IsEmpty() || t.filter.Match(len(t.columns), title, func(c int) string { return t.columns[c].Cell(r).Text }))
 	}
 	for i, r := range t.rows {
-		if matches(r) || t.held != "" && t.id(r) == t.held {
+		if matches(r) || t.pinnedID != "" && t.id(r) == t.pinnedID {
 			t.order = append(t.order, int32(i))
 		}
 	}
 }
 
-func (t *Table[T]) sort() {
+func (t *Table[T]) sortRows() {
 	if t.sortBy < 0 {
 		if t.reverse {
 			slices.Reverse(t.order)
@@ -218,29 +218,28 @@ func (t *Table[T]) sort() {
 	})
 }
 
-// dropMarks removes the marks of deleted objects.
-func (t *Table[T]) dropMarks() {
-	there := make(map[string]bool, len(t.marks))
+func (t *Table[T]) dropDeletedMarks() {
+	existing := make(map[string]bool, len(t.marks))
 	for _, r := range t.rows {
 		if id := t.id(r); t.marks[id] {
-			there[id] = true
+			existing[id] = true
 		}
 	}
-	t.marks = there
+	t.marks = existing
 }
 
-func (t *Table[T]) at(i int) *T {
-	if t.natural {
+func (t *Table[T]) rowAt(i int) *T {
+	if t.identityOrder {
 		return t.rows[i]
 	}
 	return t.rows[t.order[i]]
 }
 
-func (t *Table[T]) idAt(i int) string { return t.id(t.at(i)) }
+func (t *Table[T]) idAt(i int) string { return t.id(t.rowAt(i)) }
 
 // Len returns the number of shown rows.
 func (t *Table[T]) Len() int {
-	if t.natural {
+	if t.identityOrder {
 		return len(t.rows)
 	}
 	return len(t.order)
@@ -255,14 +254,14 @@ func (t *Table[T]) Selected() (row *T, ok bool) {
 	if !t.cur.shown || t.Len() == 0 {
 		return row, false
 	}
-	return t.at(t.cur.at), true
+	return t.rowAt(t.cur.line), true
 }
 
 // SelectedID returns the id of the selected object, even if it is hidden or deleted, or "".
 func (t *Table[T]) SelectedID() string { return t.cur.id }
 
-// Deleted returns the name of the selected object if it no longer exists, or "".
-func (t *Table[T]) Deleted() string {
+// DeletedSelection returns the name of the selected object if it no longer exists, or "".
+func (t *Table[T]) DeletedSelection() string {
 	switch {
 	case !t.cur.deleted:
 		return ""
@@ -275,36 +274,36 @@ func (t *Table[T]) Deleted() string {
 // Select selects an object, which may be added later.
 func (t *Table[T]) Select(id string) {
 	t.cur.id, t.cur.moved, t.cur.deleted, t.cur.shown = id, true, false, false
-	t.cur.update(t.Len(), t.idAt, func(string) bool { return true })
+	t.cur.trackSelection(t.Len(), t.idAt, func(string) bool { return true })
 }
 
-// First selects the first row if no visible one is selected.
-func (t *Table[T]) First() {
+// EnsureSelection selects the first row if no visible one is selected.
+func (t *Table[T]) EnsureSelection() {
 	if !t.cur.shown {
-		t.cur.choose(0, t.Len(), t.idAt)
+		t.cur.selectLine(0, t.Len(), t.idAt)
 	}
 }
 
 // SetFilter hides rows that do not match.
 func (t *Table[T]) SetFilter(text string) {
 	t.filter = ParseFilter(text)
-	t.arrange()
+	t.filterAndSort()
 }
 
 // Filter returns the text of the filter.
 func (t *Table[T]) Filter() string { return t.filter.String() }
 
-// Keep hides rows for which keep returns false, in addition to the filter; nil hides none.
-func (t *Table[T]) Keep(keep func(*T) bool) {
+// SetRowPredicate hides rows for which keep returns false, in addition to the filter; nil hides none.
+func (t *Table[T]) SetRowPredicate(keep func(*T) bool) {
 	t.keep = keep
-	t.arrange()
+	t.filterAndSort()
 }
 
 // Marked returns the marked rows that are shown, in their order.
 func (t *Table[T]) Marked() []*T {
 	var out []*T
 	for i := range t.Len() {
-		if r := t.at(i); t.marks[t.id(r)] {
+		if r := t.rowAt(i); t.marks[t.id(r)] {
 			out = append(out, r)
 		}
 	}
@@ -314,12 +313,12 @@ func (t *Table[T]) Marked() []*T {
 // HasMarks reports whether anything is marked.
 func (t *Table[T]) HasMarks() bool { return len(t.marks) > 0 }
 
-// Unmark removes all marks.
-func (t *Table[T]) Unmark() { t.marks = map[string]bool{} }
+// ClearMarks removes all marks.
+func (t *Table[T]) ClearMarks() { t.marks = map[string]bool{} }
 
 // Do executes an action. It returns false if tables do not support it.
 func (t *Table[T]) Do(a Action) bool {
-	if t.cur.command(a, t.Len(), t.idAt) {
+	if t.cur.handleMovement(a, t.Len(), t.idAt) {
 		t.follow = t.follow && (a == Up || a == PageUp || a == Home)
 		return true
 	}
@@ -338,10 +337,10 @@ func (t *Table[T]) Do(a Action) bool {
 		if t.sortBy >= len(t.columns) {
 			t.sortBy = -1
 		}
-		t.arrange()
+		t.filterAndSort()
 	case Reverse:
 		t.reverse = !t.reverse
-		t.arrange()
+		t.filterAndSort()
 	case Wide:
 		t.wide = !t.wide
 	case Mark:
@@ -352,7 +351,7 @@ func (t *Table[T]) Do(a Action) bool {
 			} else {
 				t.marks[id] = true
 			}
-			t.cur.move(1, t.Len(), t.idAt)
+			t.cur.moveBy(1, t.Len(), t.idAt)
 		}
 	default:
 		return false
@@ -363,42 +362,42 @@ func (t *Table[T]) Do(a Action) bool {
 // Scroll moves the visible part by d rows.
 func (t *Table[T]) Scroll(d int) {
 	t.follow = t.follow && d < 0
-	t.cur.scroll(d, t.Len(), t.idAt)
+	t.cur.scrollBy(d, t.Len(), t.idAt)
 }
 
 // Click processes a click in column x of line y of View's result. On a header it sorts, and the
 // second time reverses the order. On a row it selects, and returns true if the row was already
 // selected.
-func (t *Table[T]) Click(x, y int) (again bool) {
+func (t *Table[T]) Click(x, y int) (wasSelected bool) {
 	if y == 0 {
-		for _, p := range t.places {
+		for _, p := range t.layouts {
 			if x >= p.x && x < p.x+p.w {
 				if t.sortBy == p.col {
 					t.reverse = !t.reverse
 				} else {
 					t.sortBy, t.reverse = p.col, false
 				}
-				t.arrange()
+				t.filterAndSort()
 			}
 		}
 		return false
 	}
-	i, ok := t.cur.hit(x, y, t.Len())
+	i, ok := t.cur.lineAtPoint(x, y, t.Len())
 	if !ok {
 		return false
 	}
-	again = t.cur.shown && t.cur.at == i
+	wasSelected = t.cur.shown && t.cur.line == i
 	t.follow = false
-	t.cur.choose(i, t.Len(), t.idAt)
-	return again
+	t.cur.selectLine(i, t.Len(), t.idAt)
+	return wasSelected
 }
 
-// Position returns the number of the selected row from one, or zero.
+// Position returns the one-based number of the selected row, or zero.
 func (t *Table[T]) Position() int {
 	if !t.cur.shown {
 		return 0
 	}
-	return t.cur.at + 1
+	return t.cur.line + 1
 }
 
 // View draws the header and as many rows as fit into height lines of width cells.
@@ -406,23 +405,23 @@ func (t *Table[T]) View(th *Theme, width, height int) []string {
 	rows := max(0, height-1)
 	t.cur.resize(width, rows, t.Len())
 	first, last := t.cur.top, min(t.cur.top+rows, t.Len())
-	cells := t.measure(first, last)
-	t.layout(width)
+	cells := t.measureCells(first, last)
+	t.layoutColumns(width)
 	out := make([]string, 0, height)
 	var b strings.Builder
-	t.header(&b, th, width)
+	t.renderHeader(&b, th, width)
 	out = append(out, b.String())
 	for i := first; i < last; i++ {
 		b.Reset()
-		t.line(&b, th, i, cells[(i-first)*len(t.columns):][:len(t.columns)], width)
+		t.renderRow(&b, th, i, cells[(i-first)*len(t.columns):][:len(t.columns)], width)
 		out = append(out, b.String())
 	}
 	return out
 }
 
-// measure returns the cells of the rows from first to last, and widens columns if necessary.
+// measureCells returns the cells of the rows from first to last, and widens columns if necessary.
 // Columns never become narrower, so that the table does not change while it is scrolled.
-func (t *Table[T]) measure(first, last int) []Cell {
+func (t *Table[T]) measureCells(first, last int) []Cell {
 	n := len(t.columns)
 	cells := make([]Cell, max(0, last-first)*n)
 	for c := range t.columns {
@@ -433,22 +432,22 @@ func (t *Table[T]) measure(first, last int) []Cell {
 		t.widths[c] = max(t.widths[c], w)
 	}
 	for i := first; i < last; i++ {
-		r := t.at(i)
+		r := t.rowAt(i)
 		for c := range t.columns {
 			cell := t.columns[c].Cell(r)
-			cell.Text = Clean(cell.Text)
+			cell.Text = Sanitize(cell.Text)
 			w := Width(cell.Text)
 			if cell.Glyph {
 				w += 2
 			}
-			t.widths[c] = max(t.widths[c], min(w, t.max(c)))
+			t.widths[c] = max(t.widths[c], min(w, t.maxColumnWidth(c)))
 			cells[(i-first)*n+c] = cell
 		}
 	}
 	return cells
 }
 
-func (t *Table[T]) max(c int) int {
+func (t *Table[T]) maxColumnWidth(c int) int {
 	if m := t.columns[c].Max; m > 0 {
 		return m
 	}
@@ -456,18 +455,18 @@ func (t *Table[T]) max(c int) int {
 }
 
 const (
-	gutter = 2 // for the selection's sign and a space
-	gap    = 2 // between columns
-	narrow = 8 // minimum width of a column
-	// leastName is the minimum width to which the first column is reduced before others are omitted.
-	leastName = 24
-	// elastic is the default for Column.Least.
-	elastic = 12
+	gutter         = 2 // for the selection marker and a space
+	gap            = 2 // between columns
+	minColumnWidth = 8
+	// minFirstColumnWidth is how far the first column shrinks before other columns are dropped.
+	minFirstColumnWidth = 24
+	// defaultElasticWidth is the default for Column.MinWidth.
+	defaultElasticWidth = 12
 )
 
-// layout determines the position and width of the visible columns.
-func (t *Table[T]) layout(width int) {
-	t.places = t.places[:0]
+// layoutColumns determines the position and width of the visible columns.
+func (t *Table[T]) layoutColumns(width int) {
+	t.layouts = t.layouts[:0]
 	total := gutter
 	for c := range t.columns {
 		if t.columns[c].hidden || t.columns[c].Wide && !t.wide || c > 0 && c <= t.shift {
@@ -475,66 +474,66 @@ func (t *Table[T]) layout(width int) {
 		}
 		w := t.widths[c]
 		if t.columns[c].Elastic {
-			w = min(w, cmp.Or(t.columns[c].Least, elastic))
+			w = min(w, cmp.Or(t.columns[c].MinWidth, defaultElasticWidth))
 		}
-		t.places = append(t.places, place{col: c, w: w})
+		t.layouts = append(t.layouts, columnLayout{col: c, w: w})
 		total += w + gap
 	}
 	total -= gap
-	if total > width && len(t.places) > 1 && !t.columns[t.places[0].col].Elastic {
+	if total > width && len(t.layouts) > 1 && !t.columns[t.layouts[0].col].Elastic {
 		// A long name must not displace the other columns.
-		if less := min(total-width, t.places[0].w-max(leastName, width*2/5)); less > 0 {
-			t.places[0].w -= less
+		if less := min(total-width, t.layouts[0].w-max(minFirstColumnWidth, width*2/5)); less > 0 {
+			t.layouts[0].w -= less
 			total -= less
 		}
 	}
 	for total > width {
-		worst := -1
-		for i, p := range t.places {
-			if d := t.columns[p.col].Drop; d > 0 && (worst < 0 || d >= t.columns[t.places[worst].col].Drop) {
-				worst = i
+		dropIndex := -1
+		for i, p := range t.layouts {
+			if d := t.columns[p.col].Drop; d > 0 && (dropIndex < 0 || d >= t.columns[t.layouts[dropIndex].col].Drop) {
+				dropIndex = i
 			}
 		}
-		if worst < 0 {
+		if dropIndex < 0 {
 			break
 		}
-		total -= t.places[worst].w + gap
-		t.places = slices.Delete(t.places, worst, worst+1)
+		total -= t.layouts[dropIndex].w + gap
+		t.layouts = slices.Delete(t.layouts, dropIndex, dropIndex+1)
 	}
 	for total > width {
 		widest := 0
-		for i, p := range t.places {
-			if p.w > t.places[widest].w {
+		for i, p := range t.layouts {
+			if p.w > t.layouts[widest].w {
 				widest = i
 			}
 		}
-		if len(t.places) == 0 || t.places[widest].w <= narrow {
+		if len(t.layouts) == 0 || t.layouts[widest].w <= minColumnWidth {
 			break // the remaining columns are cut off
 		}
-		t.places[widest].w--
+		t.layouts[widest].w--
 		total--
 	}
-	for i, p := range t.places {
+	for i, p := range t.layouts {
 		if more := min(width-total, t.widths[p.col]-p.w); (t.columns[p.col].Elastic || i == 0) && more > 0 {
-			t.places[i].w += more
+			t.layouts[i].w += more
 			total += more
 		}
 	}
 	x := gutter
-	for i := range t.places {
-		t.places[i].x = x
-		t.places[i].w = min(t.places[i].w, max(0, width-x))
-		x += t.places[i].w + gap
+	for i := range t.layouts {
+		t.layouts[i].x = x
+		t.layouts[i].w = min(t.layouts[i].w, max(0, width-x))
+		x += t.layouts[i].w + gap
 	}
-	t.places = slices.DeleteFunc(t.places, func(p place) bool { return p.w <= 0 })
+	t.layouts = slices.DeleteFunc(t.layouts, func(p columnLayout) bool { return p.w <= 0 })
 }
 
-func (t *Table[T]) header(b *strings.Builder, th *Theme, width int) {
+func (t *Table[T]) renderHeader(b *strings.Builder, th *Theme, width int) {
 	var line strings.Builder
-	line.WriteString(Blank(min(gutter, width)))
-	for i, p := range t.places {
+	line.WriteString(Spaces(min(gutter, width)))
+	for i, p := range t.layouts {
 		if i > 0 {
-			line.WriteString(Blank(gap))
+			line.WriteString(Spaces(gap))
 		}
 		title := t.columns[p.col].Title
 		if p.col == t.sortBy {
@@ -544,22 +543,22 @@ func (t *Table[T]) header(b *strings.Builder, th *Theme, width int) {
 				title += " " + th.Glyphs.Up
 			}
 		}
-		pad(&line, title, p.w, t.columns[p.col].Right, "")
+		writePadded(&line, title, p.w, t.columns[p.col].Right, "")
 	}
 	b.WriteString(th.Header.Render(strings.TrimRight(line.String(), " ")))
 }
 
-// line draws row i. Each cell has its own style, because a reset within the line would end a style
-// of the whole line.
-func (t *Table[T]) line(b *strings.Builder, th *Theme, i int, cells []Cell, width int) {
-	marked, selected := t.marks[t.idAt(i)], t.cur.shown && t.cur.at == i
+// renderRow draws row i. Each cell has its own style, because a reset within the line would cancel a style applied to
+// the whole line.
+func (t *Table[T]) renderRow(b *strings.Builder, th *Theme, i int, cells []Cell, width int) {
+	marked, selected := t.marks[t.idAt(i)], t.cur.shown && t.cur.line == i
 	base := th.Cell(None, marked, selected)
-	b.WriteString(base.Render(Cut(lead(th, marked, selected), width, "")))
+	b.WriteString(base.Render(Truncate(rowGutter(th, marked, selected), width, "")))
 	end := min(gutter, width)
 	var text strings.Builder
-	for k, p := range t.places {
+	for k, p := range t.layouts {
 		if k > 0 {
-			b.WriteString(base.Render(Blank(gap)))
+			b.WriteString(base.Render(Spaces(gap)))
 			end += gap
 		}
 		cell := cells[p.col]
@@ -568,17 +567,17 @@ func (t *Table[T]) line(b *strings.Builder, th *Theme, i int, cells []Cell, widt
 			s = th.Glyph(cell.Level) + " " + s
 		}
 		text.Reset()
-		pad(&text, s, p.w, t.columns[p.col].Right, th.Glyphs.Ellipsis)
+		writePadded(&text, s, p.w, t.columns[p.col].Right, th.Glyphs.Ellipsis)
 		b.WriteString(th.Cell(cell.Level, marked, selected).Render(text.String()))
 		end += p.w
 	}
 	if selected && end < width {
-		b.WriteString(base.Render(Blank(width - end)))
+		b.WriteString(base.Render(Spaces(width - end)))
 	}
 }
 
-// lead returns the signs before a row.
-func lead(th *Theme, marked, selected bool) string {
+// rowGutter returns the selection and mark glyphs that precede a row.
+func rowGutter(th *Theme, marked, selected bool) string {
 	selection, mark := " ", " "
 	if selected {
 		selection = th.Glyphs.Select
@@ -597,7 +596,7 @@ func (t *Table[T]) Export() (titles []string, rows [][]string) {
 	for i := range t.Len() {
 		row := make([]string, len(t.columns))
 		for c := range t.columns {
-			row[c] = t.columns[c].Cell(t.at(i)).Text
+			row[c] = t.columns[c].Cell(t.rowAt(i)).Text
 		}
 		rows = append(rows, row)
 	}
@@ -608,10 +607,10 @@ func (t *Table[T]) Export() (titles []string, rows [][]string) {
 func (t *Table[T]) Rows() []*T {
 	out := make([]*T, t.Len())
 	for i := range out {
-		out[i] = t.at(i)
+		out[i] = t.rowAt(i)
 	}
 	return out
 }
 
-// Pick selects the i-th shown row, from zero.
-func (t *Table[T]) Pick(i int) { t.cur.choose(i, t.Len(), t.idAt) }
+// SelectIndex selects the shown row with the zero-based index i.
+func (t *Table[T]) SelectIndex(i int) { t.cur.selectLine(i, t.Len(), t.idAt) }

@@ -8,9 +8,9 @@ import (
 	"github.com/charmbracelet/x/ansi"
 )
 
-// ascii reports whether s consists of printable ASCII characters, so that each byte is one cell and
-// nothing must be cleaned.
-func ascii(s string) bool {
+// isPrintableASCII reports whether s consists of printable ASCII characters, so that each byte is one cell and nothing
+// needs sanitizing.
+func isPrintableASCII(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; c < 0x20 || c > 0x7e {
 			return false
@@ -27,8 +27,8 @@ func Width(s string) int {
 	return ansi.StringWidth(s)
 }
 
-// simpleWidth returns the number of cells of s if it consists of ASCII characters, colours and the symbols
-// of the dashboard. Almost all lines do, and their width is needed for each frame.
+// simpleWidth returns the number of cells in s if it consists of ASCII characters, color sequences and the dashboard's
+// symbols. Almost all lines do, and their width is needed for each frame.
 func simpleWidth(s string) (w int, ok bool) {
 	for i := 0; i < len(s); {
 		switch c := s[i]; {
@@ -48,7 +48,7 @@ func simpleWidth(s string) (w int, ok bool) {
 			i++
 		case c == 0xe2:
 			r, size := utf8.DecodeRuneInString(s[i:])
-			if !symbol(r) {
+			if !isSingleCellSymbol(r) {
 				return 0, false
 			}
 			w++
@@ -60,42 +60,42 @@ func simpleWidth(s string) (w int, ok bool) {
 	return w, true
 }
 
-// symbol reports whether r is one of the symbols that always take one cell: punctuation, arrows, lines,
+// isSingleCellSymbol reports whether r is one of the symbols that always take one cell: punctuation, arrows, lines,
 // blocks and check marks.
-func symbol(r rune) bool {
+func isSingleCellSymbol(r rune) bool {
 	return r >= 0x2010 && r <= 0x2027 || r >= 0x2039 && r <= 0x203a || r >= 0x2190 && r <= 0x21ff ||
 		r >= 0x2500 && r <= 0x25fc || r >= 0x2713 && r <= 0x2718
 }
 
-// Clean replaces everything that could control the terminal: control characters, escape sequences,
-// marks of text direction and invalid bytes. Line breaks and tabs become spaces.
-func Clean(s string) string {
-	if ascii(s) {
+// Sanitize replaces everything that could control the terminal: control characters, escape sequences, bidirectional
+// text controls and invalid bytes. Line breaks and tabs become spaces.
+func Sanitize(s string) string {
+	if isPrintableASCII(s) {
 		return s
 	}
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == '\n' || r == '\t' || r == '\r':
 			return ' '
-		case r == utf8.RuneError || unicode.IsControl(r) || bidi(r):
+		case r == utf8.RuneError || unicode.IsControl(r) || isBidiControl(r):
 			return '\uFFFD'
 		}
 		return r
 	}, s)
 }
 
-// bidi reports whether r changes the direction of text, which can make a name look like another.
-func bidi(r rune) bool {
+// isBidiControl reports whether r changes the direction of text, which can make a name look like another.
+func isBidiControl(r rune) bool {
 	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 || r == 0x200e || r == 0x200f
 }
 
-// Cut returns the first n cells of s; if s is longer, the last one is an ellipsis. s must not
+// Truncate returns the first n cells of s; if s is longer, the last one is an ellipsis. s must not
 // contain styles.
-func Cut(s string, n int, ellipsis string) string {
+func Truncate(s string, n int, ellipsis string) string {
 	if n <= 0 {
 		return ""
 	}
-	if ascii(s) {
+	if isPrintableASCII(s) {
 		if len(s) <= n {
 			return s
 		}
@@ -114,56 +114,56 @@ func Cut(s string, n int, ellipsis string) string {
 	return ansi.Truncate(s, n, ellipsis)
 }
 
-const blanks = "                                                                                                                                "
+const spaceRun = "                                                                                                                                "
 
-// Blank returns n spaces, or none if n is negative.
-func Blank(n int) string {
+// Spaces returns n spaces, or none if n is negative.
+func Spaces(n int) string {
 	if n <= 0 {
 		return ""
 	}
-	if n <= len(blanks) {
-		return blanks[:n]
+	if n <= len(spaceRun) {
+		return spaceRun[:n]
 	}
 	return strings.Repeat(" ", n)
 }
 
-// pad writes s in exactly n cells: cut, or padded on the right or, if right is set, on the left.
-func pad(b *strings.Builder, s string, n int, right bool, ellipsis string) {
+// writePadded writes s in exactly n cells: truncated, or padded on the right or, if right is set, on the left.
+func writePadded(b *strings.Builder, s string, n int, right bool, ellipsis string) {
 	w := Width(s)
 	if w > n {
-		s = Cut(s, n, ellipsis)
+		s = Truncate(s, n, ellipsis)
 		w = Width(s)
 	}
 	if right {
-		b.WriteString(Blank(n - w))
+		b.WriteString(Spaces(n - w))
 	}
 	b.WriteString(s)
 	if !right {
-		b.WriteString(Blank(n - w))
+		b.WriteString(Spaces(n - w))
 	}
 }
 
 // Pad returns s in exactly n cells, cut with an ellipsis or padded.
 func Pad(s string, n int, ellipsis string) string {
 	var b strings.Builder
-	pad(&b, s, n, false, ellipsis)
+	writePadded(&b, s, n, false, ellipsis)
 	return b.String()
 }
 
-// Wrap breaks s into lines of at most n cells, if possible between words. Line breaks are kept,
-// tabs become four spaces, and all other text is cleaned.
+// Wrap breaks s into lines of at most n cells, if possible between words. Line breaks are kept, tabs become four
+// spaces, and all other text is sanitized.
 func Wrap(s string, n int) []string {
 	if n <= 0 {
 		return nil
 	}
 	var out []string
 	for line := range strings.SplitSeq(strings.TrimRight(s, "\r\n"), "\n") {
-		line = Clean(strings.ReplaceAll(strings.TrimRight(line, "\r"), "\t", "    "))
+		line = Sanitize(strings.ReplaceAll(strings.TrimRight(line, "\r"), "\t", "    "))
 		for Width(line) > n {
-			head := Cut(line, n, "")
+			head := Truncate(line, n, "")
 			if head == "" {
 				// A character wider than the line.
-				return append(out, Cut(line, n, ""))
+				return append(out, Truncate(line, n, ""))
 			}
 			rest := line[len(head):]
 			if i := strings.LastIndexByte(head, ' '); i > 0 && rest[0] != ' ' {
@@ -177,22 +177,21 @@ func Wrap(s string, n int) []string {
 	return out
 }
 
-// Lines splits s at its line breaks. Text is cleaned; tabs become four spaces. An empty s has no
-// lines.
-func Lines(s string) []string {
+// SplitLines splits s at line breaks. Text is sanitized; tabs become four spaces. An empty s has no lines.
+func SplitLines(s string) []string {
 	s = strings.TrimRight(s, "\r\n")
 	if s == "" {
 		return nil
 	}
 	lines := strings.Split(s, "\n")
 	for i, l := range lines {
-		lines[i] = Clean(strings.ReplaceAll(strings.TrimRight(l, "\r"), "\t", "    "))
+		lines[i] = Sanitize(strings.ReplaceAll(strings.TrimRight(l, "\r"), "\t", "    "))
 	}
 	return lines
 }
 
-// Fill returns exactly n lines: it removes lines or adds empty ones.
-func Fill(lines []string, n int) []string {
+// FitLineCount returns exactly n lines: it removes lines or adds empty ones.
+func FitLineCount(lines []string, n int) []string {
 	if n < 0 {
 		n = 0
 	}
@@ -212,7 +211,7 @@ func Overlay(base, top []string, x, y, width int) []string {
 		}
 		under := out[y+i]
 		if w := Width(under); w < width {
-			under += Blank(width - w)
+			under += Spaces(width - w)
 		}
 		left := ansi.Cut(under, 0, x)
 		right := ansi.Cut(under, x+Width(t), width)

@@ -7,11 +7,11 @@ import (
 	"github.com/charmbracelet/x/ansi"
 )
 
-// TestWidthOfSymbols compares the quick width with that of all texts.
+// TestWidthOfSymbols compares the fast path with the general width calculation.
 func TestWidthOfSymbols(t *testing.T) {
 	var symbols []string
 	for r := rune(0x2000); r < 0x2800; r++ {
-		if symbol(r) {
+		if isSingleCellSymbol(r) {
 			symbols = append(symbols, string(r))
 			if w := ansi.StringWidth(string(r)); w != 1 {
 				t.Errorf("%U %c takes %d cells", r, r, w)

@@ -1,6 +1,6 @@
 package ui
 
-// Level is the severity of a state. It determines the colour, the glyph and the word.
+// Level is the severity of a status. It determines the color, the glyph and the word.
 type Level uint8
 
 // The levels, best first.
@@ -43,11 +43,11 @@ func (s Style) And(o Style) Style {
 type Glyphs struct {
 	Passing, Warning, Critical, Maintenance, Unknown, Info string
 	Select, Mark                                           string // before a row
-	Up, Down                                               string // order of a column
+	Up, Down                                               string // sort direction of a column
 	Open, Closed                                           string // branches of a tree
 	Crumb                                                  string // between pages in the header
 	Ellipsis                                               string
-	Dot                                                    string // between facts
+	Dot                                                    string // separator between items
 	Leader                                                 string
 	Horizontal, Vertical, TopLeft, TopRight, BottomLeft,
 	BottomRight string
@@ -70,8 +70,8 @@ var asciiGlyphs = Glyphs{
 	Spark: []string{".", ":", "-", "=", "+", "*", "#", "@"},
 }
 
-// Theme contains all colours and symbols of the dashboard. It is immutable. Text is readable in all
-// themes: a test computes the contrast of each character on the screen.
+// Theme holds all the dashboard's colors and symbols. It is immutable. Text is readable in all themes: a test computes
+// the contrast of each character on the screen.
 type Theme struct {
 	Name   string
 	Glyphs Glyphs
@@ -82,7 +82,7 @@ type Theme struct {
 	Header                       Style // header of a table
 	Border                       Style
 	Stale                        Style // outdated data
-	Notice, Alarm                Style // lines across the screen
+	Notice, Alarm                Style // full-width banners
 	ReadOnly, Protected, Context Style // labels in the header
 	Spark                        Style
 
@@ -91,30 +91,29 @@ type Theme struct {
 	marked Style            // text without a level in marked rows
 }
 
-// Looks are the properties from which a theme is created.
-type Looks struct {
+// ThemeOptions are the settings from which a theme is created.
+type ThemeOptions struct {
 	// Light means that the terminal has a light background.
 	Light bool
-	// Name is auto (also ""), high-contrast or colour-blind.
+	// Name is "auto" (or ""), "high-contrast" or "colour-blind".
 	Name string
-	// Depth is the number of colours that the terminal supports.
-	Depth Depth
-	// Plain disables colours, but not bold and reverse.
+	// Depth is the number of colors that the terminal supports.
+	Depth ColorDepth
+	// Plain disables colors, but not bold and reverse.
 	Plain bool
 	// Dumb disables all styles.
 	Dumb bool
 	// ASCII disables all symbols that are not ASCII.
 	ASCII bool
-	// Accent is the colour of the context's name, such as red; empty means the default. See
-	// contextfile.Colors.
+	// Accent is the color of the context's name, such as red; empty means the default. See contextfile.Colors.
 	Accent string
 }
 
-// Themes returns the valid values of Looks.Name.
-func Themes() []string { return []string{"auto", "high-contrast", "colour-blind"} }
+// ThemeNames returns the valid values of ThemeOptions.Name.
+func ThemeNames() []string { return []string{"auto", "high-contrast", "colour-blind"} }
 
-// NewTheme returns the theme for the looks. For an unknown name it returns auto.
-func NewTheme(l Looks) *Theme {
+// NewTheme returns the theme for the options. For an unknown name it returns the auto theme.
+func NewTheme(l ThemeOptions) *Theme {
 	t := &Theme{Name: l.Name, Glyphs: unicodeGlyphs}
 	if l.ASCII || l.Dumb {
 		t.Glyphs = asciiGlyphs
@@ -126,19 +125,18 @@ func NewTheme(l Looks) *Theme {
 	t.Selected, t.Notice, t.Alarm, t.ReadOnly, t.Protected = "7", "7", "1;7", "7", "1;7"
 	t.levels[Critical] = "1"
 	if !l.Plain {
-		t.color(l.colours())
+		t.applyPalette(l.buildPalette())
 	}
 	for i := range t.bar {
 		t.bar[i] = t.Selected
-		if level := t.levels[i]; l.levelsInBar() && Level(i) != Faint && Level(i) != Unknown {
+		if level := t.levels[i]; l.canColorSelectedRow() && Level(i) != Faint && Level(i) != Unknown {
 			t.bar[i] = t.Selected.And(level)
 		}
 	}
 	return t
 }
 
-// color sets the colours.
-func (t *Theme) color(c *colours) {
+func (t *Theme) applyPalette(c *palette) {
 	t.Faint, t.Border, t.Stale = c.faint, c.faint, c.faint
 	t.Crumb, t.Spark, t.marked = c.accent, c.accent, c.accent
 	t.Title, t.Key, t.Context = t.Strong.And(c.accent), t.Strong.And(c.accent), t.Strong.And(c.accent)
@@ -205,8 +203,7 @@ func (t *Theme) Glyph(l Level) string {
 	}
 }
 
-// Faded returns the theme for outdated data: everything except the selection is less prominent. A
-// text on the screen reports it, too.
+// Faded returns the theme for stale data: everything except the selection is dimmed. The screen also says so in text.
 func (t *Theme) Faded() *Theme {
 	f := *t
 	f.Text, f.Header, f.Title, f.Strong, f.Crumb, f.Spark = t.Stale, t.Stale, t.Stale, t.Stale, t.Stale, t.Stale

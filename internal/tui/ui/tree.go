@@ -55,36 +55,36 @@ func NewTree(titles ...string) *Tree {
 // called for open nodes.
 func (t *Tree) Set(children func(id string) Branch) {
 	t.children = children
-	t.arrange()
+	t.rebuildLines()
 }
 
-func (t *Tree) arrange() {
+func (t *Tree) rebuildLines() {
 	if t.children == nil {
 		return
 	}
 	t.flat = t.flat[:0]
-	t.add("", 0)
-	if !t.filter.Empty() {
+	t.appendBranch("", 0)
+	if !t.filter.IsEmpty() {
 		t.applyFilter()
 	}
 	if t.cur.id == "" && len(t.flat) > 0 && t.flat[0].note {
 		return // there is no node to select yet
 	}
-	t.cur.update(len(t.flat), t.idAt, t.exists)
-	t.remember()
+	t.cur.trackSelection(len(t.flat), t.idAt, t.nodeExists)
+	t.saveSelectedParent()
 }
 
-// skipNotes moves the selection from a note to the next node in the direction of the movement, or back to
-// the one before the movement if there is none. That one may not be visible while its parent is loaded.
+// skipNotes moves the selection from a note to the next node in the direction of movement, or back to the previous
+// selection if there is none. That node may not be visible while its parent is loading.
 func (t *Tree) skipNotes(before cursor) {
 	step := 1
-	if t.cur.at < before.at {
+	if t.cur.line < before.line {
 		step = -1
 	}
-	for i := t.cur.at; i >= 0 && i < len(t.flat); i += step {
+	for i := t.cur.line; i >= 0 && i < len(t.flat); i += step {
 		if !t.flat[i].note {
-			if i != t.cur.at {
-				t.cur.choose(i, len(t.flat), t.idAt)
+			if i != t.cur.line {
+				t.cur.selectLine(i, len(t.flat), t.idAt)
 			}
 			return
 		}
@@ -92,12 +92,12 @@ func (t *Tree) skipNotes(before cursor) {
 	t.cur = before
 }
 
-func (t *Tree) add(id string, depth int) {
+func (t *Tree) appendBranch(id string, depth int) {
 	b := t.children(id)
 	for _, n := range b.Nodes {
 		t.flat = append(t.flat, treeLine{Node: n, depth: depth, parent: id})
 		if n.Branch && t.open[n.ID] {
-			t.add(n.ID, depth+1)
+			t.appendBranch(n.ID, depth+1)
 		}
 	}
 	if b.Note != "" {
@@ -111,7 +111,7 @@ func (t *Tree) applyFilter() {
 	want := -1 // preceding lines with a lower depth contain a match
 	for i := len(t.flat) - 1; i >= 0; i-- {
 		l := &t.flat[i]
-		match := l.note || t.filter.Match(1+len(l.Cells), t.title, func(c int) string {
+		match := l.note || t.filter.Match(1+len(l.Cells), t.columnTitle, func(c int) string {
 			if c == 0 {
 				return l.ID
 			}
@@ -131,23 +131,23 @@ func (t *Tree) applyFilter() {
 	t.flat = kept
 }
 
-func (t *Tree) title(i int) string {
+func (t *Tree) columnTitle(i int) string {
 	if i == 0 {
 		return "key"
 	}
 	return t.titles[i-1]
 }
 
-// exists reports whether the selected node still exists in its parent, open or not.
-func (t *Tree) exists(id string) bool {
+// nodeExists reports whether the selected node still exists in its parent, open or not.
+func (t *Tree) nodeExists(id string) bool {
 	b := t.children(t.parent)
 	return b.Note != "" && len(b.Nodes) == 0 ||
 		slices.ContainsFunc(b.Nodes, func(n Node) bool { return n.ID == id })
 }
 
-func (t *Tree) remember() {
-	if t.cur.shown && t.cur.at < len(t.flat) {
-		t.parent = t.flat[t.cur.at].parent
+func (t *Tree) saveSelectedParent() {
+	if t.cur.shown && t.cur.line < len(t.flat) {
+		t.parent = t.flat[t.cur.line].parent
 	}
 }
 
@@ -158,14 +158,14 @@ func (t *Tree) Len() int { return len(t.flat) }
 
 // Selected returns the selected node. It returns false for a note.
 func (t *Tree) Selected() (n Node, ok bool) {
-	if !t.cur.shown || len(t.flat) == 0 || t.flat[t.cur.at].note {
+	if !t.cur.shown || len(t.flat) == 0 || t.flat[t.cur.line].note {
 		return Node{}, false
 	}
-	return t.flat[t.cur.at].Node, true
+	return t.flat[t.cur.line].Node, true
 }
 
-// Deleted returns the id of the selected node if it no longer exists, or "".
-func (t *Tree) Deleted() string {
+// DeletedSelection returns the id of the selected node if it no longer exists, or "".
+func (t *Tree) DeletedSelection() string {
 	if t.cur.deleted {
 		return t.cur.id
 	}
@@ -182,19 +182,19 @@ func (t *Tree) Select(id string, branches ...string) {
 		t.parent = branches[len(branches)-1]
 	}
 	t.cur.id, t.cur.moved, t.cur.deleted, t.cur.shown = id, true, false, false
-	t.arrange()
+	t.rebuildLines()
 }
 
-// First selects the first line if no visible one is selected.
-func (t *Tree) First() {
+// EnsureSelection selects the first line if no visible one is selected.
+func (t *Tree) EnsureSelection() {
 	if !t.cur.shown {
-		t.cur.choose(0, len(t.flat), t.idAt)
-		t.remember()
+		t.cur.selectLine(0, len(t.flat), t.idAt)
+		t.saveSelectedParent()
 	}
 }
 
-// Opened returns the open branches, whose nodes must be loaded, without the root, in any order.
-func (t *Tree) Opened() []string {
+// OpenBranches returns the open branches, whose nodes must be loaded, without the root, in any order.
+func (t *Tree) OpenBranches() []string {
 	out := make([]string, 0, len(t.open))
 	for id := range t.open {
 		out = append(out, id)
@@ -205,7 +205,7 @@ func (t *Tree) Opened() []string {
 // SetFilter hides lines whose id does not match, except those that contain a match.
 func (t *Tree) SetFilter(text string) {
 	t.filter = ParseFilter(text)
-	t.arrange()
+	t.rebuildLines()
 }
 
 // Filter returns the text of the filter.
@@ -214,25 +214,25 @@ func (t *Tree) Filter() string { return t.filter.String() }
 // Toggle opens or closes the branch.
 func (t *Tree) Toggle(id string) {
 	if t.open[id] {
-		t.close(id)
+		t.closeBranch(id)
 		return
 	}
 	t.open[id] = true
-	t.arrange()
+	t.rebuildLines()
 }
 
-func (t *Tree) close(id string) {
+func (t *Tree) closeBranch(id string) {
 	for i := range t.flat {
-		if t.flat[i].ID == id && t.inside(t.cur.at, i) {
-			t.cur.choose(i, len(t.flat), t.idAt)
+		if t.flat[i].ID == id && t.isInsideBranch(t.cur.line, i) {
+			t.cur.selectLine(i, len(t.flat), t.idAt)
 		}
 	}
 	delete(t.open, id)
-	t.arrange()
+	t.rebuildLines()
 }
 
-// inside reports whether line i is inside the branch on line branch.
-func (t *Tree) inside(i, branch int) bool {
+// isInsideBranch reports whether line i is inside the branch on line branch.
+func (t *Tree) isInsideBranch(i, branch int) bool {
 	if i <= branch || i >= len(t.flat) {
 		return false
 	}
@@ -252,9 +252,9 @@ func (t *Tree) Do(a Action) bool {
 		if len(t.flat) > 0 {
 			t.skipNotes(before)
 		}
-		t.remember()
+		t.saveSelectedParent()
 	}()
-	if t.cur.command(a, len(t.flat), t.idAt) {
+	if t.cur.handleMovement(a, len(t.flat), t.idAt) {
 		return true
 	}
 	n, ok := t.Selected()
@@ -264,16 +264,16 @@ func (t *Tree) Do(a Action) bool {
 		case ok && n.Branch && !t.open[n.ID]:
 			t.Toggle(n.ID)
 		case ok && n.Branch:
-			t.cur.move(1, len(t.flat), t.idAt)
+			t.cur.moveBy(1, len(t.flat), t.idAt)
 		}
 	case Left:
 		if ok && n.Branch && t.open[n.ID] {
-			t.close(n.ID)
+			t.closeBranch(n.ID)
 			break
 		}
-		for i := t.cur.at - 1; t.cur.shown && i >= 0; i-- {
-			if t.flat[i].depth < t.flat[t.cur.at].depth {
-				t.cur.choose(i, len(t.flat), t.idAt)
+		for i := t.cur.line - 1; t.cur.shown && i >= 0; i-- {
+			if t.flat[i].depth < t.flat[t.cur.line].depth {
+				t.cur.selectLine(i, len(t.flat), t.idAt)
 				break
 			}
 		}
@@ -284,7 +284,7 @@ func (t *Tree) Do(a Action) bool {
 			} else {
 				t.marks[n.ID] = true
 			}
-			t.cur.move(1, len(t.flat), t.idAt)
+			t.cur.moveBy(1, len(t.flat), t.idAt)
 		}
 	default:
 		return false
@@ -306,34 +306,34 @@ func (t *Tree) Marked() []Node {
 // HasMarks reports whether anything is marked.
 func (t *Tree) HasMarks() bool { return len(t.marks) > 0 }
 
-// Unmark removes all marks.
-func (t *Tree) Unmark() { t.marks = map[string]bool{} }
+// ClearMarks removes all marks.
+func (t *Tree) ClearMarks() { t.marks = map[string]bool{} }
 
 // Scroll moves the visible part by d lines.
 func (t *Tree) Scroll(d int) {
-	t.cur.scroll(d, len(t.flat), t.idAt)
-	t.remember()
+	t.cur.scrollBy(d, len(t.flat), t.idAt)
+	t.saveSelectedParent()
 }
 
 // Click selects the node on line y of View's result. It returns true if the node was already
 // selected.
-func (t *Tree) Click(x, y int) (again bool) {
-	i, ok := t.cur.hit(x, y, len(t.flat))
+func (t *Tree) Click(x, y int) (wasSelected bool) {
+	i, ok := t.cur.lineAtPoint(x, y, len(t.flat))
 	if !ok || t.flat[i].note {
 		return false
 	}
-	again = t.cur.shown && t.cur.at == i
-	t.cur.choose(i, len(t.flat), t.idAt)
-	t.remember()
-	return again
+	wasSelected = t.cur.shown && t.cur.line == i
+	t.cur.selectLine(i, len(t.flat), t.idAt)
+	t.saveSelectedParent()
+	return wasSelected
 }
 
-// Position returns the number of the selected line from one, or zero.
+// Position returns the one-based number of the selected line, or zero.
 func (t *Tree) Position() int {
 	if !t.cur.shown {
 		return 0
 	}
-	return t.cur.at + 1
+	return t.cur.line + 1
 }
 
 const cellWidth = 10 // width of the columns beside the labels
@@ -350,25 +350,25 @@ func (t *Tree) View(th *Theme, width, height int) []string {
 	label := max(1, width-gutter-columns*(cellWidth+gap))
 	var head, b strings.Builder
 	head.WriteString("  ")
-	pad(&head, "Key", label, false, "")
+	writePadded(&head, "Key", label, false, "")
 	for _, title := range t.titles[:columns] {
-		head.WriteString(Blank(gap))
-		pad(&head, title, cellWidth, true, "")
+		head.WriteString(Spaces(gap))
+		writePadded(&head, title, cellWidth, true, "")
 	}
-	out := []string{th.Header.Render(strings.TrimRight(Cut(head.String(), width, ""), " "))}
+	out := []string{th.Header.Render(strings.TrimRight(Truncate(head.String(), width, ""), " "))}
 	for i := t.cur.top; i < min(t.cur.top+rows, len(t.flat)); i++ {
 		b.Reset()
-		t.line(&b, th, i, label, columns)
+		t.renderLine(&b, th, i, label, columns)
 		out = append(out, b.String())
 	}
 	return out
 }
 
-func (t *Tree) line(b *strings.Builder, th *Theme, i, label, columns int) {
+func (t *Tree) renderLine(b *strings.Builder, th *Theme, i, label, columns int) {
 	l := &t.flat[i]
-	marked, selected := t.marks[l.ID], t.cur.shown && t.cur.at == i
+	marked, selected := t.marks[l.ID], t.cur.shown && t.cur.line == i
 	base := th.Cell(None, marked, selected)
-	b.WriteString(base.Render(lead(th, marked, selected)))
+	b.WriteString(base.Render(rowGutter(th, marked, selected)))
 	sign := "  "
 	if l.Branch {
 		sign = th.Glyphs.Closed + " "
@@ -376,7 +376,7 @@ func (t *Tree) line(b *strings.Builder, th *Theme, i, label, columns int) {
 			sign = th.Glyphs.Open + " "
 		}
 	}
-	text := Blank(2*l.depth) + sign + Clean(l.Label)
+	text := Spaces(2*l.depth) + sign + Sanitize(l.Label)
 	style := base
 	if l.note {
 		style = th.Cell(l.level, marked, selected)
@@ -387,9 +387,9 @@ func (t *Tree) line(b *strings.Builder, th *Theme, i, label, columns int) {
 		if c < len(l.Cells) {
 			cell = l.Cells[c]
 		}
-		b.WriteString(base.Render(Blank(gap)))
+		b.WriteString(base.Render(Spaces(gap)))
 		var s strings.Builder
-		pad(&s, Clean(cell.Text), cellWidth, true, th.Glyphs.Ellipsis)
+		writePadded(&s, Sanitize(cell.Text), cellWidth, true, th.Glyphs.Ellipsis)
 		b.WriteString(th.Cell(cell.Level, marked, selected).Render(s.String()))
 	}
 }

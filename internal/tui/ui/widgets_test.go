@@ -10,16 +10,16 @@ import (
 	"github.com/charmbracelet/x/ansi"
 )
 
-func things(n int) []*thing {
-	rows := make([]*thing, n)
+func makeTestRows(n int) []*testRow {
+	rows := make([]*testRow, n)
 	for i := range rows {
-		rows[i] = &thing{fmt.Sprintf("service-%05d", i), i % 5}
+		rows[i] = &testRow{fmt.Sprintf("service-%05d", i), i % 5}
 	}
 	return rows
 }
 
-// plain returns lines without styles, and fails if one is too wide.
-func plain(t *testing.T, lines []string, width int) string {
+// stripStyles returns lines without styles, and fails if one is too wide.
+func stripStyles(t *testing.T, lines []string, width int) string {
 	t.Helper()
 	out := make([]string, len(lines))
 	for i, l := range lines {
@@ -32,11 +32,11 @@ func plain(t *testing.T, lines []string, width int) string {
 }
 
 func TestTableView(t *testing.T) {
-	table := NewTable(func(t *thing) string { return t.id },
-		Column[thing]{Title: "Name", Cell: func(t *thing) Cell { return Cell{Text: t.id} }},
-		Column[thing]{Title: "State", Cell: func(t *thing) Cell { return Cell{Text: "passing", Level: Passing, Glyph: true} }},
-		Column[thing]{Title: "N", Right: true, Drop: 1, Cell: func(t *thing) Cell { return Cell{Text: fmt.Sprint(t.group)} }})
-	table.Set([]*thing{{"web", 1}, {"日本語", 20}, {"evil\x1b[2J\u202e", 3}})
+	table := NewTable(func(t *testRow) string { return t.id },
+		Column[testRow]{Title: "Name", Cell: func(t *testRow) Cell { return Cell{Text: t.id} }},
+		Column[testRow]{Title: "State", Cell: func(t *testRow) Cell { return Cell{Text: "passing", Level: Passing, Glyph: true} }},
+		Column[testRow]{Title: "N", Right: true, Drop: 1, Cell: func(t *testRow) Cell { return Cell{Text: fmt.Sprint(t.group)} }})
+	table.Set([]*testRow{{"web", 1}, {"日本語", 20}, {"evil\x1b[2J\u202e", 3}})
 	for _, c := range []struct {
 		name          string
 		width, height int
@@ -54,7 +54,7 @@ func TestTableView(t *testing.T) {
 			for _, a := range c.do {
 				table.Do(a)
 			}
-			got := strings.Split(plain(t, table.View(NewTheme(Looks{}), c.width, c.height), c.width), "\n")
+			got := strings.Split(stripStyles(t, table.View(NewTheme(ThemeOptions{}), c.width, c.height), c.width), "\n")
 			if len(got) != len(c.want) {
 				t.Fatalf("%d lines: %q", len(got), got)
 			}
@@ -68,17 +68,17 @@ func TestTableView(t *testing.T) {
 }
 
 func TestTableKeepsTheSelectedLineInPlace(t *testing.T) {
-	table := thingTable()
-	rows := things(100)
+	table := newTestTable()
+	rows := makeTestRows(100)
 	table.Set(rows)
-	table.View(NewTheme(Looks{}), 80, 11)
+	table.View(NewTheme(ThemeOptions{}), 80, 11)
 	for range 50 {
 		table.Do(Down)
 	}
-	before := table.View(NewTheme(Looks{}), 80, 11)
+	before := table.View(NewTheme(ThemeOptions{}), 80, 11)
 	line := slices.IndexFunc(before, func(l string) bool { return strings.Contains(l, "▸") })
-	table.Set(append([]*thing{{"aaa", 0}, {"aab", 0}}, rows...))
-	after := table.View(NewTheme(Looks{}), 80, 11)
+	table.Set(append([]*testRow{{"aaa", 0}, {"aab", 0}}, rows...))
+	after := table.View(NewTheme(ThemeOptions{}), 80, 11)
 	if got := slices.IndexFunc(after, func(l string) bool { return strings.Contains(l, "▸") }); got != line {
 		t.Errorf("rows above moved the selected line from %d to %d", line, got)
 	}
@@ -89,12 +89,12 @@ func TestTableKeepsTheSelectedLineInPlace(t *testing.T) {
 
 // TestTableFirstRow deletes the first row, which was selected automatically.
 func TestTableFirstRow(t *testing.T) {
-	table := thingTable()
-	rows := things(3)
+	table := newTestTable()
+	rows := makeTestRows(3)
 	table.Set(rows)
 	table.Set(rows[1:])
-	if r, ok := table.Selected(); !ok || r != rows[1] || table.Deleted() != "" {
-		t.Errorf("selected %v, %v, deleted %q, want the new first row", r, ok, table.Deleted())
+	if r, ok := table.Selected(); !ok || r != rows[1] || table.DeletedSelection() != "" {
+		t.Errorf("selected %v, %v, deleted %q, want the new first row", r, ok, table.DeletedSelection())
 	}
 	table.Set(nil)
 	table.Set(rows[2:])
@@ -106,35 +106,35 @@ func TestTableFirstRow(t *testing.T) {
 // TestTableLongName shows that a long name does not displace the other columns.
 func TestTableLongName(t *testing.T) {
 	name := strings.Repeat("n", 60)
-	text := func(s string) func(*thing) Cell { return func(*thing) Cell { return Cell{Text: s} } }
-	table := NewTable(func(r *thing) string { return r.id },
-		Column[thing]{Title: "Name", Max: 60, Cell: text(name)},
-		Column[thing]{Title: "Since", Drop: 2, Cell: text("3 min")},
-		Column[thing]{Title: "Reason", Drop: 1, Elastic: true, Cell: text("refused")})
-	table.Set(things(1))
+	text := func(s string) func(*testRow) Cell { return func(*testRow) Cell { return Cell{Text: s} } }
+	table := NewTable(func(r *testRow) string { return r.id },
+		Column[testRow]{Title: "Name", Max: 60, Cell: text(name)},
+		Column[testRow]{Title: "Since", Drop: 2, Cell: text("3 min")},
+		Column[testRow]{Title: "Reason", Drop: 1, Elastic: true, Cell: text("refused")})
+	table.Set(makeTestRows(1))
 	for width, want := range map[int]string{100: name + "  3 min  refused", 60: "n…  3 min  refused", 30: strings.Repeat("n", 20)} {
-		if got := plain(t, table.View(NewTheme(Looks{}), width, 2), width); !strings.Contains(got, want) {
+		if got := stripStyles(t, table.View(NewTheme(ThemeOptions{}), width, 2), width); !strings.Contains(got, want) {
 			t.Errorf("%d columns: %q is missing:\n%s", width, want, got)
 		}
 	}
 }
 
 func TestTableDeleted(t *testing.T) {
-	table := thingTable()
-	rows := things(3)
+	table := newTestTable()
+	rows := makeTestRows(3)
 	table.Set(rows)
 	table.Do(Down)
-	table.Set([]*thing{rows[0], rows[2]})
-	if _, ok := table.Selected(); ok || table.Deleted() != "service-00001" {
-		t.Fatalf("selected %v, gone %q", ok, table.Deleted())
+	table.Set([]*testRow{rows[0], rows[2]})
+	if _, ok := table.Selected(); ok || table.DeletedSelection() != "service-00001" {
+		t.Fatalf("selected %v, gone %q", ok, table.DeletedSelection())
 	}
-	table.Name = func(*thing) string { return "the second" }
-	if got := table.Deleted(); got != "the second" {
+	table.Name = func(*testRow) string { return "the second" }
+	if got := table.DeletedSelection(); got != "the second" {
 		t.Errorf("Deleted() = %q, want the name", got)
 	}
 	table.Do(Down)
-	if r, ok := table.Selected(); !ok || r != rows[2] || table.Deleted() != "" {
-		t.Errorf("the next movement selected %v, %v, gone %q", r, ok, table.Deleted())
+	if r, ok := table.Selected(); !ok || r != rows[2] || table.DeletedSelection() != "" {
+		t.Errorf("the next movement selected %v, %v, gone %q", r, ok, table.DeletedSelection())
 	}
 	table.Set(rows[:1])
 	table.Set(rows)
@@ -144,8 +144,8 @@ func TestTableDeleted(t *testing.T) {
 }
 
 func TestTableFollow(t *testing.T) {
-	table := thingTable()
-	rows := things(10)
+	table := newTestTable()
+	rows := makeTestRows(10)
 	table.Set(rows[5:])
 	table.SetFollow(true)
 	table.Set(rows[3:])
@@ -160,8 +160,8 @@ func TestTableFollow(t *testing.T) {
 }
 
 func TestTableMarks(t *testing.T) {
-	table := thingTable()
-	rows := things(5)
+	table := newTestTable()
+	rows := makeTestRows(5)
 	table.Set(rows)
 	table.Do(Mark)
 	table.Do(Mark)
@@ -179,10 +179,10 @@ func TestTableMarks(t *testing.T) {
 }
 
 func TestTableMouse(t *testing.T) {
-	table := thingTable()
-	table.Set(things(10))
-	table.View(NewTheme(Looks{}), 60, 6)
-	if again := table.Click(5, 3); again {
+	table := newTestTable()
+	table.Set(makeTestRows(10))
+	table.View(NewTheme(ThemeOptions{}), 60, 6)
+	if wasSelected := table.Click(5, 3); wasSelected {
 		t.Error("the first click on a row opened it")
 	}
 	if r, _ := table.Selected(); r.id != "service-00002" {
@@ -191,7 +191,7 @@ func TestTableMouse(t *testing.T) {
 	if !table.Click(5, 3) {
 		t.Error("the second click on a row did not open it")
 	}
-	table.Click(table.places[1].x, 0)
+	table.Click(table.layouts[1].x, 0)
 	if table.sortBy != 1 {
 		t.Errorf("a click on the second title sorts by %d", table.sortBy)
 	}
@@ -265,7 +265,7 @@ func TestInput(t *testing.T) {
 				if len([]rune(k)) == 1 {
 					text = k
 				}
-				in.Key(k, text)
+				in.HandleKey(k, text)
 			}
 			if got := in.Text(); got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
@@ -299,9 +299,9 @@ func TestConfirmDefaultsToNo(t *testing.T) {
 		{"protected: another name", "prod", []string{"p", "r", "o", "enter"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := &Confirm{Verb: "Deregister", Objects: []string{"web-1"}, Cluster: "prod / dc1", Require: c.require}
+			d := &ConfirmDialog{Verb: "Deregister", Objects: []string{"web-1"}, Cluster: "prod / dc1", Require: c.require}
 			for i, k := range c.keys {
-				a, done := d.Key(k, k)
+				a, done := d.HandleKey(k, k)
 				if done != (i == len(c.keys)-1) {
 					t.Fatalf("after %s the dialog is done: %v", k, done)
 				}
@@ -314,26 +314,26 @@ func TestConfirmDefaultsToNo(t *testing.T) {
 }
 
 func TestDialogsNameObjectsAndEffects(t *testing.T) {
-	d := &Confirm{Verb: "Deregister", Objects: []string{"web-1"}, Cluster: "prod / dc1",
+	d := &ConfirmDialog{Verb: "Deregister", Objects: []string{"web-1"}, Cluster: "prod / dc1",
 		Effects: []string{"3 instances, 2 of them passing"}, Command: "ctl services deregister -id=web-1"}
-	lines, _, _ := d.View(NewTheme(Looks{}), 60, 20)
-	box := plain(t, Box(NewTheme(Looks{}), d.Title(), lines, 64), 64)
+	lines, _, _ := d.View(NewTheme(ThemeOptions{}), 60, 20)
+	box := stripStyles(t, RenderBox(NewTheme(ThemeOptions{}), d.Title(), lines, 64), 64)
 	for _, want := range []string{"Deregister?", "web-1", "prod / dc1", "3 instances, 2 of them passing", "ctl services deregister -id=web-1", "▸ No"} {
 		if !strings.Contains(box, want) {
 			t.Errorf("%q is missing:\n%s", want, box)
 		}
 	}
-	small, _, _ := d.View(NewTheme(Looks{}), 36, 5)
+	small, _, _ := d.View(NewTheme(ThemeOptions{}), 36, 5)
 	if len(small) > 5 {
 		t.Errorf("%d lines for 5", len(small))
 	}
 	for _, want := range []string{"web-1", "prod / dc1", "3 instances", "No"} {
-		if got := plain(t, small, 36); !strings.Contains(got, want) {
+		if got := stripStyles(t, small, 36); !strings.Contains(got, want) {
 			t.Errorf("%q is missing on a small screen:\n%s", want, got)
 		}
 	}
-	many := &Confirm{Verb: "Deregister", Objects: make([]string, 20)}
-	if l := len(many.Plain()); l > 12 {
+	many := &ConfirmDialog{Verb: "Deregister", Objects: make([]string, 20)}
+	if l := len(many.PlainLines()); l > 12 {
 		t.Errorf("twenty objects take %d lines", l)
 	}
 }
@@ -342,10 +342,10 @@ func TestDialogsNameObjectsAndEffects(t *testing.T) {
 // the list and can be bound to another key.
 func TestScreensBeyondNine(t *testing.T) {
 	var screens []Screen
-	ask := &Choose{}
+	dialog := &ChoiceDialog{}
 	for i := range 12 {
 		s := Screen{Name: string(rune('a' + i)), Help: "screen " + strconv.Itoa(i+1)}
-		screens, ask.Options = append(screens, s), append(ask.Options, s.Help)
+		screens, dialog.Options = append(screens, s), append(dialog.Options, s.Help)
 	}
 	k := DefaultKeys().WithScreens(screens)
 	if got := k.Action("5"); got != "screen-e" {
@@ -355,7 +355,7 @@ func TestScreensBeyondNine(t *testing.T) {
 		t.Errorf("the twelfth screen has %+v, want no key of its own", got)
 	}
 	for key, want := range map[string]int{"9": 8, "a": 9, "c": 11} {
-		if a, done := ask.Key(key, ""); !done || !a.OK || a.Choice != want {
+		if a, done := dialog.HandleKey(key, ""); !done || !a.OK || a.Choice != want {
 			t.Errorf("key %s in the list chooses %+v, %v, want number %d", key, a, done, want)
 		}
 	}
@@ -410,26 +410,26 @@ func TestSparkline(t *testing.T) {
 
 func TestViewer(t *testing.T) {
 	v := NewViewer("one\ntwo two two\n\tthree\x1b[31m\n", false)
-	got := plain(t, v.View(NewTheme(Looks{}), 8, 2), 8)
+	got := stripStyles(t, v.View(NewTheme(ThemeOptions{}), 8, 2), 8)
 	if got != "one\ntwo two" {
 		t.Errorf("got %q", got)
 	}
 	v.Do(Right)
-	if got := plain(t, v.View(NewTheme(Looks{}), 8, 3), 8); !strings.Contains(got, "two") || strings.Contains(got, "\x1b") {
+	if got := stripStyles(t, v.View(NewTheme(ThemeOptions{}), 8, 3), 8); !strings.Contains(got, "two") || strings.Contains(got, "\x1b") {
 		t.Errorf("scrolled sideways: %q", got)
 	}
 	w := NewViewer(strings.Repeat("word ", 20), true)
-	if n := len(w.View(NewTheme(Looks{}), 10, 100)); n < 10 {
+	if n := len(w.View(NewTheme(ThemeOptions{}), 10, 100)); n < 10 {
 		t.Errorf("wrapped into %d lines", n)
 	}
 	v.SetFilter("three")
-	if got := plain(t, v.View(NewTheme(Looks{}), 80, 5), 80); strings.Contains(got, "one") {
+	if got := stripStyles(t, v.View(NewTheme(ThemeOptions{}), 80, 5), 80); strings.Contains(got, "one") {
 		t.Errorf("filtered: %q", got)
 	}
 }
 
 func TestThemes(t *testing.T) {
-	for _, l := range []Looks{{}, {Light: true}, {Depth: True}, {Depth: Indexed, Light: true}, {Name: "high-contrast"}, {Name: "colour-blind", Depth: True}, {Plain: true}, {Dumb: true}, {ASCII: true}} {
+	for _, l := range []ThemeOptions{{}, {Light: true}, {Depth: DepthTrueColor}, {Depth: Depth256, Light: true}, {Name: "high-contrast"}, {Name: "colour-blind", Depth: DepthTrueColor}, {Plain: true}, {Dumb: true}, {ASCII: true}} {
 		th := NewTheme(l)
 		seen := map[string]bool{}
 		for lv := Info; lv < Faint; lv++ {
@@ -441,7 +441,7 @@ func TestThemes(t *testing.T) {
 				t.Errorf("%+v: two states have the sign %q", l, g)
 			}
 			seen[g] = true
-			if (l.ASCII || l.Dumb) && !ascii(g) {
+			if (l.ASCII || l.Dumb) && !isPrintableASCII(g) {
 				t.Errorf("%+v: the sign %q is not ASCII", l, g)
 			}
 		}
@@ -480,7 +480,7 @@ func TestWrap(t *testing.T) {
 
 func TestOverlay(t *testing.T) {
 	base := []string{"\x1b[7m0123456789\x1b[m", "日本語日本", "short"}
-	got := plain(t, Overlay(base, []string{"AB", "CD", "EF"}, 4, 0, 10), 10)
+	got := stripStyles(t, Overlay(base, []string{"AB", "CD", "EF"}, 4, 0, 10), 10)
 	if want := "0123AB6789\n日本CD日本\nshorEF"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -489,8 +489,8 @@ func TestOverlay(t *testing.T) {
 func BenchmarkTableMove(b *testing.B) {
 	for _, n := range []int{5000, 50000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			table, th := thingTable(), NewTheme(Looks{})
-			table.Set(things(n))
+			table, th := newTestTable(), NewTheme(ThemeOptions{})
+			table.Set(makeTestRows(n))
 			b.ReportAllocs()
 			for b.Loop() {
 				table.Do(Down)
@@ -503,10 +503,10 @@ func BenchmarkTableMove(b *testing.B) {
 func BenchmarkTableSet(b *testing.B) {
 	for _, by := range []string{"", "Group"} {
 		b.Run("by "+by, func(b *testing.B) {
-			table := thingTable()
-			rows := things(5000)
+			table := newTestTable()
+			rows := makeTestRows(5000)
 			table.Set(rows)
-			table.sortBy = table.titled(by)
+			table.sortBy = table.columnIndex(by)
 			b.ReportAllocs()
 			for b.Loop() {
 				table.Set(rows)
@@ -516,8 +516,8 @@ func BenchmarkTableSet(b *testing.B) {
 }
 
 func BenchmarkTableFilter(b *testing.B) {
-	table := thingTable()
-	table.Set(things(5000))
+	table := newTestTable()
+	table.Set(makeTestRows(5000))
 	b.ReportAllocs()
 	for b.Loop() {
 		table.SetFilter("0499")

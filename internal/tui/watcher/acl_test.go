@@ -14,43 +14,43 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-// guarded is an agent that answers all requests about access control with one status.
-type guarded struct {
-	agent
+// aclAgent is an agent that responds to all ACL requests with one status code.
+type aclAgent struct {
+	fakeAgent
 	status atomic.Int64
 }
 
-// guardedTexts are the bodies of guarded by status.
-var guardedTexts = map[int]string{
+// aclErrorBodies are aclAgent's response bodies by status code.
+var aclErrorBodies = map[int]string{
 	401: "ACL support disabled",
 	403: "Permission denied: anonymous token lacks permission 'acl:read'",
 	500: "a disk is broken",
 }
 
-func (g *guarded) RoundTrip(r *http.Request) (*http.Response, error) {
+func (g *aclAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.HasPrefix(r.URL.Path, "/v1/acl/") {
-		return g.agent.RoundTrip(r)
+		return g.fakeAgent.RoundTrip(r)
 	}
 	code := int(g.status.Load())
-	return &http.Response{StatusCode: code, Status: http.StatusText(code), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(guardedTexts[code])), Request: r}, nil
+	return &http.Response{StatusCode: code, Status: http.StatusText(code), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(aclErrorBodies[code])), Request: r}, nil
 }
 
-// TestAccessControlFollowsTheAgent changes how the agent answers, also while the page is closed: the page must show the
-// latest answer.
-func TestAccessControlFollowsTheAgent(t *testing.T) {
+// TestACLSectionTracksAgentResponses changes how the agent responds, including while the page is closed: the page must
+// show the latest response.
+func TestACLSectionTracksAgentResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &guarded{}
+		g := &aclAgent{}
 		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: g}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		g.status.Store(403)
-		defer start(s)()
+		defer runInBackground(s)()
 		visit := source.Interest{Sections: source.SectionACL}
 		for _, c := range []struct {
 			name   string
 			status int64
-			closed bool // the page is closed before
+			closed bool // the page is closed first
 			phase  source.Phase
 			off    bool
 			text   string

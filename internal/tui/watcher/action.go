@@ -13,7 +13,7 @@ import (
 // Do implements Feed.
 func (s *Watcher) Do(ctx context.Context, a source.Action) (source.ActionResult, error) {
 	s.mu.Lock()
-	c, conn := s.acting, s.model.Connection.Connection
+	c, conn := s.client, s.model.Connection.Connection
 	s.mu.Unlock()
 	switch {
 	case conn.ReadOnly:
@@ -26,11 +26,11 @@ func (s *Watcher) Do(ctx context.Context, a source.Action) (source.ActionResult,
 		a = d
 	}
 	began := s.now()
-	s.update(func(m *model.Model) { m.BeginAction(a) })
-	owner := func(node string) (*api.Client, error) { return s.agentOf(c, node) }
-	text, err := api.ExecuteAction(ctx, c, conn.Agent, owner, a)
+	s.updateModel(func(m *model.Model) { m.BeginAction(a) })
+	nodeClient := func(node string) (*api.Client, error) { return s.clientForNode(c, node) }
+	text, err := api.ExecuteAction(ctx, c, conn.Agent, nodeClient, a)
 	out := source.ActionResult{Action: a, Text: text, Took: s.now().Sub(began)}
-	s.update(func(m *model.Model) { m.FinishAction(a, text, err) })
+	s.updateModel(func(m *model.Model) { m.FinishAction(a, text, err) })
 	if err != nil && ctx.Err() != nil {
 		return out, ctx.Err()
 	}
@@ -39,7 +39,7 @@ func (s *Watcher) Do(ctx context.Context, a source.Action) (source.ActionResult,
 
 // ReadKeys implements Feed.
 func (s *Watcher) ReadKeys(ctx context.Context, r source.KeyRange) ([]source.Key, error) {
-	c, err := s.reader("keys")
+	c, err := s.connectedClient("keys")
 	if err != nil {
 		return nil, err
 	}
@@ -47,17 +47,17 @@ func (s *Watcher) ReadKeys(ctx context.Context, r source.KeyRange) ([]source.Key
 }
 
 // CheckPermissions implements Feed.
-func (s *Watcher) CheckPermissions(ctx context.Context, rights []source.Permission) ([]bool, error) {
-	c, err := s.reader("rights")
+func (s *Watcher) CheckPermissions(ctx context.Context, perms []source.Permission) ([]bool, error) {
+	c, err := s.connectedClient("rights")
 	if err != nil {
 		return nil, err
 	}
-	return c.CheckPermissions(ctx, rights)
+	return c.CheckPermissions(ctx, perms)
 }
 
 // FindKeys implements Feed.
 func (s *Watcher) FindKeys(ctx context.Context, found func(name string) bool) error {
-	c, err := s.reader("keys")
+	c, err := s.connectedClient("keys")
 	if err != nil {
 		return err
 	}
@@ -66,21 +66,21 @@ func (s *Watcher) FindKeys(ctx context.Context, found func(name string) bool) er
 
 // FindChecks implements Feed.
 func (s *Watcher) FindChecks(ctx context.Context, word string, found func(*source.Check) bool) error {
-	c, err := s.reader("checks")
+	c, err := s.connectedClient("checks")
 	if err != nil {
 		return err
 	}
 	return c.FindChecks(ctx, word, found)
 }
 
-// reader returns the client of the current connection. what is named in the error if there is none.
-func (s *Watcher) reader(what string) (*api.Client, error) {
+// connectedClient returns the current connection's client. If there is none, the error mentions what.
+func (s *Watcher) connectedClient(what string) (*api.Client, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.acting == nil || s.model.Connection.Link != source.Connected {
+	if s.client == nil || s.model.Connection.Link != source.Connected {
 		return nil, &source.Problem{Kind: source.Unreachable, Text: "cannot read " + what + ": there is no connection to an agent", At: s.now()}
 	}
-	return s.acting, nil
+	return s.client, nil
 }
 
 // QueryDNS implements Feed.
@@ -89,14 +89,14 @@ func (s *Watcher) QueryDNS(ctx context.Context, q source.DNSQuestion) (source.DN
 }
 
 // StateAt implements Feed.
-func (s *Watcher) StateAt(at time.Time) *source.State { return s.record().At(at) }
+func (s *Watcher) StateAt(at time.Time) *source.State { return s.recording().At(at) }
 
 // StepHistory implements Feed.
 func (s *Watcher) StepHistory(from time.Time, back bool) (to time.Time, ok bool) {
-	return s.record().Step(from, back)
+	return s.recording().Step(from, back)
 }
 
-func (s *Watcher) record() *undolog.Recording {
+func (s *Watcher) recording() *undolog.Recording {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.model.Recording(s.now())

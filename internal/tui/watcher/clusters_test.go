@@ -11,15 +11,15 @@ import (
 
 const peering = `{"Name":"east","State":"ACTIVE","StreamStatus":{"ImportedServices":["web","db"],"ExportedServices":["api"]}}`
 
-// TestPeerings reads the connections to other clusters and an imported service. The agent changes both, refuses them, and
-// answers again.
+// TestPeerings reads the peerings and an imported service. The agent changes both, denies access, and then responds
+// again.
 func TestPeerings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := func(status string) string {
 			return `[{"Node":{"Node":"n7"},"Service":{"ID":"web-1","Service":"web"},"Checks":[{"CheckID":"all","Status":"` + status + `"}]}]`
 		}
-		a := &agent{answers: map[string]string{"/v1/peerings": "[" + peering + `,{"Name":"able","State":"PENDING"}]`, "/v1/health/service/web": web("passing")}}
-		s, stop := run(t, a)
+		a := &fakeAgent{responses: map[string]string{"/v1/peerings": "[" + peering + `,{"Name":"able","State":"PENDING"}]`, "/v1/health/service/web": web("passing")}}
+		s, stop := startWatcher(t, a)
 		defer stop()
 		open := func(service string) {
 			s.SetInterest(source.Interest{Sections: source.SectionPeerings, Imported: service})
@@ -45,9 +45,9 @@ func TestPeerings(t *testing.T) {
 			t.Errorf("after the service was closed: version %d, was %d, service %+v", now.Version, version, now.Service)
 		}
 
-		a.set(func(a *agent) {
-			a.answers["/v1/peerings"] = "[" + strings.Replace(peering, "ACTIVE", "FAILING", 1) + "]"
-			a.answers["/v1/health/service/web"] = web("critical")
+		a.set(func(a *fakeAgent) {
+			a.responses["/v1/peerings"] = "[" + strings.Replace(peering, "ACTIVE", "FAILING", 1) + "]"
+			a.responses["/v1/health/service/web"] = web("critical")
 		})
 		open("east/web")
 		time.Sleep(10 * time.Second)
@@ -56,12 +56,12 @@ func TestPeerings(t *testing.T) {
 		}
 		health(source.Critical)
 
-		a.set(func(a *agent) { a.deny = true; delete(a.answers, "/v1/peerings") })
+		a.set(func(a *fakeAgent) { a.deny = true; delete(a.responses, "/v1/peerings") })
 		time.Sleep(20 * time.Second)
 		if p := s.Current().Peerings; p.Phase != source.Failed || p.Problem == nil || p.Problem.Kind != source.Denied || len(p.Rows) != 1 {
 			t.Errorf("phase %v, problem %+v without the right", p.Phase, p.Problem)
 		}
-		a.set(func(a *agent) { a.answers["/v1/peerings"] = "[" + peering + "]" })
+		a.set(func(a *fakeAgent) { a.responses["/v1/peerings"] = "[" + peering + "]" })
 		time.Sleep(20 * time.Second)
 		if p := s.Current().Peerings; p.Phase != source.Ready || p.Rows[0].State != "ACTIVE" {
 			t.Errorf("phase %v, rows %+v with the right", p.Phase, p.Rows)
@@ -72,22 +72,22 @@ func TestPeerings(t *testing.T) {
 // TestDatacenters reads the datacenters of an agent that does not know their states at first.
 func TestDatacenters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{answers: map[string]string{"/v1/catalog/datacenters": `["dc1","dc2"]`}}
-		s, stop := run(t, a)
+		a := &fakeAgent{responses: map[string]string{"/v1/catalog/datacenters": `["dc1","dc2"]`}}
+		s, stop := startWatcher(t, a)
 		defer stop()
 		s.SetInterest(source.Interest{Sections: source.SectionDatacenters})
 		time.Sleep(3 * time.Second)
 		if d := s.Current().Datacenters; d.Phase != source.Ready || !d.Complete || len(d.Names) != 2 || len(d.States) != 0 {
 			t.Errorf("datacenters %+v", d)
 		}
-		a.set(func(a *agent) { a.answers["/v1/ctl/datacenters"] = `[{"Name":"dc2","Leader":"s1"}]` })
+		a.set(func(a *fakeAgent) { a.responses["/v1/ctl/datacenters"] = `[{"Name":"dc2","Leader":"s1"}]` })
 		time.Sleep(10 * time.Second)
 		if d := s.Current().Datacenters; d.States["dc2"] == nil || d.States["dc2"].Leader != "s1" {
 			t.Errorf("datacenters %+v", d)
 		}
 
 		// The page is closed while the states are read again: the known ones remain.
-		a.set(func(a *agent) { a.silent = "/v1/ctl/datacenters" })
+		a.set(func(a *fakeAgent) { a.hangingPath = "/v1/ctl/datacenters" })
 		time.Sleep(8 * time.Second) // the next read has begun
 		s.SetInterest(source.Interest{})
 		time.Sleep(time.Second)
@@ -99,7 +99,7 @@ func TestDatacenters(t *testing.T) {
 
 		s.SetInterest(source.Interest{})
 		time.Sleep(time.Second)
-		a.set(func(a *agent) { delete(a.answers, "/v1/catalog/datacenters") })
+		a.set(func(a *fakeAgent) { delete(a.responses, "/v1/catalog/datacenters") })
 		s.SetInterest(source.Interest{Sections: source.SectionDatacenters})
 		time.Sleep(time.Second)
 		if d := s.Current().Datacenters; d.Phase != source.Unsupported {

@@ -10,31 +10,30 @@ import (
 type Config struct {
 	// Endpoints are the addresses of one cluster, the preferred one first.
 	Endpoints []api.Endpoint
-	// Members returns the endpoint for the address of another member of the cluster, with the settings of
-	// Endpoints. The members replace the configured agents while none of these responds. If there is a token,
-	// they are only servers of the Raft configuration, and the endpoint must verify that. Nil disables this.
-	Members func(address string) (api.Endpoint, error)
-	// Node returns the endpoint for requests to the agent of a node itself, which do not have the token. via
-	// is the agent in use. Nil disables such requests.
-	Node func(via api.Endpoint, node, address string) (api.Endpoint, error)
+	// MemberEndpoint returns the endpoint for another cluster member's address, with the settings of Endpoints. Members
+	// are used as a fallback while no configured agent responds. If there is a token, only servers in the Raft
+	// configuration are used, and the endpoint must verify that. Nil disables the fallback.
+	MemberEndpoint func(address string) (api.Endpoint, error)
+	// NodeEndpoint returns the endpoint for direct requests to a node's agent, which are sent without the token. via is
+	// the agent in use. Nil disables such requests.
+	NodeEndpoint func(via api.Endpoint, node, address string) (api.Endpoint, error)
 	// Context is the name of the configured context, for display.
 	Context string
-	// Datacenter is the requested datacenter; "" is that of the agent.
+	// Datacenter is the requested datacenter; "" means the agent's.
 	Datacenter string
-	// TokenSource is the origin of the token, for display; "" if there is none.
+	// TokenSource says where the token came from, for display; "" if there is none.
 	TokenSource string
 	// NoStream disables the change stream.
 	NoStream bool
-	// ReadOnly is the reason why all actions are refused; "" allows them.
+	// ReadOnly is the reason why all actions are rejected; "" allows them.
 	ReadOnly string
-	// Settle is the time after the first rows in which nothing else is read, so that they are displayed
-	// as soon as possible.
-	Settle time.Duration
-	// Fault receives panics of the watcher's goroutines, with their stack. If it is nil, they end
-	// the process.
-	Fault func(value any, stack []byte)
-	// Pause is the minimum time between two signals of Changed; zero means 16 ms.
-	Pause time.Duration
+	// StartupDelay is how long nothing else is read after the first rows, so that they are displayed as soon as
+	// possible.
+	StartupDelay time.Duration
+	// OnPanic receives panics from the watcher's goroutines, with their stack. If it is nil, they crash the process.
+	OnPanic func(value any, stack []byte)
+	// MinSignalInterval is the minimum time between two signals of Changed; zero means 16 ms.
+	MinSignalInterval time.Duration
 	// Now is the clock; nil means time.Now.
 	Now func() time.Time
 }

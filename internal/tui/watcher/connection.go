@@ -17,31 +17,31 @@ import (
 // connection is a connection to an agent, from its first response until it is lost.
 type connection struct {
 	poll.Agent
-	s     *Watcher
-	once  sync.Once    // closes filled
-	heard atomic.Int64 // time of the last data of the stream, in Unix nanoseconds
+	s            *Watcher
+	once         sync.Once    // closes InitialRowsDone
+	lastReceived atomic.Int64 // when the stream last sent data, in Unix nanoseconds
 
 	wg      sync.WaitGroup
-	running map[string]context.CancelFunc // readers by their data; only used by run
+	running map[string]context.CancelFunc // readers by name; only used by run
 }
 
-// newConnection returns a connection that lose ends.
-func newConnection(s *Watcher, c *api.Client, lose context.CancelCauseFunc) *connection {
+// newConnection returns a connection that disconnect closes.
+func newConnection(s *Watcher, c *api.Client, disconnect context.CancelCauseFunc) *connection {
 	v := &connection{s: s, running: map[string]context.CancelFunc{}}
-	v.Agent = poll.Agent{Client: c, InitialRowsDone: make(chan struct{}), StartupDelay: s.cfg.Settle, UpdateIf: s.change, Disconnect: func(why *source.Problem) { lose(why) }}
+	v.Agent = poll.Agent{Client: c, InitialRowsDone: make(chan struct{}), StartupDelay: s.cfg.StartupDelay, UpdateIf: s.updateModelIf, Disconnect: func(cause *source.Problem) { disconnect(cause) }}
 	v.Agent.Spawn = func(f func()) {
 		v.wg.Go(func() {
-			defer s.caught()
+			defer s.recoverPanic()
 			f()
 		})
 	}
 	return v
 }
 
-// run keeps the readers for the current interest running until ctx ends. stream returns the open
-// change stream, or nil if there is none.
-func (v *connection) run(ctx context.Context, stream <-chan *opened) {
-	var first *opened
+// run keeps the readers for the current interest running until ctx is canceled. stream delivers the open change stream,
+// or nil if there is none.
+func (v *connection) run(ctx context.Context, stream <-chan *openStream) {
+	var first *openStream
 	select {
 	case first = <-stream:
 	case <-ctx.Done():
@@ -56,19 +56,19 @@ func (v *connection) run(ctx context.Context, stream <-chan *opened) {
 		v.s.model.Connection.SetTransport(transport)
 		v.s.model.SetInterest(v.s.model.WithAlwaysWatched(v.s.interest))
 	})
-	v.Spawn(func() { v.header(ctx) })
+	v.Spawn(func() { v.pingLoop(ctx) })
 	topics := make(chan []model.Topic, 1) // newest topics for the stream
 	var last []model.Topic
 	if v.Streaming {
 		last = first.topics
-		v.Spawn(func() { v.follow(ctx, first, topics) })
+		v.Spawn(func() { v.runStream(ctx, first, topics) })
 	}
 	began := time.Now()
-	settled := time.NewTimer(settleTime)
+	settled := time.NewTimer(outageSummaryDelay)
 	defer settled.Stop()
 	for {
-		in := v.s.wish()
-		v.keep(ctx, in)
+		in := v.s.effectiveInterest()
+		v.reconcileReaders(ctx, in)
 		if v.Streaming {
 			if now := v.s.model.Topics(in); !slices.EqualFunc(last, now, model.SameTopic) {
 				last = now
@@ -84,68 +84,67 @@ func (v *connection) run(ctx context.Context, stream <-chan *opened) {
 			return
 		case <-settled.C:
 			v.Update(func() {
-				if !v.s.model.Connection.PublishOutageSummary(time.Since(began) >= leaderTime) {
-					settled.Reset(settleTime)
+				if !v.s.model.Connection.PublishOutageSummary(time.Since(began) >= maxLeaderWait) {
+					settled.Reset(outageSummaryDelay)
 				}
 			})
-		case <-v.s.wanted:
-		case <-v.s.again:
+		case <-v.s.interestChanged:
+		case <-v.s.retry:
 			// Restart all readers.
-			for _, end := range v.running {
-				end()
+			for _, cancel := range v.running {
+				cancel()
 			}
 			clear(v.running)
 		}
 	}
 }
 
-// settleTime is the time between reconnecting and the summary of changes.
-const settleTime = 1500 * time.Millisecond
+// outageSummaryDelay is the time between reconnecting and publishing the outage summary.
+const outageSummaryDelay = 1500 * time.Millisecond
 
-// leaderTime is the maximum time for which the summary waits for a leader, who knows the number of
-// new entries. An agent may have to find one after reconnecting.
-const leaderTime = 20 * time.Second
+// maxLeaderWait is how long the outage summary waits for a leader, which knows the number of new log entries. An agent
+// may have to find one after reconnecting.
+const maxLeaderWait = 20 * time.Second
 
-// keep starts and stops readers so that those for the interest are running.
-func (v *connection) keep(ctx context.Context, in source.Interest) {
+// reconcileReaders starts and stops readers to match the interest.
+func (v *connection) reconcileReaders(ctx context.Context, in source.Interest) {
 	want := v.s.model.Readers(&v.Agent, in)
-	for name, end := range v.running {
+	for name, cancel := range v.running {
 		if _, ok := want[name]; !ok {
-			end()
+			cancel()
 			delete(v.running, name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if v.running[name] == nil {
-			mine, end := context.WithCancel(ctx)
-			v.running[name] = end
-			v.Spawn(func() { want[name].Run(mine) })
+			readerCtx, cancel := context.WithCancel(ctx)
+			v.running[name] = cancel
+			v.Spawn(func() { want[name].Run(readerCtx) })
 		}
 	}
 }
 
-// pingPause is the time between pings; streamPause that with a stream, which reports a lost
-// connection itself.
+// Ping intervals without and with a stream, which detects a lost connection itself.
 const (
-	pingPause   = time.Second
-	streamPause = 5 * time.Second
+	pingInterval          = time.Second
+	streamingPingInterval = 5 * time.Second
 )
 
-// header checks whether the agent responds and who the leader is.
-func (v *connection) header(ctx context.Context) {
-	pause := pingPause
+// pingLoop periodically checks whether the agent responds and who the leader is.
+func (v *connection) pingLoop(ctx context.Context) {
+	interval := pingInterval
 	if v.Streaming {
-		pause = streamPause
-		if !poll.Sleep(ctx, pause) { // the agent has just responded
+		interval = streamingPingInterval
+		if !poll.Sleep(ctx, interval) { // the agent has just responded
 			return
 		}
 	}
 	late := 0 // number of consecutive responses that were late
 	for {
 		var leader string
-		pinging, cancel := context.WithTimeout(ctx, selfTimeout)
-		got, err := v.GetBlocking(pinging, "/v1/status/leader", nil, &leader)
-		if late++; err == nil || pinging.Err() == nil {
+		pingCtx, cancel := context.WithTimeout(ctx, responseTimeout)
+		got, err := v.GetBlocking(pingCtx, "/v1/status/leader", nil, &leader)
+		if late++; err == nil || pingCtx.Err() == nil {
 			late = 0
 		}
 		cancel()
@@ -158,20 +157,20 @@ func (v *connection) header(ctx context.Context) {
 					v.s.model.Raft.SetLeaderFromPing(leader)
 				}
 			})
-		case source.KindOf(err) == source.Unreachable && v.alive(), late == 1:
+		case source.KindOf(err) == source.Unreachable && v.isStreamAlive(), late == 1:
 			// The agent is slow. The connection is not lost while the stream sends data, or after a
 			// single late response.
 		default:
 			v.HandleError(ctx, err, func(*source.Problem) {})
 		}
-		if !poll.Sleep(ctx, pause) {
+		if !poll.Sleep(ctx, interval) {
 			return
 		}
 	}
 }
 
-// alive reports whether the stream has sent data recently. It has a heartbeat at least every five
+// isStreamAlive reports whether the stream has sent data recently. It has a heartbeat at least every five
 // seconds.
-func (v *connection) alive() bool {
-	return v.Streaming && v.Now().UnixNano()-v.heard.Load() < int64(streamPause+selfTimeout)
+func (v *connection) isStreamAlive() bool {
+	return v.Streaming && v.Now().UnixNano()-v.lastReceived.Load() < int64(streamingPingInterval+responseTimeout)
 }

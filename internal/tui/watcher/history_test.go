@@ -14,44 +14,44 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-// historian is an agent with a change stream and a history, whose clock is fast.
-type historian struct {
+// historyAgent is an agent with a change stream and a history, whose clock runs ahead.
+type historyAgent struct {
 	mu      sync.Mutex
 	down    bool
-	lines   string   // of the stream
+	lines   string   // the change stream's content
 	changes []string // each with %s for its time
 	at      []time.Time
 	queries []string
 }
 
-const fast = time.Hour
+const serverClockSkew = time.Hour
 
-func (h *historian) record(ago time.Duration, change string) {
+func (h *historyAgent) addChange(ago time.Duration, change string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.changes, h.at = append(h.changes, change), append(h.at, time.Now().Add(fast-ago))
+	h.changes, h.at = append(h.changes, change), append(h.at, time.Now().Add(serverClockSkew-ago))
 }
 
 // RoundTrip implements http.RoundTripper.
-func (h *historian) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h *historyAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.down {
 		return nil, errors.New("connection refused")
 	}
 	if r.URL.Path != api.ChangesPath {
-		return (&streaming{[]byte(h.lines)}).RoundTrip(r)
+		return (&streamingAgent{[]byte(h.lines)}).RoundTrip(r)
 	}
 	h.queries = append(h.queries, r.URL.RawQuery)
 	var all []string
 	for i, c := range h.changes {
 		all = append(all, fmt.Sprintf(`{"Time":%q,`+c+`}`, h.at[i].Format(time.RFC3339Nano)))
 	}
-	body := fmt.Sprintf(`{"Begin":%q,"Now":%q,"Changes":[%s]}`, time.Now().Add(fast-6*time.Hour).Format(time.RFC3339Nano), time.Now().Add(fast).Format(time.RFC3339Nano), strings.Join(all, ","))
-	return (&agent{answers: map[string]string{api.ChangesPath: body}}).RoundTrip(r)
+	body := fmt.Sprintf(`{"Begin":%q,"Now":%q,"Changes":[%s]}`, time.Now().Add(serverClockSkew-6*time.Hour).Format(time.RFC3339Nano), time.Now().Add(serverClockSkew).Format(time.RFC3339Nano), strings.Join(all, ","))
+	return (&fakeAgent{responses: map[string]string{api.ChangesPath: body}}).RoundTrip(r)
 }
 
-func frames(lines ...string) string {
+func formatFrames(lines ...string) string {
 	text := ""
 	for _, l := range lines {
 		text += `{"type":` + l + "}\n"
@@ -59,8 +59,8 @@ func frames(lines ...string) string {
 	return text
 }
 
-// TestHistoryFromBefore opens the dashboard hours after a failure, and loses the agent for some minutes.
-func TestHistoryFromBefore(t *testing.T) {
+// TestHistoryBeforeStartup opens the dashboard hours after a failure, and loses the agent for some minutes.
+func TestHistoryBeforeStartup(t *testing.T) {
 	const (
 		resets = `"reset","topic":"checks:failing"`
 		db     = `"put","topic":"checks:failing","key":"n1/db","row":{"Node":"n1","CheckID":"db","ServiceID":"db","ServiceName":"db","Status":"critical","Output":"500 in full"}`
@@ -70,15 +70,15 @@ func TestHistoryFromBefore(t *testing.T) {
 		leader = `"put","topic":"raft","key":"raft","row":{"Leader":"id-1","LeaderAddr":"10.0.0.1:8300","Term":2,"Servers":[{"ID":"id-1","Node":"s1","Address":"10.0.0.1:8300","Leader":true,"Voter":true}]}`
 	)
 	synctest.Test(t, func(t *testing.T) {
-		h := &historian{lines: frames(`"reset","topic":"raft"`, leader, `"ready","topic":"raft"`, resets, db, old, end, `"at","position":"a.1"`, web)}
-		h.record(5*time.Hour, `"Kind":"leader","Node":"s1","After":"leader"`)
-		h.record(4*time.Hour, `"Kind":"health","Node":"n1","Check":"db","ServiceID":"db","Service":"db","Before":"passing","After":"critical","Reason":"500"`)
-		h.record(0, `"Kind":"health","Node":"n1","Check":"web","Before":"passing","After":"critical"`)
+		h := &historyAgent{lines: formatFrames(`"reset","topic":"raft"`, leader, `"ready","topic":"raft"`, resets, db, old, end, `"at","position":"a.1"`, web)}
+		h.addChange(5*time.Hour, `"Kind":"leader","Node":"s1","After":"leader"`)
+		h.addChange(4*time.Hour, `"Kind":"health","Node":"n1","Check":"db","ServiceID":"db","Service":"db","Before":"passing","After":"critical","Reason":"500"`)
+		h.addChange(0, `"Kind":"health","Node":"n1","Check":"web","Before":"passing","After":"critical"`)
 		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: h}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer start(s)()
+		defer runInBackground(s)()
 		began := time.Now()
 		since := func(id string) string {
 			for _, c := range s.Current().Problems.Rows {
@@ -122,11 +122,11 @@ func TestHistoryFromBefore(t *testing.T) {
 		h.down = true
 		h.mu.Unlock()
 		time.Sleep(5 * time.Minute)
-		h.record(2*time.Minute, `"Kind":"health","Node":"n1","Check":"web","Before":"critical","After":"passing"`)
-		h.record(time.Minute, `"Kind":"health","Node":"n1","Check":"web","Before":"passing","After":"critical"`)
+		h.addChange(2*time.Minute, `"Kind":"health","Node":"n1","Check":"web","Before":"critical","After":"passing"`)
+		h.addChange(time.Minute, `"Kind":"health","Node":"n1","Check":"web","Before":"passing","After":"critical"`)
 		h.mu.Lock()
 		h.down = false
-		h.lines = frames(`"reset","topic":"raft"`, leader, `"ready","topic":"raft"`, resets, db, old, web, end, `"at","position":"a.2"`)
+		h.lines = formatFrames(`"reset","topic":"raft"`, leader, `"ready","topic":"raft"`, resets, db, old, web, end, `"at","position":"a.2"`)
 		h.mu.Unlock()
 		time.Sleep(time.Minute)
 		if got, want := since("web"), "-4m1s true "; got != want {

@@ -20,20 +20,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-// store is an agent with keys. Values begin with the key's index: "app/a": "7 text".
-type store struct {
-	agent
+// kvAgent is an agent with keys. Values begin with the key's index: "app/a": "7 text".
+type kvAgent struct {
+	fakeAgent
 	mu   sync.Mutex
 	keys map[string]string
-	// before is called before each request for keys, with the number of earlier ones.
+	// before is called before each KV request, with the number of previous ones.
 	before func(n int, keys map[string]string)
 	n      int
 }
 
-func (s *store) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s *kvAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 	name, ok := strings.CutPrefix(r.URL.Path, "/v1/kv/")
 	if !ok {
-		return s.agent.RoundTrip(r)
+		return s.fakeAgent.RoundTrip(r)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,11 +41,11 @@ func (s *store) RoundTrip(r *http.Request) (*http.Response, error) {
 		s.before(s.n, s.keys)
 	}
 	s.n++
-	code, body := s.answer(r, name)
+	code, body := s.respond(r, name)
 	return &http.Response{StatusCode: code, Status: http.StatusText(code), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
 }
 
-func (s *store) answer(r *http.Request, name string) (code int, body string) {
+func (s *kvAgent) respond(r *http.Request, name string) (code int, body string) {
 	q := r.URL.Query()
 	index, _, _ := strings.Cut(s.keys[name], " ")
 	if q.Has("cas") && q.Get("cas") != "0" && q.Get("cas") != index || q.Get("cas") == "0" && index != "" {
@@ -75,19 +75,19 @@ func (s *store) answer(r *http.Request, name string) (code int, body string) {
 	if len(names) == 0 {
 		return 404, ""
 	}
-	var answer any = entries
+	var resp any = entries
 	if q.Has("keys") {
-		answer = names
+		resp = names
 	}
-	text, err := json.Marshal(answer)
+	text, err := json.Marshal(resp)
 	if err != nil {
 		return 500, err.Error()
 	}
 	return 200, string(text)
 }
 
-// text returns the keys without their indexes.
-func (s *store) text() string {
+// formatKeys returns the keys without their indexes.
+func (s *kvAgent) formatKeys() string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(s.keys)) {
 		_, value, _ := strings.Cut(s.keys[k], " ")
@@ -96,22 +96,22 @@ func (s *store) text() string {
 	return strings.Join(out, " ")
 }
 
-// on runs f with a watcher of the store.
-func on(t *testing.T, st *store, f func(t *testing.T, s *watcher.Watcher)) {
+// withWatcher runs f with a watcher connected to st.
+func withWatcher(t *testing.T, st *kvAgent, f func(t *testing.T, s *watcher.Watcher)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: st}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer start(s)()
+		defer runInBackground(s)()
 		synctest.Wait()
 		f(t, s)
 	})
 }
 
-func TestKeysOfARange(t *testing.T) {
-	st := &store{keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "apple": "9 three"}}
-	on(t, st, func(t *testing.T, s *watcher.Watcher) {
+func TestReadKeyRange(t *testing.T) {
+	st := &kvAgent{keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "apple": "9 three"}}
+	withWatcher(t, st, func(t *testing.T, s *watcher.Watcher) {
 		for _, c := range []struct {
 			name string
 			r    source.KeyRange
@@ -168,8 +168,8 @@ func TestWriteKeys(t *testing.T) {
 		}, move, "app/b=changed old/a=one old/b=two", "1 of 2 keys were completed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			st := &store{before: c.before, keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "old/b": "9 there"}}
-			on(t, st, func(t *testing.T, s *watcher.Watcher) {
+			st := &kvAgent{before: c.before, keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "old/b": "9 there"}}
+			withWatcher(t, st, func(t *testing.T, s *watcher.Watcher) {
 				out, err := s.Do(t.Context(), source.WriteKeys{Description: "move", SuccessText: "moved", Steps: c.steps})
 				var conflict *source.Conflict
 				switch {
@@ -179,7 +179,7 @@ func TestWriteKeys(t *testing.T) {
 					t.Errorf("got %v, want %q", err, c.fails)
 				}
 			})
-			if got := st.text(); got != c.want {
+			if got := st.formatKeys(); got != c.want {
 				t.Errorf("there is %s\nwant     %s", got, c.want)
 			}
 		})
@@ -187,15 +187,15 @@ func TestWriteKeys(t *testing.T) {
 }
 
 func TestDeleteTreeChecksNumberOfKeys(t *testing.T) {
-	st := &store{keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "apple": "9 three"}}
-	on(t, st, func(t *testing.T, s *watcher.Watcher) {
+	st := &kvAgent{keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "apple": "9 three"}}
+	withWatcher(t, st, func(t *testing.T, s *watcher.Watcher) {
 		_, err := s.Do(t.Context(), source.DeleteTree{Prefix: "app/", Count: 1})
-		if source.KindOf(err) != source.Conflicted || st.text() != "app/a=one app/b=two apple=three" {
-			t.Errorf("one was shown: %v, %s", err, st.text())
+		if source.KindOf(err) != source.Conflicted || st.formatKeys() != "app/a=one app/b=two apple=three" {
+			t.Errorf("one was shown: %v, %s", err, st.formatKeys())
 		}
 		out, err := s.Do(t.Context(), source.DeleteTree{Prefix: "app/", Count: 2})
-		if err != nil || st.text() != "apple=three" || !strings.Contains(out.Text, "2 keys") {
-			t.Errorf("two were shown: %q, %v, %s", out.Text, err, st.text())
+		if err != nil || st.formatKeys() != "apple=three" || !strings.Contains(out.Text, "2 keys") {
+			t.Errorf("two were shown: %q, %v, %s", out.Text, err, st.formatKeys())
 		}
 		if _, err := s.Do(t.Context(), source.DeleteTree{}); source.KindOf(err) != source.Rejected {
 			t.Errorf("an empty prefix: %v", err)

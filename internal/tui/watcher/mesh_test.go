@@ -15,30 +15,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-// meshed is an agent with a service mesh, which refuses the requests for some paths.
-type meshed struct {
-	agent
-	requests atomic.Int64 // for the page of the mesh
-	refuse   atomic.Pointer[string]
+// meshAgent is an agent with a service mesh that rejects requests for some paths.
+type meshAgent struct {
+	fakeAgent
+	requests     atomic.Int64 // made by the mesh page
+	rejectPrefix atomic.Pointer[string]
 }
 
 const intentions = "/v1/connect/intentions"
 
-func (m *meshed) RoundTrip(r *http.Request) (*http.Response, error) {
+func (m *meshAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.HasPrefix(r.URL.Path, "/v1/con") {
-		return m.agent.RoundTrip(r)
+		return m.fakeAgent.RoundTrip(r)
 	}
 	m.requests.Add(1)
-	if text := *m.refuse.Load(); text != "" && strings.HasPrefix(r.URL.Path, text) {
+	if text := *m.rejectPrefix.Load(); text != "" && strings.HasPrefix(r.URL.Path, text) {
 		return &http.Response{StatusCode: 500, Header: http.Header{}, Body: io.NopCloser(strings.NewReader("Connect must be enabled")), Request: r}, nil
 	}
-	return m.agent.RoundTrip(r)
+	return m.fakeAgent.RoundTrip(r)
 }
 
 func TestMesh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &meshed{}
-		a.answers = map[string]string{
+		a := &meshAgent{}
+		a.responses = map[string]string{
 			intentions: `[{"SourceName":"web","DestinationName":"db","Action":"allow","Precedence":9,"Description":"orders"},
 				{"SourceName":"*","SourcePeer":"east","DestinationName":"db","Permissions":[{"Action":"deny"}],"Precedence":8},
 				{"SourceName":"*","DestinationName":"*","Action":"deny","Precedence":5}]`,
@@ -48,13 +48,13 @@ func TestMesh(t *testing.T) {
 				{"Kind":"service-intentions","Name":"db"},
 				{"Kind":"service-router","Name":"web","Routes":[{},{}],"Meta":{"a.b":"c"},"CreateIndex":5}]`,
 		}
-		refuse := func(prefix string) { a.refuse.Store(&prefix) }
-		refuse("")
+		reject := func(prefix string) { a.rejectPrefix.Store(&prefix) }
+		reject("")
 		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: a}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer start(s)()
+		defer runInBackground(s)()
 		time.Sleep(time.Minute)
 		if n := a.requests.Load(); n != 0 {
 			t.Errorf("%d requests while the page is closed", n)
@@ -87,16 +87,16 @@ service-router web: Routes 2, Meta.a.b c`
 		}
 
 		for _, c := range []struct {
-			name, refuse string
-			phase        source.Phase
-			rows         int
-			missing      bool
+			name, rejectPrefix string
+			phase              source.Phase
+			rows               int
+			missing            bool
 		}{
 			{"intentions fail after they were read", intentions, source.Failed, 6, false},
 			{"all work again", "", source.Ready, 6, false},
 			{"all fail", "/v1/con", source.Failed, 6, false},
 		} {
-			refuse(c.refuse)
+			reject(c.rejectPrefix)
 			time.Sleep(30 * time.Second)
 			checkMesh(t, c.name, s, c.phase, c.rows, c.missing)
 		}
@@ -111,18 +111,18 @@ service-router web: Routes 2, Meta.a.b c`
 	})
 }
 
-// TestAgentWithoutMesh reads configuration entries from an agent that refuses intentions.
+// TestAgentWithoutMesh reads config entries from an agent that rejects requests for intentions.
 func TestAgentWithoutMesh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &meshed{}
-		a.answers = map[string]string{"/v1/config/": `[{"Kind":"service-defaults","Name":"web","Protocol":"http"}]`}
-		refused := intentions
-		a.refuse.Store(&refused)
+		a := &meshAgent{}
+		a.responses = map[string]string{"/v1/config/": `[{"Kind":"service-defaults","Name":"web","Protocol":"http"}]`}
+		rejected := intentions
+		a.rejectPrefix.Store(&rejected)
 		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: a}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer start(s)()
+		defer runInBackground(s)()
 		for _, visit := range []string{"first visit", "second visit"} {
 			s.SetInterest(source.Interest{Sections: source.SectionMesh})
 			time.Sleep(3 * time.Second)

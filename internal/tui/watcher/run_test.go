@@ -24,42 +24,42 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// agent responds without a network, so that tests can use fake time.
-type agent struct {
-	mu    sync.Mutex
-	down  bool
-	tries []time.Time // times of requests for /v1/agent/self
-	// answers are the bodies by path; others are 404.
-	answers map[string]string
+// fakeAgent responds without a network, so that tests can use fake time.
+type fakeAgent struct {
+	mu       sync.Mutex
+	down     bool
+	attempts []time.Time // times of requests for /v1/agent/self
+	// responses are the bodies by path; other paths return 404.
+	responses map[string]string
 	// deny responds 403 to all other requests.
 	deny bool
-	// late is the number of requests for /v1/status/leader without a response.
-	late atomic.Int64
-	// silent is a path whose requests get no response.
-	silent string
+	// hangingPings is the number of requests for /v1/status/leader without a response.
+	hangingPings atomic.Int64
+	// hangingPath is a path whose requests get no response.
+	hangingPath string
 }
 
-func (a *agent) set(change func(a *agent)) {
+func (a *fakeAgent) set(change func(a *fakeAgent)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change(a)
 }
 
-func (a *agent) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Path == "/v1/status/leader" && a.late.Add(-1) >= 0 {
+func (a *fakeAgent) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Path == "/v1/status/leader" && a.hangingPings.Add(-1) >= 0 {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if r.URL.Path == a.silent {
+	if r.URL.Path == a.hangingPath {
 		a.mu.Unlock()
 		<-r.Context().Done()
 		a.mu.Lock()
 		return nil, r.Context().Err()
 	}
 	if r.URL.Path == "/v1/agent/self" {
-		a.tries = append(a.tries, time.Now())
+		a.attempts = append(a.attempts, time.Now())
 	}
 	if a.down {
 		return nil, errors.New("connection refused")
@@ -67,7 +67,7 @@ func (a *agent) RoundTrip(r *http.Request) (*http.Response, error) {
 	reply := func(code int, body string) (*http.Response, error) {
 		return &http.Response{StatusCode: code, Status: http.StatusText(code), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
 	}
-	switch body, ok := a.answers[r.URL.Path]; {
+	switch body, ok := a.responses[r.URL.Path]; {
 	case ok:
 		return reply(200, body)
 	case r.URL.Path == "/v1/agent/self":
@@ -81,15 +81,15 @@ func (a *agent) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// run runs a watcher until the returned function is called.
-func run(t *testing.T, agents ...*agent) (s *watcher.Watcher, stop func()) {
+// startWatcher runs a watcher until the returned function is called.
+func startWatcher(t *testing.T, agents ...*fakeAgent) (s *watcher.Watcher, stop func()) {
 	t.Helper()
-	s = of(t, agents...)
-	return s, start(s)
+	s = newWatcher(t, agents...)
+	return s, runInBackground(s)
 }
 
-// of returns a watcher of agents that is not running.
-func of(t *testing.T, agents ...*agent) *watcher.Watcher {
+// newWatcher returns a watcher for agents, without starting it.
+func newWatcher(t *testing.T, agents ...*fakeAgent) *watcher.Watcher {
 	t.Helper()
 	cfg := watcher.Config{TokenSource: "flag"}
 	for i, a := range agents {
@@ -103,8 +103,8 @@ func of(t *testing.T, agents ...*agent) *watcher.Watcher {
 	return s
 }
 
-// start runs s until the returned function is called.
-func start(s *watcher.Watcher) (stop func()) {
+// runInBackground runs s until the returned function is called.
+func runInBackground(s *watcher.Watcher) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = s.Run(ctx) })
@@ -113,33 +113,33 @@ func start(s *watcher.Watcher) (stop func()) {
 
 func TestRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{}
-		s, stop := run(t, a)
+		a := &fakeAgent{}
+		s, stop := startWatcher(t, a)
 		defer stop()
 		time.Sleep(time.Second)
 		if c := s.Current().Connection; c.Link != source.Connected || c.Agent.Node != "n1" || c.Transport != source.LongPoll {
 			t.Fatalf("connection %+v", c)
 		}
 		lost := time.Now()
-		a.set(func(a *agent) { a.down, a.tries = true, nil })
+		a.set(func(a *fakeAgent) { a.down, a.attempts = true, nil })
 		time.Sleep(10 * time.Minute)
 		st := s.Current()
 		if c := st.Connection; c.Link != source.Lost || c.Since.Sub(lost) > 2*time.Second || c.Problem == nil || c.Problem.Kind != source.Unreachable || c.Agent.Node != "n1" {
 			t.Errorf("connection %+v", c)
 		}
 		var longest time.Duration
-		a.set(func(a *agent) {
-			for i := range a.tries[1:] {
-				longest = max(longest, a.tries[i+1].Sub(a.tries[i]))
+		a.set(func(a *fakeAgent) {
+			for i := range a.attempts[1:] {
+				longest = max(longest, a.attempts[i+1].Sub(a.attempts[i]))
 			}
-			if n := len(a.tries); n < 60 || n > 200 || a.tries[0].Sub(lost) > 3*time.Second {
-				t.Errorf("%d tries in ten minutes, the first after %s", n, a.tries[0].Sub(lost))
+			if n := len(a.attempts); n < 60 || n > 200 || a.attempts[0].Sub(lost) > 3*time.Second {
+				t.Errorf("%d tries in ten minutes, the first after %s", n, a.attempts[0].Sub(lost))
 			}
 		})
 		if longest > 10*time.Second || longest < 4*time.Second {
 			t.Errorf("the longest pause is %s", longest)
 		}
-		a.set(func(a *agent) { a.down = false })
+		a.set(func(a *fakeAgent) { a.down = false })
 		s.Retry()
 		synctest.Wait()
 		if c := s.Current().Connection; c.Link != source.Connected || c.Attempt != 0 || c.Problem != nil {
@@ -148,8 +148,8 @@ func TestRetries(t *testing.T) {
 	})
 }
 
-// TestSummaryWaitsForALeader reconnects to an agent that must first find a leader: the summary must
-// include the new entries of the log.
+// TestSummaryWaitsForALeader reconnects to an agent that must first find a leader: the summary must include the new log
+// entries.
 func TestSummaryWaitsForALeader(t *testing.T) {
 	raft := func(leader string, commit int) map[string]string {
 		return map[string]string{
@@ -160,38 +160,38 @@ func TestSummaryWaitsForALeader(t *testing.T) {
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{answers: raft("10.0.0.1:8300", 10)}
-		s, stop := run(t, a)
+		a := &fakeAgent{responses: raft("10.0.0.1:8300", 10)}
+		s, stop := startWatcher(t, a)
 		defer stop()
 		time.Sleep(5 * time.Second)
-		a.set(func(a *agent) { a.down = true })
+		a.set(func(a *fakeAgent) { a.down = true })
 		time.Sleep(time.Minute)
-		a.set(func(a *agent) { a.down, a.answers = false, raft("", 0) })
+		a.set(func(a *fakeAgent) { a.down, a.responses = false, raft("", 0) })
 		s.Retry()
 		time.Sleep(6 * time.Second)
 		if c := s.Current().Connection; c.Link != source.Connected || c.Away != nil {
 			t.Errorf("without a leader: %+v, %+v", c, c.Away)
 		}
-		a.set(func(a *agent) { a.answers = raft("10.0.0.1:8300", 14) })
+		a.set(func(a *fakeAgent) { a.responses = raft("10.0.0.1:8300", 14) })
 		time.Sleep(10 * time.Second)
-		if away := s.Current().Connection.Away; away == nil || away.Writes != 4 {
-			t.Errorf("with one: %+v", away)
+		if summary := s.Current().Connection.Away; summary == nil || summary.Writes != 4 {
+			t.Errorf("with one: %+v", summary)
 		}
-		a.set(func(a *agent) { a.down = true })
+		a.set(func(a *fakeAgent) { a.down = true })
 		time.Sleep(time.Minute)
-		a.set(func(a *agent) { a.down, a.answers = false, raft("", 0) })
+		a.set(func(a *fakeAgent) { a.down, a.responses = false, raft("", 0) })
 		s.DismissOutageSummary()
 		s.Retry()
 		time.Sleep(30 * time.Second)
-		if away := s.Current().Connection.Away; away == nil || away.Writes != 0 {
-			t.Errorf("when none comes: %+v", away)
+		if summary := s.Current().Connection.Away; summary == nil || summary.Writes != 0 {
+			t.Errorf("when none comes: %+v", summary)
 		}
 	})
 }
 
-// TestEndedServersAreNoticed has an agent that still reports the leader and all members as alive, after two
-// of three servers have ended.
-func TestEndedServersAreNoticed(t *testing.T) {
+// TestStoppedServersAreDetected uses an agent that still reports the leader and all members as alive after two of three
+// servers have stopped.
+func TestStoppedServersAreDetected(t *testing.T) {
 	raft := func(indexes ...int) string {
 		var rows []string
 		for i, n := range indexes {
@@ -200,17 +200,17 @@ func TestEndedServersAreNoticed(t *testing.T) {
 		return `{"Servers":[` + strings.Join(rows, ",") + `]}`
 	}
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{answers: map[string]string{
+		a := &fakeAgent{responses: map[string]string{
 			"/v1/agent/members":               `[{"Name":"s0","Status":1,"Tags":{"role":"consul"}},{"Name":"s1","Status":1,"Tags":{"role":"consul"}},{"Name":"s2","Status":1,"Tags":{"role":"consul"}}]`,
 			"/v1/operator/raft/configuration": raft(9, 9, 9),
 		}}
-		s, stop := run(t, a)
+		s, stop := startWatcher(t, a)
 		defer stop()
 		for _, x := range []struct {
 			indexes []int
 			want    string
 		}{{[]int{9, 9, 9}, "3 of 3 servers, 1 may fail"}, {[]int{0, 9, 9}, "2 of 3 servers, none may fail"}, {[]int{0, 0, 9}, "no quorum: 1 of 3 servers, 2 needed"}} {
-			a.set(func(a *agent) { a.answers["/v1/operator/raft/configuration"] = raft(x.indexes...) })
+			a.set(func(a *fakeAgent) { a.responses["/v1/operator/raft/configuration"] = raft(x.indexes...) })
 			time.Sleep(1500 * time.Millisecond)
 			if v := s.Current().Cluster.Voting; v == nil || v.String() != x.want {
 				t.Errorf("indexes %v: got %v, want %s", x.indexes, v, x.want)
@@ -221,15 +221,15 @@ func TestEndedServersAreNoticed(t *testing.T) {
 
 func TestOtherAddressIsTriedImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := &agent{down: true}, &agent{}
-		s, stop := run(t, a, b)
+		a, b := &fakeAgent{down: true}, &fakeAgent{}
+		s, stop := startWatcher(t, a, b)
 		defer stop()
 		synctest.Wait()
 		if c := s.Current().Connection; c.Link != source.Connected || c.Address != "b" || len(c.Others) != 1 || c.Others[0] != "a" {
 			t.Errorf("connection %+v", c)
 		}
-		a.set(func(a *agent) { a.down = false })
-		b.set(func(a *agent) { a.down = true })
+		a.set(func(a *fakeAgent) { a.down = false })
+		b.set(func(a *fakeAgent) { a.down = true })
 		time.Sleep(4 * time.Second)
 		if c := s.Current().Connection; c.Link != source.Connected || c.Address != "a" {
 			t.Errorf("after the second was lost: %+v", c)
@@ -237,11 +237,11 @@ func TestOtherAddressIsTriedImmediately(t *testing.T) {
 	})
 }
 
-// TestSignals checks that signals are combined, and that the watcher does not wait for readers.
+// TestSignals checks that signals are coalesced, and that the watcher does not wait for consumers.
 func TestSignals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{answers: map[string]string{}}
-		s, stop := run(t, a)
+		a := &fakeAgent{responses: map[string]string{}}
+		s, stop := startWatcher(t, a)
 		defer stop()
 		time.Sleep(time.Second + 500*time.Millisecond) // between the polls, which are at whole seconds
 		s.Current()
@@ -249,7 +249,7 @@ func TestSignals(t *testing.T) {
 			<-s.Changed()
 		}
 		time.Sleep(100 * time.Millisecond)
-		// The first change is signalled immediately.
+		// The first change is signaled immediately.
 		s.SetReadOnly("1")
 		if len(s.Changed()) != 1 {
 			t.Fatal("the first change was not told at once")
@@ -284,15 +284,15 @@ func TestSignals(t *testing.T) {
 	})
 }
 
-func TestSectionsFailAlone(t *testing.T) {
+func TestSectionsFailIndependently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{deny: true, answers: map[string]string{"/v1/agent/members": `[{"Name":"n1","Status":1,"Tags":{"role":"consul"}}]`}}
-		s := of(t, a)
+		a := &fakeAgent{deny: true, responses: map[string]string{"/v1/agent/members": `[{"Name":"n1","Status":1,"Tags":{"role":"consul"}}]`}}
+		s := newWatcher(t, a)
 		s.SetInterest(source.Interest{Sections: source.SectionSessions, Key: "app/x", Prefixes: []string{"app/"}})
 		if st := s.Current(); st.Key.Phase != source.Loading || st.KV.Levels["app/"].Phase != source.Loading || st.Datacenters.Phase != source.Idle {
 			t.Errorf("before any answer: key %v, level %v, datacenters %v", st.Key.Phase, st.KV.Levels["app/"].Phase, st.Datacenters.Phase)
 		}
-		defer start(s)()
+		defer runInBackground(s)()
 		time.Sleep(3 * time.Second)
 		st := s.Current()
 		if p := st.Key.Problem; st.Key.Phase != source.Failed || p == nil || p.Kind != source.Denied || p.Rule != `key:read on "app/"` || p.Token != "flag" {
@@ -304,7 +304,7 @@ func TestSectionsFailAlone(t *testing.T) {
 		if st.Members.Phase != source.Ready || st.Members.Alive != 1 || st.Connection.Link != source.Connected {
 			t.Errorf("members %+v, connection %+v", st.Members, st.Connection)
 		}
-		a.set(func(a *agent) { a.deny = false })
+		a.set(func(a *fakeAgent) { a.deny = false })
 		time.Sleep(3 * time.Second)
 		if st := s.Current(); st.Sessions.Phase != source.Unsupported {
 			t.Errorf("sessions of an agent without them: %v", st.Sessions.Phase)
@@ -320,27 +320,27 @@ func TestSectionsFailAlone(t *testing.T) {
 	})
 }
 
-// TestHealthIsFollowedOnEveryPage changes the state of a check while a page is open that shows no
+// TestHealthIsWatchedOnEveryPage changes the state of a check while a page is open that shows no
 // checks: the event must be recorded, with and without a change stream.
-func TestHealthIsFollowedOnEveryPage(t *testing.T) {
+func TestHealthIsWatchedOnEveryPage(t *testing.T) {
 	const failing = `{"Node":"n1","CheckID":"c","Name":"web answers","ServiceName":"web","Status":"critical"}`
 	for _, page := range []source.Interest{{}, {LogLevel: "info"}, {Sections: source.SectionPeers}, {Key: "app/x", Prefixes: []string{""}}} {
 		synctest.Test(t, func(t *testing.T) {
-			polled := &agent{}
-			streamed := &streaming{[]byte(`{"type":"reset","topic":"checks:failing"}` + "\n" + `{"type":"ready","topic":"checks:failing"}` + "\n" +
+			polled := &fakeAgent{}
+			streamed := &streamingAgent{[]byte(`{"type":"reset","topic":"checks:failing"}` + "\n" + `{"type":"ready","topic":"checks:failing"}` + "\n" +
 				`{"type":"at","position":"a.1"}` + "\n" + `{"type":"put","topic":"checks:failing","key":"n1/c","row":` + failing + "}\n")}
 			for name, transport := range map[string]http.RoundTripper{"long poll": polled, "stream": streamed} {
 				s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: transport}}}})
 				if err != nil {
 					t.Fatal(err)
 				}
-				polled.set(func(a *agent) {
-					a.answers = map[string]string{"/v1/health/state/critical": `[]`, "/v1/health/state/warning": `[]`}
+				polled.set(func(a *fakeAgent) {
+					a.responses = map[string]string{"/v1/health/state/critical": `[]`, "/v1/health/state/warning": `[]`}
 				})
 				s.SetInterest(page)
-				stop := start(s)
+				stop := runInBackground(s)
 				time.Sleep(3 * time.Second)
-				polled.set(func(a *agent) { a.answers["/v1/health/state/critical"] = `[` + failing + `]` })
+				polled.set(func(a *fakeAgent) { a.responses["/v1/health/state/critical"] = `[` + failing + `]` })
 				time.Sleep(poll.SlowInterval)
 				if all := s.Current().Recent.Events; len(all) != 1 || all[0].Object != "web on n1" || all[0].Text != `is critical (check "web answers")` {
 					t.Errorf("%s, interest %+v: events %+v", name, page, all)
@@ -351,9 +351,9 @@ func TestHealthIsFollowedOnEveryPage(t *testing.T) {
 	}
 }
 
-// TestMaintenanceIsNoFailure reads a node in maintenance mode with one of two instances of a
+// TestMaintenanceIsNotAFailure reads a node in maintenance mode with one of two instances of a
 // service: neither the node nor the service may count as critical, and the reason must be shown.
-func TestMaintenanceIsNoFailure(t *testing.T) {
+func TestMaintenanceIsNotAFailure(t *testing.T) {
 	const check = `{"Node":"n1","CheckID":"_node_maintenance","Name":"Node Maintenance Mode","Status":"critical","Notes":"new disk"}`
 	stream := ""
 	for _, l := range []string{
@@ -366,7 +366,7 @@ func TestMaintenanceIsNoFailure(t *testing.T) {
 		stream += `{"type":` + l + "}\n"
 	}
 	synctest.Test(t, func(t *testing.T) {
-		for name, transport := range map[string]http.RoundTripper{"stream": &streaming{[]byte(stream)}, "long poll": &agent{answers: map[string]string{
+		for name, transport := range map[string]http.RoundTripper{"stream": &streamingAgent{[]byte(stream)}, "long poll": &fakeAgent{responses: map[string]string{
 			"/v1/health/state/critical": `[` + check + `]`, "/v1/health/state/warning": `[]`, "/v1/catalog/services": `{"web":[]}`, "/v1/catalog/nodes": `[{"Node":"n1"},{"Node":"n2"}]`,
 			"/v1/health/state/any": `[` + check + `,{"Node":"n1","CheckID":"a","ServiceID":"web","ServiceName":"web","Status":"passing"},{"Node":"n2","CheckID":"a","ServiceID":"web","ServiceName":"web","Status":"passing"}]`,
 		}}} {
@@ -375,7 +375,7 @@ func TestMaintenanceIsNoFailure(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.SetInterest(source.Interest{Sections: source.SectionServices | source.SectionNodes | source.SectionProblems})
-			stop := start(s)
+			stop := runInBackground(s)
 			time.Sleep(3 * time.Second)
 			st := s.Current()
 			stop()
@@ -399,11 +399,11 @@ func TestMaintenanceIsNoFailure(t *testing.T) {
 // different directions.
 func TestRoundTripTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{answers: map[string]string{
+		a := &fakeAgent{responses: map[string]string{
 			"/v1/agent/members":    `[{"Name":"n1","Status":1},{"Name":"n2","Status":1},{"Name":"n3","Status":1}]`,
 			"/v1/coordinate/nodes": `[{"Node":"n1","Coord":{"Vec":[0.003,0],"Height":0.0001}},{"Node":"n2","Coord":{"Vec":[0,0.004],"Height":0.0001,"Adjustment":0.001}}]`,
 		}}
-		s, stop := run(t, a)
+		s, stop := startWatcher(t, a)
 		defer stop()
 		for range 2 { // also after the members have changed
 			time.Sleep(3 * time.Second)
@@ -411,20 +411,20 @@ func TestRoundTripTimes(t *testing.T) {
 			if len(m) != 3 || m[0].RTT >= 0 || m[1].RTT.Round(time.Microsecond) != 6200*time.Microsecond || m[2].RTT >= 0 {
 				t.Errorf("%d members: %+v", len(m), m)
 			}
-			a.set(func(a *agent) {
-				a.answers["/v1/agent/members"] = `[{"Name":"n1","Status":1},{"Name":"n2","Status":4},{"Name":"n3","Status":1}]`
+			a.set(func(a *fakeAgent) {
+				a.responses["/v1/agent/members"] = `[{"Name":"n1","Status":1},{"Name":"n2","Status":4},{"Name":"n3","Status":1}]`
 			})
 		}
 	})
 }
 
-// TestShortAbsenceIsNotReported checks that a few new entries of the log are only reported after a
-// longer absence, and other changes always.
-func TestShortAbsenceIsNotReported(t *testing.T) {
+// TestShortOutageIsNotReported checks that new log entries alone are reported only after a longer outage, and other
+// changes always.
+func TestShortOutageIsNotReported(t *testing.T) {
 	began := time.Now()
 	for name, c := range map[string]struct {
-		away *source.OutageSummary
-		want bool
+		summary *source.OutageSummary
+		want    bool
 	}{
 		"never away":          {nil, false},
 		"nothing changed":     {&source.OutageSummary{From: began, To: began.Add(time.Hour)}, false},
@@ -433,31 +433,31 @@ func TestShortAbsenceIsNotReported(t *testing.T) {
 		"leader in a moment":  {&source.OutageSummary{From: began, To: began.Add(time.Millisecond), Leader: "n2"}, true},
 		"service in a moment": {&source.OutageSummary{From: began, To: began.Add(time.Millisecond), ServicesCritical: []string{"web"}, Writes: 1}, true},
 	} {
-		if got := c.away.IsNoteworthy(); got != c.want {
+		if got := c.summary.IsNoteworthy(); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
 
-// TestOneLateResponseIsNoLoss delays one response of a busy agent beyond its timeout; the
+// TestOneLateResponseKeepsConnection delays one response of a busy agent beyond its timeout; the
 // connection must remain, because the agent responds to other requests.
-func TestOneLateResponseIsNoLoss(t *testing.T) {
+func TestOneLateResponseKeepsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &agent{}
-		s, stop := run(t, a)
+		a := &fakeAgent{}
+		s, stop := startWatcher(t, a)
 		defer stop()
 		time.Sleep(500 * time.Millisecond)
-		a.late.Store(1)
+		a.hangingPings.Store(1)
 		time.Sleep(20 * time.Second)
 		st := s.Current()
 		if st.Connection.Link != source.Connected || len(st.Recent.Events) > 0 {
 			t.Errorf("after one late answer: link %v, events %+v", st.Connection.Link, st.Recent.Events)
 		}
-		a.late.Store(1000)
+		a.hangingPings.Store(1000)
 		time.Sleep(20 * time.Second)
 		if st := s.Current(); len(st.Recent.Events) == 0 {
 			t.Error("an agent that does not answer was never lost")
 		}
-		a.late.Store(0)
+		a.hangingPings.Store(0)
 	})
 }

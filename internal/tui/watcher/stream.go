@@ -17,38 +17,38 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// opened is an open stream.
-type opened struct {
+// openStream is an open change stream.
+type openStream struct {
 	topics []model.Topic
 	body   io.ReadCloser
-	// cut closes it.
-	cut context.CancelFunc
+	// cancel closes the stream.
+	cancel context.CancelFunc
 }
 
-// openEarly requests the change stream for the current interest immediately. The channel returns
-// it, or nil if the agent has none; blocking queries report other errors then. It ends with ctx.
-func (v *connection) openEarly(ctx context.Context) <-chan *opened {
-	out := make(chan *opened, 1)
+// openStreamAsync immediately requests the change stream for the current interest. The channel delivers it, or nil if
+// the agent has none; blocking queries then report any other errors. The stream is closed when ctx is canceled.
+func (v *connection) openStreamAsync(ctx context.Context) <-chan *openStream {
+	out := make(chan *openStream, 1)
 	if v.s.cfg.NoStream {
 		out <- nil
 		return out
 	}
 	v.Spawn(func() {
-		topics := v.s.model.Topics(v.s.wish())
-		open, cut := context.WithCancel(ctx)
-		late := time.AfterFunc(selfTimeout, cut)
-		resp, err := v.Request(open, "GET", api.StreamPath, url.Values{"topic": names(topics)}, nil)
-		if late.Stop(); err != nil {
-			cut()
+		topics := v.s.model.Topics(v.s.effectiveInterest())
+		streamCtx, cancelStream := context.WithCancel(ctx)
+		timer := time.AfterFunc(responseTimeout, cancelStream)
+		resp, err := v.Request(streamCtx, "GET", api.StreamPath, url.Values{"topic": topicNames(topics)}, nil)
+		if timer.Stop(); err != nil {
+			cancelStream()
 			out <- nil
 			return
 		}
-		out <- &opened{topics, resp.Body, cut}
+		out <- &openStream{topics, resp.Body, cancelStream}
 	})
 	return out
 }
 
-func names(topics []model.Topic) []string {
+func topicNames(topics []model.Topic) []string {
 	out := make([]string, len(topics))
 	for i, t := range topics {
 		out[i] = t.Name
@@ -56,17 +56,16 @@ func names(topics []model.Topic) []string {
 	return out
 }
 
-// follower reads the stream of a connection. Except for its results, it is only used by one
-// goroutine.
-type follower struct {
+// streamReader reads a connection's change stream. Except for its results, it is used by only one goroutine.
+type streamReader struct {
 	v      *connection
 	pos    string
-	held   map[string]bool // topics that are complete as of pos
-	topics map[string]*streamed
+	synced map[string]bool // topics that are complete as of pos
+	topics map[string]*topicState
 }
 
-// streamed is the state of a topic of the stream.
-type streamed struct {
+// topicState is the state of one stream topic.
+type topicState struct {
 	model.Topic
 	model.Receiver
 	filling bool // between reset and ready
@@ -75,38 +74,38 @@ type streamed struct {
 	names   []string // names of rows in the stream
 }
 
-func begun(t model.Topic) *streamed { return &streamed{Topic: t, Receiver: t.Open()} }
+func newTopicState(t model.Topic) *topicState { return &topicState{Topic: t, Receiver: t.Open()} }
 
 // streamTimeout is the maximum time without data: three heartbeats of the agent.
 const streamTimeout = 15 * time.Second
 
-// follow keeps a stream for the current interest open until ctx ends, beginning with first. topics
-// returns the new topics when they change.
-func (v *connection) follow(ctx context.Context, first *opened, topics <-chan []model.Topic) {
-	f := &follower{v: v, held: map[string]bool{}, topics: map[string]*streamed{}}
+// runStream keeps a stream for the current interest open until ctx is canceled, beginning with first. topics delivers
+// the new topics when they change.
+func (v *connection) runStream(ctx context.Context, first *openStream, topics <-chan []model.Topic) {
+	f := &streamReader{v: v, synced: map[string]bool{}, topics: map[string]*topicState{}}
 	want := first.topics
-	pause := time.Duration(0)
+	delay := time.Duration(0)
 	for ctx.Err() == nil {
 		began := time.Now()
-		open, cut := context.WithCancel(ctx)
-		given := first
+		streamCtx, cancelStream := context.WithCancel(ctx)
+		stream := first
 		first = nil
-		ended := make(chan error, 1)
+		done := make(chan error, 1)
 		v.Spawn(func() {
-			defer close(ended)
-			ended <- f.read(open, want, given)
+			defer close(done)
+			done <- f.consumeStream(streamCtx, want, stream)
 		})
 		var err error
-		over := false
+		finished := false
 		select {
 		case want = <-topics:
-			cut()
-			<-ended //nolint:errcheck // cut off
-		case err = <-ended:
-			over = true
+			cancelStream()
+			<-done //nolint:errcheck // cut off
+		case err = <-done:
+			finished = true
 		}
-		cut()
-		if !over || ctx.Err() != nil {
+		cancelStream()
+		if !finished || ctx.Err() != nil {
 			continue
 		}
 		if err != nil {
@@ -116,10 +115,10 @@ func (v *connection) follow(ctx context.Context, first *opened, topics <-chan []
 				}
 			})
 		}
-		if pause = min(max(2*pause, 20*time.Millisecond), poll.ErrorDelay); time.Since(began) > poll.ErrorDelay {
-			pause = 0
+		if delay = min(max(2*delay, 20*time.Millisecond), poll.ErrorDelay); time.Since(began) > poll.ErrorDelay {
+			delay = 0
 		}
-		t := time.NewTimer(pause)
+		t := time.NewTimer(delay)
 		select {
 		case <-t.C:
 		case want = <-topics:
@@ -129,22 +128,22 @@ func (v *connection) follow(ctx context.Context, first *opened, topics <-chan []
 	}
 }
 
-// ask returns the query for topics: only changes for complete topics, all rows for the others.
-func (f *follower) ask(topics []model.Topic) url.Values {
+// subscribeQuery returns the query for topics: only changes for synced topics, all rows for the others.
+func (f *streamReader) subscribeQuery(topics []model.Topic) url.Values {
 	q := url.Values{}
 	for _, t := range topics {
 		name := "topic"
-		if f.held[t.Name] && f.pos != "" {
+		if f.synced[t.Name] && f.pos != "" {
 			name = "have"
 		} else {
-			f.topics[t.Name] = begun(t)
+			f.topics[t.Name] = newTopicState(t)
 		}
 		q.Add(name, t.Name)
 	}
 	for t := range f.topics {
 		if !slices.ContainsFunc(topics, func(want model.Topic) bool { return want.Name == t }) {
 			delete(f.topics, t)
-			delete(f.held, t)
+			delete(f.synced, t)
 		}
 	}
 	if f.pos != "" {
@@ -153,27 +152,27 @@ func (f *follower) ask(topics []model.Topic) url.Values {
 	return q
 }
 
-// read processes a stream of topics until it ends or ctx ends. If given is nil, it opens one.
-func (f *follower) read(ctx context.Context, topics []model.Topic, given *opened) error {
-	q := f.ask(topics)
+// consumeStream processes frames until the stream is closed or ctx is canceled. If stream is nil, it opens one.
+func (f *streamReader) consumeStream(ctx context.Context, topics []model.Topic, stream *openStream) error {
+	q := f.subscribeQuery(topics)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if given == nil {
+	if stream == nil {
 		resp, err := f.v.Request(ctx, "GET", api.StreamPath, q, nil)
 		if err != nil {
 			return err
 		}
-		given = &opened{body: resp.Body, cut: cancel}
+		stream = &openStream{body: resp.Body, cancel: cancel}
 	}
-	defer given.body.Close()
-	defer given.cut()
-	defer context.AfterFunc(ctx, given.cut)()
-	dog := time.AfterFunc(streamTimeout, given.cut)
-	defer dog.Stop()
-	in := bufio.NewReaderSize(given.body, 64<<10)
+	defer stream.body.Close()
+	defer stream.cancel()
+	defer context.AfterFunc(ctx, stream.cancel)()
+	watchdog := time.AfterFunc(streamTimeout, stream.cancel)
+	defer watchdog.Stop()
+	in := bufio.NewReaderSize(stream.body, 64<<10)
 	var frames []api.Frame
 	var long []byte
-	var taken time.Time // time of the last batch of frames
+	var lastBatch time.Time // time of the last batch of frames
 	for {
 		line, err := in.ReadSlice('\n')
 		if errors.Is(err, bufio.ErrBufferFull) {
@@ -181,8 +180,8 @@ func (f *follower) read(ctx context.Context, topics []model.Topic, given *opened
 			continue
 		}
 		if err != nil {
-			f.take(frames)
-			return nil // opening the stream again returns the error
+			f.applyFrames(frames)
+			return nil // reopening the stream returns the error
 		}
 		if len(long) > 0 {
 			long = append(long, line...)
@@ -194,23 +193,23 @@ func (f *follower) read(ctx context.Context, topics []model.Topic, given *opened
 		}
 		frames = append(frames, frame)
 		if len(frames) >= 256 || !lineBuffered(in) {
-			dog.Reset(streamTimeout)
-			f.take(frames)
+			watchdog.Reset(streamTimeout)
+			f.applyFrames(frames)
 			frames = frames[:0]
-			if now := time.Now(); now.Sub(taken) < batchTime && f.complete() && !poll.Sleep(ctx, batchTime) {
+			if now := time.Now(); now.Sub(lastBatch) < batchWindow && f.allTopicsReady() && !poll.Sleep(ctx, batchWindow) {
 				return nil
 			}
-			taken = time.Now()
+			lastBatch = time.Now()
 		}
 	}
 }
 
-// batchTime is the time for which frequent changes are combined; the screen shows at most sixty
-// states per second. A change after a pause is processed immediately, and so are the first rows.
-const batchTime = 12 * time.Millisecond
+// batchWindow is how long frequent changes are batched; the screen shows at most sixty states per second. A change
+// after an idle period is processed immediately, and so are the first rows.
+const batchWindow = 12 * time.Millisecond
 
-// complete reports whether all rows of all topics have been received once.
-func (f *follower) complete() bool {
+// allTopicsReady reports whether all rows of all topics have been received once.
+func (f *streamReader) allTopicsReady() bool {
 	for _, t := range f.topics {
 		if !t.ready {
 			return false
@@ -225,9 +224,9 @@ func lineBuffered(in *bufio.Reader) bool {
 	return bytes.IndexByte(ahead, '\n') >= 0
 }
 
-// take applies frames to the model. It decodes the rows before locking.
-func (f *follower) take(frames []api.Frame) {
-	f.v.heard.Store(f.v.Now().UnixNano())
+// applyFrames applies frames to the model. It decodes the rows before locking.
+func (f *streamReader) applyFrames(frames []api.Frame) {
+	f.v.lastReceived.Store(f.v.Now().UnixNano())
 	rows := make([]any, len(frames))
 	for i := range frames {
 		if len(frames[i].Row) > 0 {
@@ -238,7 +237,7 @@ func (f *follower) take(frames []api.Frame) {
 	}
 	f.v.Update(func() {
 		for i := range frames {
-			f.apply(&frames[i], rows[i])
+			f.applyFrame(&frames[i], rows[i])
 		}
 		for _, t := range f.topics {
 			if s, ok := t.Receiver.(model.Committer); ok && t.ready {
@@ -248,13 +247,12 @@ func (f *follower) take(frames []api.Frame) {
 	})
 }
 
-// apply applies one frame.
-func (f *follower) apply(frame *api.Frame, row any) {
+func (f *streamReader) applyFrame(frame *api.Frame, row any) {
 	switch frame.Type {
 	case "at":
 		f.pos = frame.Position
 		for name, t := range f.topics {
-			f.held[name] = t.ready
+			f.synced[name] = t.ready
 		}
 		f.v.once.Do(func() { close(f.v.InitialRowsDone) })
 		return
@@ -267,7 +265,7 @@ func (f *follower) apply(frame *api.Frame, row any) {
 	}
 	switch frame.Type {
 	case "reset":
-		*t = streamed{Topic: t.Topic, Receiver: t.Open(), filling: true}
+		*t = topicState{Topic: t.Topic, Receiver: t.Open(), filling: true}
 	case "ready":
 		t.filling, t.ready = false, true
 		t.Replace(t.names, t.rows)

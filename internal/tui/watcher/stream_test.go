@@ -15,28 +15,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-// streaming is an agent whose change stream consists of lines.
-type streaming struct{ lines []byte }
+// streamingAgent is an agent whose change stream consists of lines.
+type streamingAgent struct{ lines []byte }
 
 // RoundTrip implements http.RoundTripper.
-func (s *streaming) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s *streamingAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 	reply := func(code int, body io.Reader) (*http.Response, error) {
 		return &http.Response{StatusCode: code, Status: http.StatusText(code), Header: http.Header{}, Body: io.NopCloser(body), Request: r}, nil
 	}
 	switch r.URL.Path {
 	case "/v1/ctl/stream":
-		return reply(http.StatusOK, io.MultiReader(bytes.NewReader(s.lines), silent{r.Context()}))
+		return reply(http.StatusOK, io.MultiReader(bytes.NewReader(s.lines), blockingBody{r.Context()}))
 	case "/v1/agent/self":
 		return reply(http.StatusOK, strings.NewReader(`{"Config":{"NodeName":"n1","Server":true}}`))
 	}
 	return reply(http.StatusNotFound, strings.NewReader("Invalid URL path: not a recognized HTTP API endpoint\n"))
 }
 
-// silent is a body without data that ends with its request.
-type silent struct{ ctx context.Context }
+// blockingBody is a response body that blocks until its request is canceled.
+type blockingBody struct{ ctx context.Context }
 
 // Read implements io.Reader.
-func (s silent) Read([]byte) (int, error) {
+func (s blockingBody) Read([]byte) (int, error) {
 	<-s.ctx.Done()
 	return 0, s.ctx.Err()
 }
@@ -61,7 +61,7 @@ func BenchmarkStream(b *testing.B) {
 	lines.WriteString(`{"type":"del","topic":"services","key":"service-00000"}` + "\n")
 	b.ReportAllocs()
 	for b.Loop() {
-		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: &streaming{lines.Bytes()}}}}})
+		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: &streamingAgent{lines.Bytes()}}}}})
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -13,43 +13,43 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// While none of the configured agents responds, the watcher uses another member of the cluster that was
-// alive when the connection was lost. It returns as soon as a configured agent responds again.
+// While none of the configured agents responds, the watcher falls back to another cluster member that was alive when
+// the connection was lost. It switches back as soon as a configured agent responds again.
 
-// Limits for the members that are tried in one round. The time is short because most agents that cannot
-// be used listen only on loopback addresses and refuse the connection.
+// Limits for the members that are tried in one round. The timeout is short because most unusable agents listen only on
+// loopback addresses and refuse the connection.
 const (
-	maxSubstitutes    = 5
-	substituteTimeout = time.Second
+	maxFallbacks    = 5
+	fallbackTimeout = time.Second
 )
 
-// ownPause is the pause between checks whether a configured agent responds again.
-const ownPause = 5 * time.Second
+// failbackInterval is the interval between checks whether a configured agent responds again.
+const failbackInterval = 5 * time.Second
 
-// errOwn ends the connection to another member, because a configured agent responds again.
-var errOwn = errors.New("the configured agent responds again")
+// errFailback closes the connection to a fallback member because a configured agent responds again.
+var errFailback = errors.New("the configured agent responds again")
 
-// peersInterval is the interval at which the Raft configuration is read. More can miss a new server when the
-// agent fails; less costs more requests.
+// peersInterval is how often the Raft configuration is read. A longer interval can miss a new server when the agent
+// fails; a shorter one costs more requests.
 const peersInterval = 30 * time.Second
 
-// addressOf returns the address of a member's HTTP API, which must have the scheme and the port of the
-// configured agent; "" means that it is unknown.
-func addressOf(m *source.Member, own *url.URL) string {
-	if own.Port() == "" || net.ParseIP(m.Address) == nil || m.Address == own.Hostname() {
+// memberHTTPAddress returns the address of a member's HTTP API, which must use the configured agent's scheme and port;
+// "" means unknown.
+func memberHTTPAddress(m *source.Member, configured *url.URL) string {
+	if configured.Port() == "" || net.ParseIP(m.Address) == nil || m.Address == configured.Hostname() {
 		return ""
 	}
-	return own.Scheme + "://" + net.JoinHostPort(m.Address, own.Port())
+	return configured.Scheme + "://" + net.JoinHostPort(m.Address, configured.Port())
 }
 
-// watchPeers reads the hosts of the Raft configuration until ctx ends. With a token, only they can be
-// substitutes: any client host can claim in gossip to be a server. Without HTTPS none can, because any user
-// of a server's host could listen on the port.
-func (s *Watcher) watchPeers(ctx context.Context, ep api.Endpoint) {
-	if s.cfg.TokenSource == "" || s.cfg.Members == nil || !strings.HasPrefix(s.cfg.Endpoints[0].URL, "https://") {
+// pollRaftPeers polls the hosts in the Raft configuration until ctx is canceled. With a token, only they can be
+// fallbacks: any client host can claim in gossip to be a server. Without HTTPS none can, because any user on a server's
+// host could listen on the port.
+func (s *Watcher) pollRaftPeers(ctx context.Context, ep api.Endpoint) {
+	if s.cfg.TokenSource == "" || s.cfg.MemberEndpoint == nil || !strings.HasPrefix(s.cfg.Endpoints[0].URL, "https://") {
 		return
 	}
-	c := api.NewClient(ep, "", s.cfg.TokenSource, s.now) // the members are those of the agent's datacenter
+	c := api.NewClient(ep, "", s.cfg.TokenSource, s.now) // the members belong to the agent's datacenter
 	for {
 		var peers []string
 		if _, err := c.GetBlocking(ctx, "/v1/status/peers", url.Values{"stale": {""}}, &peers); err == nil {
@@ -69,74 +69,74 @@ func (s *Watcher) watchPeers(ctx context.Context, ep api.Endpoint) {
 	}
 }
 
-// substitute is a member that can replace the configured agents.
-type substitute struct{ node, address string }
+// fallbackMember is a member that can be used instead of the configured agents.
+type fallbackMember struct{ node, address string }
 
-// substitutes returns the members to try, the servers first. Each round begins after the last one.
-func (s *Watcher) substitutes(round int) []substitute {
-	own, err := url.Parse(s.cfg.Endpoints[0].URL)
-	if err != nil || s.cfg.Members == nil {
+// fallbackCandidates returns the members to try, servers first. Each round continues where the last one stopped.
+func (s *Watcher) fallbackCandidates(round int) []fallbackMember {
+	configured, err := url.Parse(s.cfg.Endpoints[0].URL)
+	if err != nil || s.cfg.MemberEndpoint == nil {
 		return nil
 	}
 	st := s.Current()
 	s.mu.Lock()
 	peers := s.peers
 	s.mu.Unlock()
-	var all []substitute
+	var all []fallbackMember
 	for _, server := range []bool{true, false} {
 		for _, m := range st.Members.LAN {
-			if m.Server != server || m.State != "alive" || m.Name == s.own {
+			if m.Server != server || m.State != "alive" || m.Name == s.configuredNode {
 				continue
 			}
-			if address := addressOf(m, own); address != "" && (s.cfg.TokenSource == "" || peers[m.Address]) {
-				all = append(all, substitute{m.Name, address})
+			if address := memberHTTPAddress(m, configured); address != "" && (s.cfg.TokenSource == "" || peers[m.Address]) {
+				all = append(all, fallbackMember{m.Name, address})
 			}
 		}
 	}
-	if n := len(all); n > maxSubstitutes {
-		all = append(all, all...)[round*maxSubstitutes%n:][:maxSubstitutes]
+	if n := len(all); n > maxFallbacks {
+		all = append(all, all...)[round*maxFallbacks%n:][:maxFallbacks]
 	}
 	return all
 }
 
-// replaceAgent connects to another member until it is lost or a configured agent responds again. It
-// returns false if no member responds.
-func (s *Watcher) replaceAgent(ctx context.Context, round int) (connected bool) {
-	for _, m := range s.substitutes(round) {
+// connectToFallback uses another member until the connection is lost or a configured agent responds again. It returns
+// false if no member responds.
+func (s *Watcher) connectToFallback(ctx context.Context, round int) (connected bool) {
+	for _, m := range s.fallbackCandidates(round) {
 		if ctx.Err() != nil {
 			return false
 		}
-		ep, err := s.cfg.Members(m.address)
+		ep, err := s.cfg.MemberEndpoint(m.address)
 		if err != nil {
 			continue // its address is not valid for this context
 		}
-		if _, connected := s.connect(ctx, api.NewClient(ep, s.cfg.Datacenter, s.cfg.TokenSource, s.now), m.node); connected {
+		if _, connected := s.runConnection(ctx, api.NewClient(ep, s.cfg.Datacenter, s.cfg.TokenSource, s.now), m.node); connected {
 			return true
 		}
 	}
 	return false
 }
 
-// awaitOwn ends the connection when a configured agent responds.
-func (v *connection) awaitOwn(ctx context.Context, lose context.CancelCauseFunc) {
-	for poll.Sleep(ctx, ownPause) {
+// awaitConfiguredAgent closes the connection once a configured agent responds.
+func (v *connection) awaitConfiguredAgent(ctx context.Context, disconnect context.CancelCauseFunc) {
+	for poll.Sleep(ctx, failbackInterval) {
 		for _, ep := range v.s.cfg.Endpoints {
-			trying, cancel := context.WithTimeout(ctx, selfTimeout)
+			pingCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 			var leader string
-			_, err := api.NewClient(ep, v.s.cfg.Datacenter, v.s.cfg.TokenSource, v.Now).GetBlocking(trying, "/v1/status/leader", nil, &leader)
+			_, err := api.NewClient(ep, v.s.cfg.Datacenter, v.s.cfg.TokenSource, v.Now).GetBlocking(pingCtx, "/v1/status/leader", nil, &leader)
 			cancel()
 			if err == nil || source.KindOf(err) == source.Denied {
-				lose(errOwn)
+				disconnect(errFailback)
 				return
 			}
 		}
 	}
 }
 
-// agentOf returns a client for the agent of another node, which is expected at the address of the member.
-// via is the client of the agent in use.
-func (s *Watcher) agentOf(via *api.Client, node string) (*api.Client, error) {
-	own, err := url.Parse(s.cfg.Endpoints[0].URL)
+// clientForNode returns a client for another node's agent, which is expected at its gossip address. via is the client
+// for the agent in use.
+func (s *Watcher) clientForNode(via *api.Client, node string) (*api.Client, error) {
+	configured, err := url.Parse(s.cfg.Endpoints[0].URL)
 	if err != nil {
 		return nil, err
 	}
@@ -144,11 +144,11 @@ func (s *Watcher) agentOf(via *api.Client, node string) (*api.Client, error) {
 		if m.Name != node {
 			continue
 		}
-		address := addressOf(m, own)
-		if address == "" || s.cfg.Node == nil {
+		address := memberHTTPAddress(m, configured)
+		if address == "" || s.cfg.NodeEndpoint == nil {
 			return nil, errors.New("the address of its HTTP API is not known")
 		}
-		ep, err := s.cfg.Node(via.Endpoint, node, address)
+		ep, err := s.cfg.NodeEndpoint(via.Endpoint, node, address)
 		if err != nil {
 			return nil, err
 		}

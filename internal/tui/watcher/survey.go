@@ -14,20 +14,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Survey reads the state of a cluster once, until ctx ends. It tries the endpoints in order, each
-// for a part of the time.
-func Survey(ctx context.Context, cfg Config) *source.Overview {
+// ReadOverview reads the state of a cluster once, within ctx's deadline. It tries the endpoints in order, giving each a
+// share of the time.
+func ReadOverview(ctx context.Context, cfg Config) *source.Overview {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
 	var s *source.Overview
 	for i, ep := range cfg.Endpoints {
-		mine, stop := ctx, context.CancelFunc(func() {})
+		attemptCtx, stop := ctx, context.CancelFunc(func() {})
 		if deadline, ok := ctx.Deadline(); ok {
 			share := time.Until(deadline) / time.Duration(len(cfg.Endpoints)-i)
-			mine, stop = context.WithTimeout(ctx, share)
+			attemptCtx, stop = context.WithTimeout(ctx, share)
 		}
-		s = survey(mine, api.NewClient(ep, cfg.Datacenter, cfg.TokenSource, cfg.Now))
+		s = readAgentOverview(attemptCtx, api.NewClient(ep, cfg.Datacenter, cfg.TokenSource, cfg.Now))
 		stop()
 		if s.Problem == nil || ctx.Err() != nil {
 			break
@@ -36,8 +36,8 @@ func Survey(ctx context.Context, cfg Config) *source.Overview {
 	return s
 }
 
-// survey reads from one agent: first its properties, then all other data concurrently.
-func survey(ctx context.Context, c *api.Client) *source.Overview {
+// readAgentOverview reads from one agent: first /v1/agent/self, then all other data concurrently.
+func readAgentOverview(ctx context.Context, c *api.Client) *source.Overview {
 	s := &source.Overview{Address: c.Endpoint.Name, At: c.Now()}
 	var self api.AgentSelf
 	m, err := c.GetBlocking(ctx, "/v1/agent/self", nil, &self)

@@ -12,16 +12,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-// mute never responds.
-type mute struct{}
+// hangingTransport never responds.
+type hangingTransport struct{}
 
-func (mute) RoundTrip(r *http.Request) (*http.Response, error) {
+func (hangingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	<-r.Context().Done()
 	return nil, r.Context().Err()
 }
 
-func TestSurvey(t *testing.T) {
-	well := map[string]string{
+func TestReadOverview(t *testing.T) {
+	healthy := map[string]string{
 		"/v1/agent/self":            `{"Config":{"NodeName":"n1","Datacenter":"dc1","Version":"1.2.3","Server":true}}`,
 		"/v1/status/leader":         `"10.0.0.2:8300"`,
 		"/v1/agent/members":         `[{"Name":"s1","Addr":"10.0.0.1","Status":1,"Tags":{"role":"consul"}},{"Name":"s2","Addr":"10.0.0.2","Status":1,"Tags":{"role":"consul","port":"8300"}},{"Name":"c1","Addr":"10.0.0.3","Status":4},{"Name":"old","Addr":"10.0.0.4","Status":3}]`,
@@ -29,7 +29,7 @@ func TestSurvey(t *testing.T) {
 		"/v1/health/state/warning":  `[{"Node":"c1","CheckID":"a","Name":"a","Status":"warning"}]`,
 	}
 	leaderless := map[string]string{"/v1/status/leader": `""`, "/v1/agent/members": `[]`, "/v1/health/state/critical": `[]`, "/v1/health/state/warning": `[]`}
-	answering := func(answers map[string]string) http.RoundTripper { return &agent{answers: answers} }
+	responding := func(responses map[string]string) http.RoundTripper { return &fakeAgent{responses: responses} }
 	for _, c := range []struct {
 		name    string
 		agents  []http.RoundTripper
@@ -42,13 +42,13 @@ func TestSurvey(t *testing.T) {
 		denied  bool               // of the other data
 		took    time.Duration      // maximum duration
 	}{
-		{"all is told", []http.RoundTripper{answering(well)}, "a", "s2", 2, 3, 2, source.Other, false, 0},
-		{"there is no leader", []http.RoundTripper{answering(leaderless)}, "a", "", 0, 0, 0, source.Other, false, 0},
-		{"the token may see nothing", []http.RoundTripper{&agent{deny: true}}, "a", "10.0.0.1:8300", 0, 0, 0, source.Other, true, 0},
-		{"out of reach", []http.RoundTripper{&agent{down: true}}, "a", "", 0, 0, 0, source.Unreachable, false, 0},
-		{"the second address answers", []http.RoundTripper{&agent{down: true}, answering(well)}, "b", "s2", 2, 3, 2, source.Other, false, 0},
-		{"an address that is mute leaves time for others", []http.RoundTripper{mute{}, answering(well)}, "b", "s2", 2, 3, 2, source.Other, false, 1500 * time.Millisecond},
-		{"nobody answers in time", []http.RoundTripper{mute{}, mute{}}, "b", "", 0, 0, 0, source.Unreachable, false, 3 * time.Second},
+		{"all is told", []http.RoundTripper{responding(healthy)}, "a", "s2", 2, 3, 2, source.Other, false, 0},
+		{"there is no leader", []http.RoundTripper{responding(leaderless)}, "a", "", 0, 0, 0, source.Other, false, 0},
+		{"the token may see nothing", []http.RoundTripper{&fakeAgent{deny: true}}, "a", "10.0.0.1:8300", 0, 0, 0, source.Other, true, 0},
+		{"out of reach", []http.RoundTripper{&fakeAgent{down: true}}, "a", "", 0, 0, 0, source.Unreachable, false, 0},
+		{"the second address answers", []http.RoundTripper{&fakeAgent{down: true}, responding(healthy)}, "b", "s2", 2, 3, 2, source.Other, false, 0},
+		{"an address that is mute leaves time for others", []http.RoundTripper{hangingTransport{}, responding(healthy)}, "b", "s2", 2, 3, 2, source.Other, false, 1500 * time.Millisecond},
+		{"nobody answers in time", []http.RoundTripper{hangingTransport{}, hangingTransport{}}, "b", "", 0, 0, 0, source.Unreachable, false, 3 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestSurvey(t *testing.T) {
 				ctx, stop := context.WithTimeout(t.Context(), 3*time.Second)
 				defer stop()
 				began := time.Now()
-				s := watcher.Survey(ctx, cfg)
+				s := watcher.ReadOverview(ctx, cfg)
 				if took := time.Since(began); took > c.took {
 					t.Errorf("it took %v, want %v at most", took, c.took)
 				}

@@ -103,9 +103,9 @@ ctl dash --print-schema > dashboard.schema.json`,
 	flags.BoolVar(&o.schema, "print-schema", false, "print the JSON Schema of dashboard.json, for editors, and exit")
 	flags.BoolVar(&o.ascii, "ascii", false, "draw with ASCII characters only")
 	flags.BoolVar(&o.noMouse, "no-mouse", false, "do not capture the mouse")
-	flags.StringVar(&o.theme, "theme", "", "`NAME` of the colours: "+strings.Join(ui.Themes(), ", "))
+	flags.StringVar(&o.theme, "theme", "", "`NAME` of the colours: "+strings.Join(ui.ThemeNames(), ", "))
 	// Names are fixed; this fails only for a flag that does not exist.
-	_ = cmd.RegisterFlagCompletionFunc("theme", cobra.FixedCompletions(ui.Themes(), cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("theme", cobra.FixedCompletions(ui.ThemeNames(), cobra.ShellCompDirectiveNoFileComp))
 	o.format = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	cli.DetailedExit(cmd)
@@ -301,10 +301,10 @@ func (o *options) open(t *agentconn.Target, datacenter string, in source.Interes
 		conf.ReadOnly = "the dashboard was started with --read-only"
 	}
 	if o.faults != nil {
-		conf.Fault = o.faults.Report
+		conf.OnPanic = o.faults.Report
 	}
 	if o.form() != once {
-		conf.Settle = settleTime
+		conf.StartupDelay = settleTime
 	}
 	src, err := watcher.New(conf)
 	if err != nil {
@@ -371,11 +371,11 @@ func configOf(t *agentconn.Target, datacenter string) watcher.Config {
 	for _, e := range t.Endpoints {
 		conf.Endpoints = append(conf.Endpoints, endpointOf(e))
 	}
-	conf.Members = func(address string) (api.Endpoint, error) {
+	conf.MemberEndpoint = func(address string) (api.Endpoint, error) {
 		found, err := t.ServerEndpoint(address)
 		return endpointOf(found), err
 	}
-	conf.Node = func(via api.Endpoint, node, address string) (api.Endpoint, error) {
+	conf.NodeEndpoint = func(via api.Endpoint, node, address string) (api.Endpoint, error) {
 		through := agentconn.Endpoint{Address: via.Name, URL: via.URL, HTTP: via.HTTP}
 		found, err := t.NodeEndpoint(through, agentconn.Node{Name: node, Address: address})
 		return endpointOf(found), err
@@ -410,7 +410,7 @@ func (o *options) survey(ctx context.Context, first *agentconn.Target, name stri
 			return &source.Overview{At: time.Now(), Problem: &source.Problem{Text: err.Error(), At: time.Now()}}
 		}
 	}
-	return watcher.Survey(ctx, configOf(o.withEntered(t), t.Datacenter))
+	return watcher.ReadOverview(ctx, configOf(o.withEntered(t), t.Datacenter))
 }
 
 // quietly returns the target of a context that is only checked, not opened.
@@ -461,8 +461,8 @@ func (o *options) env(name string) string {
 }
 
 // looks returns the capabilities of the terminal, according to flags and environment.
-func (o *options) looks(s *settings) ui.Looks {
-	l := ui.Looks{Name: s.Theme, ASCII: o.ascii || s.ASCII || !o.unicode(), Plain: o.env("NO_COLOR") != "", Dumb: o.env("TERM") == "dumb"}
+func (o *options) looks(s *settings) ui.ThemeOptions {
+	l := ui.ThemeOptions{Name: s.Theme, ASCII: o.ascii || s.ASCII || !o.unicode(), Plain: o.env("NO_COLOR") != "", Dumb: o.env("TERM") == "dumb"}
 	if o.theme != "" {
 		l.Name = o.theme
 	}

@@ -31,7 +31,7 @@ func rules() map[string]map[string]any {
 		actions = append(actions, string(b.Action))
 	}
 	return map[string]map[string]any{
-		"theme":     {"enum": append([]string{""}, ui.Themes()...)},
+		"theme":     {"enum": append([]string{""}, ui.ThemeNames()...)},
 		"keys":      {"propertyNames": map[string]any{"enum": actions}},
 		"filters":   {"propertyNames": map[string]any{"pattern": "^[^ @]+$"}},
 		"filters/*": {"pattern": `\S`},

@@ -58,7 +58,7 @@ func TestSchemaAgreesWithTheProgram(t *testing.T) {
 		ok             bool
 	}{
 		{"nothing", `{}`, true},
-		{"everything", `{"$schema": "x", "theme": "` + ui.Themes()[0] + `", "ascii": true, "no_mouse": false, "keys": {"delete": ["X", "ctrl+x"]}, "filters": {"bad": "health:crit !test"}}`, true},
+		{"everything", `{"$schema": "x", "theme": "` + ui.ThemeNames()[0] + `", "ascii": true, "no_mouse": false, "keys": {"delete": ["X", "ctrl+x"]}, "filters": {"bad": "health:crit !test"}}`, true},
 		{"an unknown field", `{"colour": 1}`, false},
 		{"a theme that does not exist", `{"theme": "pink"}`, false},
 		{"a theme that is no text", `{"theme": 1}`, false},

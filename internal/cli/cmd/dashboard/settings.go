@@ -26,7 +26,7 @@ import (
 type settings struct {
 	// Schema is used by editors; the dashboard ignores it.
 	Schema string `json:"$schema" doc:"The schema of this file, for editors; ctl dash --print-schema prints it."`
-	// Theme is a name of ui.Themes.
+	// Theme is a name of ui.ThemeNames.
 	Theme string `json:"theme" doc:"Colours; --theme has precedence."`
 	// ASCII restricts the screen to ASCII characters. NoMouse disables mouse support.
 	ASCII   bool `json:"ascii" doc:"Draw with ASCII characters only."`
@@ -82,8 +82,8 @@ func (o *options) settings() (*settings, error) {
 			return nil, cli.Failf("Error in the dashboard's settings: %w", err)
 		}
 	}
-	if o.theme != "" && !slices.Contains(ui.Themes(), o.theme) {
-		return nil, cli.Failf("unknown theme %q: use one of %s", o.theme, strings.Join(ui.Themes(), ", "))
+	if o.theme != "" && !slices.Contains(ui.ThemeNames(), o.theme) {
+		return nil, cli.Failf("unknown theme %q: use one of %s", o.theme, strings.Join(ui.ThemeNames(), ", "))
 	}
 	return s, nil
 }
@@ -102,8 +102,8 @@ func (s *settings) read() error {
 	if err := d.Decode(s); err != nil {
 		return fmt.Errorf("%s:%d: %w; known are %s", s.file, lineOf(data, err), err, members())
 	}
-	if s.Theme != "" && !slices.Contains(ui.Themes(), s.Theme) {
-		return fmt.Errorf("%s:%d: theme: unknown theme %q: use one of %s", s.file, s.line("theme"), s.Theme, strings.Join(ui.Themes(), ", "))
+	if s.Theme != "" && !slices.Contains(ui.ThemeNames(), s.Theme) {
+		return fmt.Errorf("%s:%d: theme: unknown theme %q: use one of %s", s.file, s.line("theme"), s.Theme, strings.Join(ui.ThemeNames(), ", "))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Filters)) {
 		if name == "" || strings.ContainsAny(name, " @") || strings.TrimSpace(s.Filters[name]) == "" {

@@ -222,8 +222,8 @@ func (p *objects) Data(*page.Env) any {
 }
 
 func (p *objects) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "rules"}, {Action: ui.Token, Word: "use a token"}, {Action: ui.Find, Word: "filter"},
-		{Action: ui.CopyValue, Word: "copy id"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "rules"}, {Action: ui.Token, Label: "use a token"}, {Action: ui.Find, Label: "filter"},
+		{Action: ui.CopyValue, Label: "copy id"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *objects) Do(env *page.Env, a ui.Action) page.Effect {

@@ -250,8 +250,8 @@ func (p *contexts) Data(env *page.Env) any {
 }
 
 func (p *contexts) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "switch to it"}, {Action: ui.Describe, Word: "failing checks of all"}, {Action: ui.Problems, Word: "problems"},
-		{Action: ui.Find, Word: "filter"}, {Action: ui.Back, Word: "back"}}
+	return []ui.Hint{{Action: ui.Open, Label: "switch to it"}, {Action: ui.Describe, Label: "failing checks of all"}, {Action: ui.Problems, Label: "problems"},
+		{Action: ui.Find, Label: "filter"}, {Action: ui.Back, Label: "back"}}
 }
 
 func (p *contexts) Do(env *page.Env, a ui.Action) page.Effect {
@@ -300,7 +300,7 @@ func NewFailing(open func(path string) (page.Page, error)) page.Page {
 		return ui.Column[remoteCheck]{Title: title, Max: most, Drop: drop, Cell: func(c *remoteCheck) ui.Cell { return ui.Cell{Text: value(c)} }}
 	}
 	output := text("Reason", 120, 1, func(c *remoteCheck) string { return c.Reason })
-	output.Elastic, output.Least = true, 24
+	output.Elastic, output.MinWidth = true, 24
 	p.Table = ui.NewTable(func(c *remoteCheck) string { return c.context + "/" + c.Node + "/" + c.ID },
 		text("Context", 30, 0, func(c *remoteCheck) string { return c.context }),
 		page.HealthColumn("Status", func(c *remoteCheck) string { return c.Status }),
@@ -385,7 +385,7 @@ func (p *failing) Data(*page.Env) any {
 }
 
 func (p *failing) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "go there"}, {Action: ui.Find, Word: "filter"}, {Action: ui.Sort, Word: "sort"}, {Action: ui.CopyValue, Word: "copy output"}, {Action: ui.Back, Word: "back"}}
+	return []ui.Hint{{Action: ui.Open, Label: "go there"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Sort, Label: "sort"}, {Action: ui.CopyValue, Label: "copy output"}, {Action: ui.Back, Label: "back"}}
 }
 
 func (p *failing) Do(env *page.Env, a ui.Action) page.Effect {

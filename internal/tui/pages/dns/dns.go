@@ -103,8 +103,8 @@ func (p *lookup) fill() {
 }
 
 func (p *lookup) ask(*page.Env) page.Effect {
-	ask := &ui.Ask{Question: "Ask DNS", Hint: "A name, optionally with a type and @server: web.service.consul SRV",
-		Check: func(s string) string {
+	ask := &ui.InputDialog{Question: "Ask DNS", Hint: "A name, optionally with a type and @server: web.service.consul SRV",
+		Validate: func(s string) string {
 			if question(s).Name == "" {
 				return "Enter a name; esc cancels."
 			}
@@ -114,7 +114,7 @@ func (p *lookup) ask(*page.Env) page.Effect {
 	if p.question.Name != "" {
 		ask.Input.Set(strings.TrimSpace(p.question.Name + " " + p.question.Type))
 	}
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
@@ -198,14 +198,14 @@ func describe(_ *page.Env, r *record, d *page.Details) {
 
 func (p *lookup) Sheet(env *page.Env) page.Sheet {
 	titles, rows := p.Table.Export()
-	return page.Sheet{Facts: format.PlainFacts(p.pairs()...), Titles: titles, Rows: rows, Note: page.JoinNotes(p.notes(env)), Select: func(i int) { p.Table.Pick(i) }}
+	return page.Sheet{Facts: format.PlainFacts(p.pairs()...), Titles: titles, Rows: rows, Note: page.JoinNotes(p.notes(env)), Select: func(i int) { p.Table.SelectIndex(i) }}
 }
 
 func (p *lookup) Hints(*page.Env) []ui.Hint {
 	if p.question.Name == "" {
-		return []ui.Hint{{Action: ui.Open, Word: "ask"}}
+		return []ui.Hint{{Action: ui.Open, Label: "ask"}}
 	}
-	return []ui.Hint{{Action: ui.Edit, Word: "ask"}, {Action: ui.Retry, Word: "again"}, {Action: ui.Open, Word: "instance"}, {Action: ui.CopyValue, Word: "copy"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Edit, Label: "ask"}, {Action: ui.Retry, Label: "again"}, {Action: ui.Open, Label: "instance"}, {Action: ui.CopyValue, Label: "copy"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *lookup) Do(env *page.Env, a ui.Action) page.Effect {

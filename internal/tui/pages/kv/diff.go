@@ -54,12 +54,12 @@ func compareWith(env *page.Env, s subtree) page.Effect {
 		}
 		return to, ""
 	}
-	ask := &ui.Ask{Question: "Compare " + s.String() + " with", Hint: "Another name or prefix, or @CONTEXT for the same keys in another cluster.", Check: func(text string) string {
+	ask := &ui.InputDialog{Question: "Compare " + s.String() + " with", Hint: "Another name or prefix, or @CONTEXT for the same keys in another cluster.", Validate: func(text string) string {
 		_, problem := parse(text)
 		return problem
 	}}
 	ask.Input.Set(s.key)
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}

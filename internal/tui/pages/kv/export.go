@@ -27,14 +27,14 @@ const maxExported = 100_000
 
 // export asks for a file and writes the keys to it.
 func export(s subtree) page.Effect {
-	ask := &ui.Ask{Question: "Export " + s.String(), Hint: "A new file in the format of `ctl kv import`, readable only by you:", Check: func(name string) string {
+	ask := &ui.InputDialog{Question: "Export " + s.String(), Hint: "A new file in the format of `ctl kv import`, readable only by you:", Validate: func(name string) string {
 		if name == "" {
 			return "Enter a name; esc cancels."
 		}
 		return ""
 	}}
 	ask.Input.Set(strings.ReplaceAll(strings.Trim(s.key, "/"), "/", "-") + ".json")
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was written.")
 		}
@@ -72,13 +72,13 @@ func importKeys(env *page.Env) page.Effect {
 	if env.ReadOnly != "" {
 		return page.Refused(env.ReadOnly)
 	}
-	ask := &ui.Ask{Question: "Import keys", Hint: "A file from `ctl kv export` or `consul kv export`. Existing keys are shown before they are overwritten.", Check: func(name string) string {
+	ask := &ui.InputDialog{Question: "Import keys", Hint: "A file from `ctl kv export` or `consul kv export`. Existing keys are shown before they are overwritten.", Validate: func(name string) string {
 		if name == "" {
 			return "Enter a name; esc cancels."
 		}
 		return ""
 	}}
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}

@@ -59,7 +59,7 @@ func (h held) hints(key string) []ui.Hint {
 	if h.by(key) == "" {
 		return nil
 	}
-	return []ui.Hint{{Action: ui.Open, Word: "session"}, {Action: ui.Unlock, Word: "break lock"}}
+	return []ui.Hint{{Action: ui.Open, Label: "session"}, {Action: ui.Unlock, Label: "break lock"}}
 }
 
 // keyLoaded reports whether a key and its holder have been read.
@@ -108,7 +108,7 @@ func (p *keys) Interest() source.Interest {
 	if n, ok := p.tree.Selected(); ok && !n.Branch {
 		in = p.lock.interest(n.ID)
 	}
-	in.Prefixes = append([]string{""}, p.tree.Opened()...)
+	in.Prefixes = append([]string{""}, p.tree.OpenBranches()...)
 	return in
 }
 
@@ -135,7 +135,7 @@ func (p *keys) Update(env *page.Env) {
 	}
 	if _, ok := p.tree.Selected(); ok {
 		p.prefix = ""
-	} else if p.tree.Deleted() != "" && isPrefix(kv, p.prefix) {
+	} else if p.tree.DeletedSelection() != "" && isPrefix(kv, p.prefix) {
 		p.tree.Select(p.prefix, branches(p.prefix)...)
 		p.prefix = ""
 	}
@@ -288,7 +288,7 @@ func valueText(v []byte, f form) string {
 func (p *keys) Sheet(env *page.Env) page.Sheet {
 	s := page.Sheet{Titles: []string{"Key", "Kind"}, Note: page.JoinNotes(p.rootNotes(env))}
 	var add func(prefix string)
-	opened := p.tree.Opened()
+	opened := p.tree.OpenBranches()
 	add = func(prefix string) {
 		l := env.State.KV.Levels[prefix]
 		if l == nil {
@@ -326,13 +326,13 @@ func (p *keys) Data(env *page.Env) any {
 }
 
 func (p *keys) Hints(*page.Env) []ui.Hint {
-	all := []ui.Hint{{Action: ui.Open, Word: "open"}}
+	all := []ui.Hint{{Action: ui.Open, Label: "open"}}
 	if n, ok := p.tree.Selected(); ok && p.lock.by(n.ID) != "" {
-		all = append(all, ui.Hint{Action: ui.Unlock, Word: "break lock"})
+		all = append(all, ui.Hint{Action: ui.Unlock, Label: "break lock"})
 	}
-	return append(all, []ui.Hint{{Action: ui.Edit, Word: "edit"}, {Action: ui.New, Word: "new"}, {Action: ui.Delete, Word: "delete"},
-		{Action: ui.Find, Word: "filter"}, {Action: ui.CopyValue, Word: "copy"}, {Action: ui.CopyCtl, Word: "command"},
-		{Action: ui.Rename, Word: "rename"}, {Action: ui.CopyTo, Word: "copy to"}, {Action: ui.Compare, Word: "compare"}, {Action: ui.Export, Word: "export"}, {Action: ui.Import, Word: "import"}}...)
+	return append(all, []ui.Hint{{Action: ui.Edit, Label: "edit"}, {Action: ui.New, Label: "new"}, {Action: ui.Delete, Label: "delete"},
+		{Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy"}, {Action: ui.CopyCtl, Label: "command"},
+		{Action: ui.Rename, Label: "rename"}, {Action: ui.CopyTo, Label: "copy to"}, {Action: ui.Compare, Label: "compare"}, {Action: ui.Export, Label: "export"}, {Action: ui.Import, Label: "import"}}...)
 }
 
 func (p *keys) Do(env *page.Env, a ui.Action) page.Effect {
@@ -350,7 +350,7 @@ func (p *keys) Do(env *page.Env, a ui.Action) page.Effect {
 		for i, m := range marked {
 			all[i] = subtree{m.ID, m.Branch}
 		}
-		return deleteKeys(env, all, p.tree.Unmark)
+		return deleteKeys(env, all, p.tree.ClearMarks)
 	case a == ui.New:
 		at := ""
 		if ok {
@@ -395,7 +395,7 @@ func newKey(env *page.Env, at string) page.Effect {
 	if env.ReadOnly != "" {
 		return page.Refused(env.ReadOnly)
 	}
-	ask := &ui.Ask{Question: "New key", Hint: "Its value is then entered in your editor.", Check: func(s string) string {
+	ask := &ui.InputDialog{Question: "New key", Hint: "Its value is then entered in your editor.", Validate: func(s string) string {
 		switch {
 		case s == "":
 			return "Enter a name; esc cancels."
@@ -405,7 +405,7 @@ func newKey(env *page.Env, at string) page.Effect {
 		return ""
 	}}
 	ask.Input.Set(at)
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
@@ -540,7 +540,7 @@ func (p *conflictPage) Grid() (ui.Grid, int, int)            { return p.viewer, 
 func (p *conflictPage) Ready(*source.State) bool             { return true }
 func (p *conflictPage) Data(*page.Env) any                   { return keyData(&p.theirs) }
 func (p *conflictPage) Sheet(*page.Env) page.Sheet {
-	return page.Sheet{Facts: ui.Lines(p.viewer.Text())}
+	return page.Sheet{Facts: ui.SplitLines(p.viewer.Text())}
 }
 
 func (p *conflictPage) View(env *page.Env, width, height int) []string {
@@ -552,7 +552,7 @@ func (p *conflictPage) View(env *page.Env, width, height int) []string {
 }
 
 func (p *conflictPage) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Edit, Word: "edit again"}, {Action: ui.Delete, Word: "overwrite"}, {Action: ui.Back, Word: "keep theirs"}, {Action: ui.CopyValue, Word: "copy mine"}}
+	return []ui.Hint{{Action: ui.Edit, Label: "edit again"}, {Action: ui.Delete, Label: "overwrite"}, {Action: ui.Back, Label: "keep theirs"}, {Action: ui.CopyValue, Label: "copy mine"}}
 }
 
 func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
@@ -567,7 +567,7 @@ func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
 		act := source.PutKey{Key: p.base.Key, Value: p.mine, Flags: p.theirs.Flags, Index: p.theirs.ModifyIndex}
 		e := page.Confirm(env, "Overwrite key", []string{p.base.Key}, []string{"the value written at index " + format.Number(p.theirs.ModifyIndex).Text + " is lost"}, act)
 		then := e.Then
-		e.Then = func(ans ui.Answer) page.Effect {
+		e.Then = func(ans ui.DialogResult) page.Effect {
 			out := then(ans)
 			if ans.OK {
 				out = put(p.theirs, p.mine, false)
@@ -633,7 +633,7 @@ func (p *keyPage) View(env *page.Env, width, height int) []string {
 	describeHistory(env, d, k)
 	past := format.Trim(d.Lines(), max(0, height-len(lines))/2)
 	p.y = len(lines)
-	lines = append(lines, ui.Fill(p.viewer.View(env.Theme, width, max(0, height-len(lines)-len(past))), max(0, height-len(lines)-len(past)))...)
+	lines = append(lines, ui.FitLineCount(p.viewer.View(env.Theme, width, max(0, height-len(lines)-len(past))), max(0, height-len(lines)-len(past)))...)
 	return append(lines, past...)
 }
 
@@ -642,13 +642,13 @@ func (p *keyPage) Sheet(env *page.Env) page.Sheet {
 	if k.Key != p.key || !k.Found {
 		return page.Sheet{Note: page.JoinNotes(keyNotes(env, k, p.key))}
 	}
-	return page.Sheet{Facts: append(format.PlainFacts(keyPairs(env, k)...), ui.Lines(valueText(k.Value, p.form))...)}
+	return page.Sheet{Facts: append(format.PlainFacts(keyPairs(env, k)...), ui.SplitLines(valueText(k.Value, p.form))...)}
 }
 
 func (p *keyPage) Hints(*page.Env) []ui.Hint {
-	return append(p.lock.hints(p.key), []ui.Hint{{Action: ui.Edit, Word: "edit"}, {Action: ui.Wide, Word: "text/JSON/hex"}, {Action: ui.CopyValue, Word: "copy"},
-		{Action: ui.Delete, Word: "delete"}, {Action: ui.Back, Word: "back"}, {Action: ui.CopyCtl, Word: "command"},
-		{Action: ui.Rename, Word: "rename"}, {Action: ui.CopyTo, Word: "copy to"}, {Action: ui.Export, Word: "export"}}...)
+	return append(p.lock.hints(p.key), []ui.Hint{{Action: ui.Edit, Label: "edit"}, {Action: ui.Wide, Label: "text/JSON/hex"}, {Action: ui.CopyValue, Label: "copy"},
+		{Action: ui.Delete, Label: "delete"}, {Action: ui.Back, Label: "back"}, {Action: ui.CopyCtl, Label: "command"},
+		{Action: ui.Rename, Label: "rename"}, {Action: ui.CopyTo, Label: "copy to"}, {Action: ui.Export, Label: "export"}}...)
 }
 
 func (p *keyPage) Do(env *page.Env, a ui.Action) page.Effect {

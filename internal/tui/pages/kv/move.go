@@ -73,9 +73,9 @@ func (t copying) ask(env *page.Env) page.Effect {
 	if t.from.below {
 		hint = "The prefix that stands in its place, most often ending in a slash. You will see first what is there already."
 	}
-	ask := &ui.Ask{Question: t.verb() + " " + t.from.String() + " to", Hint: hint, Check: t.validate}
+	ask := &ui.InputDialog{Question: t.verb() + " " + t.from.String() + " to", Hint: hint, Validate: t.validate}
 	ask.Input.Set(t.from.key)
-	return page.Effect{Ask: ask, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}

@@ -19,7 +19,7 @@ const maxOpened = 20
 func (p *keys) Search(*page.Env) page.Effect {
 	text := p.tree.Filter()
 	f := ui.ParseFilter(text)
-	if f.Empty() {
+	if f.IsEmpty() {
 		return page.Effect{}
 	}
 	return page.Effect{Fetch: &page.Fetch{What: "the names of all keys", Ranges: []source.KeyRange{{Recurse: true, NamesOnly: true}},
@@ -75,7 +75,7 @@ func (p *keys) open(found []string) page.Effect {
 		shown++
 	}
 	p.tree.Select(found[0], branchesAbove(found[0])...)
-	if len(found) == 1 && strings.HasSuffix(found[0], "/") && !slices.Contains(p.tree.Opened(), found[0]) {
+	if len(found) == 1 && strings.HasSuffix(found[0], "/") && !slices.Contains(p.tree.OpenBranches(), found[0]) {
 		p.tree.Toggle(found[0])
 	}
 	if shown < len(found) {

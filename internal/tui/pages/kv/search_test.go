@@ -33,7 +33,7 @@ func TestSearchOpensMatches(t *testing.T) {
 			if e := p.Search(env); e.Fetch != nil {
 				e.Fetch.Then([][]source.Key{all}, nil)
 			}
-			opened := p.tree.Opened()
+			opened := p.tree.OpenBranches()
 			slices.Sort(opened)
 			if n, _ := p.tree.Selected(); strings.Join(opened, " ") != c.opened || c.selected != "" && n.ID != c.selected {
 				t.Errorf("opened %q, selected %q", opened, n.ID)

@@ -132,8 +132,8 @@ func (p *objects) Data(*page.Env) any {
 }
 
 func (p *objects) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "calls of the service"}, {Action: ui.ShowYAML, Word: "all settings"}, {Action: ui.Find, Word: "filter"},
-		{Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "calls of the service"}, {Action: ui.ShowYAML, Label: "all settings"}, {Action: ui.Find, Label: "filter"},
+		{Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *objects) Do(env *page.Env, a ui.Action) page.Effect {

@@ -284,7 +284,7 @@ func (p *serviceCalls) Data(*page.Env) any {
 }
 
 func (p *serviceCalls) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "other service"}, {Action: ui.Problems, Word: "problems"}, {Action: ui.Find, Word: "filter"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "other service"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *serviceCalls) Do(env *page.Env, a ui.Action) page.Effect {

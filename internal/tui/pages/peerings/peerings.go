@@ -100,7 +100,7 @@ func (p *clusters) Update(env *page.Env) { p.Table.Set(env.State.Peerings.Rows) 
 func (p *clusters) Data(*page.Env) any   { return p.Shown() }
 
 func (p *clusters) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "shared services"}, {Action: ui.Problems, Word: "problems"}, {Action: ui.Find, Word: "filter"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "shared services"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *clusters) Do(env *page.Env, a ui.Action) page.Effect {

@@ -69,7 +69,7 @@ func (p *services) Update(env *page.Env) {
 func (p *services) Data(*page.Env) any { return p.Shown() }
 
 func (p *services) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "instances"}, {Action: ui.Find, Word: "filter"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "instances"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
@@ -167,7 +167,7 @@ func (p *instances) Update(env *page.Env) {
 func (p *instances) Data(*page.Env) any { return p.Shown() }
 
 func (p *instances) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Problems, Word: "problems"}, {Action: ui.Find, Word: "filter"}, {Action: ui.CopyValue, Word: "copy address"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy address"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *instances) Do(env *page.Env, a ui.Action) page.Effect {

@@ -158,14 +158,14 @@ func (p *sessions) Data(*page.Env) any {
 }
 
 func (p *sessions) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Word: "key"}, {Action: ui.Unlock, Word: "break lock"}, {Action: ui.Delete, Word: "end session"},
-		{Action: ui.Find, Word: "filter"}, {Action: ui.CopyValue, Word: "copy id"}, {Action: ui.CopyCtl, Word: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "key"}, {Action: ui.Unlock, Label: "break lock"}, {Action: ui.Delete, Label: "end session"},
+		{Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy id"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *sessions) Do(env *page.Env, a ui.Action) page.Effect {
 	if marked := p.Table.Marked(); a == ui.Delete && len(marked) > 0 {
 		e := End(env, marked...)
-		e.Unselect = p.Table.Unmark
+		e.Unselect = p.Table.ClearMarks
 		return e
 	}
 	return p.OnSelected(env, a, func(s *source.Session) page.Effect {
@@ -196,11 +196,11 @@ func chooseLock(s *source.Session, ask string, then func(source.Lock) page.Effec
 	case len(s.Locks) == 1:
 		return then(s.Locks[0])
 	}
-	choose := &ui.Choose{Ask: ask}
+	choose := &ui.ChoiceDialog{Prompt: ask}
 	for _, l := range s.Locks {
 		choose.Options = append(choose.Options, l.Key)
 	}
-	return page.Effect{Ask: choose, Then: func(a ui.Answer) page.Effect {
+	return page.Effect{Ask: choose, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
