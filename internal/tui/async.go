@@ -64,15 +64,15 @@ const requestTimeout = 30 * time.Second
 func executeActionsCmd(feed source.Feed, e page.Effect, draft string) tea.Cmd {
 	return func() tea.Msg {
 		timeout := requestTimeout
-		for _, a := range e.Act {
+		for _, a := range e.Actions {
 			timeout = max(timeout, source.ActionTimeout(a))
 		}
 		ctx, stop := context.WithTimeout(context.Background(), timeout)
 		defer stop()
-		msg := actionsDoneMsg{actions: e.Act, done: e.Done, unselect: e.Unselect, draft: draft}
-		for i, a := range e.Act {
+		msg := actionsDoneMsg{actions: e.Actions, done: e.Done, unselect: e.Unselect, draft: draft}
+		for i, a := range e.Actions {
 			if msg.outcome, msg.err = feed.Do(ctx, a); msg.err != nil {
-				msg.actions = e.Act[i:]
+				msg.actions = e.Actions[i:]
 				break
 			}
 		}
@@ -144,8 +144,8 @@ func searchServersCmd(feed source.Feed, e page.Effect) tea.Cmd {
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), requestTimeout)
 		defer stop()
-		found, err := search.Ask(ctx, feed, e.Find)
-		return searchDoneMsg{func() page.Effect { return e.Found(found, err) }}
+		found, err := search.QueryServers(ctx, feed, e.SearchText)
+		return searchDoneMsg{func() page.Effect { return e.SearchDone(found, err) }}
 	}
 }
 

@@ -63,10 +63,10 @@ func TestCommands(t *testing.T) {
 		hides    []string
 	}{
 		{"output", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node}, "sh", "-c", script, "sh", "{{.Address}}", "0")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: node}, "sh", "-c", script, "sh", "{{.Address}}", "0")}
 		}, []string{"j", "X"}, []string{"Nodes › look", "node server-3, address 10.0.0.6", "at 127.0.0.1:8500 as secret in prod", "exit code 0"}, nil},
 		{"failure with its exit code", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node}, "sh", "-c", "echo what is wrong >&2; exit 7")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: node}, "sh", "-c", "echo what is wrong >&2; exit 7")}
 		}, []string{"X"}, []string{"what is wrong", "look failed: exit code 7"}, nil},
 		{"missing program", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look"}, "no-such-program-anywhere")}
@@ -75,22 +75,22 @@ func TestCommands(t *testing.T) {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Timeout: 30 * time.Millisecond}, "sh", "-c", "echo begun; sleep 100")}
 		}, []string{"X"}, []string{"it was stopped after 30ms"}, nil},
 		{"command on the key that supports the object", tuitest.LiveState, "services", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "a", On: node}, "echo", "of a node"), newTestCommand(t, command.Command{Name: "b", On: []string{"service"}}, "echo", "of", "{{.Service}}", "{{.Health}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "a", Kinds: node}, "echo", "of a node"), newTestCommand(t, command.Command{Name: "b", Kinds: []string{"service"}}, "echo", "of", "{{.Service}}", "{{.Health}}")}
 		}, []string{"X"}, []string{"of web critical"}, nil},
 		{"no command supports the object", tuitest.LiveState, "services", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"node", "key"}}, "echo")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: []string{"node", "key"}}, "echo")}
 		}, []string{"X"}, []string{"Look is for a node, a key, and a service is selected."}, nil},
 		{"by name", tuitest.LiveState, "kv/greeting", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"key"}}, "echo", "key={{.Key}} in {{.Datacenter}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: []string{"key"}}, "echo", "key={{.Key}} in {{.Datacenter}}")}
 		}, strings.Split(":|r|u|n| |l|o|o|k|enter", "|"), []string{"key=greeting in dc1"}, nil},
 		{"confirmation", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is", "a b")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: node, Confirm: true}, "echo", "{{.Node}} it is", "a b")}
 		}, []string{"X"}, []string{"Run look?", "object   client-2", "prod / dc1", "command  echo 'client-2 it is' 'a b'"}, []string{"exit code"}},
 		{"answered with yes", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: node, Confirm: true}, "echo", "{{.Node}} it is")}
 		}, []string{"X", "y"}, []string{"client-2 it is"}, nil},
 		{"answered with no", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "look", On: node, Confirm: true}, "echo", "{{.Node}} it is")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: node, Confirm: true}, "echo", "{{.Node}} it is")}
 		}, []string{"X", "esc"}, []string{"Nothing was done."}, []string{"it is"}},
 		{"command that writes in read-only mode", tuitest.ReadOnlyState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Writes: true}, "echo", "written")}
@@ -103,21 +103,21 @@ func TestCommands(t *testing.T) {
 			s.Nodes.Rows = []*source.Node{{Name: "-oProxyCommand=evil"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "echo", "{{.Node}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", Kinds: node}, "echo", "{{.Node}}")}
 		}, []string{"X"}, []string{"begins with a dash, so the program would treat it as an option"}, []string{"exit code"}},
 		{"name that begins with a dash after --", func() *source.State {
 			s := tuitest.LiveState()
 			s.Nodes.Rows = []*source.Node{{Name: "-oProxyCommand=evil"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "echo", "--", "{{.Node}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", Kinds: node}, "echo", "--", "{{.Node}}")}
 		}, []string{"X"}, []string{"-- -oProxyCommand=evil"}, nil},
 		{"name with shell syntax is not executed", func() *source.State {
 			s := tuitest.LiveState()
 			s.Nodes.Rows = []*source.Node{{Name: "$(echo gone); x"}}
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
-			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", On: node}, "sh", "-c", `echo "$1 $CTL_SELECTED_NODE"`, "sh", "{{.Node}}")}
+			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", Kinds: node}, "sh", "-c", `echo "$1 $CTL_SELECTED_NODE"`, "sh", "{{.Node}}")}
 		}, []string{"X"}, []string{"$(echo gone); x $(echo gone); x"}, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -213,12 +213,12 @@ func TestCommandsStopWithDashboard(t *testing.T) {
 	_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 	done := make(chan tea.Msg, 1)
 	go func() { done <- cmd() }()
-	d.commands.End()
+	d.commands.Shutdown()
 	msg := <-done // a message, or nil if it had not started
 	if r, ok := msg.(commandDoneMsg); ok && r.err == nil {
 		t.Error("the command ended before the dashboard")
 	}
-	if _, _, ok := d.commands.Begin(); ok {
+	if _, _, ok := d.commands.Add(); ok {
 		t.Error("Begin succeeded after End")
 	}
 }
@@ -240,11 +240,11 @@ func TestFieldsHaveValues(t *testing.T) {
 	paths := map[string]string{"service": "services", "instance": "services/web", "node": "nodes", "member": "members", "check": "overview", "key": "kv/greeting", "server": "raft"}
 	for _, kind := range object.Kinds() {
 		d := newDriver(t, s, paths[kind])
-		c, ok := d.history.current.page.(page.Chooser)
+		c, ok := d.history.current.page.(page.ObjectSelector)
 		if !ok {
 			t.Fatalf("%s: nothing can be chosen", kind)
 		}
-		o, ok := c.Object()
+		o, ok := c.SelectedObject()
 		if !ok || o.Kind != kind {
 			t.Fatalf("%s: chosen is %+v", kind, o)
 		}
@@ -319,7 +319,7 @@ func TestColumns(t *testing.T) {
 
 func TestCommandsInLineMode(t *testing.T) {
 	c := newTestConfig(t, tuitest.NewFeed(tuitest.LiveState()), "nodes")
-	c.Commands = []command.Command{newTestCommand(t, command.Command{Name: "look", On: []string{"node"}, Confirm: true}, "echo", "it is {{.Node}}")}
+	c.Commands = []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: []string{"node"}, Confirm: true}, "echo", "it is {{.Node}}")}
 	k, err := pages.Keys().WithCommands([]ui.Binding{{Action: ui.CommandAction("look"), Keys: []string{"X"}}})
 	if err != nil {
 		t.Fatal(err)

@@ -38,13 +38,13 @@ func (c *commandRunner) startCommand(p *command.Prepared, origin *pageVisit, now
 	if p.Terminal {
 		errs := proc.NewTailBuffer(maxStderrBytes)
 		return func() tea.Msg {
-			return execMsg{p.Program(), errs, func(err error) tea.Msg {
+			return execMsg{p.ExecCmd(), errs, func(err error) tea.Msg {
 				return commandDoneMsg{p, origin, errs.String(), err, now().Sub(startedAt)}
 			}}
 		}
 	}
 	return func() tea.Msg {
-		ctx, done, ok := c.Begin()
+		ctx, done, ok := c.Add()
 		if !ok {
 			return nil
 		}
@@ -57,9 +57,9 @@ func (c *commandRunner) startCommand(p *command.Prepared, origin *pageVisit, now
 // prepareCommand looks up a custom command by name and expands its templates.
 func (m *Model) prepareCommand(name string) (*command.Prepared, error) {
 	env := m.pageEnv()
-	target := command.Target{ReadOnly: env.ReadOnly, Values: env.Common(m.c.Session.Context), Environ: m.c.Session.commandEnviron(m.cluster.state.Connection.Address)}
-	if p, ok := m.history.current.page.(page.Chooser); ok {
-		target.Object, target.Chosen = p.Object()
+	target := command.Target{ReadOnlyReason: env.ReadOnlyReason, CommonFields: env.CommonFields(m.c.Session.Context), Environ: m.c.Session.commandEnviron(m.cluster.state.Connection.Address)}
+	if p, ok := m.history.current.page.(page.ObjectSelector); ok {
+		target.Object, target.HasSelection = p.SelectedObject()
 	}
 	return command.Prepare(m.c.Commands, name, target)
 }
@@ -73,17 +73,17 @@ func (m *Model) runCommand(name string) tea.Cmd {
 		return nil
 	}
 	start := func() tea.Cmd {
-		m.lastCommand = p.Line()
+		m.lastCommand = p.CommandLine()
 		if !p.Terminal {
 			m.setNotice(ui.Info, "Running "+p.Name+"…")
 		}
 		return m.commands.startCommand(p, m.history.current, m.c.Now)
 	}
-	q := p.Question(m.cluster.displayName(), m.c.Session.ConfirmText)
+	q := p.ConfirmDialog(m.cluster.displayName(), m.c.Session.ConfirmText)
 	if q == nil {
 		return start()
 	}
-	return m.applyEffect(page.Effect{Ask: q, Then: func(a ui.DialogResult) page.Effect {
+	return m.applyEffect(page.Effect{Dialog: q, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{Message: "Nothing was done.", Level: ui.Info}
 		}
@@ -98,13 +98,13 @@ func (m *Model) handleCommandDone(msg commandDoneMsg) {
 	if msg.err != nil {
 		level, verb = ui.Critical, " failed: "
 	}
-	exitStatus := command.Ended(msg.err, msg.elapsed)
+	exitStatus := command.DescribeExit(msg.err, msg.elapsed)
 	text := msg.Name + verb + exitStatus
 	if msg.Terminal && (msg.err == nil || strings.TrimSpace(msg.output) == "") {
 		m.setNotice(level, text)
 		return
 	}
-	body := "$ " + msg.Line() + "\n" + exitStatus + "\n\n" + msg.output
+	body := "$ " + msg.CommandLine() + "\n" + exitStatus + "\n\n" + msg.output
 	m.commands.lastOutput = &pageVisit{page: page.NewOutput(msg.Name, body), parent: msg.origin}
 	if m.history.current != msg.origin || m.isInputCaptured() {
 		m.setNotice(level, text+"; :output shows its output")

@@ -23,7 +23,7 @@ type detailWatcher struct {
 // watchTarget is the object whose data is watched, with its page.
 type watchTarget struct {
 	page page.Page
-	page.Followed
+	page.WatchTarget
 }
 
 // selectionSettledMsg is sent selectionDebounce after target was selected.
@@ -32,8 +32,8 @@ type selectionSettledMsg struct{ target watchTarget }
 // trackSelection records the selected row. It returns a command if more data must be fetched for it.
 func (f *detailWatcher) trackSelection(p page.Page) tea.Cmd {
 	f.wanted = watchTarget{page: p}
-	if t, ok := p.(page.Follower); ok {
-		f.wanted.Followed = t.Follows()
+	if t, ok := p.(page.DetailWatcher); ok {
+		f.wanted.WatchTarget = t.WatchTarget()
 	}
 	if f.watched.page != p {
 		f.watched = watchTarget{page: p}
@@ -66,14 +66,14 @@ func (f *detailWatcher) watchNow() { f.watched = f.wanted }
 // isLoaded reports whether the watched data for page p has been loaded.
 func (f *detailWatcher) isLoaded(p page.Page, s *source.State) bool {
 	return f.watched.page != p ||
-		(f.watched.Service == "" || s.Service.Name == f.watched.Service && page.Loaded(s.Service.Status)) &&
-			(f.watched.Node == "" || s.Node.Name == f.watched.Node && page.Loaded(s.Node.Status)) &&
+		(f.watched.Service == "" || s.Service.Name == f.watched.Service && page.AllLoaded(s.Service.Status)) &&
+			(f.watched.Node == "" || s.Node.Name == f.watched.Node && page.AllLoaded(s.Node.Status)) &&
 			(f.watched.ACL == "" || s.ACL.Rules.Of == f.watched.ACL)
 }
 
 // addInterest adds the watched object to the interest of page p.
 func (f *detailWatcher) addInterest(p page.Page, interest *source.Interest) {
-	if f.watched.page == p && f.watched.Followed != (page.Followed{}) {
+	if f.watched.page == p && f.watched.WatchTarget != (page.WatchTarget{}) {
 		interest.Service, interest.Node, interest.ACL = f.watched.Service, f.watched.Node, f.watched.ACL
 	}
 }

@@ -22,7 +22,7 @@ func promptSavePage(p page.Page, env *page.Env) page.Effect {
 		return "The name must end in .csv, .json, .yaml or .txt; esc cancels."
 	}}
 	prompt.Input.Set(strings.ReplaceAll(strings.Trim(p.Path(), "/"), "/", "-") + ".csv")
-	return page.Effect{Ask: prompt, Then: func(result ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: prompt, Then: func(result ui.DialogResult) page.Effect {
 		if !result.OK {
 			return page.Effect{}
 		}
@@ -46,7 +46,7 @@ func encodePage(ext string, p page.Page, env *page.Env) ([]byte, error) {
 	case ".json":
 		return marshalIndentedJSON(p.Data(env))
 	case ".yaml":
-		return []byte(page.YAML(p.Data(env))), nil
+		return []byte(page.FormatYAML(p.Data(env))), nil
 	case ".csv":
 		s := p.Sheet(env)
 		rows := s.Rows

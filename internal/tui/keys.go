@@ -32,7 +32,7 @@ func (m *Model) handleKey(key, text string) tea.Cmd {
 	copied := m.lastCommand
 	m.notice, m.lastCommand = "", ""
 	if a == ui.CopyCtl && copied != "" {
-		return m.applyEffect(page.Effect{Copy: copied, What: "command of the last action"})
+		return m.applyEffect(page.Effect{Copy: copied, CopyLabel: "command of the last action"})
 	}
 	return m.doAction(a)
 }
@@ -97,8 +97,8 @@ func (m *Model) executeCommandLine(line string) tea.Cmd {
 }
 
 // menuArguments returns the configured names that the command menu offers as arguments.
-func (m *Model) menuArguments() dialogs.Names {
-	n := dialogs.Names{Filters: savedFilters(m.c.Filters).completeName("", "")}
+func (m *Model) menuArguments() dialogs.MenuArguments {
+	n := dialogs.MenuArguments{Filters: savedFilters(m.c.Filters).completeName("", "")}
 	for _, c := range m.c.Commands {
 		n.Commands = append(n.Commands, c.Name)
 	}
@@ -120,8 +120,8 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		return tea.Quit
 	case ui.Help:
 		env := m.pageEnv()
-		env.Lacks = m.permissions.Lacking(env, m.history.current.page)
-		return m.applyEffect(dialogs.Help(env, m.history.current.page))
+		env.DeniedActions = m.permissions.DeniedActions(env, m.history.current.page)
+		return m.applyEffect(dialogs.HelpDialog(env, m.history.current.page))
 	case ui.Search:
 		return m.applyEffect(m.search.Open(m.pageEnv, m.history.recentResults(m.showVisit)))
 	case ui.Find:
@@ -146,7 +146,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		}
 		return m.applyEffect(page.Effect{Open: p})
 	case ui.Token:
-		return m.applyEffect(dialogs.Token(m.pageEnv(), m.c.Session.Datacenter, ""))
+		return m.applyEffect(dialogs.TokenDialog(m.pageEnv(), m.c.Session.Datacenter, ""))
 	case ui.Mouse:
 		m.mouse.enabled = !m.mouse.enabled
 		if m.mouse.enabled {
@@ -174,10 +174,10 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 	default: // the page executes the others
 	}
 	env := m.pageEnv()
-	if m.c.Keys.Binding(a).Mutates && env.ReadOnly != "" {
-		return m.applyEffect(page.Refused(env.ReadOnly))
+	if m.c.Keys.Binding(a).Mutates && env.ReadOnlyReason != "" {
+		return m.applyEffect(page.ReadOnlyWarning(env.ReadOnlyReason))
 	}
-	if r, missing := m.permissions.Lacking(env, m.history.current.page)[a]; missing {
+	if r, missing := m.permissions.DeniedActions(env, m.history.current.page)[a]; missing {
 		return m.applyEffect(page.Message(ui.Warning, "Your token may not do this: missing is "+r.String()+"."))
 	}
 	return m.applyEffect(m.history.current.page.Do(env, a))

@@ -46,7 +46,7 @@ func RunLineMode(ctx context.Context, c Config, s Streams) error {
 	}
 	r := &lineMode{m: m, in: bufio.NewScanner(s.In), out: s.Out}
 	defer r.m.close()
-	defer r.m.commands.End()
+	defer r.m.commands.Shutdown()
 	for _, e := range m.cluster.state.Recent.Events {
 		r.lastEventSeq = max(r.lastEventSeq, e.Seq)
 	}
@@ -292,17 +292,17 @@ func (r *lineMode) runCustomCommand(ctx context.Context, name string) {
 		r.printLine(err.Error())
 		return
 	}
-	if confirm := p.Question(r.m.cluster.displayName(), r.m.c.Session.ConfirmText); confirm != nil && !r.runDialog(confirm).OK {
+	if confirm := p.ConfirmDialog(r.m.cluster.displayName(), r.m.c.Session.ConfirmText); confirm != nil && !r.runDialog(confirm).OK {
 		r.printLine("Nothing was done.")
 		return
 	}
-	r.printLine("Running: " + p.Line())
+	r.printLine("Running: " + p.CommandLine())
 	startedAt := r.m.c.Now()
 	output, err := p.Run(ctx)
 	for _, l := range ui.SplitLines(output) {
 		r.printLine(ui.Sanitize(l))
 	}
-	r.printLine(p.Name + ": " + command.Ended(err, r.m.c.Now().Sub(startedAt)))
+	r.printLine(p.Name + ": " + command.DescribeExit(err, r.m.c.Now().Sub(startedAt)))
 }
 
 // printPlayback prints e's message and the page at the new playback position.
@@ -356,13 +356,13 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		r.m.showVisit(&pageVisit{page: e.Open, parent: r.m.history.current})
 		r.waitUntilLoaded(ctx)
 	}
-	if e.Ask != nil {
+	if e.Dialog != nil {
 		if e.Then != nil {
-			r.applyEffect(ctx, e.Then(r.runDialog(e.Ask)))
+			r.applyEffect(ctx, e.Then(r.runDialog(e.Dialog)))
 		}
 		return
 	}
-	for _, a := range e.Act {
+	for _, a := range e.Actions {
 		o, err := r.m.c.Session.Feed.Do(ctx, a)
 		switch {
 		case e.Done != nil:
@@ -378,8 +378,8 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		a, err := r.m.c.Session.Feed.QueryDNS(ctx, *e.Probe)
 		r.applyEffect(ctx, e.Reply(a, err))
 	}
-	if e.Find != "" {
-		r.applyEffect(ctx, e.Found(search.Ask(ctx, r.m.c.Session.Feed, e.Find)))
+	if e.SearchText != "" {
+		r.applyEffect(ctx, e.SearchDone(search.QueryServers(ctx, r.m.c.Session.Feed, e.SearchText)))
 	}
 	if e.Do != ui.NoAction {
 		r.doNamedAction(ctx, string(e.Do))
@@ -393,7 +393,7 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		r.applyEffect(ctx, e.File.Then(text, err))
 	}
 	if e.Copy != "" {
-		r.printLine("The " + e.What + ": " + ui.Sanitize(e.Copy))
+		r.printLine("The " + e.CopyLabel + ": " + ui.Sanitize(e.Copy))
 	}
 	if e.Edit != nil {
 		r.editValue(ctx, e.Edit)

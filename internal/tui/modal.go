@@ -15,7 +15,7 @@ func (q *modalDialog) isOpen() bool { return q.dialog != nil }
 
 // openFromEffect opens e's dialog. If the operator confirms it, marks are cleared after the action.
 func (q *modalDialog) openFromEffect(e page.Effect) {
-	q.dialog, q.then = e.Ask, e.Then
+	q.dialog, q.then = e.Dialog, e.Then
 	if e.Unselect == nil {
 		return
 	}

@@ -28,15 +28,15 @@ type Model struct {
 	history       history
 	prompt        filterPrompt
 	modal         modalDialog
-	search        dialogs.Search
-	menu          dialogs.Menu
+	search        dialogs.SearchDialog
+	menu          dialogs.CommandMenu
 	editor        editor
 	commands      commandRunner
 	surveys       contextSurveyor
 	mouse         mouseState
 	details       page.DetailsSize
 	detailWatcher detailWatcher
-	permissions   *rights.Rights
+	permissions   *rights.PermissionCache
 
 	tokenPrompted bool // the operator was prompted for a token in this session
 
@@ -49,7 +49,7 @@ type Model struct {
 	versions      [4]uint64 // versions of the page's data
 	headerVersion uint64    // sum of the versions of the header's data
 
-	screen        *layout.Screen
+	screen        *layout.ScreenRenderer
 	width, height int
 	dirty         bool // the content of the screen has changed since it was drawn
 	lastView      tea.View
@@ -88,9 +88,9 @@ func New(c Config) *Model {
 		c.Now = time.Now
 	}
 	m := &Model{c: c, mouse: mouseState{enabled: !c.NoMouse}, editor: editor{command: c.Editor, draftDir: c.DraftDir}, dirty: true}
-	m.cluster, m.permissions = newClusterView(&m.c), rights.New(c.Session.Feed)
+	m.cluster, m.permissions = newClusterView(&m.c), rights.NewPermissionCache(c.Session.Feed)
 	m.surveys.commands = &m.commands.Group
-	m.screen = layout.New(m.c.looksWithAccent())
+	m.screen = layout.NewScreenRenderer(m.c.looksWithAccent())
 	m.showVisit(&pageVisit{page: c.Start})
 	return m
 }
@@ -104,7 +104,7 @@ func (m *Model) updateTheme() {
 // pageEnv returns the data and settings for the current page.
 func (m *Model) pageEnv() *page.Env {
 	env := &page.Env{State: m.cluster.state, Theme: m.screen.Theme, Keys: m.c.Keys, Now: m.c.Now(), Cluster: m.cluster.displayName(),
-		Require: m.c.Session.ConfirmText, ReadOnly: m.cluster.readOnlyReason(), Contexts: m.c.Contexts, Details: m.details}
+		ConfirmText: m.c.Session.ConfirmText, ReadOnlyReason: m.cluster.readOnlyReason(), Contexts: m.c.Contexts, Details: m.details}
 	m.cluster.applyToEnv(env, m.history.current.page)
 	return env
 }
@@ -159,8 +159,8 @@ func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 
 // syncBackgroundReads starts the reads that the selected row's details and permissions and the search text need.
 func (m *Model) syncBackgroundReads() tea.Cmd {
-	return tea.Batch(m.detailWatcher.trackSelection(m.history.current.page), m.search.Follow(m.modal.dialog, m.c.Session.Feed),
-		m.permissions.Follow(m.pageEnv(), m.history.current.page))
+	return tea.Batch(m.detailWatcher.trackSelection(m.history.current.page), m.search.Sync(m.modal.dialog, m.c.Session.Feed),
+		m.permissions.ScheduleQuery(m.pageEnv(), m.history.current.page))
 }
 
 // dispatchMsg passes a message to the component that handles it. Most messages change the screen.
@@ -192,8 +192,8 @@ func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 		return m.handleActionsDone(msg)
 	case dnsResponseMsg:
 		return m.applyEffect(msg.reply(msg.response, msg.err))
-	case dialogs.FoundMsg:
-		m.search.Answered(msg)
+	case dialogs.SearchResultMsg:
+		m.search.HandleResult(msg)
 	case searchDoneMsg:
 		cmd := m.applyEffect(msg.then())
 		m.refreshPage()
@@ -212,11 +212,11 @@ func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 	case selectionSettledMsg:
 		m.dirty = dirty
 		return m.detailWatcher.handleSettled(msg)
-	case rights.RestedMsg:
+	case rights.PermissionsDueMsg:
 		m.dirty = dirty
-		return m.permissions.Rested(msg, m.pageEnv(), m.history.current.page)
-	case rights.AnsweredMsg:
-		m.permissions.Answered(msg, m.c.Now())
+		return m.permissions.StartQuery(msg, m.pageEnv(), m.history.current.page)
+	case rights.PermissionsResultMsg:
+		m.permissions.StoreResult(msg, m.c.Now())
 	case surveyResultMsg:
 		m.dirty = dirty
 		return m.handleSurveyResult(msg)
@@ -234,7 +234,7 @@ func (m *Model) loadLatestState() {
 	}
 	reason := m.cluster.readOnlyReason()
 	m.cluster.state = state
-	if reason != "" && reason != m.cluster.readOnlyReason() && m.notice == page.Refused(reason).Message {
+	if reason != "" && reason != m.cluster.readOnlyReason() && m.notice == page.ReadOnlyWarning(reason).Message {
 		m.notice, m.dirty = "", true // the reason no longer applies
 	}
 	if v := m.history.current.page.Versions(state); v != m.versions && !m.cluster.appliesTo(m.history.current.page) {
@@ -285,12 +285,12 @@ func sameInterest(a, b source.Interest) bool {
 
 // maybePromptForToken prompts for a token, once per session, if the agent requires one.
 func (m *Model) maybePromptForToken() tea.Cmd {
-	reason := dialogs.NeedsToken(&m.cluster.state.Connection)
+	reason := dialogs.TokenPromptReason(&m.cluster.state.Connection)
 	if reason == "" || m.tokenPrompted || m.isInputCaptured() || m.c.Connect == nil {
 		return nil
 	}
 	m.tokenPrompted = true
-	return m.applyEffect(dialogs.Token(m.pageEnv(), m.c.Session.Datacenter, reason))
+	return m.applyEffect(dialogs.TokenDialog(m.pageEnv(), m.c.Session.Datacenter, reason))
 }
 
 // showVisit shows a page and adds it to the history.
@@ -343,29 +343,29 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 	if e.Message != "" {
 		m.setNotice(e.Level, e.Message)
 	}
-	if e.Ask != nil {
+	if e.Dialog != nil {
 		m.modal.openFromEffect(e)
 		return tea.Batch(cmds...)
 	}
 	feed, origin := m.c.Session.Feed, requester{m.history.current, m.cluster.closed}
-	if len(e.Act) > 0 {
-		m.lastCommand = e.Act[len(e.Act)-1].Command()
-		m.setNotice(ui.Info, "Working: "+e.Act[0].Describe()+"…")
+	if len(e.Actions) > 0 {
+		m.lastCommand = e.Actions[len(e.Actions)-1].Command()
+		m.setNotice(ui.Info, "Working: "+e.Actions[0].Describe()+"…")
 		cmds = append(cmds, executeActionsCmd(feed, e, m.editor.unsavedDraft))
 	}
 	if e.Probe != nil {
 		cmds = append(cmds, queryDNSCmd(feed, e))
 	}
-	if e.Find != "" {
+	if e.SearchText != "" {
 		cmds = append(cmds, searchServersCmd(feed, e))
 	}
 	if e.Copy != "" {
-		notice, cmd := clipboard(m.c.Clipboard).copyText(e.What, e.Copy, ui.Truncate(ui.Sanitize(e.Copy), 60, m.screen.Theme.Glyphs.Ellipsis))
+		notice, cmd := clipboard(m.c.Clipboard).copyText(e.CopyLabel, e.Copy, ui.Truncate(ui.Sanitize(e.Copy), 60, m.screen.Theme.Glyphs.Ellipsis))
 		m.setNotice(notice.level, notice.text)
 		cmds = append(cmds, cmd)
 	}
 	if e.Fetch != nil {
-		m.setNotice(ui.Info, "Reading "+e.Fetch.What+"…")
+		m.setNotice(ui.Info, "Reading "+e.Fetch.Label+"…")
 		cmds = append(cmds, fetchKeysCmd(&m.c, *e.Fetch, origin))
 	}
 	if e.File != nil {
@@ -388,8 +388,8 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 	if e.Do != ui.NoAction {
 		cmds = append(cmds, m.doAction(e.Do))
 	}
-	if e.Line != "" {
-		cmds = append(cmds, m.executeCommandLine(e.Line))
+	if e.CommandLine != "" {
+		cmds = append(cmds, m.executeCommandLine(e.CommandLine))
 	}
 	if e.Run != nil {
 		e.Run()
@@ -447,7 +447,7 @@ func (m *Model) handleSessionSwitched(msg sessionSwitchedMsg) tea.Cmd {
 	m.cluster = newClusterView(&m.c)
 	m.updateTheme()
 	m.lastCommand, m.editor.unsavedDraft = "", ""
-	m.permissions, m.tokenPrompted = rights.New(m.c.Session.Feed), false
+	m.permissions, m.tokenPrompted = rights.NewPermissionCache(m.c.Session.Feed), false
 	// Show the same screen in the other cluster, but not the objects that were open.
 	name, _, _ := strings.Cut(m.history.current.page.Path(), "/")
 	if msg.to.Path != "" {
@@ -499,21 +499,21 @@ func (m *Model) drawScreen() (tea.View, []string) {
 // buildScene returns the content of the screen.
 func (m *Model) buildScene() *layout.Scene {
 	c, env := &m.cluster, m.pageEnv()
-	env.Lacks = m.permissions.Lacking(env, m.history.current.page)
+	env.DeniedActions = m.permissions.DeniedActions(env, m.history.current.page)
 	return &layout.Scene{
-		Env:          env,
-		State:        c.state,
-		Now:          m.c.Now(),
-		Earlier:      c.historical,
-		ShowsEarlier: c.appliesTo(m.history.current.page),
-		Paused:       c.pausedAt,
-		Context:      m.c.Session.Context,
-		Datacenter:   m.c.Session.Datacenter,
-		Protected:    m.c.Session.ConfirmText != "",
-		Path:         m.history.current.breadcrumbs(),
-		Notice:       m.notice,
-		NoticeLevel:  m.noticeLevel,
-		Typed:        m.prompt.input,
-		Dialog:       m.modal.dialog,
+		Env:             env,
+		State:           c.state,
+		Now:             m.c.Now(),
+		Historical:      c.historical,
+		ShowsHistorical: c.appliesTo(m.history.current.page),
+		PausedAt:        c.pausedAt,
+		Context:         m.c.Session.Context,
+		Datacenter:      m.c.Session.Datacenter,
+		Protected:       m.c.Session.ConfirmText != "",
+		Path:            m.history.current.breadcrumbs(),
+		Notice:          m.notice,
+		NoticeLevel:     m.noticeLevel,
+		FilterInput:     m.prompt.input,
+		Dialog:          m.modal.dialog,
 	}
 }

@@ -68,7 +68,7 @@ func (m *Model) handleMouse(msg tea.Msg) tea.Cmd {
 		case !m.isInputCaptured():
 			return m.handleClick(pos.X, pos.Y)
 		case m.modal.isOpen():
-			return m.applyEffect(m.modal.handleClick(m.screen.InDialog(pos.X, pos.Y)))
+			return m.applyEffect(m.modal.handleClick(m.screen.DialogPosition(pos.X, pos.Y)))
 		}
 		return nil
 	}
@@ -86,7 +86,7 @@ func (m *Model) handleMouse(msg tea.Msg) tea.Cmd {
 // handleClick handles a click on the header, the hints or the page.
 func (m *Model) handleClick(x, y int) tea.Cmd {
 	m.notice = ""
-	spot := m.screen.At(x, y)
+	spot := m.screen.HitTest(x, y)
 	switch g, gx, gy := m.history.current.page.Grid(); {
 	case spot.Crumb >= 0:
 		v := m.history.current

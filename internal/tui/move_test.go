@@ -138,7 +138,7 @@ func TestDeleteCountsFirst(t *testing.T) {
 func TestFetchResultAfterNavigation(t *testing.T) {
 	d := newDriver(t, tuitest.LiveState(), "kv/app/")
 	late := d.applyEffect(page.Effect{Fetch: &page.Fetch{Ranges: []source.KeyRange{{Key: "app/", Recurse: true}}, Then: func([][]source.Key, error) page.Effect {
-		return page.Effect{Act: []source.Action{source.DeleteTree{Prefix: "app/"}}}
+		return page.Effect{Actions: []source.Action{source.DeleteTree{Prefix: "app/"}}}
 	}}})
 	d.press("3")
 	d.runCmd(late)

@@ -45,7 +45,7 @@ func PrintOnce(ctx context.Context, c Config, w io.Writer, output OutputFormat, 
 	}
 	// Enough space for all rows, the facts around them and the overview's statistics.
 	height := max(40, m.history.currentGrid().Len()+30)
-	lines := m.screen.Page(m.buildScene(), width, height)
+	lines := m.screen.DrawStatic(m.buildScene(), width, height)
 	if m.c.Looks.Plain || m.c.Looks.Dumb {
 		lines = StripStyles(lines)
 	}
@@ -89,7 +89,7 @@ func loadModel(ctx context.Context, c Config) (*Model, error) {
 		case conn.Unauthorized != nil && strings.Contains(conn.Unauthorized.Text, "ACL not found"): // no read can succeed
 			m.close()
 			return nil, conn.Unauthorized
-		case conn.Link == source.Connected && m.history.current.page.Ready(m.cluster.state) && page.Loaded(m.cluster.state.Recent.Status) &&
+		case conn.Link == source.Connected && m.history.current.page.Ready(m.cluster.state) && page.AllLoaded(m.cluster.state.Recent.Status) &&
 			!m.cluster.state.Gaps.Pending:
 			m.history.current.page.Update(m.pageEnv())
 			m.surveyOnce(ctx)
@@ -115,7 +115,7 @@ func loadModel(ctx context.Context, c Config) (*Model, error) {
 
 // runInitialQuery executes a page's initial DNS query or search. It ignores other effects, which need an operator.
 func runInitialQuery(ctx context.Context, feed source.Feed, e page.Effect) error {
-	if e.Probe == nil && e.Find == "" {
+	if e.Probe == nil && e.SearchText == "" {
 		return nil
 	}
 	// Wait for the connection before sending the query.
@@ -126,8 +126,8 @@ func runInitialQuery(ctx context.Context, feed source.Feed, e page.Effect) error
 			return fmt.Errorf("reach the agent at %s: %w", feed.Current().Connection.Address, ctx.Err())
 		}
 	}
-	if e.Find != "" {
-		e.Found(search.Ask(ctx, feed, e.Find)) // the page shows an error
+	if e.SearchText != "" {
+		e.SearchDone(search.QueryServers(ctx, feed, e.SearchText)) // the page shows an error
 		return nil
 	}
 	a, err := feed.QueryDNS(ctx, *e.Probe)

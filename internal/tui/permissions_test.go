@@ -17,7 +17,7 @@ import (
 func newDriverWithACLs(t *testing.T, s *source.State, path string, allowed func(source.Permission) bool) *driver {
 	d := newDriver(t, s, path)
 	d.feed.OnCheckPermission = allowed
-	d.permissions = rights.New(d.feed) // newDriver does not run the command that queries permissions
+	d.permissions = rights.NewPermissionCache(d.feed) // newDriver does not run the command that queries permissions
 	_, cmd := d.Update(nil)
 	d.runCmd(cmd)
 	return d

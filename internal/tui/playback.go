@@ -54,8 +54,8 @@ func (c *clusterView) doPlaybackAction(a ui.Action, current page.Page) page.Effe
 			return page.Effect{}
 		}
 	case ui.Rewind:
-		if p, ok := current.(page.Timed); ok {
-			if at, ok := p.Time(); ok {
+		if p, ok := current.(page.TimeSelector); ok {
+			if at, ok := p.SelectedTime(); ok {
 				return c.showStateAt(at)
 			}
 		}
@@ -113,7 +113,7 @@ func (c *clusterView) promptForTime() page.Effect {
 		}
 		return ""
 	}}
-	return page.Effect{Ask: prompt, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}

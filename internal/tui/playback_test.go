@@ -118,11 +118,11 @@ func TestEventSelectsTime(t *testing.T) {
 	d.press("0")
 	d.press("<")
 	d.assertShows("state of 15:06:26")
-	p, ok := d.history.current.page.(page.Timed)
+	p, ok := d.history.current.page.(page.TimeSelector)
 	if !ok {
 		t.Fatal("the page events does not implement Timed")
 	}
-	if at, ok := p.Time(); !ok || !at.Equal(tuitest.Now().Add(-3*time.Minute)) {
+	if at, ok := p.SelectedTime(); !ok || !at.Equal(tuitest.Now().Add(-3*time.Minute)) {
 		t.Errorf("selected is what happened at %v, want the last by then", at)
 	}
 }

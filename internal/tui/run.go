@@ -40,7 +40,7 @@ const restoreTimeout = 2 * time.Second
 func Run(ctx context.Context, c Config, t Terminal) error {
 	m := New(c)
 	defer m.close()
-	defer m.commands.End()
+	defer m.commands.Shutdown()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	r := &runner{m: m, panics: c.Panics, signals: make(chan os.Signal, 4), resized: make(chan os.Signal, 1)}

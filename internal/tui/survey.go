@@ -77,7 +77,7 @@ func (s *contextSurveyor) stop() {
 func (s *contextSurveyor) scheduleSurvey(name string, delay time.Duration) tea.Cmd {
 	r, commands := s.round, s.commands
 	return func() tea.Msg {
-		ctx, done, ok := commands.Begin()
+		ctx, done, ok := commands.Add()
 		if !ok {
 			return nil
 		}

@@ -152,7 +152,7 @@ func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 		if n := surveyCount.Load() - before; n != 4 {
 			t.Errorf("%d looks at the return, want 4", n)
 		}
-		m.commands.End()
+		m.commands.Shutdown()
 		m.close()
 		if n := running.Load(); n != 0 {
 			t.Errorf("%d looks go on after the end", n)

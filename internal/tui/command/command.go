@@ -1,7 +1,7 @@
-// Package command runs the configured commands of the dashboard.
+// Package command runs the dashboard's custom commands.
 //
-// A command is prepared for the selected object, then it runs in the background or with access to
-// the terminal. The dashboard displays its output.
+// A command is prepared for the selected object, then it runs in the background or with access to the terminal. The
+// dashboard displays its output.
 package command
 
 import (
@@ -23,21 +23,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
-// Command is a configured command with a key. Create it with New.
+// Command is a custom command with a shortcut. Create it with New.
 //
-// It runs without a shell, with the configured arguments, because anyone who can register objects
-// determines their names, which must not be executed as commands or options on the operator's
-// machine.
+// It runs without a shell, with the configured arguments: anyone who can register objects chooses their names, which
+// must not be interpreted as commands or flags on the operator's host.
 type Command struct {
 	Name, Key, Help string
-	// On are the kinds of objects that it supports; empty means all.
-	On   []string
-	args []object.Template
-	// Confirm asks for confirmation. Writes means that it changes the cluster, so it is not
-	// available in read-only mode.
+	// Kinds are the kinds of objects that the command supports; empty means all.
+	Kinds []string
+	args  []object.Template
+	// Confirm prompts for confirmation. Writes means that the command changes the cluster, so it is not available in
+	// read-only mode.
 	Confirm, Writes bool
-	// Terminal gives the command access to the terminal. Otherwise its output is shown on a page
-	// after it has ended, at the latest after Timeout.
+	// Terminal gives the command access to the terminal. Otherwise its output is shown on a page after it has exited,
+	// at the latest after Timeout.
 	Terminal bool
 	Timeout  time.Duration
 }
@@ -45,18 +44,18 @@ type Command struct {
 // DefaultTimeout is the default of Timeout.
 const DefaultTimeout = time.Minute
 
-// New returns c with its words, the program first. It fails if they are not valid.
-func New(c Command, words []string) (Command, error) {
-	for _, k := range c.On {
+// New returns c with the argument templates argv, the executable first. It fails if they are invalid.
+func New(c Command, argv []string) (Command, error) {
+	for _, k := range c.Kinds {
 		if !slices.Contains(object.Kinds(), k) {
 			return c, fmt.Errorf("on: there is no kind of object %q: use %s", k, strings.Join(object.Kinds(), ", "))
 		}
 	}
-	if len(words) == 0 || words[0] == "" {
+	if len(argv) == 0 || argv[0] == "" {
 		return c, errors.New("run: enter a program and its arguments, as in [\"ping\", \"-c1\", \"{{.Address}}\"]")
 	}
-	for i, w := range words {
-		t, err := object.ParseTemplate(w, c.On)
+	for i, w := range argv {
+		t, err := object.ParseTemplate(w, c.Kinds)
 		if err != nil {
 			return c, fmt.Errorf("run: %w", err)
 		}
@@ -64,7 +63,7 @@ func New(c Command, words []string) (Command, error) {
 		case t.IsLiteral():
 		case i == 0:
 			return c, fmt.Errorf("run: %q: the name of the program cannot contain fields", w)
-		case i > 1 && isShell(words[0]) && asksForScript(words[i-1]):
+		case i > 1 && isShell(argv[0]) && isScriptFlag(argv[i-1]):
 			return c, fmt.Errorf("run: %q: fields are not allowed in scripts, because names from the cluster would be executed; use variables such as \"$CTL_SELECTED_NODE\", or \"$1\" with the field as the next argument", w)
 		}
 		c.args = append(c.args, t)
@@ -75,22 +74,22 @@ func New(c Command, words []string) (Command, error) {
 	return c, nil
 }
 
-// isShell reports whether a program executes scripts from its arguments.
+// isShell reports whether the named executable runs scripts from its arguments.
 func isShell(name string) bool {
 	name = strings.TrimSuffix(strings.ToLower(filepath.Base(name)), ".exe")
 	return slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "ash", "fish", "cmd", "powershell", "pwsh"}, name)
 }
 
-// asksForScript reports whether the argument after an option is a script.
-func asksForScript(option string) bool {
-	o := strings.ToLower(option)
+// isScriptFlag reports whether the argument after flag is a script.
+func isScriptFlag(flag string) bool {
+	o := strings.ToLower(flag)
 	return strings.HasPrefix(o, "-") && !strings.HasPrefix(o, "--") && strings.Contains(o, "c") || o == "/c" || o == "/k" || o == "--command"
 }
 
-// words returns the program and its arguments for an object.
-func (c *Command) words(o object.Object, values func(string) (string, bool)) ([]string, error) {
+// expandArgs returns the executable and its arguments for an object.
+func (c *Command) expandArgs(o object.Object, values func(string) (string, bool)) ([]string, error) {
 	var out []string
-	options := true // arguments that begin with a dash are options until "--"
+	options := true // arguments that begin with a dash are flags until "--"
 	for _, t := range c.args {
 		w := t.Expand(o, values)
 		if options && t.StartsWithField() && strings.HasPrefix(w, "-") {
@@ -105,124 +104,122 @@ func (c *Command) words(o object.Object, values func(string) (string, bool)) ([]
 	return out, nil
 }
 
-// fits reports whether the command supports the object; chosen is false if there is none.
-func (c *Command) fits(o object.Object, chosen bool) bool {
-	return len(c.On) == 0 || chosen && slices.Contains(c.On, o.Kind)
+// supportsObject reports whether the command supports o; hasSelection is false if no object is selected.
+func (c *Command) supportsObject(o object.Object, hasSelection bool) bool {
+	return len(c.Kinds) == 0 || hasSelection && slices.Contains(c.Kinds, o.Kind)
 }
 
-// Group contains the running commands, which end with the dashboard. The zero value is empty.
+// Group tracks the running commands so that they stop with the dashboard. The zero value is empty.
 type Group struct {
-	mu    sync.Mutex
-	ended bool
-	stops map[int]context.CancelFunc
-	next  int
-	all   sync.WaitGroup
+	mu      sync.Mutex
+	closed  bool
+	cancels map[int]context.CancelFunc
+	nextID  int
+	running sync.WaitGroup
 }
 
-// Begin adds a command. ok is false if the dashboard has ended. end must be called when the command
-// has ended.
-func (g *Group) Begin() (ctx context.Context, end func(), ok bool) {
+// Add registers a command. ok is false after Shutdown. done must be called when the command has exited.
+func (g *Group) Add() (ctx context.Context, done func(), ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ended {
+	if g.closed {
 		return nil, nil, false
 	}
-	if g.stops == nil {
-		g.stops = map[int]context.CancelFunc{}
+	if g.cancels == nil {
+		g.cancels = map[int]context.CancelFunc{}
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	id := g.next
-	g.next++
-	g.stops[id] = stop
-	g.all.Add(1)
+	id := g.nextID
+	g.nextID++
+	g.cancels[id] = stop
+	g.running.Add(1)
 	return ctx, func() {
 		stop()
 		g.mu.Lock()
-		delete(g.stops, id)
+		delete(g.cancels, id)
 		g.mu.Unlock()
-		g.all.Done()
+		g.running.Done()
 	}, true
 }
 
-// End stops all commands and waits for them.
-func (g *Group) End() {
+// Shutdown cancels all commands and waits for them.
+func (g *Group) Shutdown() {
 	g.mu.Lock()
-	g.ended = true
-	for _, stop := range g.stops {
+	g.closed = true
+	for _, stop := range g.cancels {
 		stop()
 	}
 	g.mu.Unlock()
-	g.all.Wait()
+	g.running.Wait()
 }
 
 // Target is the object and the environment of a command.
 type Target struct {
-	// Object is the selected object; Chosen is false if there is none.
-	Object object.Object
-	Chosen bool
-	// ReadOnly is the reason why nothing can be changed, or "".
-	ReadOnly string
-	// Values returns the fields that are available for all objects.
-	Values func(field string) (string, bool)
-	// Environ contains the variables of the command, as NAME=value, except those of the object.
+	// Object is the selected object; HasSelection is false if there is none.
+	Object       object.Object
+	HasSelection bool
+	// ReadOnlyReason is why writes are disabled, or "".
+	ReadOnlyReason string
+	// CommonFields returns the fields that are available for all objects.
+	CommonFields func(field string) (string, bool)
+	// Environ is the command's environment, as NAME=value, without the object's variables.
 	Environ []string
 }
 
-// Prepared is a command with its arguments for an object.
+// Prepared is a command whose arguments have been expanded for an object.
 type Prepared struct {
 	*Command
-	words   []string
+	argv    []string
 	object  object.Object
 	environ []string
 }
 
-// Prepare returns the command with the name. If several share a key, it selects the one that
-// supports the object.
-func Prepare(all []Command, name string, at Target) (*Prepared, error) {
-	i := slices.IndexFunc(all, func(c Command) bool { return c.Name == name })
+// Prepare returns the named command. If several share a shortcut, it selects the one that supports the object.
+func Prepare(commands []Command, name string, target Target) (*Prepared, error) {
+	i := slices.IndexFunc(commands, func(c Command) bool { return c.Name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("there is no command %q in dashboard.json", ui.Sanitize(name))
 	}
-	o := at.Object
+	o := target.Object
 	var kinds []string
-	for k := i; k < len(all); k++ {
-		c := &all[k]
-		if k > i && (c.Key == "" || c.Key != all[i].Key) {
+	for k := i; k < len(commands); k++ {
+		c := &commands[k]
+		if k > i && (c.Key == "" || c.Key != commands[i].Key) {
 			continue
 		}
-		if !c.fits(o, at.Chosen) {
-			kinds = append(kinds, c.On...)
+		if !c.supportsObject(o, target.HasSelection) {
+			kinds = append(kinds, c.Kinds...)
 			continue
 		}
-		if c.Writes && at.ReadOnly != "" {
-			return nil, fmt.Errorf("nothing can be changed now: %s", at.ReadOnly)
+		if c.Writes && target.ReadOnlyReason != "" {
+			return nil, fmt.Errorf("nothing can be changed now: %s", target.ReadOnlyReason)
 		}
-		if len(c.On) == 0 {
+		if len(c.Kinds) == 0 {
 			o = object.Object{}
 		}
-		words, err := c.words(o, at.Values)
+		argv, err := c.expandArgs(o, target.CommonFields)
 		if err != nil {
 			return nil, fmt.Errorf("did not run %s: %w", c.Name, err)
 		}
-		return &Prepared{c, words, o, append(slices.Clip(at.Environ), o.Environment("CTL_SELECTED_")...)}, nil
+		return &Prepared{c, argv, o, append(slices.Clip(target.Environ), o.Environment("CTL_SELECTED_")...)}, nil
 	}
 	what := "nothing is selected"
-	if at.Chosen {
+	if target.HasSelection {
 		what = "a " + o.Kind + " is selected"
 	}
 	return nil, fmt.Errorf("%s is for a %s, and %s", name, strings.Join(kinds, ", a "), what)
 }
 
-// Line returns the command line, quoted for a shell.
-func (p *Prepared) Line() string { return source.QuoteCommandLine(p.words) }
+// CommandLine returns the command line, quoted for a shell.
+func (p *Prepared) CommandLine() string { return source.QuoteCommandLine(p.argv) }
 
-// Question returns the question before the command runs, or nil. require is the text that must be
-// typed before a change; if empty, y is sufficient.
-func (p *Prepared) Question(cluster, require string) *ui.ConfirmDialog {
+// ConfirmDialog returns the dialog to show before the command runs, or nil. confirmText must be typed before a write;
+// if it is empty, y is sufficient.
+func (p *Prepared) ConfirmDialog(cluster, confirmText string) *ui.ConfirmDialog {
 	if !p.Writes {
-		require = ""
+		confirmText = ""
 	}
-	if !p.Confirm && require == "" {
+	if !p.Confirm && confirmText == "" {
 		return nil
 	}
 	object := p.object.Name
@@ -230,12 +227,12 @@ func (p *Prepared) Question(cluster, require string) *ui.ConfirmDialog {
 		object = "(nothing selected)"
 	}
 	effect := "the effects of this configured command are not known"
-	return &ui.ConfirmDialog{Verb: "Run " + p.Name, Objects: []string{object}, Cluster: cluster, Effects: []string{effect}, Command: p.Line(), Require: require}
+	return &ui.ConfirmDialog{Verb: "Run " + p.Name, Objects: []string{object}, Cluster: cluster, Effects: []string{effect}, Command: p.CommandLine(), Require: confirmText}
 }
 
-// Program returns the program with its arguments and environment.
-func (p *Prepared) Program() *exec.Cmd {
-	cmd := exec.Command(p.words[0], p.words[1:]...) //nolint:gosec // it is what the operator has written
+// ExecCmd returns an exec.Cmd with the command's arguments and environment.
+func (p *Prepared) ExecCmd() *exec.Cmd {
+	cmd := exec.Command(p.argv[0], p.argv[1:]...) //nolint:gosec // it is what the operator has written
 	cmd.Env = p.environ
 	return cmd
 }
@@ -243,11 +240,11 @@ func (p *Prepared) Program() *exec.Cmd {
 // maxOutput is the maximum size of the output that is kept.
 const maxOutput = 1 << 20
 
-// Run runs the command and returns its output. It does not wait for child processes that remain.
+// Run runs the command and returns its output. It does not wait for leftover child processes.
 func (p *Prepared) Run(ctx context.Context) (output string, err error) {
 	ctx, stop := context.WithTimeout(ctx, p.Timeout)
 	defer stop()
-	cmd := exec.CommandContext(ctx, p.words[0], p.words[1:]...) //nolint:gosec // it is what the operator has written
+	cmd := exec.CommandContext(ctx, p.argv[0], p.argv[1:]...) //nolint:gosec // it is what the operator has written
 	cmd.Env = p.environ
 	subprocess.SetProcessGroup(cmd)
 	cmd.WaitDelay = time.Second
@@ -260,12 +257,12 @@ func (p *Prepared) Run(ctx context.Context) (output string, err error) {
 	return out.String(), err
 }
 
-// Ended describes the result of a command, from its error and its duration.
-func Ended(err error, took time.Duration) string {
+// DescribeExit describes a command's result, given its error and run time.
+func DescribeExit(err error, elapsed time.Duration) string {
 	var exit *exec.ExitError
 	switch {
 	case err == nil:
-		return "exit code 0 after " + format.Age(took)
+		return "exit code 0 after " + format.Age(elapsed)
 	case errors.As(err, &exit) && exit.ExitCode() >= 0:
 		return "exit code " + strconv.Itoa(exit.ExitCode())
 	}

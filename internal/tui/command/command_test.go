@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/object"
 )
 
-func TestWrongCommands(t *testing.T) {
+func TestInvalidCommandsAreRejected(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		on    []string
@@ -28,7 +28,7 @@ func TestWrongCommands(t *testing.T) {
 		{"field of an object in a command for all pages", nil, []string{"x", "{{.Node}}"}, "use Context, Datacenter, Agent"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := command.New(command.Command{Name: "x", On: c.on}, c.words)
+			_, err := command.New(command.Command{Name: "x", Kinds: c.on}, c.words)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want one with %q", err, c.want)
 			}
@@ -36,11 +36,11 @@ func TestWrongCommands(t *testing.T) {
 	}
 }
 
-// TestPrepare checks which of the commands with the same key is selected for an object.
+// TestPrepare checks which of the commands with the same shortcut is selected for an object.
 func TestPrepare(t *testing.T) {
 	var all []command.Command
 	for _, c := range []command.Command{
-		{Name: "any", Key: "A", Writes: true}, {Name: "a-node", Key: "X", On: []string{"node"}}, {Name: "a-key", Key: "X", On: []string{"key"}},
+		{Name: "any", Key: "A", Writes: true}, {Name: "a-node", Key: "X", Kinds: []string{"node"}}, {Name: "a-key", Key: "X", Kinds: []string{"key"}},
 	} {
 		c, err := command.New(c, []string{"echo", c.Name})
 		if err != nil {
@@ -55,12 +55,12 @@ func TestPrepare(t *testing.T) {
 		at   command.Target
 		want string // command line, or error
 	}{
-		{"first command supports the object", "a-key", command.Target{Object: key, Chosen: true}, "echo a-key"},
-		{"second command on the key supports the object", "a-node", command.Target{Object: key, Chosen: true}, "echo a-key"},
-		{"no command supports the object", "a-node", command.Target{Object: object.Object{Kind: "check"}, Chosen: true}, "a-node is for a node, a key, and a check is selected"},
+		{"first command supports the object", "a-key", command.Target{Object: key, HasSelection: true}, "echo a-key"},
+		{"second command on the key supports the object", "a-node", command.Target{Object: key, HasSelection: true}, "echo a-key"},
+		{"no command supports the object", "a-node", command.Target{Object: object.Object{Kind: "check"}, HasSelection: true}, "a-node is for a node, a key, and a check is selected"},
 		{"nothing is selected", "a-key", command.Target{}, "a-key is for a key, and nothing is selected"},
 		{"command for all objects", "any", command.Target{}, "echo any"},
-		{"read-only", "any", command.Target{ReadOnly: "it is held"}, "nothing can be changed now: it is held"},
+		{"read-only", "any", command.Target{ReadOnlyReason: "it is held"}, "nothing can be changed now: it is held"},
 		{"an unknown name", "nope", command.Target{}, `there is no command "nope" in dashboard.json`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -70,7 +70,7 @@ func TestPrepare(t *testing.T) {
 			if err != nil {
 				got = err.Error()
 			} else {
-				got = p.Line()
+				got = p.CommandLine()
 			}
 			if !strings.HasPrefix(got, c.want) {
 				t.Errorf("Prepare(%q) = %q, want %q", c.run, got, c.want)

@@ -1,6 +1,5 @@
-// Package dialogs contains the dialogs that find something while the operator types: the search
-// everywhere, the list of keys, and the menu of commands.
+// Package dialogs contains the dialogs that filter as the operator types: the global search, the shortcut list and the
+// command menu.
 //
-// Each returns an effect that opens its dialog; the answer is a further effect, which the model
-// executes.
+// Each returns an effect that opens its dialog; closing the dialog yields a further effect, which the model executes.
 package dialogs

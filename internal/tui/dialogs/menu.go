@@ -9,32 +9,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// Menu is the dialog for typed commands. It remembers the commands that were entered. The zero value
-// is ready to use.
-type Menu struct {
-	entered []string // the newest last
+// CommandMenu is the dialog for typed commands. It keeps a history of entered commands. The zero value is ready to use.
+type CommandMenu struct {
+	history []string // newest last
 }
 
-// Names are the names in the settings that can be arguments of commands.
-type Names struct {
-	Commands []string // configured commands, for run
+// MenuArguments are the configured names that the command menu offers as arguments.
+type MenuArguments struct {
+	Commands []string // custom commands, for run
 	Filters  []string // saved filters, for filter
 }
 
-// typed is a command that can be typed, in addition to the paths of pages.
-type typed struct {
+// menuCommand is a command that can be typed, in addition to the paths of pages.
+type menuCommand struct {
 	name, argument, help string
 	// values are the possible arguments; nil means any text.
 	values []string
 }
 
-// typedCommands returns the commands that the model executes.
-func typedCommands(env *page.Env, n Names) []typed {
+// menuCommands returns the commands that the model executes.
+func menuCommands(env *page.Env, n MenuArguments) []menuCommand {
 	var contexts []string
 	for _, c := range env.Contexts {
 		contexts = append(contexts, c.Name)
 	}
-	return []typed{
+	return []menuCommand{
 		{"search", "TEXT", "list everything with this name", nil},
 		{"filter", "TEXT", "show only rows that match", n.Filters},
 		{"at", "TIME", "show the state at a time, such as 14:03, or 5m ago", nil},
@@ -49,17 +48,17 @@ func typedCommands(env *page.Env, n Names) []typed {
 	}
 }
 
-// Open returns the dialog.
-func (m *Menu) Open(env *page.Env, n Names) page.Effect {
-	commands := typedCommands(env, n)
+// Open returns an effect that opens the menu.
+func (m *CommandMenu) Open(env *page.Env, n MenuArguments) page.Effect {
+	commands := menuCommands(env, n)
 	menu := ui.NewPicker(ui.Picker{
 		Heading:       "Command",
 		AllowFreeText: true,
 		EmptyText:     "Enter runs what you have typed.",
 		Footer:        "enter runs, tab completes, esc closes",
-		Find:          func(text string) []*ui.Item { return m.items(env, commands, strings.TrimLeft(text, " ")) },
+		Find:          func(text string) []*ui.Item { return m.matchingItems(env, commands, strings.TrimLeft(text, " ")) },
 	}, "")
-	return page.Effect{Ask: menu, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: menu, Then: func(a ui.DialogResult) page.Effect {
 		line := strings.TrimSpace(a.Text)
 		if a.ID != "" {
 			line = a.ID
@@ -67,28 +66,28 @@ func (m *Menu) Open(env *page.Env, n Names) page.Effect {
 		if !a.OK || line == "" {
 			return page.Effect{}
 		}
-		m.entered = append(slices.DeleteFunc(m.entered, func(l string) bool { return l == line }), line)
-		return page.Effect{Line: line}
+		m.history = append(slices.DeleteFunc(m.history, func(l string) bool { return l == line }), line)
+		return page.Effect{CommandLine: line}
 	}}
 }
 
-// items returns the commands and pages for a typed text, the best first. Their IDs are command lines.
-func (m *Menu) items(env *page.Env, commands []typed, text string) []*ui.Item {
-	if word, begun, argument := strings.Cut(text, " "); argument {
-		return arguments(commands, word, begun)
+// matchingItems returns the commands and pages that match text, best first. Their IDs are command lines.
+func (m *CommandMenu) matchingItems(env *page.Env, commands []menuCommand, text string) []*ui.Item {
+	if word, partial, argument := strings.Cut(text, " "); argument {
+		return argumentItems(commands, word, partial)
 	}
 	var out []*ui.Item
 	if strings.Contains(text, "/") {
 		if strings.HasSuffix(text, "/") {
-			out = append(out, line(text))
+			out = append(out, commandLineItem(text))
 		}
 		for _, path := range pages.Complete(env, text) {
-			out = append(out, line(path))
+			out = append(out, commandLineItem(path))
 		}
 		return out
 	}
 	if text == "" {
-		out = m.recent()
+		out = m.recentItems()
 	}
 	ranked := [ui.NoMatch + 1][]*ui.Item{}
 	q := ui.ParseQuery(text)
@@ -119,18 +118,18 @@ func (m *Menu) items(env *page.Env, commands []typed, text string) []*ui.Item {
 	return out
 }
 
-// line returns the item for a complete command line.
-func line(text string) *ui.Item { return &ui.Item{ID: text, Name: text, Insert: text} }
+// commandLineItem returns the item for a complete command line.
+func commandLineItem(text string) *ui.Item { return &ui.Item{ID: text, Name: text, Insert: text} }
 
-// maxRecent is the number of recent commands, and of recent pages, that are offered.
-const maxRecent = 5
+// maxRecentItems is the number of recent commands, and of recent pages, that are offered.
+const maxRecentItems = 5
 
-// recent returns the commands that were entered last, the newest first.
-func (m *Menu) recent() []*ui.Item {
+// recentItems returns the most recently entered commands, newest first.
+func (m *CommandMenu) recentItems() []*ui.Item {
 	var out []*ui.Item
-	for _, text := range slices.Backward(m.entered) {
-		if len(out) < maxRecent {
-			i := line(text)
+	for _, text := range slices.Backward(m.history) {
+		if len(out) < maxRecentItems {
+			i := commandLineItem(text)
 			i.Note = "recent"
 			out = append(out, i)
 		}
@@ -138,9 +137,9 @@ func (m *Menu) recent() []*ui.Item {
 	return out
 }
 
-// arguments returns the possible arguments of a command that match the begun one.
-func arguments(commands []typed, word, begun string) []*ui.Item {
-	q := ui.ParseQuery(begun)
+// argumentItems returns the arguments of the command word that match partial.
+func argumentItems(commands []menuCommand, word, partial string) []*ui.Item {
+	q := ui.ParseQuery(partial)
 	var out []*ui.Item
 	for _, c := range commands {
 		if c.name != word {
@@ -148,7 +147,7 @@ func arguments(commands []typed, word, begun string) []*ui.Item {
 		}
 		for _, v := range c.values {
 			if q.Rank(v) <= ui.MatchSubstring {
-				out = append(out, line(word+" "+v))
+				out = append(out, commandLineItem(word+" "+v))
 			}
 		}
 	}

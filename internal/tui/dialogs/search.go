@@ -17,51 +17,49 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// Search is the dialog that searches everywhere. Objects that the dashboard has read are found
-// immediately; the servers are asked for the others in the background. The zero value is closed. It
-// is used by one goroutine.
-type Search struct {
-	picker  *ui.Picker // nil while it is closed
-	env     func() *page.Env
-	recent  []*pages.Result
-	results []*pages.Result
-	found   *search.Found // last answer of the servers
-	asking  string        // text for which the servers are being asked, or ""
-	stop    context.CancelFunc
-	seen    [4]uint64 // versions of the searched sections
+// SearchDialog is the global search. Objects that the dashboard has loaded are found immediately; the servers are
+// queried for the others in the background. The zero value is closed. It is not safe for concurrent use.
+type SearchDialog struct {
+	picker       *ui.Picker // nil while it is closed
+	env          func() *page.Env
+	recent       []*pages.Result
+	results      []*pages.Result
+	found        *search.ServerResults // last response from the servers
+	pendingQuery string                // text of the query in flight, or ""
+	cancel       context.CancelFunc
+	seenVersions [4]uint64 // versions of the searched sections
 }
 
 const (
-	// askDelay is the time without a key before the servers are asked. Shorter asks more often while
-	// the operator types, longer delays the result.
-	askDelay = 100 * time.Millisecond
-	// askTime is the maximum time for an answer.
-	askTime = 30 * time.Second
-	// askLength is the minimum length of the text, because shorter ones match almost everything.
-	askLength = 2
-	// listedResults is the number of results in the dialog.
-	listedResults = 100
+	// searchDebounce is the time without a key press before the servers are queried. A shorter one sends more queries
+	// while the operator types; a longer one delays the result.
+	searchDebounce = 100 * time.Millisecond
+	// searchTimeout is the maximum time to wait for a response.
+	searchTimeout = 30 * time.Second
+	// minSearchLength is the minimum query length, because shorter queries match almost everything.
+	minSearchLength        = 2
+	maxSearchDialogResults = 100
 )
 
-// FoundMsg contains the objects that the servers have found. The model passes it to Answered.
-type FoundMsg struct {
-	of    *ui.Picker
-	found *search.Found
-	err   error
+// SearchResultMsg contains the objects that the servers have found. The model passes it to HandleResult.
+type SearchResultMsg struct {
+	picker *ui.Picker
+	found  *search.ServerResults
+	err    error
 }
 
-// Open returns the dialog. env returns the current environment. recent are the results that are
-// offered before a text is typed.
-func (s *Search) Open(env func() *page.Env, recent []*pages.Result) page.Effect {
-	s.end()
-	*s = Search{env: env, recent: recent[:min(maxRecent, len(recent))], found: &search.Found{}, seen: versions(env().State)}
+// Open returns an effect that opens the dialog. env returns the current environment. recent are the results that are
+// offered before any text is typed.
+func (s *SearchDialog) Open(env func() *page.Env, recent []*pages.Result) page.Effect {
+	s.cancelQuery()
+	*s = SearchDialog{env: env, recent: recent[:min(maxRecentItems, len(recent))], found: &search.ServerResults{}, seenVersions: searchedVersions(env().State)}
 	s.picker = ui.NewPicker(ui.Picker{
 		Heading:   "Search everywhere",
 		EmptyText: "Nothing matches.",
-		Footer:    searchFoot,
-		Find:      s.items,
+		Footer:    searchDialogFooter,
+		Find:      s.resultItems,
 	}, "")
-	return page.Effect{Ask: s.picker, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: s.picker, Then: func(a ui.DialogResult) page.Effect {
 		i := slices.IndexFunc(s.results, func(r *pages.Result) bool { return r.ID() == a.ID })
 		if !a.OK || i < 0 {
 			return page.Effect{}
@@ -70,9 +68,9 @@ func (s *Search) Open(env func() *page.Env, recent []*pages.Result) page.Effect 
 	}}
 }
 
-// items returns the results for a text.
-func (s *Search) items(text string) []*ui.Item {
-	all, total := pages.Search(s.env(), text, s.found, listedResults)
+// resultItems returns the results for text.
+func (s *SearchDialog) resultItems(text string) []*ui.Item {
+	all, total := pages.Search(s.env(), text, s.found, maxSearchDialogResults)
 	if s.picker != nil {
 		s.picker.Status = ""
 		if total > len(all) {
@@ -90,75 +88,75 @@ func (s *Search) items(text string) []*ui.Item {
 	return items
 }
 
-// versions returns the versions of the searched sections.
-func versions(s *source.State) [4]uint64 {
+// searchedVersions returns the versions of the searched sections.
+func searchedVersions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Services.Version, s.Nodes.Version, s.Problems.Version, s.Sessions.Version}
 }
 
 // Interest returns the sections that must be read while the dialog is open.
-func (s *Search) Interest() source.Section {
+func (s *SearchDialog) Interest() source.Section {
 	if s.picker == nil {
 		return 0
 	}
 	return pages.SearchedSections
 }
 
-// Follow is called after each message, with the open dialog or nil. It updates the results after a
-// change of the state, and asks the servers after a change of the text. It cancels the request when
-// the text changes or the dialog is closed.
-func (s *Search) Follow(open ui.Dialog, feed source.Feed) tea.Cmd {
+// Sync is called after each message, with the open dialog or nil. It refreshes the results when the state has changed,
+// and queries the servers when the text has changed. It cancels the query when the text changes or the dialog is
+// closed.
+func (s *SearchDialog) Sync(openDialog ui.Dialog, feed source.Feed) tea.Cmd {
 	switch {
 	case s.picker == nil:
 		return nil
-	case open != ui.Dialog(s.picker):
-		s.end()
+	case openDialog != ui.Dialog(s.picker):
+		s.cancelQuery()
 		s.picker = nil
 		return nil
 	}
-	if now := versions(s.env().State); now != s.seen {
-		s.seen = now
+	if now := searchedVersions(s.env().State); now != s.seenVersions {
+		s.seenVersions = now
 		s.picker.Refresh()
 	}
 	text := strings.TrimSpace(strings.ToLower(s.picker.Text()))
-	if text == s.asking {
+	if text == s.pendingQuery {
 		return nil
 	}
-	s.end()
-	if len(text) < askLength || s.found.Contains(text) {
+	s.cancelQuery()
+	if len(text) < minSearchLength || s.found.Covers(text) {
 		return nil
 	}
 	s.picker.Status = "searching keys…"
-	ctx, stop := context.WithTimeout(context.Background(), askTime)
-	s.asking, s.stop = text, stop
-	of := s.picker
+	ctx, stop := context.WithTimeout(context.Background(), searchTimeout)
+	s.pendingQuery, s.cancel = text, stop
+	picker := s.picker
 	return func() tea.Msg {
 		defer stop()
-		if !backoff.Sleep(ctx, askDelay) {
+		if !backoff.Sleep(ctx, searchDebounce) {
 			return nil
 		}
-		found, err := search.Ask(ctx, feed, text)
-		return FoundMsg{of, found, err}
+		found, err := search.QueryServers(ctx, feed, text)
+		return SearchResultMsg{picker, found, err}
 	}
 }
 
-// end cancels the request to the servers.
-func (s *Search) end() {
-	if s.stop != nil {
-		s.stop()
+// cancelQuery cancels the query in flight.
+func (s *SearchDialog) cancelQuery() {
+	if s.cancel != nil {
+		s.cancel()
 	}
-	s.stop, s.asking = nil, ""
+	s.cancel, s.pendingQuery = nil, ""
 }
 
-// Answered shows the objects that the servers have found, unless the text has changed.
-func (s *Search) Answered(msg FoundMsg) {
-	if msg.of != s.picker || msg.found.Text != s.asking {
+// HandleResult shows the objects that the servers have found, unless the text has changed.
+func (s *SearchDialog) HandleResult(msg SearchResultMsg) {
+	if msg.picker != s.picker || msg.found.Text != s.pendingQuery {
 		return
 	}
-	s.found, s.picker.Status, s.picker.Footer = msg.found, "", searchFoot
+	s.found, s.picker.Status, s.picker.Footer = msg.found, "", searchDialogFooter
 	s.picker.Refresh()
 	if msg.err != nil {
 		s.picker.Status, s.picker.Footer = "incomplete", "incomplete: "+msg.err.Error()
 	}
 }
 
-const searchFoot = "type any name; enter opens, esc closes"
+const searchDialogFooter = "type any name; enter opens, esc closes"

@@ -8,19 +8,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// Token asks for the secret of a token, with which the dashboard then connects to the same datacenter. why is the
-// reason, or "".
-func Token(env *page.Env, datacenter, why string) page.Effect {
-	ask := &ui.InputDialog{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(why + " The token is used until the dashboard ends, and is not stored."),
+// TokenDialog returns an effect that prompts for a token's secret and reconnects to the same datacenter with it. reason
+// explains the prompt, or is "".
+func TokenDialog(env *page.Env, datacenter, reason string) page.Effect {
+	prompt := &ui.InputDialog{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(reason + " The token is used until the dashboard ends, and is not stored."),
 		Validate: func(text string) string {
 			if strings.TrimSpace(text) == "" {
 				return "Enter the secret of a token, or press esc to continue without one."
 			}
 			return ""
 		}}
-	ask.Input.Hidden = true
+	prompt.Input.Hidden = true
 	key := env.Keys.Key(ui.Token)
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, key+" asks for a token again.")
 		}
@@ -28,9 +28,9 @@ func Token(env *page.Env, datacenter, why string) page.Effect {
 	}}
 }
 
-// NeedsToken returns the reason to ask for a token: the agent has refused a request without one, or does not know the
-// entered one. It returns "" if there is none.
-func NeedsToken(c *source.Connection) string {
+// TokenPromptReason returns why the operator must be prompted for a token: the agent has denied a request without one,
+// or does not know the entered one. It returns "" if no prompt is needed.
+func TokenPromptReason(c *source.Connection) string {
 	switch p := c.Unauthorized; {
 	case p == nil:
 		return ""

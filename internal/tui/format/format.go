@@ -1,4 +1,4 @@
-// Package format formats numbers, times, states and facts for all pages of the dashboard.
+// Package format formats numbers, times, statuses and facts for all dashboard pages.
 package format
 
 import (
@@ -13,9 +13,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// Level returns the level for a state of the API or of the gossip pool.
-func Level(word string) ui.Level {
-	switch word {
+// StatusLevel returns the level for a health status or a gossip member status.
+func StatusLevel(status string) ui.Level {
+	switch status {
 	case source.Passing, "alive":
 		return ui.Passing
 	case source.Warning, "leaving":
@@ -28,17 +28,17 @@ func Level(word string) ui.Level {
 	return ui.Unknown
 }
 
-// State returns a cell with the symbol and the name of a state.
-func State(word string) ui.Cell {
-	if word == "" {
+// StatusCell returns a cell with a status and its symbol.
+func StatusCell(status string) ui.Cell {
+	if status == "" {
 		return ui.Cell{Text: "unknown", Level: ui.Unknown, Glyph: true}
 	}
-	return ui.Cell{Text: word, Level: Level(word), Glyph: true}
+	return ui.Cell{Text: status, Level: StatusLevel(status), Glyph: true}
 }
 
-// Badness returns the rank of a state, the worst first.
-func Badness(word string) int {
-	switch word {
+// SeverityRank returns the sort rank of a status; the worst is 0.
+func SeverityRank(status string) int {
+	switch status {
 	case source.Critical, "failed":
 		return 0
 	case source.Warning, "leaving":
@@ -51,16 +51,16 @@ func Badness(word string) int {
 	return 4
 }
 
-// Count returns a number that is highlighted unless it is zero.
-func Count(n int, l ui.Level) ui.Cell {
+// CountCell returns a cell with n, highlighted unless it is zero.
+func CountCell(n int, l ui.Level) ui.Cell {
 	if n == 0 {
 		return ui.Cell{Text: "0", Level: ui.Faint}
 	}
 	return ui.Cell{Text: strconv.Itoa(n), Level: l}
 }
 
-// Number returns n, or a dash if it is unknown.
-func Number(n uint64) ui.Cell {
+// NumberCell returns a cell with n, or a dash for 0, which means unknown.
+func NumberCell(n uint64) ui.Cell {
 	if n == 0 {
 		return ui.Cell{Text: "-", Level: ui.Faint}
 	}
@@ -68,11 +68,11 @@ func Number(n uint64) ui.Cell {
 }
 
 // Plural returns "1 node" or "3 nodes".
-func Plural(n int, noun string) string {
+func Plural(n int, singular string) string {
 	if n == 1 {
-		return "1 " + noun
+		return "1 " + singular
 	}
-	return strconv.Itoa(n) + " " + noun + "s"
+	return strconv.Itoa(n) + " " + singular + "s"
 }
 
 // Age formats a duration with one or two units.
@@ -90,8 +90,8 @@ func Age(d time.Duration) string {
 	return strconv.Itoa(int(d/(24*time.Hour))) + " days"
 }
 
-// Took formats a short duration, such as a round trip.
-func Took(d time.Duration) string {
+// Latency formats a short duration, such as a round trip.
+func Latency(d time.Duration) string {
 	switch {
 	case d <= 0:
 		return "-"
@@ -121,15 +121,15 @@ func Clock(t time.Time) string {
 	return t.Format("15:04:05")
 }
 
-// FirstLine returns the first line of a text, without surrounding spaces.
+// FirstLine returns the first line of s, without surrounding spaces.
 func FirstLine(s string) string {
 	s = strings.TrimSpace(s)
 	line, _, _ := strings.Cut(s, "\n")
 	return strings.TrimSpace(line)
 }
 
-// Rate formats the newest value, or returns "-" if there is none.
-func Rate(values []float64) string {
+// LatestRate formats the newest value, or returns "-" if there is none.
+func LatestRate(values []float64) string {
 	if len(values) == 0 || values[len(values)-1] < 0 {
 		return "-"
 	}
@@ -184,17 +184,17 @@ func PlainFacts(pairs ...string) []string {
 	return out
 }
 
-// Trim returns at most height lines. The lines of facts and tables already have the right width.
-func Trim(lines []string, height int) []string {
+// LimitLines returns at most height lines. The lines of facts and tables already have the right width.
+func LimitLines(lines []string, height int) []string {
 	if len(lines) > max(0, height) {
 		return lines[:max(0, height)]
 	}
 	return lines
 }
 
-// Strip draws the last n states of a check, the newest last: high blocks are failures. States with
-// different outputs count as one, so a long strip means that the check changes often.
-func Strip(g *ui.Glyphs, c *source.Check, n int) string {
+// HistorySparkline draws the last n statuses of a check, newest last; tall blocks are failures. Consecutive entries
+// that differ only in output count as one, so a long sparkline means that the check flaps.
+func HistorySparkline(g *ui.Glyphs, c *source.Check, n int) string {
 	if c.History == nil {
 		return ""
 	}

@@ -1,8 +1,6 @@
-// Package layout draws the screen around a page: the header with the path of the page, warnings,
-// the last line, and dialogs.
+// Package layout draws the screen around a page: the header with breadcrumbs, banners, the footer and dialogs.
 //
-// A [Scene] contains everything that is drawn. The positions of the last screen are stored, to find
-// the object of a click.
+// A [Scene] contains everything that is drawn. Positions from the last frame are kept for hit testing of clicks.
 package layout
 
 import (
@@ -21,27 +19,27 @@ import (
 
 // The minimum size of the screen.
 const (
-	minWidth  = 20
-	minHeight = 4
-	// tallHeader is the minimum height for a header with two lines.
-	tallHeader = 12
-	// maxHeader is the maximum width of the header of a page that is printed.
-	maxHeader = 160
+	minScreenWidth  = 20
+	minScreenHeight = 4
+	// tallHeaderMinHeight is the minimum screen height for a two-line header.
+	tallHeaderMinHeight = 12
+	// maxHeaderWidth is the maximum header width in non-interactive output.
+	maxHeaderWidth = 160
 )
 
 // Scene is the content of a screen.
 type Scene struct {
-	// Env is the environment of the page, for the point in time that it shows.
+	// Env is the page's environment, for the point in time that it shows.
 	Env *page.Env
 	// State is the current state, and Now the current time.
 	State *source.State
 	Now   time.Time
-	// Earlier is the earlier state that is shown, or nil. ShowsEarlier means that the page shows
-	// it; some pages have no recorded data.
-	Earlier      *source.State
-	ShowsEarlier bool
-	// Paused is the time at which updates were paused, or zero.
-	Paused time.Time
+	// Historical is the displayed historical state, or nil. ShowsHistorical means that the page shows it; some pages
+	// have no recorded data.
+	Historical      *source.State
+	ShowsHistorical bool
+	// PausedAt is the time at which updates were paused, or zero.
+	PausedAt time.Time
 	// Context and Datacenter are the names of the configured cluster, or "". Protected means that a
 	// name must be typed to confirm destructive actions.
 	Context, Datacenter string
@@ -51,85 +49,83 @@ type Scene struct {
 	// Notice is a message, or "".
 	Notice      string
 	NoticeLevel ui.Level
-	// Typed is the filter that is being typed, or nil.
-	Typed *ui.Input
+	// FilterInput is the filter that is being typed, or nil.
+	FilterInput *ui.Input
 	// Dialog covers part of the screen; nil if there is none.
 	Dialog ui.Dialog
 }
 
-// page returns the page that is shown.
-func (sc *Scene) page() page.Page { return sc.Path[len(sc.Path)-1] }
+func (sc *Scene) currentPage() page.Page { return sc.Path[len(sc.Path)-1] }
 
-// Screen draws scenes and stores the positions of their parts.
-type Screen struct {
-	// Theme contains the colours and symbols.
+// ScreenRenderer draws scenes and records the positions of their elements.
+type ScreenRenderer struct {
+	// Theme contains the colors and symbols.
 	Theme *ui.Theme
-	faded *ui.Theme // theme of a page while the connection is lost
+	faded *ui.Theme // page theme while disconnected
 
 	height int
-	crumbs []crumb
+	crumbs []breadcrumb
 	hints  []ui.HintPosition
 	bodyY  int
 	// dialogX and dialogY are the position of the dialog's content.
 	dialogX, dialogY int
 }
 
-// crumb is the position of a page's name in the header, with its index in the path.
-type crumb struct{ x, w, page int }
+// breadcrumb is the position of a page's name in the header, with its index in the path.
+type breadcrumb struct{ x, w, page int }
 
-// New returns a Screen with these looks.
-func New(l ui.ThemeOptions) *Screen {
-	s := &Screen{}
+// NewScreenRenderer returns a ScreenRenderer with the given looks.
+func NewScreenRenderer(l ui.ThemeOptions) *ScreenRenderer {
+	s := &ScreenRenderer{}
 	s.SetLooks(l)
 	return s
 }
 
 // SetLooks changes the looks.
-func (s *Screen) SetLooks(l ui.ThemeOptions) {
+func (s *ScreenRenderer) SetLooks(l ui.ThemeOptions) {
 	s.Theme = ui.NewTheme(l)
 	s.faded = s.Theme.Faded()
 }
 
 // Draw draws the screen: height lines of at most width cells, and the cursor, or nil.
-func (s *Screen) Draw(sc *Scene, width, height int) ([]string, *tea.Cursor) {
+func (s *ScreenRenderer) Draw(sc *Scene, width, height int) ([]string, *tea.Cursor) {
 	s.height = height
 	if width <= 0 || height <= 0 {
 		return nil, nil
 	}
-	if width < minWidth || height < minHeight {
-		text := ui.Wrap("ctl needs "+strconv.Itoa(minWidth)+" columns and "+strconv.Itoa(minHeight)+" lines, 80x24 for everything", width)
+	if width < minScreenWidth || height < minScreenHeight {
+		text := ui.Wrap("ctl needs "+strconv.Itoa(minScreenWidth)+" columns and "+strconv.Itoa(minScreenHeight)+" lines, 80x24 for everything", width)
 		return ui.FitLineCount(text, height), nil
 	}
-	lines := s.above(sc, width, height)
+	lines := s.drawHeaderAndBanners(sc, width, height)
 	s.bodyY = len(lines)
 	body := max(1, height-len(lines)-1)
-	if sc.State.Connection.Link == source.Lost && !sc.ShowsEarlier {
+	if sc.State.Connection.Link == source.Lost && !sc.ShowsHistorical {
 		sc.Env.Theme = s.faded
 	}
-	lines = append(lines, ui.FitLineCount(sc.page().View(sc.Env, width, body), body)...)
+	lines = append(lines, ui.FitLineCount(sc.currentPage().View(sc.Env, width, body), body)...)
 	lines = ui.FitLineCount(lines, height-1)
-	foot, cursor := s.footer(sc, width, height-1)
+	foot, cursor := s.drawFooter(sc, width, height-1)
 	lines = append(lines, foot)
 	if sc.Dialog != nil {
-		return s.overlay(sc.Dialog, lines, width, height)
+		return s.overlayDialog(sc.Dialog, lines, width, height)
 	}
 	return lines, cursor
 }
 
-// Page draws the page with the lines above it, for output that is not interactive: without the last
-// line, and with at most height lines. In a wide output, the header keeps its parts together.
-func (s *Screen) Page(sc *Scene, width, height int) []string {
-	return append(s.above(sc, min(width, maxHeader), height), sc.page().View(sc.Env, width, height)...)
+// DrawStatic draws the page with its header and banners for non-interactive output: without the footer, and with at
+// most height lines. In wide output, the header's elements stay together.
+func (s *ScreenRenderer) DrawStatic(sc *Scene, width, height int) []string {
+	return append(s.drawHeaderAndBanners(sc, min(width, maxHeaderWidth), height), sc.currentPage().View(sc.Env, width, height)...)
 }
 
-// above returns the lines above the page.
-func (s *Screen) above(sc *Scene, width, height int) []string {
-	return append(s.header(sc, width, height), s.banners(sc, width, height)...)
+func (s *ScreenRenderer) drawHeaderAndBanners(sc *Scene, width, height int) []string {
+	return append(s.drawHeader(sc, width, height), s.drawBanners(sc, width, height)...)
 }
 
-// Spot is the part of a screen at a position.
-type Spot struct {
-	// Action is that of a hint in the last line, or ui.NoAction.
+// HitTarget is the screen element at a position.
+type HitTarget struct {
+	// Action is the action of a footer hint, or ui.NoAction.
 	Action ui.Action
 	// Crumb is the index of a page in Scene.Path, or -1.
 	Crumb int
@@ -138,46 +134,46 @@ type Spot struct {
 	X, Y   int
 }
 
-// At returns the part at column x of line y.
-func (s *Screen) At(x, y int) Spot {
-	spot := Spot{Crumb: -1}
+// HitTest returns the element at column x of line y.
+func (s *ScreenRenderer) HitTest(x, y int) HitTarget {
+	hit := HitTarget{Crumb: -1}
 	crumbLine := 1
-	if s.height < tallHeader {
+	if s.height < tallHeaderMinHeight {
 		crumbLine = 0
 	}
 	switch {
 	case y == s.height-1:
 		for _, h := range s.hints {
 			if x >= h.X && x < h.X+h.Width {
-				spot.Action = h.Action
+				hit.Action = h.Action
 				break
 			}
 		}
 	case y == crumbLine:
 		for _, c := range s.crumbs {
 			if x >= c.x && x < c.x+c.w {
-				spot.Crumb = c.page
+				hit.Crumb = c.page
 			}
 		}
 	case y < s.height-1 && y >= s.bodyY:
-		spot.InPage, spot.X, spot.Y = true, x, y-s.bodyY
+		hit.InPage, hit.X, hit.Y = true, x, y-s.bodyY
 	}
-	return spot
+	return hit
 }
 
-// InDialog returns the position of column x of line y in the content of the dialog.
-func (s *Screen) InDialog(x, y int) (dx, dy int) { return x - s.dialogX, y - s.dialogY }
+// DialogPosition converts a screen position to a position in the dialog's content.
+func (s *ScreenRenderer) DialogPosition(x, y int) (dx, dy int) { return x - s.dialogX, y - s.dialogY }
 
-// overlay draws the dialog over the screen.
-func (s *Screen) overlay(d ui.Dialog, lines []string, width, height int) ([]string, *tea.Cursor) {
-	wide := min(width, 76)
+// overlayDialog draws the dialog over the screen.
+func (s *ScreenRenderer) overlayDialog(d ui.Dialog, lines []string, width, height int) ([]string, *tea.Cursor) {
+	boxWidth := min(width, 76)
 	if _, list := d.(*ui.Picker); list {
-		if wide = min(width, 100); width-wide < 8 {
-			wide = width // without remains of the page beside it
+		if boxWidth = min(width, 100); width-boxWidth < 8 {
+			boxWidth = width // leave no slivers of the page beside it
 		}
 	}
-	inside, cx, cy := d.View(s.Theme, wide-4, height-2)
-	box := ui.RenderBox(s.Theme, d.Title(), inside, wide)
+	inside, cx, cy := d.View(s.Theme, boxWidth-4, height-2)
+	box := ui.RenderBox(s.Theme, d.Title(), inside, boxWidth)
 	x, y := max(0, (width-ui.Width(box[0]))/2), max(0, (height-len(box))/2)
 	lines = ui.Overlay(lines, box, x, y, width)
 	s.dialogX, s.dialogY = x+2, y+1
@@ -187,8 +183,7 @@ func (s *Screen) overlay(d ui.Dialog, lines []string, width, height int) ([]stri
 	return lines, tea.NewCursor(s.dialogX+cx, s.dialogY+cy)
 }
 
-// level returns the level for a state of the connection.
-func level(l source.Link) ui.Level {
+func connectionLevel(l source.Link) ui.Level {
 	switch l {
 	case source.Connected:
 		return ui.Passing
@@ -199,14 +194,14 @@ func level(l source.Link) ui.Level {
 	}
 }
 
-// header draws the name and the state of the cluster, and the path of the page.
-func (s *Screen) header(sc *Scene, width, height int) []string {
-	crumbs := s.crumbView(sc, width, height)
-	if height < tallHeader {
+// drawHeader draws the cluster's name and status, and the breadcrumbs.
+func (s *ScreenRenderer) drawHeader(sc *Scene, width, height int) []string {
+	crumbs := s.drawBreadcrumbs(sc, width, height)
+	if height < tallHeaderMinHeight {
 		return []string{crumbs}
 	}
 	th, conn := s.Theme, &sc.State.Connection
-	b := &segments{width: width}
+	b := &lineBuilder{width: width}
 	name := sc.Context
 	if name == "" {
 		name = "ctl"
@@ -221,26 +216,26 @@ func (s *Screen) header(sc *Scene, width, height int) []string {
 		b.add("", " ")
 		b.add(th.Protected, " PROTECTED ")
 	}
-	if !sc.Paused.IsZero() {
+	if !sc.PausedAt.IsZero() {
 		b.add("", " ")
-		b.add(th.Notice, " PAUSED since "+sc.Paused.Format("15:04:05")+" ")
+		b.add(th.Notice, " PAUSED since "+sc.PausedAt.Format("15:04:05")+" ")
 	}
-	s.state(b, sc)
+	s.appendClusterStatus(b, sc)
 	return []string{b.String(), crumbs}
 }
 
-// state adds the state of the cluster, as much as fits, and the agent at the right.
-func (s *Screen) state(b *segments, sc *Scene) {
+// appendClusterStatus appends as much of the cluster's status as fits, and the agent on the right.
+func (s *ScreenRenderer) appendClusterStatus(b *lineBuilder, sc *Scene) {
 	th, conn := s.Theme, &sc.State.Connection
-	notes := page.Summary(sc.State, sc.Now)
-	if l := level(conn.Link); l != ui.Passing || len(notes) == 0 {
+	notes := page.ClusterSummary(sc.State, sc.Now)
+	if l := connectionLevel(conn.Link); l != ui.Passing || len(notes) == 0 {
 		b.add("", "  ")
 		b.add(th.Level(l), th.Glyph(l)+" "+conn.Link.String())
 		b.add("", " "+conn.Address)
 		return
 	}
 	if skew := conn.Skew.Abs(); skew >= 2*time.Second {
-		notes = append(notes, page.Line(ui.Warning, "clocks differ by "+format.Age(skew)))
+		notes = append(notes, page.NewNote(ui.Warning, "clocks differ by "+format.Age(skew)))
 	}
 	for i, n := range notes {
 		text := n.Text
@@ -255,51 +250,51 @@ func (s *Screen) state(b *segments, sc *Scene) {
 	}
 	for _, agent := range []string{conn.Address + " (" + conn.Agent.Node + ")", cmp.Or(conn.Agent.Node, conn.Address)} {
 		if conn.RTT > 0 {
-			agent += " " + millis(conn.RTT)
+			agent += " " + formatMillis(conn.RTT)
 		}
-		if room := b.width - b.used - ui.Width(agent); room >= 2 {
-			b.add("", ui.Spaces(room))
+		if available := b.width - b.used - ui.Width(agent); available >= 2 {
+			b.add("", ui.Spaces(available))
 			b.add(th.Faint, agent)
 			return
 		}
 	}
 }
 
-func millis(d time.Duration) string {
+func formatMillis(d time.Duration) string {
 	if d < 10*time.Millisecond {
 		return strconv.FormatFloat(float64(d)/1e6, 'f', 1, 64) + " ms"
 	}
 	return strconv.Itoa(int(d/time.Millisecond)) + " ms"
 }
 
-// segments is a line that is composed of parts and cut at its width.
-type segments struct {
+// lineBuilder builds a line from styled segments and truncates it at width.
+type lineBuilder struct {
 	b           strings.Builder
 	used, width int
 }
 
-func (s *segments) add(style ui.Style, text string) {
+func (s *lineBuilder) add(style ui.Style, text string) {
 	text = ui.Truncate(ui.Sanitize(text), s.width-s.used, "")
 	s.used += ui.Width(text)
 	s.b.WriteString(style.Render(text))
 }
 
-func (s *segments) String() string { return s.b.String() }
+func (s *lineBuilder) String() string { return s.b.String() }
 
-// crumbView draws the path of the page, and on the right the position in its list.
-func (s *Screen) crumbView(sc *Scene, width, height int) string {
+// drawBreadcrumbs draws the page's path and, on the right, the position in its list.
+func (s *ScreenRenderer) drawBreadcrumbs(sc *Scene, width, height int) string {
 	th := s.Theme
-	g, _, _ := sc.page().Grid()
-	right := position(g)
+	g, _, _ := sc.currentPage().Grid()
+	right := formatGridPosition(g)
 	if f := g.Filter(); f != "" {
 		right = "filter “" + f + "”  " + right
 		if th.Glyphs.Ellipsis == "~" {
-			right = "filter \"" + f + "\"  " + position(g)
+			right = "filter \"" + f + "\"  " + formatGridPosition(g)
 		}
 	}
-	if height < tallHeader {
+	if height < tallHeaderMinHeight {
 		link := sc.State.Connection.Link
-		l := level(link)
+		l := connectionLevel(link)
 		right += " " + th.Glyph(l)
 		if l != ui.Passing {
 			right += " " + link.String()
@@ -307,7 +302,7 @@ func (s *Screen) crumbView(sc *Scene, width, height int) string {
 	}
 	right = ui.Truncate(right, width*2/3, "")
 	first := 0 // index of the first page that fits
-	room := width - ui.Width(right) - 1
+	available := width - ui.Width(right) - 1
 	sep := " " + th.Glyphs.Crumb + " "
 	length := func(path []page.Page) int {
 		n := 0
@@ -319,10 +314,10 @@ func (s *Screen) crumbView(sc *Scene, width, height int) string {
 		}
 		return n
 	}
-	for first < len(sc.Path)-1 && length(sc.Path[first:]) > room {
+	for first < len(sc.Path)-1 && length(sc.Path[first:]) > available {
 		first++
 	}
-	b := &segments{width: room}
+	b := &lineBuilder{width: available}
 	s.crumbs = s.crumbs[:0]
 	for i := first; i < len(sc.Path); i++ {
 		if i > first {
@@ -334,13 +329,13 @@ func (s *Screen) crumbView(sc *Scene, width, height int) string {
 		}
 		x := b.used
 		b.add(style, sc.Path[i].Title())
-		s.crumbs = append(s.crumbs, crumb{x, b.used - x, i})
+		s.crumbs = append(s.crumbs, breadcrumb{x, b.used - x, i})
 	}
 	return b.String() + ui.Spaces(width-b.used-ui.Width(right)) + th.Faint.Render(right)
 }
 
-// position returns "3 of 40", or "3 of 12 (40)" if some rows are hidden.
-func position(g ui.Grid) string {
+// formatGridPosition returns "3 of 40", or "3 of 12 (40)" if some rows are hidden.
+func formatGridPosition(g ui.Grid) string {
 	n, total := g.Len(), g.Total()
 	if total == 0 {
 		return ""
@@ -355,42 +350,42 @@ func position(g ui.Grid) string {
 	return text
 }
 
-// banners returns warnings about the whole dashboard, such as a lost connection.
-func (s *Screen) banners(sc *Scene, width, height int) []string {
+// drawBanners draws warnings about the whole dashboard, such as a lost connection.
+func (s *ScreenRenderer) drawBanners(sc *Scene, width, height int) []string {
 	var out []string
 	add := func(style ui.Style, text string) {
 		out = append(out, style.Render(ui.Pad(ui.Sanitize(" "+text), width, s.Theme.Glyphs.Ellipsis)))
 	}
 	conn, g := &sc.State.Connection, s.Theme.Glyphs
-	if sc.Earlier != nil {
-		add(s.Theme.Notice, s.earlierText(sc, height < tallHeader))
+	if sc.Historical != nil {
+		add(s.Theme.Notice, s.playbackBannerText(sc, height < tallHeaderMinHeight))
 	}
 	switch {
 	case conn.Link == source.Lost:
 		text := g.Critical + " disconnected: what you see is " + format.Age(sc.Now.Sub(conn.Since)) + " old"
-		if height < tallHeader {
+		if height < tallHeaderMinHeight {
 			text = g.Critical + " " + format.Age(sc.Now.Sub(conn.Since)) + " old"
 		}
-		add(s.Theme.Alarm, text+s.retry(sc))
+		add(s.Theme.Alarm, text+s.formatRetryStatus(sc))
 	case conn.Link == source.Connecting && conn.Problem != nil:
-		add(s.Theme.Alarm, g.Critical+" no agent yet: "+conn.Problem.Text+s.retry(sc))
+		add(s.Theme.Alarm, g.Critical+" no agent yet: "+conn.Problem.Text+s.formatRetryStatus(sc))
 	case sc.State.IsLeaderless():
-		add(s.Theme.Alarm, g.Critical+" no leader: reads are stale, writes are off"+s.peers(sc.State))
+		add(s.Theme.Alarm, g.Critical+" no leader: reads are stale, writes are off"+s.formatRaftPeers(sc.State))
 	}
 	if conn.Instead != "" && conn.Link == source.Connected {
 		add(s.Theme.Notice, conn.Instead+" does not answer: using "+conn.Agent.Node+" at "+conn.Address)
 	}
 	if a := conn.Away; a.IsNoteworthy() && conn.Link == source.Connected {
-		add(s.Theme.Notice, awayText(a)+" ("+sc.Env.Keys.Key(ui.Back)+" hides this)")
+		add(s.Theme.Notice, formatMissedChanges(a)+" ("+sc.Env.Keys.Key(ui.Back)+" hides this)")
 	}
-	if height < tallHeader && len(out) > 1 {
+	if height < tallHeaderMinHeight && len(out) > 1 {
 		out = out[:1]
 	}
 	return out
 }
 
-// retry returns the time until the next attempt to connect.
-func (s *Screen) retry(sc *Scene) string {
+// formatRetryStatus describes the next reconnection attempt.
+func (s *ScreenRenderer) formatRetryStatus(sc *Scene) string {
 	conn, sep := &sc.State.Connection, " "+s.Theme.Glyphs.Dot+" "
 	text := sep + "trying now"
 	if !conn.RetryAt.IsZero() {
@@ -409,8 +404,8 @@ func (s *Screen) retry(sc *Scene) string {
 	return text
 }
 
-// peers returns the possible leaders and when they were last known to be alive.
-func (s *Screen) peers(state *source.State) string {
+// formatRaftPeers lists the possible leaders and when they were last known to be alive.
+func (s *ScreenRenderer) formatRaftPeers(state *source.State) string {
 	var parts []string
 	for _, p := range state.Cluster.Peers {
 		text := cmp.Or(p.Name, p.ID)
@@ -418,7 +413,7 @@ func (s *Screen) peers(state *source.State) string {
 		case p.Ended:
 			text += " (no answer)"
 		case p.Known && p.LastContact > 0:
-			text += " (heard " + millis(p.LastContact) + " ago)"
+			text += " (heard " + formatMillis(p.LastContact) + " ago)"
 		case p.Serf != "":
 			text += " (" + p.Serf + ")"
 		}
@@ -430,8 +425,8 @@ func (s *Screen) peers(state *source.State) string {
 	return " " + s.Theme.Glyphs.Dot + " " + strings.Join(parts, ", ")
 }
 
-// awayText summarises the changes while the connection was lost.
-func awayText(a *source.OutageSummary) string {
+// formatMissedChanges summarizes the changes that happened while disconnected.
+func formatMissedChanges(a *source.OutageSummary) string {
 	var parts []string
 	if a.Leader != "" {
 		parts = append(parts, "leader is now "+a.Leader)
@@ -457,76 +452,76 @@ func awayText(a *source.OutageSummary) string {
 	return "while away for " + span + ": " + strings.Join(parts, ", ")
 }
 
-// footer returns the last line: the text that is being typed, a message, or hints.
-func (s *Screen) footer(sc *Scene, width, y int) (string, *tea.Cursor) {
+// drawFooter draws the last line: the filter that is being typed, a notice, or hints.
+func (s *ScreenRenderer) drawFooter(sc *Scene, width, y int) (string, *tea.Cursor) {
 	th := s.Theme
 	s.hints = nil
-	if sc.Typed != nil {
-		text, at := sc.Typed.View(width - 2)
+	if sc.FilterInput != nil {
+		text, at := sc.FilterInput.View(width - 2)
 		return th.Key.Render("/") + text, tea.NewCursor(1+at, y)
 	}
 	if sc.Notice != "" {
 		return th.Level(sc.NoticeLevel).Render(ui.Truncate(th.Glyph(sc.NoticeLevel)+" "+ui.Sanitize(sc.Notice), width, th.Glyphs.Ellipsis)), nil
 	}
-	gone, used := deleted(sc), 0
-	if gone != "" {
-		gone = ui.Truncate(th.Glyphs.Warning+" "+gone, width/2, th.Glyphs.Ellipsis)
-		used = ui.Width(gone) + 2
-		gone = th.Level(ui.Warning).Render(gone) + ui.Spaces(2)
+	missing, used := missingSelectionNotice(sc), 0
+	if missing != "" {
+		missing = ui.Truncate(th.Glyphs.Warning+" "+missing, width/2, th.Glyphs.Ellipsis)
+		used = ui.Width(missing) + 2
+		missing = th.Level(ui.Warning).Render(missing) + ui.Spaces(2)
 	}
-	line, places := ui.RenderHints(th, sc.Env.Keys, width-used, hints(sc))
+	line, places := ui.RenderHints(th, sc.Env.Keys, width-used, footerHints(sc))
 	for i := range places {
 		places[i].X += used
 	}
 	s.hints = places
-	return gone + line, nil
+	return missing + line, nil
 }
 
-// deleted returns a message if the selected object does not exist, or "".
-func deleted(sc *Scene) string {
-	g, _, _ := sc.page().Grid()
+// missingSelectionNotice returns a message if the selected object does not exist, or "".
+func missingSelectionNotice(sc *Scene) string {
+	g, _, _ := sc.currentPage().Grid()
 	id := ui.Sanitize(g.DeletedSelection())
 	switch {
-	case id == "", sc.ShowsEarlier && g.Total() == 0: // it is not known whether the object existed
+	case id == "", sc.ShowsHistorical && g.Total() == 0: // it is not known whether the object existed
 		return ""
-	case sc.ShowsEarlier:
+	case sc.ShowsHistorical:
 		return id + " did not exist then"
 	}
 	return id + " is no longer listed"
 }
 
-// hints returns the hints of the page and the general ones, without actions that are not available.
-func hints(sc *Scene) []ui.Hint {
+// footerHints returns the page's hints and the global ones, without unavailable actions.
+func footerHints(sc *Scene) []ui.Hint {
 	var out []ui.Hint
-	for _, h := range sc.page().Hints(sc.Env) {
-		if _, h.Denied = sc.Env.Lacks[h.Action]; h.Denied {
-			h.Label = "(" + h.Label + ")" // also visible without colours
+	for _, h := range sc.currentPage().Hints(sc.Env) {
+		if _, h.Denied = sc.Env.DeniedActions[h.Action]; h.Denied {
+			h.Label = "(" + h.Label + ")" // also visible without colors
 		}
-		if sc.Env.ReadOnly == "" || !sc.Env.Keys.Binding(h.Action).Mutates {
+		if sc.Env.ReadOnlyReason == "" || !sc.Env.Keys.Binding(h.Action).Mutates {
 			out = append(out, h)
 		}
 	}
 	return append(out, ui.Hint{Action: ui.Search, Label: "search"}, ui.Hint{Action: ui.Help, Label: "help"}, ui.Hint{Action: ui.Quit, Label: "quit"})
 }
 
-// earlierText returns the line that shows the time of the earlier state.
-func (s *Screen) earlierText(sc *Scene, short bool) string {
+// playbackBannerText returns the banner that shows the time of the historical state.
+func (s *ScreenRenderer) playbackBannerText(sc *Scene, short bool) string {
 	dot, key := " "+s.Theme.Glyphs.Dot+" ", sc.Env.Keys.Key
-	at := sc.Earlier.AsOf
+	at := sc.Historical.AsOf
 	text := "state of " + at.Format("15:04:05") + ", " + format.Age(sc.Now.Sub(at)) + " ago"
 	switch {
-	case short && !sc.ShowsEarlier:
+	case short && !sc.ShowsHistorical:
 		return "now; others the " + text + dot + key(ui.Present) + " now"
 	case short:
 		return text + dot + key(ui.Present) + " now"
-	case !sc.ShowsEarlier:
+	case !sc.ShowsHistorical:
 		text = "this page shows now, others the " + text
 	}
 	text += dot + key(ui.Older) + " older, " + key(ui.Newer) + " newer, " + key(ui.Present) + " returns to now"
-	if sc.Earlier.Connection.Link == source.Lost {
+	if sc.Historical.Connection.Link == source.Lost {
 		text += dot + "the agent was out of reach"
 	}
-	if e := sc.Earlier.Recent.Events; len(e) > 0 && sc.ShowsEarlier {
+	if e := sc.Historical.Recent.Events; len(e) > 0 && sc.ShowsHistorical {
 		last := &e[len(e)-1]
 		text += dot + "last " + last.Kind.String() + ": " + last.Object + " " + last.Text
 	}

@@ -19,7 +19,7 @@ type Connection struct {
 
 func newConnectionSection(m *Model) section {
 	s := &Connection{sectionBase: sectionBase{Model: m}}
-	s.linkChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) { u.State.Connection.Link, _ = c.Old.(source.Link) })
+	s.linkChanges = m.undoLog.NewKind(func(u *undolog.Undo, c *undolog.Change) { u.State.Connection.Link, _ = c.Old.(source.Link) })
 	m.Connection = s
 	return s
 }

@@ -70,9 +70,9 @@ func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bo
 	if !since.IsZero() || recording.Since().After(until) {
 		return true // the preceding period is already known, or there would be a gap
 	}
-	before := s.deriveRecording(h, recording.At(until), readNodeInstances(ctx, a, h.ChangedNodes(maxHistoryNodes)))
+	before := s.deriveRecording(h, recording.StateAt(until), readNodeInstances(ctx, a, h.ChangedNodes(maxHistoryNodes)))
 	a.UpdateIf(func() bool {
-		s.undoLog.Precede(before, until)
+		s.undoLog.PrependHistory(before, until)
 		return false
 	})
 	return true
@@ -124,7 +124,7 @@ func (s *eventsSection) deriveRecording(h *earlier.ClusterHistory, state *source
 		if row == nil {
 			row = step.New
 		}
-		c := undolog.Change{At: step.At, Old: step.Old, Now: step.New} // without a kind if the list was not read
+		c := undolog.Change{At: step.At, Old: step.Old, New: step.New} // without a kind if the list was not read
 		switch row := row.(type) {
 		case *source.Service:
 			if !state.Services.At.IsZero() {
@@ -148,7 +148,7 @@ func (s *eventsSection) deriveRecording(h *earlier.ClusterHistory, state *source
 			changes = append(changes, c)
 		}
 	}
-	return s.undoLog.Derived(state, since, changes, size)
+	return s.undoLog.RecordingFromChanges(state, since, changes, size)
 }
 
 // addHistory merges the events and check statuses between since and until into the observed ones, and replaces

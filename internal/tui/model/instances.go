@@ -24,13 +24,13 @@ func newInstancesSection(m *Model) section {
 	s.rows.Key = instanceKey
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Service.Status },
-		Empty:  func(st *source.State) { st.Service.Rows = nil },
+		Clear:  func(st *source.State) { st.Service.Rows = nil },
 	}
-	rows := undolog.Record(&m.undoLog, m.now, &s.rows, undolog.Rows[source.Instance]{In: func(st *source.State) *[]*source.Instance { return &st.Service.Rows }, Same: sameInstance})
-	s.selectionChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
+	rows := undolog.RecordList(&m.undoLog, m.now, &s.rows, undolog.RowSpec[source.Instance]{Slice: func(st *source.State) *[]*source.Instance { return &st.Service.Rows }, Equal: sameInstance})
+	s.selectionChanges = m.undoLog.NewKind(func(u *undolog.Undo, c *undolog.Change) {
 		if old, ok := c.Old.(*source.ServiceDetail); ok {
 			u.State.Service.Name, u.State.Service.Rows = old.Name, old.Rows
-			u.Replaced(rows)
+			u.MarkReplaced(rows)
 		}
 	})
 	s.selectionChanges.Navigation = true

@@ -34,10 +34,10 @@ func newMembersSection(m *Model) section {
 	s.lan.Key, s.wan.Key = memberName, memberName
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Members.Status },
-		Empty:  func(st *source.State) { st.Members.LAN, st.Members.WAN = nil, nil },
+		Clear:  func(st *source.State) { st.Members.LAN, st.Members.WAN = nil, nil },
 	}
-	s.changes = undolog.Record(&m.undoLog, m.now, &s.lan, undolog.Rows[source.Member]{In: func(st *source.State) *[]*source.Member { return &st.Members.LAN }, Same: sameMemberDetails})
-	undolog.Record(&m.undoLog, m.now, &s.wan, undolog.Rows[source.Member]{In: func(st *source.State) *[]*source.Member { return &st.Members.WAN }, Same: sameMemberDetails})
+	s.changes = undolog.RecordList(&m.undoLog, m.now, &s.lan, undolog.RowSpec[source.Member]{Slice: func(st *source.State) *[]*source.Member { return &st.Members.LAN }, Equal: sameMemberDetails})
+	undolog.RecordList(&m.undoLog, m.now, &s.wan, undolog.RowSpec[source.Member]{Slice: func(st *source.State) *[]*source.Member { return &st.Members.WAN }, Equal: sameMemberDetails})
 	m.members = s
 	return s
 }

@@ -55,7 +55,7 @@ func New(now func() time.Time) *Model {
 			recorded = append(recorded, c.recorded)
 		}
 	}
-	m.undoLog.Begin(now(), recorded, func(st *source.State) {
+	m.undoLog.Start(now(), recorded, func(st *source.State) {
 		for _, s := range m.sections {
 			s.finishHistoricalState(st)
 		}

@@ -31,22 +31,22 @@ func newNodeDetailSection(m *Model) section {
 	s.checks.Key = checkKey
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Node.Status },
-		Empty:  func(st *source.State) { st.Node.Node, st.Node.Services, st.Node.Checks = nil, nil, nil },
+		Clear:  func(st *source.State) { st.Node.Node, st.Node.Services, st.Node.Checks = nil, nil, nil },
 	}
-	services := undolog.Record(&m.undoLog, m.now, &s.services, undolog.Rows[source.Instance]{In: func(st *source.State) *[]*source.Instance { return &st.Node.Services }, Same: sameInstance})
-	rows := undolog.Rows[source.Check]{In: checksOfNode, Same: sameCheck, Shown: source.CompareChecks}
-	checks := undolog.Record(&m.undoLog, m.now, &s.checks, rows)
-	s.selectionChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
+	services := undolog.RecordList(&m.undoLog, m.now, &s.services, undolog.RowSpec[source.Instance]{Slice: func(st *source.State) *[]*source.Instance { return &st.Node.Services }, Equal: sameInstance})
+	rows := undolog.RowSpec[source.Check]{Slice: checksOfNode, Equal: sameCheck, DisplayOrder: source.CompareChecks}
+	checks := undolog.RecordList(&m.undoLog, m.now, &s.checks, rows)
+	s.selectionChanges = m.undoLog.NewKind(func(u *undolog.Undo, c *undolog.Change) {
 		if old, ok := c.Old.(*source.NodeDetail); ok {
 			n := &u.State.Node
 			n.Name, n.Node, n.Services, n.Checks = old.Name, old.Node, old.Services, old.Checks
-			u.Replaced(services)
-			u.Replaced(checks)
-			undolog.Reorder(u, rows) // they were recorded in the order of their keys
+			u.MarkReplaced(services)
+			u.MarkReplaced(checks)
+			undolog.SortAfterUndo(u, rows) // they were recorded in the order of their keys
 		}
 	})
 	s.selectionChanges.Navigation = true
-	s.nodeChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) { u.State.Node.Node, _ = c.Old.(*source.Node) })
+	s.nodeChanges = m.undoLog.NewKind(func(u *undolog.Undo, c *undolog.Change) { u.State.Node.Node, _ = c.Old.(*source.Node) })
 	m.node = s
 	return s
 }

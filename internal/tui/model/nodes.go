@@ -20,9 +20,9 @@ func newNodesSection(m *Model) section {
 	s.rows.Key = nodeName
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Nodes.Status },
-		Empty:  func(st *source.State) { st.Nodes.Rows = nil },
+		Clear:  func(st *source.State) { st.Nodes.Rows = nil },
 	}
-	s.changes = undolog.Record(&m.undoLog, m.now, &s.rows, undolog.Rows[source.Node]{In: func(st *source.State) *[]*source.Node { return &st.Nodes.Rows }, Same: sameNode})
+	s.changes = undolog.RecordList(&m.undoLog, m.now, &s.rows, undolog.RowSpec[source.Node]{Slice: func(st *source.State) *[]*source.Node { return &st.Nodes.Rows }, Equal: sameNode})
 	m.nodes = s
 	return s
 }

@@ -23,9 +23,9 @@ func newProblemsSection(m *Model) section {
 	s.worst.Order = source.CompareProblems
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Problems.Status },
-		Empty:  func(st *source.State) { st.Problems.Rows = nil },
+		Clear:  func(st *source.State) { st.Problems.Rows = nil },
 	}
-	s.changes = undolog.Record(&m.undoLog, m.now, &s.rows, undolog.Rows[source.Check]{In: func(st *source.State) *[]*source.Check { return &st.Problems.Rows }, Same: sameCheck, Shown: source.CompareProblems})
+	s.changes = undolog.RecordList(&m.undoLog, m.now, &s.rows, undolog.RowSpec[source.Check]{Slice: func(st *source.State) *[]*source.Check { return &st.Problems.Rows }, Equal: sameCheck, DisplayOrder: source.CompareProblems})
 	m.problems = s
 	return s
 }

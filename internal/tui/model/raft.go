@@ -43,9 +43,9 @@ func newRaftSection(m *Model) section {
 	s := &Raft{sectionBase: sectionBase{Model: m, status: source.Status{Phase: source.Loading}}}
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Cluster.Status },
-		Empty:  func(st *source.State) { st.Cluster = source.Cluster{Status: st.Cluster.Status} },
+		Clear:  func(st *source.State) { st.Cluster = source.Cluster{Status: st.Cluster.Status} },
 	}
-	s.clusterChanges = m.undoLog.Kind(func(u *undolog.Undo, c *undolog.Change) {
+	s.clusterChanges = m.undoLog.NewKind(func(u *undolog.Undo, c *undolog.Change) {
 		if old, ok := c.Old.(*source.Cluster); ok {
 			status := u.State.Cluster.Status
 			u.State.Cluster = *old

@@ -28,7 +28,7 @@ func (s modelFeed) update(change func(m *Model))  { change(s.model) }
 func (s modelFeed) Interest(in source.Interest)   { s.model.SetInterest(in) }
 func (s modelFeed) Current() *source.State        { return s.model.Current() }
 func (s modelFeed) recording() *undolog.Recording { return s.model.Recording(s.model.now()) }
-func (s modelFeed) At(at time.Time) *source.State { return s.recording().At(at) }
+func (s modelFeed) At(at time.Time) *source.State { return s.recording().StateAt(at) }
 func (s modelFeed) Step(from time.Time, back bool) (to time.Time, ok bool) {
 	return s.recording().Step(from, back)
 }

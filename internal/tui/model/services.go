@@ -26,9 +26,9 @@ func newServicesSection(m *Model) section {
 	s.rows.Key = serviceName
 	s.recorded = &undolog.Section{
 		Status: func(st *source.State) *source.Status { return &st.Services.Status },
-		Empty:  func(st *source.State) { st.Services.Rows = nil },
+		Clear:  func(st *source.State) { st.Services.Rows = nil },
 	}
-	s.changes = undolog.Record(&m.undoLog, m.now, &s.rows, undolog.Rows[source.Service]{In: func(st *source.State) *[]*source.Service { return &st.Services.Rows }, Same: sameService})
+	s.changes = undolog.RecordList(&m.undoLog, m.now, &s.rows, undolog.RowSpec[source.Service]{Slice: func(st *source.State) *[]*source.Service { return &st.Services.Rows }, Equal: sameService})
 	m.services = s
 	return s
 }

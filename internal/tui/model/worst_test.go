@@ -93,7 +93,7 @@ func TestWorstCheckOfServicesAndNodes(t *testing.T) {
 			t.Fatalf("version %d after %d, %d without a change", st.Version, before, again.Version)
 		}
 		if r.IntN(20) == 0 {
-			checkWorst(t, m.Recording(now).At(now.Add(-time.Duration(r.IntN(20))*time.Second)))
+			checkWorst(t, m.Recording(now).StateAt(now.Add(-time.Duration(r.IntN(20))*time.Second)))
 			checkWorst(t, m.Current())
 		}
 	}

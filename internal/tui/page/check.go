@@ -13,80 +13,80 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// stripLength is the number of states in the strip of a check.
-const stripLength = 10
+// sparklineLength is the number of statuses in a check's sparkline.
+const sparklineLength = 10
 
-// CheckLine adds one line about a check in the details of another object, with the name of its service
-// or node.
-func CheckLine(env *Env, c *source.Check, where string, d *Details) {
+// AddCheckLine adds a one-line summary of a check to another object's details. owner is the name of its service or
+// node.
+func AddCheckLine(env *Env, c *source.Check, owner string, d *Details) {
 	text := cmp.Or(c.Name, c.ID)
-	if !strings.Contains(text, where) {
-		text = where + ": " + text
+	if !strings.Contains(text, owner) {
+		text = owner + ": " + text
 	}
 	if c.Status != source.Passing {
 		text += ": " + cmp.Or(c.Reason, c.Status)
 	}
-	if since := CheckSince(env, c); since != "" {
+	if since := CheckStatusAge(env, c); since != "" {
 		text += ", for " + since
 	}
-	d.State(format.Level(c.Status), text)
+	d.AddStatus(format.StatusLevel(c.Status), text)
 }
 
-// DescribeCheck adds the details of a check: its state, reason and last states, its target, the effect
-// on DNS, and its whole output.
+// DescribeCheck adds a check's details: its status, reason and recent statuses, its target, the impact on DNS, and its
+// full output.
 func DescribeCheck(env *Env, c *source.Check, d *Details) {
 	name := cmp.Or(c.Name, c.ID) + " on " + c.Node
 	if c.ServiceName != "" && !strings.Contains(name, c.ServiceName) {
 		name = c.ServiceName + ": " + name
 	}
-	d.Title(name)
-	CheckState(env, c, d)
-	CheckOutput(c, d)
+	d.SetTitle(name)
+	AddCheckStatus(env, c, d)
+	AddCheckOutput(c, d)
 	if c.Notes != "" && c.Notes != c.Output {
-		d.Text(ui.Faint, "Notes: "+c.Notes)
+		d.AddText(ui.Faint, "Notes: "+c.Notes)
 	}
 }
 
-// CheckOutput adds the whole output of a check, unless its reason is all of it.
-func CheckOutput(c *source.Check, d *Details) {
+// AddCheckOutput adds a check's full output, unless it equals the reason.
+func AddCheckOutput(c *source.Check, d *Details) {
 	if output := strings.TrimSpace(c.Output); output != "" && output != c.Reason {
-		d.Text(ui.None, output)
+		d.AddText(ui.None, output)
 	}
 }
 
-// CheckState adds the details of a check without its output.
-func CheckState(env *Env, c *source.Check, d *Details) {
-	level := format.Level(c.Status)
+// AddCheckStatus adds a check's details without its output.
+func AddCheckStatus(env *Env, c *source.Check, d *Details) {
+	level := format.StatusLevel(c.Status)
 	state := c.Status
 	if state == source.MaintenanceState {
 		state = "in maintenance"
 	}
-	if since := CheckSince(env, c); since != "" {
+	if since := CheckStatusAge(env, c); since != "" {
 		state += " for " + since
 	}
 	if c.Reason != "" && c.Status != source.Passing {
 		state = c.Reason + ", " + state
 	}
-	d.State(level, state)
-	d.Facts("last states", LastStates(env, c))
-	if effect := DNSEffect(env, c); effect != "" {
-		d.Text(ui.None, effect)
+	d.AddStatus(level, state)
+	d.AddFacts("last states", FormatStatusHistory(env, c))
+	if effect := DescribeDNSImpact(env, c); effect != "" {
+		d.AddText(ui.None, effect)
 	}
 	if target := CheckTarget(c); target != "" && c.Status != source.MaintenanceState {
-		d.Text(ui.Faint, target)
+		d.AddText(ui.Faint, target)
 	}
 }
 
-// LastStates returns a strip of the last states of a check with the number of changes, or "" if its state
+// FormatStatusHistory returns a sparkline of a check's recent statuses with the number of changes, or "" if its status
 // has not changed.
-func LastStates(env *Env, c *source.Check) string {
+func FormatStatusHistory(env *Env, c *source.Check) string {
 	if c.History == nil || c.History.Flaps == 0 {
 		return ""
 	}
-	return format.Strip(&env.Theme.Glyphs, c, stripLength) + " (" + format.Plural(c.History.Flaps, "change") + ")"
+	return format.HistorySparkline(&env.Theme.Glyphs, c, sparklineLength) + " (" + format.Plural(c.History.Flaps, "change") + ")"
 }
 
-// entryReason returns the short reason of an earlier state of a check.
+// entryReason returns the short reason of an entry in a check's history.
 func entryReason(e *source.HistoryEntry) string {
 	if e.Status == source.Passing {
 		return format.FirstLine(e.Output)
@@ -94,9 +94,9 @@ func entryReason(e *source.HistoryEntry) string {
 	return cmp.Or(reason.Summarize(e.Output), format.FirstLine(e.Output))
 }
 
-// CheckSince returns the time for which a check has had its state, such as "4 min", or "" if it is
-// unknown. A change before the first observation is "over 4 min" ago, if that is at least a minute.
-func CheckSince(env *Env, c *source.Check) string {
+// CheckStatusAge returns how long a check has had its status, such as "4 min", or "" if that is unknown. If the change
+// predates the first observation, it returns "over 4 min", provided that is at least a minute.
+func CheckStatusAge(env *Env, c *source.Check) string {
 	at, exact := c.StatusSince()
 	switch {
 	case at.IsZero(), !exact && env.Now.Sub(at) < time.Minute:
@@ -120,9 +120,9 @@ func CheckTarget(c *source.Check) string {
 	return text
 }
 
-// DNSEffect describes the effect of a failing check on the DNS answers for its service or node, or
-// returns "" if it has none or the instances are unknown.
-func DNSEffect(env *Env, c *source.Check) string {
+// DescribeDNSImpact describes how a failing check affects the DNS answers for its service or node. It returns "" if
+// there is no impact or the instances are unknown.
+func DescribeDNSImpact(env *Env, c *source.Check) string {
 	if c.Status != source.Critical && c.Status != source.MaintenanceState {
 		return ""
 	}
@@ -144,7 +144,7 @@ func DNSEffect(env *Env, c *source.Check) string {
 	return "not in DNS; " + strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances) + " instances of " + s.Name + " are"
 }
 
-// FindService returns a service of the list, or nil.
+// FindService returns the service with the given name, or nil.
 func FindService(s *source.State, name string) *source.Service {
 	rows := s.Services.Rows
 	i, ok := slices.BinarySearchFunc(rows, name, func(r *source.Service, name string) int { return strings.Compare(r.Name, name) })
@@ -154,7 +154,7 @@ func FindService(s *source.State, name string) *source.Service {
 	return rows[i]
 }
 
-// FindNode returns a node of the list, or nil.
+// FindNode returns the node with the given name, or nil.
 func FindNode(s *source.State, name string) *source.Node {
 	rows := s.Nodes.Rows
 	i, ok := slices.BinarySearchFunc(rows, name, func(r *source.Node, name string) int { return strings.Compare(r.Name, name) })
@@ -164,29 +164,29 @@ func FindNode(s *source.State, name string) *source.Node {
 	return rows[i]
 }
 
-// DescribeHistory adds the observed states of a check, the newest first, with their durations. Different
-// outputs with the same reason count as one state.
-func DescribeHistory(env *Env, c *source.Check, d *Details) {
+// DescribeCheckHistory adds a check's observed statuses, newest first, with their durations. Different outputs with the
+// same reason count as one entry.
+func DescribeCheckHistory(env *Env, c *source.Check, d *Details) {
 	if c.History == nil || len(c.History.Entries) == 0 {
 		return
 	}
 	all := c.History.Entries
 	if c.History.Flaps == 0 {
-		d.Title("no change of state")
+		d.SetTitle("no change of state")
 	} else {
-		d.Title(format.Plural(c.History.Flaps, "change") + " of state")
+		d.SetTitle(format.Plural(c.History.Flaps, "change") + " of state")
 	}
 	th, end := env.Theme, env.Now
 	for i := len(all) - 1; i >= 0; i-- {
 		e := &all[i]
-		why := entryReason(e)
-		if i > 0 && all[i-1].Status == e.Status && entryReason(&all[i-1]) == why {
+		reasonText := entryReason(e)
+		if i > 0 && all[i-1].Status == e.Status && entryReason(&all[i-1]) == reasonText {
 			continue
 		}
-		level := format.Level(e.Status)
+		level := format.StatusLevel(e.Status)
 		clock, state := format.Clock(e.At)+"  ", ui.Pad(th.Glyph(level)+" "+e.Status, 13, "")
 		indent := ui.Width(clock) + ui.Width(state) + 2
-		for k, line := range ui.Wrap(ui.Pad("for "+format.Age(end.Sub(e.At)), 14, "")+"  "+why, max(1, d.width-indent)) {
+		for k, line := range ui.Wrap(ui.Pad("for "+format.Age(end.Sub(e.At)), 14, "")+"  "+reasonText, max(1, d.width-indent)) {
 			if k == 0 {
 				line = th.Faint.Render(clock) + th.Level(level).Render(state) + "  " + th.Text.Render(line)
 			} else {

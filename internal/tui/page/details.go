@@ -8,11 +8,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// DetailsSize is the size of the pane with the details of the selected row. It is the same on all
-// pages.
+// DetailsSize is the size of the details pane for the selected row. It is the same on all pages.
 type DetailsSize uint8
 
-// The sizes, in the order of the key that changes them.
+// The sizes, in the order in which the shortcut cycles through them.
 const (
 	SomeDetails DetailsSize = iota // the smaller part of the page
 	AllDetails                     // the larger part
@@ -36,27 +35,27 @@ func NewDetails(env *Env, width int) *Details { return &Details{env: env, width:
 // Lines returns the lines that were added.
 func (d *Details) Lines() []string { return d.lines }
 
-// Title sets the name of the object.
-func (d *Details) Title(name string) { d.title = ui.Sanitize(name) }
+// SetTitle sets the name of the object.
+func (d *Details) SetTitle(name string) { d.title = ui.Sanitize(name) }
 
-// Text adds a text, which is wrapped.
-func (d *Details) Text(l ui.Level, text string) {
+// AddText adds text and wraps it.
+func (d *Details) AddText(l ui.Level, text string) {
 	for _, line := range ui.Wrap(text, d.width) {
-		d.lines = append(d.lines, d.style(l).Render(line))
+		d.lines = append(d.lines, d.levelStyle(l).Render(line))
 	}
 }
 
-// State adds a text after the symbol of its level.
-func (d *Details) State(l ui.Level, text string) {
+// AddStatus adds text after the symbol of its level.
+func (d *Details) AddStatus(l ui.Level, text string) {
 	sign := d.env.Theme.Glyph(l) + " "
 	for _, line := range ui.Wrap(text, max(1, d.width-2)) {
-		d.lines = append(d.lines, d.style(l).Render(sign+line))
+		d.lines = append(d.lines, d.levelStyle(l).Render(sign+line))
 		sign = "  "
 	}
 }
 
-// Facts adds pairs of labels and values. Those with an empty value are omitted; long values are wrapped.
-func (d *Details) Facts(pairs ...string) {
+// AddFacts adds pairs of labels and values. Those with an empty value are omitted; long values are wrapped.
+func (d *Details) AddFacts(pairs ...string) {
 	th, short := d.env.Theme, 0 // index of the first pair that has not been added
 	for i := 0; i+1 < len(pairs); i += 2 {
 		label, value := pairs[i], pairs[i+1]
@@ -77,14 +76,14 @@ func (d *Details) Facts(pairs ...string) {
 	d.lines = append(d.lines, format.Facts(th, d.width, pairs[short:]...)...)
 }
 
-// Notes adds notes.
-func (d *Details) Notes(notes []Note) {
+// AddNotes adds the text of each note.
+func (d *Details) AddNotes(notes []Note) {
 	for _, n := range notes {
-		d.Text(n.Level, n.Text)
+		d.AddText(n.Level, n.Text)
 	}
 }
 
-func (d *Details) style(l ui.Level) ui.Style {
+func (d *Details) levelStyle(l ui.Level) ui.Style {
 	if l == ui.None {
 		return d.env.Theme.Text
 	}
@@ -95,41 +94,42 @@ func (d *Details) style(l ui.Level) ui.Style {
 type Split struct {
 	// Rows is the number of lines that the whole list needs.
 	Rows int
-	// Beside is the minimum width for details beside the list; zero means 160, and Below never.
-	Beside int
+	// SideBySideWidth is the minimum width for details beside the list; zero means 160, and AlwaysBelow never.
+	SideBySideWidth int
 	// List draws the list at the upper left corner.
 	List func(width, height int) []string
 	// Details describes the selected row. It is only called if the details are visible.
 	Details func(*Details)
 }
 
-// Below is the value of Split.Beside for lists with long lines.
-const Below = math.MaxInt
+// AlwaysBelow is the value of Split.SideBySideWidth for lists with long lines.
+const AlwaysBelow = math.MaxInt
 
 const (
-	defaultBeside = 160
-	// LeastSplit is the minimum height for details, and leastDetails their own minimum height.
-	LeastSplit, leastDetails = 12, 6
-	// leastList is the minimum height of the list beside large details.
-	leastList = 5
+	defaultSideBySideWidth = 160
+	// MinSplitHeight is the minimum page height for showing details, and minDetailsHeight the minimum height of the
+	// details pane.
+	MinSplitHeight, minDetailsHeight = 12, 6
+	// minListHeight is the minimum height of the list when the details are enlarged.
+	minListHeight = 5
 )
 
 // View returns at most height lines of at most width cells.
 func (s Split) View(env *Env, width, height int) []string {
-	beside := s.Beside
+	beside := s.SideBySideWidth
 	if beside == 0 {
-		beside = defaultBeside
+		beside = defaultSideBySideWidth
 	}
 	switch {
-	case env.Details == NoDetails || height < LeastSplit:
+	case env.Details == NoDetails || height < MinSplitHeight:
 		return s.List(width, height)
 	case width >= beside:
-		return s.columns(env, width, height)
+		return s.viewSideBySide(env, width, height)
 	}
 	// The position of the details depends on the number of rows, not on the selected one.
-	upper := height - max(leastDetails, height/3)
+	upper := height - max(minDetailsHeight, height/3)
 	if env.Details == AllDetails {
-		upper = max(leastList, height/5)
+		upper = max(minListHeight, height/5)
 	}
 	upper = min(upper, s.Rows+1)
 	lines := ui.FitLineCount(s.List(width, upper), upper)
@@ -139,11 +139,11 @@ func (s Split) View(env *Env, width, height int) []string {
 	title := ui.Truncate(d.title, max(0, width-8), th.Glyphs.Ellipsis)
 	rule := strings.Repeat(th.Glyphs.Horizontal, max(0, width-ui.Width(title)-4))
 	lines = append(lines, th.Border.Render(strings.Repeat(th.Glyphs.Horizontal, 2))+" "+th.Title.Render(title)+" "+th.Border.Render(rule))
-	return append(lines, d.fit(height-upper-1)...)
+	return append(lines, d.truncatedLines(height-upper-1)...)
 }
 
-// columns draws the details beside the list.
-func (s Split) columns(env *Env, width, height int) []string {
+// viewSideBySide draws the details beside the list.
+func (s Split) viewSideBySide(env *Env, width, height int) []string {
 	left := width * 3 / 5
 	if env.Details == AllDetails {
 		left = width / 3
@@ -152,7 +152,7 @@ func (s Split) columns(env *Env, width, height int) []string {
 	list := ui.FitLineCount(s.List(left, height), height)
 	d := &Details{env: env, width: width - left - 3}
 	s.Details(d)
-	right := ui.FitLineCount(append([]string{th.Title.Render(ui.Truncate(d.title, d.width, th.Glyphs.Ellipsis))}, d.fit(height-1)...), height)
+	right := ui.FitLineCount(append([]string{th.Title.Render(ui.Truncate(d.title, d.width, th.Glyphs.Ellipsis))}, d.truncatedLines(height-1)...), height)
 	lines := make([]string, height)
 	for i := range lines {
 		lines[i] = list[i] + ui.Spaces(left-ui.Width(list[i])) + " " + th.Border.Render(th.Glyphs.Vertical) + " " + right[i]
@@ -160,10 +160,10 @@ func (s Split) columns(env *Env, width, height int) []string {
 	return lines
 }
 
-// fit returns at most height lines. If there are more, the last one reports their number.
-func (d *Details) fit(height int) []string {
+// truncatedLines returns at most height lines. If there are more, the last one reports their number.
+func (d *Details) truncatedLines(height int) []string {
 	if len(d.lines) <= height || height <= 0 {
-		return format.Trim(d.lines, height)
+		return format.LimitLines(d.lines, height)
 	}
 	more := d.env.Theme.Glyphs.Ellipsis + " " + format.Plural(len(d.lines)-height+1, "more line")
 	if key := d.env.Keys.Key(ui.Details); key != "" && d.env.Details == SomeDetails {

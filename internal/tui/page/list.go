@@ -13,81 +13,82 @@ import (
 
 // List implements the common parts of pages that show a table of T.
 type List[T any] struct {
-	Table *ui.Table[T]
-	Bad   func(*T) bool // selects the rows for "show only problems"
-	About Subject
-	// Of returns the status of the section.
-	Of func(*source.State) source.Status
-	// Pairs returns facts about the whole list, as alternating names and values, or nil. They are
-	// shown above the table if the page has at least Room lines; if Room is zero, only in output
-	// without a layout.
-	Pairs func(*Env) []string
-	Room  int
+	Table     *ui.Table[T]
+	IsProblem func(*T) bool // selects the rows for "show only problems"
+	Subject   Subject
+	// SectionStatus returns the status of the section that the list shows.
+	SectionStatus func(*source.State) source.Status
+	// Facts returns facts about the whole list, as alternating names and values, or nil. They are shown above the table
+	// if the page has at least FactsMinHeight lines; if that is zero, only in the Sheet.
+	Facts          func(*Env) []string
+	FactsMinHeight int
 	// Details describes the selected row, see Split; nil means that the list has no details.
 	Details func(*Env, *T, *Details)
-	// Beside is the value for Split.Beside.
-	Beside int
-	Y      int // line at which the table was drawn
+	// SideBySideWidth is the value for Split.SideBySideWidth.
+	SideBySideWidth int
+	Y               int // line at which the table was drawn
 	// Now is the time for which the cells were last drawn.
-	Now      time.Time
-	problems bool
+	Now          time.Time
+	onlyProblems bool
 }
 
 // Grid implements Page.
 func (l *List[T]) Grid() (ui.Grid, int, int) { return l.Table, 0, l.Y }
 
 // Ready implements Page.
-func (l *List[T]) Ready(s *source.State) bool { return Loaded(l.Of(s)) }
+func (l *List[T]) Ready(s *source.State) bool { return AllLoaded(l.SectionStatus(s)) }
 
 // View implements Page.
 func (l *List[T]) View(env *Env, width, height int) []string {
-	return l.ViewOf(env, l.Of(env.State), l.above(env, width, height), width, height)
+	return l.ViewWithStatus(env, l.SectionStatus(env.State), l.drawFacts(env, width, height), width, height)
 }
 
 // Sheet implements Page.
-func (l *List[T]) Sheet(env *Env) Sheet { return l.SheetOf(env, l.Of(env.State), l.facts(env)) }
-
-// above returns the lines above the table.
-func (l *List[T]) above(env *Env, width, height int) []string {
-	if l.Pairs == nil || l.Room == 0 || height < l.Room {
-		return nil
-	}
-	return format.Facts(env.Theme, width, l.Pairs(env)...)
+func (l *List[T]) Sheet(env *Env) Sheet {
+	return l.SheetWithStatus(env, l.SectionStatus(env.State), l.plainFacts(env))
 }
 
-// facts returns the facts for output without a layout.
-func (l *List[T]) facts(env *Env) []string {
-	if l.Pairs == nil {
+// drawFacts draws the facts above the table, if they fit.
+func (l *List[T]) drawFacts(env *Env, width, height int) []string {
+	if l.Facts == nil || l.FactsMinHeight == 0 || height < l.FactsMinHeight {
 		return nil
 	}
-	return format.PlainFacts(l.Pairs(env)...)
+	return format.Facts(env.Theme, width, l.Facts(env)...)
 }
 
-// OnSelected executes an action that all lists support, or calls do with the selected row.
-func (l *List[T]) OnSelected(env *Env, a ui.Action, do func(*T) Effect) Effect {
-	if e, ok := l.DoAny(env, a); ok {
+// plainFacts returns the facts for the Sheet.
+func (l *List[T]) plainFacts(env *Env) []string {
+	if l.Facts == nil {
+		return nil
+	}
+	return format.PlainFacts(l.Facts(env)...)
+}
+
+// DoOnSelected executes an action that all lists support, or calls do with the selected row.
+func (l *List[T]) DoOnSelected(env *Env, a ui.Action, do func(*T) Effect) Effect {
+	if e, ok := l.DoCommonAction(env, a); ok {
 		return e
 	}
 	r, ok := l.Table.Selected()
 	if !ok {
-		return NoSelection(l.Table)
+		return NoSelectionMessage(l.Table)
 	}
 	return do(r)
 }
 
-// DoAny executes an action that all lists support. It returns false for other actions.
-func (l *List[T]) DoAny(_ *Env, a ui.Action) (e Effect, ok bool) {
+// DoCommonAction executes an action that all lists support. It returns false for other actions.
+func (l *List[T]) DoCommonAction(_ *Env, a ui.Action) (e Effect, ok bool) {
 	if l.Table.Do(a) {
 		return Effect{}, true
 	}
 	switch a {
 	case ui.Problems:
-		if l.Bad == nil {
+		if l.IsProblem == nil {
 			return Effect{}, false
 		}
-		l.problems = !l.problems
-		if l.problems {
-			l.Table.SetRowPredicate(l.Bad)
+		l.onlyProblems = !l.onlyProblems
+		if l.onlyProblems {
+			l.Table.SetRowPredicate(l.IsProblem)
 		} else {
 			l.Table.SetRowPredicate(nil)
 		}
@@ -95,23 +96,23 @@ func (l *List[T]) DoAny(_ *Env, a ui.Action) (e Effect, ok bool) {
 	case ui.ShowJSON, ui.ShowYAML, ui.Describe:
 		r, ok := l.Table.Selected()
 		if !ok {
-			return NoSelection(l.Table), true
+			return NoSelectionMessage(l.Table), true
 		}
-		return Show(l.Table.SelectedID(), r, a), true
+		return OpenAsText(l.Table.SelectedID(), r, a), true
 	default:
 		return Effect{}, false
 	}
 }
 
-// Show opens an object as JSON or YAML.
-func Show(name string, v any, a ui.Action) Effect {
+// OpenAsText opens an object as JSON or YAML.
+func OpenAsText(name string, v any, a ui.Action) Effect {
 	if a == ui.ShowJSON {
-		return Effect{Open: NewText(name, "json", asJSON(v))}
+		return Effect{Open: NewText(name, "json", formatJSON(v))}
 	}
-	return Effect{Open: NewText(name, "yaml", YAML(v))}
+	return Effect{Open: NewText(name, "yaml", FormatYAML(v))}
 }
 
-func asJSON(v any) string {
+func formatJSON(v any) string {
 	b, err := iostreams.MarshalJSON(v, "", "  ")
 	if err != nil {
 		return "could not be encoded as JSON: " + err.Error()
@@ -119,54 +120,54 @@ func asJSON(v any) string {
 	return string(b)
 }
 
-// ViewOf draws the lines above the table, then the table or the reason why it is empty.
-func (l *List[T]) ViewOf(env *Env, st source.Status, above []string, width, height int) []string {
+// ViewWithStatus draws the lines above, then the table or the reason why it is empty.
+func (l *List[T]) ViewWithStatus(env *Env, st source.Status, above []string, width, height int) []string {
 	l.Now = env.Now
-	lines := format.Trim(above, max(0, height-3))
-	if h := EmptyNotes(env, st, l.About, l.Table, l.problems); h != nil {
+	lines := format.LimitLines(above, max(0, height-3))
+	if h := EmptyNotes(env, st, l.Subject, l.Table, l.onlyProblems); h != nil {
 		l.Y = len(lines)
 		if len(lines) > 0 {
 			lines = append(lines, "")
 		}
-		return format.Trim(append(lines, DrawNotes(env.Theme, h, width)...), height)
+		return format.LimitLines(append(lines, DrawNotes(env.Theme, h, width)...), height)
 	}
-	lines = append(lines, DrawNotes(env.Theme, Outdated(env, st), width)...)
+	lines = append(lines, DrawNotes(env.Theme, StaleNotes(env, st), width)...)
 	l.Y = len(lines)
 	height = max(0, height-len(lines))
 	if l.Details == nil {
 		return append(lines, l.Table.View(env.Theme, width, height)...)
 	}
 	return append(lines, Split{
-		Rows:   l.Table.Len() + 1,
-		Beside: l.Beside,
-		List:   func(width, height int) []string { return l.Table.View(env.Theme, width, height) },
+		Rows:            l.Table.Len() + 1,
+		SideBySideWidth: l.SideBySideWidth,
+		List:            func(width, height int) []string { return l.Table.View(env.Theme, width, height) },
 		Details: func(d *Details) {
 			if r, ok := l.Table.Selected(); ok {
 				l.Details(env, r, d)
 			} else {
-				d.Title("no selection")
-				d.Text(ui.Faint, "Nothing is selected.")
+				d.SetTitle("no selection")
+				d.AddText(ui.Faint, "Nothing is selected.")
 			}
 		},
 	}.View(env, width, height)...)
 }
 
-// SheetOf returns the list without a layout.
-func (l *List[T]) SheetOf(env *Env, st source.Status, facts []string) Sheet {
+// SheetWithStatus returns the list's Sheet for the given section status and facts.
+func (l *List[T]) SheetWithStatus(env *Env, st source.Status, facts []string) Sheet {
 	l.Now = env.Now
 	titles, rows := l.Table.Export()
-	if n := Outdated(env, st); n != nil {
+	if n := StaleNotes(env, st); n != nil {
 		facts = append(facts, JoinNotes(n))
 	}
-	return Sheet{Facts: facts, Titles: titles, Rows: rows, Note: JoinNotes(EmptyNotes(env, st, l.About, l.Table, l.problems)), Select: l.Table.SelectIndex}
+	return Sheet{Facts: facts, Titles: titles, Rows: rows, Note: JoinNotes(EmptyNotes(env, st, l.Subject, l.Table, l.onlyProblems)), Select: l.Table.SelectIndex}
 }
 
-// Shown returns the rows that the table shows.
-func (l *List[T]) Shown() []*T { return l.Table.Rows() }
+// VisibleRows returns the rows that the table shows.
+func (l *List[T]) VisibleRows() []*T { return l.Table.Rows() }
 
-// Loaded reports whether the first read of all sections has ended.
-func Loaded(all ...source.Status) bool {
-	for _, s := range all {
+// AllLoaded reports whether the first read of each section has completed.
+func AllLoaded(statuses ...source.Status) bool {
+	for _, s := range statuses {
 		if s.Phase == source.Idle || s.Phase == source.Loading {
 			return false
 		}
@@ -174,8 +175,8 @@ func Loaded(all ...source.Status) bool {
 	return true
 }
 
-// Confirm returns an effect that asks for confirmation before actions that cannot be undone.
-func Confirm(env *Env, verb string, objects, blast []string, actions ...source.Action) Effect {
+// ConfirmActions returns an effect that prompts for confirmation before irreversible actions.
+func ConfirmActions(env *Env, verb string, objects, impact []string, actions ...source.Action) Effect {
 	command := ""
 	for i, a := range actions {
 		if i > 0 {
@@ -184,20 +185,20 @@ func Confirm(env *Env, verb string, objects, blast []string, actions ...source.A
 		command += a.Command()
 	}
 	return Effect{
-		Ask: &ui.ConfirmDialog{Verb: verb, Objects: objects, Cluster: env.Cluster, Effects: blast, Command: command, Require: env.Require},
+		Dialog: &ui.ConfirmDialog{Verb: verb, Objects: objects, Cluster: env.Cluster, Effects: impact, Command: command, Require: env.ConfirmText},
 		Then: func(a ui.DialogResult) Effect {
 			if !a.OK {
 				return Message(ui.Info, "Nothing was done.")
 			}
-			return Effect{Act: actions}
+			return Effect{Actions: actions}
 		},
 	}
 }
 
-// HealthColumn returns a column for a state, sorted by severity.
+// HealthColumn returns a column for a health status, sorted by severity.
 func HealthColumn[T any](title string, health func(*T) string) ui.Column[T] {
-	return ui.Column[T]{Title: title, Cell: func(r *T) ui.Cell { return format.State(health(r)) },
-		Compare: func(a, b *T) int { return cmp.Compare(format.Badness(health(a)), format.Badness(health(b))) }}
+	return ui.Column[T]{Title: title, Cell: func(r *T) ui.Cell { return format.StatusCell(health(r)) },
+		Compare: func(a, b *T) int { return cmp.Compare(format.SeverityRank(health(a)), format.SeverityRank(health(b))) }}
 }
 
 // CountColumn returns a column for a number that may be unknown.
@@ -208,7 +209,7 @@ func CountColumn[T any](title string, drop int, l ui.Level, n func(*T) (int, boo
 			if !known {
 				return ui.Cell{Text: "-", Level: ui.Faint}
 			}
-			return format.Count(v, l)
+			return format.CountCell(v, l)
 		},
 		Compare: func(a, b *T) int {
 			x, _ := n(a)
@@ -217,8 +218,8 @@ func CountColumn[T any](title string, drop int, l ui.Level, n func(*T) (int, boo
 		}}
 }
 
-// Object implements Chooser.
-func (l *List[T]) Object() (object.Object, bool) {
+// SelectedObject implements ObjectSelector.
+func (l *List[T]) SelectedObject() (object.Object, bool) {
 	r, ok := l.Table.Selected()
 	if !ok {
 		return object.Object{}, false

@@ -11,15 +11,15 @@ import (
 
 // Subject describes the content of a pane, for messages when there are no rows.
 type Subject struct {
-	What  string // name in the plural, such as "services"
-	Empty string // sentence for an empty list, with a suggestion
+	Name      string // name in the plural, such as "services"
+	EmptyHint string // sentence for an empty list, with a suggestion
 	// permission is the required permission, if the agent does not report it.
 	permission string
 }
 
-// About returns a Subject.
-func About(what, empty, permission string) Subject {
-	return Subject{What: what, Empty: empty, permission: permission}
+// NewSubject returns a Subject.
+func NewSubject(name, emptyHint, permission string) Subject {
+	return Subject{Name: name, EmptyHint: emptyHint, permission: permission}
 }
 
 // Note is a line above or instead of the rows of a pane.
@@ -28,100 +28,100 @@ type Note struct {
 	Text  string
 }
 
-// Line returns a note.
-func Line(l ui.Level, text string) Note { return Note{Level: l, Text: text} }
+// NewNote returns a Note.
+func NewNote(l ui.Level, text string) Note { return Note{Level: l, Text: text} }
 
 // EmptyNotes returns the reason why a pane has no rows: it is loading, it failed, there are none,
 // or the filter hides all of them. It returns none if there are rows.
-func EmptyNotes(env *Env, st source.Status, c Subject, g ui.Grid, problems bool) []Note {
+func EmptyNotes(env *Env, st source.Status, subject Subject, g ui.Grid, onlyProblems bool) []Note {
 	if g.Len() > 0 {
 		return nil
 	}
-	switch then := env.State.AsOf; {
-	case !then.IsZero() && g.Total() == 0 && (st.Phase == source.Loading || st.Phase == source.Idle && st.At.IsZero()):
-		return []Note{Line(ui.Unknown, "The "+c.What+" were not recorded at "+format.Clock(then)+"."), Line(ui.Faint, "Only data on the screen is recorded. "+env.Keys.Key(ui.Present)+" returns to now.")}
-	case !then.IsZero() && g.Total() == 0 && st.Phase == source.Idle:
-		return []Note{Line(ui.Info, "There were no "+c.What+" when they were last recorded, at "+format.Clock(st.At)+".")}
+	switch asOf := env.State.AsOf; {
+	case !asOf.IsZero() && g.Total() == 0 && (st.Phase == source.Loading || st.Phase == source.Idle && st.At.IsZero()):
+		return []Note{NewNote(ui.Unknown, "The "+subject.Name+" were not recorded at "+format.Clock(asOf)+"."), NewNote(ui.Faint, "Only data on the screen is recorded. "+env.Keys.Key(ui.Present)+" returns to now.")}
+	case !asOf.IsZero() && g.Total() == 0 && st.Phase == source.Idle:
+		return []Note{NewNote(ui.Info, "There were no "+subject.Name+" when they were last recorded, at "+format.Clock(st.At)+".")}
 	case g.Total() > 0:
-		out := []Note{Line(ui.Info, "No "+c.What+" match: "+strconv.Itoa(g.Total())+" are hidden.")}
+		out := []Note{NewNote(ui.Info, "No "+subject.Name+" match: "+strconv.Itoa(g.Total())+" are hidden.")}
 		if f := g.Filter(); f != "" {
-			out = append(out, Line(ui.Faint, "The filter is “"+f+"”; "+env.Keys.Key(ui.Back)+" clears it."))
+			out = append(out, NewNote(ui.Faint, "The filter is “"+f+"”; "+env.Keys.Key(ui.Back)+" clears it."))
 		}
-		if problems {
-			out = append(out, Line(ui.Faint, "Only problems are shown; "+env.Keys.Key(ui.Problems)+" shows all."))
+		if onlyProblems {
+			out = append(out, NewNote(ui.Faint, "Only problems are shown; "+env.Keys.Key(ui.Problems)+" shows all."))
 		}
 		return out
 	case st.Phase == source.Failed && st.Problem != nil:
-		return Explain(env, st.Problem, c)
+		return ProblemNotes(env, st.Problem, subject)
 	case st.Phase == source.Unsupported:
-		return Unsupported(c)
+		return UnsupportedNotes(subject)
 	case st.Phase == source.Ready && st.Gaps != "":
-		return []Note{Line(ui.Unknown, "No "+c.What+" are visible; "+st.Gaps+".")}
+		return []Note{NewNote(ui.Unknown, "No "+subject.Name+" are visible; "+st.Gaps+".")}
 	case st.Phase == source.Ready:
-		return []Note{Line(ui.Info, "There are no "+c.What+"."), Line(ui.Faint, c.Empty)}
+		return []Note{NewNote(ui.Info, "There are no "+subject.Name+"."), NewNote(ui.Faint, subject.EmptyHint)}
 	}
-	return Loading(env, c)
+	return LoadingNotes(env, subject)
 }
 
-// Unsupported returns the note for data that the agent does not have.
-func Unsupported(c Subject) []Note {
-	return []Note{Line(ui.Unknown, "No "+c.What+": not supported by this agent.")}
+// UnsupportedNotes returns the note for data that the agent does not have.
+func UnsupportedNotes(subject Subject) []Note {
+	return []Note{NewNote(ui.Unknown, "No "+subject.Name+": not supported by this agent.")}
 }
 
-// Loading returns the note for data that is being loaded.
-func Loading(env *Env, c Subject) []Note {
+// LoadingNotes returns the note for data that is being loaded.
+func LoadingNotes(env *Env, subject Subject) []Note {
 	conn := &env.State.Connection
 	if conn.Link == source.Connected {
-		return []Note{Line(ui.Info, "Loading "+c.What+"…")}
+		return []Note{NewNote(ui.Info, "Loading "+subject.Name+"…")}
 	}
-	out := []Note{Line(ui.Info, "Waiting for the agent at "+conn.Address+" to list "+c.What+"…")}
+	out := []Note{NewNote(ui.Info, "Waiting for the agent at "+conn.Address+" to list "+subject.Name+"…")}
 	if conn.Problem != nil {
-		out = append(out, Line(ui.Warning, conn.Problem.Text))
+		out = append(out, NewNote(ui.Warning, conn.Problem.Text))
 		if conn.Problem.Hint != "" {
-			out = append(out, Line(ui.Faint, conn.Problem.Hint))
+			out = append(out, NewNote(ui.Faint, conn.Problem.Hint))
 		}
 	}
 	return out
 }
 
-// Explain returns notes with the failed operation, the reason and a suggestion.
-func Explain(env *Env, p *source.Problem, c Subject) []Note {
+// ProblemNotes returns notes with the failed operation, the reason and a suggestion.
+func ProblemNotes(env *Env, p *source.Problem, subject Subject) []Note {
 	var out []Note
 	switch p.Kind {
 	case source.Denied:
 		rule := p.Rule
 		if rule == "" {
-			rule = c.permission
+			rule = subject.permission
 		}
-		out = append(out, Line(ui.Critical, "Permission denied to list "+c.What+"."))
+		out = append(out, NewNote(ui.Critical, "Permission denied to list "+subject.Name+"."))
 		if rule != "" {
-			out = append(out, Line(ui.None, "Missing is "+rule+"."))
+			out = append(out, NewNote(ui.None, "Missing is "+rule+"."))
 		}
 		if p.Token != "" {
-			out = append(out, Line(ui.None, "The token came from "+p.Token+"."))
+			out = append(out, NewNote(ui.None, "The token came from "+p.Token+"."))
 		} else {
-			out = append(out, Line(ui.None, "No token was sent: press "+env.Keys.Key(ui.Token)+", or set CTL_HTTP_TOKEN or --token-file."))
+			out = append(out, NewNote(ui.None, "No token was sent: press "+env.Keys.Key(ui.Token)+", or set CTL_HTTP_TOKEN or --token-file."))
 		}
 	case source.NoLeader:
-		out = append(out, Line(ui.Critical, "There is no leader to confirm the list of "+c.What+"."))
+		out = append(out, NewNote(ui.Critical, "There is no leader to confirm the list of "+subject.Name+"."))
 	default:
-		out = append(out, Line(ui.Critical, "Cannot list "+c.What+"."))
+		out = append(out, NewNote(ui.Critical, "Cannot list "+subject.Name+"."))
 	}
 	if p.Text != "" {
-		out = append(out, Line(ui.Faint, strings.TrimSpace(p.Text)))
+		out = append(out, NewNote(ui.Faint, strings.TrimSpace(p.Text)))
 	}
 	if p.Hint != "" {
-		out = append(out, Line(ui.None, p.Hint))
+		out = append(out, NewNote(ui.None, p.Hint))
 	}
-	return append(out, Line(ui.Faint, env.Keys.Key(ui.Retry)+" asks again."))
+	return append(out, NewNote(ui.Faint, env.Keys.Key(ui.Retry)+" asks again."))
 }
 
-// Outdated returns a note if the rows may be outdated, because they could not be read again or no
-// leader has confirmed them, or if they have gaps.
-func Outdated(env *Env, st source.Status) []Note {
+// StaleNotes returns a note if the rows may be stale, because they could not be refreshed or no leader has confirmed
+// them, or if they are incomplete.
+func StaleNotes(env *Env, st source.Status) []Note {
 	switch {
 	case !env.State.AsOf.IsZero() && st.Phase == source.Idle:
-		return []Note{Line(ui.Warning, "state of "+format.Clock(st.At)+": not recorded at "+format.Clock(env.State.AsOf))}
+		return []Note{NewNote(ui.Warning, "state of "+format.Clock(st.At)+": not recorded at "+format.Clock(env.State.AsOf))}
 	case env.State.Connection.Link == source.Lost:
 		return nil // the model reports it for the whole screen
 	case st.Phase == source.Failed && st.Problem != nil:
@@ -129,17 +129,17 @@ func Outdated(env *Env, st source.Status) []Note {
 		if st.Problem.Kind == source.Denied && st.Problem.Rule != "" {
 			text += " (" + st.Problem.Rule + ")"
 		}
-		return []Note{Line(ui.Critical, text)}
+		return []Note{NewNote(ui.Critical, text)}
 	case st.Phase == source.Unsupported:
-		return []Note{Line(ui.Unknown, "More is not supported by this agent.")}
+		return []Note{NewNote(ui.Unknown, "More is not supported by this agent.")}
 	case st.Stale:
 		text := "may be outdated: no leader confirms this"
-		if c := &env.State.Cluster; c.Elected && env.State.IsLeaderless() {
-			text = "may be outdated: no leader for " + format.Since(env.Now, c.LeaderSince) // the content can have been older then
+		if subject := &env.State.Cluster; subject.Elected && env.State.IsLeaderless() {
+			text = "may be outdated: no leader for " + format.Since(env.Now, subject.LeaderSince) // the data may have been stale even then
 		}
-		return []Note{Line(ui.Warning, text)}
+		return []Note{NewNote(ui.Warning, text)}
 	case st.Gaps != "":
-		return []Note{Line(ui.Unknown, st.Gaps)}
+		return []Note{NewNote(ui.Unknown, st.Gaps)}
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func DrawNotes(th *ui.Theme, notes []Note, width int) []string {
 	return lines
 }
 
-// JoinNotes joins notes to one line of text.
+// JoinNotes joins notes into one line of text.
 func JoinNotes(notes []Note) string {
 	parts := make([]string, len(notes))
 	for i, n := range notes {

@@ -1,12 +1,11 @@
-// Package page defines the interface of pages, and contains their common parts: lists, notes and
-// texts. The pages themselves are in package pages.
+// Package page defines the page interface and the building blocks that pages share: lists, notes and text. The pages
+// themselves are in package pages.
 //
-// A page converts a hclfile.State to lines, and keys to effects, which the model executes. Pages
-// perform no input or output, start no goroutines, and do not know the terminal. Rules: a page
-// always shows one state and keeps no data of earlier ones, except the operator's selection; it
-// distinguishes between loading, empty, filtered and failed; actions that cannot be undone need a
-// confirmation that names the object, the cluster and the effects; there is an equivalent ctl
-// command for each view and action.
+// A page converts a source.State to lines, and key presses to effects, which the model executes. Pages perform no I/O,
+// start no goroutines, and know nothing about the terminal. Invariants: a page always shows one state and keeps no data
+// from previous ones, except the operator's selection; it distinguishes between loading, empty, filtered and failed;
+// irreversible actions need a confirmation that names the object, the cluster and the impact; there is an equivalent
+// ctl command for each view and action.
 package page
 
 import (
@@ -24,29 +23,28 @@ type Env struct {
 	State *source.State
 	Theme *ui.Theme
 	Keys  *ui.KeyMap
-	// Now is the time from which ages are calculated; for an earlier state, the time of that state.
+	// Now is the time from which ages are calculated; for a historical state, the time of that state.
 	Now time.Time
-	// AsOf is the time of the earlier state that the dashboard shows; zero for the current one. For
-	// pages without recorded data, State is still the current state.
+	// AsOf is the time of the historical state that the dashboard shows; zero for the live state. For pages without
+	// recorded data, State is still the live state.
 	AsOf time.Time
 	// Cluster is the name of the context and datacenter, for dialogs.
 	Cluster string
-	// Require is the text that must be typed to confirm destructive actions; if empty, y is
-	// sufficient.
-	Require string
-	// ReadOnly is the reason why nothing can be changed, or "".
-	ReadOnly string
-	// Lacks contains the actions that the token may not do for the selected object, with the missing rights. It is only
-	// set for drawing.
-	Lacks map[ui.Action]source.Permission
-	// Details is the size of the pane with the details of the selected row.
+	// ConfirmText must be typed to confirm destructive actions; if it is empty, y is sufficient.
+	ConfirmText string
+	// ReadOnlyReason is why writes are disabled, or "".
+	ReadOnlyReason string
+	// DeniedActions contains the actions that the token is not allowed to perform on the selected object, with the
+	// missing permissions. It is only set for drawing.
+	DeniedActions map[ui.Action]source.Permission
+	// Details is the size of the details pane.
 	Details DetailsSize
 	// Contexts are the configured contexts.
 	Contexts []Context
 }
 
-// Common returns the template fields that are the same for all objects.
-func (env *Env) Common(context string) func(field string) (string, bool) {
+// CommonFields returns the template fields that are the same for all objects.
+func (env *Env) CommonFields(context string) func(field string) (string, bool) {
 	return func(field string) (string, bool) {
 		switch field {
 		case "Context":
@@ -60,7 +58,7 @@ func (env *Env) Common(context string) func(field string) (string, bool) {
 	}
 }
 
-// NoContext is the name of the context that is listed if the dashboard was started without one.
+// NoContext is the context name that is listed if the dashboard was started without a context.
 const NoContext = "(none)"
 
 // Context is a configured cluster.
@@ -92,10 +90,9 @@ type Page interface {
 	Do(*Env, ui.Action) Effect
 	// View returns at most height lines of at most width cells.
 	View(env *Env, width, height int) []string
-	// Grid returns the widget that processes movements, the filter and the mouse, with its position
-	// in the last View.
+	// Grid returns the widget that handles navigation, the filter and the mouse, with its position in the last View.
 	Grid() (g ui.Grid, x, y int)
-	// Hints returns the keys to display, the most useful first.
+	// Hints returns the shortcuts to display, most useful first.
 	Hints(*Env) []ui.Hint
 	// Sheet returns the content without a layout.
 	Sheet(*Env) Sheet
@@ -107,26 +104,27 @@ type Page interface {
 	Command() string
 }
 
-// Chooser is a page on which objects can be selected.
-type Chooser interface {
-	// Object returns the selected object; ok is false if there is none.
-	Object() (o object.Object, ok bool)
+// ObjectSelector is a page on which objects can be selected.
+type ObjectSelector interface {
+	// SelectedObject returns the selected object; ok is false if there is none.
+	SelectedObject() (o object.Object, ok bool)
 }
 
-// Guarded is a page with actions for other objects than the selected one of Chooser.
-type Guarded interface {
-	// Right returns the right that an action needs; ok is false if that depends on the selected object.
-	Right(a ui.Action) (r source.Permission, ok bool)
+// PermissionProvider is a page with actions on objects other than its ObjectSelector's selected object.
+type PermissionProvider interface {
+	// RequiredPermission returns the permission that an action requires; ok is false if that depends on the selected
+	// object.
+	RequiredPermission(a ui.Action) (r source.Permission, ok bool)
 }
 
-// Follower is a page whose details need more data about the selected row than its list contains.
-type Follower interface {
-	// Follows returns the object to read.
-	Follows() Followed
+// DetailWatcher is a page whose details need more data about the selected row than its list contains.
+type DetailWatcher interface {
+	// WatchTarget returns the object to watch.
+	WatchTarget() WatchTarget
 }
 
-// Followed is the service, the node, or the token, role or policy to read; the others are "".
-type Followed struct{ Service, Node, ACL string }
+// WatchTarget names the service, the node, or the token, role or policy to watch; the other fields are "".
+type WatchTarget struct{ Service, Node, ACL string }
 
 // Searcher is a page that also finds objects that have not been read yet.
 type Searcher interface {
@@ -134,14 +132,14 @@ type Searcher interface {
 	Search(*Env) Effect
 }
 
-// Unrecorded is a page whose data is not recorded, or that always shows all of it. It shows the
-// current state while other pages show an earlier one.
+// Unrecorded is a page whose data is not recorded, or that always shows all of it. It shows the live state while other
+// pages show a historical one.
 type Unrecorded interface{ Unrecorded() }
 
-// Timed is a page on which a point in time can be selected.
-type Timed interface {
-	// Time returns the selected one; ok is false if there is none.
-	Time() (at time.Time, ok bool)
+// TimeSelector is a page on which a point in time can be selected.
+type TimeSelector interface {
+	// SelectedTime returns the selected point in time; ok is false if there is none.
+	SelectedTime() (at time.Time, ok bool)
 }
 
 // Sheet is the content of a page without a layout: facts, then rows in columns.
@@ -160,43 +158,42 @@ type Effect struct {
 	// Open opens a page, Back returns to the page from which this one was opened.
 	Open Page
 	Back bool
-	// Ask opens a dialog; Then returns the next effect for the answer.
-	Ask  ui.Dialog
-	Then func(ui.DialogResult) Effect
-	// Act executes actions in order. Done returns the next effect; without it, the result is
-	// displayed.
-	Act  []source.Action
-	Done func(source.ActionResult, error) Effect
+	// Dialog opens a dialog; Then returns the next effect for its result.
+	Dialog ui.Dialog
+	Then   func(ui.DialogResult) Effect
+	// Actions are executed in order. Done returns the next effect; without it, the result is displayed.
+	Actions []source.Action
+	Done    func(source.ActionResult, error) Effect
 	// Probe sends a DNS query; Reply returns the next effect for the response.
 	Probe *source.DNSQuestion
 	Reply func(source.DNSResponse, error) Effect
-	// Find asks the servers for the keys and checks that match a text; Found returns the next effect.
-	Find  string
-	Found func(*search.Found, error) Effect
-	// Copy copies a text to the clipboard; What is its name in the message.
-	Copy, What string
-	// Message displays a line until the next key.
+	// SearchText queries the servers for matching KV keys and checks; SearchDone returns the next effect.
+	SearchText string
+	SearchDone func(*search.ServerResults, error) Effect
+	// Copy is text to copy to the clipboard; CopyLabel names it in the message.
+	Copy, CopyLabel string
+	// Message displays a line until the next key press.
 	Message string
 	Level   ui.Level
-	// Fetch reads keys, and File reads or writes a file, both in the background.
+	// Fetch reads KV keys, and File reads or writes a file, both in the background.
 	Fetch *Fetch
 	File  *File
 	// Edit opens a value in the configured editor.
 	Edit *Edit
 	// Switch connects to another context or datacenter.
 	Switch *Switch
-	// Do executes another action, and Line a typed command.
-	Do   ui.Action
-	Line string
+	// Do executes another action, and CommandLine a typed command.
+	Do          ui.Action
+	CommandLine string
 	// Run calls a function of the model.
 	Run func()
 	// Unselect removes all marks after the actions have succeeded.
 	Unselect func()
 }
 
-// Fetch reads keys before the next effect is determined.
+// Fetch reads KV keys before the next effect is determined.
 type Fetch struct {
-	What   string // name of the keys, for the message
+	Label  string // name of the keys, for the message
 	Ranges []source.KeyRange
 	// Then receives the keys of each range, or the first error.
 	Then func(read [][]source.Key, err error) Effect
@@ -228,13 +225,15 @@ const EnteredToken = "your input"
 // Message returns an effect that displays a line.
 func Message(l ui.Level, text string) Effect { return Effect{Message: text, Level: l} }
 
-// Refused returns the message for an action while nothing can be changed.
-func Refused(why string) Effect { return Message(ui.Warning, "Nothing can be changed now: "+why+".") }
+// ReadOnlyWarning returns the message for an action that is rejected because writes are disabled.
+func ReadOnlyWarning(reason string) Effect {
+	return Message(ui.Warning, "Nothing can be changed now: "+reason+".")
+}
 
-// NoSelection returns the message for an action without a selected object.
-func NoSelection(g ui.Grid) Effect {
-	if gone := g.DeletedSelection(); gone != "" {
-		return Message(ui.Warning, ui.Sanitize(gone)+" is no longer listed; nothing was done. Select another object.")
+// NoSelectionMessage returns the message for an action without a selected object.
+func NoSelectionMessage(g ui.Grid) Effect {
+	if missing := g.DeletedSelection(); missing != "" {
+		return Message(ui.Warning, ui.Sanitize(missing)+" is no longer listed; nothing was done. Select another object.")
 	}
 	return Message(ui.Info, "Nothing is selected.")
 }

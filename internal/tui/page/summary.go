@@ -12,9 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// Summary describes the state of the cluster in words, what is wrong first. It contains only what is
-// known.
-func Summary(s *source.State, now time.Time) []Note {
+// ClusterSummary describes the cluster's state in words, problems first. It contains only what is known.
+func ClusterSummary(s *source.State, now time.Time) []Note {
 	var notes []Note
 	add := func(n Note, known bool) {
 		if known {
@@ -33,14 +32,14 @@ func Summary(s *source.State, now time.Time) []Note {
 	}
 	add(nodeNote(s))
 	if n := len(s.Health.Maintenance); n > 0 {
-		notes = append(notes, Line(ui.Maintenance, strconv.Itoa(n)+" in maintenance"))
+		notes = append(notes, NewNote(ui.Maintenance, strconv.Itoa(n)+" in maintenance"))
 	}
-	slices.SortStableFunc(notes, func(a, b Note) int { return cmp.Compare(urgency(a.Level), urgency(b.Level)) })
+	slices.SortStableFunc(notes, func(a, b Note) int { return cmp.Compare(urgencyRank(a.Level), urgencyRank(b.Level)) })
 	return notes
 }
 
-// urgency returns the rank of a level in Summary.
-func urgency(l ui.Level) int {
+// urgencyRank returns the sort rank of a level in ClusterSummary.
+func urgencyRank(l ui.Level) int {
 	switch l {
 	case ui.Critical:
 		return 0
@@ -51,8 +50,7 @@ func urgency(l ui.Level) int {
 	}
 }
 
-// levelOf returns the level for the judgement about a state.
-func levelOf(l health.Level) ui.Level {
+func uiLevelForHealth(l health.Level) ui.Level {
 	return [...]ui.Level{
 		health.OK:       ui.Passing,
 		health.Warning:  ui.Warning,
@@ -76,19 +74,19 @@ func serviceNote(s *source.State) (n Note, known bool) {
 	case h.Failing == 0 && h.Level() == health.Unknown:
 		text = "health unknown" // the pages show the causes
 	case h.Failing > 0: // a visible failure keeps its warning sign
-		return Line(ui.Warning, h.Summary()), true
+		return NewNote(ui.Warning, h.Summary()), true
 	default:
 		text = h.Summary()
 	}
-	return Line(levelOf(h.Level()), text), true
+	return NewNote(uiLevelForHealth(h.Level()), text), true
 }
 
-// leaderNote describes the leader, and since when it leads, if that is known.
+// leaderNote describes the leader and, if known, how long it has led.
 func leaderNote(s *source.State, now time.Time) (n Note, known bool) {
 	c := &s.Cluster
 	switch {
 	case s.IsLeaderless():
-		return Line(ui.Critical, "no leader"), true
+		return NewNote(ui.Critical, "no leader"), true
 	case c.LeaderAddr == "" && c.Leader == "":
 		return n, false
 	}
@@ -96,26 +94,26 @@ func leaderNote(s *source.State, now time.Time) (n Note, known bool) {
 	if c.Elected {
 		text += " " + format.Since(now, c.LeaderSince)
 	}
-	return Line(ui.None, text), true
+	return NewNote(ui.None, text), true
 }
 
-// ServerNote describes the servers with a vote, and how many of them may fail.
+// ServerNote describes the voters and their failure tolerance.
 func ServerNote(c *source.Cluster) Note {
 	v := c.Voting
 	if v == nil || v.Voters == 0 {
-		return Line(ui.Unknown, "not known")
+		return NewNote(ui.Unknown, "not known")
 	}
-	l := levelOf(v.Level())
+	l := uiLevelForHealth(v.Level())
 	if l == ui.Passing {
 		l = ui.None
 	}
 	if l == ui.Unknown {
-		return Line(l, "servers unknown")
+		return NewNote(l, "servers unknown")
 	}
-	return Line(l, v.String())
+	return NewNote(l, v.String())
 }
 
-// nodeNote describes the members of the gossip pool. A client in maintenance may be off.
+// nodeNote describes the members of the gossip pool. A client in maintenance is allowed to be down.
 func nodeNote(s *source.State) (n Note, known bool) {
 	failed, name := 0, ""
 	if s.Members.Failed > 0 {
@@ -130,12 +128,12 @@ func nodeNote(s *source.State) (n Note, known bool) {
 	case len(s.Members.LAN) == 0:
 		return n, false
 	case failed == 1:
-		return Line(ui.Warning, "node "+name+" failed"), true
+		return NewNote(ui.Warning, "node "+name+" failed"), true
 	case failed > 1:
-		return Line(ui.Warning, strconv.Itoa(failed)+" nodes failed"), true
+		return NewNote(ui.Warning, strconv.Itoa(failed)+" nodes failed"), true
 	case s.Gaps.NodesHidden:
-		return Line(ui.None, format.Plural(s.Members.Alive, "visible node")), true
+		return NewNote(ui.None, format.Plural(s.Members.Alive, "visible node")), true
 	default:
-		return Line(ui.None, format.Plural(s.Members.Alive, "node")), true
+		return NewNote(ui.None, format.Plural(s.Members.Alive, "node")), true
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
-// YAML encodes v as YAML, with the same names, values and order as in JSON.
-func YAML(v any) string {
+// FormatYAML encodes v as YAML, with the same names, values and order as in JSON.
+func FormatYAML(v any) string {
 	var b strings.Builder
 	if err := iostreams.WriteYAML(&b, v); err != nil {
 		return "could not be encoded as YAML: " + err.Error()

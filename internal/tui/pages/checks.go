@@ -19,12 +19,14 @@ func checkID(c *source.Check) string { return c.Node + "/" + c.ID }
 // checkColumns returns the columns of the checks of an instance.
 func checkColumns() []ui.Column[source.Check] {
 	columns := []ui.Column[source.Check]{
-		{Title: "Status", Cell: func(c *source.Check) ui.Cell { return format.State(c.Status) },
-			Compare: func(a, b *source.Check) int { return cmp.Compare(format.Badness(a.Status), format.Badness(b.Status)) }},
+		{Title: "Status", Cell: func(c *source.Check) ui.Cell { return format.StatusCell(c.Status) },
+			Compare: func(a, b *source.Check) int {
+				return cmp.Compare(format.SeverityRank(a.Status), format.SeverityRank(b.Status))
+			}},
 		{Title: "Check", Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: cmp.Or(c.Name, c.ID)} }},
 	}
 	return append(columns,
-		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.Count(flaps(c), ui.Warning) },
+		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.CountCell(flaps(c), ui.Warning) },
 			Compare: func(a, b *source.Check) int { return cmp.Compare(flaps(a), flaps(b)) }},
 		reasonColumn(func(c *source.Check) string { return c.Reason }),
 		ui.Column[source.Check]{Title: "Type", Drop: 7, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Type} }},
@@ -48,9 +50,9 @@ type instance struct {
 
 func newInstance(service, node, id string) *instance {
 	p := &instance{service: service, node: node, id: id}
-	p.About = page.About("checks of "+id, "An instance without checks counts as passing.", `service:read on "`+service+`"`)
+	p.Subject = page.NewSubject("checks of "+id, "An instance without checks counts as passing.", `service:read on "`+service+`"`)
 	p.Details = page.DescribeCheck
-	p.Bad = func(c *source.Check) bool { return c.Status != source.Passing }
+	p.IsProblem = func(c *source.Check) bool { return c.Status != source.Passing }
 	p.Table = ui.NewTable(checkID, checkColumns()...)
 	return p
 }
@@ -61,7 +63,7 @@ func (p *instance) Command() string                    { return shellquote.Forma
 func (p *instance) Interest() source.Interest          { return source.Interest{Service: p.service} }
 func (p *instance) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Service.Version} }
 func (p *instance) Ready(s *source.State) bool {
-	return s.Service.Name == p.service && page.Loaded(s.Service.Status)
+	return s.Service.Name == p.service && page.AllLoaded(s.Service.Status)
 }
 
 func (p *instance) Update(env *page.Env) {
@@ -124,18 +126,18 @@ func meta(m map[string]string) string {
 func (p *instance) View(env *page.Env, width, height int) []string {
 	st := p.status(env.State)
 	if p.at == nil && st.Phase == source.Ready {
-		return format.Trim(page.DrawNotes(env.Theme, []page.Note{page.Line(ui.Warning, "The instance "+p.id+" of "+p.service+" on "+p.node+" no longer exists."),
-			page.Line(ui.Faint, env.Keys.Key(ui.Back)+" goes back; should it be registered again, it shows here.")}, width), height)
+		return format.LimitLines(page.DrawNotes(env.Theme, []page.Note{page.NewNote(ui.Warning, "The instance "+p.id+" of "+p.service+" on "+p.node+" no longer exists."),
+			page.NewNote(ui.Faint, env.Keys.Key(ui.Back)+" goes back; should it be registered again, it shows here.")}, width), height)
 	}
 	var above []string
 	if height >= 10 && p.at != nil {
 		above = format.Facts(env.Theme, width, p.pairs()...)
 	}
-	return p.ViewOf(env, st, above, width, height)
+	return p.ViewWithStatus(env, st, above, width, height)
 }
 
 func (p *instance) Sheet(env *page.Env) page.Sheet {
-	s := p.SheetOf(env, p.status(env.State), format.PlainFacts(p.pairs()...))
+	s := p.SheetWithStatus(env, p.status(env.State), format.PlainFacts(p.pairs()...))
 	if p.at == nil && p.status(env.State).Phase == source.Ready {
 		s.Note = "The instance no longer exists."
 	}
@@ -147,13 +149,13 @@ func (p *instance) Hints(*page.Env) []ui.Hint {
 		{Action: ui.CopyValue, Label: "copy"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-// Right implements page.Guarded.
-func (p *instance) Right(ui.Action) (source.Permission, bool) {
+// RequiredPermission implements page.PermissionProvider.
+func (p *instance) RequiredPermission(ui.Action) (source.Permission, bool) {
 	return source.WritePermission("service", p.service), true
 }
 
 func (p *instance) Do(env *page.Env, a ui.Action) page.Effect {
-	if e, ok := p.DoAny(env, a); ok {
+	if e, ok := p.DoCommonAction(env, a); ok {
 		return e
 	}
 	switch a {
@@ -166,13 +168,13 @@ func (p *instance) Do(env *page.Env, a ui.Action) page.Effect {
 	}
 	c, ok := p.Table.Selected()
 	if !ok {
-		return page.NoSelection(p.Table)
+		return page.NoSelectionMessage(p.Table)
 	}
 	switch a {
 	case ui.Open:
 		return page.Effect{Open: newCheck(p.service, "", c)}
 	case ui.CopyValue:
-		return page.Effect{Copy: c.Output, What: "output of " + cmp.Or(c.Name, c.ID)}
+		return page.Effect{Copy: c.Output, CopyLabel: "output of " + cmp.Or(c.Name, c.ID)}
 	default:
 		return page.Effect{}
 	}
@@ -280,13 +282,13 @@ func (p *check) View(env *page.Env, width, height int) []string {
 	d := page.NewDetails(env, width)
 	switch {
 	case p.unseen:
-		d.State(ui.Unknown, "This check was not recorded at "+format.Clock(env.State.AsOf)+"; this is its later output.")
+		d.AddStatus(ui.Unknown, "This check was not recorded at "+format.Clock(env.State.AsOf)+"; this is its later output.")
 	case p.gone:
-		d.State(ui.Warning, "This check no longer exists; this is its last output.")
+		d.AddStatus(ui.Warning, "This check no longer exists; this is its last output.")
 	}
-	page.CheckState(env, p.at, d)
-	d.Facts(p.pairs()...)
-	above := format.Trim(d.Lines(), height/2)
+	page.AddCheckStatus(env, p.at, d)
+	d.AddFacts(p.pairs()...)
+	above := format.LimitLines(d.Lines(), height/2)
 	p.y = len(above)
 	text := p.at.Output
 	if strings.TrimSpace(text) == "" {
@@ -294,10 +296,10 @@ func (p *check) View(env *page.Env, width, height int) []string {
 	}
 	p.viewer.SetText(text)
 	return append(above, page.Split{
-		Rows:    len(ui.Wrap(text, width)),
-		Beside:  page.Below,
-		List:    func(width, height int) []string { return p.viewer.View(env.Theme, width, height) },
-		Details: func(d *page.Details) { page.DescribeHistory(env, p.at, d) },
+		Rows:            len(ui.Wrap(text, width)),
+		SideBySideWidth: page.AlwaysBelow,
+		List:            func(width, height int) []string { return p.viewer.View(env.Theme, width, height) },
+		Details:         func(d *page.Details) { page.DescribeCheckHistory(env, p.at, d) },
 	}.View(env, width, height-len(above))...)
 }
 
@@ -318,16 +320,16 @@ func (p *check) Hints(*page.Env) []ui.Hint {
 func (p *check) Do(_ *page.Env, a ui.Action) page.Effect {
 	switch a {
 	case ui.CopyValue:
-		return page.Effect{Copy: p.at.Output, What: "output"}
+		return page.Effect{Copy: p.at.Output, CopyLabel: "output"}
 	case ui.ShowJSON, ui.ShowYAML, ui.Describe:
-		return page.Show(p.id, p.at, a)
+		return page.OpenAsText(p.id, p.at, a)
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.FormatCommand("dash", p.Path()), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("dash", p.Path()), CopyLabel: "command"}
 	default: // not used
 	}
 	p.viewer.Do(a)
 	return page.Effect{}
 }
 
-// Object implements Chooser.
-func (p *check) Object() (object.Object, bool) { return object.FromRow(p.at) }
+// SelectedObject implements Chooser.
+func (p *check) SelectedObject() (object.Object, bool) { return object.FromRow(p.at) }

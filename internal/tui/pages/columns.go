@@ -167,4 +167,4 @@ func numeric(a, b string) int {
 	return cmp.Compare(a, b)
 }
 
-var _ = []page.Chooser{(*services)(nil), (*node)(nil), (*check)(nil)}
+var _ = []page.ObjectSelector{(*services)(nil), (*node)(nil), (*check)(nil)}

@@ -16,26 +16,26 @@ import (
 // The functions below describe the selected row of a list.
 
 func describeService(env *page.Env, s *source.Service, d *page.Details) {
-	d.Title(s.Name)
+	d.SetTitle(s.Name)
 	if s.Counted {
-		d.State(format.Level(s.Health()), inDNS(s))
+		d.AddStatus(format.StatusLevel(s.Health()), inDNS(s))
 	}
 	if p := s.Proxy; p != nil && p.Counted {
-		d.State(format.Level(p.Health()), p.Name+": "+healthyInstances(p).Text+" healthy")
+		d.AddStatus(format.StatusLevel(p.Health()), p.Name+": "+healthyInstances(p).Text+" healthy")
 	}
 	if detail := &env.State.Service; detail.Name == s.Name && detail.Phase == source.Ready {
-		describeInstances(env, worstFirst(detail.Rows, func(i *source.Instance) int { return format.Badness(i.Health) }), d)
+		describeInstances(env, worstFirst(detail.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }), d)
 	} else {
 		for _, c := range env.State.Problems.Rows {
 			if c.ServiceName == s.Name {
-				page.CheckLine(env, c, c.Node, d)
+				page.AddCheckLine(env, c, c.Node, d)
 			}
 		}
 	}
-	d.Facts("tags", strings.Join(s.Tags, ", "), "kind", s.Kind)
+	d.AddFacts("tags", strings.Join(s.Tags, ", "), "kind", s.Kind)
 	if c := s.Worst; c != nil {
-		d.Facts("check", page.CheckTarget(c), "last states", page.LastStates(env, c))
-		page.CheckOutput(c, d)
+		d.AddFacts("check", page.CheckTarget(c), "last states", page.FormatStatusHistory(env, c))
+		page.AddCheckOutput(c, d)
 	}
 }
 
@@ -77,12 +77,12 @@ func describeInstances(env *page.Env, all []*source.Instance, d *page.Details) {
 			}
 		}
 		text := where + ": " + cmp.Or(worst.Reason, worst.Status)
-		if since := page.CheckSince(env, worst); since != "" {
+		if since := page.CheckStatusAge(env, worst); since != "" {
 			text += ", " + i.Health + " for " + since
 		}
-		d.State(format.Level(i.Health), text)
+		d.AddStatus(format.StatusLevel(i.Health), text)
 	}
-	d.Facts("passing", strings.Join(passing, ", "))
+	d.AddFacts("passing", strings.Join(passing, ", "))
 }
 
 // positive returns a number, or "" for 0, which means unknown.
@@ -94,32 +94,32 @@ func positive(n uint64) string {
 }
 
 func describeInstance(env *page.Env, i *source.Instance, d *page.Details) {
-	d.Title(i.ID + " on " + i.Node)
+	d.SetTitle(i.ID + " on " + i.Node)
 	for k, c := range i.Checks {
 		if k == 0 && c.Status != source.Passing {
-			page.CheckState(env, c, d)
-			page.CheckOutput(c, d)
+			page.AddCheckStatus(env, c, d)
+			page.AddCheckOutput(c, d)
 			continue
 		}
-		page.CheckLine(env, c, "", d)
+		page.AddCheckLine(env, c, "", d)
 	}
 	if len(i.Checks) == 0 {
-		d.State(ui.Passing, "no checks: always in DNS")
+		d.AddStatus(ui.Passing, "no checks: always in DNS")
 	}
-	d.Facts("address", i.Endpoint(), "tags", strings.Join(i.Tags, ", "), "meta", meta(i.Meta))
+	d.AddFacts("address", i.Endpoint(), "tags", strings.Join(i.Tags, ", "), "meta", meta(i.Meta))
 }
 
 func describeNode(env *page.Env, n *source.Node, d *page.Details) {
-	d.Title(n.Name)
+	d.SetTitle(n.Name)
 	switch {
 	case n.Maintenance:
-		d.State(ui.Maintenance, "in maintenance: "+cmp.Or(n.MaintenanceReason, "no reason given"))
+		d.AddStatus(ui.Maintenance, "in maintenance: "+cmp.Or(n.MaintenanceReason, "no reason given"))
 	case n.Counted && n.Critical+n.Warning == 0:
-		d.State(ui.Passing, "all "+format.Plural(n.Passing, "check")+" pass")
+		d.AddStatus(ui.Passing, "all "+format.Plural(n.Passing, "check")+" pass")
 	}
 	for _, c := range env.State.Problems.Rows {
 		if c.Node == n.Name && c.Status != source.MaintenanceState {
-			page.CheckLine(env, c, cmp.Or(c.ServiceName, "node"), d)
+			page.AddCheckLine(env, c, cmp.Or(c.ServiceName, "node"), d)
 		}
 	}
 	services := strconv.Itoa(n.Services)
@@ -135,7 +135,7 @@ func describeNode(env *page.Env, n *source.Node, d *page.Details) {
 	if m := findMember(env.State, n.Name); m != nil {
 		pairs = append(pairs, memberFacts(env, m)...)
 	}
-	d.Facts(append(pairs, "meta", meta(n.Meta))...)
+	d.AddFacts(append(pairs, "meta", meta(n.Meta))...)
 }
 
 // findMember returns a member of the LAN pool, or nil.
@@ -156,13 +156,13 @@ func memberFacts(env *page.Env, m *source.Member) []string {
 	}
 	pairs := []string{"gossip", state, "build", m.Build}
 	if m.RTT > 0 {
-		pairs = append(pairs, "RTT", format.Took(m.RTT))
+		pairs = append(pairs, "RTT", format.Latency(m.RTT))
 	}
 	return pairs
 }
 
 func describeMember(env *page.Env, m *member, d *page.Details) {
-	d.Title(m.Name)
+	d.SetTitle(m.Name)
 	text := m.State
 	if !m.Since.IsZero() {
 		text += " for " + format.Since(env.Now, m.Since)
@@ -170,35 +170,35 @@ func describeMember(env *page.Env, m *member, d *page.Details) {
 	if n := page.FindNode(env.State, m.Name); n != nil && !m.wan {
 		text += ", " + format.Plural(n.Services, "service instance")
 	}
-	d.State(format.Level(m.State), text)
+	d.AddStatus(format.StatusLevel(m.State), text)
 	pairs := []string{"address", m.Address + ":" + strconv.Itoa(m.Port), "build", m.Build, "id", m.ID}
 	if m.RTT > 0 {
-		pairs = append(pairs, "RTT", format.Took(m.RTT))
+		pairs = append(pairs, "RTT", format.Latency(m.RTT))
 	}
-	d.Facts(pairs...)
-	d.Facts("tags", meta(m.Tags))
+	d.AddFacts(pairs...)
+	d.AddFacts("tags", meta(m.Tags))
 }
 
 func describePeer(env *page.Env, x *source.Peer, d *page.Details) {
-	d.Title(cmp.Or(x.Name, x.ID))
+	d.SetTitle(cmp.Or(x.Name, x.ID))
 	health := peerHealth(x)
-	d.State(health.Level, object.RaftRole(x)+", "+health.Text)
+	d.AddStatus(health.Level, object.RaftRole(x)+", "+health.Text)
 	if loss := lossEffect(&env.State.Cluster, x); x.Voter && healthyVoter(x) {
-		d.State(loss.Level, "if this server fails: "+loss.Text)
+		d.AddStatus(loss.Level, "if this server fails: "+loss.Text)
 	}
 	if x.Known && !x.Ended {
 		contact := ""
 		if x.LastContact > 0 {
-			contact = format.Took(x.LastContact) + " ago"
+			contact = format.Latency(x.LastContact) + " ago"
 		}
-		d.Facts("last contact", contact, "entries behind", strconv.FormatUint(x.Gap, 10), "last entry", positive(x.Match), "term", positive(x.LastTerm),
+		d.AddFacts("last contact", contact, "entries behind", strconv.FormatUint(x.Gap, 10), "last entry", positive(x.Match), "term", positive(x.LastTerm),
 			"stable for", format.Since(env.Now, x.StableSince))
 	}
-	d.Facts("address", x.Address, "gossip", x.Serf, "version", x.Version, "id", x.ID)
+	d.AddFacts("address", x.Address, "gossip", x.Serf, "version", x.Version, "id", x.ID)
 }
 
 func describeEntry(_ *page.Env, e *entry, d *page.Details) {
-	d.Title(strings.TrimSpace(e.kind + " " + e.object))
-	d.State(e.level, e.text)
-	d.Facts("time", e.at.Format("2006-01-02 15:04:05.000"))
+	d.SetTitle(strings.TrimSpace(e.kind + " " + e.object))
+	d.AddStatus(e.level, e.text)
+	d.AddFacts("time", e.at.Format("2006-01-02 15:04:05.000"))
 }

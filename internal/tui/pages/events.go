@@ -39,9 +39,9 @@ var logLevels = []string{"info", "debug", "trace", "warn", "error", ""}
 
 func newEvents() *events {
 	p := &events{logLevel: "info"}
-	p.About = page.About("events", "Changes show here as they happen, with the agent's log.", "agent:read, for the log")
-	p.Details, p.Beside = describeEntry, page.Below
-	p.Bad = func(e *entry) bool { return e.level >= ui.Warning && e.level != ui.Faint }
+	p.Subject = page.NewSubject("events", "Changes show here as they happen, with the agent's log.", "agent:read, for the log")
+	p.Details, p.SideBySideWidth = describeEntry, page.AlwaysBelow
+	p.IsProblem = func(e *entry) bool { return e.level >= ui.Warning && e.level != ui.Faint }
 	p.Table = ui.NewTable(func(e *entry) string { return e.id },
 		ui.Column[entry]{Title: "Time", Cell: func(e *entry) ui.Cell { return ui.Cell{Text: p.clock(e.at), Level: ui.Faint} },
 			Compare: func(a, b *entry) int { return a.at.Compare(b.at) }},
@@ -72,8 +72,8 @@ func (p *events) dim(e *entry, l ui.Level) ui.Level {
 // later reports whether an entry is after the time of the earlier state that other pages show.
 func (p *events) later(e *entry) bool { return !p.asOf.IsZero() && e.at.After(p.asOf) }
 
-// Time implements Timed.
-func (p *events) Time() (at time.Time, ok bool) {
+// SelectedTime implements Timed.
+func (p *events) SelectedTime() (at time.Time, ok bool) {
 	e, ok := p.Table.Selected()
 	if !ok {
 		return time.Time{}, false
@@ -101,7 +101,7 @@ func (p *events) Interest() source.Interest {
 func (p *events) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Recent.Version, s.Log.Version}
 }
-func (p *events) Ready(s *source.State) bool { return page.Loaded(s.Recent.Status, s.Log.Status) }
+func (p *events) Ready(s *source.State) bool { return page.AllLoaded(s.Recent.Status, s.Log.Status) }
 
 // Update adds new entries, and removes those that the source has removed.
 func (p *events) Update(env *page.Env) {
@@ -196,7 +196,7 @@ func (p *events) Data(*page.Env) any {
 		Kind, Object, Text string
 	}
 	out := []event{}
-	for _, e := range p.Shown() {
+	for _, e := range p.VisibleRows() {
 		out = append(out, event{e.at, e.kind, e.object, e.text})
 	}
 	return out
@@ -223,7 +223,7 @@ func (p *events) View(env *page.Env, width, height int) []string {
 		above = format.Facts(env.Theme, width, p.pairs(env.State)...)
 	}
 	above = append(above, page.DrawNotes(env.Theme, p.logNotes(&env.State.Log), width)...)
-	return p.ViewOf(env, env.State.Recent.Status, above, width, height)
+	return p.ViewWithStatus(env, env.State.Recent.Status, above, width, height)
 }
 
 // logNotes returns the reason why there are no lines of the log. If the list is empty, it is shown
@@ -231,9 +231,9 @@ func (p *events) View(env *page.Env, width, height int) []string {
 func (p *events) logNotes(l *source.Log) []page.Note {
 	switch {
 	case l.Phase == source.Failed && l.Problem != nil && p.Table.Total() > 0:
-		return []page.Note{page.Line(ui.Warning, "could not read the log: "+l.Problem.Text)}
+		return []page.Note{page.NewNote(ui.Warning, "could not read the log: "+l.Problem.Text)}
 	case l.Phase == source.Unsupported:
-		return []page.Note{page.Line(ui.Unknown, "the log is not supported by this agent")}
+		return []page.Note{page.NewNote(ui.Unknown, "the log is not supported by this agent")}
 	}
 	return nil
 }
@@ -243,7 +243,7 @@ func (p *events) Sheet(env *page.Env) page.Sheet {
 	if n := p.logNotes(&env.State.Log); n != nil {
 		facts = append(facts, page.JoinNotes(n))
 	}
-	return p.SheetOf(env, env.State.Recent.Status, facts)
+	return p.SheetWithStatus(env, env.State.Recent.Status, facts)
 }
 
 func (p *events) Hints(*page.Env) []ui.Hint {
@@ -260,22 +260,22 @@ func (p *events) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Describe || a == ui.ShowJSON || a == ui.ShowYAML {
 		e, ok := p.Table.Selected()
 		if !ok {
-			return page.NoSelection(p.Table)
+			return page.NoSelectionMessage(p.Table)
 		}
 		return page.Effect{Open: page.NewText(cmp.Or(e.object, e.kind), "text", e.at.Format(time.RFC3339Nano)+"\n"+e.kind+" "+e.object+"\n\n"+e.text)}
 	}
-	if e, ok := p.DoAny(env, a); ok {
+	if e, ok := p.DoCommonAction(env, a); ok {
 		return e
 	}
 	e, ok := p.Table.Selected()
 	if !ok {
-		return page.NoSelection(p.Table)
+		return page.NoSelectionMessage(p.Table)
 	}
 	switch a {
 	case ui.CopyValue:
-		return page.Effect{Copy: e.at.Format(time.RFC3339) + " " + e.kind + " " + e.object + " " + e.text, What: "line"}
+		return page.Effect{Copy: e.at.Format(time.RFC3339) + " " + e.kind + " " + e.object + " " + e.text, CopyLabel: "line"}
 	case ui.CopyCtl:
-		return page.Effect{Copy: p.Command(), What: "command"}
+		return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 	case ui.Open:
 		return e.open()
 	default:

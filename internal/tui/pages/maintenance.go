@@ -14,10 +14,10 @@ import (
 func maintainNode(env *page.Env, n *source.Node) page.Effect {
 	detail := &env.State.Node
 	switch {
-	case env.ReadOnly != "":
-		return page.Refused(env.ReadOnly)
+	case env.ReadOnlyReason != "":
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	case n.Maintenance:
-		return page.Effect{Act: []source.Action{source.MaintainNode{Node: n.Name}}}
+		return page.Effect{Actions: []source.Action{source.MaintainNode{Node: n.Name}}}
 	case detail.Name != n.Name || detail.Phase != source.Ready:
 		return page.Message(ui.Info, "The services on "+n.Name+" are still being read; press "+env.Keys.Key(ui.Maintain)+" again.")
 	}
@@ -30,12 +30,12 @@ func maintainNode(env *page.Env, n *source.Node) page.Effect {
 
 // maintainInstance enables or disables maintenance mode for an instance.
 func maintainInstance(env *page.Env, r *source.Instance) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	act := source.MaintainService{Node: r.Node, ID: r.ID}
 	if r.Health == source.MaintenanceState {
-		return page.Effect{Act: []source.Action{act}}
+		return page.Effect{Actions: []source.Action{act}}
 	}
 	act.Enable = true
 	return maintain(env, r.ID+" on "+r.Node, []*source.Instance{r}, func(reason string) source.Action {
@@ -56,16 +56,16 @@ func maintain(env *page.Env, object string, instances []*source.Instance, act fu
 		effect = "No healthy instance would be left of " + strings.Join(lost, ", ") + "."
 	}
 	return page.Effect{
-		Ask: &ui.InputDialog{Question: "Maintenance of " + object,
+		Dialog: &ui.InputDialog{Question: "Maintenance of " + object,
 			Hint: effect + " DNS leaves out " + format.Plural(len(instances), "instance") + " until maintenance ends. The reason, for other operators (may be empty):"},
 		Then: func(a ui.DialogResult) page.Effect {
 			switch {
 			case !a.OK:
 				return page.Message(ui.Info, "Nothing was done.")
 			case len(lost) == 0:
-				return page.Effect{Act: []source.Action{act(a.Text)}}
+				return page.Effect{Actions: []source.Action{act(a.Text)}}
 			}
-			return page.Confirm(env, "Start maintenance", []string{object}, []string{"no healthy instance is left of " + strings.Join(lost, ", ")}, act(a.Text))
+			return page.ConfirmActions(env, "Start maintenance", []string{object}, []string{"no healthy instance is left of " + strings.Join(lost, ", ")}, act(a.Text))
 		},
 	}
 }

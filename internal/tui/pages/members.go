@@ -22,20 +22,20 @@ type members struct{ page.List[member] }
 
 func newMembers() *members {
 	p := &members{}
-	p.About = page.About("members", "The agent itself should be one; is it starting?", "node:read on the member")
-	p.Of = func(s *source.State) source.Status { return s.Members.Status }
-	p.Pairs = func(env *page.Env) []string {
+	p.Subject = page.NewSubject("members", "The agent itself should be one; is it starting?", "node:read on the member")
+	p.SectionStatus = func(s *source.State) source.Status { return s.Members.Status }
+	p.Facts = func(env *page.Env) []string {
 		m := &env.State.Members
 		return []string{"alive", strconv.Itoa(m.Alive), "failed", strconv.Itoa(m.Failed), "left", strconv.Itoa(m.Left)}
 	}
 	p.Details = describeMember
-	p.Bad = func(m *member) bool { return m.State != "alive" }
+	p.IsProblem = func(m *member) bool { return m.State != "alive" }
 	p.Table = ui.NewTable(func(m *member) string { return m.pool() + "/" + m.Name },
 		ui.Column[member]{Title: "Member", Max: 50, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.Name} }},
 		page.HealthColumn("State", func(m *member) string { return m.State }),
 		ui.Column[member]{Title: "Type", Drop: 2, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.kind()} }},
 		ui.Column[member]{Title: "Address", Drop: 3, Max: 48, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.Address + ":" + strconv.Itoa(m.Port)} }},
-		ui.Column[member]{Title: "RTT", Drop: 5, Right: true, Cell: func(m *member) ui.Cell { return ui.Cell{Text: format.Took(m.RTT)} },
+		ui.Column[member]{Title: "RTT", Drop: 5, Right: true, Cell: func(m *member) ui.Cell { return ui.Cell{Text: format.Latency(m.RTT)} },
 			Compare: func(a, b *member) int { return cmp.Compare(a.RTT, b.RTT) }},
 		ui.Column[member]{Title: "Since", Drop: 4, Right: true, Cell: func(m *member) ui.Cell { return ui.Cell{Text: format.Clock(m.Since)} },
 			Compare: func(a, b *member) int { return a.Since.Compare(b.Since) }},
@@ -80,12 +80,12 @@ func (p *members) Update(env *page.Env) {
 	for _, x := range m.WAN {
 		rows = append(rows, &member{x, true})
 	}
-	p.Table.Set(worstFirst(rows, func(m *member) int { return format.Badness(m.State) }))
+	p.Table.Set(worstFirst(rows, func(m *member) int { return format.SeverityRank(m.State) }))
 }
 
 func (p *members) Data(*page.Env) any {
 	out := []*source.Member{}
-	for _, m := range p.Shown() {
+	for _, m := range p.VisibleRows() {
 		out = append(out, m.Member)
 	}
 	return out
@@ -100,14 +100,14 @@ func (p *members) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Join {
 		return join(env)
 	}
-	return p.OnSelected(env, a, func(m *member) page.Effect {
+	return p.DoOnSelected(env, a, func(m *member) page.Effect {
 		switch a {
 		case ui.Open:
 			return page.Effect{Open: newNode(m.Name)}
 		case ui.CopyValue:
-			return page.Effect{Copy: m.Address, What: "address"}
+			return page.Effect{Copy: m.Address, CopyLabel: "address"}
 		case ui.CopyCtl:
-			return page.Effect{Copy: p.Command(), What: "command"}
+			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		case ui.Delete:
 			return forceLeave(env, m)
 		default: // not used
@@ -118,11 +118,11 @@ func (p *members) Do(env *page.Env, a ui.Action) page.Effect {
 
 // join asks for an address and joins the agent to it.
 func join(env *page.Env) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	return page.Effect{
-		Ask: &ui.InputDialog{Question: "Join the agent to", Hint: "Address of any agent of the other cluster, host or host:port:",
+		Dialog: &ui.InputDialog{Question: "Join the agent to", Hint: "Address of any agent of the other cluster, host or host:port:",
 			Validate: func(s string) string {
 				if s == "" {
 					return "Enter an address; esc cancels."
@@ -133,15 +133,15 @@ func join(env *page.Env) page.Effect {
 			if !a.OK {
 				return page.Message(ui.Info, "Nothing was done.")
 			}
-			return page.Effect{Act: []source.Action{source.Join{Address: a.Text}}}
+			return page.Effect{Actions: []source.Action{source.Join{Address: a.Text}}}
 		},
 	}
 }
 
 // forceLeave marks a failed member as left.
 func forceLeave(env *page.Env, m *member) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	if m.State == "alive" || m.State == "leaving" {
 		return page.Message(ui.Warning, m.Name+" is "+m.State+": it would only return. Run ctl leave on its agent")
@@ -153,5 +153,5 @@ func forceLeave(env *page.Env, m *member) page.Effect {
 	if m.Server {
 		blast = append(blast, "it is a server: it leaves Raft, too")
 	}
-	return page.Confirm(env, "Force leave", []string{m.Name + " (" + m.State + ")"}, blast, source.ForceLeave{Member: m.Name, Prune: m.State == "left"})
+	return page.ConfirmActions(env, "Force leave", []string{m.Name + " (" + m.State + ")"}, blast, source.ForceLeave{Member: m.Name, Prune: m.State == "left"})
 }

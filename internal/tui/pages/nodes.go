@@ -22,10 +22,10 @@ type nodes struct {
 
 func newNodes() *nodes {
 	p := &nodes{}
-	p.About = page.About("nodes", "Agents appear when they join: ctl join ADDRESS", "node:read on the node")
-	p.Of = func(s *source.State) source.Status { return s.Nodes.Status }
+	p.Subject = page.NewSubject("nodes", "Agents appear when they join: ctl join ADDRESS", "node:read on the node")
+	p.SectionStatus = func(s *source.State) source.Status { return s.Nodes.Status }
 	p.Details = describeNode
-	p.Bad = func(n *source.Node) bool { return n.Counted && n.Health() != source.Passing || n.FailingServices > 0 }
+	p.IsProblem = func(n *source.Node) bool { return n.Counted && n.Health() != source.Passing || n.FailingServices > 0 }
 	p.Table = ui.NewTable(func(n *source.Node) string { return n.Name },
 		ui.Column[source.Node]{Title: "Node", Max: 50, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: n.Name} }},
 		page.HealthColumn("Health", (*source.Node).Health),
@@ -38,7 +38,7 @@ func newNodes() *nodes {
 		}),
 		reasonColumn(nodeReason),
 		ui.Column[source.Node]{Title: "Address", Drop: 5, Max: 48, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: n.Address} }},
-		ui.Column[source.Node]{Title: "RTT", Drop: 6, Right: true, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: format.Took(p.rtt[n.Name])} },
+		ui.Column[source.Node]{Title: "RTT", Drop: 6, Right: true, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: format.Latency(p.rtt[n.Name])} },
 			Compare: func(a, b *source.Node) int { return cmp.Compare(p.rtt[a.Name], p.rtt[b.Name]) }},
 		wide(page.CountColumn("Passing", 7, ui.Passing, func(n *source.Node) (int, bool) { return n.Passing, n.Counted })),
 		wide(page.CountColumn("Warning", 7, ui.Warning, func(n *source.Node) (int, bool) { return n.Warning, n.Counted })),
@@ -48,8 +48,8 @@ func newNodes() *nodes {
 	return p
 }
 
-// Follows implements page.Follower.
-func (p *nodes) Follows() page.Followed { return page.Followed{Node: p.Table.SelectedID()} }
+// WatchTarget implements page.DetailWatcher.
+func (p *nodes) WatchTarget() page.WatchTarget { return page.WatchTarget{Node: p.Table.SelectedID()} }
 
 // nodeReason returns the reason for the maintenance mode of a node, or that of its worst check, after the
 // number of failing services if the node itself is healthy.
@@ -77,15 +77,15 @@ func (p *nodes) Interest() source.Interest {
 func (p *nodes) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Nodes.Version, s.Members.Version, s.Problems.Version, s.Node.Version}
 }
-func (p *nodes) Ready(s *source.State) bool { return page.Loaded(s.Nodes.Status, s.Problems.Status) }
-func (p *nodes) Data(*page.Env) any         { return p.Shown() }
+func (p *nodes) Ready(s *source.State) bool { return page.AllLoaded(s.Nodes.Status, s.Problems.Status) }
+func (p *nodes) Data(*page.Env) any         { return p.VisibleRows() }
 
 func (p *nodes) Update(env *page.Env) {
 	p.rtt = map[string]time.Duration{}
 	for _, m := range env.State.Members.LAN {
 		p.rtt[m.Name] = m.RTT
 	}
-	p.Table.Set(worstFirst(env.State.Nodes.Rows, func(n *source.Node) int { return format.Badness(n.Health()) }))
+	p.Table.Set(worstFirst(env.State.Nodes.Rows, func(n *source.Node) int { return format.SeverityRank(n.Health()) }))
 }
 
 func (p *nodes) Hints(*page.Env) []ui.Hint {
@@ -94,7 +94,7 @@ func (p *nodes) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *nodes) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(n *source.Node) page.Effect {
+	return p.DoOnSelected(env, a, func(n *source.Node) page.Effect {
 		if a == ui.Open {
 			return page.Effect{Open: newNode(n.Name)}
 		}
@@ -106,14 +106,14 @@ func (p *nodes) Do(env *page.Env, a ui.Action) page.Effect {
 func actOnNode(env *page.Env, a ui.Action, n *source.Node) page.Effect {
 	switch a {
 	case ui.CopyValue:
-		return page.Effect{Copy: n.Address, What: "address"}
+		return page.Effect{Copy: n.Address, CopyLabel: "address"}
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.FormatCommand("dash", "nodes/"+n.Name), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("dash", "nodes/"+n.Name), CopyLabel: "command"}
 	case ui.Maintain:
 		return maintainNode(env, n)
 	case ui.Delete:
-		if env.ReadOnly != "" {
-			return page.Refused(env.ReadOnly)
+		if env.ReadOnlyReason != "" {
+			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
 		blast := []string{format.Plural(n.Services, "instance") + " on it"}
 		for _, m := range env.State.Members.LAN {
@@ -121,7 +121,7 @@ func actOnNode(env *page.Env, a ui.Action, n *source.Node) page.Effect {
 				blast = append(blast, "its agent is alive and will register it again; have it leave instead: ctl leave")
 			}
 		}
-		return page.Confirm(env, "Deregister node", []string{n.Name + " (" + n.Address + ")"}, blast, source.DeregisterNode{Node: n.Name})
+		return page.ConfirmActions(env, "Deregister node", []string{n.Name + " (" + n.Address + ")"}, blast, source.DeregisterNode{Node: n.Name})
 	default:
 		return page.Effect{}
 	}
@@ -143,8 +143,8 @@ type node struct {
 
 func newNode(name string) *node {
 	p := &node{name: name}
-	p.About = page.About("services and checks on "+name, "The node has no services. Register one: ctl services register -name=web -port=8080", `node:read on "`+name+`"`)
-	p.Of, p.Pairs, p.Room = p.status, p.properties, 10
+	p.Subject = page.NewSubject("services and checks on "+name, "The node has no services. Register one: ctl services register -name=web -port=8080", `node:read on "`+name+`"`)
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.status, p.properties, 10
 	p.Details = func(env *page.Env, r *row, d *page.Details) {
 		if r.instance != nil {
 			describeInstance(env, r.instance, d)
@@ -152,7 +152,7 @@ func newNode(name string) *node {
 			page.DescribeCheck(env, r.check, d)
 		}
 	}
-	p.Bad = func(r *row) bool { return r.health() != source.Passing }
+	p.IsProblem = func(r *row) bool { return r.health() != source.Passing }
 	p.Table = ui.NewTable(func(r *row) string { return r.id },
 		ui.Column[row]{Title: "Name", Cell: func(r *row) ui.Cell { return ui.Cell{Text: r.name()} }},
 		page.HealthColumn("Health", (*row).health),
@@ -251,7 +251,7 @@ func (p *node) Update(env *page.Env) {
 	for _, i := range d.Services {
 		rows = append(rows, &row{id: "service/" + i.ID, instance: i})
 	}
-	p.Table.Set(worstFirst(rows, func(r *row) int { return format.Badness(r.health()) }))
+	p.Table.Set(worstFirst(rows, func(r *row) int { return format.SeverityRank(r.health()) }))
 	if p.Table.DeletedSelection() == maintenanceRow {
 		p.Table.EnsureSelection() // the check is removed when an operator ends the maintenance
 	}
@@ -273,7 +273,7 @@ func (p *node) properties(env *page.Env) []string {
 		if m.Name == n.Name {
 			pairs = append(pairs, "gossip", m.State, "build", m.Build)
 			if m.RTT > 0 {
-				pairs = append(pairs, "RTT", format.Took(m.RTT))
+				pairs = append(pairs, "RTT", format.Latency(m.RTT))
 			}
 		}
 	}
@@ -292,32 +292,32 @@ func (p *node) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Maintain && p.at != nil {
 		return maintainNode(env, p.at)
 	}
-	return p.OnSelected(env, a, func(r *row) page.Effect {
+	return p.DoOnSelected(env, a, func(r *row) page.Effect {
 		switch {
 		case a == ui.Open && r.check != nil:
 			return page.Effect{Open: newCheck("", p.name, r.check)}
 		case a == ui.Open:
 			return page.Effect{Open: newInstance(r.instance.Service, r.instance.Node, r.instance.ID)}
 		case a == ui.CopyValue:
-			return page.Effect{Copy: strings.TrimSpace(cmp.Or(r.reason(), r.name())), What: "text"}
+			return page.Effect{Copy: strings.TrimSpace(cmp.Or(r.reason(), r.name())), CopyLabel: "text"}
 		case r.instance != nil:
 			return actOnInstances(env, a, []*source.Instance{r.instance}, nil, nil)
 		case a == ui.Delete && p.at != nil:
 			return actOnNode(env, a, p.at)
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: shellquote.FormatCommand("dash", p.Path()), What: "command"}
+			return page.Effect{Copy: shellquote.FormatCommand("dash", p.Path()), CopyLabel: "command"}
 		}
 		return page.Effect{}
 	})
 }
 
-// Right implements page.Guarded.
-func (p *node) Right(a ui.Action) (source.Permission, bool) {
+// RequiredPermission implements page.PermissionProvider.
+func (p *node) RequiredPermission(a ui.Action) (source.Permission, bool) {
 	return source.WritePermission("node", p.name), a == ui.Maintain
 }
 
-// Object implements Chooser.
-func (p *node) Object() (object.Object, bool) {
+// SelectedObject implements Chooser.
+func (p *node) SelectedObject() (object.Object, bool) {
 	r, ok := p.Table.Selected()
 	switch {
 	case !ok:

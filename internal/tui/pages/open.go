@@ -184,7 +184,7 @@ func Choose() page.Effect {
 	for _, s := range all {
 		ask.Options = append(ask.Options, s.help)
 	}
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}

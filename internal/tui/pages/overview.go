@@ -44,9 +44,9 @@ const lastStates = 8
 
 func newOverview() *overview {
 	p := &overview{state: &source.State{}, glyphs: &ui.Glyphs{}}
-	p.About = page.About("failing checks", "All checks pass.", "node:read and service:read")
-	p.Of = func(s *source.State) source.Status { return s.Problems.Status }
-	p.Details, p.Beside = page.DescribeCheck, page.Below
+	p.Subject = page.NewSubject("failing checks", "All checks pass.", "node:read and service:read")
+	p.SectionStatus = func(s *source.State) source.Status { return s.Problems.Status }
+	p.Details, p.SideBySideWidth = page.DescribeCheck, page.AlwaysBelow
 	p.Table = ui.NewTable(func(c *source.Check) string { return checkID(c) + "/" + c.ServiceName },
 		ui.Column[source.Check]{Title: "Failing", Max: 30, Cell: failingName},
 		ui.Column[source.Check]{Title: "Node", Drop: 3, Max: 24, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Node} }},
@@ -54,9 +54,9 @@ func newOverview() *overview {
 		ui.Column[source.Check]{Title: "Since", Drop: 2, Cell: p.since,
 			Compare: func(a, b *source.Check) int { return changedAt(b).Compare(changedAt(a)) }},
 		ui.Column[source.Check]{Title: "Reason", Elastic: true, MinWidth: 30, Max: 200, Cell: shortReason},
-		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.Count(flaps(c), ui.None) },
+		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.CountCell(flaps(c), ui.None) },
 			Compare: func(a, b *source.Check) int { return cmp.Compare(flaps(a), flaps(b)) }},
-		ui.Column[source.Check]{Title: "Last", Drop: 4, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: format.Strip(p.glyphs, c, lastStates)} }},
+		ui.Column[source.Check]{Title: "Last", Drop: 4, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: format.HistorySparkline(p.glyphs, c, lastStates)} }},
 		ui.Column[source.Check]{Title: "Check", Drop: 7, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: cmp.Or(c.Name, c.ID)} }},
 		ui.Column[source.Check]{Title: "Type", Drop: 8, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Type} }},
 		ui.Column[source.Check]{Title: "ID", Drop: 9, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.ID} }},
@@ -67,7 +67,7 @@ func newOverview() *overview {
 
 // failingName returns the name of the service that fails, or that of a node's check.
 func failingName(c *source.Check) ui.Cell {
-	cell := ui.Cell{Text: c.ServiceName, Level: format.Level(c.Status), Glyph: true}
+	cell := ui.Cell{Text: c.ServiceName, Level: format.StatusLevel(c.Status), Glyph: true}
 	switch {
 	case c.ServiceName != "":
 	case c.ID == health.SerfHealth:
@@ -80,7 +80,7 @@ func failingName(c *source.Check) ui.Cell {
 
 // since returns the time for which a check fails, in few cells.
 func (p *overview) since(c *source.Check) ui.Cell {
-	return ui.Cell{Text: strings.Replace(page.CheckSince(&page.Env{Now: p.now}, c), "over ", "> ", 1)}
+	return ui.Cell{Text: strings.Replace(page.CheckStatusAge(&page.Env{Now: p.now}, c), "over ", "> ", 1)}
 }
 
 func shortReason(c *source.Check) ui.Cell {
@@ -121,7 +121,7 @@ func (p *overview) Versions(s *source.State) [4]uint64 {
 }
 
 func (p *overview) Ready(s *source.State) bool {
-	return judged(s) && page.Loaded(s.Problems.Status, s.Services.Status, s.Nodes.Status, s.Cluster.Status, s.Members.Status)
+	return judged(s) && page.AllLoaded(s.Problems.Status, s.Services.Status, s.Nodes.Status, s.Cluster.Status, s.Members.Status)
 }
 
 // judged reports whether the state of the voters is known, which needs the members, too, or cannot be known.
@@ -288,7 +288,7 @@ func sparks(env *page.Env, width int) []string {
 		if s.values == nil || width < 28 {
 			continue
 		}
-		now := format.Rate(s.values) + s.unit
+		now := format.LatestRate(s.values) + s.unit
 		out = append(out, th.Faint.Render(ui.Pad(s.name, 8, ""))+th.Spark.Render(ui.Sparkline(&th.Glyphs, s.values, min(60, width-18)))+" "+ui.Pad(now, 9, ""))
 	}
 	return out
@@ -340,17 +340,17 @@ func (p *overview) need(env *page.Env, height int) int {
 	}
 	n++
 	if env.Details != page.NoDetails {
-		n = max(page.LeastSplit, n+1+min(height/4, mostDetails))
+		n = max(page.MinSplitHeight, n+1+min(height/4, mostDetails))
 	}
-	return n + len(page.Outdated(env, env.State.Problems.Status))
+	return n + len(page.StaleNotes(env, env.State.Problems.Status))
 }
 
 // rows draws the table of failing checks, or the reason why it is empty.
 func (p *overview) rows(env *page.Env, width, height int) []string {
 	if n, ok := p.allPass(env); ok {
-		return format.Trim(page.DrawNotes(env.Theme, []page.Note{n}, width), height)
+		return format.LimitLines(page.DrawNotes(env.Theme, []page.Note{n}, width), height)
 	}
-	return p.ViewOf(env, env.State.Problems.Status, nil, width, height)
+	return p.ViewWithStatus(env, env.State.Problems.Status, nil, width, height)
 }
 
 // allPass returns a note instead of the table if no failing check is visible.
@@ -360,11 +360,11 @@ func (p *overview) allPass(env *page.Env) (n page.Note, ok bool) {
 	case st.Phase != source.Ready || p.Table.Total() > 0:
 		return n, false
 	case env.State.Gaps.Pending:
-		return page.Loading(env, p.About)[0], true
+		return page.LoadingNotes(env, p.Subject)[0], true
 	case env.State.Health.Gaps.Any():
-		return page.Line(ui.Unknown, "Health is unknown: "+env.State.Health.Gaps.String()+"."), true
+		return page.NewNote(ui.Unknown, "Health is unknown: "+env.State.Health.Gaps.String()+"."), true
 	}
-	return page.Line(ui.Passing, "All checks pass."), true
+	return page.NewNote(ui.Passing, "All checks pass."), true
 }
 
 // maintained returns at most height lines about nodes and services in maintenance, with the reasons.
@@ -392,7 +392,7 @@ func maintenanceText(env *page.Env, c *source.Check) string {
 		text = c.ServiceID + " on " + c.Node
 	}
 	text += " in maintenance"
-	if since := page.CheckSince(env, c); since != "" {
+	if since := page.CheckStatusAge(env, c); since != "" {
 		text += " for " + since
 	}
 	if c.Reason != "" {
@@ -408,7 +408,7 @@ func recentLines(env *page.Env, width, height int) []string {
 	lines := []string{"", th.Title.Render("Recent changes")}
 	all := env.State.Recent.Events
 	if len(all) == 0 {
-		return format.Trim(append(lines, page.DrawNotes(th, []page.Note{page.Line(ui.Faint, "none since the dashboard was opened")}, width)...), height)
+		return format.LimitLines(append(lines, page.DrawNotes(th, []page.Note{page.NewNote(ui.Faint, "none since the dashboard was opened")}, width)...), height)
 	}
 	type check struct{ object, id string }
 	shown := map[check]bool{}
@@ -423,7 +423,7 @@ func recentLines(env *page.Env, width, height int) []string {
 		l := severity(e.Severity)
 		lines = append(lines, changeLine(th, e.At, l, th.Glyph(l)+" ", e.Kind.String()+" "+e.Object+" "+e.Text, width))
 	}
-	return format.Trim(lines, height)
+	return format.LimitLines(lines, height)
 }
 
 // changeLine draws a change: its time, its state in the colour of l, and a text.
@@ -439,13 +439,13 @@ func changeLine(th *ui.Theme, at time.Time, l ui.Level, state, text string, widt
 func (p *overview) Sheet(env *page.Env) page.Sheet {
 	p.use(env)
 	var facts []string
-	for _, n := range page.Summary(env.State, env.Now) {
+	for _, n := range page.ClusterSummary(env.State, env.Now) {
 		facts = append(facts, n.Text)
 	}
 	for _, c := range p.maintenance {
 		facts = append(facts, maintenanceText(env, c))
 	}
-	s := p.SheetOf(env, env.State.Problems.Status, append(facts, format.PlainFacts(figures(env)...)...))
+	s := p.SheetWithStatus(env, env.State.Problems.Status, append(facts, format.PlainFacts(figures(env)...)...))
 	if n, ok := p.allPass(env); ok {
 		s.Note = n.Text
 	}
@@ -458,11 +458,11 @@ func (p *overview) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *overview) Do(env *page.Env, a ui.Action) page.Effect {
-	if e, ok := p.DoAny(env, a); ok {
+	if e, ok := p.DoCommonAction(env, a); ok {
 		return e
 	}
 	if a == ui.CopyCtl {
-		return page.Effect{Copy: p.Command(), What: "command"}
+		return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 	}
 	if a == ui.Transfer {
 		return page.Effect{Open: newRaft(), Message: "Choose the server that should lead and press " + env.Keys.Key(ui.Transfer) + ".", Level: ui.Info}
@@ -472,13 +472,13 @@ func (p *overview) Do(env *page.Env, a ui.Action) page.Effect {
 		if n, ok := p.allPass(env); ok {
 			return page.Message(n.Level, n.Text+" There is nothing to open here.")
 		}
-		return page.NoSelection(p.Table)
+		return page.NoSelectionMessage(p.Table)
 	}
 	switch a {
 	case ui.Open:
 		return openCheck(c)
 	case ui.CopyValue:
-		return page.Effect{Copy: c.Output, What: "output of " + cmp.Or(c.Name, c.ID)}
+		return page.Effect{Copy: c.Output, CopyLabel: "output of " + cmp.Or(c.Name, c.ID)}
 	default:
 		return page.Effect{}
 	}

@@ -19,22 +19,22 @@ type raft struct {
 
 func newRaft() *raft {
 	p := &raft{}
-	p.About = page.About("servers", "No server is known to Raft: the cluster has not been bootstrapped (bootstrap_expect).", "operator:read")
+	p.Subject = page.NewSubject("servers", "No server is known to Raft: the cluster has not been bootstrapped (bootstrap_expect).", "operator:read")
 	p.Details = describePeer
-	p.Bad = func(x *source.Peer) bool { return !healthyVoter(x) }
-	p.Of = func(s *source.State) source.Status { return s.Cluster.Status }
-	p.Pairs, p.Room = clusterPairs, 10
+	p.IsProblem = func(x *source.Peer) bool { return !healthyVoter(x) }
+	p.SectionStatus = func(s *source.State) source.Status { return s.Cluster.Status }
+	p.Facts, p.FactsMinHeight = clusterPairs, 10
 	p.Table = ui.NewTable(func(x *source.Peer) string { return x.ID },
 		ui.Column[source.Peer]{Title: "Server", Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: cmp.Or(x.Name, x.ID)} }},
 		ui.Column[source.Peer]{Title: "Role", Cell: func(x *source.Peer) ui.Cell { return role(x) }},
 		ui.Column[source.Peer]{Title: "Health", Cell: peerHealth},
 		ui.Column[source.Peer]{Title: "If it goes", Cell: func(x *source.Peer) ui.Cell { return lossEffect(p.cluster, x) }},
-		ui.Column[source.Peer]{Title: "Contact", Drop: 3, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.Took(x.LastContact)) },
+		ui.Column[source.Peer]{Title: "Contact", Drop: 3, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.Latency(x.LastContact)) },
 			Compare: func(a, b *source.Peer) int { return cmp.Compare(a.LastContact, b.LastContact) }},
 		ui.Column[source.Peer]{Title: "Behind", Drop: 2, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, strconv.FormatUint(x.Gap, 10)) },
 			Compare: func(a, b *source.Peer) int { return cmp.Compare(a.Gap, b.Gap) }},
-		ui.Column[source.Peer]{Title: "Index", Drop: 4, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.Number(x.Match).Text) }},
-		ui.Column[source.Peer]{Title: "Term", Drop: 6, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.Number(x.LastTerm).Text) }},
+		ui.Column[source.Peer]{Title: "Index", Drop: 4, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.NumberCell(x.Match).Text) }},
+		ui.Column[source.Peer]{Title: "Term", Drop: 6, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.NumberCell(x.LastTerm).Text) }},
 		ui.Column[source.Peer]{Title: "Stable since", Drop: 7, Cell: func(x *source.Peer) ui.Cell { return known(x, format.Clock(x.StableSince)) }},
 		ui.Column[source.Peer]{Title: "Address", Drop: 5, Max: 48, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.Address} }},
 		ui.Column[source.Peer]{Title: "Version", Drop: 8, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.Version} }},
@@ -70,13 +70,13 @@ func healthyVoter(x *source.Peer) bool {
 func peerHealth(x *source.Peer) ui.Cell {
 	switch {
 	case x.Serf == "failed" || x.Serf == "left":
-		return format.State(x.Serf)
+		return format.StatusCell(x.Serf)
 	case x.Ended:
 		return ui.Cell{Text: "no answer", Level: ui.Critical, Glyph: true}
 	case !x.Known && x.Serf != "":
-		return format.State(x.Serf)
+		return format.StatusCell(x.Serf)
 	case !x.Known:
-		return format.State("")
+		return format.StatusCell("")
 	case x.Healthy:
 		return ui.Cell{Text: "healthy", Level: ui.Passing, Glyph: true}
 	}
@@ -97,7 +97,7 @@ func lossEffect(c *source.Cluster, x *source.Peer) ui.Cell {
 		return ui.Cell{Text: "no vote is lost", Level: ui.Faint}
 	}
 	if c.Voting == nil {
-		return format.State("")
+		return format.StatusCell("")
 	}
 	good := 0
 	for _, v := range c.Peers {
@@ -124,7 +124,7 @@ func (p *raft) Data(env *page.Env) any             { return &env.State.Cluster }
 // Ready implements Page. Autopilot does not answer without a leader.
 func (p *raft) Ready(s *source.State) bool {
 	c := &s.Cluster
-	return judged(s) && page.Loaded(c.Status) && (c.AutopilotRead || c.LeaderAddr == "" || len(c.Peers) == 0)
+	return judged(s) && page.AllLoaded(c.Status) && (c.AutopilotRead || c.LeaderAddr == "" || len(c.Peers) == 0)
 }
 
 func (p *raft) Update(env *page.Env) {
@@ -141,10 +141,10 @@ func clusterPairs(env *page.Env) []string {
 	} else if c.Judged {
 		health = "unhealthy"
 	}
-	return []string{"leader", cmp.Or(c.LeaderName, c.LeaderAddr, "none"), leads(c), format.Since(env.Now, c.LeaderSince), "term", format.Number(c.Term).Text,
+	return []string{"leader", cmp.Or(c.LeaderName, c.LeaderAddr, "none"), leads(c), format.Since(env.Now, c.LeaderSince), "term", format.NumberCell(c.Term).Text,
 		"voters", page.ServerNote(c).Text, "autopilot", health,
-		"applied", format.Number(c.Applied).Text, "committed", format.Number(c.Commit).Text, "last log", format.Number(c.LastLog).Text,
-		"snapshot", format.Number(c.Snapshot).Text, "elections seen", strconv.Itoa(c.Elections)}
+		"applied", format.NumberCell(c.Applied).Text, "committed", format.NumberCell(c.Commit).Text, "last log", format.NumberCell(c.LastLog).Text,
+		"snapshot", format.NumberCell(c.Snapshot).Text, "elections seen", strconv.Itoa(c.Elections)}
 }
 
 func (p *raft) Hints(*page.Env) []ui.Hint {
@@ -153,14 +153,14 @@ func (p *raft) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *raft) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(x *source.Peer) page.Effect {
+	return p.DoOnSelected(env, a, func(x *source.Peer) page.Effect {
 		switch a {
 		case ui.Open:
 			return page.Effect{Open: newNode(cmp.Or(x.Name, x.ID))}
 		case ui.CopyValue:
-			return page.Effect{Copy: x.ID, What: "id of the server"}
+			return page.Effect{Copy: x.ID, CopyLabel: "id of the server"}
 		case ui.CopyCtl:
-			return page.Effect{Copy: p.Command(), What: "command"}
+			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		case ui.Transfer:
 			return transfer(env, x)
 		case ui.Delete:
@@ -174,8 +174,8 @@ func (p *raft) Do(env *page.Env, a ui.Action) page.Effect {
 // transfer transfers leadership, after the name of the server was typed.
 func transfer(env *page.Env, x *source.Peer) page.Effect {
 	switch {
-	case env.ReadOnly != "":
-		return page.Refused(env.ReadOnly)
+	case env.ReadOnlyReason != "":
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	case x.Leader:
 		return page.Message(ui.Info, cmp.Or(x.Name, x.ID)+" leads already; choose the server that should.")
 	case !x.Voter:
@@ -187,8 +187,8 @@ func transfer(env *page.Env, x *source.Peer) page.Effect {
 
 // removePeer removes a server from Raft, after its name was typed.
 func removePeer(env *page.Env, x *source.Peer) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	blast := []string{lossEffect(&env.State.Cluster, x).Text + "; to return, the server must start with an empty data directory"}
 	if x.Serf == "alive" {
@@ -198,8 +198,8 @@ func removePeer(env *page.Env, x *source.Peer) page.Effect {
 }
 
 func typed(env *page.Env, verb string, x *source.Peer, blast []string, act source.Action) page.Effect {
-	e := page.Confirm(env, verb, []string{cmp.Or(x.Name, x.ID) + " (" + x.Address + ")"}, blast, act)
-	if c, ok := e.Ask.(*ui.ConfirmDialog); ok && c.Require == "" {
+	e := page.ConfirmActions(env, verb, []string{cmp.Or(x.Name, x.ID) + " (" + x.Address + ")"}, blast, act)
+	if c, ok := e.Dialog.(*ui.ConfirmDialog); ok && c.Require == "" {
 		c.Require = cmp.Or(x.Name, x.ID)
 	}
 	return e

@@ -35,13 +35,13 @@ func (r *Result) Level() ui.Level {
 	if r.Status == "" {
 		return ui.None
 	}
-	return format.Level(r.Status)
+	return format.StatusLevel(r.Status)
 }
 
 // Search returns the best results for a text among pages, objects and actions, at most most, and the
 // number of all results. found are the objects that the servers have found.
-func Search(env *page.Env, text string, found *search.Found, most int) (results []*Result, total int) {
-	b := search.New(text, most)
+func Search(env *page.Env, text string, found *search.ServerResults, most int) (results []*Result, total int) {
+	b := search.NewRanker(text, most)
 	if strings.TrimSpace(text) == "" { // all screens, in their order
 		for _, s := range listed() {
 			results = append(results, result(env, &search.Match{Kind: search.Page, Name: s.help, Object: s}))
@@ -53,7 +53,7 @@ func Search(env *page.Env, text string, found *search.Found, most int) (results 
 	}
 	b.AddState(env.State, found)
 	for _, k := range env.Keys.Bindings() {
-		if k.IsSearchable() && (env.ReadOnly == "" || !k.Mutates) {
+		if k.IsSearchable() && (env.ReadOnlyReason == "" || !k.Mutates) {
 			b.Add(search.Action, k, ui.MatchWordPrefix, k.Help, string(k.Action))
 		}
 	}
@@ -109,14 +109,14 @@ const (
 type searchPage struct {
 	page.List[Result]
 	text    string
-	found   *search.Found // nil until the servers have answered
+	found   *search.ServerResults // nil until the servers have answered
 	problem error
 }
 
 func newSearch(text string) *searchPage {
 	p := &searchPage{text: text}
-	p.About = page.About("results", "Every word must occur in the name.", "")
-	p.Of = func(s *source.State) source.Status {
+	p.Subject = page.NewSubject("results", "Every word must occur in the name.", "")
+	p.SectionStatus = func(s *source.State) source.Status {
 		st := s.Services.Status
 		if p.found == nil {
 			st.Phase = source.Loading
@@ -129,19 +129,19 @@ func newSearch(text string) *searchPage {
 		ui.Column[Result]{Title: "State", Drop: 2, Cell: func(r *Result) ui.Cell { return ui.Cell{Text: r.Status, Level: r.Level(), Glyph: r.Status != ""} }},
 		ui.Column[Result]{Title: "Note", Drop: 1, Elastic: true, Max: 100, Cell: func(r *Result) ui.Cell { return ui.Cell{Text: r.Note, Level: ui.Faint} }},
 	)
-	p.Pairs = func(*page.Env) []string {
+	p.Facts = func(*page.Env) []string {
 		if p.problem == nil {
 			return nil
 		}
 		return []string{"incomplete", p.problem.Error()}
 	}
-	p.Room = 1
+	p.FactsMinHeight = 1
 	p.Details = func(_ *page.Env, r *Result, d *page.Details) {
-		d.Title(r.Kind + " " + r.Name)
+		d.SetTitle(r.Kind + " " + r.Name)
 		if r.Status != "" {
-			d.State(r.Level(), r.Status)
+			d.AddStatus(r.Level(), r.Status)
 		}
-		d.Text(ui.None, r.Note)
+		d.AddText(ui.None, r.Note)
 	}
 	return p
 }
@@ -156,7 +156,7 @@ func (p *searchPage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Services.Version, s.Nodes.Version, s.Problems.Version, s.Sessions.Version}
 }
 func (p *searchPage) Ready(s *source.State) bool {
-	return p.found != nil && page.Loaded(s.Services.Status, s.Nodes.Status, s.Problems.Status, s.Sessions.Status)
+	return p.found != nil && page.AllLoaded(s.Services.Status, s.Nodes.Status, s.Problems.Status, s.Sessions.Status)
 }
 
 // SearchedSections are the sections that Search uses.
@@ -165,10 +165,10 @@ const SearchedSections = source.SectionServices | source.SectionNodes | source.S
 // Begin implements Beginner.
 func (p *searchPage) Begin(*page.Env) page.Effect {
 	if strings.TrimSpace(p.text) == "" {
-		p.found = &search.Found{}
+		p.found = &search.ServerResults{}
 		return page.Effect{Do: ui.Search}
 	}
-	return page.Effect{Find: p.text, Found: func(f *search.Found, err error) page.Effect {
+	return page.Effect{SearchText: p.text, SearchDone: func(f *search.ServerResults, err error) page.Effect {
 		p.found, p.problem = f, err
 		return page.Effect{}
 	}}
@@ -184,7 +184,7 @@ func (p *searchPage) Update(env *page.Env) {
 }
 
 func (p *searchPage) Data(*page.Env) any {
-	if all := p.Shown(); all != nil {
+	if all := p.VisibleRows(); all != nil {
 		return all
 	}
 	return []*Result{}
@@ -195,14 +195,14 @@ func (p *searchPage) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *searchPage) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(r *Result) page.Effect {
+	return p.DoOnSelected(env, a, func(r *Result) page.Effect {
 		switch a {
 		case ui.Open:
 			return r.Effect
 		case ui.CopyValue:
-			return page.Effect{Copy: r.Name, What: "name"}
+			return page.Effect{Copy: r.Name, CopyLabel: "name"}
 		case ui.CopyCtl:
-			return page.Effect{Copy: p.Command(), What: "command"}
+			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

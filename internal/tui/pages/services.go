@@ -18,11 +18,11 @@ type services struct{ page.List[source.Service] }
 
 func newServices() *services {
 	p := &services{}
-	p.About = page.About("services", "Register one: ctl services register -name=web -port=8080", `service:read on the service`)
-	p.Of = func(s *source.State) source.Status { return s.Services.Status }
-	p.Pairs = func(env *page.Env) []string { return serviceCounts(&env.State.Services) }
+	p.Subject = page.NewSubject("services", "Register one: ctl services register -name=web -port=8080", `service:read on the service`)
+	p.SectionStatus = func(s *source.State) source.Status { return s.Services.Status }
+	p.Facts = func(env *page.Env) []string { return serviceCounts(&env.State.Services) }
 	p.Details = describeService
-	p.Bad = func(s *source.Service) bool { return s.Counted && s.Health() != source.Passing }
+	p.IsProblem = func(s *source.Service) bool { return s.Counted && s.Health() != source.Passing }
 	p.Table = ui.NewTable(func(s *source.Service) string { return s.Name },
 		ui.Column[source.Service]{Title: "Service", Max: 60, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: s.Name} }},
 		page.HealthColumn("Health", (*source.Service).Health),
@@ -39,7 +39,7 @@ func newServices() *services {
 		wide(page.CountColumn("Warning", 7, ui.Warning, func(s *source.Service) (int, bool) { return s.Warning, s.Counted })),
 		wide(page.CountColumn("Critical", 7, ui.Critical, func(s *source.Service) (int, bool) { return s.Critical, s.Counted })),
 		ui.Column[source.Service]{Title: "Kind", Drop: 7, Wide: true, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: cmp.Or(s.Kind, "typical")} }},
-		ui.Column[source.Service]{Title: "Index", Drop: 8, Wide: true, Right: true, Cell: func(s *source.Service) ui.Cell { return format.Number(s.Index) },
+		ui.Column[source.Service]{Title: "Index", Drop: 8, Wide: true, Right: true, Cell: func(s *source.Service) ui.Cell { return format.NumberCell(s.Index) },
 			Compare: func(a, b *source.Service) int { return cmp.Compare(a.Index, b.Index) }},
 	)
 	return p
@@ -62,11 +62,11 @@ func (p *services) Update(env *page.Env) {
 	}
 	p.Table.Set(worstFirst(source.FoldProxies(s.Rows), serviceRank))
 }
-func (p *services) Data(*page.Env) any { return p.Shown() }
+func (p *services) Data(*page.Env) any { return p.VisibleRows() }
 
 // serviceRank returns the rank of a service in the list: first those without a healthy instance.
 func serviceRank(s *source.Service) int {
-	rank := format.Badness(s.Health())
+	rank := format.SeverityRank(s.Health())
 	if rank == 0 && s.Passing+s.Warning == 0 {
 		return 0
 	}
@@ -84,8 +84,10 @@ func serviceReason(s *source.Service) string {
 	return reasonOf(s.Worst)
 }
 
-// Follows implements page.Follower.
-func (p *services) Follows() page.Followed { return page.Followed{Service: p.Table.SelectedID()} }
+// WatchTarget implements page.DetailWatcher.
+func (p *services) WatchTarget() page.WatchTarget {
+	return page.WatchTarget{Service: p.Table.SelectedID()}
+}
 
 // healthyInstances returns how many instances of a service are healthy.
 func healthyInstances(s *source.Service) ui.Cell {
@@ -103,7 +105,7 @@ func healthyInstances(s *source.Service) ui.Cell {
 // serviceCounts returns the number of services by state.
 func serviceCounts(s *source.Services) []string {
 	pairs := []string{"services", format.Plural(len(s.Rows), "service"),
-		"passing", format.Number(uint64(s.Passing)).Text, "warning", format.Number(uint64(s.Warning)).Text, "critical", format.Number(uint64(s.Critical)).Text}
+		"passing", format.NumberCell(uint64(s.Passing)).Text, "warning", format.NumberCell(uint64(s.Warning)).Text, "critical", format.NumberCell(uint64(s.Critical)).Text}
 	if s.Maintenance > 0 {
 		pairs = append(pairs, "maintenance", strconv.Itoa(s.Maintenance))
 	}
@@ -116,16 +118,16 @@ func (p *services) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(s *source.Service) page.Effect {
+	return p.DoOnSelected(env, a, func(s *source.Service) page.Effect {
 		switch a {
 		case ui.Open:
 			return page.Effect{Open: newService(s.Name)}
 		case ui.ShowTopology:
 			return page.Effect{Open: mesh.New(s.Name)}
 		case ui.CopyValue:
-			return page.Effect{Copy: s.Name, What: "name of the service"}
+			return page.Effect{Copy: s.Name, CopyLabel: "name of the service"}
 		case ui.CopyCtl:
-			return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+s.Name), What: "command"}
+			return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+s.Name), CopyLabel: "command"}
 		case ui.Delete, ui.Maintain:
 			return page.Message(ui.Info, "Open the service first: this is done to its instances.")
 		default: // not used
@@ -142,10 +144,10 @@ type service struct {
 
 func newService(name string) *service {
 	p := &service{name: name}
-	p.About = page.About("instances of "+name, "The service is not registered, or no longer; "+"it shows here as soon as it is.", `service:read on "`+name+`"`)
-	p.Of, p.Pairs, p.Room = p.status, p.counts, 12
+	p.Subject = page.NewSubject("instances of "+name, "The service is not registered, or no longer; "+"it shows here as soon as it is.", `service:read on "`+name+`"`)
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.status, p.counts, 12
 	p.Details = describeInstance
-	p.Bad = func(i *source.Instance) bool { return i.Health != source.Passing }
+	p.IsProblem = func(i *source.Instance) bool { return i.Health != source.Passing }
 	p.Table = ui.NewTable(instanceID,
 		ui.Column[source.Instance]{Title: "Node", Cell: func(i *source.Instance) ui.Cell { return ui.Cell{Text: i.Node} }},
 		page.HealthColumn("Health", func(i *source.Instance) string { return i.Health }),
@@ -186,7 +188,7 @@ func (p *service) Interest() source.Interest {
 	return source.Interest{Service: p.name}
 }
 func (p *service) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Service.Version} }
-func (p *service) Data(*page.Env) any                 { return p.Shown() }
+func (p *service) Data(*page.Env) any                 { return p.VisibleRows() }
 
 // status returns the status of the section, or that it is loading while it contains another
 // service.
@@ -200,7 +202,7 @@ func (p *service) status(s *source.State) source.Status {
 func (p *service) Update(env *page.Env) {
 	switch {
 	case env.State.Service.Name == p.name:
-		p.Table.Set(worstFirst(env.State.Service.Rows, func(i *source.Instance) int { return format.Badness(i.Health) }))
+		p.Table.Set(worstFirst(env.State.Service.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }))
 	case !env.State.AsOf.IsZero():
 		p.Table.Set(nil) // the current instances did not exist at that time
 	}
@@ -235,7 +237,7 @@ func (p *service) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *service) Do(env *page.Env, a ui.Action) page.Effect {
-	if e, ok := p.DoAny(env, a); ok {
+	if e, ok := p.DoCommonAction(env, a); ok {
 		return e
 	}
 	if a == ui.ShowTopology {
@@ -246,16 +248,16 @@ func (p *service) Do(env *page.Env, a ui.Action) page.Effect {
 		rows = append(rows, r)
 	}
 	if len(rows) == 0 {
-		return page.NoSelection(p.Table)
+		return page.NoSelectionMessage(p.Table)
 	}
 	switch a {
 	case ui.Open:
 		if r, ok := p.Table.Selected(); ok {
 			return page.Effect{Open: newInstance(r.Service, r.Node, r.ID)}
 		}
-		return page.NoSelection(p.Table)
+		return page.NoSelectionMessage(p.Table)
 	case ui.CopyValue:
-		return page.Effect{Copy: rows[0].Endpoint(), What: "address"}
+		return page.Effect{Copy: rows[0].Endpoint(), CopyLabel: "address"}
 	default:
 		return actOnInstances(env, a, rows, env.State.Service.Rows, p.Table.ClearMarks)
 	}
@@ -267,12 +269,12 @@ func actOnInstances(env *page.Env, a ui.Action, rows, all []*source.Instance, un
 	switch a {
 	case ui.CopyCtl:
 		r := rows[0]
-		return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+r.Service+"/"+r.Node+"/"+r.ID), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+r.Service+"/"+r.Node+"/"+r.ID), CopyLabel: "command"}
 	case ui.Maintain:
 		return maintainInstance(env, rows[0])
 	case ui.Delete:
-		if env.ReadOnly != "" {
-			return page.Refused(env.ReadOnly)
+		if env.ReadOnlyReason != "" {
+			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
 		var names []string
 		var acts []source.Action
@@ -280,7 +282,7 @@ func actOnInstances(env *page.Env, a ui.Action, rows, all []*source.Instance, un
 			names = append(names, r.ID+" of "+r.Service+" on "+r.Node+" ("+r.Health+")")
 			acts = append(acts, source.DeregisterService{Node: r.Node, ID: r.ID, Local: r.Node == env.State.Connection.Agent.Node})
 		}
-		e := page.Confirm(env, "Deregister", names, []string{remaining(rows, all), "a service from a file comes back when its agent is reloaded or restarted"}, acts...)
+		e := page.ConfirmActions(env, "Deregister", names, []string{remaining(rows, all), "a service from a file comes back when its agent is reloaded or restarted"}, acts...)
 		e.Unselect = unmark
 		return e
 	default:

@@ -41,7 +41,7 @@ func sinceColumn[T any](now *time.Time, worst func(*T) *source.Check) ui.Column[
 	return ui.Column[T]{Title: "Since", Drop: 2,
 		Cell: func(r *T) ui.Cell {
 			if c := worst(r); c != nil {
-				return ui.Cell{Text: page.CheckSince(&page.Env{Now: *now}, c)}
+				return ui.Cell{Text: page.CheckStatusAge(&page.Env{Now: *now}, c)}
 			}
 			return ui.Cell{}
 		},

@@ -1,8 +1,8 @@
-// Package rights determines which actions the dashboard's token may not do, so that they are shown as not available with
-// the missing right.
+// Package rights determines which actions the dashboard's token is not allowed to perform, so that they can be shown as
+// unavailable with the missing permission.
 //
-// It asks the agent about the selected object after the selection has rested, once for each right. Actions with unknown
-// rights are available, because the agent decides about each request. See docs/reference/rights.md.
+// Once the selection has settled, it queries the agent about the selected object, once per permission. Actions whose
+// permissions are unknown stay available, because the agent authorizes each request. See docs/reference/rights.md.
 package rights
 
 import (
@@ -19,116 +19,118 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// Rights contains the known rights of a token. Its methods are called by one goroutine.
-type Rights struct {
+// PermissionCache caches the known permissions of a token. It is not safe for concurrent use.
+type PermissionCache struct {
 	feed    source.Feed
-	known   map[source.Permission]verdict
-	waiting bool // a RestedMsg or an AnsweredMsg is pending
+	entries map[source.Permission]permissionEntry
+	waiting bool // a PermissionsDueMsg or a PermissionsResultMsg is pending
 }
 
-// verdict is the answer of the agent about a right.
-type verdict struct {
-	allowed bool
-	at      time.Time
+// permissionEntry is the agent's decision about a permission.
+type permissionEntry struct {
+	allowed   bool
+	checkedAt time.Time
 }
 
-// New returns the rights of the token with which a feed reads.
-func New(feed source.Feed) *Rights {
-	return &Rights{feed: feed, known: map[source.Permission]verdict{}}
+// NewPermissionCache returns an empty cache for the token that feed uses.
+func NewPermissionCache(feed source.Feed) *PermissionCache {
+	return &PermissionCache{feed: feed, entries: map[source.Permission]permissionEntry{}}
 }
 
 const (
-	// restTime is the time for which an object must be selected, so that moving through a list causes no requests.
-	restTime = 100 * time.Millisecond
-	// verdictTime is the time after which the agent is asked again, because policies may have changed.
-	verdictTime = 30 * time.Second
-	// maxKnown limits the memory.
-	maxKnown = 10_000
-	// requestTimeout limits requests to the agent, which itself waits up to ten seconds for a leader.
-	requestTimeout = 30 * time.Second
+	// permissionDebounce is how long an object must stay selected, so that scrolling through a list causes no requests.
+	permissionDebounce = 100 * time.Millisecond
+	// permissionTTL is how long a decision is cached, because policies may change.
+	permissionTTL = 30 * time.Second
+	// maxCachedPermissions bounds memory use.
+	maxCachedPermissions = 10_000
+	// permissionQueryTimeout limits requests to the agent, which itself waits up to ten seconds for a leader.
+	permissionQueryTimeout = 30 * time.Second
 )
 
 type (
-	// RestedMsg is sent when the selected object may have been selected for restTime.
-	RestedMsg struct{ of *Rights }
-	// AnsweredMsg has an answer of the agent.
-	AnsweredMsg struct {
-		of      *Rights
-		rights  []source.Permission
-		allowed []bool
+	// PermissionsDueMsg is sent permissionDebounce after an object was selected.
+	PermissionsDueMsg struct{ cache *PermissionCache }
+	// PermissionsResultMsg contains the agent's response to a permission query.
+	PermissionsResultMsg struct {
+		cache       *PermissionCache
+		permissions []source.Permission
+		allowed     []bool
 	}
 )
 
-// Follow returns a command that begins to ask for the unknown rights of the selected object, or nil.
-func (r *Rights) Follow(env *page.Env, p page.Page) tea.Cmd {
-	if r.waiting || len(r.unknown(env, p)) == 0 {
+// ScheduleQuery returns a command that starts the debounce timer if the selected object has uncached permissions, or
+// nil.
+func (r *PermissionCache) ScheduleQuery(env *page.Env, p page.Page) tea.Cmd {
+	if r.waiting || len(r.uncachedPermissions(env, p)) == 0 {
 		return nil
 	}
 	r.waiting = true
-	return tea.Tick(restTime, func(time.Time) tea.Msg { return RestedMsg{r} })
+	return tea.Tick(permissionDebounce, func(time.Time) tea.Msg { return PermissionsDueMsg{r} })
 }
 
-// Rested returns a command that asks for the rights of the object that is selected now.
-func (r *Rights) Rested(msg RestedMsg, env *page.Env, p page.Page) tea.Cmd {
-	if msg.of != r {
-		return nil // of an earlier session
+// StartQuery returns a command that queries the permissions for the currently selected object.
+func (r *PermissionCache) StartQuery(msg PermissionsDueMsg, env *page.Env, p page.Page) tea.Cmd {
+	if msg.cache != r {
+		return nil // from a previous session
 	}
-	all := r.unknown(env, p)
+	all := r.uncachedPermissions(env, p)
 	if r.waiting = len(all) > 0; !r.waiting {
 		return nil
 	}
 	return func() tea.Msg {
-		ctx, stop := context.WithTimeout(context.Background(), requestTimeout)
+		ctx, stop := context.WithTimeout(context.Background(), permissionQueryTimeout)
 		defer stop()
 		allowed, err := r.feed.CheckPermissions(ctx, all)
 		if err != nil {
 			allowed = slices.Repeat([]bool{true}, len(all))
 		}
-		return AnsweredMsg{r, all, allowed}
+		return PermissionsResultMsg{r, all, allowed}
 	}
 }
 
-// Answered stores an answer of the agent.
-func (r *Rights) Answered(msg AnsweredMsg, now time.Time) {
-	if msg.of != r {
+// StoreResult caches the agent's response.
+func (r *PermissionCache) StoreResult(msg PermissionsResultMsg, now time.Time) {
+	if msg.cache != r {
 		return
 	}
 	r.waiting = false
-	if len(r.known) > maxKnown {
-		clear(r.known)
+	if len(r.entries) > maxCachedPermissions {
+		clear(r.entries)
 	}
-	for i, right := range msg.rights {
-		r.known[right] = verdict{msg.allowed[i], now}
+	for i, permission := range msg.permissions {
+		r.entries[permission] = permissionEntry{msg.allowed[i], now}
 	}
 }
 
-// Lacking returns the actions that the token may not do for the selected object, with the missing rights.
-func (r *Rights) Lacking(env *page.Env, p page.Page) map[ui.Action]source.Permission {
-	out := needs(env, p)
-	for a, need := range out {
-		if v, ok := r.known[need]; !ok || v.allowed {
+// DeniedActions returns the actions that the token is not allowed to perform on the selected object, with the missing
+// permissions.
+func (r *PermissionCache) DeniedActions(env *page.Env, p page.Page) map[ui.Action]source.Permission {
+	out := requiredPermissions(env, p)
+	for a, required := range out {
+		if v, ok := r.entries[required]; !ok || v.allowed {
 			delete(out, a)
 		}
 	}
 	return out
 }
 
-// unknown returns the rights that have to be asked for.
-func (r *Rights) unknown(env *page.Env, p page.Page) []source.Permission {
+// uncachedPermissions returns the required permissions that are not cached or have expired.
+func (r *PermissionCache) uncachedPermissions(env *page.Env, p page.Page) []source.Permission {
 	var out []source.Permission
-	for _, need := range needs(env, p) {
-		if v, ok := r.known[need]; (!ok || env.Now.Sub(v.at) > verdictTime) && !slices.Contains(out, need) {
-			out = append(out, need)
+	for _, required := range requiredPermissions(env, p) {
+		if v, ok := r.entries[required]; (!ok || env.Now.Sub(v.checkedAt) > permissionTTL) && !slices.Contains(out, required) {
+			out = append(out, required)
 		}
 	}
 	slices.SortFunc(out, func(a, b source.Permission) int { return strings.Compare(a.String(), b.String()) })
 	return out
 }
 
-// needs returns the rights that the actions of a page need for the selected object. It omits actions whose objects are
-// not known yet, and returns none without access control, and while objects are marked.
-func needs(env *page.Env, p page.Page) map[ui.Action]source.Permission {
-	if !env.State.Connection.Agent.ACL || env.ReadOnly != "" {
+// requiredPermissions returns the permissions that a page's actions require for the selected object. It omits actions
+// whose objects are not known yet, and returns none if ACLs are disabled or objects are marked.
+func requiredPermissions(env *page.Env, p page.Page) map[ui.Action]source.Permission {
+	if !env.State.Connection.Agent.ACL || env.ReadOnlyReason != "" {
 		return nil
 	}
 	g, _, _ := p.Grid()
@@ -138,7 +140,7 @@ func needs(env *page.Env, p page.Page) map[ui.Action]source.Permission {
 	all := map[ui.Action]source.Permission{}
 	for _, h := range p.Hints(env) {
 		if env.Keys.Binding(h.Action).Mutates {
-			if r, ok := of(env, p, h.Action); ok {
+			if r, ok := permissionForAction(env, p, h.Action); ok {
 				all[h.Action] = r
 			}
 		}
@@ -146,8 +148,8 @@ func needs(env *page.Env, p page.Page) map[ui.Action]source.Permission {
 	return all
 }
 
-// of returns the right for an action of a page.
-func of(env *page.Env, p page.Page, a ui.Action) (r source.Permission, ok bool) {
+// permissionForAction returns the permission that a page's action requires.
+func permissionForAction(env *page.Env, p page.Page, a ui.Action) (permission source.Permission, ok bool) {
 	switch a {
 	case ui.Join:
 		return source.WritePermission("agent", env.State.Connection.Agent.Node), true
@@ -155,24 +157,24 @@ func of(env *page.Env, p page.Page, a ui.Action) (r source.Permission, ok bool) 
 		return source.Permission{}, false // the operator enters the names
 	default: // the others change the selected object
 	}
-	if own, is := p.(page.Guarded); is {
-		if r, ok = own.Right(a); ok {
-			return r, true
+	if provider, is := p.(page.PermissionProvider); is {
+		if permission, ok = provider.RequiredPermission(a); ok {
+			return permission, true
 		}
 	}
-	c, ok := p.(page.Chooser)
+	c, ok := p.(page.ObjectSelector)
 	if !ok {
 		return source.Permission{}, false
 	}
-	o, ok := c.Object()
+	o, ok := c.SelectedObject()
 	if !ok {
 		return source.Permission{}, false
 	}
-	return forObject(o, a)
+	return permissionForObject(o, a)
 }
 
-// forObject returns the right to change an object.
-func forObject(o object.Object, a ui.Action) (r source.Permission, ok bool) {
+// permissionForObject returns the permission required to change an object.
+func permissionForObject(o object.Object, a ui.Action) (permission source.Permission, ok bool) {
 	service, node := o.FieldValue("Service", ""), o.FieldValue("Node", "")
 	switch {
 	case o.Kind == "key" && a != ui.Unlock: // a lock belongs to the node of its session

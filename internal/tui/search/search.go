@@ -1,11 +1,11 @@
-// Package search finds objects of a cluster by their names: services, nodes, checks, sessions and keys.
+// Package search finds cluster objects by name: services, nodes, checks, sessions and KV keys.
 //
-// The dashboard has read the names of all services and nodes, and all failing checks, and reads the
-// sessions when the search is opened. Of keys and passing checks there may be millions, so Ask reads
-// those that match from the servers, and keeps only the best.
+// The dashboard has loaded the names of all services and nodes and all failing checks, and loads the sessions when the
+// search is opened. There may be millions of KV keys and passing checks, so QueryServers reads the matching ones from
+// the servers and keeps only the best.
 //
-//	typed text --> Ask, in the background --> Found --+
-//	source.State -------------------------------------+--> Best --> Matches, the best first
+//	typed text --> QueryServers, in the background --> ServerResults --+
+//	source.State ------------------------------------------------------+--> Ranker --> Matches, best first
 package search
 
 import (
@@ -47,47 +47,49 @@ type Match struct {
 	Object any
 }
 
-func (m *Match) compare(to *Match) int {
-	return cmp.Or(cmp.Compare(m.Rank, to.Rank), cmp.Compare(m.Kind, to.Kind), cmp.Compare(len(m.Name), len(to.Name)), strings.Compare(m.Name, to.Name))
+func (m *Match) compare(other *Match) int {
+	return cmp.Or(cmp.Compare(m.Rank, other.Rank), cmp.Compare(m.Kind, other.Kind), cmp.Compare(len(m.Name), len(other.Name)), strings.Compare(m.Name, other.Name))
 }
 
-// Best keeps the best matches for a text.
-type Best struct {
-	// Matches are the matches, the best first.
+// Ranker keeps the best matches for a query.
+type Ranker struct {
+	// Matches are the matches, best first.
 	Matches []Match
 	// Total is the number of all matches, including those that were not kept.
 	Total int
 
 	query ui.Query
-	most  int
+	limit int
 }
 
-// New returns a Best for a text that keeps at most most matches.
-func New(text string, most int) *Best { return &Best{query: ui.ParseQuery(text), most: most} }
+// NewRanker returns a Ranker for the query text that keeps at most limit matches.
+func NewRanker(text string, limit int) *Ranker {
+	return &Ranker{query: ui.ParseQuery(text), limit: limit}
+}
 
-// Add adds an object if its name, or one of its other names, matches with at least the rank worst.
-func (b *Best) Add(k Kind, object any, worst ui.Rank, name string, others ...string) {
+// Add adds an object if its name or one of its aliases matches with worstRank or better.
+func (b *Ranker) Add(k Kind, object any, worstRank ui.Rank, name string, aliases ...string) {
 	m := Match{b.query.Rank(name), k, name, object}
-	for _, o := range others {
+	for _, o := range aliases {
 		m.Rank = min(m.Rank, b.query.Rank(o))
 	}
-	if m.Rank > worst {
+	if m.Rank > worstRank {
 		return
 	}
 	b.Total++
-	full := len(b.Matches) == b.most
-	if full && m.compare(&b.Matches[b.most-1]) >= 0 {
+	full := len(b.Matches) == b.limit
+	if full && m.compare(&b.Matches[b.limit-1]) >= 0 {
 		return
 	}
 	if full {
-		b.Matches = b.Matches[:b.most-1]
+		b.Matches = b.Matches[:b.limit-1]
 	}
 	at, _ := slices.BinarySearchFunc(b.Matches, m, func(a, b Match) int { return a.compare(&b) })
 	b.Matches = slices.Insert(b.Matches, at, m)
 }
 
 // AddState adds the objects of a state, and those that the servers have found.
-func (b *Best) AddState(s *source.State, found *Found) {
+func (b *Ranker) AddState(s *source.State, found *ServerResults) {
 	for _, r := range s.Services.Rows {
 		b.Add(Service, r, ui.MatchFuzzy, r.Name)
 	}
@@ -117,12 +119,12 @@ func (b *Best) AddState(s *source.State, found *Found) {
 	}
 }
 
-func (b *Best) addCheck(c *source.Check) {
+func (b *Ranker) addCheck(c *source.Check) {
 	b.Add(Check, c, ui.MatchSubstring, cmp.Or(c.Name, c.ID), c.ID, c.ServiceName)
 }
 
-// Found are the objects that the servers have found for a text.
-type Found struct {
+// ServerResults are the objects that the servers have found for a query.
+type ServerResults struct {
 	Text   string
 	Keys   []string
 	Checks []*source.Check
@@ -130,19 +132,18 @@ type Found struct {
 	Complete bool
 }
 
-// Contains reports whether the objects include all matches for another text, so that the servers
-// need not be asked again.
-func (f *Found) Contains(text string) bool {
+// Covers reports whether the results include all matches for text, so that the servers need not be queried again.
+func (f *ServerResults) Covers(text string) bool {
 	return text == f.Text || f.Complete && strings.HasPrefix(text, f.Text)
 }
 
-// maxFound is the maximum number of keys, and of checks, that are kept.
-const maxFound = 1000
+// maxServerResults is the maximum number of keys, and of checks, that are kept.
+const maxServerResults = 1000
 
-// Ask finds the keys and checks that match a text. If one of the reads fails, it returns the result
-// of the other one, and the error.
-func Ask(ctx context.Context, feed source.Feed, text string) (*Found, error) {
-	f := &Found{Text: text, Complete: true}
+// QueryServers finds the KV keys and checks that match text. If one of the two reads fails, it returns the other's
+// result and the error.
+func QueryServers(ctx context.Context, feed source.Feed, text string) (*ServerResults, error) {
+	f := &ServerResults{Text: text, Complete: true}
 	word := ""
 	for w := range strings.FieldsSeq(text) {
 		if len(w) > len(word) {
@@ -152,16 +153,16 @@ func Ask(ctx context.Context, feed source.Feed, text string) (*Found, error) {
 	if word == "" {
 		return f, nil
 	}
-	var noChecks error
+	var checksErr error
 	var reads sync.WaitGroup
 	reads.Go(func() {
-		noChecks = feed.FindChecks(ctx, word, func(c *source.Check) bool {
+		checksErr = feed.FindChecks(ctx, word, func(c *source.Check) bool {
 			f.Checks = append(f.Checks, c)
-			return len(f.Checks) < maxFound
+			return len(f.Checks) < maxServerResults
 		})
 	})
-	keys := New(text, maxFound)
-	noKeys := feed.FindKeys(ctx, func(name string) bool {
+	keys := NewRanker(text, maxServerResults)
+	keysErr := feed.FindKeys(ctx, func(name string) bool {
 		keys.Add(Key, nil, ui.MatchFuzzy, name)
 		return true
 	})
@@ -169,6 +170,6 @@ func Ask(ctx context.Context, feed source.Feed, text string) (*Found, error) {
 	for _, m := range keys.Matches {
 		f.Keys = append(f.Keys, m.Name)
 	}
-	f.Complete = noChecks == nil && noKeys == nil && keys.Total <= maxFound && len(f.Checks) < maxFound
-	return f, errors.Join(noKeys, noChecks)
+	f.Complete = checksErr == nil && keysErr == nil && keys.Total <= maxServerResults && len(f.Checks) < maxServerResults
+	return f, errors.Join(keysErr, checksErr)
 }

@@ -1,7 +1,8 @@
-// Package undolog records the changes of a source.State, so that earlier states can be restored.
+// Package undolog records the changes to a source.State, so that historical states can be restored.
 //
-// Each change contains the old value. Undoing the changes after a point in time, the newest first, restores the state at that
-// time. The log has a limited size and age. It does no locking: a Log is guarded by its owner, and a [Recording] is immutable.
+// Each change contains the old value. Undoing the changes after a point in time, newest first, restores the state at
+// that time. The log is bounded in size and age. It does no locking: a Log is guarded by its owner, and a [Recording]
+// is immutable.
 package undolog
 
 import (
@@ -14,23 +15,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// maxBytes is the maximum size of the undo log in bytes. It also contains only changes of the
-// last KeepEvents.
+// maxBytes is the maximum size of the undo log. The log also drops changes older than source.KeepEvents.
 const maxBytes = 4 << 20
 
-// Log contains the changes of all sections, the oldest first. A change costs the comparison of two rows.
+// Log contains the changes to all sections, oldest first. A change costs one comparison of two rows.
 type Log struct {
 	chunks []*chunk
 	bytes  int
-	// since is the time from which on the log is complete.
-	since time.Time
-	kinds int
-	// recorded are the sections that have changes in the log.
-	recorded []*Section
-	// finish completes an earlier state after changes have been undone.
+	// since is the time from which the log is complete.
+	since    time.Time
+	numKinds int
+	// sections are the sections that have changes in the log.
+	sections []*Section
+	// finish completes a historical state after changes have been undone.
 	finish func(*source.State)
-	// earlier are the states before since, from the history of the servers, or nil.
-	earlier *Recording
+	// serverHistory contains the states before since, from the servers' history, or is nil.
+	serverHistory *Recording
 }
 
 // chunk is a sequence of changes that are removed together. Changes are only appended, so copies of
@@ -43,18 +43,18 @@ type chunk struct {
 // Maximum size of a chunk, and therefore the amount by which the log may exceed its limit, except
 // for larger single changes.
 const (
-	chunkChanges = 128
-	chunkBytes   = 64 << 10
+	maxChunkChanges = 128
+	maxChunkBytes   = 64 << 10
 )
 
 // Kind is the kind of a change, with the function that undoes it.
 type Kind struct {
-	n    int // index in Undo.owned
-	undo func(u *Undo, c *Change)
+	index int // index in Undo.owned
+	undo  func(u *Undo, c *Change)
 	// Navigation means that the visible object has changed, not the cluster.
 	Navigation bool
-	// status is the section for changes of its status, otherwise nil.
-	status *Section
+	// statusOf is the section whose status this kind changes, or nil.
+	statusOf *Section
 }
 
 // Change contains the old and the new value; for rows, nil means that it did not exist.
@@ -62,125 +62,125 @@ type Change struct {
 	At   time.Time
 	Kind *Kind
 	Old  any
-	Now  any
+	New  any
 }
 
 // Section provides access to a section's data in a State.
 type Section struct {
-	// Status returns the section's status; Empty removes its data, because it was not known yet.
+	// Status returns the section's status; Clear removes its data for times when it was not known yet.
 	Status func(*source.State) *source.Status
-	Empty  func(*source.State)
-	kind   *Kind // for changes of the status
+	Clear  func(*source.State)
+	kind   *Kind // for status changes
 }
 
-// observed reports whether the cluster has changed, in contrast to the visible object. The first
-// read of a section counts: the step before the next change then shows the data of that read, not
-// an empty section.
-func (c *Change) observed() bool {
+// isClusterChange reports whether the cluster has changed, as opposed to the visible object. The first read of a
+// section counts, so that the step before the next change shows the data of that read, not an empty section.
+func (c *Change) isClusterChange() bool {
 	if st, ok := c.Old.(source.Status); ok {
 		return st.Phase == source.Loading
 	}
 	return !c.Kind.Navigation
 }
 
-// bytesOfChange is the size of a change without its values.
-const bytesOfChange = 64
+// changeOverheadBytes is the size of a change without its values.
+const changeOverheadBytes = 64
 
-// Add appends a change whose values have n bytes.
-func (p *Log) Add(c Change, n int) {
-	n += bytesOfChange
+// Add appends a change whose values take size bytes.
+func (p *Log) Add(c Change, size int) {
+	size += changeOverheadBytes
 	last := len(p.chunks) - 1
-	if last < 0 || len(p.chunks[last].changes) == chunkChanges || p.chunks[last].bytes+n > chunkBytes && p.chunks[last].bytes > 0 {
-		p.chunks = append(p.chunks, &chunk{changes: make([]Change, 0, chunkChanges)})
+	if last < 0 || len(p.chunks[last].changes) == maxChunkChanges || p.chunks[last].bytes+size > maxChunkBytes && p.chunks[last].bytes > 0 {
+		p.chunks = append(p.chunks, &chunk{changes: make([]Change, 0, maxChunkChanges)})
 		last++
 	}
 	to := p.chunks[last]
 	to.changes = append(to.changes, c)
-	to.bytes += n
-	p.bytes += n
-	if p.earlier != nil && p.bytes+p.earlier.bytes > maxBytes {
-		p.earlier = nil
+	to.bytes += size
+	p.bytes += size
+	if p.serverHistory != nil && p.bytes+p.serverHistory.bytes > maxBytes {
+		p.serverHistory = nil
 	}
 	for p.bytes > maxBytes && len(p.chunks) > 1 {
-		p.drop()
+		p.dropOldestChunk()
 	}
-	for len(p.chunks) > 1 && c.At.Sub(p.chunks[0].last()) > source.EventRetention {
-		p.drop()
+	for len(p.chunks) > 1 && c.At.Sub(p.chunks[0].lastChangeTime()) > source.EventRetention {
+		p.dropOldestChunk()
 	}
 }
 
-func (c *chunk) last() time.Time { return c.changes[len(c.changes)-1].At }
+func (c *chunk) lastChangeTime() time.Time { return c.changes[len(c.changes)-1].At }
 
-// drop removes the oldest chunk. The state at the time of its last change remains available.
-func (p *Log) drop() {
-	p.earlier = nil // there must be no gap
-	p.since = p.chunks[0].last()
+// dropOldestChunk removes the oldest chunk. The state at the time of its last change remains available.
+func (p *Log) dropOldestChunk() {
+	p.serverHistory = nil // there must be no gap
+	p.since = p.chunks[0].lastChangeTime()
 	p.bytes -= p.chunks[0].bytes
 	p.chunks = slices.Delete(p.chunks, 0, 1)
 }
 
-// Kind creates a kind of change.
-func (p *Log) Kind(undo func(u *Undo, c *Change)) *Kind {
-	p.kinds++
-	return &Kind{n: p.kinds - 1, undo: undo}
+// NewKind creates a kind of change.
+func (p *Log) NewKind(undo func(u *Undo, c *Change)) *Kind {
+	p.numKinds++
+	return &Kind{index: p.numKinds - 1, undo: undo}
 }
 
-// Begin starts recording at a time. sections are those that have changes in the log. finish completes an earlier state after
-// changes have been undone; it may be called concurrently.
-func (p *Log) Begin(at time.Time, sections []*Section, finish func(*source.State)) {
-	p.since, p.recorded, p.finish = at, sections, finish
+// Start starts recording at the given time. sections are those that have changes in the log. finish completes a
+// historical state after changes have been undone; it may be called concurrently.
+func (p *Log) Start(at time.Time, sections []*Section, finish func(*source.State)) {
+	p.since, p.sections, p.finish = at, sections, finish
 	for _, k := range sections {
-		k.kind = p.Kind(func(u *Undo, c *Change) {
+		k.kind = p.NewKind(func(u *Undo, c *Change) {
 			st := k.Status(u.State)
 			version := st.Version
 			*st, _ = c.Old.(source.Status)
 			st.Version = version
 			if st.At.IsZero() {
-				k.Empty(u.State)
+				k.Clear(u.State)
 			}
 		})
-		k.kind.status = k
+		k.kind.statusOf = k
 	}
 }
 
 // AddStatus adds a change of a section's status.
-func (p *Log) AddStatus(at time.Time, of *Section, old source.Status) {
-	p.Add(Change{At: at, Kind: of.kind, Old: old}, 128)
+func (p *Log) AddStatus(at time.Time, section *Section, old source.Status) {
+	p.Add(Change{At: at, Kind: section.kind, Old: old}, 128)
 }
 
-// Precede sets the states before the recorded ones, which end at a time. It does nothing if there would be a gap.
-func (p *Log) Precede(earlier *Recording, until time.Time) {
+// PrependHistory sets the states that precede the recorded ones, up to the time until. It does nothing if there would
+// be a gap.
+func (p *Log) PrependHistory(history *Recording, until time.Time) {
 	if !p.since.After(until) {
-		p.earlier, p.since = earlier, until
+		p.serverHistory, p.since = history, until
 	}
 }
 
-// Rows describes the rows of a list in a State.
-type Rows[R any] struct {
-	// In returns the rows.
-	In func(*source.State) *[]*R
-	// Same reports whether the difference between two rows is not recorded.
-	Same func(a, b *R) bool
-	// Shown is the order of the rows; nil is that of their keys.
-	Shown func(a, b *R) int
+// RowSpec describes the rows of a list in a State.
+type RowSpec[R any] struct {
+	// Slice returns the rows.
+	Slice func(*source.State) *[]*R
+	// Equal reports whether two rows are equal for the purposes of the log.
+	Equal func(a, b *R) bool
+	// DisplayOrder compares rows for display; nil means key order.
+	DisplayOrder func(a, b *R) int
 }
 
-// Record adds the changes of a list to a log, with the time that now returns.
-func Record[R any](p *Log, now func() time.Time, l *ordered.List[R], as Rows[R]) *Kind {
+// RecordList adds every future change of l to the log, timestamped by now.
+func RecordList[R any](p *Log, now func() time.Time, l *ordered.List[R], spec RowSpec[R]) *Kind {
 	key := l.Key
-	k := p.Kind(nil)
+	k := p.NewKind(nil)
 	k.undo = func(u *Undo, c *Change) {
-		rows := as.In(u.State)
-		if !u.owned[k.n] {
-			u.owned[k.n] = true
+		rows := spec.Slice(u.State)
+		if !u.owned[k.index] {
+			u.owned[k.index] = true
 			*rows = slices.Clone(*rows)
-			if as.Shown != nil {
+			if spec.DisplayOrder != nil {
 				slices.SortFunc(*rows, func(a, b *R) int { return strings.Compare(key(a), key(b)) })
-				Reorder(u, as)
+				SortAfterUndo(u, spec)
 			}
 		}
 		old, _ := c.Old.(*R)
-		now, _ := c.Now.(*R)
+		now, _ := c.New.(*R)
 		all := ordered.List[R]{Key: key, Rows: *rows}
 		if old != nil {
 			all.Put(old)
@@ -193,77 +193,76 @@ func Record[R any](p *Log, now func() time.Time, l *ordered.List[R], as Rows[R])
 		n := 0
 		switch {
 		case old == nil:
-		case next != nil && as.Same(old, next):
+		case next != nil && spec.Equal(old, next):
 			return
 		default:
 			n = source.SizeOf(old)
 		}
-		p.Add(Change{At: now(), Kind: k, Old: old, Now: next}, n)
+		p.Add(Change{At: now(), Kind: k, Old: old, New: next}, n)
 	}
 	return k
 }
 
-// Reorder sorts rows in their displayed order after all changes have been undone.
-func Reorder[R any](u *Undo, as Rows[R]) {
-	u.last = append(u.last, func() {
-		rows := as.In(u.State)
-		*rows = slices.SortedFunc(slices.Values(*rows), as.Shown)
+// SortAfterUndo sorts the rows into display order once all changes have been undone.
+func SortAfterUndo[R any](u *Undo, spec RowSpec[R]) {
+	u.finalizers = append(u.finalizers, func() {
+		rows := spec.Slice(u.State)
+		*rows = slices.SortedFunc(slices.Values(*rows), spec.DisplayOrder)
 	})
 }
 
-// Recording is an immutable copy of the undo log, which provides earlier states.
+// Recording is an immutable snapshot of the undo log, which provides historical states.
 type Recording struct {
 	state    *source.State // the current state
 	now      time.Time
 	chunks   [][]Change
 	since    time.Time
-	recorded []*Section
-	kinds    int
+	sections []*Section
+	numKinds int
 	finish   func(*source.State)
-	// earlier is the recording of the time before since, or nil. bytes is the size of its changes.
-	earlier *Recording
-	bytes   int
+	// serverHistory is the recording of the time before since, or nil. bytes is the size of its changes.
+	serverHistory *Recording
+	bytes         int
 }
 
 // Recording returns the recording up to the current state.
 func (p *Log) Recording(current *source.State, now time.Time) *Recording {
-	r := &Recording{state: current, now: now, since: p.since, recorded: p.recorded, kinds: p.kinds, finish: p.finish}
+	r := &Recording{state: current, now: now, since: p.since, sections: p.sections, numKinds: p.numKinds, finish: p.finish}
 	if oldest := now.Add(-source.EventRetention); oldest.After(r.since) {
 		r.since = oldest
 	}
 	for _, c := range p.chunks {
 		r.chunks = append(r.chunks, c.changes)
 	}
-	if e := p.earlier; e != nil && r.since.Equal(p.since) {
-		r.earlier = e.with(r.state.Recent, now)
+	if e := p.serverHistory; e != nil && r.since.Equal(p.since) {
+		r.serverHistory = e.withEvents(r.state.Recent, now)
 	}
 	return r
 }
 
-// Derived returns a recording that ends with a state, from changes that were not recorded by the log but have its kinds, the
-// oldest first. Their values have n bytes.
-func (p *Log) Derived(last *source.State, since time.Time, changes []Change, n int) *Recording {
+// RecordingFromChanges returns a recording that leads up to the state last. changes, oldest first, were not recorded by
+// the log but use its kinds. Their values take size bytes.
+func (p *Log) RecordingFromChanges(last *source.State, since time.Time, changes []Change, size int) *Recording {
 	return &Recording{
-		state: last, now: last.AsOf, since: since, recorded: p.recorded, kinds: p.kinds, finish: p.finish,
-		chunks: slices.Collect(slices.Chunk(changes, chunkChanges)), bytes: n + len(changes)*bytesOfChange,
+		state: last, now: last.AsOf, since: since, sections: p.sections, numKinds: p.numKinds, finish: p.finish,
+		chunks: slices.Collect(slices.Chunk(changes, maxChunkChanges)), bytes: size + len(changes)*changeOverheadBytes,
 	}
 }
 
 // Since returns the time of the earliest state.
 func (r *Recording) Since() time.Time { return r.since }
 
-// with returns the recording with the current events, and without states that are too old at a time.
-func (r *Recording) with(events source.Recent, now time.Time) *Recording {
-	state, with := *r.state, *r
-	state.Recent, with.state = events, &state
+// withEvents returns a copy of the recording with the given events, and without states that are too old at now.
+func (r *Recording) withEvents(events source.Recent, now time.Time) *Recording {
+	state, rec := *r.state, *r
+	state.Recent, rec.state = events, &state
 	if oldest := now.Add(-source.EventRetention); oldest.After(r.since) {
-		with.since = oldest
+		rec.since = oldest
 	}
-	return &with
+	return &rec
 }
 
-// newest returns the time of the last change.
-func (r *Recording) newest() time.Time {
+func (r *Recording) lastChangeTime() time.Time {
 	if n := len(r.chunks); n > 0 {
 		if at := r.chunks[n-1][len(r.chunks[n-1])-1].At; at.After(r.since) {
 			return at
@@ -272,8 +271,8 @@ func (r *Recording) newest() time.Time {
 	return r.since
 }
 
-// back calls visit for each change, the newest first, until it returns false.
-func (r *Recording) back(visit func(*Change) bool) {
+// walkBackward calls visit for each change, newest first, until it returns false.
+func (r *Recording) walkBackward(visit func(*Change) bool) {
 	for _, chunk := range slices.Backward(r.chunks) {
 		for k := range slices.Backward(chunk) {
 			if !visit(&chunk[k]) {
@@ -289,18 +288,18 @@ const (
 	stepLength = time.Second
 )
 
-// stepBack returns the time of the change before the last step until from.
+// stepBack returns the time of the change that precedes the last step up to from.
 func (r *Recording) stepBack(from time.Time) (to time.Time, ok bool) {
 	if !from.After(r.since) {
-		if r.earlier != nil {
-			return r.earlier.stepBack(from)
+		if r.serverHistory != nil {
+			return r.serverHistory.stepBack(from)
 		}
 		return r.since, false
 	}
 	var newest, last time.Time // of the step that is undone
-	r.back(func(c *Change) bool {
+	r.walkBackward(func(c *Change) bool {
 		switch {
-		case !c.observed() || c.At.After(from):
+		case !c.isClusterChange() || c.At.After(from):
 			return true
 		case c.At.Before(r.since):
 			return false
@@ -316,20 +315,20 @@ func (r *Recording) stepBack(from time.Time) (to time.Time, ok bool) {
 	})
 	switch {
 	case !to.IsZero():
-	case r.earlier == nil:
+	case r.serverHistory == nil:
 		to = r.since // before the first change
 	case newest.IsZero():
-		return r.earlier.stepBack(r.since)
+		return r.serverHistory.stepBack(r.since)
 	default:
-		to = r.earlier.newest()
+		to = r.serverHistory.lastChangeTime()
 	}
 	return to, !newest.IsZero() && last.After(r.since)
 }
 
-// stepForward returns the time of the last change of the first step after from.
+// stepForward returns the time at which the first step after from is complete.
 func (r *Recording) stepForward(from time.Time) (to time.Time, ok bool) {
-	if r.earlier != nil && from.Before(r.since) {
-		if to, ok := r.earlier.stepForward(from); ok {
+	if r.serverHistory != nil && from.Before(r.since) {
+		if to, ok := r.serverHistory.stepForward(from); ok {
 			return to, true
 		}
 		from = r.since
@@ -339,7 +338,7 @@ func (r *Recording) stepForward(from time.Time) (to time.Time, ok bool) {
 		for i := range chunk {
 			c := &chunk[i]
 			switch {
-			case !c.observed() || !c.At.After(from):
+			case !c.isClusterChange() || !c.At.After(from):
 			case first.IsZero():
 				first, to = c.At, c.At
 			case c.At.Sub(to) <= stepGap && c.At.Sub(first) <= stepLength:
@@ -352,28 +351,28 @@ func (r *Recording) stepForward(from time.Time) (to time.Time, ok bool) {
 	return time.Time{}, false // the next state is the current one
 }
 
-// At returns the state at a point in time, or the earliest recorded one.
-func (r *Recording) At(at time.Time) *source.State {
+// StateAt returns the state at a point in time, or the earliest recorded one.
+func (r *Recording) StateAt(at time.Time) *source.State {
 	if at.Before(r.since) {
-		if r.earlier != nil {
-			return r.earlier.At(at)
+		if r.serverHistory != nil {
+			return r.serverHistory.StateAt(at)
 		}
 		at = r.since
 	}
 	state := *r.state
 	state.AsOf = at
-	u := Undo{State: &state, owned: make([]bool, r.kinds), idle: map[*Section]time.Time{}}
-	u.undo(r)
+	u := Undo{State: &state, owned: make([]bool, r.numKinds), idleSince: map[*Section]time.Time{}}
+	u.undoChanges(r)
 	r.finish(&state)
 	return &state
 }
 
 // Step implements source.Feed.Step.
-func (r *Recording) Step(from time.Time, back bool) (to time.Time, ok bool) {
+func (r *Recording) Step(from time.Time, backward bool) (to time.Time, ok bool) {
 	if from.IsZero() {
 		from = r.now
 	}
-	if back {
+	if backward {
 		return r.stepBack(from)
 	}
 	return r.stepForward(from)
@@ -385,40 +384,40 @@ type Undo struct {
 	// owned contains, for each kind of change, whether its rows have been copied and sorted by
 	// their keys.
 	owned []bool
-	// idle contains the sections that were not visible at that time, with the time since when.
-	idle map[*Section]time.Time
-	last []func() // functions to call after all changes have been undone
+	// idleSince maps the sections that were not visible at that time to when they became idle.
+	idleSince  map[*Section]time.Time
+	finalizers []func() // functions to call after all changes have been undone
 }
 
-// Replaced means that the rows of a kind were replaced by others, in the order of their keys.
-func (u *Undo) Replaced(k *Kind) { u.owned[k.n] = false }
+// MarkReplaced records that the rows of kind k were replaced by others, in key order.
+func (u *Undo) MarkReplaced(k *Kind) { u.owned[k.index] = false }
 
-// undo undoes all changes after State.AsOf.
-func (u *Undo) undo(rec *Recording) {
+// undoChanges undoes all changes after State.AsOf.
+func (u *Undo) undoChanges(rec *Recording) {
 	at := u.State.AsOf
-	rec.back(func(c *Change) bool {
+	rec.walkBackward(func(c *Change) bool {
 		if c.At.After(at) {
 			c.Kind.undo(u, c)
 			return true
 		}
-		// Earlier changes only determine since when sections were not visible.
-		if k := c.Kind.status; k != nil && k.Status(u.State).Phase == source.Idle && u.idle[k].IsZero() {
-			u.idle[k] = c.At
+		// Older changes only determine when sections became idle.
+		if k := c.Kind.statusOf; k != nil && k.Status(u.State).Phase == source.Idle && u.idleSince[k].IsZero() {
+			u.idleSince[k] = c.At
 		}
 		return true
 	})
-	for _, k := range rec.recorded {
+	for _, k := range rec.sections {
 		switch st := k.Status(u.State); st.Phase {
 		case source.Ready:
 			st.At = at
 		case source.Idle:
-			if since := u.idle[k]; !st.At.IsZero() && !since.IsZero() {
+			if since := u.idleSince[k]; !st.At.IsZero() && !since.IsZero() {
 				st.At = since
 			}
 		default: // no data
 		}
 	}
-	for _, do := range u.last {
+	for _, do := range u.finalizers {
 		do()
 	}
 }

@@ -21,18 +21,18 @@ type services struct {
 func newServices() *services {
 	s := &services{now: time.Unix(1_700_000_000, 0)}
 	s.rows.Key = func(r *source.Service) string { return r.Name }
-	Record(&s.log, func() time.Time { return s.now }, &s.rows, Rows[source.Service]{
-		In:   func(st *source.State) *[]*source.Service { return &st.Services.Rows },
-		Same: func(a, b *source.Service) bool { return a.Critical == b.Critical },
+	RecordList(&s.log, func() time.Time { return s.now }, &s.rows, RowSpec[source.Service]{
+		Slice: func(st *source.State) *[]*source.Service { return &st.Services.Rows },
+		Equal: func(a, b *source.Service) bool { return a.Critical == b.Critical },
 	})
-	s.log.Begin(s.now, nil, func(*source.State) {})
+	s.log.Start(s.now, nil, func(*source.State) {})
 	s.rows.Replace(nil, nil) // changes are reported after the first read
 	return s
 }
 
-func (s *services) at(t time.Time) *source.State {
+func (s *services) stateAt(t time.Time) *source.State {
 	current := &source.State{Services: source.Services{Rows: s.rows.View()}}
-	return s.log.Recording(current, s.now).At(t)
+	return s.log.Recording(current, s.now).StateAt(t)
 }
 
 // TestLogIsLimited checks the limits in bytes and in time, for changes of any size.
@@ -68,7 +68,7 @@ func TestLogIsLimited(t *testing.T) {
 			} else if s.log.bytes < maxBytes/2 {
 				t.Errorf("only %d bytes are kept of the %d allowed", s.log.bytes, maxBytes)
 			}
-			oldest := s.at(time.Time{}).AsOf
+			oldest := s.stateAt(time.Time{}).AsOf
 			if !oldest.After(time.Unix(1_700_000_000, 0)) || oldest.After(s.now) {
 				t.Errorf("earliest state is of %v", oldest)
 			}
@@ -80,7 +80,7 @@ func TestLogIsLimited(t *testing.T) {
 		s.now = s.now.Add(30 * time.Minute)
 		s.rows.Put(&source.Service{Name: "web", Critical: i})
 	}
-	first := s.at(time.Time{})
+	first := s.stateAt(time.Time{})
 	if age := s.now.Sub(first.AsOf); age != source.EventRetention {
 		t.Errorf("earliest state is %v old, want %v", age, source.EventRetention)
 	}
@@ -91,7 +91,7 @@ func TestLogIsLimited(t *testing.T) {
 	for _, c := range s.log.chunks {
 		n += len(c.changes)
 	}
-	if n > 3*chunkChanges {
+	if n > 3*maxChunkChanges {
 		t.Errorf("%d changes are kept of the last %v", n, source.EventRetention)
 	}
 }

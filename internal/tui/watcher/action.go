@@ -89,7 +89,7 @@ func (s *Watcher) QueryDNS(ctx context.Context, q source.DNSQuestion) (source.DN
 }
 
 // StateAt implements Feed.
-func (s *Watcher) StateAt(at time.Time) *source.State { return s.recording().At(at) }
+func (s *Watcher) StateAt(at time.Time) *source.State { return s.recording().StateAt(at) }
 
 // StepHistory implements Feed.
 func (s *Watcher) StepHistory(from time.Time, back bool) (to time.Time, ok bool) {

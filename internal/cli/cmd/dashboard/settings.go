@@ -144,7 +144,7 @@ func (s *settings) allColumns() map[string][]pages.Column {
 // command returns the command with the name, or an error if it is invalid.
 func (s *settings) command(name string) (command.Command, error) {
 	c := s.Commands[name]
-	out := command.Command{Name: name, Key: c.Key, Help: c.Help, On: c.On, Confirm: c.Confirm, Writes: c.Writes, Terminal: c.Output == "terminal"}
+	out := command.Command{Name: name, Key: c.Key, Help: c.Help, Kinds: c.On, Confirm: c.Confirm, Writes: c.Writes, Terminal: c.Output == "terminal"}
 	switch {
 	case name == "" || strings.ContainsAny(name, " :"):
 		return out, errors.New("the name must not contain spaces or colons")
@@ -185,7 +185,7 @@ func (s *settings) keymap() (*ui.KeyMap, error) {
 	var own []ui.Binding
 	taken := map[[2]string]string{} // by key and kind
 	for _, c := range s.commands() {
-		for _, kind := range append(slices.Clone(c.On), "")[:max(1, len(c.On))] {
+		for _, kind := range append(slices.Clone(c.Kinds), "")[:max(1, len(c.Kinds))] {
 			for _, other := range []string{taken[[2]string{c.Key, kind}], taken[[2]string{c.Key, ""}]} {
 				if other != "" {
 					return nil, cli.Failf("%s:%d: commands: %s: key %q already runs %s; only commands for different kinds of objects can share a key", s.file, s.line(c.Name), c.Name, c.Key, other)
@@ -197,8 +197,8 @@ func (s *settings) keymap() (*ui.KeyMap, error) {
 		if help == "" {
 			help = c.Name
 		}
-		if len(c.On) > 0 {
-			help += " (" + strings.Join(c.On, ", ") + ")"
+		if len(c.Kinds) > 0 {
+			help += " (" + strings.Join(c.Kinds, ", ") + ")"
 		}
 		own = append(own, ui.Binding{Action: ui.CommandAction(c.Name), Keys: []string{c.Key}, Help: help, Mutates: c.Writes})
 	}

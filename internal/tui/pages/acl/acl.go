@@ -28,9 +28,9 @@ const soon = 24 * time.Hour
 // New returns the page, with the object id selected unless it is "".
 func New(id string) page.Page {
 	p := &objects{}
-	p.About = used
-	p.Of = func(s *source.State) source.Status { return s.ACL.Status }
-	p.Pairs, p.Room = p.facts, 10
+	p.Subject = used
+	p.SectionStatus = func(s *source.State) source.Status { return s.ACL.Status }
+	p.Facts, p.FactsMinHeight = p.facts, 10
 	p.Details = p.describe
 	p.Table = ui.NewTable(func(o *source.ACLObject) string { return o.ID },
 		ui.Column[source.ACLObject]{Title: "Kind", Cell: func(o *source.ACLObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
@@ -68,8 +68,8 @@ func New(id string) page.Page {
 
 // The texts for empty lists, with and without access control.
 var (
-	used   = page.About("tokens", "ctl acl token create creates one", "acl:read")
-	unused = page.About("tokens, because access control is off: every request is allowed", "ctl acl init introduces it in a running cluster", "")
+	used   = page.NewSubject("tokens", "ctl acl token create creates one", "acl:read")
+	unused = page.NewSubject("tokens, because access control is off: every request is allowed", "ctl acl init introduces it in a running cluster", "")
 )
 
 // grants returns the names of the policies, roles and identities that an object has.
@@ -127,13 +127,13 @@ func own(a *source.ACL) string {
 
 // describe adds what an object contains, and its rules.
 func (p *objects) describe(env *page.Env, o *source.ACLObject, d *page.Details) {
-	d.Title(o.Kind + " " + o.Title())
+	d.SetTitle(o.Kind + " " + o.Title())
 	a := &env.State.ACL
 	if o.ID == a.Own {
-		d.State(ui.Passing, "This dashboard uses it.")
+		d.AddStatus(ui.Passing, "This dashboard uses it.")
 	}
 	if o.Description != "" && o.Description != o.Title() {
-		d.Text(ui.None, o.Description)
+		d.AddText(ui.None, o.Description)
 	}
 	if o.Kind == source.Token {
 		expires := "never"
@@ -144,16 +144,16 @@ func (p *objects) describe(env *page.Env, o *source.ACLObject, d *page.Details) 
 		if o.Local {
 			scope = "this datacenter"
 		}
-		d.Facts("expires", expires, "created", o.Created.Format("2006-01-02 15:04"), "by login with", o.Method, "only in", scope)
+		d.AddFacts("expires", expires, "created", o.Created.Format("2006-01-02 15:04"), "by login with", o.Method, "only in", scope)
 	}
-	d.Facts("roles", strings.Join(o.Roles, ", "), "policies", strings.Join(o.Policies, ", "), "identities", strings.Join(o.Identities, ", "),
+	d.AddFacts("roles", strings.Join(o.Roles, ", "), "policies", strings.Join(o.Policies, ", "), "identities", strings.Join(o.Identities, ", "),
 		"datacenters", strings.Join(o.Datacenters, ", "), "id", o.ID)
 	if a.Rules.Of != o.Path() {
-		d.Text(ui.Faint, "Loading the rules…")
+		d.AddText(ui.Faint, "Loading the rules…")
 		return
 	}
 	for _, line := range ruleLines(&a.Rules) {
-		d.Text(line.Level, line.Text)
+		d.AddText(line.Level, line.Text)
 	}
 }
 
@@ -164,16 +164,16 @@ func ruleLines(r *source.ACLRules) []page.Note {
 		if r.Problem.Rule != "" {
 			text = "missing is " + r.Problem.Rule
 		}
-		return []page.Note{page.Line(ui.Warning, "The rules cannot be read: "+text)}
+		return []page.Note{page.NewNote(ui.Warning, "The rules cannot be read: "+text)}
 	}
 	if len(r.Policies) == 0 {
-		return []page.Note{page.Line(ui.Faint, "It has no rules: only the default policy applies.")}
+		return []page.Note{page.NewNote(ui.Faint, "It has no rules: only the default policy applies.")}
 	}
 	var out []page.Note
 	for _, policy := range r.Policies {
-		out = append(out, page.Line(ui.Faint, "# "+policy.Title()))
+		out = append(out, page.NewNote(ui.Faint, "# "+policy.Title()))
 		for line := range strings.Lines(strings.TrimSpace(policy.Rules)) {
-			out = append(out, page.Line(ui.None, strings.TrimRight(line, "\n\r ")))
+			out = append(out, page.NewNote(ui.None, strings.TrimRight(line, "\n\r ")))
 		}
 	}
 	return out
@@ -197,25 +197,25 @@ func (p *objects) Versions(s *source.State) [4]uint64 { return [4]uint64{s.ACL.V
 // Unrecorded implements page.Unrecorded.
 func (*objects) Unrecorded() {}
 
-// Follows implements page.Follower.
-func (p *objects) Follows() page.Followed {
+// WatchTarget implements page.DetailWatcher.
+func (p *objects) WatchTarget() page.WatchTarget {
 	if o, ok := p.Table.Selected(); ok {
-		return page.Followed{ACL: o.Path()}
+		return page.WatchTarget{ACL: o.Path()}
 	}
-	return page.Followed{}
+	return page.WatchTarget{}
 }
 
 func (p *objects) Update(env *page.Env) {
-	p.About = used
+	p.Subject = used
 	if env.State.ACL.Off {
-		p.About = unused
+		p.Subject = unused
 	}
 	p.own = env.State.ACL.Own
 	p.Table.Set(env.State.ACL.Rows)
 }
 
 func (p *objects) Data(*page.Env) any {
-	if all := p.Shown(); all != nil {
+	if all := p.VisibleRows(); all != nil {
 		return all
 	}
 	return []*source.ACLObject{}
@@ -227,18 +227,18 @@ func (p *objects) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *objects) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(o *source.ACLObject) page.Effect {
+	return p.DoOnSelected(env, a, func(o *source.ACLObject) page.Effect {
 		switch a {
 		case ui.Open:
 			return openRules(env, o)
 		case ui.CopyValue:
-			return page.Effect{Copy: o.ID, What: "id"}
+			return page.Effect{Copy: o.ID, CopyLabel: "id"}
 		case ui.CopyCtl:
 			flag := "-id="
 			if o.Kind == source.Token {
 				flag = "-accessor-id="
 			}
-			return page.Effect{Copy: "ctl acl " + o.Kind + " read " + flag + o.ID, What: "command"}
+			return page.Effect{Copy: "ctl acl " + o.Kind + " read " + flag + o.ID, CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

@@ -37,10 +37,10 @@ type contexts struct {
 // New returns the page of the contexts and datacenters. open returns the page for a path.
 func New(open func(path string) (page.Page, error)) page.Page {
 	p := &contexts{open: open}
-	p.About = page.About("contexts", "Add one: ctl context add NAME --http-addr=ADDRESS", "")
-	p.Of = func(s *source.State) source.Status { return s.Datacenters.Status }
+	p.Subject = page.NewSubject("contexts", "Add one: ctl context add NAME --http-addr=ADDRESS", "")
+	p.SectionStatus = func(s *source.State) source.Status { return s.Datacenters.Status }
 	p.Details = describePlace
-	p.Bad = (*place).bad
+	p.IsProblem = (*place).bad
 	p.Table = ui.NewTable(func(x *place) string { return x.kind() + "/" + x.name() },
 		ui.Column[place]{Title: "Name", Cell: func(x *place) ui.Cell { return ui.Cell{Text: x.of + x.name()} }},
 		ui.Column[place]{Title: "What", Drop: 8, Cell: func(x *place) ui.Cell { return ui.Cell{Text: x.kind()} }},
@@ -139,7 +139,7 @@ func (x *place) agent() ui.Cell {
 	case s.Problem != nil:
 		return ui.Cell{Text: s.Problem.Text, Level: ui.Critical, Glyph: true}
 	}
-	return ui.Cell{Text: "answers in " + format.Took(s.Took), Level: ui.Passing, Glyph: true}
+	return ui.Cell{Text: "answers in " + format.Latency(s.Took), Level: ui.Passing, Glyph: true}
 }
 
 // answer returns value, or the reason why it is not known.
@@ -189,10 +189,10 @@ func share(n, all int) ui.Cell {
 
 func (x *place) failing() ui.Cell {
 	if x.state != nil && x.state.Failing >= 0 {
-		return format.Count(x.state.Failing, ui.Critical)
+		return format.CountCell(x.state.Failing, ui.Critical)
 	}
 	return x.answer(func(s *source.Overview) *source.Problem { return s.ChecksProblem }, func(s *source.Overview) ui.Cell {
-		return format.Count(s.Failing, ui.Critical)
+		return format.CountCell(s.Failing, ui.Critical)
 	})
 }
 
@@ -258,14 +258,14 @@ func (p *contexts) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Describe {
 		return page.Effect{Open: NewFailing(p.open)}
 	}
-	return p.OnSelected(env, a, func(x *place) page.Effect {
+	return p.DoOnSelected(env, a, func(x *place) page.Effect {
 		switch {
 		case a == ui.CopyValue:
-			return page.Effect{Copy: x.name(), What: "name"}
+			return page.Effect{Copy: x.name(), CopyLabel: "name"}
 		case a == ui.CopyCtl && x.context != nil:
-			return page.Effect{Copy: "ctl dash --context=" + shellquote.Quote(x.context.Name), What: "command"}
+			return page.Effect{Copy: "ctl dash --context=" + shellquote.Quote(x.context.Name), CopyLabel: "command"}
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: "ctl dash --datacenter=" + shellquote.Quote(x.datacenter), What: "command"}
+			return page.Effect{Copy: "ctl dash --datacenter=" + shellquote.Quote(x.datacenter), CopyLabel: "command"}
 		case a != ui.Open:
 			return page.Effect{}
 		case x.current:
@@ -293,8 +293,8 @@ type failing struct {
 // NewFailing returns the page of the failing checks. open returns the page for a path.
 func NewFailing(open func(path string) (page.Page, error)) page.Page {
 	p := &failing{open: open}
-	p.About = page.About("failing checks in any context", "All checks pass wherever an agent answers.", "node:read and service:read")
-	p.Of = func(*source.State) source.Status { return source.Status{Phase: source.Ready} }
+	p.Subject = page.NewSubject("failing checks in any context", "All checks pass wherever an agent answers.", "node:read and service:read")
+	p.SectionStatus = func(*source.State) source.Status { return source.Status{Phase: source.Ready} }
 	p.Details = func(env *page.Env, c *remoteCheck, d *page.Details) { page.DescribeCheck(env, c.Check, d) }
 	text := func(title string, most, drop int, value func(*remoteCheck) string) ui.Column[remoteCheck] {
 		return ui.Column[remoteCheck]{Title: title, Max: most, Drop: drop, Cell: func(c *remoteCheck) ui.Cell { return ui.Cell{Text: value(c)} }}
@@ -330,7 +330,9 @@ func (p *failing) Update(env *page.Env) {
 			}
 		}
 	}
-	slices.SortStableFunc(rows, func(a, b *remoteCheck) int { return cmp.Compare(format.Badness(a.Status), format.Badness(b.Status)) })
+	slices.SortStableFunc(rows, func(a, b *remoteCheck) int {
+		return cmp.Compare(format.SeverityRank(a.Status), format.SeverityRank(b.Status))
+	})
 	p.Table.Set(rows)
 }
 
@@ -351,7 +353,7 @@ func unknownChecks(env *page.Env) []page.Note {
 	var out []page.Note
 	add := func(l ui.Level, lead string, names []string) {
 		if len(names) > 0 {
-			out = append(out, page.Line(l, lead+strings.Join(names, ", ")))
+			out = append(out, page.NewNote(l, lead+strings.Join(names, ", ")))
 		}
 	}
 	add(ui.Critical, "no data from: ", silent)
@@ -361,7 +363,7 @@ func unknownChecks(env *page.Env) []page.Note {
 }
 
 func (p *failing) View(env *page.Env, width, height int) []string {
-	return p.ViewOf(env, p.Of(env.State), page.DrawNotes(env.Theme, unknownChecks(env), width), width, height)
+	return p.ViewWithStatus(env, p.SectionStatus(env.State), page.DrawNotes(env.Theme, unknownChecks(env), width), width, height)
 }
 
 func (p *failing) Sheet(env *page.Env) page.Sheet {
@@ -369,7 +371,7 @@ func (p *failing) Sheet(env *page.Env) page.Sheet {
 	for _, n := range unknownChecks(env) {
 		facts = append(facts, n.Text)
 	}
-	return p.SheetOf(env, p.Of(env.State), facts)
+	return p.SheetWithStatus(env, p.SectionStatus(env.State), facts)
 }
 
 func (p *failing) Data(*page.Env) any {
@@ -378,7 +380,7 @@ func (p *failing) Data(*page.Env) any {
 		*source.Check
 	}
 	out := []row{}
-	for _, c := range p.Shown() {
+	for _, c := range p.VisibleRows() {
 		out = append(out, row{c.context, c.Check})
 	}
 	return out
@@ -389,16 +391,16 @@ func (p *failing) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *failing) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(c *remoteCheck) page.Effect {
+	return p.DoOnSelected(env, a, func(c *remoteCheck) page.Effect {
 		path := "nodes/" + c.Node
 		if c.ServiceName != "" {
 			path = "services/" + c.ServiceName + "/" + c.Node + "/" + c.ServiceID
 		}
 		switch {
 		case a == ui.CopyValue:
-			return page.Effect{Copy: c.Output, What: "output of " + cmp.Or(c.Name, c.ID)}
+			return page.Effect{Copy: c.Output, CopyLabel: "output of " + cmp.Or(c.Name, c.ID)}
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: "ctl dash --context=" + shellquote.Quote(c.context) + " " + shellquote.Quote(path), What: "command"}
+			return page.Effect{Copy: "ctl dash --context=" + shellquote.Quote(c.context) + " " + shellquote.Quote(path), CopyLabel: "command"}
 		case a != ui.Open:
 			return page.Effect{}
 		case c.current:
@@ -413,23 +415,23 @@ func (p *failing) Do(env *page.Env, a ui.Action) page.Effect {
 }
 
 func describePlace(env *page.Env, x *place, d *page.Details) {
-	d.Title(x.kind() + " " + x.name())
+	d.SetTitle(x.kind() + " " + x.name())
 	agent := x.agent()
 	if s := x.survey(); s != nil && s.Problem != nil {
 		agent.Text += ": " + s.Problem.Text
 	}
-	d.State(agent.Level, agent.Text)
+	d.AddStatus(agent.Level, agent.Text)
 	if s := x.survey(); s != nil {
 		for _, c := range s.Checks {
-			page.CheckLine(env, c, c.Node, d)
+			page.AddCheckLine(env, c, c.Node, d)
 		}
 	}
 	if x.state != nil {
 		describeDatacenter(x.state, d)
 		return
 	}
-	d.Facts("addresses", x.addresses(), "marks", x.marks())
+	d.AddFacts("addresses", x.addresses(), "marks", x.marks())
 	if x.context != nil {
-		d.Facts("from", x.context.From)
+		d.AddFacts("from", x.context.From)
 	}
 }

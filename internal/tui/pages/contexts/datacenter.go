@@ -20,7 +20,7 @@ func distance(d *source.Datacenter) ui.Cell {
 	if d.RoundTrip == 0 {
 		return ui.Cell{Text: "does not answer", Level: ui.Critical, Glyph: true}
 	}
-	return ui.Cell{Text: "answers in " + format.Took(d.RoundTrip), Level: ui.Passing, Glyph: true}
+	return ui.Cell{Text: "answers in " + format.Latency(d.RoundTrip), Level: ui.Passing, Glyph: true}
 }
 
 func leaderOf(d *source.Datacenter) ui.Cell {
@@ -68,19 +68,19 @@ func describeDatacenter(dc *source.Datacenter, d *page.Details) {
 		s := &dc.Servers[i]
 		switch {
 		case s.Problem == "":
-			d.State(ui.Passing, s.Name+" answers at "+s.Address)
+			d.AddStatus(ui.Passing, s.Name+" answers at "+s.Address)
 		case s.IsUnreachable():
 			unreachable = true
-			d.State(ui.Critical, s.Name+" is a member of the WAN pool, but does not answer at "+s.Address+": "+s.Problem)
+			d.AddStatus(ui.Critical, s.Name+" is a member of the WAN pool, but does not answer at "+s.Address+": "+s.Problem)
 		default:
-			d.State(ui.Critical, s.Name+" is "+s.Status+": "+s.Problem)
+			d.AddStatus(ui.Critical, s.Name+" is "+s.Status+": "+s.Problem)
 		}
 	}
 	if unreachable {
-		d.Text(ui.Info, "Requests use another port than gossip. Open it (TCP) between the servers of both datacenters, or set advertise_addr_wan on those that advertise a private address.")
+		d.AddText(ui.Info, "Requests use another port than gossip. Open it (TCP) between the servers of both datacenters, or set advertise_addr_wan on those that advertise a private address.")
 	}
 	if dc.Problem != "" {
-		d.State(ui.Warning, dc.Problem)
+		d.AddStatus(ui.Warning, dc.Problem)
 	}
 	for i := range dc.Copies {
 		c := &dc.Copies[i]
@@ -91,11 +91,11 @@ func describeDatacenter(dc *source.Datacenter, d *page.Details) {
 			if c.Lag >= time.Second {
 				text += ", for " + format.Age(c.Lag)
 			}
-			d.State(ui.Critical, text)
+			d.AddStatus(ui.Critical, text)
 		case c.Lag >= time.Second:
-			d.State(ui.Warning, text+format.Age(c.Lag)+" behind")
+			d.AddStatus(ui.Warning, text+format.Age(c.Lag)+" behind")
 		default:
-			d.State(ui.Passing, text+"up to date")
+			d.AddStatus(ui.Passing, text+"up to date")
 		}
 	}
 }

@@ -35,7 +35,7 @@ type lookup struct {
 // page of a service instance.
 func New(query string, instance func(service, node, id string) page.Page) page.Page {
 	p := &lookup{question: question(query), instance: instance}
-	p.About, p.Details = page.Subject{What: "records"}, describe
+	p.Subject, p.Details = page.Subject{Name: "records"}, describe
 	p.Table = ui.NewTable(func(r *record) string { return r.id },
 		ui.Column[record]{Title: "Name", Max: 60, Cell: func(r *record) ui.Cell { return ui.Cell{Text: r.Name} }},
 		ui.Column[record]{Title: "Type", Cell: func(r *record) ui.Cell { return ui.Cell{Text: r.Type} }},
@@ -114,7 +114,7 @@ func (p *lookup) ask(*page.Env) page.Effect {
 	if p.question.Name != "" {
 		ask.Input.Set(strings.TrimSpace(p.question.Name + " " + p.question.Type))
 	}
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
@@ -158,7 +158,7 @@ func (p *lookup) pairs() []string {
 	if a.Truncated {
 		truncated = "yes"
 	}
-	return []string{"asked", strings.TrimSpace(a.Question.Name + " " + a.Question.Type), "of", a.Server, "answer", a.Code, "took", format.Took(a.Took),
+	return []string{"asked", strings.TrimSpace(a.Question.Name + " " + a.Question.Type), "of", a.Server, "answer", a.Code, "took", format.Latency(a.Took),
 		"size", strconv.Itoa(a.Size) + " B", "truncated", truncated}
 }
 
@@ -166,34 +166,34 @@ func (p *lookup) pairs() []string {
 func (p *lookup) notes(env *page.Env) []page.Note {
 	switch {
 	case p.waiting:
-		return []page.Note{page.Line(ui.Info, "Asking for "+p.question.Name+"…")}
+		return []page.Note{page.NewNote(ui.Info, "Asking for "+p.question.Name+"…")}
 	case p.err != nil:
-		return []page.Note{page.Line(ui.Critical, "No answer for "+p.question.Name+"."), page.Line(ui.Faint, p.err.Error()),
-			page.Line(ui.None, env.Keys.Key(ui.Retry)+" repeats the query, "+env.Keys.Key(ui.Edit)+" sends another one.")}
+		return []page.Note{page.NewNote(ui.Critical, "No answer for "+p.question.Name+"."), page.NewNote(ui.Faint, p.err.Error()),
+			page.NewNote(ui.None, env.Keys.Key(ui.Retry)+" repeats the query, "+env.Keys.Key(ui.Edit)+" sends another one.")}
 	case p.answer == nil:
-		return []page.Note{page.Line(ui.Info, "Ask the agent's DNS server: press "+env.Keys.Key(ui.Open)+" and type a name."),
-			page.Line(ui.Faint, "web.service.consul: the healthy instances of a service."),
-			page.Line(ui.Faint, "web.service.consul SRV: the same, with their ports."),
-			page.Line(ui.Faint, "node-1.node.consul: the address of a node.")}
+		return []page.Note{page.NewNote(ui.Info, "Ask the agent's DNS server: press "+env.Keys.Key(ui.Open)+" and type a name."),
+			page.NewNote(ui.Faint, "web.service.consul: the healthy instances of a service."),
+			page.NewNote(ui.Faint, "web.service.consul SRV: the same, with their ports."),
+			page.NewNote(ui.Faint, "node-1.node.consul: the address of a node.")}
 	case p.Table.Total() == 0:
-		return []page.Note{page.Line(ui.Info, "The answer is "+p.answer.Code+", without records."),
-			page.Line(ui.Faint, "A service is in DNS under its name only while an instance passes.")}
+		return []page.Note{page.NewNote(ui.Info, "The answer is "+p.answer.Code+", without records."),
+			page.NewNote(ui.Faint, "A service is in DNS under its name only while an instance passes.")}
 	}
 	return nil
 }
 
 func (p *lookup) View(env *page.Env, width, height int) []string {
-	lines := format.Trim(format.Facts(env.Theme, width, p.pairs()...), height-2)
+	lines := format.LimitLines(format.Facts(env.Theme, width, p.pairs()...), height-2)
 	if n := p.notes(env); n != nil {
-		return format.Trim(append(lines, page.DrawNotes(env.Theme, n, width)...), height)
+		return format.LimitLines(append(lines, page.DrawNotes(env.Theme, n, width)...), height)
 	}
-	return p.ViewOf(env, source.Status{Phase: source.Ready}, lines, width, height)
+	return p.ViewWithStatus(env, source.Status{Phase: source.Ready}, lines, width, height)
 }
 
 func describe(_ *page.Env, r *record, d *page.Details) {
-	d.Title(r.Name + " " + r.Type)
-	d.Text(ui.None, r.Data)
-	d.Facts("TTL", format.Age(r.TTL), "instance", r.Instance, "section", r.section)
+	d.SetTitle(r.Name + " " + r.Type)
+	d.AddText(ui.None, r.Data)
+	d.AddFacts("TTL", format.Age(r.TTL), "instance", r.Instance, "section", r.section)
 }
 
 func (p *lookup) Sheet(env *page.Env) page.Sheet {
@@ -218,10 +218,10 @@ func (p *lookup) Do(env *page.Env, a ui.Action) page.Effect {
 		}
 		return p.ask(env)
 	case ui.CopyCtl:
-		return page.Effect{Copy: p.Command(), What: "command"}
+		return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 	default: // not used
 	}
-	if e, ok := p.DoAny(env, a); ok {
+	if e, ok := p.DoCommonAction(env, a); ok {
 		return e
 	}
 	r, ok := p.Table.Selected()
@@ -229,7 +229,7 @@ func (p *lookup) Do(env *page.Env, a ui.Action) page.Effect {
 		if a == ui.Open {
 			return p.ask(env)
 		}
-		return page.NoSelection(p.Table)
+		return page.NoSelectionMessage(p.Table)
 	}
 	switch a {
 	case ui.Open:
@@ -239,7 +239,7 @@ func (p *lookup) Do(env *page.Env, a ui.Action) page.Effect {
 		}
 		return page.Message(ui.Info, "The instance of this record is not known.")
 	case ui.CopyValue:
-		return page.Effect{Copy: r.Data, What: "record"}
+		return page.Effect{Copy: r.Data, CopyLabel: "record"}
 	default:
 		return page.Effect{}
 	}

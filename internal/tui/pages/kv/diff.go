@@ -59,7 +59,7 @@ func compareWith(env *page.Env, s subtree) page.Effect {
 		return problem
 	}}
 	ask.Input.Set(s.key)
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
@@ -70,7 +70,7 @@ func compareWith(env *page.Env, s subtree) page.Effect {
 
 // compare reads two places and shows their differences.
 func compare(a, b place) page.Effect {
-	return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.KeyRange{a.within(), b.within()}, Then: func(read [][]source.Key, err error) page.Effect {
+	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{a.within(), b.within()}, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Nothing was compared: "+err.Error())
 		}
@@ -158,7 +158,7 @@ func (p *diffPage) View(env *page.Env, width, height int) []string {
 
 func (p *diffPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.CopyCtl {
-		return page.Effect{Copy: p.command, What: "command"}
+		return page.Effect{Copy: p.command, CopyLabel: "command"}
 	}
 	return p.Page.Do(env, a)
 }

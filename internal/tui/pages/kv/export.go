@@ -34,11 +34,11 @@ func export(s subtree) page.Effect {
 		return ""
 	}}
 	ask.Input.Set(strings.ReplaceAll(strings.Trim(s.key, "/"), "/", "-") + ".json")
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was written.")
 		}
-		return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.KeyRange{s.within(maxExported)}, Then: func(read [][]source.Key, err error) page.Effect {
+		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{s.within(maxExported)}, Then: func(read [][]source.Key, err error) page.Effect {
 			if err != nil {
 				return page.Message(ui.Critical, "Nothing was written: "+err.Error())
 			}
@@ -69,8 +69,8 @@ func writeExport(name string, keys []source.Key) page.Effect {
 
 // importKeys asks for a file and writes its keys, after showing which keys will change.
 func importKeys(env *page.Env) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	ask := &ui.InputDialog{Question: "Import keys", Hint: "A file from `ctl kv export` or `consul kv export`. Existing keys are shown before they are overwritten.", Validate: func(name string) string {
 		if name == "" {
@@ -78,7 +78,7 @@ func importKeys(env *page.Env) page.Effect {
 		}
 		return ""
 	}}
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
@@ -151,7 +151,7 @@ func compareImport(env *page.Env, file string, keys []exported) page.Effect {
 	for i, k := range keys {
 		ranges[i] = source.KeyRange{Key: k.Key}
 	}
-	return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
+	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Nothing was written: "+err.Error())
 		}
@@ -183,6 +183,6 @@ func confirmImport(env *page.Env, file string, keys []exported, read [][]source.
 	if n := len(keys) - len(steps); n > 0 {
 		blast = append(blast, format.Plural(n, "key")+" with the same value already")
 	}
-	return page.Confirm(env, "Import", objects, blast, source.WriteKeys{Description: "import " + file, SuccessText: format.Plural(len(steps), "key") + " written from " + file,
+	return page.ConfirmActions(env, "Import", objects, blast, source.WriteKeys{Description: "import " + file, SuccessText: format.Plural(len(steps), "key") + " written from " + file,
 		CommandLine: shellquote.FormatCommand("kv import", "@"+file), Steps: steps})
 }

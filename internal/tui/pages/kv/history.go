@@ -19,10 +19,10 @@ func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
 	if len(k.History) < 2 {
 		return
 	}
-	d.Text(ui.None, "")
-	d.Text(ui.Info, "History")
+	d.AddText(ui.None, "")
+	d.AddText(ui.Info, "History")
 	for i, v := range k.History {
-		when := format.Number(v.Index).Text
+		when := format.NumberCell(v.Index).Text
 		if !v.At.IsZero() {
 			when = format.Since(env.Now, v.At) + " ago"
 		}
@@ -31,17 +31,17 @@ func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
 			before = &k.History[i+1]
 		}
 		text, lines := changeOf(before, &v)
-		d.Text(ui.None, when+"  "+text)
+		d.AddText(ui.None, when+"  "+text)
 		for i, line := range lines {
 			if i == shownLines {
-				d.Text(ui.Faint, "  and "+format.Plural(len(lines)-i, "more line"))
+				d.AddText(ui.Faint, "  and "+format.Plural(len(lines)-i, "more line"))
 				break
 			}
 			level := ui.Passing
 			if line[0] == '-' {
 				level = ui.Critical
 			}
-			d.Text(level, "  "+line)
+			d.AddText(level, "  "+line)
 		}
 	}
 }

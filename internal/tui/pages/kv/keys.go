@@ -22,7 +22,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-var keysAbout = page.About("keys", "Write one: ctl kv put greeting hello", `key:list on the prefix`)
+var keysAbout = page.NewSubject("keys", "Write one: ctl kv put greeting hello", `key:list on the prefix`)
 
 // keys is the browser of keys: a tree whose levels are read when they are opened, and the value of
 // the selected key if there is enough space.
@@ -64,7 +64,7 @@ func (h held) hints(key string) []ui.Hint {
 
 // keyLoaded reports whether a key and its holder have been read.
 func keyLoaded(s *source.State, key string) bool {
-	return s.Key.Key == key && page.Loaded(s.Key.Status) && (s.Key.Session == "" || page.Loaded(s.Sessions.Status))
+	return s.Key.Key == key && page.AllLoaded(s.Key.Status) && (s.Key.Session == "" || page.AllLoaded(s.Sessions.Status))
 }
 
 // NewTree opens the tree at a prefix or key.
@@ -118,7 +118,7 @@ func (p *keys) Versions(s *source.State) [4]uint64 {
 func (p *keys) Ready(s *source.State) bool {
 	in := p.Interest()
 	for _, prefix := range in.Prefixes {
-		if l := s.KV.Levels[prefix]; l == nil || !page.Loaded(l.Status) {
+		if l := s.KV.Levels[prefix]; l == nil || !page.AllLoaded(l.Status) {
 			return false
 		}
 	}
@@ -160,7 +160,7 @@ func branch(env *page.Env, kv *source.KV, prefix string) ui.Branch {
 	}
 	switch {
 	case l.Phase == source.Failed && l.Problem != nil:
-		b.Note, b.Level = page.JoinNotes(page.Explain(env, l.Problem, page.About("keys below "+strconv.Quote(prefix), "", `key:list on "`+prefix+`"`))), ui.Critical
+		b.Note, b.Level = page.JoinNotes(page.ProblemNotes(env, l.Problem, page.NewSubject("keys below "+strconv.Quote(prefix), "", `key:list on "`+prefix+`"`))), ui.Critical
 	case l.Phase == source.Unsupported:
 		b.Note, b.Level = "not supported by this agent", ui.Unknown
 	case len(b.Nodes) > 0:
@@ -177,31 +177,31 @@ func (p *keys) rootNotes(env *page.Env) []page.Note {
 	l := env.State.KV.Levels[""]
 	switch {
 	case l == nil:
-		return page.Loading(env, keysAbout)
+		return page.LoadingNotes(env, keysAbout)
 	case len(l.Children) > 0 && p.tree.Len() == 0:
-		return []page.Note{page.Line(ui.Info, "No key in an open branch matches."),
-			page.Line(ui.Faint, "The filter is “"+p.tree.Filter()+"”; "+env.Keys.Key(ui.Back)+" clears it, enter searches the closed branches, too.")}
+		return []page.Note{page.NewNote(ui.Info, "No key in an open branch matches."),
+			page.NewNote(ui.Faint, "The filter is “"+p.tree.Filter()+"”; "+env.Keys.Key(ui.Back)+" clears it, enter searches the closed branches, too.")}
 	case len(l.Children) > 0:
 		return nil
 	case l.Phase == source.Failed && l.Problem != nil:
-		return page.Explain(env, l.Problem, keysAbout)
+		return page.ProblemNotes(env, l.Problem, keysAbout)
 	case l.Phase == source.Unsupported:
-		return page.Unsupported(keysAbout)
+		return page.UnsupportedNotes(keysAbout)
 	case l.Phase == source.Ready:
-		return []page.Note{page.Line(ui.Info, "There are no keys."), page.Line(ui.Faint, keysAbout.Empty+", or "+env.Keys.Key(ui.New)+" here")}
+		return []page.Note{page.NewNote(ui.Info, "There are no keys."), page.NewNote(ui.Faint, keysAbout.EmptyHint+", or "+env.Keys.Key(ui.New)+" here")}
 	}
-	return page.Loading(env, keysAbout)
+	return page.LoadingNotes(env, keysAbout)
 }
 
 func (p *keys) View(env *page.Env, width, height int) []string {
 	if h := p.rootNotes(env); h != nil {
-		return format.Trim(page.DrawNotes(env.Theme, h, width), height)
+		return format.LimitLines(page.DrawNotes(env.Theme, h, width), height)
 	}
 	return page.Split{
-		Rows:    p.tree.Len() + 1,
-		Beside:  100,
-		List:    func(width, height int) []string { return p.tree.View(env.Theme, width, height) },
-		Details: func(d *page.Details) { p.describe(env, d) },
+		Rows:            p.tree.Len() + 1,
+		SideBySideWidth: 100,
+		List:            func(width, height int) []string { return p.tree.View(env.Theme, width, height) },
+		Details:         func(d *page.Details) { p.describe(env, d) },
 	}.View(env, width, height)
 }
 
@@ -209,24 +209,24 @@ func (p *keys) View(env *page.Env, width, height int) []string {
 func (p *keys) describe(env *page.Env, d *page.Details) {
 	n, ok := p.tree.Selected()
 	if !ok {
-		d.Text(ui.Faint, "Nothing is selected.")
+		d.AddText(ui.Faint, "Nothing is selected.")
 		return
 	}
-	d.Title(n.ID)
+	d.SetTitle(n.ID)
 	if n.Branch {
 		text := "a prefix: " + env.Keys.Key(ui.Open) + " shows the keys below it"
 		if l := env.State.KV.Levels[n.ID]; l != nil && l.Phase == source.Ready {
 			text = "a prefix with " + format.Plural(len(l.Children), "key") + " or further prefixes"
 		}
-		d.Text(ui.Faint, text)
+		d.AddText(ui.Faint, text)
 		return
 	}
 	k := &env.State.Key
 	if k.Key != n.ID || !k.Found {
-		d.Notes(keyNotes(env, k, n.ID))
+		d.AddNotes(keyNotes(env, k, n.ID))
 	} else {
-		d.Facts(keyPairs(env, k)...)
-		d.Text(ui.None, valueText(k.Value, asItIs))
+		d.AddFacts(keyPairs(env, k)...)
+		d.AddText(ui.None, valueText(k.Value, asItIs))
 	}
 	if k.Key == n.ID {
 		describeHistory(env, d, k)
@@ -235,23 +235,23 @@ func (p *keys) describe(env *page.Env, d *page.Details) {
 
 // keyNotes returns the reason why the value of a key cannot be shown.
 func keyNotes(env *page.Env, k *source.Key, key string) []page.Note {
-	about := page.About("the value of "+key, "", `key:read on "`+key+`"`)
+	about := page.NewSubject("the value of "+key, "", `key:read on "`+key+`"`)
 	switch {
 	case k.Key != key || k.Phase == source.Loading || k.Phase == source.Idle:
-		return page.Loading(env, about)
+		return page.LoadingNotes(env, about)
 	case k.Phase == source.Failed && k.Problem != nil:
-		return page.Explain(env, k.Problem, about)
+		return page.ProblemNotes(env, k.Problem, about)
 	case k.Phase == source.Unsupported:
-		return page.Unsupported(about)
+		return page.UnsupportedNotes(about)
 	}
-	return []page.Note{page.Line(ui.Warning, "The key "+key+" does not exist."), page.Line(ui.Faint, env.Keys.Key(ui.Edit)+" writes it.")}
+	return []page.Note{page.NewNote(ui.Warning, "The key "+key+" does not exist."), page.NewNote(ui.Faint, env.Keys.Key(ui.Edit)+" writes it.")}
 }
 
 func keyPairs(env *page.Env, k *source.Key) []string {
-	pairs := []string{"size", strconv.Itoa(len(k.Value)) + " B", "index", format.Number(k.ModifyIndex).Text, "created", format.Number(k.CreateIndex).Text,
+	pairs := []string{"size", strconv.Itoa(len(k.Value)) + " B", "index", format.NumberCell(k.ModifyIndex).Text, "created", format.NumberCell(k.CreateIndex).Text,
 		"flags", strconv.FormatUint(k.Flags, 10)}
 	if k.Session != "" {
-		pairs = append(pairs, "locked by", sessions.Holder(env, k.Session, k.Key), "lock index", format.Number(k.LockIndex).Text)
+		pairs = append(pairs, "locked by", sessions.Holder(env, k.Session, k.Key), "lock index", format.NumberCell(k.LockIndex).Text)
 	}
 	if !k.Expires.IsZero() {
 		pairs = append(pairs, "expires in", format.Age(k.Expires.Sub(env.Now))+", at "+k.Expires.Format(time.DateTime))
@@ -359,7 +359,7 @@ func (p *keys) Do(env *page.Env, a ui.Action) page.Effect {
 		return newKey(env, at)
 	}
 	if !ok {
-		return page.NoSelection(p.tree)
+		return page.NoSelectionMessage(p.tree)
 	}
 	if e, ok := onSubtree(env, a, subtree{n.ID, n.Branch}); ok {
 		return e
@@ -378,9 +378,9 @@ func (p *keys) onPrefix(env *page.Env, a ui.Action, prefix string) page.Effect {
 	case ui.Open:
 		p.tree.Toggle(prefix)
 	case ui.CopyValue:
-		return page.Effect{Copy: prefix, What: "prefix"}
+		return page.Effect{Copy: prefix, CopyLabel: "prefix"}
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.FormatCommand("kv get -recurse", prefix), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("kv get -recurse", prefix), CopyLabel: "command"}
 	case ui.Edit:
 		return page.Message(ui.Info, prefix+" is a prefix: "+env.Keys.Key(ui.New)+" creates a key below it.")
 	case ui.Delete:
@@ -392,8 +392,8 @@ func (p *keys) onPrefix(env *page.Env, a ui.Action, prefix string) page.Effect {
 
 // newKey asks for a name and opens the editor.
 func newKey(env *page.Env, at string) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	ask := &ui.InputDialog{Question: "New key", Hint: "Its value is then entered in your editor.", Validate: func(s string) string {
 		switch {
@@ -405,7 +405,7 @@ func newKey(env *page.Env, at string) page.Effect {
 		return ""
 	}}
 	ask.Input.Set(at)
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
@@ -419,7 +419,7 @@ func onKey(env *page.Env, a ui.Action, key string) page.Effect {
 	known := k.Key == key && k.Phase == source.Ready
 	switch a {
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.FormatCommand("kv get", key), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("kv get", key), CopyLabel: "command"}
 	case ui.CopyValue, ui.ShowJSON, ui.ShowYAML, ui.Describe, ui.Edit, ui.Delete, ui.Unlock:
 		if !known {
 			return page.Message(ui.Info, "The value of "+key+" is not known yet.")
@@ -428,25 +428,25 @@ func onKey(env *page.Env, a ui.Action, key string) page.Effect {
 	}
 	switch a {
 	case ui.CopyValue:
-		return page.Effect{Copy: string(k.Value), What: "value of " + key}
+		return page.Effect{Copy: string(k.Value), CopyLabel: "value of " + key}
 	case ui.ShowJSON, ui.ShowYAML, ui.Describe:
-		return page.Show(key, keyData(k), a)
+		return page.OpenAsText(key, keyData(k), a)
 	case ui.Edit:
-		if env.ReadOnly != "" {
-			return page.Refused(env.ReadOnly)
+		if env.ReadOnlyReason != "" {
+			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
 		return edit(*k, k.Value)
 	case ui.Unlock:
 		return sessions.BreakOn(env, k.Session, key)
 	case ui.Delete:
-		if env.ReadOnly != "" {
-			return page.Refused(env.ReadOnly)
+		if env.ReadOnlyReason != "" {
+			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
-		blast := []string{strconv.Itoa(len(k.Value)) + " bytes, last changed at index " + format.Number(k.ModifyIndex).Text + "; only if it has not been changed meanwhile"}
+		blast := []string{strconv.Itoa(len(k.Value)) + " bytes, last changed at index " + format.NumberCell(k.ModifyIndex).Text + "; only if it has not been changed meanwhile"}
 		if k.Session != "" {
 			blast = append(blast, "the lock is deleted, too: held by "+sessions.Holder(env, k.Session, key))
 		}
-		return page.Confirm(env, "Delete key", []string{key}, blast, source.DeleteKey{Key: key, Index: k.ModifyIndex})
+		return page.ConfirmActions(env, "Delete key", []string{key}, blast, source.DeleteKey{Key: key, Index: k.ModifyIndex})
 	default:
 		return page.Effect{}
 	}
@@ -471,7 +471,7 @@ func edit(base source.Key, text []byte) page.Effect {
 
 func put(base source.Key, mine []byte, force bool) page.Effect {
 	act := source.PutKey{Key: base.Key, Value: mine, Flags: base.Flags, Index: base.ModifyIndex, Unconditional: force}
-	return page.Effect{Act: []source.Action{act}, Done: func(o source.ActionResult, err error) page.Effect {
+	return page.Effect{Actions: []source.Action{act}, Done: func(o source.ActionResult, err error) page.Effect {
 		var c *source.Conflict
 		switch {
 		case err == nil:
@@ -508,12 +508,12 @@ func threeWay(base, theirs source.Key, mine []byte) string {
 		b.WriteString("\n")
 	}
 	if theirs.Found {
-		part("Now, at index "+format.Number(theirs.ModifyIndex).Text+" (+ marks new lines)", theirs.Value, base.Value)
+		part("Now, at index "+format.NumberCell(theirs.ModifyIndex).Text+" (+ marks new lines)", theirs.Value, base.Value)
 	} else {
 		b.WriteString("Now\n    (deleted)\n\n")
 	}
 	part("Yours (+ marks new lines)", mine, base.Value)
-	part("Original, at index "+format.Number(base.ModifyIndex).Text, base.Value, base.Value)
+	part("Original, at index "+format.NumberCell(base.ModifyIndex).Text, base.Value, base.Value)
 	return b.String()
 }
 
@@ -544,8 +544,8 @@ func (p *conflictPage) Sheet(*page.Env) page.Sheet {
 }
 
 func (p *conflictPage) View(env *page.Env, width, height int) []string {
-	lines := format.Trim(page.DrawNotes(env.Theme, []page.Note{page.Line(ui.Critical, "Another client changed "+p.base.Key+" while you edited it. Nothing was written; your text is kept."),
-		page.Line(ui.None, env.Keys.Key(ui.Edit)+" edits your text again, based on the current value · "+env.Keys.Key(ui.Delete)+
+	lines := format.LimitLines(page.DrawNotes(env.Theme, []page.Note{page.NewNote(ui.Critical, "Another client changed "+p.base.Key+" while you edited it. Nothing was written; your text is kept."),
+		page.NewNote(ui.None, env.Keys.Key(ui.Edit)+" edits your text again, based on the current value · "+env.Keys.Key(ui.Delete)+
 			" overwrites it with yours · "+env.Keys.Key(ui.Back)+" keeps the current value")}, width), height/2)
 	p.y = len(lines)
 	return append(lines, p.viewer.View(env.Theme, width, height-len(lines))...)
@@ -562,10 +562,10 @@ func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
 		e.Back = true
 		return e
 	case ui.CopyValue:
-		return page.Effect{Copy: string(p.mine), What: "your text"}
+		return page.Effect{Copy: string(p.mine), CopyLabel: "your text"}
 	case ui.Delete:
 		act := source.PutKey{Key: p.base.Key, Value: p.mine, Flags: p.theirs.Flags, Index: p.theirs.ModifyIndex}
-		e := page.Confirm(env, "Overwrite key", []string{p.base.Key}, []string{"the value written at index " + format.Number(p.theirs.ModifyIndex).Text + " is lost"}, act)
+		e := page.ConfirmActions(env, "Overwrite key", []string{p.base.Key}, []string{"the value written at index " + format.NumberCell(p.theirs.ModifyIndex).Text + " is lost"}, act)
 		then := e.Then
 		e.Then = func(ans ui.DialogResult) page.Effect {
 			out := then(ans)
@@ -622,16 +622,16 @@ func (p *keyPage) fill(k *source.Key) {
 func (p *keyPage) View(env *page.Env, width, height int) []string {
 	k := &env.State.Key
 	if k.Key != p.key || !k.Found {
-		return format.Trim(page.DrawNotes(env.Theme, keyNotes(env, k, p.key), width), height)
+		return format.LimitLines(page.DrawNotes(env.Theme, keyNotes(env, k, p.key), width), height)
 	}
 	var lines []string
 	if height >= 6 {
 		lines = format.Facts(env.Theme, width, keyPairs(env, k)...)
 	}
-	lines = append(lines, page.DrawNotes(env.Theme, page.Outdated(env, k.Status), width)...)
+	lines = append(lines, page.DrawNotes(env.Theme, page.StaleNotes(env, k.Status), width)...)
 	d := page.NewDetails(env, width)
 	describeHistory(env, d, k)
-	past := format.Trim(d.Lines(), max(0, height-len(lines))/2)
+	past := format.LimitLines(d.Lines(), max(0, height-len(lines))/2)
 	p.y = len(lines)
 	lines = append(lines, ui.FitLineCount(p.viewer.View(env.Theme, width, max(0, height-len(lines)-len(past))), max(0, height-len(lines)-len(past)))...)
 	return append(lines, past...)
@@ -669,16 +669,16 @@ func (p *keyPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return onKey(env, a, p.key)
 }
 
-// Object implements Chooser.
-func (p *keys) Object() (object.Object, bool) {
+// SelectedObject implements Chooser.
+func (p *keys) SelectedObject() (object.Object, bool) {
 	n, ok := p.tree.Selected()
 	return object.FromKey(n.ID), ok
 }
 
-// Object implements Chooser.
-func (p *keyPage) Object() (object.Object, bool) { return object.FromKey(p.key), true }
+// SelectedObject implements Chooser.
+func (p *keyPage) SelectedObject() (object.Object, bool) { return object.FromKey(p.key), true }
 
 var (
-	_ = []page.Chooser{(*keys)(nil), (*keyPage)(nil)}
+	_ = []page.ObjectSelector{(*keys)(nil), (*keyPage)(nil)}
 	_ = page.Searcher((*keys)(nil))
 )

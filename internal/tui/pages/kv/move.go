@@ -39,8 +39,8 @@ func (s subtree) within(most int) source.KeyRange {
 func onSubtree(env *page.Env, a ui.Action, s subtree) (e page.Effect, ok bool) {
 	switch a {
 	case ui.Rename, ui.CopyTo:
-		if env.ReadOnly != "" {
-			return page.Refused(env.ReadOnly), true
+		if env.ReadOnlyReason != "" {
+			return page.ReadOnlyWarning(env.ReadOnlyReason), true
 		}
 		return copying{from: s, move: a == ui.Rename}.ask(env), true
 	case ui.Compare:
@@ -75,12 +75,12 @@ func (t copying) ask(env *page.Env) page.Effect {
 	}
 	ask := &ui.InputDialog{Question: t.verb() + " " + t.from.String() + " to", Hint: hint, Validate: t.validate}
 	ask.Input.Set(t.from.key)
-	return page.Effect{Ask: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
 		t.to = a.Text
-		return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: []source.KeyRange{t.from.within(maxKeys), subtree{t.to, t.from.below}.within(maxKeys)},
+		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{t.from.within(maxKeys), subtree{t.to, t.from.below}.within(maxKeys)},
 			Then: func(read [][]source.Key, err error) page.Effect {
 				if err != nil {
 					return page.Message(ui.Critical, "Nothing was changed: "+err.Error())
@@ -132,7 +132,7 @@ func (t copying) confirm(env *page.Env, sources, there []source.Key) page.Effect
 	verb := t.verb()
 	act := source.WriteKeys{Description: strings.ToLower(verb) + " " + t.from.String() + to, Steps: p.steps, CommandLine: t.command(p),
 		SuccessText: format.Plural(len(sources), "key") + " " + done + to}
-	return page.Confirm(env, verb, p.lines, blast, act)
+	return page.ConfirmActions(env, verb, p.lines, blast, act)
 }
 
 // command returns the equivalent ctl command.
@@ -224,8 +224,8 @@ func size(n int) string {
 
 // deleteKeys asks for confirmation, with the number of keys, and deletes the prefixes and keys.
 func deleteKeys(env *page.Env, all []subtree, unmark func()) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	// Keys below a prefix that is also deleted are not counted twice.
 	all = slices.DeleteFunc(slices.Clone(all), func(s subtree) bool {
@@ -235,7 +235,7 @@ func deleteKeys(env *page.Env, all []subtree, unmark func()) page.Effect {
 	for i, s := range all {
 		ranges[i] = source.KeyRange{Key: s.key, Recurse: s.below, NamesOnly: s.below}
 	}
-	return page.Effect{Fetch: &page.Fetch{What: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
+	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Nothing was deleted: "+err.Error())
 		}
@@ -275,7 +275,7 @@ func confirmDelete(env *page.Env, all []subtree, read [][]source.Key, unmark fun
 	if len(all) > 1 || !all[0].below {
 		verb = "Delete"
 	}
-	e := page.Confirm(env, verb, objects, blast, acts...)
+	e := page.ConfirmActions(env, verb, objects, blast, acts...)
 	e.Unselect = unmark
 	return e
 }

@@ -22,7 +22,7 @@ func (p *keys) Search(*page.Env) page.Effect {
 	if f.IsEmpty() {
 		return page.Effect{}
 	}
-	return page.Effect{Fetch: &page.Fetch{What: "the names of all keys", Ranges: []source.KeyRange{{Recurse: true, NamesOnly: true}},
+	return page.Effect{Fetch: &page.Fetch{Label: "the names of all keys", Ranges: []source.KeyRange{{Recurse: true, NamesOnly: true}},
 		Then: func(read [][]source.Key, err error) page.Effect {
 			switch {
 			case err != nil:

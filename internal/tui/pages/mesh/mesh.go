@@ -22,8 +22,8 @@ func New(service string) page.Page {
 		return newCalls(service)
 	}
 	p := &objects{}
-	p.Of = func(s *source.State) source.Status { return s.Mesh.Status }
-	p.Pairs, p.Room = facts, 10
+	p.SectionStatus = func(s *source.State) source.Status { return s.Mesh.Status }
+	p.Facts, p.FactsMinHeight = facts, 10
 	p.Details = describe
 	p.Table = ui.NewTable(func(o *source.MeshObject) string { return o.Kind + "/" + o.Name },
 		ui.Column[source.MeshObject]{Title: "Kind", Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
@@ -67,10 +67,10 @@ func facts(env *page.Env) []string {
 
 // describe adds who may call the service of an object, and the whole object.
 func describe(env *page.Env, o *source.MeshObject, d *page.Details) {
-	d.Title(o.Kind + " " + o.Name)
+	d.SetTitle(o.Kind + " " + o.Name)
 	if service := serviceOf(o); service != "" {
 		for _, c := range slices.Concat(callsTo(&env.State.Mesh, service), callsFrom(&env.State.Mesh, service)) {
-			d.State(c.cell().Level, c.sentence())
+			d.AddStatus(c.cell().Level, c.sentence())
 		}
 	}
 	settings(o, d)
@@ -78,9 +78,9 @@ func describe(env *page.Env, o *source.MeshObject, d *page.Details) {
 
 // settings adds the whole object, below the command that shows it.
 func settings(o *source.MeshObject, d *page.Details) {
-	d.Text(ui.Faint, "# "+command(o))
-	for line := range strings.Lines(page.YAML(o)) {
-		d.Text(ui.None, strings.TrimRight(line, "\n"))
+	d.AddText(ui.Faint, "# "+command(o))
+	for line := range strings.Lines(page.FormatYAML(o)) {
+		d.AddText(ui.None, strings.TrimRight(line, "\n"))
 	}
 }
 
@@ -120,12 +120,12 @@ func (p *objects) Update(env *page.Env) {
 	if missing := env.State.Mesh.Missing; missing != nil {
 		empty = "More cannot be listed: " + missing.Text
 	}
-	p.About = page.About("intentions and configuration entries", empty, "service:read")
+	p.Subject = page.NewSubject("intentions and configuration entries", empty, "service:read")
 	p.Table.Set(env.State.Mesh.Rows)
 }
 
 func (p *objects) Data(*page.Env) any {
-	if all := p.Shown(); all != nil {
+	if all := p.VisibleRows(); all != nil {
 		return all
 	}
 	return []*source.MeshObject{}
@@ -137,15 +137,15 @@ func (p *objects) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *objects) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(o *source.MeshObject) page.Effect {
+	return p.DoOnSelected(env, a, func(o *source.MeshObject) page.Effect {
 		switch a {
 		case ui.Open:
 			if service := serviceOf(o); service != "" {
 				return page.Effect{Open: newCalls(service)}
 			}
-			return page.Show(o.Kind+" "+o.Name, o, ui.ShowYAML)
+			return page.OpenAsText(o.Kind+" "+o.Name, o, ui.ShowYAML)
 		case ui.CopyCtl:
-			return page.Effect{Copy: command(o), What: "command"}
+			return page.Effect{Copy: command(o), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

@@ -23,9 +23,9 @@ type serviceCalls struct {
 
 func newCalls(service string) page.Page {
 	p := &serviceCalls{service: service}
-	p.About = page.About("calls", "", "service:read")
-	p.Of, p.Pairs, p.Room = p.status, p.facts, 10
-	p.Bad = func(c *call) bool {
+	p.Subject = page.NewSubject("calls", "", "service:read")
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.status, p.facts, 10
+	p.IsProblem = func(c *call) bool {
 		return c.known != nil && c.known.Proxies > 0 && c.known.FirstUnmetCondition() != nil
 	}
 	p.Details = p.describe
@@ -135,24 +135,24 @@ func (c *call) explanation() string {
 
 // describe adds the conditions for the calls, and where they go.
 func (p *serviceCalls) describe(env *page.Env, c *call, d *page.Details) {
-	d.Title(c.From + " => " + c.To)
+	d.SetTitle(c.From + " => " + c.To)
 	if c.known == nil || c.From == source.AllServices || c.To == source.AllServices {
-		d.State(c.cell().Level, c.sentence())
+		d.AddStatus(c.cell().Level, c.sentence())
 	} else {
 		for _, s := range c.known.Steps {
 			level := ui.Passing
 			if !s.OK {
 				level = ui.Critical
 			}
-			d.State(level, s.Text)
+			d.AddStatus(level, s.Text)
 			if s.Command != "" {
-				d.Text(ui.Faint, "  "+s.Command)
+				d.AddText(ui.Faint, "  "+s.Command)
 			}
 		}
 		name := cmp.Or(c.known.Upstream, c.To)
 		if chain := env.State.Mesh.Topology.Chains[name]; chain != nil && c.toPeer() == "" {
-			d.Text(ui.None, "")
-			d.Text(ui.None, "Calls to "+name+" ("+chain.Protocol+") go to")
+			d.AddText(ui.None, "")
+			d.AddText(ui.None, "Calls to "+name+" ("+chain.Protocol+") go to")
 			describeChain(chain, d)
 		}
 	}
@@ -164,7 +164,7 @@ func (p *serviceCalls) describe(env *page.Env, c *call, d *page.Details) {
 // describeChain adds a line for each share of the calls to a service.
 func describeChain(c *source.Chain, d *page.Details) {
 	if c.Problem != "" {
-		d.State(ui.Critical, c.Problem)
+		d.AddStatus(ui.Critical, c.Problem)
 	}
 	for _, r := range c.Rules {
 		for _, s := range r.Shares {
@@ -185,7 +185,7 @@ func describeChain(c *source.Chain, d *page.Details) {
 					level = ui.Passing
 				}
 			}
-			d.State(level, text)
+			d.AddStatus(level, text)
 		}
 	}
 }
@@ -272,7 +272,7 @@ func (p *serviceCalls) Update(env *page.Env) {
 
 // Data returns the calls as the agent describes them.
 func (p *serviceCalls) Data(*page.Env) any {
-	rows := p.Shown()
+	rows := p.VisibleRows()
 	calls := make([]*source.Flow, 0, len(rows))
 	for _, c := range rows {
 		if c.known == nil {
@@ -288,7 +288,7 @@ func (p *serviceCalls) Hints(*page.Env) []ui.Hint {
 }
 
 func (p *serviceCalls) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(c *call) page.Effect {
+	return p.DoOnSelected(env, a, func(c *call) page.Effect {
 		switch a {
 		case ui.Open:
 			other := c.From
@@ -300,7 +300,7 @@ func (p *serviceCalls) Do(env *page.Env, a ui.Action) page.Effect {
 			}
 			return page.Effect{Open: newCalls(other)}
 		case ui.CopyCtl:
-			return page.Effect{Copy: c.command(), What: "command"}
+			return page.Effect{Copy: c.command(), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

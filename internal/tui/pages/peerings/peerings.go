@@ -30,9 +30,9 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 		return newServices(peer, open)
 	}
 	p := &clusters{open: open}
-	p.About = page.About("connections to other clusters", "ctl peering generate-token creates one.", "peering:read")
-	p.Of = func(s *source.State) source.Status { return s.Peerings.Status }
-	p.Bad = func(r *source.Peering) bool { return level(r) == ui.Critical }
+	p.Subject = page.NewSubject("connections to other clusters", "ctl peering generate-token creates one.", "peering:read")
+	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
+	p.IsProblem = func(r *source.Peering) bool { return level(r) == ui.Critical }
 	p.Details = describe
 	text := func(title string, drop int, value func(*source.Peering) string) ui.Column[source.Peering] {
 		return ui.Column[source.Peering]{Title: title, Drop: drop, Max: 60, Cell: func(r *source.Peering) ui.Cell { return ui.Cell{Text: value(r)} }}
@@ -64,7 +64,7 @@ func level(r *source.Peering) ui.Level {
 
 // describe adds the state of a connection with its reason, and the shared services.
 func describe(env *page.Env, r *source.Peering, d *page.Details) {
-	d.Title("cluster " + r.Name)
+	d.SetTitle("cluster " + r.Name)
 	text := r.State
 	switch r.State {
 	case "PENDING":
@@ -74,12 +74,12 @@ func describe(env *page.Env, r *source.Peering, d *page.Details) {
 	case "TERMINATED":
 		text += ": the other cluster has ended the connection"
 	}
-	d.State(level(r), text)
+	d.AddStatus(level(r), text)
 	last := ""
 	if !r.LastReceive.IsZero() && r.State != "ACTIVE" {
 		last = format.Since(env.Now, r.LastReceive) + " ago"
 	}
-	d.Facts("last message", last, "servers", strings.Join(r.Addresses, " "), "imported", names(r.Imported), "exported", names(r.Exported))
+	d.AddFacts("last message", last, "servers", strings.Join(r.Addresses, " "), "imported", names(r.Imported), "exported", names(r.Exported))
 }
 
 func names(all []string) string { return cmp.Or(strings.Join(all, ", "), "none") }
@@ -97,19 +97,19 @@ func (p *clusters) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Peer
 func (*clusters) Unrecorded() {}
 
 func (p *clusters) Update(env *page.Env) { p.Table.Set(env.State.Peerings.Rows) }
-func (p *clusters) Data(*page.Env) any   { return p.Shown() }
+func (p *clusters) Data(*page.Env) any   { return p.VisibleRows() }
 
 func (p *clusters) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "shared services"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *clusters) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(r *source.Peering) page.Effect {
+	return p.DoOnSelected(env, a, func(r *source.Peering) page.Effect {
 		switch a {
 		case ui.Open:
 			return page.Effect{Open: newServices(r.Name, p.open)}
 		case ui.CopyCtl:
-			return page.Effect{Copy: source.QuoteCommandLine([]string{"ctl", "peering", "read", "-name=" + r.Name}), What: "command"}
+			return page.Effect{Copy: source.QuoteCommandLine([]string{"ctl", "peering", "read", "-name=" + r.Name}), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

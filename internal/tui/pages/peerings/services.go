@@ -27,8 +27,8 @@ type services struct {
 
 func newServices(peer string, open func(path string) (page.Page, error)) page.Page {
 	p := &services{peer: peer, open: open}
-	p.About = page.About("services shared with "+peer, "ctl services export exports one.", "peering:read")
-	p.Of = func(s *source.State) source.Status { return s.Peerings.Status }
+	p.Subject = page.NewSubject("services shared with "+peer, "ctl services export exports one.", "peering:read")
+	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
 	p.Table = ui.NewTable(func(r *shared) string { return r.Direction + "/" + r.Service },
 		ui.Column[shared]{Title: "Service", Max: 80, Cell: func(r *shared) ui.Cell { return ui.Cell{Text: r.Service} }},
 		ui.Column[shared]{Title: "Direction", Cell: func(r *shared) ui.Cell { return ui.Cell{Text: r.Direction} }},
@@ -66,14 +66,14 @@ func (p *services) Update(env *page.Env) {
 	p.Table.Set(rows)
 }
 
-func (p *services) Data(*page.Env) any { return p.Shown() }
+func (p *services) Data(*page.Env) any { return p.VisibleRows() }
 
 func (p *services) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "instances"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(r *shared) page.Effect {
+	return p.DoOnSelected(env, a, func(r *shared) page.Effect {
 		switch {
 		case a == ui.Open && r.Direction == imported:
 			return page.Effect{Open: newInstances(p.peer, r.Service)}
@@ -84,9 +84,9 @@ func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
 			}
 			return page.Effect{Open: own}
 		case a == ui.CopyCtl && r.Direction == imported:
-			return page.Effect{Copy: showCommand(p.peer, r.Service), What: "command"}
+			return page.Effect{Copy: showCommand(p.peer, r.Service), CopyLabel: "command"}
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: shellquote.FormatCommand("services show", r.Service), What: "command"}
+			return page.Effect{Copy: shellquote.FormatCommand("services show", r.Service), CopyLabel: "command"}
 		}
 		return page.Effect{}
 	})
@@ -107,15 +107,15 @@ type instances struct {
 
 func newInstances(peer, service string) page.Page {
 	p := &instances{peer: peer, service: service}
-	p.About = page.About("instances of "+service+" in "+peer, "The other cluster exports no service with this name.", "service:write for any service")
-	p.Of = p.status
-	p.Bad = func(r *instance) bool { return r.Health != source.Passing }
+	p.Subject = page.NewSubject("instances of "+service+" in "+peer, "The other cluster exports no service with this name.", "service:write for any service")
+	p.SectionStatus = p.status
+	p.IsProblem = func(r *instance) bool { return r.Health != source.Passing }
 	p.Details = func(env *page.Env, r *instance, d *page.Details) {
-		d.Title(r.ID + " on " + r.Node)
+		d.SetTitle(r.ID + " on " + r.Node)
 		for _, c := range r.Checks {
-			page.CheckLine(env, c, r.ID, d)
+			page.AddCheckLine(env, c, r.ID, d)
 		}
-		d.Facts("address", r.Endpoint(), "tags", strings.Join(r.Tags, ", "))
+		d.AddFacts("address", r.Endpoint(), "tags", strings.Join(r.Tags, ", "))
 	}
 	p.Table = ui.NewTable(func(r *instance) string { return r.Node + "/" + r.ID },
 		ui.Column[instance]{Title: "Instance", Max: 60, Cell: func(r *instance) ui.Cell { return ui.Cell{Text: r.ID} }},
@@ -164,21 +164,21 @@ func (p *instances) Update(env *page.Env) {
 	p.Table.Set(rows)
 }
 
-func (p *instances) Data(*page.Env) any { return p.Shown() }
+func (p *instances) Data(*page.Env) any { return p.VisibleRows() }
 
 func (p *instances) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy address"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *instances) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.OnSelected(env, a, func(r *instance) page.Effect {
+	return p.DoOnSelected(env, a, func(r *instance) page.Effect {
 		switch a {
 		case ui.Open:
-			return page.Show(r.ID+" on "+r.Node, r, ui.ShowYAML)
+			return page.OpenAsText(r.ID+" on "+r.Node, r, ui.ShowYAML)
 		case ui.CopyValue:
-			return page.Effect{Copy: r.Endpoint(), What: "address"}
+			return page.Effect{Copy: r.Endpoint(), CopyLabel: "address"}
 		case ui.CopyCtl:
-			return page.Effect{Copy: p.Command(), What: "command"}
+			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

@@ -44,8 +44,8 @@ const unaware = "the holder is not stopped: it may work on until it notices"
 
 // End asks for confirmation and ends sessions with all their locks.
 func End(env *page.Env, all ...*source.Session) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	var names, effects []string
 	var acts []source.Action
@@ -57,7 +57,7 @@ func End(env *page.Env, all ...*source.Session) page.Effect {
 		}
 		effects = append(effects, ending(s))
 	}
-	return page.Confirm(env, "End session", names, append(effects, unaware), acts...)
+	return page.ConfirmActions(env, "End session", names, append(effects, unaware), acts...)
 }
 
 // ending describes the effect of the end of a session on its keys.
@@ -78,8 +78,8 @@ func ending(s *source.Session) string {
 // Break asks for confirmation and ends the lock of a session on a key. If the session holds no other lock, it
 // ends, because then the lock-delay protects the key from a holder that works on.
 func Break(env *page.Env, s *source.Session, key string) page.Effect {
-	if env.ReadOnly != "" {
-		return page.Refused(env.ReadOnly)
+	if env.ReadOnlyReason != "" {
+		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	l, _ := s.FindLock(key)
 	effects, act := []string{held(env, s, l)}, source.Action(source.DestroySession{ID: s.ID})
@@ -89,7 +89,7 @@ func Break(env *page.Env, s *source.Session, key string) page.Effect {
 		effects = append(effects, "the key is unlocked, and can be locked again immediately", "the session keeps "+format.Plural(len(s.Locks)-1, "other lock"))
 		act = source.ReleaseLock{Key: key, Session: s.ID}
 	}
-	return page.Confirm(env, "Break lock", []string{key}, append(effects, unaware), act)
+	return page.ConfirmActions(env, "Break lock", []string{key}, append(effects, unaware), act)
 }
 
 // Holder describes the session that holds the lock of a key, or returns its id if the session is unknown.

@@ -23,9 +23,9 @@ type sessions struct {
 // New returns the page, with the session id selected unless it is "". openKey returns the page of a key.
 func New(id string, openKey func(key string) page.Page) page.Page {
 	p := &sessions{openKey: openKey}
-	p.About = page.About("sessions", "A program creates one to lock a key: ctl lock deploy ./deploy.sh", "session:read on the node")
-	p.Of = func(s *source.State) source.Status { return s.Sessions.Status }
-	p.Pairs = func(env *page.Env) []string {
+	p.Subject = page.NewSubject("sessions", "A program creates one to lock a key: ctl lock deploy ./deploy.sh", "session:read on the node")
+	p.SectionStatus = func(s *source.State) source.Status { return s.Sessions.Status }
+	p.Facts = func(env *page.Env) []string {
 		locks := 0
 		for _, s := range env.State.Sessions.Rows {
 			locks += len(s.Locks)
@@ -90,15 +90,15 @@ func ttl(s *source.Session) string {
 
 // describe adds the locks of a session with their times, and when the session ends.
 func describe(env *page.Env, s *source.Session, d *page.Details) {
-	d.Title(s.Title() + " on " + s.Node)
+	d.SetTitle(s.Title() + " on " + s.Node)
 	switch {
 	case !s.LocksKnown:
-		d.Text(ui.Faint, "This agent does not report which keys a session has locked.")
+		d.AddText(ui.Faint, "This agent does not report which keys a session has locked.")
 	case len(s.Locks) == 0:
-		d.Text(ui.Faint, "It holds no lock.")
+		d.AddText(ui.Faint, "It holds no lock.")
 	}
 	for _, l := range s.Locks {
-		d.Text(ui.None, l.Key+"  locked "+Since(env, l.Since))
+		d.AddText(ui.None, l.Key+"  locked "+Since(env, l.Since))
 	}
 	ends := "when it is destroyed"
 	if len(s.Checks) > 0 {
@@ -111,11 +111,11 @@ func describe(env *page.Env, s *source.Session, d *page.Details) {
 	if !s.Created.IsZero() {
 		created = Since(env, s.Created)
 	}
-	d.Facts("ends", ends, "then", "its keys are "+after(s), "lock-delay", format.Age(delay(s)), "created", created, "id", s.ID)
+	d.AddFacts("ends", ends, "then", "its keys are "+after(s), "lock-delay", format.Age(delay(s)), "created", created, "id", s.ID)
 }
 
-// Right implements page.Guarded.
-func (p *sessions) Right(ui.Action) (r source.Permission, ok bool) {
+// RequiredPermission implements page.PermissionProvider.
+func (p *sessions) RequiredPermission(ui.Action) (r source.Permission, ok bool) {
 	s, ok := p.Table.Selected()
 	if !ok {
 		return source.Permission{}, false
@@ -151,7 +151,7 @@ func (p *sessions) Update(env *page.Env) {
 }
 
 func (p *sessions) Data(*page.Env) any {
-	if all := p.Shown(); all != nil {
+	if all := p.VisibleRows(); all != nil {
 		return all
 	}
 	return []*source.Session{}
@@ -168,7 +168,7 @@ func (p *sessions) Do(env *page.Env, a ui.Action) page.Effect {
 		e.Unselect = p.Table.ClearMarks
 		return e
 	}
-	return p.OnSelected(env, a, func(s *source.Session) page.Effect {
+	return p.DoOnSelected(env, a, func(s *source.Session) page.Effect {
 		switch a {
 		case ui.Open:
 			return chooseLock(s, "Open a key", func(l source.Lock) page.Effect { return page.Effect{Open: p.openKey(l.Key)} })
@@ -177,9 +177,9 @@ func (p *sessions) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.Delete:
 			return End(env, s)
 		case ui.CopyValue:
-			return page.Effect{Copy: s.ID, What: "id"}
+			return page.Effect{Copy: s.ID, CopyLabel: "id"}
 		case ui.CopyCtl:
-			return page.Effect{Copy: p.Command(), What: "command"}
+			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}
@@ -200,7 +200,7 @@ func chooseLock(s *source.Session, ask string, then func(source.Lock) page.Effec
 	for _, l := range s.Locks {
 		choose.Options = append(choose.Options, l.Key)
 	}
-	return page.Effect{Ask: choose, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: choose, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
