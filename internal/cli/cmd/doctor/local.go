@@ -43,7 +43,7 @@ func readLocal(paths []string) *local {
 	rt, warnings, err := conf.Resolve(config.LocalHost())
 	l.note(warnings)
 	if err == nil {
-		warnings, err = validate.Contents(rt)
+		warnings, err = validate.CheckContents(rt)
 		l.note(warnings)
 	}
 	if err != nil {

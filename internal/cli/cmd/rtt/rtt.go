@@ -1,8 +1,7 @@
-// Package rtt holds the command that estimates the round-trip time between two nodes from their
-// network coordinates.
+// Package rtt implements the command that estimates the round-trip time between two nodes from their network
+// coordinates.
 //
-// It sends no probes: agents update their coordinates continuously. Texts and exit codes follow
-// Consul's command line.
+// It sends no probes: agents update their coordinates continuously. Output and exit codes match Consul's CLI.
 package rtt
 
 import (
@@ -20,17 +19,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// completionTime is the timeout for completing node names.
-const completionTime = 300 * time.Millisecond
+// completionTimeout is the timeout for completing node names.
+const completionTimeout = 300 * time.Millisecond
 
-type options struct {
+type rttOptions struct {
 	conn *cli.Conn
 	out  *cli.Output
 	wan  bool
 }
 
-// estimate is the result of the command.
-type estimate struct {
+// rttEstimate is the result of the command.
+type rttEstimate struct {
 	From, To     string
 	Milliseconds float64
 	// Coordinates is the gossip pool of the coordinates: LAN or WAN.
@@ -39,7 +38,7 @@ type estimate struct {
 
 // NewCommand returns `ctl rtt`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{}
+	o := &rttOptions{}
 	cmd := &cobra.Command{
 		Use:   "rtt [options] NODE [NODE]",
 		Short: "Estimate the round-trip time between two nodes",
@@ -51,12 +50,12 @@ names are NODE.DATACENTER.`,
 ctl rtt n1                  # from the agent that is asked
 ctl rtt -wan n1.dc1 s1.dc2
 ctl rtt -format json n1 n2`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runRTT(cmd, args) },
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) >= 2 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return o.names(cmd.Context(), args), cobra.ShellCompDirectiveNoFileComp
+			return o.completeNodeNames(cmd.Context(), args), cobra.ShellCompDirectiveNoFileComp
 		},
 	}
 	cmd.Flags().BoolVar(&o.wan, "wan", false, "between servers of all datacenters (WAN coordinates)")
@@ -65,7 +64,7 @@ ctl rtt -format json n1 n2`,
 	return cmd
 }
 
-func (o *options) run(cmd *cobra.Command, args []string) error {
+func (o *rttOptions) runRTT(cmd *cobra.Command, args []string) error {
 	if len(args) < 1 || len(args) > 2 {
 		return cli.Usagef(cmd, "One or two node names must be specified (got %d).", len(args))
 	}
@@ -74,43 +73,45 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if len(args) == 1 {
-		own, err := o.own(client)
+		agentNode, err := o.agentNodeName(client)
 		if err != nil {
 			return err
 		}
-		args = append(slices.Clone(args), own)
+		args = append(slices.Clone(args), agentNode)
 	}
-	places, err := o.places(cmd.Context(), client)
+	coords, err := o.fetchCoordinates(cmd.Context(), client)
 	if err != nil {
 		return err
 	}
-	e := estimate{From: args[0], To: args[1], Coordinates: "LAN"}
+	e := rttEstimate{From: args[0], To: args[1], Coordinates: "LAN"}
 	if o.wan {
 		e.Coordinates = "WAN"
 	}
-	if e.Milliseconds, err = o.between(client, places, e.From, e.To); err != nil {
+	if e.Milliseconds, err = o.estimateRTT(client, coords, e.From, e.To); err != nil {
 		return err
 	}
-	return cli.ShowDocument(o.out, view, e, []estimate{e}, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "Estimated %s <-> %s rtt: %s ms (using %s coordinates)\n", e.From, e.To, e.text(), e.Coordinates)
+	return cli.ShowDocument(o.out, estimateView, e, []rttEstimate{e}, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "Estimated %s <-> %s rtt: %s ms (using %s coordinates)\n", e.From, e.To, e.formatMilliseconds(), e.Coordinates)
 		return err
 	})
 }
 
-// text formats the time in microseconds.
-func (e estimate) text() string { return strconv.FormatFloat(e.Milliseconds, 'f', 3, 64) }
+// formatMilliseconds formats the estimate with microsecond precision.
+func (e rttEstimate) formatMilliseconds() string {
+	return strconv.FormatFloat(e.Milliseconds, 'f', 3, 64)
+}
 
-var view = cli.View[estimate]{
-	Columns: []cli.Column[estimate]{
-		{Name: "From", Value: func(e estimate) string { return e.From }},
-		{Name: "To", Value: func(e estimate) string { return e.To }},
-		{Name: "Milliseconds", Value: estimate.text},
-		{Name: "Coordinates", Value: func(e estimate) string { return e.Coordinates }},
+var estimateView = cli.View[rttEstimate]{
+	Columns: []cli.Column[rttEstimate]{
+		{Name: "From", Value: func(e rttEstimate) string { return e.From }},
+		{Name: "To", Value: func(e rttEstimate) string { return e.To }},
+		{Name: "Milliseconds", Value: rttEstimate.formatMilliseconds},
+		{Name: "Coordinates", Value: func(e rttEstimate) string { return e.Coordinates }},
 	},
 }
 
-// own returns the name of the queried agent, as used among the coordinates.
-func (o *options) own(client *api.Client) (string, error) {
+// agentNodeName returns the queried agent's name as it appears in the coordinates.
+func (o *rttOptions) agentNodeName(client *api.Client) (string, error) {
 	self, err := client.Agent().Self()
 	if err != nil {
 		return "", cli.Failf("Error querying the agent's name: %w", err)
@@ -123,22 +124,22 @@ func (o *options) own(client *api.Client) (string, error) {
 	return name, nil
 }
 
-// place is the coordinate of a node in one network segment.
-type place struct {
+// nodeCoordinate is a node's coordinate in one network segment.
+type nodeCoordinate struct {
 	name, segment string
 	coord         *api.CoordinateEntry
 }
 
-// places returns all coordinates by the node names that operators type.
-func (o *options) places(ctx context.Context, client *api.Client) ([]place, error) {
-	var list []place
+// fetchCoordinates returns all coordinates, with the node names that operators type.
+func (o *rttOptions) fetchCoordinates(ctx context.Context, client *api.Client) ([]nodeCoordinate, error) {
+	var list []nodeCoordinate
 	if !o.wan {
 		entries, _, err := client.Coordinate().Nodes(o.conn.Query(ctx))
 		if err != nil {
 			return nil, cli.Failf("Error getting coordinates: %w", err)
 		}
 		for _, e := range entries {
-			list = append(list, place{e.Node, e.Segment, e})
+			list = append(list, nodeCoordinate{e.Node, e.Segment, e})
 		}
 		return list, nil
 	}
@@ -149,40 +150,41 @@ func (o *options) places(ctx context.Context, client *api.Client) ([]place, erro
 	for _, dc := range dcs {
 		for i := range dc.Coordinates {
 			e := &dc.Coordinates[i]
-			list = append(list, place{e.Node + "." + dc.Datacenter, dc.AreaID, e})
+			list = append(list, nodeCoordinate{e.Node + "." + dc.Datacenter, dc.AreaID, e})
 		}
 	}
 	return list, nil
 }
 
-// between returns the estimated time between two nodes in milliseconds, from coordinates of a
-// segment that both are in.
-func (o *options) between(client *api.Client, places []place, from, to string) (float64, error) {
+// estimateRTT returns the round-trip time between two nodes in milliseconds, from their coordinates in a shared
+// segment.
+func (o *rttOptions) estimateRTT(client *api.Client, coords []nodeCoordinate, from, to string) (float64, error) {
 	for _, name := range []string{from, to} {
-		if !slices.ContainsFunc(places, func(p place) bool { return strings.EqualFold(p.name, name) }) {
-			return 0, o.missing(client, name)
+		if !slices.ContainsFunc(coords, func(p nodeCoordinate) bool { return strings.EqualFold(p.name, name) }) {
+			return 0, o.missingCoordinateError(client, name)
 		}
 	}
-	far := math.Inf(1)
-	for _, a := range places {
-		for _, b := range places {
+	minRTT := math.Inf(1)
+	for _, a := range coords {
+		for _, b := range coords {
 			if !strings.EqualFold(a.name, from) || !strings.EqualFold(b.name, to) || a.segment != b.segment {
 				continue
 			}
 			if a.coord.Coord == nil || b.coord.Coord == nil || !a.coord.Coord.IsCompatibleWith(b.coord.Coord) {
 				continue
 			}
-			far = min(far, float64(a.coord.Coord.DistanceTo(b.coord.Coord))/float64(time.Millisecond))
+			minRTT = min(minRTT, float64(a.coord.Coord.DistanceTo(b.coord.Coord))/float64(time.Millisecond))
 		}
 	}
-	if math.IsInf(far, 1) {
+	if math.IsInf(minRTT, 1) {
 		return 0, cli.Failf("The coordinates of %q and %q cannot be compared: they belong to different network segments", from, to)
 	}
-	return far, nil
+	return minRTT, nil
 }
 
-// missing returns the error for a node without a coordinate. A server has one a short time after its datacenter was joined.
-func (o *options) missing(client *api.Client, name string) error {
+// missingCoordinateError returns the error for a node without a coordinate. A server gets one shortly after its
+// datacenter joins the WAN federation.
+func (o *rttOptions) missingCoordinateError(client *api.Client, name string) error {
 	if !o.wan {
 		return cli.Failf("Could not find a coordinate for node %q", name)
 	}
@@ -196,23 +198,23 @@ func (o *options) missing(client *api.Client, name string) error {
 	return cli.Failf("Could not find a coordinate for node %q. If its datacenter was joined a moment ago, try again in a minute", name)
 }
 
-// names returns the nodes that have a coordinate, without those already given. If the query fails
+// completeNodeNames returns the nodes that have a coordinate, without those already given. If the query fails
 // or takes too long, there are no completions.
-func (o *options) names(ctx context.Context, given []string) []string {
+func (o *rttOptions) completeNodeNames(ctx context.Context, given []string) []string {
 	client, err := o.conn.Client()
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, completionTime)
+	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
 	found := make(chan []string, 1)
-	go func() { // ends with its request at the latest, or with the program
-		places, err := o.places(ctx, client)
+	go func() { // exits when its request returns, or with the process
+		coords, err := o.fetchCoordinates(ctx, client)
 		if err != nil {
-			places = nil
+			coords = nil
 		}
 		var names []string
-		for _, p := range places {
+		for _, p := range coords {
 			if !slices.Contains(given, p.name) && !slices.Contains(names, p.name) {
 				names = append(names, p.name)
 			}

@@ -8,21 +8,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type answers = map[string]clitest.Answer
+type responses = map[string]clitest.Answer
 
-func at(node, segment string, ms float64) string {
+func coordinateJSON(node, segment string, ms float64) string {
 	return fmt.Sprintf(`{"Node":%q,"Segment":%q,"Coord":{"Vec":[%g,0,0,0,0,0,0,0],"Error":0.1,"Adjustment":0,"Height":0.0001}}`, node, segment, ms/1000)
 }
 
 func TestRTT(t *testing.T) {
 	const nodes, dcs, self = "GET /v1/coordinate/nodes", "GET /v1/coordinate/datacenters", "GET /v1/agent/self"
-	lan := answers{
-		nodes: {Body: "[" + strings.Join([]string{at("n1", "", 0), at("n2", "", 0.41), at("n3", "x", 5), at("n1", "x", 2),
+	lan := responses{
+		nodes: {Body: "[" + strings.Join([]string{coordinateJSON("n1", "", 0), coordinateJSON("n2", "", 0.41), coordinateJSON("n3", "x", 5), coordinateJSON("n1", "x", 2),
 			`{"Node":"n4","Segment":"","Coord":{"Vec":[1],"Height":0}}`, `{"Node":"n5","Segment":"","Coord":null}`}, ",") + "]"},
 		self: {Body: `{"Config":{"NodeName":"n1","Datacenter":"dc1"}}`},
 	}
-	wan := answers{
-		dcs:                           {Body: `[{"Datacenter":"dc1","AreaID":"wan","Coordinates":[` + at("n1", "", 0) + `]},{"Datacenter":"dc2","AreaID":"wan","Coordinates":[` + at("n1", "", 71) + `]}]`},
+	wan := responses{
+		dcs:                           {Body: `[{"Datacenter":"dc1","AreaID":"wan","Coordinates":[` + coordinateJSON("n1", "", 0) + `]},{"Datacenter":"dc2","AreaID":"wan","Coordinates":[` + coordinateJSON("n1", "", 71) + `]}]`},
 		self:                          lan[self],
 		"GET /v1/agent/members?wan=1": {Body: `[{"Name":"n1.dc1"},{"Name":"n1.dc2"},{"Name":"n1.dc3"}]`},
 	}
@@ -54,15 +54,15 @@ func TestRTT(t *testing.T) {
 		{Name: "no node", Args: "rtt", Code: 1, Err: "One or two node names must be specified (got 0).\n"},
 		{Name: "three nodes", Args: "rtt a b c", Code: 1, Err: "One or two node names must be specified (got 3).\n"},
 		{
-			Name: "disabled", Args: "rtt n1 n2", Code: 1, Answers: answers{nodes: {Status: 401, Body: "Coordinate support disabled"}},
+			Name: "disabled", Args: "rtt n1 n2", Code: 1, Answers: responses{nodes: {Status: 401, Body: "Coordinate support disabled"}},
 			Err: "Error getting coordinates: Unexpected response code: 401 (Coordinate support disabled)\n",
 		},
-		{Name: "another datacenter", Args: "rtt -datacenter dc2 n1 n2", Answers: answers{nodes + "?dc=dc2": lan[nodes]}, Out: "Estimated n1 <-> n2 rtt: 0.610 ms (using LAN coordinates)\n"},
+		{Name: "another datacenter", Args: "rtt -datacenter dc2 n1 n2", Answers: responses{nodes + "?dc=dc2": lan[nodes]}, Out: "Estimated n1 <-> n2 rtt: 0.610 ms (using LAN coordinates)\n"},
 	})
 }
 
 func TestNamesAreCompleted(t *testing.T) {
-	agent := clitest.NewAgent(t, answers{"GET /v1/coordinate/nodes": {Body: "[" + at("n2", "", 0) + "," + at("n1", "", 0) + "," + at("n1", "x", 0) + "]"}})
+	agent := clitest.NewAgent(t, responses{"GET /v1/coordinate/nodes": {Body: "[" + coordinateJSON("n2", "", 0) + "," + coordinateJSON("n1", "", 0) + "," + coordinateJSON("n1", "x", 0) + "]"}})
 	for _, c := range []struct {
 		args []string
 		want string

@@ -14,25 +14,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
-// definition is a service as it is sent to the agent.
-type definition struct {
+// serviceDefinition is a service as it is sent to the agent.
+type serviceDefinition struct {
 	ID, Name string
 	json     []byte
 }
 
-// key returns the id of the service on the agent.
-func (d *definition) key() string {
+// serviceID returns the service's ID on the agent, which defaults to its name.
+func (d *serviceDefinition) serviceID() string {
 	if d.ID != "" {
 		return d.ID
 	}
 	return d.Name
 }
 
-// services lists the names in list, for messages.
-func services(list []*definition) string {
+// describeServices lists the service IDs for messages.
+func describeServices(list []*serviceDefinition) string {
 	names := make([]string, len(list))
 	for i, d := range list {
-		names[i] = d.key()
+		names[i] = d.serviceID()
 	}
 	if len(names) == 1 {
 		return "service " + names[0]
@@ -40,11 +40,11 @@ func services(list []*definition) string {
 	return "services " + strings.Join(names, ", ")
 }
 
-// definitions reads the services defined in files, in order.
-func definitions(f *cli.Factory, paths []string) ([]*definition, error) {
-	var list []*definition
+// loadDefinitions reads the services defined in files, in order.
+func loadDefinitions(f *cli.Factory, paths []string) ([]*serviceDefinition, error) {
+	var list []*serviceDefinition
 	for _, path := range paths {
-		more, err := read(f, path)
+		more, err := readDefinitionsFromPath(f, path)
 		if err != nil {
 			return nil, err
 		}
@@ -56,7 +56,7 @@ func definitions(f *cli.Factory, paths []string) ([]*definition, error) {
 	return list, nil
 }
 
-func read(f *cli.Factory, path string) ([]*definition, error) {
+func readDefinitionsFromPath(f *cli.Factory, path string) ([]*serviceDefinition, error) {
 	var sources []hclfile.File
 	if path == "-" {
 		data, err := f.ReadData(path)
@@ -77,9 +77,9 @@ func read(f *cli.Factory, path string) ([]*definition, error) {
 	if err != nil {
 		return nil, hclfile.WithoutFormatFlagHint(err)
 	}
-	var list []*definition
+	var list []*serviceDefinition
 	for _, d := range c.Services {
-		s := &definition{json: []byte(d.JSON)}
+		s := &serviceDefinition{json: []byte(d.JSON)}
 		if err := json.Unmarshal(s.json, s); err != nil {
 			return nil, fmt.Errorf("%s: %w", d.At, err)
 		}
@@ -91,8 +91,7 @@ func read(f *cli.Factory, path string) ([]*definition, error) {
 	return list, nil
 }
 
-// fromFlags returns the service described by flags.
-func (o *registerOptions) fromFlags() ([]*definition, error) {
+func (o *registerOptions) definitionFromFlags() ([]*serviceDefinition, error) {
 	if o.name == "" {
 		return nil, errors.New("service registration requires at least -name, or a file")
 	}
@@ -111,32 +110,32 @@ func (o *registerOptions) fromFlags() ([]*definition, error) {
 	if len(o.tags) > 0 {
 		body["Tags"] = o.tags
 	}
-	meta, err := pairs("-meta", o.meta)
+	meta, err := parseKeyValuePairs("-meta", o.meta)
 	if err != nil {
 		return nil, err
 	}
 	if len(meta) > 0 {
 		body["Meta"] = meta
 	}
-	tagged, err := o.taggedAddresses()
+	tagged, err := o.parseTaggedAddresses()
 	if err != nil {
 		return nil, err
 	}
 	if len(tagged) > 0 {
 		body["TaggedAddresses"] = tagged
 	}
-	if o.check != (check{}) {
-		if err := o.check.complete(); err != nil {
+	if o.check != (checkFlags{}) {
+		if err := o.check.validateAndSetDefaults(); err != nil {
 			return nil, err
 		}
 		body["Check"] = o.check
 	}
 	b, err := json.Marshal(body)
-	return []*definition{{ID: o.id, Name: o.name, json: b}}, err
+	return []*serviceDefinition{{ID: o.id, Name: o.name, json: b}}, err
 }
 
-// complete validates the check and sets its default interval.
-func (c *check) complete() error {
+// validateAndSetDefaults validates the check and sets its default interval.
+func (c *checkFlags) validateAndSetDefaults() error {
 	var kinds []string
 	for _, k := range []struct{ flag, value string }{{"-check-http", c.HTTP}, {"-check-tcp", c.TCP}, {"-check-ttl", c.TTL}} {
 		if k.value != "" {
@@ -161,7 +160,7 @@ func (c *check) complete() error {
 	return nil
 }
 
-func pairs(flag string, texts []string) (map[string]string, error) {
+func parseKeyValuePairs(flag string, texts []string) (map[string]string, error) {
 	m := map[string]string{}
 	for _, t := range texts {
 		k, v, ok := strings.Cut(t, "=")
@@ -178,9 +177,9 @@ type taggedAddress struct {
 	Port    int
 }
 
-// taggedAddresses parses name=ip or name=ip:port. The default port is that of the service.
-func (o *registerOptions) taggedAddresses() (map[string]taggedAddress, error) {
-	texts, err := pairs("-tagged-address", o.tagged)
+// parseTaggedAddresses parses name=ip or name=ip:port. The port defaults to the service's.
+func (o *registerOptions) parseTaggedAddresses() (map[string]taggedAddress, error) {
+	texts, err := parseKeyValuePairs("-tagged-address", o.tagged)
 	if err != nil {
 		return nil, err
 	}

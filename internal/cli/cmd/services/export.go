@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// exportedName is the name of the only configuration entry of the kind exported-services.
-const exportedName = "default"
+// exportedServicesEntryName is the name of the only exported-services config entry.
+const exportedServicesEntryName = "default"
 
-func newExport(f *cli.Factory) *cobra.Command {
+func newExportCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export [options]", Short: "Let other clusters use a service", Args: cli.NoArguments,
 		Long: `Let other clusters use a service. The command adds them to the configuration entry
@@ -44,14 +44,14 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 			return err
 		}
 		for done := false; !done; {
-			entry, err := exportedEntry(client, conn.Query(cmd.Context()))
+			entry, err := fetchExportedServicesEntry(client, conn.Query(cmd.Context()))
 			if err != nil {
 				return cli.Failf("Error reading config entry exported-services/default: %w", err)
 			}
 			if !addConsumers(entry, *name, *peers) {
 				break
 			}
-			// Another change in the meantime makes it start again.
+			// Retry if the entry was changed concurrently.
 			if done, _, err = client.ConfigEntries().CAS(entry, entry.ModifyIndex, conn.Write(cmd.Context())); err != nil {
 				return cli.Failf("Error writing config entry exported-services/default: %w", err)
 			}
@@ -59,7 +59,7 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 		if err := change.Made(*name, "Successfully exported service %q to cluster peers %q", *name, list); err != nil {
 			return err
 		}
-		for _, missing := range missingForExport(client, conn.Query(cmd.Context()), *name, *peers) {
+		for _, missing := range missingNameWarnings(client, conn.Query(cmd.Context()), *name, *peers) {
 			fmt.Fprintln(f.Streams.Err, missing)
 		}
 		return nil
@@ -68,9 +68,9 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 	return cmd
 }
 
-// missingForExport describes which of the names in an export do not exist, or not yet. It omits what it cannot read: the
-// export is done.
-func missingForExport(client *api.Client, q *api.QueryOptions, service string, peers []string) (missing []string) {
+// missingNameWarnings returns a warning for each service or peer in an export that does not exist yet. Read errors are
+// ignored, because the export has already succeeded.
+func missingNameWarnings(client *api.Client, q *api.QueryOptions, service string, peers []string) (missing []string) {
 	if service != "*" {
 		if found, _, err := client.Catalog().Service(service, "", q); err == nil && len(found) == 0 {
 			missing = append(missing, fmt.Sprintf("The service %q has no instance yet; `ctl services list` lists all services.", service))
@@ -88,17 +88,17 @@ func missingForExport(client *api.Client, q *api.QueryOptions, service string, p
 	return missing
 }
 
-// exportedEntry returns the entry with the exported services, or a new one if there is none.
-func exportedEntry(client *api.Client, q *api.QueryOptions) (*api.ExportedServicesConfigEntry, error) {
-	found, _, err := client.ConfigEntries().Get(api.ExportedServices, exportedName, q)
+// fetchExportedServicesEntry returns the exported-services entry, or a new one if there is none.
+func fetchExportedServicesEntry(client *api.Client, q *api.QueryOptions) (*api.ExportedServicesConfigEntry, error) {
+	found, _, err := client.ConfigEntries().Get(api.ExportedServices, exportedServicesEntryName, q)
 	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusNotFound {
-		return &api.ExportedServicesConfigEntry{Name: exportedName}, nil
+		return &api.ExportedServicesConfigEntry{Name: exportedServicesEntryName}, nil
 	}
 	entry, _ := found.(*api.ExportedServicesConfigEntry)
 	return entry, err
 }
 
-// addConsumers adds peers to those that may use a service. It returns false if all of them may use it already.
+// addConsumers adds peers to a service's consumers. It returns false if all of them are consumers already.
 func addConsumers(entry *api.ExportedServicesConfigEntry, name string, peers []string) bool {
 	i := slices.IndexFunc(entry.Services, func(s api.ExportedService) bool { return s.Name == name })
 	if i < 0 {
@@ -114,7 +114,7 @@ func addConsumers(entry *api.ExportedServicesConfigEntry, name string, peers []s
 	return added
 }
 
-func newExported(f *cli.Factory) *cobra.Command {
+func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "exported-services [options]", Short: "List the services that other clusters may use", Args: cli.NoArguments,
 		Example: "ctl services exported-services",

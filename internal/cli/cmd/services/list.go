@@ -18,20 +18,20 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// atOnce is the number of concurrent requests for services: enough to hide the round-trip time
-// without loading the agent.
-const atOnce = 16
+// maxConcurrentRequests limits the per-service requests: enough to hide the round-trip time without overloading the
+// agent.
+const maxConcurrentRequests = 16
 
 type listOptions struct {
-	conn    *cli.Conn
-	out     *cli.Output
-	watch   *cli.Watch
-	failing bool
-	peer    string
-	plain   bool // the agent has no summaries endpoint
+	conn              *cli.Conn
+	out               *cli.Output
+	watch             *cli.Watch
+	failing           bool
+	peer              string
+	noSummaryEndpoint bool // the agent has no summaries endpoint
 }
 
-func newList(f *cli.Factory) *cobra.Command {
+func newListCommand(f *cli.Factory) *cobra.Command {
 	o := &listOptions{}
 	cmd := &cobra.Command{
 		Use:     "list [options]",
@@ -50,7 +50,7 @@ ctl services list -failing
 ctl services list -peer west
 ctl services list -o name`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runList(cmd.Context()) },
 	}
 	cmd.Flags().BoolVar(&o.failing, "failing", false, "only services with an instance that is not passing")
 	cmd.Flags().StringVar(&o.peer, "peer", "", "only services of the other cluster `NAME`")
@@ -62,8 +62,8 @@ ctl services list -o name`,
 	return cmd
 }
 
-// summary is a service with the number of instances per health state, including maintenance mode.
-type summary struct {
+// serviceSummary is a service with the number of instances per health state, including maintenance mode.
+type serviceSummary struct {
 	Service     string
 	Instances   int
 	Passing     int
@@ -73,12 +73,12 @@ type summary struct {
 	Tags        []string
 }
 
-// count returns a column of numbers; those above zero are shown in tone.
-func count(name string, tone iostreams.Tone, n func(summary) int) cli.Column[summary] {
-	return cli.Column[summary]{
+// countColumn returns a numeric column; values above zero are shown in tone.
+func countColumn(name string, tone iostreams.Tone, n func(serviceSummary) int) cli.Column[serviceSummary] {
+	return cli.Column[serviceSummary]{
 		Name:  name,
-		Value: func(s summary) string { return strconv.Itoa(n(s)) },
-		Tone: func(s summary) iostreams.Tone {
+		Value: func(s serviceSummary) string { return strconv.Itoa(n(s)) },
+		Tone: func(s serviceSummary) iostreams.Tone {
 			if n(s) == 0 {
 				return iostreams.Plain
 			}
@@ -87,43 +87,43 @@ func count(name string, tone iostreams.Tone, n func(summary) int) cli.Column[sum
 	}
 }
 
-var summaries = cli.View[summary]{
+var summaryView = cli.View[serviceSummary]{
 	Empty: "No services match.",
-	Columns: []cli.Column[summary]{
-		{Name: "Service", Value: func(s summary) string { return s.Service }},
-		count("Instances", iostreams.Plain, func(s summary) int { return s.Instances }),
-		count("Passing", iostreams.Good, func(s summary) int { return s.Passing }),
-		count("Warning", iostreams.Warn, func(s summary) int { return s.Warning }),
-		count("Critical", iostreams.Bad, func(s summary) int { return s.Critical }),
-		count("Maintenance", iostreams.Warn, func(s summary) int { return s.Maintenance }),
-		{Name: "Tags", Value: func(s summary) string { return strings.Join(s.Tags, ",") }},
+	Columns: []cli.Column[serviceSummary]{
+		{Name: "Service", Value: func(s serviceSummary) string { return s.Service }},
+		countColumn("Instances", iostreams.Plain, func(s serviceSummary) int { return s.Instances }),
+		countColumn("Passing", iostreams.Good, func(s serviceSummary) int { return s.Passing }),
+		countColumn("Warning", iostreams.Warn, func(s serviceSummary) int { return s.Warning }),
+		countColumn("Critical", iostreams.Bad, func(s serviceSummary) int { return s.Critical }),
+		countColumn("Maintenance", iostreams.Warn, func(s serviceSummary) int { return s.Maintenance }),
+		{Name: "Tags", Value: func(s serviceSummary) string { return strings.Join(s.Tags, ",") }},
 	},
 }
 
-func (o *listOptions) run(ctx context.Context) error {
+func (o *listOptions) runList(ctx context.Context) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
-	name := func(s summary) string { return s.Service }
-	_, err = cli.Read(ctx, o.watch, summaries, name, func(q *api.QueryOptions) ([]summary, *api.QueryMeta, error) {
-		list, meta, err := o.fetch(client, q)
+	name := func(s serviceSummary) string { return s.Service }
+	_, err = cli.Read(ctx, o.watch, summaryView, name, func(q *api.QueryOptions) ([]serviceSummary, *api.QueryMeta, error) {
+		list, meta, err := o.fetchSummaries(client, q)
 		if err != nil {
 			return nil, nil, cli.Failf("Error listing services: %w", err)
 		}
-		return slices.DeleteFunc(list, func(s summary) bool { return o.failing && s.Passing == s.Instances }), meta, nil
+		return slices.DeleteFunc(list, func(s serviceSummary) bool { return o.failing && s.Passing == s.Instances }), meta, nil
 	})
 	return err
 }
 
-// fetch requests the summaries or, if the agent does not support them, all services.
-func (o *listOptions) fetch(client *api.Client, q *api.QueryOptions) ([]summary, *api.QueryMeta, error) {
+// fetchSummaries requests the summaries or, if the agent does not support them, computes them from all services.
+func (o *listOptions) fetchSummaries(client *api.Client, q *api.QueryOptions) ([]serviceSummary, *api.QueryMeta, error) {
 	if o.peer != "" {
-		list, err := fetchImported(client, o.peer, q)
+		list, err := summarizeImportedServices(client, o.peer, q)
 		return list, nil, err
 	}
-	if o.plain {
-		list, err := fetchEach(client, q)
+	if o.noSummaryEndpoint {
+		list, err := summarizeCatalogServices(client, q)
 		return list, nil, err
 	}
 	var rows []struct {
@@ -133,56 +133,56 @@ func (o *listOptions) fetch(client *api.Client, q *api.QueryOptions) ([]summary,
 	}
 	meta, err := o.conn.QueryJSON("/v1/ctl/services", q, &rows)
 	if agentconn.IsNotFound(err) {
-		o.plain = true
-		return o.fetch(client, q)
+		o.noSummaryEndpoint = true
+		return o.fetchSummaries(client, q)
 	}
-	list := make([]summary, len(rows))
+	list := make([]serviceSummary, len(rows))
 	for i, r := range rows {
-		list[i] = summary{r.Name, r.Instances, r.Passing, r.Warning, r.Critical - r.Maintenance, r.Maintenance, r.Tags}
+		list[i] = serviceSummary{r.Name, r.Instances, r.Passing, r.Warning, r.Critical - r.Maintenance, r.Maintenance, r.Tags}
 	}
 	return list, meta, err
 }
 
-// fetchEach requests the names and then the instances of every service. Consul's API has no
+// summarizeCatalogServices requests the names and then the instances of every service. Consul's API has no
 // endpoint that counts instances including those without checks.
-func fetchEach(client *api.Client, q *api.QueryOptions) ([]summary, error) {
+func summarizeCatalogServices(client *api.Client, q *api.QueryOptions) ([]serviceSummary, error) {
 	tags, _, err := client.Catalog().Services(q)
 	if err != nil {
 		return nil, err
 	}
-	return summarizeAll(client, slices.Sorted(maps.Keys(tags)), q)
+	return summarizeServices(client, slices.Sorted(maps.Keys(tags)), q)
 }
 
-// fetchImported requests the services that a peer exports. Lists of the catalog do not contain them.
-func fetchImported(client *api.Client, peer string, q *api.QueryOptions) ([]summary, error) {
+// summarizeImportedServices requests the services that a peer exports. Catalog listings do not include them.
+func summarizeImportedServices(client *api.Client, peer string, q *api.QueryOptions) ([]serviceSummary, error) {
 	p, _, err := client.Peerings().Read(q.Context(), peer, q)
 	if err != nil {
 		return nil, err
 	}
 	if p == nil {
-		return nil, noPeering(peer)
+		return nil, peeringNotFoundError(peer)
 	}
-	of := *q
-	of.Peer = peer
-	return summarizeAll(client, slices.Sorted(slices.Values(p.StreamStatus.ImportedServices)), &of)
+	peerQuery := *q
+	peerQuery.Peer = peer
+	return summarizeServices(client, slices.Sorted(slices.Values(p.StreamStatus.ImportedServices)), &peerQuery)
 }
 
-func noPeering(name string) error {
+func peeringNotFoundError(name string) error {
 	return failure.Newf(failure.NotFound, "there is no peering with the name %q. `ctl peering list` lists all", name)
 }
 
-// summarizeAll requests the instances of each service.
-func summarizeAll(client *api.Client, names []string, q *api.QueryOptions) ([]summary, error) {
-	list := make([]summary, len(names))
+// summarizeServices requests the instances of each service.
+func summarizeServices(client *api.Client, names []string, q *api.QueryOptions) ([]serviceSummary, error) {
+	list := make([]serviceSummary, len(names))
 	group, ctx := errgroup.WithContext(q.Context())
-	group.SetLimit(atOnce)
+	group.SetLimit(maxConcurrentRequests)
 	for i, name := range names {
 		group.Go(func() error {
 			instances, _, err := client.Health().Service(name, "", false, q.WithContext(ctx))
 			if err != nil {
 				return err
 			}
-			list[i] = summarize(name, instances)
+			list[i] = summarizeInstances(name, instances)
 			return nil
 		})
 	}
@@ -190,11 +190,11 @@ func summarizeAll(client *api.Client, names []string, q *api.QueryOptions) ([]su
 		return nil, err
 	}
 	// A service that was deregistered between the two requests has no instances.
-	return slices.DeleteFunc(list, func(s summary) bool { return s.Instances == 0 }), nil
+	return slices.DeleteFunc(list, func(s serviceSummary) bool { return s.Instances == 0 }), nil
 }
 
-func summarize(name string, instances []*api.ServiceEntry) summary {
-	s := summary{Service: name, Instances: len(instances)}
+func summarizeInstances(name string, instances []*api.ServiceEntry) serviceSummary {
+	s := serviceSummary{Service: name, Instances: len(instances)}
 	for _, i := range instances {
 		s.Tags = append(s.Tags, i.Service.Tags...)
 		switch i.Checks.AggregatedStatus() {
@@ -221,7 +221,7 @@ type showOptions struct {
 	peer  string
 }
 
-func newShow(f *cli.Factory) *cobra.Command {
+func newShowCommand(f *cli.Factory) *cobra.Command {
 	o := &showOptions{}
 	cmd := &cobra.Command{
 		Use:   "show [options] NAME",
@@ -239,7 +239,7 @@ ctl services show -watch -once -timeout 10m web`,
 			if len(args) != 1 || args[0] == "" {
 				return cli.Usagef(cmd, "exactly one service name is required, %d were given", len(args))
 			}
-			return o.run(cmd.Context(), args[0])
+			return o.runShow(cmd.Context(), args[0])
 		},
 	}
 	cmd.Flags().StringVar(&o.tag, "tag", "", "only instances with this `TAG`")
@@ -253,20 +253,20 @@ ctl services show -watch -once -timeout 10m web`,
 	return cmd
 }
 
-func (o *showOptions) run(ctx context.Context, name string) error {
+func (o *showOptions) runShow(ctx context.Context, name string) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
 	key := func(e *api.ServiceEntry) string { return e.Node.Node + "/" + e.Service.ID }
-	_, err = cli.Read(ctx, o.watch, instances, key, func(q *api.QueryOptions) ([]*api.ServiceEntry, *api.QueryMeta, error) {
+	_, err = cli.Read(ctx, o.watch, instanceView, key, func(q *api.QueryOptions) ([]*api.ServiceEntry, *api.QueryMeta, error) {
 		q.Peer = o.peer
 		list, meta, err := client.Health().Service(name, o.tag, false, q)
 		switch {
 		case err != nil:
 			return nil, nil, cli.Failf("Error reading service %q: %w", name, err)
 		case len(list) == 0 && !o.watch.On():
-			return nil, nil, o.nothing(name)
+			return nil, nil, o.noInstancesError(name)
 		}
 		slices.SortFunc(list, func(a, b *api.ServiceEntry) int { return strings.Compare(key(a), key(b)) })
 		return list, meta, nil
@@ -274,7 +274,7 @@ func (o *showOptions) run(ctx context.Context, name string) error {
 	return err
 }
 
-func (o *showOptions) nothing(name string) error {
+func (o *showOptions) noInstancesError(name string) error {
 	if o.peer != "" {
 		return cli.Fail(failure.NotFound, "The cluster %q exports no such instance of service %q. `ctl services list -peer %s` lists its services.", o.peer, name, o.peer)
 	}
@@ -284,21 +284,21 @@ func (o *showOptions) nothing(name string) error {
 	return cli.Fail(failure.NotFound, "Service %q does not exist. `ctl services list` lists all services.", name)
 }
 
-var instances = cli.View[*api.ServiceEntry]{
+var instanceView = cli.View[*api.ServiceEntry]{
 	Empty: "The service has no instances.",
 	Columns: []cli.Column[*api.ServiceEntry]{
 		{Name: "Instance", Value: func(e *api.ServiceEntry) string { return e.Service.ID }},
 		{Name: "Node", Value: func(e *api.ServiceEntry) string { return e.Node.Node }},
-		{Name: "Address", Value: address},
-		{Name: "Health", Value: func(e *api.ServiceEntry) string { return e.Checks.AggregatedStatus() }, Tone: tone},
+		{Name: "Address", Value: instanceAddress},
+		{Name: "Health", Value: func(e *api.ServiceEntry) string { return e.Checks.AggregatedStatus() }, Tone: healthTone},
 		{Name: "Tags", Value: func(e *api.ServiceEntry) string { return strings.Join(e.Service.Tags, ",") }},
-		{Name: "Meta", Wide: true, Value: meta},
-		{Name: "Not passing", Fit: true, Value: notPassing},
+		{Name: "Meta", Wide: true, Value: formatServiceMeta},
+		{Name: "Not passing", Fit: true, Value: formatFailingChecks},
 	},
 }
 
-// address returns the address of the instance: its own, or its node's.
-func address(e *api.ServiceEntry) string {
+// instanceAddress returns the instance's own address, or else its node's.
+func instanceAddress(e *api.ServiceEntry) string {
 	host := e.Service.Address
 	if host == "" {
 		host = e.Node.Address
@@ -309,7 +309,7 @@ func address(e *api.ServiceEntry) string {
 	return net.JoinHostPort(host, strconv.Itoa(e.Service.Port))
 }
 
-func tone(e *api.ServiceEntry) iostreams.Tone {
+func healthTone(e *api.ServiceEntry) iostreams.Tone {
 	switch e.Checks.AggregatedStatus() {
 	case api.HealthPassing:
 		return iostreams.Good
@@ -320,8 +320,8 @@ func tone(e *api.ServiceEntry) iostreams.Tone {
 	}
 }
 
-// notPassing returns the checks that are not passing, each with its reason.
-func notPassing(e *api.ServiceEntry) string {
+// formatFailingChecks returns the checks that are not passing, each with its reason.
+func formatFailingChecks(e *api.ServiceEntry) string {
 	var list []string
 	for _, c := range e.Checks {
 		if c.Status == api.HealthPassing {
@@ -337,7 +337,7 @@ func notPassing(e *api.ServiceEntry) string {
 	return strings.Join(list, "; ")
 }
 
-func meta(e *api.ServiceEntry) string {
+func formatServiceMeta(e *api.ServiceEntry) string {
 	var pairs []string
 	for _, k := range slices.Sorted(maps.Keys(e.Service.Meta)) {
 		pairs = append(pairs, k+"="+e.Service.Meta[k])

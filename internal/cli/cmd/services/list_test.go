@@ -21,7 +21,7 @@ const (
 )
 
 func TestList(t *testing.T) {
-	answers := map[string]clitest.Answer{
+	responses := map[string]clitest.Answer{
 		catalog: {Body: `{"web":["v2","v1"],"db":[],"gone":[]}`}, web: {Body: webBody}, db: {Body: dbBody},
 		"GET /v1/health/service/gone": {Body: `[]`},
 	}
@@ -42,12 +42,12 @@ func TestList(t *testing.T) {
 			Answers: map[string]clitest.Answer{summaries: {Status: 500, Body: "boom"}},
 		},
 		{
-			Name: "instances by health, the node's checks too; no check is passing", Args: "services list", Answers: answers,
+			Name: "instances by health, the node's checks too; no check is passing", Args: "services list", Answers: responses,
 			Out: "Service  Instances  Passing  Warning  Critical  Maintenance  Tags\n" +
 				"db       1          1        0        0         0\n" +
 				"web      4          1        1        1         1            v1,v2\n",
 		},
-		{Name: "those that do not pass", Args: "service list -failing -o name", Answers: answers, Out: "web\n"},
+		{Name: "those that do not pass", Args: "service list -failing -o name", Answers: responses, Out: "web\n"},
 		{
 			Name: "no failing service", Args: "services list -failing", Out: "No services match.\n",
 			Answers: map[string]clitest.Answer{catalog: {Body: `{"db":[]}`}, db: {Body: dbBody}},

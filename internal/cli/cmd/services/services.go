@@ -1,8 +1,8 @@
-// Package services holds the commands for services: services register and services deregister
-// change those of an agent; services list and services show read the health of all services.
+// Package services implements the service commands: services register and services deregister change an agent's
+// services; services list and services show read the health of all services.
 //
-// Files contain service definitions as in configuration files, in JSON or HCL. Texts and exit codes
-// of register and deregister follow Consul's command line, which has no list and show.
+// Files contain service definitions as in configuration files, in JSON or HCL. Output and exit codes of register and
+// deregister match Consul's CLI, which has no list and show.
 package services
 
 import (
@@ -20,13 +20,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl services` with its commands.
+// NewCommand returns `ctl services` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := cli.Group("services", "Register, remove, list and show services", `ctl services list -failing
 ctl services show web
 ctl services register -name web -port 8080
 ctl services deregister -id web`,
-		newRegister(f), newDeregister(f), newList(f), newShow(f), newExport(f), newExported(f))
+		newRegisterCommand(f), newDeregisterCommand(f), newListCommand(f), newShowCommand(f), newExportCommand(f), newExportedServicesCommand(f))
 	cmd.Aliases = []string{"service"}
 	return cmd
 }
@@ -39,18 +39,18 @@ type registerOptions struct {
 	id, name, kind, address, socket string
 	port                            int
 	tags, meta, tagged              []string
-	check                           check
+	check                           checkFlags
 }
 
-// check is the check of a service that is described by flags.
-type check struct {
+// checkFlags is the health check given by the -check-* flags.
+type checkFlags struct {
 	HTTP     string `json:",omitempty"`
 	TCP      string `json:",omitempty"`
 	TTL      string `json:",omitempty"`
 	Interval string `json:",omitempty"`
 }
 
-func newRegister(f *cli.Factory) *cobra.Command {
+func newRegisterCommand(f *cli.Factory) *cobra.Command {
 	o := &registerOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "register [options] [FILE...]",
@@ -62,7 +62,7 @@ deregistered.`,
 		Example: `ctl services register -name=web -port=8080 -tag=v1
 ctl services register -name=web -port=8080 -check-tcp=127.0.0.1:8080
 ctl services register web.json db.hcl`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runRegister(cmd, args) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.id, "id", "", "`ID` of the service; its name where none is given")
@@ -83,17 +83,17 @@ ctl services register web.json db.hcl`,
 	return cmd
 }
 
-func (o *registerOptions) run(cmd *cobra.Command, args []string) error {
-	var list []*definition
+func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
+	var list []*serviceDefinition
 	var err error
 	if len(args) > 0 {
-		if ignored := o.given(cmd); len(ignored) > 0 {
+		if ignored := o.changedServiceFlags(cmd); len(ignored) > 0 {
 			// Consul ignores these flags, too, but without a warning.
 			fmt.Fprintf(o.f.Streams.Err, "Warning: %s ignored: services in files are not changed by options\n", strings.Join(ignored, ", "))
 		}
-		list, err = definitions(o.f, args)
+		list, err = loadDefinitions(o.f, args)
 	} else {
-		list, err = o.fromFlags()
+		list, err = o.definitionFromFlags()
 	}
 	if err != nil {
 		return cli.Failf("Error: %w", err)
@@ -102,7 +102,7 @@ func (o *registerOptions) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("register %s", services(list)); !ok {
+	if ok, err := o.change.Begin("register %s", describeServices(list)); !ok {
 		return err
 	}
 	for _, d := range list {
@@ -117,8 +117,8 @@ func (o *registerOptions) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// given returns the flags that describe a service and were set.
-func (o *registerOptions) given(cmd *cobra.Command) []string {
+// changedServiceFlags returns the flags that describe a service and were set.
+func (o *registerOptions) changedServiceFlags(cmd *cobra.Command) []string {
 	var given []string
 	for _, name := range []string{"id", "name", "kind", "address", "port", "socket", "tag", "meta", "tagged-address",
 		"check-http", "check-tcp", "check-ttl", "check-interval"} {
@@ -129,7 +129,7 @@ func (o *registerOptions) given(cmd *cobra.Command) []string {
 	return given
 }
 
-func newDeregister(f *cli.Factory) *cobra.Command {
+func newDeregisterCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change
@@ -149,32 +149,32 @@ agent, the agent deregisters the service, too: at once, or when it is running ag
 ctl services deregister -node=n2 -id=web
 ctl services deregister web.json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			list := []*definition{{ID: id}}
+			list := []*serviceDefinition{{ID: id}}
 			switch {
 			case (id == "") == (len(args) == 0):
 				return cli.Failf("Error: service deregistration requires either -id or files")
 			case node != "" && id == "":
 				return cli.Failf("Error: -node requires -id")
 			case node != "":
-				return deregisterOn(cmd, conn, change, node, id)
+				return deregisterFromCatalog(cmd, conn, change, node, id)
 			case len(args) > 0:
 				var err error
-				if list, err = definitions(f, args); err != nil {
-					return cli.Failf("Error: %w%s", err, meantID(args))
+				if list, err = loadDefinitions(f, args); err != nil {
+					return cli.Failf("Error: %w%s", err, idFlagHint(args))
 				}
 			}
 			client, err := conn.Client()
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("deregister %s", services(list)); !ok {
+			if ok, err := change.Begin("deregister %s", describeServices(list)); !ok {
 				return err
 			}
 			for _, d := range list {
-				if err := client.Agent().ServiceDeregisterOpts(d.key(), conn.Query(cmd.Context())); err != nil {
-					return cli.Failf("Error deregistering service %q: %w", d.key(), err)
+				if err := client.Agent().ServiceDeregisterOpts(d.serviceID(), conn.Query(cmd.Context())); err != nil {
+					return cli.Failf("Error deregistering service %q: %w", d.serviceID(), err)
 				}
-				if err := change.Printf("Deregistered service: %s", d.key()); err != nil {
+				if err := change.Printf("Deregistered service: %s", d.serviceID()); err != nil {
 					return err
 				}
 			}
@@ -189,9 +189,9 @@ ctl services deregister web.json`,
 	return cmd
 }
 
-// meantID returns a line that suggests -id for the first argument that is not a file but may be the
-// id of a service, or "".
-func meantID(args []string) string {
+// idFlagHint returns a line that suggests -id for the first argument that is not a file but could be a service ID, or
+// "".
+func idFlagHint(args []string) string {
 	for _, a := range args {
 		if _, err := os.Stat(a); errors.Is(err, fs.ErrNotExist) && a == filepath.Base(a) && filepath.Ext(a) == "" {
 			return fmt.Sprintf("\nArguments are files. To deregister the service with the id %s: `ctl services deregister -id %s`", a, a)
@@ -200,19 +200,19 @@ func meantID(args []string) string {
 	return ""
 }
 
-// deregisterOn deregisters a service of any node.
-func deregisterOn(cmd *cobra.Command, conn *cli.Conn, change *cli.Change, node, id string) error {
+// deregisterFromCatalog deregisters a service on any node.
+func deregisterFromCatalog(cmd *cobra.Command, conn *cli.Conn, change *cli.Change, node, id string) error {
 	client, err := conn.Client()
 	if err != nil {
 		return err
 	}
-	there, _, err := client.Catalog().Node(node, conn.Query(cmd.Context()))
+	catalogNode, _, err := client.Catalog().Node(node, conn.Query(cmd.Context()))
 	switch {
 	case err != nil:
 		return cli.Failf("Error deregistering service %q: %w", id, err)
-	case there == nil:
+	case catalogNode == nil:
 		return cli.Failf("Error deregistering service %q: the catalog has no node %q", id, node)
-	case there.Services[id] == nil:
+	case catalogNode.Services[id] == nil:
 		return cli.Failf("Error deregistering service %q: node %q has no service with that id", id, node)
 	}
 	if ok, err := change.Begin("deregister service %s on node %s", id, node); !ok {

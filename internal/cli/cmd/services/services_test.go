@@ -12,8 +12,8 @@ import (
 
 const register = "PUT /v1/agent/service/register"
 
-// bodies runs a command against an agent that accepts everything, and returns the request bodies.
-func bodies(t *testing.T, args ...string) (clitest.Result, []clitest.Request) {
+// runAndRecordRequests runs a command against an agent that accepts everything, and returns the requests.
+func runAndRecordRequests(t *testing.T, args ...string) (clitest.Result, []clitest.Request) {
 	t.Helper()
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{register: {}, "PUT /v1/agent/service/deregister/web1": {}, "PUT /v1/agent/service/deregister/db": {}})
 	r := clitest.Do(t, services.NewCommand, clitest.Run{Args: args, Agent: agent})
@@ -55,7 +55,7 @@ func TestRegister(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			r, requests := bodies(t, test.args...)
+			r, requests := runAndRecordRequests(t, test.args...)
 			if r.Code != 0 || r.Out != test.out {
 				t.Errorf("got %d %q %q", r.Code, r.Out, r.Err)
 			}
@@ -69,16 +69,16 @@ func TestRegister(t *testing.T) {
 			}
 		})
 	}
-	r, requests := bodies(t, "services", "register", "-name=x", "-tag=a", json)
+	r, requests := runAndRecordRequests(t, "services", "register", "-name=x", "-tag=a", json)
 	if r.Code != 0 || r.Out != "Registered service: kv\n" || len(requests) != 1 || r.Err != "Warning: -name, -tag ignored: services in files are not changed by options\n" {
 		t.Errorf("flags beside a file: %+v %+v", r, requests)
 	}
-	if r, requests := bodies(t, "services", "deregister", hcl); r.Out != "Deregistered service: web1\nDeregistered service: db\n" || len(requests) != 2 {
+	if r, requests := runAndRecordRequests(t, "services", "deregister", hcl); r.Out != "Deregistered service: web1\nDeregistered service: db\n" || len(requests) != 2 {
 		t.Errorf("deregister: %+v %+v", r, requests)
 	}
 }
 
-// TestRegisterWithASidecar registers a service whose file asks for a sidecar: the agent makes it.
+// TestRegisterWithASidecar registers a service whose file defines a sidecar, which the agent creates.
 func TestRegisterWithASidecar(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "side.hcl")
 	if err := os.WriteFile(path, []byte(`service { name="web" port=80 connect { sidecar_service {} } }`), 0o600); err != nil {
@@ -96,7 +96,7 @@ func TestRegisterWithASidecar(t *testing.T) {
 	}
 }
 
-func TestRefused(t *testing.T) {
+func TestInvalidInputIsRejected(t *testing.T) {
 	clitest.Check(t, services.NewCommand, []clitest.Case{
 		{Name: "nothing to register", Args: "services register", Code: 1, Err: "Error: service registration requires at least -name, or a file\n"},
 		{Name: "no HCL", Args: "services register -", In: "service = = 1", Code: 1,

@@ -1,5 +1,4 @@
-// Package session holds the commands that list, create and destroy sessions. Consul's command line has
-// none of them.
+// Package session implements the commands that list, create and destroy sessions. Consul's CLI has none of them.
 package session
 
 import (
@@ -16,10 +15,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("session", "Show and end the sessions that hold locks",
 		`ctl session list
 ctl session create -ttl 30s -name deploy
-ctl session destroy 1e5a1c7a-0c0e-4f4b-9d2c-5b8a3f1d2e4f`, newList(f), newCreate(f), newDestroy(f))
+ctl session destroy 1e5a1c7a-0c0e-4f4b-9d2c-5b8a3f1d2e4f`, newListCommand(f), newCreateCommand(f), newDestroyCommand(f))
 }
 
-var view = cli.View[*api.SessionEntry]{
+var sessionView = cli.View[*api.SessionEntry]{
 	Empty: "No sessions",
 	Columns: []cli.Column[*api.SessionEntry]{
 		{Name: "ID", Value: func(s *api.SessionEntry) string { return s.ID }},
@@ -32,7 +31,7 @@ var view = cli.View[*api.SessionEntry]{
 	},
 }
 
-func newList(f *cli.Factory) *cobra.Command {
+func newListCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -50,7 +49,7 @@ ctl session list n1`,
 				return err
 			}
 			id := func(s *api.SessionEntry) string { return s.ID }
-			_, err = cli.Read(cmd.Context(), watch, view, id, func(q *api.QueryOptions) (list []*api.SessionEntry, meta *api.QueryMeta, err error) {
+			_, err = cli.Read(cmd.Context(), watch, sessionView, id, func(q *api.QueryOptions) (list []*api.SessionEntry, meta *api.QueryMeta, err error) {
 				if len(args) == 1 {
 					list, meta, err = client.Session().Node(args[0], q)
 				} else {
@@ -70,7 +69,7 @@ ctl session list n1`,
 	return cmd
 }
 
-func newCreate(f *cli.Factory) *cobra.Command {
+func newCreateCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change
@@ -97,7 +96,7 @@ ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 			if ttl > 0 {
 				s.TTL = ttl.String()
 			}
-			// The client's own function omits a lock-delay of 0, which would become the default.
+			// The official client omits a lock-delay of 0, which would then become the default.
 			s.LockDelay = delay.String()
 			var created struct{ ID string }
 			if _, err := client.Raw().Write("/v1/session/create", &s, &created, conn.Write(cmd.Context())); err != nil {
@@ -117,7 +116,7 @@ ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 	return cmd
 }
 
-func newDestroy(f *cli.Factory) *cobra.Command {
+func newDestroyCommand(f *cli.Factory) *cobra.Command {
 	var conn *cli.Conn
 	var change *cli.Change
 	cmd := &cobra.Command{

@@ -5,9 +5,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newAgent returns `ctl snapshot agent`, which does nothing: Consul has a separate process for scheduled snapshots, and
-// here the leader saves them.
-func newAgent() *cobra.Command {
+// newAgentCommand returns `ctl snapshot agent`, which does nothing: Consul has a separate process for scheduled
+// snapshots, but here the leader saves them.
+func newAgentCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "agent",
 		Short:              "Not needed: the leader saves scheduled snapshots",

@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/snapshot"
 )
 
-// TestSaveOnAFullDisk saves to a disk without space. An earlier file must stay as it is.
+// TestSaveOnAFullDisk saves to a full disk. An existing file must stay unchanged.
 func TestSaveOnAFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("mounting a small file system needs root")
@@ -30,7 +30,7 @@ func TestSaveOnAFullDisk(t *testing.T) {
 	if err := os.WriteFile(file, []byte("old"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/snapshot": {Body: string(backup(t))}})
+	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/snapshot": {Body: string(buildArchive(t))}})
 	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "save", file}, Agent: agent})
 	if got.Code != 1 || !strings.Contains(got.Err, "Error writing the file: ") || !strings.Contains(got.Err, "no space left on device") {
 		t.Errorf("%+v", got)

@@ -16,37 +16,36 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// share is a part of the state with the number of its rows and their size in bytes. The fields are those of
-// Consul's JSON.
-type share struct {
+// sizeStat is the row count and byte size of a table or key prefix. The fields match Consul's JSON.
+type sizeStat struct {
 	Name  string
 	Sum   int64
 	Count int
 }
 
-// content is the result of the command.
-type content struct {
+// inspectResult is the result of the command.
+type inspectResult struct {
 	Meta struct {
 		ID          string
 		Size        int64
 		Index, Term uint64
 		Version     int
 	}
-	Stats       []share
-	StatsKV     []share // nil without -kvdetails
+	Stats       []sizeStat
+	StatsKV     []sizeStat // nil without -kvdetails
 	TotalSize   int64
 	TotalSizeKV int64
 }
 
-type details struct {
-	on     bool
-	depth  int
-	filter string
+type kvDetailOptions struct {
+	enabled bool
+	depth   int
+	filter  string
 }
 
-func newInspect(f *cli.Factory) *cobra.Command {
+func newInspectCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
-	var keys details
+	var kvOpts kvDetailOptions
 	cmd := &cobra.Command{
 		Use:   "inspect [options] FILE",
 		Short: "Show what a snapshot contains",
@@ -64,63 +63,63 @@ ctl snapshot inspect -format json backup.snap`,
 				return err
 			}
 			defer file.Close()
-			c, err := inspect(file, keys)
+			c, err := inspectSnapshot(file, kvOpts)
 			if err != nil {
 				return cli.Failf("Error reading %s: %w", args[0], err)
 			}
-			return cli.ShowDocument(out, view, c, c.Stats, c.write)
+			return cli.ShowDocument(out, sizeStatView, c, c.Stats, c.writeText)
 		},
 	}
-	cmd.Flags().BoolVar(&keys.on, "kvdetails", false, "also show the size of keys")
-	cmd.Flags().IntVar(&keys.depth, "kvdepth", 2, "group keys by their first `N` parts")
-	cmd.Flags().StringVar(&keys.filter, "kvfilter", "", "only keys that begin with `PREFIX`")
+	cmd.Flags().BoolVar(&kvOpts.enabled, "kvdetails", false, "also show the size of keys")
+	cmd.Flags().IntVar(&kvOpts.depth, "kvdepth", 2, "group keys by their first `N` parts")
+	cmd.Flags().StringVar(&kvOpts.filter, "kvfilter", "", "only keys that begin with `PREFIX`")
 	out = f.Output(cmd)
 	return cmd
 }
 
-var view = cli.View[share]{
-	Columns: []cli.Column[share]{
-		{Name: "Name", Value: func(s share) string { return s.Name }},
-		{Name: "Count", Value: func(s share) string { return strconv.Itoa(s.Count) }},
-		{Name: "Sum", Value: func(s share) string { return strconv.FormatInt(s.Sum, 10) }},
+var sizeStatView = cli.View[sizeStat]{
+	Columns: []cli.Column[sizeStat]{
+		{Name: "Name", Value: func(s sizeStat) string { return s.Name }},
+		{Name: "Count", Value: func(s sizeStat) string { return strconv.Itoa(s.Count) }},
+		{Name: "Sum", Value: func(s sizeStat) string { return strconv.FormatInt(s.Sum, 10) }},
 	},
 }
 
-// shares adds up the sizes of rows.
-type shares map[string]*share
+// sizeStats accumulates row sizes by name.
+type sizeStats map[string]*sizeStat
 
-func (s shares) add(name string, bytes int) {
+func (s sizeStats) addRow(name string, bytes int) {
 	if s[name] == nil {
-		s[name] = &share{Name: name}
+		s[name] = &sizeStat{Name: name}
 	}
 	s[name].Sum += int64(bytes)
 	s[name].Count++
 }
 
-// list returns the shares, the largest first, and their total size.
-func (s shares) list() (list []share, total int64) {
+// sortedBySize returns the stats, largest first, and their total size.
+func (s sizeStats) sortedBySize() (list []sizeStat, total int64) {
 	for _, x := range s {
 		list = append(list, *x)
 		total += x.Sum
 	}
-	slices.SortFunc(list, func(a, b share) int { return cmp.Or(cmp.Compare(b.Sum, a.Sum), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(list, func(a, b sizeStat) int { return cmp.Or(cmp.Compare(b.Sum, a.Sum), cmp.Compare(a.Name, b.Name)) })
 	return list, total
 }
 
-func inspect(r io.Reader, keys details) (*content, error) {
-	tables, prefixes := shares{}, shares{}
+func inspectSnapshot(r io.Reader, kvOpts kvDetailOptions) (*inspectResult, error) {
+	tables, prefixes := sizeStats{}, sizeStats{}
 	meta, err := snapshot.Read(r, func(r io.Reader) error {
 		return state.EachRow(r, func(table string, row []byte) error {
-			tables.add(table, len(row))
-			if !keys.on || table != kv.TableEntries {
+			tables.addRow(table, len(row))
+			if !kvOpts.enabled || table != kv.TableEntries {
 				return nil
 			}
 			var e kv.Entry
 			if _, err := e.UnmarshalMsg(row); err != nil {
 				return fmt.Errorf("a key: %w", err)
 			}
-			if strings.HasPrefix(e.Key, keys.filter) {
-				prefixes.add(shortened(e.Key, keys.depth), len(row))
+			if strings.HasPrefix(e.Key, kvOpts.filter) {
+				prefixes.addRow(truncateKeyToDepth(e.Key, kvOpts.depth), len(row))
 			}
 			return nil
 		})
@@ -128,43 +127,43 @@ func inspect(r io.Reader, keys details) (*content, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &content{}
+	c := &inspectResult{}
 	c.Meta.ID, c.Meta.Size, c.Meta.Index, c.Meta.Term, c.Meta.Version = meta.ID, meta.Size, meta.Index, meta.Term, meta.Version
-	c.Stats, c.TotalSize = tables.list()
-	c.StatsKV, c.TotalSizeKV = prefixes.list()
+	c.Stats, c.TotalSize = tables.sortedBySize()
+	c.StatsKV, c.TotalSizeKV = prefixes.sortedBySize()
 	return c, nil
 }
 
-// shortened returns the first parts of a key.
-func shortened(key string, depth int) string {
+// truncateKeyToDepth returns the first depth segments of a key.
+func truncateKeyToDepth(key string, depth int) string {
 	parts := strings.Split(key, "/")
 	return strings.Join(parts[:min(len(parts), max(depth, 1))], "/")
 }
 
-// write writes the text of Consul's command.
-func (c *content) write(w io.Writer) error {
+// writeText writes the result in Consul's text format.
+func (c *inspectResult) writeText(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 8, 8, 6, ' ', 0)
 	fmt.Fprintf(t, " ID\t%s\n Size\t%d\n Index\t%d\n Term\t%d\n Version\t%d\n", c.Meta.ID, c.Meta.Size, c.Meta.Index, c.Meta.Term, c.Meta.Version)
 	fmt.Fprintln(t)
-	table(t, "Type", c.Stats, c.TotalSize)
+	writeSizeTable(t, "Type", c.Stats, c.TotalSize)
 	if c.StatsKV != nil {
 		fmt.Fprintln(t)
-		table(t, "Key Name", c.StatsKV, c.TotalSizeKV)
+		writeSizeTable(t, "Key Name", c.StatsKV, c.TotalSizeKV)
 	}
 	return t.Flush()
 }
 
-func table(t io.Writer, title string, list []share, total int64) {
+func writeSizeTable(t io.Writer, title string, list []sizeStat, total int64) {
 	rule := strings.Repeat("-", 4)
 	fmt.Fprintf(t, " %s\tCount\tSize\n %s\t%s\t%s\n", title, rule, rule, rule)
 	for _, s := range list {
-		fmt.Fprintf(t, " %s\t%d\t%s\n", s.Name, s.Count, size(s.Sum))
+		fmt.Fprintf(t, " %s\t%d\t%s\n", s.Name, s.Count, formatBytes(s.Sum))
 	}
-	fmt.Fprintf(t, " %s\t%s\t%s\n Total\t\t%s\n", rule, rule, rule, size(total))
+	fmt.Fprintf(t, " %s\t%s\t%s\n Total\t\t%s\n", rule, rule, rule, formatBytes(total))
 }
 
-// size formats a number of bytes, as in "12.3KB".
-func size(n int64) string {
+// formatBytes formats a number of bytes, as in "12.3KB".
+func formatBytes(n int64) string {
 	value, units := float64(n), []string{"B", "KB", "MB", "GB", "TB"}
 	for len(units) > 1 && value >= 1024 {
 		value, units = value/1024, units[1:]

@@ -1,6 +1,6 @@
-// Package snapshot holds the commands that save the state of a datacenter to a file and restore it.
+// Package snapshot implements the commands that save a datacenter's state to a file and restore it.
 //
-// Flags, texts and exit codes follow Consul's command line.
+// Flags, output and exit codes match Consul's CLI.
 package snapshot
 
 import (
@@ -22,63 +22,63 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("snapshot", "Save and restore the state of the servers",
 		`ctl snapshot save backup.snap
 ctl snapshot inspect backup.snap
-ctl snapshot restore backup.snap`, newSave(f), newRestore(f), newInspect(f), newAgent())
+ctl snapshot restore backup.snap`, newSaveCommand(f), newRestoreCommand(f), newInspectCommand(f), newAgentCommand())
 }
 
-// counted shows how much was read.
-type counted struct {
+// progressReader adds the bytes read to a progress bar.
+type progressReader struct {
 	io.Reader
 	bar *cli.Bar
 }
 
-func (c counted) Read(b []byte) (int, error) {
+func (c progressReader) Read(b []byte) (int, error) {
 	n, err := c.Reader.Read(b)
 	c.bar.Add(0, int64(n))
 	return n, err
 }
 
-// sending shows how much of an archive was sent, and then how long the servers take to restore it. The HTTP client may
-// still read while end is called.
-type sending struct {
+// uploadProgressReader shows how much of an archive was sent, and then how long the servers take to restore it. The
+// HTTP client may still be reading when endProgress is called.
+type uploadProgressReader struct {
 	io.Reader
 	progress *cli.Progress
 
-	mu    sync.Mutex
-	bar   *cli.Bar
-	ended bool // only the time is shown, or nothing any more
+	mu       sync.Mutex
+	bar      *cli.Bar
+	uploaded bool // only the elapsed time is shown, or nothing after endProgress
 }
 
 // Read implements io.Reader.
-func (s *sending) Read(b []byte) (int, error) {
+func (s *uploadProgressReader) Read(b []byte) (int, error) {
 	n, err := s.Reader.Read(b)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bar.Add(0, int64(n))
-	if errors.Is(err, io.EOF) && !s.ended {
-		s.ended = true
+	if errors.Is(err, io.EOF) && !s.uploaded {
+		s.uploaded = true
 		s.bar.End()
 		s.bar = s.progress.Start(cli.Work{What: "Restoring"})
 	}
 	return n, err
 }
 
-func (s *sending) end() {
+func (s *uploadProgressReader) endProgress() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended = true
+	s.uploaded = true
 	s.bar.End()
 }
 
-// check reads a whole archive and returns its description.
-func check(r io.Reader) (*snapshot.Meta, error) {
+// verifyArchive reads a whole archive and returns its metadata.
+func verifyArchive(r io.Reader) (*snapshot.Meta, error) {
 	return snapshot.Read(r, func(state io.Reader) error { _, err := io.Copy(io.Discard, state); return err })
 }
 
-func newSave(f *cli.Factory) *cobra.Command {
+func newSaveCommand(f *cli.Factory) *cobra.Command {
 	var (
-		conn     *cli.Conn
-		progress *cli.Progress
-		add      []string
+		conn      *cli.Conn
+		progress  *cli.Progress
+		nameParts []string
 	)
 	cmd := &cobra.Command{
 		Use:   "save [options] FILE",
@@ -98,19 +98,19 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 				return cli.Usagef(cmd, "This command takes one argument: the file to save to (got %d)", len(args))
 			}
 			name := args[0]
-			if name == standardStream && len(add) > 0 {
+			if name == standardStream && len(nameParts) > 0 {
 				return cli.Usagef(cmd, "-append-filename needs a file name, not -")
 			}
 			client, err := conn.Client()
 			if err != nil {
 				return err
 			}
-			if len(add) > 0 {
+			if len(nameParts) > 0 {
 				self, err := client.Agent().Self()
 				if err != nil {
 					return cli.Failf("Error querying the agent: %w", err)
 				}
-				if name, err = extended(name, add, self["Config"]); err != nil {
+				if name, err = appendFilenameParts(name, nameParts, self["Config"]); err != nil {
 					return err
 				}
 			}
@@ -119,7 +119,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 				messages = f.Streams.Err
 			}
 			var meta *snapshot.Meta
-			// The output is opened first, so that the reader of a pipe sees its end if the request fails.
+			// The output is opened first, so that a pipe's reader sees EOF if the request fails.
 			err = writeOutput(f.Streams, name, func(out io.Writer) error {
 				bar := progress.Start(cli.Work{What: "Saving"})
 				defer bar.End()
@@ -128,7 +128,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 					return cli.Failf("Error saving snapshot: %w", err)
 				}
 				defer state.Close()
-				meta, err = copyVerified(out, counted{state, bar})
+				meta, err = copyVerified(out, progressReader{state, bar})
 				return err
 			})
 			if err != nil {
@@ -138,14 +138,14 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			return err
 		},
 	}
-	cmd.Flags().StringSliceVar(&add, "append-filename", nil, "add `PARTS` to the file's name: version, dc, node or status, separated by commas")
+	cmd.Flags().StringSliceVar(&nameParts, "append-filename", nil, "add `PARTS` to the file's name: version, dc, node or status, separated by commas")
 	progress = f.Progress(cmd)
 	conn = f.ConnectServer(cmd)
 	return cmd
 }
 
-// extended adds values of the agent to a file name, before its extension.
-func extended(name string, parts []string, config map[string]any) (string, error) {
+// appendFilenameParts inserts values from the agent's config into a file name, before its extension.
+func appendFilenameParts(name string, parts []string, config map[string]any) (string, error) {
 	extension := filepath.Ext(name)
 	name = strings.TrimSuffix(name, extension)
 	for _, part := range parts {
@@ -167,35 +167,35 @@ func extended(name string, parts []string, config map[string]any) (string, error
 	return name + extension, nil
 }
 
-// stored is a writer that keeps the error of a write, for example of a full disk.
-type stored struct {
+// errorRecordingWriter records the first write error, such as a full disk.
+type errorRecordingWriter struct {
 	io.Writer
-	failed error
+	err error
 }
 
 // Write implements io.Writer.
-func (s *stored) Write(b []byte) (n int, err error) {
+func (s *errorRecordingWriter) Write(b []byte) (n int, err error) {
 	n, err = s.Writer.Write(b)
-	if s.failed == nil {
-		s.failed = err
+	if s.err == nil {
+		s.err = err
 	}
 	return n, err
 }
 
 // copyVerified copies an archive from r to w, and fails if it is truncated or corrupt.
 func copyVerified(w io.Writer, r io.Reader) (*snapshot.Meta, error) {
-	out := &stored{Writer: w}
-	meta, err := check(io.TeeReader(r, out))
+	out := &errorRecordingWriter{Writer: w}
+	meta, err := verifyArchive(io.TeeReader(r, out))
 	switch {
-	case out.failed != nil:
-		return nil, cli.Failf("Error writing the file: %w", out.failed)
+	case out.err != nil:
+		return nil, cli.Failf("Error writing the file: %w", out.err)
 	case err != nil:
 		return nil, cli.Failf("Error verifying the snapshot: %w", err)
 	}
 	return meta, nil
 }
 
-func newRestore(f *cli.Factory) *cobra.Command {
+func newRestoreCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn     *cli.Conn
 		change   *cli.Change
@@ -220,8 +220,8 @@ FILE may be a pipe, or - for standard input. These are first copied to a tempora
 				return err
 			}
 			defer in.Close()
-			return rereadable(in, func(file *os.File, size int64) error {
-				meta, err := check(file)
+			return withSeekableFile(in, func(file *os.File, size int64) error {
+				meta, err := verifyArchive(file)
 				if err != nil {
 					return cli.Failf("Error reading %s: %w", args[0], err)
 				}
@@ -235,9 +235,9 @@ FILE may be a pipe, or - for standard input. These are first copied to a tempora
 				if ok, err := change.Begin("replace the state of all servers by that of index %d in %s", meta.Index, args[0]); !ok || err != nil {
 					return err
 				}
-				sent := &sending{Reader: file, progress: progress, bar: progress.Start(cli.Work{What: "Sending", Bytes: size})}
+				sent := &uploadProgressReader{Reader: file, progress: progress, bar: progress.Start(cli.Work{What: "Sending", Bytes: size})}
 				err = client.Snapshot().Restore(conn.Write(cmd.Context()), sent)
-				sent.end()
+				sent.endProgress()
 				if err != nil {
 					return cli.Failf("Error restoring snapshot: %w", err)
 				}

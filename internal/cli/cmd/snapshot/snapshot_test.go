@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest" //nolint:depguard // writes the file that the command reads
 )
 
-// backup returns an archive with the keys a/b/1, a/b/2 and c.
-func backup(t *testing.T) []byte {
+// buildArchive returns an archive with the keys a/b/1, a/b/2 and c.
+func buildArchive(t *testing.T) []byte {
 	t.Helper()
 	db := storetest.Open(t, catalog.Module(), kv.Module())
 	for i, key := range []string{"a/b/1", "a/b/2", "c"} {
@@ -40,7 +40,7 @@ func TestAgent(t *testing.T) {
 }
 
 func TestSaveVerifiesBeforeItReplacesAFile(t *testing.T) {
-	good := backup(t)
+	good := buildArchive(t)
 	for _, c := range []struct {
 		name, body, out, err, kept string
 	}{
@@ -69,7 +69,7 @@ func TestSaveVerifiesBeforeItReplacesAFile(t *testing.T) {
 }
 
 func TestRestoreReadsTheFileFirst(t *testing.T) {
-	good, file := backup(t), filepath.Join(t.TempDir(), "backup.snap")
+	good, file := buildArchive(t), filepath.Join(t.TempDir(), "backup.snap")
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/snapshot": {}})
 	for _, c := range []struct {
 		content  []byte
@@ -94,7 +94,7 @@ func TestRestoreReadsTheFileFirst(t *testing.T) {
 
 func TestProgressOfARestore(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "backup.snap")
-	if err := os.WriteFile(file, backup(t), 0o600); err != nil {
+	if err := os.WriteFile(file, buildArchive(t), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/snapshot": {}})
@@ -110,7 +110,7 @@ func TestProgressOfARestore(t *testing.T) {
 
 func TestInspect(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "backup.snap")
-	if err := os.WriteFile(file, backup(t), 0o600); err != nil {
+	if err := os.WriteFile(file, buildArchive(t), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "inspect", "-kvdetails", "-kvdepth=1", "-kvfilter=a", file}})

@@ -33,14 +33,14 @@ func writeOutput(s *iostreams.Streams, name string, write func(io.Writer) error)
 		}
 		return write(s.Out.Raw())
 	}
-	var failed error
+	var writeErr error
 	err := outfile.Write(name, func(file *os.File) error {
-		if failed = errTerminal; !iostreams.IsTerminal(file) {
-			failed = write(file)
+		if writeErr = errTerminal; !iostreams.IsTerminal(file) {
+			writeErr = write(file)
 		}
-		return failed
+		return writeErr
 	})
-	if err != nil && failed == nil {
+	if err != nil && writeErr == nil {
 		return cli.Failf("Error writing %s: %w", name, err)
 	}
 	return err
@@ -61,19 +61,19 @@ func openInput(s *iostreams.Streams, name string) (io.ReadCloser, error) {
 	return file, nil
 }
 
-// rereadable calls use with a file that has the content of in, so that it can be read twice. Unless in is a regular file,
-// that is a temporary one, which only the owner can read.
-func rereadable(in io.Reader, use func(file *os.File, size int64) error) error {
+// withSeekableFile calls fn with a file that has the content of in, so that it can be read twice. Unless in is a
+// regular file, it is copied to a temporary file that only the owner can read.
+func withSeekableFile(in io.Reader, fn func(file *os.File, size int64) error) error {
 	if file, ok := in.(*os.File); ok {
 		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-			return use(file, info.Size())
+			return fn(file, info.Size())
 		}
 	}
 	file, err := os.CreateTemp("", "ctl-snapshot-*")
 	if err != nil {
 		return cli.Failf("Error buffering the snapshot: %w; set TMPDIR to a writable directory", err)
 	}
-	// It contains secrets, so it is deleted at once if the system allows that for an open file.
+	// The file contains secrets, so it is unlinked at once if the OS allows that while it is open.
 	if os.Remove(file.Name()) != nil {
 		defer os.Remove(file.Name())
 	}
@@ -83,5 +83,5 @@ func rereadable(in io.Reader, use func(file *os.File, size int64) error) error {
 	if err = errors.Join(err, seekErr); err != nil {
 		return cli.Failf("Error buffering the snapshot: %w", err)
 	}
-	return use(file, size)
+	return fn(file, size)
 }

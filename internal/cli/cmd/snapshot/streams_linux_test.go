@@ -12,7 +12,7 @@ import (
 )
 
 func TestSaveToStandardOutput(t *testing.T) {
-	good := string(backup(t))
+	good := string(buildArchive(t))
 	for _, c := range []struct {
 		name, body string
 		args       []string
@@ -38,8 +38,8 @@ func TestSaveToStandardOutput(t *testing.T) {
 	}
 }
 
-// pipeWith returns the name of a pipe that has content, which must fit into its buffer.
-func pipeWith(t *testing.T, content string) string {
+// pipeWithContent returns the path of a pipe that holds content, which must fit into its buffer.
+func pipeWithContent(t *testing.T, content string) string {
 	t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -54,11 +54,11 @@ func pipeWith(t *testing.T, content string) string {
 }
 
 func TestReadFromStreams(t *testing.T) {
-	good, temp := string(backup(t)), t.TempDir()
+	good, temp := string(buildArchive(t)), t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	for content, code := range map[string]int{good: 0, good[:100]: 1, "": 1} {
 		for _, command := range []string{"restore", "inspect"} {
-			for _, name := range []string{"-", pipeWith(t, content)} {
+			for _, name := range []string{"-", pipeWithContent(t, content)} {
 				agent := clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/snapshot": {}})
 				got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", command, name}, In: content, Agent: agent})
 				var sent, want string

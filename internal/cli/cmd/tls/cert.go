@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// domainMark stands for the domain in the defaults of -ca and -key.
-const domainMark = "#DOMAIN#"
+// domainPlaceholder stands for the domain in the defaults of -ca and -key.
+const domainPlaceholder = "#DOMAIN#"
 
 var (
-	datacenterName = lazyregexp.New(`^[a-z0-9-]+$`)
-	dnsLabels      = lazyregexp.New(`^(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
+	datacenterNamePattern = lazyregexp.New(`^[a-z0-9-]+$`)
+	dnsNamePattern        = lazyregexp.New(`^(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
 )
 
 type certOptions struct {
@@ -50,14 +50,14 @@ servers, which remote_acts requires.`,
 ctl tls cert create -client -node web1 -additional-ipaddress 10.0.0.7
 ctl tls cert create -cli`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runCertCreate(cmd) },
 	}
 	fl := cmd.Flags()
 	fl.BoolVar(&o.server, "server", false, "create a certificate for a server")
 	fl.BoolVar(&o.client, "client", false, "create a certificate for a client agent")
 	fl.BoolVar(&o.cli, "cli", false, "create a certificate for commands and other clients of the HTTP API")
-	fl.StringVar(&o.ca, "ca", domainMark+"-agent-ca.pem", "`FILE` with the authority's certificate; "+domainMark+" is the domain")
-	fl.StringVar(&o.key, "key", domainMark+"-agent-ca-key.pem", "`FILE` with the authority's key")
+	fl.StringVar(&o.ca, "ca", domainPlaceholder+"-agent-ca.pem", "`FILE` with the authority's certificate; "+domainPlaceholder+" is the domain")
+	fl.StringVar(&o.key, "key", domainPlaceholder+"-agent-ca-key.pem", "`FILE` with the authority's key")
 	fl.StringVar(&o.datacenter, "dc", "dc1", "`NAME` of the datacenter the agent is in")
 	fl.StringVar(&o.domain, "domain", "consul", "`DOMAIN` of the cluster, as agents have it")
 	fl.StringVar(&o.node, "node", "", "`NAME` of the node the certificate is for, with -server or -client")
@@ -68,8 +68,8 @@ ctl tls cert create -cli`,
 	return cmd
 }
 
-// check converts the flags to the certificate request.
-func (o *certOptions) check(cmd *cobra.Command) (certgen.Options, error) {
+// buildCertRequest validates the flags and converts them to a certificate request.
+func (o *certOptions) buildCertRequest(cmd *cobra.Command) (certgen.Options, error) {
 	var none certgen.Options
 	roles := map[certgen.Role]bool{certgen.Server: o.server, certgen.Client: o.client, certgen.CLI: o.cli}
 	var role certgen.Role
@@ -83,7 +83,7 @@ func (o *certOptions) check(cmd *cobra.Command) (certgen.Options, error) {
 	if chosen != 1 {
 		return none, cli.Usagef(cmd, "Please provide either -server, -client, or -cli: %d of them were given", chosen)
 	}
-	domain, err := domainOf(cmd, o.domain)
+	domain, err := parseDomainFlag(cmd, o.domain)
 	if err != nil {
 		return none, err
 	}
@@ -91,16 +91,16 @@ func (o *certOptions) check(cmd *cobra.Command) (certgen.Options, error) {
 	switch {
 	case o.days <= 0:
 		return none, cli.Usagef(cmd, "-days must be a positive number, not %d", o.days)
-	case !datacenterName().MatchString(dc):
+	case !datacenterNamePattern().MatchString(dc):
 		return none, cli.Usagef(cmd, "-dc %q cannot be part of a name in a certificate: use letters, digits and -", o.datacenter)
 	case o.node != "" && role == certgen.CLI:
 		return none, cli.Usagef(cmd, "-node is for certificates of agents, with -server or -client")
-	case o.node != "" && !dnsLabels().MatchString(o.node), role == certgen.Client && strings.Contains(o.node, "*"):
+	case o.node != "" && !dnsNamePattern().MatchString(o.node), role == certgen.Client && strings.Contains(o.node, "*"):
 		return none, cli.Usagef(cmd, "-node %q cannot be part of a name in a certificate", o.node)
 	}
 	out := certgen.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Validity: time.Duration(o.days) * day}
 	for _, name := range o.dnsNames {
-		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); !dnsLabels().MatchString(name) {
+		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); !dnsNamePattern().MatchString(name) {
 			return none, cli.Usagef(cmd, "-additional-dnsname %q is not a DNS name", name)
 		}
 		matchesServer := strings.HasPrefix(strings.ToLower(name), "server.") || strings.EqualFold(name, "*."+dc+"."+domain)
@@ -119,51 +119,51 @@ func (o *certOptions) check(cmd *cobra.Command) (certgen.Options, error) {
 	return out, nil
 }
 
-func (o *certOptions) run(cmd *cobra.Command) error {
-	wanted, err := o.check(cmd)
+func (o *certOptions) runCertCreate(cmd *cobra.Command) error {
+	req, err := o.buildCertRequest(cmd)
 	if err != nil {
 		return err
 	}
-	caFile := strings.ReplaceAll(o.ca, domainMark, wanted.Domain)
-	caKeyFile := strings.ReplaceAll(o.key, domainMark, wanted.Domain)
-	ca, err := loadAuthority(caFile, caKeyFile)
+	caFile := strings.ReplaceAll(o.ca, domainPlaceholder, req.Domain)
+	caKeyFile := strings.ReplaceAll(o.key, domainPlaceholder, req.Domain)
+	ca, err := loadCA(caFile, caKeyFile)
 	if err != nil {
 		return err
 	}
-	if ends := time.Now().Add(wanted.Validity); ends.After(ca.Cert.NotAfter) {
+	if notAfter := time.Now().Add(req.Validity); notAfter.After(ca.Cert.NotAfter) {
 		fmt.Fprintf(o.f.Streams.Err, "==> WARNING: %s is valid until %s only: this certificate becomes invalid at that time, too\n",
 			caFile, ca.Cert.NotAfter.Format(time.DateOnly))
 	}
-	certFile, keyFile, err := freeNames(fmt.Sprintf("%s-%s-%s", wanted.Datacenter, wanted.Role, wanted.Domain))
+	certFile, keyFile, err := nextUnusedFileNames(fmt.Sprintf("%s-%s-%s", req.Datacenter, req.Role, req.Domain))
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("create a certificate for a %s, valid for %d days and signed by %s, in %s and %s", wanted.Role, o.days, caFile, certFile, keyFile); !ok {
+	if ok, err := o.change.Begin("create a certificate for a %s, valid for %d days and signed by %s, in %s and %s", req.Role, o.days, caFile, certFile, keyFile); !ok {
 		return err
 	}
-	return o.issue(ca, wanted, certFile, keyFile, fmt.Sprintf("==> Using %s and %s", caFile, caKeyFile))
+	return o.issueAndSave(ca, req, certFile, keyFile, fmt.Sprintf("==> Using %s and %s", caFile, caKeyFile))
 }
 
-// issue creates the certificate and reports the authority that signed it.
-func (o *certOptions) issue(ca *certgen.CA, wanted certgen.Options, certFile, keyFile, using string) error {
-	if wanted.Role == certgen.Server {
+// issueAndSave creates and saves the certificate, and reports the CA that signed it.
+func (o *certOptions) issueAndSave(ca *certgen.CA, req certgen.Options, certFile, keyFile, caMessage string) error {
+	if req.Role == certgen.Server {
 		if err := o.change.Printf(`==> WARNING: a server's certificate allows its owner to join the cluster as a
     server and read all its data. Install it on servers only, and protect its
     key like that of the authority.`); err != nil {
 			return err
 		}
 	}
-	if err := o.change.Printf("%s", using); err != nil {
+	if err := o.change.Printf("%s", caMessage); err != nil {
 		return err
 	}
-	cert, key, err := ca.Issue(wanted)
+	cert, key, err := ca.Issue(req)
 	if err != nil {
 		return err
 	}
-	return save(o.change, certFile, cert, keyFile, key)
+	return saveCertAndKey(o.change, certFile, cert, keyFile, key)
 }
 
-func loadAuthority(certFile, keyFile string) (*certgen.CA, error) {
+func loadCA(certFile, keyFile string) (*certgen.CA, error) {
 	cert, err := os.ReadFile(certFile)
 	if err != nil {
 		return nil, cli.Failf("the authority's certificate cannot be read: %w. Create one with `ctl tls ca create`, or give its file with -ca", err)
@@ -175,14 +175,13 @@ func loadAuthority(certFile, keyFile string) (*certgen.CA, error) {
 	return certgen.LoadCA(certFile, cert, keyFile, key)
 }
 
-// freeNames returns the first pair of file names that are not in use.
-func freeNames(prefix string) (certFile, keyFile string, err error) {
-	const most = 100_000
-	for n := range most {
+func nextUnusedFileNames(prefix string) (certFile, keyFile string, err error) {
+	const maxFiles = 100_000
+	for n := range maxFiles {
 		certFile, keyFile = fmt.Sprintf("%s-%d.pem", prefix, n), fmt.Sprintf("%s-%d-key.pem", prefix, n)
-		if absent(certFile, keyFile) == nil {
+		if checkFilesAbsent(certFile, keyFile) == nil {
 			return certFile, keyFile, nil
 		}
 	}
-	return "", "", cli.Failf("this directory already contains %d certificates %s-*.pem: use another directory", most, prefix)
+	return "", "", cli.Failf("this directory already contains %d certificates %s-*.pem: use another directory", maxFiles, prefix)
 }

@@ -21,8 +21,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// dialTime is the timeout for connecting to a port.
-const dialTime = 10 * time.Second
+const dialTimeout = 10 * time.Second
 
 type inspectOptions struct {
 	out        *cli.Output
@@ -57,7 +56,7 @@ or of another authority.
 A private key in a file is only checked to match the certificate in the same file.`,
 		Example: `ctl tls inspect dc1-server-consul-0.pem
 ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300 10.0.0.1:8501`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runInspect(cmd, args) },
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&o.ca, "ca-file", "", "`FILE` with the authority that must have issued the first certificate")
@@ -68,13 +67,13 @@ ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300 10.0.0.1:8501`,
 	return cmd
 }
 
-func (o *inspectOptions) run(cmd *cobra.Command, args []string) error {
+func (o *inspectOptions) runInspect(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cli.Usagef(cmd, "Give at least one file, or a port as HOST:PORT")
 	}
 	var roots *x509.CertPool
 	if o.ca != "" {
-		certs, _, err := readFile(o.ca)
+		certs, _, err := readPEMFile(o.ca)
 		if err != nil {
 			return err
 		}
@@ -86,19 +85,19 @@ func (o *inspectOptions) run(cmd *cobra.Command, args []string) error {
 	var found []Finding
 	bad := false
 	for _, a := range args {
-		one, err := o.look(cmd.Context(), a, roots)
+		finding, err := o.inspectFileOrAddress(cmd.Context(), a, roots)
 		if err != nil {
 			return err
 		}
-		bad = bad || len(one.Problems) > 0
-		found = append(found, one)
+		bad = bad || len(finding.Problems) > 0
+		found = append(found, finding)
 	}
-	err := cli.ShowDocument(o.out, listing, found, rows(found), func(w io.Writer) error {
-		for i, one := range found {
+	err := cli.ShowDocument(o.out, certView, found, buildCertRows(found), func(w io.Writer) error {
+		for i, finding := range found {
 			if i > 0 {
 				fmt.Fprintln(w)
 			}
-			show(w, one)
+			writeFinding(w, finding)
 		}
 		return nil
 	})
@@ -111,19 +110,19 @@ func (o *inspectOptions) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// row is one certificate of a finding.
-type row struct {
+// certRow is one certificate of a finding.
+type certRow struct {
 	Source string
 	Number int // position in its file or chain, from 1
 	certgen.Description
 	Problems []string // of the finding; set on its first certificate
 }
 
-func rows(found []Finding) []row {
-	var list []row
+func buildCertRows(found []Finding) []certRow {
+	var list []certRow
 	for _, f := range found {
 		for i, c := range f.Certificates {
-			r := row{Source: f.Source, Number: i + 1, Description: c, Problems: []string{}}
+			r := certRow{Source: f.Source, Number: i + 1, Description: c, Problems: []string{}}
 			if i == 0 {
 				r.Problems = f.Problems
 			}
@@ -133,37 +132,37 @@ func rows(found []Finding) []row {
 	return list
 }
 
-// listing is the view of the certificates as a table; the text format describes them one by one.
-var listing = cli.View[row]{
-	Columns: []cli.Column[row]{
-		{Name: "Source", Value: func(r row) string { return r.Source }},
-		{Name: "#", Value: func(r row) string { return strconv.Itoa(r.Number) }},
-		{Name: "Subject", Value: func(r row) string { return r.Subject }},
-		{Name: "Not after", Value: func(r row) string { return r.NotAfter.Format(time.RFC3339) }},
-		{Name: "Names", Value: func(r row) string { return strings.Join(slices.Concat(r.DNSNames, r.IPAddresses, r.URIs), ", ") }},
-		{Name: "Problems", Value: func(r row) string { return strings.Join(r.Problems, "; ") }, Tone: func(row) iostreams.Tone { return iostreams.Bad }},
-		{Name: "Issuer", Wide: true, Value: func(r row) string { return r.Issuer }},
-		{Name: "Serial", Wide: true, Value: func(r row) string { return r.Serial }},
-		{Name: "SHA-256", Wide: true, Value: func(r row) string { return r.Fingerprint }},
-		{Name: "Key", Wide: true, Value: func(r row) string { return r.Key }},
-		{Name: "May be", Wide: true, Value: func(r row) string { return strings.Join(r.Roles, ", ") }},
+// certView shows the certificates as a table; the text format describes them one by one.
+var certView = cli.View[certRow]{
+	Columns: []cli.Column[certRow]{
+		{Name: "Source", Value: func(r certRow) string { return r.Source }},
+		{Name: "#", Value: func(r certRow) string { return strconv.Itoa(r.Number) }},
+		{Name: "Subject", Value: func(r certRow) string { return r.Subject }},
+		{Name: "Not after", Value: func(r certRow) string { return r.NotAfter.Format(time.RFC3339) }},
+		{Name: "Names", Value: func(r certRow) string { return strings.Join(slices.Concat(r.DNSNames, r.IPAddresses, r.URIs), ", ") }},
+		{Name: "Problems", Value: func(r certRow) string { return strings.Join(r.Problems, "; ") }, Tone: func(certRow) iostreams.Tone { return iostreams.Bad }},
+		{Name: "Issuer", Wide: true, Value: func(r certRow) string { return r.Issuer }},
+		{Name: "Serial", Wide: true, Value: func(r certRow) string { return r.Serial }},
+		{Name: "SHA-256", Wide: true, Value: func(r certRow) string { return r.Fingerprint }},
+		{Name: "Key", Wide: true, Value: func(r certRow) string { return r.Key }},
+		{Name: "May be", Wide: true, Value: func(r certRow) string { return strings.Join(r.Roles, ", ") }},
 	},
 }
 
-// look inspects a file or, if there is no such file, a port.
-func (o *inspectOptions) look(ctx context.Context, arg string, roots *x509.CertPool) (Finding, error) {
+// inspectFileOrAddress inspects a file or, if there is no such file, a TLS port.
+func (o *inspectOptions) inspectFileOrAddress(ctx context.Context, arg string, roots *x509.CertPool) (Finding, error) {
 	out := Finding{Source: arg, Problems: []string{}}
 	var certs []*x509.Certificate
 	if _, err := os.Stat(arg); err == nil {
 		var key []byte
-		if certs, key, err = readFile(arg); err != nil {
+		if certs, key, err = readPEMFile(arg); err != nil {
 			return out, err
 		}
 		if key != nil {
-			out.Problems = append(out.Problems, matches(certs[0], key)...)
+			out.Problems = append(out.Problems, keyMismatchProblems(certs[0], key)...)
 		}
 	} else if host, port, splitErr := net.SplitHostPort(arg); splitErr == nil && host != "" && port != "" {
-		if certs, out.Connection, err = o.dial(ctx, arg); err != nil {
+		if certs, out.Connection, err = o.fetchPeerCertificates(ctx, arg); err != nil {
 			return out, err
 		}
 	} else {
@@ -172,25 +171,25 @@ func (o *inspectOptions) look(ctx context.Context, arg string, roots *x509.CertP
 	for _, c := range certs {
 		out.Certificates = append(out.Certificates, certgen.Describe(c))
 	}
-	out.Problems = append(out.Problems, o.problems(certs, roots)...)
+	out.Problems = append(out.Problems, o.findCertProblems(certs, roots)...)
 	if roots != nil {
 		out.Chain = "leads to " + o.ca
-		if err := verify(certs, roots); err != nil {
+		if err := verifyChain(certs, roots); err != nil {
 			out.Chain = err.Error()
 		}
 	}
 	return out, nil
 }
 
-func (o *inspectOptions) problems(certs []*x509.Certificate, roots *x509.CertPool) []string {
+func (o *inspectOptions) findCertProblems(certs []*x509.Certificate, roots *x509.CertPool) []string {
 	var all []string
 	now := time.Now()
 	for _, c := range certs {
 		switch name := c.Subject.String(); {
 		case now.After(c.NotAfter):
-			all = append(all, fmt.Sprintf("%s expired %s ago, on %s", name, age(now.Sub(c.NotAfter)), c.NotAfter.UTC().Format(time.RFC3339)))
+			all = append(all, fmt.Sprintf("%s expired %s ago, on %s", name, formatDuration(now.Sub(c.NotAfter)), c.NotAfter.UTC().Format(time.RFC3339)))
 		case now.Before(c.NotBefore):
-			all = append(all, fmt.Sprintf("%s is not yet valid: it becomes valid in %s, on %s", name, age(c.NotBefore.Sub(now)), c.NotBefore.UTC().Format(time.RFC3339)))
+			all = append(all, fmt.Sprintf("%s is not yet valid: it becomes valid in %s, on %s", name, formatDuration(c.NotBefore.Sub(now)), c.NotBefore.UTC().Format(time.RFC3339)))
 		}
 	}
 	if o.serverName != "" {
@@ -199,29 +198,28 @@ func (o *inspectOptions) problems(certs []*x509.Certificate, roots *x509.CertPoo
 		}
 	}
 	if roots != nil {
-		if err := verify(certs, roots); err != nil {
+		if err := verifyChain(certs, roots); err != nil {
 			all = append(all, fmt.Sprintf("was not issued by %s: %v", o.ca, err))
 		}
 	}
 	return all
 }
 
-// verify returns the reason why the first certificate was not issued by roots, ignoring its
-// validity period.
-func verify(certs []*x509.Certificate, roots *x509.CertPool) error {
-	between := x509.NewCertPool()
+// verifyChain returns an error if the first certificate does not chain to roots. It ignores the validity period.
+func verifyChain(certs []*x509.Certificate, roots *x509.CertPool) error {
+	intermediates := x509.NewCertPool()
 	for _, c := range certs[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	_, err := certs[0].Verify(x509.VerifyOptions{
-		Roots: roots, Intermediates: between, CurrentTime: certs[0].NotBefore.Add(time.Second), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+		Roots: roots, Intermediates: intermediates, CurrentTime: certs[0].NotBefore.Add(time.Second), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
 	return err
 }
 
-// readFile returns the certificates of a PEM file, at least one, and its private key in PEM form if
+// readPEMFile returns the certificates of a PEM file, at least one, and its private key in PEM form if
 // it has one.
-func readFile(name string) (certs []*x509.Certificate, key []byte, err error) {
+func readPEMFile(name string) (certs []*x509.Certificate, key []byte, err error) {
 	data, err := os.ReadFile(name)
 	if err != nil {
 		return nil, nil, err
@@ -247,7 +245,7 @@ func readFile(name string) (certs []*x509.Certificate, key []byte, err error) {
 	return certs, key, nil
 }
 
-func matches(cert *x509.Certificate, keyPEM []byte) []string {
+func keyMismatchProblems(cert *x509.Certificate, keyPEM []byte) []string {
 	key, err := certgen.ParseKey(keyPEM)
 	if err != nil {
 		return []string{err.Error()}
@@ -258,8 +256,8 @@ func matches(cert *x509.Certificate, keyPEM []byte) []string {
 	return nil
 }
 
-// dial returns the certificates that a port presents.
-func (o *inspectOptions) dial(ctx context.Context, address string) ([]*x509.Certificate, string, error) {
+// fetchPeerCertificates returns the certificates that a port presents.
+func (o *inspectOptions) fetchPeerCertificates(ctx context.Context, address string) ([]*x509.Certificate, string, error) {
 	var state *tls.ConnectionState
 	conf := &tls.Config{
 		InsecureSkipVerify: true, //nolint:gosec // invalid certificates are to be shown, too
@@ -273,7 +271,7 @@ func (o *inspectOptions) dial(ctx context.Context, address string) ([]*x509.Cert
 		}
 		conf.Certificates = []tls.Certificate{pair}
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -295,8 +293,8 @@ func (o *inspectOptions) dial(ctx context.Context, address string) ([]*x509.Cert
 	return nil, "", cli.Failf("%s presents no certificate", address)
 }
 
-// show writes the findings as text.
-func show(w io.Writer, f Finding) {
+// writeFinding writes a finding as text.
+func writeFinding(w io.Writer, f Finding) {
 	fmt.Fprintln(w, f.Source)
 	line := func(name, text string) {
 		if text != "" {
@@ -315,7 +313,7 @@ func show(w io.Writer, f Finding) {
 		line("Addresses", strings.Join(c.IPAddresses, ", "))
 		line("URIs", strings.Join(c.URIs, ", "))
 		line("Not before", c.NotBefore.Format(time.RFC3339))
-		line("Not after", c.NotAfter.Format(time.RFC3339)+remaining(c.NotAfter))
+		line("Not after", c.NotAfter.Format(time.RFC3339)+formatTimeLeft(c.NotAfter))
 		line("Key", c.Key)
 		line("Signed with", c.Signature)
 		line("Usages", strings.Join(c.Usages, ", "))
@@ -330,16 +328,16 @@ func show(w io.Writer, f Finding) {
 	}
 }
 
-func remaining(end time.Time) string {
+func formatTimeLeft(end time.Time) string {
 	left := time.Until(end)
 	if left <= 0 {
 		return " (expired)"
 	}
-	return " (" + age(left) + " left)"
+	return " (" + formatDuration(left) + " left)"
 }
 
-// age formats a duration in the largest suitable unit.
-func age(d time.Duration) string {
+// formatDuration formats a duration in the largest suitable unit.
+func formatDuration(d time.Duration) string {
 	if d < 2*day {
 		return d.Round(time.Minute).String()
 	}

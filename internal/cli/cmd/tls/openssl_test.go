@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
-// openssl runs it in the test's working directory.
-func openssl(t *testing.T, args ...string) string {
+// runOpenSSL runs openssl in the test's working directory.
+func runOpenSSL(t *testing.T, args ...string) string {
 	t.Helper()
 	path, err := exec.LookPath("openssl")
 	if err != nil {
@@ -28,19 +28,19 @@ func openssl(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// inspected returns ctl's description of the first certificate of source.
-func inspected(t *testing.T, source string, args ...string) (Finding, certgen.Description) {
+// inspectFirstCert returns ctl's description of the first certificate of source.
+func inspectFirstCert(t *testing.T, source string, args ...string) (Finding, certgen.Description) {
 	t.Helper()
 	var found []Finding
-	got := ok(t, append([]string{"inspect", "-format=json"}, append(args, source)...)...)
+	got := mustRunTLS(t, append([]string{"inspect", "-format=json"}, append(args, source)...)...)
 	if err := json.Unmarshal([]byte(got.Out), &found); err != nil || len(found) != 1 || len(found[0].Certificates) == 0 {
 		t.Fatalf("%s: %v\n%s", source, err, got.Out)
 	}
 	return found[0], found[0].Certificates[0]
 }
 
-// plain removes formatting differences between openssl and ctl from text.
-func plain(text string) string {
+// normalizeText removes formatting differences between openssl and ctl from text.
+func normalizeText(text string) string {
 	return strings.ToLower(strings.NewReplacer(":", "", " ", "", "\n", "").Replace(text))
 }
 
@@ -48,26 +48,26 @@ func plain(text string) string {
 // creates, and verifies them with openssl.
 func TestOpenSSLAgrees(t *testing.T) {
 	t.Chdir(t.TempDir())
-	ok(t, "ca", "create")
-	ok(t, "cert", "create", "-server", "-node", "n7", "-additional-dnsname", "more.example.com", "-additional-ipaddress", "10.1.2.3")
-	ok(t, "cert", "create", "-client")
-	ok(t, "cert", "create", "-cli")
+	mustRunTLS(t, "ca", "create")
+	mustRunTLS(t, "cert", "create", "-server", "-node", "n7", "-additional-dnsname", "more.example.com", "-additional-ipaddress", "10.1.2.3")
+	mustRunTLS(t, "cert", "create", "-client")
+	mustRunTLS(t, "cert", "create", "-cli")
 	for _, file := range []string{"consul-agent-ca.pem", "dc1-server-consul-0.pem", "dc1-client-consul-0.pem", "dc1-cli-consul-0.pem"} {
 		t.Run(file, func(t *testing.T) {
-			_, d := inspected(t, file)
-			text := plain(openssl(t, "x509", "-in", file, "-noout", "-serial", "-fingerprint", "-sha256"))
-			for _, want := range []string{"serial=" + plain(d.Serial), "fingerprint=" + plain(d.Fingerprint)} {
+			_, d := inspectFirstCert(t, file)
+			text := normalizeText(runOpenSSL(t, "x509", "-in", file, "-noout", "-serial", "-fingerprint", "-sha256"))
+			for _, want := range []string{"serial=" + normalizeText(d.Serial), "fingerprint=" + normalizeText(d.Fingerprint)} {
 				if !strings.Contains(strings.ReplaceAll(text, "serial=0", "serial="), strings.ReplaceAll(want, "serial=0", "serial=")) {
 					t.Errorf("openssl reports %s, ctl %s", text, want)
 				}
 			}
-			dates := openssl(t, "x509", "-in", file, "-noout", "-dates", "-dateopt", "iso_8601")
+			dates := runOpenSSL(t, "x509", "-in", file, "-noout", "-dates", "-dateopt", "iso_8601")
 			for name, at := range map[string]time.Time{"notBefore=": d.NotBefore, "notAfter=": d.NotAfter} {
 				if want := name + at.Format("2006-01-02 15:04:05Z"); !strings.Contains(dates, want) {
 					t.Errorf("openssl reports %s, ctl %s", dates, want)
 				}
 			}
-			names := openssl(t, "x509", "-in", file, "-noout", "-text")
+			names := runOpenSSL(t, "x509", "-in", file, "-noout", "-text")
 			for _, name := range d.DNSNames {
 				if !strings.Contains(names, "DNS:"+name) {
 					t.Errorf("openssl does not know the name %s", name)
@@ -93,7 +93,7 @@ func TestOpenSSLAgrees(t *testing.T) {
 			if d.CA != strings.Contains(names, "CA:TRUE") {
 				t.Errorf("ctl: an authority is %v, openssl reports the opposite", d.CA)
 			}
-			if got := openssl(t, "verify", "-CAfile", "consul-agent-ca.pem", file); got != file+": OK\n" {
+			if got := runOpenSSL(t, "verify", "-CAfile", "consul-agent-ca.pem", file); got != file+": OK\n" {
 				t.Errorf("openssl verify: %s", got)
 			}
 		})
@@ -103,8 +103,8 @@ func TestOpenSSLAgrees(t *testing.T) {
 // TestOpenSSLAgreesAboutAPort inspects a running server with both.
 func TestOpenSSLAgreesAboutAPort(t *testing.T) {
 	t.Chdir(t.TempDir())
-	ok(t, "ca", "create")
-	ok(t, "cert", "create", "-server")
+	mustRunTLS(t, "ca", "create")
+	mustRunTLS(t, "cert", "create", "-server")
 	cert, err := tls.LoadX509KeyPair("dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem")
 	if err != nil {
 		t.Fatal(err)
@@ -127,18 +127,18 @@ func TestOpenSSLAgreesAboutAPort(t *testing.T) {
 	}()
 	defer func() { l.Close(); <-served }()
 	address := l.Addr().(*net.TCPAddr).String()
-	said := openssl(t, "s_client", "-connect", address, "-CAfile", "consul-agent-ca.pem", "-servername", "server.dc1.consul", "-verify_hostname", "server.dc1.consul", "-verify_return_error")
-	if !strings.Contains(said, "Verification: OK") || !strings.Contains(said, "Verified peername: server.dc1.consul") {
-		t.Errorf("openssl s_client:\n%s", said)
+	output := runOpenSSL(t, "s_client", "-connect", address, "-CAfile", "consul-agent-ca.pem", "-servername", "server.dc1.consul", "-verify_hostname", "server.dc1.consul", "-verify_return_error")
+	if !strings.Contains(output, "Verification: OK") || !strings.Contains(output, "Verified peername: server.dc1.consul") {
+		t.Errorf("openssl s_client:\n%s", output)
 	}
-	finding, d := inspected(t, address, "-ca-file", "consul-agent-ca.pem", "-tls-server-name", "server.dc1.consul")
+	finding, d := inspectFirstCert(t, address, "-ca-file", "consul-agent-ca.pem", "-tls-server-name", "server.dc1.consul")
 	if len(finding.Problems) != 0 {
 		t.Errorf("ctl finds %q", finding.Problems)
 	}
-	if _, file := inspected(t, "dc1-server-consul-0.pem"); d.Fingerprint != file.Fingerprint {
+	if _, file := inspectFirstCert(t, "dc1-server-consul-0.pem"); d.Fingerprint != file.Fingerprint {
 		t.Errorf("ctl sees %s at the port, %s in the file", d.Fingerprint, file.Fingerprint)
 	}
-	if !strings.Contains(finding.Connection, "1.3") || !strings.Contains(said, "TLSv1.3") {
-		t.Errorf("ctl reports %q, openssl\n%s", finding.Connection, said)
+	if !strings.Contains(finding.Connection, "1.3") || !strings.Contains(output, "TLSv1.3") {
+		t.Errorf("ctl reports %q, openssl\n%s", finding.Connection, output)
 	}
 }

@@ -1,8 +1,8 @@
-// Package tls holds the commands that create and inspect certificates of agents. They do not
-// connect to an agent, except that inspect can show the certificates that a port presents.
+// Package tls implements the commands that create and inspect agent certificates. They do not connect to an agent,
+// except that inspect can show the certificates that a port presents.
 //
-// Rules: an existing file is never overwritten; a private key is readable only by its owner and is
-// never printed. Names of files and flags are those of Consul's command.
+// Invariants: an existing file is never overwritten; a private key is readable only by its owner and is never printed.
+// File names and flags match Consul's command.
 package tls
 
 import (
@@ -20,7 +20,7 @@ import (
 
 const day = 24 * time.Hour
 
-// NewCommand returns `ctl tls` with its commands.
+// NewCommand returns `ctl tls` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("tls", "Create and inspect certificates of agents", `ctl tls ca create
 ctl tls cert create -server -dc dc1
@@ -54,7 +54,7 @@ servers: keep it off the machines of the cluster.`,
 		Example: `ctl tls ca create
 ctl tls ca create -domain example -days 3650 -name-constraint`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runCACreate(cmd) },
 	}
 	fl := cmd.Flags()
 	fl.IntVar(&o.days, "days", 1825, "`DAYS` the authority is valid for")
@@ -67,11 +67,11 @@ ctl tls ca create -domain example -days 3650 -name-constraint`,
 	return cmd
 }
 
-func (o *caOptions) run(cmd *cobra.Command) error {
+func (o *caOptions) runCACreate(cmd *cobra.Command) error {
 	if o.days <= 0 {
 		return cli.Usagef(cmd, "-days must be a positive number, not %d", o.days)
 	}
-	domain, err := domainOf(cmd, o.domain)
+	domain, err := parseDomainFlag(cmd, o.domain)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (o *caOptions) run(cmd *cobra.Command) error {
 		allowed = append([]string{domain, "localhost"}, o.constraints...)
 	}
 	certFile, keyFile := domain+"-agent-ca.pem", domain+"-agent-ca-key.pem"
-	if err := absent(certFile, keyFile); err != nil {
+	if err := checkFilesAbsent(certFile, keyFile); err != nil {
 		return err
 	}
 	if ok, err := o.change.Begin("create a certificate authority for the domain %s, valid for %d days, in %s and %s", domain, o.days, certFile, keyFile); !ok {
@@ -95,11 +95,11 @@ func (o *caOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return save(o.change, certFile, ca.CertPEM, keyFile, ca.KeyPEM)
+	return saveCertAndKey(o.change, certFile, ca.CertPEM, keyFile, ca.KeyPEM)
 }
 
-// domainOf validates the value of -domain.
-func domainOf(cmd *cobra.Command, text string) (string, error) {
+// parseDomainFlag normalizes and validates the value of -domain.
+func parseDomainFlag(cmd *cobra.Command, text string) (string, error) {
 	domain := certgen.NormalizeDomain(text)
 	if domain == "" || strings.ContainsAny(domain, "/\\ \t\n*") || strings.HasPrefix(domain, ".") {
 		return "", cli.Usagef(cmd, "-domain %q is not the name of a domain", text)
@@ -107,8 +107,8 @@ func domainOf(cmd *cobra.Command, text string) (string, error) {
 	return domain, nil
 }
 
-// absent fails if one of the files exists.
-func absent(files ...string) error {
+// checkFilesAbsent fails if one of the files exists.
+func checkFilesAbsent(files ...string) error {
 	for _, name := range files {
 		if _, err := os.Lstat(name); err == nil {
 			return cli.Failf("%s already exists. Nothing was written: move it away, or use another directory", name)
@@ -117,12 +117,12 @@ func absent(files ...string) error {
 	return nil
 }
 
-// save writes a certificate and its key, or neither of them.
-func save(change *cli.Change, certFile string, cert []byte, keyFile string, key []byte) error {
-	if err := write(certFile, cert, 0o644); err != nil {
+// saveCertAndKey writes a certificate and its key, or neither of them.
+func saveCertAndKey(change *cli.Change, certFile string, cert []byte, keyFile string, key []byte) error {
+	if err := writeNewFile(certFile, cert, 0o644); err != nil {
 		return err
 	}
-	if err := write(keyFile, key, 0o600); err != nil {
+	if err := writeNewFile(keyFile, key, 0o600); err != nil {
 		return errors.Join(err, os.Remove(certFile))
 	}
 	for _, name := range []string{certFile, keyFile} {
@@ -133,8 +133,8 @@ func save(change *cli.Change, certFile string, cert []byte, keyFile string, key 
 	return nil
 }
 
-// write creates a file; it never replaces an existing one.
-func write(name string, data []byte, mode os.FileMode) error {
+// writeNewFile creates a file; it never replaces an existing one.
+func writeNewFile(name string, data []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	switch {
 	case errors.Is(err, fs.ErrExist):

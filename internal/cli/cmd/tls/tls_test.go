@@ -13,35 +13,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
-// do runs ctl tls in the test's working directory.
-func do(t *testing.T, args ...string) clitest.Result {
+// runTLS runs ctl tls in the test's working directory.
+func runTLS(t *testing.T, args ...string) clitest.Result {
 	t.Helper()
 	return clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"tls"}, args...)})
 }
 
-func ok(t *testing.T, args ...string) clitest.Result {
+func mustRunTLS(t *testing.T, args ...string) clitest.Result {
 	t.Helper()
-	got := do(t, args...)
+	got := runTLS(t, args...)
 	if got.Code != 0 {
 		t.Fatalf("%q: exit code %d: %s%s", args, got.Code, got.Out, got.Err)
 	}
 	return got
 }
 
-func TestThreeCommands(t *testing.T) {
+func TestCreateAndInspect(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if got := ok(t, "ca", "create"); got.Out != "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n" {
+	if got := mustRunTLS(t, "ca", "create"); got.Out != "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n" {
 		t.Errorf("ca create: %q", got.Out)
 	}
-	got := ok(t, "cert", "create", "-server")
+	got := mustRunTLS(t, "cert", "create", "-server")
 	if !strings.Contains(got.Out, "WARNING") || !strings.HasSuffix(got.Out, "==> Using consul-agent-ca.pem and consul-agent-ca-key.pem\n==> Saved dc1-server-consul-0.pem\n==> Saved dc1-server-consul-0-key.pem\n") {
 		t.Errorf("cert create -server: %q", got.Out)
 	}
-	ok(t, "cert", "create", "-server", "-node", "n7")
-	if got := ok(t, "cert", "create", "-client", "-dc", "DC2"); strings.Contains(got.Out, "WARNING") || !strings.Contains(got.Out, "dc2-client-consul-0.pem") {
+	mustRunTLS(t, "cert", "create", "-server", "-node", "n7")
+	if got := mustRunTLS(t, "cert", "create", "-client", "-dc", "DC2"); strings.Contains(got.Out, "WARNING") || !strings.Contains(got.Out, "dc2-client-consul-0.pem") {
 		t.Errorf("cert create -client: %q", got.Out)
 	}
-	ok(t, "cert", "create", "-cli")
+	mustRunTLS(t, "cert", "create", "-cli")
 	modes := map[string]os.FileMode{}
 	files, err := os.ReadDir(".")
 	if err != nil {
@@ -66,7 +66,7 @@ func TestThreeCommands(t *testing.T) {
 	if len(modes) != 10 {
 		t.Errorf("files: %v", modes)
 	}
-	got = ok(t, "inspect", "-ca-file", "consul-agent-ca.pem", "dc1-server-consul-1.pem")
+	got = mustRunTLS(t, "inspect", "-ca-file", "consul-agent-ca.pem", "dc1-server-consul-1.pem")
 	for _, want := range []string{"server.dc1.consul, n7.server.dc1.consul, localhost", "127.0.0.1", "server of datacenter dc1", "leads to consul-agent-ca.pem", "ECDSA P-256"} {
 		if !strings.Contains(got.Out, want) {
 			t.Errorf("inspect does not say %q:\n%s", want, got.Out)
@@ -77,19 +77,19 @@ func TestThreeCommands(t *testing.T) {
 // TestDryRuns checks that a dry run reports the same errors and writes no file.
 func TestDryRuns(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if got := ok(t, "ca", "create", "-dry-run"); got.Out != "Dry run, nothing was changed. Would create a certificate authority for the domain consul, valid for 1825 days, in consul-agent-ca.pem and consul-agent-ca-key.pem\n" {
+	if got := mustRunTLS(t, "ca", "create", "-dry-run"); got.Out != "Dry run, nothing was changed. Would create a certificate authority for the domain consul, valid for 1825 days, in consul-agent-ca.pem and consul-agent-ca-key.pem\n" {
 		t.Errorf("ca create: %q", got.Out)
 	}
-	if got := do(t, "cert", "create", "-client", "-dry-run"); got.Code != 1 || !strings.HasPrefix(got.Err, "the authority's certificate cannot be read") {
+	if got := runTLS(t, "cert", "create", "-client", "-dry-run"); got.Code != 1 || !strings.HasPrefix(got.Err, "the authority's certificate cannot be read") {
 		t.Errorf("cert create without an authority: %+v", got)
 	}
-	if got := ok(t, "ca", "create", "-o", "name"); got.Out != "consul-agent-ca.pem\nconsul-agent-ca-key.pem\n" {
+	if got := mustRunTLS(t, "ca", "create", "-o", "name"); got.Out != "consul-agent-ca.pem\nconsul-agent-ca-key.pem\n" {
 		t.Errorf("names of what was made: %q", got.Out)
 	}
-	if got := ok(t, "cert", "create", "-client", "-dry-run"); !strings.HasSuffix(got.Out, "in dc1-client-consul-0.pem and dc1-client-consul-0-key.pem\n") {
+	if got := mustRunTLS(t, "cert", "create", "-client", "-dry-run"); !strings.HasSuffix(got.Out, "in dc1-client-consul-0.pem and dc1-client-consul-0-key.pem\n") {
 		t.Errorf("cert create: %q", got.Out)
 	}
-	if got := do(t, "ca", "create", "-dry-run"); got.Code != 1 || !strings.Contains(got.Err, "already exists") {
+	if got := runTLS(t, "ca", "create", "-dry-run"); got.Code != 1 || !strings.Contains(got.Err, "already exists") {
 		t.Errorf("of files that are there: %+v", got)
 	}
 	if files, err := os.ReadDir("."); err != nil || len(files) != 2 {
@@ -97,14 +97,14 @@ func TestDryRuns(t *testing.T) {
 	}
 }
 
-func TestInspectForms(t *testing.T) {
+func TestInspectFormats(t *testing.T) {
 	t.Chdir(t.TempDir())
-	ok(t, "ca", "create", "-common-name", "test")
-	got := ok(t, "inspect", "-o", "table", "consul-agent-ca.pem")
+	mustRunTLS(t, "ca", "create", "-common-name", "test")
+	got := mustRunTLS(t, "inspect", "-o", "table", "consul-agent-ca.pem")
 	if !strings.HasPrefix(got.Out, "Source               #  Subject ") || !strings.Contains(got.Out, "consul-agent-ca.pem  1  CN=test") {
 		t.Errorf("table: %s", got.Out)
 	}
-	got = ok(t, "inspect", "-o", "go-template={{range .}}{{(index .Certificates 0).CA}}{{end}}", "consul-agent-ca.pem")
+	got = mustRunTLS(t, "inspect", "-o", "go-template={{range .}}{{(index .Certificates 0).CA}}{{end}}", "consul-agent-ca.pem")
 	if got.Out != "true" {
 		t.Errorf("template: %q", got.Out)
 	}
@@ -112,10 +112,10 @@ func TestInspectForms(t *testing.T) {
 
 func TestBadInput(t *testing.T) {
 	t.Chdir(t.TempDir())
-	ok(t, "ca", "create")
-	ok(t, "ca", "create", "-domain", "other")
-	ok(t, "ca", "create", "-domain", "strict", "-name-constraint", "-additional-name-constraint", "example")
-	before := read(t, "consul-agent-ca.pem")
+	mustRunTLS(t, "ca", "create")
+	mustRunTLS(t, "ca", "create", "-domain", "other")
+	mustRunTLS(t, "ca", "create", "-domain", "strict", "-name-constraint", "-additional-name-constraint", "example")
+	before := mustReadFile(t, "consul-agent-ca.pem")
 	tests := []struct {
 		name string
 		args []string
@@ -144,13 +144,13 @@ func TestBadInput(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := do(t, tt.args...)
+			got := runTLS(t, tt.args...)
 			if got.Code != 1 || !strings.Contains(got.Err, tt.want) {
 				t.Errorf("exit code %d, want %q in:\n%s", got.Code, tt.want, got.Err)
 			}
 		})
 	}
-	if read(t, "consul-agent-ca.pem") != before {
+	if mustReadFile(t, "consul-agent-ca.pem") != before {
 		t.Error("an authority was written over")
 	}
 	files, _ := filepath.Glob("dc1-*")
@@ -159,7 +159,7 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func read(t *testing.T, name string) string {
+func mustReadFile(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	if err != nil {
@@ -168,7 +168,7 @@ func read(t *testing.T, name string) string {
 	return string(b)
 }
 
-func TestInspectSaysWhatIsWrong(t *testing.T) {
+func TestInspectReportsProblems(t *testing.T) {
 	dir := t.TempDir()
 	ca, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 	if err != nil {
@@ -211,7 +211,7 @@ func TestInspectSaysWhatIsWrong(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := do(t, append([]string{"inspect", "-format", "json"}, tt.args...)...)
+			got := runTLS(t, append([]string{"inspect", "-format", "json"}, tt.args...)...)
 			var found []Finding
 			if err := json.Unmarshal([]byte(got.Out), &found); err != nil || len(found) != 1 {
 				t.Fatalf("%v in %s%s", err, got.Out, got.Err)
@@ -231,9 +231,9 @@ func TestInspectSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestAge(t *testing.T) {
+func TestFormatDuration(t *testing.T) {
 	for d, want := range map[time.Duration]string{90 * time.Minute: "1h30m0s", 49 * time.Hour: "2 days", 365 * day: "365 days"} {
-		if got := age(d); got != want {
+		if got := formatDuration(d); got != want {
 			t.Errorf("%v: got %q", d, got)
 		}
 	}

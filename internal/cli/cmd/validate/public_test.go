@@ -46,13 +46,13 @@ func TestPublicConfigurations(t *testing.T) {
 			t.Errorf("the table has %s, which is no file of testdata/public", name)
 			return line
 		}
-		warnings, err := start(t, files[name])
+		warnings, err := simulateAgentStart(t, files[name])
 		for _, w := range warnings {
 			if w.Where == (config.Origin{}) {
 				t.Errorf("%s: a warning without a place: %v", name, w)
 			}
 		}
-		got := outcome(warnings, err)
+		got := formatOutcome(warnings, err)
 		delete(files, name)
 		if got != want && !*update {
 			t.Errorf("%s\n got %s\nwant %s", name, got, want)
@@ -88,8 +88,8 @@ func publicFiles(t *testing.T) map[string][]string {
 	return files
 }
 
-// start performs all steps of `ctl agent` for its flags and files up to opening a port.
-func start(t *testing.T, files []string) ([]config.Warning, error) {
+// simulateAgentStart performs all steps of `ctl agent` for its flags and files, up to opening a port.
+func simulateAgentStart(t *testing.T, files []string) ([]config.Warning, error) {
 	t.Helper()
 	args := []string{"agent", "-data-dir=data"}
 	for _, path := range files {
@@ -115,21 +115,21 @@ func start(t *testing.T, files []string) ([]config.Warning, error) {
 		return warnings, err
 	}
 	makeCertificates(t, c)
-	_, more, err := inspect(c, config.Host{Addresses: oneAddress{}, Hostname: func() (string, error) { return "host", nil }, Stat: os.Stat})
+	_, more, err := validateOnHost(c, config.Host{Addresses: singleAddressHost{}, Hostname: func() (string, error) { return "host", nil }, Stat: os.Stat})
 	return append(warnings, more...), err
 }
 
-// makeCertificates writes the files certs/ca.pem, agent.pem and agent-key.pem for a
-// server of the datacenter and domain of c.
+// makeCertificates writes the files certs/ca.pem, agent.pem and agent-key.pem for a server in c's datacenter and
+// domain.
 func makeCertificates(t *testing.T, c *config.Config) {
 	t.Helper()
-	authority, err := certgen.NewCA(certgen.CAOptions{Validity: 48 * time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Validity: 48 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, key, err := authority.Issue(certgen.Options{Role: certgen.Server, Datacenter: c.Datacenter, Domain: c.Domain, Validity: 24 * time.Hour})
+	cert, key, err := ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: c.Datacenter, Domain: c.Domain, Validity: 24 * time.Hour})
 	err = errors.Join(err, os.MkdirAll("certs", 0o700),
-		os.WriteFile("certs/ca.pem", authority.CertPEM, 0o600),
+		os.WriteFile("certs/ca.pem", ca.CertPEM, 0o600),
 		os.WriteFile("certs/agent.pem", cert, 0o600),
 		os.WriteFile("certs/agent-key.pem", key, 0o600))
 	if err != nil {
@@ -137,9 +137,9 @@ func makeCertificates(t *testing.T, c *config.Config) {
 	}
 }
 
-// outcome formats the result of a start as in the table: the error that stops the agent, and the
+// formatOutcome formats the result of a start as in the table: the error that stops the agent, and the
 // key of every warning.
-func outcome(warnings []config.Warning, err error) string {
+func formatOutcome(warnings []config.Warning, err error) string {
 	var parts []string
 	if problems, ok := errors.AsType[config.Problems](err); ok {
 		for _, p := range problems {
@@ -177,15 +177,15 @@ func outcome(warnings []config.Warning, err error) string {
 	return strings.Join(parts, "; ")
 }
 
-// oneAddress is a machine with a single private address, which all templates return.
-type oneAddress struct{}
+// singleAddressHost is a host with a single private address, which all templates return.
+type singleAddressHost struct{}
 
-func (oneAddress) Expand(template string) (string, error) {
+func (singleAddressHost) Expand(template string) (string, error) {
 	return regexp.MustCompile(`\{\{.*?\}\}`).ReplaceAllString(template, "10.0.0.9"), nil
 }
 
-func (oneAddress) PrivateIPv4() ([]netip.Addr, error) {
+func (singleAddressHost) PrivateIPv4() ([]netip.Addr, error) {
 	return []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, 9})}, nil
 }
 
-func (oneAddress) PublicIPv6() ([]netip.Addr, error) { return nil, nil }
+func (singleAddressHost) PublicIPv6() ([]netip.Addr, error) { return nil, nil }

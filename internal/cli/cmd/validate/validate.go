@@ -1,6 +1,6 @@
-// Package validate holds the command that checks configuration files without starting an agent. It
-// applies the rules of packages config, tlsconf, declared and watch, as the agent does at its
-// start; texts and exit codes follow Consul's command line.
+// Package validate implements the command that checks configuration files without starting an agent. It applies the
+// same validation as the agent at startup, from packages config, tlsconf, definitions and watch. Output and exit codes
+// match Consul's CLI.
 package validate
 
 import (
@@ -23,15 +23,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-type options struct {
+type validateOptions struct {
 	f          *cli.Factory
 	out        *cli.Output
 	quiet      bool
 	fileFormat string
 }
 
-// result is the JSON form.
-type result struct {
+// validationResult is the JSON output.
+type validationResult struct {
 	Valid    bool
 	Warnings []string
 	Problems []string
@@ -39,7 +39,7 @@ type result struct {
 
 // NewCommand returns `ctl validate`. It does not connect to an agent.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{f: f}
+	o := &validateOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "validate [options] FILE_OR_DIR...",
 		Short: "Check configuration files",
@@ -51,7 +51,7 @@ advertise, are warnings.
 Exits 0 if the configuration is valid, with or without warnings.`,
 		Example: `ctl validate /etc/ctl.d
 ctl validate -quiet server.json && ctl reload`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runValidate(cmd, args) },
 	}
 	cmd.Flags().BoolVar(&o.quiet, "quiet", false, "print nothing if the configuration is valid")
 	cmd.Flags().StringVar(&o.fileFormat, "config-format", "", "`FORMAT` of every file, whatever its name: hcl or json")
@@ -59,16 +59,16 @@ ctl validate -quiet server.json && ctl reload`,
 	return cmd
 }
 
-func (o *options) run(cmd *cobra.Command, paths []string) error {
+func (o *validateOptions) runValidate(cmd *cobra.Command, paths []string) error {
 	if len(paths) == 0 {
 		return cli.Usagef(cmd, "Must specify at least one config file or directory")
 	}
 	if o.fileFormat != "" && o.fileFormat != "hcl" && o.fileFormat != "json" {
 		return cli.Usagef(cmd, "-config-format must be hcl or json, not %q", o.fileFormat)
 	}
-	warnings, err := check(paths, o.fileFormat)
+	warnings, err := validateFiles(paths, o.fileFormat)
 	if !o.out.Pretty() {
-		return o.listed(warnings, err)
+		return o.printStructuredResult(warnings, err)
 	}
 	if !o.quiet || err != nil {
 		for _, w := range warnings {
@@ -84,10 +84,10 @@ func (o *options) run(cmd *cobra.Command, paths []string) error {
 	return nil
 }
 
-// finding is a row of the listing.
+// finding is one warning or problem in the table.
 type finding struct{ Severity, Text string }
 
-var view = cli.View[finding]{
+var findingView = cli.View[finding]{
 	Columns: []cli.Column[finding]{
 		{Name: "Severity", Value: func(f finding) string { return f.Severity }, Tone: func(f finding) iostreams.Tone {
 			if f.Severity == "problem" {
@@ -99,7 +99,7 @@ var view = cli.View[finding]{
 	},
 }
 
-func (r result) rows() []finding {
+func (r validationResult) findingRows() []finding {
 	var list []finding
 	for _, text := range r.Problems {
 		list = append(list, finding{"problem", text})
@@ -110,9 +110,9 @@ func (r result) rows() []finding {
 	return list
 }
 
-// listed writes the findings in the output format that was given.
-func (o *options) listed(warnings []config.Warning, err error) error {
-	r := result{Valid: err == nil, Warnings: []string{}, Problems: []string{}}
+// printStructuredResult writes the findings in the requested output format.
+func (o *validateOptions) printStructuredResult(warnings []config.Warning, err error) error {
+	r := validationResult{Valid: err == nil, Warnings: []string{}, Problems: []string{}}
 	for _, w := range warnings {
 		r.Warnings = append(r.Warnings, w.String())
 	}
@@ -125,7 +125,7 @@ func (o *options) listed(warnings []config.Warning, err error) error {
 	case err != nil:
 		r.Problems = append(r.Problems, err.Error())
 	}
-	if err := cli.ShowDocument(o.out, view, r, r.rows(), nil); err != nil {
+	if err := cli.ShowDocument(o.out, findingView, r, r.findingRows(), nil); err != nil {
 		return err
 	}
 	if err != nil {
@@ -134,8 +134,8 @@ func (o *options) listed(warnings []config.Warning, err error) error {
 	return nil
 }
 
-// check runs all checks that the agent performs on its files before it opens a port.
-func check(paths []string, format string) ([]config.Warning, error) {
+// validateFiles runs all checks that the agent performs on its files before it opens a port.
+func validateFiles(paths []string, format string) ([]config.Warning, error) {
 	sources, warnings, err := hclfile.ReadPaths(hclfile.OS{}, paths, format)
 	if err != nil {
 		return warnings, err
@@ -145,46 +145,46 @@ func check(paths []string, format string) ([]config.Warning, error) {
 	if err != nil {
 		return warnings, err
 	}
-	rt, more, err := inspect(c, config.LocalHost())
-	return slices.Concat(warnings, more, foreign(rt)), err
+	rt, more, err := validateOnHost(c, config.LocalHost())
+	return slices.Concat(warnings, more, nonLocalAddressWarnings(rt)), err
 }
 
-// inspect validates a configuration and the state of this machine, without keeping a port open.
-// Problems of this machine only are warnings.
-func inspect(c *config.Config, m config.Host) (*config.Runtime, []config.Warning, error) {
-	var found findings
-	rt, warnings, err := c.Resolve(m)
-	found.add(warnings, err)
+// validateOnHost validates a configuration and the state of the host, without keeping a port open. Problems specific to
+// this host are warnings.
+func validateOnHost(c *config.Config, host config.Host) (*config.Runtime, []config.Warning, error) {
+	var found findingCollector
+	rt, warnings, err := c.Resolve(host)
+	found.addResult(warnings, err)
 	found.problems = slices.DeleteFunc(found.problems, func(p config.Problem) bool {
-		if p.Here { // the configuration may be for another machine
+		if p.Here { // the configuration may be for another host
 			found.warnings = append(found.warnings, config.Warning{Where: p.Where, Key: p.Key, Text: "the agent cannot start on this machine: " + p.What})
 		}
 		return p.Here
 	})
-	found.add(Contents(rt))
-	return rt, found.warnings, found.err()
+	found.addResult(CheckContents(rt))
+	return rt, found.warnings, found.problemsOrNil()
 }
 
-// Contents checks the parts of a configuration that package config does not know: certificate files, services, checks, watches and
-// configuration entries. Its error is a config.Problems.
-func Contents(rt *config.Runtime) ([]config.Warning, error) {
-	var found findings
+// CheckContents validates the parts of a configuration that package config does not know: certificate files, services,
+// checks, watches and config entries. Its error is a config.Problems.
+func CheckContents(rt *config.Runtime) ([]config.Warning, error) {
+	var found findingCollector
 	_, err := tlsconf.New(rt.TLSConfig(nil))
-	found.add(nil, err)
-	found.add(services(rt.Config))
-	found.add(nil, watches(rt.Config))
+	found.addResult(nil, err)
+	found.addResult(validateServices(rt.Config))
+	found.addResult(nil, validateWatches(rt.Config))
 	_, err = definitions.Entries(rt.Config)
-	found.add(nil, err)
-	return found.warnings, found.err()
+	found.addResult(nil, err)
+	return found.warnings, found.problemsOrNil()
 }
 
-// findings collects the results of several checks.
-type findings struct {
+// findingCollector collects the results of several checks.
+type findingCollector struct {
 	warnings []config.Warning
 	problems config.Problems
 }
 
-func (f *findings) add(warnings []config.Warning, err error) {
+func (f *findingCollector) addResult(warnings []config.Warning, err error) {
 	f.warnings = append(f.warnings, warnings...)
 	if found, ok := errors.AsType[config.Problems](err); ok {
 		f.problems = append(f.problems, found...)
@@ -193,36 +193,36 @@ func (f *findings) add(warnings []config.Warning, err error) {
 	}
 }
 
-func (f *findings) err() error {
+func (f *findingCollector) problemsOrNil() error {
 	if len(f.problems) > 0 {
 		return f.problems
 	}
 	return nil
 }
 
-// foreign returns warnings for listen addresses that this machine does not have.
-func foreign(rt *config.Runtime) []config.Warning {
-	at := map[netip.Addr]string{rt.SerfLAN.Bind.Addr(): "bind_addr", rt.SerfWAN.Bind.Addr(): "serf_wan"}
+// nonLocalAddressWarnings returns warnings for listen addresses that this host does not have.
+func nonLocalAddressWarnings(rt *config.Runtime) []config.Warning {
+	settingByAddr := map[netip.Addr]string{rt.SerfLAN.Bind.Addr(): "bind_addr", rt.SerfWAN.Bind.Addr(): "serf_wan"}
 	for _, l := range slices.Concat(rt.HTTP, rt.HTTPS, rt.DNS) {
 		if a, err := netip.ParseAddrPort(l.Address); l.Network == "tcp" && err == nil {
-			at[a.Addr()] = "client_addr"
+			settingByAddr[a.Addr()] = "client_addr"
 		}
 	}
-	delete(at, netip.Addr{})
+	delete(settingByAddr, netip.Addr{})
 	var warnings []config.Warning
-	for _, ip := range slices.SortedFunc(maps.Keys(at), netip.Addr.Compare) {
+	for _, ip := range slices.SortedFunc(maps.Keys(settingByAddr), netip.Addr.Compare) {
 		listener, err := net.Listen("tcp", netip.AddrPortFrom(ip, 0).String())
 		if err == nil {
-			_ = listener.Close() // the listener was only a test
+			_ = listener.Close() // the listener was only a probe
 		} else if errors.Is(err, syscall.EADDRNOTAVAIL) {
-			warnings = append(warnings, config.Warning{Where: rt.Origin(at[ip]), Key: at[ip], Text: fmt.Sprintf("the agent cannot start on this machine, which does not have the address %s", ip)})
+			warnings = append(warnings, config.Warning{Where: rt.Origin(settingByAddr[ip]), Key: settingByAddr[ip], Text: fmt.Sprintf("the agent cannot start on this machine, which does not have the address %s", ip)})
 		}
 	}
 	return warnings
 }
 
-// services validates the services and checks of the files.
-func services(c *config.Config) ([]config.Warning, error) {
+// validateServices validates the services and checks defined in the files.
+func validateServices(c *config.Config) ([]config.Warning, error) {
 	d, err := definitions.Read(c)
 	if err != nil || len(d.Orphans) == 0 {
 		return d.Warnings, err
@@ -236,7 +236,7 @@ func services(c *config.Config) ([]config.Warning, error) {
 	return d.Warnings, nil
 }
 
-func watches(c *config.Config) error {
+func validateWatches(c *config.Config) error {
 	var problems config.Problems
 	for _, d := range c.Watches {
 		if _, err := watch.Parse([]byte(d.JSON), "", nil); err != nil {

@@ -71,9 +71,9 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// TestRefusesWhatTheAgentRefuses checks files with which the agent exits at its start, and one that
-// may be invalid only on this machine.
-func TestRefusesWhatTheAgentRefuses(t *testing.T) {
+// TestRejectsWhatTheAgentRejects checks files with which the agent exits at startup, and one that may be invalid only
+// on this host.
+func TestRejectsWhatTheAgentRejects(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []struct{ name, text, problem string }{
 		{"invalid bind_addr", `"bind_addr": "zz"`, `bind_addr: "zz" is not an IP address`},
@@ -104,15 +104,15 @@ func TestRefusesWhatTheAgentRefuses(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"validate", file}})
-			if refused := got.Code != 0; refused != (c.problem != "") || !strings.Contains(got.Err, c.problem) {
+			if rejected := got.Code != 0; rejected != (c.problem != "") || !strings.Contains(got.Err, c.problem) {
 				t.Errorf("validate of %s: exit code %d, %s; want %q", text, got.Code, got.Err, c.problem)
 			}
 		})
 	}
 }
 
-// TestShippedConfigurations validates the configurations that operators start with: the example
-// directories, the file of the packages, that in the manifest for Kubernetes, and every file shown in the guides.
+// TestShippedConfigurations validates the configurations that operators start with: the example directories, the
+// packaged file, the one in the Kubernetes manifest, and every file shown in the guides.
 func TestShippedConfigurations(t *testing.T) {
 	const root = "../../../.."
 	var paths []string
@@ -130,7 +130,7 @@ func TestShippedConfigurations(t *testing.T) {
 			}
 		}
 	}
-	shown := append(shownFiles(t, filepath.Join(root, "docs")), kubernetesConfiguration(t, filepath.Join(root, "configs/deploy/kubernetes.yaml")))
+	shown := append(extractDocConfigs(t, filepath.Join(root, "docs")), kubernetesConfiguration(t, filepath.Join(root, "configs/deploy/kubernetes.yaml")))
 	if len(paths) < 9 || len(shown) < 9 {
 		t.Fatalf("only %d configurations and %d shown ones found", len(paths), len(shown))
 	}
@@ -146,9 +146,8 @@ func TestShippedConfigurations(t *testing.T) {
 	}
 }
 
-// shownFiles writes the blocks of JSON in guides and tutorials to files of their
-// own, named after the page.
-func shownFiles(t *testing.T, docs string) []string {
+// extractDocConfigs writes each JSON block in the guides and tutorials to its own file, named after the page.
+func extractDocConfigs(t *testing.T, docs string) []string {
 	t.Helper()
 	block := regexp.MustCompile("(?ms)^ *```json\n(.*?)^ *```")
 	dir := t.TempDir()
@@ -175,7 +174,7 @@ func shownFiles(t *testing.T, docs string) []string {
 	return files
 }
 
-// kubernetesConfiguration writes the configuration of the servers in a manifest to a file.
+// kubernetesConfiguration writes the server configuration in a manifest to a file.
 func kubernetesConfiguration(t *testing.T, manifest string) string {
 	t.Helper()
 	text, err := os.ReadFile(manifest)

@@ -1,4 +1,4 @@
-// Package version holds the command that shows the version of this program.
+// Package version implements the command that shows the version of this binary.
 package version
 
 import (
@@ -10,22 +10,22 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// protocols are the supported gossip protocol versions. Source: Serf.
-type protocols struct{ Default, Min, Max int }
+// protocolVersions are the supported gossip protocol versions. Source: Serf.
+type protocolVersions struct{ Default, Min, Max int }
 
-// info is the JSON form, as Consul's, with CtlVersion added. Programs compare Version with releases
-// of Consul, so it is the release that this program is compatible with, as in agent/self.
-type info struct {
+// versionInfo is the JSON output: Consul's, with CtlVersion added. Tools compare Version with Consul releases, so it is
+// the release that this binary is compatible with, as in agent/self.
+type versionInfo struct {
 	Version    string
 	CtlVersion string
 	Revision   string
 	Prerelease string // always empty: Version has no prerelease
 	BuildDate  string
-	RPC        protocols
+	RPC        protocolVersions
 }
 
-// NewCommand returns `ctl version`. It does not connect to an agent. The first line is "ctl
-// v0.1.0", this program's own version; the compatible version of Consul is on a separate line.
+// NewCommand returns `ctl version`. It does not connect to an agent. The first line is this binary's own version, such
+// as "ctl v0.1.0"; the compatible Consul version is on a separate line.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
@@ -36,10 +36,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 ctl version -format json`,
 		Args: cli.NoArguments,
 		RunE: func(*cobra.Command, []string) error {
-			p := protocols{Default: 2, Min: 2, Max: 3}
-			i := info{Version: buildinfo.ConsulCompat, CtlVersion: f.Build.Version, Revision: f.Build.Commit, BuildDate: f.Build.Date, RPC: p}
-			return cli.ShowDocument(out, view, i, []info{i}, func(w io.Writer) error {
-				_, err := io.WriteString(w, text(f.Build, p))
+			p := protocolVersions{Default: 2, Min: 2, Max: 3}
+			i := versionInfo{Version: buildinfo.ConsulCompat, CtlVersion: f.Build.Version, Revision: f.Build.Commit, BuildDate: f.Build.Date, RPC: p}
+			return cli.ShowDocument(out, versionView, i, []versionInfo{i}, func(w io.Writer) error {
+				_, err := io.WriteString(w, formatVersion(f.Build, p))
 				return err
 			})
 		},
@@ -48,17 +48,17 @@ ctl version -format json`,
 	return cmd
 }
 
-var view = cli.View[info]{
+var versionView = cli.View[versionInfo]{
 	Indent: "   ",
-	Columns: []cli.Column[info]{
-		{Name: "CtlVersion", Value: func(i info) string { return i.CtlVersion }},
-		{Name: "Version", Value: func(i info) string { return i.Version }},
-		{Name: "Revision", Wide: true, Value: func(i info) string { return i.Revision }},
-		{Name: "BuildDate", Wide: true, Value: func(i info) string { return i.BuildDate }},
+	Columns: []cli.Column[versionInfo]{
+		{Name: "CtlVersion", Value: func(i versionInfo) string { return i.CtlVersion }},
+		{Name: "Version", Value: func(i versionInfo) string { return i.Version }},
+		{Name: "Revision", Wide: true, Value: func(i versionInfo) string { return i.Revision }},
+		{Name: "BuildDate", Wide: true, Value: func(i versionInfo) string { return i.BuildDate }},
 	},
 }
 
-func text(b buildinfo.Info, p protocols) string {
+func formatVersion(b buildinfo.Info, p protocolVersions) string {
 	s := "ctl v" + b.Version + "\n"
 	if b.Commit != "" {
 		s += "Revision " + b.Commit + "\n"

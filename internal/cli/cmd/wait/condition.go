@@ -10,67 +10,64 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// condition is the condition to wait for. ask performs one query with q. It reports whether the
-// condition is true, a description of the state, and the index to wait for; 0 means that the
-// endpoint has no index.
+// condition is a condition to wait for. queryAndEvaluate performs one query with q. It returns whether the condition is
+// true, a description of the state, and the index to block on; 0 means that the endpoint has no index.
 type condition interface {
 	fmt.Stringer
-	ask(client *api.Client, q *api.QueryOptions) (holds bool, state string, index uint64, err error)
+	queryAndEvaluate(client *api.Client, q *api.QueryOptions) (satisfied bool, state string, index uint64, err error)
 }
 
 const servicePrefix = "service/"
 
-// parse parses the arguments of the command.
-func parse(args []string) (condition, error) {
+func parseCondition(args []string) (condition, error) {
 	if len(args) == 0 {
 		return nil, fmt.Errorf("a condition is missing: leader, members=N, service/NAME or kv KEY")
 	}
 	if len(args) == 1 {
-		args = unquoted(args[0])
+		args = splitQuotedCondition(args[0])
 	}
 	first, rest := args[0], args[1:]
-	most := 1 // number of arguments of the condition
+	maxArgs := 1 // number of arguments that the condition takes
 	var c condition
 	var err error
 	switch {
 	case first == "leader":
-		c = leader{}
+		c = leaderCondition{}
 	case strings.HasPrefix(first, "members"):
-		var n amount
-		n, err = parseAmount(first, "members")
-		c = members{n}
+		var n countConstraint
+		n, err = parseCountConstraint(first, "members")
+		c = membersCondition{n}
 	case strings.HasPrefix(first, servicePrefix):
-		most = 2
-		c, err = parseService(strings.TrimPrefix(first, servicePrefix), rest)
+		maxArgs = 2
+		c, err = parseServiceCondition(strings.TrimPrefix(first, servicePrefix), rest)
 	case first == "kv":
-		most = 2
-		c, err = parseKey(rest)
-	case isPair(first):
-		c, err = parseKey(args[:1])
+		maxArgs = 2
+		c, err = parseKeyCondition(rest)
+	case isKeyValuePair(first):
+		c, err = parseKeyCondition(args[:1])
 	default:
 		return nil, fmt.Errorf("unknown condition %q: use leader, members=N, service/NAME or kv KEY", first)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if len(args) > most {
-		return nil, fmt.Errorf("unexpected %q after %s: wait for one condition at a time", args[most], c)
+	if len(args) > maxArgs {
+		return nil, fmt.Errorf("unexpected %q after %s: wait for one condition at a time", args[maxArgs], c)
 	}
 	return c, nil
 }
 
-// isPair reports whether s is KEY=VALUE. Words that are similar to the other conditions are not
+// isKeyValuePair reports whether s is KEY=VALUE. Words that are similar to the other conditions are not
 // treated as keys, because waiting for a key that is never written would last until the timeout.
-func isPair(s string) bool {
+func isKeyValuePair(s string) bool {
 	name, _, ok := strings.Cut(s, "=")
 	like := func(word string) bool { return strings.HasPrefix(strings.ToLower(name), word) }
 	return ok && name != "" && !like("member") && !like("leader") && !like("service") && !strings.ContainsAny(name, "<> ")
 }
 
-// unquoted splits a condition of two words that was given as one argument, which happens easily
-// because ">" must be quoted anyway. The name of a service may contain spaces, so only "passing"
-// ends it.
-func unquoted(condition string) []string {
+// splitQuotedCondition splits a two-word condition that was given as one argument, which happens easily because ">"
+// must be quoted anyway. A service name may contain spaces, so only "passing" terminates it.
+func splitQuotedCondition(condition string) []string {
 	switch {
 	case strings.HasPrefix(condition, servicePrefix) && strings.Contains(condition, " passing"):
 		i := strings.LastIndex(condition, " passing")
@@ -81,38 +78,38 @@ func unquoted(condition string) []string {
 	return []string{condition}
 }
 
-// amount is an exact or a minimum number.
-type amount struct {
+// countConstraint is an exact or a minimum number.
+type countConstraint struct {
 	n       int
 	atLeast bool
 }
 
-// parseAmount parses NAME=N and NAME>=N.
-func parseAmount(text, name string) (amount, error) {
+// parseCountConstraint parses NAME=N and NAME>=N.
+func parseCountConstraint(text, name string) (countConstraint, error) {
 	rest, ok := strings.CutPrefix(text, name)
 	rest, atLeast := strings.CutPrefix(rest, ">")
 	rest, equal := strings.CutPrefix(rest, "=")
 	n, err := strconv.Atoi(rest)
 	if !ok || !equal || err != nil || n < 0 {
-		return amount{}, fmt.Errorf("%q is invalid: write %s=N or %s>=N, with a number of 0 or more", text, name, name)
+		return countConstraint{}, fmt.Errorf("%q is invalid: write %s=N or %s>=N, with a number of 0 or more", text, name, name)
 	}
-	return amount{n, atLeast}, nil
+	return countConstraint{n, atLeast}, nil
 }
 
-func (a amount) holds(n int) bool { return n == a.n || a.atLeast && n > a.n }
+func (a countConstraint) isSatisfiedBy(n int) bool { return n == a.n || a.atLeast && n > a.n }
 
-func (a amount) String() string {
+func (a countConstraint) String() string {
 	if a.atLeast {
 		return fmt.Sprintf(">=%d", a.n)
 	}
 	return fmt.Sprintf("=%d", a.n)
 }
 
-type leader struct{}
+type leaderCondition struct{}
 
-func (leader) String() string { return "leader" }
+func (leaderCondition) String() string { return "leader" }
 
-func (leader) ask(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
+func (leaderCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
 	address, err := client.Status().LeaderWithQueryOptions(q)
 	if err != nil {
 		return false, "", 0, err
@@ -123,48 +120,50 @@ func (leader) ask(client *api.Client, q *api.QueryOptions) (bool, string, uint64
 	return true, address, 0, nil
 }
 
-type members struct{ amount }
+type membersCondition struct{ countConstraint }
 
-func (m members) String() string { return "members" + m.amount.String() }
+func (m membersCondition) String() string { return "members" + m.countConstraint.String() }
 
-// alive is the status of a running member, as numbered by Serf.
-const alive = 1
+// statusAlive is the status of a running member, as numbered by Serf.
+const statusAlive = 1
 
-func (m members) ask(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
+func (m membersCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
 	list, err := clusterhealth.ListMembers(client, q)
 	if err != nil {
 		return false, "", 0, err
 	}
 	var names []string
 	for _, one := range list {
-		if one.Status == alive {
+		if one.Status == statusAlive {
 			names = append(names, one.Name)
 		}
 	}
 	slices.Sort(names)
-	return m.holds(len(names)), some(len(names), "alive", names), 0, nil
+	return m.isSatisfiedBy(len(names)), formatCountWithNames(len(names), "alive", names), 0, nil
 }
 
-type service struct {
+type serviceCondition struct {
 	name string
-	amount
+	countConstraint
 }
 
-func parseService(name string, rest []string) (condition, error) {
+func parseServiceCondition(name string, rest []string) (condition, error) {
 	if name == "" {
 		return nil, fmt.Errorf("a service's name is missing: write service/NAME")
 	}
-	s := service{name, amount{1, true}}
+	s := serviceCondition{name, countConstraint{1, true}}
 	var err error
 	if len(rest) > 0 {
-		s.amount, err = parseAmount(rest[0], "passing")
+		s.countConstraint, err = parseCountConstraint(rest[0], "passing")
 	}
 	return s, err
 }
 
-func (s service) String() string { return fmt.Sprintf("service/%s passing%s", s.name, s.amount) }
+func (s serviceCondition) String() string {
+	return fmt.Sprintf("service/%s passing%s", s.name, s.countConstraint)
+}
 
-func (s service) ask(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
+func (s serviceCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
 	instances, meta, err := client.Health().Service(s.name, "", false, q)
 	if err != nil {
 		return false, "", 0, err
@@ -176,32 +175,32 @@ func (s service) ask(client *api.Client, q *api.QueryOptions) (bool, string, uin
 		}
 	}
 	slices.Sort(ids)
-	state := fmt.Sprintf("%s, of %d registered", some(len(ids), "passing", ids), len(instances))
-	return s.holds(len(ids)), state, meta.LastIndex, nil
+	state := fmt.Sprintf("%s, of %d registered", formatCountWithNames(len(ids), "passing", ids), len(instances))
+	return s.isSatisfiedBy(len(ids)), state, meta.LastIndex, nil
 }
 
 // maxNames is the maximum number of names in a description.
 const maxNames = 5
 
-// some returns a text such as "2 alive (a, b)".
-func some(n int, what string, names []string) string {
+// formatCountWithNames returns a text such as "2 alive (a, b)".
+func formatCountWithNames(n int, label string, names []string) string {
 	switch {
 	case n == 0:
-		return "0 " + what
+		return "0 " + label
 	case n > maxNames:
-		return fmt.Sprintf("%d %s (%s and %d more)", n, what, strings.Join(names[:maxNames], ", "), n-maxNames)
+		return fmt.Sprintf("%d %s (%s and %d more)", n, label, strings.Join(names[:maxNames], ", "), n-maxNames)
 	default:
-		return fmt.Sprintf("%d %s (%s)", n, what, strings.Join(names, ", "))
+		return fmt.Sprintf("%d %s (%s)", n, label, strings.Join(names, ", "))
 	}
 }
 
-type key struct {
-	name  string
-	value string
-	any   bool // any value is accepted
+type keyCondition struct {
+	name     string
+	value    string
+	anyValue bool // any value is accepted
 }
 
-func parseKey(rest []string) (condition, error) {
+func parseKeyCondition(rest []string) (condition, error) {
 	if len(rest) == 0 {
 		return nil, fmt.Errorf("a key is missing: write kv KEY or kv KEY=VALUE")
 	}
@@ -209,24 +208,24 @@ func parseKey(rest []string) (condition, error) {
 	if name = strings.TrimPrefix(name, "/"); name == "" {
 		return nil, fmt.Errorf("%q contains no key: write kv KEY or kv KEY=VALUE", rest[0])
 	}
-	return key{name, value, !given}, nil
+	return keyCondition{name, value, !given}, nil
 }
 
-func (k key) String() string {
-	if k.any {
+func (k keyCondition) String() string {
+	if k.anyValue {
 		return "kv " + k.name
 	}
 	return fmt.Sprintf("kv %s=%s", k.name, k.value)
 }
 
-func (k key) ask(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
+func (k keyCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
 	pair, meta, err := client.KV().Get(k.name, q)
 	switch {
 	case err != nil:
 		return false, "", 0, err
 	case pair == nil:
 		return false, "the key does not exist", meta.LastIndex, nil
-	case k.any:
+	case k.anyValue:
 		return true, "exists", meta.LastIndex, nil
 	case string(pair.Value) == k.value:
 		return true, "the key has the value", meta.LastIndex, nil

@@ -10,7 +10,7 @@ func TestOneArgumentForTwoWords(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		args []string
-		want string // as the condition calls itself; empty for an error
+		want string // the condition's String; empty for an error
 	}{
 		{"two arguments", []string{"service/web", "passing>=2"}, "service/web passing>=2"},
 		{"one argument", []string{"service/web passing>=2"}, "service/web passing>=2"},
@@ -21,7 +21,7 @@ func TestOneArgumentForTwoWords(t *testing.T) {
 		{"nothing behind kv", []string{"kv "}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := parse(c.args)
+			got, err := parseCondition(c.args)
 			if (err != nil) != (c.want == "") {
 				t.Fatalf("got %v, %v", got, err)
 			}

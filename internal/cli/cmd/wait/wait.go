@@ -1,11 +1,9 @@
-// Package wait holds the command that waits until a condition of the cluster is true, for scripts:
-// wait.
+// Package wait implements `ctl wait`, with which scripts wait until a cluster condition is true.
 //
-// It uses blocking queries for endpoints that have an index (services and keys), and polls the
-// others once per second (leader and members). Consul has no such command, so exit codes are
-// detailed. It keeps waiting while the agent cannot be reached or has no leader, because scripts
-// often wait for just that. Errors that do not resolve by themselves, such as a refused token, end
-// it immediately.
+// It uses blocking queries for endpoints that have an index (services and keys), and polls the others once per second
+// (leader and members). Consul has no such command, so exit codes are detailed. It keeps waiting while the agent is
+// unreachable or has no leader, because scripts often wait for exactly that. It exits immediately on permanent errors,
+// such as a rejected token.
 package wait
 
 import (
@@ -29,29 +27,29 @@ import (
 // Intervals between queries: for endpoints without an index, after the first failure, and the
 // maximum after repeated failures.
 const (
-	pollTime     = time.Second
-	retryTime    = 250 * time.Millisecond
-	maxRetryTime = 5 * time.Second
+	defaultPollInterval = time.Second
+	initialRetryDelay   = 250 * time.Millisecond
+	maxRetryDelay       = 5 * time.Second
 )
 
 // defaultTimeout applies if no timeout is given: a script that hangs is worse than one that fails.
 const defaultTimeout = 5 * time.Minute
 
-type options struct {
+type waitOptions struct {
 	conn    *cli.Conn
 	out     *cli.Output
 	timeout time.Duration
 
-	poll, retry time.Duration
+	pollInterval, retryDelay time.Duration
 }
 
 // NewCommand returns `ctl wait`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return newCommand(f, pollTime, retryTime)
+	return newWaitCommand(f, defaultPollInterval, initialRetryDelay)
 }
 
-func newCommand(f *cli.Factory, poll, retry time.Duration) *cobra.Command {
-	o := &options{poll: poll, retry: retry}
+func newWaitCommand(f *cli.Factory, pollInterval, retryDelay time.Duration) *cobra.Command {
+	o := &waitOptions{pollInterval: pollInterval, retryDelay: retryDelay}
 	cmd := &cobra.Command{
 		Use:   "wait [options] CONDITION",
 		Short: "Wait for a leader, members, a healthy service or a key",
@@ -73,16 +71,16 @@ ctl wait -timeout 10m "members>=3"
 ctl wait service/web "passing>=2"
 ctl wait kv config/limit=10 && echo go`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := parse(args)
+			c, err := parseCondition(args)
 			if err != nil {
 				return cli.Usagef(cmd, "%w", err)
 			}
 			if o.timeout < 0 {
 				return cli.Usagef(cmd, "-timeout %v is negative; 0 means no timeout", o.timeout)
 			}
-			return o.run(cmd.Context(), c)
+			return o.runWait(cmd.Context(), c)
 		},
-		ValidArgsFunction: o.complete,
+		ValidArgsFunction: o.completeCondition,
 	}
 	cmd.Flags().DurationVar(&o.timeout, "timeout", defaultTimeout, "give up after this `TIME`; 0 is never")
 	o.out = f.Output(cmd)
@@ -91,13 +89,13 @@ ctl wait kv config/limit=10 && echo go`,
 	return cmd
 }
 
-// complete completes conditions, with the names of services and keys.
-func (o *options) complete(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+// completeCondition completes conditions, including service and key names.
+func (o *waitOptions) completeCondition(cmd *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	switch {
-	case len(args) == 0 && strings.HasPrefix(typed, servicePrefix):
-		return o.conn.CompleteAfter(servicePrefix, agentconn.LiveServices)(cmd, args, typed)
+	case len(args) == 0 && strings.HasPrefix(toComplete, servicePrefix):
+		return o.conn.CompleteAfter(servicePrefix, agentconn.LiveServices)(cmd, args, toComplete)
 	case len(args) == 1 && args[0] == "kv":
-		return o.conn.Complete(agentconn.LiveKeys, 2)(cmd, args, typed)
+		return o.conn.Complete(agentconn.LiveKeys, 2)(cmd, args, toComplete)
 	case len(args) == 0:
 		return []cobra.Completion{"leader", "members=", "service/", "kv"}, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	case len(args) == 1 && strings.HasPrefix(args[0], servicePrefix):
@@ -107,23 +105,22 @@ func (o *options) complete(cmd *cobra.Command, args []string, typed string) ([]c
 	}
 }
 
-// outcome is the result of a wait.
-type outcome struct {
+type waitResult struct {
 	Condition string
 	State     string // last observed state
 	Seconds   float64
 }
 
-var view = cli.View[outcome]{
-	Columns: []cli.Column[outcome]{
-		{Name: "Condition", Value: func(o outcome) string { return o.Condition }},
-		{Name: "State", Value: func(o outcome) string { return o.State }},
-		{Name: "Waited", Value: func(o outcome) string { return fmt.Sprintf("%.1fs", o.Seconds) }},
+var resultView = cli.View[waitResult]{
+	Columns: []cli.Column[waitResult]{
+		{Name: "Condition", Value: func(o waitResult) string { return o.Condition }},
+		{Name: "State", Value: func(o waitResult) string { return o.State }},
+		{Name: "Waited", Value: func(o waitResult) string { return fmt.Sprintf("%.1fs", o.Seconds) }},
 	},
-	Line: func(w io.Writer, _ int, o outcome) { fmt.Fprintf(w, "%s: %s\n", o.Condition, o.State) },
+	Line: func(w io.Writer, _ int, o waitResult) { fmt.Fprintf(w, "%s: %s\n", o.Condition, o.State) },
 }
 
-func (o *options) run(ctx context.Context, c condition) error {
+func (o *waitOptions) runWait(ctx context.Context, c condition) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
@@ -133,56 +130,56 @@ func (o *options) run(ctx context.Context, c condition) error {
 		ctx, cancel = context.WithTimeout(ctx, o.timeout)
 		defer cancel()
 	}
-	begun := time.Now()
-	state, err := o.await(ctx, client, c)
+	start := time.Now()
+	state, err := o.waitForCondition(ctx, client, c)
 	if err != nil {
 		return err
 	}
-	found := outcome{Condition: c.String(), State: state, Seconds: time.Since(begun).Seconds()}
-	return cli.ShowDocument(o.out, view, found, []outcome{found}, func(w io.Writer) error {
-		view.Line(w, 0, found)
+	found := waitResult{Condition: c.String(), State: state, Seconds: time.Since(start).Seconds()}
+	return cli.ShowDocument(o.out, resultView, found, []waitResult{found}, func(w io.Writer) error {
+		resultView.Line(w, 0, found)
 		return nil
 	})
 }
 
-// await waits until c is true and returns the observed state.
-func (o *options) await(ctx context.Context, client *api.Client, c condition) (string, error) {
-	state, index, retry := "no response yet", uint64(0), o.retry
+// waitForCondition waits until c is true and returns the observed state.
+func (o *waitOptions) waitForCondition(ctx context.Context, client *api.Client, c condition) (string, error) {
+	state, index, delay := "no response yet", uint64(0), o.retryDelay
 	for {
 		q := o.conn.Query(ctx)
 		q.WaitIndex = index
-		holds, now, next, err := c.ask(client, q)
+		satisfied, current, next, err := c.queryAndEvaluate(client, q)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			return "", o.gaveUp(c, state)
-		case err != nil && final(err):
+			return "", o.timeoutError(c, state)
+		case err != nil && isPermanentError(err):
 			return "", cli.Failf("Error waiting for %s: %w", c, err)
 		case err != nil:
 			state, index = err.Error(), 0
-			if !backoff.Sleep(ctx, retry) {
-				return "", o.gaveUp(c, state)
+			if !backoff.Sleep(ctx, delay) {
+				return "", o.timeoutError(c, state)
 			}
-			retry = min(2*retry, max(maxRetryTime, o.retry))
+			delay = min(2*delay, max(maxRetryDelay, o.retryDelay))
 			continue
-		case holds:
-			return now, nil
+		case satisfied:
+			return current, nil
 		}
-		state, retry = now, o.retry
+		state, delay = current, o.retryDelay
 		if next < index {
 			next = 0 // the servers' state was reset, as by a restore: start with a new index
 		}
-		if index = next; index == 0 && !backoff.Sleep(ctx, o.poll) {
-			return "", o.gaveUp(c, state)
+		if index = next; index == 0 && !backoff.Sleep(ctx, o.pollInterval) {
+			return "", o.timeoutError(c, state)
 		}
 	}
 }
 
-func (o *options) gaveUp(c condition, state string) error {
+func (o *waitOptions) timeoutError(c condition, state string) error {
 	return cli.Fail(failure.Timeout, "Condition not true after %v (-timeout): %s. Last state: %s", o.timeout, c, state)
 }
 
-// final reports whether an error will not resolve by itself.
-func final(err error) bool {
+// isPermanentError reports whether retrying cannot resolve err.
+func isPermanentError(err error) bool {
 	if status, ok := errors.AsType[api.StatusError](err); ok {
 		if strings.Contains(status.Body, failure.TextNotBootstrapped) { // the first leader is about to create the tokens
 			return false

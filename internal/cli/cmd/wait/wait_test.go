@@ -17,35 +17,37 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// quick is the command with very short intervals.
-func quick(f *cli.Factory) *cobra.Command { return newCommand(f, time.Millisecond, time.Millisecond) }
+// newFastCommand is the command with very short intervals.
+func newFastCommand(f *cli.Factory) *cobra.Command {
+	return newWaitCommand(f, time.Millisecond, time.Millisecond)
+}
 
-// answer is one response of an agent whose state changes.
-type answer struct {
+// response is one response of an agent whose state changes.
+type response struct {
 	status int
 	index  int
 	body   string
 }
 
-// changing is an agent that returns its responses in order, and blocks after the last one until the
-// client disconnects. It records the requests.
-type changing struct {
-	answers []answer
+// scriptedAgent returns its responses in order, and blocks after the last one until the client disconnects. It records
+// the requests.
+type scriptedAgent struct {
+	responses []response
 
-	mu    sync.Mutex
-	asked []string
+	mu       sync.Mutex
+	requests []string
 }
 
-func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *scriptedAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
-	n := len(c.asked)
-	c.asked = append(c.asked, r.URL.RequestURI())
+	n := len(c.requests)
+	c.requests = append(c.requests, r.URL.RequestURI())
 	c.mu.Unlock()
-	if n >= len(c.answers) {
+	if n >= len(c.responses) {
 		<-r.Context().Done()
 		return
 	}
-	a := c.answers[n]
+	a := c.responses[n]
 	w.Header().Set("X-Consul-Index", fmt.Sprint(a.index))
 	if a.status != 0 {
 		w.WriteHeader(a.status)
@@ -53,29 +55,29 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte(a.body))
 }
 
-func instance(id, status string) string {
+func instanceJSON(id, status string) string {
 	return fmt.Sprintf(`{"Node":{"Node":"n1"},"Service":{"ID":%q,"Service":"web"},"Checks":[{"Status":%q}]}`, id, status)
 }
 
 func TestWait(t *testing.T) {
 	const web = "/v1/health/service/web"
 	tests := []struct {
-		name    string
-		args    string
-		answers []answer
-		code    int
-		out     string
-		err     string
-		asked   []string // nil: not looked at
+		name      string
+		args      string
+		responses []response
+		code      int
+		out       string
+		err       string
+		requests  []string // not checked if nil
 	}{
 		{
 			name: "leader, through no leader and a failing agent", args: "leader",
-			answers: []answer{{body: `""`}, {status: 500, body: "No cluster leader"}, {body: `"10.0.0.1:8300"`}},
-			out:     "leader: 10.0.0.1:8300\n",
+			responses: []response{{body: `""`}, {status: 500, body: "No cluster leader"}, {body: `"10.0.0.1:8300"`}},
+			out:       "leader: 10.0.0.1:8300\n",
 		},
 		{
 			name: "only members that are alive count", args: "members=2",
-			answers: []answer{
+			responses: []response{
 				{body: `[{"Name":"a","Status":1},{"Name":"b","Status":4},{"Name":"c","Status":3}]`},
 				{body: `[{"Name":"b","Status":1},{"Name":"a","Status":1}]`},
 			},
@@ -83,85 +85,85 @@ func TestWait(t *testing.T) {
 		},
 		{
 			name: "exactly so many members", args: "-timeout=100ms members=1", code: 15,
-			answers: []answer{{body: `[{"Name":"a","Status":1},{"Name":"b","Status":1}]`}},
-			err:     "Condition not true after 100ms (-timeout): members=1. Last state: 2 alive (a, b)\n",
+			responses: []response{{body: `[{"Name":"a","Status":1},{"Name":"b","Status":1}]`}},
+			err:       "Condition not true after 100ms (-timeout): members=1. Last state: 2 alive (a, b)\n",
 		},
 		{
 			name: "a service, by its index", args: "service/web passing>=2",
-			answers: []answer{
+			responses: []response{
 				{index: 7, body: `[]`},
-				{index: 9, body: "[" + instance("w1", "passing") + "," + instance("w2", "warning") + "]"},
-				{index: 12, body: "[" + instance("w1", "passing") + "," + instance("w2", "passing") + "]"},
+				{index: 9, body: "[" + instanceJSON("w1", "passing") + "," + instanceJSON("w2", "warning") + "]"},
+				{index: 12, body: "[" + instanceJSON("w1", "passing") + "," + instanceJSON("w2", "passing") + "]"},
 			},
-			out:   "service/web passing>=2: 2 passing (w1 on n1, w2 on n1), of 2 registered\n",
-			asked: []string{web, web + "?index=7", web + "?index=9"},
+			out:      "service/web passing>=2: 2 passing (w1 on n1, w2 on n1), of 2 registered\n",
+			requests: []string{web, web + "?index=7", web + "?index=9"},
 		},
 		{
 			name: "an index that went back begins anew", args: "service/web",
-			answers: []answer{{index: 9, body: `[]`}, {index: 3, body: `[]`}, {index: 4, body: "[" + instance("w1", "passing") + "]"}},
-			out:     "service/web passing>=1: 1 passing (w1 on n1), of 1 registered\n",
-			asked:   []string{web, web + "?index=9", web},
+			responses: []response{{index: 9, body: `[]`}, {index: 3, body: `[]`}, {index: 4, body: "[" + instanceJSON("w1", "passing") + "]"}},
+			out:       "service/web passing>=1: 1 passing (w1 on n1), of 1 registered\n",
+			requests:  []string{web, web + "?index=9", web},
 		},
 		{
 			name: "no instance any more", args: "service/web passing=0",
-			answers: []answer{{index: 5, body: "[" + instance("w1", "passing") + "]"}, {index: 6, body: `[]`}},
-			out:     "service/web passing=0: 0 passing, of 0 registered\n",
+			responses: []response{{index: 5, body: "[" + instanceJSON("w1", "passing") + "]"}, {index: 6, body: `[]`}},
+			out:       "service/web passing=0: 0 passing, of 0 registered\n",
 		},
 		{
 			name: "a key that comes", args: "kv /a/b",
-			answers: []answer{{status: 404, index: 4}, {index: 5, body: `[{"Key":"a/b","Value":"eA=="}]`}},
-			out:     "kv a/b: exists\n", asked: []string{"/v1/kv/a/b", "/v1/kv/a/b?index=4"},
+			responses: []response{{status: 404, index: 4}, {index: 5, body: `[{"Key":"a/b","Value":"eA=="}]`}},
+			out:       "kv a/b: exists\n", requests: []string{"/v1/kv/a/b", "/v1/kv/a/b?index=4"},
 		},
 		{
 			name: "a key's value", args: "kv a=x=y",
-			answers: []answer{{index: 4, body: `[{"Key":"a","Value":"eA=="}]`}, {index: 5, body: `[{"Key":"a","Value":"eD15"}]`}},
-			out:     "kv a=x=y: the key has the value\n",
+			responses: []response{{index: 4, body: `[{"Key":"a","Value":"eA=="}]`}, {index: 5, body: `[{"Key":"a","Value":"eD15"}]`}},
+			out:       "kv a=x=y: the key has the value\n",
 		},
 		{
 			name: "the same without saying that it is a key", args: "a/b=x",
-			answers: []answer{{index: 4, body: `[{"Key":"a/b","Value":"eA=="}]`}},
-			out:     "kv a/b=x: the key has the value\n",
+			responses: []response{{index: 4, body: `[{"Key":"a/b","Value":"eA=="}]`}},
+			out:       "kv a/b=x: the key has the value\n",
 		},
 		{
-			name: "an empty value", args: "kv a=", answers: []answer{{index: 4, body: `[{"Key":"a","Value":null}]`}},
+			name: "an empty value", args: "kv a=", responses: []response{{index: 4, body: `[{"Key":"a","Value":null}]`}},
 			out: "kv a=: the key has the value\n",
 		},
 		{
 			name: "time runs out while it blocks", args: "-timeout=100ms kv a=y", code: 15,
-			answers: []answer{{index: 4, body: `[{"Key":"a","Value":"eA=="}]`}},
-			err:     "Condition not true after 100ms (-timeout): kv a=y. Last state: the key has another value, of 1 bytes\n",
+			responses: []response{{index: 4, body: `[{"Key":"a","Value":"eA=="}]`}},
+			err:       "Condition not true after 100ms (-timeout): kv a=y. Last state: the key has another value, of 1 bytes\n",
 		},
 		{
 			name: "a refused token ends it at once", args: "kv a", code: 12,
-			answers: []answer{{status: 403, body: "Permission denied"}},
-			err:     "Error waiting for kv a: ",
+			responses: []response{{status: 403, body: "Permission denied"}},
+			err:       "Error waiting for kv a: ",
 		},
 		{
 			name: "a new cluster has no tokens yet", args: "leader",
-			answers: []answer{
+			responses: []response{
 				{status: 403, body: "ACL system must be bootstrapped before making any requests that require authorization: ACL not found"},
 				{body: `"10.0.0.1:8300"`},
 			},
 			out: "leader: 10.0.0.1:8300\n",
 		},
 		{
-			name: "as data", args: "-o name leader", answers: []answer{{body: `"10.0.0.1:8300"`}}, out: "leader\n",
+			name: "as data", args: "-o name leader", responses: []response{{body: `"10.0.0.1:8300"`}}, out: "leader\n",
 		},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				agent := &changing{answers: test.answers}
-				got := clitest.Do(t, quick, clitest.Run{Args: append([]string{"wait"}, strings.Fields(test.args)...), Dial: clitest.InMemory(t, agent)})
+				agent := &scriptedAgent{responses: test.responses}
+				got := clitest.Do(t, newFastCommand, clitest.Run{Args: append([]string{"wait"}, strings.Fields(test.args)...), Dial: clitest.InMemory(t, agent)})
 				if got.Code != test.code || got.Out != test.out {
 					t.Errorf("got %d %q, want %d %q", got.Code, got.Out, test.code, test.out)
 				}
 				if (test.err == "") != (got.Err == "") || !strings.HasPrefix(got.Err, test.err) {
 					t.Errorf("standard error %q, want it to begin with %q", got.Err, test.err)
 				}
-				if test.asked != nil && strings.Join(agent.asked, " ") != strings.Join(test.asked, " ") {
-					t.Errorf("asked %q, want %q", agent.asked, test.asked)
+				if test.requests != nil && strings.Join(agent.requests, " ") != strings.Join(test.requests, " ") {
+					t.Errorf("asked %q, want %q", agent.requests, test.requests)
 				}
 			})
 		})
@@ -171,15 +173,15 @@ func TestWait(t *testing.T) {
 func TestUnreachableIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nobody := func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-		got := clitest.Do(t, quick, clitest.Run{Args: []string{"wait", "-timeout=50ms", "leader"}, Dial: nobody})
+		got := clitest.Do(t, newFastCommand, clitest.Run{Args: []string{"wait", "-timeout=50ms", "leader"}, Dial: nobody})
 		if got.Code != 15 || !strings.Contains(got.Err, "connection refused") {
 			t.Errorf("got %d %q, want 15 and why nothing was answered", got.Code, got.Err)
 		}
 	})
 }
 
-func TestConditionsThatAreNotUnderstood(t *testing.T) {
-	clitest.Check(t, quick, []clitest.Case{
+func TestInvalidConditions(t *testing.T) {
+	clitest.Check(t, newFastCommand, []clitest.Case{
 		{Name: "none", Args: "wait", Code: 1, Err: "a condition is missing: leader, members=N, service/NAME or kv KEY\n"},
 		{Name: "unknown", Args: "wait node/n1", Code: 1, Err: `unknown condition "node/n1": use leader,`},
 		{Name: "a misspelt condition is no key", Args: "wait member=3", Code: 1, Err: `unknown condition "member=3": use leader,`},

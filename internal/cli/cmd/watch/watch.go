@@ -1,7 +1,6 @@
-// Package watch holds the command that shows the result of a query and runs a program whenever it
-// changes: watch.
+// Package watch implements `ctl watch`, which prints the result of a query or runs a handler whenever it changes.
 //
-// Texts and exit codes follow Consul's command line.
+// Output and exit codes match Consul's CLI.
 package watch
 
 import (
@@ -26,17 +25,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-type options struct {
-	f     *cli.Factory
-	conn  *cli.Conn
-	plan  watch.Plan
-	shell bool
-	post  string
+type watchOptions struct {
+	f       *cli.Factory
+	conn    *cli.Conn
+	plan    watch.Plan
+	shell   bool
+	postURL string
 }
 
 // NewCommand returns `ctl watch`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{f: f}
+	o := &watchOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "watch [options] [CHILD...]",
 		Short: "Run a program whenever the result of a query changes",
@@ -51,7 +50,7 @@ connect_leaf, agent_service, event.`,
 ctl watch -type=service -service=web -passingonly ./reload.sh
 ctl watch -type=checks -state=critical
 ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runWatch(cmd, args) },
 	}
 	argv.FreeTail(cmd)
 	flags := cmd.Flags()
@@ -66,12 +65,12 @@ ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
 	flags.StringVar(&o.plan.Name, "name", "", "`NAME` of the event, of type event")
 	flags.StringVar(&o.plan.Filter, "filter", "", "only results that match this filter `EXPRESSION`")
 	flags.BoolVar(&o.shell, "shell", true, "run CHILD with a shell, as one command line")
-	flags.StringVar(&o.post, "post", "", "send every result to a `URL` instead of running a program")
+	flags.StringVar(&o.postURL, "post", "", "send every result to a `URL` instead of running a program")
 	o.conn = f.ConnectServer(cmd)
 	return cmd
 }
 
-func (o *options) run(cmd *cobra.Command, args []string) error {
+func (o *watchOptions) runWatch(cmd *cobra.Command, args []string) error {
 	// These flags apply to only one type each, so the type may be omitted.
 	if o.plan.Type == "" {
 		switch {
@@ -84,40 +83,39 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	if err := o.plan.Validate(); err != nil {
 		return cli.Usagef(cmd, "%w", err)
 	}
-	if o.post != "" && len(args) > 0 {
+	if o.postURL != "" && len(args) > 0 {
 		return cli.Usagef(cmd, "Only one of -post and a program may be given")
 	}
-	if u, err := url.Parse(o.post); o.post != "" && (err != nil || u.Host == "") {
-		return cli.Usagef(cmd, "-post %q is not a URL such as http://127.0.0.1:9000/path", o.post)
+	if u, err := url.Parse(o.postURL); o.postURL != "" && (err != nil || u.Host == "") {
+		return cli.Usagef(cmd, "-post %q is not a URL such as http://127.0.0.1:9000/path", o.postURL)
 	}
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	agent := requester{o.conn}
-	if o.post == "" && len(args) == 0 {
-		return o.show(cmd.Context(), agent)
+	transport := connTransport{o.conn}
+	if o.postURL == "" && len(args) == 0 {
+		return o.printResultOnce(cmd.Context(), transport)
 	}
-	// If the agent cannot be reached at the start, the settings are probably wrong: fail instead of
-	// retrying.
-	if _, err := o.plan.Get(cmd.Context(), agent); err != nil {
+	// If the agent is unreachable at startup, the settings are probably wrong: fail instead of retrying.
+	if _, err := o.plan.Get(cmd.Context(), transport); err != nil {
 		return cli.Failf("Error querying agent: %w", err)
 	}
-	// A signal is the normal end of a watch; the program that it runs must end, too.
+	// A signal is the normal way to stop a watch; a running handler must exit too.
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	h := o.handler(args)
-	err := o.plan.Run(ctx, agent, func(ctx context.Context, c watch.Change) error {
+	h := o.newHandler(args)
+	err := o.plan.Run(ctx, transport, func(ctx context.Context, c watch.Change) error {
 		err := h.Handle(ctx, c)
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return nil
-		case o.post == "":
+		case o.postURL == "":
 			return cli.Failf("Error executing handler: %w", err)
 		}
 		fmt.Fprintf(o.f.Streams.Err, "Error executing handler: %v\n", err)
 		return nil
-	}, func(err error, pause time.Duration) error {
-		fmt.Fprintf(o.f.Streams.Err, "Watch failed: %v; tried again in %s\n", err, pause)
+	}, func(err error, delay time.Duration) error {
+		fmt.Fprintf(o.f.Streams.Err, "Watch failed: %v; tried again in %s\n", err, delay)
 		return nil
 	})
 	if errors.Is(err, context.Canceled) {
@@ -126,9 +124,8 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// show writes the result once.
-func (o *options) show(ctx context.Context, agent requester) error {
-	c, err := o.plan.Get(ctx, agent)
+func (o *watchOptions) printResultOnce(ctx context.Context, transport connTransport) error {
+	c, err := o.plan.Get(ctx, transport)
 	if err != nil {
 		return cli.Failf("Error querying agent: %w", err)
 	}
@@ -140,9 +137,9 @@ func (o *options) show(ctx context.Context, agent requester) error {
 	return err
 }
 
-func (o *options) handler(args []string) watch.Handler {
-	if o.post != "" {
-		return &watch.Post{URL: o.post}
+func (o *watchOptions) newHandler(args []string) watch.Handler {
+	if o.postURL != "" {
+		return &watch.Post{URL: o.postURL}
 	}
 	if o.shell {
 		shell, _ := o.f.LookupEnv("SHELL")
@@ -151,11 +148,11 @@ func (o *options) handler(args []string) watch.Handler {
 	return &watch.ExecHandler{Args: args, Stdout: o.f.Streams.Out, Stderr: o.f.Streams.Err}
 }
 
-// requester sends requests over the connection of the command.
-type requester struct{ conn *cli.Conn }
+// connTransport sends requests over the command's connection.
+type connTransport struct{ conn *cli.Conn }
 
 // Do implements client.Transport for GET.
-func (r requester) Do(ctx context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
+func (r connTransport) Do(ctx context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
 	plain, err := url.PathUnescape(path)
 	if err != nil {
 		return 0, nil, nil, err

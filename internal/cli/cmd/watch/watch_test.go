@@ -8,7 +8,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/watch"
 )
 
-func TestWatchWithoutAProgram(t *testing.T) {
+func TestWatchWithoutAHandler(t *testing.T) {
 	clitest.Check(t, watch.NewCommand, []clitest.Case{
 		{
 			Name: "a key", Args: "watch -type=key -key=a/b",

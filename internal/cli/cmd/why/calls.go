@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// call describes the calls from one service to another, as in /v1/ctl/topology.
-type call struct {
+// trafficPath describes the mesh traffic from one service to another, as in /v1/ctl/topology.
+type trafficPath struct {
 	From      string
 	To        string
 	Peer      string `json:",omitempty"`
@@ -33,37 +33,37 @@ type call struct {
 		Peer        string `json:",omitempty"`
 		Destination string
 	} `json:",omitempty"`
-	Steps []step
+	Steps []pathStep
 	// Unknown lists the reasons why the steps may be wrong.
 	Unknown []string `json:",omitempty"`
 }
 
-// step is a condition for the calls. Command changes it or shows more.
-type step struct {
+// pathStep is one condition that the traffic must meet. Command fixes it or shows details.
+type pathStep struct {
 	Check   string
 	OK      bool
 	Text    string
 	Command string `json:",omitempty"`
 }
 
-// problem returns the first condition that is not met, or nil.
-func (c *call) problem() *step {
-	if i := slices.IndexFunc(c.Steps, func(s step) bool { return !s.OK }); i >= 0 {
+// firstFailedStep returns the first condition that is not met, or nil.
+func (c *trafficPath) firstFailedStep() *pathStep {
+	if i := slices.IndexFunc(c.Steps, func(s pathStep) bool { return !s.OK }); i >= 0 {
 		return &c.Steps[i]
 	}
 	return nil
 }
 
-// works returns yes, no or unknown.
-func (c call) works() string {
-	if c.problem() == nil && len(c.Unknown) > 0 {
+// formatVerdict returns yes, no or unknown.
+func (c trafficPath) formatVerdict() string {
+	if c.firstFailedStep() == nil && len(c.Unknown) > 0 {
 		return "unknown"
 	}
-	return yes(c.problem() == nil)
+	return formatYesNo(c.firstFailedStep() == nil)
 }
 
-// name returns the services, and the name that the caller uses if it is another one.
-func (c *call) name() string {
+// displayName returns "source => destination", and the upstream name if it differs from the destination.
+func (c *trafficPath) displayName() string {
 	text := c.From + " => " + c.To
 	if c.Peer != "" {
 		text += " in the cluster " + c.Peer
@@ -74,14 +74,14 @@ func (c *call) name() string {
 	return text
 }
 
-var callView = cli.View[call]{
-	Name: func(c call) string { return c.name() },
-	Columns: []cli.Column[call]{
-		{Name: "From", Value: func(c call) string { return c.From }},
-		{Name: "To", Value: func(c call) string { return c.To }},
-		{Name: "Works", Value: call.works, Tone: func(c call) iostreams.Tone { return tone(c.works() == yes(true)) }},
-		{Name: "Reason", Value: func(c call) string {
-			if s := c.problem(); s != nil {
+var trafficPathView = cli.View[trafficPath]{
+	Name: func(c trafficPath) string { return c.displayName() },
+	Columns: []cli.Column[trafficPath]{
+		{Name: "From", Value: func(c trafficPath) string { return c.From }},
+		{Name: "To", Value: func(c trafficPath) string { return c.To }},
+		{Name: "Works", Value: trafficPath.formatVerdict, Tone: func(c trafficPath) iostreams.Tone { return successTone(c.formatVerdict() == formatYesNo(true)) }},
+		{Name: "Reason", Value: func(c trafficPath) string {
+			if s := c.firstFailedStep(); s != nil {
 				return s.Text
 			}
 			return ""
@@ -89,16 +89,16 @@ var callView = cli.View[call]{
 	},
 }
 
-// runCalls explains whether one service can call another through the mesh.
-func (o *options) runCalls(ctx context.Context, from, to string) error {
+// runWhyTraffic explains whether one service can reach another through the mesh.
+func (o *whyOptions) runWhyTraffic(ctx context.Context, from, to string) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
 	var verdict error
-	_, err := cli.ReadDocument(ctx, o.watch, callView, func(c call) string { return c.name() }, func(q *api.QueryOptions) (cli.Document[call], *api.QueryMeta, error) {
-		var list []call
-		gaps, err := clusterhealth.QueryWithGaps(o.send(), clusterhealth.Scope{}, q, func() (err error) {
-			list, err = o.readCalls(q, from, to)
+	_, err := cli.ReadDocument(ctx, o.watch, trafficPathView, func(c trafficPath) string { return c.displayName() }, func(q *api.QueryOptions) (cli.Document[trafficPath], *api.QueryMeta, error) {
+		var list []trafficPath
+		gaps, err := clusterhealth.QueryWithGaps(o.newSendFunc(), clusterhealth.Scope{}, q, func() (err error) {
+			list, err = o.fetchTrafficPaths(q, from, to)
 			return err
 		})
 		// The server evaluates the steps with all instances, or denies the request.
@@ -110,14 +110,14 @@ func (o *options) runCalls(ctx context.Context, from, to string) error {
 		if !gaps.Any() {
 			o.conn.ClearIncomplete()
 		}
-		verdict = exitError(!slices.ContainsFunc(list, func(c call) bool { return c.problem() == nil }), gaps)
-		return cli.Document[call]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeCalls(w, from, to, list) }}, nil, err
+		verdict = exitError(!slices.ContainsFunc(list, func(c trafficPath) bool { return c.firstFailedStep() == nil }), gaps)
+		return cli.Document[trafficPath]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeTrafficPaths(w, from, to, list) }}, nil, err
 	})
 	return cmp.Or(err, verdict)
 }
 
-// readCalls returns the calls from a service that go to another one, or that use its name.
-func (o *options) readCalls(q *api.QueryOptions, from, to string) ([]call, error) {
+// fetchTrafficPaths returns the paths from a service whose destination or upstream name is to.
+func (o *whyOptions) fetchTrafficPaths(q *api.QueryOptions, from, to string) ([]trafficPath, error) {
 	query := url.Values{"service": {from}, "to": {to}}
 	if q.AllowStale {
 		query.Set("stale", "")
@@ -131,48 +131,48 @@ func (o *options) readCalls(q *api.QueryOptions, from, to string) ([]call, error
 		return nil, cli.Failf("Error reading the calls of service %q: %w", from, err)
 	}
 	defer resp.Body.Close()
-	var answer struct{ Calls []call }
-	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
+	var result struct{ Calls []trafficPath }
+	if err := json.NewDecoder(resp.Body).Decode(&result); err != nil {
 		return nil, cli.Failf("Error reading the calls of service %q: %w", from, err)
 	}
-	list := slices.DeleteFunc(answer.Calls, func(c call) bool {
+	list := slices.DeleteFunc(result.Calls, func(c trafficPath) bool {
 		return !strings.EqualFold(c.From, from) || !strings.EqualFold(c.To, to) && !strings.EqualFold(c.Upstream, to)
 	})
-	if slices.ContainsFunc(list, func(c call) bool { return c.Proxies > 0 }) {
-		list = slices.DeleteFunc(list, func(c call) bool { return c.Proxies == 0 }) // the upstreams determine which calls are meant
+	if slices.ContainsFunc(list, func(c trafficPath) bool { return c.Proxies > 0 }) {
+		list = slices.DeleteFunc(list, func(c trafficPath) bool { return c.Proxies == 0 }) // configured upstreams determine which paths are meant
 	}
 	return list, nil
 }
 
-// writeCalls writes a sentence with the result, and the conditions of each call.
-func writeCalls(w io.Writer, from, to string, list []call) error {
-	var failed *step
-	works := 0
+// writeTrafficPaths writes a sentence with the verdict, and the conditions of each path.
+func writeTrafficPaths(w io.Writer, from, to string, list []trafficPath) error {
+	var failed *pathStep
+	working := 0
 	for i := range list {
-		if s := list[i].problem(); s == nil {
-			works++
+		if s := list[i].firstFailedStep(); s == nil {
+			working++
 		} else if failed == nil {
 			failed = s
 		}
 	}
 	switch {
-	case works > 0 && len(list[0].Unknown) > 0:
+	case working > 0 && len(list[0].Unknown) > 0:
 		fmt.Fprintf(w, "Whether %s can call %s is unknown. The last known state follows.\n", from, to)
 	case failed == nil:
 		fmt.Fprintf(w, "%s can call %s.\n", from, to)
-	case works == 0:
+	case working == 0:
 		fmt.Fprintf(w, "%s cannot call %s: %s.\n", from, to, failed.Text)
 	default:
 		fmt.Fprintf(w, "%s can call %s, but not every instance that may be selected: %s.\n", from, to, failed.Text)
 	}
 	for _, c := range list {
-		fmt.Fprintf(w, "\n%s\n", c.name())
+		fmt.Fprintf(w, "\n%s\n", c.displayName())
 		for _, s := range c.Steps {
-			fmt.Fprintf(w, "  %-4s %s\n", yes(s.OK), s.Text)
+			fmt.Fprintf(w, "  %-4s %s\n", formatYesNo(s.OK), s.Text)
 			if s.Command != "" {
 				fmt.Fprintf(w, "       %s\n", s.Command)
 			}
 		}
 	}
-	return nil // write errors are kept by w, which is buffered
+	return nil // w is buffered and retains write errors
 }

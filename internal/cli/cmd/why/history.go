@@ -8,32 +8,32 @@ import (
 	"time"
 )
 
-// historyTime is the timeout for reading the history, which is optional.
-const historyTime = 2 * time.Second
+// historyTimeout is the timeout for reading the history, which is optional.
+const historyTimeout = 2 * time.Second
 
-// history is the answer of /v1/ctl/changes, as far as it is needed.
-type history struct {
-	Begin   time.Time // nothing is known of the time before
-	Changes []change  // sorted by time, the oldest first
+// changeHistory is the part of the /v1/ctl/changes response that is needed.
+type changeHistory struct {
+	Begin   time.Time     // nothing is known before this time
+	Changes []checkChange // sorted by time, the oldest first
 }
 
-// change is a change of the state of a check.
-type change struct {
+// checkChange is a change of a check's status.
+type checkChange struct {
 	Time        time.Time
 	Node, Check string
 }
 
-// readTimes sets the times of the reasons. Without a history, as with agents of Consul, it changes
+// annotateChangeTimes sets Since or Before of each exclusion. Without a history, as with Consul agents, it changes
 // nothing.
-func (o *options) readTimes(ctx context.Context, list []instance) {
-	ctx, cancel := context.WithTimeout(ctx, historyTime)
+func (o *whyOptions) annotateChangeTimes(ctx context.Context, list []instanceReport) {
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	resp, err := o.conn.Get(ctx, "/v1/ctl/changes", url.Values{"kind": {"health"}})
 	if err != nil {
 		return
 	}
 	defer resp.Body.Close()
-	var h history
+	var h changeHistory
 	if json.NewDecoder(resp.Body).Decode(&h) != nil {
 		return
 	}

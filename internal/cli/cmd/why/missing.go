@@ -13,13 +13,13 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// missing returns the error for a service that has no instance in the datacenter. It searches the
-// other datacenters and clusters, the queried agent and similar names; a search that fails finds nothing.
-func (o *options) missing(ctx context.Context, client *api.Client, self self, name string) error {
+// serviceNotFoundError returns the error for a service that has no instance in the datacenter. It searches other
+// datacenters, peers, the queried agent and similar names; failed searches are ignored.
+func (o *whyOptions) serviceNotFoundError(ctx context.Context, client *api.Client, agent agentInfo, name string) error {
 	q := o.conn.Query(ctx)
 	dc := q.Datacenter
 	if dc == "" {
-		dc = self.datacenter
+		dc = agent.datacenter
 	}
 	others, _ := client.Catalog().Datacenters()
 	if dc == "" && len(others) > 0 { // the token lacks agent:read
@@ -35,23 +35,23 @@ func (o *options) missing(ctx context.Context, client *api.Client, self self, na
 		if other == dc {
 			continue
 		}
-		there, _, err := client.Health().Service(name, "", false, o.conn.In(other).Query(ctx))
-		if err == nil && len(there) > 0 {
-			fmt.Fprintf(&text, " Datacenter %s has %d: look up %s.service.%s.%s, or run `ctl why -datacenter=%s %s`.", other, len(there), name, other, self.domain, other, name)
+		instances, _, err := client.Health().Service(name, "", false, o.conn.In(other).Query(ctx))
+		if err == nil && len(instances) > 0 {
+			fmt.Fprintf(&text, " Datacenter %s has %d: look up %s.service.%s.%s, or run `ctl why -datacenter=%s %s`.", other, len(instances), name, other, agent.domain, other, name)
 		}
 	}
 	peers, _, _ := client.Peerings().List(ctx, q)
 	for _, peer := range peers {
 		from := *q
 		from.Peer = peer.Name
-		if there, _, err := client.Health().Service(name, "", false, &from); err == nil && len(there) > 0 {
-			fmt.Fprintf(&text, " The cluster %s exports it (%d): look up %s.service.%s.peer.%s.", peer.Name, len(there), name, peer.Name, self.domain)
+		if instances, _, err := client.Health().Service(name, "", false, &from); err == nil && len(instances) > 0 {
+			fmt.Fprintf(&text, " The cluster %s exports it (%d): look up %s.service.%s.peer.%s.", peer.Name, len(instances), name, peer.Name, agent.domain)
 		}
 	}
-	if own, err := client.Agent().Services(); err == nil && dc == self.datacenter {
-		for _, id := range slices.Sorted(maps.Keys(own)) {
-			if strings.EqualFold(own[id].Service, name) {
-				fmt.Fprintf(&text, " Agent %s has the instance %q, but the catalog does not: the agent has not synchronised it; see `ctl doctor` and the agent's log.", self.node, id)
+	if agentServices, err := client.Agent().Services(); err == nil && dc == agent.datacenter {
+		for _, id := range slices.Sorted(maps.Keys(agentServices)) {
+			if strings.EqualFold(agentServices[id].Service, name) {
+				fmt.Fprintf(&text, " Agent %s has the instance %q, but the catalog does not: the agent has not synchronised it; see `ctl doctor` and the agent's log.", agent.node, id)
 			}
 		}
 	}

@@ -15,12 +15,12 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// proxy is a sidecar proxy with its first critical check.
-type proxy struct {
+// failingProxy is a sidecar proxy with its first critical check.
+type failingProxy struct {
 	ServiceID, Check, Reason string
 }
 
-func (p *proxy) String() string {
+func (p *failingProxy) String() string {
 	text := fmt.Sprintf("its sidecar proxy %s fails, so the mesh cannot reach it: check %s is critical", p.ServiceID, p.Check)
 	if p.Reason != "" {
 		text += ": " + p.Reason
@@ -28,15 +28,16 @@ func (p *proxy) String() string {
 	return text
 }
 
-// readProxies sets FailingProxy of the instances of a service that DNS returns: a sidecar fails with its instance
-// anyway. It adds to gaps if proxies cannot be read, and reports whether the service has proxies and all of them fail.
-func (o *options) readProxies(ctx context.Context, service string, list []instance, gaps *health.Gaps) (allFail bool) {
+// annotateFailingProxies sets FailingProxy, only for the instances that DNS returns, because a sidecar fails with its
+// instance anyway. It adds to gaps if proxies cannot be read, and reports whether the service has proxies and all of
+// them fail.
+func (o *whyOptions) annotateFailingProxies(ctx context.Context, service string, list []instanceReport, gaps *health.Gaps) (allFail bool) {
 	path := "/v1/health/connect/" + url.PathEscape(service)
 	if gaps.NoLeader {
 		path += "?stale"
 	}
 	var endpoints []*api.ServiceEntry
-	header, err := o.send()(ctx, path, nil, &endpoints)
+	header, err := o.newSendFunc()(ctx, path, nil, &endpoints)
 	if response, ok := errors.AsType[api.StatusError](err); err != nil && (!ok || response.Code != http.StatusNotFound) {
 		gaps.Error = cmp.Or(gaps.Error, err.Error())
 	}
@@ -54,7 +55,7 @@ func (o *options) readProxies(ctx context.Context, service string, list []instan
 		for i := range list {
 			in := &list[i]
 			if in.DNS && in.Node == e.Node.Node && cmp.Or(e.Service.Proxy.DestinationServiceID, in.ServiceID) == in.ServiceID {
-				in.FailingProxy = &proxy{e.Service.ID, c.CheckID, reason.ForCheck(c.CheckID, c.Output, c.Notes)}
+				in.FailingProxy = &failingProxy{e.Service.ID, c.CheckID, reason.ForCheck(c.CheckID, c.Output, c.Notes)}
 			}
 		}
 	}

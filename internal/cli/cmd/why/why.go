@@ -1,10 +1,9 @@
-// Package why holds the command that explains why the instances of a service are found or not, and why one service cannot
-// call another: why.
+// Package why implements `ctl why`, which explains why a service's instances are discoverable or not, and why one
+// service cannot reach another.
 //
-// It only reads. It applies the rules by which agents select instances for DNS and for
-// health/service?passing, and names for each instance every check, maintenance mode and tag that
-// excludes it. The times of changes come from the cluster's history, which agents of Consul do not
-// have.
+// It is read-only. It applies the rules by which agents select instances for DNS and for health/service?passing, and
+// lists for each instance every check, maintenance mode and tag that excludes it. The times of changes come from the
+// cluster's history, which Consul agents do not have.
 package why
 
 import (
@@ -28,7 +27,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-type options struct {
+type whyOptions struct {
 	conn  *cli.Conn
 	out   *cli.Output
 	watch *cli.Watch
@@ -37,7 +36,7 @@ type options struct {
 
 // NewCommand returns `ctl why`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{}
+	o := &whyOptions{}
 	cmd := &cobra.Command{
 		Use:   "why [options] SERVICE [DESTINATION]",
 		Short: "Explain why a service is not found, or cannot call another",
@@ -73,9 +72,9 @@ ctl why --watch web`,
 			case len(args) == 2 && o.tag != "":
 				return cli.Usagef(cmd, "-tag is for lookups of one service")
 			case len(args) == 2:
-				return o.runCalls(cmd.Context(), args[0], args[1])
+				return o.runWhyTraffic(cmd.Context(), args[0], args[1])
 			}
-			return o.run(cmd.Context(), args[0])
+			return o.runWhyService(cmd.Context(), args[0])
 		},
 	}
 	cmd.Flags().StringVar(&o.tag, "tag", "", "explain a lookup with this `TAG`, such as v2.web.service.consul")
@@ -87,8 +86,8 @@ ctl why --watch web`,
 	return cmd
 }
 
-// instance is an instance of the service with the reasons that exclude it.
-type instance struct {
+// instanceReport is a service instance with the reasons that exclude it.
+type instanceReport struct {
 	Node      string
 	ServiceID string
 	Address   string // HOST:PORT
@@ -97,62 +96,61 @@ type instance struct {
 	Passing   bool // returned by health/service?passing
 	Reasons   []exclusion
 	// FailingProxy is the instance's sidecar proxy if it is critical, so that mesh traffic does not reach the instance.
-	FailingProxy *proxy `json:",omitempty"`
+	FailingProxy *failingProxy `json:",omitempty"`
 	// Unknown lists the reasons why the other fields, or the list of instances, may be incomplete or wrong.
 	Unknown []string `json:",omitempty"`
 }
 
-// The kinds of reasons.
+// The kinds of exclusions.
 const (
-	kindCheck       = "check"
-	kindNodeFailed  = "node failed"
-	kindNodeMaint   = "node maintenance"
-	kindServiceMode = "service maintenance"
-	kindTag         = "tag"
-	kindDNSToken    = "DNS token"
+	kindCheck        = "check"
+	kindNodeFailed   = "node failed"
+	kindNodeMaint    = "node maintenance"
+	kindServiceMaint = "service maintenance"
+	kindTag          = "tag"
+	kindDNSToken     = "DNS token"
 )
 
 // exclusion is one reason why an instance is excluded.
 type exclusion struct {
 	Kind   string
-	Check  string `json:",omitempty"` // id
+	Check  string `json:",omitempty"` // check ID
 	State  string `json:",omitempty"` // critical or warning
-	Output string `json:",omitempty"` // of the check; the operator's reason of a maintenance mode
-	// Since is the time of the change to this state. If it is nil, Before may be the time before
-	// which the change was made.
+	Output string `json:",omitempty"` // the check's output, or the operator's reason for maintenance
+	// Since is the time of the change to this state. If it is nil, Before may hold an upper bound for that time.
 	Since  *time.Time `json:",omitempty"`
 	Before *time.Time `json:",omitempty"`
 }
 
-func (o *options) run(ctx context.Context, name string) error {
+func (o *whyOptions) runWhyService(ctx context.Context, name string) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
-	self := readSelf(client)
+	agent := fetchAgentInfo(client)
 	var verdict error
-	_, err = cli.ReadDocument(ctx, o.watch, view, key, func(q *api.QueryOptions) (cli.Document[instance], *api.QueryMeta, error) {
+	_, err = cli.ReadDocument(ctx, o.watch, instanceView, instanceKey, func(q *api.QueryOptions) (cli.Document[instanceReport], *api.QueryMeta, error) {
 		var (
 			entries []*api.ServiceEntry
 			meta    *api.QueryMeta
 		)
-		gaps, err := clusterhealth.QueryWithGaps(o.send(), clusterhealth.Scope{Service: name}, q, func() (err error) {
+		gaps, err := clusterhealth.QueryWithGaps(o.newSendFunc(), clusterhealth.Scope{Service: name}, q, func() (err error) {
 			entries, meta, err = client.Health().Service(name, "", false, q)
 			return err
 		})
 		switch first := q.WaitIndex == 0; {
 		case err != nil:
-			return cli.Document[instance]{}, nil, cli.Failf("Error reading the health of service %q: %w", name, err)
+			return cli.Document[instanceReport]{}, nil, cli.Failf("Error reading the health of service %q: %w", name, err)
 		case len(entries) == 0 && first && gaps.Any():
-			return cli.Document[instance]{}, nil, cli.Unknown(gaps.String())
+			return cli.Document[instanceReport]{}, nil, cli.Unknown(gaps.String())
 		case len(entries) == 0 && first:
-			return cli.Document[instance]{}, nil, o.missing(ctx, client, self, name)
+			return cli.Document[instanceReport]{}, nil, o.serviceNotFoundError(ctx, client, agent, name)
 		}
-		list := o.explainAll(ctx, entries, self.onlyPassing, name)
+		list := o.explainInstances(ctx, entries, agent.onlyPassing, name)
 		// Hidden instances may be healthy.
-		failed := !gaps.IsFiltered() && !slices.ContainsFunc(list, func(i instance) bool { return i.DNS })
-		failed = o.readProxies(q.Context(), name, list, &gaps) || failed
-		o.readDNSToken(ctx, name, list, &gaps) // no failure of the service: the cluster may not use DNS
+		failed := !gaps.IsFiltered() && !slices.ContainsFunc(list, func(i instanceReport) bool { return i.DNS })
+		failed = o.annotateFailingProxies(q.Context(), name, list, &gaps) || failed
+		o.excludeHiddenFromDNS(ctx, name, list, &gaps) // not a service failure: the cluster may not use DNS
 		for i := range list {
 			list[i].Unknown = gaps.Causes()
 		}
@@ -160,16 +158,16 @@ func (o *options) run(ctx context.Context, name string) error {
 			o.conn.ClearIncomplete()
 		}
 		verdict = exitError(failed, gaps)
-		return cli.Document[instance]{JSON: list, Rows: list, Text: func(w io.Writer) error { return write(w, name, self, list, time.Now()) }}, meta, nil
+		return cli.Document[instanceReport]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeServiceReport(w, name, agent, list, time.Now()) }}, meta, nil
 	})
 	return cmp.Or(err, verdict)
 }
 
-func (o *options) send() clusterhealth.SendFunc {
+func (o *whyOptions) newSendFunc() clusterhealth.SendFunc {
 	return clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 }
 
-// exitError returns the error with which the command ends. failed is whether the data shows a failure.
+// exitError returns the error with which the command exits. failed reports whether the data shows a failure.
 func exitError(failed bool, gaps health.Gaps) error {
 	switch {
 	case failed:
@@ -181,30 +179,30 @@ func exitError(failed bool, gaps health.Gaps) error {
 	}
 }
 
-// explainAll returns the instances of the service called name, those that nothing returns first.
-func (o *options) explainAll(ctx context.Context, entries []*api.ServiceEntry, onlyPassing bool, name string) []instance {
-	list := make([]instance, 0, len(entries))
+// explainInstances returns a report for each instance of the named service, fully excluded ones first.
+func (o *whyOptions) explainInstances(ctx context.Context, entries []*api.ServiceEntry, onlyPassing bool, name string) []instanceReport {
+	list := make([]instanceReport, 0, len(entries))
 	excluded := false
 	for _, e := range entries {
-		i := explain(e, o.tag, onlyPassing)
+		i := explainInstance(e, o.tag, onlyPassing)
 		i.DNS = i.DNS && !strings.Contains(name, ".")
 		excluded = excluded || len(i.Reasons) > 0
 		list = append(list, i)
 	}
 	if excluded {
-		o.readTimes(ctx, list)
+		o.annotateChangeTimes(ctx, list)
 	}
-	slices.SortFunc(list, func(a, b instance) int {
-		return cmp.Or(a.rank()-b.rank(), strings.Compare(a.Node, b.Node), strings.Compare(a.ServiceID, b.ServiceID))
+	slices.SortFunc(list, func(a, b instanceReport) int {
+		return cmp.Or(a.sortRank()-b.sortRank(), strings.Compare(a.Node, b.Node), strings.Compare(a.ServiceID, b.ServiceID))
 	})
 	return list
 }
 
-// key identifies an instance.
-func key(i instance) string { return i.Node + "/" + i.ServiceID }
+// instanceKey identifies an instance.
+func instanceKey(i instanceReport) string { return i.Node + "/" + i.ServiceID }
 
-// rank returns the position in the output: instances that nothing returns come first.
-func (i *instance) rank() int {
+// sortRank orders the output: fully excluded instances come first.
+func (i *instanceReport) sortRank() int {
 	switch {
 	case i.Passing && i.DNS:
 		return 2
@@ -214,17 +212,17 @@ func (i *instance) rank() int {
 	return 0
 }
 
-// self contains the settings of the queried agent that the explanation needs.
-type self struct {
+// agentInfo contains the settings of the queried agent that the explanation needs.
+type agentInfo struct {
 	node, datacenter string
 	domain           string // of DNS, without the final dot
 	onlyPassing      bool
 }
 
-// readSelf returns the settings of the queried agent. If they cannot be read, for example because
+// fetchAgentInfo returns the settings of the queried agent. If they cannot be read, for example because
 // the token lacks the permission, the defaults are returned.
-func readSelf(client *api.Client) self {
-	s := self{domain: "consul"}
+func fetchAgentInfo(client *api.Client) agentInfo {
+	s := agentInfo{domain: "consul"}
 	info, err := client.Agent().Self()
 	if err != nil {
 		return s
@@ -238,9 +236,9 @@ func readSelf(client *api.Client) self {
 	return s
 }
 
-// explain applies the rules of DNS and of ?passing to one instance.
-func explain(e *api.ServiceEntry, tag string, onlyPassing bool) instance {
-	i := instance{
+// explainInstance applies the rules of DNS and of ?passing to one instance.
+func explainInstance(e *api.ServiceEntry, tag string, onlyPassing bool) instanceReport {
+	i := instanceReport{
 		Node: e.Node.Node, ServiceID: e.Service.ID, Tags: e.Service.Tags,
 		Address: net.JoinHostPort(cmp.Or(e.Service.Address, e.Node.Address), strconv.Itoa(e.Service.Port)),
 		DNS:     true, Passing: true, Reasons: []exclusion{},
@@ -260,32 +258,32 @@ func explain(e *api.ServiceEntry, tag string, onlyPassing bool) instance {
 		case c.CheckID == api.NodeMaint:
 			r.Kind, r.Output = kindNodeMaint, c.Notes
 		case strings.HasPrefix(c.CheckID, api.ServiceMaintPrefix):
-			r.Kind, r.Output = kindServiceMode, c.Notes
+			r.Kind, r.Output = kindServiceMaint, c.Notes
 		case c.CheckID == "serfHealth":
 			r.Kind = kindNodeFailed
 		}
 		i.Reasons = append(i.Reasons, r)
 	}
 	// A failed node explains its other checks, and maintenance was intended: they come first.
-	order := []string{kindNodeFailed, kindNodeMaint, kindServiceMode, kindTag, kindCheck}
+	order := []string{kindNodeFailed, kindNodeMaint, kindServiceMaint, kindTag, kindCheck}
 	slices.SortStableFunc(i.Reasons, func(a, b exclusion) int {
 		return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), strings.Compare(a.State, b.State))
 	})
 	return i
 }
 
-var view = cli.View[instance]{
-	Name: key,
-	Columns: []cli.Column[instance]{
-		{Name: "Node", Value: func(i instance) string { return i.Node }},
-		{Name: "ID", Value: func(i instance) string { return i.ServiceID }},
-		{Name: "Address", Value: func(i instance) string { return i.Address }},
-		{Name: "DNS", Value: func(i instance) string { return yes(i.DNS) }, Tone: func(i instance) iostreams.Tone { return tone(i.DNS) }},
-		{Name: "Passing", Value: func(i instance) string { return yes(i.Passing) }, Tone: func(i instance) iostreams.Tone { return tone(i.Passing) }},
-		{Name: "Reason", Value: func(i instance) string {
+var instanceView = cli.View[instanceReport]{
+	Name: instanceKey,
+	Columns: []cli.Column[instanceReport]{
+		{Name: "Node", Value: func(i instanceReport) string { return i.Node }},
+		{Name: "ID", Value: func(i instanceReport) string { return i.ServiceID }},
+		{Name: "Address", Value: func(i instanceReport) string { return i.Address }},
+		{Name: "DNS", Value: func(i instanceReport) string { return formatYesNo(i.DNS) }, Tone: func(i instanceReport) iostreams.Tone { return successTone(i.DNS) }},
+		{Name: "Passing", Value: func(i instanceReport) string { return formatYesNo(i.Passing) }, Tone: func(i instanceReport) iostreams.Tone { return successTone(i.Passing) }},
+		{Name: "Reason", Value: func(i instanceReport) string {
 			var all []string
 			for _, r := range i.Reasons {
-				all = append(all, r.text(&i, time.Now()))
+				all = append(all, r.formatReason(&i, time.Now()))
 			}
 			if i.FailingProxy != nil {
 				all = append(all, i.FailingProxy.String())
@@ -295,23 +293,23 @@ var view = cli.View[instance]{
 	},
 }
 
-func yes(b bool) string {
+func formatYesNo(b bool) string {
 	if b {
 		return "yes"
 	}
 	return "no"
 }
 
-func tone(found bool) iostreams.Tone {
-	if found {
+func successTone(ok bool) iostreams.Tone {
+	if ok {
 		return iostreams.Good
 	}
 	return iostreams.Bad
 }
 
-// write writes a sentence about the service and a paragraph for each excluded instance. Instances
+// writeServiceReport writes a sentence about the service and a paragraph for each excluded instance. Instances
 // that are found everywhere take one line each.
-func write(w io.Writer, name string, s self, list []instance, now time.Time) error {
+func writeServiceReport(w io.Writer, name string, s agentInfo, list []instanceReport, now time.Time) error {
 	dns, passing := 0, 0
 	for _, i := range list {
 		if i.DNS {
@@ -345,8 +343,8 @@ func write(w io.Writer, name string, s self, list []instance, now time.Time) err
 		}
 		fmt.Fprintf(w, "\n%s on %s (%s): %s\n", i.ServiceID, i.Node, i.Address, state)
 		for _, r := range i.Reasons {
-			fmt.Fprintln(w, "  "+r.text(&i, now))
-			if line := r.line(); r.Kind == kindCheck && line != r.short() {
+			fmt.Fprintln(w, "  "+r.formatReason(&i, now))
+			if line := r.firstOutputLine(); r.Kind == kindCheck && line != r.summarizeOutput() {
 				fmt.Fprintln(w, "    "+line)
 			}
 		}
@@ -354,11 +352,11 @@ func write(w io.Writer, name string, s self, list []instance, now time.Time) err
 			fmt.Fprintln(w, "  "+i.FailingProxy.String())
 		}
 	}
-	return nil // write errors are kept by w, which is buffered
+	return nil // w is buffered and retains write errors
 }
 
-// text returns the reason as one line.
-func (r *exclusion) text(i *instance, now time.Time) string {
+// formatReason returns the reason as one line.
+func (r *exclusion) formatReason(i *instanceReport, now time.Time) string {
 	var b strings.Builder
 	switch r.Kind {
 	case kindTag:
@@ -372,7 +370,7 @@ func (r *exclusion) text(i *instance, now time.Time) string {
 		b.WriteString("node " + i.Node + " has failed")
 	case kindNodeMaint:
 		b.WriteString("node " + i.Node + " is in maintenance")
-	case kindServiceMode:
+	case kindServiceMaint:
 		b.WriteString("the instance is in maintenance")
 	default:
 		fmt.Fprintf(&b, "check %s is %s", r.Check, r.State)
@@ -383,22 +381,22 @@ func (r *exclusion) text(i *instance, now time.Time) string {
 	case r.Before != nil:
 		fmt.Fprintf(&b, " since before %s", r.Before.Local().Format(time.DateTime))
 	}
-	if short := r.short(); short != "" {
+	if short := r.summarizeOutput(); short != "" {
 		b.WriteString(": " + short)
 	}
 	return b.String()
 }
 
-// line returns the first line of the output.
-func (r *exclusion) line() string {
+// firstOutputLine returns the first line of the output.
+func (r *exclusion) firstOutputLine() string {
 	line, _, _ := strings.Cut(r.Output, "\n")
 	return strings.TrimSpace(line)
 }
 
-// short returns the part of the output that explains the state.
-func (r *exclusion) short() string {
+// summarizeOutput returns the part of the output that explains the state.
+func (r *exclusion) summarizeOutput() string {
 	if r.Kind == kindCheck {
 		return reason.Summarize(r.Output)
 	}
-	return r.line()
+	return r.firstOutputLine()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/why"
 )
 
-type answers = map[string]clitest.Answer
+type responses = map[string]clitest.Answer
 
 const (
 	healthURL  = "GET /v1/health/service/web"
@@ -18,24 +18,24 @@ const (
 	dnsURL     = "GET /v1/ctl/dns/hidden?node=c1&service=web"
 	historyURL = "GET /v1/ctl/changes?kind=health"
 
-	self        = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSDomain":"corp."}}`
+	agentInfo   = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSDomain":"corp."}}`
 	selfPassing = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSOnlyPassing":true}}`
 
-	alive    = `{"CheckID":"serfHealth","Status":"passing"}`
-	failed   = `{"CheckID":"serfHealth","Status":"critical","Output":"Agent not live or unreachable"}`
-	critical = `{"CheckID":"http","Status":"critical","Output":"500 pool exhausted\nmore"}`
-	warning  = `{"CheckID":"http","Status":"warning","Output":"slow"}`
-	pool     = `{"CheckID":"http","Status":"critical","Output":"HTTP GET http://10.0.0.1/health: 500 Internal Server Error Output: {\"error\": \"pool exhausted\", \"hint\": \"enlarge it\"}"}`
-	nodeOff  = `{"CheckID":"_node_maintenance","Status":"critical","Notes":"new disk","Output":""}`
-	webOff   = `{"CheckID":"_service_maintenance:web2","Status":"critical","Notes":"deploy","Output":""}`
+	alive           = `{"CheckID":"serfHealth","Status":"passing"}`
+	failed          = `{"CheckID":"serfHealth","Status":"critical","Output":"Agent not live or unreachable"}`
+	critical        = `{"CheckID":"http","Status":"critical","Output":"500 pool exhausted\nmore"}`
+	warning         = `{"CheckID":"http","Status":"warning","Output":"slow"}`
+	pool            = `{"CheckID":"http","Status":"critical","Output":"HTTP GET http://10.0.0.1/health: 500 Internal Server Error Output: {\"error\": \"pool exhausted\", \"hint\": \"enlarge it\"}"}`
+	nodeMaintenance = `{"CheckID":"_node_maintenance","Status":"critical","Notes":"new disk","Output":""}`
+	webMaintenance  = `{"CheckID":"_service_maintenance:web2","Status":"critical","Notes":"deploy","Output":""}`
 )
 
-// on returns an instance on the node with the checks.
-func on(node, id, tags string, checks ...string) string {
+// instanceJSON returns an instance on the node with the checks.
+func instanceJSON(node, id, tags string, checks ...string) string {
 	return `{"Node":{"Node":"` + node + `","Address":"10.0.0.1"},"Service":{"ID":"` + id + `","Service":"web","Port":80,"Tags":[` + tags + `]},"Checks":[` + strings.Join(checks, ",") + `]}`
 }
 
-func health(instances ...string) clitest.Answer {
+func healthResponse(instances ...string) clitest.Answer {
 	return clitest.Answer{Body: "[" + strings.Join(instances, ",") + "]"}
 }
 
@@ -43,30 +43,30 @@ func TestWhy(t *testing.T) {
 	clitest.Check(t, why.NewCommand, withLeader([]clitest.Case{
 		{
 			Name: "the only sidecar proxy fails", Args: "why web", Code: 16,
-			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), "GET /v1/health/connect/web": {Body: `[{"Node":{"Node":"c1"},` +
+			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), "GET /v1/health/connect/web": {Body: `[{"Node":{"Node":"c1"},` +
 				`"Service":{"ID":"p1","Kind":"connect-proxy","Proxy":{"DestinationServiceID":"web1"}},"Checks":[` + critical + `]}]`}},
 			Out: "web: DNS returns 1 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found\n" +
 				"  its sidecar proxy p1 fails, so the mesh cannot reach it: check http is critical: 500 pool exhausted\n",
 		},
 		{
 			Name: "the DNS token may not read the service", Args: "why web",
-			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), dnsURL: {Body: `{"c1":"lacks service:read"}`}},
+			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), dnsURL: {Body: `{"c1":"lacks service:read"}`}},
 			Out: "web: DNS returns 0 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found by ?passing, not by DNS\n" +
 				"  the agent's DNS token lacks service:read: set another one with `ctl acl set-agent-token dns`\n",
 		},
 		{
 			Name: "the permissions of the DNS token are unknown", Args: "why -o name web", Code: 3,
-			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), dnsURL: {Status: 500, Body: "no"}},
+			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), dnsURL: {Status: 500, Body: "no"}},
 			Out:     "c1/web1\n", Err: "The state is unknown",
 		},
 		{
 			Name: "hidden data that the verdict does not need", Args: "why -o name web", Out: "c1/web1\n",
-			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), "GET /v1/ctl/blocked": {Body: "[]", Header: map[string][]string{"X-Ctl-Incomplete": {"true"}}}},
+			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), "GET /v1/ctl/blocked": {Body: "[]", Header: map[string][]string{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
 			Name: "each reason, the excluded instances first", Args: "why web",
-			Answers: answers{selfURL: {Body: self}, healthURL: health(
-				on("c1", "web1", "", alive), on("c1", "web2", "", webOff, critical, alive), on("c2", "web3", "", critical, nodeOff, failed), on("c3", "web4", "", warning))},
+			Answers: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(
+				instanceJSON("c1", "web1", "", alive), instanceJSON("c1", "web2", "", webMaintenance, critical, alive), instanceJSON("c2", "web3", "", critical, nodeMaintenance, failed), instanceJSON("c3", "web4", "", warning))},
 			Out: `web: DNS returns 2 of 4 instances, ?passing returns 1.
 
 web2 on c1 (10.0.0.1:80): not found
@@ -86,7 +86,7 @@ web1 on c1 (10.0.0.1:80): found
 		},
 		{
 			Name: "the reason comes first, then the output that contains it", Args: "why web", Code: 16,
-			Answers: answers{selfURL: {Body: self}, healthURL: health(on("c1", "web1", "", pool))},
+			Answers: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "web1", "", pool))},
 			Out: `web: DNS returns 0 of 1 instances, ?passing returns 0.
 
 web1 on c1 (10.0.0.1:80): not found
@@ -96,7 +96,7 @@ web1 on c1 (10.0.0.1:80): not found
 		},
 		{
 			Name: "an agent with only_passing", Args: "why web", Code: 16,
-			Answers: answers{selfURL: {Body: selfPassing}, healthURL: health(on("c3", "web4", "", warning))},
+			Answers: responses{selfURL: {Body: selfPassing}, healthURL: healthResponse(instanceJSON("c3", "web4", "", warning))},
 			Out: `web: DNS returns 0 of 1 instances, ?passing returns 0.
 Agent n1 omits instances with warnings from DNS, too (dns_config.only_passing).
 
@@ -106,7 +106,7 @@ web4 on c3 (10.0.0.1:80): not found
 		},
 		{
 			Name: "a tag, in any case", Args: "why -tag v2 web",
-			Answers: answers{selfURL: {Body: self}, healthURL: health(on("c1", "a", `"V2"`, alive), on("c1", "b", `"v1","x"`, alive), on("c1", "c", "", alive))},
+			Answers: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "a", `"V2"`, alive), instanceJSON("c1", "b", `"v1","x"`, alive), instanceJSON("c1", "c", "", alive))},
 			Out: `web: DNS returns 1 of 3 instances, ?passing returns 1.
 
 b on c1 (10.0.0.1:80): not found
@@ -120,7 +120,7 @@ a on c1 (10.0.0.1:80): found
 		},
 		{
 			Name: "a name that DNS cannot look up", Args: "why a.b", Code: 16,
-			Answers: answers{selfURL: {Body: self}, "GET /v1/health/service/a.b": health(on("c1", "a", "", alive))},
+			Answers: responses{selfURL: {Body: agentInfo}, "GET /v1/health/service/a.b": healthResponse(instanceJSON("c1", "a", "", alive))},
 			Out: `a.b: DNS returns 0 of 1 instances, ?passing returns 1.
 The name contains a dot, so DNS cannot look it up: only the HTTP API finds this service.
 
@@ -129,24 +129,24 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 		},
 		{
 			Name: "another datacenter", Args: "why web", Code: 13,
-			Answers: answers{
-				selfURL: {Body: self}, healthURL: health(), "GET /v1/catalog/datacenters": {Body: `["dc1","dc2","dc3"]`},
-				healthURL + "?dc=dc2": health(on("c1", "a", "")), healthURL + "?dc=dc3": health(),
+			Answers: responses{
+				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/catalog/datacenters": {Body: `["dc1","dc2","dc3"]`},
+				healthURL + "?dc=dc2": healthResponse(instanceJSON("c1", "a", "")), healthURL + "?dc=dc3": healthResponse(),
 			},
 			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. Datacenter dc2 has 1: look up web.service.dc2.corp, or run `ctl why -datacenter=dc2 web`.\n",
 		},
 		{
 			Name: "another cluster", Args: "why web", Code: 13,
-			Answers: answers{
-				selfURL: {Body: self}, healthURL: health(), "GET /v1/peerings": {Body: `[{"Name":"east"},{"Name":"west"}]`},
-				healthURL + "?peer=east": health(), healthURL + "?peer=west": health(on("c1", "a", ""), on("c2", "a", "")),
+			Answers: responses{
+				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/peerings": {Body: `[{"Name":"east"},{"Name":"west"}]`},
+				healthURL + "?peer=east": healthResponse(), healthURL + "?peer=west": healthResponse(instanceJSON("c1", "a", ""), instanceJSON("c2", "a", "")),
 			},
 			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. The cluster west exports it (2): look up web.service.west.peer.corp.\n",
 		},
 		{
 			Name: "an agent that has not registered its service; a similar name", Args: "why web", Code: 13,
-			Answers: answers{
-				selfURL: {Body: self}, healthURL: health(), "GET /v1/agent/services": {Body: `{"w1":{"ID":"w1","Service":"web"}}`},
+			Answers: responses{
+				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/agent/services": {Body: `{"w1":{"ID":"w1","Service":"web"}}`},
 				"GET /v1/catalog/services": {Body: `{"weba":[]}`},
 			},
 			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. Agent n1 has the instance \"w1\", but the catalog does not: " +
@@ -162,7 +162,7 @@ func TestTimesComeFromTheHistory(t *testing.T) {
 	history := `{"Begin":"` + begin.Format(time.RFC3339) + `","Changes":[
 {"Time":"` + begin.Format(time.RFC3339) + `","Node":"C1","Check":"http","Before":"","After":"warning"},
 {"Time":"` + since.Format(time.RFC3339) + `","Node":"C1","Check":"http","Before":"warning","After":"critical"}]}`
-	agent := clitest.NewAgent(t, answers{selfURL: {Body: self}, historyURL: {Body: history}, healthURL: health(on("c1", "web1", "", critical, nodeOff))})
+	agent := clitest.NewAgent(t, responses{selfURL: {Body: agentInfo}, historyURL: {Body: history}, healthURL: healthResponse(instanceJSON("c1", "web1", "", critical, nodeMaintenance))})
 	r := clitest.Do(t, why.NewCommand, clitest.Run{Args: []string{"why", "web"}, Agent: agent})
 	for _, want := range []string{
 		"  check http is critical since " + since.Local().Format(time.DateTime) + " (4m",
@@ -174,25 +174,25 @@ func TestTimesComeFromTheHistory(t *testing.T) {
 	}
 }
 
-const callsURL = "GET /v1/ctl/topology?service=web&to=db"
+const topologyURL = "GET /v1/ctl/topology?service=web&to=db"
 
-// calls returns a response with a call whose conditions are given as JSON.
-func calls(to, upstream string, proxies int, steps ...string) string {
+// trafficPathJSON returns a traffic path whose steps are given as JSON.
+func trafficPathJSON(to, upstream string, proxies int, steps ...string) string {
 	return fmt.Sprintf(`{"From":"web","To":%q,"Upstream":%q,"Proxies":%d,"Steps":[%s]}`, to, upstream, proxies, strings.Join(steps, ","))
 }
 
-func TestCalls(t *testing.T) {
+func TestTrafficPaths(t *testing.T) {
 	const (
 		healthy = `{"Check":"source","OK":true,"Text":"the proxy of web is healthy"}`
 		denied  = `{"Check":"intention","OK":false,"Text":"the intention * => db denies the calls","Command":"ctl intention create web db"}`
 		others  = `{"From":"web","To":"*","Steps":[]},{"From":"db","To":"web","Proxies":1,"Steps":[]}`
 	)
-	answer := func(calls ...string) answers {
-		return answers{callsURL: {Body: `{"Calls":[` + strings.Join(append(calls, others), ",") + `]}`}}
+	respondWith := func(paths ...string) responses {
+		return responses{topologyURL: {Body: `{"Calls":[` + strings.Join(append(paths, others), ",") + `]}`}}
 	}
 	clitest.Check(t, why.NewCommand, withLeader([]clitest.Case{
 		{
-			Name: "denied", Args: "why web db", Code: 16, Answers: answer(calls("db", "db", 1, healthy, denied)),
+			Name: "denied", Args: "why web db", Code: 16, Answers: respondWith(trafficPathJSON("db", "db", 1, healthy, denied)),
 			Out: `web cannot call db: the intention * => db denies the calls.
 
 web => db
@@ -202,11 +202,11 @@ web => db
 `,
 		},
 		{
-			Name: "upstreams replace what could be called", Args: "why web db", Answers: answer(calls("db", "db", 0, denied), calls("spare", "db", 1, healthy)),
+			Name: "upstreams replace what could be called", Args: "why web db", Answers: respondWith(trafficPathJSON("db", "db", 0, denied), trafficPathJSON("spare", "db", 1, healthy)),
 			Out: "web can call db.\n\nweb => spare, called as db\n  yes  the proxy of web is healthy\n",
 		},
 		{
-			Name: "a part of the calls", Args: "why -o name web db", Answers: answer(calls("db", "db", 1, healthy), calls("spare", "db", 1, denied)),
+			Name: "a part of the calls", Args: "why -o name web db", Answers: respondWith(trafficPathJSON("db", "db", 1, healthy), trafficPathJSON("spare", "db", 1, denied)),
 			Out: "web => db\nweb => spare, called as db\n",
 		},
 		{
@@ -217,7 +217,7 @@ web => db
 	}))
 }
 
-// withLeader adds the response that the cluster has a leader to each case.
+// withLeader adds a response that names the cluster leader to each case.
 func withLeader(cases []clitest.Case) []clitest.Case {
 	for _, c := range cases {
 		if c.Answers != nil {
