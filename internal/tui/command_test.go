@@ -41,7 +41,7 @@ func newDriverWithCommands(t *testing.T, s *source.State, path string, commands 
 	for _, c := range commands {
 		bindings = append(bindings, ui.Binding{Action: ui.CommandAction(c.Name), Keys: []string{c.Key}, Help: c.Help, Mutates: c.Writes})
 	}
-	k, err := pages.Keys().WithCommands(bindings)
+	k, err := pages.DefaultKeys().WithCommands(bindings)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -271,7 +271,7 @@ func TestColumns(t *testing.T) {
 		"members":   {{Title: "Role", Value: "{{.Tag.role}}", Right: true}},
 	}
 	for list, all := range columns {
-		if err := pages.CheckColumns(list, all); err != nil {
+		if err := pages.ValidateColumns(list, all); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -291,7 +291,7 @@ func TestColumns(t *testing.T) {
 	for list, titles := range map[string][]string{"checks": {"Says", "flaps"}, "instances": {"Says"}} {
 		for _, title := range titles {
 			all := []pages.Column{{Title: title, Width: 30}, {Title: "New", Value: "{{.Node}}", After: title}}
-			if err := pages.CheckColumns(list, all); err != nil {
+			if err := pages.ValidateColumns(list, all); err != nil {
 				t.Errorf("earlier title of a column: %v", err)
 			}
 		}
@@ -310,7 +310,7 @@ func TestColumns(t *testing.T) {
 		{"field with the same value in every row", "nodes", pages.Column{Title: "x", Value: "{{.Context}}"}, "the same value in every row"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if err := pages.CheckColumns(c.list, []pages.Column{c.column}); err == nil || !strings.Contains(err.Error(), c.want) {
+			if err := pages.ValidateColumns(c.list, []pages.Column{c.column}); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want one with %q", err, c.want)
 			}
 		})
@@ -320,7 +320,7 @@ func TestColumns(t *testing.T) {
 func TestCommandsInLineMode(t *testing.T) {
 	c := newTestConfig(t, tuitest.NewFeed(tuitest.LiveState()), "nodes")
 	c.Commands = []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: []string{"node"}, Confirm: true}, "echo", "it is {{.Node}}")}
-	k, err := pages.Keys().WithCommands([]ui.Binding{{Action: ui.CommandAction("look"), Keys: []string{"X"}}})
+	k, err := pages.DefaultKeys().WithCommands([]ui.Binding{{Action: ui.CommandAction("look"), Keys: []string{"X"}}})
 	if err != nil {
 		t.Fatal(err)
 	}

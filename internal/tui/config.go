@@ -65,7 +65,7 @@ type Config struct {
 	Editor string
 	// Filters are the saved filters, used as @name.
 	Filters map[string]string
-	// Columns are the configured columns by list; see pages.CheckColumns.
+	// Columns are the configured columns by list; see pages.ValidateColumns.
 	Columns map[string][]pages.Column
 	// Commands are the custom commands. Keys has a binding for each.
 	Commands []command.Command

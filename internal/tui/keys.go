@@ -107,7 +107,7 @@ func (m *Model) menuArguments() dialogs.MenuArguments {
 
 // doAction executes a global action, or passes it to the page.
 func (m *Model) doAction(a ui.Action) tea.Cmd {
-	if p := pages.ByAction(a); p != nil {
+	if p := pages.PageForAction(a); p != nil {
 		return m.openScreen(p)
 	}
 	if name, ok := a.Command(); ok {
@@ -138,7 +138,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		}
 		return nil
 	case ui.Screens:
-		return m.applyEffect(pages.Choose())
+		return m.applyEffect(pages.ChooseScreen())
 	case ui.Switch:
 		p, err := pages.Open("contexts")
 		if err != nil {

@@ -207,8 +207,8 @@ func (r *lineMode) openPath(ctx context.Context, path string) {
 func (r *lineMode) openPage(ctx context.Context, p page.Page) {
 	r.firstRow = 0
 	r.m.showVisit(&pageVisit{page: p, parent: r.m.history.current})
-	if b, ok := p.(pages.Beginner); ok {
-		r.applyEffect(ctx, b.Begin(r.m.pageEnv()))
+	if b, ok := p.(pages.Initializer); ok {
+		r.applyEffect(ctx, b.InitialEffect(r.m.pageEnv()))
 	}
 	r.waitUntilLoaded(ctx)
 	r.printPage()
@@ -246,13 +246,13 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 			return
 		}
 	}
-	if p := pages.ByAction(b.Action); p != nil {
+	if p := pages.PageForAction(b.Action); p != nil {
 		r.openPage(ctx, p)
 		return
 	}
 	switch b.Action {
 	case ui.Screens:
-		r.printLine("go PAGE opens one: there are " + strings.Join(pages.Names(), ", ") + ".")
+		r.printLine("go PAGE opens one: there are " + strings.Join(pages.ScreenNames(), ", ") + ".")
 		return
 	case ui.Older, ui.Newer, ui.Present:
 		r.printPlayback(r.m.cluster.doPlaybackAction(b.Action, r.m.history.current.page))

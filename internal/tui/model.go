@@ -82,7 +82,7 @@ func (p *framePacer) markDrawn() {
 // New returns the model of a dashboard. It only reads the current state of the feed.
 func New(c Config) *Model {
 	if c.Keys == nil {
-		c.Keys = pages.Keys()
+		c.Keys = pages.DefaultKeys()
 	}
 	if c.Now == nil {
 		c.Now = time.Now
@@ -304,7 +304,7 @@ func (m *Model) showCurrent() {
 	v := m.history.current
 	m.prompt.input = nil
 	if !v.customized {
-		pages.Customize(v.page, m.c.Columns)
+		pages.ApplyColumns(v.page, m.c.Columns)
 		v.customized = true
 	}
 	m.versions = v.page.Versions(m.cluster.state)
@@ -320,8 +320,8 @@ func (m *Model) openPage(p page.Page, parent *pageVisit) tea.Cmd {
 
 // runInitialEffect executes the page's initial effect, if it has one.
 func (m *Model) runInitialEffect() tea.Cmd {
-	if b, ok := m.history.current.page.(pages.Beginner); ok {
-		return m.applyEffect(b.Begin(m.pageEnv()))
+	if b, ok := m.history.current.page.(pages.Initializer); ok {
+		return m.applyEffect(b.InitialEffect(m.pageEnv()))
 	}
 	return nil
 }

@@ -628,7 +628,7 @@ func renderPlainScreen(t *testing.T) string {
 // may be too wide.
 func TestRandomKeyPresses(t *testing.T) {
 	all := []string{}
-	for _, b := range pages.Keys().Bindings() {
+	for _, b := range pages.DefaultKeys().Bindings() {
 		for _, k := range b.Keys {
 			if k != "ctrl+z" && (namedKeys[k].Code != 0 || len([]rune(k)) == 1 || strings.HasPrefix(k, "ctrl+")) {
 				all = append(all, k)

@@ -76,8 +76,8 @@ func loadModel(ctx context.Context, c Config) (*Model, error) {
 	m := New(c)
 	m.details = page.NoDetails // nothing is selected
 	feed := c.Session.Feed
-	if b, ok := m.history.current.page.(pages.Beginner); ok {
-		if err := runInitialQuery(ctx, feed, b.Begin(m.pageEnv())); err != nil {
+	if b, ok := m.history.current.page.(pages.Initializer); ok {
+		if err := runInitialQuery(ctx, feed, b.InitialEffect(m.pageEnv())); err != nil {
 			m.close()
 			return nil, err
 		}

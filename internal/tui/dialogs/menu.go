@@ -81,7 +81,7 @@ func (m *CommandMenu) matchingItems(env *page.Env, commands []menuCommand, text 
 		if strings.HasSuffix(text, "/") {
 			out = append(out, commandLineItem(text))
 		}
-		for _, path := range pages.Complete(env, text) {
+		for _, path := range pages.CompletePath(env, text) {
 			out = append(out, commandLineItem(path))
 		}
 		return out

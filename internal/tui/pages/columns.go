@@ -26,98 +26,98 @@ type Column struct {
 	After string
 }
 
-// columned is a table whose columns can be changed.
-type columned interface {
+// columnEditor is a table whose columns can be changed.
+type columnEditor interface {
 	Titles() []string
 	ConfigureColumn(title string, width int, wide, hide bool)
 	InsertTextColumn(c ui.TextColumn, after string)
 }
 
-// lists are the lists with configurable columns, with the kinds of their objects.
-var lists = []struct {
+// configurableLists are the lists with configurable columns, with the kinds of their objects.
+var configurableLists = []struct {
 	name, kind string
-	table      func() columned
+	table      func() columnEditor
 }{
-	{"services", "service", func() columned { return newServices().Table }},
-	{"instances", "instance", func() columned { return newService("").Table }},
-	{"nodes", "node", func() columned { return newNodes().Table }},
-	{"members", "member", func() columned { return newMembers().Table }},
-	{"checks", "check", func() columned { return newOverview().Table }},
-	{"servers", "server", func() columned { return newRaft().Table }},
+	{"services", "service", func() columnEditor { return newServices().Table }},
+	{"instances", "instance", func() columnEditor { return newService("").Table }},
+	{"nodes", "node", func() columnEditor { return newNodes().Table }},
+	{"members", "member", func() columnEditor { return newMembers().Table }},
+	{"checks", "check", func() columnEditor { return newOverview().Table }},
+	{"servers", "server", func() columnEditor { return newRaft().Table }},
 }
 
-// Lists returns the names of the lists with configurable columns.
-func Lists() []string {
+// ListNames returns the names of the lists with configurable columns.
+func ListNames() []string {
 	var out []string
-	for _, l := range lists {
+	for _, l := range configurableLists {
 		out = append(out, l.name)
 	}
 	return out
 }
 
-// CheckColumns validates the configured columns of a list.
-func CheckColumns(list string, columns []Column) error {
-	for _, l := range lists {
+// ValidateColumns validates the configured columns of a list.
+func ValidateColumns(list string, columns []Column) error {
+	for _, l := range configurableLists {
 		if l.name == list {
 			t := l.table()
 			for _, c := range columns {
-				if err := customize(t, l.kind, c); err != nil {
+				if err := applyColumn(t, l.kind, c); err != nil {
 					return err
 				}
 			}
 			return nil
 		}
 	}
-	return fmt.Errorf("there is no list %q: use %s", list, strings.Join(Lists(), ", "))
+	return fmt.Errorf("there is no list %q: use %s", list, strings.Join(ListNames(), ", "))
 }
 
-// Customize applies the configured columns to a page. They have been validated; columns for another
-// list of the same kind that do not fit are ignored.
-func Customize(p page.Page, columns map[string][]Column) {
+// ApplyColumns applies the configured columns to a page. They have been validated; columns that only fit another list
+// of the same kind are ignored.
+func ApplyColumns(p page.Page, columns map[string][]Column) {
 	if len(columns) == 0 {
 		return
 	}
-	var t columned
+	var t columnEditor
 	list := ""
 	switch p := p.(type) {
-	case *services:
+	case *servicesPage:
 		list, t = "services", p.Table
-	case *service:
+	case *servicePage:
 		list, t = "instances", p.Table
-	case *nodes:
+	case *nodesPage:
 		list, t = "nodes", p.Table
-	case *members:
+	case *membersPage:
 		list, t = "members", p.Table
-	case *overview:
+	case *overviewPage:
 		list, t = "checks", p.Table
-	case *instance:
+	case *instancePage:
 		list, t = "checks", p.Table
-	case *raft:
+	case *raftPage:
 		list, t = "servers", p.Table
 	default:
 		return
 	}
-	for _, l := range lists {
+	for _, l := range configurableLists {
 		if l.name != list {
 			continue
 		}
 		for _, c := range columns[list] {
-			_ = customize(t, l.kind, c) // as documented above
+			_ = applyColumn(t, l.kind, c) // as documented above
 		}
 	}
 }
 
-// renamed maps earlier titles of columns to the current ones, because configurations may still contain them.
-var renamed = map[string]string{"says": "Reason", "flaps": "Changes"}
+// legacyColumnTitles maps former column titles to the current ones, because configurations may still contain them.
+var legacyColumnTitles = map[string]string{"says": "Reason", "flaps": "Changes"}
 
-// customize applies a column to a list of objects of a kind.
-func customize(to columned, kind string, c Column) error {
-	titles := to.Titles()
+// applyColumn applies a column to a list of objects of a kind.
+func applyColumn(table columnEditor, kind string, c Column) error {
+	titles := table.Titles()
 	has := func(title string) bool {
 		return slices.ContainsFunc(titles, func(t string) bool { return strings.EqualFold(t, title) })
 	}
 	current := func(title string) string {
-		if now := renamed[strings.ToLower(title)]; !has(title) && has(now) {
+		if now := legacyColumnTitles[strings.ToLower(title)]; !has(title) && has(now) {
 			return now
 		}
 		return title
@@ -136,7 +136,7 @@ func customize(to columned, kind string, c Column) error {
 	case c.Value == "" && !has(c.Title):
 		return fmt.Errorf("column %q does not exist in the list and has no value: add a value, or use %s", c.Title, strings.Join(titles, ", "))
 	case c.Value == "":
-		to.ConfigureColumn(c.Title, c.Width, c.Wide, c.Hide)
+		table.ConfigureColumn(c.Title, c.Width, c.Wide, c.Hide)
 		return nil
 	case c.Hide:
 		return fmt.Errorf("column %q has a value and is hidden: remove one of the two", c.Title)
@@ -150,15 +150,15 @@ func customize(to columned, kind string, c Column) error {
 	if field := t.FirstCommonField(); field != "" {
 		return fmt.Errorf("column %q: {{.%s}} has the same value in every row", c.Title, field)
 	}
-	to.InsertTextColumn(ui.TextColumn{Title: c.Title, Max: c.Width, Right: c.Right, Wide: c.Wide, Drop: 1, Compare: numeric, Text: func(row any) string {
+	table.InsertTextColumn(ui.TextColumn{Title: c.Title, Max: c.Width, Right: c.Right, Wide: c.Wide, Drop: 1, Compare: compareNumeric, Text: func(row any) string {
 		o, _ := object.FromRow(row)
 		return t.Expand(o, nil)
 	}}, c.After)
 	return nil
 }
 
-// numeric compares texts, as numbers if both are numbers.
-func numeric(a, b string) int {
+// compareNumeric compares two strings, numerically if both are numbers.
+func compareNumeric(a, b string) int {
 	x, errX := strconv.ParseFloat(a, 64)
 	y, errY := strconv.ParseFloat(b, 64)
 	if errX == nil && errY == nil {
@@ -167,4 +167,4 @@ func numeric(a, b string) int {
 	return cmp.Compare(a, b)
 }
 
-var _ = []page.ObjectSelector{(*services)(nil), (*node)(nil), (*check)(nil)}
+var _ = []page.ObjectSelector{(*servicesPage)(nil), (*nodePage)(nil), (*checkPage)(nil)}

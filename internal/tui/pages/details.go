@@ -18,13 +18,13 @@ import (
 func describeService(env *page.Env, s *source.Service, d *page.Details) {
 	d.SetTitle(s.Name)
 	if s.Counted {
-		d.AddStatus(format.StatusLevel(s.Health()), inDNS(s))
+		d.AddStatus(format.StatusLevel(s.Health()), formatDNSCoverage(s))
 	}
 	if p := s.Proxy; p != nil && p.Counted {
 		d.AddStatus(format.StatusLevel(p.Health()), p.Name+": "+healthyInstances(p).Text+" healthy")
 	}
 	if detail := &env.State.Service; detail.Name == s.Name && detail.Phase == source.Ready {
-		describeInstances(env, worstFirst(detail.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }), d)
+		describeInstances(env, sortWorstFirst(detail.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }), d)
 	} else {
 		for _, c := range env.State.Problems.Rows {
 			if c.ServiceName == s.Name {
@@ -39,8 +39,8 @@ func describeService(env *page.Env, s *source.Service, d *page.Details) {
 	}
 }
 
-// inDNS describes how many instances of a service DNS returns.
-func inDNS(s *source.Service) string {
+// formatDNSCoverage describes how many of a service's instances DNS returns.
+func formatDNSCoverage(s *source.Service) string {
 	text := ""
 	switch found := s.Passing + s.Warning; {
 	case s.Instances == 1 && found == 1:
@@ -85,8 +85,8 @@ func describeInstances(env *page.Env, all []*source.Instance, d *page.Details) {
 	d.AddFacts("passing", strings.Join(passing, ", "))
 }
 
-// positive returns a number, or "" for 0, which means unknown.
-func positive(n uint64) string {
+// formatNonZero formats n, or returns "" for 0, which means unknown.
+func formatNonZero(n uint64) string {
 	if n == 0 {
 		return ""
 	}
@@ -106,7 +106,7 @@ func describeInstance(env *page.Env, i *source.Instance, d *page.Details) {
 	if len(i.Checks) == 0 {
 		d.AddStatus(ui.Passing, "no checks: always in DNS")
 	}
-	d.AddFacts("address", i.Endpoint(), "tags", strings.Join(i.Tags, ", "), "meta", meta(i.Meta))
+	d.AddFacts("address", i.Endpoint(), "tags", strings.Join(i.Tags, ", "), "meta", formatMeta(i.Meta))
 }
 
 func describeNode(env *page.Env, n *source.Node, d *page.Details) {
@@ -135,7 +135,7 @@ func describeNode(env *page.Env, n *source.Node, d *page.Details) {
 	if m := findMember(env.State, n.Name); m != nil {
 		pairs = append(pairs, memberFacts(env, m)...)
 	}
-	d.AddFacts(append(pairs, "meta", meta(n.Meta))...)
+	d.AddFacts(append(pairs, "meta", formatMeta(n.Meta))...)
 }
 
 // findMember returns a member of the LAN pool, or nil.
@@ -148,7 +148,7 @@ func findMember(s *source.State, name string) *source.Member {
 	return nil
 }
 
-// memberFacts returns the state of a member with the time of its last change, its build and its RTT.
+// memberFacts returns a member's status with the time since its last change, its build and its RTT.
 func memberFacts(env *page.Env, m *source.Member) []string {
 	state := m.State
 	if !m.Since.IsZero() {
@@ -161,7 +161,7 @@ func memberFacts(env *page.Env, m *source.Member) []string {
 	return pairs
 }
 
-func describeMember(env *page.Env, m *member, d *page.Details) {
+func describeMember(env *page.Env, m *memberRow, d *page.Details) {
 	d.SetTitle(m.Name)
 	text := m.State
 	if !m.Since.IsZero() {
@@ -176,14 +176,14 @@ func describeMember(env *page.Env, m *member, d *page.Details) {
 		pairs = append(pairs, "RTT", format.Latency(m.RTT))
 	}
 	d.AddFacts(pairs...)
-	d.AddFacts("tags", meta(m.Tags))
+	d.AddFacts("tags", formatMeta(m.Tags))
 }
 
 func describePeer(env *page.Env, x *source.Peer, d *page.Details) {
 	d.SetTitle(cmp.Or(x.Name, x.ID))
 	health := peerHealth(x)
 	d.AddStatus(health.Level, object.RaftRole(x)+", "+health.Text)
-	if loss := lossEffect(&env.State.Cluster, x); x.Voter && healthyVoter(x) {
+	if loss := serverLossImpact(&env.State.Cluster, x); x.Voter && isHealthyVoter(x) {
 		d.AddStatus(loss.Level, "if this server fails: "+loss.Text)
 	}
 	if x.Known && !x.Ended {
@@ -191,13 +191,13 @@ func describePeer(env *page.Env, x *source.Peer, d *page.Details) {
 		if x.LastContact > 0 {
 			contact = format.Latency(x.LastContact) + " ago"
 		}
-		d.AddFacts("last contact", contact, "entries behind", strconv.FormatUint(x.Gap, 10), "last entry", positive(x.Match), "term", positive(x.LastTerm),
+		d.AddFacts("last contact", contact, "entries behind", strconv.FormatUint(x.Gap, 10), "last entry", formatNonZero(x.Match), "term", formatNonZero(x.LastTerm),
 			"stable for", format.Since(env.Now, x.StableSince))
 	}
 	d.AddFacts("address", x.Address, "gossip", x.Serf, "version", x.Version, "id", x.ID)
 }
 
-func describeEntry(_ *page.Env, e *entry, d *page.Details) {
+func describeEntry(_ *page.Env, e *timelineEntry, d *page.Details) {
 	d.SetTitle(strings.TrimSpace(e.kind + " " + e.object))
 	d.AddStatus(e.level, e.text)
 	d.AddFacts("time", e.at.Format("2006-01-02 15:04:05.000"))

@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// entry is a line of the timeline: an observed change, or a line of the agent's log.
-type entry struct {
+// timelineEntry is a line of the timeline: an observed change, or a line of the agent's log.
+type timelineEntry struct {
 	id     string
 	at     time.Time
 	level  ui.Level
@@ -24,56 +24,64 @@ type entry struct {
 	text   string
 }
 
-// events is the timeline of changes and of the agent's log.
-type events struct {
-	page.List[entry]
-	logLevel    string
-	entries     []*entry // the newest first
-	event, line uint64   // numbers of the last event and line in the list
-	asOf        time.Time
-	now         time.Time
+// eventsPage shows the timeline of changes and the agent's log.
+type eventsPage struct {
+	page.List[timelineEntry]
+	logLevel                  string
+	entries                   []*timelineEntry // newest first
+	lastEventSeq, lastLineSeq uint64           // sequence numbers of the last event and log line in the list
+	asOf                      time.Time
+	now                       time.Time
 }
 
-// logLevels are the minimum levels for the log, in the order of the key that changes them.
+// logLevels are the minimum log levels, in the order in which the shortcut cycles through them.
 var logLevels = []string{"info", "debug", "trace", "warn", "error", ""}
 
-func newEvents() *events {
-	p := &events{logLevel: "info"}
+func newEvents() *eventsPage {
+	p := &eventsPage{logLevel: "info"}
 	p.Subject = page.NewSubject("events", "Changes show here as they happen, with the agent's log.", "agent:read, for the log")
 	p.Details, p.SideBySideWidth = describeEntry, page.AlwaysBelow
-	p.IsProblem = func(e *entry) bool { return e.level >= ui.Warning && e.level != ui.Faint }
-	p.Table = ui.NewTable(func(e *entry) string { return e.id },
-		ui.Column[entry]{Title: "Time", Cell: func(e *entry) ui.Cell { return ui.Cell{Text: p.clock(e.at), Level: ui.Faint} },
-			Compare: func(a, b *entry) int { return a.at.Compare(b.at) }},
-		ui.Column[entry]{Title: "From", Cell: func(e *entry) ui.Cell { return ui.Cell{Text: e.kind, Level: p.dim(e, e.level), Glyph: true} }},
-		ui.Column[entry]{Title: "Object", Max: 36, Drop: 1, Cell: func(e *entry) ui.Cell { return ui.Cell{Text: e.object, Level: p.dim(e, ui.None)} }},
-		ui.Column[entry]{Title: "What", Elastic: true, Max: 400, Cell: func(e *entry) ui.Cell { return ui.Cell{Text: e.text, Level: p.dim(e, quiet(e.level))} }},
+	p.IsProblem = func(e *timelineEntry) bool { return e.level >= ui.Warning && e.level != ui.Faint }
+	p.Table = ui.NewTable(func(e *timelineEntry) string { return e.id },
+		ui.Column[timelineEntry]{Title: "Time", Cell: func(e *timelineEntry) ui.Cell { return ui.Cell{Text: p.formatTime(e.at), Level: ui.Faint} },
+			Compare: func(a, b *timelineEntry) int { return a.at.Compare(b.at) }},
+		ui.Column[timelineEntry]{Title: "From", Cell: func(e *timelineEntry) ui.Cell {
+			return ui.Cell{Text: e.kind, Level: p.dimIfAfterPlayback(e, e.level), Glyph: true}
+		}},
+		ui.Column[timelineEntry]{Title: "Object", Max: 36, Drop: 1, Cell: func(e *timelineEntry) ui.Cell {
+			return ui.Cell{Text: e.object, Level: p.dimIfAfterPlayback(e, ui.None)}
+		}},
+		ui.Column[timelineEntry]{Title: "What", Elastic: true, Max: 400, Cell: func(e *timelineEntry) ui.Cell {
+			return ui.Cell{Text: e.text, Level: p.dimIfAfterPlayback(e, problemLevelOnly(e.level))}
+		}},
 	)
 	p.Table.SetFollow(true)
 	return p
 }
 
-// clock formats the time of an entry, with the day of the week if it is not today.
-func (p *events) clock(at time.Time) string {
+// formatTime formats the time of an entry, with the day of the week if it is not today.
+func (p *eventsPage) formatTime(at time.Time) string {
 	if at.YearDay() != p.now.YearDay() {
 		return at.Format("Mon 15:04")
 	}
 	return format.Clock(at)
 }
 
-// dim removes the colour from entries after the time of the earlier state that other pages show.
-func (p *events) dim(e *entry, l ui.Level) ui.Level {
-	if p.later(e) {
+// dimIfAfterPlayback returns l, or ui.Faint for an entry that is newer than the historical state.
+func (p *eventsPage) dimIfAfterPlayback(e *timelineEntry, l ui.Level) ui.Level {
+	if p.isAfterPlayback(e) {
 		return ui.Faint
 	}
 	return l
 }
 
-// later reports whether an entry is after the time of the earlier state that other pages show.
-func (p *events) later(e *entry) bool { return !p.asOf.IsZero() && e.at.After(p.asOf) }
+// isAfterPlayback reports whether e is newer than the historical state that other pages show.
+func (p *eventsPage) isAfterPlayback(e *timelineEntry) bool {
+	return !p.asOf.IsZero() && e.at.After(p.asOf)
+}
 
 // SelectedTime implements Timed.
-func (p *events) SelectedTime() (at time.Time, ok bool) {
+func (p *eventsPage) SelectedTime() (at time.Time, ok bool) {
 	e, ok := p.Table.Selected()
 	if !ok {
 		return time.Time{}, false
@@ -81,45 +89,47 @@ func (p *events) SelectedTime() (at time.Time, ok bool) {
 	return e.at, true
 }
 
-// quiet removes the colour from normal states.
-func quiet(l ui.Level) ui.Level {
+// problemLevelOnly returns l for warnings and failures, and ui.None otherwise.
+func problemLevelOnly(l ui.Level) ui.Level {
 	if l == ui.Warning || l == ui.Critical {
 		return l
 	}
 	return ui.None
 }
 
-// Unrecorded implements Unrecorded.
-func (*events) Unrecorded() {}
+// Unrecorded implements page.Unrecorded.
+func (*eventsPage) Unrecorded() {}
 
-func (p *events) Path() string    { return "events" }
-func (p *events) Title() string   { return "Events" }
-func (p *events) Command() string { return "ctl monitor -log-level=" + cmp.Or(p.logLevel, "info") }
-func (p *events) Interest() source.Interest {
+func (p *eventsPage) Path() string    { return "events" }
+func (p *eventsPage) Title() string   { return "Events" }
+func (p *eventsPage) Command() string { return "ctl monitor -log-level=" + cmp.Or(p.logLevel, "info") }
+func (p *eventsPage) Interest() source.Interest {
 	return source.Interest{LogLevel: p.logLevel}
 }
-func (p *events) Versions(s *source.State) [4]uint64 {
+func (p *eventsPage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Recent.Version, s.Log.Version}
 }
-func (p *events) Ready(s *source.State) bool { return page.AllLoaded(s.Recent.Status, s.Log.Status) }
+func (p *eventsPage) Ready(s *source.State) bool {
+	return page.AllLoaded(s.Recent.Status, s.Log.Status)
+}
 
 // Update adds new entries, and removes those that the source has removed.
-func (p *events) Update(env *page.Env) {
+func (p *eventsPage) Update(env *page.Env) {
 	p.now = env.Now
 	s := env.State
-	var fresh []*entry
-	known := p.event // later events may be older, from the history of the servers
+	var fresh []*timelineEntry
+	known := p.lastEventSeq // events with a higher Seq may be older, if they come from the servers' history
 	for _, e := range s.Recent.Events {
 		if e.Seq > known {
-			fresh = append(fresh, ofEvent(e))
-			p.event = max(p.event, e.Seq)
+			fresh = append(fresh, entryFromEvent(e))
+			p.lastEventSeq = max(p.lastEventSeq, e.Seq)
 		}
 	}
 	for i := range s.Log.Lines {
 		l := &s.Log.Lines[i]
-		if l.Seq > p.line {
-			fresh = append(fresh, ofLine(l))
-			p.line = l.Seq
+		if l.Seq > p.lastLineSeq {
+			fresh = append(fresh, entryFromLogLine(l))
+			p.lastLineSeq = l.Seq
 		}
 	}
 	oldest := env.Now.Add(-source.EventRetention)
@@ -127,20 +137,19 @@ func (p *events) Update(env *page.Env) {
 	for keep > 0 && (p.entries[keep-1].at.Before(oldest) || keep > source.MaxEvents) {
 		keep--
 	}
-	defer p.show(env.AsOf)
+	defer p.setPlaybackTime(env.AsOf)
 	if len(fresh) == 0 && keep == len(p.entries) {
 		return
 	}
 	slices.Reverse(fresh)
 	entries := append(fresh, p.entries[:keep]...)
-	slices.SortStableFunc(entries, func(a, b *entry) int { return b.at.Compare(a.at) })
+	slices.SortStableFunc(entries, func(a, b *timelineEntry) int { return b.at.Compare(a.at) })
 	p.entries = entries
 	p.Table.Set(entries)
 }
 
-// show marks the entries after a time. If the time has changed, it selects the last entry before
-// it.
-func (p *events) show(asOf time.Time) {
+// setPlaybackTime marks the entries after asOf. If the time has changed, it selects the last entry before it.
+func (p *eventsPage) setPlaybackTime(asOf time.Time) {
 	if asOf.Equal(p.asOf) {
 		return
 	}
@@ -149,7 +158,7 @@ func (p *events) show(asOf time.Time) {
 		return
 	}
 	for _, e := range p.Table.Rows() {
-		if !p.later(e) {
+		if !p.isAfterPlayback(e) {
 			p.Table.SetFollow(false)
 			p.Table.Select(e.id)
 			return
@@ -157,11 +166,11 @@ func (p *events) show(asOf time.Time) {
 	}
 }
 
-func ofEvent(e source.Event) *entry {
-	return &entry{id: "e" + strconv.FormatUint(e.Seq, 10), at: e.At, level: severity(e.Severity), kind: e.Kind.String(), object: e.Object, text: e.Text}
+func entryFromEvent(e source.Event) *timelineEntry {
+	return &timelineEntry{id: "e" + strconv.FormatUint(e.Seq, 10), at: e.At, level: levelForSeverity(e.Severity), kind: e.Kind.String(), object: e.Object, text: e.Text}
 }
 
-func severity(s source.Severity) ui.Level {
+func levelForSeverity(s source.Severity) ui.Level {
 	switch s {
 	case source.Good:
 		return ui.Passing
@@ -174,7 +183,7 @@ func severity(s source.Severity) ui.Level {
 	}
 }
 
-func ofLine(l *source.LogLine) *entry {
+func entryFromLogLine(l *source.LogLine) *timelineEntry {
 	level := ui.Info
 	switch l.Level {
 	case "ERROR":
@@ -187,10 +196,10 @@ func ofLine(l *source.LogLine) *entry {
 	if !ok || strings.Contains(object, " ") {
 		object, text = "", l.Text
 	}
-	return &entry{id: "l" + strconv.FormatUint(l.Seq, 10), at: l.At, level: level, kind: "log", object: object, text: text}
+	return &timelineEntry{id: "l" + strconv.FormatUint(l.Seq, 10), at: l.At, level: level, kind: "log", object: object, text: text}
 }
 
-func (p *events) Data(*page.Env) any {
+func (p *eventsPage) Data(*page.Env) any {
 	type event struct {
 		Time               time.Time
 		Kind, Object, Text string
@@ -202,7 +211,7 @@ func (p *events) Data(*page.Env) any {
 	return out
 }
 
-func (p *events) pairs(s *source.State) []string {
+func (p *eventsPage) factPairs(s *source.State) []string {
 	follow := "no"
 	if p.Table.Following() {
 		follow = "yes"
@@ -217,18 +226,17 @@ func (p *events) pairs(s *source.State) []string {
 	return pairs
 }
 
-func (p *events) View(env *page.Env, width, height int) []string {
+func (p *eventsPage) View(env *page.Env, width, height int) []string {
 	var above []string
 	if height >= 8 {
-		above = format.Facts(env.Theme, width, p.pairs(env.State)...)
+		above = format.Facts(env.Theme, width, p.factPairs(env.State)...)
 	}
 	above = append(above, page.DrawNotes(env.Theme, p.logNotes(&env.State.Log), width)...)
 	return p.ViewWithStatus(env, env.State.Recent.Status, above, width, height)
 }
 
-// logNotes returns the reason why there are no lines of the log. If the list is empty, it is shown
-// instead of the rows.
-func (p *events) logNotes(l *source.Log) []page.Note {
+// logNotes returns the reason why there are no log lines. If the list is empty, it is shown instead of the rows.
+func (p *eventsPage) logNotes(l *source.Log) []page.Note {
 	switch {
 	case l.Phase == source.Failed && l.Problem != nil && p.Table.Total() > 0:
 		return []page.Note{page.NewNote(ui.Warning, "could not read the log: "+l.Problem.Text)}
@@ -238,20 +246,20 @@ func (p *events) logNotes(l *source.Log) []page.Note {
 	return nil
 }
 
-func (p *events) Sheet(env *page.Env) page.Sheet {
-	facts := format.PlainFacts(p.pairs(env.State)...)
+func (p *eventsPage) Sheet(env *page.Env) page.Sheet {
+	facts := format.PlainFacts(p.factPairs(env.State)...)
 	if n := p.logNotes(&env.State.Log); n != nil {
 		facts = append(facts, page.JoinNotes(n))
 	}
 	return p.SheetWithStatus(env, env.State.Recent.Status, facts)
 }
 
-func (p *events) Hints(*page.Env) []ui.Hint {
+func (p *eventsPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Follow, Label: "follow"},
 		{Action: ui.LogLevel, Label: "log level"}, {Action: ui.Rewind, Label: "show that time"}, {Action: ui.Pause, Label: "pause"}, {Action: ui.Open, Label: "object"}, {Action: ui.Save, Label: "save"}}
 }
 
-func (p *events) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *eventsPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.LogLevel {
 		i := slices.Index(logLevels, p.logLevel)
 		p.logLevel = logLevels[(i+1)%len(logLevels)]
@@ -277,14 +285,14 @@ func (p *events) Do(env *page.Env, a ui.Action) page.Effect {
 	case ui.CopyCtl:
 		return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 	case ui.Open:
-		return e.open()
+		return e.openObject()
 	default:
 		return page.Effect{}
 	}
 }
 
-// open opens the object of an entry.
-func (e *entry) open() page.Effect {
+// openObject opens the object that the entry is about.
+func (e *timelineEntry) openObject() page.Effect {
 	switch e.kind {
 	case source.EventService.String(), source.EventHealth.String():
 		name, _, _ := strings.Cut(e.object, "/")

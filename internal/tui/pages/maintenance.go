@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// maintainNode enables or disables maintenance mode for a node.
-func maintainNode(env *page.Env, n *source.Node) page.Effect {
+// toggleNodeMaintenance enables or disables maintenance mode for a node.
+func toggleNodeMaintenance(env *page.Env, n *source.Node) page.Effect {
 	detail := &env.State.Node
 	switch {
 	case env.ReadOnlyReason != "":
@@ -21,39 +21,39 @@ func maintainNode(env *page.Env, n *source.Node) page.Effect {
 	case detail.Name != n.Name || detail.Phase != source.Ready:
 		return page.Message(ui.Info, "The services on "+n.Name+" are still being read; press "+env.Keys.Key(ui.Maintain)+" again.")
 	}
-	act := source.MaintainNode{Node: n.Name, Enable: true}
-	return maintain(env, "node "+n.Name, detail.Services, func(reason string) source.Action {
-		act.Reason = reason
-		return act
+	action := source.MaintainNode{Node: n.Name, Enable: true}
+	return promptForMaintenance(env, "node "+n.Name, detail.Services, func(reason string) source.Action {
+		action.Reason = reason
+		return action
 	})
 }
 
-// maintainInstance enables or disables maintenance mode for an instance.
-func maintainInstance(env *page.Env, r *source.Instance) page.Effect {
+// toggleInstanceMaintenance enables or disables maintenance mode for an instance.
+func toggleInstanceMaintenance(env *page.Env, r *source.Instance) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	act := source.MaintainService{Node: r.Node, ID: r.ID}
+	action := source.MaintainService{Node: r.Node, ID: r.ID}
 	if r.Health == source.MaintenanceState {
-		return page.Effect{Actions: []source.Action{act}}
+		return page.Effect{Actions: []source.Action{action}}
 	}
-	act.Enable = true
-	return maintain(env, r.ID+" on "+r.Node, []*source.Instance{r}, func(reason string) source.Action {
-		act.Reason = reason
-		return act
+	action.Enable = true
+	return promptForMaintenance(env, r.ID+" on "+r.Node, []*source.Instance{r}, func(reason string) source.Action {
+		action.Reason = reason
+		return action
 	})
 }
 
-// maintain asks for the reason of maintenance mode. If a service would have no healthy instance left, it
-// then asks for confirmation.
-func maintain(env *page.Env, object string, instances []*source.Instance, act func(reason string) source.Action) page.Effect {
-	lost := lastInstances(env.State, instances)
+// promptForMaintenance prompts for the maintenance reason. If a service would have no healthy instance left, it then
+// prompts for confirmation.
+func promptForMaintenance(env *page.Env, object string, instances []*source.Instance, newAction func(reason string) source.Action) page.Effect {
+	affected := servicesLosingLastInstance(env.State, instances)
 	effect := "No service would lose its last healthy instance."
 	switch {
 	case len(instances) == 0:
 		effect = "There are no services on it."
-	case len(lost) > 0:
-		effect = "No healthy instance would be left of " + strings.Join(lost, ", ") + "."
+	case len(affected) > 0:
+		effect = "No healthy instance would be left of " + strings.Join(affected, ", ") + "."
 	}
 	return page.Effect{
 		Dialog: &ui.InputDialog{Question: "Maintenance of " + object,
@@ -62,28 +62,28 @@ func maintain(env *page.Env, object string, instances []*source.Instance, act fu
 			switch {
 			case !a.OK:
 				return page.Message(ui.Info, "Nothing was done.")
-			case len(lost) == 0:
-				return page.Effect{Actions: []source.Action{act(a.Text)}}
+			case len(affected) == 0:
+				return page.Effect{Actions: []source.Action{newAction(a.Text)}}
 			}
-			return page.ConfirmActions(env, "Start maintenance", []string{object}, []string{"no healthy instance is left of " + strings.Join(lost, ", ")}, act(a.Text))
+			return page.ConfirmActions(env, "Start maintenance", []string{object}, []string{"no healthy instance is left of " + strings.Join(affected, ", ")}, newAction(a.Text))
 		},
 	}
 }
 
-// lastInstances returns the names of the services that have no healthy instance except the given ones.
-func lastInstances(s *source.State, instances []*source.Instance) []string {
+// servicesLosingLastInstance returns the names of the services that have no healthy instance except the given ones.
+func servicesLosingLastInstance(s *source.State, instances []*source.Instance) []string {
 	healthy := map[string]int{}
 	for _, i := range instances {
 		if i.Health == source.Passing || i.Health == source.Warning {
 			healthy[i.Service]++
 		}
 	}
-	var lost []string
+	var affected []string
 	for name, n := range healthy {
 		if r := page.FindService(s, name); r != nil && r.Counted && r.Passing+r.Warning <= n {
-			lost = append(lost, name)
+			affected = append(affected, name)
 		}
 	}
-	slices.Sort(lost)
-	return lost
+	slices.Sort(affected)
+	return affected
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// member is a member with its gossip pool.
-type member struct {
+// memberRow is a member with its gossip pool.
+type memberRow struct {
 	*source.Member
 	wan bool
 }
 
-// members lists the members of the gossip pools, those of the datacenter first.
-type members struct{ page.List[member] }
+// membersPage lists the members of the gossip pools, the LAN pool first.
+type membersPage struct{ page.List[memberRow] }
 
-func newMembers() *members {
-	p := &members{}
+func newMembers() *membersPage {
+	p := &membersPage{}
 	p.Subject = page.NewSubject("members", "The agent itself should be one; is it starting?", "node:read on the member")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Members.Status }
 	p.Facts = func(env *page.Env) []string {
@@ -29,61 +29,61 @@ func newMembers() *members {
 		return []string{"alive", strconv.Itoa(m.Alive), "failed", strconv.Itoa(m.Failed), "left", strconv.Itoa(m.Left)}
 	}
 	p.Details = describeMember
-	p.IsProblem = func(m *member) bool { return m.State != "alive" }
-	p.Table = ui.NewTable(func(m *member) string { return m.pool() + "/" + m.Name },
-		ui.Column[member]{Title: "Member", Max: 50, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.Name} }},
-		page.HealthColumn("State", func(m *member) string { return m.State }),
-		ui.Column[member]{Title: "Type", Drop: 2, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.kind()} }},
-		ui.Column[member]{Title: "Address", Drop: 3, Max: 48, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.Address + ":" + strconv.Itoa(m.Port)} }},
-		ui.Column[member]{Title: "RTT", Drop: 5, Right: true, Cell: func(m *member) ui.Cell { return ui.Cell{Text: format.Latency(m.RTT)} },
-			Compare: func(a, b *member) int { return cmp.Compare(a.RTT, b.RTT) }},
-		ui.Column[member]{Title: "Since", Drop: 4, Right: true, Cell: func(m *member) ui.Cell { return ui.Cell{Text: format.Clock(m.Since)} },
-			Compare: func(a, b *member) int { return a.Since.Compare(b.Since) }},
-		ui.Column[member]{Title: "Build", Drop: 6, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.Build} }},
-		ui.Column[member]{Title: "Protocol", Drop: 9, Right: true, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.Protocol} }},
-		ui.Column[member]{Title: "DC", Drop: 7, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.Datacenter} }},
-		ui.Column[member]{Title: "Pool", Drop: 8, Cell: func(m *member) ui.Cell { return ui.Cell{Text: m.pool()} }},
-		ui.Column[member]{Title: "Tags", Elastic: true, Drop: 10, Wide: true, Max: 100, Cell: func(m *member) ui.Cell { return ui.Cell{Text: meta(m.Tags)} }},
+	p.IsProblem = func(m *memberRow) bool { return m.State != "alive" }
+	p.Table = ui.NewTable(func(m *memberRow) string { return m.poolName() + "/" + m.Name },
+		ui.Column[memberRow]{Title: "Member", Max: 50, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.Name} }},
+		page.HealthColumn("State", func(m *memberRow) string { return m.State }),
+		ui.Column[memberRow]{Title: "Type", Drop: 2, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.agentType()} }},
+		ui.Column[memberRow]{Title: "Address", Drop: 3, Max: 48, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.Address + ":" + strconv.Itoa(m.Port)} }},
+		ui.Column[memberRow]{Title: "RTT", Drop: 5, Right: true, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: format.Latency(m.RTT)} },
+			Compare: func(a, b *memberRow) int { return cmp.Compare(a.RTT, b.RTT) }},
+		ui.Column[memberRow]{Title: "Since", Drop: 4, Right: true, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: format.Clock(m.Since)} },
+			Compare: func(a, b *memberRow) int { return a.Since.Compare(b.Since) }},
+		ui.Column[memberRow]{Title: "Build", Drop: 6, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.Build} }},
+		ui.Column[memberRow]{Title: "Protocol", Drop: 9, Right: true, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.Protocol} }},
+		ui.Column[memberRow]{Title: "DC", Drop: 7, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.Datacenter} }},
+		ui.Column[memberRow]{Title: "Pool", Drop: 8, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.poolName()} }},
+		ui.Column[memberRow]{Title: "Tags", Elastic: true, Drop: 10, Wide: true, Max: 100, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: formatMeta(m.Tags)} }},
 	)
 	return p
 }
 
-// Row returns the object for configured commands and columns.
-func (m *member) Row() any { return m.Member }
+// Row returns the object for custom commands and columns.
+func (m *memberRow) Row() any { return m.Member }
 
-func (m *member) pool() string {
+func (m *memberRow) poolName() string {
 	if m.wan {
 		return "WAN"
 	}
 	return "LAN"
 }
 
-func (m *member) kind() string {
+func (m *memberRow) agentType() string {
 	if m.Server {
 		return "server"
 	}
 	return "client"
 }
 
-func (p *members) Path() string                       { return "members" }
-func (p *members) Title() string                      { return "Members" }
-func (p *members) Command() string                    { return "ctl members -detailed" }
-func (p *members) Interest() source.Interest          { return source.Interest{} }
-func (p *members) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Members.Version} }
+func (p *membersPage) Path() string                       { return "members" }
+func (p *membersPage) Title() string                      { return "Members" }
+func (p *membersPage) Command() string                    { return "ctl members -detailed" }
+func (p *membersPage) Interest() source.Interest          { return source.Interest{} }
+func (p *membersPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Members.Version} }
 
-func (p *members) Update(env *page.Env) {
+func (p *membersPage) Update(env *page.Env) {
 	m := &env.State.Members
-	rows := make([]*member, 0, len(m.LAN)+len(m.WAN))
+	rows := make([]*memberRow, 0, len(m.LAN)+len(m.WAN))
 	for _, x := range m.LAN {
-		rows = append(rows, &member{x, false})
+		rows = append(rows, &memberRow{x, false})
 	}
 	for _, x := range m.WAN {
-		rows = append(rows, &member{x, true})
+		rows = append(rows, &memberRow{x, true})
 	}
-	p.Table.Set(worstFirst(rows, func(m *member) int { return format.SeverityRank(m.State) }))
+	p.Table.Set(sortWorstFirst(rows, func(m *memberRow) int { return format.SeverityRank(m.State) }))
 }
 
-func (p *members) Data(*page.Env) any {
+func (p *membersPage) Data(*page.Env) any {
 	out := []*source.Member{}
 	for _, m := range p.VisibleRows() {
 		out = append(out, m.Member)
@@ -91,16 +91,16 @@ func (p *members) Data(*page.Env) any {
 	return out
 }
 
-func (p *members) Hints(*page.Env) []ui.Hint {
+func (p *membersPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "node"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"},
 		{Action: ui.Delete, Label: "force-leave"}, {Action: ui.Join, Label: "join"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *members) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *membersPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Join {
-		return join(env)
+		return promptForJoin(env)
 	}
-	return p.DoOnSelected(env, a, func(m *member) page.Effect {
+	return p.DoOnSelected(env, a, func(m *memberRow) page.Effect {
 		switch a {
 		case ui.Open:
 			return page.Effect{Open: newNode(m.Name)}
@@ -109,15 +109,15 @@ func (p *members) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.CopyCtl:
 			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		case ui.Delete:
-			return forceLeave(env, m)
+			return confirmForceLeave(env, m)
 		default: // not used
 		}
 		return page.Effect{}
 	})
 }
 
-// join asks for an address and joins the agent to it.
-func join(env *page.Env) page.Effect {
+// promptForJoin prompts for an address and joins the agent to it.
+func promptForJoin(env *page.Env) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
@@ -138,20 +138,20 @@ func join(env *page.Env) page.Effect {
 	}
 }
 
-// forceLeave marks a failed member as left.
-func forceLeave(env *page.Env, m *member) page.Effect {
+// confirmForceLeave prompts for confirmation and marks a failed member as left.
+func confirmForceLeave(env *page.Env, m *memberRow) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	if m.State == "alive" || m.State == "leaving" {
 		return page.Message(ui.Warning, m.Name+" is "+m.State+": it would only return. Run ctl leave on its agent")
 	}
-	blast := []string{"it is no longer expected to return; its services and checks are deregistered"}
+	impact := []string{"it is no longer expected to return; its services and checks are deregistered"}
 	if i := slices.IndexFunc(env.State.Nodes.Rows, func(n *source.Node) bool { return n.Name == m.Name }); i >= 0 {
-		blast = append(blast, format.Plural(env.State.Nodes.Rows[i].Services, "instance")+" on it")
+		impact = append(impact, format.Plural(env.State.Nodes.Rows[i].Services, "instance")+" on it")
 	}
 	if m.Server {
-		blast = append(blast, "it is a server: it leaves Raft, too")
+		impact = append(impact, "it is a server: it leaves Raft, too")
 	}
-	return page.ConfirmActions(env, "Force leave", []string{m.Name + " (" + m.State + ")"}, blast, source.ForceLeave{Member: m.Name, Prune: m.State == "left"})
+	return page.ConfirmActions(env, "Force leave", []string{m.Name + " (" + m.State + ")"}, impact, source.ForceLeave{Member: m.Name, Prune: m.State == "left"})
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// nodes lists the nodes of the catalog.
-type nodes struct {
+// nodesPage lists the nodes of the catalog.
+type nodesPage struct {
 	page.List[source.Node]
 	rtt map[string]time.Duration // by node, from the last state
 }
 
-func newNodes() *nodes {
-	p := &nodes{}
+func newNodes() *nodesPage {
+	p := &nodesPage{}
 	p.Subject = page.NewSubject("nodes", "Agents appear when they join: ctl join ADDRESS", "node:read on the node")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Nodes.Status }
 	p.Details = describeNode
@@ -32,7 +32,7 @@ func newNodes() *nodes {
 		page.CountColumn("Services", 4, ui.None, func(n *source.Node) (int, bool) { return n.Services, true }),
 		sinceColumn(&p.Now, func(n *source.Node) *source.Check {
 			if n.Maintenance {
-				return nil // the column Reason is not about the check
+				return nil // the Reason column is not about the check
 			}
 			return n.Worst
 		}),
@@ -40,181 +40,185 @@ func newNodes() *nodes {
 		ui.Column[source.Node]{Title: "Address", Drop: 5, Max: 48, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: n.Address} }},
 		ui.Column[source.Node]{Title: "RTT", Drop: 6, Right: true, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: format.Latency(p.rtt[n.Name])} },
 			Compare: func(a, b *source.Node) int { return cmp.Compare(p.rtt[a.Name], p.rtt[b.Name]) }},
-		wide(page.CountColumn("Passing", 7, ui.Passing, func(n *source.Node) (int, bool) { return n.Passing, n.Counted })),
-		wide(page.CountColumn("Warning", 7, ui.Warning, func(n *source.Node) (int, bool) { return n.Warning, n.Counted })),
-		wide(page.CountColumn("Critical", 7, ui.Critical, func(n *source.Node) (int, bool) { return n.Critical, n.Counted })),
-		ui.Column[source.Node]{Title: "Meta", Elastic: true, Drop: 8, Wide: true, Max: 80, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: meta(n.Meta)} }},
+		wideOnly(page.CountColumn("Passing", 7, ui.Passing, func(n *source.Node) (int, bool) { return n.Passing, n.Counted })),
+		wideOnly(page.CountColumn("Warning", 7, ui.Warning, func(n *source.Node) (int, bool) { return n.Warning, n.Counted })),
+		wideOnly(page.CountColumn("Critical", 7, ui.Critical, func(n *source.Node) (int, bool) { return n.Critical, n.Counted })),
+		ui.Column[source.Node]{Title: "Meta", Elastic: true, Drop: 8, Wide: true, Max: 80, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: formatMeta(n.Meta)} }},
 	)
 	return p
 }
 
 // WatchTarget implements page.DetailWatcher.
-func (p *nodes) WatchTarget() page.WatchTarget { return page.WatchTarget{Node: p.Table.SelectedID()} }
+func (p *nodesPage) WatchTarget() page.WatchTarget {
+	return page.WatchTarget{Node: p.Table.SelectedID()}
+}
 
-// nodeReason returns the reason for the maintenance mode of a node, or that of its worst check, after the
-// number of failing services if the node itself is healthy.
+// nodeReason returns a node's maintenance reason, or its worst check's reason. If the node itself is healthy, the
+// number of failing services comes first.
 func nodeReason(n *source.Node) string {
 	if n.Maintenance {
 		return n.MaintenanceReason
 	}
 	if c := n.Worst; c != nil && c.ServiceID != "" {
-		return failingServices(n) + "; " + c.ServiceName + ": " + reasonOf(c)
+		return formatFailingServices(n) + "; " + c.ServiceName + ": " + checkReason(c)
 	}
-	return reasonOf(n.Worst)
+	return checkReason(n.Worst)
 }
 
-// failingServices returns a text such as "1 of 8 services failing".
-func failingServices(n *source.Node) string {
+// formatFailingServices returns a text such as "1 of 8 services failing".
+func formatFailingServices(n *source.Node) string {
 	return strconv.Itoa(n.FailingServices) + " of " + format.Plural(n.Services, "service") + " failing"
 }
 
-func (p *nodes) Path() string    { return "nodes" }
-func (p *nodes) Title() string   { return "Nodes" }
-func (p *nodes) Command() string { return "ctl catalog nodes" }
-func (p *nodes) Interest() source.Interest {
+func (p *nodesPage) Path() string    { return "nodes" }
+func (p *nodesPage) Title() string   { return "Nodes" }
+func (p *nodesPage) Command() string { return "ctl catalog nodes" }
+func (p *nodesPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionNodes | source.SectionServices}
 }
-func (p *nodes) Versions(s *source.State) [4]uint64 {
+func (p *nodesPage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Nodes.Version, s.Members.Version, s.Problems.Version, s.Node.Version}
 }
-func (p *nodes) Ready(s *source.State) bool { return page.AllLoaded(s.Nodes.Status, s.Problems.Status) }
-func (p *nodes) Data(*page.Env) any         { return p.VisibleRows() }
+func (p *nodesPage) Ready(s *source.State) bool {
+	return page.AllLoaded(s.Nodes.Status, s.Problems.Status)
+}
+func (p *nodesPage) Data(*page.Env) any { return p.VisibleRows() }
 
-func (p *nodes) Update(env *page.Env) {
+func (p *nodesPage) Update(env *page.Env) {
 	p.rtt = map[string]time.Duration{}
 	for _, m := range env.State.Members.LAN {
 		p.rtt[m.Name] = m.RTT
 	}
-	p.Table.Set(worstFirst(env.State.Nodes.Rows, func(n *source.Node) int { return format.SeverityRank(n.Health()) }))
+	p.Table.Set(sortWorstFirst(env.State.Nodes.Rows, func(n *source.Node) int { return format.SeverityRank(n.Health()) }))
 }
 
-func (p *nodes) Hints(*page.Env) []ui.Hint {
+func (p *nodesPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "services"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"},
 		{Action: ui.Maintain, Label: "maintenance"}, {Action: ui.Delete, Label: "deregister"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *nodes) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *nodesPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(n *source.Node) page.Effect {
 		if a == ui.Open {
 			return page.Effect{Open: newNode(n.Name)}
 		}
-		return actOnNode(env, a, n)
+		return doNodeAction(env, a, n)
 	})
 }
 
-// actOnNode executes an action on a node, for all pages that show nodes.
-func actOnNode(env *page.Env, a ui.Action, n *source.Node) page.Effect {
+// doNodeAction executes an action on a node, for all pages that show nodes.
+func doNodeAction(env *page.Env, a ui.Action, n *source.Node) page.Effect {
 	switch a {
 	case ui.CopyValue:
 		return page.Effect{Copy: n.Address, CopyLabel: "address"}
 	case ui.CopyCtl:
 		return page.Effect{Copy: shellquote.FormatCommand("dash", "nodes/"+n.Name), CopyLabel: "command"}
 	case ui.Maintain:
-		return maintainNode(env, n)
+		return toggleNodeMaintenance(env, n)
 	case ui.Delete:
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
-		blast := []string{format.Plural(n.Services, "instance") + " on it"}
+		impact := []string{format.Plural(n.Services, "instance") + " on it"}
 		for _, m := range env.State.Members.LAN {
 			if m.Name == n.Name && m.State == "alive" {
-				blast = append(blast, "its agent is alive and will register it again; have it leave instead: ctl leave")
+				impact = append(impact, "its agent is alive and will register it again; have it leave instead: ctl leave")
 			}
 		}
-		return page.ConfirmActions(env, "Deregister node", []string{n.Name + " (" + n.Address + ")"}, blast, source.DeregisterNode{Node: n.Name})
+		return page.ConfirmActions(env, "Deregister node", []string{n.Name + " (" + n.Address + ")"}, impact, source.DeregisterNode{Node: n.Name})
 	default:
 		return page.Effect{}
 	}
 }
 
-// row is a row of a node's page: an instance of a service, or a check of the node.
-type row struct {
+// nodeRow is a row on a node's page: a service instance or a node check.
+type nodeRow struct {
 	id       string
 	instance *source.Instance
 	check    *source.Check
 }
 
-// node shows a node with its services and its own checks.
-type node struct {
-	page.List[row]
+// nodePage shows a node with its services and node checks.
+type nodePage struct {
+	page.List[nodeRow]
 	name string
-	at   *source.Node
+	node *source.Node
 }
 
-func newNode(name string) *node {
-	p := &node{name: name}
+func newNode(name string) *nodePage {
+	p := &nodePage{name: name}
 	p.Subject = page.NewSubject("services and checks on "+name, "The node has no services. Register one: ctl services register -name=web -port=8080", `node:read on "`+name+`"`)
-	p.SectionStatus, p.Facts, p.FactsMinHeight = p.status, p.properties, 10
-	p.Details = func(env *page.Env, r *row, d *page.Details) {
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.sectionStatus, p.factPairs, 10
+	p.Details = func(env *page.Env, r *nodeRow, d *page.Details) {
 		if r.instance != nil {
 			describeInstance(env, r.instance, d)
 		} else {
 			page.DescribeCheck(env, r.check, d)
 		}
 	}
-	p.IsProblem = func(r *row) bool { return r.health() != source.Passing }
-	p.Table = ui.NewTable(func(r *row) string { return r.id },
-		ui.Column[row]{Title: "Name", Cell: func(r *row) ui.Cell { return ui.Cell{Text: r.name()} }},
-		page.HealthColumn("Health", (*row).health),
-		ui.Column[row]{Title: "What", Drop: 3, Cell: func(r *row) ui.Cell { return ui.Cell{Text: r.what(), Level: ui.Faint} }},
-		ui.Column[row]{Title: "ID", Drop: 4, Cell: func(r *row) ui.Cell { return ui.Cell{Text: r.key()} }},
-		ui.Column[row]{Title: "Address", Drop: 5, Cell: func(r *row) ui.Cell {
+	p.IsProblem = func(r *nodeRow) bool { return r.healthStatus() != source.Passing }
+	p.Table = ui.NewTable(func(r *nodeRow) string { return r.id },
+		ui.Column[nodeRow]{Title: "Name", Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.displayName()} }},
+		page.HealthColumn("Health", (*nodeRow).healthStatus),
+		ui.Column[nodeRow]{Title: "What", Drop: 3, Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.kindLabel(), Level: ui.Faint} }},
+		ui.Column[nodeRow]{Title: "ID", Drop: 4, Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.objectID()} }},
+		ui.Column[nodeRow]{Title: "Address", Drop: 5, Cell: func(r *nodeRow) ui.Cell {
 			if r.instance == nil {
 				return ui.Cell{}
 			}
 			return ui.Cell{Text: r.instance.Endpoint()}
 		}},
-		reasonColumn((*row).reason),
+		reasonColumn((*nodeRow).failureReason),
 	)
 	return p
 }
 
-func (r *row) name() string {
+func (r *nodeRow) displayName() string {
 	if r.instance != nil {
 		return r.instance.Service
 	}
 	return cmp.Or(r.check.Name, r.check.ID)
 }
 
-func (r *row) health() string {
+func (r *nodeRow) healthStatus() string {
 	if r.instance != nil {
 		return r.instance.Health
 	}
 	return r.check.Status
 }
 
-func (r *row) what() string {
+func (r *nodeRow) kindLabel() string {
 	if r.instance != nil {
 		return "service"
 	}
 	return "check"
 }
 
-func (r *row) key() string {
+func (r *nodeRow) objectID() string {
 	if r.instance != nil {
 		return r.instance.ID
 	}
 	return r.check.ID
 }
 
-func (r *row) reason() string {
+func (r *nodeRow) failureReason() string {
 	if r.instance != nil {
 		return worstReason(r.instance.Checks)
 	}
 	return r.check.Reason
 }
 
-func (p *node) Path() string    { return "nodes/" + p.name }
-func (p *node) Title() string   { return p.name }
-func (p *node) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
-func (p *node) Interest() source.Interest {
+func (p *nodePage) Path() string    { return "nodes/" + p.name }
+func (p *nodePage) Title() string   { return p.name }
+func (p *nodePage) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
+func (p *nodePage) Interest() source.Interest {
 	return source.Interest{Node: p.name, Sections: source.SectionServices}
 }
-func (p *node) Versions(s *source.State) [4]uint64 {
+func (p *nodePage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Node.Version, s.Members.Version}
 }
 
-func (p *node) Data(env *page.Env) any {
+func (p *nodePage) Data(env *page.Env) any {
 	if env.State.Node.Name != p.name {
 		return nil
 	}
@@ -222,52 +226,52 @@ func (p *node) Data(env *page.Env) any {
 		Node     *source.Node
 		Services []*source.Instance
 		Checks   []*source.Check
-	}{p.at, env.State.Node.Services, env.State.Node.Checks}
+	}{p.node, env.State.Node.Services, env.State.Node.Checks}
 }
 
-func (p *node) status(s *source.State) source.Status {
+func (p *nodePage) sectionStatus(s *source.State) source.Status {
 	if s.Node.Name != p.name {
 		return source.Status{Phase: source.Loading}
 	}
 	return s.Node.Status
 }
 
-func (p *node) Update(env *page.Env) {
+func (p *nodePage) Update(env *page.Env) {
 	d := &env.State.Node
 	if d.Name != p.name {
 		if !env.State.AsOf.IsZero() {
-			p.at = nil // the current node did not exist at that time
+			p.node = nil // the current node did not exist at that time
 			p.Table.Set(nil)
 		}
 		return
 	}
-	p.at = d.Node
-	rows := make([]*row, 0, len(d.Services)+len(d.Checks))
+	p.node = d.Node
+	rows := make([]*nodeRow, 0, len(d.Services)+len(d.Checks))
 	for _, c := range d.Checks {
 		if c.ServiceID == "" {
-			rows = append(rows, &row{id: "check/" + c.ID, check: c})
+			rows = append(rows, &nodeRow{id: "check/" + c.ID, check: c})
 		}
 	}
 	for _, i := range d.Services {
-		rows = append(rows, &row{id: "service/" + i.ID, instance: i})
+		rows = append(rows, &nodeRow{id: "service/" + i.ID, instance: i})
 	}
-	p.Table.Set(worstFirst(rows, func(r *row) int { return format.SeverityRank(r.health()) }))
+	p.Table.Set(sortWorstFirst(rows, func(r *nodeRow) int { return format.SeverityRank(r.healthStatus()) }))
 	if p.Table.DeletedSelection() == maintenanceRow {
-		p.Table.EnsureSelection() // the check is removed when an operator ends the maintenance
+		p.Table.EnsureSelection() // the check is removed when an operator disables maintenance
 	}
 }
 
-// maintenanceRow is the id of the row for the check that represents the maintenance mode of the node.
+// maintenanceRow is the row ID of the check that represents the node's maintenance mode.
 const maintenanceRow = "check/_node_maintenance"
 
-func (p *node) properties(env *page.Env) []string {
-	n := p.at
+func (p *nodePage) factPairs(env *page.Env) []string {
+	n := p.node
 	if n == nil {
 		return nil
 	}
 	pairs := []string{"health", n.Health(), "address", n.Address, "datacenter", n.Datacenter, "id", n.ID}
 	if n.FailingServices > 0 {
-		pairs = append(pairs, "services", failingServices(n))
+		pairs = append(pairs, "services", formatFailingServices(n))
 	}
 	for _, m := range env.State.Members.LAN {
 		if m.Name == n.Name {
@@ -280,30 +284,30 @@ func (p *node) properties(env *page.Env) []string {
 	if n.Maintenance {
 		pairs = append(pairs, "maintenance", cmp.Or(n.MaintenanceReason, "on"))
 	}
-	return append(pairs, "meta", meta(n.Meta))
+	return append(pairs, "meta", formatMeta(n.Meta))
 }
 
-func (p *node) Hints(*page.Env) []ui.Hint {
+func (p *nodePage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "open"}, {Action: ui.Maintain, Label: "maintenance"}, {Action: ui.Delete, Label: "deregister"},
 		{Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *node) Do(env *page.Env, a ui.Action) page.Effect {
-	if a == ui.Maintain && p.at != nil {
-		return maintainNode(env, p.at)
+func (p *nodePage) Do(env *page.Env, a ui.Action) page.Effect {
+	if a == ui.Maintain && p.node != nil {
+		return toggleNodeMaintenance(env, p.node)
 	}
-	return p.DoOnSelected(env, a, func(r *row) page.Effect {
+	return p.DoOnSelected(env, a, func(r *nodeRow) page.Effect {
 		switch {
 		case a == ui.Open && r.check != nil:
 			return page.Effect{Open: newCheck("", p.name, r.check)}
 		case a == ui.Open:
 			return page.Effect{Open: newInstance(r.instance.Service, r.instance.Node, r.instance.ID)}
 		case a == ui.CopyValue:
-			return page.Effect{Copy: strings.TrimSpace(cmp.Or(r.reason(), r.name())), CopyLabel: "text"}
+			return page.Effect{Copy: strings.TrimSpace(cmp.Or(r.failureReason(), r.displayName())), CopyLabel: "text"}
 		case r.instance != nil:
-			return actOnInstances(env, a, []*source.Instance{r.instance}, nil, nil)
-		case a == ui.Delete && p.at != nil:
-			return actOnNode(env, a, p.at)
+			return doInstanceAction(env, a, []*source.Instance{r.instance}, nil, nil)
+		case a == ui.Delete && p.node != nil:
+			return doNodeAction(env, a, p.node)
 		case a == ui.CopyCtl:
 			return page.Effect{Copy: shellquote.FormatCommand("dash", p.Path()), CopyLabel: "command"}
 		}
@@ -312,12 +316,12 @@ func (p *node) Do(env *page.Env, a ui.Action) page.Effect {
 }
 
 // RequiredPermission implements page.PermissionProvider.
-func (p *node) RequiredPermission(a ui.Action) (source.Permission, bool) {
+func (p *nodePage) RequiredPermission(a ui.Action) (source.Permission, bool) {
 	return source.WritePermission("node", p.name), a == ui.Maintain
 }
 
 // SelectedObject implements Chooser.
-func (p *node) SelectedObject() (object.Object, bool) {
+func (p *nodePage) SelectedObject() (object.Object, bool) {
 	r, ok := p.Table.Selected()
 	switch {
 	case !ok:

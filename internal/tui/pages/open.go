@@ -1,6 +1,5 @@
-// Package pages contains the pages of the dashboard: the overview, members, services with their
-// instances and checks, nodes, events, raft, DNS and contexts; and the list of screens, which are
-// the pages that can be opened by name.
+// Package pages contains the dashboard's pages: the overview, members, services with their instances and checks, nodes,
+// events, Raft, DNS and contexts. It also lists the screens, which are the pages that can be opened by name.
 package pages
 
 import (
@@ -20,19 +19,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
-// Beginner is a page that requests an effect when it is opened.
-type Beginner interface{ Begin(*page.Env) page.Effect }
+// Initializer is a page that requests an effect when it is opened.
+type Initializer interface{ InitialEffect(*page.Env) page.Effect }
 
-// screen is a page that can be opened by name.
-type screen struct {
-	name  string
-	help  string // short description
-	alias []string
+// screenDef defines a page that can be opened by name.
+type screenDef struct {
+	name    string
+	help    string // short description
+	aliases []string
 	// open creates the page; rest is the part of the path after the name.
 	open func(rest string) (page.Page, error)
 }
 
-func only(open func() page.Page) func(string) (page.Page, error) {
+func withoutSubpath(open func() page.Page) func(string) (page.Page, error) {
 	return func(rest string) (page.Page, error) {
 		if rest != "" {
 			return nil, fmt.Errorf("has no page %q", rest)
@@ -41,11 +40,11 @@ func only(open func() page.Page) func(string) (page.Page, error) {
 	}
 }
 
-// screens returns all screens. A new one needs one line here. The first nine have a digit as their
-// key; all have a key in the list that Choose shows.
-func screens() []screen {
-	return []screen{
-		{"overview", "overview", []string{"home", "status"}, only(func() page.Page { return newOverview() })},
+// allScreens returns all screens. A new one needs one line here. The first nine have a digit as their shortcut; all
+// have a shortcut in the list that ChooseScreen shows.
+func allScreens() []screenDef {
+	return []screenDef{
+		{"overview", "overview", []string{"home", "status"}, withoutSubpath(func() page.Page { return newOverview() })},
 		{"members", "members", []string{"member", "gossip"}, func(rest string) (page.Page, error) {
 			p := newMembers()
 			if rest != "" {
@@ -61,8 +60,8 @@ func screens() []screen {
 			return newNode(rest), nil
 		}},
 		{"kv", "keys", []string{"keys", "key"}, func(rest string) (page.Page, error) { return kv.NewTree(rest), nil }},
-		{"events", "events", []string{"log", "monitor"}, only(func() page.Page { return newEvents() })},
-		{"raft", "raft", []string{"servers", "autopilot"}, only(func() page.Page { return newRaft() })},
+		{"events", "events", []string{"log", "monitor"}, withoutSubpath(func() page.Page { return newEvents() })},
+		{"raft", "raft", []string{"servers", "autopilot"}, withoutSubpath(func() page.Page { return newRaft() })},
 		{"dns", "DNS", nil, func(rest string) (page.Page, error) {
 			return dns.New(rest, func(service, node, id string) page.Page { return newInstance(service, node, id) }), nil
 		}},
@@ -70,7 +69,7 @@ func screens() []screen {
 			if rest == "failing" {
 				return contexts.NewFailing(Open), nil
 			}
-			return only(func() page.Page { return contexts.New(Open) })(rest)
+			return withoutSubpath(func() page.Page { return contexts.New(Open) })(rest)
 		}},
 		{"sessions", "sessions and locks", []string{"session", "locks", "lock"}, func(rest string) (page.Page, error) { return sessions.New(rest, kv.NewKey), nil }},
 		{"acl", "access control", []string{"access", "tokens", "token", "policies", "policy", "roles", "role"}, func(rest string) (page.Page, error) { return acl.New(rest), nil }},
@@ -80,10 +79,10 @@ func screens() []screen {
 	}
 }
 
-// listed returns the screens that have a key and are in lists: all except the search, which needs a
-// text.
-func listed() []screen {
-	return slices.DeleteFunc(screens(), func(s screen) bool { return s.name == searchName })
+// listedScreens returns the screens that have a shortcut and appear in lists: all except the search, which needs a
+// query.
+func listedScreens() []screenDef {
+	return slices.DeleteFunc(allScreens(), func(s screenDef) bool { return s.name == searchName })
 }
 
 // openService opens services, services/NAME or services/NAME/NODE/INSTANCE.
@@ -110,8 +109,8 @@ func Open(path string) (page.Page, error) {
 		// "services web", as typed in the prompt.
 		name, rest = path[:sp], strings.TrimSpace(path[sp+1:])
 	}
-	for _, s := range screens() {
-		if strings.EqualFold(s.name, name) || slices.Contains(s.alias, strings.ToLower(name)) {
+	for _, s := range allScreens() {
+		if strings.EqualFold(s.name, name) || slices.Contains(s.aliases, strings.ToLower(name)) {
 			p, err := s.open(rest)
 			if err != nil {
 				return nil, fmt.Errorf("%s %w", s.name, err)
@@ -119,53 +118,53 @@ func Open(path string) (page.Page, error) {
 			return p, nil
 		}
 	}
-	return nil, unknown(name)
+	return nil, unknownPageError(name)
 }
 
-// unknown returns the error for the name of a screen that does not exist. It suggests similar names
-// or lists all, and the search, because the name may be that of an object.
-func unknown(name string) error {
-	if near := suggest.Hint(strings.ToLower(name), Names()); near != "" {
+// unknownPageError returns the error for an unknown screen name. It suggests similar names, or lists all screens and
+// the search, because the name may be an object's.
+func unknownPageError(name string) error {
+	if near := suggest.Hint(strings.ToLower(name), ScreenNames()); near != "" {
 		return fmt.Errorf("there is no page %q%s", name, near)
 	}
-	return fmt.Errorf("there is no page %q: use %s, or %s/%s to find what has this name", name, strings.Join(Names(), ", "), searchName, name)
+	return fmt.Errorf("there is no page %q: use %s, or %s/%s to find what has this name", name, strings.Join(ScreenNames(), ", "), searchName, name)
 }
 
-// Names returns the names of the screens in the order of their keys.
-func Names() []string {
+// ScreenNames returns the names of the screens in shortcut order.
+func ScreenNames() []string {
 	var out []string
-	for _, s := range listed() {
+	for _, s := range listedScreens() {
 		out = append(out, s.name)
 	}
 	return out
 }
 
-// Screen is a screen with its short description and its other names.
+// Screen is a screen with its short description and aliases.
 type Screen struct {
 	Name, Help string
 	Aliases    []string
 }
 
-// Screens returns the screens in the order of their keys.
+// Screens returns the screens in shortcut order.
 func Screens() []Screen {
 	var out []Screen
-	for _, s := range listed() {
-		out = append(out, Screen{s.name, s.help, s.alias})
+	for _, s := range listedScreens() {
+		out = append(out, Screen{s.name, s.help, s.aliases})
 	}
 	return out
 }
 
-// Keys returns the default key map.
-func Keys() *ui.KeyMap {
+// DefaultKeys returns the default key map.
+func DefaultKeys() *ui.KeyMap {
 	var all []ui.Screen
-	for _, s := range listed() {
+	for _, s := range listedScreens() {
 		all = append(all, ui.Screen{Name: s.name, Help: s.help})
 	}
 	return ui.DefaultKeys().WithScreens(all)
 }
 
-// ByAction returns the page that the action of a screen opens, or nil for other actions.
-func ByAction(a ui.Action) page.Page {
+// PageForAction returns the page that a screen action opens, or nil for other actions.
+func PageForAction(a ui.Action) page.Page {
 	name, ok := a.Screen()
 	if !ok {
 		return nil
@@ -177,14 +176,14 @@ func ByAction(a ui.Action) page.Page {
 	return p
 }
 
-// Choose asks which screen to open.
-func Choose() page.Effect {
-	all := listed()
-	ask := &ui.ChoiceDialog{Prompt: "Open a page"}
+// ChooseScreen returns an effect that prompts for the screen to open.
+func ChooseScreen() page.Effect {
+	all := listedScreens()
+	dialog := &ui.ChoiceDialog{Prompt: "Open a page"}
 	for _, s := range all {
-		ask.Options = append(ask.Options, s.help)
+		dialog.Options = append(dialog.Options, s.help)
 	}
-	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: dialog, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
@@ -192,15 +191,15 @@ func Choose() page.Effect {
 	}}
 }
 
-// Complete returns the completions of a typed path, from the known objects.
-func Complete(env *page.Env, text string) []string {
+// CompletePath returns the completions of a typed path, from the known objects.
+func CompletePath(env *page.Env, text string) []string {
 	var out []string
 	add := func(s string) {
 		if strings.HasPrefix(s, text) && s != text && len(out) < 50 {
 			out = append(out, s)
 		}
 	}
-	for _, n := range Names() {
+	for _, n := range ScreenNames() {
 		add(n)
 	}
 	if strings.HasPrefix(text, "services/") {

@@ -14,49 +14,51 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// overview shows what fails, the worst first, then what is in maintenance, and recent changes. The
-// header above it describes the state of the cluster in words.
-type overview struct {
+// overviewPage shows failures, worst first, then what is in maintenance, and recent changes. The header above it
+// summarizes the cluster's state.
+type overviewPage struct {
 	page.List[source.Check]
 	maintenance []*source.Check
-	until       time.Time // when the first recovered check must be removed; zero if there is none
+	nextExpiry  time.Time // when the first recovered check must be removed; zero if there is none
 
-	// What the cells need of the environment.
+	// The parts of the environment that the cells need.
 	state  *source.State
 	now    time.Time
 	glyphs *ui.Glyphs
 
-	// recent contains the last result of recentLines, which otherwise takes a third of the time of each frame.
-	recent   []string
-	recentOf [4]any // what it depends on
+	// recent caches the result of drawRecentChanges, which otherwise takes a third of each frame's time.
+	recent         []string
+	recentCacheKey [4]any
 }
 
-// recentLines returns the lines of the recent changes. The caller must not change them.
-func (p *overview) recentLines(env *page.Env, width, height int) []string {
-	if of := [4]any{env.State.Recent.Version, env.Theme, width, height}; of != p.recentOf || p.recent == nil {
-		p.recentOf, p.recent = of, recentLines(env, width, height)
+// cachedRecentLines returns the lines for the recent changes. The caller must not modify them.
+func (p *overviewPage) cachedRecentLines(env *page.Env, width, height int) []string {
+	if cacheKey := [4]any{env.State.Recent.Version, env.Theme, width, height}; cacheKey != p.recentCacheKey || p.recent == nil {
+		p.recentCacheKey, p.recent = cacheKey, drawRecentChanges(env, width, height)
 	}
 	return p.recent
 }
 
-// lastStates is the number of states in the column of the last ones.
-const lastStates = 8
+// sparklineLength is the number of statuses in the Last column.
+const sparklineLength = 8
 
-func newOverview() *overview {
-	p := &overview{state: &source.State{}, glyphs: &ui.Glyphs{}}
+func newOverview() *overviewPage {
+	p := &overviewPage{state: &source.State{}, glyphs: &ui.Glyphs{}}
 	p.Subject = page.NewSubject("failing checks", "All checks pass.", "node:read and service:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Problems.Status }
 	p.Details, p.SideBySideWidth = page.DescribeCheck, page.AlwaysBelow
 	p.Table = ui.NewTable(func(c *source.Check) string { return checkID(c) + "/" + c.ServiceName },
 		ui.Column[source.Check]{Title: "Failing", Max: 30, Cell: failingName},
 		ui.Column[source.Check]{Title: "Node", Drop: 3, Max: 24, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Node} }},
-		ui.Column[source.Check]{Title: "Healthy", Drop: 6, Cell: p.healthy},
-		ui.Column[source.Check]{Title: "Since", Drop: 2, Cell: p.since,
+		ui.Column[source.Check]{Title: "Healthy", Drop: 6, Cell: p.healthyCountCell},
+		ui.Column[source.Check]{Title: "Since", Drop: 2, Cell: p.sinceCell,
 			Compare: func(a, b *source.Check) int { return changedAt(b).Compare(changedAt(a)) }},
 		ui.Column[source.Check]{Title: "Reason", Elastic: true, MinWidth: 30, Max: 200, Cell: shortReason},
-		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.CountCell(flaps(c), ui.None) },
-			Compare: func(a, b *source.Check) int { return cmp.Compare(flaps(a), flaps(b)) }},
-		ui.Column[source.Check]{Title: "Last", Drop: 4, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: format.HistorySparkline(p.glyphs, c, lastStates)} }},
+		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.CountCell(flapCount(c), ui.None) },
+			Compare: func(a, b *source.Check) int { return cmp.Compare(flapCount(a), flapCount(b)) }},
+		ui.Column[source.Check]{Title: "Last", Drop: 4, Cell: func(c *source.Check) ui.Cell {
+			return ui.Cell{Text: format.HistorySparkline(p.glyphs, c, sparklineLength)}
+		}},
 		ui.Column[source.Check]{Title: "Check", Drop: 7, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: cmp.Or(c.Name, c.ID)} }},
 		ui.Column[source.Check]{Title: "Type", Drop: 8, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Type} }},
 		ui.Column[source.Check]{Title: "ID", Drop: 9, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.ID} }},
@@ -65,7 +67,7 @@ func newOverview() *overview {
 	return p
 }
 
-// failingName returns the name of the service that fails, or that of a node's check.
+// failingName returns the name of the failing service or node check.
 func failingName(c *source.Check) ui.Cell {
 	cell := ui.Cell{Text: c.ServiceName, Level: format.StatusLevel(c.Status), Glyph: true}
 	switch {
@@ -78,8 +80,8 @@ func failingName(c *source.Check) ui.Cell {
 	return cell
 }
 
-// since returns the time for which a check fails, in few cells.
-func (p *overview) since(c *source.Check) ui.Cell {
+// sinceCell returns how long a check has been failing, in compact form.
+func (p *overviewPage) sinceCell(c *source.Check) ui.Cell {
 	return ui.Cell{Text: strings.Replace(page.CheckStatusAge(&page.Env{Now: p.now}, c), "over ", "> ", 1)}
 }
 
@@ -90,8 +92,8 @@ func shortReason(c *source.Check) ui.Cell {
 	return ui.Cell{Text: cmp.Or(c.Reason, c.Status)}
 }
 
-// healthy returns how many instances of the service are healthy.
-func (p *overview) healthy(c *source.Check) ui.Cell {
+// healthyCountCell returns how many instances of the check's service are healthy.
+func (p *overviewPage) healthyCountCell(c *source.Check) ui.Cell {
 	s := page.FindService(p.state, c.ServiceName)
 	switch {
 	case s == nil || !s.Counted:
@@ -102,56 +104,56 @@ func (p *overview) healthy(c *source.Check) ui.Cell {
 	return ui.Cell{Text: strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances)}
 }
 
-// changedAt returns the time of the last change of a check's state.
+// changedAt returns the time of a check's last status change.
 func changedAt(c *source.Check) time.Time {
 	at, _ := c.StatusSince()
 	return at
 }
 
-func (p *overview) Path() string    { return "overview" }
-func (p *overview) Title() string   { return "Overview" }
-func (p *overview) Command() string { return "ctl dash overview --once" }
-func (p *overview) Interest() source.Interest {
+func (p *overviewPage) Path() string    { return "overview" }
+func (p *overviewPage) Title() string   { return "Overview" }
+func (p *overviewPage) Command() string { return "ctl dash overview --once" }
+func (p *overviewPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionServices | source.SectionProblems | source.SectionNodes | source.SectionPeers | source.SectionTraffic}
 }
 
-func (p *overview) Versions(s *source.State) [4]uint64 {
+func (p *overviewPage) Versions(s *source.State) [4]uint64 {
 	// Each of these versions increases with every change, so their sum does, too.
 	return [4]uint64{s.Problems.Version, s.Services.Version + s.Nodes.Version, s.Cluster.Version + s.Members.Version + s.Traffic.Version, s.Recent.Version}
 }
 
-func (p *overview) Ready(s *source.State) bool {
-	return judged(s) && page.AllLoaded(s.Problems.Status, s.Services.Status, s.Nodes.Status, s.Cluster.Status, s.Members.Status)
+func (p *overviewPage) Ready(s *source.State) bool {
+	return isVoterStatusSettled(s) && page.AllLoaded(s.Problems.Status, s.Services.Status, s.Nodes.Status, s.Cluster.Status, s.Members.Status)
 }
 
-// judged reports whether the state of the voters is known, which needs the members, too, or cannot be known.
-func judged(s *source.State) bool {
+// isVoterStatusSettled reports whether the voters' status, which also needs the members, is either known or
+// unobtainable.
+func isVoterStatusSettled(s *source.State) bool {
 	return s.Cluster.Voting != nil || s.Cluster.Phase == source.Failed || s.Cluster.Phase == source.Unsupported ||
 		s.Members.Phase == source.Failed || s.Members.Phase == source.Unsupported
 }
 
-// use sets what the cells need of the environment.
-func (p *overview) use(env *page.Env) {
+// captureEnv stores the parts of the environment that the cells need.
+func (p *overviewPage) captureEnv(env *page.Env) {
 	p.state, p.now, p.glyphs = env.State, env.Now, &env.Theme.Glyphs
 }
 
-func (p *overview) Update(env *page.Env) {
-	p.use(env)
+func (p *overviewPage) Update(env *page.Env) {
+	p.captureEnv(env)
 	var rows []*source.Check
 	rows, p.maintenance = failingChecks(env.State, env.Now)
 	p.Table.Set(rows)
-	p.until = time.Time{}
+	p.nextExpiry = time.Time{}
 	for _, c := range rows {
-		if at := changedAt(c).Add(source.RecoveredDisplayTime); c.Status == source.Passing && (p.until.IsZero() || at.Before(p.until)) {
-			p.until = at
+		if at := changedAt(c).Add(source.RecoveredDisplayTime); c.Status == source.Passing && (p.nextExpiry.IsZero() || at.Before(p.nextExpiry)) {
+			p.nextExpiry = at
 		}
 	}
 }
 
-// failingChecks returns the checks that fail, and those for maintenance mode. The services without a healthy
-// instance are first, then other services, then nodes, then warnings. Checks that fail during maintenance are
-// omitted. A check that has just recovered stays in its place, so that one that fails now and then does not
-// take the selection with it.
+// failingChecks returns the failing checks and the maintenance checks. Services without a healthy instance come first,
+// then other services, then nodes, then warnings. Checks that fail during maintenance are omitted. A check that has
+// just recovered keeps its place, so that a flapping check does not move the selection.
 func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.Check) {
 	shown := make(map[string]bool, len(s.Services.Down)) // services without a healthy instance, and whether they have a row
 	for _, name := range s.Services.Down {
@@ -206,7 +208,7 @@ func insertCheck(rows []*source.Check, c *source.Check) []*source.Check {
 	return slices.Insert(rows, i, c)
 }
 
-func (p *overview) Data(env *page.Env) any {
+func (p *overviewPage) Data(env *page.Env) any {
 	s := env.State
 	return struct {
 		Agent    source.Agent
@@ -222,17 +224,17 @@ func (p *overview) Data(env *page.Env) any {
 		s.Problems.Rows}
 }
 
-// leads returns the text before the duration of leadership. A leader from before the start of the
-// dashboard has led for longer than observed.
-func leads(c *source.Cluster) string {
+// leadershipLabel returns the label for the leadership duration. A leader elected before the dashboard started has led
+// for longer than observed.
+func leadershipLabel(c *source.Cluster) string {
 	if !c.Elected {
 		return "seen for"
 	}
 	return "for"
 }
 
-// missing returns the reason why a section has no data, or "".
-func missing(st source.Status) string {
+// missingDataReason returns the reason why a section has no data, or "".
+func missingDataReason(st source.Status) string {
 	switch {
 	case st.Phase == source.Unsupported:
 		return "not supported by this agent"
@@ -244,9 +246,8 @@ func missing(st source.Status) string {
 	return ""
 }
 
-// figures returns numbers about the cluster, as alternating names and values. The header contains the
-// most important ones.
-func figures(env *page.Env) []string {
+// clusterStats returns cluster statistics as alternating names and values. The header contains the most important ones.
+func clusterStats(env *page.Env) []string {
 	s := env.State
 	c, m := &s.Cluster, &s.Members
 	var out []string
@@ -263,7 +264,7 @@ func figures(env *page.Env) []string {
 		out = append(out, "gossip", gossip)
 	}
 	if c.Voting == nil || c.Voting.Voters == 0 {
-		out = append(out, "servers", missing(c.Status))
+		out = append(out, "servers", missingDataReason(c.Status))
 	} else if c.Voting.Level() == health.Unknown {
 		out = append(out, "servers", c.Voting.String())
 	}
@@ -276,8 +277,8 @@ func figures(env *page.Env) []string {
 	return out
 }
 
-// sparks draws the rates, the newest at the right.
-func sparks(env *page.Env, width int) []string {
+// drawTrafficSparklines draws the write and request rates, newest on the right.
+func drawTrafficSparklines(env *page.Env, width int) []string {
 	th, t := env.Theme, &env.State.Traffic
 	var out []string
 	for _, s := range []struct {
@@ -294,67 +295,67 @@ func sparks(env *page.Env, width int) []string {
 	return out
 }
 
-// The heights of the parts of the page.
+// The heights of the page's panes.
 const (
-	mostMaintenance = 4
-	mostDetails     = 12
-	leastRecent     = 4  // with their title and the line before it
-	roomy           = 14 // minimum height of a page with several parts
+	maxMaintenanceLines = 4
+	maxDetailsLines     = 12
+	minRecentLines      = 4  // with their title and the line before it
+	minMultiPaneHeight  = 14 // minimum height of a page with several panes
 )
 
-func (p *overview) View(env *page.Env, width, height int) []string {
-	p.use(env)
-	if !p.until.IsZero() && !env.Now.Before(p.until) {
+func (p *overviewPage) View(env *page.Env, width, height int) []string {
+	p.captureEnv(env)
+	if !p.nextExpiry.IsZero() && !env.Now.Before(p.nextExpiry) {
 		p.Update(env)
 	}
-	if height < roomy {
-		lines := p.rows(env, width, height)
-		return append(lines, p.maintained(env, width, height-len(lines))...)
+	if height < minMultiPaneHeight {
+		lines := p.drawFailingChecks(env, width, height)
+		return append(lines, p.drawMaintenance(env, width, height-len(lines))...)
 	}
-	maintained := p.maintained(env, width, mostMaintenance)
+	maintained := p.drawMaintenance(env, width, maxMaintenanceLines)
 	if len(maintained) > 0 {
 		maintained = append([]string{""}, maintained...)
 	}
-	// Each part has the same place whichever row is selected.
-	upper := min(p.need(env, height), height-len(maintained)-leastRecent)
-	lines := p.rows(env, width, upper)
+	// Each pane keeps its position whichever row is selected.
+	upper := min(p.preferredTableHeight(env, height), height-len(maintained)-minRecentLines)
+	lines := p.drawFailingChecks(env, width, upper)
 	if p.Table.Len() > 0 {
 		lines = ui.FitLineCount(lines, upper)
 	}
 	lines = append(lines, maintained...)
-	about := append(format.Facts(env.Theme, width, figures(env)...), sparks(env, width)...)
+	about := append(format.Facts(env.Theme, width, clusterStats(env)...), drawTrafficSparklines(env, width)...)
 	rest := height - len(lines)
-	if rest < leastRecent+2+len(about) {
-		about = nil // the least important part
+	if rest < minRecentLines+2+len(about) {
+		about = nil // the least important pane
 	} else {
 		about = append([]string{""}, about...)
 	}
-	return append(ui.FitLineCount(append(lines, p.recentLines(env, width, rest-len(about))...), height-len(about)), about...)
+	return append(ui.FitLineCount(append(lines, p.cachedRecentLines(env, width, rest-len(about))...), height-len(about)), about...)
 }
 
-// need returns the number of lines that the table needs with the details of a row.
-func (p *overview) need(env *page.Env, height int) int {
+// preferredTableHeight returns the number of lines that the table needs with the details of a row.
+func (p *overviewPage) preferredTableHeight(env *page.Env, height int) int {
 	n := p.Table.Len()
 	if n == 0 {
-		return height // the lines that explain it are few
+		return height // the explanation takes only a few lines
 	}
 	n++
 	if env.Details != page.NoDetails {
-		n = max(page.MinSplitHeight, n+1+min(height/4, mostDetails))
+		n = max(page.MinSplitHeight, n+1+min(height/4, maxDetailsLines))
 	}
 	return n + len(page.StaleNotes(env, env.State.Problems.Status))
 }
 
-// rows draws the table of failing checks, or the reason why it is empty.
-func (p *overview) rows(env *page.Env, width, height int) []string {
-	if n, ok := p.allPass(env); ok {
+// drawFailingChecks draws the table of failing checks, or the reason why it is empty.
+func (p *overviewPage) drawFailingChecks(env *page.Env, width, height int) []string {
+	if n, ok := p.allPassingNote(env); ok {
 		return format.LimitLines(page.DrawNotes(env.Theme, []page.Note{n}, width), height)
 	}
 	return p.ViewWithStatus(env, env.State.Problems.Status, nil, width, height)
 }
 
-// allPass returns a note instead of the table if no failing check is visible.
-func (p *overview) allPass(env *page.Env) (n page.Note, ok bool) {
+// allPassingNote returns a note instead of the table if no failing check is visible.
+func (p *overviewPage) allPassingNote(env *page.Env) (n page.Note, ok bool) {
 	st := env.State.Problems.Status
 	switch {
 	case st.Phase != source.Ready || p.Table.Total() > 0:
@@ -367,8 +368,8 @@ func (p *overview) allPass(env *page.Env) (n page.Note, ok bool) {
 	return page.NewNote(ui.Passing, "All checks pass."), true
 }
 
-// maintained returns at most height lines about nodes and services in maintenance, with the reasons.
-func (p *overview) maintained(env *page.Env, width, height int) []string {
+// drawMaintenance returns at most height lines about nodes and services in maintenance, with the reasons.
+func (p *overviewPage) drawMaintenance(env *page.Env, width, height int) []string {
 	th := env.Theme
 	var lines []string
 	for i, c := range p.maintenance {
@@ -401,9 +402,9 @@ func maintenanceText(env *page.Env, c *source.Check) string {
 	return ui.Sanitize(text)
 }
 
-// recentLines returns the recent changes with a title, the newest first. Of each check it contains only the
+// drawRecentChanges returns the recent changes with a title, the newest first. Of each check it contains only the
 // last change, so that a flapping check does not displace the others; the Events page contains all.
-func recentLines(env *page.Env, width, height int) []string {
+func drawRecentChanges(env *page.Env, width, height int) []string {
 	th := env.Theme
 	lines := []string{"", th.Title.Render("Recent changes")}
 	all := env.State.Recent.Events
@@ -420,24 +421,24 @@ func recentLines(env *page.Env, width, height int) []string {
 			}
 			shown[c] = true
 		}
-		l := severity(e.Severity)
-		lines = append(lines, changeLine(th, e.At, l, th.Glyph(l)+" ", e.Kind.String()+" "+e.Object+" "+e.Text, width))
+		l := levelForSeverity(e.Severity)
+		lines = append(lines, drawChange(th, e.At, l, th.Glyph(l)+" ", e.Kind.String()+" "+e.Object+" "+e.Text, width))
 	}
 	return format.LimitLines(lines, height)
 }
 
-// changeLine draws a change: its time, its state in the colour of l, and a text.
-func changeLine(th *ui.Theme, at time.Time, l ui.Level, state, text string, width int) string {
+// drawChange draws a change: its time, its state in the color of l, and text.
+func drawChange(th *ui.Theme, at time.Time, l ui.Level, state, text string, width int) string {
 	clock := "  " + format.Clock(at) + " "
-	room := width - ui.Width(clock) - ui.Width(state)
-	if room <= 0 {
+	available := width - ui.Width(clock) - ui.Width(state)
+	if available <= 0 {
 		return th.Text.Render(ui.Truncate(clock+state, width, th.Glyphs.Ellipsis))
 	}
-	return th.Faint.Render(clock) + th.Level(l).Render(state) + th.Text.Render(ui.Truncate(ui.Sanitize(text), room, th.Glyphs.Ellipsis))
+	return th.Faint.Render(clock) + th.Level(l).Render(state) + th.Text.Render(ui.Truncate(ui.Sanitize(text), available, th.Glyphs.Ellipsis))
 }
 
-func (p *overview) Sheet(env *page.Env) page.Sheet {
-	p.use(env)
+func (p *overviewPage) Sheet(env *page.Env) page.Sheet {
+	p.captureEnv(env)
 	var facts []string
 	for _, n := range page.ClusterSummary(env.State, env.Now) {
 		facts = append(facts, n.Text)
@@ -445,19 +446,19 @@ func (p *overview) Sheet(env *page.Env) page.Sheet {
 	for _, c := range p.maintenance {
 		facts = append(facts, maintenanceText(env, c))
 	}
-	s := p.SheetWithStatus(env, env.State.Problems.Status, append(facts, format.PlainFacts(figures(env)...)...))
-	if n, ok := p.allPass(env); ok {
+	s := p.SheetWithStatus(env, env.State.Problems.Status, append(facts, format.PlainFacts(clusterStats(env)...)...))
+	if n, ok := p.allPassingNote(env); ok {
 		s.Note = n.Text
 	}
 	return s
 }
 
-func (p *overview) Hints(*page.Env) []ui.Hint {
+func (p *overviewPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "check"}, {Action: ui.ScreenAction("services"), Label: "services"}, {Action: ui.ScreenAction("kv"), Label: "keys"},
 		{Action: ui.ScreenAction("raft"), Label: "raft"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Prompt, Label: "command"}}
 }
 
-func (p *overview) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *overviewPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if e, ok := p.DoCommonAction(env, a); ok {
 		return e
 	}
@@ -469,7 +470,7 @@ func (p *overview) Do(env *page.Env, a ui.Action) page.Effect {
 	}
 	c, ok := p.Table.Selected()
 	if !ok {
-		if n, ok := p.allPass(env); ok {
+		if n, ok := p.allPassingNote(env); ok {
 			return page.Message(n.Level, n.Text+" There is nothing to open here.")
 		}
 		return page.NoSelectionMessage(p.Table)

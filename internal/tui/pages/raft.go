@@ -11,31 +11,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// raft shows the servers of the Raft configuration and how many of them may fail.
-type raft struct {
+// raftPage shows the servers in the Raft configuration and the failure tolerance.
+type raftPage struct {
 	page.List[source.Peer]
 	cluster *source.Cluster
 }
 
-func newRaft() *raft {
-	p := &raft{}
+func newRaft() *raftPage {
+	p := &raftPage{}
 	p.Subject = page.NewSubject("servers", "No server is known to Raft: the cluster has not been bootstrapped (bootstrap_expect).", "operator:read")
 	p.Details = describePeer
-	p.IsProblem = func(x *source.Peer) bool { return !healthyVoter(x) }
+	p.IsProblem = func(x *source.Peer) bool { return !isHealthyVoter(x) }
 	p.SectionStatus = func(s *source.State) source.Status { return s.Cluster.Status }
-	p.Facts, p.FactsMinHeight = clusterPairs, 10
+	p.Facts, p.FactsMinHeight = raftFacts, 10
 	p.Table = ui.NewTable(func(x *source.Peer) string { return x.ID },
 		ui.Column[source.Peer]{Title: "Server", Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: cmp.Or(x.Name, x.ID)} }},
-		ui.Column[source.Peer]{Title: "Role", Cell: func(x *source.Peer) ui.Cell { return role(x) }},
+		ui.Column[source.Peer]{Title: "Role", Cell: func(x *source.Peer) ui.Cell { return roleCell(x) }},
 		ui.Column[source.Peer]{Title: "Health", Cell: peerHealth},
-		ui.Column[source.Peer]{Title: "If it goes", Cell: func(x *source.Peer) ui.Cell { return lossEffect(p.cluster, x) }},
-		ui.Column[source.Peer]{Title: "Contact", Drop: 3, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.Latency(x.LastContact)) },
+		ui.Column[source.Peer]{Title: "If it goes", Cell: func(x *source.Peer) ui.Cell { return serverLossImpact(p.cluster, x) }},
+		ui.Column[source.Peer]{Title: "Contact", Drop: 3, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.Latency(x.LastContact)) },
 			Compare: func(a, b *source.Peer) int { return cmp.Compare(a.LastContact, b.LastContact) }},
-		ui.Column[source.Peer]{Title: "Behind", Drop: 2, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, strconv.FormatUint(x.Gap, 10)) },
+		ui.Column[source.Peer]{Title: "Behind", Drop: 2, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, strconv.FormatUint(x.Gap, 10)) },
 			Compare: func(a, b *source.Peer) int { return cmp.Compare(a.Gap, b.Gap) }},
-		ui.Column[source.Peer]{Title: "Index", Drop: 4, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.NumberCell(x.Match).Text) }},
-		ui.Column[source.Peer]{Title: "Term", Drop: 6, Right: true, Cell: func(x *source.Peer) ui.Cell { return known(x, format.NumberCell(x.LastTerm).Text) }},
-		ui.Column[source.Peer]{Title: "Stable since", Drop: 7, Cell: func(x *source.Peer) ui.Cell { return known(x, format.Clock(x.StableSince)) }},
+		ui.Column[source.Peer]{Title: "Index", Drop: 4, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.NumberCell(x.Match).Text) }},
+		ui.Column[source.Peer]{Title: "Term", Drop: 6, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.NumberCell(x.LastTerm).Text) }},
+		ui.Column[source.Peer]{Title: "Stable since", Drop: 7, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.Clock(x.StableSince)) }},
 		ui.Column[source.Peer]{Title: "Address", Drop: 5, Max: 48, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.Address} }},
 		ui.Column[source.Peer]{Title: "Version", Drop: 8, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.Version} }},
 		ui.Column[source.Peer]{Title: "ID", Drop: 9, Wide: true, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.ID} }},
@@ -44,7 +44,7 @@ func newRaft() *raft {
 	return p
 }
 
-func role(x *source.Peer) ui.Cell {
+func roleCell(x *source.Peer) ui.Cell {
 	c := ui.Cell{Text: object.RaftRole(x)}
 	switch {
 	case x.Leader:
@@ -55,9 +55,9 @@ func role(x *source.Peer) ui.Cell {
 	return c
 }
 
-// healthyVoter reports whether a server is a healthy voter, according to autopilot or, without its result,
+// isHealthyVoter reports whether a server is a healthy voter, according to autopilot or, without its result,
 // to gossip.
-func healthyVoter(x *source.Peer) bool {
+func isHealthyVoter(x *source.Peer) bool {
 	if x.Ended {
 		return false
 	}
@@ -83,16 +83,16 @@ func peerHealth(x *source.Peer) ui.Cell {
 	return ui.Cell{Text: "unhealthy", Level: ui.Critical, Glyph: true}
 }
 
-func known(x *source.Peer, s string) ui.Cell {
+func autopilotCell(x *source.Peer, s string) ui.Cell {
 	if !x.Known {
 		return ui.Cell{Text: "-", Level: ui.Faint}
 	}
 	return ui.Cell{Text: s}
 }
 
-// lossEffect returns the consequence of losing a server: whether the remaining healthy voters are still
+// serverLossImpact returns the consequence of losing a server: whether the remaining healthy voters are still
 // a majority.
-func lossEffect(c *source.Cluster, x *source.Peer) ui.Cell {
+func serverLossImpact(c *source.Cluster, x *source.Peer) ui.Cell {
 	if !x.Voter {
 		return ui.Cell{Text: "no vote is lost", Level: ui.Faint}
 	}
@@ -101,7 +101,7 @@ func lossEffect(c *source.Cluster, x *source.Peer) ui.Cell {
 	}
 	good := 0
 	for _, v := range c.Peers {
-		if v.Voter && v.ID != x.ID && healthyVoter(v) {
+		if v.Voter && v.ID != x.ID && isHealthyVoter(v) {
 			good++
 		}
 	}
@@ -114,26 +114,26 @@ func lossEffect(c *source.Cluster, x *source.Peer) ui.Cell {
 	return ui.Cell{Text: "quorum is lost", Level: ui.Critical, Glyph: true}
 }
 
-func (p *raft) Path() string                       { return "raft" }
-func (p *raft) Title() string                      { return "Raft" }
-func (p *raft) Command() string                    { return "ctl operator raft list-peers" }
-func (p *raft) Interest() source.Interest          { return source.Interest{Sections: source.SectionPeers} }
-func (p *raft) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Cluster.Version} }
-func (p *raft) Data(env *page.Env) any             { return &env.State.Cluster }
+func (p *raftPage) Path() string                       { return "raft" }
+func (p *raftPage) Title() string                      { return "Raft" }
+func (p *raftPage) Command() string                    { return "ctl operator raft list-peers" }
+func (p *raftPage) Interest() source.Interest          { return source.Interest{Sections: source.SectionPeers} }
+func (p *raftPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Cluster.Version} }
+func (p *raftPage) Data(env *page.Env) any             { return &env.State.Cluster }
 
-// Ready implements Page. Autopilot does not answer without a leader.
-func (p *raft) Ready(s *source.State) bool {
+// Ready implements page.Page. Autopilot does not respond without a leader.
+func (p *raftPage) Ready(s *source.State) bool {
 	c := &s.Cluster
-	return judged(s) && page.AllLoaded(c.Status) && (c.AutopilotRead || c.LeaderAddr == "" || len(c.Peers) == 0)
+	return isVoterStatusSettled(s) && page.AllLoaded(c.Status) && (c.AutopilotRead || c.LeaderAddr == "" || len(c.Peers) == 0)
 }
 
-func (p *raft) Update(env *page.Env) {
+func (p *raftPage) Update(env *page.Env) {
 	p.cluster = &env.State.Cluster
 	p.Table.Set(env.State.Cluster.Peers)
 }
 
-// clusterPairs returns the figures of Raft.
-func clusterPairs(env *page.Env) []string {
+// raftFacts returns Raft statistics as alternating names and values.
+func raftFacts(env *page.Env) []string {
 	c := &env.State.Cluster
 	health := "unknown"
 	if c.Judged && c.Healthy {
@@ -141,18 +141,18 @@ func clusterPairs(env *page.Env) []string {
 	} else if c.Judged {
 		health = "unhealthy"
 	}
-	return []string{"leader", cmp.Or(c.LeaderName, c.LeaderAddr, "none"), leads(c), format.Since(env.Now, c.LeaderSince), "term", format.NumberCell(c.Term).Text,
+	return []string{"leader", cmp.Or(c.LeaderName, c.LeaderAddr, "none"), leadershipLabel(c), format.Since(env.Now, c.LeaderSince), "term", format.NumberCell(c.Term).Text,
 		"voters", page.ServerNote(c).Text, "autopilot", health,
 		"applied", format.NumberCell(c.Applied).Text, "committed", format.NumberCell(c.Commit).Text, "last log", format.NumberCell(c.LastLog).Text,
 		"snapshot", format.NumberCell(c.Snapshot).Text, "elections seen", strconv.Itoa(c.Elections)}
 }
 
-func (p *raft) Hints(*page.Env) []ui.Hint {
+func (p *raftPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Transfer, Label: "transfer leadership"}, {Action: ui.Delete, Label: "remove"}, {Action: ui.Open, Label: "node"},
 		{Action: ui.Wide, Label: "wide"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *raft) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *raftPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(x *source.Peer) page.Effect {
 		switch a {
 		case ui.Open:
@@ -162,17 +162,17 @@ func (p *raft) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.CopyCtl:
 			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		case ui.Transfer:
-			return transfer(env, x)
+			return confirmLeaderTransfer(env, x)
 		case ui.Delete:
-			return removePeer(env, x)
+			return confirmRemovePeer(env, x)
 		default: // not used
 		}
 		return page.Effect{}
 	})
 }
 
-// transfer transfers leadership, after the name of the server was typed.
-func transfer(env *page.Env, x *source.Peer) page.Effect {
+// confirmLeaderTransfer transfers leadership after the operator has typed the server's name.
+func confirmLeaderTransfer(env *page.Env, x *source.Peer) page.Effect {
 	switch {
 	case env.ReadOnlyReason != "":
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
@@ -181,24 +181,24 @@ func transfer(env *page.Env, x *source.Peer) page.Effect {
 	case !x.Voter:
 		return page.Message(ui.Warning, cmp.Or(x.Name, x.ID)+" has no vote, so it cannot lead.")
 	}
-	return typed(env, "Transfer leadership", x, []string{"writes wait for a moment until the new leader is in office"},
+	return confirmByServerName(env, "Transfer leadership", x, []string{"writes wait for a moment until the new leader is in office"},
 		source.TransferLeader{ID: x.ID, Name: x.Name})
 }
 
-// removePeer removes a server from Raft, after its name was typed.
-func removePeer(env *page.Env, x *source.Peer) page.Effect {
+// confirmRemovePeer removes a server from Raft after the operator has typed its name.
+func confirmRemovePeer(env *page.Env, x *source.Peer) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	blast := []string{lossEffect(&env.State.Cluster, x).Text + "; to return, the server must start with an empty data directory"}
+	impact := []string{serverLossImpact(&env.State.Cluster, x).Text + "; to return, the server must start with an empty data directory"}
 	if x.Serf == "alive" {
-		blast = append(blast, "its agent is alive; have it leave instead: ctl leave")
+		impact = append(impact, "its agent is alive; have it leave instead: ctl leave")
 	}
-	return typed(env, "Remove server from Raft", x, blast, source.RemovePeer{ID: x.ID, Name: x.Name})
+	return confirmByServerName(env, "Remove server from Raft", x, impact, source.RemovePeer{ID: x.ID, Name: x.Name})
 }
 
-func typed(env *page.Env, verb string, x *source.Peer, blast []string, act source.Action) page.Effect {
-	e := page.ConfirmActions(env, verb, []string{cmp.Or(x.Name, x.ID) + " (" + x.Address + ")"}, blast, act)
+func confirmByServerName(env *page.Env, verb string, x *source.Peer, impact []string, action source.Action) page.Effect {
+	e := page.ConfirmActions(env, verb, []string{cmp.Or(x.Name, x.ID) + " (" + x.Address + ")"}, impact, action)
 	if c, ok := e.Dialog.(*ui.ConfirmDialog); ok && c.Require == "" {
 		c.Require = cmp.Or(x.Name, x.ID)
 	}

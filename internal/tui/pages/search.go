@@ -21,7 +21,7 @@ type Result struct {
 	Name string
 	// Status is the state of the object, or "".
 	Status string `json:",omitempty"`
-	// Note is an explanation: the reason of a failure, the address of a node, the key of an action.
+	// Note is an explanation: a failure's reason, a node's address or an action's shortcut.
 	Note string `json:",omitempty"`
 	// Effect opens the object or executes the action.
 	Effect page.Effect `json:"-"`
@@ -30,7 +30,7 @@ type Result struct {
 // ID identifies the result in a list.
 func (r *Result) ID() string { return r.Kind + " " + r.Name + " " + r.Note }
 
-// Level returns the level of the state.
+// Level returns the level for Status.
 func (r *Result) Level() ui.Level {
 	if r.Status == "" {
 		return ui.None
@@ -38,18 +38,18 @@ func (r *Result) Level() ui.Level {
 	return format.StatusLevel(r.Status)
 }
 
-// Search returns the best results for a text among pages, objects and actions, at most most, and the
-// number of all results. found are the objects that the servers have found.
-func Search(env *page.Env, text string, found *search.ServerResults, most int) (results []*Result, total int) {
-	b := search.NewRanker(text, most)
+// Search returns up to limit best results for text among pages, objects and actions, and the total number of results.
+// found are the objects that the servers have found.
+func Search(env *page.Env, text string, found *search.ServerResults, limit int) (results []*Result, total int) {
+	b := search.NewRanker(text, limit)
 	if strings.TrimSpace(text) == "" { // all screens, in their order
-		for _, s := range listed() {
-			results = append(results, result(env, &search.Match{Kind: search.Page, Name: s.help, Object: s}))
+		for _, s := range listedScreens() {
+			results = append(results, resultForMatch(env, &search.Match{Kind: search.Page, Name: s.help, Object: s}))
 		}
 		return results, len(results)
 	}
-	for _, s := range listed() {
-		b.Add(search.Page, s, ui.MatchSubstring, s.help, append(s.alias, s.name)...)
+	for _, s := range listedScreens() {
+		b.Add(search.Page, s, ui.MatchSubstring, s.help, append(s.aliases, s.name)...)
 	}
 	b.AddState(env.State, found)
 	for _, k := range env.Keys.Bindings() {
@@ -58,16 +58,16 @@ func Search(env *page.Env, text string, found *search.ServerResults, most int) (
 		}
 	}
 	for i := range b.Matches {
-		results = append(results, result(env, &b.Matches[i]))
+		results = append(results, resultForMatch(env, &b.Matches[i]))
 	}
 	return results, b.Total
 }
 
-// result returns a match for display.
-func result(env *page.Env, m *search.Match) *Result {
+// resultForMatch converts a match for display.
+func resultForMatch(env *page.Env, m *search.Match) *Result {
 	r := &Result{Kind: m.Kind.String(), Name: m.Name}
 	switch o := m.Object.(type) {
-	case screen:
+	case screenDef:
 		a := ui.ScreenAction(o.name)
 		r.Note, r.Effect = env.Keys.Key(a), page.Effect{Do: a}
 	case *source.Service:
@@ -90,7 +90,7 @@ func result(env *page.Env, m *search.Match) *Result {
 			r.Effect.Open = newCheck("", o.Node, o)
 		}
 	case *source.Session:
-		r.Note, r.Effect.Open = sessions.Note(o), sessions.New(o.ID, kv.NewKey)
+		r.Note, r.Effect.Open = sessions.SearchNote(o), sessions.New(o.ID, kv.NewKey)
 	case ui.Binding:
 		r.Note, r.Effect = strings.Join(o.Keys, " "), page.Effect{Do: o.Action}
 	default:
@@ -108,9 +108,9 @@ const (
 // operator types; the page is for the command line and for line mode.
 type searchPage struct {
 	page.List[Result]
-	text    string
-	found   *search.ServerResults // nil until the servers have answered
-	problem error
+	text  string
+	found *search.ServerResults // nil until the servers have responded
+	err   error
 }
 
 func newSearch(text string) *searchPage {
@@ -130,10 +130,10 @@ func newSearch(text string) *searchPage {
 		ui.Column[Result]{Title: "Note", Drop: 1, Elastic: true, Max: 100, Cell: func(r *Result) ui.Cell { return ui.Cell{Text: r.Note, Level: ui.Faint} }},
 	)
 	p.Facts = func(*page.Env) []string {
-		if p.problem == nil {
+		if p.err == nil {
 			return nil
 		}
-		return []string{"incomplete", p.problem.Error()}
+		return []string{"incomplete", p.err.Error()}
 	}
 	p.FactsMinHeight = 1
 	p.Details = func(_ *page.Env, r *Result, d *page.Details) {
@@ -162,14 +162,14 @@ func (p *searchPage) Ready(s *source.State) bool {
 // SearchedSections are the sections that Search uses.
 const SearchedSections = source.SectionServices | source.SectionNodes | source.SectionProblems | source.SectionSessions
 
-// Begin implements Beginner.
-func (p *searchPage) Begin(*page.Env) page.Effect {
+// InitialEffect implements Initializer.
+func (p *searchPage) InitialEffect(*page.Env) page.Effect {
 	if strings.TrimSpace(p.text) == "" {
 		p.found = &search.ServerResults{}
 		return page.Effect{Do: ui.Search}
 	}
 	return page.Effect{SearchText: p.text, SearchDone: func(f *search.ServerResults, err error) page.Effect {
-		p.found, p.problem = f, err
+		p.found, p.err = f, err
 		return page.Effect{}
 	}}
 }

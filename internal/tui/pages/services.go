@@ -13,11 +13,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// services lists the services of the catalog.
-type services struct{ page.List[source.Service] }
+// servicesPage lists the services of the catalog.
+type servicesPage struct{ page.List[source.Service] }
 
-func newServices() *services {
-	p := &services{}
+func newServices() *servicesPage {
+	p := &servicesPage{}
 	p.Subject = page.NewSubject("services", "Register one: ctl services register -name=web -port=8080", `service:read on the service`)
 	p.SectionStatus = func(s *source.State) source.Status { return s.Services.Status }
 	p.Facts = func(env *page.Env) []string { return serviceCounts(&env.State.Services) }
@@ -35,9 +35,9 @@ func newServices() *services {
 		}),
 		reasonColumn(serviceReason),
 		ui.Column[source.Service]{Title: "Tags", Elastic: true, Drop: 6, Max: 60, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: strings.Join(s.Tags, ",")} }},
-		wide(page.CountColumn("Passing", 7, ui.Passing, func(s *source.Service) (int, bool) { return s.Passing, s.Counted })),
-		wide(page.CountColumn("Warning", 7, ui.Warning, func(s *source.Service) (int, bool) { return s.Warning, s.Counted })),
-		wide(page.CountColumn("Critical", 7, ui.Critical, func(s *source.Service) (int, bool) { return s.Critical, s.Counted })),
+		wideOnly(page.CountColumn("Passing", 7, ui.Passing, func(s *source.Service) (int, bool) { return s.Passing, s.Counted })),
+		wideOnly(page.CountColumn("Warning", 7, ui.Warning, func(s *source.Service) (int, bool) { return s.Warning, s.Counted })),
+		wideOnly(page.CountColumn("Critical", 7, ui.Critical, func(s *source.Service) (int, bool) { return s.Critical, s.Counted })),
 		ui.Column[source.Service]{Title: "Kind", Drop: 7, Wide: true, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: cmp.Or(s.Kind, "typical")} }},
 		ui.Column[source.Service]{Title: "Index", Drop: 8, Wide: true, Right: true, Cell: func(s *source.Service) ui.Cell { return format.NumberCell(s.Index) },
 			Compare: func(a, b *source.Service) int { return cmp.Compare(a.Index, b.Index) }},
@@ -45,24 +45,24 @@ func newServices() *services {
 	return p
 }
 
-func (p *services) Path() string    { return "services" }
-func (p *services) Title() string   { return "Services" }
-func (p *services) Command() string { return "ctl catalog services -tags" }
-func (p *services) Interest() source.Interest {
+func (p *servicesPage) Path() string    { return "services" }
+func (p *servicesPage) Title() string   { return "Services" }
+func (p *servicesPage) Command() string { return "ctl catalog services -tags" }
+func (p *servicesPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionServices}
 }
-func (p *services) Versions(s *source.State) [4]uint64 {
+func (p *servicesPage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Services.Version, s.Problems.Version, s.Service.Version}
 }
-func (p *services) Update(env *page.Env) {
+func (p *servicesPage) Update(env *page.Env) {
 	s := &env.State.Services
 	if s.Passing == len(s.Rows) {
-		p.Table.Set(source.FoldProxies(s.Rows)) // the most frequent case is quick: this is called for each displayed change
+		p.Table.Set(source.FoldProxies(s.Rows)) // fast path for the common case: this runs for each displayed change
 		return
 	}
-	p.Table.Set(worstFirst(source.FoldProxies(s.Rows), serviceRank))
+	p.Table.Set(sortWorstFirst(source.FoldProxies(s.Rows), serviceRank))
 }
-func (p *services) Data(*page.Env) any { return p.VisibleRows() }
+func (p *servicesPage) Data(*page.Env) any { return p.VisibleRows() }
 
 // serviceRank returns the rank of a service in the list: first those without a healthy instance.
 func serviceRank(s *source.Service) int {
@@ -76,16 +76,16 @@ func serviceRank(s *source.Service) int {
 // serviceReason returns the reason of the worst check, or the number of instances in maintenance.
 func serviceReason(s *source.Service) string {
 	if s.IsProxyFailing() {
-		return "proxy: " + cmp.Or(reasonOf(s.Proxy.Worst), s.Proxy.Health())
+		return "proxy: " + cmp.Or(checkReason(s.Proxy.Worst), s.Proxy.Health())
 	}
 	if s.Worst == nil && s.Maintenance > 0 {
 		return strconv.Itoa(s.Maintenance) + " in maintenance"
 	}
-	return reasonOf(s.Worst)
+	return checkReason(s.Worst)
 }
 
 // WatchTarget implements page.DetailWatcher.
-func (p *services) WatchTarget() page.WatchTarget {
+func (p *servicesPage) WatchTarget() page.WatchTarget {
 	return page.WatchTarget{Service: p.Table.SelectedID()}
 }
 
@@ -102,7 +102,7 @@ func healthyInstances(s *source.Service) ui.Cell {
 	return ui.Cell{Text: strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances)}
 }
 
-// serviceCounts returns the number of services by state.
+// serviceCounts returns the number of services by status.
 func serviceCounts(s *source.Services) []string {
 	pairs := []string{"services", format.Plural(len(s.Rows), "service"),
 		"passing", format.NumberCell(uint64(s.Passing)).Text, "warning", format.NumberCell(uint64(s.Warning)).Text, "critical", format.NumberCell(uint64(s.Critical)).Text}
@@ -112,12 +112,12 @@ func serviceCounts(s *source.Services) []string {
 	return pairs
 }
 
-func (p *services) Hints(*page.Env) []ui.Hint {
+func (p *servicesPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "instances"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"},
 		{Action: ui.Sort, Label: "sort"}, {Action: ui.Wide, Label: "wide"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *servicesPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(s *source.Service) page.Effect {
 		switch a {
 		case ui.Open:
@@ -136,16 +136,16 @@ func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
 	})
 }
 
-// service lists the instances of a service.
-type service struct {
+// servicePage lists the instances of a service.
+type servicePage struct {
 	page.List[source.Instance]
 	name string
 }
 
-func newService(name string) *service {
-	p := &service{name: name}
+func newService(name string) *servicePage {
+	p := &servicePage{name: name}
 	p.Subject = page.NewSubject("instances of "+name, "The service is not registered, or no longer; "+"it shows here as soon as it is.", `service:read on "`+name+`"`)
-	p.SectionStatus, p.Facts, p.FactsMinHeight = p.status, p.counts, 12
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.sectionStatus, p.factPairs, 12
 	p.Details = describeInstance
 	p.IsProblem = func(i *source.Instance) bool { return i.Health != source.Passing }
 	p.Table = ui.NewTable(instanceID,
@@ -178,38 +178,37 @@ func worstReason(checks []*source.Check) string {
 	if len(checks) == 0 || checks[0].Status == source.Passing {
 		return ""
 	}
-	return reasonOf(checks[0])
+	return checkReason(checks[0])
 }
 
-func (p *service) Path() string    { return "services/" + p.name }
-func (p *service) Title() string   { return p.name }
-func (p *service) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
-func (p *service) Interest() source.Interest {
+func (p *servicePage) Path() string    { return "services/" + p.name }
+func (p *servicePage) Title() string   { return p.name }
+func (p *servicePage) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
+func (p *servicePage) Interest() source.Interest {
 	return source.Interest{Service: p.name}
 }
-func (p *service) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Service.Version} }
-func (p *service) Data(*page.Env) any                 { return p.VisibleRows() }
+func (p *servicePage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Service.Version} }
+func (p *servicePage) Data(*page.Env) any                 { return p.VisibleRows() }
 
-// status returns the status of the section, or that it is loading while it contains another
-// service.
-func (p *service) status(s *source.State) source.Status {
+// sectionStatus returns the section's status, or Loading while the section contains another service.
+func (p *servicePage) sectionStatus(s *source.State) source.Status {
 	if s.Service.Name != p.name {
 		return source.Status{Phase: source.Loading}
 	}
 	return s.Service.Status
 }
 
-func (p *service) Update(env *page.Env) {
+func (p *servicePage) Update(env *page.Env) {
 	switch {
 	case env.State.Service.Name == p.name:
-		p.Table.Set(worstFirst(env.State.Service.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }))
+		p.Table.Set(sortWorstFirst(env.State.Service.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }))
 	case !env.State.AsOf.IsZero():
 		p.Table.Set(nil) // the current instances did not exist at that time
 	}
 }
 
-// tally returns the number of instances by state.
-func tally(rows []*source.Instance) string {
+// formatHealthCounts formats the number of instances by status.
+func formatHealthCounts(rows []*source.Instance) string {
 	n := map[string]int{}
 	for _, i := range rows {
 		n[i.Health]++
@@ -223,20 +222,20 @@ func tally(rows []*source.Instance) string {
 	return strings.Join(parts, ", ")
 }
 
-func (p *service) counts(env *page.Env) []string {
+func (p *servicePage) factPairs(env *page.Env) []string {
 	s := env.State
 	if s.Service.Name != p.name || len(s.Service.Rows) == 0 {
 		return nil
 	}
-	return []string{"instances", tally(s.Service.Rows)}
+	return []string{"instances", formatHealthCounts(s.Service.Rows)}
 }
 
-func (p *service) Hints(*page.Env) []ui.Hint {
+func (p *servicePage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "checks"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Maintain, Label: "maintenance"},
 		{Action: ui.Delete, Label: "deregister"}, {Action: ui.ShowTopology, Label: "calls"}, {Action: ui.Mark, Label: "mark"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *service) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *servicePage) Do(env *page.Env, a ui.Action) page.Effect {
 	if e, ok := p.DoCommonAction(env, a); ok {
 		return e
 	}
@@ -259,30 +258,30 @@ func (p *service) Do(env *page.Env, a ui.Action) page.Effect {
 	case ui.CopyValue:
 		return page.Effect{Copy: rows[0].Endpoint(), CopyLabel: "address"}
 	default:
-		return actOnInstances(env, a, rows, env.State.Service.Rows, p.Table.ClearMarks)
+		return doInstanceAction(env, a, rows, env.State.Service.Rows, p.Table.ClearMarks)
 	}
 }
 
-// actOnInstances executes an action on instances, for all pages that list instances. all are the
-// instances of the service, from which the effects are determined.
-func actOnInstances(env *page.Env, a ui.Action, rows, all []*source.Instance, unmark func()) page.Effect {
+// doInstanceAction executes an action on instances, for all pages that list instances. all are the service's instances,
+// from which the impact is determined.
+func doInstanceAction(env *page.Env, a ui.Action, rows, all []*source.Instance, unmark func()) page.Effect {
 	switch a {
 	case ui.CopyCtl:
 		r := rows[0]
 		return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+r.Service+"/"+r.Node+"/"+r.ID), CopyLabel: "command"}
 	case ui.Maintain:
-		return maintainInstance(env, rows[0])
+		return toggleInstanceMaintenance(env, rows[0])
 	case ui.Delete:
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
 		var names []string
-		var acts []source.Action
+		var actions []source.Action
 		for _, r := range rows {
 			names = append(names, r.ID+" of "+r.Service+" on "+r.Node+" ("+r.Health+")")
-			acts = append(acts, source.DeregisterService{Node: r.Node, ID: r.ID, Local: r.Node == env.State.Connection.Agent.Node})
+			actions = append(actions, source.DeregisterService{Node: r.Node, ID: r.ID, Local: r.Node == env.State.Connection.Agent.Node})
 		}
-		e := page.ConfirmActions(env, "Deregister", names, []string{remaining(rows, all), "a service from a file comes back when its agent is reloaded or restarted"}, acts...)
+		e := page.ConfirmActions(env, "Deregister", names, []string{describeRemainingInstances(rows, all), "a service from a file comes back when its agent is reloaded or restarted"}, actions...)
 		e.Unselect = unmark
 		return e
 	default:
@@ -290,25 +289,25 @@ func actOnInstances(env *page.Env, a ui.Action, rows, all []*source.Instance, un
 	}
 }
 
-// remaining describes the remaining instances of the service after rows are removed. all is nil if its
+// describeRemainingInstances describes the service's instances that remain after rows are removed. all is nil if its
 // instances are unknown.
-func remaining(rows, all []*source.Instance) string {
+func describeRemainingInstances(rows, all []*source.Instance) string {
 	if all == nil {
-		return format.Plural(len(rows), "instance") + " (" + tally(rows) + ") of " + rows[0].Service
+		return format.Plural(len(rows), "instance") + " (" + formatHealthCounts(rows) + ") of " + rows[0].Service
 	}
-	gone := map[string]bool{}
+	removed := map[string]bool{}
 	for _, r := range rows {
-		gone[instanceID(r)] = true
+		removed[instanceID(r)] = true
 	}
 	var rest []*source.Instance
 	for _, i := range all {
-		if !gone[instanceID(i)] {
+		if !removed[instanceID(i)] {
 			rest = append(rest, i)
 		}
 	}
-	text := format.Plural(len(rows), "instance") + " (" + tally(rows) + ") of " + rows[0].Service
+	text := format.Plural(len(rows), "instance") + " (" + formatHealthCounts(rows) + ") of " + rows[0].Service
 	if len(rest) == 0 {
 		return text + "; none is left"
 	}
-	return text + "; " + strconv.Itoa(len(rest)) + " left: " + tally(rest)
+	return text + "; " + strconv.Itoa(len(rest)) + " left: " + formatHealthCounts(rest)
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// worstFirst returns rows ordered by their rank, which is from 0 to 5. Rows with the same rank keep their
+// sortWorstFirst returns rows ordered by their rank, which is from 0 to 5. Rows with the same rank keep their
 // order. It takes linear time, because it is called for each displayed change.
-func worstFirst[T any](rows []*T, rank func(*T) int) []*T {
+func sortWorstFirst[T any](rows []*T, rank func(*T) int) []*T {
 	var starts [7]int // index of the first row of each rank
 	last, ordered := 0, true
 	for _, r := range rows {
@@ -35,8 +35,8 @@ func worstFirst[T any](rows []*T, rank func(*T) int) []*T {
 	return out
 }
 
-// sinceColumn returns a column with the time since which the worst check of an object has failed. now is the
-// time for which it is drawn.
+// sinceColumn returns a column that shows how long an object's worst check has been failing. now is the time for which
+// it is drawn.
 func sinceColumn[T any](now *time.Time, worst func(*T) *source.Check) ui.Column[T] {
 	return ui.Column[T]{Title: "Since", Drop: 2,
 		Cell: func(r *T) ui.Cell {
@@ -48,7 +48,7 @@ func sinceColumn[T any](now *time.Time, worst func(*T) *source.Check) ui.Column[
 		Compare: func(a, b *T) int { return failingSince(worst(b)).Compare(failingSince(worst(a))) }}
 }
 
-// failingSince returns the time of the last change of a check's state; zero if c is nil.
+// failingSince returns the time of a check's last status change, or zero if c is nil.
 func failingSince(c *source.Check) time.Time {
 	if c == nil {
 		return time.Time{}
@@ -58,20 +58,20 @@ func failingSince(c *source.Check) time.Time {
 }
 
 // reasonColumn returns a column with the short reason of a failure.
-func reasonColumn[T any](why func(*T) string) ui.Column[T] {
-	return ui.Column[T]{Title: "Reason", Elastic: true, MinWidth: 24, Drop: 1, Max: 200, Cell: func(r *T) ui.Cell { return ui.Cell{Text: why(r)} }}
+func reasonColumn[T any](reason func(*T) string) ui.Column[T] {
+	return ui.Column[T]{Title: "Reason", Elastic: true, MinWidth: 24, Drop: 1, Max: 200, Cell: func(r *T) ui.Cell { return ui.Cell{Text: reason(r)} }}
 }
 
-// reasonOf returns the short reason of a check, or "" if it is nil.
-func reasonOf(c *source.Check) string {
+// checkReason returns the short reason of a check, or "" if it is nil.
+func checkReason(c *source.Check) string {
 	if c == nil {
 		return ""
 	}
 	return cmp.Or(c.Reason, c.Name+" is "+c.Status)
 }
 
-// wide returns the column, but only for wide mode.
-func wide[T any](c ui.Column[T]) ui.Column[T] {
+// wideOnly returns c restricted to wide mode.
+func wideOnly[T any](c ui.Column[T]) ui.Column[T] {
 	c.Wide = true
 	return c
 }

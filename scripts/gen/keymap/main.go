@@ -22,7 +22,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: gen PAGE SCRIPT")
 		os.Exit(1)
 	}
-	keys := pages.Keys()
+	keys := pages.DefaultKeys()
 	for i, content := range []string{renderMarkdown(keys), renderTypeScript(keys)} {
 		if err := os.WriteFile(os.Args[i+1], []byte(content), 0o644); err != nil {
 			fmt.Fprintln(os.Stderr, "gen:", err)
@@ -106,7 +106,7 @@ Commands after ` + "`:`" + ` are the path of a page (` + "`services/web`" + `), 
 ` + "`run NAME`, `output`, `search TEXT`, `help`" + ` and ` + "`quit`" + `. A menu shows them while you type.
 
 `)
-	b.WriteString(strings.Replace(customCommandsDoc, "LISTS", "`"+strings.Join(pages.Lists(), "`, `")+"`", 1))
+	b.WriteString(strings.Replace(customCommandsDoc, "LISTS", "`"+strings.Join(pages.ListNames(), "`, `")+"`", 1))
 	for _, kind := range object.Kinds() {
 		writeFieldTable(&b, "`"+kind+"`", object.FieldsForKind(kind))
 	}

@@ -67,7 +67,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 services down to the output of a failing check, nodes, keys, events and the agent's
 log, Raft, DNS and other clusters, all updated live. Press ? for the keys.
 
-PAGE selects the first page: ` + strings.Join(pages.Names(), ", ") + `.
+PAGE selects the first page: ` + strings.Join(pages.ScreenNames(), ", ") + `.
 NAME selects an object on it, as in services/web or kv/app/. search/NAME lists
 everything with this name.
 
@@ -91,7 +91,7 @@ ctl dash --print-schema > dashboard.schema.json`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), cmd, args) },
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			return pages.Names(), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+			return pages.ScreenNames(), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 		},
 	}
 	flags := cmd.Flags()

@@ -114,7 +114,7 @@ func TestEveryPageWithoutTheStream(t *testing.T) {
 		"peerings/partner/billing": {[]string{"billing-1", "n7", "192.0.2.7:8080", "critical"}, []string{no}},
 		"contexts":                 {[]string{"east", "west"}, []string{"(none)", no}},
 	}
-	for _, name := range pages.Names() {
+	for _, name := range pages.ScreenNames() {
 		if _, ok := cases[name]; !ok {
 			t.Errorf("page %s is not tested", name)
 		}

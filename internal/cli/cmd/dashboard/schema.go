@@ -27,7 +27,7 @@ func schema() map[string]any {
 // stands for any name or index.
 func rules() map[string]map[string]any {
 	var actions []string
-	for _, b := range pages.Keys().Bindings() {
+	for _, b := range pages.DefaultKeys().Bindings() {
 		actions = append(actions, string(b.Action))
 	}
 	return map[string]map[string]any{
@@ -36,7 +36,7 @@ func rules() map[string]map[string]any {
 		"filters":   {"propertyNames": map[string]any{"pattern": "^[^ @]+$"}},
 		"filters/*": {"pattern": `\S`},
 
-		"columns":           {"propertyNames": map[string]any{"enum": pages.Lists()}},
+		"columns":           {"propertyNames": map[string]any{"enum": pages.ListNames()}},
 		"columns/*/*":       {"required": []string{"title"}},
 		"columns/*/*/width": {"minimum": 0, "maximum": 500},
 		"commands":          {"propertyNames": map[string]any{"pattern": "^[^ :]+$"}},

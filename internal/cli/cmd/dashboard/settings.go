@@ -111,7 +111,7 @@ func (s *settings) read() error {
 		}
 	}
 	for _, list := range slices.Sorted(maps.Keys(s.Columns)) {
-		if err := pages.CheckColumns(list, s.columns(list)); err != nil {
+		if err := pages.ValidateColumns(list, s.columns(list)); err != nil {
 			return fmt.Errorf("%s:%d: columns: %s: %w", s.file, s.line(list), list, err)
 		}
 	}
@@ -178,7 +178,7 @@ func (s *settings) commands() []command.Command {
 
 // keymap returns the keys of actions and commands.
 func (s *settings) keymap() (*ui.KeyMap, error) {
-	k, err := pages.Keys().Rebind(s.Keys)
+	k, err := pages.DefaultKeys().Rebind(s.Keys)
 	if err != nil {
 		return nil, cli.Failf("%s:%d: %w", s.file, s.line("keys"), err)
 	}

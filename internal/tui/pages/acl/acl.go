@@ -1,4 +1,4 @@
-// Package acl contains the page of access control: tokens, roles and policies with their rules.
+// Package acl contains the ACL page: tokens, roles and policies with their rules.
 //
 // It never shows secrets; the dashboard does not read them.
 package acl
@@ -16,44 +16,44 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// objects lists tokens, roles and policies.
-type objects struct {
+// aclPage lists tokens, roles and policies.
+type aclPage struct {
 	page.List[source.ACLObject]
-	own string // accessor id of the dashboard's token
+	accessorID string // of the dashboard's token
 }
 
-// soon is the time before its expiry in which a token is marked.
-const soon = 24 * time.Hour
+// expiryWarningWindow is how long before its expiry a token is highlighted.
+const expiryWarningWindow = 24 * time.Hour
 
 // New returns the page, with the object id selected unless it is "".
 func New(id string) page.Page {
-	p := &objects{}
-	p.Subject = used
+	p := &aclPage{}
+	p.Subject = subjectACLsEnabled
 	p.SectionStatus = func(s *source.State) source.Status { return s.ACL.Status }
-	p.Facts, p.FactsMinHeight = p.facts, 10
-	p.Details = p.describe
+	p.Facts, p.FactsMinHeight = p.factPairs, 10
+	p.Details = p.describeObject
 	p.Table = ui.NewTable(func(o *source.ACLObject) string { return o.ID },
 		ui.Column[source.ACLObject]{Title: "Kind", Cell: func(o *source.ACLObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
 		ui.Column[source.ACLObject]{Title: "Name", Max: 50, Cell: func(o *source.ACLObject) ui.Cell { return ui.Cell{Text: o.Title()} }},
 		ui.Column[source.ACLObject]{Title: "Yours", Drop: 1, Cell: func(o *source.ACLObject) ui.Cell {
-			if o.ID == p.own {
+			if o.ID == p.accessorID {
 				return ui.Cell{Text: "yours", Level: ui.Passing}
 			}
 			return ui.Cell{}
 		}},
 		ui.Column[source.ACLObject]{Title: "Rights from", Elastic: true, Max: 100, Cell: func(o *source.ACLObject) ui.Cell {
-			if all := grants(o); len(all) > 0 {
+			if all := grantNames(o); len(all) > 0 {
 				return ui.Cell{Text: strings.Join(all, ", ")}
 			} else if o.Kind == source.Token {
 				return ui.Cell{Text: "nothing", Level: ui.Faint}
 			}
 			return ui.Cell{}
 		}},
-		ui.Column[source.ACLObject]{Title: "Expires", Drop: 2, Right: true, Cell: p.expires,
+		ui.Column[source.ACLObject]{Title: "Expires", Drop: 2, Right: true, Cell: p.expiryCell,
 			Compare: func(a, b *source.ACLObject) int { return a.Expires.Compare(b.Expires) }},
 		ui.Column[source.ACLObject]{Title: "Age", Drop: 3, Right: true, Cell: func(o *source.ACLObject) ui.Cell {
 			if o.Created.IsZero() {
-				return ui.Cell{} // of a role or policy
+				return ui.Cell{} // a role or policy
 			}
 			return ui.Cell{Text: format.Since(p.Now, o.Created)}
 		},
@@ -66,16 +66,18 @@ func New(id string) page.Page {
 	return p
 }
 
-// The texts for empty lists, with and without access control.
+// The texts for empty lists, with ACLs enabled and disabled.
 var (
-	used   = page.NewSubject("tokens", "ctl acl token create creates one", "acl:read")
-	unused = page.NewSubject("tokens, because access control is off: every request is allowed", "ctl acl init introduces it in a running cluster", "")
+	subjectACLsEnabled  = page.NewSubject("tokens", "ctl acl token create creates one", "acl:read")
+	subjectACLsDisabled = page.NewSubject("tokens, because access control is off: every request is allowed", "ctl acl init introduces it in a running cluster", "")
 )
 
-// grants returns the names of the policies, roles and identities that an object has.
-func grants(o *source.ACLObject) []string { return slices.Concat(o.Roles, o.Policies, o.Identities) }
+// grantNames returns the names of the policies, roles and identities that an object has.
+func grantNames(o *source.ACLObject) []string {
+	return slices.Concat(o.Roles, o.Policies, o.Identities)
+}
 
-func (p *objects) expires(o *source.ACLObject) ui.Cell {
+func (p *aclPage) expiryCell(o *source.ACLObject) ui.Cell {
 	switch left := o.Expires.Sub(p.Now); {
 	case o.Kind != source.Token:
 		return ui.Cell{}
@@ -83,15 +85,15 @@ func (p *objects) expires(o *source.ACLObject) ui.Cell {
 		return ui.Cell{Text: "never", Level: ui.Faint}
 	case left <= 0:
 		return ui.Cell{Text: "expired", Level: ui.Critical}
-	case left < soon:
+	case left < expiryWarningWindow:
 		return ui.Cell{Text: "in " + format.Age(left), Level: ui.Warning}
 	default:
 		return ui.Cell{Text: "in " + format.Age(left)}
 	}
 }
 
-// facts describes the whole list and the dashboard's token.
-func (p *objects) facts(env *page.Env) []string {
+// factPairs describes the whole list and the dashboard's token.
+func (p *aclPage) factPairs(env *page.Env) []string {
 	a := &env.State.ACL
 	if a.Off || len(a.Rows) == 0 {
 		return nil
@@ -110,11 +112,11 @@ func (p *objects) facts(env *page.Env) []string {
 			out = append(out, kind.many, strconv.Itoa(n))
 		}
 	}
-	return append(out, "your token", own(a))
+	return append(out, "your token", currentTokenName(a))
 }
 
-// own returns the name of the dashboard's token.
-func own(a *source.ACL) string {
+// currentTokenName returns the name of the dashboard's token.
+func currentTokenName(a *source.ACL) string {
 	i := slices.IndexFunc(a.Rows, func(o *source.ACLObject) bool { return o.ID == a.Own })
 	switch {
 	case a.Own == source.AnonymousToken:
@@ -125,8 +127,8 @@ func own(a *source.ACL) string {
 	return a.Rows[i].Title()
 }
 
-// describe adds what an object contains, and its rules.
-func (p *objects) describe(env *page.Env, o *source.ACLObject, d *page.Details) {
+// describeObject adds an object's properties and rules.
+func (p *aclPage) describeObject(env *page.Env, o *source.ACLObject, d *page.Details) {
 	d.SetTitle(o.Kind + " " + o.Title())
 	a := &env.State.ACL
 	if o.ID == a.Own {
@@ -138,7 +140,7 @@ func (p *objects) describe(env *page.Env, o *source.ACLObject, d *page.Details) 
 	if o.Kind == source.Token {
 		expires := "never"
 		if !o.Expires.IsZero() {
-			expires = o.Expires.Format("2006-01-02 15:04") + " (" + p.expires(o).Text + ")"
+			expires = o.Expires.Format("2006-01-02 15:04") + " (" + p.expiryCell(o).Text + ")"
 		}
 		scope := ""
 		if o.Local {
@@ -180,53 +182,53 @@ func ruleLines(r *source.ACLRules) []page.Note {
 }
 
 // Path, Title and the following methods implement page.Page.
-func (p *objects) Path() string  { return "acl" }
-func (p *objects) Title() string { return "Access control" }
+func (p *aclPage) Path() string  { return "acl" }
+func (p *aclPage) Title() string { return "Access control" }
 
 // Command returns the command that lists the objects of the selected one's kind.
-func (p *objects) Command() string {
+func (p *aclPage) Command() string {
 	if o, ok := p.Table.Selected(); ok {
 		return "ctl acl " + o.Kind + " list"
 	}
 	return "ctl acl token list"
 }
 
-func (p *objects) Interest() source.Interest          { return source.Interest{Sections: source.SectionACL} }
-func (p *objects) Versions(s *source.State) [4]uint64 { return [4]uint64{s.ACL.Version} }
+func (p *aclPage) Interest() source.Interest          { return source.Interest{Sections: source.SectionACL} }
+func (p *aclPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.ACL.Version} }
 
 // Unrecorded implements page.Unrecorded.
-func (*objects) Unrecorded() {}
+func (*aclPage) Unrecorded() {}
 
 // WatchTarget implements page.DetailWatcher.
-func (p *objects) WatchTarget() page.WatchTarget {
+func (p *aclPage) WatchTarget() page.WatchTarget {
 	if o, ok := p.Table.Selected(); ok {
 		return page.WatchTarget{ACL: o.Path()}
 	}
 	return page.WatchTarget{}
 }
 
-func (p *objects) Update(env *page.Env) {
-	p.Subject = used
+func (p *aclPage) Update(env *page.Env) {
+	p.Subject = subjectACLsEnabled
 	if env.State.ACL.Off {
-		p.Subject = unused
+		p.Subject = subjectACLsDisabled
 	}
-	p.own = env.State.ACL.Own
+	p.accessorID = env.State.ACL.Own
 	p.Table.Set(env.State.ACL.Rows)
 }
 
-func (p *objects) Data(*page.Env) any {
+func (p *aclPage) Data(*page.Env) any {
 	if all := p.VisibleRows(); all != nil {
 		return all
 	}
 	return []*source.ACLObject{}
 }
 
-func (p *objects) Hints(*page.Env) []ui.Hint {
+func (p *aclPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "rules"}, {Action: ui.Token, Label: "use a token"}, {Action: ui.Find, Label: "filter"},
 		{Action: ui.CopyValue, Label: "copy id"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *objects) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *aclPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(o *source.ACLObject) page.Effect {
 		switch a {
 		case ui.Open:

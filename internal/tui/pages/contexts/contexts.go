@@ -1,5 +1,5 @@
-// Package contexts contains the pages about several clusters: the configured contexts with the datacenters of the current
-// one, and the failing checks of all.
+// Package contexts contains the multi-cluster pages: the configured contexts with the current one's datacenters, and
+// the failing checks of all contexts.
 package contexts
 
 import (
@@ -17,34 +17,34 @@ import (
 
 // Surveyor is a page that shows the states of all contexts. They are surveyed repeatedly while it
 // is open.
-type Surveyor interface{ surveys() }
+type Surveyor interface{ showsSurveys() }
 
-// place is a row of contexts: a context, or a datacenter of the current one.
-type place struct {
-	context    *page.Context
-	datacenter string
-	state      *source.Datacenter // of the datacenter; nil if it is unknown
-	current    bool
-	of         string // the context of the datacenter
+// clusterRow is a row of contextsPage: a context, or a datacenter of the current context.
+type clusterRow struct {
+	context       *page.Context
+	datacenter    string
+	state         *source.Datacenter // of the datacenter; nil if it is unknown
+	current       bool
+	contextPrefix string // shown before a datacenter's name
 }
 
-// contexts lists the configured contexts with their states, and the datacenters of the current one.
-type contexts struct {
-	page.List[place]
+// contextsPage lists the configured contexts with their states, and the datacenters of the current one.
+type contextsPage struct {
+	page.List[clusterRow]
 	open func(path string) (page.Page, error)
 }
 
 // New returns the page of the contexts and datacenters. open returns the page for a path.
 func New(open func(path string) (page.Page, error)) page.Page {
-	p := &contexts{open: open}
+	p := &contextsPage{open: open}
 	p.Subject = page.NewSubject("contexts", "Add one: ctl context add NAME --http-addr=ADDRESS", "")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Datacenters.Status }
-	p.Details = describePlace
-	p.IsProblem = (*place).bad
-	p.Table = ui.NewTable(func(x *place) string { return x.kind() + "/" + x.name() },
-		ui.Column[place]{Title: "Name", Cell: func(x *place) ui.Cell { return ui.Cell{Text: x.of + x.name()} }},
-		ui.Column[place]{Title: "What", Drop: 8, Cell: func(x *place) ui.Cell { return ui.Cell{Text: x.kind()} }},
-		ui.Column[place]{Title: "In use", Drop: 2, Cell: func(x *place) ui.Cell {
+	p.Details = describeClusterRow
+	p.IsProblem = (*clusterRow).hasProblem
+	p.Table = ui.NewTable(func(x *clusterRow) string { return x.kindLabel() + "/" + x.displayName() },
+		ui.Column[clusterRow]{Title: "Name", Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.contextPrefix + x.displayName()} }},
+		ui.Column[clusterRow]{Title: "What", Drop: 8, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.kindLabel()} }},
+		ui.Column[clusterRow]{Title: "In use", Drop: 2, Cell: func(x *clusterRow) ui.Cell {
 			if x.current && x.context == nil {
 				return ui.Cell{Text: "shown", Level: ui.Passing, Glyph: true} // only one row is the context in use
 			}
@@ -53,14 +53,14 @@ func New(open func(path string) (page.Page, error)) page.Page {
 			}
 			return ui.Cell{Text: "no", Level: ui.Faint}
 		}},
-		ui.Column[place]{Title: "Agent", Max: 20, Cell: (*place).agent},
-		ui.Column[place]{Title: "Leader", Drop: 3, Max: 30, Cell: (*place).leader},
-		ui.Column[place]{Title: "Members", Drop: 4, Right: true, Cell: (*place).members},
-		ui.Column[place]{Title: "Failing", Drop: 1, Right: true, Cell: (*place).failing},
-		ui.Column[place]{Title: "Version", Drop: 6, Cell: (*place).version},
-		ui.Column[place]{Title: "Marks", Drop: 5, Cell: func(x *place) ui.Cell { return ui.Cell{Text: x.marks()} }},
-		ui.Column[place]{Title: "Addresses", Elastic: true, Drop: 9, Max: 80, Cell: func(x *place) ui.Cell { return ui.Cell{Text: x.addresses()} }},
-		ui.Column[place]{Title: "From", Drop: 10, Max: 60, Cell: func(x *place) ui.Cell {
+		ui.Column[clusterRow]{Title: "Agent", Max: 20, Cell: (*clusterRow).agentCell},
+		ui.Column[clusterRow]{Title: "Leader", Drop: 3, Max: 30, Cell: (*clusterRow).leaderCell},
+		ui.Column[clusterRow]{Title: "Members", Drop: 4, Right: true, Cell: (*clusterRow).membersCell},
+		ui.Column[clusterRow]{Title: "Failing", Drop: 1, Right: true, Cell: (*clusterRow).failingCell},
+		ui.Column[clusterRow]{Title: "Version", Drop: 6, Cell: (*clusterRow).versionCell},
+		ui.Column[clusterRow]{Title: "Marks", Drop: 5, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatFlags()} }},
+		ui.Column[clusterRow]{Title: "Addresses", Elastic: true, Drop: 9, Max: 80, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatAddresses()} }},
+		ui.Column[clusterRow]{Title: "From", Drop: 10, Max: 60, Cell: func(x *clusterRow) ui.Cell {
 			if x.context == nil {
 				return ui.Cell{}
 			}
@@ -70,28 +70,28 @@ func New(open func(path string) (page.Page, error)) page.Page {
 	return p
 }
 
-func (x *place) kind() string {
+func (x *clusterRow) kindLabel() string {
 	if x.context != nil {
 		return "context"
 	}
 	return "datacenter"
 }
 
-func (x *place) name() string {
+func (x *clusterRow) displayName() string {
 	if x.context != nil {
 		return x.context.Name
 	}
 	return x.datacenter
 }
 
-func (x *place) addresses() string {
+func (x *clusterRow) formatAddresses() string {
 	if x.context == nil {
 		return ""
 	}
 	return strings.Join(x.context.Addresses, " ")
 }
 
-func (x *place) marks() string {
+func (x *clusterRow) formatFlags() string {
 	var marks []string
 	if x.context != nil && x.context.ReadOnly {
 		marks = append(marks, "read-only")
@@ -100,36 +100,36 @@ func (x *place) marks() string {
 		marks = append(marks, "protected")
 	}
 	if x.state != nil && len(x.state.Copies) > 0 {
-		marks = append(marks, copiesOf(x.state))
+		marks = append(marks, summarizeReplication(x.state))
 	}
 	return strings.Join(marks, ", ")
 }
 
-// survey returns the state of a context, or nil if it is unknown.
-func (x *place) survey() *source.Overview {
+// lastSurvey returns the state of a context, or nil if it is unknown.
+func (x *clusterRow) lastSurvey() *source.Overview {
 	if x.context == nil {
 		return nil
 	}
 	return x.context.Survey
 }
 
-// bad reports whether the cluster is known to have a problem.
-func (x *place) bad() bool {
+// hasProblem reports whether the cluster is known to have a problem.
+func (x *clusterRow) hasProblem() bool {
 	if x.state != nil {
-		return isBad(x.state)
+		return datacenterHasProblem(x.state)
 	}
-	s := x.survey()
+	s := x.lastSurvey()
 	return s != nil && (s.Problem != nil || s.Failing > 0 || s.Leader == "" && s.LeaderProblem == nil || s.Alive < s.Members)
 }
 
 var notSurveyed = ui.Cell{Text: "-", Level: ui.Faint}
 
-// agent returns the cell with the response time of the agent, or its error.
-func (x *place) agent() ui.Cell {
-	s := x.survey()
+// agentCell returns the cell with the agent's response time, or its error.
+func (x *clusterRow) agentCell() ui.Cell {
+	s := x.lastSurvey()
 	switch {
 	case x.state != nil:
-		return distance(x.state)
+		return roundTripCell(x.state)
 	case s == nil && x.context != nil:
 		return ui.Cell{Text: "asking…", Level: ui.Faint}
 	case s == nil:
@@ -142,9 +142,9 @@ func (x *place) agent() ui.Cell {
 	return ui.Cell{Text: "answers in " + format.Latency(s.Took), Level: ui.Passing, Glyph: true}
 }
 
-// answer returns value, or the reason why it is not known.
-func (x *place) answer(problem func(*source.Overview) *source.Problem, value func(*source.Overview) ui.Cell) ui.Cell {
-	s := x.survey()
+// surveyCell returns value applied to the last survey, or the reason why it is unknown.
+func (x *clusterRow) surveyCell(problem func(*source.Overview) *source.Problem, value func(*source.Overview) ui.Cell) ui.Cell {
+	s := x.lastSurvey()
 	if s == nil || s.Problem != nil {
 		return notSurveyed
 	}
@@ -157,11 +157,11 @@ func (x *place) answer(problem func(*source.Overview) *source.Problem, value fun
 	return value(s)
 }
 
-func (x *place) leader() ui.Cell {
+func (x *clusterRow) leaderCell() ui.Cell {
 	if x.state != nil {
-		return leaderOf(x.state)
+		return datacenterLeaderCell(x.state)
 	}
-	return x.answer(func(s *source.Overview) *source.Problem { return s.LeaderProblem }, func(s *source.Overview) ui.Cell {
+	return x.surveyCell(func(s *source.Overview) *source.Problem { return s.LeaderProblem }, func(s *source.Overview) ui.Cell {
 		if s.Leader == "" {
 			return ui.Cell{Text: "none", Level: ui.Critical, Glyph: true}
 		}
@@ -169,79 +169,79 @@ func (x *place) leader() ui.Cell {
 	})
 }
 
-func (x *place) members() ui.Cell {
+func (x *clusterRow) membersCell() ui.Cell {
 	if x.state != nil {
-		return share(x.state.RespondingServers(), len(x.state.Servers))
+		return ratioCell(x.state.RespondingServers(), len(x.state.Servers))
 	}
-	return x.answer(func(s *source.Overview) *source.Problem { return s.MembersProblem }, func(s *source.Overview) ui.Cell {
-		return share(s.Alive, s.Members)
+	return x.surveyCell(func(s *source.Overview) *source.Problem { return s.MembersProblem }, func(s *source.Overview) ui.Cell {
+		return ratioCell(s.Alive, s.Members)
 	})
 }
 
-// share returns the cell for n of all.
-func share(n, all int) ui.Cell {
-	c := ui.Cell{Text: strconv.Itoa(n) + "/" + strconv.Itoa(all)}
-	if n < all {
+// ratioCell returns the cell "n/total".
+func ratioCell(n, total int) ui.Cell {
+	c := ui.Cell{Text: strconv.Itoa(n) + "/" + strconv.Itoa(total)}
+	if n < total {
 		c.Level = ui.Critical
 	}
 	return c
 }
 
-func (x *place) failing() ui.Cell {
+func (x *clusterRow) failingCell() ui.Cell {
 	if x.state != nil && x.state.Failing >= 0 {
 		return format.CountCell(x.state.Failing, ui.Critical)
 	}
-	return x.answer(func(s *source.Overview) *source.Problem { return s.ChecksProblem }, func(s *source.Overview) ui.Cell {
+	return x.surveyCell(func(s *source.Overview) *source.Problem { return s.ChecksProblem }, func(s *source.Overview) ui.Cell {
 		return format.CountCell(s.Failing, ui.Critical)
 	})
 }
 
-func (x *place) version() ui.Cell {
-	return x.answer(func(*source.Overview) *source.Problem { return nil }, func(s *source.Overview) ui.Cell {
+func (x *clusterRow) versionCell() ui.Cell {
+	return x.surveyCell(func(*source.Overview) *source.Problem { return nil }, func(s *source.Overview) ui.Cell {
 		return ui.Cell{Text: cmp.Or(s.Agent.Build, s.Agent.Version, "-")}
 	})
 }
 
-func (*contexts) surveys() {}
+func (*contextsPage) showsSurveys() {}
 
-// Unrecorded implements Unrecorded.
-func (*contexts) Unrecorded() {}
+// Unrecorded implements page.Unrecorded.
+func (*contextsPage) Unrecorded() {}
 
-func (p *contexts) Path() string    { return "contexts" }
-func (p *contexts) Title() string   { return "Contexts" }
-func (p *contexts) Command() string { return "ctl catalog datacenters" }
-func (p *contexts) Interest() source.Interest {
+func (p *contextsPage) Path() string    { return "contexts" }
+func (p *contextsPage) Title() string   { return "Contexts" }
+func (p *contextsPage) Command() string { return "ctl catalog datacenters" }
+func (p *contextsPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionDatacenters}
 }
 
 // Ready implements page.Page.
-func (p *contexts) Ready(s *source.State) bool {
+func (p *contextsPage) Ready(s *source.State) bool {
 	return p.List.Ready(s) && (s.Datacenters.Complete || s.Datacenters.Phase != source.Ready)
 }
 
-func (p *contexts) Versions(s *source.State) [4]uint64 {
+func (p *contextsPage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Datacenters.Version, s.Connection.Version}
 }
 
-func (p *contexts) Update(env *page.Env) {
-	var rows []*place
-	of := ""
+func (p *contextsPage) Update(env *page.Env) {
+	var rows []*clusterRow
+	contextPrefix := ""
 	for i := range env.Contexts {
 		c := env.Contexts[i]
 		if c.Current && c.Name != page.NoContext {
-			of = c.Name + " / "
+			contextPrefix = c.Name + " / "
 		}
-		rows = append(rows, &place{context: &c, current: c.Current})
+		rows = append(rows, &clusterRow{context: &c, current: c.Current})
 	}
 	if names := env.State.Datacenters.Names; len(names) > 1 {
 		for _, dc := range names {
-			rows = append(rows, &place{datacenter: dc, state: env.State.Datacenters.States[dc], of: of, current: dc == cmp.Or(env.State.Connection.Datacenter, env.State.Connection.Agent.Datacenter)})
+			rows = append(rows, &clusterRow{datacenter: dc, state: env.State.Datacenters.States[dc], contextPrefix: contextPrefix, current: dc == cmp.Or(env.State.Connection.Datacenter, env.State.Connection.Agent.Datacenter)})
 		}
 	}
 	p.Table.Set(rows)
 }
 
-func (p *contexts) Data(env *page.Env) any {
+func (p *contextsPage) Data(env *page.Env) any {
 	return struct {
 		Contexts    []page.Context
 		Datacenters []string
@@ -249,19 +249,19 @@ func (p *contexts) Data(env *page.Env) any {
 	}{env.Contexts, env.State.Datacenters.Names, env.State.Datacenters.States}
 }
 
-func (p *contexts) Hints(*page.Env) []ui.Hint {
+func (p *contextsPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "switch to it"}, {Action: ui.Describe, Label: "failing checks of all"}, {Action: ui.Problems, Label: "problems"},
 		{Action: ui.Find, Label: "filter"}, {Action: ui.Back, Label: "back"}}
 }
 
-func (p *contexts) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *contextsPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Describe {
 		return page.Effect{Open: NewFailing(p.open)}
 	}
-	return p.DoOnSelected(env, a, func(x *place) page.Effect {
+	return p.DoOnSelected(env, a, func(x *clusterRow) page.Effect {
 		switch {
 		case a == ui.CopyValue:
-			return page.Effect{Copy: x.name(), CopyLabel: "name"}
+			return page.Effect{Copy: x.displayName(), CopyLabel: "name"}
 		case a == ui.CopyCtl && x.context != nil:
 			return page.Effect{Copy: "ctl dash --context=" + shellquote.Quote(x.context.Name), CopyLabel: "command"}
 		case a == ui.CopyCtl:
@@ -269,7 +269,7 @@ func (p *contexts) Do(env *page.Env, a ui.Action) page.Effect {
 		case a != ui.Open:
 			return page.Effect{}
 		case x.current:
-			return page.Message(ui.Info, x.name()+" is already in use.")
+			return page.Message(ui.Info, x.displayName()+" is already in use.")
 		case x.context != nil:
 			return page.Effect{Switch: &page.Switch{Context: x.context.Name}}
 		}
@@ -284,20 +284,20 @@ type remoteCheck struct {
 	current bool
 }
 
-// failing lists the failing checks of all contexts, the worst first.
-type failing struct {
+// failingChecksPage lists the failing checks of all contexts, the worst first.
+type failingChecksPage struct {
 	page.List[remoteCheck]
 	open func(path string) (page.Page, error)
 }
 
 // NewFailing returns the page of the failing checks. open returns the page for a path.
 func NewFailing(open func(path string) (page.Page, error)) page.Page {
-	p := &failing{open: open}
+	p := &failingChecksPage{open: open}
 	p.Subject = page.NewSubject("failing checks in any context", "All checks pass wherever an agent answers.", "node:read and service:read")
 	p.SectionStatus = func(*source.State) source.Status { return source.Status{Phase: source.Ready} }
 	p.Details = func(env *page.Env, c *remoteCheck, d *page.Details) { page.DescribeCheck(env, c.Check, d) }
-	text := func(title string, most, drop int, value func(*remoteCheck) string) ui.Column[remoteCheck] {
-		return ui.Column[remoteCheck]{Title: title, Max: most, Drop: drop, Cell: func(c *remoteCheck) ui.Cell { return ui.Cell{Text: value(c)} }}
+	text := func(title string, maxWidth, drop int, value func(*remoteCheck) string) ui.Column[remoteCheck] {
+		return ui.Column[remoteCheck]{Title: title, Max: maxWidth, Drop: drop, Cell: func(c *remoteCheck) ui.Cell { return ui.Cell{Text: value(c)} }}
 	}
 	output := text("Reason", 120, 1, func(c *remoteCheck) string { return c.Reason })
 	output.Elastic, output.MinWidth = true, 24
@@ -310,18 +310,18 @@ func NewFailing(open func(path string) (page.Page, error)) page.Page {
 	return p
 }
 
-func (*failing) surveys() {}
+func (*failingChecksPage) showsSurveys() {}
 
-// Unrecorded implements Unrecorded.
-func (*failing) Unrecorded() {}
+// Unrecorded implements page.Unrecorded.
+func (*failingChecksPage) Unrecorded() {}
 
-func (p *failing) Path() string                         { return "contexts/failing" }
-func (p *failing) Title() string                        { return "Failing checks of all" }
-func (p *failing) Command() string                      { return "ctl dash contexts/failing --once" }
-func (p *failing) Interest() source.Interest            { return source.Interest{} }
-func (p *failing) Versions(*source.State) (v [4]uint64) { return v }
+func (p *failingChecksPage) Path() string                         { return "contexts/failing" }
+func (p *failingChecksPage) Title() string                        { return "Failing checks of all" }
+func (p *failingChecksPage) Command() string                      { return "ctl dash contexts/failing --once" }
+func (p *failingChecksPage) Interest() source.Interest            { return source.Interest{} }
+func (p *failingChecksPage) Versions(*source.State) (v [4]uint64) { return v }
 
-func (p *failing) Update(env *page.Env) {
+func (p *failingChecksPage) Update(env *page.Env) {
 	var rows []*remoteCheck
 	for i := range env.Contexts {
 		if s := env.Contexts[i].Survey; s != nil {
@@ -336,45 +336,45 @@ func (p *failing) Update(env *page.Env) {
 	p.Table.Set(rows)
 }
 
-// unknownChecks returns notes with the contexts whose checks are unknown or incomplete.
-func unknownChecks(env *page.Env) []page.Note {
-	var asking, silent, cut []string
+// incompleteDataNotes returns notes with the contexts whose checks are unknown or incomplete.
+func incompleteDataNotes(env *page.Env) []page.Note {
+	var pending, unavailable, truncated []string
 	for i := range env.Contexts {
 		c := &env.Contexts[i]
 		switch s := c.Survey; {
 		case s == nil:
-			asking = append(asking, c.Name)
+			pending = append(pending, c.Name)
 		case s.Problem != nil || s.ChecksProblem != nil:
-			silent = append(silent, c.Name)
+			unavailable = append(unavailable, c.Name)
 		case s.Failing > len(s.Checks):
-			cut = append(cut, c.Name+" ("+strconv.Itoa(len(s.Checks))+" of "+strconv.Itoa(s.Failing)+")")
+			truncated = append(truncated, c.Name+" ("+strconv.Itoa(len(s.Checks))+" of "+strconv.Itoa(s.Failing)+")")
 		}
 	}
 	var out []page.Note
-	add := func(l ui.Level, lead string, names []string) {
+	add := func(l ui.Level, prefix string, names []string) {
 		if len(names) > 0 {
-			out = append(out, page.NewNote(l, lead+strings.Join(names, ", ")))
+			out = append(out, page.NewNote(l, prefix+strings.Join(names, ", ")))
 		}
 	}
-	add(ui.Critical, "no data from: ", silent)
-	add(ui.Info, "asking: ", asking)
-	add(ui.Warning, "the worst only of: ", cut)
+	add(ui.Critical, "no data from: ", unavailable)
+	add(ui.Info, "asking: ", pending)
+	add(ui.Warning, "the worst only of: ", truncated)
 	return out
 }
 
-func (p *failing) View(env *page.Env, width, height int) []string {
-	return p.ViewWithStatus(env, p.SectionStatus(env.State), page.DrawNotes(env.Theme, unknownChecks(env), width), width, height)
+func (p *failingChecksPage) View(env *page.Env, width, height int) []string {
+	return p.ViewWithStatus(env, p.SectionStatus(env.State), page.DrawNotes(env.Theme, incompleteDataNotes(env), width), width, height)
 }
 
-func (p *failing) Sheet(env *page.Env) page.Sheet {
+func (p *failingChecksPage) Sheet(env *page.Env) page.Sheet {
 	var facts []string
-	for _, n := range unknownChecks(env) {
+	for _, n := range incompleteDataNotes(env) {
 		facts = append(facts, n.Text)
 	}
 	return p.SheetWithStatus(env, p.SectionStatus(env.State), facts)
 }
 
-func (p *failing) Data(*page.Env) any {
+func (p *failingChecksPage) Data(*page.Env) any {
 	type row struct {
 		Context string
 		*source.Check
@@ -386,11 +386,11 @@ func (p *failing) Data(*page.Env) any {
 	return out
 }
 
-func (p *failing) Hints(*page.Env) []ui.Hint {
+func (p *failingChecksPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "go there"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Sort, Label: "sort"}, {Action: ui.CopyValue, Label: "copy output"}, {Action: ui.Back, Label: "back"}}
 }
 
-func (p *failing) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *failingChecksPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(c *remoteCheck) page.Effect {
 		path := "nodes/" + c.Node
 		if c.ServiceName != "" {
@@ -414,14 +414,14 @@ func (p *failing) Do(env *page.Env, a ui.Action) page.Effect {
 	})
 }
 
-func describePlace(env *page.Env, x *place, d *page.Details) {
-	d.SetTitle(x.kind() + " " + x.name())
-	agent := x.agent()
-	if s := x.survey(); s != nil && s.Problem != nil {
+func describeClusterRow(env *page.Env, x *clusterRow, d *page.Details) {
+	d.SetTitle(x.kindLabel() + " " + x.displayName())
+	agent := x.agentCell()
+	if s := x.lastSurvey(); s != nil && s.Problem != nil {
 		agent.Text += ": " + s.Problem.Text
 	}
 	d.AddStatus(agent.Level, agent.Text)
-	if s := x.survey(); s != nil {
+	if s := x.lastSurvey(); s != nil {
 		for _, c := range s.Checks {
 			page.AddCheckLine(env, c, c.Node, d)
 		}
@@ -430,7 +430,7 @@ func describePlace(env *page.Env, x *place, d *page.Details) {
 		describeDatacenter(x.state, d)
 		return
 	}
-	d.AddFacts("addresses", x.addresses(), "marks", x.marks())
+	d.AddFacts("addresses", x.formatAddresses(), "marks", x.formatFlags())
 	if x.context != nil {
 		d.AddFacts("from", x.context.From)
 	}

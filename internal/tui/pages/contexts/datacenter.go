@@ -10,20 +10,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// isBad reports whether a datacenter is known to have a problem.
-func isBad(d *source.Datacenter) bool {
-	return d.Leader == "" || d.Failing > 0 || d.RespondingServers() < len(d.Servers) || d.Problem != "" || worst(d) != nil
+// datacenterHasProblem reports whether a datacenter is known to have a problem.
+func datacenterHasProblem(d *source.Datacenter) bool {
+	return d.Leader == "" || d.Failing > 0 || d.RespondingServers() < len(d.Servers) || d.Problem != "" || worstReplica(d) != nil
 }
 
-// distance returns the cell with the time in which the nearest server answers.
-func distance(d *source.Datacenter) ui.Cell {
+// roundTripCell returns the cell with the nearest server's round-trip time.
+func roundTripCell(d *source.Datacenter) ui.Cell {
 	if d.RoundTrip == 0 {
 		return ui.Cell{Text: "does not answer", Level: ui.Critical, Glyph: true}
 	}
 	return ui.Cell{Text: "answers in " + format.Latency(d.RoundTrip), Level: ui.Passing, Glyph: true}
 }
 
-func leaderOf(d *source.Datacenter) ui.Cell {
+func datacenterLeaderCell(d *source.Datacenter) ui.Cell {
 	switch {
 	case d.Leader != "":
 		return ui.Cell{Text: d.Leader}
@@ -33,8 +33,8 @@ func leaderOf(d *source.Datacenter) ui.Cell {
 	return ui.Cell{Text: "none", Level: ui.Critical, Glyph: true}
 }
 
-// worst returns the copy that fails or lags behind most, or nil if all are up to date.
-func worst(d *source.Datacenter) (found *source.Replication) {
+// worstReplica returns the replica that is failing or lags the most, or nil if all are up to date.
+func worstReplica(d *source.Datacenter) (found *source.Replication) {
 	for i := range d.Copies {
 		c := &d.Copies[i]
 		if c.Problem == "" && c.Lag < time.Second {
@@ -47,9 +47,9 @@ func worst(d *source.Datacenter) (found *source.Replication) {
 	return found
 }
 
-// copiesOf summarises the copies that a datacenter has of others.
-func copiesOf(d *source.Datacenter) string {
-	switch c := worst(d); {
+// summarizeReplication summarizes a datacenter's replication from other datacenters.
+func summarizeReplication(d *source.Datacenter) string {
+	switch c := worstReplica(d); {
 	case c == nil && len(d.Copies) == 1:
 		return "1 copy, up to date"
 	case c == nil:
@@ -61,7 +61,7 @@ func copiesOf(d *source.Datacenter) string {
 	}
 }
 
-// describeDatacenter adds the servers of a datacenter and its copies.
+// describeDatacenter adds a datacenter's servers and replication status.
 func describeDatacenter(dc *source.Datacenter, d *page.Details) {
 	unreachable := false
 	for i := range dc.Servers {

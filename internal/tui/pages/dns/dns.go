@@ -20,22 +20,22 @@ type record struct {
 	section string
 }
 
-// lookup sends a DNS query to the agent and shows the response.
-type lookup struct {
+// lookupPage sends a DNS query to the agent and shows the response.
+type lookupPage struct {
 	page.List[record]
-	question source.DNSQuestion
-	answer   *source.DNSResponse
-	err      error
-	waiting  bool
-	asked    []string
-	instance func(service, node, id string) page.Page
+	question        source.DNSQuestion
+	response        *source.DNSResponse
+	err             error
+	waiting         bool
+	history         []string
+	newInstancePage func(service, node, id string) page.Page
 }
 
-// New returns the page for a query: a name, optionally with a type and @server. instance returns the
-// page of a service instance.
-func New(query string, instance func(service, node, id string) page.Page) page.Page {
-	p := &lookup{question: question(query), instance: instance}
-	p.Subject, p.Details = page.Subject{Name: "records"}, describe
+// New returns the page for a query: a name, optionally with a type and @server. newInstancePage returns the page for a
+// service instance.
+func New(query string, newInstancePage func(service, node, id string) page.Page) page.Page {
+	p := &lookupPage{question: parseQuestion(query), newInstancePage: newInstancePage}
+	p.Subject, p.Details = page.Subject{Name: "records"}, describeRecord
 	p.Table = ui.NewTable(func(r *record) string { return r.id },
 		ui.Column[record]{Title: "Name", Max: 60, Cell: func(r *record) ui.Cell { return ui.Cell{Text: r.Name} }},
 		ui.Column[record]{Title: "Type", Cell: func(r *record) ui.Cell { return ui.Cell{Text: r.Type} }},
@@ -47,8 +47,8 @@ func New(query string, instance func(service, node, id string) page.Page) page.P
 	return p
 }
 
-// question parses "name", "name TYPE" and "name TYPE @server", as dig does.
-func question(text string) source.DNSQuestion {
+// parseQuestion parses "name", "name TYPE" and "name TYPE @server", as dig does.
+func parseQuestion(text string) source.DNSQuestion {
 	var q source.DNSQuestion
 	for w := range strings.FieldsSeq(text) {
 		switch {
@@ -63,31 +63,31 @@ func question(text string) source.DNSQuestion {
 	return q
 }
 
-// Begin returns the first effect of the page. Without a name it does not ask for one, so that the keys
-// of other pages still work.
-func (p *lookup) Begin(*page.Env) page.Effect {
+// InitialEffect sends the page's query. Without a name it does not prompt for one, so that the shortcuts of other pages
+// still work.
+func (p *lookupPage) InitialEffect(*page.Env) page.Effect {
 	if p.question.Name == "" {
 		return page.Effect{}
 	}
-	return p.probe()
+	return p.sendQuery()
 }
 
-func (p *lookup) probe() page.Effect {
-	p.waiting, p.answer, p.err = true, nil, nil
+func (p *lookupPage) sendQuery() page.Effect {
+	p.waiting, p.response, p.err = true, nil, nil
 	p.Table.Set(nil)
 	q := p.question
 	return page.Effect{Probe: &q, Reply: func(a source.DNSResponse, err error) page.Effect {
 		p.waiting = false
 		if p.err = err; err == nil {
-			p.answer = &a
+			p.response = &a
 		}
-		p.fill()
+		p.fillTable()
 		return page.Effect{}
 	}}
 }
 
-func (p *lookup) fill() {
-	if p.answer == nil {
+func (p *lookupPage) fillTable() {
+	if p.response == nil {
 		return
 	}
 	var rows []*record
@@ -96,64 +96,64 @@ func (p *lookup) fill() {
 			rows = append(rows, &record{DNSRecord: r, section: section, id: section + strconv.Itoa(len(rows))})
 		}
 	}
-	add("answer", p.answer.Answers)
-	add("authority", p.answer.Authority)
-	add("extra", p.answer.Extra)
+	add("answer", p.response.Answers)
+	add("authority", p.response.Authority)
+	add("extra", p.response.Extra)
 	p.Table.Set(rows)
 }
 
-func (p *lookup) ask(*page.Env) page.Effect {
-	ask := &ui.InputDialog{Question: "Ask DNS", Hint: "A name, optionally with a type and @server: web.service.consul SRV",
+func (p *lookupPage) promptForQuery(*page.Env) page.Effect {
+	prompt := &ui.InputDialog{Question: "Ask DNS", Hint: "A name, optionally with a type and @server: web.service.consul SRV",
 		Validate: func(s string) string {
-			if question(s).Name == "" {
+			if parseQuestion(s).Name == "" {
 				return "Enter a name; esc cancels."
 			}
 			return ""
 		}}
-	ask.Input.History = p.asked
+	prompt.Input.History = p.history
 	if p.question.Name != "" {
-		ask.Input.Set(strings.TrimSpace(p.question.Name + " " + p.question.Type))
+		prompt.Input.Set(strings.TrimSpace(p.question.Name + " " + p.question.Type))
 	}
-	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
-		p.asked = append(p.asked, a.Text)
-		p.question = question(a.Text)
-		return p.probe()
+		p.history = append(p.history, a.Text)
+		p.question = parseQuestion(a.Text)
+		return p.sendQuery()
 	}}
 }
 
-// Unrecorded implements Unrecorded.
-func (*lookup) Unrecorded() {}
+// Unrecorded implements page.Unrecorded.
+func (*lookupPage) Unrecorded() {}
 
-func (p *lookup) Path() string {
+func (p *lookupPage) Path() string {
 	if p.question.Name == "" {
 		return "dns"
 	}
 	return "dns/" + p.question.Name
 }
-func (p *lookup) Title() string                        { return "DNS" }
-func (p *lookup) Interest() source.Interest            { return source.Interest{} }
-func (p *lookup) Versions(*source.State) (v [4]uint64) { return v }
-func (p *lookup) Update(*page.Env)                     {}
-func (p *lookup) Ready(*source.State) bool             { return !p.waiting }
-func (p *lookup) Command() string {
+func (p *lookupPage) Title() string                        { return "DNS" }
+func (p *lookupPage) Interest() source.Interest            { return source.Interest{} }
+func (p *lookupPage) Versions(*source.State) (v [4]uint64) { return v }
+func (p *lookupPage) Update(*page.Env)                     {}
+func (p *lookupPage) Ready(*source.State) bool             { return !p.waiting }
+func (p *lookupPage) Command() string {
 	return strings.TrimSpace("dig @127.0.0.1 -p 8600 " + shellquote.Quote(cmp.Or(p.question.Name, "web.service.consul")) + " " + p.question.Type)
 }
 
-func (p *lookup) Data(*page.Env) any {
-	if p.answer == nil {
+func (p *lookupPage) Data(*page.Env) any {
+	if p.response == nil {
 		return nil
 	}
-	return p.answer
+	return p.response
 }
 
-func (p *lookup) pairs() []string {
-	if p.answer == nil {
+func (p *lookupPage) factPairs() []string {
+	if p.response == nil {
 		return nil
 	}
-	a := p.answer
+	a := p.response
 	truncated := ""
 	if a.Truncated {
 		truncated = "yes"
@@ -162,61 +162,61 @@ func (p *lookup) pairs() []string {
 		"size", strconv.Itoa(a.Size) + " B", "truncated", truncated}
 }
 
-// notes returns the reason why there are no records.
-func (p *lookup) notes(env *page.Env) []page.Note {
+// emptyNotes returns the reason why there are no records.
+func (p *lookupPage) emptyNotes(env *page.Env) []page.Note {
 	switch {
 	case p.waiting:
 		return []page.Note{page.NewNote(ui.Info, "Asking for "+p.question.Name+"…")}
 	case p.err != nil:
 		return []page.Note{page.NewNote(ui.Critical, "No answer for "+p.question.Name+"."), page.NewNote(ui.Faint, p.err.Error()),
 			page.NewNote(ui.None, env.Keys.Key(ui.Retry)+" repeats the query, "+env.Keys.Key(ui.Edit)+" sends another one.")}
-	case p.answer == nil:
+	case p.response == nil:
 		return []page.Note{page.NewNote(ui.Info, "Ask the agent's DNS server: press "+env.Keys.Key(ui.Open)+" and type a name."),
 			page.NewNote(ui.Faint, "web.service.consul: the healthy instances of a service."),
 			page.NewNote(ui.Faint, "web.service.consul SRV: the same, with their ports."),
 			page.NewNote(ui.Faint, "node-1.node.consul: the address of a node.")}
 	case p.Table.Total() == 0:
-		return []page.Note{page.NewNote(ui.Info, "The answer is "+p.answer.Code+", without records."),
+		return []page.Note{page.NewNote(ui.Info, "The answer is "+p.response.Code+", without records."),
 			page.NewNote(ui.Faint, "A service is in DNS under its name only while an instance passes.")}
 	}
 	return nil
 }
 
-func (p *lookup) View(env *page.Env, width, height int) []string {
-	lines := format.LimitLines(format.Facts(env.Theme, width, p.pairs()...), height-2)
-	if n := p.notes(env); n != nil {
+func (p *lookupPage) View(env *page.Env, width, height int) []string {
+	lines := format.LimitLines(format.Facts(env.Theme, width, p.factPairs()...), height-2)
+	if n := p.emptyNotes(env); n != nil {
 		return format.LimitLines(append(lines, page.DrawNotes(env.Theme, n, width)...), height)
 	}
 	return p.ViewWithStatus(env, source.Status{Phase: source.Ready}, lines, width, height)
 }
 
-func describe(_ *page.Env, r *record, d *page.Details) {
+func describeRecord(_ *page.Env, r *record, d *page.Details) {
 	d.SetTitle(r.Name + " " + r.Type)
 	d.AddText(ui.None, r.Data)
 	d.AddFacts("TTL", format.Age(r.TTL), "instance", r.Instance, "section", r.section)
 }
 
-func (p *lookup) Sheet(env *page.Env) page.Sheet {
+func (p *lookupPage) Sheet(env *page.Env) page.Sheet {
 	titles, rows := p.Table.Export()
-	return page.Sheet{Facts: format.PlainFacts(p.pairs()...), Titles: titles, Rows: rows, Note: page.JoinNotes(p.notes(env)), Select: func(i int) { p.Table.SelectIndex(i) }}
+	return page.Sheet{Facts: format.PlainFacts(p.factPairs()...), Titles: titles, Rows: rows, Note: page.JoinNotes(p.emptyNotes(env)), Select: func(i int) { p.Table.SelectIndex(i) }}
 }
 
-func (p *lookup) Hints(*page.Env) []ui.Hint {
+func (p *lookupPage) Hints(*page.Env) []ui.Hint {
 	if p.question.Name == "" {
 		return []ui.Hint{{Action: ui.Open, Label: "ask"}}
 	}
 	return []ui.Hint{{Action: ui.Edit, Label: "ask"}, {Action: ui.Retry, Label: "again"}, {Action: ui.Open, Label: "instance"}, {Action: ui.CopyValue, Label: "copy"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *lookup) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *lookupPage) Do(env *page.Env, a ui.Action) page.Effect {
 	switch a {
 	case ui.Edit:
-		return p.ask(env)
+		return p.promptForQuery(env)
 	case ui.Retry:
 		if p.question.Name != "" {
-			return p.probe()
+			return p.sendQuery()
 		}
-		return p.ask(env)
+		return p.promptForQuery(env)
 	case ui.CopyCtl:
 		return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 	default: // not used
@@ -227,7 +227,7 @@ func (p *lookup) Do(env *page.Env, a ui.Action) page.Effect {
 	r, ok := p.Table.Selected()
 	if !ok {
 		if a == ui.Open {
-			return p.ask(env)
+			return p.promptForQuery(env)
 		}
 		return page.NoSelectionMessage(p.Table)
 	}
@@ -235,7 +235,7 @@ func (p *lookup) Do(env *page.Env, a ui.Action) page.Effect {
 	case ui.Open:
 		name, _, _ := strings.Cut(strings.TrimPrefix(p.question.Name, "_"), ".")
 		if node, id, found := strings.Cut(r.Instance, "/"); found {
-			return page.Effect{Open: p.instance(name, node, id)}
+			return page.Effect{Open: p.newInstancePage(name, node, id)}
 		}
 		return page.Message(ui.Info, "The instance of this record is not known.")
 	case ui.CopyValue:

@@ -16,32 +16,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/linediff"
 )
 
-// place is a key or a prefix, in the current cluster or in that of a context.
-type place struct {
+// keyLocation is a key or a prefix, in the current cluster or in that of a context.
+type keyLocation struct {
 	subtree
 	context string // "" is the current one
 }
 
-func (p place) String() string {
+func (p keyLocation) String() string {
 	if p.context == "" {
 		return p.key
 	}
 	return strings.TrimSpace("@" + p.context + " " + p.key)
 }
 
-func (p place) within() source.KeyRange {
-	r := p.subtree.within(maxKeys)
+func (p keyLocation) toRange() source.KeyRange {
+	r := p.subtree.toRange(maxKeys)
 	r.Context = p.context
 	return r
 }
 
-// compareWith asks for the place with which s is compared.
-func compareWith(env *page.Env, s subtree) page.Effect {
-	parse := func(text string) (place, string) {
-		to := place{subtree: subtree{text, s.below}}
+// promptForCompare prompts for the location to compare s with.
+func promptForCompare(env *page.Env, s subtree) page.Effect {
+	parse := func(text string) (keyLocation, string) {
+		to := keyLocation{subtree: subtree{text, s.isPrefix}}
 		if rest, ok := strings.CutPrefix(text, "@"); ok {
 			name, key, given := strings.Cut(rest, " ")
-			to = place{s, name}
+			to = keyLocation{s, name}
 			if given {
 				to.key = strings.TrimSpace(key)
 			}
@@ -54,28 +54,28 @@ func compareWith(env *page.Env, s subtree) page.Effect {
 		}
 		return to, ""
 	}
-	ask := &ui.InputDialog{Question: "Compare " + s.String() + " with", Hint: "Another name or prefix, or @CONTEXT for the same keys in another cluster.", Validate: func(text string) string {
+	prompt := &ui.InputDialog{Question: "Compare " + s.String() + " with", Hint: "Another name or prefix, or @CONTEXT for the same keys in another cluster.", Validate: func(text string) string {
 		_, problem := parse(text)
 		return problem
 	}}
-	ask.Input.Set(s.key)
-	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
+	prompt.Input.Set(s.key)
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
 		to, _ := parse(a.Text)
-		return compare(place{subtree: s}, to)
+		return compareLocations(keyLocation{subtree: s}, to)
 	}}
 }
 
-// compare reads two places and shows their differences.
-func compare(a, b place) page.Effect {
-	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{a.within(), b.within()}, Then: func(read [][]source.Key, err error) page.Effect {
+// compareLocations reads two locations and shows their differences.
+func compareLocations(a, b keyLocation) page.Effect {
+	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{a.toRange(), b.toRange()}, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Nothing was compared: "+err.Error())
 		}
-		text, differ := differences(a, b, read[0], read[1])
-		if differ == 0 {
+		text, numDiffs := diffKeys(a, b, read[0], read[1])
+		if numDiffs == 0 {
 			return page.Message(ui.Passing, "No difference: "+format.Plural(len(read[0]), "key")+" at "+a.String()+" and "+b.String()+".")
 		}
 		return page.Effect{Open: &diffPage{Page: page.NewOutput(a.String()+" and "+b.String(), text), command: diffCommand(a, b)}}
@@ -83,7 +83,7 @@ func compare(a, b place) page.Effect {
 }
 
 // diffCommand returns the equivalent command.
-func diffCommand(a, b place) string {
+func diffCommand(a, b keyLocation) string {
 	words := []string{"ctl", "kv", "diff", "-values"}
 	if b.context != "" {
 		words = append(words, "-against-context="+b.context)
@@ -91,15 +91,15 @@ func diffCommand(a, b place) string {
 	return source.QuoteCommandLine(append(words, a.key, b.key))
 }
 
-// differences returns the keys that differ, with the lines of their values, and their number.
-func differences(a, b place, here, there []source.Key) (text string, differ int) {
+// diffKeys returns a line diff of the keys that differ, and their number.
+func diffKeys(a, b keyLocation, keysA, keysB []source.Key) (text string, numDiffs int) {
 	values := map[string][2]*source.Key{}
-	for i := range here {
-		values[strings.TrimPrefix(here[i].Key, a.key)] = [2]*source.Key{&here[i], nil}
+	for i := range keysA {
+		values[strings.TrimPrefix(keysA[i].Key, a.key)] = [2]*source.Key{&keysA[i], nil}
 	}
-	for i := range there {
-		name := strings.TrimPrefix(there[i].Key, b.key)
-		values[name] = [2]*source.Key{values[name][0], &there[i]}
+	for i := range keysB {
+		name := strings.TrimPrefix(keysB[i].Key, b.key)
+		values[name] = [2]*source.Key{values[name][0], &keysB[i]}
 	}
 	var w strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -111,7 +111,7 @@ func differences(a, b place, here, there []source.Key) (text string, differ int)
 		case now == nil:
 			fmt.Fprintf(&w, "\nonly in %s: %s\n", a, was.Key)
 			now = &source.Key{}
-		case same(*was, now.Value, now.Flags):
+		case hasValueAndFlags(*was, now.Value, now.Flags):
 			continue
 		default:
 			fmt.Fprintf(&w, "\n%s\n", was.Key)
@@ -119,23 +119,23 @@ func differences(a, b place, here, there []source.Key) (text string, differ int)
 				fmt.Fprintf(&w, "  flags %d and %d\n", was.Flags, now.Flags)
 			}
 		}
-		differ++
+		numDiffs++
 		if !utf8.Valid(was.Value) || !utf8.Valid(now.Value) {
 			fmt.Fprintf(&w, "  %d and %d bytes that are not text\n", len(was.Value), len(now.Value))
 			continue
 		}
 		_ = linediff.Write(&w, "  ", string(was.Value), string(now.Value)) // a Builder does not fail
 	}
-	return fmt.Sprintf("%d of %s differ: - is %s, + is %s\n%s", differ, format.Plural(len(values), "key"), a, b, w.String()), differ
+	return fmt.Sprintf("%d of %s differ: - is %s, + is %s\n%s", numDiffs, format.Plural(len(values), "key"), a, b, w.String()), numDiffs
 }
 
-// diffPage shows differences in colours.
+// diffPage shows a colored diff.
 type diffPage struct {
 	page.Page
 	command string
 }
 
-// Unrecorded implements Unrecorded.
+// Unrecorded implements page.Unrecorded.
 func (*diffPage) Unrecorded() {}
 
 func (p *diffPage) Command() string { return p.command }

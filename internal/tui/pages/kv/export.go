@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// exported is a key in a file, in the format of ctl kv export, which is that of Consul.
-type exported struct {
+// exportedKey is a key in the file format of ctl kv export, which matches Consul's.
+type exportedKey struct {
 	Key   string `json:"key"`
 	Flags uint64 `json:"flags"`
 	Value []byte `json:"value"`
@@ -25,20 +25,20 @@ type exported struct {
 // maxExported is the maximum number of keys in an export, because all of them are kept in memory.
 const maxExported = 100_000
 
-// export asks for a file and writes the keys to it.
-func export(s subtree) page.Effect {
-	ask := &ui.InputDialog{Question: "Export " + s.String(), Hint: "A new file in the format of `ctl kv import`, readable only by you:", Validate: func(name string) string {
+// promptForExport prompts for a file name and writes the keys to that file.
+func promptForExport(s subtree) page.Effect {
+	prompt := &ui.InputDialog{Question: "Export " + s.String(), Hint: "A new file in the format of `ctl kv import`, readable only by you:", Validate: func(name string) string {
 		if name == "" {
 			return "Enter a name; esc cancels."
 		}
 		return ""
 	}}
-	ask.Input.Set(strings.ReplaceAll(strings.Trim(s.key, "/"), "/", "-") + ".json")
-	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
+	prompt.Input.Set(strings.ReplaceAll(strings.Trim(s.key, "/"), "/", "-") + ".json")
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was written.")
 		}
-		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{s.within(maxExported)}, Then: func(read [][]source.Key, err error) page.Effect {
+		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{s.toRange(maxExported)}, Then: func(read [][]source.Key, err error) page.Effect {
 			if err != nil {
 				return page.Message(ui.Critical, "Nothing was written: "+err.Error())
 			}
@@ -51,9 +51,9 @@ func export(s subtree) page.Effect {
 }
 
 func writeExport(name string, keys []source.Key) page.Effect {
-	out := make([]exported, len(keys))
+	out := make([]exportedKey, len(keys))
 	for i, k := range keys {
-		out[i] = exported{k.Key, k.Flags, append([]byte{}, k.Value...)}
+		out[i] = exportedKey{k.Key, k.Flags, append([]byte{}, k.Value...)}
 	}
 	text, err := iostreams.MarshalJSON(out, "", "\t")
 	if err != nil {
@@ -67,18 +67,18 @@ func writeExport(name string, keys []source.Key) page.Effect {
 	}}}
 }
 
-// importKeys asks for a file and writes its keys, after showing which keys will change.
-func importKeys(env *page.Env) page.Effect {
+// promptForImport prompts for a file name and imports the file's keys, after showing which keys will change.
+func promptForImport(env *page.Env) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	ask := &ui.InputDialog{Question: "Import keys", Hint: "A file from `ctl kv export` or `consul kv export`. Existing keys are shown before they are overwritten.", Validate: func(name string) string {
+	prompt := &ui.InputDialog{Question: "Import keys", Hint: "A file from `ctl kv export` or `consul kv export`. Existing keys are shown before they are overwritten.", Validate: func(name string) string {
 		if name == "" {
 			return "Enter a name; esc cancels."
 		}
 		return ""
 	}}
-	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
@@ -90,17 +90,17 @@ func importKeys(env *page.Env) page.Effect {
 			if err != nil {
 				return page.Message(ui.Critical, a.Text+": "+err.Error()+"; nothing was written")
 			}
-			return compareImport(env, a.Text, keys)
+			return checkImportAgainstCluster(env, a.Text, keys)
 		}}}
 	}}
 }
 
 // parseExport parses a file of keys and validates all of them.
-func parseExport(text []byte) ([]exported, error) {
-	var keys []exported
+func parseExport(text []byte) ([]exportedKey, error) {
+	var keys []exportedKey
 	d := json.NewDecoder(bytes.NewReader(text))
 	if err := d.Decode(&keys); err != nil {
-		return nil, badJSON(text, d.InputOffset(), err)
+		return nil, annotateJSONError(text, d.InputOffset(), err)
 	}
 	if d.More() {
 		return nil, fmt.Errorf("line %d: unexpected text after the list of keys", lineAt(text, d.InputOffset()))
@@ -124,29 +124,29 @@ func parseExport(text []byte) ([]exported, error) {
 	return keys, nil
 }
 
-func badJSON(text []byte, at int64, err error) error {
+func annotateJSONError(text []byte, offset int64, err error) error {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &syntax):
-		at = syntax.Offset
+		offset = syntax.Offset
 	case errors.As(err, &kind):
-		at = kind.Offset
+		offset = kind.Offset
 		what := `a list of {"key", "flags", "value"}`
 		if kind.Field != "" {
 			what = "another kind of " + kind.Field
 		}
 		err = fmt.Errorf("%s is expected, not %s", what, kind.Value)
 	}
-	return fmt.Errorf("line %d: %w", lineAt(text, at), err)
+	return fmt.Errorf("line %d: %w", lineAt(text, offset), err)
 }
 
-func lineAt(text []byte, at int64) int {
-	return 1 + bytes.Count(text[:max(0, min(int(at), len(text)))], []byte("\n"))
+func lineAt(text []byte, offset int64) int {
+	return 1 + bytes.Count(text[:max(0, min(int(offset), len(text)))], []byte("\n"))
 }
 
-// compareImport reads the current values of the keys and asks for confirmation.
-func compareImport(env *page.Env, file string, keys []exported) page.Effect {
+// checkImportAgainstCluster reads the keys' current values and prompts for confirmation.
+func checkImportAgainstCluster(env *page.Env, file string, keys []exportedKey) page.Effect {
 	ranges := make([]source.KeyRange, len(keys))
 	for i, k := range keys {
 		ranges[i] = source.KeyRange{Key: k.Key}
@@ -159,13 +159,13 @@ func compareImport(env *page.Env, file string, keys []exported) page.Effect {
 	}}}
 }
 
-func confirmImport(env *page.Env, file string, keys []exported, read [][]source.Key) page.Effect {
+func confirmImport(env *page.Env, file string, keys []exportedKey, read [][]source.Key) page.Effect {
 	var steps []source.KeyStep
 	var objects, replaced []string
 	for i, k := range keys {
 		s := source.KeyStep{To: k.Key, Value: k.Value, Flags: k.Flags}
 		if len(read[i]) > 0 {
-			if same(read[i][0], k.Value, k.Flags) {
+			if hasValueAndFlags(read[i][0], k.Value, k.Flags) {
 				continue
 			}
 			s.Index = read[i][0].ModifyIndex
@@ -176,13 +176,13 @@ func confirmImport(env *page.Env, file string, keys []exported, read [][]source.
 	if len(steps) == 0 {
 		return page.Message(ui.Info, "Nothing to do: "+format.Plural(len(keys), "key")+" of "+file+" already exist with the same values.")
 	}
-	blast := []string{format.Plural(len(steps)-len(replaced), "new key")}
+	impact := []string{format.Plural(len(steps)-len(replaced), "new key")}
 	if len(replaced) > 0 {
-		blast = append(blast, format.Plural(len(replaced), "key")+" overwritten: "+firstKeys(replaced))
+		impact = append(impact, format.Plural(len(replaced), "key")+" overwritten: "+summarizeKeys(replaced))
 	}
 	if n := len(keys) - len(steps); n > 0 {
-		blast = append(blast, format.Plural(n, "key")+" with the same value already")
+		impact = append(impact, format.Plural(n, "key")+" with the same value already")
 	}
-	return page.ConfirmActions(env, "Import", objects, blast, source.WriteKeys{Description: "import " + file, SuccessText: format.Plural(len(steps), "key") + " written from " + file,
+	return page.ConfirmActions(env, "Import", objects, impact, source.WriteKeys{Description: "import " + file, SuccessText: format.Plural(len(steps), "key") + " written from " + file,
 		CommandLine: shellquote.FormatCommand("kv import", "@"+file), Steps: steps})
 }

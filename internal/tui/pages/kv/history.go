@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/linediff"
 )
 
-// shortValue is the maximum length of values that are shown whole in the history.
-const shortValue = 40
+// maxShortValueLen is the maximum length of values that are shown in full in the history.
+const maxShortValueLen = 40
 
 // describeHistory adds the versions of a key, the newest first, with what each has changed.
 func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
@@ -30,10 +30,10 @@ func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
 		if i+1 < len(k.History) {
 			before = &k.History[i+1]
 		}
-		text, lines := changeOf(before, &v)
+		text, lines := describeChange(before, &v)
 		d.AddText(ui.None, when+"  "+text)
 		for i, line := range lines {
-			if i == shownLines {
+			if i == maxDiffLines {
 				d.AddText(ui.Faint, "  and "+format.Plural(len(lines)-i, "more line"))
 				break
 			}
@@ -46,29 +46,29 @@ func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
 	}
 }
 
-// shownLines is the maximum number of changed lines that are shown of a version.
-const shownLines = 8
+// maxDiffLines is the maximum number of changed lines that are shown per version.
+const maxDiffLines = 8
 
-// changeOf describes what a version has changed, with the changed lines if a value has several. before is nil
-// if the version before is not kept.
-func changeOf(before, v *source.KeyVersion) (text string, lines []string) {
+// describeChange describes what a version has changed, with the changed lines of a multi-line value. before is nil if
+// the previous version is not retained.
+func describeChange(before, v *source.KeyVersion) (text string, lines []string) {
 	switch {
 	case v.Deleted:
 		return "deleted", nil
-	case before == nil && short(v.Value):
+	case before == nil && isShortText(v.Value):
 		return string(v.Value), nil
 	case before == nil:
 		return format.Plural(len(v.Value), "byte"), nil
 	case before.Deleted:
-		text, _ = changeOf(nil, v)
+		text, _ = describeChange(nil, v)
 		return "created again: " + text, nil
-	case short(before.Value) && short(v.Value):
+	case isShortText(before.Value) && isShortText(v.Value):
 		return string(before.Value) + " → " + string(v.Value), nil
 	case !utf8.Valid(before.Value) || !utf8.Valid(v.Value):
 		return format.Plural(len(before.Value), "byte") + " → " + format.Plural(len(v.Value), "byte"), nil
 	}
 	var diff strings.Builder
-	_ = linediff.Write(&diff, "", ended(before.Value), ended(v.Value)) // a Builder does not fail
+	_ = linediff.Write(&diff, "", withTrailingNewline(before.Value), withTrailingNewline(v.Value)) // a Builder does not fail
 	for line := range strings.Lines(diff.String()) {
 		if line[0] == '-' || line[0] == '+' {
 			lines = append(lines, line[:1]+" "+strings.TrimSuffix(line[1:], "\n"))
@@ -80,9 +80,9 @@ func changeOf(before, v *source.KeyVersion) (text string, lines []string) {
 	return format.Plural(len(lines), "changed line"), lines
 }
 
-// ended returns a text with a newline at its end, so that a missing one is no difference.
-func ended(value []byte) string { return strings.TrimSuffix(string(value), "\n") + "\n" }
+// withTrailingNewline ensures a trailing newline, so that a missing one does not show up in a diff.
+func withTrailingNewline(value []byte) string { return strings.TrimSuffix(string(value), "\n") + "\n" }
 
-func short(value []byte) bool {
-	return len(value) > 0 && len(value) <= shortValue && utf8.Valid(value) && !strings.ContainsAny(string(value), "\n\r\t\x00")
+func isShortText(value []byte) bool {
+	return len(value) > 0 && len(value) <= maxShortValueLen && utf8.Valid(value) && !strings.ContainsAny(string(value), "\n\r\t\x00")
 }

@@ -22,66 +22,66 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-var keysAbout = page.NewSubject("keys", "Write one: ctl kv put greeting hello", `key:list on the prefix`)
+var keysSubject = page.NewSubject("keys", "Write one: ctl kv put greeting hello", `key:list on the prefix`)
 
-// keys is the browser of keys: a tree whose levels are read when they are opened, and the value of
-// the selected key if there is enough space.
-type keys struct {
+// treePage is the KV browser: a tree whose levels are read when they are opened, and the selected key's value if there
+// is enough space.
+type treePage struct {
 	tree *ui.Tree
-	lock held
+	lock keyLock
 	y    int
-	// prefix is the path with which the page was opened and a slash, while it is not known whether it is
-	// the name of a key or of a prefix.
+	// prefix is the path with which the page was opened, plus a slash, until it is known whether the path names a key
+	// or a prefix.
 	prefix string
 }
 
-// held is a key and the id of the session that holds its lock, or "".
-type held struct{ key, session string }
+// keyLock is a key and the id of the session that holds its lock, or "".
+type keyLock struct{ key, session string }
 
-// heldKey returns the lock of the key that was read last.
-func heldKey(k *source.Key) held { return held{k.Key, k.Session} }
+// lockForKey returns the lock of the key that was read last.
+func lockForKey(k *source.Key) keyLock { return keyLock{k.Key, k.Session} }
 
-// interest returns the data to read for a key. That includes its holder, as soon as one is known.
-func (h held) interest(key string) source.Interest {
-	return source.Interest{Key: key, Session: h.by(key)}
+// interestForKey returns the data to read for a key. That includes its holder, as soon as one is known.
+func (h keyLock) interestForKey(key string) source.Interest {
+	return source.Interest{Key: key, Session: h.holderSession(key)}
 }
 
-// by returns the session that holds the lock of a key, or "".
-func (h held) by(key string) string {
+// holderSession returns the session that holds the lock of a key, or "".
+func (h keyLock) holderSession(key string) string {
 	if h.key != key {
 		return ""
 	}
 	return h.session
 }
 
-// hints returns the keys for a locked key.
-func (h held) hints(key string) []ui.Hint {
-	if h.by(key) == "" {
+// lockHints returns the shortcuts for a locked key.
+func (h keyLock) lockHints(key string) []ui.Hint {
+	if h.holderSession(key) == "" {
 		return nil
 	}
 	return []ui.Hint{{Action: ui.Open, Label: "session"}, {Action: ui.Unlock, Label: "break lock"}}
 }
 
-// keyLoaded reports whether a key and its holder have been read.
-func keyLoaded(s *source.State, key string) bool {
+// isKeyLoaded reports whether a key and its holder have been read.
+func isKeyLoaded(s *source.State, key string) bool {
 	return s.Key.Key == key && page.AllLoaded(s.Key.Status) && (s.Key.Session == "" || page.AllLoaded(s.Sessions.Status))
 }
 
 // NewTree opens the tree at a prefix or key.
-func NewTree(at string) page.Page {
-	p := &keys{tree: ui.NewTree()}
-	if at == "" {
+func NewTree(path string) page.Page {
+	p := &treePage{tree: ui.NewTree()}
+	if path == "" {
 		return p
 	}
-	if !strings.HasSuffix(at, "/") {
-		p.prefix = at + "/"
+	if !strings.HasSuffix(path, "/") {
+		p.prefix = path + "/"
 	}
-	p.tree.Select(at, branches(at)...)
+	p.tree.Select(path, enclosingPrefixes(path)...)
 	return p
 }
 
-// branches returns the prefixes that contain a key, and the key itself if it is a prefix.
-func branches(key string) []string {
+// enclosingPrefixes returns the prefixes that contain a key, and the key itself if it is a prefix.
+func enclosingPrefixes(key string) []string {
 	var all []string
 	for i, c := range key {
 		if c == '/' {
@@ -92,51 +92,51 @@ func branches(key string) []string {
 }
 
 // Unrecorded implements page.Unrecorded.
-func (*keys) Unrecorded() {}
+func (*treePage) Unrecorded() {}
 
-func (p *keys) Path() string {
+func (p *treePage) Path() string {
 	if n, ok := p.tree.Selected(); ok {
 		return "kv/" + n.ID
 	}
 	return "kv"
 }
-func (p *keys) Title() string   { return "Keys" }
-func (p *keys) Command() string { return "ctl kv get -keys -separator=/" }
+func (p *treePage) Title() string   { return "Keys" }
+func (p *treePage) Command() string { return "ctl kv get -keys -separator=/" }
 
-func (p *keys) Interest() source.Interest {
+func (p *treePage) Interest() source.Interest {
 	var in source.Interest
 	if n, ok := p.tree.Selected(); ok && !n.Branch {
-		in = p.lock.interest(n.ID)
+		in = p.lock.interestForKey(n.ID)
 	}
 	in.Prefixes = append([]string{""}, p.tree.OpenBranches()...)
 	return in
 }
 
-func (p *keys) Versions(s *source.State) [4]uint64 {
+func (p *treePage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.KV.Version, s.Key.Version, s.Sessions.Version}
 }
-func (p *keys) Ready(s *source.State) bool {
+func (p *treePage) Ready(s *source.State) bool {
 	in := p.Interest()
 	for _, prefix := range in.Prefixes {
 		if l := s.KV.Levels[prefix]; l == nil || !page.AllLoaded(l.Status) {
 			return false
 		}
 	}
-	return in.Key == "" || keyLoaded(s, in.Key)
+	return in.Key == "" || isKeyLoaded(s, in.Key)
 }
-func (p *keys) Grid() (ui.Grid, int, int) { return p.tree, 0, p.y }
+func (p *treePage) Grid() (ui.Grid, int, int) { return p.tree, 0, p.y }
 
-func (p *keys) Update(env *page.Env) {
+func (p *treePage) Update(env *page.Env) {
 	kv := &env.State.KV
-	p.lock = heldKey(&env.State.Key)
-	p.tree.Set(func(prefix string) ui.Branch { return branch(env, kv, prefix) })
+	p.lock = lockForKey(&env.State.Key)
+	p.tree.Set(func(prefix string) ui.Branch { return buildBranch(env, kv, prefix) })
 	if p.prefix == "" {
 		return
 	}
 	if _, ok := p.tree.Selected(); ok {
 		p.prefix = ""
 	} else if p.tree.DeletedSelection() != "" && isPrefix(kv, p.prefix) {
-		p.tree.Select(p.prefix, branches(p.prefix)...)
+		p.tree.Select(p.prefix, enclosingPrefixes(p.prefix)...)
 		p.prefix = ""
 	}
 }
@@ -148,8 +148,8 @@ func isPrefix(kv *source.KV, prefix string) bool {
 	return l != nil && slices.ContainsFunc(l.Children, func(c source.Child) bool { return c.Dir && c.Key == prefix })
 }
 
-// branch returns the content of a prefix, or the reason why it is unknown.
-func branch(env *page.Env, kv *source.KV, prefix string) ui.Branch {
+// buildBranch returns the content of a prefix, or the reason why it is unknown.
+func buildBranch(env *page.Env, kv *source.KV, prefix string) ui.Branch {
 	l := kv.Levels[prefix]
 	if l == nil {
 		return ui.Branch{Note: "loading…", Level: ui.Info}
@@ -173,27 +173,27 @@ func branch(env *page.Env, kv *source.KV, prefix string) ui.Branch {
 }
 
 // rootNotes returns the reason why the tree is empty.
-func (p *keys) rootNotes(env *page.Env) []page.Note {
+func (p *treePage) rootNotes(env *page.Env) []page.Note {
 	l := env.State.KV.Levels[""]
 	switch {
 	case l == nil:
-		return page.LoadingNotes(env, keysAbout)
+		return page.LoadingNotes(env, keysSubject)
 	case len(l.Children) > 0 && p.tree.Len() == 0:
 		return []page.Note{page.NewNote(ui.Info, "No key in an open branch matches."),
 			page.NewNote(ui.Faint, "The filter is “"+p.tree.Filter()+"”; "+env.Keys.Key(ui.Back)+" clears it, enter searches the closed branches, too.")}
 	case len(l.Children) > 0:
 		return nil
 	case l.Phase == source.Failed && l.Problem != nil:
-		return page.ProblemNotes(env, l.Problem, keysAbout)
+		return page.ProblemNotes(env, l.Problem, keysSubject)
 	case l.Phase == source.Unsupported:
-		return page.UnsupportedNotes(keysAbout)
+		return page.UnsupportedNotes(keysSubject)
 	case l.Phase == source.Ready:
-		return []page.Note{page.NewNote(ui.Info, "There are no keys."), page.NewNote(ui.Faint, keysAbout.EmptyHint+", or "+env.Keys.Key(ui.New)+" here")}
+		return []page.Note{page.NewNote(ui.Info, "There are no keys."), page.NewNote(ui.Faint, keysSubject.EmptyHint+", or "+env.Keys.Key(ui.New)+" here")}
 	}
-	return page.LoadingNotes(env, keysAbout)
+	return page.LoadingNotes(env, keysSubject)
 }
 
-func (p *keys) View(env *page.Env, width, height int) []string {
+func (p *treePage) View(env *page.Env, width, height int) []string {
 	if h := p.rootNotes(env); h != nil {
 		return format.LimitLines(page.DrawNotes(env.Theme, h, width), height)
 	}
@@ -201,12 +201,12 @@ func (p *keys) View(env *page.Env, width, height int) []string {
 		Rows:            p.tree.Len() + 1,
 		SideBySideWidth: 100,
 		List:            func(width, height int) []string { return p.tree.View(env.Theme, width, height) },
-		Details:         func(d *page.Details) { p.describe(env, d) },
+		Details:         func(d *page.Details) { p.describeSelected(env, d) },
 	}.View(env, width, height)
 }
 
-// describe adds the value of the selected key, or the number of keys below the selected prefix.
-func (p *keys) describe(env *page.Env, d *page.Details) {
+// describeSelected adds the value of the selected key, or the number of keys below the selected prefix.
+func (p *treePage) describeSelected(env *page.Env, d *page.Details) {
 	n, ok := p.tree.Selected()
 	if !ok {
 		d.AddText(ui.Faint, "Nothing is selected.")
@@ -225,8 +225,8 @@ func (p *keys) describe(env *page.Env, d *page.Details) {
 	if k.Key != n.ID || !k.Found {
 		d.AddNotes(keyNotes(env, k, n.ID))
 	} else {
-		d.AddFacts(keyPairs(env, k)...)
-		d.AddText(ui.None, valueText(k.Value, asItIs))
+		d.AddFacts(keyFacts(env, k)...)
+		d.AddText(ui.None, formatValue(k.Value, formatRaw))
 	}
 	if k.Key == n.ID {
 		describeHistory(env, d, k)
@@ -247,11 +247,11 @@ func keyNotes(env *page.Env, k *source.Key, key string) []page.Note {
 	return []page.Note{page.NewNote(ui.Warning, "The key "+key+" does not exist."), page.NewNote(ui.Faint, env.Keys.Key(ui.Edit)+" writes it.")}
 }
 
-func keyPairs(env *page.Env, k *source.Key) []string {
+func keyFacts(env *page.Env, k *source.Key) []string {
 	pairs := []string{"size", strconv.Itoa(len(k.Value)) + " B", "index", format.NumberCell(k.ModifyIndex).Text, "created", format.NumberCell(k.CreateIndex).Text,
 		"flags", strconv.FormatUint(k.Flags, 10)}
 	if k.Session != "" {
-		pairs = append(pairs, "locked by", sessions.Holder(env, k.Session, k.Key), "lock index", format.NumberCell(k.LockIndex).Text)
+		pairs = append(pairs, "locked by", sessions.DescribeHolder(env, k.Session, k.Key), "lock index", format.NumberCell(k.LockIndex).Text)
 	}
 	if !k.Expires.IsZero() {
 		pairs = append(pairs, "expires in", format.Age(k.Expires.Sub(env.Now))+", at "+k.Expires.Format(time.DateTime))
@@ -259,24 +259,23 @@ func keyPairs(env *page.Env, k *source.Key) []string {
 	return pairs
 }
 
-// form is the display format of a value.
-type form int
+// valueFormat is the display format of a value.
+type valueFormat int
 
 const (
-	asItIs form = iota
-	pretty
-	dump
+	formatRaw valueFormat = iota
+	formatPrettyJSON
+	formatHexDump
 )
 
-// valueText formats a value: text unchanged, JSON indented if requested, other data as hexadecimal
-// digits.
-func valueText(v []byte, f form) string {
+// formatValue formats a value: text unchanged, JSON indented if requested, other data as a hex dump.
+func formatValue(v []byte, f valueFormat) string {
 	switch {
 	case len(v) == 0:
 		return "(empty)"
-	case f == dump || !utf8.Valid(v) || bytes.IndexByte(v, 0) >= 0:
+	case f == formatHexDump || !utf8.Valid(v) || bytes.IndexByte(v, 0) >= 0:
 		return hex.Dump(v)
-	case f == pretty:
+	case f == formatPrettyJSON:
 		var b bytes.Buffer
 		if err := json.Indent(&b, v, "", "  "); err == nil {
 			return b.String()
@@ -285,7 +284,7 @@ func valueText(v []byte, f form) string {
 	return string(v)
 }
 
-func (p *keys) Sheet(env *page.Env) page.Sheet {
+func (p *treePage) Sheet(env *page.Env) page.Sheet {
 	s := page.Sheet{Titles: []string{"Key", "Kind"}, Note: page.JoinNotes(p.rootNotes(env))}
 	var add func(prefix string)
 	opened := p.tree.OpenBranches()
@@ -310,13 +309,13 @@ func (p *keys) Sheet(env *page.Env) page.Sheet {
 	s.Select = func(i int) {
 		if i >= 0 && i < len(rows) {
 			key := rows[i][0]
-			p.tree.Select(key, branches(strings.TrimSuffix(key, "/"))...)
+			p.tree.Select(key, enclosingPrefixes(strings.TrimSuffix(key, "/"))...)
 		}
 	}
 	return s
 }
 
-func (p *keys) Data(env *page.Env) any {
+func (p *treePage) Data(env *page.Env) any {
 	out := []source.Child{}
 	for _, l := range env.State.KV.Levels {
 		out = append(out, l.Children...)
@@ -325,9 +324,9 @@ func (p *keys) Data(env *page.Env) any {
 	return out
 }
 
-func (p *keys) Hints(*page.Env) []ui.Hint {
+func (p *treePage) Hints(*page.Env) []ui.Hint {
 	all := []ui.Hint{{Action: ui.Open, Label: "open"}}
-	if n, ok := p.tree.Selected(); ok && p.lock.by(n.ID) != "" {
+	if n, ok := p.tree.Selected(); ok && p.lock.holderSession(n.ID) != "" {
 		all = append(all, ui.Hint{Action: ui.Unlock, Label: "break lock"})
 	}
 	return append(all, []ui.Hint{{Action: ui.Edit, Label: "edit"}, {Action: ui.New, Label: "new"}, {Action: ui.Delete, Label: "delete"},
@@ -335,16 +334,16 @@ func (p *keys) Hints(*page.Env) []ui.Hint {
 		{Action: ui.Rename, Label: "rename"}, {Action: ui.CopyTo, Label: "copy to"}, {Action: ui.Compare, Label: "compare"}, {Action: ui.Export, Label: "export"}, {Action: ui.Import, Label: "import"}}...)
 }
 
-func (p *keys) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *treePage) Do(env *page.Env, a ui.Action) page.Effect {
 	if p.tree.Do(a) {
 		return page.Effect{}
 	}
 	n, ok := p.tree.Selected()
 	switch marked := p.tree.Marked(); {
 	case a == ui.Import:
-		return importKeys(env)
+		return promptForImport(env)
 	case a == ui.Compare && len(marked) == 2:
-		return compare(place{subtree: subtree{marked[0].ID, marked[0].Branch}}, place{subtree: subtree{marked[1].ID, marked[1].Branch}})
+		return compareLocations(keyLocation{subtree: subtree{marked[0].ID, marked[0].Branch}}, keyLocation{subtree: subtree{marked[1].ID, marked[1].Branch}})
 	case a == ui.Delete && len(marked) > 0:
 		all := make([]subtree, len(marked))
 		for i, m := range marked {
@@ -356,24 +355,24 @@ func (p *keys) Do(env *page.Env, a ui.Action) page.Effect {
 		if ok {
 			at = n.ID[:strings.LastIndex(n.ID, "/")+1]
 		}
-		return newKey(env, at)
+		return promptForNewKey(env, at)
 	}
 	if !ok {
 		return page.NoSelectionMessage(p.tree)
 	}
-	if e, ok := onSubtree(env, a, subtree{n.ID, n.Branch}); ok {
+	if e, ok := doSubtreeAction(env, a, subtree{n.ID, n.Branch}); ok {
 		return e
 	}
 	if n.Branch {
-		return p.onPrefix(env, a, n.ID)
+		return p.doPrefixAction(env, a, n.ID)
 	}
 	if a == ui.Open {
 		return page.Effect{Open: NewKey(n.ID)}
 	}
-	return onKey(env, a, n.ID)
+	return doKeyAction(env, a, n.ID)
 }
 
-func (p *keys) onPrefix(env *page.Env, a ui.Action, prefix string) page.Effect {
+func (p *treePage) doPrefixAction(env *page.Env, a ui.Action, prefix string) page.Effect {
 	switch a {
 	case ui.Open:
 		p.tree.Toggle(prefix)
@@ -390,12 +389,12 @@ func (p *keys) onPrefix(env *page.Env, a ui.Action, prefix string) page.Effect {
 	return page.Effect{}
 }
 
-// newKey asks for a name and opens the editor.
-func newKey(env *page.Env, at string) page.Effect {
+// promptForNewKey prompts for a name and opens the editor.
+func promptForNewKey(env *page.Env, prefix string) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	ask := &ui.InputDialog{Question: "New key", Hint: "Its value is then entered in your editor.", Validate: func(s string) string {
+	prompt := &ui.InputDialog{Question: "New key", Hint: "Its value is then entered in your editor.", Validate: func(s string) string {
 		switch {
 		case s == "":
 			return "Enter a name; esc cancels."
@@ -404,17 +403,17 @@ func newKey(env *page.Env, at string) page.Effect {
 		}
 		return ""
 	}}
-	ask.Input.Set(at)
-	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
+	prompt.Input.Set(prefix)
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
-		return edit(source.Key{Key: a.Text}, nil)
+		return editKey(source.Key{Key: a.Text}, nil)
 	}}
 }
 
-// onKey executes an action on a key, in the tree or on its own page.
-func onKey(env *page.Env, a ui.Action, key string) page.Effect {
+// doKeyAction executes an action on a key, in the tree or on its own page.
+func doKeyAction(env *page.Env, a ui.Action, key string) page.Effect {
 	k := &env.State.Key
 	known := k.Key == key && k.Phase == source.Ready
 	switch a {
@@ -435,18 +434,18 @@ func onKey(env *page.Env, a ui.Action, key string) page.Effect {
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
-		return edit(*k, k.Value)
+		return editKey(*k, k.Value)
 	case ui.Unlock:
-		return sessions.BreakOn(env, k.Session, key)
+		return sessions.ConfirmBreakLockByID(env, k.Session, key)
 	case ui.Delete:
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
-		blast := []string{strconv.Itoa(len(k.Value)) + " bytes, last changed at index " + format.NumberCell(k.ModifyIndex).Text + "; only if it has not been changed meanwhile"}
+		impact := []string{strconv.Itoa(len(k.Value)) + " bytes, last changed at index " + format.NumberCell(k.ModifyIndex).Text + "; only if it has not been changed meanwhile"}
 		if k.Session != "" {
-			blast = append(blast, "the lock is deleted, too: held by "+sessions.Holder(env, k.Session, key))
+			impact = append(impact, "the lock is deleted, too: held by "+sessions.DescribeHolder(env, k.Session, key))
 		}
-		return page.ConfirmActions(env, "Delete key", []string{key}, blast, source.DeleteKey{Key: key, Index: k.ModifyIndex})
+		return page.ConfirmActions(env, "Delete key", []string{key}, impact, source.DeleteKey{Key: key, Index: k.ModifyIndex})
 	default:
 		return page.Effect{}
 	}
@@ -462,43 +461,43 @@ func keyData(k *source.Key) any {
 	}{k.Key, string(k.Value), k.Flags, k.CreateIndex, k.ModifyIndex, k.LockIndex, k.Session}
 }
 
-// edit opens text in the editor and writes the result if the key has not changed since base.
-func edit(base source.Key, text []byte) page.Effect {
+// editKey opens text in the editor and writes the result if the key has not changed since base.
+func editKey(base source.Key, text []byte) page.Effect {
 	return page.Effect{Edit: &page.Edit{Name: base.Key, Text: text, Saved: func(mine []byte) page.Effect {
-		return put(base, mine, false)
+		return putKey(base, mine, false)
 	}}}
 }
 
-func put(base source.Key, mine []byte, force bool) page.Effect {
-	act := source.PutKey{Key: base.Key, Value: mine, Flags: base.Flags, Index: base.ModifyIndex, Unconditional: force}
-	return page.Effect{Actions: []source.Action{act}, Done: func(o source.ActionResult, err error) page.Effect {
+func putKey(base source.Key, mine []byte, force bool) page.Effect {
+	action := source.PutKey{Key: base.Key, Value: mine, Flags: base.Flags, Index: base.ModifyIndex, Unconditional: force}
+	return page.Effect{Actions: []source.Action{action}, Done: func(o source.ActionResult, err error) page.Effect {
 		var c *source.Conflict
 		switch {
 		case err == nil:
-			return page.Message(ui.Passing, o.Text+" · "+act.Command())
+			return page.Message(ui.Passing, o.Text+" · "+action.Command())
 		case errors.As(err, &c):
-			return conflict(base, c.Key, mine)
+			return openConflictPage(base, c.Key, mine)
 		}
 		return page.Message(ui.Critical, err.Error())
 	}}
 }
 
-// conflict shows the three values of a key: the original, the current and the edited one.
-func conflict(base, theirs source.Key, mine []byte) page.Effect {
+// openConflictPage shows the three values of a key: the original, the current and the edited one.
+func openConflictPage(base, theirs source.Key, mine []byte) page.Effect {
 	theirs.Key = base.Key
-	return page.Effect{Open: &conflictPage{base: base, theirs: theirs, mine: mine, viewer: ui.NewViewer(threeWay(base, theirs, mine), false)}}
+	return page.Effect{Open: &conflictPage{base: base, theirs: theirs, mine: mine, viewer: ui.NewViewer(formatThreeWayDiff(base, theirs, mine), false)}}
 }
 
-// threeWay returns the three values, with marks at the lines that differ from the original.
-func threeWay(base, theirs source.Key, mine []byte) string {
+// formatThreeWayDiff returns the three values, with marks at the lines that differ from the original.
+func formatThreeWayDiff(base, theirs source.Key, mine []byte) string {
 	var b strings.Builder
 	part := func(title string, v []byte, against []byte) {
 		b.WriteString(title + "\n")
 		old := map[string]bool{}
-		for l := range strings.SplitSeq(valueText(against, asItIs), "\n") {
+		for l := range strings.SplitSeq(formatValue(against, formatRaw), "\n") {
 			old[l] = true
 		}
-		for l := range strings.SplitSeq(strings.TrimSuffix(valueText(v, asItIs), "\n"), "\n") {
+		for l := range strings.SplitSeq(strings.TrimSuffix(formatValue(v, formatRaw), "\n"), "\n") {
 			sign := "  "
 			if !old[l] {
 				sign = "+ "
@@ -525,7 +524,7 @@ type conflictPage struct {
 	y            int
 }
 
-// Unrecorded implements Unrecorded.
+// Unrecorded implements page.Unrecorded.
 func (*conflictPage) Unrecorded() {}
 
 func (p *conflictPage) Path() string  { return "kv/" + p.base.Key }
@@ -558,19 +557,19 @@ func (p *conflictPage) Hints(*page.Env) []ui.Hint {
 func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
 	switch a {
 	case ui.Edit:
-		e := edit(p.theirs, p.mine)
+		e := editKey(p.theirs, p.mine)
 		e.Back = true
 		return e
 	case ui.CopyValue:
 		return page.Effect{Copy: string(p.mine), CopyLabel: "your text"}
 	case ui.Delete:
-		act := source.PutKey{Key: p.base.Key, Value: p.mine, Flags: p.theirs.Flags, Index: p.theirs.ModifyIndex}
-		e := page.ConfirmActions(env, "Overwrite key", []string{p.base.Key}, []string{"the value written at index " + format.NumberCell(p.theirs.ModifyIndex).Text + " is lost"}, act)
+		action := source.PutKey{Key: p.base.Key, Value: p.mine, Flags: p.theirs.Flags, Index: p.theirs.ModifyIndex}
+		e := page.ConfirmActions(env, "Overwrite key", []string{p.base.Key}, []string{"the value written at index " + format.NumberCell(p.theirs.ModifyIndex).Text + " is lost"}, action)
 		then := e.Then
 		e.Then = func(ans ui.DialogResult) page.Effect {
 			out := then(ans)
 			if ans.OK {
-				out = put(p.theirs, p.mine, false)
+				out = putKey(p.theirs, p.mine, false)
 				out.Back = true
 			}
 			return out
@@ -585,8 +584,8 @@ func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
 // keyPage shows one key.
 type keyPage struct {
 	key    string
-	lock   held
-	form   form
+	lock   keyLock
+	format valueFormat
 	viewer *ui.Viewer
 	y      int
 }
@@ -594,28 +593,28 @@ type keyPage struct {
 // NewKey returns the page of a key.
 func NewKey(key string) page.Page { return &keyPage{key: key, viewer: ui.NewViewer("", true)} }
 
-// Unrecorded implements Unrecorded.
+// Unrecorded implements page.Unrecorded.
 func (*keyPage) Unrecorded() {}
 
 func (p *keyPage) Path() string              { return "kv/" + p.key }
 func (p *keyPage) Title() string             { return p.key }
 func (p *keyPage) Command() string           { return shellquote.FormatCommand("kv get -detailed", p.key) }
-func (p *keyPage) Interest() source.Interest { return p.lock.interest(p.key) }
+func (p *keyPage) Interest() source.Interest { return p.lock.interestForKey(p.key) }
 func (p *keyPage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Key.Version, s.Sessions.Version}
 }
 func (p *keyPage) Grid() (ui.Grid, int, int)  { return p.viewer, 0, p.y }
-func (p *keyPage) Ready(s *source.State) bool { return keyLoaded(s, p.key) }
+func (p *keyPage) Ready(s *source.State) bool { return isKeyLoaded(s, p.key) }
 func (p *keyPage) Data(env *page.Env) any     { return keyData(&env.State.Key) }
 
 func (p *keyPage) Update(env *page.Env) {
-	p.lock = heldKey(&env.State.Key)
-	p.fill(&env.State.Key)
+	p.lock = lockForKey(&env.State.Key)
+	p.updateViewer(&env.State.Key)
 }
 
-func (p *keyPage) fill(k *source.Key) {
+func (p *keyPage) updateViewer(k *source.Key) {
 	if k.Key == p.key && k.Found {
-		p.viewer.SetText(valueText(k.Value, p.form))
+		p.viewer.SetText(formatValue(k.Value, p.format))
 	}
 }
 
@@ -626,15 +625,15 @@ func (p *keyPage) View(env *page.Env, width, height int) []string {
 	}
 	var lines []string
 	if height >= 6 {
-		lines = format.Facts(env.Theme, width, keyPairs(env, k)...)
+		lines = format.Facts(env.Theme, width, keyFacts(env, k)...)
 	}
 	lines = append(lines, page.DrawNotes(env.Theme, page.StaleNotes(env, k.Status), width)...)
 	d := page.NewDetails(env, width)
 	describeHistory(env, d, k)
-	past := format.LimitLines(d.Lines(), max(0, height-len(lines))/2)
+	history := format.LimitLines(d.Lines(), max(0, height-len(lines))/2)
 	p.y = len(lines)
-	lines = append(lines, ui.FitLineCount(p.viewer.View(env.Theme, width, max(0, height-len(lines)-len(past))), max(0, height-len(lines)-len(past)))...)
-	return append(lines, past...)
+	lines = append(lines, ui.FitLineCount(p.viewer.View(env.Theme, width, max(0, height-len(lines)-len(history))), max(0, height-len(lines)-len(history)))...)
+	return append(lines, history...)
 }
 
 func (p *keyPage) Sheet(env *page.Env) page.Sheet {
@@ -642,35 +641,35 @@ func (p *keyPage) Sheet(env *page.Env) page.Sheet {
 	if k.Key != p.key || !k.Found {
 		return page.Sheet{Note: page.JoinNotes(keyNotes(env, k, p.key))}
 	}
-	return page.Sheet{Facts: append(format.PlainFacts(keyPairs(env, k)...), ui.SplitLines(valueText(k.Value, p.form))...)}
+	return page.Sheet{Facts: append(format.PlainFacts(keyFacts(env, k)...), ui.SplitLines(formatValue(k.Value, p.format))...)}
 }
 
 func (p *keyPage) Hints(*page.Env) []ui.Hint {
-	return append(p.lock.hints(p.key), []ui.Hint{{Action: ui.Edit, Label: "edit"}, {Action: ui.Wide, Label: "text/JSON/hex"}, {Action: ui.CopyValue, Label: "copy"},
+	return append(p.lock.lockHints(p.key), []ui.Hint{{Action: ui.Edit, Label: "edit"}, {Action: ui.Wide, Label: "text/JSON/hex"}, {Action: ui.CopyValue, Label: "copy"},
 		{Action: ui.Delete, Label: "delete"}, {Action: ui.Back, Label: "back"}, {Action: ui.CopyCtl, Label: "command"},
 		{Action: ui.Rename, Label: "rename"}, {Action: ui.CopyTo, Label: "copy to"}, {Action: ui.Export, Label: "export"}}...)
 }
 
 func (p *keyPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Wide {
-		p.form = (p.form + 1) % 3
-		p.fill(&env.State.Key)
-		return page.Message(ui.Info, [...]string{"Unchanged.", "Indented if it is JSON.", "As bytes."}[p.form])
+		p.format = (p.format + 1) % 3
+		p.updateViewer(&env.State.Key)
+		return page.Message(ui.Info, [...]string{"Unchanged.", "Indented if it is JSON.", "As bytes."}[p.format])
 	}
-	if session := p.lock.by(p.key); a == ui.Open && session != "" {
+	if session := p.lock.holderSession(p.key); a == ui.Open && session != "" {
 		return page.Effect{Open: sessions.New(session, NewKey)}
 	}
 	if p.viewer.Do(a) {
 		return page.Effect{}
 	}
-	if e, ok := onSubtree(env, a, subtree{key: p.key}); ok {
+	if e, ok := doSubtreeAction(env, a, subtree{key: p.key}); ok {
 		return e
 	}
-	return onKey(env, a, p.key)
+	return doKeyAction(env, a, p.key)
 }
 
 // SelectedObject implements Chooser.
-func (p *keys) SelectedObject() (object.Object, bool) {
+func (p *treePage) SelectedObject() (object.Object, bool) {
 	n, ok := p.tree.Selected()
 	return object.FromKey(n.ID), ok
 }
@@ -679,6 +678,6 @@ func (p *keys) SelectedObject() (object.Object, bool) {
 func (p *keyPage) SelectedObject() (object.Object, bool) { return object.FromKey(p.key), true }
 
 var (
-	_ = []page.ObjectSelector{(*keys)(nil), (*keyPage)(nil)}
-	_ = page.Searcher((*keys)(nil))
+	_ = []page.ObjectSelector{(*treePage)(nil), (*keyPage)(nil)}
+	_ = page.Searcher((*treePage)(nil))
 )

@@ -20,78 +20,78 @@ const maxKeys = 1000
 
 // subtree is a key, or all keys with a prefix, as the object of an action.
 type subtree struct {
-	key   string
-	below bool
+	key      string
+	isPrefix bool
 }
 
 func (s subtree) String() string {
-	if s.below {
+	if s.isPrefix {
 		return "all below " + s.key
 	}
 	return s.key
 }
 
-func (s subtree) within(most int) source.KeyRange {
-	return source.KeyRange{Key: s.key, Recurse: s.below, Limit: most}
+func (s subtree) toRange(limit int) source.KeyRange {
+	return source.KeyRange{Key: s.key, Recurse: s.isPrefix, Limit: limit}
 }
 
-// onSubtree executes an action that keys and prefixes support. It returns false for other actions.
-func onSubtree(env *page.Env, a ui.Action, s subtree) (e page.Effect, ok bool) {
+// doSubtreeAction executes an action that keys and prefixes support. It returns false for other actions.
+func doSubtreeAction(env *page.Env, a ui.Action, s subtree) (e page.Effect, ok bool) {
 	switch a {
 	case ui.Rename, ui.CopyTo:
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason), true
 		}
-		return copying{from: s, move: a == ui.Rename}.ask(env), true
+		return copyOperation{from: s, move: a == ui.Rename}.promptForTarget(env), true
 	case ui.Compare:
-		return compareWith(env, s), true
+		return promptForCompare(env, s), true
 	case ui.Export:
-		return export(s), true
+		return promptForExport(s), true
 	default:
 		return page.Effect{}, false
 	}
 }
 
-// copying copies or renames a key or all keys with a prefix. It has the rules of ctl kv cp and mv:
-// it reads everything before the first write, and only writes keys that have not changed since.
-type copying struct {
+// copyOperation copies or renames a key or all keys with a prefix. Like ctl kv cp and mv, it reads everything before
+// the first write, and only writes keys that have not changed since.
+type copyOperation struct {
 	from subtree
 	to   string
 	move bool
 }
 
-func (t copying) verb() string {
+func (t copyOperation) actionVerb() string {
 	if t.move {
 		return "Rename"
 	}
 	return "Copy"
 }
 
-// ask asks for the new name, then reads the keys at both places.
-func (t copying) ask(env *page.Env) page.Effect {
+// promptForTarget prompts for the new name, then reads the source and target keys.
+func (t copyOperation) promptForTarget(env *page.Env) page.Effect {
 	hint := "The other name. You will see first what is there already."
-	if t.from.below {
+	if t.from.isPrefix {
 		hint = "The prefix that stands in its place, most often ending in a slash. You will see first what is there already."
 	}
-	ask := &ui.InputDialog{Question: t.verb() + " " + t.from.String() + " to", Hint: hint, Validate: t.validate}
-	ask.Input.Set(t.from.key)
-	return page.Effect{Dialog: ask, Then: func(a ui.DialogResult) page.Effect {
+	prompt := &ui.InputDialog{Question: t.actionVerb() + " " + t.from.String() + " to", Hint: hint, Validate: t.validateTarget}
+	prompt.Input.Set(t.from.key)
+	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
 			return page.Message(ui.Info, "Nothing was done.")
 		}
 		t.to = a.Text
-		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{t.from.within(maxKeys), subtree{t.to, t.from.below}.within(maxKeys)},
+		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{t.from.toRange(maxKeys), subtree{t.to, t.from.isPrefix}.toRange(maxKeys)},
 			Then: func(read [][]source.Key, err error) page.Effect {
 				if err != nil {
 					return page.Message(ui.Critical, "Nothing was changed: "+err.Error())
 				}
-				return t.confirm(env, read[0], read[1])
+				return t.confirmPlan(env, read[0], read[1])
 			}}}
 	}}
 }
 
-// validate returns an error message for an invalid new name, or "".
-func (t copying) validate(to string) string {
+// validateTarget returns an error message for an invalid new name, or "".
+func (t copyOperation) validateTarget(to string) string {
 	switch from := t.from.key; {
 	case to == "":
 		return "Enter a name; esc cancels."
@@ -99,49 +99,49 @@ func (t copying) validate(to string) string {
 		return "A key does not begin with a slash."
 	case to == from:
 		return "This is already its name; esc cancels."
-	case t.from.below && (strings.HasPrefix(to, from) || strings.HasPrefix(from, to)):
+	case t.from.isPrefix && (strings.HasPrefix(to, from) || strings.HasPrefix(from, to)):
 		return "One prefix contains the other: move the keys to a third prefix first."
 	}
 	return ""
 }
 
-// confirm asks for confirmation, with all effects.
-func (t copying) confirm(env *page.Env, sources, there []source.Key) page.Effect {
+// confirmPlan prompts for confirmation, listing the full impact.
+func (t copyOperation) confirmPlan(env *page.Env, sources, existing []source.Key) page.Effect {
 	if len(sources) == 0 {
 		return page.Message(ui.Warning, "There are no longer any keys at "+t.from.key+"; nothing was done.")
 	}
-	p := t.plan(sources, there)
+	p := t.buildPlan(sources, existing)
 	if len(p.steps) == 0 {
 		return page.Message(ui.Info, "Nothing to do: "+format.Plural(p.same, "key")+" at "+t.to+" already, with the same values.")
 	}
-	blast := []string{format.Plural(len(sources), "key") + ", " + size(p.bytes)}
+	impact := []string{format.Plural(len(sources), "key") + ", " + formatByteSize(p.bytes)}
 	if p.same > 0 {
-		blast = append(blast, format.Plural(p.same, "key")+" with the same value already")
+		impact = append(impact, format.Plural(p.same, "key")+" with the same value already")
 	}
 	if len(p.overwritten) > 0 {
-		blast = append(blast, format.Plural(len(p.overwritten), "key")+" overwritten: "+firstKeys(p.overwritten))
+		impact = append(impact, format.Plural(len(p.overwritten), "key")+" overwritten: "+summarizeKeys(p.overwritten))
 	}
 	if p.locked > 0 && t.move {
-		blast = append(blast, format.Plural(p.locked, "key")+" locked by a session, which loses the lock")
+		impact = append(impact, format.Plural(p.locked, "key")+" locked by a session, which loses the lock")
 	}
-	blast = append(blast, "keys are written one by one; it stops at the first one that has been changed meanwhile")
+	impact = append(impact, "keys are written one by one; it stops at the first one that has been changed meanwhile")
 	to, done := " to "+t.to, "copied"
 	if t.move {
 		done = "renamed"
 	}
-	verb := t.verb()
-	act := source.WriteKeys{Description: strings.ToLower(verb) + " " + t.from.String() + to, Steps: p.steps, CommandLine: t.command(p),
+	verb := t.actionVerb()
+	action := source.WriteKeys{Description: strings.ToLower(verb) + " " + t.from.String() + to, Steps: p.steps, CommandLine: t.cliCommand(p),
 		SuccessText: format.Plural(len(sources), "key") + " " + done + to}
-	return page.ConfirmActions(env, verb, p.lines, blast, act)
+	return page.ConfirmActions(env, verb, p.lines, impact, action)
 }
 
-// command returns the equivalent ctl command.
-func (t copying) command(p movePlan) string {
+// cliCommand returns the equivalent ctl command.
+func (t copyOperation) cliCommand(p copyPlan) string {
 	command := "kv cp"
 	if t.move {
 		command = "kv mv"
 	}
-	if t.from.below {
+	if t.from.isPrefix {
 		command += " -recurse"
 	}
 	if len(p.overwritten) > 0 || t.move && p.locked > 0 {
@@ -150,8 +150,8 @@ func (t copying) command(p movePlan) string {
 	return shellquote.FormatCommand(command, t.from.key, t.to)
 }
 
-// movePlan contains the effects of a copying.
-type movePlan struct {
+// copyPlan contains the steps and the impact of a copyOperation.
+type copyPlan struct {
 	steps       []source.KeyStep
 	lines       []string // "from -> to" for each key
 	overwritten []string // existing keys with another value
@@ -160,9 +160,9 @@ type movePlan struct {
 	bytes       int
 }
 
-func (t copying) plan(sources, there []source.Key) movePlan {
-	at := byName(there)
-	var p movePlan
+func (t copyOperation) buildPlan(sources, existing []source.Key) copyPlan {
+	at := indexKeysByName(existing)
+	var p copyPlan
 	for _, k := range sources {
 		to := t.to + strings.TrimPrefix(k.Key, t.from.key)
 		s := source.KeyStep{To: to, Value: k.Value, Flags: k.Flags}
@@ -171,7 +171,7 @@ func (t copying) plan(sources, there []source.Key) movePlan {
 		}
 		if old, ok := at[to]; ok {
 			s.Index = old.ModifyIndex
-			if same(old, k.Value, k.Flags) {
+			if hasValueAndFlags(old, k.Value, k.Flags) {
 				s.To = ""
 				p.same++
 			} else {
@@ -190,7 +190,7 @@ func (t copying) plan(sources, there []source.Key) movePlan {
 	return p
 }
 
-func byName(keys []source.Key) map[string]source.Key {
+func indexKeysByName(keys []source.Key) map[string]source.Key {
 	out := make(map[string]source.Key, len(keys))
 	for _, k := range keys {
 		out[k.Key] = k
@@ -198,20 +198,20 @@ func byName(keys []source.Key) map[string]source.Key {
 	return out
 }
 
-func same(k source.Key, value []byte, flags uint64) bool {
+func hasValueAndFlags(k source.Key, value []byte, flags uint64) bool {
 	return bytes.Equal(k.Value, value) && k.Flags == flags
 }
 
-// firstKeys names at most three keys.
-func firstKeys(keys []string) string {
+// summarizeKeys names at most three keys.
+func summarizeKeys(keys []string) string {
 	if n := len(keys); n > 3 {
 		return fmt.Sprintf("%s and %d more", strings.Join(keys[:3], ", "), n-3)
 	}
 	return strings.Join(keys, ", ")
 }
 
-// size formats a number of bytes.
-func size(n int) string {
+// formatByteSize formats a number of bytes.
+func formatByteSize(n int) string {
 	const k = 1 << 10
 	switch {
 	case n < 10*k:
@@ -222,18 +222,18 @@ func size(n int) string {
 	return strconv.Itoa(n/k/k) + " MiB"
 }
 
-// deleteKeys asks for confirmation, with the number of keys, and deletes the prefixes and keys.
+// deleteKeys prompts for confirmation, with the number of keys, and deletes the prefixes and keys.
 func deleteKeys(env *page.Env, all []subtree, unmark func()) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	// Keys below a prefix that is also deleted are not counted twice.
 	all = slices.DeleteFunc(slices.Clone(all), func(s subtree) bool {
-		return slices.ContainsFunc(all, func(p subtree) bool { return p.below && p != s && strings.HasPrefix(s.key, p.key) })
+		return slices.ContainsFunc(all, func(p subtree) bool { return p.isPrefix && p != s && strings.HasPrefix(s.key, p.key) })
 	})
 	ranges := make([]source.KeyRange, len(all))
 	for i, s := range all {
-		ranges[i] = source.KeyRange{Key: s.key, Recurse: s.below, NamesOnly: s.below}
+		ranges[i] = source.KeyRange{Key: s.key, Recurse: s.isPrefix, NamesOnly: s.isPrefix}
 	}
 	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
@@ -244,8 +244,8 @@ func deleteKeys(env *page.Env, all []subtree, unmark func()) page.Effect {
 }
 
 func confirmDelete(env *page.Env, all []subtree, read [][]source.Key, unmark func()) page.Effect {
-	var objects, blast, examples []string
-	var acts []source.Action
+	var objects, impact, examples []string
+	var actions []source.Action
 	count := 0
 	for i, s := range all {
 		n := len(read[i])
@@ -253,13 +253,13 @@ func confirmDelete(env *page.Env, all []subtree, read [][]source.Key, unmark fun
 			continue // deleted meanwhile
 		}
 		count += n
-		if !s.below {
+		if !s.isPrefix {
 			objects = append(objects, s.key)
-			acts = append(acts, source.DeleteKey{Key: s.key, Index: read[i][0].ModifyIndex})
+			actions = append(actions, source.DeleteKey{Key: s.key, Index: read[i][0].ModifyIndex})
 			continue
 		}
 		objects = append(objects, s.key+" ("+format.Plural(n, "key")+")")
-		acts = append(acts, source.DeleteTree{Prefix: s.key, Count: n})
+		actions = append(actions, source.DeleteTree{Prefix: s.key, Count: n})
 		for _, k := range read[i] {
 			examples = append(examples, k.Key)
 		}
@@ -267,15 +267,15 @@ func confirmDelete(env *page.Env, all []subtree, read [][]source.Key, unmark fun
 	if count == 0 {
 		return page.Message(ui.Warning, "There are no longer any keys at "+all[0].key+"; nothing was done.")
 	}
-	blast = append(blast, format.Plural(count, "key")+" in all; not if that has changed meanwhile")
+	impact = append(impact, format.Plural(count, "key")+" in all; not if that has changed meanwhile")
 	if len(examples) > 0 {
-		blast = append(blast, firstKeys(examples))
+		impact = append(impact, summarizeKeys(examples))
 	}
 	verb := "Delete all keys below"
-	if len(all) > 1 || !all[0].below {
+	if len(all) > 1 || !all[0].isPrefix {
 		verb = "Delete"
 	}
-	e := page.ConfirmActions(env, verb, objects, blast, acts...)
+	e := page.ConfirmActions(env, verb, objects, impact, actions...)
 	e.Unselect = unmark
 	return e
 }

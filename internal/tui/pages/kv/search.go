@@ -10,13 +10,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// maxOpened is the maximum number of branches that a search opens, because each open branch is
-// followed.
+// maxOpened is the maximum number of branches that a search opens, because each open branch is watched.
 const maxOpened = 20
 
 // Search implements page.Searcher: it reads the names of all keys, opens the branches that contain
 // matches, and selects the first match.
-func (p *keys) Search(*page.Env) page.Effect {
+func (p *treePage) Search(*page.Env) page.Effect {
 	text := p.tree.Filter()
 	f := ui.ParseFilter(text)
 	if f.IsEmpty() {
@@ -30,12 +29,12 @@ func (p *keys) Search(*page.Env) page.Effect {
 			case p.tree.Filter() != text:
 				return page.Effect{} // the filter has changed meanwhile
 			}
-			return p.open(matches(f, read[0]))
+			return p.revealMatches(matchingPaths(f, read[0]))
 		}}}
 }
 
-// matches returns the keys and branches that match a filter, without those inside a matching branch.
-func matches(f ui.Filter, all []source.Key) []string {
+// matchingPaths returns the keys and branches that match a filter, without those inside a matching branch.
+func matchingPaths(f ui.Filter, all []source.Key) []string {
 	var out []string
 	title := func(int) string { return "key" }
 	for _, k := range all {
@@ -55,9 +54,9 @@ func matches(f ui.Filter, all []source.Key) []string {
 	return out
 }
 
-// open selects the first match and opens the branches above all of them. A single match is opened,
+// revealMatches selects the first match and opens the branches above all of them. A single match is opened,
 // too.
-func (p *keys) open(found []string) page.Effect {
+func (p *treePage) revealMatches(found []string) page.Effect {
 	if len(found) == 0 {
 		return page.Message(ui.Info, "No key matches.")
 	}
@@ -85,11 +84,11 @@ func (p *keys) open(found []string) page.Effect {
 }
 
 // branchesAbove returns the branches that contain a key or branch, the outermost first.
-func branchesAbove(at string) []string {
+func branchesAbove(path string) []string {
 	var out []string
-	for i := range len(at) - 1 {
-		if at[i] == '/' {
-			out = append(out, at[:i+1])
+	for i := range len(path) - 1 {
+		if path[i] == '/' {
+			out = append(out, path[:i+1])
 		}
 	}
 	return out

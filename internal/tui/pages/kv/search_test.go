@@ -20,7 +20,7 @@ func TestSearchOpensMatches(t *testing.T) {
 		{"no filter", "", "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := NewTree("").(*keys)
+			p := NewTree("").(*treePage)
 			children := map[string][]source.Child{"": {{Key: "app/", Dir: true}, {Key: "db/", Dir: true}, {Key: "other"}},
 				"app/": {{Key: "app/live/", Dir: true}, {Key: "app/test/", Dir: true}}}
 			s := &source.State{KV: source.KV{Levels: map[string]*source.Level{}}}

@@ -8,47 +8,48 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// call is the result for calls from one service to another.
-type call struct {
-	// From and To are services; hclfile.AllServices stands for those that no other call of the list names.
+// connection is the authorization result for traffic from one service to another.
+type connection struct {
+	// From and To are services; source.AllServices stands for those that no other connection in the list names.
 	From, To string
-	// Peer is the cluster of From, or "" for this one.
+	// Peer is the cluster of From, or "" for the local cluster.
 	Peer string `json:",omitempty"`
-	// Result is hclfile.Allow, hclfile.Deny, or "" if permissions decide about each HTTP request, or if it is unknown.
+	// Result is source.Allow, source.Deny, or "" if L7 permissions decide per HTTP request or the result is unknown.
 	Result string
-	// Intention is the one that decides, or nil if the default of the cluster does.
+	// Intention is the matching intention, or nil if the cluster's default applies.
 	Intention *source.MeshObject `json:",omitempty"`
 	others    bool               // From or To are all other services, and there are some
-	// known is nil if the agent only knows the intentions.
-	known *source.Flow
+	// reported is the connection in the agent's topology, or nil if the agent only knows the intentions.
+	reported *source.Flow
 }
 
-// callsTo returns who may call a service. The last element is the result for all other services of this cluster, unless
-// intentions for services of peers follow.
-func callsTo(m *source.Mesh, service string) []*call {
-	return decide(m, call{From: source.AllServices, To: service}, func(i *source.Intention) (c call, ok bool) {
-		return call{From: i.Source, To: service, Peer: i.Peer}, covers(i.Destination, service)
+// inboundConnections returns the results for traffic to service. The last element is the result for all other local
+// services, unless intentions for peer services come after it.
+func inboundConnections(m *source.Mesh, service string) []*connection {
+	return evaluateIntentions(m, connection{From: source.AllServices, To: service}, func(i *source.Intention) (c connection, ok bool) {
+		return connection{From: i.Source, To: service, Peer: i.Peer}, matchesService(i.Destination, service)
 	})
 }
 
-// callsFrom returns which other services a service may call.
-func callsFrom(m *source.Mesh, service string) []*call {
-	return decide(m, call{From: service, To: source.AllServices}, func(i *source.Intention) (c call, ok bool) {
-		return call{From: service, To: i.Destination}, i.Peer == "" && covers(i.Source, service) && i.Destination != service
+// outboundConnections returns the results for traffic from service to other services.
+func outboundConnections(m *source.Mesh, service string) []*connection {
+	return evaluateIntentions(m, connection{From: service, To: source.AllServices}, func(i *source.Intention) (c connection, ok bool) {
+		return connection{From: service, To: i.Destination}, i.Peer == "" && matchesService(i.Source, service) && i.Destination != service
 	})
 }
 
-// covers reports whether a name in an intention stands for a service.
-func covers(name, service string) bool { return name == source.AllServices || name == service }
+// matchesService reports whether a name in an intention matches service.
+func matchesService(name, service string) bool { return name == source.AllServices || name == service }
 
-// decide returns the results for the calls to which intentions apply, and for rest. applies returns the calls of an
-// intention. Intentions of lower precedence have no effect on calls that others decide about.
-func decide(m *source.Mesh, rest call, applies func(*source.Intention) (c call, ok bool)) []*call {
-	var out []*call
+// evaluateIntentions returns the results for the connections that intentions match, and for fallback. applies returns
+// an intention's connection. Lower-precedence intentions have no effect on connections that another intention has
+// already decided.
+func evaluateIntentions(m *source.Mesh, fallback connection, applies func(*source.Intention) (c connection, ok bool)) []*connection {
+	var out []*connection
 	type pair struct{ from, to, peer string }
 	seen := map[pair]bool{}
-	add := func(c call) {
-		all := pair{rest.From, rest.To, c.Peer}
+	add := func(c connection) {
+		all := pair{fallback.From, fallback.To, c.Peer}
 		if one := (pair{c.From, c.To, c.Peer}); !seen[one] && !seen[all] {
 			c.others = one == all && len(out) > 0
 			seen[one] = true
@@ -61,13 +62,13 @@ func decide(m *source.Mesh, rest call, applies func(*source.Intention) (c call, 
 			add(c)
 		}
 	}
-	rest.Result = m.Default
-	add(rest)
+	fallback.Result = m.Default
+	add(fallback)
 	return out
 }
 
-// sentence describes the result.
-func (c *call) sentence() string {
+// describeDecision describes the result in a sentence.
+func (c *connection) describeDecision() string {
 	services := "services"
 	if c.others {
 		services = "other services"
@@ -76,41 +77,41 @@ func (c *call) sentence() string {
 	if c.Peer != "" {
 		of = " of the cluster " + c.Peer
 	}
-	from, to, may := c.From+of, c.To, " may call "
+	from, to, verb := c.From+of, c.To, " may call "
 	if c.Result == source.Deny {
-		may = " may not call "
+		verb = " may not call "
 	}
 	if c.From == source.AllServices {
 		from = "All " + services + of
 		if c.Result == source.Deny {
-			from, may = "No "+strings.TrimSuffix(services, "s")+of, " may call "
+			from, verb = "No "+strings.TrimSuffix(services, "s")+of, " may call "
 		}
 	}
 	if c.To == source.AllServices {
 		to = "all " + services
 		if c.Result == source.Deny {
-			to, may = "any "+strings.TrimSuffix(services, "s"), " may not call "
+			to, verb = "any "+strings.TrimSuffix(services, "s"), " may not call "
 		}
 	}
 	switch {
 	case c.Result != "":
-		return from + may + to + "."
+		return from + verb + to + "."
 	case c.Intention == nil:
-		return from + may + to + " if the default of the cluster allows it."
+		return from + verb + to + " if the default of the cluster allows it."
 	}
-	return from + may + to + " with the requests that the permissions of the intention allow."
+	return from + verb + to + " with the requests that the permissions of the intention allow."
 }
 
-// reason returns what decides.
-func (c *call) reason() string {
+// decidedBy returns the name of the matching intention, or "default".
+func (c *connection) decidedBy() string {
 	if c.Intention == nil {
 		return "default"
 	}
 	return c.Intention.Name
 }
 
-// result describes the action of an intention, or of the default.
-func result(action string, permissions int) ui.Cell {
+// decisionCell returns the cell for an intention's action or the default action.
+func decisionCell(action string, permissions int) ui.Cell {
 	switch {
 	case action == source.Allow:
 		return ui.Cell{Text: "allowed", Level: ui.Passing, Glyph: true}
@@ -122,9 +123,9 @@ func result(action string, permissions int) ui.Cell {
 	return ui.Cell{Text: "unknown", Level: ui.Unknown, Glyph: true}
 }
 
-func (c *call) cell() ui.Cell {
+func (c *connection) resultCell() ui.Cell {
 	if c.Intention == nil {
-		return result(c.Result, 0)
+		return decisionCell(c.Result, 0)
 	}
-	return result(c.Result, c.Intention.Intention.Permissions)
+	return decisionCell(c.Result, c.Intention.Intention.Permissions)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// rule returns an intention such as "web => db" or, for a source in another cluster, "web@east => db".
-func rule(text, action string, precedence int) *source.MeshObject {
+// newIntention returns an intention such as "web => db" or, for a source in another cluster, "web@east => db".
+func newIntention(text, action string, precedence int) *source.MeshObject {
 	from, to, _ := strings.Cut(text, " => ")
 	from, peer, _ := strings.Cut(from, "@")
 	i := &source.Intention{Source: from, Peer: peer, Destination: to, Action: action, Precedence: precedence}
@@ -20,7 +20,7 @@ func rule(text, action string, precedence int) *source.MeshObject {
 	return &source.MeshObject{Kind: source.KindIntention, Name: text, Intention: i}
 }
 
-func TestCalls(t *testing.T) {
+func TestConnectionDecisions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name      string
@@ -33,13 +33,13 @@ func TestCalls(t *testing.T) {
 		{"unknown default", nil, "", []string{"All services may call db if the default of the cluster allows it.", "db may call all services if the default of the cluster allows it."}},
 		{
 			"an intention for all sources hides those of lower precedence",
-			[]*source.MeshObject{rule("web => db", source.Allow, 9), rule("* => db", source.Deny, 8), rule("api => *", source.Allow, 6), rule("* => *", source.Allow, 5)},
+			[]*source.MeshObject{newIntention("web => db", source.Allow, 9), newIntention("* => db", source.Deny, 8), newIntention("api => *", source.Allow, 6), newIntention("* => *", source.Allow, 5)},
 			source.Deny,
 			[]string{"web may call db.", "No other service may call db.", "db may call all services."},
 		},
 		{
 			"permissions",
-			[]*source.MeshObject{rule("web => db", "", 9), rule("db => api", source.Deny, 9)},
+			[]*source.MeshObject{newIntention("web => db", "", 9), newIntention("db => api", source.Deny, 9)},
 			source.Allow,
 			[]string{
 				"web may call db with the requests that the permissions of the intention allow.", "All other services may call db.",
@@ -48,7 +48,7 @@ func TestCalls(t *testing.T) {
 		},
 		{
 			"services of another cluster",
-			[]*source.MeshObject{rule("web@east => db", source.Allow, 9), rule("*@east => db", source.Deny, 8), rule("db@east => api", source.Deny, 9)},
+			[]*source.MeshObject{newIntention("web@east => db", source.Allow, 9), newIntention("*@east => db", source.Deny, 8), newIntention("db@east => api", source.Deny, 9)},
 			source.Deny,
 			[]string{"web of the cluster east may call db.", "No other service of the cluster east may call db.", "No other service may call db.", "db may not call any service."},
 		},
@@ -57,8 +57,8 @@ func TestCalls(t *testing.T) {
 			t.Parallel()
 			m := &source.Mesh{Intentions: c.rules, Default: c.byDefault}
 			var got []string
-			for _, call := range append(callsTo(m, "db"), callsFrom(m, "db")...) {
-				got = append(got, call.sentence())
+			for _, conn := range append(inboundConnections(m, "db"), outboundConnections(m, "db")...) {
+				got = append(got, conn.describeDecision())
 			}
 			if g, w := strings.Join(got, "\n"), strings.Join(c.want, "\n"); g != w {
 				t.Errorf("got:\n%s\nwant:\n%s", g, w)
@@ -67,8 +67,9 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// TestCallsAreDecidedAsByServers compares random intentions with the decisions of the servers, for each pair of services.
-func TestCallsAreDecidedAsByServers(t *testing.T) {
+// TestDecisionsMatchServers compares the results for random intentions with the servers' decisions, for each pair of
+// services.
+func TestDecisionsMatchServers(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // the same cases in each run
 	names := []string{"a", "b", "c", "d", source.AllServices}
@@ -94,18 +95,18 @@ func TestCallsAreDecidedAsByServers(t *testing.T) {
 		}
 		intention.Sort(rules.Intentions)
 		for _, i := range rules.Intentions {
-			m.Intentions = append(m.Intentions, rule(i.SourceName+" => "+i.DestinationName, i.Action, i.Precedence))
+			m.Intentions = append(m.Intentions, newIntention(i.SourceName+" => "+i.DestinationName, i.Action, i.Precedence))
 		}
 		for _, from := range names[:4] {
 			for _, to := range names[:4] {
 				want := source.Deny
-				if relevant := (&intention.Rules{Allow: rules.Allow, Intentions: covering(rules.Intentions, to)}); relevant.AuthorizeConnection(from).Allow {
+				if relevant := (&intention.Rules{Allow: rules.Allow, Intentions: intentionsForDestination(rules.Intentions, to)}); relevant.AuthorizeConnection(from).Allow {
 					want = source.Allow
 				}
-				if got := resultFor(callsTo(m, to), from, to); got != want {
+				if got := resultFor(inboundConnections(m, to), from, to); got != want {
 					t.Fatalf("calls to %s from %s: got %s, want %s with %+v", to, from, got, want, rules)
 				}
-				if got := resultFor(callsFrom(m, from), from, to); from != to && got != want {
+				if got := resultFor(outboundConnections(m, from), from, to); from != to && got != want {
 					t.Fatalf("calls from %s to %s: got %s, want %s with %+v", from, to, got, want, rules)
 				}
 			}
@@ -113,8 +114,7 @@ func TestCallsAreDecidedAsByServers(t *testing.T) {
 	}
 }
 
-// covering returns the intentions for calls to a service.
-func covering(all []intention.Intention, service string) (out []intention.Intention) {
+func intentionsForDestination(all []intention.Intention, service string) (out []intention.Intention) {
 	for _, i := range all {
 		if intention.NameMatches(i.DestinationName, service) {
 			out = append(out, i)
@@ -123,12 +123,12 @@ func covering(all []intention.Intention, service string) (out []intention.Intent
 	return out
 }
 
-// resultFor returns the result in a list: that for both services, or that for all others.
-func resultFor(calls []*call, from, to string) string {
-	for _, c := range calls {
+// resultFor returns the result for the pair of services in a list, or else the result for all others.
+func resultFor(connections []*connection, from, to string) string {
+	for _, c := range connections {
 		if c.From == from && c.To == to {
 			return c.Result
 		}
 	}
-	return calls[len(calls)-1].Result
+	return connections[len(connections)-1].Result
 }

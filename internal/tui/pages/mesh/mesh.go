@@ -1,5 +1,5 @@
-// Package mesh contains the page of the service mesh: intentions, which decide who may call whom, and configuration
-// entries; and the page of the calls to and from one service.
+// Package mesh contains the service mesh page, which lists intentions and config entries, and the page of one service's
+// inbound and outbound connections.
 package mesh
 
 import (
@@ -13,18 +13,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// objects lists intentions and configuration entries.
-type objects struct{ page.List[source.MeshObject] }
+// meshPage lists intentions and configuration entries.
+type meshPage struct{ page.List[source.MeshObject] }
 
-// New returns the page, or that of the calls to and from a service.
+// New returns the mesh page or, if service is not empty, the page of that service's connections.
 func New(service string) page.Page {
 	if service != "" {
-		return newCalls(service)
+		return newConnectionsPage(service)
 	}
-	p := &objects{}
+	p := &meshPage{}
 	p.SectionStatus = func(s *source.State) source.Status { return s.Mesh.Status }
-	p.Facts, p.FactsMinHeight = facts, 10
-	p.Details = describe
+	p.Facts, p.FactsMinHeight = meshFacts, 10
+	p.Details = describeObject
 	p.Table = ui.NewTable(func(o *source.MeshObject) string { return o.Kind + "/" + o.Name },
 		ui.Column[source.MeshObject]{Title: "Kind", Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
 		ui.Column[source.MeshObject]{Title: "Name", Max: 80, Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Name} }},
@@ -32,7 +32,7 @@ func New(service string) page.Page {
 			if o.Intention == nil {
 				return ui.Cell{}
 			}
-			return result(o.Intention.Action, o.Intention.Permissions)
+			return decisionCell(o.Intention.Action, o.Intention.Permissions)
 		}},
 		ui.Column[source.MeshObject]{Title: "Precedence", Drop: 3, Right: true, Cell: func(o *source.MeshObject) ui.Cell {
 			if o.Intention == nil {
@@ -45,8 +45,8 @@ func New(service string) page.Page {
 	return p
 }
 
-// facts describes the whole list.
-func facts(env *page.Env) []string {
+// meshFacts describes the whole list.
+func meshFacts(env *page.Env) []string {
 	m := &env.State.Mesh
 	if len(m.Rows) == 0 {
 		return nil
@@ -58,27 +58,27 @@ func facts(env *page.Env) []string {
 		}
 	}
 	out := []string{"intentions", strconv.Itoa(len(m.Intentions)), "that deny", strconv.Itoa(denied),
-		"other entries", strconv.Itoa(len(m.Rows) - len(m.Intentions)), "default", result(m.Default, 0).Text}
+		"other entries", strconv.Itoa(len(m.Rows) - len(m.Intentions)), "default", decisionCell(m.Default, 0).Text}
 	if m.Missing != nil {
 		out = append(out, "not complete", m.Missing.Text)
 	}
 	return out
 }
 
-// describe adds who may call the service of an object, and the whole object.
-func describe(env *page.Env, o *source.MeshObject, d *page.Details) {
+// describeObject adds the connections of an object's service, and the whole object.
+func describeObject(env *page.Env, o *source.MeshObject, d *page.Details) {
 	d.SetTitle(o.Kind + " " + o.Name)
 	if service := serviceOf(o); service != "" {
-		for _, c := range slices.Concat(callsTo(&env.State.Mesh, service), callsFrom(&env.State.Mesh, service)) {
-			d.AddStatus(c.cell().Level, c.sentence())
+		for _, c := range slices.Concat(inboundConnections(&env.State.Mesh, service), outboundConnections(&env.State.Mesh, service)) {
+			d.AddStatus(c.resultCell().Level, c.describeDecision())
 		}
 	}
-	settings(o, d)
+	addObjectYAML(o, d)
 }
 
-// settings adds the whole object, below the command that shows it.
-func settings(o *source.MeshObject, d *page.Details) {
-	d.AddText(ui.Faint, "# "+command(o))
+// addObjectYAML adds the whole object, below the command that shows it.
+func addObjectYAML(o *source.MeshObject, d *page.Details) {
+	d.AddText(ui.Faint, "# "+readCommand(o))
 	for line := range strings.Lines(page.FormatYAML(o)) {
 		d.AddText(ui.None, strings.TrimRight(line, "\n"))
 	}
@@ -98,24 +98,24 @@ func serviceOf(o *source.MeshObject) string {
 }
 
 // Path, Title and the following methods implement page.Page.
-func (p *objects) Path() string  { return "mesh" }
-func (p *objects) Title() string { return "Mesh" }
+func (p *meshPage) Path() string  { return "mesh" }
+func (p *meshPage) Title() string { return "Mesh" }
 
 // Command returns the command that lists objects like the selected one.
-func (p *objects) Command() string {
+func (p *meshPage) Command() string {
 	if o, ok := p.Table.Selected(); ok && o.Intention == nil {
 		return "ctl config list -kind=" + o.Kind
 	}
 	return "ctl intention list"
 }
 
-func (p *objects) Interest() source.Interest          { return source.Interest{Sections: source.SectionMesh} }
-func (p *objects) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Mesh.Version} }
+func (p *meshPage) Interest() source.Interest          { return source.Interest{Sections: source.SectionMesh} }
+func (p *meshPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Mesh.Version} }
 
 // Unrecorded implements page.Unrecorded.
-func (*objects) Unrecorded() {}
+func (*meshPage) Unrecorded() {}
 
-func (p *objects) Update(env *page.Env) {
+func (p *meshPage) Update(env *page.Env) {
 	empty := "ctl intention create and ctl config write create them"
 	if missing := env.State.Mesh.Missing; missing != nil {
 		empty = "More cannot be listed: " + missing.Text
@@ -124,40 +124,40 @@ func (p *objects) Update(env *page.Env) {
 	p.Table.Set(env.State.Mesh.Rows)
 }
 
-func (p *objects) Data(*page.Env) any {
+func (p *meshPage) Data(*page.Env) any {
 	if all := p.VisibleRows(); all != nil {
 		return all
 	}
 	return []*source.MeshObject{}
 }
 
-func (p *objects) Hints(*page.Env) []ui.Hint {
+func (p *meshPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "calls of the service"}, {Action: ui.ShowYAML, Label: "all settings"}, {Action: ui.Find, Label: "filter"},
 		{Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *objects) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *meshPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(o *source.MeshObject) page.Effect {
 		switch a {
 		case ui.Open:
 			if service := serviceOf(o); service != "" {
-				return page.Effect{Open: newCalls(service)}
+				return page.Effect{Open: newConnectionsPage(service)}
 			}
 			return page.OpenAsText(o.Kind+" "+o.Name, o, ui.ShowYAML)
 		case ui.CopyCtl:
-			return page.Effect{Copy: command(o), CopyLabel: "command"}
+			return page.Effect{Copy: readCommand(o), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}
 	})
 }
 
-// command returns the command that shows an object.
-func command(o *source.MeshObject) string {
+// readCommand returns the command that shows an object.
+func readCommand(o *source.MeshObject) string {
 	switch i := o.Intention; {
 	case i == nil:
 		return source.QuoteCommandLine([]string{"ctl", "config", "read", "-kind=" + o.Kind, "-name=" + o.Name})
-	case i.Peer != "": // ctl intention get only finds those for services of this cluster
+	case i.Peer != "": // ctl intention get only finds intentions with a local source
 		return source.QuoteCommandLine([]string{"ctl", "config", "read", "-kind=service-intentions", "-name=" + i.Destination})
 	default:
 		return shellquote.FormatCommand("intention get", i.Source, i.Destination)

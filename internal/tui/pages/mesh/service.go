@@ -14,21 +14,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// serviceCalls lists who calls a service and which services it calls, with the conditions that the calls do not meet. For an
-// agent that only knows the intentions, it lists who may call whom.
-type serviceCalls struct {
-	page.List[call]
+// connectionsPage lists a service's downstreams and upstreams, with the conditions that each connection does not meet.
+// If the agent only knows the intentions, it lists what they allow.
+type connectionsPage struct {
+	page.List[connection]
 	service string
 }
 
-func newCalls(service string) page.Page {
-	p := &serviceCalls{service: service}
+func newConnectionsPage(service string) page.Page {
+	p := &connectionsPage{service: service}
 	p.Subject = page.NewSubject("calls", "", "service:read")
-	p.SectionStatus, p.Facts, p.FactsMinHeight = p.status, p.facts, 10
-	p.IsProblem = func(c *call) bool {
-		return c.known != nil && c.known.Proxies > 0 && c.known.FirstUnmetCondition() != nil
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.sectionStatus, p.proxyFacts, 10
+	p.IsProblem = func(c *connection) bool {
+		return c.reported != nil && c.reported.Proxies > 0 && c.reported.FirstUnmetCondition() != nil
 	}
-	p.Details = p.describe
+	p.Details = p.describeConnection
 	name := func(service, peer string, others bool) ui.Cell {
 		switch {
 		case service == source.AllServices && others:
@@ -41,18 +41,18 @@ func newCalls(service string) page.Page {
 		}
 		return ui.Cell{Text: service}
 	}
-	p.Table = ui.NewTable((*call).id,
-		ui.Column[call]{Title: "From", Max: 60, Cell: func(c *call) ui.Cell { return name(c.From, c.Peer, c.others) }},
-		ui.Column[call]{Title: "To", Max: 60, Cell: func(c *call) ui.Cell { return name(c.To, c.toPeer(), c.others) }},
-		ui.Column[call]{Title: "Upstream", Drop: 2, Max: 60, Cell: (*call).upstream},
-		ui.Column[call]{Title: "Calls", Cell: (*call).cell},
-		ui.Column[call]{Title: "Reason", Drop: 1, Max: 100, Elastic: true, Cell: func(c *call) ui.Cell { return ui.Cell{Text: c.explanation()} }},
+	p.Table = ui.NewTable((*connection).rowID,
+		ui.Column[connection]{Title: "From", Max: 60, Cell: func(c *connection) ui.Cell { return name(c.From, c.Peer, c.others) }},
+		ui.Column[connection]{Title: "To", Max: 60, Cell: func(c *connection) ui.Cell { return name(c.To, c.destinationPeer(), c.others) }},
+		ui.Column[connection]{Title: "Upstream", Drop: 2, Max: 60, Cell: (*connection).upstreamCell},
+		ui.Column[connection]{Title: "Calls", Cell: (*connection).resultCell},
+		ui.Column[connection]{Title: "Reason", Drop: 1, Max: 100, Elastic: true, Cell: func(c *connection) ui.Cell { return ui.Cell{Text: c.explainResult()} }},
 	)
 	return p
 }
 
-// status returns that of the calls, or of the intentions if the agent knows no more.
-func (p *serviceCalls) status(s *source.State) source.Status {
+// sectionStatus returns the status of the topology, or of the intentions if the agent has no topology.
+func (p *connectionsPage) sectionStatus(s *source.State) source.Status {
 	t := &s.Mesh.Topology
 	switch {
 	case s.Mesh.Phase != source.Ready && s.Mesh.Phase != source.Failed || t.Phase == source.Unsupported:
@@ -63,13 +63,13 @@ func (p *serviceCalls) status(s *source.State) source.Status {
 	return t.Status
 }
 
-// known returns the calls that an agent knows, for display.
-func known(m *source.Mesh, service string) []*call {
-	var rows []*call
-	named := map[bool]bool{} // whether there are calls to named services, and from them
+// topologyConnections converts the agent's topology to rows.
+func topologyConnections(m *source.Mesh, service string) []*connection {
+	var rows []*connection
+	named := map[bool]bool{} // whether there are connections to, and from, named services
 	for _, k := range m.Topology.Calls {
 		to := k.To == service
-		c := &call{From: k.From, To: k.To, Result: k.Result, known: k}
+		c := &connection{From: k.From, To: k.To, Result: k.Result, reported: k}
 		if to {
 			c.Peer = k.Peer
 		}
@@ -93,25 +93,25 @@ func known(m *source.Mesh, service string) []*call {
 	return rows
 }
 
-func (c *call) id() string {
+func (c *connection) rowID() string {
 	id := c.Peer + "/" + c.From + " => " + c.To
-	if c.known != nil {
-		id += " " + c.toPeer() + " " + c.known.Upstream + " " + c.known.Datacenter
+	if c.reported != nil {
+		id += " " + c.destinationPeer() + " " + c.reported.Upstream + " " + c.reported.Datacenter
 	}
 	return id
 }
 
-// toPeer returns the cluster of the called service, or "" for this one.
-func (c *call) toPeer() string {
-	if c.known == nil || c.Peer != "" {
+// destinationPeer returns the destination's cluster, or "" for the local cluster.
+func (c *connection) destinationPeer() string {
+	if c.reported == nil || c.Peer != "" {
 		return ""
 	}
-	return c.known.Peer
+	return c.reported.Peer
 }
 
-// upstream describes whether the registration of the caller's proxies asks for the calls.
-func (c *call) upstream() ui.Cell {
-	switch k := c.known; {
+// upstreamCell describes whether the source's proxies declare the destination as an upstream.
+func (c *connection) upstreamCell() ui.Cell {
+	switch k := c.reported; {
 	case k == nil:
 		return ui.Cell{Text: "unknown", Level: ui.Faint}
 	case k.Proxies == 0:
@@ -123,23 +123,23 @@ func (c *call) upstream() ui.Cell {
 	}
 }
 
-// explanation returns the first condition that is not met, if the calls are wanted, or what decides about them.
-func (c *call) explanation() string {
-	if c.known != nil && c.known.Proxies > 0 {
-		if s := c.known.FirstUnmetCondition(); s != nil {
+// explainResult returns the first unmet condition of a declared upstream, or else what decides the connection.
+func (c *connection) explainResult() string {
+	if c.reported != nil && c.reported.Proxies > 0 {
+		if s := c.reported.FirstUnmetCondition(); s != nil {
 			return s.Text
 		}
 	}
-	return "by " + c.reason()
+	return "by " + c.decidedBy()
 }
 
-// describe adds the conditions for the calls, and where they go.
-func (p *serviceCalls) describe(env *page.Env, c *call, d *page.Details) {
+// describeConnection adds a connection's conditions and where its traffic is routed.
+func (p *connectionsPage) describeConnection(env *page.Env, c *connection, d *page.Details) {
 	d.SetTitle(c.From + " => " + c.To)
-	if c.known == nil || c.From == source.AllServices || c.To == source.AllServices {
-		d.AddStatus(c.cell().Level, c.sentence())
+	if c.reported == nil || c.From == source.AllServices || c.To == source.AllServices {
+		d.AddStatus(c.resultCell().Level, c.describeDecision())
 	} else {
-		for _, s := range c.known.Steps {
+		for _, s := range c.reported.Steps {
 			level := ui.Passing
 			if !s.OK {
 				level = ui.Critical
@@ -149,19 +149,19 @@ func (p *serviceCalls) describe(env *page.Env, c *call, d *page.Details) {
 				d.AddText(ui.Faint, "  "+s.Command)
 			}
 		}
-		name := cmp.Or(c.known.Upstream, c.To)
-		if chain := env.State.Mesh.Topology.Chains[name]; chain != nil && c.toPeer() == "" {
+		name := cmp.Or(c.reported.Upstream, c.To)
+		if chain := env.State.Mesh.Topology.Chains[name]; chain != nil && c.destinationPeer() == "" {
 			d.AddText(ui.None, "")
 			d.AddText(ui.None, "Calls to "+name+" ("+chain.Protocol+") go to")
 			describeChain(chain, d)
 		}
 	}
 	if c.Intention != nil {
-		settings(c.Intention, d)
+		addObjectYAML(c.Intention, d)
 	}
 }
 
-// describeChain adds a line for each share of the calls to a service.
+// describeChain adds a line for each traffic split in a service's discovery chain.
 func describeChain(c *source.Chain, d *page.Details) {
 	if c.Problem != "" {
 		d.AddStatus(ui.Critical, c.Problem)
@@ -180,7 +180,7 @@ func describeChain(c *source.Chain, d *page.Details) {
 				if i > 0 {
 					text += "; if unhealthy, "
 				}
-				text += target(t)
+				text += formatTarget(t)
 				if t.Healthy > 0 || t.Datacenter+t.Peer != "" && level == ui.Critical {
 					level = ui.Passing
 				}
@@ -190,8 +190,8 @@ func describeChain(c *source.Chain, d *page.Details) {
 	}
 }
 
-// target describes a set of instances: "web, subset v1: 2 of 3 healthy".
-func target(t source.Target) string {
+// formatTarget describes a set of instances: "web, subset v1: 2 of 3 healthy".
+func formatTarget(t source.Target) string {
 	text := t.Service
 	if t.Subset != "" {
 		text += ", subset " + t.Subset
@@ -207,8 +207,8 @@ func target(t source.Target) string {
 	return text + fmt.Sprintf(": %d of %d healthy", t.Healthy, t.Instances)
 }
 
-// facts describes the proxies of the service.
-func (p *serviceCalls) facts(env *page.Env) []string {
+// proxyFacts describes the proxies of the service.
+func (p *connectionsPage) proxyFacts(env *page.Env) []string {
 	t := &env.State.Mesh.Topology
 	if t.Of != p.service || t.Phase != source.Ready {
 		return nil
@@ -221,9 +221,9 @@ func (p *serviceCalls) facts(env *page.Env) []string {
 		}
 		failing = append(failing, strings.TrimSuffix(x.ID+" on "+x.Node+" "+x.Status+": "+x.Reason, ": "))
 	}
-	const most = 3
-	if n := len(failing) - most; n > 0 {
-		failing = append(failing[:most], fmt.Sprintf("and %d more", n))
+	const maxListed = 3
+	if n := len(failing) - maxListed; n > 0 {
+		failing = append(failing[:maxListed], fmt.Sprintf("and %d more", n))
 	}
 	proxies := "none"
 	if len(t.Proxies) > 0 {
@@ -233,74 +233,75 @@ func (p *serviceCalls) facts(env *page.Env) []string {
 }
 
 // Path, Title and the following methods implement page.Page.
-func (p *serviceCalls) Path() string  { return "mesh/" + p.service }
-func (p *serviceCalls) Title() string { return "Calls to and from " + p.service }
+func (p *connectionsPage) Path() string  { return "mesh/" + p.service }
+func (p *connectionsPage) Title() string { return "Calls to and from " + p.service }
 
-// Command returns the command that explains the selected call, or lists the intentions for calls to the service.
-func (p *serviceCalls) Command() string {
+// Command returns the command that explains the selected connection, or lists the intentions whose destination is the
+// service.
+func (p *connectionsPage) Command() string {
 	if c, ok := p.Table.Selected(); ok {
-		return c.command()
+		return c.explainCommand()
 	}
 	return shellquote.FormatCommand("intention match", p.service)
 }
 
-// command returns the command that explains the calls.
-func (c *call) command() string {
-	if c.known == nil || c.From == source.AllServices || c.To == source.AllServices || c.known.Peer != "" {
+// explainCommand returns the command that explains the connection.
+func (c *connection) explainCommand() string {
+	if c.reported == nil || c.From == source.AllServices || c.To == source.AllServices || c.reported.Peer != "" {
 		return shellquote.FormatCommand("intention check", c.From, c.To)
 	}
-	return shellquote.FormatCommand("why", c.From, cmp.Or(c.known.Upstream, c.To))
+	return shellquote.FormatCommand("why", c.From, cmp.Or(c.reported.Upstream, c.To))
 }
 
-func (p *serviceCalls) Interest() source.Interest {
+func (p *connectionsPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionMesh, Topology: p.service}
 }
-func (p *serviceCalls) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Mesh.Version} }
+func (p *connectionsPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Mesh.Version} }
 
 // Unrecorded implements page.Unrecorded.
-func (*serviceCalls) Unrecorded() {}
+func (*connectionsPage) Unrecorded() {}
 
-func (p *serviceCalls) Update(env *page.Env) {
+func (p *connectionsPage) Update(env *page.Env) {
 	m := &env.State.Mesh
 	switch {
 	case m.Topology.Of == p.service && m.Topology.Calls != nil:
-		p.Table.Set(known(m, p.service))
+		p.Table.Set(topologyConnections(m, p.service))
 	case m.Topology.Phase == source.Unsupported && (m.Phase == source.Ready || len(m.Rows) > 0):
-		p.Table.Set(slices.Concat(callsTo(m, p.service), callsFrom(m, p.service)))
+		p.Table.Set(slices.Concat(inboundConnections(m, p.service), outboundConnections(m, p.service)))
 	}
 }
 
-// Data returns the calls as the agent describes them.
-func (p *serviceCalls) Data(*page.Env) any {
+// Data returns the connections as the agent describes them.
+func (p *connectionsPage) Data(*page.Env) any {
 	rows := p.VisibleRows()
-	calls := make([]*source.Flow, 0, len(rows))
+	connections := make([]*source.Flow, 0, len(rows))
 	for _, c := range rows {
-		if c.known == nil {
+		if c.reported == nil {
 			return rows
 		}
-		calls = append(calls, c.known)
+		connections = append(connections, c.reported)
 	}
-	return calls
+	return connections
 }
 
-func (p *serviceCalls) Hints(*page.Env) []ui.Hint {
+func (p *connectionsPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "other service"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *serviceCalls) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.DoOnSelected(env, a, func(c *call) page.Effect {
+func (p *connectionsPage) Do(env *page.Env, a ui.Action) page.Effect {
+	return p.DoOnSelected(env, a, func(c *connection) page.Effect {
 		switch a {
 		case ui.Open:
 			other := c.From
 			if other == p.service {
 				other = c.To
 			}
-			if other == source.AllServices || c.Peer+c.toPeer() != "" {
+			if other == source.AllServices || c.Peer+c.destinationPeer() != "" {
 				return page.Message(ui.Info, "Select a call with a service of this cluster to open its calls.")
 			}
-			return page.Effect{Open: newCalls(other)}
+			return page.Effect{Open: newConnectionsPage(other)}
 		case ui.CopyCtl:
-			return page.Effect{Copy: c.command(), CopyLabel: "command"}
+			return page.Effect{Copy: c.explainCommand(), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

@@ -1,5 +1,5 @@
-// Package peerings contains the pages about connections to other clusters: all of them, the services that are shared with
-// one, and the instances of a service that it exports.
+// Package peerings contains the cluster peering pages: all peerings, the services shared with one peer, and the
+// instances of a service that it exports.
 package peerings
 
 import (
@@ -13,14 +13,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// clusters lists the connections.
-type clusters struct {
+// peeringsPage lists the peerings.
+type peeringsPage struct {
 	page.List[source.Peering]
 	open func(path string) (page.Page, error)
 }
 
-// New returns the page for a path: "" for all connections, PEER for one, or PEER/SERVICE for a service that it exports. open
-// returns other pages.
+// New returns the page for a path: "" for all peerings, PEER for one, or PEER/SERVICE for a service that it exports.
+// open returns other pages.
 func New(path string, open func(path string) (page.Page, error)) page.Page {
 	peer, service, _ := strings.Cut(path, "/")
 	switch {
@@ -29,11 +29,11 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 	case peer != "":
 		return newServices(peer, open)
 	}
-	p := &clusters{open: open}
+	p := &peeringsPage{open: open}
 	p.Subject = page.NewSubject("connections to other clusters", "ctl peering generate-token creates one.", "peering:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
-	p.IsProblem = func(r *source.Peering) bool { return level(r) == ui.Critical }
-	p.Details = describe
+	p.IsProblem = func(r *source.Peering) bool { return peeringLevel(r) == ui.Critical }
+	p.Details = describePeering
 	text := func(title string, drop int, value func(*source.Peering) string) ui.Column[source.Peering] {
 		return ui.Column[source.Peering]{Title: title, Drop: drop, Max: 60, Cell: func(r *source.Peering) ui.Cell { return ui.Cell{Text: value(r)} }}
 	}
@@ -43,7 +43,7 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 	}
 	p.Table = ui.NewTable(func(r *source.Peering) string { return r.Name },
 		text("Name", 0, func(r *source.Peering) string { return r.Name }),
-		ui.Column[source.Peering]{Title: "State", Cell: func(r *source.Peering) ui.Cell { return ui.Cell{Text: r.State, Level: level(r), Glyph: true} }},
+		ui.Column[source.Peering]{Title: "State", Cell: func(r *source.Peering) ui.Cell { return ui.Cell{Text: r.State, Level: peeringLevel(r), Glyph: true} }},
 		count("Imported", func(r *source.Peering) []string { return r.Imported }),
 		count("Exported", func(r *source.Peering) []string { return r.Exported }),
 		text("Datacenter", 1, func(r *source.Peering) string { return cmp.Or(r.Datacenter, "-") }),
@@ -51,8 +51,8 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 	return p
 }
 
-// level returns the level of the state of a connection.
-func level(r *source.Peering) ui.Level {
+// peeringLevel returns the level for a peering's state.
+func peeringLevel(r *source.Peering) ui.Level {
 	switch r.State {
 	case "ACTIVE":
 		return ui.Passing
@@ -62,8 +62,8 @@ func level(r *source.Peering) ui.Level {
 	return ui.Unknown
 }
 
-// describe adds the state of a connection with its reason, and the shared services.
-func describe(env *page.Env, r *source.Peering, d *page.Details) {
+// describePeering adds a peering's state with its reason, and the shared services.
+func describePeering(env *page.Env, r *source.Peering, d *page.Details) {
 	d.SetTitle("cluster " + r.Name)
 	text := r.State
 	switch r.State {
@@ -74,36 +74,36 @@ func describe(env *page.Env, r *source.Peering, d *page.Details) {
 	case "TERMINATED":
 		text += ": the other cluster has ended the connection"
 	}
-	d.AddStatus(level(r), text)
+	d.AddStatus(peeringLevel(r), text)
 	last := ""
 	if !r.LastReceive.IsZero() && r.State != "ACTIVE" {
 		last = format.Since(env.Now, r.LastReceive) + " ago"
 	}
-	d.AddFacts("last message", last, "servers", strings.Join(r.Addresses, " "), "imported", names(r.Imported), "exported", names(r.Exported))
+	d.AddFacts("last message", last, "servers", strings.Join(r.Addresses, " "), "imported", formatNames(r.Imported), "exported", formatNames(r.Exported))
 }
 
-func names(all []string) string { return cmp.Or(strings.Join(all, ", "), "none") }
+func formatNames(all []string) string { return cmp.Or(strings.Join(all, ", "), "none") }
 
 // Path, Title and the following methods implement page.Page.
-func (p *clusters) Path() string    { return "peerings" }
-func (p *clusters) Title() string   { return "Peerings" }
-func (p *clusters) Command() string { return "ctl peering list" }
-func (p *clusters) Interest() source.Interest {
+func (p *peeringsPage) Path() string    { return "peerings" }
+func (p *peeringsPage) Title() string   { return "Peerings" }
+func (p *peeringsPage) Command() string { return "ctl peering list" }
+func (p *peeringsPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionPeerings}
 }
-func (p *clusters) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Peerings.Version} }
+func (p *peeringsPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Peerings.Version} }
 
 // Unrecorded implements page.Unrecorded.
-func (*clusters) Unrecorded() {}
+func (*peeringsPage) Unrecorded() {}
 
-func (p *clusters) Update(env *page.Env) { p.Table.Set(env.State.Peerings.Rows) }
-func (p *clusters) Data(*page.Env) any   { return p.VisibleRows() }
+func (p *peeringsPage) Update(env *page.Env) { p.Table.Set(env.State.Peerings.Rows) }
+func (p *peeringsPage) Data(*page.Env) any   { return p.VisibleRows() }
 
-func (p *clusters) Hints(*page.Env) []ui.Hint {
+func (p *peeringsPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "shared services"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *clusters) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *peeringsPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(r *source.Peering) page.Effect {
 		switch a {
 		case ui.Open:

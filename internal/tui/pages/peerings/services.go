@@ -15,74 +15,76 @@ const (
 	exported = "exported"
 )
 
-// shared is a service that one of two clusters exports to the other one.
-type shared struct{ Service, Direction string }
+// sharedService is a service that one of two clusters exports to the other one.
+type sharedService struct{ Service, Direction string }
 
-// services lists the services that are shared with another cluster.
-type services struct {
-	page.List[shared]
+// sharedServicesPage lists the services that are shared with a peer.
+type sharedServicesPage struct {
+	page.List[sharedService]
 	peer string
 	open func(path string) (page.Page, error)
 }
 
 func newServices(peer string, open func(path string) (page.Page, error)) page.Page {
-	p := &services{peer: peer, open: open}
+	p := &sharedServicesPage{peer: peer, open: open}
 	p.Subject = page.NewSubject("services shared with "+peer, "ctl services export exports one.", "peering:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
-	p.Table = ui.NewTable(func(r *shared) string { return r.Direction + "/" + r.Service },
-		ui.Column[shared]{Title: "Service", Max: 80, Cell: func(r *shared) ui.Cell { return ui.Cell{Text: r.Service} }},
-		ui.Column[shared]{Title: "Direction", Cell: func(r *shared) ui.Cell { return ui.Cell{Text: r.Direction} }},
+	p.Table = ui.NewTable(func(r *sharedService) string { return r.Direction + "/" + r.Service },
+		ui.Column[sharedService]{Title: "Service", Max: 80, Cell: func(r *sharedService) ui.Cell { return ui.Cell{Text: r.Service} }},
+		ui.Column[sharedService]{Title: "Direction", Cell: func(r *sharedService) ui.Cell { return ui.Cell{Text: r.Direction} }},
 	)
 	return p
 }
 
 // Path, Title and the following methods implement page.Page.
-func (p *services) Path() string  { return "peerings/" + p.peer }
-func (p *services) Title() string { return "Services shared with " + p.peer }
+func (p *sharedServicesPage) Path() string  { return "peerings/" + p.peer }
+func (p *sharedServicesPage) Title() string { return "Services shared with " + p.peer }
 
 // Command returns the command that lists the imported services.
-func (p *services) Command() string {
+func (p *sharedServicesPage) Command() string {
 	return source.QuoteCommandLine([]string{"ctl", "services", "list", "-peer=" + p.peer})
 }
 
-func (p *services) Interest() source.Interest {
+func (p *sharedServicesPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionPeerings}
 }
-func (p *services) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Peerings.Version} }
+func (p *sharedServicesPage) Versions(s *source.State) [4]uint64 {
+	return [4]uint64{s.Peerings.Version}
+}
 
 // Unrecorded implements page.Unrecorded.
-func (*services) Unrecorded() {}
+func (*sharedServicesPage) Unrecorded() {}
 
-func (p *services) Update(env *page.Env) {
-	var rows []*shared
+func (p *sharedServicesPage) Update(env *page.Env) {
+	var rows []*sharedService
 	if r := env.State.Peerings.Find(p.peer); r != nil {
 		for _, name := range r.Imported {
-			rows = append(rows, &shared{name, imported})
+			rows = append(rows, &sharedService{name, imported})
 		}
 		for _, name := range r.Exported {
-			rows = append(rows, &shared{name, exported})
+			rows = append(rows, &sharedService{name, exported})
 		}
 	}
 	p.Table.Set(rows)
 }
 
-func (p *services) Data(*page.Env) any { return p.VisibleRows() }
+func (p *sharedServicesPage) Data(*page.Env) any { return p.VisibleRows() }
 
-func (p *services) Hints(*page.Env) []ui.Hint {
+func (p *sharedServicesPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "instances"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.DoOnSelected(env, a, func(r *shared) page.Effect {
+func (p *sharedServicesPage) Do(env *page.Env, a ui.Action) page.Effect {
+	return p.DoOnSelected(env, a, func(r *sharedService) page.Effect {
 		switch {
 		case a == ui.Open && r.Direction == imported:
 			return page.Effect{Open: newInstances(p.peer, r.Service)}
 		case a == ui.Open:
-			own, err := p.open("services/" + r.Service)
+			local, err := p.open("services/" + r.Service)
 			if err != nil {
 				return page.Message(ui.Warning, err.Error())
 			}
-			return page.Effect{Open: own}
+			return page.Effect{Open: local}
 		case a == ui.CopyCtl && r.Direction == imported:
 			return page.Effect{Copy: showCommand(p.peer, r.Service), CopyLabel: "command"}
 		case a == ui.CopyCtl:
@@ -96,41 +98,41 @@ func showCommand(peer, service string) string {
 	return source.QuoteCommandLine([]string{"ctl", "services", "show", "-peer=" + peer, service})
 }
 
-// instance is an instance in another cluster. Actions on instances of this cluster do not apply to it.
-type instance struct{ *source.Instance }
+// importedInstance is an instance in a peer cluster. Actions on local instances do not apply to it.
+type importedInstance struct{ *source.Instance }
 
-// instances lists the instances of a service that another cluster exports.
-type instances struct {
-	page.List[instance]
+// instancesPage lists the instances of a service that a peer exports.
+type instancesPage struct {
+	page.List[importedInstance]
 	peer, service string
 }
 
 func newInstances(peer, service string) page.Page {
-	p := &instances{peer: peer, service: service}
+	p := &instancesPage{peer: peer, service: service}
 	p.Subject = page.NewSubject("instances of "+service+" in "+peer, "The other cluster exports no service with this name.", "service:write for any service")
-	p.SectionStatus = p.status
-	p.IsProblem = func(r *instance) bool { return r.Health != source.Passing }
-	p.Details = func(env *page.Env, r *instance, d *page.Details) {
+	p.SectionStatus = p.sectionStatus
+	p.IsProblem = func(r *importedInstance) bool { return r.Health != source.Passing }
+	p.Details = func(env *page.Env, r *importedInstance, d *page.Details) {
 		d.SetTitle(r.ID + " on " + r.Node)
 		for _, c := range r.Checks {
 			page.AddCheckLine(env, c, r.ID, d)
 		}
 		d.AddFacts("address", r.Endpoint(), "tags", strings.Join(r.Tags, ", "))
 	}
-	p.Table = ui.NewTable(func(r *instance) string { return r.Node + "/" + r.ID },
-		ui.Column[instance]{Title: "Instance", Max: 60, Cell: func(r *instance) ui.Cell { return ui.Cell{Text: r.ID} }},
-		page.HealthColumn("Health", func(r *instance) string { return r.Health }),
-		ui.Column[instance]{Title: "Address", Drop: 1, Cell: func(r *instance) ui.Cell { return ui.Cell{Text: r.Endpoint()} }},
-		ui.Column[instance]{Title: "Node", Drop: 2, Max: 60, Cell: func(r *instance) ui.Cell { return ui.Cell{Text: r.Node} }},
-		ui.Column[instance]{Title: "Tags", Drop: 3, Max: 80, Cell: func(r *instance) ui.Cell { return ui.Cell{Text: strings.Join(r.Tags, ",")} }},
+	p.Table = ui.NewTable(func(r *importedInstance) string { return r.Node + "/" + r.ID },
+		ui.Column[importedInstance]{Title: "Instance", Max: 60, Cell: func(r *importedInstance) ui.Cell { return ui.Cell{Text: r.ID} }},
+		page.HealthColumn("Health", func(r *importedInstance) string { return r.Health }),
+		ui.Column[importedInstance]{Title: "Address", Drop: 1, Cell: func(r *importedInstance) ui.Cell { return ui.Cell{Text: r.Endpoint()} }},
+		ui.Column[importedInstance]{Title: "Node", Drop: 2, Max: 60, Cell: func(r *importedInstance) ui.Cell { return ui.Cell{Text: r.Node} }},
+		ui.Column[importedInstance]{Title: "Tags", Drop: 3, Max: 80, Cell: func(r *importedInstance) ui.Cell { return ui.Cell{Text: strings.Join(r.Tags, ",")} }},
 	)
 	return p
 }
 
-// status returns that of the service, which can be readable although the connections are not.
-func (p *instances) status(s *source.State) source.Status {
+// sectionStatus returns the status of the service, which may be readable even if the peerings are not.
+func (p *instancesPage) sectionStatus(s *source.State) source.Status {
 	all := &s.Peerings
-	known := all.Service.Of == p.of()
+	known := all.Service.Of == p.peerServicePath()
 	switch {
 	case known && (all.Phase == source.Ready || all.Phase == source.Failed):
 		return all.Service.Status
@@ -140,38 +142,38 @@ func (p *instances) status(s *source.State) source.Status {
 	return all.Status
 }
 
-func (p *instances) of() string { return p.peer + "/" + p.service }
+func (p *instancesPage) peerServicePath() string { return p.peer + "/" + p.service }
 
 // Path, Title and the following methods implement page.Page.
-func (p *instances) Path() string    { return "peerings/" + p.of() }
-func (p *instances) Title() string   { return p.service + " in " + p.peer }
-func (p *instances) Command() string { return showCommand(p.peer, p.service) }
-func (p *instances) Interest() source.Interest {
-	return source.Interest{Sections: source.SectionPeerings, Imported: p.of()}
+func (p *instancesPage) Path() string    { return "peerings/" + p.peerServicePath() }
+func (p *instancesPage) Title() string   { return p.service + " in " + p.peer }
+func (p *instancesPage) Command() string { return showCommand(p.peer, p.service) }
+func (p *instancesPage) Interest() source.Interest {
+	return source.Interest{Sections: source.SectionPeerings, Imported: p.peerServicePath()}
 }
-func (p *instances) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Peerings.Version} }
+func (p *instancesPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Peerings.Version} }
 
 // Unrecorded implements page.Unrecorded.
-func (*instances) Unrecorded() {}
+func (*instancesPage) Unrecorded() {}
 
-func (p *instances) Update(env *page.Env) {
-	var rows []*instance
-	if s := &env.State.Peerings.Service; s.Of == p.of() {
+func (p *instancesPage) Update(env *page.Env) {
+	var rows []*importedInstance
+	if s := &env.State.Peerings.Service; s.Of == p.peerServicePath() {
 		for _, r := range s.Rows {
-			rows = append(rows, &instance{r})
+			rows = append(rows, &importedInstance{r})
 		}
 	}
 	p.Table.Set(rows)
 }
 
-func (p *instances) Data(*page.Env) any { return p.VisibleRows() }
+func (p *instancesPage) Data(*page.Env) any { return p.VisibleRows() }
 
-func (p *instances) Hints(*page.Env) []ui.Hint {
+func (p *instancesPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Problems, Label: "problems"}, {Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy address"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *instances) Do(env *page.Env, a ui.Action) page.Effect {
-	return p.DoOnSelected(env, a, func(r *instance) page.Effect {
+func (p *instancesPage) Do(env *page.Env, a ui.Action) page.Effect {
+	return p.DoOnSelected(env, a, func(r *importedInstance) page.Effect {
 		switch a {
 		case ui.Open:
 			return page.OpenAsText(r.ID+" on "+r.Node, r, ui.ShowYAML)

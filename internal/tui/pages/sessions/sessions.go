@@ -1,5 +1,4 @@
-// Package sessions contains the page of sessions with the locks that they hold, and the dialogs that break
-// locks.
+// Package sessions contains the page that lists sessions with their locks, and the dialogs that break locks.
 package sessions
 
 import (
@@ -14,15 +13,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// sessions lists the sessions, those with locks first.
-type sessions struct {
+// sessionsPage lists the sessions, those with locks first.
+type sessionsPage struct {
 	page.List[source.Session]
 	openKey func(key string) page.Page
 }
 
 // New returns the page, with the session id selected unless it is "". openKey returns the page of a key.
 func New(id string, openKey func(key string) page.Page) page.Page {
-	p := &sessions{openKey: openKey}
+	p := &sessionsPage{openKey: openKey}
 	p.Subject = page.NewSubject("sessions", "A program creates one to lock a key: ctl lock deploy ./deploy.sh", "session:read on the node")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Sessions.Status }
 	p.Facts = func(env *page.Env) []string {
@@ -32,7 +31,7 @@ func New(id string, openKey func(key string) page.Page) page.Page {
 		}
 		return []string{"sessions", strconv.Itoa(len(env.State.Sessions.Rows)), "locks", strconv.Itoa(locks)}
 	}
-	p.Details = describe
+	p.Details = describeSession
 	age := func(t time.Time) ui.Cell { return ui.Cell{Text: format.Since(p.Now, t)} }
 	p.Table = ui.NewTable(func(s *source.Session) string { return s.ID },
 		ui.Column[source.Session]{Title: "Session", Max: 40, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: s.Title()} }},
@@ -40,7 +39,7 @@ func New(id string, openKey func(key string) page.Page) page.Page {
 		ui.Column[source.Session]{Title: "Locked keys", Elastic: true, Max: 100, Cell: lockedKeys},
 		ui.Column[source.Session]{Title: "Held for", Drop: 1, Right: true, Cell: func(s *source.Session) ui.Cell { return age(heldSince(s)) },
 			Compare: func(a, b *source.Session) int { return heldSince(a).Compare(heldSince(b)) }},
-		ui.Column[source.Session]{Title: "TTL", Drop: 4, Right: true, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: ttl(s)} },
+		ui.Column[source.Session]{Title: "TTL", Drop: 4, Right: true, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: formatTTL(s)} },
 			Compare: func(a, b *source.Session) int { return int(a.TTL - b.TTL) }},
 		ui.Column[source.Session]{Title: "Age", Drop: 3, Right: true, Cell: func(s *source.Session) ui.Cell { return age(s.Created) },
 			Compare: func(a, b *source.Session) int { return a.Created.Compare(b.Created) }},
@@ -81,15 +80,15 @@ func heldSince(s *source.Session) (oldest time.Time) {
 	return oldest
 }
 
-func ttl(s *source.Session) string {
+func formatTTL(s *source.Session) string {
 	if s.TTL == 0 {
 		return "none"
 	}
 	return format.Age(s.TTL)
 }
 
-// describe adds the locks of a session with their times, and when the session ends.
-func describe(env *page.Env, s *source.Session, d *page.Details) {
+// describeSession adds a session's locks with their times, and what invalidates the session.
+func describeSession(env *page.Env, s *source.Session, d *page.Details) {
 	d.SetTitle(s.Title() + " on " + s.Node)
 	switch {
 	case !s.LocksKnown:
@@ -98,24 +97,24 @@ func describe(env *page.Env, s *source.Session, d *page.Details) {
 		d.AddText(ui.Faint, "It holds no lock.")
 	}
 	for _, l := range s.Locks {
-		d.AddText(ui.None, l.Key+"  locked "+Since(env, l.Since))
+		d.AddText(ui.None, l.Key+"  locked "+FormatSince(env, l.Since))
 	}
-	ends := "when it is destroyed"
+	invalidation := "when it is destroyed"
 	if len(s.Checks) > 0 {
-		ends = "when a check fails: " + strings.Join(s.Checks, ", ")
+		invalidation = "when a check fails: " + strings.Join(s.Checks, ", ")
 	}
 	if s.TTL > 0 {
-		ends += "; without a renewal for " + format.Age(s.TTL)
+		invalidation += "; without a renewal for " + format.Age(s.TTL)
 	}
 	created := ""
 	if !s.Created.IsZero() {
-		created = Since(env, s.Created)
+		created = FormatSince(env, s.Created)
 	}
-	d.AddFacts("ends", ends, "then", "its keys are "+after(s), "lock-delay", format.Age(delay(s)), "created", created, "id", s.ID)
+	d.AddFacts("ends", invalidation, "then", "its keys are "+keyStateAfterDestroy(s), "lock-delay", format.Age(effectiveLockDelay(s)), "created", created, "id", s.ID)
 }
 
 // RequiredPermission implements page.PermissionProvider.
-func (p *sessions) RequiredPermission(ui.Action) (r source.Permission, ok bool) {
+func (p *sessionsPage) RequiredPermission(ui.Action) (r source.Permission, ok bool) {
 	s, ok := p.Table.Selected()
 	if !ok {
 		return source.Permission{}, false
@@ -123,18 +122,18 @@ func (p *sessions) RequiredPermission(ui.Action) (r source.Permission, ok bool) 
 	return source.WritePermission("session", s.Node), true
 }
 
-func (p *sessions) Path() string    { return "sessions" }
-func (p *sessions) Title() string   { return "Sessions" }
-func (p *sessions) Command() string { return "ctl session list" }
-func (p *sessions) Interest() source.Interest {
+func (p *sessionsPage) Path() string    { return "sessions" }
+func (p *sessionsPage) Title() string   { return "Sessions" }
+func (p *sessionsPage) Command() string { return "ctl session list" }
+func (p *sessionsPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionSessions}
 }
-func (p *sessions) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Sessions.Version} }
+func (p *sessionsPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Sessions.Version} }
 
 // Unrecorded implements page.Unrecorded.
-func (*sessions) Unrecorded() {}
+func (*sessionsPage) Unrecorded() {}
 
-func (p *sessions) Update(env *page.Env) {
+func (p *sessionsPage) Update(env *page.Env) {
 	rows := slices.Clone(env.State.Sessions.Rows)
 	slices.SortStableFunc(rows, func(a, b *source.Session) int {
 		switch {
@@ -150,21 +149,21 @@ func (p *sessions) Update(env *page.Env) {
 	p.Table.Set(rows)
 }
 
-func (p *sessions) Data(*page.Env) any {
+func (p *sessionsPage) Data(*page.Env) any {
 	if all := p.VisibleRows(); all != nil {
 		return all
 	}
 	return []*source.Session{}
 }
 
-func (p *sessions) Hints(*page.Env) []ui.Hint {
+func (p *sessionsPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "key"}, {Action: ui.Unlock, Label: "break lock"}, {Action: ui.Delete, Label: "end session"},
 		{Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy id"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
-func (p *sessions) Do(env *page.Env, a ui.Action) page.Effect {
+func (p *sessionsPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if marked := p.Table.Marked(); a == ui.Delete && len(marked) > 0 {
-		e := End(env, marked...)
+		e := ConfirmDestroy(env, marked...)
 		e.Unselect = p.Table.ClearMarks
 		return e
 	}
@@ -173,9 +172,9 @@ func (p *sessions) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.Open:
 			return chooseLock(s, "Open a key", func(l source.Lock) page.Effect { return page.Effect{Open: p.openKey(l.Key)} })
 		case ui.Unlock:
-			return chooseLock(s, "Break a lock", func(l source.Lock) page.Effect { return Break(env, s, l.Key) })
+			return chooseLock(s, "Break a lock", func(l source.Lock) page.Effect { return ConfirmBreakLock(env, s, l.Key) })
 		case ui.Delete:
-			return End(env, s)
+			return ConfirmDestroy(env, s)
 		case ui.CopyValue:
 			return page.Effect{Copy: s.ID, CopyLabel: "id"}
 		case ui.CopyCtl:
@@ -187,7 +186,7 @@ func (p *sessions) Do(env *page.Env, a ui.Action) page.Effect {
 }
 
 // chooseLock calls then with the lock of a session, or with the one that the operator chooses.
-func chooseLock(s *source.Session, ask string, then func(source.Lock) page.Effect) page.Effect {
+func chooseLock(s *source.Session, title string, then func(source.Lock) page.Effect) page.Effect {
 	switch {
 	case !s.LocksKnown:
 		return page.Message(ui.Info, "This agent does not report which keys a session has locked.")
@@ -196,7 +195,7 @@ func chooseLock(s *source.Session, ask string, then func(source.Lock) page.Effec
 	case len(s.Locks) == 1:
 		return then(s.Locks[0])
 	}
-	choose := &ui.ChoiceDialog{Prompt: ask}
+	choose := &ui.ChoiceDialog{Prompt: title}
 	for _, l := range s.Locks {
 		choose.Options = append(choose.Options, l.Key)
 	}
@@ -208,8 +207,8 @@ func chooseLock(s *source.Session, ask string, then func(source.Lock) page.Effec
 	}}
 }
 
-// Note describes a session in the results of a search.
-func Note(s *source.Session) string {
+// SearchNote describes a session in search results.
+func SearchNote(s *source.Session) string {
 	if len(s.Locks) == 0 {
 		return "on " + s.Node
 	}
