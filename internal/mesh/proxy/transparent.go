@@ -25,7 +25,7 @@ type transparentServer struct {
 
 	mu       sync.Mutex
 	snapshot *proxycfg.Snapshot
-	// services contains the upstreams without a port of their own, by name.
+	// services holds the upstreams that are reached by virtual address, by name.
 	services map[string]*outbound
 	changed  watchable.Value[*proxycfg.Snapshot]
 	// direct holds both flows of each session that goes directly to its original destination.

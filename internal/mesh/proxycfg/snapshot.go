@@ -52,7 +52,7 @@ type Snapshot struct {
 	Upstreams []*Upstream
 	// Virtual holds the services that a transparent proxy is allowed to reach. It is nil for other proxies.
 	Virtual *VirtualAddresses
-	// Gateway is only set for gateways, once their configuration entry has been read.
+	// Gateway is set only for gateways, once their config entry has been read.
 	Gateway *Gateway
 }
 
@@ -179,7 +179,7 @@ type Roots struct {
 type Peers struct {
 	ByName map[string]*Peer
 
-	// text is the response from which they were created.
+	// text is the raw response that the peers were decoded from.
 	text string
 }
 
@@ -231,9 +231,9 @@ type Leaf struct {
 
 // Gateway is the configuration of a gateway.
 type Gateway struct {
-	// Entry is the configuration entry of the gateway, or nil if there is none.
+	// Entry is the gateway's config entry, or nil if there is none.
 	Entry entry.Entry
-	// Listeners are those of an ingress or API gateway.
+	// Listeners is set for an ingress or API gateway.
 	Listeners []*GatewayListener
 	// Services are a terminating gateway's linked services. A service is missing while its certificate or intentions
 	// are unknown.
@@ -258,7 +258,7 @@ type GatewayListener struct {
 	// Hosts contains the host names of each upstream; nil means the default, NAME.ingress.*
 	Upstreams []*Upstream
 	Hosts     map[string][]string
-	// Routes and Certificates are the configuration entries that are bound to a port of an API gateway.
+	// Routes and Certificates are the config entries bound to an API gateway listener.
 	Routes, Certificates []entry.Entry
 }
 

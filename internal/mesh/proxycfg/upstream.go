@@ -247,7 +247,7 @@ func (u *UpstreamSettings) chainOverrides(l4Only bool) discochain.Overrides {
 func (u *UpstreamSettings) MaxConnections() (n int, limited bool) {
 	limits, _ := u.Config["limits"].(map[string]any)
 	for name, value := range limits {
-		// Registrations contain max_connections, and configuration entries MaxConnections.
+		// Registrations use max_connections, and config entries MaxConnections.
 		if strings.EqualFold(strings.ReplaceAll(name, "_", ""), "maxconnections") {
 			number, err := strconv.ParseFloat(fmt.Sprint(value), 64) // it may be a string, as for Envoy
 			return max(int(number), 0), err == nil

@@ -42,7 +42,7 @@ func TestSnapshotContainsEverything(t *testing.T) {
 	})
 }
 
-func TestNoSnapshotWithoutAnEssentialPart(t *testing.T) {
+func TestNoSnapshotWithoutEssentialObject(t *testing.T) {
 	for _, path := range []string{registrationPath, rootsPath, leafPath, rulesPath, meshPath} {
 		t.Run(path, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestFirstSnapshotDoesNotWaitLongForInstances(t *testing.T) {
 	})
 }
 
-func TestChangeSharesAllOtherParts(t *testing.T) {
+func TestChangeSharesAllOtherFields(t *testing.T) {
 	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		f.set(registrationPath, registration(api, strings.ReplaceAll(api, "api", "db")))
 		f.set("/v1/discovery-chain/db", chain("db", "db/Service.Meta.v == 1"))

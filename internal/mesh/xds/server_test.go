@@ -86,7 +86,7 @@ func startServer(t *testing.T) (*source, discovery.AggregatedDiscoveryServiceCli
 	return src, discovery.NewAggregatedDiscoveryServiceClient(conn)
 }
 
-// clusters returns resources with clusters whose endpoints are sent separately, and a listener. Each text is NAME=TIMEOUT.
+// clusters returns a listener and EDS clusters, each given as NAME=TIMEOUT.
 func clusters(t *testing.T, texts ...string) xds.Resources {
 	t.Helper()
 	all := xds.Resources{}

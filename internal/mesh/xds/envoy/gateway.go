@@ -155,7 +155,7 @@ func virtualHostDomains(hosts []string, port int) []string {
 	return list
 }
 
-// virtualHosts returns the routes of a port by host name.
+// virtualHosts returns a gateway listener's routes by hostname.
 func (t *translation) virtualHosts(l *proxycfg.GatewayListener) []*route.VirtualHost {
 	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
 		return t.apiGatewayVirtualHosts(e, l)
@@ -206,7 +206,7 @@ func (t *translation) ingressService(port int, name string) *entry.IngressServic
 	return found
 }
 
-// apiGatewayVirtualHosts returns the routes of a port of an API gateway by host name.
+// apiGatewayVirtualHosts returns an API gateway listener's routes by hostname.
 func (t *translation) apiGatewayVirtualHosts(e *entry.APIGateway, l *proxycfg.GatewayListener) []*route.VirtualHost {
 	standard := []string{"*"}
 	for i := range e.Listeners {
@@ -260,7 +260,7 @@ func jwtDenyRoutes(r *entry.HTTPRoute) (list []*route.Route) {
 	return list
 }
 
-// routeMatches returns the conditions of a rule. A rule without any matches all requests.
+// routeMatches returns a rule's matches. A rule without any matches all requests.
 func routeMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
 	matches := rule.Matches
 	if len(matches) == 0 {
@@ -461,7 +461,7 @@ func (t *translation) addLinkedServiceChain(l *listener.Listener, s *proxycfg.Ga
 	l.FilterChains = append(l.FilterChains, chain)
 }
 
-// hasHostNames reports whether the address of an instance is a host name.
+// hasHostNames reports whether any instance's address is a hostname.
 func hasHostNames(e *proxycfg.Endpoints) bool {
 	return e != nil && slices.ContainsFunc(e.Instances, func(i proxycfg.Endpoint) bool { return !isIP(i.Address) })
 }

@@ -36,7 +36,7 @@ import (
 // anyAddress is the address of listeners on all interfaces.
 const anyAddress = "0.0.0.0"
 
-// publicListener is the name of the listener for other proxies, and of its parts.
+// publicListener names the listener for other proxies, and its filters and routes.
 const publicListener = "public_listener"
 
 // publicListenerJSON is the setting that replaces that listener.
@@ -142,7 +142,7 @@ func tcpProxyFilter(statPrefix, cluster string) *listener.Filter {
 	})
 }
 
-// httpConnectionManager returns the part that all HTTP listeners have in common. Filters run before the request is routed.
+// httpConnectionManager returns the configuration that all HTTP listeners share. filters run before the router.
 func httpConnectionManager(statPrefix, protocol string, filters ...*hcm.HttpFilter) *hcm.HttpConnectionManager {
 	m := &hcm.HttpConnectionManager{
 		StatPrefix:     statPrefix,

@@ -20,7 +20,7 @@ func (x *Translator) patchUpstreams(s *proxycfg.Snapshot) bool {
 	}
 	type change struct {
 		from, to *proxycfg.Upstream
-		made     *translationResult
+		result   *translationResult
 	}
 	var changes []change
 	resources := x.resources
@@ -51,7 +51,7 @@ func (x *Translator) patchUpstreams(s *proxycfg.Snapshot) bool {
 	}
 	for _, c := range changes {
 		delete(x.upstreams, c.from)
-		x.upstreams[c.to] = c.made
+		x.upstreams[c.to] = c.result
 	}
 	x.snapshot, x.resources = s, resources
 	return true

@@ -251,7 +251,7 @@ func notPermission(rule *rbac.Permission) *rbac.Permission {
 	return &rbac.Permission{Rule: &rbac.Permission_NotRule{NotRule: rule}}
 }
 
-// headerMatches returns conditions for headers, of routes and of intentions.
+// headerMatches returns header matchers for routes and intentions.
 func headerMatches(all []entry.HeaderMatch) []*route.HeaderMatcher {
 	var list []*route.HeaderMatcher
 	for i := range all {
@@ -280,7 +280,7 @@ func headerMatches(all []entry.HeaderMatch) []*route.HeaderMatcher {
 	return list
 }
 
-// methodMatch returns a condition for requests with one of the methods.
+// methodMatch matches requests with one of the methods.
 func methodMatch(methods []string) *route.HeaderMatcher {
 	return &route.HeaderMatcher{Name: ":method", HeaderMatchSpecifier: &route.HeaderMatcher_StringMatch{StringMatch: &matcher.StringMatcher{
 		MatchPattern: &matcher.StringMatcher_SafeRegex{SafeRegex: &matcher.RegexMatcher{Regex: strings.Join(methods, "|")}},

@@ -447,7 +447,7 @@ func TestTerminatingGateway(t *testing.T) {
 	}
 }
 
-// TestCustomResources checks that settings can replace whole resources, but not the certificates and rules of the mesh.
+// TestCustomResources checks that escape hatches can replace whole resources, but not the mesh's mTLS and intentions.
 func TestCustomResources(t *testing.T) {
 	const own = `{"name":"own","address":{"socket_address":{"address":"0.0.0.0","port_value":1}},"default_filter_chain":{"filters":[
 		{"name":"tcp","typed_config":{"@type":"type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy","stat_prefix":"x","cluster":"local_app"}}]}}`

@@ -196,7 +196,7 @@ func headerChanges(c *entry.HeaderChanges) (add []*core.HeaderValueOption, remov
 	return add, c.Remove
 }
 
-// hashPolicies returns the parts of a request that select an instance.
+// hashPolicies returns the request attributes that are hashed to select an instance.
 func hashPolicies(b *entry.LoadBalancer) []*route.RouteAction_HashPolicy {
 	if b == nil {
 		return nil

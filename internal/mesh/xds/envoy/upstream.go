@@ -144,7 +144,7 @@ func (t *translation) addQueryCluster(u *proxycfg.Upstream) {
 			}
 		}
 	}
-	if len(identities) == 0 { // without a condition, all certificates of the mesh would be valid
+	if len(identities) == 0 { // without a SAN match, any mesh certificate would be valid
 		identities = []string{serviceSPIFFEID(t.Roots, u.DestinationName, cmp.Or(u.Datacenter, t.Datacenter))}
 	}
 	to.transportSocket = t.upstreamTLSSocket(name, t.Roots, identities...)
