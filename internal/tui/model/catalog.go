@@ -36,11 +36,11 @@ const allChecksInterval = 5 * time.Second
 
 // watchCatalog watches the services, nodes and failing checks with blocking queries.
 func (m *Model) watchCatalog(ctx context.Context, a *poll.Agent, sections source.Section) {
-	view := &catalogResponses{sections: sections}
-	fail := errorReporter(view.affectedSections(m)...)
+	responses := &catalogResponses{sections: sections}
+	fail := errorReporter(responses.affectedSections(m)...)
 	note := func(i int, stale bool) {
-		view.received[i], view.stale = true, stale
-		view.publishRows(m)
+		responses.received[i], responses.stale = true, stale
+		responses.publishRows(m)
 	}
 	states := func(i int, state string, minInterval time.Duration, into *[]*api.Check) {
 		a.Spawn(func() {
@@ -50,21 +50,21 @@ func (m *Model) watchCatalog(ctx context.Context, a *poll.Agent, sections source
 			})
 		})
 	}
-	states(3, source.Critical, poll.MinWatchInterval, &view.Critical)
-	states(4, source.Warning, poll.MinWatchInterval, &view.Warning)
-	if !view.hasSection(source.SectionServices | source.SectionNodes) {
+	states(3, source.Critical, poll.MinWatchInterval, &responses.Critical)
+	states(4, source.Warning, poll.MinWatchInterval, &responses.Warning)
+	if !responses.hasSection(source.SectionServices | source.SectionNodes) {
 		return
 	}
-	states(2, "any", allChecksInterval, &view.All)
+	states(2, "any", allChecksInterval, &responses.All)
 	a.Spawn(func() {
 		poll.Watch(ctx, a, "/v1/catalog/services", nil, poll.MinWatchInterval, fail, func(names map[string][]string, stale bool) {
-			view.Names = names
+			responses.Names = names
 			note(0, stale)
 		})
 	})
 	a.Spawn(func() {
 		poll.Watch(ctx, a, "/v1/catalog/nodes", nil, poll.MinWatchInterval, fail, func(nodes []*api.Node, stale bool) {
-			view.Nodes = nodes
+			responses.Nodes = nodes
 			note(1, stale)
 		})
 	})

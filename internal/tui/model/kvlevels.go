@@ -134,7 +134,7 @@ func (t *levelReceiver) Replace(_ []string, rows []any) {
 	t.children = make([]source.Child, 0, len(rows))
 	for _, row := range rows {
 		if r, ok := row.(*source.Child); ok {
-			t.insert(r)
+			t.insertChild(r)
 		}
 	}
 	t.s.set(t.prefix, t.children, false)
@@ -143,12 +143,12 @@ func (t *levelReceiver) Replace(_ []string, rows []any) {
 func (t *levelReceiver) Put(_ string, row any) {
 	if r, ok := row.(*source.Child); ok {
 		t.children = slices.Clone(t.children)
-		t.insert(r)
+		t.insertChild(r)
 		t.s.set(t.prefix, t.children, false)
 	}
 }
 
-func (t *levelReceiver) insert(r *source.Child) {
+func (t *levelReceiver) insertChild(r *source.Child) {
 	at, ok := slices.BinarySearchFunc(t.children, r.Key, func(c source.Child, k string) int { return strings.Compare(c.Key, k) })
 	if !ok {
 		t.children = slices.Insert(t.children, at, *r)

@@ -153,7 +153,7 @@ func (s *Raft) readRaftState(ctx context.Context, a *poll.Agent, responders *int
 		}
 		s.health.ApplyToCluster(&c)
 		if a.Streaming {
-			// The stream reports the leader and the log's indexes earlier.
+			// The stream reports the leader and the log indexes sooner.
 			old := s.cluster
 			c.Term, c.Commit, c.Applied, c.LastLog, c.Snapshot = max(c.Term, old.Term), old.Commit, old.Applied, old.LastLog, old.Snapshot
 			if s.readSinceConnect {

@@ -43,7 +43,7 @@ type Column[T any] struct {
 // The table keeps the slice of rows and never changes it. It owns the selection, the marks, the
 // order and the filter; cursor documents how the selection behaves when data changes.
 type Table[T any] struct {
-	// Name returns the name of an object for Deleted; nil means its id.
+	// Name returns an object's name for DeletedSelection; nil means its ID.
 	Name func(*T) string
 
 	columns       []Column[T]
