@@ -13,8 +13,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli"
 )
 
-// become replaces this process by Envoy. The configuration contains a secret, so that its file has no name.
-func become(binary string, config []byte, args []string) error {
+// execEnvoy replaces this process with Envoy. The configuration contains a secret, so it is passed in an unlinked file.
+func execEnvoy(binary string, config []byte, args []string) error {
 	file, err := os.CreateTemp("", "ctl-envoy-")
 	if err != nil {
 		return cli.Failf("Error writing the configuration of Envoy: %w", err)
@@ -33,9 +33,9 @@ func become(binary string, config []byte, args []string) error {
 	if err != nil {
 		return cli.Failf("Error writing the configuration of Envoy: %w", err)
 	}
-	line := []string{binary, "--config-path", fmt.Sprintf("/dev/fd/%d", fd)}
+	argv := []string{binary, "--config-path", fmt.Sprintf("/dev/fd/%d", fd)}
 	if !slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--restart-epoch") }) {
-		line = append(line, "--disable-hot-restart") // it would need a number of its own for each proxy of a machine
+		argv = append(argv, "--disable-hot-restart") // it would need a unique base ID for each proxy on the host
 	}
-	return cli.Failf("Error starting %s: %w", binary, unix.Exec(binary, append(line, args...), os.Environ()))
+	return cli.Failf("Error starting %s: %w", binary, unix.Exec(binary, append(argv, args...), os.Environ()))
 }

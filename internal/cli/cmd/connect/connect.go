@@ -1,8 +1,7 @@
-// Package connect holds the commands for the service mesh: connect ca manages the cluster's
-// certificate authority, connect envoy starts Envoy as a proxy, connect proxy runs the built-in one, and
-// connect grpc connects gRPC programs without a proxy.
+// Package connect implements the service mesh commands: connect ca manages the cluster's CA, connect envoy starts Envoy
+// as a proxy, connect proxy runs the built-in proxy, and connect grpc connects gRPC applications without a proxy.
 //
-// Texts and exit codes follow Consul's command line, which has no rotate.
+// Messages and exit codes match Consul's CLI, which has no rotate command.
 package connect
 
 import (
@@ -19,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl connect` with its commands.
+// NewCommand returns `ctl connect` and its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("connect", "Manage the service mesh", `ctl connect ca get-config
 ctl connect ca rotate -dry-run
@@ -29,14 +28,14 @@ ctl connect grpc web`,
 		cli.Group("ca", "Manage the certificate authority", `ctl connect ca get-config > ca.json
 ctl connect ca set-config -config-file ca.json
 ctl connect ca rotate`,
-			newGetConfig(f), newSetConfig(f), newRotate(f)),
-		newEnvoy(f),
-		newProxy(f),
-		newGRPC(f),
+			newCAGetConfigCommand(f), newCASetConfigCommand(f), newCARotateCommand(f)),
+		newEnvoyCommand(f),
+		newProxyCommand(f),
+		newGRPCCommand(f),
 	)
 }
 
-func newGetConfig(f *cli.Factory) *cobra.Command {
+func newCAGetConfigCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -56,7 +55,7 @@ ctl connect ca get-config > ca.json`,
 				return err
 			}
 			only := func(*api.CAConfig) string { return "config" }
-			_, err = cli.ReadDocument(cmd.Context(), watch, configView, only, func(q *api.QueryOptions) (cli.Document[*api.CAConfig], *api.QueryMeta, error) {
+			_, err = cli.ReadDocument(cmd.Context(), watch, caConfigView, only, func(q *api.QueryOptions) (cli.Document[*api.CAConfig], *api.QueryMeta, error) {
 				config, meta, err := client.Connect().CAGetConfig(q)
 				if err != nil {
 					return cli.Document[*api.CAConfig]{}, nil, cli.Failf("Error querying CA configuration: %w", err)
@@ -74,8 +73,8 @@ ctl connect ca get-config > ca.json`,
 	return cmd
 }
 
-// configView shows the configuration as a row; its text is JSON.
-var configView = cli.View[*api.CAConfig]{
+// caConfigView shows the CA configuration as a table row; the text format is JSON.
+var caConfigView = cli.View[*api.CAConfig]{
 	Indent: "\t",
 	Columns: []cli.Column[*api.CAConfig]{
 		{Name: "Provider", Value: func(c *api.CAConfig) string { return c.Provider }},
@@ -86,7 +85,7 @@ var configView = cli.View[*api.CAConfig]{
 	},
 }
 
-func newSetConfig(f *cli.Factory) *cobra.Command {
+func newCASetConfigCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change
@@ -104,7 +103,7 @@ so that clients that trust only the old one keep working.`,
 ctl connect ca set-config -config-file ca.json`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := readConfig(f, file)
+			config, err := readCAConfig(f, file)
 			if err != nil {
 				return err
 			}
@@ -130,8 +129,8 @@ ctl connect ca set-config -config-file ca.json`,
 	return cmd
 }
 
-// readConfig reads the configuration for set-config from a file or standard input.
-func readConfig(f *cli.Factory, file string) (*api.CAConfig, error) {
+// readCAConfig reads the configuration for set-config from a file or standard input.
+func readCAConfig(f *cli.Factory, file string) (*api.CAConfig, error) {
 	var (
 		data []byte
 		err  error
@@ -151,8 +150,7 @@ func readConfig(f *cli.Factory, file string) (*api.CAConfig, error) {
 	if err := json.Unmarshal(data, &config); err != nil {
 		return nil, cli.Failf("Error parsing config file %s: %w", file, err)
 	}
-	// The official client ignores unknown fields: a misspelt Config would reset every setting to
-	// its default.
+	// The official client ignores unknown fields, so a misspelled Config would reset every setting to its default.
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(new(api.CAConfig)); err != nil {
@@ -164,7 +162,7 @@ func readConfig(f *cli.Factory, file string) (*api.CAConfig, error) {
 	return &config, nil
 }
 
-func newRotate(f *cli.Factory) *cobra.Command {
+func newCARotateCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change
@@ -190,7 +188,7 @@ ctl connect ca rotate -force-without-cross-signing   # the old key was stolen`,
 			if ok, err := change.Begin("replace the root certificate"); !ok {
 				return err
 			}
-			before, after, err := rotate(cmd, conn, client, force)
+			before, after, err := rotateRootCA(cmd, conn, client, force)
 			if err != nil {
 				return cli.Failf("Error rotating the root certificate: %w", err)
 			}
@@ -206,9 +204,9 @@ ctl connect ca rotate -force-without-cross-signing   # the old key was stolen`,
 	return cmd
 }
 
-// rotate replaces the root and returns the ids of the old and the new one. They are equal in a secondary
-// datacenter, where only the intermediate certificate was replaced.
-func rotate(cmd *cobra.Command, conn *cli.Conn, client *api.Client, force bool) (before, after string, err error) {
+// rotateRootCA replaces the root and returns the old and new root IDs. They are equal in a secondary datacenter, where
+// only the intermediate certificate is replaced.
+func rotateRootCA(cmd *cobra.Command, conn *cli.Conn, client *api.Client, force bool) (oldRootID, newRootID string, err error) {
 	query := conn.Query(cmd.Context())
 	query.AllowStale = false
 	roots, _, err := client.Connect().CARoots(query)
@@ -228,18 +226,17 @@ func rotate(cmd *cobra.Command, conn *cli.Conn, client *api.Client, force bool) 
 	if _, err := client.Raw().Write("/v1/connect/ca/configuration", change, nil, conn.Write(cmd.Context())); err != nil {
 		return "", "", err
 	}
-	now, _, err := client.Connect().CARoots(query)
+	newRoots, _, err := client.Connect().CARoots(query)
 	if err != nil {
 		return "", "", err
 	}
-	if now.ActiveRootID == roots.ActiveRootID && changedAt(now) == changedAt(roots) {
+	if newRoots.ActiveRootID == roots.ActiveRootID && activeRootModifyIndex(newRoots) == activeRootModifyIndex(roots) {
 		return "", "", errors.New("the root has not changed: these are servers of Consul, which do not support this; change PrivateKeyType or PrivateKeyBits with set-config instead")
 	}
-	return roots.ActiveRootID, now.ActiveRootID, nil
+	return roots.ActiveRootID, newRoots.ActiveRootID, nil
 }
 
-// changedAt returns the index at which the active root was changed.
-func changedAt(l *api.CARootList) uint64 {
+func activeRootModifyIndex(l *api.CARootList) uint64 {
 	for _, r := range l.Roots {
 		if r.ID == l.ActiveRootID {
 			return r.ModifyIndex

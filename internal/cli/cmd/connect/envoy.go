@@ -37,13 +37,13 @@ type envoyOptions struct {
 	readyPort           int
 }
 
-// Variables of the environment that replace flags.
+// Environment variables that provide flag defaults.
 const (
 	sidecarForEnv = "CONNECT_SIDECAR_FOR"
 	proxyIDEnv    = "CONNECT_PROXY_ID"
 )
 
-func newEnvoy(f *cli.Factory) *cobra.Command {
+func newEnvoyCommand(f *cli.Factory) *cobra.Command {
 	o := &envoyOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "envoy [options] [-- ENVOY-OPTIONS]",
@@ -100,18 +100,18 @@ func (o *envoyOptions) run(cmd *cobra.Command, args []string) error {
 	case o.sidecarFor == "" && o.proxyID == "":
 		return cli.Failf("No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required")
 	}
-	if err := o.gateway.check(cmd); err != nil {
+	if err := o.gateway.validateFlags(cmd); err != nil {
 		return err
 	}
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
-	b, err := o.describe(cmd, client)
+	b, err := o.buildBootstrapConfig(cmd, client)
 	if err != nil {
 		return err
 	}
-	text, err := b.json()
+	text, err := b.renderJSON()
 	if err != nil {
 		return err
 	}
@@ -125,22 +125,22 @@ func (o *envoyOptions) run(cmd *cobra.Command, args []string) error {
 			return cli.Failf("Couldn't find envoy binary: install Envoy, or name its file with -envoy-binary: %w", err)
 		}
 	}
-	return become(binary, text, args)
+	return execEnvoy(binary, text, args)
 }
 
-// proxy returns the ID of the proxy, and registers it first if it is a new gateway.
-func (o *envoyOptions) proxy(cmd *cobra.Command, client *api.Client) (string, error) {
+// resolveProxyID returns the proxy's ID, first registering the gateway if -register is set.
+func (o *envoyOptions) resolveProxyID(cmd *cobra.Command, client *api.Client) (string, error) {
 	g := &o.gateway
 	switch {
 	case g.register:
-		if err := g.supported(client); err != nil {
+		if err := g.checkAgentSupport(client); err != nil {
 			return "", err
 		}
-		r, err := g.registration(o.proxyID)
+		r, err := g.buildRegistration(o.proxyID)
 		if err != nil {
 			return "", err
 		}
-		r.Check = g.listening(r)
+		r.Check = g.newTCPCheck(r)
 		if err := client.Agent().ServiceRegisterOpts(r, api.ServiceRegisterOpts{}.WithContext(cmd.Context())); err != nil {
 			return "", cli.Failf("Error registering the gateway: %w", err)
 		}
@@ -148,15 +148,15 @@ func (o *envoyOptions) proxy(cmd *cobra.Command, client *api.Client) (string, er
 	case o.proxyID != "":
 		return o.proxyID, nil
 	case g.kind != "":
-		return g.find(client)
+		return g.findRegisteredID(client)
 	default:
-		return sidecarFor(client, o.sidecarFor)
+		return findSidecarID(client, o.sidecarFor)
 	}
 }
 
-// describe collects what the first configuration of the proxy contains.
-func (o *envoyOptions) describe(cmd *cobra.Command, client *api.Client) (*bootstrap, error) {
-	id, err := o.proxy(cmd, client)
+// buildBootstrapConfig collects and validates the inputs of the proxy's bootstrap configuration.
+func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Client) (*bootstrapConfig, error) {
+	id, err := o.resolveProxyID(cmd, client)
 	if err != nil {
 		return nil, err
 	}
@@ -164,8 +164,8 @@ func (o *envoyOptions) describe(cmd *cobra.Command, client *api.Client) (*bootst
 	if err != nil {
 		return nil, cli.Failf("failed fetch proxy config from local agent: %w", err)
 	}
-	b := &bootstrap{
-		id: id, service: service.Service, datacenter: service.Datacenter, token: o.conn.TokenInUse(), adminLog: o.adminLog, variable: o.f.LookupEnv,
+	b := &bootstrapConfig{
+		id: id, service: service.Service, datacenter: service.Datacenter, token: o.conn.TokenInUse(), adminLog: o.adminLog, lookupEnv: o.f.LookupEnv,
 	}
 	if service.Proxy != nil {
 		b.settings = service.Proxy.Config
@@ -179,28 +179,28 @@ func (o *envoyOptions) describe(cmd *cobra.Command, client *api.Client) (*bootst
 	}
 	switch {
 	case o.readyPort != 0:
-		b.readyAt = net.JoinHostPort(o.readyHost, strconv.Itoa(o.readyPort))
-		if _, _, err := hostPort(b.readyAt); err != nil {
+		b.readyAddr = net.JoinHostPort(o.readyHost, strconv.Itoa(o.readyPort))
+		if _, _, err := resolveHostPort(b.readyAddr); err != nil {
 			return nil, cli.Failf("-envoy-ready-bind-address, -envoy-ready-bind-port: %w", err)
 		}
 	case o.readyHost != "":
 		return nil, cli.Failf("-envoy-ready-bind-address needs -envoy-ready-bind-port")
 	default:
-		if b.readyAt, err = o.gateway.readyAt(); err != nil {
+		if b.readyAddr, err = o.gateway.readinessAddress(); err != nil {
 			return nil, err
 		}
 	}
-	if b.adminHost, b.adminPort, err = hostPort(o.adminBind); err != nil {
+	if b.adminHost, b.adminPort, err = resolveHostPort(o.adminBind); err != nil {
 		return nil, cli.Failf("-admin-bind: %w", err)
 	}
-	if err := o.agentAddress(b, client); err != nil {
+	if err := o.configureAgentConnection(b, client); err != nil {
 		return nil, err
 	}
-	return b, b.check()
+	return b, b.validate()
 }
 
-// authorities returns the certificates that the flags name.
-func (o *envoyOptions) authorities() (string, error) {
+// readGRPCCACerts returns the PEM certificates from -grpc-ca-file or -grpc-ca-path.
+func (o *envoyOptions) readGRPCCACerts() (string, error) {
 	files := []string{o.grpcCA}
 	flag := "-grpc-ca-file"
 	if o.grpcCA == "" && o.grpcCADir != "" {
@@ -236,23 +236,23 @@ func (o *envoyOptions) authorities() (string, error) {
 	return all, nil
 }
 
-// agentAddress sets the address of the agent for Envoy, and how its certificate is verified.
-func (o *envoyOptions) agentAddress(b *bootstrap, client *api.Client) error {
+// configureAgentConnection sets the agent's xDS address in b, and how Envoy verifies the agent's certificate.
+func (o *envoyOptions) configureAgentConnection(b *bootstrapConfig, client *api.Client) error {
 	var err error
-	if b.authorities, err = o.authorities(); err != nil {
+	if b.caPEM, err = o.readGRPCCACerts(); err != nil {
 		return err
 	}
 	settings, err := o.conn.Explain()
 	if err != nil {
 		return err
 	}
-	known := "" // both ports usually have the same CA
+	httpCAFile := "" // both ports usually have the same CA
 	for _, s := range settings {
 		switch s.Setting {
 		case "ca-file":
-			known = s.Value
+			httpCAFile = s.Value
 		case "tls-server-name":
-			b.agentName = s.Value
+			b.agentServerName = s.Value
 		case "client-cert":
 			b.clientCert = s.Value
 		case "client-key":
@@ -262,39 +262,39 @@ func (o *envoyOptions) agentAddress(b *bootstrap, client *api.Client) error {
 	address := o.grpcAddr
 	if address == "" {
 		self, err := client.Agent().Self()
-		if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusForbidden {
+		if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusForbidden {
 			return cli.Failf("The token may not read the ports of the agent. Name the one for proxies, such as -grpc-addr 127.0.0.1:8502: %w", err)
 		}
 		if err != nil {
 			return cli.Failf("Error reading the ports of the agent: %w", err)
 		}
-		port, encrypted := grpcPort(self["xDS"], b.authorities != "")
+		port, encrypted := selectGRPCPort(self["xDS"], b.caPEM != "")
 		if port == 0 {
 			return cli.Fail(failure.Unsupported, "the agent does not configure proxies: set ports.grpc in its configuration, usually to 8502, and restart it")
 		}
-		if encrypted && b.authorities == "" && known != "" {
-			text, err := os.ReadFile(known)
+		if encrypted && b.caPEM == "" && httpCAFile != "" {
+			text, err := os.ReadFile(httpCAFile)
 			if err != nil {
 				return cli.Failf("-ca-file: %w", err)
 			}
-			b.authorities = string(text)
+			b.caPEM = string(text)
 		}
-		if encrypted && b.authorities == "" {
-			// Without authorities, Envoy would not verify the agent, and send it the token. Services have certificates of these
-			// authorities, too.
+		if encrypted && b.caPEM == "" {
+			// Without a CA, Envoy would send the token to an unverified agent. This CA also signs service certificates,
+			// so require an agent's SPIFFE ID.
 			roots, _, err := client.Agent().ConnectCARoots(nil)
 			if err != nil {
 				return cli.Failf("Error reading the certificate authorities of the agent: %w", err)
 			}
-			b.agentIdentity = "spiffe://" + roots.TrustDomain + "/agent/"
+			b.agentSPIFFEPrefix = "spiffe://" + roots.TrustDomain + "/agent/"
 			for _, r := range roots.Roots {
-				b.authorities += strings.TrimSpace(r.RootCertPEM) + "\n"
+				b.caPEM += strings.TrimSpace(r.RootCertPEM) + "\n"
 			}
 		}
-		address = net.JoinHostPort(hostOf(o.conn.Address()), strconv.Itoa(port))
+		address = net.JoinHostPort(agentHostFromAddress(o.conn.Address()), strconv.Itoa(port))
 	}
 	if rest, ok := strings.CutPrefix(address, "https://"); ok {
-		if address = rest; b.authorities == "" {
+		if address = rest; b.caPEM == "" {
 			return cli.Failf("-grpc-addr: https:// needs -grpc-ca-file")
 		}
 	}
@@ -303,32 +303,32 @@ func (o *envoyOptions) agentAddress(b *bootstrap, client *api.Client) error {
 		b.agentSocket = path
 		return nil
 	}
-	if b.agentHost, b.agentPort, err = hostPort(address); err != nil {
+	if b.agentHost, b.agentPort, err = resolveHostPort(address); err != nil {
 		return cli.Failf("-grpc-addr: %w", err)
 	}
 	return nil
 }
 
-// grpcPort selects a port from the description of an agent: the one without TLS, unless that is disabled or authorities are
-// given. It returns 0 if there is none.
-func grpcPort(xds map[string]any, secure bool) (port int, encrypted bool) {
+// selectGRPCPort picks a port from the agent's xDS info: the plaintext port, unless it is disabled or a CA is
+// configured. It returns 0 if there is none.
+func selectGRPCPort(xds map[string]any, haveCA bool) (port int, encrypted bool) {
 	number := func(m map[string]any, name string) int {
 		n, _ := m[name].(float64)
 		return max(int(n), 0)
 	}
 	ports, ok := xds["Ports"].(map[string]any)
 	if !ok {
-		return number(xds, "Port"), secure
+		return number(xds, "Port"), haveCA
 	}
 	plain, encryptedPort := number(ports, "Plaintext"), number(ports, "TLS")
-	if encryptedPort > 0 && (secure || plain == 0) {
+	if encryptedPort > 0 && (haveCA || plain == 0) {
 		return encryptedPort, true
 	}
-	return plain, secure
+	return plain, haveCA
 }
 
-// hostOf returns the host of the address of an agent, or this machine for a socket.
-func hostOf(address string) string {
+// agentHostFromAddress returns the host in an agent's address, or the loopback address for a Unix socket.
+func agentHostFromAddress(address string) string {
 	_, address = cutScheme(address)
 	host, _, err := net.SplitHostPort(address)
 	if err != nil || host == "" || strings.Contains(address, "/") && !strings.Contains(address, ":") {
@@ -346,8 +346,8 @@ func cutScheme(address string) (scheme, rest string) {
 	return scheme, rest
 }
 
-// hostPort returns the parts of an address. Envoy needs an IP address here, so that names are resolved now.
-func hostPort(address string) (ip string, port int, err error) {
+// resolveHostPort splits an address and resolves its host, because Envoy needs an IP address here.
+func resolveHostPort(address string) (ip string, port int, err error) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", 0, err

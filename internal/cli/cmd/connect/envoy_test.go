@@ -28,19 +28,19 @@ const (
 	plainPort    = `{"xDS":{"SupportedProxies":{"envoy":["1.40.0"]},"Port":8502,"Ports":{"Plaintext":8502,"TLS":-1}}}`
 )
 
-func envoyAnswers(sidecar, self string) answers {
-	return answers{
+func envoyResponses(sidecar, self string) responses {
+	return responses{
 		"GET " + servicesPath: {Body: `{"web-proxy":` + sidecar + `}`}, "GET " + sidecarPath: {Body: sidecar}, "GET " + selfPath: {Body: self},
 		"GET " + agentRoots: {Body: `{"ActiveRootID":"a","TrustDomain":"x.consul","Roots":[{"ID":"a","RootCert":"<root>"}]}`},
 	}
 }
 
-// started returns the configuration that connect envoy -bootstrap prints, decoded and validated as Envoy does.
-func started(t *testing.T, sidecar, self, flags string) *bootstrapv3.Bootstrap {
+// runEnvoyBootstrap returns the output of connect envoy -bootstrap, decoded and validated as Envoy does.
+func runEnvoyBootstrap(t *testing.T, sidecar, self, flags string) *bootstrapv3.Bootstrap {
 	t.Helper()
 	args := strings.Fields("connect envoy -sidecar-for web-1 -bootstrap " + flags)
 	r := clitest.Do(t, NewCommand, clitest.Run{
-		Args: args, Agent: clitest.NewAgent(t, envoyAnswers(sidecar, self)), Env: map[string]string{"STATSD": "udp://10.0.0.1:8125", "HOST_IP": "10.0.0.2"},
+		Args: args, Agent: clitest.NewAgent(t, envoyResponses(sidecar, self)), Env: map[string]string{"STATSD": "udp://10.0.0.1:8125", "HOST_IP": "10.0.0.2"},
 	})
 	if r.Code != 0 {
 		t.Fatalf("%v: exit code %d: %s", args, r.Code, r.Err)
@@ -56,7 +56,7 @@ func started(t *testing.T, sidecar, self, flags string) *bootstrapv3.Bootstrap {
 }
 
 func TestBootstrap(t *testing.T) {
-	b := started(t, sidecar, plainPort, "-token secret")
+	b := runEnvoyBootstrap(t, sidecar, plainPort, "-token secret")
 	if n := b.GetNode(); n.GetId() != "web-proxy" || n.GetCluster() != "web" {
 		t.Errorf("node %v, want web-proxy of web", n)
 	}
@@ -65,15 +65,15 @@ func TestBootstrap(t *testing.T) {
 		t.Errorf("metadata %v, want the token", token)
 	}
 	agent := b.GetStaticResources().GetClusters()[0]
-	at := agent.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()[0].GetEndpoint().GetAddress().GetSocketAddress()
-	if at.GetAddress() != "127.0.0.1" || at.GetPortValue() != 8502 || agent.GetTransportSocket() != nil {
-		t.Errorf("the agent is at %v with TLS %v, want port 8502 without TLS", at, agent.GetTransportSocket())
+	addr := agent.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()[0].GetEndpoint().GetAddress().GetSocketAddress()
+	if addr.GetAddress() != "127.0.0.1" || addr.GetPortValue() != 8502 || agent.GetTransportSocket() != nil {
+		t.Errorf("the agent is at %v with TLS %v, want port 8502 without TLS", addr, agent.GetTransportSocket())
 	}
 }
 
-// TestBootstrapNeverTrustsEveryone checks the authorities if the agent has only a port with TLS.
-func TestBootstrapNeverTrustsEveryone(t *testing.T) {
-	b := started(t, sidecar, `{"xDS":{"Port":8503,"Ports":{"Plaintext":-1,"TLS":8503}}}`, "")
+// TestBootstrapDefaultsToMeshCA checks the trusted CA when the agent has only a TLS port.
+func TestBootstrapDefaultsToMeshCA(t *testing.T) {
+	b := runEnvoyBootstrap(t, sidecar, `{"xDS":{"Port":8503,"Ports":{"Plaintext":-1,"TLS":8503}}}`, "")
 	var context tls.UpstreamTlsContext
 	if err := b.GetStaticResources().GetClusters()[0].GetTransportSocket().GetTypedConfig().UnmarshalTo(&context); err != nil {
 		t.Fatal(err)
@@ -85,13 +85,13 @@ func TestBootstrapNeverTrustsEveryone(t *testing.T) {
 	if names := v.GetMatchTypedSubjectAltNames(); len(names) != 1 || names[0].GetMatcher().GetPrefix() != "spiffe://x.consul/agent/" {
 		t.Errorf("identities %v, want those of agents: services have certificates of the same authority", names)
 	}
-	both := started(t, sidecar, `{"xDS":{"Port":8503,"Ports":{"Plaintext":8502,"TLS":8503}}}`, "")
+	both := runEnvoyBootstrap(t, sidecar, `{"xDS":{"Port":8503,"Ports":{"Plaintext":8502,"TLS":8503}}}`, "")
 	if both.GetStaticResources().GetClusters()[0].GetTransportSocket() != nil {
 		t.Error("TLS without authorities was preferred to the plain port")
 	}
 }
 
-// TestBootstrapVerifiesTheAgent gives the authorities and the name in the agent's certificate in all possible ways.
+// TestBootstrapVerifiesTheAgent covers every way to specify the CA and the agent's server name.
 func TestBootstrapVerifiesTheAgent(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "ca.pem")
@@ -105,7 +105,7 @@ func TestBootstrapVerifiesTheAgent(t *testing.T) {
 		"-grpc-ca-path " + dir:  "",
 		"-grpc-ca-file " + file + " -tls-server-name server.dc1.consul": "server.dc1.consul",
 	} {
-		agent := started(t, sidecar, both, flags).GetStaticResources().GetClusters()[0]
+		agent := runEnvoyBootstrap(t, sidecar, both, flags).GetStaticResources().GetClusters()[0]
 		var config tls.UpstreamTlsContext
 		if err := agent.GetTransportSocket().GetTypedConfig().UnmarshalTo(&config); err != nil {
 			t.Fatalf("%s: %v", flags, err)
@@ -123,40 +123,40 @@ func TestBootstrapVerifiesTheAgent(t *testing.T) {
 }
 
 func TestBootstrapHasTheClientCertificate(t *testing.T) {
-	b := &bootstrap{agentHost: "127.0.0.1", agentPort: 8503, authorities: "ca", clientCert: "c.pem", clientKey: "k.pem"}
+	b := &bootstrapConfig{agentHost: "127.0.0.1", agentPort: 8503, caPEM: "ca", clientCert: "c.pem", clientKey: "k.pem"}
 	const want = `"tls_certificates":[{"certificate_chain":{"filename":"c.pem"},"private_key":{"filename":"k.pem"}}]`
-	if got := compact(b.agent()); !strings.Contains(got, want) {
+	if got := compactJSON(b.buildAgentCluster()); !strings.Contains(got, want) {
 		t.Errorf("got the cluster %s, want %s in it", got, want)
 	}
 }
 
 func TestRegistrationCannotExtendATemplate(t *testing.T) {
 	const injection = `1s","admin":{},"x":"`
-	if b := (&bootstrap{settings: map[string]any{"envoy_stats_flush_interval": injection}}); b.check() == nil {
+	if b := (&bootstrapConfig{settings: map[string]any{"envoy_stats_flush_interval": injection}}); b.validate() == nil {
 		t.Errorf("the interval %s was accepted", injection)
 	}
-	if got, want := escaped(injection), `1s\",\"admin\":{},\"x\":\"`; got != want {
+	if got, want := escapeJSONString(injection), `1s\",\"admin\":{},\"x\":\"`; got != want {
 		t.Errorf("escaped(%s) = %s, want %s", injection, got, want)
 	}
 }
 
 func TestBootstrapSettings(t *testing.T) {
-	with := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_prometheus_bind_addr":"0.0.0.0:9102","envoy_statsd_url":"udp://127.0.0.1:8125",
+	registration := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_prometheus_bind_addr":"0.0.0.0:9102","envoy_statsd_url":"udp://127.0.0.1:8125",
 		"envoy_stats_tags":["team=a"],"envoy_stats_flush_interval":"10s",
 		"envoy_extra_static_clusters_json":"{\"name\":\"zipkin\",\"type\":\"STATIC\",\"connect_timeout\":\"1s\"}"}`, 1)
-	b := started(t, with, plainPort, "-admin-bind 127.0.0.2:19001")
+	b := runEnvoyBootstrap(t, registration, plainPort, "-admin-bind 127.0.0.2:19001")
 	if n := len(b.GetStaticResources().GetClusters()); n != 3 {
 		t.Errorf("%d clusters, want 3", n)
 	}
 	if len(b.GetStaticResources().GetListeners()) != 1 || len(b.GetStatsSinks()) != 1 || b.GetStatsFlushInterval().GetSeconds() != 10 {
 		t.Errorf("the settings of the registration are missing in %v", b)
 	}
-	if at := b.GetAdmin().GetAddress().GetSocketAddress(); at.GetAddress() != "127.0.0.2" || at.GetPortValue() != 19001 {
-		t.Errorf("admin pages at %v", at)
+	if addr := b.GetAdmin().GetAddress().GetSocketAddress(); addr.GetAddress() != "127.0.0.2" || addr.GetPortValue() != 19001 {
+		t.Errorf("admin pages at %v", addr)
 	}
 }
 
-// TestBootstrapTemplate fills the fields of a template in the registration.
+// TestBootstrapTemplate renders a template from the registration.
 func TestBootstrapTemplate(t *testing.T) {
 	run := func(template, flags string) clitest.Result {
 		t.Helper()
@@ -166,9 +166,9 @@ func TestBootstrapTemplate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		with := strings.Replace(sidecar, `"Config":{}`, `"Config":`+string(config), 1)
+		registration := strings.Replace(sidecar, `"Config":{}`, `"Config":`+string(config), 1)
 		return clitest.Do(t, NewCommand, clitest.Run{
-			Args: strings.Fields("connect envoy -sidecar-for web-1 -bootstrap -token secret " + flags), Agent: clitest.NewAgent(t, envoyAnswers(with, plainPort)),
+			Args: strings.Fields("connect envoy -sidecar-for web-1 -bootstrap -token secret " + flags), Agent: clitest.NewAgent(t, envoyResponses(registration, plainPort)),
 		})
 	}
 	r := run(`{
@@ -212,47 +212,47 @@ func TestBootstrapTemplate(t *testing.T) {
 	}
 }
 
-// TestReceiversOfStatistics reads the URLs of receivers from the registration and from the environment.
-func TestReceiversOfStatistics(t *testing.T) {
-	with := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"$STATSD","envoy_dogstatsd_url":"unix:///run/dogstatsd"}`, 1)
+// TestStatsSinks reads sink URLs from the registration and from the environment.
+func TestStatsSinks(t *testing.T) {
+	registration := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"$STATSD","envoy_dogstatsd_url":"unix:///run/dogstatsd"}`, 1)
 	var statsd metrics.StatsdSink
 	var dogstatsd metrics.DogStatsdSink
-	sinks := started(t, with, plainPort, "").GetStatsSinks()
+	sinks := runEnvoyBootstrap(t, registration, plainPort, "").GetStatsSinks()
 	if len(sinks) != 2 || sinks[0].GetTypedConfig().UnmarshalTo(&statsd) != nil || sinks[1].GetTypedConfig().UnmarshalTo(&dogstatsd) != nil {
 		t.Fatalf("receivers %v, want statsd and dogstatsd", sinks)
 	}
-	if at := statsd.GetAddress().GetSocketAddress(); at.GetAddress() != "10.0.0.1" || at.GetPortValue() != 8125 {
-		t.Errorf("statsd at %v, want the address in the variable", at)
+	if addr := statsd.GetAddress().GetSocketAddress(); addr.GetAddress() != "10.0.0.1" || addr.GetPortValue() != 8125 {
+		t.Errorf("statsd at %v, want the address in the variable", addr)
 	}
 	if path := dogstatsd.GetAddress().GetPipe().GetPath(); path != "/run/dogstatsd" {
 		t.Errorf("dogstatsd at %q, want its socket", path)
 	}
 }
 
-// TestHostOfStatistics has the address of the machine as a part of a URL.
-func TestHostOfStatistics(t *testing.T) {
-	with := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"udp://${HOST_IP}:9125"}`, 1)
+// TestStatsSinkHostIP expands ${HOST_IP} within a URL.
+func TestStatsSinkHostIP(t *testing.T) {
+	registration := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"udp://${HOST_IP}:9125"}`, 1)
 	var statsd metrics.StatsdSink
-	sinks := started(t, with, plainPort, "").GetStatsSinks()
+	sinks := runEnvoyBootstrap(t, registration, plainPort, "").GetStatsSinks()
 	if len(sinks) != 1 || sinks[0].GetTypedConfig().UnmarshalTo(&statsd) != nil {
 		t.Fatalf("receivers %v, want statsd", sinks)
 	}
-	if at := statsd.GetAddress().GetSocketAddress(); at.GetAddress() != "10.0.0.2" || at.GetPortValue() != 9125 {
-		t.Errorf("statsd at %v, want 10.0.0.2:9125", at)
+	if addr := statsd.GetAddress().GetSocketAddress(); addr.GetAddress() != "10.0.0.2" || addr.GetPortValue() != 9125 {
+		t.Errorf("statsd at %v, want 10.0.0.2:9125", addr)
 	}
 }
 
-func TestReadyPage(t *testing.T) {
-	listeners := started(t, sidecar, plainPort, "-envoy-ready-bind-port 8300 -envoy-ready-bind-address 127.0.0.3").GetStaticResources().GetListeners()
+func TestReadyListener(t *testing.T) {
+	listeners := runEnvoyBootstrap(t, sidecar, plainPort, "-envoy-ready-bind-port 8300 -envoy-ready-bind-address 127.0.0.3").GetStaticResources().GetListeners()
 	if len(listeners) != 1 || listeners[0].GetName() != "envoy_ready_listener" || listeners[0].GetAddress().GetSocketAddress().GetAddress() != "127.0.0.3" {
 		t.Errorf("listeners %v, want envoy_ready_listener at 127.0.0.3", listeners)
 	}
 }
 
-func TestBootstrapOfAGateway(t *testing.T) {
+func TestGatewayBootstrap(t *testing.T) {
 	const gateway = `{"Kind":"mesh-gateway","ID":"web-proxy","Service":"outside","Datacenter":"dc1"}`
 	r := clitest.Do(t, NewCommand, clitest.Run{
-		Args: strings.Fields("connect envoy -proxy-id web-proxy -bootstrap"), Agent: clitest.NewAgent(t, envoyAnswers(gateway, plainPort)),
+		Args: strings.Fields("connect envoy -proxy-id web-proxy -bootstrap"), Agent: clitest.NewAgent(t, envoyResponses(gateway, plainPort)),
 	})
 	b := &bootstrapv3.Bootstrap{}
 	if err := protojson.Unmarshal([]byte(r.Out), b); err != nil || b.GetNode().GetCluster() != "outside" {
@@ -260,9 +260,9 @@ func TestBootstrapOfAGateway(t *testing.T) {
 	}
 }
 
-func TestTagsOfStatistics(t *testing.T) {
+func TestStatsTags(t *testing.T) {
 	tags := map[string]string{}
-	for _, tag := range started(t, sidecar, plainPort, "").GetStatsConfig().GetStatsTags() {
+	for _, tag := range runEnvoyBootstrap(t, sidecar, plainPort, "").GetStatsConfig().GetStatsTags() {
 		for _, name := range []string{
 			"cluster.failover-target~0~1a2b~v2.api.default.dc2.internal.x-y.consul.upstream_rq_total", "tcp.upstream.db.default.default.dc1.downstream_cx_total",
 		} {
@@ -289,38 +289,38 @@ func TestEnvoyFailures(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "no proxy", Args: "connect envoy", Code: 1, Err: "No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required\n"},
 		{
-			Name: "no sidecar", Args: "connect envoy -sidecar-for x", Code: 1, Answers: envoyAnswers(sidecar, plainPort),
+			Name: "no sidecar", Args: "connect envoy -sidecar-for x", Code: 1, Answers: envoyResponses(sidecar, plainPort),
 			Err: "No sidecar proxy registered for x",
 		},
 		{
 			Name: "an unknown id", Args: "connect envoy -proxy-id x", Code: 1,
-			Answers: answers{"GET /v1/agent/service/x": {Status: 404, Body: "unknown service ID: x"}},
+			Answers: responses{"GET /v1/agent/service/x": {Status: 404, Body: "unknown service ID: x"}},
 			Err:     "failed fetch proxy config from local agent: Unexpected response code: 404 (unknown service ID: x)",
 		},
 		{
 			Name: "a token that may not read the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
-			Answers: answers{"GET " + sidecarPath: {Body: sidecar}, "GET " + selfPath: {Status: 403, Body: "Permission denied"}},
+			Answers: responses{"GET " + sidecarPath: {Body: sidecar}, "GET " + selfPath: {Status: 403, Body: "Permission denied"}},
 			Err:     "The token may not read the ports of the agent. Name the one for proxies, such as -grpc-addr 127.0.0.1:8502: ",
 		},
 		{
-			Name: "an agent without the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Answers: envoyAnswers(sidecar, `{}`),
+			Name: "an agent without the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Answers: envoyResponses(sidecar, `{}`),
 			Err: "the agent does not configure proxies: set ports.grpc in its configuration, usually to 8502, and restart it\n",
 		},
 		{
-			Name: "invalid JSON in a setting", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Answers: envoyAnswers(bad, plainPort),
+			Name: "invalid JSON in a setting", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Answers: envoyResponses(bad, plainPort),
 			Err: "envoy_tracing_json of web-proxy is not valid JSON",
 		},
 		{
 			Name: "an unset variable", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
-			Answers: envoyAnswers(strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"$NOT_SET"}`, 1), plainPort),
+			Answers: envoyResponses(strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"$NOT_SET"}`, 1), plainPort),
 			Err:     "envoy_statsd_url of web-proxy: the environment variable NOT_SET is not set\n",
 		},
 		{
 			Name: "a file without a certificate", Args: "connect envoy -proxy-id web-proxy -bootstrap -grpc-ca-file /dev/null", Code: 1,
-			Answers: envoyAnswers(sidecar, plainPort), Err: "-grpc-ca-file: /dev/null contains no certificate in PEM format\n",
+			Answers: envoyResponses(sidecar, plainPort), Err: "-grpc-ca-file: /dev/null contains no certificate in PEM format\n",
 		},
 		{
-			Name: "no Envoy", Args: "connect envoy -proxy-id web-proxy -envoy-binary /does/not/exist", Code: 1, Answers: envoyAnswers(sidecar, plainPort),
+			Name: "no Envoy", Args: "connect envoy -proxy-id web-proxy -envoy-binary /does/not/exist", Code: 1, Answers: envoyResponses(sidecar, plainPort),
 			Err: "Error starting /does/not/exist: no such file or directory\n",
 		},
 	})

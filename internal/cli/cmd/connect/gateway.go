@@ -18,10 +18,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// gatewayOptions are the flags that select a gateway, and register it at the agent.
+// gatewayOptions holds the flags that select a gateway and register it with the agent.
 type gatewayOptions struct {
 	kind string
-	// service and register are flags with another meaning for sidecars.
+	// service and register come from flags that mean something else for sidecars.
 	service  string
 	register bool
 
@@ -39,7 +39,7 @@ var gatewayKinds = map[string]api.ServiceKind{
 	"api":         api.ServiceKindAPIGateway,
 }
 
-// defaultGatewayPort is that of gateways that are registered without a port. Source: Consul 1.16.
+// defaultGatewayPort is used for gateways registered without a port. Source: Consul 1.16.
 const defaultGatewayPort = 8443
 
 func (g *gatewayOptions) addFlags(cmd *cobra.Command) {
@@ -53,8 +53,8 @@ func (g *gatewayOptions) addFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("gateway", cobra.FixedCompletions(slices.Sorted(maps.Keys(gatewayKinds)), cobra.ShellCompDirectiveNoFileComp))
 }
 
-// check fails if the flags contradict each other.
-func (g *gatewayOptions) check(cmd *cobra.Command) error {
+// validateFlags returns an error if the flags conflict.
+func (g *gatewayOptions) validateFlags(cmd *cobra.Command) error {
 	kind, known := gatewayKinds[g.kind]
 	switch {
 	case g.kind == "" && (g.address != "" || g.wanAddress != "" || len(g.bindAddresses) > 0 || g.exposeServers || g.deregisterAfter != 0):
@@ -69,28 +69,28 @@ func (g *gatewayOptions) check(cmd *cobra.Command) error {
 		return cli.Usagef(cmd, "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical need -register; otherwise the registration contains these settings")
 	case g.exposeServers && kind != api.ServiceKindMeshGateway:
 		return cli.Usagef(cmd, "-expose-servers needs -gateway=mesh")
-	case len(g.bindAddresses) > 0 && g.ownPorts():
+	case len(g.bindAddresses) > 0 && g.usesConfigEntryPorts():
 		return cli.Usagef(cmd, "-bind-address needs -gateway=mesh or -gateway=terminating: the configuration entry of the gateway selects its ports")
 	}
 	return nil
 }
 
-// ownPorts reports whether the ports of the gateway are those of a configuration entry, and not that of its registration.
-func (g *gatewayOptions) ownPorts() bool { return g.kind == "ingress" || g.kind == "api" }
+// usesConfigEntryPorts reports whether the gateway's ports come from a config entry rather than its registration.
+func (g *gatewayOptions) usesConfigEntryPorts() bool { return g.kind == "ingress" || g.kind == "api" }
 
-// registration returns the registration of the gateway, without a check.
-func (g *gatewayOptions) registration(id string) (*api.AgentServiceRegistration, error) {
+// buildRegistration returns the gateway's registration, without a check.
+func (g *gatewayOptions) buildRegistration(id string) (*api.AgentServiceRegistration, error) {
 	kind := gatewayKinds[g.kind]
 	r := &api.AgentServiceRegistration{Kind: kind, Name: cmp.Or(g.service, string(kind)), Port: defaultGatewayPort}
 	r.ID = cmp.Or(id, r.Name)
 	var err error
 	if g.address != "" {
-		if r.Address, r.Port, err = expanded(g.address); err != nil {
+		if r.Address, r.Port, err = expandAddressTemplate(g.address); err != nil {
 			return nil, cli.Failf("-address %s: %w", g.address, err)
 		}
 	}
 	if g.wanAddress != "" {
-		host, port, err := expanded(g.wanAddress)
+		host, port, err := expandAddressTemplate(g.wanAddress)
 		if err != nil {
 			return nil, cli.Failf("-wan-address %s: %w", g.wanAddress, err)
 		}
@@ -106,7 +106,7 @@ func (g *gatewayOptions) registration(id string) (*api.AgentServiceRegistration,
 			if !ok || name == "" {
 				return nil, cli.Failf("-bind-address %s: it must have the form NAME=ADDRESS:PORT", text)
 			}
-			host, port, err := expanded(address)
+			host, port, err := expandAddressTemplate(address)
 			if err != nil {
 				return nil, cli.Failf("-bind-address %s: %w", text, err)
 			}
@@ -122,8 +122,8 @@ func (g *gatewayOptions) registration(id string) (*api.AgentServiceRegistration,
 	return r, nil
 }
 
-// supported fails if the agent does not support a flag.
-func (g *gatewayOptions) supported(client *api.Client) error {
+// checkAgentSupport returns an error if the agent does not support one of the flags.
+func (g *gatewayOptions) checkAgentSupport(client *api.Client) error {
 	if !g.exposeServers {
 		return nil
 	}
@@ -138,19 +138,19 @@ func (g *gatewayOptions) supported(client *api.Client) error {
 	return nil
 }
 
-// expanded returns the parts of an address that may contain a template. The host or the port may be missing.
-func expanded(text string) (host string, port int, err error) {
+// expandAddressTemplate expands a go-sockaddr template and splits the result. The host or the port may be omitted.
+func expandAddressTemplate(text string) (host string, port int, err error) {
 	if text, err = netutil.ExpandTemplate(netutil.SystemHost{}, text); err != nil {
 		return "", 0, err
 	}
 	if _, err := netip.ParseAddr(text); err == nil {
 		return text, defaultGatewayPort, nil
 	}
-	return listenAddress(text)
+	return parseListenAddress(text)
 }
 
-// find returns the ID of the gateway that is registered at the agent.
-func (g *gatewayOptions) find(client *api.Client) (string, error) {
+// findRegisteredID returns the ID of the one gateway of this kind that is registered with the agent.
+func (g *gatewayOptions) findRegisteredID(client *api.Client) (string, error) {
 	all, err := client.Agent().Services()
 	if err != nil {
 		return "", cli.Failf("Error looking up the gateway: %w", err)
@@ -172,33 +172,33 @@ func (g *gatewayOptions) find(client *api.Client) (string, error) {
 	}
 }
 
-// readyAt returns the address at which an ingress or API gateway reports whether it is ready, or "". It is the one that its check
-// uses, because the gateway has other ports for connections.
-func (g *gatewayOptions) readyAt() (string, error) {
-	if !g.ownPorts() || !g.register && g.address == "" {
+// readinessAddress returns the address of an ingress or API gateway's readiness endpoint, or "". The gateway's check
+// uses it, because traffic arrives on other ports.
+func (g *gatewayOptions) readinessAddress() (string, error) {
+	if !g.usesConfigEntryPorts() || !g.register && g.address == "" {
 		return "", nil
 	}
-	r, err := g.registration("")
+	r, err := g.buildRegistration("")
 	if err != nil {
 		return "", err
 	}
 	return net.JoinHostPort(r.Address, strconv.Itoa(r.Port)), nil
 }
 
-// deregisterTime returns the time after which a failing gateway is deregistered, as the agent expects it.
-func (g *gatewayOptions) deregisterTime() string {
+// formatDeregisterAfter formats -deregister-after-critical for the agent API, or returns "" if it is unset.
+func (g *gatewayOptions) formatDeregisterAfter() string {
 	if g.deregisterAfter == 0 {
 		return ""
 	}
 	return g.deregisterAfter.String()
 }
 
-// listening returns the check of a gateway whose process the agent does not know: whether its port accepts connections.
-func (g *gatewayOptions) listening(r *api.AgentServiceRegistration) *api.AgentServiceCheck {
+// newTCPCheck returns a check of the gateway's port, for gateways whose process the agent cannot monitor.
+func (g *gatewayOptions) newTCPCheck(r *api.AgentServiceRegistration) *api.AgentServiceCheck {
 	return &api.AgentServiceCheck{
 		Name:                           string(r.Kind) + " listening",
 		TCP:                            net.JoinHostPort(cmp.Or(r.Address, "127.0.0.1"), strconv.Itoa(r.Port)),
 		Interval:                       "10s",
-		DeregisterCriticalServiceAfter: g.deregisterTime(),
+		DeregisterCriticalServiceAfter: g.formatDeregisterAfter(),
 	}
 }

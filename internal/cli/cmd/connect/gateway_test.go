@@ -16,7 +16,7 @@ import (
 func TestRegisterGateway(t *testing.T) {
 	for _, c := range []struct {
 		name, flags, want string
-		// ready is the port of the page that the check reads, or "".
+		// ready is the address of the readiness endpoint that the check uses, or "".
 		ready string
 	}{
 		{
@@ -43,10 +43,10 @@ func TestRegisterGateway(t *testing.T) {
 			if err := json.Unmarshal([]byte(c.want), &want); err != nil {
 				t.Fatal(err)
 			}
-			answers := envoyAnswers(sidecar, plainPort)
-			answers["PUT /v1/agent/service/register"] = clitest.Answer{Status: http.StatusOK}
-			answers["GET /v1/agent/service/"+want.ID] = clitest.Answer{Body: c.want[:len(c.want)-1] + `,"Service":"x","Datacenter":"dc1"}`}
-			agent := clitest.NewAgent(t, answers)
+			resps := envoyResponses(sidecar, plainPort)
+			resps["PUT /v1/agent/service/register"] = clitest.Answer{Status: http.StatusOK}
+			resps["GET /v1/agent/service/"+want.ID] = clitest.Answer{Body: c.want[:len(c.want)-1] + `,"Service":"x","Datacenter":"dc1"}`}
+			agent := clitest.NewAgent(t, resps)
 			r := clitest.Do(t, NewCommand, clitest.Run{Args: strings.Fields("connect envoy -bootstrap " + c.flags), Agent: agent})
 			if r.Code != 0 {
 				t.Fatalf("%s: exit code %d: %s", c.flags, r.Code, r.Err)
@@ -70,7 +70,7 @@ func TestGatewayFlags(t *testing.T) {
 	}
 	envoy := func(text string) string { return usage("envoy [options] [-- ENVOY-OPTIONS]", text) }
 	proxy := func(text string) string { return usage("proxy [options]", text) }
-	two := answers{"GET /v1/agent/services": {Body: `{"a":{"ID":"a","Kind":"mesh-gateway"},"b":{"ID":"b","Kind":"mesh-gateway"}}`}}
+	two := responses{"GET /v1/agent/services": {Body: `{"a":{"ID":"a","Kind":"mesh-gateway"},"b":{"ID":"b","Kind":"mesh-gateway"}}`}}
 	const settings = "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical need -register; otherwise the registration contains these settings"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "an unknown kind", Args: "connect envoy -gateway=x", Code: 1, Err: envoy(`-gateway must be mesh, ingress, terminating or api, not "x"`)},
@@ -95,7 +95,7 @@ func TestGatewayFlags(t *testing.T) {
 			Err: "-wan-address :1: it needs an address that other datacenters reach\n",
 		},
 		{
-			Name: "servers of ctl", Args: "connect envoy -gateway=mesh -register -expose-servers", Code: 1, Answers: answers{"GET /v1/agent/self": {Body: `{"Config":{"CtlVersion":"1.0"}}`}},
+			Name: "servers of ctl", Args: "connect envoy -gateway=mesh -register -expose-servers", Code: 1, Answers: responses{"GET /v1/agent/self": {Body: `{"Config":{"CtlVersion":"1.0"}}`}},
 			Err: "-expose-servers: only servers of Consul connect to other datacenters through mesh gateways. Let the servers of ctl reach each other directly, or make separate clusters and peer them\n",
 		},
 		{

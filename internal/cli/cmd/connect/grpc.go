@@ -32,7 +32,7 @@ type grpcOptions struct {
 	logJSON  bool
 }
 
-func newGRPC(f *cli.Factory) *cobra.Command {
+func newGRPCCommand(f *cli.Factory) *cobra.Command {
 	o := &grpcOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "grpc [options] NAME",
@@ -62,8 +62,8 @@ ctl connect grpc -dir /run/web web`,
 	return cmd
 }
 
-// directory returns the directory for the files of the programs of a service.
-func (o *grpcOptions) directory(cmd *cobra.Command, service string) (proxyless.Directory, error) {
+// resolveOutputDir returns the directory for the files that a service's applications read.
+func (o *grpcOptions) resolveOutputDir(cmd *cobra.Command, service string) (proxyless.Directory, error) {
 	dir := o.dir
 	if dir == "" {
 		parent, _ := o.f.LookupEnv("XDG_RUNTIME_DIR")
@@ -80,7 +80,7 @@ func (o *grpcOptions) directory(cmd *cobra.Command, service string) (proxyless.D
 }
 
 func (o *grpcOptions) run(cmd *cobra.Command, service string) error {
-	dir, err := o.directory(cmd, service)
+	dir, err := o.resolveOutputDir(cmd, service)
 	if err != nil {
 		return err
 	}
@@ -93,11 +93,11 @@ func (o *grpcOptions) run(cmd *cobra.Command, service string) error {
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	return errors.Join(o.serve(ctx, dir, service, logs.Logger().With(logging.KeyComponent, "grpc")), logs.Close())
+	return errors.Join(o.serveXDS(ctx, dir, service, logs.Logger().With(logging.KeyComponent, "grpc")), logs.Close())
 }
 
-// serve keeps the files current and answers the programs, until ctx ends.
-func (o *grpcOptions) serve(ctx context.Context, dir proxyless.Directory, service string, log *slog.Logger) error {
+// serveXDS serves xDS to the applications and keeps their files current until ctx is done.
+func (o *grpcOptions) serveXDS(ctx context.Context, dir proxyless.Directory, service string, log *slog.Logger) error {
 	ln, err := dir.Listen()
 	if err != nil {
 		return cli.Failf("Error preparing the directory for the programs: %w", err)
@@ -112,16 +112,16 @@ func (o *grpcOptions) serve(ctx context.Context, dir proxyless.Directory, servic
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx) })
 	group.Go(func() error { return server.Run(ctx, func() {}) })
-	group.Go(func() error { return o.write(ctx, dir, w, log) })
+	group.Go(func() error { return o.writeFilesOnChange(ctx, dir, w, log) })
 	return group.Wait()
 }
 
-// retryPause is the time between attempts to write the files.
-const retryPause = 10 * time.Second
+// retryInterval is the delay between attempts to write the files.
+const retryInterval = 10 * time.Second
 
-// write writes the files after each change. At first, it fails if the agent refuses the request, or if the files cannot be
-// written; later it logs errors and tries again.
-func (o *grpcOptions) write(ctx context.Context, dir proxyless.Directory, w *proxycfg.Watcher, log *slog.Logger) error {
+// writeFilesOnChange writes the files after each change. Until the first write succeeds, a rejected request or a write
+// error is fatal; afterwards it logs errors and retries.
+func (o *grpcOptions) writeFilesOnChange(ctx context.Context, dir proxyless.Directory, w *proxycfg.Watcher, log *slog.Logger) error {
 	running := false
 	for {
 		state, changed := w.State.Watch()
@@ -134,7 +134,7 @@ func (o *grpcOptions) write(ctx context.Context, dir proxyless.Directory, w *pro
 			}
 			if err != nil {
 				log.Error("the certificates of the programs cannot be renewed; will retry", logging.KeyError, err, "valid_until", s.Leaf.Certificate.Leaf.NotAfter)
-				retry = time.After(retryPause)
+				retry = time.After(retryInterval)
 			}
 			if !running {
 				running = true

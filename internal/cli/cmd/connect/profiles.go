@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// profileTime is the default duration of a processor profile, and headerTimeout the time for the header of a request.
+// Default CPU profile duration and request header timeout of the pprof server.
 const (
-	profileTime   = 30 * time.Second
-	headerTimeout = 10 * time.Second
+	defaultProfileDuration = 30 * time.Second
+	readHeaderTimeout      = 10 * time.Second
 )
 
-// serveProfiles serves the profiles of this process until ctx ends, at the paths that `go tool pprof` knows. It does not use
-// net/http/pprof, which registers itself in a global variable.
+// serveProfiles serves this process's profiles at the paths that `go tool pprof` expects, until ctx is done. It avoids
+// net/http/pprof, which registers its handlers globally.
 func serveProfiles(ctx context.Context, address string) (wait func(), err error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -35,7 +35,7 @@ func serveProfiles(ctx context.Context, address string) (wait func(), err error)
 			http.NotFound(w, r)
 			return
 		}
-		d := profileTime
+		d := defaultProfileDuration
 		if seconds, err := strconv.Atoi(r.FormValue("seconds")); err == nil && seconds > 0 {
 			d = time.Duration(seconds) * time.Second
 		}
@@ -49,17 +49,17 @@ func serveProfiles(ctx context.Context, address string) (wait func(), err error)
 		case <-r.Context().Done():
 		}
 	})
-	s := &http.Server{Handler: mux, ReadHeaderTimeout: headerTimeout, BaseContext: func(net.Listener) context.Context { return ctx }}
-	ended := make(chan struct{})
+	s := &http.Server{Handler: mux, ReadHeaderTimeout: readHeaderTimeout, BaseContext: func(net.Listener) context.Context { return ctx }}
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		_ = s.Serve(l) // ends when it is closed
+		defer close(done)
+		_ = s.Serve(l) // returns when s is closed
 	}()
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 	return func() {
 		if stop() {
 			_ = s.Close()
 		}
-		<-ended
+		<-done
 	}, nil
 }

@@ -29,18 +29,18 @@ type proxyOptions struct {
 
 	sidecarFor, proxyID string
 	gateway             gatewayOptions
-	// The other ones are for a proxy without a registration.
-	service, application, listen string
+	// The following flags configure an unregistered proxy.
+	service, serviceAddr, listen string
 	upstreams                    []string
 	register                     bool
 	registerID                   string
 
-	logLevel string
-	logJSON  bool
-	profiles string
+	logLevel  string
+	logJSON   bool
+	pprofAddr string
 }
 
-func newProxy(f *cli.Factory) *cobra.Command {
+func newProxyCommand(f *cli.Factory) *cobra.Command {
 	o := &proxyOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "proxy [options]",
@@ -69,20 +69,20 @@ ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443`,
 	flags.StringVar(&o.service, "service", "", "run a proxy that is not registered, as the service `NAME`; with -gateway -register: name of the gateway")
 	flags.StringArrayVar(&o.upstreams, "upstream", nil, "with -service: make a service available at a local port, as `NAME:PORT`; can be repeated")
 	flags.StringVar(&o.listen, "listen", "", "with -service: accept connections of other proxies at `ADDRESS:PORT`")
-	flags.StringVar(&o.application, "service-addr", "", "with -listen: pass these connections to the application at `ADDRESS:PORT`")
+	flags.StringVar(&o.serviceAddr, "service-addr", "", "with -listen: pass these connections to the application at `ADDRESS:PORT`")
 	flags.BoolVar(&o.register, "register", false, "with -listen or -gateway: register the proxy at the agent until the command ends")
 	flags.StringVar(&o.registerID, "register-id", "", "with -register: `SUFFIX` for the id of the registration, if the agent has several")
 	o.gateway.addFlags(cmd)
 	flags.StringVar(&o.logLevel, "log-level", "INFO", "lowest `LEVEL` to log: trace, debug, info, warn or error")
 	flags.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON")
-	flags.StringVar(&o.profiles, "pprof-addr", "", "serve profiles of the process at `ADDRESS:PORT`, for go tool pprof")
+	flags.StringVar(&o.pprofAddr, "pprof-addr", "", "serve profiles of the process at `ADDRESS:PORT`, for go tool pprof")
 	o.conn = f.Connect(cmd)
 	return cmd
 }
 
 func (o *proxyOptions) run(cmd *cobra.Command) error {
-	o.complete()
-	registration, err := o.registration(cmd)
+	o.applyEnvDefaults()
+	registration, err := o.registrationFromFlags(cmd)
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	id, service, err := o.registered(consul, registration)
+	id, service, err := o.resolveProxyRegistration(consul, registration)
 	if err != nil {
 		return err
 	}
@@ -102,8 +102,8 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	if o.profiles != "" {
-		wait, err := serveProfiles(ctx, o.profiles)
+	if o.pprofAddr != "" {
+		wait, err := serveProfiles(ctx, o.pprofAddr)
 		if err != nil {
 			return errors.Join(cli.Failf("Error opening -pprof-addr: %w", err), logs.Close())
 		}
@@ -118,14 +118,13 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 		running.Go(func() { r.run(ctx) })
 	}
 	w := proxycfg.New(proxycfg.Config{API: client.New(cli.Transport{Conn: o.conn}), ID: id, Registration: registration, L4Only: true, Logger: log})
-	running.Go(func() { _ = w.Run(ctx) }) // has no errors
+	running.Go(func() { _ = w.Run(ctx) }) // never fails
 	err = proxy.New(proxy.Config{State: &w.State, RequestService: w.RequestService, Logger: log}).Run(ctx)
 	running.Wait()
 	return errors.Join(err, logs.Close())
 }
 
-// complete reads the environment.
-func (o *proxyOptions) complete() {
+func (o *proxyOptions) applyEnvDefaults() {
 	o.gateway.register, o.gateway.service = o.register, o.service
 	if o.sidecarFor != "" || o.proxyID != "" || o.service != "" && o.gateway.kind == "" {
 		return
@@ -136,14 +135,15 @@ func (o *proxyOptions) complete() {
 	}
 }
 
-// registered returns the ID of the proxy, and the registration that exists only while the command runs, or nil.
-func (o *proxyOptions) registered(consul *api.Client, unregistered *proxycfg.Registration) (id string, service *api.AgentServiceRegistration, err error) {
+// resolveProxyRegistration returns the proxy's ID and, with -register, the registration to maintain while the command
+// runs.
+func (o *proxyOptions) resolveProxyRegistration(consul *api.Client, unregistered *proxycfg.Registration) (id string, service *api.AgentServiceRegistration, err error) {
 	switch {
 	case o.gateway.kind != "" && o.register:
-		if err := o.gateway.supported(consul); err != nil {
+		if err := o.gateway.checkAgentSupport(consul); err != nil {
 			return "", nil, err
 		}
-		if service, err = o.gateway.registration(o.proxyID); err != nil {
+		if service, err = o.gateway.buildRegistration(o.proxyID); err != nil {
 			return "", nil, err
 		}
 	case o.register:
@@ -158,27 +158,28 @@ func (o *proxyOptions) registered(consul *api.Client, unregistered *proxycfg.Reg
 	case o.proxyID != "" || unregistered != nil:
 		return o.proxyID, nil, nil
 	case o.gateway.kind != "":
-		id, err = o.gateway.find(consul)
+		id, err = o.gateway.findRegisteredID(consul)
 		return id, nil, err
 	default:
-		id, err = sidecarFor(consul, o.sidecarFor)
+		id, err = findSidecarID(consul, o.sidecarFor)
 		return id, nil, err
 	}
 	service.Check = &api.AgentServiceCheck{
-		CheckID:                        checkID(service.ID),
+		CheckID:                        ttlCheckID(service.ID),
 		Name:                           "proxy heartbeat",
 		TTL:                            heartbeatTTL.String(),
 		Status:                         api.HealthPassing,
 		Notes:                          "The proxy that ctl connect proxy runs",
-		DeregisterCriticalServiceAfter: o.gateway.deregisterTime(),
+		DeregisterCriticalServiceAfter: o.gateway.formatDeregisterAfter(),
 	}
 	return service.ID, service, nil
 }
 
-// registration returns the settings of a proxy that is not registered, or nil for one that is.
-func (o *proxyOptions) registration(cmd *cobra.Command) (*proxycfg.Registration, error) {
-	others := o.listen != "" || o.application != "" || len(o.upstreams) > 0 || o.registerID != ""
-	if err := o.gateway.check(cmd); err != nil {
+// registrationFromFlags validates the flags and returns the settings of an unregistered proxy, or nil for a registered
+// one.
+func (o *proxyOptions) registrationFromFlags(cmd *cobra.Command) (*proxycfg.Registration, error) {
+	others := o.listen != "" || o.serviceAddr != "" || len(o.upstreams) > 0 || o.registerID != ""
+	if err := o.gateway.validateFlags(cmd); err != nil {
 		return nil, err
 	}
 	switch {
@@ -203,7 +204,7 @@ func (o *proxyOptions) registration(cmd *cobra.Command) (*proxycfg.Registration,
 		return nil, cli.Usagef(cmd, "-upstream, -listen, -service-addr and -register are only for -service; otherwise the registration contains these settings")
 	case o.service == "":
 		return nil, nil
-	case (o.listen == "") != (o.application == ""):
+	case (o.listen == "") != (o.serviceAddr == ""):
 		return nil, cli.Usagef(cmd, "-listen and -service-addr belong together")
 	case o.listen == "" && len(o.upstreams) == 0:
 		return nil, cli.Usagef(cmd, "-service needs -upstream, or -listen and -service-addr")
@@ -217,22 +218,22 @@ func (o *proxyOptions) registration(cmd *cobra.Command) (*proxycfg.Registration,
 	}
 	r.Proxy = proxycfg.Settings{DestinationServiceName: o.service, Config: map[string]any{}}
 	if o.listen != "" {
-		host, port, err := listenAddress(o.listen)
+		host, port, err := parseListenAddress(o.listen)
 		if err != nil {
 			return nil, cli.Usagef(cmd, "-listen %s: %v", o.listen, err)
 		}
-		if _, _, err := listenAddress(o.application); err != nil {
-			return nil, cli.Usagef(cmd, "-service-addr %s: %v", o.application, err)
+		if _, _, err := parseListenAddress(o.serviceAddr); err != nil {
+			return nil, cli.Usagef(cmd, "-service-addr %s: %v", o.serviceAddr, err)
 		}
 		r.Address, r.Port = host, port
-		r.Proxy.Config["local_service_address"] = o.application
+		r.Proxy.Config["local_service_address"] = o.serviceAddr
 	}
 	for _, text := range o.upstreams {
 		name, address, _ := strings.Cut(text, ":")
 		if !strings.Contains(address, ":") {
 			address = ":" + address
 		}
-		host, port, err := listenAddress(address)
+		host, port, err := parseListenAddress(address)
 		if err != nil || name == "" {
 			return nil, cli.Usagef(cmd, "-upstream %s: it must have the form NAME:PORT or NAME:ADDRESS:PORT, such as db:5432", text)
 		}
@@ -241,8 +242,8 @@ func (o *proxyOptions) registration(cmd *cobra.Command) (*proxycfg.Registration,
 	return r, nil
 }
 
-// listenAddress parses an address whose host may be missing.
-func listenAddress(text string) (host string, port int, err error) {
+// parseListenAddress parses ADDRESS:PORT, where ADDRESS may be empty.
+func parseListenAddress(text string) (host string, port int, err error) {
 	host, number, err := net.SplitHostPort(text)
 	if err != nil {
 		return "", 0, errors.New("it must have the form ADDRESS:PORT")
@@ -253,15 +254,15 @@ func listenAddress(text string) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// Times of the check of a registered proxy.
+// Timing of a registered proxy's TTL check.
 const (
-	heartbeatTTL   = 30 * time.Second
-	heartbeatPause = 10 * time.Second
-	// deregistrationTime is how long the end of the command waits for an agent that does not respond.
-	deregistrationTime = 5 * time.Second
+	heartbeatTTL      = 30 * time.Second
+	heartbeatInterval = 10 * time.Second
+	// deregisterTimeout limits how long shutdown waits for an unresponsive agent.
+	deregisterTimeout = 5 * time.Second
 )
 
-// registrar registers a proxy at the agent while the command runs.
+// registrar keeps a proxy registered with the agent while the command runs.
 type registrar struct {
 	agent   *api.Agent
 	service *api.AgentServiceRegistration
@@ -272,26 +273,25 @@ func (r *registrar) register(ctx context.Context) error {
 	return r.agent.ServiceRegisterOpts(r.service, api.ServiceRegisterOpts{}.WithContext(ctx))
 }
 
-// checkID returns the ID of the check of a registered proxy.
-func checkID(id string) string { return id + "-ttl" }
+func ttlCheckID(id string) string { return id + "-ttl" }
 
-// run renews the check until ctx ends, and then removes the registration. If the agent has lost it, it registers the proxy
-// again.
+// run renews the TTL check until ctx is done, then deregisters the proxy. It registers the proxy again if the agent has
+// lost it.
 func (r *registrar) run(ctx context.Context) {
-	t := time.NewTicker(heartbeatPause)
+	t := time.NewTicker(heartbeatInterval)
 	defer t.Stop()
 	for failing := false; ; {
 		select {
 		case <-t.C:
 		case <-ctx.Done():
-			ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), deregistrationTime)
+			ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), deregisterTimeout)
 			defer stop()
 			if err := r.agent.ServiceDeregisterOpts(r.service.ID, new(api.QueryOptions).WithContext(ctx)); err != nil {
 				r.log.Warn("the registration of the proxy cannot be removed; its check will fail soon", logging.KeyError, err)
 			}
 			return
 		}
-		err := r.agent.UpdateTTLOpts(checkID(r.service.ID), "", api.HealthPassing, new(api.QueryOptions).WithContext(ctx))
+		err := r.agent.UpdateTTLOpts(ttlCheckID(r.service.ID), "", api.HealthPassing, new(api.QueryOptions).WithContext(ctx))
 		if err != nil {
 			err = r.register(ctx)
 		}

@@ -16,7 +16,7 @@ import (
 func TestProxyFlags(t *testing.T) {
 	const services = `{"web":{"ID":"web","Service":"web"},
 		"a":{"ID":"a","Kind":"connect-proxy","Proxy":{"DestinationServiceID":"web"}},"b":{"ID":"b","Kind":"connect-proxy","Proxy":{"DestinationServiceID":"web"}}}`
-	found := answers{"GET /v1/agent/services": {Body: services}}
+	found := responses{"GET /v1/agent/services": {Body: services}}
 	usage := func(text string) string {
 		return text + "\n\nUsage: ctl connect proxy [options]\nRun `ctl connect proxy -h` for examples and options.\n"
 	}
@@ -40,23 +40,23 @@ func TestProxyFlags(t *testing.T) {
 	})
 }
 
-// silent is an agent that does not respond.
-type silent struct{}
+// hangingTransport simulates an agent that never responds.
+type hangingTransport struct{}
 
 // RoundTrip implements http.RoundTripper.
-func (silent) RoundTrip(r *http.Request) (*http.Response, error) {
+func (hangingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	<-r.Context().Done()
 	return nil, r.Context().Err()
 }
 
-// TestProxyEndsWithoutAgent interrupts the command while it renews its check.
-func TestProxyEndsWithoutAgent(t *testing.T) {
+// TestProxyExitsWithoutAgent interrupts the command while it renews its check.
+func TestProxyExitsWithoutAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, err := api.NewClient(&api.Config{HttpClient: &http.Client{Transport: silent{}}})
+		client, err := api.NewClient(&api.Config{HttpClient: &http.Client{Transport: hangingTransport{}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, interrupt := context.WithTimeout(t.Context(), heartbeatPause+time.Second)
+		ctx, interrupt := context.WithTimeout(t.Context(), heartbeatInterval+time.Second)
 		defer interrupt()
 		r := registrar{client.Agent(), &api.AgentServiceRegistration{ID: "db-proxy"}, slog.New(slog.DiscardHandler)}
 		r.run(ctx) // must return

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// sidecarFor returns the id of the proxy that is registered for an instance of a service.
-func sidecarFor(client *api.Client, service string) (string, error) {
+// findSidecarID returns the ID of the sidecar proxy registered for a service instance.
+func findSidecarID(client *api.Client, service string) (string, error) {
 	all, err := client.Agent().Services()
 	if err != nil {
 		return "", cli.Failf("Error looking up the sidecar proxy of %s: %w", service, err)

@@ -11,17 +11,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
-// templateFields are the fields that the template in envoy_bootstrap_json_tpl can use. Names, types and forms are those that Consul
-// 1.16 has; fields for its Enterprise edition are empty.
+// templateFields holds the fields available to the envoy_bootstrap_json_tpl template. Names, types and formats match
+// Consul 1.16; Enterprise-only fields are empty.
 type templateFields struct {
 	GRPC
 	ProxyCluster, ProxyID, ProxySourceService, NodeName string
-	// AgentCAPEM contains \n instead of newlines, for a text in JSON.
+	// AgentCAPEM has its newlines escaped as \n, for use in a JSON string.
 	AgentCAPEM                                          string
 	AdminAccessLogPath, AdminBindAddress, AdminBindPort string
 	AdminAccessLogConfig                                []string
 	LocalAgentClusterName, Token                        string
-	// StaticClustersJSON, StaticListenersJSON, StaticSecretsJSON and StatsSinksJSON contain objects that are separated by commas.
+	// StaticClustersJSON, StaticListenersJSON, StaticSecretsJSON and StatsSinksJSON contain comma-separated objects.
 	StaticClustersJSON, StaticListenersJSON, StaticSecretsJSON, StatsSinksJSON string
 	// StatsConfigJSON and TracingConfigJSON contain an object. The latter may be "".
 	StatsConfigJSON, TracingConfigJSON    string
@@ -33,80 +33,81 @@ type templateFields struct {
 	PrometheusCertFile, PrometheusKeyFile string
 }
 
-// GRPC contains the address of the agent. AgentSocket replaces the others.
+// GRPC holds the agent's gRPC address. AgentSocket, if set, replaces the address and port.
 type GRPC struct {
 	AgentAddress, AgentPort string
 	AgentTLS                bool
 	AgentSocket             string
 }
 
-// json returns the configuration as JSON, which is a secret because of the token. check must have succeeded.
-func (b *bootstrap) json() ([]byte, error) {
-	config := b.config()
-	text := b.text(bootstrapTemplate)
+// renderJSON returns the configuration as JSON, which is secret because it contains the token. validate must have
+// succeeded.
+func (b *bootstrapConfig) renderJSON() ([]byte, error) {
+	config := b.buildEnvoyConfig()
+	text := b.stringSetting(bootstrapTemplateKey)
 	if text == "" {
 		return iostreams.MarshalJSON(config, "", "  ")
 	}
-	t, err := template.New(bootstrapTemplate).Parse(text)
+	t, err := template.New(bootstrapTemplateKey).Parse(text)
 	var out bytes.Buffer
 	if err == nil {
-		err = t.Execute(&out, b.fields(config))
+		err = t.Execute(&out, b.buildTemplateFields(config))
 	}
 	if err != nil {
-		return nil, cli.Failf("%s of %s: %w", bootstrapTemplate, b.id, err)
+		return nil, cli.Failf("%s of %s: %w", bootstrapTemplateKey, b.id, err)
 	}
 	var indented bytes.Buffer
 	if err := json.Indent(&indented, out.Bytes(), "", "  "); err != nil {
-		return nil, cli.Failf("%s of %s does not result in valid JSON: %w", bootstrapTemplate, b.id, err)
+		return nil, cli.Failf("%s of %s does not result in valid JSON: %w", bootstrapTemplateKey, b.id, err)
 	}
 	return indented.Bytes(), nil
 }
 
-// fields returns the fields for a template, with the parts of the standard configuration.
-func (b *bootstrap) fields(config object) *templateFields {
-	resources := config["static_resources"].(object)
+// buildTemplateFields derives the template's fields from the default configuration.
+func (b *bootstrapConfig) buildTemplateFields(config jsonObject) *templateFields {
+	resources := config["static_resources"].(jsonObject)
 	list := func(value any) string {
 		all, _ := value.([]any)
 		texts := make([]string, len(all))
 		for i, one := range all {
-			texts[i] = compact(one)
+			texts[i] = compactJSON(one)
 		}
 		return strings.Join(texts, ",\n")
 	}
 	f := &templateFields{
-		GRPC:                  GRPC{AgentAddress: b.agentHost, AgentPort: strconv.Itoa(b.agentPort), AgentTLS: b.authorities != ""},
-		ProxyCluster:          escaped(b.service),
-		ProxyID:               escaped(b.id),
-		ProxySourceService:    escaped(b.service),
-		AgentCAPEM:            strings.ReplaceAll(b.authorities, "\n", `\n`),
+		GRPC:                  GRPC{AgentAddress: b.agentHost, AgentPort: strconv.Itoa(b.agentPort), AgentTLS: b.caPEM != ""},
+		ProxyCluster:          escapeJSONString(b.service),
+		ProxyID:               escapeJSONString(b.id),
+		ProxySourceService:    escapeJSONString(b.service),
+		AgentCAPEM:            strings.ReplaceAll(b.caPEM, "\n", `\n`),
 		AdminAccessLogPath:    b.adminLog,
 		AdminBindAddress:      b.adminHost,
 		AdminBindPort:         strconv.Itoa(b.adminPort),
 		LocalAgentClusterName: agentCluster,
 		Token:                 b.token,
-		StaticClustersJSON:    list(resources["clusters"].([]any)[1:]), // without that of the agent
+		StaticClustersJSON:    list(resources["clusters"].([]any)[1:]), // skip the agent's cluster
 		StaticListenersJSON:   list(resources["listeners"]),
 		StatsSinksJSON:        list(config["stats_sinks"]),
-		StatsConfigJSON:       compact(config["stats_config"]),
-		TracingConfigJSON:     b.text(tracing),
-		StatsFlushInterval:    b.text("envoy_stats_flush_interval"),
+		StatsConfigJSON:       compactJSON(config["stats_config"]),
+		TracingConfigJSON:     b.stringSetting(tracingKey),
+		StatsFlushInterval:    b.stringSetting("envoy_stats_flush_interval"),
 		Datacenter:            b.datacenter,
 		PrometheusScrapePath:  "/metrics",
 	}
 	if b.agentSocket != "" {
-		f.GRPC = GRPC{AgentSocket: b.agentSocket, AgentTLS: b.authorities != ""}
+		f.GRPC = GRPC{AgentSocket: b.agentSocket, AgentTLS: b.caPEM != ""}
 	}
 	return f
 }
 
-// escaped returns text for use inside a JSON string, so that a name in a registration cannot add configuration.
-func escaped(text string) string {
-	quoted := compact(text)
+// escapeJSONString escapes text for use inside a JSON string, so that a name in a registration cannot inject
+// configuration.
+func escapeJSONString(text string) string {
+	quoted := compactJSON(text)
 	return quoted[1 : len(quoted)-1]
 }
 
-// compact returns a part of the configuration as JSON in one line.
-func compact(value any) string {
-	text, _ := json.Marshal(value) // cannot fail: it consists of texts, numbers, lists and maps
+func compactJSON(value any) string {
+	text, _ := json.Marshal(value) // cannot fail: only strings, numbers, slices and maps
 	return string(text)
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
-// TestAccessControl prints the page of access control with answers of agents with and without it.
-func TestAccessControl(t *testing.T) {
-	const own = `{"AccessorID":"4b7c9a1e","SecretID":"a-secret","Description":"operator","Policies":[{"ID":"77aa","Name":"all"}]}`
+// TestACLPage prints the ACL page for agents with and without ACLs.
+func TestACLPage(t *testing.T) {
+	const selfToken = `{"AccessorID":"4b7c9a1e","SecretID":"a-secret","Description":"operator","Policies":[{"ID":"77aa","Name":"all"}]}`
 	denied := "Permission denied: token with AccessorID '4b7c9a1e' lacks permission 'acl:read'"
 	for _, c := range []struct {
 		name   string
@@ -27,18 +27,18 @@ func TestAccessControl(t *testing.T) {
 		want   []string
 	}{
 		{"off", http.StatusUnauthorized, "ACL support disabled", "ACL support disabled", []string{"access control is off", "ctl acl init"}},
-		{"own token only", http.StatusForbidden, own, denied, []string{"operator", "missing is acl:read"}},
-		{"all", http.StatusOK, own, "[" + own + "]", []string{"tokens 1", "operator", "yours"}},
+		{"own token only", http.StatusForbidden, selfToken, denied, []string{"operator", "missing is acl:read"}},
+		{"all", http.StatusOK, selfToken, "[" + selfToken + "]", []string{"tokens 1", "operator", "yours"}},
 	} {
 		for _, output := range []string{"table", "json"} {
 			t.Run(c.name+" "+output, func(t *testing.T) {
 				t.Parallel()
-				answers := bare()
+				responses := minimalAgentResponses()
 				srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					body, status := answers[r.URL.Path], http.StatusOK
+					body, status := responses[r.URL.Path], http.StatusOK
 					switch {
 					case r.URL.Path == "/v1/acl/token/self":
-						if body = c.self; c.self != own {
+						if body = c.self; c.self != selfToken {
 							status = c.status
 						}
 					case strings.HasPrefix(r.URL.Path, "/v1/acl/"):
@@ -93,13 +93,13 @@ func TestEnteredToken(t *testing.T) {
 		v, ok := env[name]
 		return v, ok
 	}}
-	first, err := f.Target("")
+	initial, err := f.Target("")
 	if err != nil {
 		t.Fatal(err)
 	}
 	o := &options{f: f, once: true}
 	for _, to := range []page.Switch{{Token: "entered"}, {Datacenter: "dc2"}} {
-		s, err := o.connect(first, to)
+		s, err := o.switchSession(initial, to)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestEnteredToken(t *testing.T) {
 		s.Close()
 		o.feeds.Wait()
 		select {
-		case <-seen: // of a second request
+		case <-seen: // from a second request
 		default:
 		}
 	}

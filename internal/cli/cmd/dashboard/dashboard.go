@@ -1,9 +1,7 @@
-// Package dashboard holds the command that opens the dashboard (package tui) for the cluster of the
-// settings.
+// Package dashboard implements the command that opens the dashboard (package tui) for the configured cluster.
 //
-// It detects the capabilities of the terminal, selects the context with its protection, and starts
-// the source that watches the cluster. Package tui decides what is shown and which actions there
-// are.
+// It detects the terminal's capabilities, selects the context with its protection, and starts the source that watches
+// the cluster. Package tui decides what is shown and which actions are available.
 package dashboard
 
 import (
@@ -104,7 +102,7 @@ ctl dash --print-schema > dashboard.schema.json`,
 	flags.BoolVar(&o.ascii, "ascii", false, "draw with ASCII characters only")
 	flags.BoolVar(&o.noMouse, "no-mouse", false, "do not capture the mouse")
 	flags.StringVar(&o.theme, "theme", "", "`NAME` of the colours: "+strings.Join(ui.ThemeNames(), ", "))
-	// Names are fixed; this fails only for a flag that does not exist.
+	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("theme", cobra.FixedCompletions(ui.ThemeNames(), cobra.ShellCompDirectiveNoFileComp))
 	o.format = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
@@ -113,20 +111,20 @@ ctl dash --print-schema > dashboard.schema.json`,
 }
 
 func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) error {
-	defer putOffCollection()()
+	defer deferGC()()
 	if o.schema { // before the settings are read, because the schema helps to correct them
 		return o.writeSchema()
 	}
-	set, err := o.settings()
+	set, err := o.loadSettings()
 	if err != nil {
 		return err
 	}
-	keys, err := set.keymap()
+	keys, err := set.buildKeyMap()
 	if err != nil {
 		return err
 	}
 	if o.printKeys {
-		return o.writeKeys(keys)
+		return o.printKeyBindings(keys)
 	}
 	path := "overview"
 	if len(args) > 0 {
@@ -141,47 +139,46 @@ func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) er
 		return err
 	}
 	defer o.feeds.Wait()
-	form := o.form()
-	if form == onScreen {
+	mode := o.selectDisplayMode()
+	if mode == modeFullScreen {
 		o.faults = tui.NewPanicCollector()
 	}
-	session, err := o.open(target, target.Datacenter, start.Interest())
+	session, err := o.openSession(target, target.Datacenter, start.Interest())
 	if err != nil {
 		return err
 	}
-	c := tui.Config{Session: session, Start: start, Keys: keys, Looks: o.looks(set), Contexts: o.contexts(target), Filters: set.Filters, Columns: set.allColumns(), Commands: set.commands(), Editor: o.editor(), Clipboard: o.clipboard(runtime.GOOS, exec.LookPath),
-		DraftDir: o.kept("drafts"), NoMouse: o.noMouse || set.NoMouse, Panics: o.faults, ReportDir: o.kept("reports"),
+	c := tui.Config{Session: session, Start: start, Keys: keys, Looks: o.resolveAppearance(set), Contexts: o.listContexts(target), Filters: set.Filters, Columns: set.allColumns(), Commands: set.buildCommands(), Editor: o.editorCommand(), Clipboard: o.clipboardCommand(runtime.GOOS, exec.LookPath),
+		DraftDir: o.stateDir("drafts"), NoMouse: o.noMouse || set.NoMouse, Panics: o.faults, ReportDir: o.stateDir("reports"),
 		Version:  "ctl " + o.f.Build.Version + " " + o.f.Build.Commit,
-		Connect:  func(to page.Switch) (tui.Session, error) { return o.connect(target, to) },
-		ReadKeys: o.readKeys,
-		Survey:   func(ctx context.Context, name string) *source.Overview { return o.survey(ctx, target, name) }}
-	return o.show(ctx, c, form)
+		Connect:  func(to page.Switch) (tui.Session, error) { return o.switchSession(target, to) },
+		ReadKeys: o.readKVRange,
+		Survey:   func(ctx context.Context, name string) *source.Overview { return o.surveyContext(ctx, target, name) }}
+	return o.runInMode(ctx, c, mode)
 }
 
-// form is a way to show the dashboard: full screen, once, plain, or as data.
-type form uint8
+// displayMode is how the dashboard is shown: full screen, printed once (as text or data), or line by line.
+type displayMode uint8
 
 const (
-	onScreen form = iota
-	once
-	lineByLine
+	modeFullScreen displayMode = iota
+	modeOnce
+	modePlain
 )
 
-// form returns the form selected by the flags or, without them, by the terminal.
-func (o *options) form() form {
+// selectDisplayMode picks the mode from the flags or, failing that, from the terminal.
+func (o *options) selectDisplayMode() displayMode {
 	switch {
 	case o.once || !o.format.Text() || !o.f.Streams.OutTerminal:
-		return once
-	case o.plain || o.env("CTL_ACCESSIBLE") != "" && o.env("CTL_ACCESSIBLE") != "0" || o.env("TERM") == "dumb":
-		return lineByLine
+		return modeOnce
+	case o.plain || o.getenv("CTL_ACCESSIBLE") != "" && o.getenv("CTL_ACCESSIBLE") != "0" || o.getenv("TERM") == "dumb":
+		return modePlain
 	}
-	return onScreen
+	return modeFullScreen
 }
 
-// putOffCollection lets the heap grow during the start of the dashboard, which allocates a few
-// megabytes of rows and frees little, while the operator waits. The returned function ends this
-// early.
-func putOffCollection() (end func()) {
+// deferGC lets the heap grow during startup, when the dashboard allocates a few megabytes of rows and frees little
+// while the operator waits. The returned function restores the GC setting early.
+func deferGC() (restore func()) {
 	const percent, start = 800, 2 * time.Second
 	before := debug.SetGCPercent(percent)
 	t := time.AfterFunc(start, func() {
@@ -195,13 +192,12 @@ func putOffCollection() (end func()) {
 	}
 }
 
-// show runs the dashboard in the given form.
-func (o *options) show(ctx context.Context, c tui.Config, f form) error {
+func (o *options) runInMode(ctx context.Context, c tui.Config, mode displayMode) error {
 	s := o.f.Streams
-	switch f {
-	case once:
-		return o.print(ctx, c)
-	case lineByLine:
+	switch mode {
+	case modeOnce:
+		return o.printOnce(ctx, c)
+	case modePlain:
 		if err := tui.RunLineMode(ctx, c, tui.Streams{In: s.In, Out: s.Out}); err != nil {
 			return cli.Failf("Error showing the dashboard: %w", err)
 		}
@@ -228,11 +224,11 @@ func (o *options) show(ctx context.Context, c tui.Config, f form) error {
 	return err
 }
 
-// pipeWidth is the width of the screen in a pipe or file. It is large enough that no text is cut.
+// pipeWidth is the screen width for output to a pipe or file. It is large enough that no text is truncated.
 const pipeWidth = 400
 
-// print writes the screen once, as text.
-func (o *options) print(ctx context.Context, c tui.Config) error {
+// printOnce prints the screen once, as text or data.
+func (o *options) printOnce(ctx context.Context, c tui.Config) error {
 	ctx, stop := context.WithTimeout(ctx, tui.OnceTimeout)
 	defer stop()
 	if !o.f.Streams.ColorOut() {
@@ -241,7 +237,7 @@ func (o *options) print(ctx context.Context, c tui.Config) error {
 	var err error
 	if o.format.Text() {
 		width := o.f.Streams.Width()
-		if !o.f.Streams.OutTerminal && o.env("COLUMNS") == "" {
+		if !o.f.Streams.OutTerminal && o.getenv("COLUMNS") == "" {
 			width = pipeWidth
 		}
 		err = tui.PrintOnce(ctx, c, o.f.Streams.Out, tui.AsScreen, width)
@@ -254,8 +250,7 @@ func (o *options) print(ctx context.Context, c tui.Config) error {
 	return nil
 }
 
-// printData writes the content of the screen as data: the rows of a list, or the whole document of
-// other screens.
+// printData prints the screen's content as data: the rows of a list, or the whole document for other screens.
 func (o *options) printData(ctx context.Context, c tui.Config) error {
 	var b bytes.Buffer
 	if err := tui.PrintOnce(ctx, c, &b, tui.AsJSON, 0); err != nil {
@@ -273,11 +268,11 @@ func (o *options) printData(ctx context.Context, c tui.Config) error {
 	if !list {
 		rows = []any{data}
 	}
-	return cli.ShowDocument(o.format, cli.View[any]{Name: nameOf}, data, rows, nil)
+	return cli.ShowDocument(o.format, cli.View[any]{Name: rowName}, data, rows, nil)
 }
 
-// nameOf returns the name of a row of any screen.
-func nameOf(row any) string {
+// rowName returns the name of a row of any screen.
+func rowName(row any) string {
 	fields, _ := row.(map[string]any)
 	for _, field := range []string{"Name", "Key", "Node", "ID", "Address"} {
 		if name, ok := fields[field].(string); ok {
@@ -293,9 +288,9 @@ func closeSession(c tui.Config) {
 	}
 }
 
-// open starts watching a cluster, with the data of the first screen first.
-func (o *options) open(t *agentconn.Target, datacenter string, in source.Interest) (tui.Session, error) {
-	conf := configOf(t, datacenter)
+// openSession starts watching a cluster, fetching the first screen's data first.
+func (o *options) openSession(t *agentconn.Target, datacenter string, in source.Interest) (tui.Session, error) {
+	conf := newWatcherConfig(t, datacenter)
 	conf.NoStream, conf.ReadOnly = o.noStream, t.ReadOnly
 	if o.readOnly {
 		conf.ReadOnly = "the dashboard was started with --read-only"
@@ -303,8 +298,8 @@ func (o *options) open(t *agentconn.Target, datacenter string, in source.Interes
 	if o.faults != nil {
 		conf.OnPanic = o.faults.Report
 	}
-	if o.form() != once {
-		conf.StartupDelay = settleTime
+	if o.selectDisplayMode() != modeOnce {
+		conf.StartupDelay = settleDelay
 	}
 	src, err := watcher.New(conf)
 	if err != nil {
@@ -313,8 +308,7 @@ func (o *options) open(t *agentconn.Target, datacenter string, in source.Interes
 	src.SetInterest(in)
 	ctx, stop := context.WithCancel(context.Background())
 	o.feeds.Go(func() {
-		// The source ends with ctx. It returns no error, because its failures are part of what it
-		// shows.
+		// The source stops when ctx is canceled. It returns no error, because it reports failures as part of its data.
 		_ = src.Run(ctx)
 	})
 	s := tui.Session{Feed: src, Context: t.Context, Datacenter: datacenter, Accent: t.Color, Environ: t.Environ, Close: stop}
@@ -324,14 +318,13 @@ func (o *options) open(t *agentconn.Target, datacenter string, in source.Interes
 	return s, nil
 }
 
-// settleTime is the time in which the first rows are drawn.
-const settleTime = 200 * time.Millisecond
+// settleDelay is the time in which the first rows are drawn.
+const settleDelay = 200 * time.Millisecond
 
-// connect switches to another context, or to another datacenter. The first context keeps the settings of
-// the command.
-func (o *options) connect(first *agentconn.Target, to page.Switch) (tui.Session, error) {
-	t := first
-	if to.Context != "" && to.Context != page.NoContext && to.Context != first.Context {
+// switchSession opens a session for another context or datacenter. The initial context keeps the command's settings.
+func (o *options) switchSession(initial *agentconn.Target, to page.Switch) (tui.Session, error) {
+	t := initial
+	if to.Context != "" && to.Context != page.NoContext && to.Context != initial.Context {
 		o.mu.Lock()
 		var err error
 		t, err = o.f.Target(to.Context)
@@ -348,11 +341,11 @@ func (o *options) connect(first *agentconn.Target, to page.Switch) (tui.Session,
 		o.tokens[t.Context] = to.Token
 		o.mu.Unlock()
 	}
-	return o.open(o.withEntered(t), cmp.Or(to.Datacenter, t.Datacenter), source.Interest{})
+	return o.openSession(o.withEnteredToken(t), cmp.Or(to.Datacenter, t.Datacenter), source.Interest{})
 }
 
-// withEntered returns the target with the token that the operator has entered for its context, if any.
-func (o *options) withEntered(t *agentconn.Target) *agentconn.Target {
+// withEnteredToken returns t with the token that the operator entered for its context, if any.
+func (o *options) withEnteredToken(t *agentconn.Target) *agentconn.Target {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if secret := o.tokens[t.Context]; secret != "" {
@@ -361,30 +354,30 @@ func (o *options) withEntered(t *agentconn.Target) *agentconn.Target {
 	return t
 }
 
-func endpointOf(e agentconn.Endpoint) api.Endpoint {
+func toAPIEndpoint(e agentconn.Endpoint) api.Endpoint {
 	return api.Endpoint{Name: e.Address, URL: e.URL, HTTP: e.HTTP}
 }
 
-// configOf returns the source's configuration for the agents of a target.
-func configOf(t *agentconn.Target, datacenter string) watcher.Config {
+// newWatcherConfig returns the watcher configuration for a target's agents.
+func newWatcherConfig(t *agentconn.Target, datacenter string) watcher.Config {
 	conf := watcher.Config{Context: t.Context, Datacenter: datacenter, TokenSource: t.TokenFrom}
 	for _, e := range t.Endpoints {
-		conf.Endpoints = append(conf.Endpoints, endpointOf(e))
+		conf.Endpoints = append(conf.Endpoints, toAPIEndpoint(e))
 	}
 	conf.MemberEndpoint = func(address string) (api.Endpoint, error) {
 		found, err := t.ServerEndpoint(address)
-		return endpointOf(found), err
+		return toAPIEndpoint(found), err
 	}
 	conf.NodeEndpoint = func(via api.Endpoint, node, address string) (api.Endpoint, error) {
 		through := agentconn.Endpoint{Address: via.Name, URL: via.URL, HTTP: via.HTTP}
 		found, err := t.NodeEndpoint(through, agentconn.Node{Name: node, Address: address})
-		return endpointOf(found), err
+		return toAPIEndpoint(found), err
 	}
 	return conf
 }
 
-// readKeys reads keys from the cluster of a context. It tries its agents in order.
-func (o *options) readKeys(ctx context.Context, r source.KeyRange) (keys []source.Key, err error) {
+// readKVRange reads KV keys from a context's cluster, trying its agents in order.
+func (o *options) readKVRange(ctx context.Context, r source.KeyRange) (keys []source.Key, err error) {
 	o.mu.Lock()
 	t, err := o.f.Target(r.Context)
 	o.mu.Unlock()
@@ -392,7 +385,7 @@ func (o *options) readKeys(ctx context.Context, r source.KeyRange) (keys []sourc
 		return nil, err
 	}
 	for _, e := range t.Endpoints {
-		keys, err = api.NewClient(endpointOf(e), t.Datacenter, t.TokenFrom, time.Now).ReadKeys(ctx, r)
+		keys, err = api.NewClient(toAPIEndpoint(e), t.Datacenter, t.TokenFrom, time.Now).ReadKeys(ctx, r)
 		if source.KindOf(err) != source.Unreachable {
 			break
 		}
@@ -400,21 +393,21 @@ func (o *options) readKeys(ctx context.Context, r source.KeyRange) (keys []sourc
 	return keys, err
 }
 
-// survey checks a context: the one in use with the settings of the command, others without running
-// a token command.
-func (o *options) survey(ctx context.Context, first *agentconn.Target, name string) *source.Overview {
-	t := first
-	if name != first.Context && name != page.NoContext {
+// surveyContext checks a context's health. The initial context uses the command's settings; others are checked without
+// running a token command.
+func (o *options) surveyContext(ctx context.Context, initial *agentconn.Target, name string) *source.Overview {
+	t := initial
+	if name != initial.Context && name != page.NoContext {
 		var err error
-		if t, err = o.quietly(name); err != nil {
+		if t, err = o.resolveTargetQuietly(name); err != nil {
 			return &source.Overview{At: time.Now(), Problem: &source.Problem{Text: err.Error(), At: time.Now()}}
 		}
 	}
-	return watcher.ReadOverview(ctx, configOf(o.withEntered(t), t.Datacenter))
+	return watcher.ReadOverview(ctx, newWatcherConfig(o.withEnteredToken(t), t.Datacenter))
 }
 
-// quietly returns the target of a context that is only checked, not opened.
-func (o *options) quietly(name string) (*agentconn.Target, error) {
+// resolveTargetQuietly returns the cached target of a context that is only surveyed, not opened.
+func (o *options) resolveTargetQuietly(name string) (*agentconn.Target, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if t := o.targets[name]; t != nil {
@@ -431,8 +424,9 @@ func (o *options) quietly(name string) (*agentconn.Target, error) {
 	return t, nil
 }
 
-// contexts lists the contexts to switch to. Errors of the contexts file have been reported before.
-func (o *options) contexts(t *agentconn.Target) []page.Context {
+// listContexts returns the contexts that the operator can switch to. Errors in the contexts file have already been
+// reported.
+func (o *options) listContexts(t *agentconn.Target) []page.Context {
 	file, path, err := o.f.Contexts()
 	if err != nil {
 		return nil
@@ -455,25 +449,25 @@ func (o *options) contexts(t *agentconn.Target) []page.Context {
 	return out
 }
 
-func (o *options) env(name string) string {
+func (o *options) getenv(name string) string {
 	v, _ := o.f.LookupEnv(name)
 	return v
 }
 
-// looks returns the capabilities of the terminal, according to flags and environment.
-func (o *options) looks(s *settings) ui.ThemeOptions {
-	l := ui.ThemeOptions{Name: s.Theme, ASCII: o.ascii || s.ASCII || !o.unicode(), Plain: o.env("NO_COLOR") != "", Dumb: o.env("TERM") == "dumb"}
+// resolveAppearance returns the theme and terminal capabilities from the flags, settings and environment.
+func (o *options) resolveAppearance(s *settings) ui.ThemeOptions {
+	l := ui.ThemeOptions{Name: s.Theme, ASCII: o.ascii || s.ASCII || !o.localeSupportsUTF8(), Plain: o.getenv("NO_COLOR") != "", Dumb: o.getenv("TERM") == "dumb"}
 	if o.theme != "" {
 		l.Name = o.theme
 	}
 	return l
 }
 
-// unicode reports whether the locale supports more than ASCII. Without a locale, as is common in
-// containers, it assumes a modern terminal that does.
-func (o *options) unicode() bool {
+// localeSupportsUTF8 reports whether the locale is UTF-8. Without a locale, as is common in containers, it assumes a
+// modern terminal.
+func (o *options) localeSupportsUTF8() bool {
 	for _, name := range []string{"LC_ALL", "LC_CTYPE", "LANG"} {
-		if v := strings.ToLower(o.env(name)); v != "" {
+		if v := strings.ToLower(o.getenv(name)); v != "" {
 			return strings.Contains(v, "utf-8") || strings.Contains(v, "utf8")
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-func TestWrongCalls(t *testing.T) {
+func TestInvalidUsage(t *testing.T) {
 	for _, c := range []struct {
 		name, settings, args string
 		code                 int

@@ -30,7 +30,7 @@ func TestClipboard(t *testing.T) {
 				env[name] = value
 			}
 			o := &options{f: &cli.Factory{LookupEnv: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}}
-			got := o.clipboard(c.system, func(name string) (string, error) {
+			got := o.clipboardCommand(c.system, func(name string) (string, error) {
 				if !slices.Contains(strings.Fields(c.found), name) {
 					return "", errors.New("not found")
 				}

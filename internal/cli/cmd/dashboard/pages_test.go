@@ -13,8 +13,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/pages"
 )
 
-// bare contains the responses that every agent supports: a catalog with checks.
-func bare() map[string]string {
+// minimalAgentResponses returns the responses that every agent supports: a catalog with checks.
+func minimalAgentResponses() map[string]string {
 	web := `{"ID":"web-1","Service":"web","Port":8080,"Tags":["v1"],"ModifyIndex":9}`
 	node := `{"ID":"0af1","Node":"n1","Address":"10.0.0.1","Datacenter":"east","Meta":{"rack":"r7"},"ModifyIndex":5}`
 	failing := `{"Node":"n1","CheckID":"web-http","Name":"web answers","Status":"critical","Output":"refused: the database at 10.0.0.7 accepts no connections from this network, see the firewall of rack 12","ServiceID":"web-1","ServiceName":"web","ModifyIndex":9}`
@@ -35,9 +35,9 @@ func bare() map[string]string {
 	}
 }
 
-// stock adds the responses that only a Consul agent supports.
-func stock() map[string]string {
-	a := bare()
+// consulAgentResponses adds the responses that only a Consul agent supports.
+func consulAgentResponses() map[string]string {
+	a := minimalAgentResponses()
 	maps.Copy(a, map[string]string{
 		"/v1/operator/raft/configuration": `{"Servers":[{"ID":"0af1","Node":"n1","Address":"10.0.0.1:8300","Leader":true,"Voter":true},{"ID":"0af2","Node":"n9","Address":"10.0.0.9:8300","Leader":false,"Voter":true}],"Index":0}`,
 		"/v1/operator/autopilot/health":   `{"Healthy":true,"FailureTolerance":0,"Servers":[{"ID":"0af1","Name":"n1","Address":"10.0.0.1:8300","SerfStatus":"alive","Version":"1.16.0","Leader":true,"LastContact":"0s","LastTerm":3,"LastIndex":121,"Healthy":true,"Voter":true,"StableSince":"2026-01-02T03:04:05Z"}]}`,
@@ -61,11 +61,11 @@ func stock() map[string]string {
 	return a
 }
 
-// agentOf serves answers like an agent without a change stream: a blocking query for the current
-// index waits for a change, which never happens.
-func agentOf(t *testing.T, answers map[string]string) string {
+// startFakeAgent serves responses like an agent without a change stream: a blocking query at the current index waits
+// forever.
+func startFakeAgent(t *testing.T, responses map[string]string) string {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, ok := answers[r.URL.Path]
+		body, ok := responses[r.URL.Path]
 		if !ok {
 			http.Error(w, "Invalid URL path: not a recognized HTTP API endpoint", http.StatusNotFound)
 			return
@@ -120,7 +120,7 @@ func TestEveryPageWithoutTheStream(t *testing.T) {
 		}
 	}
 	for path, want := range cases {
-		for kind, answers := range map[string]map[string]string{"stock": stock(), "bare": bare()} {
+		for kind, responses := range map[string]map[string]string{"stock": consulAgentResponses(), "bare": minimalAgentResponses()} {
 			for _, flag := range []string{"", "--no-stream"} {
 				t.Run(strings.Join([]string{path, kind, flag}, " "), func(t *testing.T) {
 					t.Parallel()
@@ -128,7 +128,7 @@ func TestEveryPageWithoutTheStream(t *testing.T) {
 					if kind == "bare" {
 						texts = want.bare
 					}
-					args := []string{"dash", path, "--once", "--http-addr=" + agentOf(t, answers)}
+					args := []string{"dash", path, "--once", "--http-addr=" + startFakeAgent(t, responses)}
 					if flag != "" {
 						args = append(args, flag)
 					}
@@ -150,14 +150,14 @@ func TestEveryPageWithoutTheStream(t *testing.T) {
 	}
 }
 
-// TestCallsOfAService opens the page about the calls of a service, against an agent that knows more than the intentions.
-func TestCallsOfAService(t *testing.T) {
+// TestServiceTopologyPage opens a service's mesh page against an agent that reports topology as well as intentions.
+func TestServiceTopologyPage(t *testing.T) {
 	t.Parallel()
-	answers := stock()
-	answers["/v1/ctl/topology"] = `{"Service":"db","Proxies":[{"Node":"n1","ID":"db-proxy","Status":"critical","Reason":"refused"}],"Calls":[
+	responses := consulAgentResponses()
+	responses["/v1/ctl/topology"] = `{"Service":"db","Proxies":[{"Node":"n1","ID":"db-proxy","Status":"critical","Reason":"refused"}],"Calls":[
 {"From":"web","To":"db","Upstream":"db","Proxies":1,"Address":"127.0.0.1:9191","Result":"deny","Steps":[{"Check":"intention","OK":false,"Text":"the intention web => db denies the calls"}]},
 {"From":"*","To":"db","Result":"allow","Steps":[]},{"From":"db","To":"*","Result":"allow","Steps":[]}],"Chains":{}}`
-	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"dash", "mesh/db", "--once", "--http-addr=" + agentOf(t, answers)}, Env: map[string]string{"XDG_CONFIG_HOME": t.TempDir()}})
+	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"dash", "mesh/db", "--once", "--http-addr=" + startFakeAgent(t, responses)}, Env: map[string]string{"XDG_CONFIG_HOME": t.TempDir()}})
 	for _, text := range []string{"0 of 1 passing", "db-proxy on n1 critical: refused", "127.0.0.1:9191", "denied", "the intention web => db denies the calls"} {
 		if got.Code != 0 || !strings.Contains(got.Out, text) {
 			t.Errorf("exit code %d %s; %q is not on the page:\n%s", got.Code, got.Err, text, got.Out)
@@ -167,12 +167,12 @@ func TestCallsOfAService(t *testing.T) {
 
 // TestOverviewOfConsulWithoutPermissions uses a Consul agent that filters all lists of an anonymous request silently.
 func TestOverviewOfConsulWithoutPermissions(t *testing.T) {
-	answers := bare()
+	responses := minimalAgentResponses()
 	for _, path := range []string{"/v1/agent/members", "/v1/catalog/nodes", "/v1/health/state/any", "/v1/health/state/critical"} {
-		answers[path] = "[]"
+		responses[path] = "[]"
 	}
-	answers["/v1/internal/acl/authorize"] = `[{"Allow":false},{"Allow":true}]`
-	args := []string{"dash", "overview", "--once", "--http-addr=" + agentOf(t, answers)}
+	responses["/v1/internal/acl/authorize"] = `[{"Allow":false},{"Allow":true}]`
+	args := []string{"dash", "overview", "--once", "--http-addr=" + startFakeAgent(t, responses)}
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: args, Env: map[string]string{"XDG_CONFIG_HOME": t.TempDir()}})
 	if want := "Health is unknown: results are filtered by ACLs: the token lacks node:read."; !strings.Contains(got.Out, want) {
 		t.Errorf("got %+v, want the output to contain %q", got, want)

@@ -11,21 +11,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
-// schema returns the JSON Schema (draft 2020-12) of dashboard.json, for completion and validation
-// in editors. It is generated from the type settings: the tag doc of a field is its description.
-// Additional constraints of fields are in rules.
+// settingsSchema returns the JSON Schema (draft 2020-12) of dashboard.json, for completion and validation in editors.
+// It is generated from the settings type, with each field's doc tag as its description. Further constraints come from
+// schemaConstraints.
 //
-// It is stricter than the program in one respect: names are case-sensitive.
-func schema() map[string]any {
-	s := schemaOf(reflect.TypeFor[settings](), "", rules())
+// It is stricter than the parser in one respect: names are case-sensitive.
+func settingsSchema() map[string]any {
+	s := schemaForType(reflect.TypeFor[settings](), "", schemaConstraints())
 	s["$schema"] = "https://json-schema.org/draft/2020-12/schema"
 	s["title"] = "Settings of the dashboard of ctl, dashboard.json"
 	return s
 }
 
-// rules returns the constraints of fields beyond their types, by the path of the field, in which *
-// stands for any name or index.
-func rules() map[string]map[string]any {
+// schemaConstraints returns the constraints beyond a field's type, keyed by field path. In a path, * stands for any
+// name or index.
+func schemaConstraints() map[string]map[string]any {
 	var actions []string
 	for _, b := range pages.DefaultKeys().Bindings() {
 		actions = append(actions, string(b.Action))
@@ -48,23 +48,23 @@ func rules() map[string]map[string]any {
 	}
 }
 
-// schemaOf returns the schema of a type whose field is at path.
-func schemaOf(t reflect.Type, path string, rules map[string]map[string]any) map[string]any {
+// schemaForType returns the schema of the field at path, which has type t.
+func schemaForType(t reflect.Type, path string, constraints map[string]map[string]any) map[string]any {
 	s := map[string]any{}
 	switch t.Kind() {
 	case reflect.Struct:
 		properties := map[string]any{}
-		for f := range fields(t) {
+		for f := range jsonFields(t) {
 			name := f.Tag.Get("json")
-			p := schemaOf(f.Type, below(path, name), rules)
+			p := schemaForType(f.Type, joinSchemaPath(path, name), constraints)
 			p["description"] = f.Tag.Get("doc")
 			properties[name] = p
 		}
 		s["type"], s["properties"], s["additionalProperties"] = "object", properties, false
 	case reflect.Map:
-		s["type"], s["additionalProperties"] = "object", schemaOf(t.Elem(), below(path, "*"), rules)
+		s["type"], s["additionalProperties"] = "object", schemaForType(t.Elem(), joinSchemaPath(path, "*"), constraints)
 	case reflect.Slice:
-		s["type"], s["items"] = "array", schemaOf(t.Elem(), below(path, "*"), rules)
+		s["type"], s["items"] = "array", schemaForType(t.Elem(), joinSchemaPath(path, "*"), constraints)
 	case reflect.Bool:
 		s["type"] = "boolean"
 	case reflect.Int:
@@ -72,19 +72,19 @@ func schemaOf(t reflect.Type, path string, rules map[string]map[string]any) map[
 	default:
 		s["type"] = "string"
 	}
-	maps.Copy(s, rules[path])
+	maps.Copy(s, constraints[path])
 	return s
 }
 
-func below(path, name string) string {
+func joinSchemaPath(path, name string) string {
 	if path == "" {
 		return name
 	}
 	return path + "/" + name
 }
 
-// fields yields the fields of a struct that can occur in the file.
-func fields(t reflect.Type) func(yield func(reflect.StructField) bool) {
+// jsonFields yields the struct fields that have a JSON name.
+func jsonFields(t reflect.Type) func(yield func(reflect.StructField) bool) {
 	return func(yield func(reflect.StructField) bool) {
 		for f := range t.Fields() {
 			if f.Tag.Get("json") != "" && !yield(f) {
@@ -94,17 +94,16 @@ func fields(t reflect.Type) func(yield func(reflect.StructField) bool) {
 	}
 }
 
-// members lists the fields that can occur in the file, for messages.
-func members() string {
+// formatSettingNames lists the file's top-level fields for error messages.
+func formatSettingNames() string {
 	var names []string
-	for f := range fields(reflect.TypeFor[settings]()) {
+	for f := range jsonFields(reflect.TypeFor[settings]()) {
 		names = append(names, f.Tag.Get("json"))
 	}
 	last := len(names) - 1
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// writeSchema prints the schema.
 func (o *options) writeSchema() error {
-	return iostreams.WriteJSON(o.f.Streams.Out, schema(), "  ")
+	return iostreams.WriteJSON(o.f.Streams.Out, settingsSchema(), "  ")
 }

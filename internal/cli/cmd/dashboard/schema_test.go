@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// TestSchemaHasEveryField compares the schema with the type: every field of the file has a
-// description, and every rule belongs to a field.
+// TestSchemaHasEveryField checks that every field of the file has a description and that every constraint belongs to a
+// field.
 func TestSchemaHasEveryField(t *testing.T) {
 	seen := map[string]bool{}
 	var walk func(t reflect.Type, path string)
@@ -34,25 +34,25 @@ func TestSchemaHasEveryField(t *testing.T) {
 					t.Errorf("%s: field %s is described by %q, which is no sentence", typ, f.Name, doc)
 				}
 				if name != "" {
-					walk(f.Type, below(path, name))
+					walk(f.Type, joinSchemaPath(path, name))
 				}
 			}
 		case reflect.Map, reflect.Slice:
-			walk(typ.Elem(), below(path, "*"))
-		default: // nothing below it
+			walk(typ.Elem(), joinSchemaPath(path, "*"))
+		default: // no children
 		}
 	}
 	walk(reflect.TypeFor[settings](), "")
-	for path := range rules() {
+	for path := range schemaConstraints() {
 		if !seen[path] {
 			t.Errorf("there are rules for %s, which is no field", path)
 		}
 	}
 }
 
-// TestSchemaAgreesWithTheProgram checks that the schema accepts what the program accepts, and
-// rejects what it rejects, as far as a schema can express it.
-func TestSchemaAgreesWithTheProgram(t *testing.T) {
+// TestSchemaAgreesWithParser checks that the schema accepts and rejects the same settings as the parser, as far as a
+// schema can express it.
+func TestSchemaAgreesWithParser(t *testing.T) {
 	for _, c := range []struct {
 		name, settings string
 		ok             bool
@@ -80,12 +80,11 @@ func TestSchemaAgreesWithTheProgram(t *testing.T) {
 		{"a command with a blank in its name", `{"commands": {"a b": {"key": "X", "run": ["x"]}}}`, false},
 		{"a command whose output goes nowhere", `{"commands": {"look": {"key": "X", "run": ["x"], "output": "void"}}}`, false},
 	} {
-		t.Run(c.name, func(t *testing.T) { agree(t, c.settings, c.ok) })
+		t.Run(c.name, func(t *testing.T) { checkSchemaAgreesWithParser(t, c.settings, c.ok) })
 	}
 }
 
-// TestExamplesInTheReference validates the settings shown in the reference, with the schema and
-// with the program.
+// TestExamplesInTheReference validates the reference's example settings with both the schema and the parser.
 func TestExamplesInTheReference(t *testing.T) {
 	page, err := os.ReadFile("../../../../docs/reference/dashboard-keys.md")
 	if err != nil {
@@ -96,12 +95,13 @@ func TestExamplesInTheReference(t *testing.T) {
 		t.Fatalf("%d examples", len(examples))
 	}
 	for _, e := range examples {
-		agree(t, string(e[1]), true)
+		checkSchemaAgreesWithParser(t, string(e[1]), true)
 	}
 }
 
-// agree checks that either both schema and program accept settings, or neither does.
-func agree(t *testing.T, settings string, ok bool) {
+// checkSchemaAgreesWithParser checks that the schema and the parser both accept settings if ok, and both reject them
+// otherwise.
+func checkSchemaAgreesWithParser(t *testing.T, settings string, ok bool) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "ctl"), 0o755); err != nil {
@@ -123,16 +123,18 @@ func agree(t *testing.T, settings string, ok bool) {
 	if err := json.Unmarshal([]byte(settings), &v); err != nil {
 		t.Fatal(err)
 	}
-	if wrong := misfits(schema, v, "settings"); (len(wrong) == 0) != ok {
-		t.Errorf("the schema: %q", wrong)
+	if violations := schemaViolations(schema, v, "settings"); (len(violations) == 0) != ok {
+		t.Errorf("the schema: %q", violations)
 	}
 }
 
-// misfits returns the parts of v that violate a schema. It supports the keywords that schema uses,
-// and fails for others.
-func misfits(schema map[string]any, v any, at string) []string {
-	var wrong []string
-	say := func(format string, args ...any) { wrong = append(wrong, at+": "+fmt.Sprintf(format, args...)) }
+// schemaViolations returns the parts of v that violate schema. It supports only the keywords that settingsSchema uses,
+// and reports others as violations.
+func schemaViolations(schema map[string]any, v any, at string) []string {
+	var violations []string
+	addViolation := func(format string, args ...any) {
+		violations = append(violations, at+": "+fmt.Sprintf(format, args...))
+	}
 	text, isText := v.(string)
 	object, isObject := v.(map[string]any)
 	list, isList := v.([]any)
@@ -141,43 +143,43 @@ func misfits(schema map[string]any, v any, at string) []string {
 		switch word {
 		case "$schema", "title", "description":
 		case "type":
-			if kind := typeOf(v); kind != rule {
-				say("is of type %s, not %s", kind, rule)
+			if kind := jsonTypeName(v); kind != rule {
+				addViolation("is of type %s, not %s", kind, rule)
 			}
 		case "enum":
 			if !slices.Contains(rule.([]any), v) {
-				say("%v is none of %v", v, rule)
+				addViolation("%v is none of %v", v, rule)
 			}
 		case "pattern":
 			if isText && !regexp.MustCompile(rule.(string)).MatchString(text) {
-				say("%q does not match %s", text, rule)
+				addViolation("%q does not match %s", text, rule)
 			}
 		case "minimum", "maximum":
 			if n, ok := v.(float64); ok && (word == "minimum" && n < rule.(float64) || word == "maximum" && n > rule.(float64)) {
-				say("%v is beyond the %s of %v", n, word, rule)
+				addViolation("%v is beyond the %s of %v", n, word, rule)
 			}
 		case "required":
 			for _, name := range rule.([]any) {
 				if _, ok := object[name.(string)]; isObject && !ok {
-					say("%s is missing", name)
+					addViolation("%s is missing", name)
 				}
 			}
 		case "minItems":
 			if isList && float64(len(list)) < rule.(float64) {
-				say("has %d items", len(list))
+				addViolation("has %d items", len(list))
 			}
 		case "items":
 			for i, e := range list {
-				wrong = append(wrong, misfits(rule.(map[string]any), e, fmt.Sprintf("%s[%d]", at, i))...)
+				violations = append(violations, schemaViolations(rule.(map[string]any), e, fmt.Sprintf("%s[%d]", at, i))...)
 			}
 		case "propertyNames":
 			for name := range object {
-				wrong = append(wrong, misfits(rule.(map[string]any), name, at+" name")...)
+				violations = append(violations, schemaViolations(rule.(map[string]any), name, at+" name")...)
 			}
 		case "properties":
 			for name, p := range rule.(map[string]any) {
 				if e, ok := object[name]; ok {
-					wrong = append(wrong, misfits(p.(map[string]any), e, at+"."+name)...)
+					violations = append(violations, schemaViolations(p.(map[string]any), e, at+"."+name)...)
 				}
 			}
 		case "additionalProperties":
@@ -187,19 +189,19 @@ func misfits(schema map[string]any, v any, at string) []string {
 					continue
 				}
 				if s, ok := rule.(map[string]any); ok {
-					wrong = append(wrong, misfits(s, e, at+"."+name)...)
+					violations = append(violations, schemaViolations(s, e, at+"."+name)...)
 				} else {
-					say("has %s, which is not known", name)
+					addViolation("has %s, which is not known", name)
 				}
 			}
 		default:
-			say("the schema has %q, which this test does not know", word)
+			addViolation("the schema has %q, which this test does not know", word)
 		}
 	}
-	return wrong
+	return violations
 }
 
-func typeOf(v any) string {
+func jsonTypeName(v any) string {
 	switch v := v.(type) {
 	case string:
 		return "string"

@@ -19,10 +19,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// settings is the content of dashboard.json, in the directory of the contexts file. It applies to
-// every dashboard of the operator.
+// settings is the content of dashboard.json, which is next to the contexts file and applies to all of the operator's
+// dashboards.
 //
-// The tag doc of a field is its description in the schema, see there.
+// Each field's doc tag is its description in the schema; see settingsSchema.
 type settings struct {
 	// Schema is used by editors; the dashboard ignores it.
 	Schema string `json:"$schema" doc:"The schema of this file, for editors; ctl dash --print-schema prints it."`
@@ -31,21 +31,20 @@ type settings struct {
 	// ASCII restricts the screen to ASCII characters. NoMouse disables mouse support.
 	ASCII   bool `json:"ascii" doc:"Draw with ASCII characters only."`
 	NoMouse bool `json:"no_mouse" doc:"Do not capture the mouse."`
-	// Keys maps actions to keys. --print-keys shows the names of the actions.
+	// Keys maps actions to shortcuts. --print-keys lists the action names.
 	Keys map[ui.Action][]string `json:"keys" doc:"Keys of actions, by the names listed by ctl dash --print-keys. A key can have only one action."`
 	// Filters are named filters, used as @name in the filter line.
 	Filters map[string]string `json:"filters" doc:"Named filters; /@name applies one."`
 	// Columns are the columns of lists, by the names in page.Lists.
 	Columns map[string][]column `json:"columns" doc:"Columns of lists, by the names of the lists."`
-	// Commands are programs that are run with a key, by name.
-	Commands map[string]program `json:"commands" doc:"Programs that are run with a key, by name; :run NAME runs one, too."`
+	// Commands are custom commands bound to shortcuts, by name.
+	Commands map[string]customCommand `json:"commands" doc:"Programs that are run with a key, by name; :run NAME runs one, too."`
 
 	file string
 	data []byte
 }
 
-// column is a column of a list: a new one if Value is set, otherwise a change of the column with
-// this title.
+// column adds a list column if Value is set, and otherwise modifies the existing column with this title.
 type column struct {
 	Title string `json:"title" doc:"Title of the new column, or of the column to change."`
 	Value string `json:"value" doc:"Content of a new column: text with fields such as {{.Meta.owner}}."`
@@ -56,8 +55,8 @@ type column struct {
 	After string `json:"after" doc:"Title of the column after which the new one is inserted; default: last."`
 }
 
-// program is a program that is run with a key.
-type program struct {
+// customCommand is an external command bound to a shortcut.
+type customCommand struct {
 	Key     string   `json:"key" doc:"The key that runs the command. Commands for different kinds of objects can share one."`
 	Help    string   `json:"help" doc:"Short description."`
 	On      []string `json:"on" doc:"The kinds of objects it applies to; default: all."`
@@ -68,9 +67,9 @@ type program struct {
 	Timeout string   `json:"timeout" doc:"Timeout of a command with output page, such as 5m; default 1m."`
 }
 
-// settings reads the file. A missing file has no settings; an invalid one is an error with its
-// line.
-func (o *options) settings() (*settings, error) {
+// loadSettings reads dashboard.json. A missing file yields empty settings; an invalid one yields an error with a line
+// number.
+func (o *options) loadSettings() (*settings, error) {
 	s := &settings{}
 	_, contexts, err := o.f.Contexts()
 	if err != nil {
@@ -78,7 +77,7 @@ func (o *options) settings() (*settings, error) {
 	}
 	if contexts != "" {
 		s.file = filepath.Join(filepath.Dir(contexts), "dashboard.json")
-		if err := s.read(); err != nil {
+		if err := s.readAndValidate(); err != nil {
 			return nil, cli.Failf("Error in the dashboard's settings: %w", err)
 		}
 	}
@@ -88,7 +87,7 @@ func (o *options) settings() (*settings, error) {
 	return s, nil
 }
 
-func (s *settings) read() error {
+func (s *settings) readAndValidate() error {
 	data, err := os.ReadFile(s.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -100,31 +99,30 @@ func (s *settings) read() error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(s); err != nil {
-		return fmt.Errorf("%s:%d: %w; known are %s", s.file, lineOf(data, err), err, members())
+		return fmt.Errorf("%s:%d: %w; known are %s", s.file, decodeErrorLine(data, err), err, formatSettingNames())
 	}
 	if s.Theme != "" && !slices.Contains(ui.ThemeNames(), s.Theme) {
-		return fmt.Errorf("%s:%d: theme: unknown theme %q: use one of %s", s.file, s.line("theme"), s.Theme, strings.Join(ui.ThemeNames(), ", "))
+		return fmt.Errorf("%s:%d: theme: unknown theme %q: use one of %s", s.file, s.lineOfKey("theme"), s.Theme, strings.Join(ui.ThemeNames(), ", "))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Filters)) {
 		if name == "" || strings.ContainsAny(name, " @") || strings.TrimSpace(s.Filters[name]) == "" {
-			return fmt.Errorf("%s:%d: filters: %q: the name must not contain spaces or @, and the filter must not be empty", s.file, s.line(name), name)
+			return fmt.Errorf("%s:%d: filters: %q: the name must not contain spaces or @, and the filter must not be empty", s.file, s.lineOfKey(name), name)
 		}
 	}
 	for _, list := range slices.Sorted(maps.Keys(s.Columns)) {
-		if err := pages.ValidateColumns(list, s.columns(list)); err != nil {
-			return fmt.Errorf("%s:%d: columns: %s: %w", s.file, s.line(list), list, err)
+		if err := pages.ValidateColumns(list, s.columnsForList(list)); err != nil {
+			return fmt.Errorf("%s:%d: columns: %s: %w", s.file, s.lineOfKey(list), list, err)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Commands)) {
-		if _, err := s.command(name); err != nil {
-			return fmt.Errorf("%s:%d: commands: %s: %w", s.file, s.line(name), name, err)
+		if _, err := s.buildCommand(name); err != nil {
+			return fmt.Errorf("%s:%d: commands: %s: %w", s.file, s.lineOfKey(name), name, err)
 		}
 	}
 	return nil
 }
 
-// columns returns the columns of a list.
-func (s *settings) columns(list string) []pages.Column {
+func (s *settings) columnsForList(list string) []pages.Column {
 	var out []pages.Column
 	for _, c := range s.Columns[list] {
 		out = append(out, pages.Column(c))
@@ -136,13 +134,13 @@ func (s *settings) columns(list string) []pages.Column {
 func (s *settings) allColumns() map[string][]pages.Column {
 	out := map[string][]pages.Column{}
 	for list := range s.Columns {
-		out[list] = s.columns(list)
+		out[list] = s.columnsForList(list)
 	}
 	return out
 }
 
-// command returns the command with the name, or an error if it is invalid.
-func (s *settings) command(name string) (command.Command, error) {
+// buildCommand returns the named custom command, or an error if it is invalid.
+func (s *settings) buildCommand(name string) (command.Command, error) {
 	c := s.Commands[name]
 	out := command.Command{Name: name, Key: c.Key, Help: c.Help, Kinds: c.On, Confirm: c.Confirm, Writes: c.Writes, Terminal: c.Output == "terminal"}
 	switch {
@@ -165,30 +163,30 @@ func (s *settings) command(name string) (command.Command, error) {
 	return command.New(out, c.Run)
 }
 
-// commands returns all commands, sorted by name. They have been validated.
-func (s *settings) commands() []command.Command {
+// buildCommands returns all custom commands, sorted by name. They have already been validated.
+func (s *settings) buildCommands() []command.Command {
 	var out []command.Command
 	for _, name := range slices.Sorted(maps.Keys(s.Commands)) {
-		if c, err := s.command(name); err == nil {
+		if c, err := s.buildCommand(name); err == nil {
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-// keymap returns the keys of actions and commands.
-func (s *settings) keymap() (*ui.KeyMap, error) {
+// buildKeyMap returns the shortcuts for actions and custom commands.
+func (s *settings) buildKeyMap() (*ui.KeyMap, error) {
 	k, err := pages.DefaultKeys().Rebind(s.Keys)
 	if err != nil {
-		return nil, cli.Failf("%s:%d: %w", s.file, s.line("keys"), err)
+		return nil, cli.Failf("%s:%d: %w", s.file, s.lineOfKey("keys"), err)
 	}
-	var own []ui.Binding
+	var commandBindings []ui.Binding
 	taken := map[[2]string]string{} // by key and kind
-	for _, c := range s.commands() {
+	for _, c := range s.buildCommands() {
 		for _, kind := range append(slices.Clone(c.Kinds), "")[:max(1, len(c.Kinds))] {
 			for _, other := range []string{taken[[2]string{c.Key, kind}], taken[[2]string{c.Key, ""}]} {
 				if other != "" {
-					return nil, cli.Failf("%s:%d: commands: %s: key %q already runs %s; only commands for different kinds of objects can share a key", s.file, s.line(c.Name), c.Name, c.Key, other)
+					return nil, cli.Failf("%s:%d: commands: %s: key %q already runs %s; only commands for different kinds of objects can share a key", s.file, s.lineOfKey(c.Name), c.Name, c.Key, other)
 				}
 			}
 			taken[[2]string{c.Key, kind}] = c.Name
@@ -200,21 +198,21 @@ func (s *settings) keymap() (*ui.KeyMap, error) {
 		if len(c.Kinds) > 0 {
 			help += " (" + strings.Join(c.Kinds, ", ") + ")"
 		}
-		own = append(own, ui.Binding{Action: ui.CommandAction(c.Name), Keys: []string{c.Key}, Help: help, Mutates: c.Writes})
+		commandBindings = append(commandBindings, ui.Binding{Action: ui.CommandAction(c.Name), Keys: []string{c.Key}, Help: help, Mutates: c.Writes})
 	}
-	if k, err = k.WithCommands(own); err != nil {
-		return nil, cli.Failf("%s:%d: commands: %w; change the key of the action with \"keys\"", s.file, s.line("commands"), err)
+	if k, err = k.WithCommands(commandBindings); err != nil {
+		return nil, cli.Failf("%s:%d: commands: %w; change the key of the action with \"keys\"", s.file, s.lineOfKey("commands"), err)
 	}
 	return k, nil
 }
 
-// line returns the first line that contains name in quotes.
-func (s *settings) line(name string) int {
+// lineOfKey returns the number of the first line that contains name in quotes.
+func (s *settings) lineOfKey(name string) int {
 	return 1 + bytes.Count(s.data[:max(0, bytes.Index(s.data, []byte(`"`+name+`"`)))], []byte("\n"))
 }
 
-// lineOf returns the line at which decoding failed.
-func lineOf(data []byte, err error) int {
+// decodeErrorLine returns the line at which decoding failed.
+func decodeErrorLine(data []byte, err error) int {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	at := 0
@@ -232,27 +230,26 @@ func lineOf(data []byte, err error) int {
 	return 1 + bytes.Count(data[:max(0, min(at, len(data)))], []byte("\n"))
 }
 
-// binding is one or several keys with their action.
-type binding struct {
+// keyBindingRow is an action with its shortcuts.
+type keyBindingRow struct {
 	Action  ui.Action
 	Keys    []string
 	Help    string
 	Mutates bool
 }
 
-var bindings = cli.View[binding]{
-	Columns: []cli.Column[binding]{
-		{Name: "Action", Value: func(b binding) string { return string(b.Action) }},
-		{Name: "Keys", Value: func(b binding) string { return strings.Join(b.Keys, " ") }},
-		{Name: "What it does", Value: func(b binding) string { return b.Help }},
+var keyBindingsView = cli.View[keyBindingRow]{
+	Columns: []cli.Column[keyBindingRow]{
+		{Name: "Action", Value: func(b keyBindingRow) string { return string(b.Action) }},
+		{Name: "Keys", Value: func(b keyBindingRow) string { return strings.Join(b.Keys, " ") }},
+		{Name: "What it does", Value: func(b keyBindingRow) string { return b.Help }},
 	},
 }
 
-// writeKeys prints the keys.
-func (o *options) writeKeys(k *ui.KeyMap) error {
-	var rows []binding
+func (o *options) printKeyBindings(k *ui.KeyMap) error {
+	var rows []keyBindingRow
 	for _, b := range k.Bindings() {
-		rows = append(rows, binding{b.Action, b.Keys, b.Help, b.Mutates})
+		rows = append(rows, keyBindingRow{b.Action, b.Keys, b.Help, b.Mutates})
 	}
-	return cli.Show(o.format, bindings, rows)
+	return cli.Show(o.format, keyBindingsView, rows)
 }

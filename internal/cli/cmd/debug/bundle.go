@@ -18,38 +18,37 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli"
 )
 
-// errFull ends a capture that has reached its size limit.
-var errFull = errors.New("the bundle has reached its maximum size")
+// errBundleFull stops a capture that has reached its size limit.
+var errBundleFull = errors.New("the bundle has reached its maximum size")
 
 // bundle is the directory that a capture is written to. Several goroutines may write to it, each to
 // its own file.
 type bundle struct {
-	dir   string
-	scrub *scrubber
-	bar   *cli.Bar // shows bytes written, then bytes packed
+	dir      string
+	scrubber *scrubber
+	bar      *cli.Bar // shows bytes written, then bytes packed
 
-	mu    sync.Mutex
-	left  int64 // bytes until the limit
-	files []file
-	index index
+	mu        sync.Mutex
+	remaining int64 // bytes until the limit
+	files     []bundleFile
+	index     bundleIndex
 }
 
-// file is one file of a bundle as the index lists it.
-type file struct {
+// bundleFile is a file's entry in the index.
+type bundleFile struct {
 	Name  string
 	Bytes int64
 }
 
-// problem is a part that could not be captured.
-type problem struct {
+// captureProblem describes an item that could not be captured.
+type captureProblem struct {
 	What   string
 	Error  string
 	Advice string `json:",omitempty"`
 }
 
-// index is the content of index.json: the files with times and settings of the capture, and the
-// parts that are missing.
-type index struct {
+// bundleIndex is the content of index.json: the capture's times, settings and files, and the items that are missing.
+type bundleIndex struct {
 	AgentVersion string
 	ToolVersion  string
 	Node         string
@@ -61,30 +60,30 @@ type index struct {
 	Ended        time.Time
 	Intervals    int
 	Interrupted  bool
-	Full         bool // ended by -max-size
+	Full         bool // stopped by -max-size
 	Scrubbed     int  // entries in scrubbed.json
-	Files        []file
-	Problems     []problem
+	Files        []bundleFile
+	Problems     []captureProblem
 }
 
-// fail records a part that could not be captured.
-func (b *bundle) fail(what string, err error, advice string) {
-	text := b.scrub.text("index.json", what, err.Error())
+// recordProblem records an item that could not be captured.
+func (b *bundle) recordProblem(what string, err error, advice string) {
+	text := b.scrubber.scrubText("index.json", what, err.Error())
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.index.Problems = append(b.index.Problems, problem{what, text, advice})
+	b.index.Problems = append(b.index.Problems, captureProblem{what, text, advice})
 }
 
-// writer writes one file of a bundle.
-type writer struct {
+// fileWriter writes one file of a bundle.
+type fileWriter struct {
 	b    *bundle
 	name string
 	f    *os.File
 	n    int64
 }
 
-// create creates a file; name uses slashes.
-func (b *bundle) create(name string) (*writer, error) {
+// createFile creates a file; name uses slashes.
+func (b *bundle) createFile(name string) (*fileWriter, error) {
 	target := filepath.Join(b.dir, filepath.FromSlash(name))
 	if err := os.MkdirAll(filepath.Dir(target), 0o700); err != nil {
 		return nil, err
@@ -93,18 +92,18 @@ func (b *bundle) create(name string) (*writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &writer{b: b, name: name, f: f}, nil
+	return &fileWriter{b: b, name: name, f: f}, nil
 }
 
-// Write writes all of p, or none of it and returns errFull.
-func (w *writer) Write(p []byte) (int, error) {
+// Write writes all of p, or none of it and returns errBundleFull.
+func (w *fileWriter) Write(p []byte) (int, error) {
 	w.b.mu.Lock()
-	if int64(len(p)) > w.b.left {
+	if int64(len(p)) > w.b.remaining {
 		w.b.index.Full = true
 		w.b.mu.Unlock()
-		return 0, errFull
+		return 0, errBundleFull
 	}
-	w.b.left -= int64(len(p))
+	w.b.remaining -= int64(len(p))
 	w.b.mu.Unlock()
 	n, err := w.f.Write(p)
 	w.n += int64(n)
@@ -112,17 +111,16 @@ func (w *writer) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close adds the file to the index.
-func (w *writer) Close() error {
+// Close closes the file and adds it to the index.
+func (w *fileWriter) Close() error {
 	w.b.mu.Lock()
-	w.b.files = append(w.b.files, file{w.name, w.n})
+	w.b.files = append(w.b.files, bundleFile{w.name, w.n})
 	w.b.mu.Unlock()
 	return w.f.Close()
 }
 
-// write makes a whole file.
-func (b *bundle) write(name string, data []byte) error {
-	w, err := b.create(name)
+func (b *bundle) writeFile(name string, data []byte) error {
+	w, err := b.createFile(name)
 	if err != nil {
 		return err
 	}
@@ -130,17 +128,17 @@ func (b *bundle) write(name string, data []byte) error {
 	return errors.Join(err, w.Close())
 }
 
-// finish writes the indexes. They are small and not limited, because the bundle cannot be
-// interpreted without them.
-func (b *bundle) finish() error {
+// writeIndexes writes index.json and scrubbed.json. They are small and exempt from the size limit, because the bundle
+// cannot be interpreted without them.
+func (b *bundle) writeIndexes() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	found := b.scrub.found
+	found := b.scrubber.redactions
 	if found == nil {
-		found = []removal{}
+		found = []redaction{}
 	}
 	b.index.Scrubbed = len(found)
-	b.index.Files = append(b.files, file{Name: "index.json"}, file{Name: "scrubbed.json"})
+	b.index.Files = append(b.files, bundleFile{Name: "index.json"}, bundleFile{Name: "scrubbed.json"})
 	for name, v := range map[string]any{"scrubbed.json": found, "index.json": b.index} {
 		data, err := json.MarshalIndent(v, "", "  ")
 		if err != nil {
@@ -153,18 +151,18 @@ func (b *bundle) finish() error {
 	return nil
 }
 
-// archive packs the directory into target, which must not exist, and removes the directory. The
+// writeArchive packs the directory into target, which must not exist, and removes the directory. The
 // archive appears atomically.
-func (b *bundle) archive(target string) (err error) {
-	part := target + ".part"
-	f, err := os.OpenFile(part, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+func (b *bundle) writeArchive(target string) (err error) {
+	tmpPath := target + ".part"
+	f, err := os.OpenFile(tmpPath, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
 			_ = f.Close() // report the first error
-			_ = os.Remove(part)
+			_ = os.Remove(tmpPath)
 		}
 	}()
 	buffered := bufio.NewWriter(f)
@@ -172,7 +170,7 @@ func (b *bundle) archive(target string) (err error) {
 	packed := tar.NewWriter(zipped)
 	root := path.Base(filepath.ToSlash(b.dir))
 	for _, entry := range b.index.Files {
-		if err := pack(packed, filepath.Join(b.dir, filepath.FromSlash(entry.Name)), path.Join(root, entry.Name), b.index.Ended); err != nil {
+		if err := addFileToTar(packed, filepath.Join(b.dir, filepath.FromSlash(entry.Name)), path.Join(root, entry.Name), b.index.Ended); err != nil {
 			return fmt.Errorf("%s: %w", entry.Name, err)
 		}
 		b.bar.Add(0, entry.Bytes)
@@ -184,20 +182,20 @@ func (b *bundle) archive(target string) (err error) {
 		return err
 	}
 	// Unlike a rename, a link does not replace a file created in the meantime.
-	if err := os.Link(part, target); err != nil {
+	if err := os.Link(tmpPath, target); err != nil {
 		if errors.Is(err, os.ErrExist) {
 			return err
 		}
-		if err := os.Rename(part, target); err != nil { // the file system has no hard links
+		if err := os.Rename(tmpPath, target); err != nil { // the file system has no hard links
 			return err
 		}
-	} else if err := os.Remove(part); err != nil {
+	} else if err := os.Remove(tmpPath); err != nil {
 		return err
 	}
 	return os.RemoveAll(b.dir)
 }
 
-func pack(to *tar.Writer, source, name string, at time.Time) error {
+func addFileToTar(tw *tar.Writer, source, name string, modTime time.Time) error {
 	f, err := os.Open(source)
 	if err != nil {
 		return err
@@ -207,33 +205,32 @@ func pack(to *tar.Writer, source, name string, at time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := to.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: info.Size(), ModTime: at}); err != nil {
+	if err := tw.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: info.Size(), ModTime: modTime}); err != nil {
 		return err
 	}
-	_, err = io.Copy(to, f)
+	_, err = io.Copy(tw, f)
 	return err
 }
 
-// log writes the lines of r, without secrets, until r ends.
-func (b *bundle) log(name string, r io.Reader) (err error) {
-	w, err := b.create(name)
+// writeScrubbedLog copies r to the named file until EOF, removing secrets line by line.
+func (b *bundle) writeScrubbedLog(name string, r io.Reader) (err error) {
+	w, err := b.createFile(name)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
-	scrub := &lines{s: b.scrub, file: name}
+	scrub := &lineScrubber{s: b.scrubber, file: name}
 	scan := bufio.NewScanner(r)
 	scan.Buffer(nil, 1<<20)
 	for scan.Scan() {
-		if _, err := io.WriteString(w, scrub.scrub(scan.Text())+"\n"); err != nil {
+		if _, err := io.WriteString(w, scrub.scrubLine(scan.Text())+"\n"); err != nil {
 			return err
 		}
 	}
 	return scan.Err()
 }
 
-// line returns a JSON document as one line.
-func line(document []byte) []byte {
+func compactJSONLine(document []byte) []byte {
 	var out bytes.Buffer
 	if json.Compact(&out, document) != nil {
 		return document // not JSON: written unchanged
@@ -241,17 +238,16 @@ func line(document []byte) []byte {
 	return append(out.Bytes(), '\n')
 }
 
-// room returns the number of bytes until the limit.
-func (b *bundle) room() int64 {
+func (b *bundle) remainingBytes() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.left
+	return b.remaining
 }
 
-// full marks the bundle full.
-func (b *bundle) full() error {
+// markFull marks the bundle as full and returns errBundleFull.
+func (b *bundle) markFull() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.index.Full = true
-	return errFull
+	return errBundleFull
 }

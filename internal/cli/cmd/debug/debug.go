@@ -1,9 +1,8 @@
-// Package debug holds the command that packs diagnostic data of an agent into an archive, without
-// its secrets: debug.
+// Package debug implements `ctl debug`, which archives an agent's diagnostic data without its secrets.
 //
-// A capture is written to a directory as data arrives, with secrets removed before anything is
-// written to disk, and packed at the end. If it ends early, the data captured so far is kept.
-// Failures to capture a part are recorded and do not stop the rest.
+// A capture is written to a directory as data arrives and is archived at the end. Secrets are removed before anything
+// reaches the disk. If the capture stops early, the data so far is kept. An item that cannot be captured is recorded
+// and does not stop the rest.
 package debug
 
 import (
@@ -32,21 +31,19 @@ import (
 const (
 	minDuration = 10 * time.Second
 	minInterval = 5 * time.Second
-	// requestTime is the timeout of one request, in addition to the time that the request itself
-	// takes by design.
-	requestTime = 30 * time.Second
-	// profileTime is the maximum duration of a CPU profile. It is short, because the running
-	// profile is lost if the capture ends early.
-	profileTime = 30 * time.Second
-	traceTime   = time.Second
+	// requestTimeout is the timeout of one request, on top of the time that the request takes by design.
+	requestTimeout = 30 * time.Second
+	// maxProfileDuration is short, because a running CPU profile is lost if the capture stops early.
+	maxProfileDuration = 30 * time.Second
+	traceDuration      = time.Second
 )
 
-// targets are the values of -capture, in the order in which they are captured.
-var targets = []string{"agent", "host", "members", "raft", "metrics", "logs", "pprof"}
+// captureTargets are the values of -capture, in the order in which they are captured.
+var captureTargets = []string{"agent", "host", "members", "raft", "metrics", "logs", "pprof"}
 
-// static lists the documents that are read once. Those about Raft are read from any server, so that
-// they can be captured without a leader.
-var static = []struct {
+// staticDocuments lists the documents that are read once. The Raft documents use stale reads, so that they can be
+// captured without a leader.
+var staticDocuments = []struct {
 	target, file, path string
 	query              url.Values
 }{
@@ -62,7 +59,7 @@ const selfPath = "/v1/agent/self"
 type options struct {
 	f    *cli.Factory
 	conn *cli.Conn
-	// progress shows the elapsed part of the duration, then the progress of packing.
+	// progress shows the elapsed time, then the progress of archiving.
 	progress *cli.Progress
 
 	capture            []string
@@ -76,8 +73,8 @@ type options struct {
 
 	now   func() time.Time
 	sleep func(context.Context, time.Duration)
-	// logEnded is closed at the end of the log stream.
-	logEnded chan struct{}
+	// logDone is closed when the log stream stops.
+	logDone chan struct{}
 }
 
 // NewCommand returns `ctl debug`.
@@ -86,7 +83,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 }
 
 func newCommand(f *cli.Factory, o *options) *cobra.Command {
-	o.f, o.logEnded = f, make(chan struct{})
+	o.f, o.logDone = f, make(chan struct{})
 	cmd := &cobra.Command{
 		Use:   "debug [options]",
 		Short: "Collect diagnostic data of an agent, without secrets",
@@ -102,12 +99,12 @@ ctl debug -capture metrics,logs -archive=false`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			defer context.AfterFunc(ctx, stop)() // a second Ctrl-C ends the process immediately
+			defer context.AfterFunc(ctx, stop)() // a second Ctrl-C kills the process immediately
 			return o.run(ctx)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&o.capture, "capture", nil, "`TARGET` to capture, repeatable: "+strings.Join(targets, ", ")+" (default all)")
+	flags.StringSliceVar(&o.capture, "capture", nil, "`TARGET` to capture, repeatable: "+strings.Join(captureTargets, ", ")+" (default all)")
 	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "`TIME` to capture, at least 10s")
 	flags.DurationVar(&o.interval, "interval", 30*time.Second, "`TIME` between metrics and between profiles, at least 5s")
 	flags.DurationVar(&o.since, "since", 0, "include the log of this `TIME` before the capture; agents keep no old log lines, which index.json then records")
@@ -135,8 +132,8 @@ func (o *options) validate() (int64, error) {
 		return invalid("-since %v is negative", o.since)
 	}
 	for _, name := range o.capture {
-		if !slices.Contains(targets, name) {
-			return invalid("unknown capture target %q: use %s", name, strings.Join(targets, ", "))
+		if !slices.Contains(captureTargets, name) {
+			return invalid("unknown capture target %q: use %s", name, strings.Join(captureTargets, ", "))
 		}
 	}
 	size, err := parseSize(o.maxSize)
@@ -144,7 +141,7 @@ func (o *options) validate() (int64, error) {
 		return invalid("-max-size %q: %w", o.maxSize, err)
 	}
 	if len(o.capture) == 0 {
-		o.capture = targets
+		o.capture = captureTargets
 	}
 	return size, nil
 }
@@ -160,7 +157,7 @@ func parseSize(text string) (int64, error) {
 	return n << shift, nil
 }
 
-func (o *options) wants(target string) bool { return slices.Contains(o.capture, target) }
+func (o *options) shouldCapture(target string) bool { return slices.Contains(o.capture, target) }
 
 func (o *options) run(ctx context.Context) error {
 	size, err := o.validate()
@@ -170,44 +167,44 @@ func (o *options) run(ctx context.Context) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	b := &bundle{scrub: &scrubber{}, left: size}
+	b := &bundle{scrubber: &scrubber{}, remaining: size}
 	for _, secret := range o.conn.Secrets() {
-		b.scrub.know(secret)
+		b.scrubber.addKnownSecret(secret)
 	}
 	// Fail before anything is written if the agent cannot be reached.
-	self, err := o.fetch(ctx, size, selfPath, nil)
+	self, err := o.fetchWithTimeout(ctx, size, selfPath, nil)
 	if err != nil && !agentconn.Answered(err) {
 		return cli.Failf("Error querying the agent: %w", err)
 	}
-	o.describe(b, self)
-	target, err := o.place(b)
+	o.initIndex(b, self)
+	target, err := o.createOutputDir(b)
 	if err != nil {
 		return err
 	}
-	if err := o.announce(b, target); err != nil {
+	if err := o.printBanner(b, target); err != nil {
 		return errors.Join(err, os.RemoveAll(b.dir))
 	}
 	b.bar = o.progress.Start(cli.Work{What: "Capturing", Time: o.duration})
 	o.captureAll(ctx, b)
 	b.bar.End()
-	return o.save(b, target)
+	return o.saveBundle(b, target)
 }
 
-// describe fills in the index with data about the agent and the capture.
-func (o *options) describe(b *bundle, self []byte) {
+// initIndex fills in the index with data about the agent and the capture.
+func (o *options) initIndex(b *bundle, self []byte) {
 	var agent struct {
 		Config struct{ Version, NodeName, Datacenter string }
 	}
 	_ = json.Unmarshal(self, &agent) // missing data is shown as unknown
-	b.index = index{
+	b.index = bundleIndex{
 		AgentVersion: agent.Config.Version, Node: agent.Config.NodeName, Datacenter: agent.Config.Datacenter,
 		ToolVersion: o.f.Build.Version, Interval: o.interval.String(), Duration: o.duration.String(),
-		Targets: o.capture, Started: o.now().UTC(), Problems: []problem{},
+		Targets: o.capture, Started: o.now().UTC(), Problems: []captureProblem{},
 	}
 }
 
-// place creates the directory and returns the path of the result: the directory or the archive.
-func (o *options) place(b *bundle) (string, error) {
+// createOutputDir creates the bundle's directory and returns the path of the result: that directory or the archive.
+func (o *options) createOutputDir(b *bundle) (string, error) {
 	b.dir = strings.TrimSuffix(o.output, ".tar.gz")
 	if b.dir == "" {
 		b.dir = "consul-debug-" + b.index.Started.Format("2006-01-02T15-04-05Z")
@@ -225,7 +222,7 @@ func (o *options) place(b *bundle) (string, error) {
 	return target, nil
 }
 
-func (o *options) announce(b *bundle, target string) error {
+func (o *options) printBanner(b *bundle, target string) error {
 	version := b.index.AgentVersion
 	if version == "" {
 		version = "unknown"
@@ -240,89 +237,89 @@ func (o *options) announce(b *bundle, target string) error {
 	return err
 }
 
-// captureAll captures until the duration is over, ctx ends or the bundle is full.
+// captureAll captures until the duration has elapsed, outer is canceled or the bundle is full.
 func (o *options) captureAll(outer context.Context, b *bundle) {
-	ctx, end := context.WithCancelCause(outer)
+	ctx, cancel := context.WithCancelCause(outer)
 	var running, profiling sync.WaitGroup
 	defer func() {
-		end(nil)
+		cancel(nil)
 		running.Wait()
 		b.index.Interrupted = outer.Err() != nil
 		b.index.Ended = o.now().UTC()
 	}()
-	// note records a failure, except those caused by the end of the capture.
-	note := func(what string, err error) {
+	// recordError records a failure, unless stopping the capture caused it.
+	recordError := func(what string, err error) {
 		switch {
 		case err == nil:
-		case errors.Is(err, errFull):
-			end(errFull)
+		case errors.Is(err, errBundleFull):
+			cancel(errBundleFull)
 		case ctx.Err() == nil:
-			b.fail(what, err, advice(what, err))
+			b.recordProblem(what, err, adviceForError(what, err))
 		}
 	}
-	for _, doc := range static {
-		if o.wants(doc.target) && ctx.Err() == nil {
-			note(doc.file, o.document(ctx, b, doc.file, doc.path, doc.query))
+	for _, doc := range staticDocuments {
+		if o.shouldCapture(doc.target) && ctx.Err() == nil {
+			recordError(doc.file, o.captureJSON(ctx, b, doc.file, doc.path, doc.query))
 		}
 	}
-	if o.wants("logs") {
+	if o.shouldCapture("logs") {
 		if o.since > 0 {
-			b.fail("logs", fmt.Errorf("lines of the last %v: the agent does not keep old log lines", o.since), "Read the agent's log file, if it writes one.")
+			b.recordProblem("logs", fmt.Errorf("lines of the last %v: the agent does not keep old log lines", o.since), "Read the agent's log file, if it writes one.")
 		}
 		running.Go(func() {
-			defer close(o.logEnded)
-			note("logs", o.log(ctx, b))
+			defer close(o.logDone)
+			recordError("logs", o.captureLog(ctx, b))
 		})
 	}
-	profiles := o.wants("pprof")
+	profiles := o.shouldCapture("pprof")
 	if profiles {
 		// One profile shows whether profiling is enabled.
-		if _, err := o.fetch(ctx, 1<<20, "/debug/pprof/", nil); err != nil {
+		if _, err := o.fetchWithTimeout(ctx, 1<<20, "/debug/pprof/", nil); err != nil {
 			profiles = false
-			note("pprof", err)
+			recordError("pprof", err)
 		}
 	}
 	if profiles {
 		for _, p := range []struct {
 			name, file string
 			time       time.Duration
-		}{{"profile", "profile.prof", min(o.interval, profileTime)}, {"trace", "trace.out", traceTime}} {
+		}{{"profile", "profile.prof", min(o.interval, maxProfileDuration)}, {"trace", "trace.out", traceDuration}} {
 			profiling.Go(func() {
 				query := url.Values{"seconds": {strconv.FormatFloat(p.time.Seconds(), 'f', -1, 64)}}
-				note(p.file, o.binary(ctx, b, p.file, "/debug/pprof/"+p.name, query, p.time))
+				recordError(p.file, o.captureProfile(ctx, b, p.file, "/debug/pprof/"+p.name, query, p.time))
 			})
 		}
 	}
-	o.repeat(ctx, b, profiles, note)
-	profiling.Wait() // they started with the capture and are about to end
+	o.captureIntervals(ctx, b, profiles, recordError)
+	profiling.Wait() // they started with the capture and are about to finish
 }
 
-// repeat captures metrics and profiles at every interval.
-func (o *options) repeat(ctx context.Context, b *bundle, profiles bool, note func(string, error)) {
-	var metrics *writer
-	if o.wants("metrics") {
-		w, err := b.create("metrics.json")
+// captureIntervals captures metrics and profiles once per interval.
+func (o *options) captureIntervals(ctx context.Context, b *bundle, profiles bool, recordError func(string, error)) {
+	var metrics *fileWriter
+	if o.shouldCapture("metrics") {
+		w, err := b.createFile("metrics.json")
 		if err != nil {
-			note("metrics.json", err)
+			recordError("metrics.json", err)
 		} else {
 			metrics = w
-			defer func() { note("metrics.json", w.Close()) }()
+			defer func() { recordError("metrics.json", w.Close()) }()
 		}
 	}
 	start := o.now()
 	for i := 0; ctx.Err() == nil; i++ {
 		o.printf("==> Beginning capture interval %s (%d)", o.now().UTC().Format(time.RFC3339), i)
 		if metrics != nil {
-			data, err := o.fetch(ctx, b.room(), "/v1/agent/metrics", nil)
+			data, err := o.fetchWithTimeout(ctx, b.remainingBytes(), "/v1/agent/metrics", nil)
 			if err == nil {
-				_, err = metrics.Write(line(b.scrub.json("metrics.json", data)))
+				_, err = metrics.Write(compactJSONLine(b.scrubber.scrubJSON("metrics.json", data)))
 			}
-			note("metrics.json", err)
+			recordError("metrics.json", err)
 		}
 		if profiles {
 			for _, name := range []string{"heap", "goroutine"} {
 				file := path.Join(strconv.Itoa(i), name+".prof")
-				note(file, o.binary(ctx, b, file, "/debug/pprof/"+name, nil, 0))
+				recordError(file, o.captureProfile(ctx, b, file, "/debug/pprof/"+name, nil, 0))
 			}
 		}
 		if ctx.Err() == nil {
@@ -339,21 +336,19 @@ func (o *options) repeat(ctx context.Context, b *bundle, profiles bool, note fun
 	}
 }
 
-// printf writes a line of progress. A closed output does not end the capture; the error is reported at
-// the end.
+// printf writes a progress line. A closed output does not stop the capture; the error is reported at the end.
 func (o *options) printf(format string, args ...any) {
 	_, _ = fmt.Fprintf(o.f.Streams.Out, format+"\n", args...)
 }
 
-// fetch reads a response of at most limit bytes, or slightly more, which then does not fit into the
-// bundle.
-func (o *options) fetch(ctx context.Context, limit int64, path string, query url.Values) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTime, fmt.Errorf("no response within %v", requestTime))
+// fetchWithTimeout reads at most limit+1 bytes of a response, so that an oversized one does not fit into the bundle.
+func (o *options) fetchWithTimeout(ctx context.Context, limit int64, path string, query url.Values) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("no response within %v", requestTimeout))
 	defer cancel()
-	return o.read(ctx, limit, path, query)
+	return o.fetchBody(ctx, limit, path, query)
 }
 
-func (o *options) read(ctx context.Context, limit int64, path string, query url.Values) ([]byte, error) {
+func (o *options) fetchBody(ctx context.Context, limit int64, path string, query url.Values) ([]byte, error) {
 	resp, err := o.conn.Get(ctx, path, query)
 	if err != nil {
 		return nil, err
@@ -362,45 +357,45 @@ func (o *options) read(ctx context.Context, limit int64, path string, query url.
 	return io.ReadAll(io.LimitReader(resp.Body, limit+1))
 }
 
-func (o *options) document(ctx context.Context, b *bundle, file, path string, query url.Values) error {
-	room := b.room()
-	data, err := o.fetch(ctx, room, path, query)
+func (o *options) captureJSON(ctx context.Context, b *bundle, file, path string, query url.Values) error {
+	remaining := b.remainingBytes()
+	data, err := o.fetchWithTimeout(ctx, remaining, path, query)
 	if err != nil {
 		return err
 	}
-	if int64(len(data)) > room {
-		return b.full()
+	if int64(len(data)) > remaining {
+		return b.markFull()
 	}
-	return b.write(file, b.scrub.json(file, data))
+	return b.writeFile(file, b.scrubber.scrubJSON(file, data))
 }
 
-// binary captures a profile that takes d to create. Profiles contain names of functions and no
-// data, so they are not scrubbed.
-func (o *options) binary(ctx context.Context, b *bundle, file, path string, query url.Values, d time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, d+requestTime)
+// captureProfile captures a profile that takes d to collect. Profiles contain function names but no data, so they are
+// not scrubbed.
+func (o *options) captureProfile(ctx context.Context, b *bundle, file, path string, query url.Values, d time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, d+requestTimeout)
 	defer cancel()
-	data, err := o.read(ctx, b.room(), path, query)
+	data, err := o.fetchBody(ctx, b.remainingBytes(), path, query)
 	if err != nil {
 		return err
 	}
-	return b.write(file, data)
+	return b.writeFile(file, data)
 }
 
-// log captures the agent's log until ctx ends.
-func (o *options) log(ctx context.Context, b *bundle) error {
+// captureLog streams the agent's log into the bundle until ctx is done.
+func (o *options) captureLog(ctx context.Context, b *bundle) error {
 	resp, err := o.conn.Get(ctx, "/v1/agent/monitor", url.Values{"loglevel": {"TRACE"}})
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	if err := b.log("consul.log", resp.Body); err != nil {
+	if err := b.writeScrubbedLog("consul.log", resp.Body); err != nil {
 		return err
 	}
 	return errors.New("the agent ended the log stream: it was stopped or the connection was lost")
 }
 
-// advice returns a suggestion for known failures.
-func advice(what string, err error) string {
+// adviceForError returns a suggestion for known failures.
+func adviceForError(what string, err error) string {
 	switch {
 	case what == "pprof" && agentconn.IsNotFound(err):
 		return "Profiles are off. Set enable_debug to true in the agent's configuration, run `ctl reload`, and capture again."
@@ -411,20 +406,20 @@ func advice(what string, err error) string {
 	}
 }
 
-// save completes the bundle and prints its path.
-func (o *options) save(b *bundle, target string) error {
-	if len(b.files) == 0 || onlyEmpty(b.files) {
+// saveBundle finalizes the bundle and prints its path.
+func (o *options) saveBundle(b *bundle, target string) error {
+	if len(b.files) == 0 || allFilesEmpty(b.files) {
 		err := errors.New("the capture ended before any data was captured")
 		if len(b.index.Problems) > 0 {
 			err = errors.New(b.index.Problems[0].What + ": " + b.index.Problems[0].Error)
 		}
 		return errors.Join(cli.Failf("Nothing could be captured: %w", err), os.RemoveAll(b.dir))
 	}
-	if err := b.finish(); err != nil {
+	if err := b.writeIndexes(); err != nil {
 		return cli.Failf("Error completing the capture: %w; the captured data is in %s", err, b.dir)
 	}
 	if o.archive {
-		if err := o.pack(b, target); err != nil {
+		if err := o.archiveWithProgress(b, target); err != nil {
 			return cli.Failf("Error writing %s: %w; the capture is in %s", target, err, b.dir)
 		}
 	}
@@ -449,17 +444,16 @@ func (o *options) save(b *bundle, target string) error {
 	return nil
 }
 
-// pack archives the bundle and shows the progress.
-func (o *options) pack(b *bundle, target string) error {
+func (o *options) archiveWithProgress(b *bundle, target string) error {
 	work := cli.Work{What: "Packing"}
 	for _, f := range b.index.Files {
 		work.Bytes += f.Bytes
 	}
 	b.bar = o.progress.Start(work)
 	defer b.bar.End()
-	return b.archive(target)
+	return b.writeArchive(target)
 }
 
-func onlyEmpty(files []file) bool {
-	return !slices.ContainsFunc(files, func(f file) bool { return f.Bytes > 0 })
+func allFilesEmpty(files []bundleFile) bool {
+	return !slices.ContainsFunc(files, func(f bundleFile) bool { return f.Bytes > 0 })
 }

@@ -20,18 +20,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Secrets in the responses of the prepared agent.
+// Secrets in the fake agent's responses.
 const (
-	headerCanary = "canary-header-1"
-	configCanary = "canary-config-token-2"
-	gossipCanary = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s="
-	logCanary    = "canary-log-token-3"
-	keyCanary    = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgcanary"
-	ownCanary    = "4f7b7c54-0000-canary-token-of-the-command"
-	bearerCanary = "canarybearer55555"
+	headerCanary   = "canary-header-1"
+	configCanary   = "canary-config-token-2"
+	gossipCanary   = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s="
+	logCanary      = "canary-log-token-3"
+	keyCanary      = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgcanary"
+	cliTokenCanary = "4f7b7c54-0000-canary-token-of-the-command"
+	bearerCanary   = "canarybearer55555"
 )
 
-var canaries = []string{headerCanary, configCanary, gossipCanary, logCanary, keyCanary, ownCanary, bearerCanary}
+var canaries = []string{headerCanary, configCanary, gossipCanary, logCanary, keyCanary, cliTokenCanary, bearerCanary}
 
 const selfBody = `{"Config": {"Version": "1.22.5", "NodeName": "n1", "Datacenter": "dc1"}, "DebugConfig": {
 	"ACLTokens": {"Agent": "` + configCanary + `"}, "EncryptKey": "hidden", "EncryptVerifyIncoming": true,
@@ -44,10 +44,10 @@ const logBody = "2026-01-01T00:00:00Z [INFO]  agent: started\n" +
 	"2026-01-01T00:00:01Z [WARN]  agent: refused: token=" + logCanary + "\n" +
 	"2026-01-01T00:00:02Z [DEBUG] agent.http: Authorization: Bearer " + bearerCanary + "\n" +
 	"-----BEGIN PRIVATE KEY-----\n" + keyCanary + "\nAbC=\n-----END PRIVATE KEY-----\n" +
-	"2026-01-01T00:00:03Z [INFO]  agent: value " + configCanary + " again, and " + ownCanary + "\n" +
+	"2026-01-01T00:00:03Z [INFO]  agent: value " + configCanary + " again, and " + cliTokenCanary + "\n" +
 	"2026-01-01T00:00:04Z [INFO]  agent: last line\n"
 
-func answers() map[string]clitest.Answer {
+func agentResponses() map[string]clitest.Answer {
 	return map[string]clitest.Answer{
 		"GET /v1/agent/self":                         {Body: selfBody},
 		"GET /v1/agent/host":                         {Body: `{"CPU": []}`},
@@ -64,17 +64,17 @@ func answers() map[string]clitest.Answer {
 	}
 }
 
-// run runs the command in its own directory, with a clock that jumps. Before each jump, it runs the
-// given steps.
-func run(t *testing.T, agent *clitest.Agent, between func(o *options), args ...string) (clitest.Result, string) {
+// runDebugCommand runs the command in its own directory with a fake clock. It calls beforeSleep before each advance of
+// the clock.
+func runDebugCommand(t *testing.T, agent *clitest.Agent, beforeSleep func(o *options), args ...string) (clitest.Result, string) {
 	t.Helper()
 	dir := t.TempDir()
 	build := func(f *cli.Factory) *cobra.Command {
 		now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 		o := &options{now: func() time.Time { return now }}
 		o.sleep = func(_ context.Context, d time.Duration) {
-			if between != nil {
-				between(o)
+			if beforeSleep != nil {
+				beforeSleep(o)
 			}
 			now = now.Add(d)
 		}
@@ -84,14 +84,14 @@ func run(t *testing.T, agent *clitest.Agent, between func(o *options), args ...s
 	if !slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "-output") }) {
 		args = append(args, "-output="+filepath.Join(dir, "out"))
 	}
-	r := clitest.Do(t, build, clitest.Run{Args: args, Agent: agent, Env: map[string]string{"CTL_HTTP_TOKEN": ownCanary}})
+	r := clitest.Do(t, build, clitest.Run{Args: args, Agent: agent, Env: map[string]string{"CTL_HTTP_TOKEN": cliTokenCanary}})
 	return r, filepath.Join(dir, "out")
 }
 
-func logRead(o *options) { <-o.logEnded }
+func waitForLogStream(o *options) { <-o.logDone }
 
-// unpack returns the files of an archive by their names in its directory.
-func unpack(t *testing.T, name string) map[string]string {
+// readArchive returns an archive's files, keyed by their path below its root directory.
+func readArchive(t *testing.T, name string) map[string]string {
 	t.Helper()
 	f, err := os.Open(name)
 	if err != nil {
@@ -123,9 +123,9 @@ func unpack(t *testing.T, name string) map[string]string {
 	}
 }
 
-func readIndex(t *testing.T, files map[string]string) index {
+func readIndex(t *testing.T, files map[string]string) bundleIndex {
 	t.Helper()
-	var i index
+	var i bundleIndex
 	if err := json.Unmarshal([]byte(files["index.json"]), &i); err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func readIndex(t *testing.T, files map[string]string) index {
 }
 
 func TestACaptureHasEverythingAndNoSecret(t *testing.T) {
-	r, out := run(t, clitest.NewAgent(t, answers()), logRead)
+	r, out := runDebugCommand(t, clitest.NewAgent(t, agentResponses()), waitForLogStream)
 	if r.Code != 0 {
 		t.Fatalf("%+v", r)
 	}
@@ -148,7 +148,7 @@ func TestACaptureHasEverythingAndNoSecret(t *testing.T) {
 	if _, err := os.Stat(out); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the directory is left: %v", err)
 	}
-	files := unpack(t, out+".tar.gz")
+	files := readArchive(t, out+".tar.gz")
 	for name, want := range map[string]string{
 		"agent.json": `"Version": "1.22.5"`, "host.json": "CPU", "members.json": "n1", "raft.json": "Servers", "autopilot.json": "Healthy",
 		"metrics.json": `"Value":1.50`, "consul.log": "agent: last line", "0/heap.prof": "HEAP", "1/heap.prof": "HEAP",
@@ -171,11 +171,11 @@ func TestACaptureHasEverythingAndNoSecret(t *testing.T) {
 	if !strings.Contains(files["agent.json"], `"EncryptVerifyIncoming": true`) {
 		t.Error("what is no secret was taken out")
 	}
-	var found []removal
+	var found []redaction
 	if err := json.Unmarshal([]byte(files["scrubbed.json"]), &found); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []removal{
+	for _, want := range []redaction{
 		{"agent.json", "DebugConfig.ACLTokens.Agent", "named secret"},
 		{"agent.json", "DebugConfig.Checks[0].Header.X-Any[0]", "named secret"},
 		{"agent.json", "DebugConfig.Args[2]", "key in base64"},
@@ -194,22 +194,22 @@ func TestACaptureHasEverythingAndNoSecret(t *testing.T) {
 	if i.Scrubbed != len(found) || i.Intervals != 2 || i.Node != "n1" || i.Interrupted || i.Full {
 		t.Errorf("index: %+v", i)
 	}
-	// The prepared log ends immediately, unlike a real one.
+	// The fake log stream closes immediately, unlike a real one.
 	if len(i.Problems) != 1 || i.Problems[0].What != "logs" {
 		t.Errorf("problems: %+v", i.Problems)
 	}
 }
 
 func TestWhatCannotBeCapturedIsRecorded(t *testing.T) {
-	a := answers()
+	a := agentResponses()
 	delete(a, "GET /v1/agent/host")
 	a["GET /debug/pprof/"] = clitest.Answer{Status: 404, Body: "profiles are off"}
-	a["GET /v1/agent/members"] = clitest.Answer{Status: 403, Body: "Permission denied: token " + ownCanary}
-	r, out := run(t, clitest.NewAgent(t, a), nil, "-capture=host,members,pprof,metrics")
-	if r.Code != 0 || !strings.Contains(r.Err, "Set enable_debug to true") || strings.Contains(r.Err, ownCanary) {
+	a["GET /v1/agent/members"] = clitest.Answer{Status: 403, Body: "Permission denied: token " + cliTokenCanary}
+	r, out := runDebugCommand(t, clitest.NewAgent(t, a), nil, "-capture=host,members,pprof,metrics")
+	if r.Code != 0 || !strings.Contains(r.Err, "Set enable_debug to true") || strings.Contains(r.Err, cliTokenCanary) {
 		t.Fatalf("%+v", r)
 	}
-	files := unpack(t, out+".tar.gz")
+	files := readArchive(t, out+".tar.gz")
 	var got []string
 	for _, p := range readIndex(t, files).Problems {
 		got = append(got, p.What)
@@ -222,14 +222,14 @@ func TestWhatCannotBeCapturedIsRecorded(t *testing.T) {
 	}
 }
 
-func TestTheSizeEndsACapture(t *testing.T) {
-	a := answers()
+func TestSizeLimitStopsCapture(t *testing.T) {
+	a := agentResponses()
 	a["GET /v1/agent/metrics"] = clitest.Answer{Body: `"` + strings.Repeat("x", 3000) + `"`}
-	r, out := run(t, clitest.NewAgent(t, a), nil, "-capture=members,metrics", "-max-size=4k")
+	r, out := runDebugCommand(t, clitest.NewAgent(t, a), nil, "-capture=members,metrics", "-max-size=4k")
 	if r.Code != 0 || !strings.Contains(r.Err, "-max-size") {
 		t.Fatalf("%+v", r)
 	}
-	files := unpack(t, out+".tar.gz")
+	files := readArchive(t, out+".tar.gz")
 	if i := readIndex(t, files); !i.Full || i.Intervals != 1 {
 		t.Errorf("index: %+v", i)
 	}
@@ -247,11 +247,11 @@ func TestAnInterruptKeepsWhatWasCaptured(t *testing.T) {
 			<-ctx.Done()
 		}})
 	}
-	r := clitest.DoContext(ctx, build, clitest.Run{Args: []string{"debug", "-output", out + ".tar.gz"}, Agent: clitest.NewAgent(t, answers())})
+	r := clitest.DoContext(ctx, build, clitest.Run{Args: []string{"debug", "-output", out + ".tar.gz"}, Agent: clitest.NewAgent(t, agentResponses())})
 	if r.Code != 0 || !strings.Contains(r.Err, "interrupted") {
 		t.Fatalf("%+v", r)
 	}
-	files := unpack(t, out+".tar.gz")
+	files := readArchive(t, out+".tar.gz")
 	if i := readIndex(t, files); !i.Interrupted || i.Intervals != 1 || files["members.json"] == "" {
 		t.Errorf("index: %+v", i)
 	}
@@ -259,54 +259,54 @@ func TestAnInterruptKeepsWhatWasCaptured(t *testing.T) {
 
 // TestProgress checks that captured and packed data is counted.
 func TestProgress(t *testing.T) {
-	r, out := run(t, clitest.NewAgent(t, answers()), nil, "-capture=members", "-progress=json")
-	var ends []map[string]any
+	r, out := runDebugCommand(t, clitest.NewAgent(t, agentResponses()), nil, "-capture=members", "-progress=json")
+	var finalEvents []map[string]any
 	for text := range strings.Lines(r.Err) {
 		var l struct{ Progress map[string]any }
 		if err := json.Unmarshal([]byte(text), &l); err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
 		if l.Progress["Ended"] == true {
-			ends = append(ends, l.Progress)
+			finalEvents = append(finalEvents, l.Progress)
 		}
 	}
 	size := 0.0
-	for _, text := range unpack(t, out+".tar.gz") {
+	for _, text := range readArchive(t, out+".tar.gz") {
 		size += float64(len(text))
 	}
-	if len(ends) != 2 || ends[0]["What"] != "Capturing" || ends[0]["Bytes"] == 0.0 || ends[1]["What"] != "Packing" ||
-		ends[1]["Bytes"] != ends[1]["TotalBytes"] || ends[1]["Bytes"].(float64) > size {
-		t.Errorf("%v, and %v bytes are packed", ends, size)
+	if len(finalEvents) != 2 || finalEvents[0]["What"] != "Capturing" || finalEvents[0]["Bytes"] == 0.0 || finalEvents[1]["What"] != "Packing" ||
+		finalEvents[1]["Bytes"] != finalEvents[1]["TotalBytes"] || finalEvents[1]["Bytes"].(float64) > size {
+		t.Errorf("%v, and %v bytes are packed", finalEvents, size)
 	}
 }
 
 func TestWithoutAnArchiveADirectoryIsLeft(t *testing.T) {
-	r, out := run(t, clitest.NewAgent(t, answers()), nil, "-capture=members", "-archive=false")
+	r, out := runDebugCommand(t, clitest.NewAgent(t, agentResponses()), nil, "-capture=members", "-archive=false")
 	if _, err := os.Stat(filepath.Join(out, "scrubbed.json")); r.Code != 0 || err != nil {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
 
-func TestRefused(t *testing.T) {
+func TestInvalidCaptureIsRejected(t *testing.T) {
 	taken := filepath.Join(t.TempDir(), "taken")
 	if err := os.WriteFile(taken+".tar.gz", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		name, args, want string
-		answers          map[string]clitest.Answer
+		responses        map[string]clitest.Answer
 	}{
 		{"a short duration", "-duration=9s", "Capture validation failed: -duration 9s is too short, it must be at least 10s\n", nil},
 		{"a short interval", "-interval=1s", "Capture validation failed: -interval 1s is too short", nil},
 		{"an interval longer than all", "-interval=11s", "Capture validation failed: -interval 11s is longer than", nil},
 		{"an unknown target", "-capture=agent,disk", `Capture validation failed: unknown capture target "disk": use agent, host`, nil},
 		{"an invalid size", "-max-size=big", `Capture validation failed: -max-size "big": use a number`, nil},
-		{"an archive that exists", "-output=" + taken, "Capture validation failed: " + taken + ".tar.gz already exists", answers()},
+		{"an archive that exists", "-output=" + taken, "Capture validation failed: " + taken + ".tar.gz already exists", agentResponses()},
 		{"nothing can be captured", "-capture=host", "Nothing could be captured: host.json: Unexpected response code: 403 (no)", map[string]clitest.Answer{
 			"GET /v1/agent/self": {Status: 403, Body: "no"}, "GET /v1/agent/host": {Status: 403, Body: "no"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, out := run(t, clitest.NewAgent(t, c.answers), nil, c.args)
+			r, out := runDebugCommand(t, clitest.NewAgent(t, c.responses), nil, c.args)
 			if r.Code != 1 || !strings.HasPrefix(r.Err, c.want) {
 				t.Errorf("%+v, want %q", r, c.want)
 			}
@@ -334,20 +334,20 @@ func TestScrubText(t *testing.T) {
 		{"-----BEGIN CERTIFICATE-----", "-----BEGIN CERTIFICATE-----"},
 	} {
 		s := &scrubber{}
-		if got := s.text("f", "p", c.text); got != c.want {
+		if got := s.scrubText("f", "p", c.text); got != c.want {
 			t.Errorf("%q became\n%q, want\n%q", c.text, got, c.want)
-		} else if (got != c.text) != (len(s.found) > 0) {
-			t.Errorf("%q: listed %v", c.text, s.found)
+		} else if (got != c.text) != (len(s.redactions) > 0) {
+			t.Errorf("%q: listed %v", c.text, s.redactions)
 		}
 	}
 }
 
 // A truncated key must not cause the rest of the log to be removed.
-func TestAKeyWithoutEnd(t *testing.T) {
-	l := &lines{s: &scrubber{}}
+func TestTruncatedPrivateKey(t *testing.T) {
+	l := &lineScrubber{s: &scrubber{}}
 	var got []string
 	for _, line := range []string{"[INFO] a", "x -----BEGIN PRIVATE KEY-----", keyCanary, "[INFO] went on with this", "[INFO] b"} {
-		got = append(got, l.scrub(line))
+		got = append(got, l.scrubLine(line))
 	}
 	want := []string{"[INFO] a", "x [removed: private key]", "[removed: private key]", "[INFO] went on with this", "[INFO] b"}
 	if !slices.Equal(got, want) {

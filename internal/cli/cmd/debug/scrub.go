@@ -13,41 +13,41 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// removal records the place and kind of a removed secret, never the secret itself.
-type removal struct {
+// redaction records the location and kind of a removed secret, never the secret itself.
+type redaction struct {
 	File  string
 	Place string // a path in JSON, or "line N"
 	What  string
 }
 
-// scrubber removes secrets from texts and records where they were. In case of doubt it removes
-// text. It may be used concurrently.
+// scrubber removes secrets from text and records where they were. When in doubt, it removes. It is safe for concurrent
+// use.
 type scrubber struct {
-	mu    sync.Mutex
-	known []string // secrets that are removed wherever they occur
-	found []removal
+	mu           sync.Mutex
+	knownSecrets []string // secrets that are removed wherever they occur
+	redactions   []redaction
 }
 
-// placeholder returns the text that replaces a secret.
-func placeholder(what string) string { return "[removed: " + what + "]" }
+// redactionPlaceholder returns the text that replaces a secret.
+func redactionPlaceholder(kind string) string { return "[removed: " + kind + "]" }
 
-// A rule finds a secret by the text around it: the match of its second group is removed.
-type rule struct {
-	what    string
+// A scrubRule finds a secret by its context. The second capture group is removed.
+type scrubRule struct {
+	kind    string
 	pattern func() *regexp.Regexp
 }
 
-// value matches a secret after its name: in quotes, which may be escaped if the text is inside
-// another string, or up to the first character that cannot be part of it.
-const value = `("(?:[^"\\]|\\.)*"|\\+"(?:[^"\\]|\\\\)*\\+"|'[^']*'|\\*["']?[^\s"',;&|)\]}\\]+)`
+// secretValuePattern matches the value after a secret's name: either quoted, with quotes escaped if it is nested in
+// another string, or up to the first delimiter.
+const secretValuePattern = `("(?:[^"\\]|\\.)*"|\\+"(?:[^"\\]|\\\\)*\\+"|'[^']*'|\\*["']?[^\s"',;&|)\]}\\]+)`
 
-var rules = []rule{
+var scrubRules = []scrubRule{
 	{"cookie", lazyregexp.New(`(?i)\b((?:set-)?cookie["'\\]*\s*[:=]\s*)(.+)`)},
 	{"authorization", lazyregexp.New(`(?i)(authorization["'\\]*\s*[:=]\s*["'\\\[]*)((?:(?:basic|bearer|digest|negotiate)\s+)?[^\s"'\\\]]+)`)},
 	{"bearer token", lazyregexp.New(`(?i)\b(bearer\s+)([A-Za-z0-9._~+/=-]{8,})`)},
 	{"password in a URL", lazyregexp.New(`(://[^\s/:@"']*:)([^\s/@"']+)@`)},
-	{"flag with a secret", lazyregexp.New(`(?i)(--?(?:token|encrypt|password|secret|http-auth)\s+)` + value)},
-	{"named secret", lazyregexp.New(`(?i)((?:tokens?|secrets?|secret[_-]?id|passw(?:or)?d|passphrase|encrypt|(?:private|api|access|secret|encrypt|encryption|gossip)[_-]?key|key[_-]?material|credentials?)["'\\]*\s*[:=]\s*)` + value)},
+	{"flag with a secret", lazyregexp.New(`(?i)(--?(?:token|encrypt|password|secret|http-auth)\s+)` + secretValuePattern)},
+	{"named secret", lazyregexp.New(`(?i)((?:tokens?|secrets?|secret[_-]?id|passw(?:or)?d|passphrase|encrypt|(?:private|api|access|secret|encrypt|encryption|gossip)[_-]?key|key[_-]?material|credentials?)["'\\]*\s*[:=]\s*)` + secretValuePattern)},
 }
 
 var (
@@ -58,68 +58,67 @@ var (
 	base64Run    = lazyregexp.New(`[A-Za-z0-9+/]+={0,2}`)
 )
 
-func (s *scrubber) note(file, place, what string) string {
+func (s *scrubber) recordRedaction(file, location, kind string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r := (removal{file, place, what}); !slices.Contains(s.found[max(0, len(s.found)-8):], r) {
-		s.found = append(s.found, r)
+	if r := (redaction{file, location, kind}); !slices.Contains(s.redactions[max(0, len(s.redactions)-8):], r) {
+		s.redactions = append(s.redactions, r)
 	}
-	return placeholder(what)
+	return redactionPlaceholder(kind)
 }
 
-// know makes the scrubber remove secret wherever it occurs from now on. Short values are ignored,
+// addKnownSecret makes the scrubber remove secret wherever it occurs from now on. Short values are ignored,
 // because they also occur in ordinary text.
-func (s *scrubber) know(secret string) {
+func (s *scrubber) addKnownSecret(secret string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(secret) >= 12 && !slices.Contains(s.known, secret) {
-		s.known = append(s.known, secret)
+	if len(secret) >= 12 && !slices.Contains(s.knownSecrets, secret) {
+		s.knownSecrets = append(s.knownSecrets, secret)
 	}
 }
 
-// text returns text without secrets.
-func (s *scrubber) text(file, place, text string) string {
-	text = privateKey().ReplaceAllStringFunc(text, func(string) string { return s.note(file, place, "private key") })
+func (s *scrubber) scrubText(file, location, text string) string {
+	text = privateKey().ReplaceAllStringFunc(text, func(string) string { return s.recordRedaction(file, location, "private key") })
 	s.mu.Lock()
-	known := s.known
+	known := s.knownSecrets
 	s.mu.Unlock()
 	for _, secret := range known {
 		if strings.Contains(text, secret) {
-			text = strings.ReplaceAll(text, secret, s.note(file, place, "known secret"))
+			text = strings.ReplaceAll(text, secret, s.recordRedaction(file, location, "known secret"))
 		}
 	}
-	for _, r := range rules {
-		text = s.apply(r, file, place, text)
+	for _, r := range scrubRules {
+		text = s.applyRule(r, file, location, text)
 	}
 	return base64Run().ReplaceAllStringFunc(text, func(run string) string {
-		if !gossipKey(run) {
+		if !looksLikeGossipKey(run) {
 			return run
 		}
-		return s.note(file, place, "key in base64")
+		return s.recordRedaction(file, location, "key in base64")
 	})
 }
 
-func (s *scrubber) apply(r rule, file, place, text string) string {
+func (s *scrubber) applyRule(r scrubRule, file, location, text string) string {
 	var out strings.Builder
 	at := 0
 	for _, m := range r.pattern().FindAllStringSubmatchIndex(text, -1) {
 		secret := text[m[4]:m[5]]
-		if bare := strings.Trim(secret, `"'\`); bare == "" || bare == hidden || strings.HasPrefix(bare, "[removed:") {
+		if bare := strings.Trim(secret, `"'\`); bare == "" || bare == agentRedactedValue || strings.HasPrefix(bare, "[removed:") {
 			continue
 		}
 		out.WriteString(text[at:m[4]])
-		out.WriteString(s.note(file, place, r.what))
+		out.WriteString(s.recordRedaction(file, location, r.kind))
 		at = m[5]
 	}
 	return out.String() + text[at:]
 }
 
-// hidden is the text by which the agent itself replaces secrets.
-const hidden = "hidden"
+// agentRedactedValue is the agent's own placeholder for secrets.
+const agentRedactedValue = "hidden"
 
-// gossipKey reports whether text looks like 16, 24 or 32 bytes in base64. 24 bytes are 32
+// looksLikeGossipKey reports whether text looks like 16, 24 or 32 bytes in base64. 24 bytes are 32
 // characters without padding, so these must also contain mixed characters.
-func gossipKey(text string) bool {
+func looksLikeGossipKey(text string) bool {
 	padding := len(text) - len(strings.TrimRight(text, "="))
 	switch len(text) {
 	case 24:
@@ -133,104 +132,104 @@ func gossipKey(text string) bool {
 	return false
 }
 
-// json returns a JSON document without secrets, indented. Invalid JSON is treated as text.
-func (s *scrubber) json(file string, data []byte) []byte {
+// scrubJSON returns a JSON document without secrets, indented. Invalid JSON is treated as text.
+func (s *scrubber) scrubJSON(file string, data []byte) []byte {
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
 	var document any
 	if err := decoder.Decode(&document); err != nil || decoder.More() {
-		return []byte(s.text(file, "line 1", string(data)))
+		return []byte(s.scrubText(file, "line 1", string(data)))
 	}
-	out, err := json.MarshalIndent(s.walk(file, "", document, false), "", "  ")
+	out, err := json.MarshalIndent(s.scrubValue(file, "", document, false), "", "  ")
 	if err != nil { // cannot fail: it was decoded from JSON
-		return []byte(s.text(file, "line 1", string(data)))
+		return []byte(s.scrubText(file, "line 1", string(data)))
 	}
 	return append(out, '\n')
 }
 
-// walk returns v without secrets; secret is true if the name of v is that of a secret.
-func (s *scrubber) walk(file, place string, v any, secret bool) any {
+// scrubValue returns v without secrets. isSecret is true if v's field name denotes a secret.
+func (s *scrubber) scrubValue(file, location string, v any, isSecret bool) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			at := strings.TrimPrefix(place+"."+name, ".")
-			below := secret || secretName(name)
-			if _, object := v[name].(map[string]any); object && !secret && strings.HasSuffix(plain(name), "encrypt") {
-				below = false // auto_encrypt contains settings, not a key
+			at := strings.TrimPrefix(location+"."+name, ".")
+			childIsSecret := isSecret || isSecretFieldName(name)
+			if _, object := v[name].(map[string]any); object && !isSecret && strings.HasSuffix(normalizeFieldName(name), "encrypt") {
+				childIsSecret = false // auto_encrypt contains settings, not a key
 			}
-			v[name] = s.walk(file, at, v[name], below)
+			v[name] = s.scrubValue(file, at, v[name], childIsSecret)
 		}
 	case []any:
 		for i := range v {
-			v[i] = s.walk(file, fmt.Sprintf("%s[%d]", place, i), v[i], secret)
+			v[i] = s.scrubValue(file, fmt.Sprintf("%s[%d]", location, i), v[i], isSecret)
 		}
 	case json.Number:
-		if secret {
-			return s.note(file, place, "named secret")
+		if isSecret {
+			return s.recordRedaction(file, location, "named secret")
 		}
 	case string:
 		switch {
-		case v == "" || v == hidden:
-		case secret:
+		case v == "" || v == agentRedactedValue:
+		case isSecret:
 			if strings.ContainsAny(v, "0123456789") {
-				s.know(v)
+				s.addKnownSecret(v)
 			}
-			return s.note(file, place, "named secret")
+			return s.recordRedaction(file, location, "named secret")
 		default:
-			return s.text(file, place, v)
+			return s.scrubText(file, location, v)
 		}
 	}
 	return v
 }
 
-// plain normalises a name, so that all its spellings are equal.
-func plain(name string) string {
+// normalizeFieldName lowercases name and strips its separators.
+func normalizeFieldName(name string) string {
 	return strings.NewReplacer("_", "", "-", "", ".", "", " ", "").Replace(strings.ToLower(name))
 }
 
-// secretName reports whether the JSON value with this name is a secret. All headers count as
+// isSecretFieldName reports whether the JSON value with this name is a secret. All headers count as
 // secrets.
-func secretName(name string) bool {
-	name = plain(name)
-	for _, end := range []string{
+func isSecretFieldName(name string) bool {
+	name = normalizeFieldName(name)
+	for _, suffix := range []string{
 		"token", "tokens", "secret", "secrets", "secretid", "password", "passwd", "passphrase", "encrypt", "encryptkey",
 		"encryptionkey", "gossipkey", "privatekey", "apikey", "accesskey", "secretkey", "keymaterial", "credential", "credentials",
 		"authorization", "cookie", "header", "headers",
 	} {
-		if strings.HasSuffix(name, end) {
+		if strings.HasSuffix(name, suffix) {
 			return true
 		}
 	}
 	return false
 }
 
-// lines removes secrets line by line, including private keys that span several lines.
-type lines struct {
+// lineScrubber removes secrets line by line, including private keys that span several lines.
+type lineScrubber struct {
 	s     *scrubber
 	file  string
 	n     int
 	inKey bool
 }
 
-func (l *lines) scrub(line string) string {
+func (l *lineScrubber) scrubLine(line string) string {
 	l.n++
-	place := fmt.Sprintf("line %d", l.n)
+	location := fmt.Sprintf("line %d", l.n)
 	if l.inKey {
 		end := keyEnd().FindStringIndex(line)
 		switch {
 		case end != nil:
 			l.inKey = false
-			return l.s.note(l.file, place, "private key") + l.s.text(l.file, place, line[end[1]:])
+			return l.s.recordRedaction(l.file, location, "private key") + l.s.scrubText(l.file, location, line[end[1]:])
 		case keyLine().MatchString(line):
-			return l.s.note(l.file, place, "private key")
+			return l.s.recordRedaction(l.file, location, "private key")
 		case keyLineInLog().MatchString(line):
-			line = keyLineInLog().ReplaceAllLiteralString(line, l.s.note(l.file, place, "private key"))
-			return l.s.text(l.file, place, line)
+			line = keyLineInLog().ReplaceAllLiteralString(line, l.s.recordRedaction(l.file, location, "private key"))
+			return l.s.scrubText(l.file, location, line)
 		}
 		l.inKey = false
 	}
 	for _, m := range privateKey().FindAllString(line, -1) {
 		l.inKey = !keyEnd().MatchString(m)
 	}
-	return l.s.text(l.file, place, line)
+	return l.s.scrubText(l.file, location, line)
 }

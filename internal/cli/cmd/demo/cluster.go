@@ -22,20 +22,19 @@ import (
 
 const (
 	datacenter = "demo"
-	// restartTime is the time after which an agent that was killed starts again: enough to watch how
-	// the cluster works without it.
-	restartTime = 15 * time.Second
-	// pollTime is the interval of requests while the cluster starts.
-	pollTime = 50 * time.Millisecond
+	// restartDelay is how long a killed agent stays down: long enough to watch the cluster work without it.
+	restartDelay = 15 * time.Second
+	// pollInterval is the interval between requests while the cluster starts.
+	pollInterval = 50 * time.Millisecond
 )
 
-// node is an agent of the demo.
+// node describes one of the demo's agents.
 type node struct {
 	name, address string
 	server        bool
 }
 
-func (n node) url() string { return "http://" + n.address + ":8500" }
+func (n node) httpURL() string { return "http://" + n.address + ":8500" }
 
 var (
 	server1 = node{"server1", "127.0.0.2", true}
@@ -46,14 +45,12 @@ var (
 	app3    = node{"app3", "127.0.0.7", false}
 
 	nodes = []node{server1, server2, server3, app1, app2, app3}
-	// entry is the agent that the user's commands connect to.
-	entry = app1
-	// drained is the node in maintenance mode.
-	drained = app3
+	// entryNode is the agent that the user's commands connect to.
+	entryNode       = app1
+	maintenanceNode = app3
 )
 
-// config returns the configuration file of the node's agent.
-func (n node) config(dir string) ([]byte, error) {
+func (n node) agentConfigJSON(dir string) ([]byte, error) {
 	conf := map[string]any{
 		"datacenter":  datacenter,
 		"node_name":   n.name,
@@ -62,13 +59,13 @@ func (n node) config(dir string) ([]byte, error) {
 		"data_dir":    filepath.Join(dir, n.name),
 		"server":      n.server,
 		"retry_join":  []string{server1.address, server2.address, server3.address},
-		"services":    definitions(n),
+		"services":    serviceDefinitions(n),
 		"remote_acts": true, // for ctl drain and ctl logs
 		"ui_config":   map[string]any{"enabled": true},
 	}
 	if n.server {
 		conf["bootstrap_expect"] = 3
-		// Servers that are killed keep their votes, because they start again.
+		// Killed servers keep their votes, because they are restarted.
 		conf["autopilot"] = map[string]any{"min_quorum": 3}
 	}
 	return json.MarshalIndent(conf, "", "  ")
@@ -76,39 +73,39 @@ func (n node) config(dir string) ([]byte, error) {
 
 // cluster runs the agents.
 type cluster struct {
-	dir    string
-	report io.Writer
-	agents []*agent
-	failed context.CancelCauseFunc // of the start, for agents that end before the cluster is ready
-	ready  atomic.Bool             // from now on, agents that end are started again
-	all    sync.WaitGroup
+	dir         string
+	statusOut   io.Writer
+	agents      []*agent
+	failStartup context.CancelCauseFunc // aborts startup if an agent exits before the cluster is ready
+	ready       atomic.Bool             // once set, agents that exit are restarted
+	wg          sync.WaitGroup
 }
 
 // agent is a node with its process.
 type agent struct {
 	node
-	log     string
+	logPath string
 	process atomic.Pointer[os.Process]
 }
 
 func (a *agent) pid() int { return a.process.Load().Pid }
 
-func newCluster(dir string, report io.Writer, failed context.CancelCauseFunc) *cluster {
-	c := &cluster{dir: dir, report: report, failed: failed}
+func newCluster(dir string, statusOut io.Writer, failStartup context.CancelCauseFunc) *cluster {
+	c := &cluster{dir: dir, statusOut: statusOut, failStartup: failStartup}
 	for _, n := range nodes {
-		c.agents = append(c.agents, &agent{node: n, log: filepath.Join(dir, n.name+".log")})
+		c.agents = append(c.agents, &agent{node: n, logPath: filepath.Join(dir, n.name+".log")})
 	}
 	return c
 }
 
-// start writes the configuration and starts the agents. They end with ctx.
-func (c *cluster) start(ctx context.Context) error {
+// startAgents writes the configuration files and starts the agents, which run until ctx is done.
+func (c *cluster) startAgents(ctx context.Context) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	for _, a := range c.agents {
-		conf, err := a.config(c.dir)
+		conf, err := a.agentConfigJSON(c.dir)
 		if err != nil {
 			return err
 		}
@@ -116,42 +113,42 @@ func (c *cluster) start(ctx context.Context) error {
 		if err := os.WriteFile(file, conf, 0o600); err != nil {
 			return err
 		}
-		c.all.Go(func() { c.keep(ctx, a, self, "agent", "-config-file="+file) })
+		c.wg.Go(func() { c.superviseAgent(ctx, a, self, "agent", "-config-file="+file) })
 	}
 	return nil
 }
 
-// wait waits for the end of all agents.
-func (c *cluster) wait() { c.all.Wait() }
+// wait blocks until all agents have exited.
+func (c *cluster) wait() { c.wg.Wait() }
 
-// keep runs an agent until ctx ends, and starts it again if it ends after the start of the cluster.
-func (c *cluster) keep(ctx context.Context, a *agent, command ...string) {
+// superviseAgent runs an agent until ctx is done, restarting it if it exits after the cluster is ready.
+func (c *cluster) superviseAgent(ctx context.Context, a *agent, command ...string) {
 	for {
-		err := c.once(ctx, a, command)
+		err := c.runAgentProcess(ctx, a, command)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case !c.ready.Load():
-			c.failed(fmt.Errorf("the agent %s has ended (%w): %s", a.name, err, lastLine(a.log)))
+			c.failStartup(fmt.Errorf("the agent %s has ended (%w): %s", a.name, err, readLastLine(a.logPath)))
 			return
 		}
-		fmt.Fprintf(c.report, "%s has ended (%v) and starts again in %v.\n", a.name, err, restartTime)
-		if !backoff.Sleep(ctx, restartTime) {
+		fmt.Fprintf(c.statusOut, "%s has ended (%v) and starts again in %v.\n", a.name, err, restartDelay)
+		if !backoff.Sleep(ctx, restartDelay) {
 			return
 		}
 	}
 }
 
-// once runs an agent until it ends, or kills it at the end of ctx. Its data is temporary.
-func (c *cluster) once(ctx context.Context, a *agent, command []string) error {
-	log, err := os.OpenFile(a.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+// runAgentProcess runs an agent until it exits. It kills the agent when ctx is done, since its data is temporary.
+func (c *cluster) runAgentProcess(ctx context.Context, a *agent, command []string) error {
+	log, err := os.OpenFile(a.logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	subprocess.SetProcessGroup(cmd) // Ctrl-C reaches only this process, which ends the agents
-	endWithParent(cmd)
+	subprocess.SetProcessGroup(cmd) // Ctrl-C reaches only this process, which stops the agents
+	killOnParentExit(cmd)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "TMPDIR=" + c.dir}
 	if err := cmd.Start(); err != nil {
@@ -161,9 +158,9 @@ func (c *cluster) once(ctx context.Context, a *agent, command []string) error {
 	return cmd.Wait()
 }
 
-// lastLine returns the last line of a log: the error of an agent that cannot start.
-func lastLine(log string) string {
-	text, err := os.ReadFile(log)
+// readLastLine returns a log file's last line, which holds the error of an agent that failed to start.
+func readLastLine(path string) string {
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return err.Error()
 	}
@@ -171,24 +168,24 @@ func lastLine(log string) string {
 	return lines[len(lines)-1]
 }
 
-// await calls try until it succeeds. It fails with the cause if ctx ends first.
-func await(ctx context.Context, what string, try func() error) error {
+// pollUntilSuccess calls try until it succeeds. It returns ctx's cause if ctx is done first.
+func pollUntilSuccess(ctx context.Context, what string, try func() error) error {
 	for {
 		err := try()
 		if err == nil {
 			return nil
 		}
-		if !backoff.Sleep(ctx, pollTime) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			if cause := context.Cause(ctx); !errors.Is(cause, context.DeadlineExceeded) {
 				return cause
 			}
-			return fmt.Errorf("waited %v for %s: %w", startTime, what, err)
+			return fmt.Errorf("waited %v for %s: %w", startTimeout, what, err)
 		}
 	}
 }
 
-// leader returns the agent that leads the cluster, or the first server if that is unknown.
-func (c *cluster) leader(client *api.Client) *agent {
+// leaderAgent returns the cluster's leader, or the first server if the leader is unknown.
+func (c *cluster) leaderAgent(client *api.Client) *agent {
 	address, err := client.Status().Leader()
 	if host, _, splitErr := net.SplitHostPort(address); err == nil && splitErr == nil {
 		for _, a := range c.agents {

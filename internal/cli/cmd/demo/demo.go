@@ -1,8 +1,8 @@
-// Package demo holds the command that starts a small cluster to try ctl with.
+// Package demo implements the command that starts a small cluster for trying out ctl.
 //
-// The cluster consists of real agents, which are processes of this program on loopback addresses, and
-// of the services of a shop, which this process serves over HTTP. Some services are broken; their
-// health checks fail with the reasons that they return.
+// The cluster consists of real agents, which are child processes of this binary on loopback addresses, and the services
+// of a shop, which this process serves over HTTP. Some services are broken; their health checks fail with the reasons
+// that they return.
 package demo
 
 import (
@@ -23,12 +23,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// startTime is the maximum time until the cluster has a leader and every check has run.
-const startTime = time.Minute
+// startTimeout limits the time until the cluster has a leader and every check has run.
+const startTimeout = time.Minute
 
 type options struct {
 	f      *cli.Factory
-	client *api.Client // of the agent that the introduction names
+	client *api.Client // connects to entryNode
 }
 
 // NewCommand returns `ctl demo`.
@@ -56,39 +56,39 @@ ctl demo ctl dash`,
 func (o *options) run(ctx context.Context, command []string) (err error) {
 	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
 	if len(command) > 0 {
-		if command[0], err = find(command[0]); err != nil {
+		if command[0], err = resolveExecutable(command[0]); err != nil {
 			return err
 		}
-		// The terminal also sends Ctrl-C to the command, which may use it for something else. A caught signal
-		// has its default effect there, in contrast to an ignored one.
+		// The terminal also sends Ctrl-C to the command, which may use it for something else. Unlike an ignored signal,
+		// a caught one keeps its default action in the child.
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	} else {
 		signals = append(signals, os.Interrupt)
 	}
 	ctx, stop := signal.NotifyContext(ctx, signals...)
 	defer stop()
-	if o.client, err = connect(entry); err != nil {
+	if o.client, err = newAPIClient(entryNode); err != nil {
 		return err
 	}
 	running, err := o.client.Agent().Self()
 	switch {
 	case err != nil || running["Config"]["Datacenter"] != datacenter:
-		return o.start(ctx, command)
+		return o.runCluster(ctx, command)
 	case len(command) > 0:
-		return o.execute(ctx, command)
+		return o.execUserCommand(ctx, command)
 	}
-	_, err = fmt.Fprintf(o.f.Streams.Out, "The demo is already running. Open the dashboard:\n\n    %s\n\n", o.dashboard())
+	_, err = fmt.Fprintf(o.f.Streams.Out, "The demo is already running. Open the dashboard:\n\n    %s\n\n", o.dashboardCommandLine())
 	return err
 }
 
-func connect(to node) (*api.Client, error) {
+func newAPIClient(n node) (*api.Client, error) {
 	// The official client would read a token from the environment if this one were empty.
-	return api.NewClient(&api.Config{Address: to.url(), Token: "none", HttpClient: &http.Client{Timeout: 10 * time.Second}})
+	return api.NewClient(&api.Config{Address: n.httpURL(), Token: "none", HttpClient: &http.Client{Timeout: 10 * time.Second}})
 }
 
-// introduce prints what to try. The commands are alone on their lines, so that they can be copied into
-// any shell. The last one opens the dashboard.
-func (o *options) introduce(leader *agent, dir string) error {
+// printInstructions prints things to try. Each command is on its own line, so that it can be copied into any shell. The
+// last one opens the dashboard.
+func (o *options) printInstructions(leader *agent, dir string) error {
 	ctl := o.f.Program
 	_, err := fmt.Fprintf(o.f.Streams.Out, `The demo is ready: a shop with %d services, some of them broken. Ctrl-C stops it.
 In another terminal, use its agents:
@@ -108,67 +108,68 @@ The logs of the agents are in %s. Open the dashboard:
 
     %s
 
-`, len(services), entry.url(), ctl, ctl, poolKey, neededPool, leader.name, restartTime, leader.pid(), dir, o.dashboard())
+`, len(services), entryNode.httpURL(), ctl, ctl, poolKey, requiredPoolSize, leader.name, restartDelay, leader.pid(), dir, o.dashboardCommandLine())
 	return err
 }
 
-// dashboard returns the command that opens the dashboard of the demo.
-func (o *options) dashboard() string { return o.f.Program + " dash -http-addr=" + entry.url() }
+func (o *options) dashboardCommandLine() string {
+	return o.f.Program + " dash -http-addr=" + entryNode.httpURL()
+}
 
-// start runs the demo until ctx or the command ends.
-func (o *options) start(ctx context.Context, command []string) (err error) {
+// runCluster runs the demo until ctx is done or command exits.
+func (o *options) runCluster(ctx context.Context, command []string) (err error) {
 	dir, err := os.MkdirTemp("", "ctl-demo-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	s := &shop{client: o.client, began: time.Now()}
+	s := &shop{client: o.client, startedAt: time.Now()}
 	defer s.close()
-	if err := s.open(); err != nil {
+	if err := s.startServers(); err != nil {
 		return err
 	}
-	signalled := ctx
+	signalCtx := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
-	report := io.Writer(o.f.Streams.Err)
+	statusOut := io.Writer(o.f.Streams.Err)
 	if len(command) > 0 {
-		report = io.Discard // the screen belongs to the command
+		statusOut = io.Discard // the screen belongs to the command
 	}
-	c := newCluster(dir, report, cancel)
+	c := newCluster(dir, statusOut, cancel)
 	defer c.wait()
 	defer cancel(nil)
 	fmt.Fprintln(o.f.Streams.Err, "Starting three servers and three clients ...")
-	if err := c.start(ctx); err != nil {
+	if err := c.startAgents(ctx); err != nil {
 		return err
 	}
-	if err := o.prepare(ctx); err != nil {
-		if signalled.Err() != nil {
+	if err := o.seedCluster(ctx); err != nil {
+		if signalCtx.Err() != nil {
 			return cli.ErrInterrupted
 		}
 		return err
 	}
 	c.ready.Store(true)
-	for _, t := range tasks {
-		for _, n := range t.on {
-			c.all.Go(func() { t.hold(ctx, n) })
+	for _, t := range lockTasks {
+		for _, n := range t.nodes {
+			c.wg.Go(func() { t.holdLock(ctx, n) })
 		}
 	}
 	if len(command) > 0 {
-		return o.execute(ctx, command)
+		return o.execUserCommand(ctx, command)
 	}
-	if err := o.introduce(c.leader(o.client), dir); err != nil {
+	if err := o.printInstructions(c.leaderAgent(o.client), dir); err != nil {
 		return err
 	}
 	<-ctx.Done()
 	return nil
 }
 
-// prepare waits until the cluster works, writes the keys and configuration entries, starts the maintenance of a node, and waits
+// seedCluster waits for a leader, writes the KV keys and config entries, puts a node into maintenance mode, and waits
 // until every check has run.
-func (o *options) prepare(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startTime)
+func (o *options) seedCluster(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	for _, pair := range keys {
-		err := await(ctx, "a leader", func() error {
+	for _, pair := range seedKV {
+		err := pollUntilSuccess(ctx, "a leader", func() error {
 			_, err := o.client.KV().Put(&api.KVPair{Key: pair[0], Value: []byte(pair[1])}, new(api.WriteOptions).WithContext(ctx))
 			return err
 		})
@@ -176,31 +177,31 @@ func (o *options) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, e := range entries {
+	for _, e := range seedConfigEntries {
 		if _, _, err := o.client.ConfigEntries().Set(e, new(api.WriteOptions).WithContext(ctx)); err != nil {
 			return fmt.Errorf("write the configuration entry %s/%s: %w", e.GetKind(), e.GetName(), err)
 		}
 	}
-	owner, err := connect(drained)
+	owner, err := newAPIClient(maintenanceNode)
 	if err != nil {
 		return err
 	}
-	err = await(ctx, drained.name, func() error { return owner.Agent().EnableNodeMaintenance("replacing a disk") })
+	err = pollUntilSuccess(ctx, maintenanceNode.name, func() error { return owner.Agent().EnableNodeMaintenance("replacing a disk") })
 	if err != nil {
 		return err
 	}
 	query := new(api.QueryOptions).WithContext(ctx)
-	return await(ctx, "the health checks", func() error {
+	return pollUntilSuccess(ctx, "the health checks", func() error {
 		checks, _, err := o.client.Health().State(api.HealthAny, query)
 		if err != nil {
 			return err
 		}
-		return complete(checks)
+		return verifyChecksHaveRun(checks)
 	})
 }
 
-// complete returns an error until every check of a service has run and the maintenance has started.
-func complete(checks api.HealthChecks) error {
+// verifyChecksHaveRun returns an error unless every service check has run and maintenance mode is on.
+func verifyChecksHaveRun(checks api.HealthChecks) error {
 	ran, maintenance := 0, false
 	for _, c := range checks {
 		maintenance = maintenance || c.CheckID == api.NodeMaint
@@ -210,7 +211,7 @@ func complete(checks api.HealthChecks) error {
 	}
 	want := 0
 	for _, s := range services {
-		want += len(s.on)
+		want += len(s.nodes)
 	}
 	if ran < want || !maintenance {
 		return fmt.Errorf("%d of %d checks have run", ran, want)
@@ -218,20 +219,20 @@ func complete(checks api.HealthChecks) error {
 	return nil
 }
 
-// find returns the path of the program with a name. The name ctl stands for this program, which may have
+// resolveExecutable returns the path of the named executable. The name ctl stands for this binary, which may have
 // another name or not be in PATH.
-func find(name string) (string, error) {
+func resolveExecutable(name string) (string, error) {
 	if name == "ctl" {
 		return os.Executable()
 	}
 	return exec.LookPath(name)
 }
 
-// execute runs a command with the address of the demo in CTL_HTTP_ADDR.
-func (o *options) execute(ctx context.Context, command []string) error {
+// execUserCommand runs command with the demo's address in CTL_HTTP_ADDR.
+func (o *options) execUserCommand(ctx context.Context, command []string) error {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.Env = append(os.Environ(), "CTL_HTTP_ADDR="+entry.url())
+	cmd.Env = append(os.Environ(), "CTL_HTTP_ADDR="+entryNode.httpURL())
 	err := cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return cli.ExitAs(exit.ExitCode(), nil)

@@ -34,15 +34,15 @@ func TestReasons(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		pool   string
-		health health
+		health healthHandler
 		want   string
 	}{
-		{"a small pool", "50", exhausted, "500 connection pool exhausted (50/50)"},
-		{"a sufficient pool", "100\n", exhausted, "200"},
-		{"a pool without a number", "many", exhausted, `500 config/orders/pool_size is "many", which is not a number`},
-		{"no key", "", exhausted, "500 the configuration has no key config/orders/pool_size"},
-		{"a rate limit", "", limited, "429 rate limited: 1000 requests per second"},
-		{"a healthy service", "", healthy, "200"},
+		{"a small pool", "50", servePoolExhausted, "500 connection pool exhausted (50/50)"},
+		{"a sufficient pool", "100\n", servePoolExhausted, "200"},
+		{"a pool without a number", "many", servePoolExhausted, `500 config/orders/pool_size is "many", which is not a number`},
+		{"no key", "", servePoolExhausted, "500 the configuration has no key config/orders/pool_size"},
+		{"a rate limit", "", serveRateLimited, "429 rate limited: 1000 requests per second"},
+		{"a healthy service", "", serveHealthy, "200"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			pool = tt.pool
@@ -58,11 +58,11 @@ func TestReasons(t *testing.T) {
 
 func TestFlapping(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &shop{began: time.Now()}
+		s := &shop{startedAt: time.Now()}
 		var codes []int
 		for range 6 {
 			w := httptest.NewRecorder()
-			flapping(s, w, nil)
+			serveFlapping(s, w, nil)
 			codes = append(codes, w.Code)
 			time.Sleep(5 * time.Second)
 		}

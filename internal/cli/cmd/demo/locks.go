@@ -8,42 +8,42 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// task is work of a service that only one of its instances may do at a time: the one that holds the lock.
-type task struct {
+// lockTask is a job that only the service instance holding the lock may run.
+type lockTask struct {
 	service, key string
-	on           []node
+	nodes        []node
 }
 
-var tasks = []task{
+var lockTasks = []lockTask{
 	{"inventory", "locks/inventory/stocktaking", []node{app1, app2}},
 	{"mail", "locks/mail/newsletter", []node{app1}},
 }
 
 const (
-	// lockDelay is the time for which a lock that was broken stays free: long enough to see it.
+	// lockDelay is how long a broken lock stays free: long enough to see it.
 	lockDelay = 5 * time.Second
-	// lockPause is the pause before an instance tries again to lock a key after an error.
-	lockPause = time.Second
+	// lockRetryDelay is the delay before an instance retries the lock after an error.
+	lockRetryDelay = time.Second
 )
 
-// hold locks the key of a task for the instance on a node, again after each loss, until ctx ends.
-func (t task) hold(ctx context.Context, on node) {
-	client, err := api.NewClient(&api.Config{Address: on.url(), Token: "none"}) // without a timeout, because it waits for changes
+// holdLock acquires the task's lock for the instance on target and reacquires it after each loss, until ctx is done.
+func (t lockTask) holdLock(ctx context.Context, target node) {
+	client, err := api.NewClient(&api.Config{Address: target.httpURL(), Token: "none"}) // no timeout, because it makes blocking queries
 	for err == nil && ctx.Err() == nil {
 		var lock *api.Lock
-		lock, err = client.LockOpts(&api.LockOptions{Key: t.key, Value: []byte(on.name), SessionName: t.service, LockDelay: lockDelay, MonitorRetries: 3})
+		lock, err = client.LockOpts(&api.LockOptions{Key: t.key, Value: []byte(target.name), SessionName: t.service, LockDelay: lockDelay, MonitorRetries: 3})
 		if err != nil {
 			return // the options are constant
 		}
-		lost, failed := lock.Lock(ctx.Done())
-		if failed != nil || lost == nil {
-			backoff.Sleep(ctx, lockPause)
+		lost, lockErr := lock.Lock(ctx.Done())
+		if lockErr != nil || lost == nil {
+			backoff.Sleep(ctx, lockRetryDelay)
 			continue
 		}
 		select {
 		case <-lost:
 		case <-ctx.Done():
 		}
-		_ = lock.Unlock() // ends the session; the lock may be lost already
+		_ = lock.Unlock() // destroys the session; the lock may already be lost
 	}
 }

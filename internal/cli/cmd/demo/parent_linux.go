@@ -5,6 +5,6 @@ import (
 	"syscall"
 )
 
-// endWithParent makes the system kill the process when this one ends without doing it, for example
-// because it was killed itself.
-func endWithParent(cmd *exec.Cmd) { cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL }
+// killOnParentExit makes the kernel kill the child if this process exits without doing so, for example because it was
+// killed itself.
+func killOnParentExit(cmd *exec.Cmd) { cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL }

@@ -4,5 +4,5 @@ package demo
 
 import "os/exec"
 
-// endWithParent does nothing: only Linux can end a process with its parent.
-func endWithParent(*exec.Cmd) {}
+// killOnParentExit does nothing: only Linux can kill a process when its parent exits.
+func killOnParentExit(*exec.Cmd) {}

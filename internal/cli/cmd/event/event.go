@@ -1,4 +1,4 @@
-// Package event holds the command that sends an event to agents, and the answer to Consul's exec.
+// Package event implements the command that sends an event to agents, and a stub for Consul's exec command.
 package event
 
 import (
@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl event`. Flags and texts follow Consul's command line.
+// NewCommand returns `ctl event`. Flags and messages match Consul's CLI.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	var conn *cli.Conn
 	var change *cli.Change
@@ -54,8 +54,8 @@ ctl watch -type event -name deploy cat`,
 	return cmd
 }
 
-// NewExecCommand returns `ctl exec`, which does nothing: with Consul's, every token that may write keys can run
-// programs on all machines.
+// NewExecCommand returns `ctl exec`, which always fails. With Consul's exec, any token that can write KV keys can run
+// commands on all hosts.
 func NewExecCommand(*cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                "exec",

@@ -1,8 +1,8 @@
-// Package health holds the command that shows the health of a cluster, a service or a node: health.
+// Package health implements `ctl health`, which shows the health of a cluster, service or node.
 //
-// It only reads, and shows problems first. Consul has no such command, so exit codes are detailed:
-// 16 means that a check is critical, and 3 that the data does not rule it out. Maintenance mode is intended, so it is shown but is no
-// problem; warnings are shown, too.
+// It only reads, and shows problems first. Consul has no such command, so exit codes are detailed: 16 means that a
+// check is critical, and 3 that the data does not rule it out. Warnings and maintenance mode are shown but do not count
+// as problems.
 package health
 
 import (
@@ -70,15 +70,15 @@ ctl health node n2`,
 			case o.peer != "" && (len(args) == 0 || args[0] != "service"):
 				return cli.Usagef(cmd, "-peer requires service NAME: other clusters share only services")
 			case len(args) == 0:
-				return o.cluster(cmd.Context())
+				return o.runClusterSummary(cmd.Context())
 			case args[0] != "service" && args[0] != "node":
 				return cli.Usagef(cmd, "unknown object %q: use service NAME or node NAME", args[0])
 			case len(args) != 2 || args[1] == "":
 				return cli.Usagef(cmd, "exactly one %s name is required, %d were given", args[0], len(args)-1)
 			case args[0] == "service":
-				return o.one(cmd.Context(), clusterhealth.Scope{Service: args[1]}, serviceChecks)
+				return o.runScoped(cmd.Context(), clusterhealth.Scope{Service: args[1]}, fetchServiceChecks)
 			default:
-				return o.one(cmd.Context(), clusterhealth.Scope{Node: args[1]}, nodeChecks)
+				return o.runScoped(cmd.Context(), clusterhealth.Scope{Node: args[1]}, fetchNodeChecks)
 			}
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -103,31 +103,30 @@ ctl health node n2`,
 	return cmd
 }
 
-// fetch returns the checks of the service or node called name. It fails with NotFound if that does
-// not exist.
-type fetch func(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error)
+// fetchChecksFunc returns the checks of the named service or node. It fails with NotFound if that does not exist.
+type fetchChecksFunc func(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error)
 
-// one shows the checks of one service or node.
-func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetch) error {
+// runScoped shows the checks of one service or node.
+func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetch fetchChecksFunc) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
 	var verdict error
-	_, err = cli.Read(ctx, o.watch, checkView, check.key, func(q *api.QueryOptions) ([]check, *api.QueryMeta, error) {
+	_, err = cli.Read(ctx, o.watch, checkView, evaluatedCheck.key, func(q *api.QueryOptions) ([]evaluatedCheck, *api.QueryMeta, error) {
 		var (
 			list     api.HealthChecks
 			meta     *api.QueryMeta
 			filtered bool
 		)
 		q.Peer = o.peer
-		gaps, err := clusterhealth.QueryWithGaps(o.send(), scope, q, func() (err error) {
-			o.conn.ClearIncomplete() // of the requests for the gaps
+		gaps, err := clusterhealth.QueryWithGaps(o.newSendFunc(), scope, q, func() (err error) {
+			o.conn.ClearIncomplete() // left by the requests that detect gaps
 			list, meta, err = fetch(client, cmp.Or(scope.Service, scope.Node), q)
 			filtered = o.conn.Incomplete()
 			return err
 		})
-		if o.peer != "" { // the rules and registrations for local names do not apply to imported services
+		if o.peer != "" { // ACL rules and registrations for local names do not apply to imported services
 			gaps = health.Gaps{NoLeader: gaps.NoLeader, Error: gaps.Error}
 			gaps.ServicesHidden = filtered
 		}
@@ -138,15 +137,15 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 			return nil, nil, err
 		}
 		if scope.Service != "" && o.peer == "" && q.WaitIndex == 0 {
-			if note := clusterhealth.DescribeFailingProxies(q.Context(), o.send().Get, scope.Service, gaps); note != "" {
+			if note := clusterhealth.DescribeFailingProxies(q.Context(), o.newSendFunc().Get, scope.Service, gaps); note != "" {
 				fmt.Fprintf(o.errOut, "Warning: %s.\n", note)
 			}
 		}
 		if !gaps.Any() {
 			o.conn.ClearIncomplete()
 		}
-		checks := judge(list, gaps)
-		slices.SortFunc(checks, worstFirst)
+		checks := evaluateChecks(list, gaps)
+		slices.SortFunc(checks, compareWorstFirst)
 		seen := health.OK
 		if len(checks) > 0 && checks[0].state == api.HealthCritical {
 			seen = health.Critical
@@ -157,11 +156,11 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 	return cmp.Or(err, verdict)
 }
 
-func (o *options) send() clusterhealth.SendFunc {
+func (o *options) newSendFunc() clusterhealth.SendFunc {
 	return clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 }
 
-// exitError returns the error with which the command ends for a verdict.
+// exitError maps a verdict to the error that sets the command's exit code.
 func exitError(verdict health.Level, ifUnknown error) error {
 	switch verdict {
 	case health.Critical:
@@ -173,7 +172,7 @@ func exitError(verdict health.Level, ifUnknown error) error {
 	}
 }
 
-func serviceChecks(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error) {
+func fetchServiceChecks(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error) {
 	instances, meta, err := client.Health().Service(name, "", false, q)
 	switch {
 	case err != nil:
@@ -196,7 +195,7 @@ func serviceChecks(client *api.Client, name string, q *api.QueryOptions) (api.He
 	return checks, meta, nil
 }
 
-func nodeChecks(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error) {
+func fetchNodeChecks(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error) {
 	checks, meta, err := client.Health().Node(name, q)
 	if err == nil && len(checks) == 0 && q.WaitIndex == 0 {
 		// A node may have no checks: only the catalog shows whether it exists.
@@ -213,27 +212,27 @@ func nodeChecks(client *api.Client, name string, q *api.QueryOptions) (api.Healt
 
 func checkKey(c *api.HealthCheck) string { return c.Node + "/" + c.CheckID }
 
-// check is a check with the state that counts: that of a failing check is maintenance if its node or
-// instance is in maintenance mode, as for `ctl check`.
-type check struct {
+// evaluatedCheck is a check with its effective state. As in `ctl check`, a failing check counts as maintenance if its
+// node or instance is in maintenance mode.
+type evaluatedCheck struct {
 	*api.HealthCheck
 	state string
 }
 
-func (c check) key() string { return checkKey(c.HealthCheck) }
+func (c evaluatedCheck) key() string { return checkKey(c.HealthCheck) }
 
 // stateUnknown replaces the status of a passing check if that status is stale or out of sync.
 const stateUnknown = "unknown"
 
-func judge(list api.HealthChecks, gaps health.Gaps) []check {
+func evaluateChecks(list api.HealthChecks, gaps health.Gaps) []evaluatedCheck {
 	all := make([]health.Check, len(list))
 	for i, c := range list {
 		all[i] = health.Check{Node: c.Node, CheckID: c.CheckID, ServiceID: c.ServiceID}
 	}
 	services := health.EvaluateServices(slices.Values(all), nil, gaps)
-	checks := make([]check, len(list))
+	checks := make([]evaluatedCheck, len(list))
 	for i, c := range list {
-		checks[i] = check{c, c.Status}
+		checks[i] = evaluatedCheck{c, c.Status}
 		switch passing := c.Status == api.HealthPassing; {
 		case !passing && services.IsUnderMaintenance(c.Node, c.ServiceID):
 			checks[i].state = api.HealthMaint
@@ -244,18 +243,18 @@ func judge(list api.HealthChecks, gaps health.Gaps) []check {
 	return checks
 }
 
-func reasonOf(c check) string { return reason.ForCheck(c.CheckID, c.Output, c.Notes) }
+func checkReason(c evaluatedCheck) string { return reason.ForCheck(c.CheckID, c.Output, c.Notes) }
 
-// states lists the states of checks in descending order of severity.
-var states = []string{api.HealthCritical, api.HealthWarning, stateUnknown, api.HealthMaint, api.HealthPassing}
+// statesBySeverity lists the states of checks in descending order of severity.
+var statesBySeverity = []string{api.HealthCritical, api.HealthWarning, stateUnknown, api.HealthMaint, api.HealthPassing}
 
-func worstFirst(a, b check) int {
+func compareWorstFirst(a, b evaluatedCheck) int {
 	return cmp.Or(
-		cmp.Compare(slices.Index(states, a.state), slices.Index(states, b.state)),
+		cmp.Compare(slices.Index(statesBySeverity, a.state), slices.Index(statesBySeverity, b.state)),
 		strings.Compare(a.Node, b.Node), strings.Compare(a.ServiceID, b.ServiceID), strings.Compare(a.CheckID, b.CheckID))
 }
 
-func toneOf(state string) iostreams.Tone {
+func stateTone(state string) iostreams.Tone {
 	switch state {
 	case api.HealthPassing:
 		return iostreams.Good
@@ -266,22 +265,22 @@ func toneOf(state string) iostreams.Tone {
 	}
 }
 
-var checkView = cli.View[check]{
+var checkView = cli.View[evaluatedCheck]{
 	Empty: "There are no checks.",
-	Name:  check.key,
-	Columns: []cli.Column[check]{
-		{Name: "State", Value: func(c check) string { return c.state }, Tone: func(c check) iostreams.Tone { return toneOf(c.state) }},
-		{Name: "Node", Value: func(c check) string { return c.Node }},
-		{Name: "Service", Value: func(c check) string { return c.ServiceID }},
-		{Name: "Check", Value: func(c check) string { return c.CheckID }},
-		{Name: "Reason", Fit: true, Value: reasonOf},
-		{Name: "Notes", Wide: true, Value: func(c check) string { return strings.TrimSpace(c.Notes) }},
-		{Name: "Output", Wide: true, Value: func(c check) string { return strings.TrimSpace(c.Output) }},
+	Name:  evaluatedCheck.key,
+	Columns: []cli.Column[evaluatedCheck]{
+		{Name: "State", Value: func(c evaluatedCheck) string { return c.state }, Tone: func(c evaluatedCheck) iostreams.Tone { return stateTone(c.state) }},
+		{Name: "Node", Value: func(c evaluatedCheck) string { return c.Node }},
+		{Name: "Service", Value: func(c evaluatedCheck) string { return c.ServiceID }},
+		{Name: "Check", Value: func(c evaluatedCheck) string { return c.CheckID }},
+		{Name: "Reason", Fit: true, Value: checkReason},
+		{Name: "Notes", Wide: true, Value: func(c evaluatedCheck) string { return strings.TrimSpace(c.Notes) }},
+		{Name: "Output", Wide: true, Value: func(c evaluatedCheck) string { return strings.TrimSpace(c.Output) }},
 	},
 }
 
-// counts is the number of objects in each state.
-type counts struct {
+// stateCounts holds the number of objects in each state.
+type stateCounts struct {
 	Total       int
 	Passing     int
 	Warning     int
@@ -290,7 +289,7 @@ type counts struct {
 	Unknown     int
 }
 
-func (c *counts) add(state string) {
+func (c *stateCounts) add(state string) {
 	c.Total++
 	switch state {
 	case api.HealthPassing:
@@ -306,9 +305,9 @@ func (c *counts) add(state string) {
 	}
 }
 
-// write writes "12: 10 passing, 2 critical", without states that have no objects. filtered means that
+// writeSummaryLine writes "12: 10 passing, 2 critical", without states that have no objects. filtered means that
 // ACLs may hide more objects.
-func (c counts) write(w io.Writer, label string, filtered bool) {
+func (c stateCounts) writeSummaryLine(w io.Writer, label string, filtered bool) {
 	if filtered && c.Total == 0 {
 		fmt.Fprintf(w, "%-10s unknown\n", label)
 		return

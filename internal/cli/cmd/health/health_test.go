@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-type answers = map[string]clitest.Answer
+type responses = map[string]clitest.Answer
 
 const (
 	leaderURL   = "GET /v1/status/leader"
@@ -25,7 +25,7 @@ const (
 {"Name":"s2","Addr":"10.0.0.2","Status":4,"Tags":{"role":"consul","port":"8300"}},
 {"Name":"c1","Addr":"10.0.0.3","Status":1,"Tags":{"role":"node"}},
 {"Name":"c2","Addr":"10.0.0.4","Status":3,"Tags":{"role":"node"}}]`
-	alone = `[{"Name":"s1","Addr":"10.0.0.1","Status":1,"Tags":{"role":"consul","port":"8300"}}]`
+	singleMember = `[{"Name":"s1","Addr":"10.0.0.1","Status":1,"Tags":{"role":"consul","port":"8300"}}]`
 
 	passing = `{"Node":"s1","CheckID":"serfHealth","Status":"passing"}`
 	dead    = `{"Node":"s2","CheckID":"serfHealth","Status":"critical","Output":"Agent not live or unreachable"}`
@@ -35,8 +35,8 @@ const (
 	off     = `{"Node":"c3","CheckID":"http","Status":"critical","ServiceID":"shop","ServiceName":"shop","Output":"refused"}`
 )
 
-func cluster(leader, members, checks, services string) answers {
-	return answers{
+func clusterResponses(leader, members, checks, services string) responses {
+	return responses{
 		leaderURL: {Body: `"` + leader + `"`}, membersURL: {Body: members},
 		anyURL: {Body: "[" + checks + "]"}, servicesURL: {Body: services},
 		"GET /v1/catalog/node/s2":     {Body: `{"Node":{"Node":"s2"},"Services":{"db":{"ID":"db","Service":"db"}}}`},
@@ -48,19 +48,19 @@ func cluster(leader, members, checks, services string) answers {
 }
 
 func TestSummary(t *testing.T) {
-	stale := cluster("", alone, passing, `{}`)
+	stale := clusterResponses("", singleMember, passing, `{}`)
 	for _, url := range []string{membersURL, anyURL, servicesURL} {
 		stale[url+"?stale="] = stale[url]
 		delete(stale, url)
 	}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "all is well", Args: "health", Answers: cluster("10.0.0.1:8300", alone, passing, `{"consul":[],"web":[]}`),
+			Name: "all is well", Args: "health", Answers: clusterResponses("10.0.0.1:8300", singleMember, passing, `{"consul":[],"web":[]}`),
 			Out: "Leader     s1 (10.0.0.1:8300)\nServers    1 alive\nClients    0 alive\nServices   2: 2 passing\nChecks     1: 1 passing\n\nAll checks pass.\n",
 		},
 		{
 			Name: "the worst status first; services on a failed node are critical", Args: "health", Code: 16,
-			Answers: cluster("10.0.0.1:8300", members, strings.Join([]string{maint, slow, passing, dead}, ","), `{"consul":[],"web":[],"api":[],"db":[]}`),
+			Answers: clusterResponses("10.0.0.1:8300", members, strings.Join([]string{maint, slow, passing, dead}, ","), `{"consul":[],"web":[],"api":[],"db":[]}`),
 			Out: "Leader     s1 (10.0.0.1:8300)\n" +
 				"Servers    1 alive, 1 failed (s2)\n" +
 				"Clients    1 alive, 1 left\n" +
@@ -73,11 +73,11 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "warnings and maintenance are nothing critical", Args: "health -o name", Out: "c1/http\nc1/_service_maintenance:api\n",
-			Answers: cluster("10.0.0.1:8300", alone, maint+","+slow, `{"web":[]}`),
+			Answers: clusterResponses("10.0.0.1:8300", singleMember, maint+","+slow, `{"web":[]}`),
 		},
 		{
 			Name: "a service is in maintenance if all its instances are, whatever their checks report", Args: "health",
-			Answers: cluster("10.0.0.1:8300", alone, strings.Join([]string{passing, off, drained}, ","), `{"shop":[],"web":[]}`),
+			Answers: clusterResponses("10.0.0.1:8300", singleMember, strings.Join([]string{passing, off, drained}, ","), `{"shop":[],"web":[]}`),
 			Out: "Leader     s1 (10.0.0.1:8300)\nServers    1 alive\nClients    0 alive\n" +
 				"Services   2: 1 passing, 1 in maintenance\n" +
 				"Checks     3: 1 passing, 2 in maintenance\n\n" +
@@ -87,19 +87,19 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "a client in maintenance may be off", Args: "health -o name", Out: "c3/_node_maintenance\nc3/serfHealth\n",
-			Answers: cluster("10.0.0.1:8300", strings.TrimSuffix(alone, "]")+`,{"Name":"c3","Status":4,"Tags":{"role":"node"}}]`,
+			Answers: clusterResponses("10.0.0.1:8300", strings.TrimSuffix(singleMember, "]")+`,{"Name":"c3","Status":4,"Tags":{"role":"node"}}]`,
 				drained+`,{"Node":"c3","CheckID":"serfHealth","Status":"critical"}`, `{}`),
 		},
 		{
 			Name: "a failed member is critical without a critical check", Args: "health -o name", Code: 16,
-			Answers: cluster("10.0.0.1:8300", members, passing, `{}`),
+			Answers: clusterResponses("10.0.0.1:8300", members, passing, `{}`),
 		},
 		{
 			Name: "no leader: the data of the server", Args: "health", Code: 16, Answers: stale,
 			Out: "Leader     none: nothing can be written, and what follows may be old\nServers    1 alive\nClients    0 alive\nServices   0\nChecks     1: 1 unknown\n\nUnknown: the data is stale: the cluster has no leader.\n",
 		},
 		{
-			Name: "JSON", Args: "health -o json", Answers: cluster("10.0.0.9:8300", `[]`, "", `{}`),
+			Name: "JSON", Args: "health -o json", Answers: clusterResponses("10.0.0.9:8300", `[]`, "", `{}`),
 			Out: `{
     "Healthy": true,
     "Status": "OK",
@@ -137,7 +137,7 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "checks that cannot be read", Args: "health", Code: 12, Err: "Error reading checks: ",
-			Answers: answers{leaderURL: {Body: `"10.0.0.1:8300"`}, membersURL: {Body: `[]`}, anyURL: {Status: 403, Body: "Permission denied"}},
+			Answers: responses{leaderURL: {Body: `"10.0.0.1:8300"`}, membersURL: {Body: `[]`}, anyURL: {Status: 403, Body: "Permission denied"}},
 		},
 		{Name: "unknown command", Args: "health web", Code: 1, Err: `unknown object "web": use service NAME or node NAME`},
 	})
@@ -150,7 +150,7 @@ func TestService(t *testing.T) {
 {"Node":{"Node":"c1"},"Service":{"ID":"web2"},"Checks":[` + node + `,{"Node":"c1","CheckID":"tcp","Status":"critical","ServiceID":"web2","Output":"connection refused"}]}]`
 	clitest.Check(t, NewCommand, withLeader([]clitest.Case{
 		{
-			Name: "checks of instances and, once, of their node", Args: "health service web", Code: 16, Answers: answers{url: {Body: body}},
+			Name: "checks of instances and, once, of their node", Args: "health service web", Code: 16, Answers: responses{url: {Body: body}},
 			Out: "State     Node  Service  Check       Reason\n" +
 				"critical  c1    web2     tcp         connection refused\n" +
 				"warning   c1    web1     http        slow\n" +
@@ -158,11 +158,11 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "nothing critical", Args: "health service -o name web", Out: "c1/serfHealth\n",
-			Answers: answers{url: {Body: `[{"Node":{"Node":"c1"},"Service":{"ID":"web1"},"Checks":[` + node + `]}]`}},
+			Answers: responses{url: {Body: `[{"Node":{"Node":"c1"},"Service":{"ID":"web1"},"Checks":[` + node + `]}]`}},
 		},
 		{
 			Name: "an agent that cannot sync", Args: "health service web", Code: 3,
-			Answers: answers{
+			Answers: responses{
 				url:                   {Body: `[{"Checks":[{"Node":"c1","CheckID":"tcp","ServiceID":"web","ServiceName":"web","Status":"passing"},` + passing + `]}]`},
 				"GET /v1/ctl/blocked": {Body: `[{"Node":"c1","Reason":"denied","OutOfSync":true}]`},
 			},
@@ -171,7 +171,7 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "a failing sidecar proxy", Args: "health service -o name web", Out: "c1/serfHealth\n",
-			Answers: answers{
+			Answers: responses{
 				url:                          {Body: `[{"Checks":[` + node + `]}]`},
 				"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[` + off + `]}]`},
 			},
@@ -179,23 +179,23 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "hidden data that the verdict does not need", Args: "health service -o name web", Out: "c1/serfHealth\n",
-			Answers: answers{url: {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
+			Answers: responses{url: {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
-			Name: "no such service", Args: "health service web", Code: 13, Answers: answers{url: {Body: `[]`}},
+			Name: "no such service", Args: "health service web", Code: 13, Answers: responses{url: {Body: `[]`}},
 			Err: "Service \"web\" does not exist. `ctl services list` lists all services.\n",
 		},
 		{
-			Name: "a service of another cluster", Args: "health service -peer west -o name web", Code: 16, Answers: answers{url + "?peer=west": {Body: body}},
+			Name: "a service of another cluster", Args: "health service -peer west -o name web", Code: 16, Answers: responses{url + "?peer=west": {Body: body}},
 			Out: "c1/tcp\nc1/http\nc1/serfHealth\n",
 		},
 		{
 			Name: "hidden local data and a service of another cluster", Args: "health service -peer west -o name web", Out: "c1/serfHealth\n",
-			Answers: answers{url + "?peer=west": {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
+			Answers: responses{url + "?peer=west": {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
 			Name: "a service that another cluster does not export", Args: "health service -peer west web", Code: 13,
-			Answers: answers{url + "?peer=west": {Body: `[]`}},
+			Answers: responses{url + "?peer=west": {Body: `[]`}},
 			Err:     "The cluster \"west\" exports no service \"web\". `ctl services list -peer west` lists its services.\n",
 		},
 		{Name: "a node of another cluster", Args: "health node -peer west c1", Code: 1, Err: "-peer requires service NAME: other clusters share only services\n"},
@@ -207,32 +207,32 @@ func TestNode(t *testing.T) {
 	url, catalog := "GET /v1/health/node/c1", "GET /v1/catalog/node/c1"
 	clitest.Check(t, NewCommand, withLeader([]clitest.Case{
 		{
-			Name: "all checks on it", Args: "health node c1", Answers: answers{url: {Body: "[" + maint + "," + slow + "]"}},
+			Name: "all checks on it", Args: "health node c1", Answers: responses{url: {Body: "[" + maint + "," + slow + "]"}},
 			Out: "State        Node  Service  Check                     Reason\n" +
 				"warning      c1    web1     http                      slow\n" +
 				"maintenance  c1    api      _service_maintenance:api  new release\n",
 		},
 		{
 			Name: "a node without checks", Args: "health node c1", Out: "There are no checks.\n",
-			Answers: answers{url: {Body: `[]`}, catalog: {Body: `{"Node":{"Node":"c1"},"Services":{}}`}},
+			Answers: responses{url: {Body: `[]`}, catalog: {Body: `{"Node":{"Node":"c1"},"Services":{}}`}},
 		},
 		{
-			Name: "no such node", Args: "health node c1", Code: 13, Answers: answers{url: {Body: `[]`}, catalog: {Body: `null`}},
+			Name: "no such node", Args: "health node c1", Code: 13, Answers: responses{url: {Body: `[]`}, catalog: {Body: `null`}},
 			Err: "Node \"c1\" does not exist. `ctl catalog nodes` lists all nodes.\n",
 		},
 	}))
 }
 
-// TestReasonIsCutOnlyOnTerminals shows a check with a long output.
-func TestReasonIsCutOnlyOnTerminals(t *testing.T) {
+// TestReasonIsTruncatedOnlyOnTerminals shows a check with a long output.
+func TestReasonIsTruncatedOnlyOnTerminals(t *testing.T) {
 	text := strings.Repeat("pool exhausted ", 20) + "end"
-	agent := clitest.NewAgent(t, answers{"GET /v1/health/node/c1": {
+	agent := clitest.NewAgent(t, responses{"GET /v1/health/node/c1": {
 		Body: `[{"Node":"c1","CheckID":"http","Status":"critical","Output":"HTTP GET http://a/: 500 Internal Server Error Output: ` + text + `"}]`,
 	}})
 	for _, c := range []struct {
 		name, args, columns string
 		terminal            bool
-		longest             int // line of the output; 0 if the reason must be complete
+		longest             int // longest output line; 0 if the reason must be complete
 	}{
 		{"a pipe", "health node c1", "", false, 0},
 		{"a pipe of a shell with a narrow terminal", "health node c1", "60", false, 0},
@@ -259,19 +259,19 @@ func TestWorstState(t *testing.T) {
 	}
 }
 
-// TestWatchSeesTheLeaderGo checks that a watch of the cluster also reports changes of data without
-// an index: the second read finds no leader and unchanged checks.
-func TestWatchSeesTheLeaderGo(t *testing.T) {
+// TestWatchReportsLeaderLoss checks that a cluster watch also reports changes to data without an index: the second read
+// finds no leader and unchanged checks.
+func TestWatchReportsLeaderLoss(t *testing.T) {
 	leaders := []string{"10.0.0.1:8300", "10.0.0.1:8300", ""}
-	asked := 0
+	leaderReads := 0
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", "7")
 		switch r.URL.Path {
 		case "/v1/status/leader":
-			fmt.Fprintf(w, "%q", leaders[min(asked, 2)])
-			asked++
+			fmt.Fprintf(w, "%q", leaders[min(leaderReads, 2)])
+			leaderReads++
 		case "/v1/agent/members":
-			io.WriteString(w, alone)
+			io.WriteString(w, singleMember)
 		case "/v1/health/state/any":
 			if got := r.URL.Query(); got.Get("index") != "" && (got.Get("index") != "7" || got.Get("wait") != "2000ms") {
 				t.Errorf("waited as %v", got)
@@ -298,7 +298,7 @@ func TestWatchSeesTheLeaderGo(t *testing.T) {
 	}
 }
 
-// withLeader adds the response that the cluster has a leader to each case.
+// withLeader adds a leader response to each case.
 func withLeader(cases []clitest.Case) []clitest.Case {
 	for _, c := range cases {
 		if c.Answers != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// group counts the members of one role.
-type group struct {
+// memberCounts counts the members of one role.
+type memberCounts struct {
 	Alive  int
 	Failed []string
 	Left   int // leaving or left
@@ -34,36 +34,35 @@ type summary struct {
 	Unknown    []string `json:",omitempty"`
 	Leader     string   // address; empty if there is no leader
 	LeaderName string   // node name; empty if unknown
-	Servers    group
-	Clients    group
-	Services   counts
-	Checks     counts
+	Servers    memberCounts
+	Clients    memberCounts
+	Services   stateCounts
+	Checks     stateCounts
 	// NotPassing are the checks that are not passing, in descending order of severity.
-	NotPassing []check
+	NotPassing []evaluatedCheck
 
 	gaps health.Gaps
 }
 
-// cluster shows the summary of the cluster.
-func (o *options) cluster(ctx context.Context) error {
+func (o *options) runClusterSummary(ctx context.Context) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
 	verdict := health.OK
-	_, err = cli.ReadDocument(ctx, o.watch, checkView, check.key, func(q *api.QueryOptions) (cli.Document[check], *api.QueryMeta, error) {
-		s, meta, err := readSummary(client, o.send(), q)
+	_, err = cli.ReadDocument(ctx, o.watch, checkView, evaluatedCheck.key, func(q *api.QueryOptions) (cli.Document[evaluatedCheck], *api.QueryMeta, error) {
+		s, meta, err := readSummary(client, o.newSendFunc(), q)
 		if err != nil {
-			return cli.Document[check]{}, nil, err
+			return cli.Document[evaluatedCheck]{}, nil, err
 		}
 		verdict = s.Status
-		return cli.Document[check]{JSON: s, Head: s.head(), Rows: s.NotPassing, Text: func(w io.Writer) error { return s.write(w, o.out) }}, meta, nil
+		return cli.Document[evaluatedCheck]{JSON: s, Head: s.withoutChecks(), Rows: s.NotPassing, Text: func(w io.Writer) error { return s.writeText(w, o.out) }}, meta, nil
 	})
 	return cmp.Or(err, exitError(verdict, cli.ExitAs(cli.ExitUnknown, nil)))
 }
 
-// head returns the summary without the checks, whose changes a watch reports separately.
-func (s summary) head() any {
+// withoutChecks returns the summary without the checks, whose changes a watch reports separately.
+func (s summary) withoutChecks() any {
 	s.NotPassing = nil
 	return struct {
 		summary
@@ -71,56 +70,56 @@ func (s summary) head() any {
 	}{summary: s}
 }
 
-// lookTime is the time after which a watch checks the leader and the members, which have no index,
-// even if no check has changed.
-const lookTime = 2 * time.Second
+// watchPollInterval is how often a watch rereads the leader and members, which have no index, even if no check has
+// changed.
+const watchPollInterval = 2 * time.Second
 
-// readSummary reads the summary. With an index it first waits until checks have changed or lookTime
+// readSummary reads the summary. With an index it first waits until checks have changed or watchPollInterval
 // has passed.
 func readSummary(client *api.Client, send clusterhealth.SendFunc, q *api.QueryOptions) (*summary, *api.QueryMeta, error) {
 	s := &summary{
-		Servers: group{Failed: []string{}}, Clients: group{Failed: []string{}}, NotPassing: []check{},
+		Servers: memberCounts{Failed: []string{}}, Clients: memberCounts{Failed: []string{}}, NotPassing: []evaluatedCheck{},
 	}
-	now := *q
-	now.WaitIndex = 0
+	nonBlocking := *q
+	nonBlocking.WaitIndex = 0
 	var err error
-	if s.Leader, err = client.Status().LeaderWithQueryOptions(&now); err != nil {
+	if s.Leader, err = client.Status().LeaderWithQueryOptions(&nonBlocking); err != nil {
 		return nil, nil, cli.Failf("Error reading the leader: %w", err)
 	}
-	wait := now
+	blocking := nonBlocking
 	if q.WaitIndex > 0 {
-		wait.WaitIndex, wait.WaitTime = q.WaitIndex, lookTime
+		blocking.WaitIndex, blocking.WaitTime = q.WaitIndex, watchPollInterval
 	}
 	if s.Leader == "" {
-		// Without a leader, use the state of a single server.
-		now.AllowStale, wait.AllowStale = true, true
+		// Without a leader, allow stale reads.
+		nonBlocking.AllowStale, blocking.AllowStale = true, true
 	}
-	all, meta, err := client.Health().State(api.HealthAny, &wait)
+	all, meta, err := client.Health().State(api.HealthAny, &blocking)
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading checks: %w", err)
 	}
-	if q.WaitIndex > 0 { // lookTime has passed
-		if s.Leader, err = client.Status().LeaderWithQueryOptions(&now); err != nil {
+	if q.WaitIndex > 0 { // watchPollInterval has passed
+		if s.Leader, err = client.Status().LeaderWithQueryOptions(&nonBlocking); err != nil {
 			return nil, nil, cli.Failf("Error reading the leader: %w", err)
 		}
 	}
-	if err := s.readMembers(client, &now); err != nil {
+	if err := s.readMembers(client, &nonBlocking); err != nil {
 		return nil, nil, cli.Failf("Error reading members: %w", err)
 	}
 	s.gaps = clusterhealth.ReadGaps(q.Context(), send, clusterhealth.Scope{Datacenter: q.Datacenter}, s.Leader != "")
-	checks := judge(all, s.gaps)
+	checks := evaluateChecks(all, s.gaps)
 	for _, c := range checks {
 		s.Checks.add(c.state)
 	}
-	s.NotPassing = notPassing(checks)
-	if err := s.readServices(client, &now, checks); err != nil {
+	s.NotPassing = filterNotPassing(checks)
+	if err := s.readServices(client, &nonBlocking, checks); err != nil {
 		return nil, nil, cli.Failf("Error reading services: %w", err)
 	}
-	missing := slices.ContainsFunc(s.Clients.Failed, func(node string) bool {
-		return !slices.ContainsFunc(checks, func(c check) bool { return c.Node == node && c.CheckID == api.NodeMaint })
+	clientFailed := slices.ContainsFunc(s.Clients.Failed, func(node string) bool {
+		return !slices.ContainsFunc(checks, func(c evaluatedCheck) bool { return c.Node == node && c.CheckID == api.NodeMaint })
 	})
 	seen := health.OK
-	if s.Leader == "" || s.Checks.Critical > 0 || len(s.Servers.Failed) > 0 || missing {
+	if s.Leader == "" || s.Checks.Critical > 0 || len(s.Servers.Failed) > 0 || clientFailed {
 		seen = health.Critical
 	}
 	s.Status, s.Unknown = s.gaps.Verdict(seen), s.gaps.Causes()
@@ -128,18 +127,18 @@ func readSummary(client *api.Client, send clusterhealth.SendFunc, q *api.QueryOp
 	return s, meta, nil
 }
 
-func notPassing(checks []check) []check {
-	list := []check{}
+func filterNotPassing(checks []evaluatedCheck) []evaluatedCheck {
+	list := []evaluatedCheck{}
 	for _, c := range checks {
 		if c.state != api.HealthPassing && c.state != stateUnknown {
 			list = append(list, c)
 		}
 	}
-	slices.SortFunc(list, worstFirst)
+	slices.SortFunc(list, compareWorstFirst)
 	return list
 }
 
-// Status of members, as numbered by Serf.
+// Serf member status codes.
 const (
 	statusAlive  = 1
 	statusFailed = 4
@@ -172,26 +171,25 @@ func (s *summary) readMembers(client *api.Client, q *api.QueryOptions) error {
 	return nil
 }
 
-// readServices counts services by the worst state of their instances; a service is in maintenance if
-// all of them are. A check of a node applies to
-// all services on it. Checks do not list services that have no check of their own, so the services
-// of nodes with failing checks are queried.
-func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks []check) error {
+// readServices counts services by the worst state of their instances; a service is in maintenance if all of them are. A
+// node check applies to all services on the node. Services without checks of their own do not appear in checks, so it
+// queries the services of nodes with failing checks.
+func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks []evaluatedCheck) error {
 	names, _, err := client.Catalog().Services(q)
 	if err != nil {
 		return err
 	}
-	worst := map[string][]check{} // by service
-	ofNode := map[string][]check{}
+	worst := map[string][]evaluatedCheck{} // by service
+	byNode := map[string][]evaluatedCheck{}
 	for _, c := range checks {
 		switch {
 		case c.ServiceName != "":
 			worst[c.ServiceName] = append(worst[c.ServiceName], c)
 		case c.state != api.HealthPassing && c.state != stateUnknown:
-			ofNode[c.Node] = append(ofNode[c.Node], c)
+			byNode[c.Node] = append(byNode[c.Node], c)
 		}
 	}
-	for name, list := range ofNode {
+	for name, list := range byNode {
 		node, _, err := client.Catalog().Node(name, q)
 		if err != nil {
 			return err
@@ -224,14 +222,14 @@ func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks [
 }
 
 // worstState returns the worst state of checks, or passing if there are none.
-func worstState(checks []check) string {
+func worstState(checks []evaluatedCheck) string {
 	if len(checks) == 0 {
 		return api.HealthPassing
 	}
-	return slices.MinFunc(checks, worstFirst).state
+	return slices.MinFunc(checks, compareWorstFirst).state
 }
 
-func (s *summary) write(w io.Writer, out *cli.Output) error {
+func (s *summary) writeText(w io.Writer, out *cli.Output) error {
 	switch {
 	case s.Leader == "":
 		fmt.Fprintf(w, "%-10s none: nothing can be written, and what follows may be old\n", "Leader")
@@ -240,10 +238,10 @@ func (s *summary) write(w io.Writer, out *cli.Output) error {
 	default:
 		fmt.Fprintf(w, "%-10s %s (%s)\n", "Leader", s.LeaderName, s.Leader)
 	}
-	s.Servers.write(w, "Servers", s.gaps.NodesHidden)
-	s.Clients.write(w, "Clients", s.gaps.NodesHidden)
-	s.Services.write(w, "Services", s.gaps.ServicesHidden)
-	s.Checks.write(w, "Checks", s.gaps.IsFiltered())
+	s.Servers.writeSummaryLine(w, "Servers", s.gaps.NodesHidden)
+	s.Clients.writeSummaryLine(w, "Clients", s.gaps.NodesHidden)
+	s.Services.writeSummaryLine(w, "Services", s.gaps.ServicesHidden)
+	s.Checks.writeSummaryLine(w, "Checks", s.gaps.IsFiltered())
 	fmt.Fprintln(w)
 	for _, cause := range s.Unknown {
 		fmt.Fprintf(w, "Unknown: %s.\n", cause)
@@ -260,7 +258,7 @@ func (s *summary) write(w io.Writer, out *cli.Output) error {
 	return cli.WriteTable(w, out, checkView, s.NotPassing)
 }
 
-func (g group) write(w io.Writer, label string, filtered bool) {
+func (g memberCounts) writeSummaryLine(w io.Writer, label string, filtered bool) {
 	if filtered && g.Alive+len(g.Failed)+g.Left == 0 {
 		fmt.Fprintf(w, "%-10s unknown\n", label)
 		return
