@@ -9,10 +9,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// checkProperties checks what must hold for any command line: the number of
-// arguments stays, the only edit is one dash in front, and a second pass changes
-// nothing.
-func checkProperties(t *testing.T, root *cobra.Command, in, once []string) {
+// checkRewriteInvariants checks what must hold for any command line: the number of arguments is unchanged, the only
+// edit is one leading dash, and a second pass changes nothing.
+func checkRewriteInvariants(t *testing.T, root *cobra.Command, in, once []string) {
 	t.Helper()
 	if len(once) != len(in) {
 		t.Fatalf("%q has %d arguments, %q has %d", in, len(in), once, len(once))
@@ -27,7 +26,7 @@ func checkProperties(t *testing.T, root *cobra.Command, in, once []string) {
 	}
 }
 
-// FuzzRewrite checks the properties over the real command tree.
+// FuzzRewrite checks the invariants against the real command tree.
 func FuzzRewrite(f *testing.F) {
 	for _, seed := range []string{
 		"members -wan -status alive", "kv put -cas -modify-index=3 k -5", "agent -node -dc1 -config-dir x",
@@ -39,6 +38,6 @@ func FuzzRewrite(f *testing.F) {
 	root := newTree()
 	f.Fuzz(func(t *testing.T, line string) {
 		in := strings.Split(line, "\x00")
-		checkProperties(t, root, in, argv.Rewrite(root, in))
+		checkRewriteInvariants(t, root, in, argv.Rewrite(root, in))
 	})
 }

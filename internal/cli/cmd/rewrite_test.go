@@ -35,7 +35,7 @@ func TestRewrite(t *testing.T) {
 			t.Errorf("%q is there twice", in)
 		}
 		seen[in] = true
-		typed := words(in)
+		typed := splitArgs(in)
 		got := argv.Rewrite(root, typed)
 		text := strings.ReplaceAll(strings.Join(quoteEmpty(got), " "), "\x00", "")
 		if *update {
@@ -45,10 +45,10 @@ func TestRewrite(t *testing.T) {
 			lines = append(lines, in)
 			continue
 		}
-		if d := cmp.Diff(got, words(want)); d != "" {
+		if d := cmp.Diff(got, splitArgs(want)); d != "" {
 			t.Errorf("%q (- got, + want):\n%s", in, d)
 		}
-		checkProperties(t, root, typed, got)
+		checkRewriteInvariants(t, root, typed, got)
 	}
 	if *update {
 		if err := os.WriteFile(rewriteFile, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
@@ -62,7 +62,7 @@ func TestRewrite(t *testing.T) {
 	t.Logf("%d command lines", len(seen))
 }
 
-func words(line string) []string {
+func splitArgs(line string) []string {
 	w := strings.Fields(line)
 	for i := range w {
 		if w[i] == "_" {

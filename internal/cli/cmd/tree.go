@@ -51,15 +51,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// command is a command below the root: its name and aliases, and its constructor.
-type command struct {
-	names []string
-	make  func(*cli.Factory) *cobra.Command
+// topLevelCommand describes a subcommand of the root: its name, aliases and constructor.
+type topLevelCommand struct {
+	names      []string
+	newCommand func(*cli.Factory) *cobra.Command
 }
 
-// all lists the commands below the root.
-func all(f *cli.Factory) []command {
-	list := []command{
+func topLevelCommands(f *cli.Factory) []topLevelCommand {
+	list := []topLevelCommand{
 		{[]string{"acl"}, acl.NewCommand},
 		{[]string{"apply"}, apply.NewCommand},
 		{[]string{"catalog"}, catalog.NewCommand},
@@ -111,37 +110,37 @@ func all(f *cli.Factory) []command {
 		{[]string{"why"}, why.NewCommand},
 	}
 	if f.Agent != nil {
-		list = append(list, command{[]string{"agent"}, f.Agent})
+		list = append(list, topLevelCommand{[]string{"agent"}, f.Agent})
 	}
 	return list
 }
 
 // New returns the whole command tree. It may be used for one run.
-func New(f *cli.Factory) *cobra.Command { return build(f, all(f)) }
+func New(f *cli.Factory) *cobra.Command { return newRootCommand(f, topLevelCommands(f)) }
 
-// forRun returns the tree that args need: only the command they name, if they begin with a name,
-// because building all commands takes as long as running many of them. In all other cases, such as
-// help, completion and flags before a command, it returns the whole tree.
-func forRun(f *cli.Factory, args []string) *cobra.Command {
+// newTreeForArgs returns a tree with only the command that args begin with, because building all commands takes as long
+// as running many of them. In all other cases, such as help, completion and flags before a command, it returns the
+// whole tree.
+func newTreeForArgs(f *cli.Factory, args []string) *cobra.Command {
 	if len(args) == 0 {
 		return New(f)
 	}
-	list := all(f)
-	if i := slices.IndexFunc(list, func(c command) bool { return slices.Contains(c.names, args[0]) }); i >= 0 {
-		return build(f, list[i:i+1])
+	list := topLevelCommands(f)
+	if i := slices.IndexFunc(list, func(c topLevelCommand) bool { return slices.Contains(c.names, args[0]) }); i >= 0 {
+		return newRootCommand(f, list[i:i+1])
 	}
 	return New(f)
 }
 
-func build(f *cli.Factory, list []command) *cobra.Command {
-	below := make([]*cobra.Command, 0, len(list))
+func newRootCommand(f *cli.Factory, list []topLevelCommand) *cobra.Command {
+	subcommands := make([]*cobra.Command, 0, len(list))
 	for _, c := range list {
-		below = append(below, c.make(f))
+		subcommands = append(subcommands, c.newCommand(f))
 	}
 	root := f.Root("ctl", "Run and use a cluster of agents", `ctl runs a cluster agent that is compatible with Consul, and operates clusters of
 such agents. The members of a cluster find each other by gossip, elect a leader,
 and store keys and a catalog of services with their health.`,
-		version.NewCommand(f), below...)
+		version.NewCommand(f), subcommands...)
 	root.Example = `ctl demo                       # a cluster to try ctl with
 ctl agent -dev                 # a server for development
 ctl dash                       # watch it
@@ -151,11 +150,10 @@ ctl services register -name web -port 8080`
 	return root
 }
 
-// Main runs the command line args, without the program's name, and returns the
-// exit code.
+// Main runs the command line args, which exclude the binary name, and returns the exit code.
 func Main(ctx stdcontext.Context, f *cli.Factory, args []string) int {
 	if len(args) > 0 && args[0] == supervisor.Arg {
 		return supervisor.Main(args[1:])
 	}
-	return f.Run(ctx, forRun(f, args), args)
+	return f.Run(ctx, newTreeForArgs(f, args), args)
 }

@@ -20,13 +20,13 @@ import (
 
 func newTree() *cobra.Command {
 	streams, _, _ := iostreams.NewForTest("")
-	root := New(&cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn})
+	root := New(&cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: newFakeAgentCommand})
 	argv.Prepare(root)
 	return root
 }
 
-// standIn has the flags of the agent command, without the agent.
-func standIn(*cli.Factory) *cobra.Command {
+// newFakeAgentCommand returns a command that has the agent's flags but does nothing.
+func newFakeAgentCommand(*cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "agent [options]", Short: "Run an agent", Example: "ctl agent -dev",
 		RunE: func(*cobra.Command, []string) error { return nil },
@@ -35,21 +35,21 @@ func standIn(*cli.Factory) *cobra.Command {
 	return cmd
 }
 
-// commands returns every command of the tree that is not hidden.
-func commands(root *cobra.Command) []*cobra.Command {
+// visibleCommands returns every command of the tree that is not hidden.
+func visibleCommands(root *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{root}
 	for _, c := range root.Commands() {
 		if !c.Hidden {
-			all = append(all, commands(c)...)
+			all = append(all, visibleCommands(c)...)
 		}
 	}
 	return all
 }
 
-// TestConsulCommandsThatAreMissing checks that every command of Consul exists here or has its own
+// TestMissingConsulCommands checks that every command of Consul exists here or has its own
 // error message, so that a script does not mistake it for a typing error. The names are those of
 // Consul 1.21, without its experimental "resource".
-func TestConsulCommandsThatAreMissing(t *testing.T) {
+func TestMissingConsulCommands(t *testing.T) {
 	for path := range strings.FieldsFuncSeq(`acl,agent,catalog datacenters,catalog nodes,catalog services,
 		config write,config read,config list,config delete,connect ca get-config,connect ca set-config,connect proxy,
 		connect envoy,connect expose,connect redirect-traffic,debug,event,exec,force-leave,info,intention,join,keygen,
@@ -63,7 +63,7 @@ func TestConsulCommandsThatAreMissing(t *testing.T) {
 			continue
 		}
 		streams, _, errOut := iostreams.NewForTest("")
-		f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn}
+		f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: newFakeAgentCommand}
 		code := Main(t.Context(), f, append(words, "-o", "json"))
 		if !strings.Contains(errOut.String(), "it is a command of Consul that this version of ctl does not implement yet") || code != 127 && len(words) == 1 || code == 0 {
 			t.Errorf("%s: exit code %d, %.120q", path, code, errOut)
@@ -77,7 +77,7 @@ func TestConsulCommandsThatAreMissing(t *testing.T) {
 func TestCommandList(t *testing.T) {
 	const file = "testdata/commands.txt"
 	var lines []string
-	for _, c := range commands(newTree()) {
+	for _, c := range visibleCommands(newTree()) {
 		line := c.CommandPath()
 		switch {
 		case c.HasSubCommands():
@@ -105,7 +105,7 @@ func TestCommandList(t *testing.T) {
 
 // TestHelp checks the required parts and the width of every help text.
 func TestHelp(t *testing.T) {
-	for _, c := range commands(newTree()) {
+	for _, c := range visibleCommands(newTree()) {
 		t.Run(c.CommandPath(), func(t *testing.T) {
 			if c.Short == "" || strings.HasSuffix(c.Short, ".") {
 				t.Errorf("short description %q", c.Short)
@@ -117,7 +117,7 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%d examples of a group, want 2 to 6", n)
 			}
 			streams, out, _ := iostreams.NewForTest("")
-			f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn}
+			f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: newFakeAgentCommand}
 			args := append(strings.Fields(c.CommandPath())[1:], "-h")
 			if code := f.Run(t.Context(), New(f), args); code != 0 {
 				t.Errorf("-h exits %d", code)
@@ -135,17 +135,17 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// TestExamplesAreUnderstood parses the flags of every command line that the
+// TestExamplesParse parses the flags of every command line that the
 // help texts show.
-func TestExamplesAreUnderstood(t *testing.T) {
-	for _, c := range commands(newTree()) {
+func TestExamplesParse(t *testing.T) {
+	for _, c := range visibleCommands(newTree()) {
 		for line := range strings.Lines(c.Example) {
 			for _, part := range strings.FieldsFunc(line, func(r rune) bool { return strings.ContainsRune("|<>()&#\n", r) }) {
 				words := strings.Fields(strings.ReplaceAll(part, `"`, ""))
 				if len(words) < 2 || words[0] != "ctl" {
 					continue
 				}
-				t.Run(part, func(t *testing.T) { understood(t, words[1:]) })
+				t.Run(part, func(t *testing.T) { checkFlagsParse(t, words[1:]) })
 			}
 		}
 	}
@@ -204,11 +204,11 @@ func TestConsulCommandLines(t *testing.T) {
 		"rtt -wan n1.dc1 n2.dc2",
 		"kv get -namespace=default -partition=default foo",
 	} {
-		t.Run(line, func(t *testing.T) { understood(t, strings.Fields(line)) })
+		t.Run(line, func(t *testing.T) { checkFlagsParse(t, strings.Fields(line)) })
 	}
 }
 
-func understood(t *testing.T, args []string) {
+func checkFlagsParse(t *testing.T, args []string) {
 	t.Helper()
 	root := newTree()
 	cmd, rest := argv.Descend(root, argv.Arrange(root, argv.Rewrite(root, args)))
@@ -225,7 +225,7 @@ func understood(t *testing.T, args []string) {
 // never written before their commands.
 func TestFlagNamesMeanTheSame(t *testing.T) {
 	value := map[string]string{}
-	for _, c := range commands(newTree()) {
+	for _, c := range visibleCommands(newTree()) {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Name == "use" && c.CommandPath() == "ctl keyring" {
 				return // the name is Consul's; the flag follows its command
@@ -248,9 +248,9 @@ func TestFlagNamesMeanTheSame(t *testing.T) {
 	}
 }
 
-func TestFreeTails(t *testing.T) {
+func TestCommandsThatStopFlagsAtFirstArg(t *testing.T) {
 	var got []string
-	for _, c := range commands(newTree()) {
+	for _, c := range visibleCommands(newTree()) {
 		if argv.HasFreeTail(c) {
 			got = append(got, c.CommandPath())
 		}
@@ -264,7 +264,7 @@ func TestFreeTails(t *testing.T) {
 // makes changes and has --dry-run and, for changes of a cluster, --yes; or is listed here.
 func TestEveryCommandIsReadOrChange(t *testing.T) {
 	var neither []string
-	for _, c := range commands(newTree()) {
+	for _, c := range visibleCommands(newTree()) {
 		if c.HasSubCommands() {
 			continue
 		}
@@ -314,7 +314,7 @@ func TestReadsHaveWatch(t *testing.T) {
 		"config explain": "shows this machine's settings", "context list": "the same", "context show": "the same", "context validate": "asks all of them once",
 		"snapshot inspect": "reads a file", "tls inspect": "shows files or one handshake", "validate": "reads files", "version": "shows this program",
 	}
-	for _, c := range commands(newTree()) {
+	for _, c := range visibleCommands(newTree()) {
 		name := strings.TrimPrefix(c.CommandPath(), "ctl ")
 		if c.HasSubCommands() || c.Flags().Lookup("format") == nil || cli.Changes(c) || cli.ChangesFiles(c) {
 			continue
@@ -333,9 +333,9 @@ func TestReadsHaveWatch(t *testing.T) {
 	}
 }
 
-// TestNamesOfOtherPrograms checks that names by which operators look for a command are answered with
-// it, in three lines.
-func TestNamesOfOtherPrograms(t *testing.T) {
+// TestSuggestionsForOtherToolsNames checks that command names from other tools produce a three-line error that suggests
+// the ctl command.
+func TestSuggestionsForOtherToolsNames(t *testing.T) {
 	for typed, want := range map[string]string{
 		"log":           "ctl logs or ctl monitor",
 		"nodes":         "ctl catalog nodes or ctl members",
@@ -355,8 +355,8 @@ func TestNamesOfOtherPrograms(t *testing.T) {
 	}
 }
 
-// TestLiveNamesAreOffered completes arguments that name something in the cluster.
-func TestLiveNamesAreOffered(t *testing.T) {
+// TestClusterNamesAreCompleted completes arguments that name something in the cluster.
+func TestClusterNamesAreCompleted(t *testing.T) {
 	t.Parallel()
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{
 		"GET /v1/catalog/services":          {Body: `{"web":[],"db":[]}`},
@@ -381,7 +381,7 @@ func TestLiveNamesAreOffered(t *testing.T) {
 	}
 }
 
-func TestAgentCommandIsHandedIn(t *testing.T) {
+func TestAgentCommandIsInjected(t *testing.T) {
 	streams, _, _ := iostreams.NewForTest("")
 	f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }}
 	ran := []string{}
@@ -396,14 +396,14 @@ func TestAgentCommandIsHandedIn(t *testing.T) {
 	}
 }
 
-// TestOneCommandIsAsInTheWhole builds the tree for each command alone: names and aliases must lead
-// to it, and it must equal the one in the whole tree.
-func TestOneCommandIsAsInTheWhole(t *testing.T) {
+// TestPartialTreeMatchesFullTree builds the tree for each command alone: its names and aliases must resolve to it, and
+// it must equal the command in the full tree.
+func TestPartialTreeMatchesFullTree(t *testing.T) {
 	factory := func() (*cli.Factory, fmt.Stringer) {
 		streams, out, _ := iostreams.NewForTest("")
-		return &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn}, out
+		return &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: newFakeAgentCommand}, out
 	}
-	for _, c := range commands(newTree()) {
+	for _, c := range visibleCommands(newTree()) {
 		path := strings.Fields(c.CommandPath())[1:]
 		if len(path) == 0 || path[0] == "help" || path[0] == "version" {
 			continue
@@ -414,7 +414,7 @@ func TestOneCommandIsAsInTheWhole(t *testing.T) {
 					continue // an alias of a subcommand
 				}
 				f, _ := factory()
-				if n := len(forRun(f, []string{first}).Commands()); n > 3 { // and version, and help
+				if n := len(newTreeForArgs(f, []string{first}).Commands()); n > 3 { // plus version and help
 					t.Errorf("%d commands are made for ctl %s", n, first)
 				}
 			}
@@ -422,7 +422,7 @@ func TestOneCommandIsAsInTheWhole(t *testing.T) {
 			f, whole := factory()
 			f.Run(t.Context(), New(f), args)
 			g, alone := factory()
-			g.Run(t.Context(), forRun(g, args), args)
+			g.Run(t.Context(), newTreeForArgs(g, args), args)
 			if d := cmp.Diff(alone.String(), whole.String()); d != "" {
 				t.Errorf("help (- alone, + whole):\n%s", d)
 			}

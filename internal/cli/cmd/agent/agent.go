@@ -1,11 +1,9 @@
-// Package agent holds the command that runs an agent. It is the only command that starts server
-// code.
+// Package agent implements `ctl agent`, the only command that starts server code.
 //
-// It builds the configuration from flags and files, sets up the log, and handles signals. SIGHUP
-// reloads the configuration, and so does a change of its files if auto_reload_config is on. SIGINT
-// and SIGTERM leave the cluster or only stop the agent, as configured; a second one ends the
-// process immediately. Exit codes are those of Consul's agent: 0 after leaving, 1 after a stop
-// without leaving and after any failure.
+// It builds the configuration from flags and files, sets up logging and handles signals. SIGHUP reloads the
+// configuration, as does a change to its files if auto_reload_config is enabled. SIGINT and SIGTERM either leave the
+// cluster or just stop the agent, as configured; a second signal exits immediately. Exit codes match Consul's agent: 0
+// after leaving, 1 after stopping without leaving and after any failure.
 package agent
 
 import (
@@ -28,8 +26,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// leaveTime is the timeout of a graceful leave that a signal requested.
-const leaveTime = 15 * time.Second
+// leaveTimeout limits a graceful leave triggered by a signal.
+const leaveTimeout = 15 * time.Second
 
 type options struct {
 	f     *cli.Factory
@@ -54,14 +52,14 @@ ctl agent -retry-join 10.0.0.1                # a client of that server`,
 			}
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runAgent(cmd.Context()) },
 	}
 	o.flags = cmdline.Bind(cmd.Flags())
 	return cmd
 }
 
-// load reads and resolves the configuration.
-func (o *options) load() (*config.Runtime, []config.Warning, error) {
+// loadConfig reads and resolves the configuration.
+func (o *options) loadConfig() (*config.Runtime, []config.Warning, error) {
 	cfg, warnings, err := o.flags.Load(hclfile.OS{})
 	if err != nil {
 		return nil, warnings, err
@@ -70,13 +68,13 @@ func (o *options) load() (*config.Runtime, []config.Warning, error) {
 	return rt, append(warnings, more...), err
 }
 
-func (o *options) run(ctx context.Context) (err error) {
-	rt, warnings, err := o.load()
+func (o *options) runAgent(ctx context.Context) (err error) {
+	rt, warnings, err := o.loadConfig()
 	if err != nil {
 		return fmt.Errorf("the agent cannot start with this configuration: %w", err)
 	}
 	if !rt.LogJSON {
-		banner(o.f.Streams.Out, rt, o.f.Build)
+		printBanner(o.f.Streams.Out, rt, o.f.Build)
 	}
 	logs, err := logging.Open(logging.Config{
 		Level: rt.LogLevel, JSON: rt.LogJSON, File: rt.LogFile,
@@ -90,42 +88,41 @@ func (o *options) run(ctx context.Context) (err error) {
 	for _, w := range warnings {
 		logs.Logger().Warn(w.String())
 	}
-	// Signals are caught before the agent is started, so that one that arrives during the start
-	// also stops it in order.
+	// Catch signals before starting the agent, so that one that arrives during startup also shuts it down cleanly.
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
 	signal.Ignore(syscall.SIGPIPE)
 	var join []string
 	for {
-		a, err := agent.New(agent.Config{Runtime: rt, Logs: logs, Load: o.load, Join: join, Notify: tellServiceManager(logs)})
+		a, err := agent.New(agent.Config{Runtime: rt, Logs: logs, Load: o.loadConfig, Join: join, Notify: newSystemdNotifier(logs)})
 		if err != nil {
 			logs.Logger().Error("the agent cannot start", logging.KeyError, err)
 			return err
 		}
-		err = o.live(ctx, a, rt, logs, signals)
-		again, ok := errors.AsType[*agent.RestartError](err)
+		err = o.superviseAgent(ctx, a, rt, logs, signals)
+		restart, ok := errors.AsType[*agent.RestartError](err)
 		if !ok {
 			return err
 		}
-		join = again.Join
+		join = restart.Join
 		logs.Logger().Warn("restarting as a new server")
-		if fresh, _, err := o.load(); err == nil { // a reload may have changed the files
+		if fresh, _, err := o.loadConfig(); err == nil { // a reload may have changed the files
 			rt = fresh
 		}
 	}
 }
 
-// live runs a until it ends or a signal ends it.
-func (o *options) live(ctx context.Context, a *agent.Agent, rt *config.Runtime, logs *logging.Logs, signals <-chan os.Signal) error {
-	ended := make(chan error, 1)
+// superviseAgent runs a, handling reloads and signals, until it exits.
+func (o *options) superviseAgent(ctx context.Context, a *agent.Agent, rt *config.Runtime, logs *logging.Logs, signals <-chan os.Signal) error {
+	exited := make(chan error, 1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { ended <- a.Run(ctx) }()
-	if address := httpAddress(rt); address != "" && rt.DevMode && !rt.LogJSON && o.f.Streams.OutTerminal {
-		go func() { // ends with ctx
+	go func() { exited <- a.Run(ctx) }()
+	if address := localHTTPAddress(rt); address != "" && rt.DevMode && !rt.LogJSON && o.f.Streams.OutTerminal {
+		go func() { // exits when ctx is done
 			if a.AwaitCluster(ctx) {
-				fmt.Fprint(o.f.Streams.Out, invitation(o.f.Program, address))
+				fmt.Fprint(o.f.Streams.Out, formatDevHint(o.f.Program, address))
 			}
 		}()
 	}
@@ -136,23 +133,23 @@ func (o *options) live(ctx context.Context, a *agent.Agent, rt *config.Runtime, 
 		}
 	}
 	var (
-		look   <-chan time.Time
-		follow follower
+		poll    <-chan time.Time
+		watcher configWatcher
 	)
 	if rt.AutoReloadConfig {
-		ticker := time.NewTicker(lookEvery)
+		ticker := time.NewTicker(configPollInterval)
 		defer ticker.Stop()
-		look = ticker.C
+		poll = ticker.C
 	}
 	for {
 		select {
-		case <-look:
-			if follow.due(o.flags.Fingerprint(hclfile.OS{}), o.flags.LoadedFingerprint()) {
+		case <-poll:
+			if watcher.shouldReload(o.flags.Fingerprint(hclfile.OS{}), o.flags.LoadedFingerprint()) {
 				log.Info("configuration files have changed")
 				reload()
 			}
-		case err := <-ended:
-			if _, again := errors.AsType[*agent.RestartError](err); err != nil && !again {
+		case err := <-exited:
+			if _, restarting := errors.AsType[*agent.RestartError](err); err != nil && !restarting {
 				log.Error("the agent failed", logging.KeyError, err)
 			}
 			return err
@@ -162,26 +159,26 @@ func (o *options) live(ctx context.Context, a *agent.Agent, rt *config.Runtime, 
 				continue
 			}
 			log.Info("caught a signal", "signal", sig)
-			return end(a, rt, logs, sig, signals, ended)
+			return shutdownOnSignal(a, rt, logs, sig, signals, exited)
 		}
 	}
 }
 
-// end stops the agent gracefully or not, depending on the signal and the configuration. Another
-// signal ends the process immediately.
-func end(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, sig os.Signal, signals <-chan os.Signal, ended <-chan error) error {
+// shutdownOnSignal stops the agent, gracefully or not depending on the signal and the configuration. A second signal
+// exits immediately.
+func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, sig os.Signal, signals <-chan os.Signal, exited <-chan error) error {
 	log := logs.Logger()
 	leave := rt.LeaveOnTerminate
 	if sig == os.Interrupt {
 		leave = !rt.SkipLeaveOnInterrupt
 	}
-	left := make(chan error, 1)
+	leaveDone := make(chan error, 1)
 	if leave {
 		log.Info("leaving the cluster gracefully; a second signal ends the agent immediately")
 		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
+			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			defer cancel()
-			left <- a.Leave(ctx)
+			leaveDone <- a.Leave(ctx)
 		}()
 	} else {
 		log.Info("Graceful shutdown disabled. Exiting")
@@ -189,12 +186,12 @@ func end(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, sig os.Signal, 
 	}
 	for {
 		select {
-		case err := <-left:
+		case err := <-leaveDone:
 			if err != nil {
 				log.Warn("the agent did not leave cleanly", logging.KeyError, err)
 			}
 			a.Stop()
-		case err := <-ended:
+		case err := <-exited:
 			if err == nil && !leave {
 				return cli.ErrReported
 			}
@@ -209,9 +206,9 @@ func end(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, sig os.Signal, 
 	}
 }
 
-// tellServiceManager returns a function that reports the agent's state to systemd. Without systemd
+// newSystemdNotifier returns a function that reports the agent's state to systemd. Without systemd
 // the function does nothing.
-func tellServiceManager(logs *logging.Logs) func(string) {
+func newSystemdNotifier(logs *logging.Logs) func(string) {
 	return func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
 			logs.Logger().Warn("could not report state to the service manager", "state", state, logging.KeyError, err)

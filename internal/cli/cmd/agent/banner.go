@@ -14,9 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// banner prints the agent's addresses and main settings at its start, in the format of Consul's
-// agent.
-func banner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
+// printBanner prints the agent's addresses and main settings at startup, in Consul's format.
+func printBanner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "%24s: %s\n", name, fmt.Sprintf(format, args...))
 	}
@@ -37,7 +36,7 @@ func banner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
 	line("Cluster Addr", "%s (LAN: %d, WAN: %s)", net.IP(rt.SerfLAN.Advertise.Addr().AsSlice()), rt.SerfLAN.Advertise.Port(), wan)
 	line("Gossip Encryption", "%v", agent.EncryptsGossip(rt))
 	rpc := rt.TLS.InternalRPC
-	line("TLS", "incoming %s, outgoing %s, servers by name: %v", tlsWord(rpc.VerifyIncoming, rpc.CertFile != ""), tlsWord(rpc.VerifyOutgoing || rpc.VerifyServerHostname, false), rpc.VerifyServerHostname)
+	line("TLS", "incoming %s, outgoing %s, servers by name: %v", describeTLSMode(rpc.VerifyIncoming, rpc.CertFile != ""), describeTLSMode(rpc.VerifyOutgoing || rpc.VerifyServerHostname, false), rpc.VerifyServerHostname)
 	line("Auto-Encrypt-TLS", "%v", rt.AutoEncrypt.TLS || rt.AutoEncrypt.AllowTLS)
 	line("ACL Enabled", "%v", rt.ACL.Enabled)
 	if rt.DevMode {
@@ -48,8 +47,8 @@ func banner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
 	fmt.Fprintln(w, "\n==> Log data will now stream in as it occurs:")
 }
 
-// tlsWord describes the TLS mode of incoming or outgoing connections.
-func tlsWord(verified, possible bool) string {
+// describeTLSMode describes the TLS mode of incoming or outgoing connections.
+func describeTLSMode(verified, possible bool) string {
 	switch {
 	case verified:
 		return "verified"
@@ -59,9 +58,9 @@ func tlsWord(verified, possible bool) string {
 	return "off"
 }
 
-// invitation is the last text of the start of a development agent on a terminal: commands to try, with
-// the agent's address unless it is the default one.
-func invitation(program, address string) string {
+// formatDevHint returns the text printed on a terminal once a dev agent is ready: commands to try, with the agent's
+// address unless it is the default.
+func formatDevHint(program, address string) string {
 	option := ""
 	if address != agentconn.DefaultAddress {
 		option = " -http-addr=" + shellquote.Quote(address)
@@ -75,9 +74,9 @@ func invitation(program, address string) string {
 `, program, option)
 }
 
-// httpAddress returns the address of the agent's HTTP API for commands on the same machine, or "" if
-// the API is disabled.
-func httpAddress(rt *config.Runtime) string {
+// localHTTPAddress returns the address of the agent's HTTP API for commands on the same host, or "" if the API is
+// disabled.
+func localHTTPAddress(rt *config.Runtime) string {
 	scheme, listeners := "http://", rt.HTTP
 	if len(listeners) == 0 {
 		scheme, listeners = "https://", rt.HTTPS

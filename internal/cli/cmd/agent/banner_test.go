@@ -7,7 +7,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-func TestInvitation(t *testing.T) {
+func TestFormatDevHint(t *testing.T) {
 	tests := []struct {
 		name string
 		rt   config.Runtime
@@ -21,7 +21,7 @@ func TestInvitation(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := invitation("bin/ctl", httpAddress(&tt.rt)); !strings.Contains(got, tt.want) {
+			if got := formatDevHint("bin/ctl", localHTTPAddress(&tt.rt)); !strings.Contains(got, tt.want) {
 				t.Errorf("the text\n%s\ndoes not contain %q", got, tt.want)
 			}
 		})

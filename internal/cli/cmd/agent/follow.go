@@ -2,16 +2,16 @@ package agent
 
 import "time"
 
-// lookEvery is the interval at which the configuration files are checked for changes.
-const lookEvery = time.Second
+// configPollInterval is the interval at which the configuration files are checked for changes.
+const configPollInterval = time.Second
 
-// follower detects that the configuration files have changed and must be reloaded.
-type follower struct{ last uint64 } // fingerprint at the last check
+// configWatcher detects when the configuration files have changed and must be reloaded.
+type configWatcher struct{ last uint64 } // fingerprint at the last check
 
-// due reports whether the files, with the fingerprint now, differ from those loaded last and have not
-// changed since the previous check, so that no file is read while it is being written.
-func (f *follower) due(now, loaded uint64) bool {
-	still := now == f.last
-	f.last = now
-	return still && now != loaded
+// shouldReload reports whether the files' current fingerprint differs from the loaded one and has been stable since the
+// previous check, so that no file is read while it is being written.
+func (f *configWatcher) shouldReload(current, loaded uint64) bool {
+	stable := current == f.last
+	f.last = current
+	return stable && current != loaded
 }

@@ -3,7 +3,7 @@ package agent
 import "testing"
 
 func TestFilesAreReadOnceTheyAreWritten(t *testing.T) {
-	var f follower
+	var f configWatcher
 	var loaded uint64
 	for n, step := range []struct {
 		files uint64
@@ -18,7 +18,7 @@ func TestFilesAreReadOnceTheyAreWritten(t *testing.T) {
 		{2, false}, // the previous content again
 		{2, false},
 	} {
-		due := f.due(step.files, loaded)
+		due := f.shouldReload(step.files, loaded)
 		if due != step.due {
 			t.Errorf("look %d at files %d: due %t, want %t", n, step.files, due, step.due)
 		}

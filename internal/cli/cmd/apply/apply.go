@@ -13,26 +13,26 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// source contains the flags that determine the wanted state.
-type source struct {
-	f     *cli.Factory
-	conn  *cli.Conn
-	files []string
-	label string
-	prune bool
-	all   bool // prune even if nothing remains
+// sourceOptions holds the flags that determine the desired state.
+type sourceOptions struct {
+	f        *cli.Factory
+	conn     *cli.Conn
+	files    []string
+	label    string
+	prune    bool
+	pruneAll bool // prune even if nothing remains
 
 	// obsolete are the objects that were applied with the label and are not in the files.
 	obsolete []manifest.Document
 }
 
-func (s *source) flags(cmd *cobra.Command, prune string) {
+func (s *sourceOptions) addFlags(cmd *cobra.Command, pruneUsage string) {
 	cmd.Flags().StringArrayVarP(&s.files, "filename", "f", nil, "`FILE` or directory with documents, or -; may be repeated")
 	cmd.Flags().StringVarP(&s.label, "label", "l", "", "`NAME` of the set to which the documents belong")
-	cmd.Flags().BoolVar(&s.prune, "prune", false, prune)
-	cmd.Flags().BoolVar(&s.all, "prune-all", false, "permit --prune if the files contain nothing that was applied with the label")
+	cmd.Flags().BoolVar(&s.prune, "prune", false, pruneUsage)
+	cmd.Flags().BoolVar(&s.pruneAll, "prune-all", false, "permit --prune if the files contain nothing that was applied with the label")
 	cmd.Flags().BoolP("recursive", "R", true, "has no effect: directories are always read with those below them")
-	cmd.Flags().Lookup("recursive").Hidden = true // for the habits of kubectl
+	cmd.Flags().Lookup("recursive").Hidden = true // accepted for kubectl users
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return cli.Usagef(cmd, "Give each file or directory with its own -f: -f %s", args[0])
@@ -41,7 +41,7 @@ func (s *source) flags(cmd *cobra.Command, prune string) {
 	}
 }
 
-func (s *source) check(cmd *cobra.Command) error {
+func (s *sourceOptions) validateFlags(cmd *cobra.Command) error {
 	switch {
 	case len(s.files) == 0:
 		return cli.Usagef(cmd, "Give the files with -f: a file, a directory or -")
@@ -55,8 +55,8 @@ func (s *source) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// plan returns the changes that the wanted documents need.
-func (s *source) plan(ctx context.Context, want []manifest.Document) ([]manifest.Change, error) {
+// planChanges returns the changes needed to reach the desired state want.
+func (s *sourceOptions) planChanges(ctx context.Context, want []manifest.Document) ([]manifest.Change, error) {
 	if _, err := s.conn.Client(); err != nil {
 		return nil, err
 	}
@@ -71,9 +71,9 @@ func (s *source) plan(ctx context.Context, want []manifest.Document) ([]manifest
 		if err != nil {
 			return nil, cli.Failf("Error reading what was applied with the label %s: %w", s.label, err)
 		}
-		own, labelled := manifest.Without(own, want), slices.Concat(own, shared)
-		s.obsolete = manifest.Without(labelled, want)
-		if len(own) > 0 && len(s.obsolete) == len(labelled) && !s.all {
+		own, labeled := manifest.Without(own, want), slices.Concat(own, shared)
+		s.obsolete = manifest.Without(labeled, want)
+		if len(own) > 0 && len(s.obsolete) == len(labeled) && !s.pruneAll {
 			return nil, cli.Fail(failure.Invalid, "The files contain nothing that was applied with the label %s, so --prune would delete all of it: %s. "+
 				"Nothing was changed. Check the label and the files, or give --prune-all.", s.label, cli.Count(len(own), "object", "objects"))
 		}
@@ -90,15 +90,15 @@ func (s *source) plan(ctx context.Context, want []manifest.Document) ([]manifest
 }
 
 type applyOptions struct {
-	source
-	change   *cli.Change
-	progress *cli.Progress
-	schema   bool
+	sourceOptions
+	change      *cli.Change
+	progress    *cli.Progress
+	printSchema bool
 }
 
-// NewCommand returns the command apply.
+// NewCommand returns `ctl apply`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &applyOptions{source: source{f: f}}
+	o := &applyOptions{sourceOptions: sourceOptions{f: f}}
 	cmd := &cobra.Command{
 		Use:   "apply [options] -f FILE",
 		Short: "Make the cluster as files describe it",
@@ -119,15 +119,15 @@ ctl apply -dry-run -f cluster/
 ctl apply -f shop/ -label shop -prune
 ctl apply -print-schema > ctl.schema.json`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.schema {
+			if o.printSchema {
 				_, err := f.Streams.Out.Write(manifest.Schema)
 				return err
 			}
-			return o.run(cmd)
+			return o.runApply(cmd)
 		},
 	}
-	o.flags(cmd, "delete what was applied with the label and is no longer in the files")
-	cmd.Flags().BoolVar(&o.schema, "print-schema", false, "print the JSON Schema of documents, for editors, and exit")
+	o.addFlags(cmd, "delete what was applied with the label and is no longer in the files")
+	cmd.Flags().BoolVar(&o.printSchema, "print-schema", false, "print the JSON Schema of documents, for editors, and exit")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.change.Brief(cmd)
@@ -136,42 +136,42 @@ ctl apply -print-schema > ctl.schema.json`,
 	return cmd
 }
 
-func (o *applyOptions) run(cmd *cobra.Command) error {
-	if err := o.check(cmd); err != nil {
+func (o *applyOptions) runApply(cmd *cobra.Command) error {
+	if err := o.validateFlags(cmd); err != nil {
 		return err
 	}
 	want, err := manifest.ReadFiles(o.files, o.f.Streams.In)
 	if err != nil {
 		return err
 	}
-	changes, err := o.plan(cmd.Context(), want)
+	changes, err := o.planChanges(cmd.Context(), want)
 	if err != nil {
 		return err
 	}
 	if o.change.DryRun() {
-		return cli.Show(o.change.List(), differences, differencesOf(changes))
+		return cli.Show(o.change.List(), differenceView, toDifferences(changes))
 	}
 	if len(changes) > 0 {
 		if slices.ContainsFunc(changes, func(c manifest.Change) bool { return c.Want == nil }) {
 			o.change.Ask()
 		}
-		if ok, err := o.change.Begin("%s", summary(changes)); !ok {
+		if ok, err := o.change.Begin("%s", summarizeChanges(changes)); !ok {
 			return err
 		}
 	}
 	var added []manifest.Document
-	if o.label != "" { // before the changes, so that none of them is forgotten if the command is interrupted
-		if added, err = o.relabel(cmd.Context(), want, nil); err != nil {
+	if o.label != "" { // record first, so that no change is missed if the command is interrupted
+		if added, err = o.updateLabelRecord(cmd.Context(), want, nil); err != nil {
 			return err
 		}
 	}
-	left, err := o.apply(cmd, changes)
-	if o.label != "" && left != nil {
+	failed, err := o.applyChanges(cmd, changes)
+	if o.label != "" && failed != nil {
 		// Objects that could not be written belong to another client, unless they had the label before.
-		removed := slices.Concat(manifest.Without(o.obsolete, left.undeleted), manifest.Without(left.unwritten, manifest.Without(want, added)))
+		removed := slices.Concat(manifest.Without(o.obsolete, failed.undeleted), manifest.Without(failed.unwritten, manifest.Without(want, added)))
 		if len(removed) > 0 {
-			if _, unrecorded := o.relabel(cmd.Context(), nil, removed); err == nil {
-				err = unrecorded
+			if _, relabelErr := o.updateLabelRecord(cmd.Context(), nil, removed); err == nil {
+				err = relabelErr
 			}
 		}
 	}
@@ -184,26 +184,26 @@ func (o *applyOptions) run(cmd *cobra.Command) error {
 	return err
 }
 
-func (o *applyOptions) relabel(ctx context.Context, added, removed []manifest.Document) ([]manifest.Document, error) {
-	unlabelled, err := manifest.Relabel(ctx, o.conn, o.label, added, removed)
+func (o *applyOptions) updateLabelRecord(ctx context.Context, added, removed []manifest.Document) ([]manifest.Document, error) {
+	unlabeled, err := manifest.Relabel(ctx, o.conn, o.label, added, removed)
 	if err != nil {
 		return nil, cli.Failf("Error recording what is applied with the label %s, in the key %s%s: %w", o.label, manifest.RecordPrefix, o.label, err)
 	}
-	return unlabelled, nil
+	return unlabeled, nil
 }
 
-// leftover contains the objects that certainly were not changed.
-type leftover struct{ unwritten, undeleted []manifest.Document }
+// failedObjects lists the objects that are known not to have been changed.
+type failedObjects struct{ unwritten, undeleted []manifest.Document }
 
-// apply makes the changes and returns what failed, or nil if it had to stop before the end.
-func (o *applyOptions) apply(cmd *cobra.Command, changes []manifest.Change) (*leftover, error) {
+// applyChanges applies changes and returns the objects that failed, or nil if it had to stop early.
+func (o *applyOptions) applyChanges(cmd *cobra.Command, changes []manifest.Change) (*failedObjects, error) {
 	bar := o.progress.Start(cli.Work{What: "Applying", Unit: "objects", Items: int64(len(changes))})
 	defer bar.End()
 	var failures []error
-	var unreported error
-	var left leftover
+	var outputErr error
+	var failed failedObjects
 	done := 0
-	stopped := manifest.Apply(cmd.Context(), o.conn, changes, func(c manifest.Change, err error) {
+	applyErr := manifest.Apply(cmd.Context(), o.conn, changes, func(c manifest.Change, err error) {
 		bar.Add(1, 0)
 		d := c.Document()
 		if err != nil {
@@ -214,37 +214,37 @@ func (o *applyOptions) apply(cmd *cobra.Command, changes []manifest.Change) (*le
 			failures = append(failures, cli.Failf("%sError applying %s: %w", at, d.Title(), err))
 			switch kind := o.conn.Failure(err).Kind; {
 			case c.Want == nil:
-				left.undeleted = append(left.undeleted, d)
+				failed.undeleted = append(failed.undeleted, d)
 			case kind != failure.OutcomeUnknown && kind != failure.Timeout:
-				left.unwritten = append(left.unwritten, d)
+				failed.unwritten = append(failed.unwritten, d)
 			}
 			return
 		}
 		done++
-		if err := o.change.Made(d.Kind+"/"+d.Name, "%s %s", past[c.Verb()], d.Title()); err != nil {
-			unreported = err
+		if err := o.change.Made(d.Kind+"/"+d.Name, "%s %s", pastTense[c.Verb()], d.Title()); err != nil {
+			outputErr = err
 		}
 	})
-	if stopped != nil {
-		return nil, cli.Failf("%w. Before that, %d of %d changes were made; run the same command again to continue", stopped, done, len(changes))
+	if applyErr != nil {
+		return nil, cli.Failf("%w. Before that, %d of %d changes were made; run the same command again to continue", applyErr, done, len(changes))
 	}
 	if len(failures) == 0 {
-		return &left, unreported
+		return &failed, outputErr
 	}
 	last := len(failures) - 1
 	for _, err := range failures[:last] {
 		o.f.Report(cmd, err)
 	}
-	return &left, failures[last]
+	return &failed, failures[last]
 }
 
-var past = map[string]string{"create": "Created", "update": "Updated", "delete": "Deleted"}
+var pastTense = map[string]string{"create": "Created", "update": "Updated", "delete": "Deleted"}
 
-// maxNamed is the number of deletions that a confirmation names.
-const maxNamed = 10
+// maxListedDeletions is the number of deletions that a confirmation prompt lists.
+const maxListedDeletions = 10
 
-// summary describes changes, such as "create 2 objects, delete 1 object (key a)".
-func summary(changes []manifest.Change) string {
+// summarizeChanges describes changes, such as "create 2 objects, delete 1 object (key a)".
+func summarizeChanges(changes []manifest.Change) string {
 	verbs := map[string]int{}
 	var deleted []string
 	for _, c := range changes {
@@ -260,8 +260,8 @@ func summary(changes []manifest.Change) string {
 		}
 	}
 	text := strings.Join(parts, ", ")
-	if n := len(deleted); n > maxNamed {
-		text += fmt.Sprintf(" (%s and %d more)", strings.Join(deleted[:maxNamed], ", "), n-maxNamed)
+	if n := len(deleted); n > maxListedDeletions {
+		text += fmt.Sprintf(" (%s and %d more)", strings.Join(deleted[:maxListedDeletions], ", "), n-maxListedDeletions)
 	} else if n > 0 {
 		text += " (" + strings.Join(deleted, ", ") + ")"
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewDiffCommand returns the command diff.
+// NewDiffCommand returns `ctl diff`.
 func NewDiffCommand(f *cli.Factory) *cobra.Command {
-	s := &source{f: f}
+	s := &sourceOptions{f: f}
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "diff [options] -f FILE",
@@ -22,24 +22,24 @@ Exit codes: 0 no difference, 1 a difference, 2 and above a failure, such as an i
 ctl diff -f shop/ -label shop -prune
 ctl diff -f cluster/ -o name`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := s.check(cmd); err != nil {
+			if err := s.validateFlags(cmd); err != nil {
 				return err
 			}
 			want, err := manifest.ReadFiles(s.files, f.Streams.In)
 			if err != nil {
 				return err
 			}
-			changes, err := s.plan(cmd.Context(), want)
+			changes, err := s.planChanges(cmd.Context(), want)
 			if err != nil {
 				return err
 			}
-			if err := cli.Show(out, differences, differencesOf(changes)); err != nil || len(changes) == 0 {
+			if err := cli.Show(out, differenceView, toDifferences(changes)); err != nil || len(changes) == 0 {
 				return err
 			}
 			return cli.ErrReported
 		},
 	}
-	s.flags(cmd, "include what apply would delete with -prune")
+	s.addFlags(cmd, "include what apply would delete with -prune")
 	out = f.Output(cmd)
 	s.conn = f.ConnectServer(cmd)
 	cli.ComparisonExit(cmd)

@@ -14,7 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/linediff"
 )
 
-// difference is an object that is not as the files describe it.
+// difference describes an object that differs from its manifest.
 type difference struct {
 	Change     string // create, update or delete: what apply does
 	Kind, Name string
@@ -23,7 +23,7 @@ type difference struct {
 	Want       json.RawMessage `json:",omitempty"` // the spec in the file
 }
 
-func differencesOf(changes []manifest.Change) []difference {
+func toDifferences(changes []manifest.Change) []difference {
 	list := make([]difference, 0, len(changes))
 	for _, c := range changes {
 		d := c.Document()
@@ -39,19 +39,19 @@ func differencesOf(changes []manifest.Change) []difference {
 	return list
 }
 
-// secrets matches the fields with secrets in the canonical form of a spec. Quotes in values are escaped, so that a match is
+// secretFieldPattern matches the fields with secrets in the canonical form of a spec. Quotes in values are escaped, so that a match is
 // always a field.
-var secrets = lazyregexp.New(`"(?:Token|PrivateKey|ServiceAccountJWT|OIDCClientSecret)":"(?:[^"\\]|\\.)*"`)
+var secretFieldPattern = lazyregexp.New(`"(?:Token|PrivateKey|ServiceAccountJWT|OIDCClientSecret)":"(?:[^"\\]|\\.)*"`)
 
-// hideSecrets returns the spec of a document without its secrets, for logs of pipelines. It marks those that differ from the
-// secrets of old, unless that is nil.
+// hideSecrets returns a document's spec with its secrets redacted, for CI logs. If old is not nil, it marks the secrets
+// that differ from old's.
 func hideSecrets(d manifest.Document, old *manifest.Document) json.RawMessage {
 	switch d.Kind {
-	case manifest.KindPreparedQuery, manifest.KindAuthMethod, entryCertificate:
+	case manifest.KindPreparedQuery, manifest.KindAuthMethod, inlineCertificateKind:
 	default:
 		return d.Spec
 	}
-	return secrets().ReplaceAllFunc(d.Spec, func(field []byte) []byte {
+	return secretFieldPattern().ReplaceAllFunc(d.Spec, func(field []byte) []byte {
 		name, _, _ := bytes.Cut(field, []byte(":"))
 		if old != nil && !bytes.Contains(old.Spec, field) {
 			return append(slices.Clone(name), `:"(hidden, differs)"`...)
@@ -60,12 +60,12 @@ func hideSecrets(d manifest.Document, old *manifest.Document) json.RawMessage {
 	})
 }
 
-// entryCertificate is the kind of the configuration entry that contains a private key.
-const entryCertificate = "inline-certificate"
+// inlineCertificateKind is the kind of the configuration entry that contains a private key.
+const inlineCertificateKind = "inline-certificate"
 
-var marks = map[string]string{"create": "+", "update": "~", "delete": "-"}
+var changeSymbols = map[string]string{"create": "+", "update": "~", "delete": "-"}
 
-var differences = cli.View[difference]{
+var differenceView = cli.View[difference]{
 	Name:  func(d difference) string { return d.Kind + "/" + d.Name },
 	Empty: "No difference.",
 	Line: func(w io.Writer, _ int, d difference) {
@@ -73,9 +73,9 @@ var differences = cli.View[difference]{
 		if d.File != "" {
 			at = " (" + d.File + ")"
 		}
-		fmt.Fprintf(w, "%s %s %s%s\n", marks[d.Change], d.Kind, d.Name, at)
+		fmt.Fprintf(w, "%s %s %s%s\n", changeSymbols[d.Change], d.Kind, d.Name, at)
 		if d.Change == "update" {
-			_ = linediff.Write(w, "    ", lines(d.Have), lines(d.Want)) // write errors are kept by w, which is buffered
+			_ = linediff.Write(w, "    ", specToYAML(d.Have), specToYAML(d.Want)) // write errors are kept by w, which is buffered
 		}
 	},
 	Columns: []cli.Column[difference]{
@@ -88,8 +88,7 @@ var differences = cli.View[difference]{
 	},
 }
 
-// lines returns a spec as YAML.
-func lines(spec json.RawMessage) string {
+func specToYAML(spec json.RawMessage) string {
 	var b bytes.Buffer
 	if err := iostreams.WriteYAML(&b, spec); err != nil {
 		return string(spec)

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewExportCommand returns the command export.
+// NewExportCommand returns `ctl export`.
 func NewExportCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn *cli.Conn
@@ -62,7 +62,7 @@ ctl export service-defaults -o json`,
 			for _, o := range omitted {
 				fmt.Fprintf(f.Streams.Err, "Left out: %s %s: %s\n", o.Kind, o.Name, o.Reason)
 			}
-			return cli.Show(out, documents, found)
+			return cli.Show(out, documentView, found)
 		},
 	}
 	out = f.Output(cmd)
@@ -71,7 +71,7 @@ ctl export service-defaults -o json`,
 	return cmd
 }
 
-var documents = cli.View[manifest.Document]{
+var documentView = cli.View[manifest.Document]{
 	Name: func(d manifest.Document) string { return d.Kind + "/" + d.Name },
 	Line: func(w io.Writer, i int, d manifest.Document) {
 		if i > 0 {

@@ -25,7 +25,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := cli.Group("context", "Manage named clusters and switch between them", `ctl context add prod -http-addr https://10.0.0.1:8501 -protected
 ctl context use prod
 ctl members -context staging`,
-		newAdd(f), newImport(f), newList(f), newPrevious(f), newRemove(f), newRename(f), newShow(f), newUse(f), newValidate(f))
+		newAddCommand(f), newImportCommand(f), newListCommand(f), newPreviousCommand(f), newRemoveCommand(f), newRenameCommand(f), newShowCommand(f), newUseCommand(f), newValidateCommand(f))
 	cmd.Long = `A context is a named cluster: the addresses of its agents, the source of its token,
 its TLS files, and whether it is protected from changes (read-only or protected).
 A command uses the context of --context, else that of CTL_CONTEXT, else the current
@@ -37,25 +37,24 @@ its token is not sent to that address. "ctl config explain" shows the result.`
 	return cmd
 }
 
-// named is a context with its name.
-type named struct {
+type namedContext struct {
 	*contextfile.Context
 	Name    string
 	Current bool
 }
 
-// shown is the JSON of a context: the content of the file without the secret.
-type shown struct {
+// contextJSON is the JSON form of a context, with the token redacted.
+type contextJSON struct {
 	Name      string   `json:"name"`
 	Current   bool     `json:"current"`
 	Addresses []string `json:"addresses"`
 	*contextfile.Context
 }
 
-// secret is shown instead of a token.
-const secret = "(secret)"
+// redactedToken is shown instead of a token.
+const redactedToken = "(secret)"
 
-func (n named) marks() string {
+func (n namedContext) formatProtection() string {
 	var marks []string
 	if n.ReadOnly {
 		marks = append(marks, "read-only")
@@ -66,50 +65,50 @@ func (n named) marks() string {
 	return strings.Join(marks, ",")
 }
 
-func (n named) token() string {
+func (n namedContext) formatTokenSource() string {
 	switch {
 	case n.TokenFile != "":
 		return "file " + n.TokenFile
 	case n.TokenCommand != "":
 		return "command " + n.TokenCommand
 	case n.Token != "":
-		return secret
+		return redactedToken
 	default:
 		return ""
 	}
 }
 
-func current(n named) string {
+func currentMarker(n namedContext) string {
 	if n.Current {
 		return "*"
 	}
 	return ""
 }
 
-var listing = cli.View[named]{
+var contextView = cli.View[namedContext]{
 	Empty: "There are no contexts. Make one with `ctl context add`.",
-	Name:  func(n named) string { return n.Name },
-	Columns: []cli.Column[named]{
-		{Name: "Current", Value: current, Tone: func(named) iostreams.Tone { return iostreams.Good }},
-		{Name: "Name", Value: func(n named) string { return n.Name }},
-		{Name: "Addresses", Value: func(n named) string { return strings.Join(n.Addresses, ",") }},
-		{Name: "Token", Value: named.token},
-		{Name: "Marks", Value: named.marks, Tone: func(named) iostreams.Tone { return iostreams.Warn }},
-		{Name: "Color", Wide: true, Value: func(n named) string { return n.Color }},
-		{Name: "Datacenter", Wide: true, Value: func(n named) string { return n.Datacenter }},
-		{Name: "CA", Wide: true, Value: func(n named) string { return n.CAFile + n.CAPath }},
-		{Name: "Certificate", Wide: true, Value: func(n named) string { return n.ClientCert }},
+	Name:  func(n namedContext) string { return n.Name },
+	Columns: []cli.Column[namedContext]{
+		{Name: "Current", Value: currentMarker, Tone: func(namedContext) iostreams.Tone { return iostreams.Good }},
+		{Name: "Name", Value: func(n namedContext) string { return n.Name }},
+		{Name: "Addresses", Value: func(n namedContext) string { return strings.Join(n.Addresses, ",") }},
+		{Name: "Token", Value: namedContext.formatTokenSource},
+		{Name: "Marks", Value: namedContext.formatProtection, Tone: func(namedContext) iostreams.Tone { return iostreams.Warn }},
+		{Name: "Color", Wide: true, Value: func(n namedContext) string { return n.Color }},
+		{Name: "Datacenter", Wide: true, Value: func(n namedContext) string { return n.Datacenter }},
+		{Name: "CA", Wide: true, Value: func(n namedContext) string { return n.CAFile + n.CAPath }},
+		{Name: "Certificate", Wide: true, Value: func(n namedContext) string { return n.ClientCert }},
 	},
-	JSON: func(n named) any {
+	JSON: func(n namedContext) any {
 		copied := *n.Context
 		if copied.Token != "" {
-			copied.Token = secret
+			copied.Token = redactedToken
 		}
-		return shown{n.Name, n.Current, n.Addresses, &copied}
+		return contextJSON{n.Name, n.Current, n.Addresses, &copied}
 	},
 }
 
-func newList(f *cli.Factory) *cobra.Command {
+func newListCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "list [options]",
@@ -123,18 +122,18 @@ ctl context list -o name`,
 			if err != nil {
 				return err
 			}
-			var rows []named
+			var rows []namedContext
 			for _, name := range file.Names() {
-				rows = append(rows, named{file.Contexts[name], name, name == file.Current})
+				rows = append(rows, namedContext{file.Contexts[name], name, name == file.Current})
 			}
-			return cli.Show(out, listing, rows)
+			return cli.Show(out, contextView, rows)
 		},
 	}
 	out = f.Output(cmd)
 	return cmd
 }
 
-func newShow(f *cli.Factory) *cobra.Command {
+func newShowCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "show [options] [NAME]",
@@ -148,12 +147,12 @@ ctl context show prod -o yaml`,
 			if err != nil {
 				return err
 			}
-			name, err := oneOrCurrent(f, cmd, file, args)
+			name, err := contextNameFromArgs(f, cmd, file, args)
 			if err != nil {
 				return err
 			}
-			n := named{file.Contexts[name], name, name == file.Current}
-			return cli.ShowDocument(out, listing, listing.JSON(n), []named{n}, func(w io.Writer) error {
+			n := namedContext{file.Contexts[name], name, name == file.Current}
+			return cli.ShowDocument(out, contextView, contextView.JSON(n), []namedContext{n}, func(w io.Writer) error {
 				writeContext(w, n)
 				return nil
 			})
@@ -163,7 +162,7 @@ ctl context show prod -o yaml`,
 	return cmd
 }
 
-func writeContext(w io.Writer, n named) {
+func writeContext(w io.Writer, n namedContext) {
 	const form = "%-16s %s\n"
 	line := func(label, value string) {
 		if value != "" {
@@ -179,7 +178,7 @@ func writeContext(w io.Writer, n named) {
 		fmt.Fprintf(w, form, label, a)
 	}
 	line("Datacenter", n.Datacenter)
-	line("Token", n.token())
+	line("Token", n.formatTokenSource())
 	line("CA file", n.CAFile)
 	line("CA directory", n.CAPath)
 	line("Certificate", n.ClientCert)
@@ -188,12 +187,12 @@ func writeContext(w io.Writer, n named) {
 	if n.SkipVerify {
 		line("Verification", "off: accepts any certificate")
 	}
-	line("Marks", n.marks())
+	line("Marks", n.formatProtection())
 	line("Color", n.Color)
 }
 
-// oneOrCurrent returns the context given as argument, or the one in use.
-func oneOrCurrent(f *cli.Factory, cmd *cobra.Command, file *contextfile.File, args []string) (string, error) {
+// contextNameFromArgs returns the context named in args, or else the one in use.
+func contextNameFromArgs(f *cli.Factory, cmd *cobra.Command, file *contextfile.File, args []string) (string, error) {
 	if len(args) > 1 {
 		return "", cli.Usagef(cmd, "Too many arguments (expected at most 1, got %d)", len(args))
 	}
@@ -220,7 +219,7 @@ type addOptions struct {
 	use        bool
 }
 
-func newAdd(f *cli.Factory) *cobra.Command {
+func newAddCommand(f *cli.Factory) *cobra.Command {
 	o := &addOptions{f: f}
 	c := &o.context
 	cmd := &cobra.Command{
@@ -234,7 +233,7 @@ storing it unencrypted in the contexts file.`,
 ctl context add prod -http-addr 10.0.0.1:8500 -http-addr 10.0.0.2:8500
 ctl context add live -http-addr https://10.0.0.1:8501 -protected -tint red
 ctl context add audit -readonly -token-command "pass show ctl/audit"`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runAdd(cmd, args) },
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&c.Addresses, "http-addr", nil, "`ADDRESS` of an agent; may be repeated (default "+agentconn.DefaultAddress+")")
@@ -260,7 +259,7 @@ ctl context add audit -readonly -token-command "pass show ctl/audit"`,
 	return cmd
 }
 
-func (o *addOptions) run(cmd *cobra.Command, args []string) error {
+func (o *addOptions) runAdd(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		return cli.Usagef(cmd, "One NAME must be given.")
 	}
@@ -275,77 +274,76 @@ func (o *addOptions) run(cmd *cobra.Command, args []string) error {
 		if *path == "" {
 			continue
 		}
-		whole, err := filepath.Abs(*path)
+		abs, err := filepath.Abs(*path)
 		if err != nil {
 			return fmt.Errorf("find %s: %w", *path, err)
 		}
-		*path = whole
+		*path = abs
 	}
-	return add(o.f, o.change, args[0], &o.context, o.replace, o.use)
+	return addContext(o.f, o.change, args[0], &o.context, o.replace, o.use)
 }
 
-// add adds a context to the file.
-func add(f *cli.Factory, change *cli.Change, name string, c *contextfile.Context, replace, use bool) error {
+// addContext validates c and adds it to the contexts file.
+func addContext(f *cli.Factory, change *cli.Change, name string, c *contextfile.Context, replace, use bool) error {
 	if err := contextfile.CheckName(name); err != nil {
 		return err
 	}
 	problems := []error{c.Check()}
 	for _, a := range c.Addresses {
-		if a != "" { // Check reports empty addresses
+		if a != "" { // Validate reports empty addresses
 			problems = append(problems, agentconn.CheckAddress(a))
 		}
 	}
 	if err := errors.Join(problems...); err != nil {
 		return fmt.Errorf("context %q: %w", name, err)
 	}
-	what := fmt.Sprintf("add context %s (%s)", name, first(c))
-	return edit(f, change, what, name, func(file *contextfile.File) (string, error) {
+	description := fmt.Sprintf("add context %s (%s)", name, formatAddresses(c))
+	return editContextsFile(f, change, description, name, func(file *contextfile.File) (string, error) {
 		if file.Contexts[name] != nil && !replace {
 			return "", cli.Failf("The context %q already exists. Give --replace to replace it.", name)
 		}
 		file.Contexts[name] = c
-		said := fmt.Sprintf("Added context %s", name)
+		message := fmt.Sprintf("Added context %s", name)
 		if use || file.Current == "" {
 			if err := file.Use(name); err != nil {
 				return "", err
 			}
-			said += "; it is the current context now"
+			message += "; it is the current context now"
 		}
-		return said, nil
+		return message, nil
 	})
 }
 
-// edit reads the file of contexts, changes and writes it, and reports the change to the context
-// name. A dry run does everything except writing, so that it finds errors.
-func edit(f *cli.Factory, change *cli.Change, what, name string, do func(*contextfile.File) (said string, err error)) error {
+// editContextsFile reads the contexts file, applies modify, writes the file and reports the change to the named
+// context. A dry run does everything except write, so that it finds errors.
+func editContextsFile(f *cli.Factory, change *cli.Change, description, name string, modify func(*contextfile.File) (message string, err error)) error {
 	file, path, err := f.Contexts()
 	if err != nil {
 		return err
 	}
-	said, err := do(file)
+	message, err := modify(file)
 	if err != nil {
 		return err
 	}
-	if ok, err := change.Begin("%s", what); !ok {
+	if ok, err := change.Begin("%s", description); !ok {
 		return err
 	}
 	if err := file.Save(path); err != nil {
 		return err
 	}
-	return change.Made(name, "%s", said)
+	return change.Made(name, "%s", message)
 }
 
-// changing adds the flags of commands that change the file of contexts to cmd, and makes run its
-// action.
-func changing(f *cli.Factory, cmd *cobra.Command, run func(cmd *cobra.Command, change *cli.Change, args []string) error) *cobra.Command {
+// withFileChange adds the flags of commands that modify the contexts file to cmd, and makes run its action.
+func withFileChange(f *cli.Factory, cmd *cobra.Command, run func(cmd *cobra.Command, change *cli.Change, args []string) error) *cobra.Command {
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, change, args) }
 	change = f.FileChange(cmd)
 	return cmd
 }
 
-func newUse(f *cli.Factory) *cobra.Command {
-	return changing(f, &cobra.Command{
+func newUseCommand(f *cli.Factory) *cobra.Command {
+	return withFileChange(f, &cobra.Command{
 		Use:   "use [options] NAME",
 		Short: "Set the current context",
 		Long:  "Set the context that commands use unless an option or a variable names another.",
@@ -356,13 +354,13 @@ ctl context previous`,
 		if len(args) != 1 {
 			return cli.Usagef(cmd, "One NAME must be given.")
 		}
-		return use(f, change, args[0])
+		return useContext(f, change, args[0])
 	})
 }
 
-func use(f *cli.Factory, change *cli.Change, name string) error {
-	err := edit(f, change, "use context "+name, name, func(file *contextfile.File) (string, error) {
-		return fmt.Sprintf("Using context %s (%s)", name, first(file.Contexts[name])), file.Use(name)
+func useContext(f *cli.Factory, change *cli.Change, name string) error {
+	err := editContextsFile(f, change, "use context "+name, name, func(file *contextfile.File) (string, error) {
+		return fmt.Sprintf("Using context %s (%s)", name, formatAddresses(file.Contexts[name])), file.Use(name)
 	})
 	if err != nil || change.DryRun() {
 		return err
@@ -375,15 +373,15 @@ func use(f *cli.Factory, change *cli.Change, name string) error {
 	return nil
 }
 
-func first(c *contextfile.Context) string {
+func formatAddresses(c *contextfile.Context) string {
 	if c == nil {
 		return ""
 	}
 	return strings.Join(c.Addresses, ", ")
 }
 
-func newPrevious(f *cli.Factory) *cobra.Command {
-	return changing(f, &cobra.Command{
+func newPreviousCommand(f *cli.Factory) *cobra.Command {
+	return withFileChange(f, &cobra.Command{
 		Use:     "previous [options]",
 		Short:   "Switch back to the previous context",
 		Long:    "Switch back to the context that was current before the last \"ctl context use\".",
@@ -397,12 +395,12 @@ func newPrevious(f *cli.Factory) *cobra.Command {
 		if file.Previous == "" {
 			return cli.Failf("There is no previous context.")
 		}
-		return use(f, change, file.Previous)
+		return useContext(f, change, file.Previous)
 	})
 }
 
-func newRename(f *cli.Factory) *cobra.Command {
-	return changing(f, &cobra.Command{
+func newRenameCommand(f *cli.Factory) *cobra.Command {
+	return withFileChange(f, &cobra.Command{
 		Use:               "rename [options] OLD NEW",
 		Short:             "Rename a context",
 		Long:              "Rename a context. If it is the current context, it stays so.",
@@ -412,15 +410,15 @@ func newRename(f *cli.Factory) *cobra.Command {
 		if len(args) != 2 {
 			return cli.Usagef(cmd, "The names OLD and NEW must be given.")
 		}
-		what := fmt.Sprintf("rename context %s to %s", args[0], args[1])
-		return edit(f, change, what, args[1], func(file *contextfile.File) (string, error) {
+		description := fmt.Sprintf("rename context %s to %s", args[0], args[1])
+		return editContextsFile(f, change, description, args[1], func(file *contextfile.File) (string, error) {
 			return fmt.Sprintf("Renamed context %s to %s", args[0], args[1]), file.Rename(args[0], args[1])
 		})
 	})
 }
 
-func newRemove(f *cli.Factory) *cobra.Command {
-	return changing(f, &cobra.Command{
+func newRemoveCommand(f *cli.Factory) *cobra.Command {
+	return withFileChange(f, &cobra.Command{
 		Use:               "remove [options] NAME...",
 		Short:             "Remove contexts",
 		Long:              "Remove contexts. The clusters and files they name are not changed.",
@@ -431,7 +429,7 @@ func newRemove(f *cli.Factory) *cobra.Command {
 			return cli.Usagef(cmd, "At least one NAME must be given.")
 		}
 		names := strings.Join(args, ", ")
-		return edit(f, change, "remove context "+names, names, func(file *contextfile.File) (string, error) {
+		return editContextsFile(f, change, "remove context "+names, names, func(file *contextfile.File) (string, error) {
 			for _, name := range args {
 				if err := file.Remove(name); err != nil {
 					return "", err
@@ -442,9 +440,9 @@ func newRemove(f *cli.Factory) *cobra.Command {
 	})
 }
 
-func newImport(f *cli.Factory) *cobra.Command {
-	var replace, chosen, storeToken bool
-	cmd := changing(f, &cobra.Command{
+func newImportCommand(f *cli.Factory) *cobra.Command {
+	var replace, use, storeToken bool
+	cmd := withFileChange(f, &cobra.Command{
 		Use:   "import [options] NAME",
 		Short: "Create a context from the environment variables",
 		Long: `Create a context from the environment variables CTL_* and CONSUL_*. A token in a
@@ -455,19 +453,19 @@ ctl context import prod -use`,
 		if len(args) != 1 {
 			return cli.Usagef(cmd, "One NAME must be given.")
 		}
-		c, err := fromEnvironment(f, storeToken)
+		c, err := contextFromEnv(f, storeToken)
 		if err != nil {
 			return err
 		}
-		return add(f, change, args[0], c, replace, chosen)
+		return addContext(f, change, args[0], c, replace, use)
 	})
 	cmd.Flags().BoolVar(&replace, "replace", false, "replace an existing context of this name")
-	cmd.Flags().BoolVar(&chosen, "use", false, "also make it the current context")
+	cmd.Flags().BoolVar(&use, "use", false, "also make it the current context")
 	cmd.Flags().BoolVar(&storeToken, "store-token", false, "store the token of a variable unencrypted in the contexts file")
 	return cmd
 }
 
-func fromEnvironment(f *cli.Factory, storeToken bool) (*contextfile.Context, error) {
+func contextFromEnv(f *cli.Factory, storeToken bool) (*contextfile.Context, error) {
 	env := f.Environment()
 	if len(env) == 0 {
 		return nil, cli.Failf("No variable CTL_* or CONSUL_* with connection settings is set.")

@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/contextfile"
 )
 
-// TestStory runs one command after the other over the same file.
-func TestStory(t *testing.T) {
+// TestCommandSequence runs one command after the other over the same file.
+func TestCommandSequence(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{
@@ -91,8 +91,8 @@ func TestStory(t *testing.T) {
 	}
 }
 
-// TestPathsAreWhole checks that a context works from any working directory.
-func TestPathsAreWhole(t *testing.T) {
+// TestPathsAreAbsolute checks that a context works from any working directory.
+func TestPathsAreAbsolute(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	got := clitest.Do(t, NewCommand, clitest.Run{Env: map[string]string{"XDG_CONFIG_HOME": dir},

@@ -14,11 +14,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// validateTime is the timeout for one address.
-const validateTime = 5 * time.Second
+// probeTimeout is the timeout for one address.
+const probeTimeout = 5 * time.Second
 
-// probe is the result of checking one address of a context.
-type probe struct {
+// probeResult is the result of checking one address of a context.
+type probeResult struct {
 	Context, Address string
 	OK               bool
 	Datacenter       string
@@ -28,31 +28,31 @@ type probe struct {
 	Problem          string
 }
 
-var probes = cli.View[probe]{
-	Name: func(p probe) string { return p.Address },
-	Columns: []cli.Column[probe]{
-		{Name: "Context", Value: func(p probe) string { return p.Context }},
-		{Name: "Address", Value: func(p probe) string { return p.Address }},
-		{Name: "State", Value: func(p probe) string {
+var probeView = cli.View[probeResult]{
+	Name: func(p probeResult) string { return p.Address },
+	Columns: []cli.Column[probeResult]{
+		{Name: "Context", Value: func(p probeResult) string { return p.Context }},
+		{Name: "Address", Value: func(p probeResult) string { return p.Address }},
+		{Name: "State", Value: func(p probeResult) string {
 			if p.OK {
 				return "ok"
 			}
 			return "failed"
-		}, Tone: func(p probe) iostreams.Tone {
+		}, Tone: func(p probeResult) iostreams.Tone {
 			if p.OK {
 				return iostreams.Good
 			}
 			return iostreams.Bad
 		}},
-		{Name: "DC", Value: func(p probe) string { return p.Datacenter }},
-		{Name: "Version", Value: func(p probe) string { return p.Version }},
-		{Name: "Leader", Value: func(p probe) string { return p.Leader }},
-		{Name: "Time", Value: func(p probe) string { return fmt.Sprintf("%d ms", p.Milliseconds) }},
-		{Name: "Problem", Value: func(p probe) string { return p.Problem }},
+		{Name: "DC", Value: func(p probeResult) string { return p.Datacenter }},
+		{Name: "Version", Value: func(p probeResult) string { return p.Version }},
+		{Name: "Leader", Value: func(p probeResult) string { return p.Leader }},
+		{Name: "Time", Value: func(p probeResult) string { return fmt.Sprintf("%d ms", p.Milliseconds) }},
+		{Name: "Problem", Value: func(p probeResult) string { return p.Problem }},
 	},
 }
 
-func newValidate(f *cli.Factory) *cobra.Command {
+func newValidateCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "validate [options] [NAME...]",
@@ -69,15 +69,15 @@ ctl context validate prod staging`,
 				return err
 			}
 			if len(args) == 0 {
-				name, err := oneOrCurrent(f, cmd, file, args)
+				name, err := contextNameFromArgs(f, cmd, file, args)
 				if err != nil {
 					return err
 				}
 				args = []string{name}
 			}
-			sink, failed := cli.NewSink(out, probes), false
+			sink, failed := cli.NewSink(out, probeView), false
 			for _, name := range args {
-				for _, p := range try(cmd.Context(), f, name) {
+				for _, p := range probeContext(cmd.Context(), f, name) {
 					failed = failed || !p.OK
 					if err := sink.Add(p); err != nil {
 						return err
@@ -95,17 +95,17 @@ ctl context validate prod staging`,
 	return cmd
 }
 
-// try checks every address of the context name.
-func try(ctx stdcontext.Context, f *cli.Factory, name string) []probe {
+// probeContext checks every address of the named context.
+func probeContext(ctx stdcontext.Context, f *cli.Factory, name string) []probeResult {
 	target, err := f.Target(name)
 	if err != nil {
-		return []probe{{Context: name, Problem: err.Error()}}
+		return []probeResult{{Context: name, Problem: err.Error()}}
 	}
-	var list []probe
+	var list []probeResult
 	for _, e := range target.Endpoints {
-		p := probe{Context: name, Address: e.Address}
+		p := probeResult{Context: name, Address: e.Address}
 		start := time.Now()
-		err := p.ask(ctx, e)
+		err := p.queryAgent(ctx, e)
 		p.Milliseconds = time.Since(start).Milliseconds()
 		if p.OK = err == nil; err != nil {
 			p.Problem = err.Error()
@@ -115,17 +115,17 @@ func try(ctx stdcontext.Context, f *cli.Factory, name string) []probe {
 	return list
 }
 
-func (p *probe) ask(ctx stdcontext.Context, e agentconn.Endpoint) error {
-	ctx, cancel := stdcontext.WithTimeout(ctx, validateTime)
+func (p *probeResult) queryAgent(ctx stdcontext.Context, e agentconn.Endpoint) error {
+	ctx, cancel := stdcontext.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var self struct {
 		Config struct{ Datacenter, Version string }
 	}
-	if err := get(ctx, e, "/v1/agent/self", &self); err != nil {
+	if err := getJSON(ctx, e, "/v1/agent/self", &self); err != nil {
 		return err
 	}
 	p.Datacenter, p.Version = self.Config.Datacenter, self.Config.Version
-	if err := get(ctx, e, "/v1/status/leader", &p.Leader); err != nil {
+	if err := getJSON(ctx, e, "/v1/status/leader", &p.Leader); err != nil {
 		return err
 	}
 	if p.Leader == "" {
@@ -134,7 +134,7 @@ func (p *probe) ask(ctx stdcontext.Context, e agentconn.Endpoint) error {
 	return nil
 }
 
-func get(ctx stdcontext.Context, e agentconn.Endpoint, path string, into any) error {
+func getJSON(ctx stdcontext.Context, e agentconn.Endpoint, path string, into any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.URL+path, nil)
 	if err != nil {
 		return err

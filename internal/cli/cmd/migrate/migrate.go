@@ -1,4 +1,4 @@
-// Package migrate contains the command migrate, which moves the state of another cluster to this one.
+// Package migrate implements `ctl migrate`, which moves the state of another cluster to this one.
 package migrate
 
 import (
@@ -26,10 +26,10 @@ type options struct {
 	progress *cli.Progress
 
 	from, token, tokenFile, caFile, snapshot string
-	follow, overwrite, finish, all           bool
+	follow, overwrite, finish, verbose       bool
 }
 
-// NewCommand returns the command migrate.
+// NewCommand returns `ctl migrate`.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{f: f}
 	cmd := &cobra.Command{
@@ -51,7 +51,7 @@ ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -follow
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -finish
 consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMigrate(cmd) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.from, "from", "", "`ADDRESS` of an agent of the other cluster, or the name of a context")
@@ -62,7 +62,7 @@ consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 	flags.BoolVar(&o.follow, "follow", false, "repeat changes until interrupted, and let clients find the services of both clusters")
 	flags.BoolVar(&o.overwrite, "overwrite", false, "replace objects that differ here")
 	flags.BoolVar(&o.finish, "finish", false, "remove the registrations of -follow, in the other cluster only with -from")
-	flags.BoolVarP(&o.all, "verbose", "v", false, "list every copied object")
+	flags.BoolVarP(&o.verbose, "verbose", "v", false, "list every copied object")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.progress = f.Progress(cmd)
@@ -70,7 +70,7 @@ consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 	return cmd
 }
 
-func (o *options) check(cmd *cobra.Command) error {
+func (o *options) validateFlags(cmd *cobra.Command) error {
 	switch {
 	case o.from == "" && (o.snapshot == "" && !o.finish || o.token+o.tokenFile+o.caFile != ""):
 		return cli.Usagef(cmd, "Give the address of an agent of the other cluster with -from")
@@ -86,46 +86,46 @@ func (o *options) check(cmd *cobra.Command) error {
 	return nil
 }
 
-func (o *options) run(cmd *cobra.Command) error {
-	if err := o.check(cmd); err != nil {
+func (o *options) runMigrate(cmd *cobra.Command) error {
+	if err := o.validateFlags(cmd); err != nil {
 		return err
 	}
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
 	if o.finish {
-		return o.end(cmd.Context())
+		return o.runFinish(cmd.Context())
 	}
-	from, err := o.source()
+	from, err := o.openSource()
 	if err != nil {
 		return err
 	}
 	if o.from != "" {
-		if err := o.differ(cmd.Context(), from); err != nil {
+		if err := o.checkSourceCluster(cmd.Context(), from); err != nil {
 			return err
 		}
 	}
-	return o.copy(cmd.Context(), from)
+	return o.copyState(cmd.Context(), from)
 }
 
-// other is the connection to the other cluster. Its errors contain the address, because error reports describe the connection
-// to this cluster.
-type other struct{ conn *cli.Conn }
+// sourceAgent is the connection to the source cluster. Its errors include the address, because error reports describe
+// the connection to this cluster.
+type sourceAgent struct{ conn *cli.Conn }
 
 // Do implements manifest.Agent.
-func (c other) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+func (c sourceAgent) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
 	resp, err := c.conn.Do(ctx, method, path, query, body)
 	if err != nil && ctx.Err() == nil {
-		if asked, ok := errors.AsType[*url.Error](err); ok {
-			err = asked.Err // without the address of the request
+		if urlErr, ok := errors.AsType[*url.Error](err); ok {
+			err = urlErr.Err // drop the request URL
 		}
 		return nil, failure.Newf(failure.Unavailable, "the other cluster did not answer at %s: %s", c.conn.Address(), err)
 	}
 	return resp, err
 }
 
-// source returns the cluster from which to copy.
-func (o *options) source() (manifest.Agent, error) {
+// openSource returns the cluster from which to copy.
+func (o *options) openSource() (manifest.Agent, error) {
 	if o.snapshot != "" {
 		return o.readSnapshot()
 	}
@@ -134,7 +134,7 @@ func (o *options) source() (manifest.Agent, error) {
 		if err != nil {
 			return nil, cli.Failf("-from: context %s: %w", o.from, err)
 		}
-		return other{conn}, nil
+		return sourceAgent{conn}, nil
 	}
 	settings := map[string]string{"http-addr": o.from}
 	for name, value := range map[string]string{"token": o.token, "token-file": o.tokenFile, "ca-file": o.caFile} {
@@ -146,7 +146,7 @@ func (o *options) source() (manifest.Agent, error) {
 	if err != nil {
 		return nil, cli.Failf("-from: %w", err)
 	}
-	return other{conn}, nil
+	return sourceAgent{conn}, nil
 }
 
 func (o *options) readSnapshot() (manifest.Agent, error) {
@@ -169,9 +169,9 @@ func (o *options) readSnapshot() (manifest.Agent, error) {
 	return s, nil
 }
 
-// differ fails if both addresses belong to the same cluster: its services would be registered in itself. It warns of parts of the
-// other cluster that are not copied.
-func (o *options) differ(ctx context.Context, from manifest.Agent) error {
+// checkSourceCluster fails if both addresses belong to the same cluster, whose services would be mirrored into itself.
+// It warns about features of the source cluster that are not copied.
+func (o *options) checkSourceCluster(ctx context.Context, from manifest.Agent) error {
 	same, err := migrate.SameCluster(ctx, from, o.conn)
 	switch {
 	case err != nil:
@@ -189,15 +189,15 @@ func (o *options) differ(ctx context.Context, from manifest.Agent) error {
 	return nil
 }
 
-// copy copies everything and then, with -follow, each change.
-func (o *options) copy(ctx context.Context, from manifest.Agent) error {
+// copyState copies everything and then, with -follow, replicates each change.
+func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
 	out := o.change.List()
-	shown := events
+	view := eventView
 	if o.change.DryRun() {
-		shown.Line = lineOf(map[string]string{migrate.Create: "Would create", migrate.Update: "Would update", migrate.Delete: "Would delete"})
+		view.Line = newEventLineWriter(map[string]string{migrate.Create: "Would create", migrate.Update: "Would update", migrate.Delete: "Would delete"})
 	}
-	r := &report{sink: cli.NewSink(out, shown), brief: out.Pretty() && !o.all, left: map[string]int{}}
-	m, err := migrate.New(ctx, migrate.Config{From: from, To: o.conn, Overwrite: o.overwrite, Report: r.add})
+	r := &eventReporter{sink: cli.NewSink(out, view), brief: out.Pretty() && !o.verbose, skipped: map[string]int{}}
+	m, err := migrate.New(ctx, migrate.Config{From: from, To: o.conn, Overwrite: o.overwrite, Report: r.addEvent})
 	if err != nil {
 		return cli.Failf("Error starting the migration: %w", err)
 	}
@@ -209,16 +209,16 @@ func (o *options) copy(ctx context.Context, from manifest.Agent) error {
 		r.verb = "Would copy"
 		for _, c := range changes {
 			d := c.Document()
-			r.add(migrate.Event{Action: c.Verb(), Kind: d.Kind, Name: d.Name})
+			r.addEvent(migrate.Event{Action: c.Verb(), Kind: d.Kind, Name: d.Name})
 		}
 		return r.close()
 	}
-	what := "copy " + cli.Count(len(changes), "object", "objects")
-	if n := count(changes, m.Overwrites); n > 0 {
-		what += fmt.Sprintf(", which replaces %s here", cli.Count(n, "that differs", "that differ"))
+	description := "copy " + cli.Count(len(changes), "object", "objects")
+	if n := countChanges(changes, m.Overwrites); n > 0 {
+		description += fmt.Sprintf(", which replaces %s here", cli.Count(n, "that differs", "that differ"))
 		o.change.Ask()
 	}
-	if ok, err := o.change.Begin("%s", what); !ok {
+	if ok, err := o.change.Begin("%s", description); !ok {
 		return err
 	}
 	r.verb = "Copied"
@@ -227,11 +227,11 @@ func (o *options) copy(ctx context.Context, from manifest.Agent) error {
 	r.bar.End()
 	r.bar = nil
 	if err != nil {
-		_ = r.summary() // the error matters more than a closed output
+		_ = r.writeSummary() // the error matters more than a closed output
 		return cli.Failf("Error copying the state: %w. Run the same command again to continue", err)
 	}
 	if o.follow {
-		if err := r.summary(); err != nil {
+		if err := r.writeSummary(); err != nil {
 			return err
 		}
 		fmt.Fprintln(o.f.Streams.Err, "Following the other cluster until interrupted.")
@@ -241,45 +241,45 @@ func (o *options) copy(ctx context.Context, from manifest.Agent) error {
 		}
 		return r.sink.Close()
 	}
-	refused := r.refused
-	if err := r.close(); err != nil || refused == 0 {
+	rejected := r.rejected
+	if err := r.close(); err != nil || rejected == 0 {
 		return err
 	}
 	return cli.Failf("%s refused by the new cluster; run the same command again after you have corrected the reason",
-		cli.Count(refused, "object was", "objects were"))
+		cli.Count(rejected, "object was", "objects were"))
 }
 
-func count(changes []manifest.Change, is func(manifest.Change) bool) (n int) {
+func countChanges(changes []manifest.Change, match func(manifest.Change) bool) (n int) {
 	for _, c := range changes {
-		if is(c) {
+		if match(c) {
 			n++
 		}
 	}
 	return n
 }
 
-// end removes the copies of services.
-func (o *options) end(ctx context.Context) error {
+// runFinish removes the mirrored services and the journal.
+func (o *options) runFinish(ctx context.Context) error {
 	where := "in the new cluster"
 	if o.from != "" {
 		where = "in both clusters"
 	}
-	what := fmt.Sprintf("remove the copies of services that -follow has registered %s, and the journal of the migration", where)
+	description := fmt.Sprintf("remove the copies of services that -follow has registered %s, and the journal of the migration", where)
 	names, err := migrate.Copied(ctx, o.conn)
 	if err != nil {
 		return cli.Failf("Error reading the new cluster: %w", err)
 	}
 	if len(names) > 0 {
 		o.change.Ask()
-		listed := names[:min(len(names), maxAlike)]
-		what += fmt.Sprintf(", after which clients of the new cluster do not find the services of %s not moved (%s",
+		listed := names[:min(len(names), maxListedPerReason)]
+		description += fmt.Sprintf(", after which clients of the new cluster do not find the services of %s not moved (%s",
 			cli.Count(len(names), "node that has", "nodes that have"), strings.Join(listed, ", "))
 		if len(names) > len(listed) {
-			what += ", …"
+			description += ", …"
 		}
-		what += ")"
+		description += ")"
 	}
-	if ok, err := o.change.Begin("%s", what); !ok {
+	if ok, err := o.change.Begin("%s", description); !ok {
 		return err
 	}
 	n, err := migrate.Finish(ctx, o.conn)
@@ -289,7 +289,7 @@ func (o *options) end(ctx context.Context) error {
 	if err := o.change.Printf("Removed %s of the old cluster from the new one", cli.Count(n, "node", "nodes")); err != nil || o.from == "" {
 		return err
 	}
-	from, err := o.source()
+	from, err := o.openSource()
 	if err != nil {
 		return err
 	}
@@ -299,9 +299,9 @@ func (o *options) end(ctx context.Context) error {
 	return o.change.Printf("Removed %s of the new cluster from the old one", cli.Count(n, "node", "nodes"))
 }
 
-var events = cli.View[migrate.Event]{
+var eventView = cli.View[migrate.Event]{
 	Name: func(e migrate.Event) string { return strings.Trim(e.Kind+"/"+e.Name, "/") },
-	Line: lineOf(map[string]string{migrate.Create: "Created", migrate.Update: "Updated", migrate.Delete: "Deleted"}),
+	Line: newEventLineWriter(map[string]string{migrate.Create: "Created", migrate.Update: "Updated", migrate.Delete: "Deleted"}),
 	Columns: []cli.Column[migrate.Event]{
 		{Name: "Action", Value: func(e migrate.Event) string { return e.Action }},
 		{Name: "Kind", Value: func(e migrate.Event) string { return e.Kind }},
@@ -310,8 +310,8 @@ var events = cli.View[migrate.Event]{
 	},
 }
 
-// lineOf returns a function that writes an event as a line. verbs has the words for the changes of objects, by action.
-func lineOf(verbs map[string]string) func(io.Writer, int, migrate.Event) {
+// newEventLineWriter returns a function that writes an event as a line. verbs has the words for the changes of objects, by action.
+func newEventLineWriter(verbs map[string]string) func(io.Writer, int, migrate.Event) {
 	return func(w io.Writer, _ int, e migrate.Event) {
 		object := e.Kind + " " + e.Name
 		switch e.Action {

@@ -11,23 +11,23 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/migrate"
 )
 
-// maxAlike is the number of objects with the same reason that a brief report lists.
-const maxAlike = 10
+// maxListedPerReason is the number of objects with the same reason that a brief report lists.
+const maxListedPerReason = 10
 
-// report writes the events of a migration. A brief one only counts the copied objects.
-type report struct {
+// eventReporter writes the events of a migration. In brief mode it only counts the copied objects.
+type eventReporter struct {
 	sink  *cli.Sink[migrate.Event]
 	bar   *cli.Bar // while objects are copied; may be nil
 	brief bool
 	verb  string // such as "Copied"
 
-	copied  map[string]int // by kind, in a brief report
-	left    map[string]int // by kind and reason
-	refused int
-	err     error // the first one of the output
+	copied   map[string]int // by kind, in a brief report
+	skipped  map[string]int // by kind and reason
+	rejected int
+	err      error // first output error
 }
 
-func (r *report) add(e migrate.Event) {
+func (r *eventReporter) addEvent(e migrate.Event) {
 	switch e.Action {
 	case migrate.Create, migrate.Update, migrate.Delete:
 		r.bar.Add(1, 0)
@@ -40,30 +40,30 @@ func (r *report) add(e migrate.Event) {
 		}
 	case migrate.Leave, migrate.Fail:
 		if e.Action == migrate.Fail {
-			r.refused++
+			r.rejected++
 		}
-		alike := e.Kind + ": " + e.Reason
-		if r.left[alike]++; r.brief && r.left[alike] > maxAlike {
+		group := e.Kind + ": " + e.Reason
+		if r.skipped[group]++; r.brief && r.skipped[group] > maxListedPerReason {
 			return
 		}
 	}
-	r.write(e)
+	r.writeEvent(e)
 }
 
-func (r *report) write(e migrate.Event) {
+func (r *eventReporter) writeEvent(e migrate.Event) {
 	if err := cmp.Or(r.sink.Add(e), r.sink.Flush()); r.err == nil {
 		r.err = err
 	}
 }
 
-// summary writes what a brief report has counted.
-func (r *report) summary() error {
+// writeSummary writes what a brief report has counted.
+func (r *eventReporter) writeSummary() error {
 	if !r.brief {
 		return r.err
 	}
-	for _, alike := range slices.Sorted(maps.Keys(r.left)) {
-		if n := r.left[alike] - maxAlike; n > 0 {
-			r.write(migrate.Event{Reason: fmt.Sprintf("and %d more of kind %s (-v lists all)", n, alike)})
+	for _, group := range slices.Sorted(maps.Keys(r.skipped)) {
+		if n := r.skipped[group] - maxListedPerReason; n > 0 {
+			r.writeEvent(migrate.Event{Reason: fmt.Sprintf("and %d more of kind %s (-v lists all)", n, group)})
 		}
 	}
 	all := 0
@@ -73,16 +73,16 @@ func (r *report) summary() error {
 		parts = append(parts, fmt.Sprintf("%s %d", kind, r.copied[kind]))
 	}
 	text := "Nothing to copy: the new cluster has everything"
-	if len(r.left) > 0 {
+	if len(r.skipped) > 0 {
 		text = "Nothing to copy, but the objects above were left: the clusters differ in them"
 	}
 	if all > 0 {
 		text = fmt.Sprintf("%s %s: %s", r.verb, cli.Count(all, "object", "objects"), strings.Join(parts, ", "))
 	}
-	r.write(migrate.Event{Reason: text})
-	r.copied, r.left = nil, map[string]int{}
+	r.writeEvent(migrate.Event{Reason: text})
+	r.copied, r.skipped = nil, map[string]int{}
 	return r.err
 }
 
-// close writes the summary and ends the output.
-func (r *report) close() error { return cmp.Or(r.summary(), r.sink.Close()) }
+// close writes the summary and closes the output.
+func (r *eventReporter) close() error { return cmp.Or(r.writeSummary(), r.sink.Close()) }
