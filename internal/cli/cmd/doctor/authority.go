@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// roots is the response of /v1/connect/ca/roots.
-type roots struct {
+// caRoots is the response of /v1/connect/ca/roots.
+type caRoots struct {
 	ActiveRootID, TrustDomain string
 	Roots                     []struct {
 		ID, Name, SigningKeyID string
@@ -24,35 +24,35 @@ type roots struct {
 
 const pathRoots = "/v1/connect/ca/roots?stale"
 
-// authority is the certificate authority of the datacenter.
-type authority struct {
-	roots
+// caState is the state of the datacenter's CA.
+type caState struct {
+	caRoots
 	datacenter, primary string
-	// there are the roots of the primary datacenter, if that is another one; unreachable is the reason
-	// why they are unknown.
-	there       *roots
-	unreachable error
+	// primaryRoots holds the primary datacenter's roots if this is a secondary; primaryErr is why they could not be
+	// read.
+	primaryRoots *caRoots
+	primaryErr   error
 }
 
-// readAuthority returns nil if Connect is disabled: then there is no certificate that could expire.
-func (o *options) readAuthority(ctx context.Context, v *view) *authority {
-	a := &authority{datacenter: v.self.Config.Datacenter, primary: v.self.Config.PrimaryDatacenter}
-	if _, err := o.get(ctx, v, pathRoots, &a.roots); err != nil {
+// readCAState returns nil if Connect is disabled, in which case no certificate can expire.
+func (o *options) readCAState(ctx context.Context, v *agentView) *caState {
+	a := &caState{datacenter: v.self.Config.Datacenter, primary: v.self.Config.PrimaryDatacenter}
+	if _, err := o.getJSON(ctx, v, pathRoots, &a.caRoots); err != nil {
 		return nil
 	}
-	if a.secondary() {
-		there := new(roots)
-		if _, a.unreachable = o.get(ctx, v, pathRoots+"&"+url.Values{"dc": {a.primary}}.Encode(), there); a.unreachable == nil {
-			a.there = there
+	if a.isSecondary() {
+		primaryRoots := new(caRoots)
+		if _, a.primaryErr = o.getJSON(ctx, v, pathRoots+"&"+url.Values{"dc": {a.primary}}.Encode(), primaryRoots); a.primaryErr == nil {
+			a.primaryRoots = primaryRoots
 		}
 	}
 	return a
 }
 
-func (a *authority) secondary() bool { return a.primary != "" && a.primary != a.datacenter }
+func (a *caState) isSecondary() bool { return a.primary != "" && a.primary != a.datacenter }
 
-// intermediate returns the certificate that signs leaves in a secondary datacenter, or nil.
-func (a *authority) intermediate() *x509.Certificate {
+// signingIntermediate returns the certificate that signs leaf certificates in a secondary datacenter, or nil.
+func (a *caState) signingIntermediate() *x509.Certificate {
 	for _, r := range a.Roots {
 		for _, text := range r.IntermediateCerts {
 			block, _ := pem.Decode([]byte(text))
@@ -68,34 +68,33 @@ func (a *authority) intermediate() *x509.Certificate {
 	return nil
 }
 
-func checkAuthority(c *cluster) []finding {
-	a := c.authority
+func checkCA(c *clusterState) []finding {
+	a := c.ca
 	if a == nil {
 		return nil
 	}
 	var list []finding
 	fix := "Rotate it: `ctl connect ca rotate`, docs/how-to/rotate-the-root.md."
-	if a.secondary() {
-		if !c.datacenters.isSuspended(a.datacenter, a.primary) { // which has its own finding
+	if a.isSecondary() {
+		if !c.datacenters.isSuspended(a.datacenter, a.primary) { // suspension has its own finding
 			list = a.checkSecondary(c.now)
 		}
 		fix = "Rotate it in the primary datacenter: `ctl connect ca rotate -datacenter " + a.primary + "`, docs/how-to/rotate-the-root.md."
 	}
 	for _, root := range a.Roots {
 		if left := root.NotAfter.Sub(c.now); root.Active && !root.NotAfter.IsZero() && left < expirySoon {
-			list = append(list, expiring(left, expiryUrgent, "root", "The active root certificate of Connect", fmt.Sprintf("%q ends at %s", root.Name, root.NotAfter.UTC().Format(time.RFC3339)), fix))
+			list = append(list, certExpiryFinding(left, expiryUrgent, "root", "The active root certificate of Connect", fmt.Sprintf("%q ends at %s", root.Name, root.NotAfter.UTC().Format(time.RFC3339)), fix))
 		}
 	}
 	return list
 }
 
-// checkSecondary reports why a secondary datacenter does not sign certificates that the others accept, or
-// soon will not.
-func (a *authority) checkSecondary(now time.Time) []finding {
+// checkSecondary reports why a secondary datacenter cannot sign certificates that the others accept, now or soon.
+func (a *caState) checkSecondary(now time.Time) []finding {
 	fix := fmt.Sprintf("Join the servers to those of %s (retry_join_wan), or restore the connection to them (8300/tcp). With access control, the servers need a replication token with operator = \"write\" (acl.tokens.replication). `ctl monitor` on the leader shows the reason.", a.primary)
 	var evidence []string
-	if a.unreachable != nil {
-		evidence = append(evidence, fmt.Sprintf("a request to %s fails: %v", a.primary, a.unreachable))
+	if a.primaryErr != nil {
+		evidence = append(evidence, fmt.Sprintf("a request to %s fails: %v", a.primary, a.primaryErr))
 	}
 	if a.ActiveRootID == "" {
 		return []finding{{
@@ -103,17 +102,17 @@ func (a *authority) checkSecondary(now time.Time) []finding {
 			append(evidence, "/v1/connect/ca/roots lists no active root"), fix,
 		}}
 	}
-	if a.there != nil && a.there.ActiveRootID != a.ActiveRootID {
+	if a.primaryRoots != nil && a.primaryRoots.ActiveRootID != a.ActiveRootID {
 		return []finding{{
 			warning, "certificate", a.datacenter, fmt.Sprintf("%s and the primary datacenter %s have different root certificates: their services may not be able to verify each other.", a.datacenter, a.primary),
 			[]string{
 				fmt.Sprintf("active root of %s: %s, trust domain %s", a.datacenter, a.ActiveRootID, a.TrustDomain),
-				fmt.Sprintf("active root of %s: %s, trust domain %s", a.primary, a.there.ActiveRootID, a.there.TrustDomain),
+				fmt.Sprintf("active root of %s: %s, trust domain %s", a.primary, a.primaryRoots.ActiveRootID, a.primaryRoots.TrustDomain),
 			},
 			"After a rotation this resolves within seconds. If it persists: " + lowerFirst(fix),
 		}}
 	}
-	cert := a.intermediate()
+	cert := a.signingIntermediate()
 	if cert == nil {
 		return nil
 	}
@@ -124,9 +123,9 @@ func (a *authority) checkSecondary(now time.Time) []finding {
 			"Synchronize the clocks of the servers in " + a.primary + " and " + a.datacenter + ". It is then renewed within five minutes.",
 		}}
 	}
-	// It is renewed after half of its validity.
+	// The intermediate is renewed halfway through its validity.
 	if left := cert.NotAfter.Sub(now); left < cert.NotAfter.Sub(cert.NotBefore)/3 {
-		f := expiring(left, expiryUrgent, a.datacenter, "The intermediate certificate of "+a.datacenter, "it ends at "+cert.NotAfter.UTC().Format(time.RFC3339)+" and was not renewed in time", fix)
+		f := certExpiryFinding(left, expiryUrgent, a.datacenter, "The intermediate certificate of "+a.datacenter, "it ends at "+cert.NotAfter.UTC().Format(time.RFC3339)+" and was not renewed in time", fix)
 		f.Evidence = slices.Concat(f.Evidence, evidence)
 		return []finding{f}
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-// secondaryRoots returns the roots of a datacenter whose intermediate is valid for a year, and for left from now
-// on.
+// secondaryRoots returns the roots of a datacenter whose intermediate has a lifetime of one year and expires after
+// left.
 func secondaryRoots(t *testing.T, active string, left time.Duration) clitest.Answer {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -37,11 +37,11 @@ func secondaryRoots(t *testing.T, active string, left time.Duration) clitest.Ans
 	return clitest.Answer{Body: fmt.Sprintf(`{"ActiveRootID":%q,"TrustDomain":"t.consul","Roots":[{"ID":%[1]q,"SigningKeyID":"ab:01","Active":true,"NotAfter":"2090-01-01T00:00:00Z","IntermediateCerts":[%s]}]}`, active, text)}
 }
 
-func TestAuthorityOfASecondaryDatacenter(t *testing.T) {
+func TestSecondaryDatacenterCA(t *testing.T) {
 	const primaryURL = rootsURL + "&dc=dc0"
-	there := clitest.Answer{Body: `{"ActiveRootID":"r1","TrustDomain":"t.consul","Roots":[]}`}
-	away := clitest.Answer{Status: 500, Body: "Remote DC has no server currently reachable"}
-	self := selfOf("s1", "", "true")
+	primaryRoots := clitest.Answer{Body: `{"ActiveRootID":"r1","TrustDomain":"t.consul","Roots":[]}`}
+	unreachable := clitest.Answer{Status: 500, Body: "Remote DC has no server currently reachable"}
+	self := selfResponse("s1", "", "true")
 	self.Body = strings.Replace(self.Body, `"NodeName"`, `"PrimaryDatacenter":"dc0","NodeName"`, 1)
 	for _, c := range []struct {
 		name          string
@@ -49,20 +49,20 @@ func TestAuthorityOfASecondaryDatacenter(t *testing.T) {
 		found         string
 		evidence, fix string
 	}{
-		{"the same root", secondaryRoots(t, "r1", 300*day), there, "", "", ""},
-		{"the primary datacenter is unreachable", secondaryRoots(t, "r1", 200*day), away, "", "", ""},
+		{"the same root", secondaryRoots(t, "r1", 300*day), primaryRoots, "", "", ""},
+		{"the primary datacenter is unreachable", secondaryRoots(t, "r1", 200*day), unreachable, "", "", ""},
 		{
-			"no intermediate yet", clitest.Answer{Body: `{"ActiveRootID":"","Roots":[]}`}, away,
+			"no intermediate yet", clitest.Answer{Body: `{"ActiveRootID":"","Roots":[]}`}, unreachable,
 			"warning certificate/dc1", "a request to dc0 fails: Unexpected response code: 500 (Remote DC has no server", "replication token",
 		},
-		{"an intermediate that is not renewed", secondaryRoots(t, "r1", 100*day), away, "warning certificate/dc1", "was not renewed in time", "8300/tcp"},
-		{"an expired intermediate", secondaryRoots(t, "r1", -day), there, "critical certificate/dc1", "was not renewed in time", "8300/tcp"},
-		{"an intermediate that is not valid yet", secondaryRoots(t, "r1", 700*day), there, "warning certificate/dc1", "it is valid from", "Synchronize the clocks"},
-		{"another root", secondaryRoots(t, "r2", 300*day), there, "warning certificate/dc1", "active root of dc0: r1", "After a rotation"},
+		{"an intermediate that is not renewed", secondaryRoots(t, "r1", 100*day), unreachable, "warning certificate/dc1", "was not renewed in time", "8300/tcp"},
+		{"an expired intermediate", secondaryRoots(t, "r1", -day), primaryRoots, "critical certificate/dc1", "was not renewed in time", "8300/tcp"},
+		{"an intermediate that is not valid yet", secondaryRoots(t, "r1", 700*day), primaryRoots, "warning certificate/dc1", "it is valid from", "Synchronize the clocks"},
+		{"another root", secondaryRoots(t, "r2", 300*day), primaryRoots, "warning certificate/dc1", "active root of dc0: r1", "After a rotation"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, _ := seek(t, healthy(answers{selfURL: self, rootsURL: c.here, primaryURL: c.primary}))
-			if got := r.found(); got != c.found {
+			r, _ := runDoctor(t, healthyResponses(responses{selfURL: self, rootsURL: c.here, primaryURL: c.primary}))
+			if got := r.findingNames(); got != c.found {
 				t.Fatalf("findings %q, want %q", got, c.found)
 			}
 			if c.found == "" {

@@ -5,28 +5,28 @@ import (
 	"fmt"
 )
 
-// blockedRegistration is an element of the response of /v1/ctl/blocked.
+// blockedRegistration is an element of the /v1/ctl/blocked response.
 type blockedRegistration struct {
 	Node, ServiceID, CheckID string
 	Reason                   string
 	OutOfSync                bool
 }
 
-// checkBlocked reports the agents that cannot sync, and the services and node checks that their agent cannot update in the catalog.
-func checkBlocked(c *cluster) []finding {
+// checkBlockedRegistrations reports the agents that cannot sync, and the services and node checks that their agent cannot update in the catalog.
+func checkBlockedRegistrations(c *clusterState) []finding {
 	var list []finding
-	for _, v := range c.ok() {
-		index := map[string]int{} // in list, by subject
+	for _, v := range c.reachableViews() {
+		index := map[string]int{} // position in list, by subject
 		for _, b := range v.blocked {
 			if b.Node != "" {
 				list = append(list, finding{
 					Severity: warning,
 					Check:    "sync",
-					Subject:  v.node(),
-					Summary:  fmt.Sprintf("The agent on %s cannot sync its node with the catalog.", v.node()),
-					Evidence: []string{v.node() + ": " + b.Reason},
+					Subject:  v.nodeName(),
+					Summary:  fmt.Sprintf("The agent on %s cannot sync its node with the catalog.", v.nodeName()),
+					Evidence: []string{v.nodeName() + ": " + b.Reason},
 					Fix: fmt.Sprintf("If the agent token is denied, create one with `ctl acl token create -node-identity %s:%s` and set it on that agent "+
-						"with `ctl acl set-agent-token agent`. If another agent has the same name, change node_name.", v.node(), v.self.Config.Datacenter),
+						"with `ctl acl set-agent-token agent`. If another agent has the same name, change node_name.", v.nodeName(), v.self.Config.Datacenter),
 				})
 				continue
 			}
@@ -34,17 +34,17 @@ func checkBlocked(c *cluster) []finding {
 			if b.ServiceID == "" {
 				what = "check " + b.CheckID
 			}
-			evidence := fmt.Sprintf("%s: the token of %s is denied: %s", v.node(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
+			evidence := fmt.Sprintf("%s: the token of %s is denied: %s", v.nodeName(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
 			if b.OutOfSync {
-				evidence = fmt.Sprintf("%s: the catalog rejected the last change of %s: %s", v.node(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
+				evidence = fmt.Sprintf("%s: the catalog rejected the last change of %s: %s", v.nodeName(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
 			}
 			if _, found := index[what]; !found {
 				index[what] = len(list)
 				list = append(list, finding{
 					Severity: warning,
 					Check:    "sync",
-					Subject:  v.node() + "/" + cmp.Or(b.ServiceID, b.CheckID),
-					Summary:  fmt.Sprintf("The agent on %s cannot update the %s in the catalog.", v.node(), what),
+					Subject:  v.nodeName() + "/" + cmp.Or(b.ServiceID, b.CheckID),
+					Summary:  fmt.Sprintf("The agent on %s cannot update the %s in the catalog.", v.nodeName(), what),
 					Fix: "Register it again with a valid token that has write permission for it, or deregister it. " +
 						"The agent's own token needs node:write to deregister it and to report its failures.",
 				})

@@ -13,23 +13,23 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// Status of members, as numbered by Serf.
+// Serf member status codes.
 const (
 	statusAlive  = 1
 	statusFailed = 4
 )
 
-// checks lists all checks, in the order of the report.
-var checks = []func(*cluster) []finding{
-	checkOutsiders, checkAgents, checkLeader, checkKeys, checkNames, checkSize, checkStalePeers, checkMembers, checkServers, checkReach, checkGossip, checkJoin, checkVersions,
-	checkClocks, plainGossip.find, checkScripts, plainHTTP.find, checkBrowsers, unverifiedRPC.find, unverifiedHTTPS.find, checkCertificates, checkDisks,
-	checkServices, checkBlocked, checkSubsets, checkSnapshots, checkDatacenters, checkPeerings,
+// allChecks lists the checks in report order.
+var allChecks = []func(*clusterState) []finding{
+	checkIsolatedAgents, checkAgents, checkLeader, checkGossipKeys, checkNameConflicts, checkServerCount, checkStalePeers, checkMembers, checkServers, checkGossipConnectivity, checkMembershipAgreement, checkJoin, checkVersions,
+	checkClocks, plainGossip.findExposedAgents, checkRemoteScriptChecks, plainHTTP.findExposedAgents, checkBrowserAccess, unverifiedRPC.findExposedAgents, unverifiedHTTPS.findExposedAgents, checkCertificates, checkDisks,
+	checkServices, checkBlockedRegistrations, checkSubsets, checkSnapshots, checkDatacenters, checkPeerings,
 }
 
-func checkAgents(c *cluster) []finding {
+func checkAgents(c *clusterState) []finding {
 	var list []finding
 	for _, v := range c.views {
-		if v.err != nil && v.named {
+		if v.err != nil && v.explicit {
 			list = append(list, finding{
 				warning, "agent", v.address, "The agent at " + v.address + " could not be queried.", []string{v.err.Error()},
 				"Start it, or remove the address from -addr or from the context (`ctl context show`).",
@@ -39,26 +39,26 @@ func checkAgents(c *cluster) []finding {
 	return list
 }
 
-func checkLeader(c *cluster) []finding {
-	if len(c.home()) == 0 {
-		return nil // all are cut off, which is reported separately
+func checkLeader(c *clusterState) []finding {
+	if len(c.localDCViews()) == 0 {
+		return nil // all agents are excluded, which is reported separately
 	}
 	leaders := map[string][]string{}
 	var without []string
 	unexplained := 0
-	for _, v := range c.home() {
+	for _, v := range c.localDCViews() {
 		switch {
 		case v.leaderErr != nil:
-			without = append(without, fmt.Sprintf("%s cannot report the leader: %v", v.where(), v.leaderErr))
+			without = append(without, fmt.Sprintf("%s cannot report the leader: %v", v.nameAndAddress(), v.leaderErr))
 		case v.leader == "":
-			without = append(without, v.where()+" knows no leader")
-		case c.lost(): // the agent does not know yet that the leader has ended or lost the others
-			without = append(without, fmt.Sprintf("%s still reports the leader %s", v.where(), v.leader))
+			without = append(without, v.nameAndAddress()+" knows no leader")
+		case c.hasLostQuorum(): // the agent does not know yet that the leader has exited or lost its quorum
+			without = append(without, fmt.Sprintf("%s still reports the leader %s", v.nameAndAddress(), v.leader))
 		default:
-			leaders[v.leader] = append(leaders[v.leader], v.where())
+			leaders[v.leader] = append(leaders[v.leader], v.nameAndAddress())
 			continue
 		}
-		if !v.stuck() {
+		if !v.isServerWithDiskError() {
 			unexplained++
 		}
 	}
@@ -79,33 +79,33 @@ func checkLeader(c *cluster) []finding {
 		}}
 	case len(leaders) == 1:
 		return nil
-	case !slices.ContainsFunc(c.home(), func(v *view) bool { return !v.cutOff() || v.filtered || len(v.members) > 1 }):
+	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientWithoutServer() || v.filtered || len(v.members) > 1 }):
 		return []finding{{
-			critical, "join", c.home()[0].node(), c.home()[0].node() + " has not joined a cluster, so it knows no server.", without,
+			critical, "join", c.localDCViews()[0].nodeName(), c.localDCViews()[0].nodeName() + " has not joined a cluster, so it knows no server.", without,
 			"Run `ctl join ADDRESS` with the address of any member, and add the servers to retry_join so that it joins after a restart.",
 		}}
-	case !slices.ContainsFunc(c.home(), func(v *view) bool { return !v.cutOff() }):
+	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientWithoutServer() }):
 		return []finding{{
 			critical, "leader", "", "No server answers the agents that were queried, so the state of the cluster is unknown.", without,
 			"Restore their connections to the servers: gossip (8301) and server RPC (8300). To see the state of the cluster, query a server (-addr).",
 		}}
 	}
-	return []finding{c.leaderless(without)}
+	return []finding{c.diagnoseNoLeader(without)}
 }
 
-// leaderless returns the reason why there is no leader, as far as it is known.
-func (c *cluster) leaderless(evidence []string) finding {
+// diagnoseNoLeader explains why there is no leader, as far as that is known.
+func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 	f := finding{Severity: critical, Check: "leader", Summary: "The cluster has no leader.", Evidence: evidence}
 	if c.servers == nil || len(c.servers.Raft) == 0 {
 		servers, expect := 0, ""
-		for _, m := range c.home()[0].members {
+		for _, m := range c.localDCViews()[0].members {
 			if m.Tags["role"] == "consul" && m.Status == statusAlive {
 				servers++
 				expect = max(expect, m.Tags["expect"])
 			}
 		}
-		if !c.home()[0].filtered {
-			f.Evidence = append(f.Evidence, fmt.Sprintf("%s sees %d live servers", c.home()[0].where(), servers))
+		if !c.localDCViews()[0].filtered {
+			f.Evidence = append(f.Evidence, fmt.Sprintf("%s sees %d live servers", c.localDCViews()[0].nameAndAddress(), servers))
 		}
 		if expect != "" {
 			f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
@@ -116,16 +116,16 @@ func (c *cluster) leaderless(evidence []string) finding {
 	voters, alive, need := c.servers.Voters, c.servers.Alive, c.servers.QuorumSize()
 	var missing []string
 	for _, s := range c.servers.Missing {
-		m := c.member(s)
-		switch ended := c.ended[nameOf(s, m)]; {
+		m := c.memberForPeer(s)
+		switch exitEvidence := c.exited[peerName(s, m)]; {
 		case m == nil && c.raftFrom.filtered:
-			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers", nameOf(s, m), s.Address))
-		case !living(m):
-			missing = append(missing, fmt.Sprintf("%s (%s) is %s according to %s", nameOf(s, m), s.Address, state(m), c.raftFrom.where()))
-		case ended != nil:
-			missing = append(missing, ended...)
+			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers", peerName(s, m), s.Address))
+		case !isAlive(m):
+			missing = append(missing, fmt.Sprintf("%s (%s) is %s according to %s", peerName(s, m), s.Address, memberStatusName(m), c.raftFrom.nameAndAddress()))
+		case exitEvidence != nil:
+			missing = append(missing, exitEvidence...)
 		default:
-			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers, although gossip reports it alive", nameOf(s, m), s.Address))
+			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers, although gossip reports it alive", peerName(s, m), s.Address))
 		}
 	}
 	if alive >= need {
@@ -136,8 +136,8 @@ func (c *cluster) leaderless(evidence []string) finding {
 	f.Check = "quorum"
 	f.Summary = fmt.Sprintf("No quorum: %d of %d voting servers alive, %d needed; writes are not possible.", alive, c.servers.Wanted, need)
 	f.Evidence = append(f.Evidence, missing...)
-	if from := c.raftFrom; !from.othersAlive() && len(from.joinFailures()) > 0 {
-		f.Fix = fmt.Sprintf("Check whether the other servers are running. If they are, correct retry_join of %s, or open the gossip port (8301, TCP and UDP) between them. Otherwise restart", from.node())
+	if from := c.raftFrom; !from.seesOtherLiveMembers() && len(from.joinFailures()) > 0 {
+		f.Fix = fmt.Sprintf("Check whether the other servers are running. If they are, correct retry_join of %s, or open the gossip port (8301, TCP and UDP) between them. Otherwise restart", from.nodeName())
 	} else {
 		f.Fix = "Start"
 	}
@@ -145,18 +145,18 @@ func (c *cluster) leaderless(evidence []string) finding {
 	return f
 }
 
-// restoreQuorum is the advice for a lost server while there is no leader.
-const restoreQuorum = "restore the quorum first, as described in docs/how-to/recover.md: only a leader can remove a Raft peer"
+// restoreQuorumAdvice is the advice for a lost server while there is no leader.
+const restoreQuorumAdvice = "restore the quorum first, as described in docs/how-to/recover.md: only a leader can remove a Raft peer"
 
-// hasLeader reports whether the servers, which must be known, have a leader.
-func (c *cluster) hasLeader() bool {
-	return (c.raftFrom.leader != "" || c.servers.Leader != nil) && !c.lost()
+// hasLeader reports whether the cluster has a leader. c.servers must not be nil.
+func (c *clusterState) hasLeader() bool {
+	return (c.raftFrom.leader != "" || c.servers.Leader != nil) && !c.hasLostQuorum()
 }
 
-func living(m *api.AgentMember) bool { return m != nil && m.Status == statusAlive }
+func isAlive(m *api.AgentMember) bool { return m != nil && m.Status == statusAlive }
 
-// member returns the member that belongs to a Raft peer, or nil.
-func (c *cluster) member(s *health.Server) *api.AgentMember {
+// memberForPeer returns the member that corresponds to a Raft peer, or nil.
+func (c *clusterState) memberForPeer(s *health.Server) *api.AgentMember {
 	var byAddress *api.AgentMember
 	for _, m := range c.raftFrom.members {
 		if m.Tags["role"] != "consul" {
@@ -172,21 +172,20 @@ func (c *cluster) member(s *health.Server) *api.AgentMember {
 	return byAddress
 }
 
-// raftID returns a server's id in Raft: its node id, unless it has a tag with another one.
+// raftID returns a server's Raft ID: its raft_id tag if set, otherwise its node ID.
 func raftID(m *api.AgentMember) string { return cmp.Or(m.Tags["raft_id"], m.Tags["id"]) }
 
-// successor returns the running server at the address of a Raft peer that is no longer a member, or
-// nil.
-func (c *cluster) successor(s *health.Server) *api.AgentMember {
+// replacementForPeer returns the live server at the address of a Raft peer that is no longer a member, or nil.
+func (c *clusterState) replacementForPeer(s *health.Server) *api.AgentMember {
 	for _, m := range c.raftFrom.members {
-		if m.Tags["role"] == "consul" && living(m) && net.JoinHostPort(m.Addr, m.Tags["port"]) == s.Address {
+		if m.Tags["role"] == "consul" && isAlive(m) && net.JoinHostPort(m.Addr, m.Tags["port"]) == s.Address {
 			return m
 		}
 	}
 	return nil
 }
 
-func nameOf(s *health.Server, m *api.AgentMember) string {
+func peerName(s *health.Server, m *api.AgentMember) string {
 	switch {
 	case m != nil:
 		return m.Name
@@ -197,7 +196,7 @@ func nameOf(s *health.Server, m *api.AgentMember) string {
 	}
 }
 
-func state(m *api.AgentMember) string {
+func memberStatusName(m *api.AgentMember) string {
 	if m == nil {
 		return "no member"
 	}
@@ -209,17 +208,17 @@ func state(m *api.AgentMember) string {
 
 // checkStalePeers finds Raft peers that no longer exist: they count towards the quorum but never
 // vote. A failed member may return; checkMembers reports it.
-func checkStalePeers(c *cluster) []finding {
+func checkStalePeers(c *clusterState) []finding {
 	if c.servers == nil {
 		return nil
 	}
 	var list []finding
 	for _, s := range c.servers.Raft {
-		m := c.member(s)
+		m := c.memberForPeer(s)
 		if m != nil && (m.Status == statusAlive || m.Status == statusFailed) || m == nil && c.raftFrom.filtered {
 			continue
 		}
-		if by := c.successor(s); m == nil && by != nil {
+		if by := c.replacementForPeer(s); m == nil && by != nil {
 			list = append(list, finding{
 				warning, "stale-peer", by.Name, fmt.Sprintf("%s was replaced: the new server is joining Raft, and the old peer still counts towards the quorum.", by.Name),
 				[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("the server there now has id %s", raftID(by))},
@@ -229,24 +228,24 @@ func checkStalePeers(c *cluster) []finding {
 		}
 		fix := "If it is running, it cannot join: check its gossip key and the gossip port (8301). If it is permanently lost"
 		if c.hasLeader() {
-			fix += ", remove it: " + removePeer(s.ID)
+			fix += ", remove it: " + removePeerAdvice(s.ID)
 		} else {
-			fix += ", " + restoreQuorum
+			fix += ", " + restoreQuorumAdvice
 		}
 		list = append(list, finding{
-			warning, "stale-peer", nameOf(s, m), fmt.Sprintf("%s is a Raft peer, but no running server: it counts towards the quorum and never votes.", nameOf(s, m)),
-			[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("it is %s according to %s", state(m), c.raftFrom.where())},
+			warning, "stale-peer", peerName(s, m), fmt.Sprintf("%s is a Raft peer, but no running server: it counts towards the quorum and never votes.", peerName(s, m)),
+			[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("it is %s according to %s", memberStatusName(m), c.raftFrom.nameAndAddress())},
 			fix + ".",
 		})
 	}
 	return list
 }
 
-func checkMembers(c *cluster) []finding {
+func checkMembers(c *clusterState) []finding {
 	var list []finding
-	for _, o := range c.opinions {
-		ended := c.ended[o.member.Name]
-		if ended == nil && (len(o.failed) == 0 || o.split()) || c.keptOut(o.member.Addr) != nil {
+	for _, o := range c.memberReports {
+		exitEvidence := c.exited[o.member.Name]
+		if exitEvidence == nil && (len(o.failed) == 0 || o.hasDisagreement()) || c.keyMismatchAt(o.member.Addr) != nil {
 			continue
 		}
 		m := o.member
@@ -254,12 +253,12 @@ func checkMembers(c *cluster) []finding {
 			Severity: warning, Check: "member", Subject: m.Name, Summary: fmt.Sprintf("The client %s has failed.", m.Name),
 			Fix: fmt.Sprintf("Restart the agent on %s, or restore its network connection (gossip port 8301, TCP and UDP); if it crashed, the end of its log shows the reason. If it is permanently lost: `ctl force-leave %s`", m.Name, m.Name),
 		}
-		if ended != nil {
+		if exitEvidence != nil {
 			f.Fix = fmt.Sprintf("Restart the agent on %s; the end of its log shows why it ended. If it is permanently lost: `ctl force-leave %s`", m.Name, m.Name)
 		}
-		f.Evidence = slices.Clone(ended)
+		f.Evidence = slices.Clone(exitEvidence)
 		for _, v := range o.failed {
-			f.Evidence = append(f.Evidence, fmt.Sprintf("%s reports %s (%s) as failed", v.where(), m.Name, m.Addr))
+			f.Evidence = append(f.Evidence, fmt.Sprintf("%s reports %s (%s) as failed", v.nameAndAddress(), m.Name, m.Addr))
 		}
 		if m.Tags["role"] == "consul" {
 			f.Summary = fmt.Sprintf("The server %s has failed.", m.Name)
@@ -276,9 +275,9 @@ func checkMembers(c *cluster) []finding {
 			if id := raftID(m); id != "" && c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *health.Server) bool { return s.ID == id }) {
 				f.Evidence = append(f.Evidence, "it is still a Raft peer and counts towards the quorum")
 				if c.hasLeader() {
-					f.Fix += ", and if it remains a Raft peer " + removePeer(id)
+					f.Fix += ", and if it remains a Raft peer " + removePeerAdvice(id)
 				} else {
-					f.Fix = fmt.Sprintf("Restart the agent on %s with its data directory, or restore its network connection. If it is permanently lost, %s", m.Name, restoreQuorum)
+					f.Fix = fmt.Sprintf("Restart the agent on %s with its data directory, or restore its network connection. If it is permanently lost, %s", m.Name, restoreQuorumAdvice)
 				}
 			}
 		}
@@ -292,25 +291,25 @@ func checkMembers(c *cluster) []finding {
 	return list
 }
 
-// Limits up to which a server that autopilot calls unhealthy still keeps up with the leader.
+// Limits within which a server still keeps up with the leader, even if autopilot reports it as unhealthy.
 const (
-	// maxLate is the time without a message from the leader after which a server calls an election, by default.
-	maxLate = time.Second
-	// maxTrailing is autopilot's default limit for log entries that a healthy server may lack.
-	maxTrailing = 250
+	// maxLastContact is the default time without leader contact after which a server starts an election.
+	maxLastContact = time.Second
+	// maxTrailingLogs is autopilot's default limit on how many log entries a healthy server may trail by.
+	maxTrailingLogs = 250
 )
 
-// neverContact is shorter than the value that autopilot reports for a server without any contact.
-const neverContact = 10 * 365 * day
+// neverContactedThreshold is below the LastContact that autopilot reports for a server it has never contacted.
+const neverContactedThreshold = 10 * 365 * day
 
-// late reports whether a server is unhealthy only because one message from the leader was late. On a busy
-// machine that happens now and then, and the cluster does not suffer from it.
-func late(s, leader api.AutopilotServer) bool {
-	return s.LastContact != nil && s.LastContact.Duration() < maxLate &&
-		s.LastTerm == leader.LastTerm && leader.LastIndex <= s.LastIndex+maxTrailing
+// isOnlyHeartbeatLate reports whether a server is unhealthy only because one message from the leader was late. That
+// happens occasionally on a busy host and is harmless.
+func isOnlyHeartbeatLate(s, leader api.AutopilotServer) bool {
+	return s.LastContact != nil && s.LastContact.Duration() < maxLastContact &&
+		s.LastTerm == leader.LastTerm && leader.LastIndex <= s.LastIndex+maxTrailingLogs
 }
 
-func checkServers(c *cluster) []finding {
+func checkServers(c *clusterState) []finding {
 	if c.autopilot == nil {
 		return nil
 	}
@@ -318,13 +317,13 @@ func checkServers(c *cluster) []finding {
 	leader := c.autopilot.Servers[c.autopilot.Leader]
 	for _, id := range slices.Sorted(maps.Keys(c.autopilot.Servers)) {
 		s := c.autopilot.Servers[id]
-		if s.Healthy || s.NodeStatus != "alive" || c.ended[s.Name] != nil {
+		if s.Healthy || s.NodeStatus != "alive" || c.exited[s.Name] != nil {
 			continue // reported as a failed member
 		}
-		if v := c.view(s.Name); v != nil && v.stuck() {
+		if v := c.viewForNode(s.Name); v != nil && v.isServerWithDiskError() {
 			continue // reported by checkDisks
 		}
-		if late(s, leader) {
+		if isOnlyHeartbeatLate(s, leader) {
 			list = append(list, finding{
 				Severity: note, Check: "server", Subject: s.Name,
 				Summary:  fmt.Sprintf("The server %s heard from the leader later than autopilot's limit.", s.Name),
@@ -340,7 +339,7 @@ func checkServers(c *cluster) []finding {
 		}
 		switch {
 		case s.LastContact == nil:
-		case s.LastContact.Duration() > neverContact:
+		case s.LastContact.Duration() > neverContactedThreshold:
 			f.Evidence = append(f.Evidence, "the leader has had no contact with it")
 		default:
 			f.Evidence = append(f.Evidence, "last contact with the leader "+s.LastContact.String()+" ago")
@@ -354,9 +353,9 @@ func checkServers(c *cluster) []finding {
 	return list
 }
 
-func checkVersions(c *cluster) []finding {
+func checkVersions(c *clusterState) []finding {
 	builds := map[string][]string{}
-	from := c.ok()[0]
+	from := c.reachableViews()[0]
 	for _, m := range from.members {
 		if m.Status == statusAlive && m.Tags["build"] != "" {
 			builds[m.Tags["build"]] = append(builds[m.Tags["build"]], m.Name)

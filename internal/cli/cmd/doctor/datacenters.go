@@ -15,30 +15,30 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// datacenters are all datacenters; there are none if no agent reports them.
-type datacenters struct {
-	// known is the report of a server of this datacenter, and reports has those of the others, by name: connections may
-	// be blocked in one direction.
+// datacenterReports describes all datacenters. It is empty if no agent reports them.
+type datacenterReports struct {
+	// known is a local server's report, and reports holds those of the other datacenters, by name, because connections
+	// may be blocked in one direction.
 	known   []*health.Datacenter
 	reports map[string][]*health.Datacenter
 	err     error // reason why they are unknown
-	// suspended contains the sources that each datacenter no longer replicates, by the name of that datacenter.
-	suspended map[string][]foreignSource
+	// suspended maps each datacenter to the sources that it no longer replicates.
+	suspended map[string][]suspendedSource
 	unknown   []string // reasons why suspended may be incomplete
 }
 
 // readDatacenters reads the reports through the first agent that reaches a server.
-func (o *options) readDatacenters(ctx context.Context, views []*view) (d datacenters) {
-	i := slices.IndexFunc(views, func(v *view) bool { return !v.cutOff() })
+func (o *options) readDatacenters(ctx context.Context, views []*agentView) (d datacenterReports) {
+	i := slices.IndexFunc(views, func(v *agentView) bool { return !v.isClientWithoutServer() })
 	if i < 0 {
 		return d
 	}
-	_, err := o.get(ctx, views[i], health.DatacentersPath, &d.known)
-	if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusNotFound {
+	_, err := o.getJSON(ctx, views[i], health.DatacentersPath, &d.known)
+	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
 		return d // Consul's agents do not report them
 	}
 	d.err = err
-	d.suspended, d.unknown = o.readSuspended(ctx, views[i], d.known)
+	d.suspended, d.unknown = o.readSuspendedReplication(ctx, views[i], d.known)
 	d.reports = map[string][]*health.Datacenter{}
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -49,7 +49,7 @@ func (o *options) readDatacenters(ctx context.Context, views []*view) (d datacen
 		all.Go(func() {
 			var list []*health.Datacenter
 			// A datacenter with an older version, or where the token is not valid, reports nothing.
-			_, _ = o.get(ctx, views[i], health.DatacentersPath+"?"+url.Values{"dc": {to.Name}}.Encode(), &list)
+			_, _ = o.getJSON(ctx, views[i], health.DatacentersPath+"?"+url.Values{"dc": {to.Name}}.Encode(), &list)
 			mu.Lock()
 			defer mu.Unlock()
 			d.reports[to.Name] = list
@@ -59,40 +59,40 @@ func (o *options) readDatacenters(ctx context.Context, views []*view) (d datacen
 	return d
 }
 
-// checkDatacenters reports datacenters that are joined, but cannot be used.
-func checkDatacenters(c *cluster) []finding {
+// checkDatacenters reports WAN-federated datacenters that are unusable.
+func checkDatacenters(c *clusterState) []finding {
 	var list []finding
-	if len(c.home()) == 0 {
+	if len(c.localDCViews()) == 0 {
 		return nil
 	}
-	own := c.home()[0].self.Config.Datacenter
+	localDC := c.localDCViews()[0].self.Config.Datacenter
 	for _, d := range c.datacenters.known {
-		if d.Name == own {
+		if d.Name == localDC {
 			continue
 		}
-		if f := unreachable(own, d); f != nil {
+		if f := unreachableDCFinding(localDC, d); f != nil {
 			if d.RoundTrip == nil {
-				f.Evidence = append(f.Evidence, c.outdated(d.Name)...)
+				f.Evidence = append(f.Evidence, c.describeStaleReplicas(d.Name)...)
 			}
 			list = append(list, *f)
 		} else if d.RoundTrip != nil && d.Leader == "" {
 			list = append(list, finding{
-				warning, "datacenter", d.Name, "The datacenter " + d.Name + " has no leader.", []string{"according to its servers, asked by a server of " + own},
+				warning, "datacenter", d.Name, "The datacenter " + d.Name + " has no leader.", []string{"according to its servers, asked by a server of " + localDC},
 				"`ctl doctor -http-addr ADDRESS` with the address of one of its agents shows the reason.",
 			})
 		}
 		for _, back := range c.datacenters.reports[d.Name] {
-			if f := unreachable(d.Name, back); f != nil && back.Name == own {
+			if f := unreachableDCFinding(d.Name, back); f != nil && back.Name == localDC {
 				list = append(list, *f)
 			}
 		}
 	}
-	return slices.Concat(list, checkSuspended(c), checkCopies(c))
+	return slices.Concat(list, checkSuspendedReplication(c), checkReplicationLag(c))
 }
 
-// unreachable returns a finding if servers of from do not reach some servers of a datacenter, or nil.
-func unreachable(from string, to *health.Datacenter) *finding {
-	var members, ended []string
+// unreachableDCFinding returns a finding if the servers in from cannot reach some servers in to, or nil.
+func unreachableDCFinding(from string, to *health.Datacenter) *finding {
+	var members, down []string
 	for _, s := range to.Servers {
 		at := fmt.Sprintf("%s (%s)", s.Name, s.Address)
 		switch {
@@ -100,7 +100,7 @@ func unreachable(from string, to *health.Datacenter) *finding {
 		case s.Status == "alive":
 			members = append(members, at+" is alive according to gossip; a request from "+from+" fails: "+s.Error)
 		default:
-			ended = append(ended, at+" is "+s.Status)
+			down = append(down, at+" is "+s.Status)
 		}
 	}
 	switch {
@@ -109,53 +109,55 @@ func unreachable(from string, to *health.Datacenter) *finding {
 			warning, "datacenter", to.Name, fmt.Sprintf("%d of %d servers of %s are members of the WAN pool, but requests from %s do not reach them.", len(members), len(to.Servers), to.Name, from), members,
 			"Check that these servers are running. If so, requests use another port than gossip: open the server port (8300/tcp) between the servers of both datacenters. If an address above is private, set advertise_addr_wan on that server to one that the other datacenter reaches.",
 		}
-	case len(ended) == len(to.Servers) && len(ended) > 0:
+	case len(down) == len(to.Servers) && len(down) > 0:
 		return &finding{
-			warning, "datacenter", to.Name, fmt.Sprintf("No server of %s can be reached from %s.", to.Name, from), ended,
+			warning, "datacenter", to.Name, fmt.Sprintf("No server of %s can be reached from %s.", to.Name, from), down,
 			"Restore the connection to the datacenter. If it has lost its data, see docs/how-to/recover.md. If it was removed for good, remove each of its servers: `ctl force-leave -wan -prune NAME." + to.Name + "`.",
 		}
 	}
 	return nil
 }
 
-// staleCopy is the lag from which a copy of another datacenter is reported.
-const staleCopy = time.Minute
+// maxReplicationLag is the lag at which a replica of another datacenter's data is reported.
+const maxReplicationLag = time.Minute
 
-// outdated describes the copies of a datacenter's data that fail because it cannot be reached.
-func (c *cluster) outdated(from string) (list []string) {
+// describeStaleReplicas describes the replicas that are failing because their source datacenter is unreachable.
+func (c *clusterState) describeStaleReplicas(from string) (list []string) {
 	for _, d := range c.datacenters.known {
-		for _, copied := range d.Copies {
-			if copied.From == from && copied.Error != "" {
-				list = append(list, fmt.Sprintf("the copy of %s in %s is %v old", copied.What, d.Name, age(copied.Lag)))
+		for _, replica := range d.Copies {
+			if replica.From == from && replica.Error != "" {
+				list = append(list, fmt.Sprintf("the copy of %s in %s is %v old", replica.What, d.Name, secondsToDuration(replica.Lag)))
 			}
 		}
 	}
 	return list
 }
 
-func age(s float64) time.Duration { return time.Duration(s * float64(time.Second)).Round(time.Second) }
+func secondsToDuration(s float64) time.Duration {
+	return time.Duration(s * float64(time.Second)).Round(time.Second)
+}
 
-// checkCopies reports copies of other datacenters' data that fail or lag behind, unless their source cannot be reached.
-func checkCopies(c *cluster) []finding {
+// checkReplicationLag reports replication that is failing or lagging, unless its source is unreachable.
+func checkReplicationLag(c *clusterState) []finding {
 	var list []finding
-	away := map[string]bool{}
+	unreachable := map[string]bool{}
 	for _, d := range c.datacenters.known {
-		away[d.Name] = d.RoundTrip == nil
+		unreachable[d.Name] = d.RoundTrip == nil
 	}
 	for _, d := range c.datacenters.known {
-		for _, copied := range d.Copies {
-			lag := age(copied.Lag)
-			if away[copied.From] || c.datacenters.isSuspended(d.Name, copied.From) || copied.Error == "" && lag < staleCopy {
+		for _, replica := range d.Copies {
+			lag := secondsToDuration(replica.Lag)
+			if unreachable[replica.From] || c.datacenters.isSuspended(d.Name, replica.From) || replica.Error == "" && lag < maxReplicationLag {
 				continue
 			}
 			f := finding{
-				Severity: warning, Check: "copy", Subject: d.Name + "/" + copied.What,
-				Summary:  fmt.Sprintf("The copy of %s in %s may differ from %s.", copied.What, d.Name, copied.From),
+				Severity: warning, Check: "copy", Subject: d.Name + "/" + replica.What,
+				Summary:  fmt.Sprintf("The copy of %s in %s may differ from %s.", replica.What, d.Name, replica.From),
 				Evidence: []string{fmt.Sprintf("the leader of %s reports a lag of %v", d.Name, lag)},
 				Fix:      "The log of that leader shows the reason (`ctl monitor`). It retries by itself; if ACLs deny it, set a valid acl.tokens.replication, or the mirror's token.",
 			}
-			if copied.Error != "" {
-				f.Evidence = append(f.Evidence, copied.Error)
+			if replica.Error != "" {
+				f.Evidence = append(f.Evidence, replica.Error)
 			}
 			list = append(list, f)
 		}
@@ -163,28 +165,28 @@ func checkCopies(c *cluster) []finding {
 	return list
 }
 
-// otherDatacenters describes the datacenters in a line; it is empty if there is only one.
-func (c *cluster) otherDatacenters() string {
+// summarizeDatacenters describes the datacenters in one line, or returns "" if there is only one.
+func (c *clusterState) summarizeDatacenters() string {
 	if len(c.datacenters.known) < 2 {
 		return ""
 	}
 	var all []string
 	for _, d := range c.datacenters.known {
-		all = append(all, distance(d))
+		all = append(all, describeDatacenter(d))
 	}
 	return strings.Join(all, ", ")
 }
 
-// distance describes how a datacenter answers.
-func distance(d *health.Datacenter) string {
+// describeDatacenter formats a datacenter's round-trip time and how many of its servers respond.
+func describeDatacenter(d *health.Datacenter) string {
 	if d.RoundTrip == nil {
 		return d.Name + " (does not answer)"
 	}
-	answering := 0
+	responding := 0
 	for _, s := range d.Servers {
 		if s.Error == "" {
-			answering++
+			responding++
 		}
 	}
-	return fmt.Sprintf("%s (%.1f ms, %d of %d servers)", d.Name, *d.RoundTrip*1000, answering, len(d.Servers))
+	return fmt.Sprintf("%s (%.1f ms, %d of %d servers)", d.Name, *d.RoundTrip*1000, responding, len(d.Servers))
 }

@@ -1,10 +1,9 @@
-// Package doctor holds the command that diagnoses problems of a cluster and suggests fixes: doctor.
+// Package doctor implements `ctl doctor`, which diagnoses cluster problems and suggests fixes.
 //
-// It only reads. Its findings are based on what agents report over HTTP, and each finding names its
-// sources. Whatever the responses do not prove is listed as not checked, never as healthy. A
-// problem and its consequences are reported as one finding where possible: the consequences are its
-// evidence. Consul has no such command, so exit codes are detailed. Package e2e/doctor tests it
-// against clusters with real faults.
+// It only reads. Its findings are based on what agents report over HTTP, and each finding names its sources. Whatever
+// the responses do not prove is listed as not checked, never as healthy. Where possible, a problem is reported as one
+// finding, with its consequences as evidence. Consul has no such command, so exit codes are detailed. Package
+// e2e/doctor tests it against clusters with real faults.
 package doctor
 
 import (
@@ -99,7 +98,7 @@ ctl doctor -o json`,
 
 // Severities, in descending order.
 const (
-	critical = "critical" // a function is lost, or access is unprotected
+	critical = "critical" // functionality is lost, or access is unprotected
 	warning  = "warning"  // security or availability is reduced
 	note     = "note"     // for information
 )
@@ -109,68 +108,68 @@ var severities = []string{critical, warning, note}
 // finding is a problem that was found.
 type finding struct {
 	Severity string
-	Check    string // name of the check; see checks
+	Check    string // name of the check; see allChecks
 	Subject  string // node or other object concerned; empty for the cluster
 	Summary  string
 	Evidence []string // observations with their sources
 	Fix      string
 }
 
-// asked is an agent that was queried.
-type asked struct {
+// queriedAgent is an agent's entry in the report.
+type queriedAgent struct {
 	Address string
-	Node    string // empty if it did not answer
-	Error   string // reason why it did not answer
+	Node    string // empty if it did not respond
+	Error   string // why it did not respond
 }
 
 // report is the result of the command.
 type report struct {
 	Healthy bool // Status is OK
-	// Status is CRITICAL or WARNING according to the findings; without those UNKNOWN or OK.
+	// Status is CRITICAL or WARNING if there are such findings, otherwise UNKNOWN or OK.
 	Status health.Level
 	// Unknown lists the reasons why servers or services may have a failure that no finding shows.
 	Unknown []string `json:",omitempty"`
 	State   string   // leader and servers in one line; empty if unknown
-	// Datacenters describes the joined datacenters in one line; empty if there is only one.
+	// Datacenters describes the WAN-federated datacenters in one line; empty if there is only one.
 	Datacenters string `json:",omitempty"`
-	Agents      []asked
+	Agents      []queriedAgent
 	Findings    []finding // in descending order of severity
 	Unchecked   []string  // checks that were not possible, with reasons
 }
 
 func (o *options) run(ctx context.Context) error {
-	var l *local
+	var l *localHost
 	var at []string
 	if len(o.configs) > 0 {
-		l = readLocal(o.configs)
-		at = l.api()
+		l = loadLocalConfig(o.configs)
+		at = l.httpAPIAddresses()
 	}
-	c, err := o.ask(ctx, at)
+	c, err := o.queryCluster(ctx, at)
 	if err != nil && (l == nil || len(c.views) == 0 || ctx.Err() != nil) {
 		return err
 	}
 	r := &report{}
 	if err == nil {
-		r = diagnose(c)
+		r = runChecks(c)
 	} else {
-		r.asked(c)
-		if agentconn.Answered(err) { // the agent runs
+		r.addQueriedAgents(c)
+		if agentconn.Answered(err) { // the agent is running
 			r.Unknown = append(r.Unknown, "the cluster: "+clusterhealth.DescribeError(err))
 		} else {
 			r.Unchecked = append(r.Unchecked, "the cluster: "+err.Error())
 		}
 	}
 	if l != nil {
-		l.check(c)
+		l.checkPortsAndDisk(c)
 		r.Findings = append(l.findings, r.Findings...)
 		r.Unchecked = append(l.unchecked, r.Unchecked...)
 	}
-	r.settle()
+	r.finalize()
 	view := findingView
 	if len(r.Unknown) > 0 {
 		view.Empty = "No findings, but the state is unknown."
 	}
-	err = cli.ShowDocument(o.out, view, r, r.Findings, func(w io.Writer) error { return r.write(w) })
+	err = cli.ShowDocument(o.out, view, r, r.Findings, func(w io.Writer) error { return r.writeText(w) })
 	switch {
 	case err != nil || r.Healthy:
 		return err
@@ -181,32 +180,30 @@ func (o *options) run(ctx context.Context) error {
 	}
 }
 
-// diagnose runs all checks.
-func diagnose(c *cluster) *report {
-	r := &report{State: c.state(), Datacenters: c.otherDatacenters(), Unknown: c.unknown}
-	r.asked(c)
-	for _, check := range checks {
+func runChecks(c *clusterState) *report {
+	r := &report{State: c.summarizeServers(), Datacenters: c.summarizeDatacenters(), Unknown: c.unknown}
+	r.addQueriedAgents(c)
+	for _, check := range allChecks {
 		r.Findings = append(r.Findings, check(c)...)
 	}
 	r.Unchecked = append(r.Unchecked, c.unchecked...)
 	return r
 }
 
-// asked fills the field Agents.
-func (r *report) asked(c *cluster) {
+func (r *report) addQueriedAgents(c *clusterState) {
 	for _, v := range c.views {
-		a := asked{Address: v.address}
+		a := queriedAgent{Address: v.address}
 		if v.err != nil {
 			a.Error = v.err.Error()
 		} else {
-			a.Node = v.node()
+			a.Node = v.nodeName()
 		}
 		r.Agents = append(r.Agents, a)
 	}
 }
 
-// settle sorts the findings and sets Status and Healthy. Empty lists become [] instead of null in JSON.
-func (r *report) settle() {
+// finalize sorts the findings and sets Status and Healthy. Empty lists become [] instead of null in JSON.
+func (r *report) finalize() {
 	slices.SortStableFunc(r.Findings, func(a, b finding) int {
 		return slices.Index(severities, a.Severity) - slices.Index(severities, b.Severity)
 	})
@@ -219,7 +216,7 @@ func (r *report) settle() {
 		r.Status = health.Unknown
 	}
 	r.Healthy = r.Status == health.OK
-	r.Agents = append([]asked{}, r.Agents...)
+	r.Agents = append([]queriedAgent{}, r.Agents...)
 	r.Findings = append([]finding{}, r.Findings...)
 	r.Unchecked = append([]string{}, r.Unchecked...)
 }
@@ -242,8 +239,8 @@ var findingView = cli.View[finding]{
 	},
 }
 
-// write writes the report as text, grouped by severity.
-func (r *report) write(w io.Writer) error {
+// writeText writes the report as text, grouped by severity.
+func (r *report) writeText(w io.Writer) error {
 	var names []string
 	for _, a := range r.Agents {
 		if a.Error == "" {
@@ -285,8 +282,8 @@ func (r *report) write(w io.Writer) error {
 	return nil
 }
 
-// noneAnswers returns the error for the case that no agent could be queried.
-func noneAnswers(views []*view) error {
+// allAgentsFailedError returns the error for when no agent could be queried.
+func allAgentsFailedError(views []*agentView) error {
 	if len(views) == 1 {
 		return cli.Failf("Error querying the agent at %s: %w", views[0].address, views[0].err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-type answers = map[string]clitest.Answer
+type responses = map[string]clitest.Answer
 
 const (
 	selfURL     = "GET /v1/agent/self"
@@ -32,18 +32,17 @@ const (
 	resolversURL = "GET /v1/config/service-resolver?stale"
 )
 
-// server returns the list entry of one of three healthy servers.
-func server(i, status int) string {
+// serverMemberJSON returns the member list entry of one of three servers.
+func serverMemberJSON(i, status int) string {
 	return fmt.Sprintf(`{"Name":"s%d","Addr":"10.0.0.%d","Status":%d,"Tags":{"role":"consul","id":"id%d","port":"8300","build":"1.21.4:a","expect":"3"}}`, i, i, status, i)
 }
 
-func list(items ...string) clitest.Answer {
+func jsonArrayResponse(items ...string) clitest.Answer {
 	return clitest.Answer{Body: "[" + strings.Join(items, ",") + "]"}
 }
 
-// self returns /v1/agent/self of server s, one of three, with additional settings and the serf_lan
-// entry of Stats.
-func selfOf(name, settings, serf string) clitest.Answer {
+// selfResponse returns a server's /v1/agent/self response, with extra settings and the serf_lan entry of Stats.
+func selfResponse(name, settings, serf string) clitest.Answer {
 	if settings != "" {
 		settings = "," + settings
 	}
@@ -52,7 +51,7 @@ func selfOf(name, settings, serf string) clitest.Answer {
 "Stats":{"serf_lan":{"encrypted":%q}}}`, name, settings, serf)}
 }
 
-func diagnosisOf(free, total, fsync, err string) clitest.Answer {
+func diskDiagnosisResponse(free, total, fsync, err string) clitest.Answer {
 	return clitest.Answer{Body: fmt.Sprintf(`{"DataDir":{"Path":"/data","FreeBytes":%s,"TotalBytes":%s,"FsyncSeconds":%s,"Error":%q}}`, free, total, fsync, err)}
 }
 
@@ -61,13 +60,13 @@ const raftBody = `{"Servers":[
 {"ID":"id2","Node":"s2","Address":"10.0.0.2:8300","Voter":true},
 {"ID":"id3","Node":"s3","Address":"10.0.0.3:8300","Voter":true}%s]}`
 
-func raftOf(more string) clitest.Answer {
+func raftResponse(more string) clitest.Answer {
 	return clitest.Answer{Body: fmt.Sprintf(raftBody, more)}
 }
 
-// indexes returns the Raft configuration with the last log index of each server; 0 is that of a
-// server that does not answer the others.
-func indexes(last ...int) clitest.Answer {
+// raftResponseWithIndexes returns the Raft configuration with each server's last log index; 0 marks a server that does
+// not respond to the others.
+func raftResponseWithIndexes(last ...int) clitest.Answer {
 	var servers []string
 	for i, n := range last {
 		servers = append(servers, fmt.Sprintf(`{"ID":"id%[1]d","Node":"s%[1]d","Address":"10.0.0.%[1]d:8300","Leader":%[2]t,"Voter":true,"LastIndex":%[3]d}`, i+1, i == 0, n))
@@ -75,48 +74,47 @@ func indexes(last ...int) clitest.Answer {
 	return clitest.Answer{Body: `{"Servers":[` + strings.Join(servers, ",") + `]}`}
 }
 
-func stateOf(s3 string) clitest.Answer {
+func autopilotStateResponse(s3 string) clitest.Answer {
 	return clitest.Answer{Body: fmt.Sprintf(`{"Healthy":true,"FailureTolerance":1,"Leader":"id1","Servers":{
 "id1":{"ID":"id1","Name":"s1","NodeStatus":"alive","Healthy":true,"LastIndex":900,"LastContact":"0s","Status":"leader"},
 "id3":{"ID":"id3","Name":"s3","NodeStatus":"alive","LastContact":"3s","LastIndex":100,"Status":"voter",%s}}}`, s3)}
 }
 
-func rootsOf(left time.Duration) clitest.Answer {
+func caRootsResponse(left time.Duration) clitest.Answer {
 	return clitest.Answer{Body: fmt.Sprintf(`{"Roots":[{"ID":"r","Name":"the root","Active":true,"NotAfter":%q}]}`, time.Now().Add(left).UTC().Format(time.RFC3339))}
 }
 
-// datacentersOf returns the report of dc1 about itself and dc2, with fields, servers and copies of the latter.
-func datacentersOf(fields, servers, copies string) clitest.Answer {
-	return clitest.Answer{Body: fmt.Sprintf(`[{"Name":"dc1","Leader":"s1","RoundTrip":0.001,"Servers":[]},{"Name":"dc2",%s,"Servers":[%s],"Copies":[%s]}]`, fields, servers, copies)}
+// datacentersResponse returns dc1's report about itself and dc2, with the given fields, servers and replicas for dc2.
+func datacentersResponse(fields, servers, replicas string) clitest.Answer {
+	return clitest.Answer{Body: fmt.Sprintf(`[{"Name":"dc1","Leader":"s1","RoundTrip":0.001,"Servers":[]},{"Name":"dc2",%s,"Servers":[%s],"Copies":[%s]}]`, fields, servers, replicas)}
 }
 
-// healthy returns the responses of s1, one of three healthy servers; the given answers replace some
-// of them.
-func healthy(change answers) answers {
-	a := answers{
-		selfURL:     selfOf("s1", "", "true"),
-		membersURL:  list(server(1, 1), server(2, 1), server(3, 1)),
+// healthyResponses returns the responses of s1, one of three healthy servers, with overrides applied.
+func healthyResponses(overrides responses) responses {
+	a := responses{
+		selfURL:     selfResponse("s1", "", "true"),
+		membersURL:  jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1)),
 		leaderURL:   {Body: `"10.0.0.1:8300"`},
-		diagnoseURL: diagnosisOf("50000000000", "100000000000", "0.002", ""),
-		raftURL:     raftOf(""),
-		stateURL:    stateOf(`"Healthy":true`),
-		rootsURL:    rootsOf(9 * 365 * day),
+		diagnoseURL: diskDiagnosisResponse("50000000000", "100000000000", "0.002", ""),
+		raftURL:     raftResponse(""),
+		stateURL:    autopilotStateResponse(`"Healthy":true`),
+		rootsURL:    caRootsResponse(9 * 365 * day),
 		criticalURL: {Body: "[]"},
 
 		resolversURL: {Body: "[]"},
 	}
-	maps.Copy(a, change)
+	maps.Copy(a, overrides)
 	return a
 }
 
-// dated returns a response whose date is that of a clock that is off.
-func dated(a clitest.Answer, ahead time.Duration) clitest.Answer {
+// withSkewedDate sets a response's Date header as if the agent's clock were ahead.
+func withSkewedDate(a clitest.Answer, ahead time.Duration) clitest.Answer {
 	a.Header = http.Header{"Date": {time.Now().Add(ahead).UTC().Format(http.TimeFormat)}}
 	return a
 }
 
-// seek runs doctor, and returns its report and exit code.
-func seek(t *testing.T, a answers, args ...string) (report, int) {
+// runDoctor runs the command and returns its report and exit code.
+func runDoctor(t *testing.T, a responses, args ...string) (report, int) {
 	t.Helper()
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"doctor", "-o", "json"}, args...), Agent: clitest.NewAgent(t, a)})
 	var r report
@@ -126,8 +124,8 @@ func seek(t *testing.T, a answers, args ...string) (report, int) {
 	return r, got.Code
 }
 
-// found lists all findings, as severity check/subject.
-func (r report) found() string {
+// findingNames lists all findings as "severity check/subject".
+func (r report) findingNames() string {
 	var list []string
 	for _, f := range r.Findings {
 		list = append(list, f.Severity+" "+findingView.Name(f))
@@ -135,8 +133,8 @@ func (r report) found() string {
 	return strings.Join(list, ", ")
 }
 
-func TestHealthyClusterHasNothingWrong(t *testing.T) {
-	r, code := seek(t, healthy(nil))
+func TestHealthyClusterHasNoFindings(t *testing.T) {
+	r, code := runDoctor(t, healthyResponses(nil))
 	if code != 0 || !r.Healthy || len(r.Findings) > 0 || len(r.Unchecked) > 0 || len(r.Agents) != 1 || r.Agents[0].Node != "s1" {
 		t.Errorf("exit code %d, report %+v", code, r)
 	}
@@ -147,107 +145,107 @@ func TestHealthyClusterHasNothingWrong(t *testing.T) {
 func TestEveryFinding(t *testing.T) {
 	open := `"HTTPAddrs":["tcp://10.0.0.1:8500"]`
 	for _, c := range []struct {
-		name     string
-		answers  answers
-		found    string // severity check/subject, of all findings
-		evidence string // part of the summary or the evidence of the first finding
-		fix      string // part of its fix
+		name      string
+		responses responses
+		found     string // severity check/subject, of all findings
+		evidence  string // part of the summary or the evidence of the first finding
+		fix       string // part of its fix
 	}{
 		{
 			name: "a service whose token is gone",
-			answers: answers{"GET /v1/ctl/blocked": list(
+			responses: responses{"GET /v1/ctl/blocked": jsonArrayResponse(
 				`{"ServiceID":"billing","Reason":"ACL not found"}`,
 				`{"ServiceID":"billing","CheckID":"c","Reason":"403: ACL not found","OutOfSync":true}`)},
 			found: "warning sync/s1/billing", evidence: "rejected the last change of c: 403: ACL not found", fix: "valid token",
 		},
 		{
-			name: "an agent whose token is gone", answers: answers{"GET /v1/ctl/blocked": list(`{"Node":"s1","Reason":"ACL not found"}`)},
+			name: "an agent whose token is gone", responses: responses{"GET /v1/ctl/blocked": jsonArrayResponse(`{"Node":"s1","Reason":"ACL not found"}`)},
 			found: "warning sync/s1", evidence: "ACL not found", fix: "set-agent-token agent",
 		},
 		{
-			name: "a name that browsers may not use", answers: answers{"GET /v1/status/peers": {Status: http.StatusMisdirectedRequest, Body: "unknown name"}},
+			name: "a name that browsers may not use", responses: responses{"GET /v1/status/peers": {Status: http.StatusMisdirectedRequest, Body: "unknown name"}},
 			found: "note browser/s1", evidence: "unknown name", fix: "http_config.allowed_hosts",
 		},
 		{
 			"a client that no server answers: nothing is known of the leader",
-			answers{
-				selfURL:   {Body: strings.Replace(selfOf("s1", "", "true").Body, `"Server":true`, `"Server":false`, 1)},
+			responses{
+				selfURL:   {Body: strings.Replace(selfResponse("s1", "", "true").Body, `"Server":true`, `"Server":false`, 1)},
 				leaderURL: {Status: http.StatusInternalServerError, Body: "i/o timeout"},
 			},
 			"critical leader", "the state of the cluster is unknown", "Restore their connections to the servers",
 		},
 		{
 			"a datacenter whose servers are only reached by gossip",
-			answers{"GET /v1/ctl/datacenters": datacentersOf(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"},{"Name":"t2","Address":"192.168.0.2:8300","Status":"alive","Error":"no answer in 2s"}`, "")},
+			responses{"GET /v1/ctl/datacenters": datacentersResponse(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"},{"Name":"t2","Address":"192.168.0.2:8300","Status":"alive","Error":"no answer in 2s"}`, "")},
 			"warning datacenter/dc2", "t2 (192.168.0.2:8300) is alive according to gossip; a request from dc1 fails: no answer in 2s", "set advertise_addr_wan",
 		},
 		{
 			"a datacenter that does not reach this one",
-			answers{
-				"GET /v1/ctl/datacenters":        datacentersOf(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"}`, ""),
+			responses{
+				"GET /v1/ctl/datacenters":        datacentersResponse(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"}`, ""),
 				"GET /v1/ctl/datacenters?dc=dc2": {Body: `[{"Name":"dc2"},{"Name":"dc1","Servers":[{"Name":"s1","Address":"10.0.0.1:8300","Status":"alive","Error":"connection refused"}]}]`},
 			},
 			"warning datacenter/dc1", "a request from dc2 fails: connection refused", "open the server port",
 		},
 		{
 			"a datacenter that is away",
-			answers{"GET /v1/ctl/datacenters": datacentersOf(`"Leader":""`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"failed","Error":"no answer in 2s"}`, "")},
+			responses{"GET /v1/ctl/datacenters": datacentersResponse(`"Leader":""`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"failed","Error":"no answer in 2s"}`, "")},
 			"warning datacenter/dc2", "No server of dc2 can be reached from dc1", "ctl force-leave -wan -prune NAME.dc2",
 		},
 		{
 			"a datacenter that is away, with a copy of its keys here",
-			answers{"GET /v1/ctl/datacenters": {Body: `[{"Name":"dc1","RoundTrip":0.001,"Copies":[{"What":"keys a/","From":"dc2","Lag":65.4,"Error":"no server"}]},
+			responses{"GET /v1/ctl/datacenters": {Body: `[{"Name":"dc1","RoundTrip":0.001,"Copies":[{"What":"keys a/","From":"dc2","Lag":65.4,"Error":"no server"}]},
 				{"Name":"dc2","Servers":[{"Name":"t1","Status":"failed","Error":"no answer"}]}]`}},
 			"warning datacenter/dc2", "the copy of keys a/ in dc1 is 1m5s old", "Restore the connection",
 		},
 		{
 			"a copy that lags behind",
-			answers{"GET /v1/ctl/datacenters": datacentersOf(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"}`, `{"What":"keys config/","From":"dc1","Lag":90,"Error":"Permission denied"}`)},
+			responses{"GET /v1/ctl/datacenters": datacentersResponse(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"}`, `{"What":"keys config/","From":"dc1","Lag":90,"Error":"Permission denied"}`)},
 			"warning copy/dc2/keys config", "Permission denied", "The log of that leader",
 		},
 		{
 			"another cluster that is not connected, to which this one connects",
-			answers{"GET /v1/peerings": {Body: `[{"Name":"up","State":"ACTIVE"},{"Name":"west","State":"FAILING","PeerServerAddresses":["10.2.0.1:8503"],"StreamStatus":{"ImportedServices":["web"]}}]`}},
+			responses{"GET /v1/peerings": {Body: `[{"Name":"up","State":"ACTIVE"},{"Name":"west","State":"FAILING","PeerServerAddresses":["10.2.0.1:8503"],"StreamStatus":{"ImportedServices":["web"]}}]`}},
 			"warning peering/west", "the last known state of its services (1) stays in use", "The servers here connect to 10.2.0.1:8503",
 		},
 		{
 			"another cluster that is not connected, and connects to this one",
-			answers{"GET /v1/peerings": {Body: `[{"Name":"east","State":"FAILING","StreamStatus":{}}]`}},
+			responses{"GET /v1/peerings": {Body: `[{"Name":"east","State":"FAILING","StreamStatus":{}}]`}},
 			"warning peering/east", "There is no connection to the cluster east", "connect to ports.grpc_tls of the servers here",
 		},
 		{
 			"another cluster that has ended the connection",
-			answers{"GET /v1/peerings": {Body: `[{"Name":"east","State":"TERMINATED","StreamStatus":{}}]`}},
+			responses{"GET /v1/peerings": {Body: `[{"Name":"east","State":"TERMINATED","StreamStatus":{}}]`}},
 			"note peering/east", "The cluster east has ended the connection", "ctl peering delete -name east",
 		},
 		{
 			"two of three servers gone: no quorum",
-			answers{
-				leaderURL: {Body: `""`}, raftURL + "?stale": raftOf(""), membersURL: list(server(1, 1), server(2, 4), server(3, 4)),
+			responses{
+				leaderURL: {Body: `""`}, raftURL + "?stale": raftResponse(""), membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 4), serverMemberJSON(3, 4)),
 			},
 			"critical quorum, critical member/s2, critical member/s3", "s2 (10.0.0.2:8300) is failed according to s1", "Start 1 or more of the missing servers",
 		},
 		{
 			"two of three servers ended a moment ago: gossip and the agent do not know yet",
-			answers{raftURL: indexes(900, 0, 0), raftURL + "?stale": indexes(900, 0, 0)},
+			responses{raftURL: raftResponseWithIndexes(900, 0, 0), raftURL + "?stale": raftResponseWithIndexes(900, 0, 0)},
 			"critical quorum", "s2 (10.0.0.2:8300) does not answer the other servers", "Start 1 or more of the missing servers",
 		},
 		{
 			"it is back, but has no vote yet",
-			answers{raftURL: {Body: `{"Servers":[{"ID":"id1","Node":"s1","Leader":true,"Voter":true},{"ID":"id2","Node":"s2","Voter":true},{"ID":"id3","Node":"s3"}]}`}},
+			responses{raftURL: {Body: `{"Servers":[{"ID":"id1","Node":"s1","Leader":true,"Voter":true},{"ID":"id2","Node":"s2","Voter":true},{"ID":"id3","Node":"s3"}]}`}},
 			"warning servers", "bootstrap_expect is 3, and 2 servers have a vote\nwithout a vote yet: s3", "Wait: ",
 		},
 		{
 			"a failed server was removed from Raft",
-			answers{
-				membersURL: list(server(1, 1), server(2, 1), server(3, 3)),
+			responses{
+				membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 3)),
 				raftURL:    {Body: `{"Servers":[{"ID":"id1","Node":"s1","Leader":true,"Voter":true},{"ID":"id2","Node":"s2","Voter":true}]}`},
 			},
 			"warning servers", "bootstrap_expect is 3, and 2 servers have a vote\nmissing, because they failed or left: s3", "set-config -min-quorum 2",
 		},
 		{
 			"a service without a healthy instance, and a node in maintenance",
-			answers{
+			responses{
 				criticalURL: {Body: `[{"Node":"c1","CheckID":"_node_maintenance"},{"Node":"c1","CheckID":"web","ServiceID":"web"},{"Node":"c2","CheckID":"db","ServiceID":"db"}]`},
 				servicesURL: {Body: `[{"Name":"db","Critical":1},{"Name":"web","Critical":1,"Maintenance":1}]`},
 			},
@@ -255,7 +253,7 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"a failing check of a service with other instances",
-			answers{
+			responses{
 				criticalURL: {Body: `[{"Node":"c2","CheckID":"db","ServiceID":"db"}]`},
 				servicesURL: {Body: `[{"Name":"db","Critical":1,"Passing":1}]`},
 			},
@@ -263,7 +261,7 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"subsets without instances, of which one receives calls",
-			answers{
+			responses{
 				resolversURL: {Body: `[{"Name":"web","Subsets":{"all":{},"v1":{"Filter":"a==1"},"v2":{"Filter":"a==2"},"v3":{"Filter":"a==3"}}},{"Name":"new","Subsets":{"v1":{"Filter":"a==1"}}}]`},
 				"GET /v1/health/service/web?stale&filter=a%3D%3D1": {Body: "[{}]"},
 				"GET /v1/health/service/web?stale&filter=a%3D%3D2": {Body: "[]"},
@@ -277,7 +275,7 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"a subset with a filter that servers refuse",
-			answers{
+			responses{
 				resolversURL: {Body: `[{"Name":"web","Subsets":{"v1":{"Filter":"b==1"}}}]`},
 				"GET /v1/health/service/web?stale&filter=b%3D%3D1": {Status: http.StatusInternalServerError, Body: `Selector "b" is not valid`},
 				"GET /v1/health/service/web?stale":                 {Body: "[]"},
@@ -287,179 +285,179 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"maintenance is intended",
-			answers{criticalURL: {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`}, servicesURL: {Body: `[{"Name":"web","Critical":1,"Maintenance":1}]`}},
+			responses{criticalURL: {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`}, servicesURL: {Body: `[{"Name":"web","Critical":1,"Maintenance":1}]`}},
 			"note maintenance", "according to the catalog, read from s1", "ctl drain -undo ",
 		},
 		{
 			"a node that is off for its maintenance",
-			answers{
-				membersURL:  list(server(1, 1), server(2, 1), server(3, 1), `{"Name":"c1","Addr":"10.0.0.4","Status":4,"Tags":{"role":"node","build":"1.21.4:a"}}`),
+			responses{
+				membersURL:  jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1), `{"Name":"c1","Addr":"10.0.0.4","Status":4,"Tags":{"role":"node","build":"1.21.4:a"}}`),
 				criticalURL: {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`}, servicesURL: {Body: "[]"},
 			},
 			"note member/c1, note maintenance", "The client c1 is off, in maintenance mode.", "None, if it was stopped for the maintenance.",
 		},
 		{
 			"no leader though enough servers are alive",
-			answers{leaderURL: {Body: `""`}, raftURL + "?stale": raftOf("")},
+			responses{leaderURL: {Body: `""`}, raftURL + "?stale": raftResponse("")},
 			"critical leader", "3 of 3 voting servers are alive", "8300",
 		},
 		{
 			"never bootstrapped",
-			answers{leaderURL: {Body: `""`}, raftURL + "?stale": {Body: `{"Servers":[]}`}, membersURL: list(server(1, 1), server(2, 1))},
+			responses{leaderURL: {Body: `""`}, raftURL + "?stale": {Body: `{"Servers":[]}`}, membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1))},
 			"critical leader", "bootstrap_expect is 3", "If these servers are to join an existing cluster, correct their retry_join",
 		},
 		{
 			"an agent that cannot ask for the leader",
-			answers{leaderURL: {Status: 500, Body: "No cluster leader"}, raftURL + "?stale": {Status: 500, Body: "No cluster leader"}},
+			responses{leaderURL: {Status: 500, Body: "No cluster leader"}, raftURL + "?stale": {Status: 500, Body: "No cluster leader"}},
 			"critical leader", "No cluster leader", "bootstrap_expect",
 		},
 		{
 			"a raft peer that is no member",
-			answers{raftURL: raftOf(`,{"ID":"id9","Node":"(unknown)","Address":"10.0.0.9:8300","Voter":true}`)},
+			responses{raftURL: raftResponse(`,{"ID":"id9","Node":"(unknown)","Address":"10.0.0.9:8300","Voter":true}`)},
 			"warning stale-peer/id9", "raft has id9 at 10.0.0.9:8300", "ctl operator raft remove-peer -id id9`. Its data_dir may contain the only copy",
 		},
 		{
 			"a server that was replaced a moment ago",
-			answers{raftURL: clitest.Answer{Body: strings.Replace(fmt.Sprintf(raftBody, ""), `"id3"`, `"old3"`, 1)}},
+			responses{raftURL: clitest.Answer{Body: strings.Replace(fmt.Sprintf(raftBody, ""), `"id3"`, `"old3"`, 1)}},
 			"warning stale-peer/s3", "the server there now has id id3", "The leader removes the old peer",
 		},
 		{
 			"a raft peer that left",
-			answers{membersURL: list(server(1, 1), server(2, 1), server(3, 3))},
+			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 3))},
 			"warning stale-peer/s3", "raft has id3", "If it is running, it cannot join",
 		},
 		{
 			"a raft peer without a leader is removed later",
-			answers{
-				leaderURL: {Body: `""`}, raftURL + "?stale": raftOf(""), membersURL: list(server(1, 1), server(2, 1), server(3, 3)),
+			responses{
+				leaderURL: {Body: `""`}, raftURL + "?stale": raftResponse(""), membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 3)),
 			},
 			"critical leader, warning stale-peer/s3", "2 of 3", "election",
 		},
 		{
 			"a failed server",
-			answers{membersURL: list(server(1, 1), server(2, 1), server(3, 4))},
+			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))},
 			"warning member/s3", "reports s3 (10.0.0.3) as failed", "remove-peer -id id3`. Its data_dir may contain the only copy",
 		},
 		{
 			"a failed client",
-			answers{membersURL: list(server(1, 1), server(2, 1), server(3, 1), `{"Name":"c1","Addr":"10.0.0.7","Status":4,"Tags":{"role":"node"}}`)},
+			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1), `{"Name":"c1","Addr":"10.0.0.7","Status":4,"Tags":{"role":"node"}}`)},
 			"warning member/c1", "reports c1 (10.0.0.7) as failed", "ctl force-leave c1",
 		},
 		{
 			"a server that does not keep up",
-			answers{stateURL: stateOf(`"Healthy":false`)},
+			responses{stateURL: autopilotStateResponse(`"Healthy":false`)},
 			"warning server/s3", "last contact with the leader 3s ago", "check the server's disk",
 		},
 		{
 			"a server that heard from the leader late",
-			answers{stateURL: stateOf(`"Healthy":false,"LastContact":"233ms","LastIndex":900`)},
+			responses{stateURL: autopilotStateResponse(`"Healthy":false,"LastContact":"233ms","LastIndex":900`)},
 			"note server/s3", "last contact with the leader 233ms ago", "None, if it happens now and then",
 		},
 		{
 			"an address to join that never became a member",
-			answers{selfURL: selfOf("s1", `"RetryJoinLAN":["10.0.0.66","provider=aws x=y","s9.example.com"]`, "true")},
+			responses{selfURL: selfResponse("s1", `"RetryJoinLAN":["10.0.0.66","provider=aws x=y","s9.example.com"]`, "true")},
 			"warning join/s1", "has 10.0.0.66", "gossip key",
 		},
 		{
 			"several versions",
-			answers{membersURL: list(server(1, 1), server(2, 1), strings.Replace(server(3, 1), "1.21.4:a", "1.22.0:b", 1))},
+			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), strings.Replace(serverMemberJSON(3, 1), "1.21.4:a", "1.22.0:b", 1))},
 			"warning version", "1.21.4:a: s1, s2", "Finish the upgrade",
 		},
 		{
 			"a clock that is ahead",
-			answers{membersURL: dated(list(server(1, 1), server(2, 1), server(3, 1)), time.Minute)},
+			responses{membersURL: withSkewedDate(jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1)), time.Minute)},
 			"warning clock/s1", "ahead of this machine's", "time service",
 		},
 		{
 			"a clock that is behind",
-			answers{membersURL: dated(list(server(1, 1), server(2, 1), server(3, 1)), -time.Minute)},
+			responses{membersURL: withSkewedDate(jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1)), -time.Minute)},
 			"warning clock/s1", "behind this machine's", "time service",
 		},
 		{
 			"gossip without a key on the network",
-			answers{selfURL: selfOf("s1", `"SerfBindAddrLAN":"0.0.0.0:8301"`, "false")},
+			responses{selfURL: selfResponse("s1", `"SerfBindAddrLAN":"0.0.0.0:8301"`, "false")},
 			"warning encryption/s1", "uses gossip address 0.0.0.0:8301", "ctl keygen",
 		},
 		{
 			"scripts for everybody on the network",
-			answers{selfURL: selfOf("s1", open+`,"EnableRemoteScriptChecks":true`, "true")},
+			responses{selfURL: selfResponse("s1", open+`,"EnableRemoteScriptChecks":true`, "true")},
 			"critical script-checks/s1, warning http/s1", "API at tcp://10.0.0.1:8500", "enable_local_script_checks",
 		},
 		{
 			"scripts for those who may write",
-			answers{selfURL: selfOf("s1", open+`,"EnableRemoteScriptChecks":true,"AllowWriteHTTPFrom":["10.1.0.0/16"]`, "true")},
+			responses{selfURL: selfResponse("s1", open+`,"EnableRemoteScriptChecks":true,"AllowWriteHTTPFrom":["10.1.0.0/16"]`, "true")},
 			"warning script-checks/s1, warning http/s1", "API at tcp://10.0.0.1:8500", "enable_local_script_checks",
 		},
 		{
 			"HTTP on the network",
-			answers{selfURL: selfOf("s1", open, "true")},
+			responses{selfURL: selfResponse("s1", open, "true")},
 			"warning http/s1", "listens for HTTP at tcp://10.0.0.1:8500", "client_addr",
 		},
 		{
 			"certificates that nobody else needs",
-			answers{selfURL: selfOf("s1", `"TLS":{"InternalRPC":{"CertFile":"a.pem","VerifyIncoming":false},"HTTPS":{}}`, "true"), metricsURL: {Body: `{"Gauges":[]}`}},
+			responses{selfURL: selfResponse("s1", `"TLS":{"InternalRPC":{"CertFile":"a.pem","VerifyIncoming":false},"HTTPS":{}}`, "true"), metricsURL: {Body: `{"Gauges":[]}`}},
 			"warning tls/s1", "verify_incoming off for internal_rpc", "verify_incoming",
 		},
 		{
 			"HTTPS without client certificates is a note",
-			answers{selfURL: selfOf("s1", `"HTTPSAddrs":["tcp://0.0.0.0:8501"],"TLS":{"InternalRPC":{},"HTTPS":{"CertFile":"a.pem"}}`, "true")},
+			responses{selfURL: selfResponse("s1", `"HTTPSAddrs":["tcp://0.0.0.0:8501"],"TLS":{"InternalRPC":{},"HTTPS":{"CertFile":"a.pem"}}`, "true")},
 			"note tls/s1", "verify_incoming off for https", "tls.https.verify_incoming",
 		},
 		{
 			"a certificate near its end",
-			answers{
-				selfURL:    selfOf("s1", `"TLS":{"InternalRPC":{"CertFile":"a.pem","VerifyIncoming":true},"HTTPS":{}}`, "true"),
+			responses{
+				selfURL:    selfResponse("s1", `"TLS":{"InternalRPC":{"CertFile":"a.pem","VerifyIncoming":true},"HTTPS":{}}`, "true"),
 				metricsURL: {Body: `{"Gauges":[{"Name":"consul.s1.agent.tls.cert.expiry","Value":864000}]}`},
 			},
 			"warning certificate/s1", "agent.tls.cert.expiry", "rotate-certificates",
 		},
 		{
 			"a renewed certificate that was not renewed",
-			answers{selfURL: selfOf("s1", `"AutoEncryptTLS":true`, "true"), metricsURL: {Body: `{"Gauges":[{"Name":"consul.agent.tls.cert.expiry","Value":-7200}]}`}},
+			responses{selfURL: selfResponse("s1", `"AutoEncryptTLS":true`, "true"), metricsURL: {Body: `{"Gauges":[{"Name":"consul.agent.tls.cert.expiry","Value":-7200}]}`}},
 			"critical certificate/s1", "agent.tls.cert.expiry", "renews it automatically",
 		},
 		{
-			"a root near its end", answers{rootsURL: rootsOf(day)},
+			"a root near its end", responses{rootsURL: caRootsResponse(day)},
 			"critical certificate/root", "the root", "ctl connect ca rotate",
 		},
 		{
-			"a disk nearly full", answers{diagnoseURL: diagnosisOf("4000000000", "100000000000", "0.002", "")},
+			"a disk nearly full", responses{diagnoseURL: diskDiagnosisResponse("4000000000", "100000000000", "0.002", "")},
 			"critical disk/s1", "3.7 GiB of 93.1 GiB free at /data", "Free space",
 		},
 		{
-			"less than 1 GiB", answers{diagnoseURL: diagnosisOf("1000000000", "2000000000", "0.002", "")},
+			"less than 1 GiB", responses{diagnoseURL: diskDiagnosisResponse("1000000000", "2000000000", "0.002", "")},
 			"critical disk/s1", "0.9 GiB of 1.9 GiB free", "Free space",
 		},
 		{
-			"a full disk", answers{diagnoseURL: diagnosisOf("0", "100000000000", "null", "no space left on device")},
+			"a full disk", responses{diagnoseURL: diskDiagnosisResponse("0", "100000000000", "null", "no space left on device")},
 			"critical disk/s1", "no space left on device", "Free space",
 		},
 		{
-			"a disk that is not writable", answers{diagnoseURL: diagnosisOf("50000000000", "100000000000", "null", "read-only file system")},
+			"a disk that is not writable", responses{diagnoseURL: diskDiagnosisResponse("50000000000", "100000000000", "null", "read-only file system")},
 			"critical disk/s1", "read-only file system", "mounted read-only",
 		},
 		{
-			"a slow disk", answers{diagnoseURL: diagnosisOf("50000000000", "100000000000", "0.25", "")},
+			"a slow disk", responses{diagnoseURL: diskDiagnosisResponse("50000000000", "100000000000", "0.25", "")},
 			"warning disk/s1", "took 250 ms", "SSD",
 		},
 		{
-			"an old snapshot", answers{snapshotsURL: {Body: `{"Enabled":true,"Place":"/backup","Node":"s1","Interval":3600,"Running":90000,"Age":10800}`}},
+			"an old snapshot", responses{snapshotsURL: {Body: `{"Enabled":true,"Place":"/backup","Node":"s1","Interval":3600,"Running":90000,"Age":10800}`}},
 			"warning snapshots", "the last one was saved 3h0m0s ago, although one is due every 1h0m0s.\ns1, the leader, stores them in /backup", "ctl monitor",
 		},
 		{
-			"a snapshot that failed", answers{snapshotsURL: {Body: `{"Enabled":true,"Place":"s3://b/p","Node":"s1","Interval":3600,"Running":90,"Age":300,"Error":"s3://b/p: AccessDenied: no"}`}},
+			"a snapshot that failed", responses{snapshotsURL: {Body: `{"Enabled":true,"Place":"s3://b/p","Node":"s1","Interval":3600,"Running":90,"Age":300,"Error":"s3://b/p: AccessDenied: no"}`}},
 			"warning snapshots", "s3://b/p: AccessDenied: no", "snapshot_agent",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			r, code := seek(t, healthy(c.answers))
+			r, code := runDoctor(t, healthyResponses(c.responses))
 			for _, f := range r.Findings {
 				if f.Summary == "" || len(f.Evidence) == 0 || f.Fix == "" {
 					t.Errorf("finding without summary, evidence or fix: %+v", f)
 				}
 			}
-			if d := cmp.Diff(r.found(), c.found); d != "" {
+			if d := cmp.Diff(r.findingNames(), c.found); d != "" {
 				t.Fatalf("findings (- got, + want):\n%s%+v", d, r.Findings)
 			}
 			if f := r.Findings[0]; !strings.Contains(f.Summary+"\n"+strings.Join(f.Evidence, "\n"), c.evidence) || !strings.Contains(f.Fix, c.fix) {
@@ -476,15 +474,15 @@ func TestEveryFinding(t *testing.T) {
 	}
 }
 
-// TestClosedDoors checks that interfaces that only listen on loopback, or need a certificate or a token, are not
-// reported.
-func TestClosedDoors(t *testing.T) {
+// TestProtectedInterfacesAreNotReported covers interfaces that listen only on loopback or require a certificate or
+// token.
+func TestProtectedInterfacesAreNotReported(t *testing.T) {
 	for _, settings := range []string{
 		`"HTTPAddrs":["tcp://127.0.0.1:8500","unix:///run/ctl.sock","tcp://[::1]:8500"],"EnableRemoteScriptChecks":true`,
 		`"HTTPSAddrs":["tcp://10.0.0.1:8501"],"TLS":{"InternalRPC":{},"HTTPS":{"CertFile":"a","VerifyIncoming":true}},"EnableRemoteScriptChecks":true`,
 		`"HTTPSAddrs":["tcp://10.0.0.1:8501"],"TLS":{"InternalRPC":{},"HTTPS":{"CertFile":"a"}},"ACLsEnabled":true,"ACLResolverSettings":{"ACLDefaultPolicy":"deny"}`,
 	} {
-		r, code := seek(t, healthy(answers{selfURL: selfOf("s1", settings, "false")}))
+		r, code := runDoctor(t, healthyResponses(responses{selfURL: selfResponse("s1", settings, "false")}))
 		if code != 0 || len(r.Findings) > 0 {
 			t.Errorf("%s: exit code %d, findings %+v", settings, code, r.Findings)
 		}
@@ -492,68 +490,68 @@ func TestClosedDoors(t *testing.T) {
 }
 
 func TestViewsOfSeveralAgents(t *testing.T) {
-	all := []string{server(1, 1), server(2, 1), server(3, 1)}
+	all := []string{serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1)}
 	for _, c := range []struct {
 		name     string
-		first    answers // of s1
-		second   answers // of s2
+		first    responses // from s1
+		second   responses // from s2
 		found    string
 		evidence []string // without addresses
 		fix      string   // start of the first fix
 	}{
-		{name: "agents that agree", second: answers{}},
+		{name: "agents that agree", second: responses{}},
 		{
-			name: "the servers disagree about a failed member", first: answers{membersURL: list(server(1, 1), server(2, 1), server(3, 4))}, second: answers{},
+			name: "the servers disagree about a failed member", first: responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))}, second: responses{},
 			found: "critical gossip/s3", evidence: []string{"s1 reports it as failed", "s2 reports it as alive"},
 			fix: "Check whether the agent is still running",
 		},
 		{
-			name: "a failed member that answers", first: answers{membersURL: list(server(1, 1), server(2, 4), server(3, 1))}, second: answers{},
+			name: "a failed member that answers", first: responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 4), serverMemberJSON(3, 1))}, second: responses{},
 			found: "critical gossip/s2", evidence: []string{"s1 reports it as failed", "it answers HTTP requests at"},
 		},
 		{
-			name: "both see it failed", first: answers{membersURL: list(server(1, 1), server(2, 1), server(3, 4))}, second: answers{membersURL: list(server(1, 1), server(2, 1), server(3, 4))},
+			name: "both see it failed", first: responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))}, second: responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))},
 			found: "warning member/s3", evidence: []string{"s1 reports s3 (10.0.0.3) as failed", "s2 reports s3 (10.0.0.3) as failed", "2 of 3 servers, none may fail", "it is still a Raft peer and counts towards the quorum"},
 		},
 		{
-			name: "one has a member the other has not", first: answers{membersURL: list(all...)}, second: answers{membersURL: list(all[0], all[1])},
+			name: "one has a member the other has not", first: responses{membersURL: jsonArrayResponse(all...)}, second: responses{membersURL: jsonArrayResponse(all[0], all[1])},
 			found: "critical gossip/s3", evidence: []string{"s2 does not have it as a member", "s1 reports it as alive"},
 		},
 		{
-			name: "a leader that lost its disk", second: answers{leaderURL: {Body: `""`}, diagnoseURL: diagnosisOf("0", "100000000000", "null", "no space left on device")},
-			first: answers{stateURL: {Body: strings.NewReplacer(`"id3"`, `"id2"`, `"s3"`, `"s2"`).Replace(stateOf(`"Healthy":false`).Body)}},
+			name: "a leader that lost its disk", second: responses{leaderURL: {Body: `""`}, diagnoseURL: diskDiagnosisResponse("0", "100000000000", "null", "no space left on device")},
+			first: responses{stateURL: {Body: strings.NewReplacer(`"id3"`, `"id2"`, `"s3"`, `"s2"`).Replace(autopilotStateResponse(`"Healthy":false`).Body)}},
 			found: "critical disk/s2", evidence: []string{"s2: no space left on device", "s2 has 0.0 MiB of 93.1 GiB free", "s2 knows no leader", "autopilot calls it unhealthy"},
 		},
 		{
-			name: "one is refused, the others need nothing", second: answers{
-				selfURL: selfOf("s4", "", "true"), membersURL: list(server(4, 1)), leaderURL: {Body: `""`},
-				diagnoseURL: gossipOf(nil, `"Joins":[{"Pool":"lan","State":"trying","Attempts":4,"Failures":[{"Address":"10.0.0.2:8301","Error":"refused","Reason":"copied-data-dir"}]}]`),
+			name: "one is refused, the others need nothing", second: responses{
+				selfURL: selfResponse("s4", "", "true"), membersURL: jsonArrayResponse(serverMemberJSON(4, 1)), leaderURL: {Body: `""`},
+				diagnoseURL: gossipDiagnosisResponse(nil, `"Joins":[{"Pool":"lan","State":"trying","Attempts":4,"Failures":[{"Address":"10.0.0.2:8301","Error":"refused","Reason":"copied-data-dir"}]}]`),
 			},
 			found: "critical join/s4", evidence: []string{"s4 tried 4 times; 10.0.0.2:8301: refused"}, fix: "Stop s4, empty its whole data_dir",
 		},
 		{
-			name: "different leaders", second: answers{leaderURL: {Body: `"10.0.0.2:8300"`}},
+			name: "different leaders", second: responses{leaderURL: {Body: `"10.0.0.2:8300"`}},
 			found: "critical leader", evidence: []string{"10.0.0.1:8300 for s1", "10.0.0.2:8300 for s2"},
 		},
 		{
-			name: "only one knows the leader", second: answers{leaderURL: {Body: `""`}},
+			name: "only one knows the leader", second: responses{leaderURL: {Body: `""`}},
 			found: "critical leader", evidence: []string{"s2 knows no leader"},
 		},
 		{
-			name: "all clocks differ alike: it is this one", first: answers{membersURL: dated(list(all...), time.Hour)}, second: answers{membersURL: dated(list(all...), time.Hour)},
+			name: "all clocks differ alike: it is this one", first: responses{membersURL: withSkewedDate(jsonArrayResponse(all...), time.Hour)}, second: responses{membersURL: withSkewedDate(jsonArrayResponse(all...), time.Hour)},
 			found: "warning clock/this machine", evidence: []string{"the clock of s1", "the clock of s2"},
 		},
 		{
-			name: "one clock differs", second: answers{membersURL: dated(list(all...), time.Hour)},
+			name: "one clock differs", second: responses{membersURL: withSkewedDate(jsonArrayResponse(all...), time.Hour)},
 			found: "warning clock/s2", evidence: []string{"the clock of s2"},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			second := healthy(answers{selfURL: selfOf("s2", "", "true")})
+			second := healthyResponses(responses{selfURL: selfResponse("s2", "", "true")})
 			maps.Copy(second, c.second)
 			agent := clitest.NewAgent(t, second)
-			r, _ := seek(t, healthy(c.first), "-addr", agent.URL)
+			r, _ := runDoctor(t, healthyResponses(c.first), "-addr", agent.URL)
 			if len(r.Agents) != 2 {
 				t.Fatalf("asked %+v", r.Agents)
 			}
@@ -561,7 +559,7 @@ func TestViewsOfSeveralAgents(t *testing.T) {
 			for _, f := range r.Findings {
 				evidence = append(evidence, f.Evidence...)
 			}
-			if d := cmp.Diff(r.found(), c.found); d != "" {
+			if d := cmp.Diff(r.findingNames(), c.found); d != "" {
 				t.Fatalf("findings (- got, + want):\n%s%+v", d, r.Findings)
 			}
 			if len(r.Findings) > 0 && !strings.HasPrefix(r.Findings[0].Fix, c.fix) {
@@ -582,16 +580,16 @@ func TestViewsOfSeveralAgents(t *testing.T) {
 	}
 }
 
-func TestAgentsThatDoNotAnswer(t *testing.T) {
-	r, code := seek(t, healthy(nil), "-addr", "127.0.0.1:1")
+func TestUnresponsiveAgents(t *testing.T) {
+	r, code := runDoctor(t, healthyResponses(nil), "-addr", "127.0.0.1:1")
 	if code != 16 || len(r.Findings) != 1 || r.Findings[0].Check != "agent" || r.Findings[0].Subject != "http://127.0.0.1:1" {
 		t.Errorf("exit code %d, findings %+v", code, r.Findings)
 	}
 	// An agent given twice is queried once, and a member whose HTTP address is only assumed may
 	// have its API elsewhere.
-	agent := clitest.NewAgent(t, healthy(answers{membersURL: list(
+	agent := clitest.NewAgent(t, healthyResponses(responses{membersURL: jsonArrayResponse(
 		`{"Name":"s1","Addr":"127.0.0.1","Status":1,"Tags":{"role":"consul","id":"id1"}}`, `{"Name":"s2","Addr":"127.9.9.9","Status":1,"Tags":{"role":"consul","id":"id2"}}`,
-		`{"Name":"s3","Addr":"127.9.9.8","Status":1,"Tags":{"role":"consul","id":"id3"}}`), selfURL: selfOf("s1", `"RetryJoinLAN":[]`, "true")}))
+		`{"Name":"s3","Addr":"127.9.9.8","Status":1,"Tags":{"role":"consul","id":"id3"}}`), selfURL: selfResponse("s1", `"RetryJoinLAN":[]`, "true")}))
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"doctor", "-all", "-addr", strings.Replace(agent.URL, "127.0.0.1", "localhost", 1)}, Agent: agent})
 	port := agent.URL[strings.LastIndex(agent.URL, ":"):]
 	if got.Code != 0 || !strings.Contains(got.Out, "Queried s1 ("+agent.URL+").\nLeader s1; 3 of 3 servers, 1 may fail.\nNo problems found.\n\nNot checked\n  http://127.9.9.9"+port+" does not answer") {
@@ -599,19 +597,19 @@ func TestAgentsThatDoNotAnswer(t *testing.T) {
 	}
 }
 
-func TestNobodyToAsk(t *testing.T) {
+func TestNoAgentToQuery(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "no agent", Args: "doctor -http-addr 127.0.0.1:1", Code: 10, Err: "Error querying the agent at http://127.0.0.1:1: "},
 		{Name: "none of several", Args: "doctor -http-addr 127.0.0.1:1 -addr 127.0.0.1:2", Code: 10, Err: "None of the 2 agents could be queried: http://127.0.0.1:1: "},
-		{Name: "no right", Args: "doctor", Code: 12, Answers: answers{selfURL: {Status: 403, Body: "Permission denied"}}, Err: "Error querying the agent at "},
-		{Name: "no agent but something else", Args: "doctor", Code: 1, Answers: answers{selfURL: {Body: `{}`}}, Err: "Error querying the agent at "},
+		{Name: "no right", Args: "doctor", Code: 12, Answers: responses{selfURL: {Status: 403, Body: "Permission denied"}}, Err: "Error querying the agent at "},
+		{Name: "no agent but something else", Args: "doctor", Code: 1, Answers: responses{selfURL: {Body: `{}`}}, Err: "Error querying the agent at "},
 		{Name: "no time", Args: "doctor -timeout 0s", Code: 1, Err: "-timeout 0s must be greater than 0"},
 	})
 }
 
-func TestForms(t *testing.T) {
-	sick := healthy(answers{diagnoseURL: {Status: 404, Body: "Invalid URL path"}, raftURL: raftOf(`,{"ID":"id9","Address":"10.0.0.9:8300"}`), rootsURL: rootsOf(-day)})
-	agent := clitest.NewAgent(t, sick)
+func TestOutputFormats(t *testing.T) {
+	unhealthy := healthyResponses(responses{diagnoseURL: {Status: 404, Body: "Invalid URL path"}, raftURL: raftResponse(`,{"ID":"id9","Address":"10.0.0.9:8300"}`), rootsURL: caRootsResponse(-day)})
+	agent := clitest.NewAgent(t, unhealthy)
 	for args, want := range map[string]string{
 		"-o name": "certificate/root\nstale-peer/id9\n",
 		"-o table": "Severity  Check        Subject  Finding\n" +
@@ -639,19 +637,19 @@ func TestSkew(t *testing.T) {
 		{"Fri, 02 Jan 2026 03:04:05 GMT", 0, -400 * time.Millisecond, 500 * time.Millisecond},
 		{"Fri, 02 Jan 2026 03:04:08 GMT", 200 * time.Millisecond, 2500 * time.Millisecond, 600 * time.Millisecond},
 	} {
-		if s := skewOf(c.date, sent, sent.Add(c.took)); !s.known || s.ahead != c.ahead || s.margin != c.margin {
+		if s := estimateClockSkew(c.date, sent, sent.Add(c.took)); !s.known || s.ahead != c.ahead || s.margin != c.margin {
 			t.Errorf("%s: %+v", c.date, s)
 		}
 	}
-	if skewOf("", sent, sent).known {
+	if estimateClockSkew("", sent, sent).known {
 		t.Error("no date, but a skew")
 	}
 }
 
 func TestUnjoinedClientIsToldToJoin(t *testing.T) {
-	r, code := seek(t, answers{
+	r, code := runDoctor(t, responses{
 		selfURL:                 {Body: `{"Config":{"NodeName":"c1","Datacenter":"dc1"}}`},
-		membersURL:              list(`{"Name":"c1","Addr":"127.0.0.1","Status":1,"Tags":{"role":"node"}}`),
+		membersURL:              jsonArrayResponse(`{"Name":"c1","Addr":"127.0.0.1","Status":1,"Tags":{"role":"node"}}`),
 		"GET /v1/status/leader": {Status: 500, Body: "No known Consul servers"},
 	})
 	if code != 16 || len(r.Findings) != 1 || !strings.Contains(r.Findings[0].Fix, "`ctl join ADDRESS`") {
@@ -661,11 +659,11 @@ func TestUnjoinedClientIsToldToJoin(t *testing.T) {
 
 func TestFailedReadsAreUnknown(t *testing.T) {
 	failed := clitest.Answer{Status: http.StatusInternalServerError, Body: "broken"}
-	other := clitest.NewAgent(t, healthy(answers{selfURL: selfOf("s2", "", "true"), "GET /v1/ctl/blocked": failed}))
-	if r, code := seek(t, healthy(nil), "-addr", other.URL); code != 3 {
+	other := clitest.NewAgent(t, healthyResponses(responses{selfURL: selfResponse("s2", "", "true"), "GET /v1/ctl/blocked": failed}))
+	if r, code := runDoctor(t, healthyResponses(nil), "-addr", other.URL); code != 3 {
 		t.Errorf("blocked registrations: got exit code %d, report %+v, want 3", code, r)
 	}
-	if r, code := seek(t, healthy(answers{"GET " + health.DatacentersPath: list(), "GET /v1/ctl/replication/suspended?dc=dc1": failed})); code != 3 {
+	if r, code := runDoctor(t, healthyResponses(responses{"GET " + health.DatacentersPath: jsonArrayResponse(), "GET /v1/ctl/replication/suspended?dc=dc1": failed})); code != 3 {
 		t.Errorf("suspended replication: got exit code %d, report %+v, want 3", code, r)
 	}
 }

@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// public reports whether an address can be reached from other machines, judging by the address
-// alone.
-func public(address string) bool {
+// isPublicAddress reports whether other hosts can reach an address, based on the address alone.
+func isPublicAddress(address string) bool {
 	if strings.HasPrefix(address, "unix:") || strings.HasPrefix(address, "/") || address == "" {
 		return false
 	}
@@ -27,27 +26,26 @@ func public(address string) bool {
 	return host != "localhost"
 }
 
-// publicOf returns the public ones of addrs.
-func publicOf(addresses []string) []string {
-	return slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return !public(a) })
+func filterPublicAddresses(addresses []string) []string {
+	return slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return !isPublicAddress(a) })
 }
 
-// exposure is an interface of an agent that may be open to the network without protection.
-type exposure struct {
+// exposureCheck describes an agent interface that may be exposed to the network without protection.
+type exposureCheck struct {
 	severity, check string
-	open            func(*view) []string // addresses at which it is open; nil if it is protected
-	summary         string               // format; takes the node's name
-	seen            string               // format; takes the reporting agent and the addresses
+	exposedAt       func(*agentView) []string // exposed addresses; nil if it is protected
+	summary         string                    // format; takes the node's name
+	evidence        string                    // format; takes the reporting agent and the addresses
 	fix             string
 }
 
-func (e exposure) find(c *cluster) []finding {
+func (e exposureCheck) findExposedAgents(c *clusterState) []finding {
 	var list []finding
-	for _, v := range c.ok() {
-		if at := e.open(v); len(at) > 0 {
+	for _, v := range c.reachableViews() {
+		if at := e.exposedAt(v); len(at) > 0 {
 			list = append(list, finding{
-				e.severity, e.check, v.node(), fmt.Sprintf(e.summary, v.node()),
-				[]string{fmt.Sprintf(e.seen, v.where(), strings.Join(at, ", "))}, e.fix,
+				e.severity, e.check, v.nodeName(), fmt.Sprintf(e.summary, v.nodeName()),
+				[]string{fmt.Sprintf(e.evidence, v.nameAndAddress(), strings.Join(at, ", "))}, e.fix,
 			})
 		}
 	}
@@ -55,71 +53,71 @@ func (e exposure) find(c *cluster) []finding {
 }
 
 var (
-	plainGossip = exposure{
+	plainGossip = exposureCheck{
 		severity: warning, check: "encryption",
-		open: func(v *view) []string {
+		exposedAt: func(v *agentView) []string {
 			if v.self.Stats["serf_lan"]["encrypted"] != "false" {
 				return nil
 			}
-			return publicOf([]string{v.settings.serfAddr})
+			return filterPublicAddresses([]string{v.settings.serfAddr})
 		},
-		summary: "Gossip of %s is not encrypted: anyone who can reach its port can join the cluster and read the traffic.",
-		seen:    "%s has no gossip key and uses gossip address %s",
-		fix:     "Generate a key with `ctl keygen`, and set encrypt on all agents as described in docs/how-to/encrypt-gossip.md.",
+		summary:  "Gossip of %s is not encrypted: anyone who can reach its port can join the cluster and read the traffic.",
+		evidence: "%s has no gossip key and uses gossip address %s",
+		fix:      "Generate a key with `ctl keygen`, and set encrypt on all agents as described in docs/how-to/encrypt-gossip.md.",
 	}
-	plainHTTP = exposure{
+	plainHTTP = exposureCheck{
 		severity: warning, check: "http",
-		open:    func(v *view) []string { return publicOf(v.settings.httpAddrs) },
-		summary: "The HTTP API of %s is open to the network, without TLS.",
-		seen:    "%s listens for HTTP at %s",
-		fix:     "Let HTTP listen on loopback only (client_addr or addresses.http = \"127.0.0.1\"), and open ports.https with certificates for others: docs/how-to/tls-cluster.md.",
+		exposedAt: func(v *agentView) []string { return filterPublicAddresses(v.settings.httpAddrs) },
+		summary:   "The HTTP API of %s is open to the network, without TLS.",
+		evidence:  "%s listens for HTTP at %s",
+		fix:       "Let HTTP listen on loopback only (client_addr or addresses.http = \"127.0.0.1\"), and open ports.https with certificates for others: docs/how-to/tls-cluster.md.",
 	}
-	unverifiedRPC = exposure{
+	unverifiedRPC = exposureCheck{
 		severity: warning, check: "tls",
-		open: func(v *view) []string {
+		exposedAt: func(v *agentView) []string {
 			if rpc := v.settings.tls.InternalRPC; rpc.CertFile == "" || rpc.VerifyIncoming || !v.self.Config.Server {
 				return nil
 			}
 			return []string{"internal_rpc"}
 		},
-		summary: "The server %s has a certificate, but accepts RPC connections without a client certificate.",
-		seen:    "%s has verify_incoming off for %s",
-		fix:     "Set tls.internal_rpc.verify_incoming (or tls.defaults) to true once all agents have certificates.",
+		summary:  "The server %s has a certificate, but accepts RPC connections without a client certificate.",
+		evidence: "%s has verify_incoming off for %s",
+		fix:      "Set tls.internal_rpc.verify_incoming (or tls.defaults) to true once all agents have certificates.",
 	}
-	unverifiedHTTPS = exposure{
+	unverifiedHTTPS = exposureCheck{
 		severity: note, check: "tls",
-		open: func(v *view) []string {
+		exposedAt: func(v *agentView) []string {
 			if https := v.settings.tls.HTTPS; https.CertFile == "" || https.VerifyIncoming || v.settings.needsToken() {
 				return nil
 			}
-			return publicOf(v.settings.httpsAddrs)
+			return filterPublicAddresses(v.settings.httpsAddrs)
 		},
-		summary: "The HTTPS API of %s does not require client certificates.",
-		seen:    "%s has verify_incoming off for https, at %s",
-		fix:     "To allow only clients with a certificate, set tls.https.verify_incoming to true.",
+		summary:  "The HTTPS API of %s does not require client certificates.",
+		evidence: "%s has verify_incoming off for https, at %s",
+		fix:      "To allow only clients with a certificate, set tls.https.verify_incoming to true.",
 	}
 )
 
-// checkScripts finds agents that run scripts registered over an open HTTP API.
-func checkScripts(c *cluster) []finding {
+// checkRemoteScriptChecks finds agents that run scripts registered over an open HTTP API.
+func checkRemoteScriptChecks(c *clusterState) []finding {
 	var list []finding
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		s := v.settings
-		open := publicOf(s.httpAddrs)
+		open := filterPublicAddresses(s.httpAddrs)
 		if !s.tls.HTTPS.VerifyIncoming {
-			open = append(open, publicOf(s.httpsAddrs)...)
+			open = append(open, filterPublicAddresses(s.httpsAddrs)...)
 		}
 		if !s.remoteScripts || len(open) == 0 {
 			continue
 		}
 		f := finding{
-			critical, "script-checks", v.node(), fmt.Sprintf("Anyone who can reach the HTTP API of %s can run commands on that machine.", v.node()),
-			[]string{fmt.Sprintf("%s has enable_script_checks on, and its API at %s", v.where(), strings.Join(open, ", "))},
+			critical, "script-checks", v.nodeName(), fmt.Sprintf("Anyone who can reach the HTTP API of %s can run commands on that machine.", v.nodeName()),
+			[]string{fmt.Sprintf("%s has enable_script_checks on, and its API at %s", v.nameAndAddress(), strings.Join(open, ", "))},
 			"Set enable_local_script_checks instead of enable_script_checks, so that only the agent's configuration files can define scripts. Or let the API listen on loopback only (client_addr).",
 		}
 		if len(s.writeFrom) > 0 {
 			f.Severity = warning
-			f.Summary = fmt.Sprintf("Anyone with write access to the HTTP API of %s can run commands on that machine.", v.node())
+			f.Summary = fmt.Sprintf("Anyone with write access to the HTTP API of %s can run commands on that machine.", v.nodeName())
 			f.Evidence = append(f.Evidence, "allow_write_http_from has "+strings.Join(s.writeFrom, ", "))
 		}
 		list = append(list, f)
@@ -127,16 +125,16 @@ func checkScripts(c *cluster) []finding {
 	return list
 }
 
-// checkBrowsers finds addresses that programs can use and browsers cannot.
-func checkBrowsers(c *cluster) []finding {
+// checkBrowserAccess finds addresses that API clients can use but browsers cannot.
+func checkBrowserAccess(c *clusterState) []finding {
 	var list []finding
-	for _, v := range c.ok() {
-		if v.browsers == "" {
+	for _, v := range c.reachableViews() {
+		if v.browserRejection == "" {
 			continue
 		}
 		list = append(list, finding{
-			note, "browser", v.node(), fmt.Sprintf("Programs can use the HTTP API of %s at %s, browsers cannot.", v.node(), v.address),
-			[]string{fmt.Sprintf("%s answered a browser: %s", v.where(), v.browsers)},
+			note, "browser", v.nodeName(), fmt.Sprintf("Programs can use the HTTP API of %s at %s, browsers cannot.", v.nodeName(), v.address),
+			[]string{fmt.Sprintf("%s answered a browser: %s", v.nameAndAddress(), v.browserRejection)},
 			"If this address is to be opened in a browser, add its name to http_config.allowed_hosts and run `ctl reload`, or serve it over HTTPS: docs/how-to/tune-http-limits.md.",
 		})
 	}

@@ -8,36 +8,35 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// opinion is the state of one member as reported by all agents.
-type opinion struct {
-	member        *api.AgentMember // as the first agent that has it reports it
-	alive, failed []*view
-	absent        []*view // agents that do not have it as a member
-	have          int     // number of agents that have it
-	itself        *view   // the member's own view; nil if it was not queried
+// memberReports is one member's status as reported by each agent.
+type memberReports struct {
+	member        *api.AgentMember // as reported by the first agent that lists it
+	alive, failed []*agentView
+	absent        []*agentView // agents that do not list it
+	numReports    int          // number of agents that list it
+	selfView      *agentView   // the member's own view; nil if it was not queried
 }
 
-// split reports whether agents disagree about the member, or report it as failed although it
-// answers.
-func (o *opinion) split() bool {
-	return len(o.failed) > 0 && (len(o.alive) > 0 || o.itself != nil) || len(o.alive) > 0 && len(o.absent) > 0
+// hasDisagreement reports whether agents disagree about the member, or report it as failed although it responds.
+func (o *memberReports) hasDisagreement() bool {
+	return len(o.failed) > 0 && (len(o.alive) > 0 || o.selfView != nil) || len(o.alive) > 0 && len(o.absent) > 0
 }
 
-// opinionsOf returns the state of each member as other agents report it, by its name. A member's
-// own opinion is ignored, because it always considers itself alive.
-func opinionsOf(views []*view) []*opinion {
-	byName := map[string]*opinion{}
+// collectMemberReports returns each member's status as other agents report it, sorted by name. A member's report about
+// itself is ignored, because it always considers itself alive.
+func collectMemberReports(views []*agentView) []*memberReports {
+	byName := map[string]*memberReports{}
 	for _, v := range views {
 		for _, m := range v.members {
 			o := byName[m.Name]
 			if o == nil {
-				o = &opinion{member: m}
+				o = &memberReports{member: m}
 				byName[m.Name] = o
 			}
-			o.have++
+			o.numReports++
 			switch {
-			case v.node() == m.Name:
-				o.itself = v
+			case v.nodeName() == m.Name:
+				o.selfView = v
 			case m.Status == statusAlive:
 				o.alive = append(o.alive, v)
 			case m.Status == statusFailed:
@@ -45,38 +44,37 @@ func opinionsOf(views []*view) []*opinion {
 			}
 		}
 	}
-	var list []*opinion
+	var list []*memberReports
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		o := byName[name]
 		for _, v := range views {
-			if o.have < len(views) && !v.has(name) {
+			if o.numReports < len(views) && !v.hasMember(name) {
 				o.absent = append(o.absent, v)
 			}
 		}
-		if o.itself != nil && len(o.alive) == 0 && len(o.absent) > 0 {
-			o.alive = append(o.alive, o.itself) // it is running, but others do not have it as a member
+		if o.selfView != nil && len(o.alive) == 0 && len(o.absent) > 0 {
+			o.alive = append(o.alive, o.selfView) // it is running, but others do not list it
 		}
 		list = append(list, o)
 	}
 	return list
 }
 
-// has reports whether the agent has a member with that name.
-func (v *view) has(name string) bool {
-	if v.names == nil {
-		v.names = make(map[string]bool, len(v.members))
+func (v *agentView) hasMember(name string) bool {
+	if v.memberNames == nil {
+		v.memberNames = make(map[string]bool, len(v.members))
 		for _, m := range v.members {
-			v.names[m.Name] = true
+			v.memberNames[m.Name] = true
 		}
 	}
-	return v.names[name]
+	return v.memberNames[name]
 }
 
-func checkGossip(c *cluster) []finding {
+func checkMembershipAgreement(c *clusterState) []finding {
 	var list []finding
-	troubles := c.troubles()
-	for _, o := range c.opinions {
-		if !o.split() || c.ended[o.member.Name] != nil || pairsExplain(troubles, o) {
+	links := c.findBrokenLinks()
+	for _, o := range c.memberReports {
+		if !o.hasDisagreement() || c.exited[o.member.Name] != nil || brokenLinksExplainDisagreement(links, o) {
 			continue
 		}
 		f := finding{
@@ -84,22 +82,22 @@ func checkGossip(c *cluster) []finding {
 			Summary: fmt.Sprintf("Agents disagree about %s (%s): gossip is blocked between some agents.", o.member.Name, o.member.Addr),
 			Fix:     "Open the gossip port (8301, TCP and UDP) in both directions between the agents listed. If an agent does not have another as a member, also compare their gossip keys (`ctl keyring list`) and retry_join. Right after a failure this resolves by itself: run the command again.",
 		}
-		if o.itself == nil && len(o.failed) > 0 {
+		if o.selfView == nil && len(o.failed) > 0 {
 			f.Summary = fmt.Sprintf("Agents disagree about %s (%s): it has just stopped, or gossip is blocked between some agents.", o.member.Name, o.member.Addr)
 			f.Fix = fmt.Sprintf("Check whether the agent is still running (`systemctl status ctl` on %s), and start it if not. If it is: %s", o.member.Name, lowerFirst(f.Fix))
 		}
 		for _, part := range []struct {
-			views []*view
+			views []*agentView
 			text  string
 		}{{o.failed, "reports it as failed"}, {o.absent, "does not have it as a member"}, {o.alive, "reports it as alive"}} {
 			for _, v := range part.views {
-				if v != o.itself {
-					f.Evidence = append(f.Evidence, v.where()+" "+part.text)
+				if v != o.selfView {
+					f.Evidence = append(f.Evidence, v.nameAndAddress()+" "+part.text)
 				}
 			}
 		}
-		if o.itself != nil {
-			f.Evidence = append(f.Evidence, "it answers HTTP requests at "+o.itself.address)
+		if o.selfView != nil {
+			f.Evidence = append(f.Evidence, "it answers HTTP requests at "+o.selfView.address)
 		}
 		list = append(list, f)
 	}

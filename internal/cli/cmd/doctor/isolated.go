@@ -6,27 +6,27 @@ import (
 
 // Reasons that an agent reports if it and the agents it is to join form separate clusters.
 const (
-	otherCluster = "other-cluster"
-	copiedData   = "copied-data-dir"
-	nameKept     = "name-kept"
+	reasonOtherCluster  = "other-cluster"
+	reasonCopiedDataDir = "copied-data-dir"
+	reasonNameReserved  = "name-kept"
 )
 
 // isolatedAgent is an agent that is alone although the others have a working cluster. Its statements
 // about leader, quorum and peers do not apply to their cluster.
 type isolatedAgent struct {
-	*view
-	reason string // empty if no agent answers it
+	*agentView
+	reason string // empty if no agent responds to it
 }
 
-// readIsolated finds agents that were refused by a cluster or have never reached another agent.
-func (c *cluster) readIsolated() {
-	for _, v := range c.ok() {
+// detectIsolatedAgents finds agents that were rejected by a cluster or have never reached another agent.
+func (c *clusterState) detectIsolatedAgents() {
+	for _, v := range c.reachableViews() {
 		failures := v.joinFailures()
-		if v.excluded || v.gossip() == nil || v.othersAlive() || len(failures) == 0 {
+		if v.excluded || v.gossipDiagnosis() == nil || v.seesOtherLiveMembers() || len(failures) == 0 {
 			continue
 		}
-		reason := v.refusal()
-		if reason == "" && (v.leader != "" || len(v.members) > 1 || v.ownTags()["cluster"] != "") {
+		reason := v.joinRejectionReason()
+		if reason == "" && (v.leader != "" || len(v.members) > 1 || v.localMemberTags()["cluster"] != "") {
 			continue // it has a cluster, possibly as its last member
 		}
 		v.excluded = true
@@ -34,11 +34,11 @@ func (c *cluster) readIsolated() {
 	}
 }
 
-// refusal returns the reason why the agents that it reached refused it, or "" if they did not.
-func (v *view) refusal() string {
-	for _, j := range v.gossip().Joins {
+// joinRejectionReason returns why other agents rejected this agent's join, or "" if they did not.
+func (v *agentView) joinRejectionReason() string {
+	for _, j := range v.gossipDiagnosis().Joins {
 		for _, f := range j.Failures {
-			if j.Pool == "lan" && (f.Reason == otherCluster || f.Reason == copiedData || f.Reason == nameKept) {
+			if j.Pool == "lan" && (f.Reason == reasonOtherCluster || f.Reason == reasonCopiedDataDir || f.Reason == reasonNameReserved) {
 				return f.Reason
 			}
 		}
@@ -46,25 +46,25 @@ func (v *view) refusal() string {
 	return ""
 }
 
-func checkOutsiders(c *cluster) []finding {
+func checkIsolatedAgents(c *clusterState) []finding {
 	var list []finding
 	for _, o := range c.isolated {
-		f := finding{Severity: critical, Check: "join", Subject: o.node(), Evidence: o.joinFailures()}
+		f := finding{Severity: critical, Check: "join", Subject: o.nodeName(), Evidence: o.joinFailures()}
 		switch o.reason {
-		case copiedData:
-			f.Summary = o.node() + " was refused: its data_dir is a copy of that of another running agent."
-			f.Fix = fmt.Sprintf("Stop %s, empty its whole data_dir, and restart it. No change is needed on the other agents.", o.node())
-		case otherCluster:
-			f.Summary = o.node() + " was refused: it belongs to another cluster than the agents in its retry_join."
+		case reasonCopiedDataDir:
+			f.Summary = o.nodeName() + " was refused: its data_dir is a copy of that of another running agent."
+			f.Fix = fmt.Sprintf("Stop %s, empty its whole data_dir, and restart it. No change is needed on the other agents.", o.nodeName())
+		case reasonOtherCluster:
+			f.Summary = o.nodeName() + " was refused: it belongs to another cluster than the agents in its retry_join."
 			f.Fix = fmt.Sprintf("If retry_join names the wrong cluster, correct it. Otherwise save the data that only %s has (`ctl kv export -stale` there), stop it, move its data_dir away, and restart it: "+
-				"\"Two clusters with data\" in docs/how-to/grow-and-shrink.md. No change is needed on the other agents.", o.node())
-		case nameKept:
-			f.Summary = o.node() + " cannot join yet: another agent with the same name has just failed and may return."
+				"\"Two clusters with data\" in docs/how-to/grow-and-shrink.md. No change is needed on the other agents.", o.nodeName())
+		case reasonNameReserved:
+			f.Summary = o.nodeName() + " cannot join yet: another agent with the same name has just failed and may return."
 			f.Fix = "Wait: it can use the name 30 seconds after the other agent failed. If both are meant to run, set another node_name here and restart it."
 		default:
-			f.Summary = o.node() + " has not joined a cluster: none of the addresses in its retry_join answers."
+			f.Summary = o.nodeName() + " has not joined a cluster: none of the addresses in its retry_join answers."
 			f.Fix = "Correct the addresses in retry_join: they must be those of running servers; `ctl join ADDRESS` joins one without a restart. If an address is correct, start the agent there or open its gossip port (8301, TCP and UDP)."
-			if expect := o.ownTags()["expect"]; expect != "" {
+			if expect := o.localMemberTags()["expect"]; expect != "" {
 				f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
 				f.Fix += " If there is no cluster yet: it starts as soon as bootstrap_expect servers have found each other."
 			}
@@ -74,18 +74,17 @@ func checkOutsiders(c *cluster) []finding {
 	return list
 }
 
-// ownTags returns the gossip tags that the agent publishes.
-func (v *view) ownTags() map[string]string {
+// localMemberTags returns the gossip tags that the agent publishes.
+func (v *agentView) localMemberTags() map[string]string {
 	for _, m := range v.members {
-		if m.Name == v.node() {
+		if m.Name == v.nodeName() {
 			return m.Tags
 		}
 	}
 	return nil
 }
 
-// removePeer returns the command that removes a Raft peer, with a warning about data that may be
-// lost.
-func removePeer(id string) string {
+// removePeerAdvice returns the command that removes a Raft peer, with a warning about data loss.
+func removePeerAdvice(id string) string {
 	return "`ctl operator raft remove-peer -id " + id + "`. Its data_dir may contain the only copy of some writes: keep it, and save them first as described in docs/how-to/recover.md"
 }

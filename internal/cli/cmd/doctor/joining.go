@@ -12,132 +12,131 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// keyRecent is the time for which a refusal is considered current. An agent that cannot join
-// retries every 30 seconds, or every retry_interval.
-const keyRecent = 5 * time.Minute
+// maxKeyRejectionAge is how long a rejection is considered current. An agent that cannot join retries every 30 seconds,
+// or every retry_interval.
+const maxKeyRejectionAge = 5 * time.Minute
 
-// keyStale is the age from which a refusal is ignored if its host has become a member in the
-// meantime.
-const keyStale = time.Minute
+// maxKeyRejectionAgeIfJoined is the age after which a rejection is ignored if its host has since become a member.
+const maxKeyRejectionAgeIfJoined = time.Minute
 
-// Reasons of refused gossip, as the agent reports them.
+// Reasons for rejected gossip, as the agent reports them.
 const (
-	otherKey   = "other-key"
-	noKeyHere  = "no-key-here"
-	noKeyThere = "no-key-there"
+	reasonOtherKey    = "other-key"
+	reasonNoLocalKey  = "no-key-here"
+	reasonNoRemoteKey = "no-key-there"
 )
 
-// keyTrouble is an agent that cannot exchange gossip with the others because of its gossip key.
-type keyTrouble struct {
-	host     netip.Addr
-	node     string // empty if unknown
-	keyless  bool   // it has no key, and the others have one
-	keyed    bool   // it has a key, and the others have none
-	refusing string // node that refuses its gossip; may be empty
-	evidence []string
+// keyMismatch is an agent that cannot gossip with the others because of its gossip encryption key.
+type keyMismatch struct {
+	host          netip.Addr
+	node          string // empty if unknown
+	missingKey    bool   // it has no key, and the others have one
+	unexpectedKey bool   // it has a key, and the others have none
+	rejectedBy    string // node that rejects its gossip; may be empty
+	evidence      []string
 }
 
-// readKeys finds agents that cannot join because of their gossip key, from the refusals that other
-// agents report and from their own reports.
-func (c *cluster) readKeys() {
-	c.byHost = map[netip.Addr]*keyTrouble{}
-	trouble := func(host netip.Addr) *keyTrouble {
-		k := c.byHost[host]
+// detectKeyMismatches finds agents that cannot join because of their gossip key, using their own reports and the
+// rejections that other agents report.
+func (c *clusterState) detectKeyMismatches() {
+	c.keyMismatchByHost = map[netip.Addr]*keyMismatch{}
+	mismatchFor := func(host netip.Addr) *keyMismatch {
+		k := c.keyMismatchByHost[host]
 		if k == nil {
-			k = &keyTrouble{host: host}
-			c.keys = append(c.keys, k)
-			c.byHost[host] = k
+			k = &keyMismatch{host: host}
+			c.keyMismatches = append(c.keyMismatches, k)
+			c.keyMismatchByHost[host] = k
 		}
 		return k
 	}
-	for _, v := range c.ok() {
-		v.readOwnKey(trouble)
+	for _, v := range c.reachableViews() {
+		v.detectLocalKeyMismatch(mismatchFor)
 	}
-	for _, v := range c.ok() {
-		if v.gossip() == nil || v.excluded {
+	for _, v := range c.reachableViews() {
+		if v.gossipDiagnosis() == nil || v.excluded {
 			continue
 		}
-		for _, r := range v.gossip().Refused {
+		for _, r := range v.gossipDiagnosis().Refused {
 			host, err := netip.ParseAddr(r.Host)
 			ago := time.Duration(r.SecondsAgo * float64(time.Second))
-			if err != nil || ago > keyRecent || ago > keyStale && v.aliveAt(host) ||
-				r.Reason != otherKey && r.Reason != noKeyHere && r.Reason != noKeyThere {
+			if err != nil || ago > maxKeyRejectionAge || ago > maxKeyRejectionAgeIfJoined && v.hasLiveMemberAt(host) ||
+				r.Reason != reasonOtherKey && r.Reason != reasonNoLocalKey && r.Reason != reasonNoRemoteKey {
 				continue
 			}
-			k := trouble(host.Unmap())
-			k.refusing = cmp.Or(k.refusing, v.node())
-			k.keyless = k.keyless || r.Reason == noKeyThere
-			k.keyed = k.keyed || r.Reason == noKeyHere
+			k := mismatchFor(host.Unmap())
+			k.rejectedBy = cmp.Or(k.rejectedBy, v.nodeName())
+			k.missingKey = k.missingKey || r.Reason == reasonNoRemoteKey
+			k.unexpectedKey = k.unexpectedKey || r.Reason == reasonNoLocalKey
 			times := "times"
 			if r.Count == 1 {
 				times = "time"
 			}
 			k.evidence = append(k.evidence, fmt.Sprintf("%s refused gossip from %s %d %s, most recently %s ago: %s",
-				v.where(), r.Host, r.Count, times, seconds(r.SecondsAgo), refusedText(r.Reason)))
+				v.nameAndAddress(), r.Host, r.Count, times, formatSeconds(r.SecondsAgo), describeKeyRejection(r.Reason)))
 		}
 	}
-	if len(c.keys) == 0 {
+	if len(c.keyMismatches) == 0 {
 		return
 	}
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		for _, m := range v.members {
-			k := c.keptOut(m.Addr)
+			k := c.keyMismatchAt(m.Addr)
 			if k == nil {
 				continue
 			}
 			k.node = cmp.Or(k.node, m.Name)
 			if m.Status == statusFailed {
-				k.evidence = append(k.evidence, fmt.Sprintf("%s reports %s as failed", v.where(), m.Name))
+				k.evidence = append(k.evidence, fmt.Sprintf("%s reports %s as failed", v.nameAndAddress(), m.Name))
 			}
 		}
 	}
 }
 
-func refusedText(reason string) string {
+func describeKeyRejection(reason string) string {
 	switch reason {
-	case noKeyHere:
+	case reasonNoLocalKey:
 		return "it is encrypted, and this agent has no key"
-	case noKeyThere:
+	case reasonNoRemoteKey:
 		return "it is not encrypted, and this agent has a key"
 	default:
 		return "it is encrypted with a key that this agent does not have"
 	}
 }
 
-// readOwnKey checks whether the agent itself cannot join because of its key.
-func (v *view) readOwnKey(trouble func(netip.Addr) *keyTrouble) {
-	if v.gossip() == nil || v.othersAlive() {
+// detectLocalKeyMismatch records a mismatch if the agent itself cannot join because of its gossip key.
+func (v *agentView) detectLocalKeyMismatch(mismatchFor func(netip.Addr) *keyMismatch) {
+	if v.gossipDiagnosis() == nil || v.seesOtherLiveMembers() {
 		return
 	}
-	own, ok := v.ownAddress()
+	addr, ok := v.advertiseAddr()
 	if !ok {
 		return
 	}
-	for _, j := range v.gossip().Joins {
+	for _, j := range v.gossipDiagnosis().Joins {
 		for _, f := range j.Failures {
-			if j.Pool != "lan" || f.Reason != otherKey && f.Reason != noKeyHere && f.Reason != noKeyThere {
+			if j.Pool != "lan" || f.Reason != reasonOtherKey && f.Reason != reasonNoLocalKey && f.Reason != reasonNoRemoteKey {
 				continue
 			}
-			k := trouble(own)
-			k.node, v.excluded = v.node(), true
-			k.keyless = k.keyless || f.Reason == noKeyHere
-			k.keyed = k.keyed || f.Reason == noKeyThere
+			k := mismatchFor(addr)
+			k.node, v.excluded = v.nodeName(), true
+			k.missingKey = k.missingKey || f.Reason == reasonNoLocalKey
+			k.unexpectedKey = k.unexpectedKey || f.Reason == reasonNoRemoteKey
 			if len(k.evidence) >= maxEvidence {
 				continue
 			}
-			k.evidence = append(k.evidence, fmt.Sprintf("%s tried %d times to join, and is alone: %s: %s", v.where(), j.Attempts, f.Address, oneLine(f.Error)))
+			k.evidence = append(k.evidence, fmt.Sprintf("%s tried %d times to join, and is alone: %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
 		}
 	}
 }
 
-func (v *view) othersAlive() bool {
-	return v.filtered || slices.ContainsFunc(v.members, func(m *api.AgentMember) bool { return m.Name != v.node() && m.Status == statusAlive })
+func (v *agentView) seesOtherLiveMembers() bool {
+	return v.filtered || slices.ContainsFunc(v.members, func(m *api.AgentMember) bool { return m.Name != v.nodeName() && m.Status == statusAlive })
 }
 
-// ownAddress returns the gossip address that the agent advertises.
-func (v *view) ownAddress() (netip.Addr, bool) {
+// advertiseAddr returns the gossip address that the agent advertises.
+func (v *agentView) advertiseAddr() (netip.Addr, bool) {
 	for _, m := range v.members {
-		if m.Name == v.node() {
+		if m.Name == v.nodeName() {
 			a, err := netip.ParseAddr(m.Addr)
 			return a.Unmap(), err == nil
 		}
@@ -145,43 +144,43 @@ func (v *view) ownAddress() (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// aliveAt reports whether the agent has another alive member at the address.
-func (v *view) aliveAt(host netip.Addr) bool {
+// hasLiveMemberAt reports whether the agent lists another live member at host.
+func (v *agentView) hasLiveMemberAt(host netip.Addr) bool {
 	return slices.ContainsFunc(v.members, func(m *api.AgentMember) bool {
 		a, err := netip.ParseAddr(m.Addr)
-		return err == nil && a.Unmap() == host && m.Status == statusAlive && m.Name != v.node()
+		return err == nil && a.Unmap() == host && m.Status == statusAlive && m.Name != v.nodeName()
 	})
 }
 
-// keptOut returns the entry for the agent at an address, or nil.
-func (c *cluster) keptOut(address string) *keyTrouble {
+// keyMismatchAt returns the key mismatch of the agent at address, or nil.
+func (c *clusterState) keyMismatchAt(address string) *keyMismatch {
 	a, err := netip.ParseAddr(strings.Trim(address, "[]"))
 	if err != nil {
 		return nil
 	}
-	return c.byHost[a.Unmap()]
+	return c.keyMismatchByHost[a.Unmap()]
 }
 
-func checkKeys(c *cluster) []finding {
+func checkGossipKeys(c *clusterState) []finding {
 	var list []finding
-	for _, k := range c.keys {
+	for _, k := range c.keyMismatches {
 		name := "the agent at " + k.host.String()
 		if k.node != "" {
 			name = fmt.Sprintf("%s (%s)", k.node, k.host)
 		}
-		whose := cmp.Or(k.refusing, "one of them")
+		whose := cmp.Or(k.rejectedBy, "one of them")
 		f := finding{
 			Severity: critical, Check: "gossip-key", Subject: cmp.Or(k.node, k.host.String()), Evidence: k.evidence,
-			Summary: upper(name) + " has a different gossip key than the others, so they cannot read each other's messages.",
+			Summary: capitalizeLeadingThe(name) + " has a different gossip key than the others, so they cannot read each other's messages.",
 			Fix: fmt.Sprintf("Set encrypt of %s to the key of the others, which `ctl keyring list` on %s shows. A file serf/local.keyring in data_dir overrides encrypt: move it away. Then restart that agent.",
 				name, whose),
 		}
 		switch {
-		case k.keyless:
-			f.Summary = upper(name) + " has no gossip key, and the others have one: it cannot join."
+		case k.missingKey:
+			f.Summary = capitalizeLeadingThe(name) + " has no gossip key, and the others have one: it cannot join."
 			f.Fix = fmt.Sprintf("Set encrypt of %s to the key of the others (`ctl keyring list` on %s), and restart it.", name, whose)
-		case k.keyed:
-			f.Summary = upper(name) + " has a gossip key, and the others have none: it cannot join."
+		case k.unexpectedKey:
+			f.Summary = capitalizeLeadingThe(name) + " has a gossip key, and the others have none: it cannot join."
 			f.Fix = fmt.Sprintf("Remove encrypt from the configuration of %s, and the file serf/local.keyring from its data_dir; or, better, set the key on all other agents: docs/how-to/encrypt-gossip.md.", name)
 		}
 		if k.node == "" {
@@ -192,36 +191,36 @@ func checkKeys(c *cluster) []finding {
 	return list
 }
 
-func upper(s string) string {
+func capitalizeLeadingThe(s string) string {
 	if rest, ok := strings.CutPrefix(s, "the "); ok {
 		return "The " + rest
 	}
 	return s
 }
 
-// checkJoin finds addresses in retry_join that do not belong to a member: the agent there does not
-// run or cannot be reached. Host names and cloud providers are not resolved, because another
-// machine may resolve them differently. Problems with gossip keys are reported by checkKeys.
-func checkJoin(c *cluster) []finding {
+// checkJoin finds retry_join addresses that belong to no member, because the agent there is down or unreachable. Host
+// names and cloud providers are not resolved, because another host may resolve them differently. Gossip key problems
+// are reported by checkGossipKeys.
+func checkJoin(c *clusterState) []finding {
 	var list []finding
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		if v.excluded || v.filtered {
 			continue
 		}
-		missing := v.notJoined(c)
+		missing := v.unjoinedRetryAddresses(c)
 		failures := v.joinFailures()
-		if len(missing) == 0 && (len(failures) == 0 || v.othersAlive()) {
+		if len(missing) == 0 && (len(failures) == 0 || v.seesOtherLiveMembers()) {
 			continue
 		}
 		f := finding{
-			Severity: warning, Check: "join", Subject: v.node(),
+			Severity: warning, Check: "join", Subject: v.nodeName(),
 			Fix: "The agent there is not running, its gossip port (8301) cannot be reached, or it has another gossip key (encrypt): compare `ctl keyring list` on both sides, and look for \"decrypt\" in the log (`ctl monitor`). Remove addresses that are no longer used from retry_join.",
 		}
 		if len(missing) > 0 {
-			f.Summary = fmt.Sprintf("%s has %s in its retry_join, which is not a member.", v.node(), strings.Join(missing, ", "))
-			f.Evidence = []string{fmt.Sprintf("retry_join of %s has %s", v.where(), strings.Join(missing, ", ")), fmt.Sprintf("its %d members have other addresses", len(v.members))}
+			f.Summary = fmt.Sprintf("%s has %s in its retry_join, which is not a member.", v.nodeName(), strings.Join(missing, ", "))
+			f.Evidence = []string{fmt.Sprintf("retry_join of %s has %s", v.nameAndAddress(), strings.Join(missing, ", ")), fmt.Sprintf("its %d members have other addresses", len(v.members))}
 		} else {
-			f.Summary = fmt.Sprintf("%s cannot join a cluster: none of the addresses in its retry_join answers.", v.node())
+			f.Summary = fmt.Sprintf("%s cannot join a cluster: none of the addresses in its retry_join answers.", v.nodeName())
 		}
 		f.Evidence = append(f.Evidence, failures...)
 		list = append(list, f)
@@ -229,9 +228,9 @@ func checkJoin(c *cluster) []finding {
 	return list
 }
 
-// notJoined returns the addresses of retry_join that do not belong to a member, without those whose
-// agents cannot join because of their gossip key.
-func (v *view) notJoined(c *cluster) []string {
+// unjoinedRetryAddresses returns the retry_join addresses that belong to no member, except those with a gossip key
+// mismatch.
+func (v *agentView) unjoinedRetryAddresses(c *clusterState) []string {
 	if len(v.settings.retryJoin) == 0 {
 		return nil
 	}
@@ -248,7 +247,7 @@ func (v *view) notJoined(c *cluster) []string {
 			host = h
 		}
 		a, err := netip.ParseAddr(strings.Trim(host, "[]"))
-		if err == nil && !known[a.Unmap()] && !slices.Contains(missing, address) && c.keptOut(host) == nil {
+		if err == nil && !known[a.Unmap()] && !slices.Contains(missing, address) && c.keyMismatchAt(host) == nil {
 			missing = append(missing, address)
 		}
 	}
@@ -260,15 +259,15 @@ func (v *view) notJoined(c *cluster) []string {
 const maxEvidence = 10
 
 // joinFailures returns the errors of the agent's last attempt to join, if it has not joined since.
-func (v *view) joinFailures() []string {
+func (v *agentView) joinFailures() []string {
 	var list []string
-	if v.gossip() == nil {
+	if v.gossipDiagnosis() == nil {
 		return nil
 	}
-	for _, j := range v.gossip().Joins {
+	for _, j := range v.gossipDiagnosis().Joins {
 		for _, f := range j.Failures {
 			if j.Pool == "lan" && j.State != "joined" {
-				list = append(list, fmt.Sprintf("%s tried %d times; %s: %s", v.where(), j.Attempts, f.Address, oneLine(f.Error)))
+				list = append(list, fmt.Sprintf("%s tried %d times; %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
 			}
 		}
 	}
@@ -278,5 +277,5 @@ func (v *view) joinFailures() []string {
 	return list
 }
 
-// oneLine joins an error that lists other errors over several lines.
-func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+// collapseWhitespace puts a multi-line error on one line.
+func collapseWhitespace(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// membersOf returns n members as one agent lists them, the last five servers.
-func membersOf(n int) []*api.AgentMember {
+// makeMembers returns a list of n members, of which the last five are servers.
+func makeMembers(n int) []*api.AgentMember {
 	list := make([]*api.AgentMember, n)
 	for i := range list {
 		role := "node"
@@ -24,20 +24,20 @@ func membersOf(n int) []*api.AgentMember {
 	return list
 }
 
-// large is a cluster of n members of which asked agents were asked; each has
-// probed 16 others, one of which did not answer.
-func large(n, asked int) *cluster {
-	c := &cluster{now: time.Now()}
-	for i := range asked {
-		v := &view{address: fmt.Sprintf("http://10.0.%d.%d:8500", i/250, i%250), members: membersOf(n), leader: "10.0.0.1:8300"}
+// makeLargeCluster returns a cluster of n members with the given number of queried agents. Each has probed 16 others,
+// one of which did not respond.
+func makeLargeCluster(n, queried int) *clusterState {
+	c := &clusterState{now: time.Now()}
+	for i := range queried {
+		v := &agentView{address: fmt.Sprintf("http://10.0.%d.%d:8500", i/250, i%250), members: makeMembers(n), leader: "10.0.0.1:8300"}
 		v.self.Config.NodeName, v.self.Config.Datacenter = fmt.Sprintf("n%d", i), "dc1"
-		g := &gossip{}
+		g := &gossipDiagnosis{}
 		for k := range 16 {
 			seconds := 0.001
-			p := probe{Member: fmt.Sprintf("n%d", (i+k+1)%n), Status: statusAlive, PingSeconds: &seconds}
+			p := probeResult{Member: fmt.Sprintf("n%d", (i+k+1)%n), Status: statusAlive, PingSeconds: &seconds}
 			if k == 0 {
 				p.PingSeconds, p.PingError = nil, "no answer"
-				v.again = map[string]probe{p.Member: p}
+				v.reprobes = map[string]probeResult{p.Member: p}
 			}
 			g.Probes = append(g.Probes, p)
 		}
@@ -47,9 +47,9 @@ func large(n, asked int) *cluster {
 	return c
 }
 
-func TestAllAsksServersFirst(t *testing.T) {
-	c := large(5000, 1)
-	others := c.others()
+func TestAllQueriesServersFirst(t *testing.T) {
+	c := makeLargeCluster(5000, 1)
+	others := c.unqueriedMembers()
 	if len(others) != 4999 {
 		t.Fatalf("%d others", len(others))
 	}
@@ -60,10 +60,10 @@ func TestAllAsksServersFirst(t *testing.T) {
 	}
 }
 
-func TestMembersSeenAlikeAreKeptOnce(t *testing.T) {
-	c := large(100, 3)
+func TestIdenticalMembersAreInterned(t *testing.T) {
+	c := makeLargeCluster(100, 3)
 	c.views[2].members[7].Status = statusFailed
-	c.settle()
+	c.indexViews()
 	for i := range 100 {
 		a, b, other := c.views[0].members[i], c.views[1].members[i], c.views[2].members[i]
 		if a != b || (a == other) != (i != 7) {
@@ -72,15 +72,14 @@ func TestMembersSeenAlikeAreKeptOnce(t *testing.T) {
 	}
 }
 
-// BenchmarkLargeCluster measures the checks for 5,000 members of which the maximum is queried,
-// without the requests.
+// BenchmarkLargeCluster measures the checks, excluding requests, for 5,000 members with the maximum number queried.
 func BenchmarkLargeCluster(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()
-		c := large(5000, maxAll)
+		c := makeLargeCluster(5000, maxDiscoveredMembers)
 		b.StartTimer()
-		c.settle()
-		if r := diagnose(c); len(r.Findings) == 0 {
+		c.indexViews()
+		if r := runChecks(c); len(r.Findings) == 0 {
 			b.Fatal("nothing was found")
 		}
 	}

@@ -17,47 +17,47 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// local is the state of this machine, checked against the configuration of its agent.
-type local struct {
+// localHost is the state of this host, checked against its agent's configuration.
+type localHost struct {
 	paths     []string
 	rt        *config.Runtime // nil if the configuration is not valid
 	findings  []finding
 	unchecked []string
 }
 
-// readLocal reads the configuration as the agent does.
-func readLocal(paths []string) *local {
-	l := &local{paths: paths}
+// loadLocalConfig reads the configuration as the agent does.
+func loadLocalConfig(paths []string) *localHost {
+	l := &localHost{paths: paths}
 	sources, warnings, err := hclfile.ReadPaths(hclfile.OS{}, paths, "")
-	l.note(warnings)
+	l.addConfigWarnings(warnings)
 	if err != nil {
-		l.invalid(err)
+		l.addConfigErrors(err)
 		return l
 	}
 	conf, warnings, err := config.Load(config.Input{Sources: sources})
-	l.note(warnings)
+	l.addConfigWarnings(warnings)
 	if err != nil {
-		l.invalid(err)
+		l.addConfigErrors(err)
 		return l
 	}
 	rt, warnings, err := conf.Resolve(config.LocalHost())
-	l.note(warnings)
+	l.addConfigWarnings(warnings)
 	if err == nil {
 		warnings, err = validate.CheckContents(rt)
-		l.note(warnings)
+		l.addConfigWarnings(warnings)
 	}
 	if err != nil {
-		l.invalid(err)
+		l.addConfigErrors(err)
 		return l
 	}
 	l.rt = rt
 	return l
 }
 
-func (l *local) where() string { return strings.Join(l.paths, ", ") }
+func (l *localHost) formatConfigPaths() string { return strings.Join(l.paths, ", ") }
 
-// note adds the warnings that the agent would log at its start.
-func (l *local) note(warnings []config.Warning) {
+// addConfigWarnings adds a note for each warning that the agent would log at startup.
+func (l *localHost) addConfigWarnings(warnings []config.Warning) {
 	for _, w := range warnings {
 		l.findings = append(l.findings, finding{
 			note, "config", w.Key, upperFirst(w.Text), []string{(config.Problem{Where: w.Where, Key: w.Key, What: "the agent logs this warning when it starts"}).String()},
@@ -73,8 +73,8 @@ func upperFirst(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// invalid returns a finding for every problem.
-func (l *local) invalid(err error) {
+// addConfigErrors adds a finding for each problem in err.
+func (l *localHost) addConfigErrors(err error) {
 	var problems config.Problems
 	if !errors.As(err, &problems) {
 		problems = config.Problems{{What: err.Error()}}
@@ -90,11 +90,11 @@ func (l *local) invalid(err error) {
 		}
 		l.findings = append(l.findings, f)
 	}
-	l.unchecked = append(l.unchecked, "ports and data directory of this machine: the configuration in "+l.where()+" is not valid")
+	l.unchecked = append(l.unchecked, "ports and data directory of this machine: the configuration in "+l.formatConfigPaths()+" is not valid")
 }
 
-// api returns the addresses at which the agent's HTTP API can be reached from this machine.
-func (l *local) api() []string {
+// httpAPIAddresses returns the addresses at which this host can reach the agent's HTTP API.
+func (l *localHost) httpAPIAddresses() []string {
 	if l.rt == nil {
 		return nil
 	}
@@ -114,45 +114,45 @@ func (l *local) api() []string {
 	return nil
 }
 
-// check checks ports and disk. c is the data reported by agents, which may include the local one.
-func (l *local) check(c *cluster) {
+// checkPortsAndDisk checks this host. c holds the agents' reports, which may include the local agent's.
+func (l *localHost) checkPortsAndDisk(c *clusterState) {
 	if l.rt == nil {
 		return
 	}
-	own := l.agent(c)
-	l.checkPorts(own, c)
-	if own == nil || own.diagnosis == nil {
+	localAgent := l.findLocalAgent(c)
+	l.checkPorts(localAgent, c)
+	if localAgent == nil || localAgent.diagnosis == nil {
 		l.checkDataDir()
 	}
 }
 
-// agent returns the view of the agent with this configuration, or nil if it was not queried or does
-// not answer.
-func (l *local) agent(c *cluster) *view {
-	for _, v := range c.ok() {
-		if v.node() == l.rt.NodeName && v.settings.serfAddr == l.rt.SerfLAN.Bind.String() {
+// findLocalAgent returns the view of the agent with this configuration, or nil if it was not queried or did not
+// respond.
+func (l *localHost) findLocalAgent(c *clusterState) *agentView {
+	for _, v := range c.reachableViews() {
+		if v.nodeName() == l.rt.NodeName && v.settings.serfAddr == l.rt.SerfLAN.Bind.String() {
 			return v
 		}
 	}
 	return nil
 }
 
-// port is an address that the agent listens on.
-type port struct {
+// listenAddr is an address that the agent listens on.
+type listenAddr struct {
 	key     string // setting that changes it
 	network string // tcp, udp or unix
 	address string
 }
 
-// ports returns all addresses that the agent listens on according to its configuration.
-func (l *local) ports() []port {
+// listenAddrs returns all addresses that the agent listens on according to its configuration.
+func (l *localHost) listenAddrs() []listenAddr {
 	rt := l.rt
-	var list []port
+	var list []listenAddr
 	both := func(key, address string) {
-		list = append(list, port{key, "tcp", address}, port{key, "udp", address})
+		list = append(list, listenAddr{key, "tcp", address}, listenAddr{key, "udp", address})
 	}
 	if rt.Server {
-		list = append(list, port{"ports.server", "tcp", rt.RPC.Bind.String()})
+		list = append(list, listenAddr{"ports.server", "tcp", rt.RPC.Bind.String()})
 	}
 	both("ports.serf_lan", rt.SerfLAN.Bind.String())
 	if rt.SerfWAN.IsValid() {
@@ -163,7 +163,7 @@ func (l *local) ports() []port {
 		listeners []config.Listener
 	}{{"ports.http", rt.HTTP}, {"ports.https", rt.HTTPS}} {
 		for _, at := range kind.listeners {
-			list = append(list, port{kind.key, at.Network, at.Address})
+			list = append(list, listenAddr{kind.key, at.Network, at.Address})
 		}
 	}
 	for _, at := range rt.DNS {
@@ -172,27 +172,27 @@ func (l *local) ports() []port {
 	return list
 }
 
-// checkPorts opens every port and closes it again. A port in use belongs to the agent if the agent
-// answers. If an unidentified program answers, this cannot be determined.
-func (l *local) checkPorts(own *view, c *cluster) {
-	refused := slices.ContainsFunc(c.views, func(v *view) bool {
+// checkPorts tries to listen on every port. A port in use is attributed to the agent if the agent responds. If an
+// unidentified process responds, the port is left unchecked.
+func (l *localHost) checkPorts(localAgent *agentView, c *clusterState) {
+	apiRejected := slices.ContainsFunc(c.views, func(v *agentView) bool {
 		var status api.StatusError
-		return errors.As(v.err, &status) && slices.Contains(l.api(), v.address)
+		return errors.As(v.err, &status) && slices.Contains(l.httpAPIAddresses(), v.address)
 	})
-	for _, p := range l.ports() {
-		err := p.try()
+	for _, p := range l.listenAddrs() {
+		err := p.tryListen()
 		at := fmt.Sprintf("%s %s (%s)", p.network, p.address, p.key)
 		f := finding{Severity: critical, Check: "port", Subject: p.address + "/" + p.network}
 		switch {
-		case err == nil, errors.Is(err, syscall.EADDRINUSE) && own != nil:
+		case err == nil, errors.Is(err, syscall.EADDRINUSE) && localAgent != nil:
 			continue
-		case errors.Is(err, syscall.EADDRINUSE) && refused:
+		case errors.Is(err, syscall.EADDRINUSE) && apiRejected:
 			l.unchecked = append(l.unchecked, at+" is in use, possibly by this agent, which does not allow a request for its name")
 			continue
 		case errors.Is(err, syscall.EADDRINUSE):
 			f.Summary = fmt.Sprintf("The port %s is in use by another program.", at)
 			f.Fix = fmt.Sprintf("Find it (`ss -lnp -A %s` as root names it) and stop it, or change %s.", p.network, p.key)
-			f.Evidence = []string{err.Error(), l.nobody()}
+			f.Evidence = []string{err.Error(), l.describeMissingAgent()}
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
 			f.Summary = fmt.Sprintf("The address %s is not one of this machine.", at)
 			f.Fix = fmt.Sprintf("Change bind_addr, client_addr or %s: `ip address` lists those of this machine.", p.key)
@@ -205,15 +205,15 @@ func (l *local) checkPorts(own *view, c *cluster) {
 	}
 }
 
-func (l *local) nobody() string {
-	if at := l.api(); len(at) > 0 {
+func (l *localHost) describeMissingAgent() string {
+	if at := l.httpAPIAddresses(); len(at) > 0 {
 		return fmt.Sprintf("no agent named %s answers at %s", l.rt.NodeName, at[0])
 	}
 	return "the agent of this configuration was not asked"
 }
 
-// try opens the port and closes it again.
-func (p port) try() error {
+// tryListen listens on the address and closes it again.
+func (p listenAddr) tryListen() error {
 	switch p.network {
 	case "udp":
 		c, err := net.ListenPacket("udp", p.address)
@@ -237,7 +237,7 @@ func (p port) try() error {
 }
 
 // checkDataDir measures the disk here if the agent does not report it.
-func (l *local) checkDataDir() {
+func (l *localHost) checkDataDir() {
 	dir := l.rt.DataDir
 	if _, err := os.Stat(dir); l.rt.DevMode || dir == "" || errors.Is(err, fs.ErrNotExist) {
 		return // the agent creates it

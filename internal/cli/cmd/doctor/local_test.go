@@ -16,34 +16,34 @@ import (
 
 var addresses agentproc.Allocator
 
-// place is a machine with a configuration of an agent n1, at its own address.
-type place struct {
-	at, dir, data string
+// testHost is a host with its own address and the configuration of an agent n1.
+type testHost struct {
+	addr, dir, data string
 }
 
-// newPlace writes the configuration with additional settings. The data directory does not exist
-// yet, so that the speed of this machine's disk does not matter.
-func newPlace(t *testing.T, more string) place {
+// newTestHost writes the configuration with extra settings. The data directory does not exist yet, so that disk speed
+// does not matter.
+func newTestHost(t *testing.T, more string) testHost {
 	t.Helper()
-	p := place{at: addresses.Loopback(1)[0], dir: t.TempDir(), data: filepath.Join(t.TempDir(), "data")}
-	text := fmt.Sprintf(`{"node_name": "n1", "data_dir": %q, "bind_addr": %q, "client_addr": %q%s}`, p.data, p.at, p.at, more)
+	p := testHost{addr: addresses.Loopback(1)[0], dir: t.TempDir(), data: filepath.Join(t.TempDir(), "data")}
+	text := fmt.Sprintf(`{"node_name": "n1", "data_dir": %q, "bind_addr": %q, "client_addr": %q%s}`, p.data, p.addr, p.addr, more)
 	if err := os.WriteFile(filepath.Join(p.dir, "agent.json"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func (p place) listen(t *testing.T, port string) {
+func (p testHost) occupyPort(t *testing.T, port string) {
 	t.Helper()
-	l, err := net.Listen("tcp", p.at+":"+port)
+	l, err := net.Listen("tcp", p.addr+":"+port)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
 }
 
-// look runs doctor on the machine; there is no agent at the configured address.
-func (p place) look(t *testing.T, args ...string) (report, int) {
+// runDoctorLocally runs doctor with -config-dir; no agent listens at the configured address.
+func (p testHost) runDoctorLocally(t *testing.T, args ...string) (report, int) {
 	t.Helper()
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"doctor", "-o", "json", "-config-dir", p.dir}, args...)})
 	var r report
@@ -53,11 +53,11 @@ func (p place) look(t *testing.T, args ...string) (report, int) {
 	return r, got.Code
 }
 
-func TestMachine(t *testing.T) {
+func TestLocalHostChecks(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		more          string // part of the configuration
-		prepare       func(t *testing.T, p place)
+		prepare       func(t *testing.T, p testHost)
 		found         string // %s is the address
 		evidence, fix string // of the first finding
 		unchecked     string
@@ -80,11 +80,11 @@ func TestMachine(t *testing.T) {
 			found: "critical port/192.0.2.1:8500/tcp", evidence: "cannot assign", fix: "client_addr", unchecked: "the cluster: ",
 		},
 		{
-			name: "a port of another program", prepare: func(t *testing.T, p place) { p.listen(t, "8600") },
+			name: "a port of another program", prepare: func(t *testing.T, p testHost) { p.occupyPort(t, "8600") },
 			found: "critical port/%s:8600/tcp", evidence: "address already in use", fix: "ports.dns", unchecked: "the cluster: ",
 		},
 		{
-			name: "an invalid data directory", prepare: func(t *testing.T, p place) {
+			name: "an invalid data directory", prepare: func(t *testing.T, p testHost) {
 				if err := os.WriteFile(p.data, nil, 0o600); err != nil {
 					t.Fatal(err)
 				}
@@ -94,18 +94,18 @@ func TestMachine(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t, c.more)
+			p := newTestHost(t, c.more)
 			if c.prepare != nil {
 				c.prepare(t, p)
 			}
 			var args []string
 			if strings.Contains(c.found, "critical config/") {
 				// An invalid configuration yields no address. Another agent may run at the default one.
-				args = []string{"-http-addr", p.at + ":8500"}
+				args = []string{"-http-addr", p.addr + ":8500"}
 			}
-			r, code := p.look(t, args...)
-			here := func(s string) string { return strings.ReplaceAll(s, "%s", p.at) }
-			if got := r.found(); got != here(c.found) {
+			r, code := p.runDoctorLocally(t, args...)
+			here := func(s string) string { return strings.ReplaceAll(s, "%s", p.addr) }
+			if got := r.findingNames(); got != here(c.found) {
 				t.Fatalf("found %q, want %q: %+v", got, here(c.found), r.Findings)
 			}
 			exit := 0
@@ -128,50 +128,50 @@ func TestMachine(t *testing.T) {
 	}
 }
 
-// TestPortsOfTheAgentItself has ports in use while an agent answers.
-func TestPortsOfTheAgentItself(t *testing.T) {
-	p := newPlace(t, "")
-	p.listen(t, "8301")
+// TestPortsHeldByLocalAgent has ports in use while an agent responds.
+func TestPortsHeldByLocalAgent(t *testing.T) {
+	p := newTestHost(t, "")
+	p.occupyPort(t, "8301")
 	agentOf := func(name string) string {
-		own := selfOf(name, fmt.Sprintf(`"SerfBindAddrLAN":%q`, p.at+":8301"), "true")
-		return clitest.NewAgent(t, healthy(answers{selfURL: own})).URL
+		own := selfResponse(name, fmt.Sprintf(`"SerfBindAddrLAN":%q`, p.addr+":8301"), "true")
+		return clitest.NewAgent(t, healthyResponses(responses{selfURL: own})).URL
 	}
-	if r, code := p.look(t, "-http-addr", agentOf("n1")); code != 0 || len(r.Findings) > 0 {
-		t.Errorf("its own: exit code %d, found %s", code, r.found())
+	if r, code := p.runDoctorLocally(t, "-http-addr", agentOf("n1")); code != 0 || len(r.Findings) > 0 {
+		t.Errorf("its own: exit code %d, found %s", code, r.findingNames())
 	}
-	if r, code := p.look(t, "-http-addr", agentOf("n2")); code != 16 || r.found() != "critical port/"+p.at+":8301/tcp" {
-		t.Errorf("of an agent of another name: exit code %d, found %s", code, r.found())
+	if r, code := p.runDoctorLocally(t, "-http-addr", agentOf("n2")); code != 16 || r.findingNames() != "critical port/"+p.addr+":8301/tcp" {
+		t.Errorf("of an agent of another name: exit code %d, found %s", code, r.findingNames())
 	}
 }
 
-// TestPortsOfWhoWillNotSay checks ports in use by an HTTP API that does not allow reading the
+// TestPortsHeldByUnidentifiedAgent checks ports in use by an HTTP API that does not allow reading the
 // agent's name.
-func TestPortsOfWhoWillNotSay(t *testing.T) {
-	p := newPlace(t, "")
-	p.listen(t, "8301")
-	agent := clitest.NewAgent(t, answers{selfURL: {Status: 403, Body: "Permission denied"}})
-	l := readLocal([]string{p.dir})
-	c := &cluster{views: []*view{{address: l.api()[0], err: errOf(t, agent.URL)}}}
-	l.check(c)
+func TestPortsHeldByUnidentifiedAgent(t *testing.T) {
+	p := newTestHost(t, "")
+	p.occupyPort(t, "8301")
+	agent := clitest.NewAgent(t, responses{selfURL: {Status: 403, Body: "Permission denied"}})
+	l := loadLocalConfig([]string{p.dir})
+	c := &clusterState{views: []*agentView{{address: l.httpAPIAddresses()[0], err: queryAgentError(t, agent.URL)}}}
+	l.checkPortsAndDisk(c)
 	if len(l.findings) > 0 || len(l.unchecked) != 1 || !strings.Contains(l.unchecked[0], "does not allow a request") {
 		t.Errorf("found %+v, not checked %q", l.findings, l.unchecked)
 	}
 }
 
-// errOf returns the error of an agent that refuses a request.
-func errOf(t *testing.T, url string) error {
+// queryAgentError returns the error from querying an agent that rejects the request.
+func queryAgentError(t *testing.T, url string) error {
 	t.Helper()
 	o := &options{timeout: defaultTimeout}
-	v := &view{address: url, url: url, http: http.DefaultClient}
-	err := o.fillOne(t.Context(), v)
+	v := &agentView{address: url, url: url, http: http.DefaultClient}
+	err := o.queryAgent(t.Context(), v)
 	if err == nil {
 		t.Fatal("it does not refuse")
 	}
 	return err
 }
 
-func TestSettingsThatAreNotUnderstood(t *testing.T) {
-	p := newPlace(t, "")
+func TestInvalidConnectionFlags(t *testing.T) {
+	p := newTestHost(t, "")
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"doctor", "-config-dir", p.dir, "-ca-file", "/no/such/file"}})
 	if got.Code == 0 || got.Out != "" || !strings.Contains(got.Err, "/no/such/file") {
 		t.Errorf("exit code %d, output %q, error %q", got.Code, got.Out, got.Err)
@@ -184,7 +184,7 @@ func TestMissingCertificateFile(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "ctl.json"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if l := readLocal([]string{dir}); l.rt != nil || !strings.Contains(fmt.Sprint(l.findings), "/no/ca.pem") {
+	if l := loadLocalConfig([]string{dir}); l.rt != nil || !strings.Contains(fmt.Sprint(l.findings), "/no/ca.pem") {
 		t.Errorf("findings for a ca_file that does not exist: %+v, want one that names it", l.findings)
 	}
 }

@@ -5,41 +5,40 @@ import (
 	"time"
 )
 
-// Limits for clocks. The date of a response is truncated to seconds, so smaller differences cannot
-// be measured.
+// Clock skew limits. The Date header is truncated to seconds, so smaller differences cannot be measured.
 const (
-	skewWarning = 2 * time.Second
-	skewProven  = time.Second
+	skewWarning   = 2 * time.Second
+	minProvenSkew = time.Second
 )
 
-func checkClocks(c *cluster) []finding {
-	var off []*view
+func checkClocks(c *clusterState) []finding {
+	var skewed []*agentView
 	known := 0
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		if !v.skew.known {
 			continue
 		}
 		known++
-		if size := v.skew.ahead.Abs(); size >= skewWarning && size-v.skew.margin >= skewProven {
-			off = append(off, v)
+		if size := v.skew.ahead.Abs(); size >= skewWarning && size-v.skew.margin >= minProvenSkew {
+			skewed = append(skewed, v)
 		}
 	}
-	evidence := func(v *view) string {
+	evidence := func(v *agentView) string {
 		word := "ahead of"
 		if v.skew.ahead < 0 {
 			word = "behind"
 		}
-		return fmt.Sprintf("the clock of %s is %v %s this machine's (±%v)", v.where(),
+		return fmt.Sprintf("the clock of %s is %v %s this machine's (±%v)", v.nameAndAddress(),
 			v.skew.ahead.Abs().Round(100*time.Millisecond), word, v.skew.margin.Round(100*time.Millisecond))
 	}
 	const fix = "Run a time service (chrony, systemd-timesyncd) there and let it correct the clock; certificates, TTLs and logs depend on it."
-	agree := known > 1 && len(off) == known
-	for _, v := range off {
-		agree = agree && (v.skew.ahead-off[0].skew.ahead).Abs() < skewWarning
+	agree := known > 1 && len(skewed) == known
+	for _, v := range skewed {
+		agree = agree && (v.skew.ahead-skewed[0].skew.ahead).Abs() < skewWarning
 	}
 	var list []finding
-	for i, v := range off {
-		f := finding{warning, "clock", v.node(), fmt.Sprintf("The clock of %s differs from this machine's.", v.node()), []string{evidence(v)}, fix}
+	for i, v := range skewed {
+		f := finding{warning, "clock", v.nodeName(), fmt.Sprintf("The clock of %s differs from this machine's.", v.nodeName()), []string{evidence(v)}, fix}
 		if agree {
 			if i > 0 {
 				list[0].Evidence = append(list[0].Evidence, evidence(v))
@@ -63,9 +62,9 @@ const (
 	expiryRenewing = 6 * time.Hour
 )
 
-func checkCertificates(c *cluster) []finding {
+func checkCertificates(c *clusterState) []finding {
 	var list []finding
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		if v.expiry == nil {
 			continue
 		}
@@ -76,67 +75,67 @@ func checkCertificates(c *cluster) []finding {
 			fix = "The agent renews it automatically, but has failed: check that it can reach the servers and that they have a leader; `ctl monitor` shows the errors."
 		}
 		if left < soon {
-			list = append(list, expiring(left, urgent, v.node(), "The TLS certificate of "+v.node(), v.where()+" reports it as agent.tls.cert.expiry", fix))
+			list = append(list, certExpiryFinding(left, urgent, v.nodeName(), "The TLS certificate of "+v.nodeName(), v.nameAndAddress()+" reports it as agent.tls.cert.expiry", fix))
 		}
 	}
-	return append(list, checkAuthority(c)...)
+	return append(list, checkCA(c)...)
 }
 
-func expiring(left, urgent time.Duration, subject, what, evidence, fix string) finding {
-	f := finding{warning, "certificate", subject, fmt.Sprintf("%s ends in %s.", what, roughly(left)), []string{evidence}, fix}
-	if left < urgent || left <= 0 {
+func certExpiryFinding(remaining, urgent time.Duration, subject, what, evidence, fix string) finding {
+	f := finding{warning, "certificate", subject, fmt.Sprintf("%s ends in %s.", what, formatDaysOrHours(remaining)), []string{evidence}, fix}
+	if remaining < urgent || remaining <= 0 {
 		f.Severity = critical
 	}
-	if left <= 0 {
-		f.Summary = fmt.Sprintf("%s ended %s ago.", what, roughly(-left))
+	if remaining <= 0 {
+		f.Summary = fmt.Sprintf("%s ended %s ago.", what, formatDaysOrHours(-remaining))
 	}
 	return f
 }
 
-func roughly(d time.Duration) string {
+func formatDaysOrHours(d time.Duration) string {
 	if d >= 2*day {
 		return fmt.Sprintf("%d days", d/day)
 	}
 	return fmt.Sprintf("%d hours", d/time.Hour)
 }
 
-// Limits for the disk of a data directory.
+// Thresholds for the data directory's disk.
 const (
-	leastFree      = 1 << 30
-	leastFreeShare = 0.05
-	slowFsync      = 0.1
+	minFreeBytes     = 1 << 30
+	minFreeFraction  = 0.05
+	slowFsyncSeconds = 0.1
 )
 
-func checkDisks(c *cluster) []finding {
+func checkDisks(c *clusterState) []finding {
 	var list []finding
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		if v.diagnosis == nil || v.diagnosis.DataDir == nil {
 			continue // it has no data directory or does not report it
 		}
-		found := diskFindings(v.node(), v.where(), v.self.Config.Server, v.diagnosis.DataDir)
-		if v.stuck() {
-			found[0].Evidence = append(found[0].Evidence, c.stuckEvidence(v)...)
+		found := diskFindings(v.nodeName(), v.nameAndAddress(), v.self.Config.Server, v.diagnosis.DataDir)
+		if v.isServerWithDiskError() {
+			found[0].Evidence = append(found[0].Evidence, c.diskErrorEvidence(v)...)
 		}
 		list = append(list, found...)
 	}
 	return list
 }
 
-// stuck reports whether the agent is a server that cannot write to its disk. That it then knows no
-// leader, or lags behind, is not reported separately.
-func (v *view) stuck() bool {
+// isServerWithDiskError reports whether the agent is a server that cannot write to its disk. The resulting lag or lack
+// of a leader is not reported separately.
+func (v *agentView) isServerWithDiskError() bool {
 	return v.self.Config.Server && v.diagnosis != nil && v.diagnosis.DataDir != nil && v.diagnosis.DataDir.Error != ""
 }
 
-// stuckEvidence returns the consequences for a server that cannot write to its disk.
-func (c *cluster) stuckEvidence(v *view) []string {
+// diskErrorEvidence returns the observed consequences of a server's disk error.
+func (c *clusterState) diskErrorEvidence(v *agentView) []string {
 	var list []string
 	if v.leader == "" {
-		list = append(list, v.where()+" knows no leader")
+		list = append(list, v.nameAndAddress()+" knows no leader")
 	}
 	if c.autopilot != nil {
 		for _, s := range c.autopilot.Servers {
-			if s.Name == v.node() && !s.Healthy {
+			if s.Name == v.nodeName() && !s.Healthy {
 				list = append(list, "autopilot calls it unhealthy; status "+string(s.Status))
 			}
 		}
@@ -144,10 +143,10 @@ func (c *cluster) stuckEvidence(v *view) []string {
 	return list
 }
 
-// diskFindings checks the disk of a node's data directory, as reported by who.
-func diskFindings(node, who string, server bool, d *dataDir) []finding {
+// diskFindings checks the disk of a node's data directory, as measured by reporter.
+func diskFindings(node, reporter string, server bool, d *dataDir) []finding {
 	var list []finding
-	room := fmt.Sprintf("%s has %s of %s free at %s", who, size(d.FreeBytes), size(d.TotalBytes), d.Path)
+	freeSpace := fmt.Sprintf("%s has %s of %s free at %s", reporter, formatBytes(d.FreeBytes), formatBytes(d.TotalBytes), d.Path)
 	loss := ""
 	if server {
 		loss = " A server that cannot write its log acknowledges no writes, and cannot be leader."
@@ -156,34 +155,34 @@ func diskFindings(node, who string, server bool, d *dataDir) []finding {
 	case d.Error != "":
 		f := finding{
 			critical, "disk", node, fmt.Sprintf("The data directory of %s is not writable.", node),
-			[]string{who + ": " + d.Error},
+			[]string{reporter + ": " + d.Error},
 			"Give the agent's user write permission; check that the disk is not mounted read-only or damaged.",
 		}
 		if d.TotalBytes > 0 {
-			f.Evidence = append(f.Evidence, room)
+			f.Evidence = append(f.Evidence, freeSpace)
 		}
 		if d.TotalBytes > 0 && d.FreeBytes < 1<<20 {
 			f.Summary = fmt.Sprintf("The disk of %s is full: its data directory is not writable.", node)
 			f.Fix = "Free space there, or move data_dir to a larger disk." + loss
 		}
 		list = append(list, f)
-	case d.TotalBytes > 0 && (d.FreeBytes < leastFree || float64(d.FreeBytes) < leastFreeShare*float64(d.TotalBytes)):
+	case d.TotalBytes > 0 && (d.FreeBytes < minFreeBytes || float64(d.FreeBytes) < minFreeFraction*float64(d.TotalBytes)):
 		list = append(list, finding{
-			critical, "disk", node, fmt.Sprintf("The disk of %s is nearly full.", node), []string{room},
+			critical, "disk", node, fmt.Sprintf("The disk of %s is nearly full.", node), []string{freeSpace},
 			"Free space there, or move data_dir to a larger disk, before it is full." + loss,
 		})
 	}
-	if d.FsyncSeconds != nil && *d.FsyncSeconds > slowFsync {
+	if d.FsyncSeconds != nil && *d.FsyncSeconds > slowFsyncSeconds {
 		list = append(list, finding{
 			warning, "disk", node, fmt.Sprintf("The disk of %s is slow.", node),
-			[]string{fmt.Sprintf("%s took %.0f ms to write and sync 4 KiB at %s", who, 1000**d.FsyncSeconds, d.Path)},
+			[]string{fmt.Sprintf("%s took %.0f ms to write and sync 4 KiB at %s", reporter, 1000**d.FsyncSeconds, d.Path)},
 			"Every write to the cluster waits for the servers' disks. Put data_dir on its own SSD, and check which other programs write to this disk.",
 		})
 	}
 	return list
 }
 
-func size(n uint64) string {
+func formatBytes(n uint64) string {
 	if n < 100<<20 {
 		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
 	}

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// settledAfter is the time after which two agents with the same name and node id are no longer
-// taken for one agent whose address changed.
-const settledAfter = 60 // seconds
+// addressChangeGraceSeconds is how long two agents with the same name and node ID are assumed to be one agent whose
+// address changed.
+const addressChangeGraceSeconds = 60
 
 // nameConflict is a name that two running agents claim, as reported by an agent.
 type nameConflict struct {
@@ -20,18 +20,17 @@ type nameConflict struct {
 	evidence                    []string
 }
 
-// readNames collects the name conflicts that agents report.
-func (c *cluster) readNames() {
+func (c *clusterState) collectNameConflicts() {
 	byAddress := map[[2]string]*nameConflict{}
-	for _, v := range c.ok() {
-		if v.gossip() == nil {
+	for _, v := range c.reachableViews() {
+		if v.gossipDiagnosis() == nil {
 			continue
 		}
-		for _, n := range v.gossip().NameConflicts {
-			if n.SameNodeID && n.FirstSecondsAgo < settledAfter {
+		for _, n := range v.gossipDiagnosis().NameConflicts {
+			if n.SameNodeID && n.FirstSecondsAgo < addressChangeGraceSeconds {
 				continue
 			}
-			if own, ok := v.ownAddress(); ok && hostOf(n.Refused) == own && !v.othersAlive() {
+			if addr, ok := v.advertiseAddr(); ok && parseHostIP(n.Refused) == addr && !v.seesOtherLiveMembers() {
 				v.excluded = true
 			}
 			key := [2]string{n.Holder, n.Refused}
@@ -46,33 +45,32 @@ func (c *cluster) readNames() {
 			if known == nil {
 				known = &n
 				byAddress[key] = known
-				c.names = append(c.names, known)
+				c.nameConflicts = append(c.nameConflicts, known)
 			}
 			known.evidence = append(known.evidence, fmt.Sprintf("%s reports that it refused the agent at %s %s ago, because the one at %s has the same name",
-				v.where(), n.Refused, seconds(n.SecondsAgo), n.Holder))
+				v.nameAndAddress(), n.Refused, formatSeconds(n.SecondsAgo), n.Holder))
 		}
 	}
 }
 
-// hostOf returns the IP address of host:port, or the zero address.
-func hostOf(address string) netip.Addr {
+// parseHostIP returns the IP address in host:port, or the zero address.
+func parseHostIP(address string) netip.Addr {
 	host, _, _ := net.SplitHostPort(address)
 	ip, _ := netip.ParseAddr(host)
 	return ip.Unmap()
 }
 
-// silence returns which agent gets no answer from the agent at a gossip address, or "" if there is
-// none.
-func (c *cluster) silence(address string) string {
-	for _, v := range c.home() {
+// evidenceOfNoResponse names an agent that gets no response from the gossip address, or returns "" if there is none.
+func (c *clusterState) evidenceOfNoResponse(address string) string {
+	for _, v := range c.localDCViews() {
 		for _, m := range v.members {
 			if m.Status == statusFailed && net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port))) == address {
-				return v.where() + " reports the agent at " + address + " as failed"
+				return v.nameAndAddress() + " reports the agent at " + address + " as failed"
 			}
 		}
-		for _, p := range v.again {
+		for _, p := range v.reprobes {
 			if p.Address == address && p.PingError != "" && p.StreamError != "" {
-				return v.where() + " gets no answer from " + address
+				return v.nameAndAddress() + " gets no answer from " + address
 			}
 		}
 	}
@@ -81,9 +79,9 @@ func (c *cluster) silence(address string) string {
 
 func lowerFirst(s string) string { return strings.ToLower(s[:1]) + s[1:] }
 
-func checkNames(c *cluster) []finding {
+func checkNameConflicts(c *clusterState) []finding {
 	var list []finding
-	for _, n := range c.names {
+	for _, n := range c.nameConflicts {
 		f := finding{
 			Severity: critical, Check: "name", Subject: n.Name, Evidence: n.evidence,
 			Summary: fmt.Sprintf("Two agents have the name %s: the one at %s is a member, the one at %s was refused.", n.Name, n.Holder, n.Refused),
@@ -92,9 +90,9 @@ func checkNames(c *cluster) []finding {
 		if n.SameNodeID {
 			f.Fix = fmt.Sprintf("The data_dir of one is a copy of the other's: stop the copy, which is probably the agent at %s, empty its whole data_dir, set another node_name there, and restart it.", n.Refused)
 		}
-		if silent := c.silence(n.Holder); silent != "" {
+		if evidence := c.evidenceOfNoResponse(n.Holder); evidence != "" {
 			f.Summary = fmt.Sprintf("The agent at %s is waiting for the name %s: the one at %s had it and does not answer.", n.Refused, n.Name, n.Holder)
-			f.Evidence = append(f.Evidence, silent)
+			f.Evidence = append(f.Evidence, evidence)
 			f.Fix = "Wait a minute and run the command again: a new agent can use the name 30 seconds after the old one was marked as failed. Only if both are meant to run: " + lowerFirst(f.Fix)
 		}
 		list = append(list, f)

@@ -11,21 +11,21 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// readPeerings reads the connections to other clusters through the first agent that reaches a server.
-func (o *options) readPeerings(ctx context.Context, views []*view) (list []*api.Peering, err error) {
-	i := slices.IndexFunc(views, func(v *view) bool { return !v.cutOff() && v.leader != "" })
+// readPeerings reads the cluster peerings through the first agent that reaches a server.
+func (o *options) readPeerings(ctx context.Context, views []*agentView) (list []*api.Peering, err error) {
+	i := slices.IndexFunc(views, func(v *agentView) bool { return !v.isClientWithoutServer() && v.leader != "" })
 	if i < 0 {
 		return nil, nil // other findings report that there is no leader
 	}
-	_, err = o.get(ctx, views[i], "/v1/peerings", &list)
-	if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusNotFound {
+	_, err = o.getJSON(ctx, views[i], "/v1/peerings", &list)
+	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
 		return nil, nil // an older version
 	}
 	return list, err
 }
 
-// checkPeerings reports connections to other clusters that failed, or that the other cluster has ended.
-func checkPeerings(c *cluster) []finding {
+// checkPeerings reports peerings that are failing or that the peer has terminated.
+func checkPeerings(c *clusterState) []finding {
 	var list []finding
 	for _, p := range c.peerings {
 		f := finding{Check: "peering", Subject: p.Name, Evidence: []string{"its state is " + string(p.State)}}

@@ -24,66 +24,65 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// cluster is all data that was read, as input for the checks.
-type cluster struct {
+// clusterState holds all data read from the agents, as input for the checks.
+type clusterState struct {
 	now   time.Time
-	views []*view // one per agent queried, including failed ones
+	views []*agentView // one per agent queried, including failed ones
 
 	// State reported by the servers; nil if no agent could report it.
 
-	raftFrom     *view
-	servers      *clusterhealth.Servers // judged from raft
+	raftFrom     *agentView
+	servers      *clusterhealth.Servers // evaluated from the Raft configuration
 	autopilot    *api.AutopilotState
-	authority    *authority
+	ca           *caState
 	services     *clusterhealth.Services
-	servicesFrom *view
+	servicesFrom *agentView
 	snapshots    *health.Snapshots
-	subsets      *subsets
+	subsets      *subsetList
 
-	datacenters datacenters
+	datacenters datacenterReports
 	peerings    []*api.Peering
 
-	// ended holds the members that no longer run, although gossip may report them alive, with the
-	// observations that show it; see readEnded.
-	ended map[string][]string
+	// exited maps members that are no longer running, although gossip may report them as alive, to the evidence; see
+	// detectExitedMembers.
+	exited map[string][]string
 
-	// Set by settle after all agents have been queried.
+	// Set by indexViews after all agents have been queried.
 
-	inside   []*view // see home
-	byNode   map[string]*view
-	opinions []*opinion
-	keys     []*keyTrouble
-	names    []*nameConflict
-	isolated []*isolatedAgent
-	byHost   map[netip.Addr]*keyTrouble
-	since    time.Time // start of the repeated probes
+	localViews        []*agentView // see localDCViews
+	byNode            map[string]*agentView
+	memberReports     []*memberReports
+	keyMismatches     []*keyMismatch
+	nameConflicts     []*nameConflict
+	isolated          []*isolatedAgent
+	keyMismatchByHost map[netip.Addr]*keyMismatch
+	reprobeStart      time.Time // start of the repeated probes
 
 	unchecked []string
 	// unknown lists the reasons why servers or services may have a failure that no finding shows.
 	unknown []string
 }
 
-// view is the state reported by one agent.
-type view struct {
-	address string
-	http    *http.Client
-	url     string
-	named   bool  // given by the operator, so it must answer
-	err     error // reason why it could not be queried
+// agentView is the state reported by one agent.
+type agentView struct {
+	address  string
+	http     *http.Client
+	url      string
+	explicit bool  // specified by the operator, so it must respond
+	err      error // reason why it could not be queried
 	// delegated is true if the agent gets credentials instead of the token. They permit only requests about itself.
 	delegated bool
 
-	self      self
-	settings  settings
-	members   []*api.AgentMember
-	filtered  bool            // ACLs hide some members, so that the absence of one proves nothing
-	names     map[string]bool // names of its members; see has
-	leader    string
-	leaderErr error
-	skew      skew
-	// browsers is the agent's response to a browser that uses this address; "" if the browser is
-	// allowed.
-	browsers string
+	self        agentSelf
+	settings    agentSettings
+	members     []*api.AgentMember
+	filtered    bool            // ACLs hide some members, so that the absence of one proves nothing
+	memberNames map[string]bool // built lazily by hasMember
+	leader      string
+	leaderErr   error
+	skew        clockSkew
+	// browserRejection is the agent's response to a browser that uses this address; "" if browsers are allowed.
+	browserRejection string
 	// expiry is the remaining validity of the agent's certificate; nil if unknown.
 	expiry *time.Duration
 	// diagnosis is nil if the agent does not support it; diagnosisErr is the reason.
@@ -92,16 +91,15 @@ type view struct {
 	// blocked has the registrations that the agent cannot sync; nil if it does not report them.
 	blocked    []blockedRegistration
 	blockedErr error
-	// again holds the repeated probes of members that this agent did not reach, or that did not
-	// reach it.
-	again map[string]probe
+	// reprobes holds the repeated probes of members that this agent did not reach, or that did not reach it.
+	reprobes map[string]probeResult
 	// excluded is true if the agent cannot join because of its gossip key or name, or because it is
 	// isolated.
 	excluded bool
 }
 
-// self is the part of /v1/agent/self that is used here.
-type self struct {
+// agentSelf is the part of /v1/agent/self that is used here.
+type agentSelf struct {
 	Config struct {
 		Datacenter        string
 		PrimaryDatacenter string
@@ -112,9 +110,9 @@ type self struct {
 	Stats       map[string]map[string]string
 }
 
-// settings are the settings of an agent that are checked. A setting that is missing, or has an
+// agentSettings are the settings of an agent that are checked. A setting that is missing, or has an
 // unexpected type, keeps its zero value.
-type settings struct {
+type agentSettings struct {
 	httpAddrs, httpsAddrs []string
 	writeFrom             []string
 	serfAddr              string
@@ -126,8 +124,8 @@ type settings struct {
 	tls                   struct{ InternalRPC, HTTPS tlsSettings }
 }
 
-// needsToken reports whether requests without a token are refused.
-func (s settings) needsToken() bool { return s.acl && s.aclDefault.ACLDefaultPolicy == "deny" }
+// needsToken reports whether requests without a token are denied.
+func (s agentSettings) needsToken() bool { return s.acl && s.aclDefault.ACLDefaultPolicy == "deny" }
 
 type tlsSettings struct {
 	CertFile       string
@@ -138,7 +136,7 @@ type tlsSettings struct {
 type diagnosis struct {
 	DataDir *dataDir
 	// Gossip is nil if the agent does not support it.
-	Gossip *gossip
+	Gossip *gossipDiagnosis
 }
 
 // dataDir is a data directory with its disk.
@@ -149,36 +147,36 @@ type dataDir struct {
 	Error                 string
 }
 
-func (v *view) node() string { return v.self.Config.NodeName }
+func (v *agentView) nodeName() string { return v.self.Config.NodeName }
 
-// checksTokens reports whether the agent has ACLs, from its configuration or from `ctl acl init`.
-func (v *view) checksTokens() bool {
+// hasACLsEnabled reports whether ACLs are enabled, by configuration or by `ctl acl init`.
+func (v *agentView) hasACLsEnabled() bool {
 	state := v.self.Stats["consul"]["acl"]
 	return v.settings.acl || state != "" && state != "disabled"
 }
 
-// cutOff reports whether the agent is a client that gets no answer from a server.
-func (v *view) cutOff() bool { return v.leaderErr != nil && !v.self.Config.Server }
+// isClientWithoutServer reports whether the agent is a client that gets no response from any server.
+func (v *agentView) isClientWithoutServer() bool { return v.leaderErr != nil && !v.self.Config.Server }
 
-// where returns the agent's name and the address used to query it.
-func (v *view) where() string { return fmt.Sprintf("%s (%s)", v.node(), v.address) }
+// nameAndAddress returns the agent's name and the address used to query it.
+func (v *agentView) nameAndAddress() string { return fmt.Sprintf("%s (%s)", v.nodeName(), v.address) }
 
-// ok returns the views of agents that answered.
-func (c *cluster) ok() []*view {
-	return slices.DeleteFunc(slices.Clone(c.views), func(v *view) bool { return v.err != nil })
+// reachableViews returns the views of the agents that responded.
+func (c *clusterState) reachableViews() []*agentView {
+	return slices.DeleteFunc(slices.Clone(c.views), func(v *agentView) bool { return v.err != nil })
 }
 
-// ask queries all agents. If the settings give no agent, it queries those at local addresses, if
-// any. It fails only if no agent can be queried, and then also returns the data it has.
-func (o *options) ask(ctx context.Context, local []string) (*cluster, error) {
-	c := &cluster{now: time.Now()}
+// queryCluster queries all agents. If no agent address is configured, it uses localAddrs, if any. It fails only if no
+// agent can be queried, and then still returns the data it has.
+func (o *options) queryCluster(ctx context.Context, localAddrs []string) (*clusterState, error) {
+	c := &clusterState{now: time.Now()}
 	target, err := o.conn.Target()
 	if err != nil {
 		return c, err
 	}
 	first := target.Endpoints
-	if target.AddressFrom == "default" && len(local) > 0 {
-		if first, err = o.conn.Endpoints(local); err != nil {
+	if target.AddressFrom == "default" && len(localAddrs) > 0 {
+		if first, err = o.conn.Endpoints(localAddrs); err != nil {
 			return c, err
 		}
 	}
@@ -186,99 +184,98 @@ func (o *options) ask(ctx context.Context, local []string) (*cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	c.add(slices.Concat(first, extra))
-	o.fill(ctx, c.views)
-	c.dropDoubles()
-	if len(c.ok()) == 0 {
-		return c, noneAnswers(c.views)
+	c.addExplicitViews(slices.Concat(first, extra))
+	o.queryAgents(ctx, c.views)
+	c.dedupeViews()
+	if len(c.reachableViews()) == 0 {
+		return c, allAgentsFailedError(c.views)
 	}
 	if o.all {
-		o.queryOthers(ctx, c)
+		o.queryRemainingMembers(ctx, c)
 	}
-	c.settle()
-	// Each may wait for servers that do not answer.
+	c.indexViews()
+	// Each of these may block on unresponsive servers.
 	var wg sync.WaitGroup
-	wg.Go(func() { o.confirm(ctx, c) })
+	wg.Go(func() { o.repeatFailedProbes(ctx, c) })
 	wg.Go(func() { o.readServers(ctx, c) })
-	wg.Go(func() { c.datacenters = o.readDatacenters(ctx, c.withToken()) })
-	var unread error
-	wg.Go(func() { c.peerings, unread = o.readPeerings(ctx, c.withToken()) })
+	wg.Go(func() { c.datacenters = o.readDatacenters(ctx, c.viewsWithToken()) })
+	var peeringsErr error
+	wg.Go(func() { c.peerings, peeringsErr = o.readPeerings(ctx, c.viewsWithToken()) })
 	wg.Wait()
-	if unread != nil {
-		c.skip("connections to other clusters", unread)
+	if peeringsErr != nil {
+		c.markUnchecked("connections to other clusters", peeringsErr)
 	}
 	if c.datacenters.err != nil {
-		c.skip("other datacenters", c.datacenters.err)
+		c.markUnchecked("other datacenters", c.datacenters.err)
 	}
 	c.unknown = append(c.unknown, c.datacenters.unknown...)
 	o.updateLeaders(ctx, c)
-	c.readEnded()
+	c.detectExitedMembers()
 	return c, ctx.Err()
 }
 
-// add adds a view for each endpoint that the operator gave and that does not have one.
-func (c *cluster) add(endpoints []agentconn.Endpoint) {
+// addExplicitViews adds a view for each operator-specified endpoint that has none yet.
+func (c *clusterState) addExplicitViews(endpoints []agentconn.Endpoint) {
 	for _, e := range endpoints {
-		if !slices.ContainsFunc(c.views, func(v *view) bool { return v.address == e.Address }) {
-			c.views = append(c.views, &view{address: e.Address, http: e.HTTP, url: e.URL, named: true})
+		if !slices.ContainsFunc(c.views, func(v *agentView) bool { return v.address == e.Address }) {
+			c.views = append(c.views, &agentView{address: e.Address, http: e.HTTP, url: e.URL, explicit: true})
 		}
 	}
 }
 
-// queryOthers queries the members that the operator did not give. They never get the token.
-func (o *options) queryOthers(ctx context.Context, c *cluster) {
-	others := c.others()
-	if n := len(others) - maxAll; n > 0 {
-		others = others[:maxAll]
-		c.unchecked = append(c.unchecked, fmt.Sprintf("%d members: -all queries %d others, servers first; give more with -addr", n, maxAll))
+// queryRemainingMembers queries the members that the operator did not specify. They are never sent the token.
+func (o *options) queryRemainingMembers(ctx context.Context, c *clusterState) {
+	others := c.unqueriedMembers()
+	if n := len(others) - maxDiscoveredMembers; n > 0 {
+		others = others[:maxDiscoveredMembers]
+		c.unchecked = append(c.unchecked, fmt.Sprintf("%d members: -all queries %d others, servers first; give more with -addr", n, maxDiscoveredMembers))
 	}
-	first, before := c.ok()[0], len(c.views)
-	if !first.checksTokens() {
-		o.conn.UseToken("") // for the endpoints below: no server is needed for credentials then
+	first, before := c.reachableViews()[0], len(c.views)
+	if !first.hasACLsEnabled() {
+		o.conn.UseToken("") // so the endpoints below need no credentials from a server
 	}
 	via := agentconn.Endpoint{Address: first.address, URL: first.url, HTTP: first.http}
 	for _, node := range others {
-		if slices.ContainsFunc(c.views[:before], func(v *view) bool { return v.address == node.Address }) {
+		if slices.ContainsFunc(c.views[:before], func(v *agentView) bool { return v.address == node.Address }) {
 			continue
 		}
 		e, err := o.conn.NodeEndpoint(via, node)
 		if err != nil {
-			c.skip(node.Name, err)
+			c.markUnchecked(node.Name, err)
 			continue
 		}
-		c.views = append(c.views, &view{address: e.Address, http: e.HTTP, url: e.URL, delegated: o.conn.TokenInUse() != ""})
+		c.views = append(c.views, &agentView{address: e.Address, http: e.HTTP, url: e.URL, delegated: o.conn.TokenInUse() != ""})
 	}
-	o.fill(ctx, c.views[before:])
-	c.dropDoubles()
+	o.queryAgents(ctx, c.views[before:])
+	c.dedupeViews()
 }
 
-// dropDoubles keeps only the first view of every agent, because an agent may be reached by several
+// dedupeViews keeps only the first view of every agent, because an agent may be reached by several
 // addresses.
-func (c *cluster) dropDoubles() {
+func (c *clusterState) dedupeViews() {
 	seen := map[string]bool{}
-	c.views = slices.DeleteFunc(c.views, func(v *view) bool {
+	c.views = slices.DeleteFunc(c.views, func(v *agentView) bool {
 		if v.err != nil {
 			return false
 		}
-		key := v.self.Config.Datacenter + "/" + v.node()
-		double := seen[key]
+		key := v.self.Config.Datacenter + "/" + v.nodeName()
+		duplicate := seen[key]
 		seen[key] = true
-		return double
+		return duplicate
 	})
 }
 
-// maxAll is the number of members that -all queries in addition to those given. Each of them
-// returns the list of all members.
-const maxAll = 256
+// maxDiscoveredMembers is how many members -all queries beyond those specified. Each of them returns the full member
+// list.
+const maxDiscoveredMembers = 256
 
-// others returns the addresses at which members that were not queried yet probably have their HTTP
-// API: their own address, with the scheme and port of the first agent. Servers come first, then the
-// others in random order.
-func (c *cluster) others() []agentconn.Node {
-	first := c.ok()[0]
+// unqueriedMembers returns the members not yet queried, with their probable HTTP API address: their own host, with the
+// first agent's scheme and port. Servers come first, then clients in random order.
+func (c *clusterState) unqueriedMembers() []agentconn.Node {
+	first := c.reachableViews()[0]
 	known := map[string]bool{}
-	for _, v := range c.ok() {
-		known[v.node()] = true
+	for _, v := range c.reachableViews() {
+		known[v.nodeName()] = true
 	}
 	var servers, clients []agentconn.Node
 	for _, m := range first.members {
@@ -295,11 +292,11 @@ func (c *cluster) others() []agentconn.Node {
 	return append(servers, clients...)
 }
 
-// settle prepares the data for the checks. Members that several agents report identically are
-// stored once, because there may be thousands for each of hundreds of agents.
-func (c *cluster) settle() {
+// indexViews prepares the data for the checks. Members that several agents report identically are interned, because
+// each of hundreds of agents may list thousands.
+func (c *clusterState) indexViews() {
 	shared := map[string]*api.AgentMember{}
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		for i, m := range v.members {
 			if same := shared[m.Name]; same != nil && same.Status == m.Status && same.Addr == m.Addr && same.Port == m.Port && maps.Equal(same.Tags, m.Tags) {
 				v.members[i] = same
@@ -308,125 +305,122 @@ func (c *cluster) settle() {
 			}
 		}
 	}
-	c.readKeys()
-	c.readNames()
-	c.readIsolated()
-	c.byNode = map[string]*view{}
-	dc := c.ok()[0].self.Config.Datacenter
-	for _, v := range c.ok() {
+	c.detectKeyMismatches()
+	c.collectNameConflicts()
+	c.detectIsolatedAgents()
+	c.byNode = map[string]*agentView{}
+	dc := c.reachableViews()[0].self.Config.Datacenter
+	for _, v := range c.reachableViews() {
 		if v.self.Config.Datacenter == dc && !v.excluded {
-			c.inside = append(c.inside, v)
-			c.byNode[v.node()] = v
+			c.localViews = append(c.localViews, v)
+			c.byNode[v.nodeName()] = v
 		}
 	}
-	c.opinions = opinionsOf(c.inside)
+	c.memberReports = collectMemberReports(c.localViews)
 }
 
-// home returns the views of agents in the datacenter of the first agent that answered, without
-// agents that are cut off.
-func (c *cluster) home() []*view { return c.inside }
+// localDCViews returns the views of the agents in the first responding agent's datacenter, except excluded ones.
+func (c *clusterState) localDCViews() []*agentView { return c.localViews }
 
-// withToken returns the views of home through which the state of the servers can be read with the operator's
-// permissions. Through the others, it would be filtered for the anonymous token and look healthy.
-func (c *cluster) withToken() []*view {
-	return slices.DeleteFunc(slices.Clone(c.home()), func(v *view) bool { return v.delegated })
+// viewsWithToken returns the localDCViews that are queried with the operator's token. Through the others, server state
+// would be filtered for the anonymous token and look healthy.
+func (c *clusterState) viewsWithToken() []*agentView {
+	return slices.DeleteFunc(slices.Clone(c.localDCViews()), func(v *agentView) bool { return v.delegated })
 }
 
-// maxAsked is the number of agents queried concurrently.
-const maxAsked = 16
+const maxConcurrentQueries = 16
 
-// fill queries the agents of views.
-func (o *options) fill(ctx context.Context, views []*view) {
-	turn := make(chan struct{}, maxAsked)
+// queryAgents fills in views concurrently.
+func (o *options) queryAgents(ctx context.Context, views []*agentView) {
+	sem := make(chan struct{}, maxConcurrentQueries)
 	var wg sync.WaitGroup
 	for _, v := range views {
 		wg.Go(func() {
-			turn <- struct{}{}
-			defer func() { <-turn }()
-			v.err = o.fillOne(ctx, v)
+			sem <- struct{}{}
+			defer func() { <-sem }()
+			v.err = o.queryAgent(ctx, v)
 		})
 	}
 	wg.Wait()
 }
 
-// fillOne queries one agent. Endpoints that an agent may lack cause no error.
-func (o *options) fillOne(ctx context.Context, v *view) error {
-	first, cancel := context.WithTimeout(ctx, firstTimeout)
+// queryAgent fills in v. Optional endpoints that the agent lacks cause no error.
+func (o *options) queryAgent(ctx context.Context, v *agentView) error {
+	first, cancel := context.WithTimeout(ctx, quickTimeout)
 	defer cancel()
-	if _, err := o.get(first, v, "/v1/agent/self", &v.self); err != nil {
+	if _, err := o.getJSON(first, v, "/v1/agent/self", &v.self); err != nil {
 		return err
 	}
-	if v.node() == "" {
+	if v.nodeName() == "" {
 		return cli.Failf("the response is not from an agent: /v1/agent/self contains no node name")
 	}
-	v.settings = settingsOf(v.self.DebugConfig)
-	// The connection is already open, so the date of the response was written about half way
-	// between these two times.
+	v.settings = parseAgentSettings(v.self.DebugConfig)
+	// The connection is already open, so the Date header was written about halfway between sending and receiving.
 	sent := time.Now()
-	header, err := o.get(ctx, v, "/v1/agent/members", &v.members)
+	header, err := o.getJSON(ctx, v, "/v1/agent/members", &v.members)
 	if err != nil {
 		return err
 	}
 	v.filtered = clusterhealth.IsACLFiltered(header)
-	v.skew = skewOf(header.Get("Date"), sent, time.Now())
-	// A client agent forwards the first ones to a server, and the last one waits for members; either may
-	// not answer.
+	v.skew = estimateClockSkew(header.Get("Date"), sent, time.Now())
+	// A client agent forwards the first requests to a server, and the last one waits for members; either may not
+	// respond.
 	var wg sync.WaitGroup
-	wg.Go(func() { _, v.leaderErr = o.get(ctx, v, "/v1/status/leader", &v.leader) })
-	wg.Go(func() { v.browsers = o.refusalOfBrowsers(ctx, v) })
-	wg.Go(func() { _, v.blockedErr = o.get(ctx, v, "/v1/ctl/blocked", &v.blocked) })
+	wg.Go(func() { _, v.leaderErr = o.getJSON(ctx, v, "/v1/status/leader", &v.leader) })
+	wg.Go(func() { v.browserRejection = o.probeBrowserAccess(ctx, v) })
+	wg.Go(func() { _, v.blockedErr = o.getJSON(ctx, v, "/v1/ctl/blocked", &v.blocked) })
 	wg.Go(func() {
 		var d diagnosis
-		if _, v.diagnosisErr = o.get(ctx, v, "/v1/ctl/diagnose", &d); v.diagnosisErr == nil {
+		if _, v.diagnosisErr = o.getJSON(ctx, v, "/v1/ctl/diagnose", &d); v.diagnosisErr == nil {
 			v.diagnosis = &d
 		}
 	})
 	wg.Wait()
 	if v.settings.tls.InternalRPC.CertFile != "" || v.settings.autoEncrypt {
-		o.readExpiry(ctx, v)
+		o.readCertExpiry(ctx, v)
 	}
 	return nil
 }
 
-// firstTimeout is the timeout of the first response of an agent, which it has in memory. A machine that
-// drops packets must not delay the report about the others.
-const firstTimeout = 1500 * time.Millisecond
+// quickTimeout is the timeout for an agent's first response, which it serves from memory. A host that drops packets
+// must not delay the report on the others.
+const quickTimeout = 1500 * time.Millisecond
 
-// updateLeaders reads the leader once more from agents that do not report the one that the servers have
-// now: an election may have ended in the meantime.
-func (o *options) updateLeaders(ctx context.Context, c *cluster) {
+// updateLeaders rereads the leader from agents that disagree with the servers, because an election may have finished in
+// the meantime.
+func (o *options) updateLeaders(ctx context.Context, c *clusterState) {
 	if c.servers == nil || c.servers.Leader == nil || c.servers.Leader.Address == "" {
 		return
 	}
 	var wg sync.WaitGroup
-	for _, v := range c.home() {
+	for _, v := range c.localDCViews() {
 		if v.leaderErr == nil && v.leader != c.servers.Leader.Address {
-			wg.Go(func() { _, v.leaderErr = o.get(ctx, v, "/v1/status/leader", &v.leader) })
+			wg.Go(func() { _, v.leaderErr = o.getJSON(ctx, v, "/v1/status/leader", &v.leader) })
 		}
 	}
 	wg.Wait()
 }
 
-// refusalOfBrowsers sends a request like a browser's, which agents only accept for known host names
-// (http_config.allowed_hosts). It returns the reason if the request was refused.
-func (o *options) refusalOfBrowsers(ctx context.Context, v *view) string {
+// probeBrowserAccess sends a browser-like request, which agents accept only for known host names
+// (http_config.allowed_hosts). It returns the reason if the request is rejected.
+func (o *options) probeBrowserAccess(ctx context.Context, v *agentView) string {
 	var peers any
-	_, err := o.send(ctx, v, "/v1/status/peers", http.Header{"Accept-Language": {"en"}}, nil, &peers)
-	if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusMisdirectedRequest {
-		return refusal.Body
+	_, err := o.requestJSON(ctx, v, "/v1/status/peers", http.Header{"Accept-Language": {"en"}}, nil, &peers)
+	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusMisdirectedRequest {
+		return statusErr.Body
 	}
 	return ""
 }
 
-// readExpiry reads the remaining validity of the agent's certificate.
-func (o *options) readExpiry(ctx context.Context, v *view) {
+// readCertExpiry reads the remaining validity of the agent's certificate.
+func (o *options) readCertExpiry(ctx context.Context, v *agentView) {
 	var metrics struct {
 		Gauges []struct {
 			Name  string
 			Value float64
 		}
 	}
-	if _, err := o.get(ctx, v, "/v1/agent/metrics", &metrics); err != nil {
+	if _, err := o.getJSON(ctx, v, "/v1/agent/metrics", &metrics); err != nil {
 		return
 	}
 	for _, g := range metrics.Gauges {
@@ -437,13 +431,12 @@ func (o *options) readExpiry(ctx context.Context, v *view) {
 	}
 }
 
-// readServers reads the state that all servers share, from the first agent of the cluster that can
-// report it. Agents that know a leader are queried first, because others may have an outdated
-// state; then servers, because they can answer without a leader.
-func (o *options) readServers(ctx context.Context, c *cluster) {
-	views := c.withToken()
-	slices.SortStableFunc(views, func(a, b *view) int {
-		rank := func(v *view) int {
+// readServers reads the state shared by all servers from the first agent that can report it. It prefers agents that
+// know a leader, because others may be stale, and then servers, because they can respond without a leader.
+func (o *options) readServers(ctx context.Context, c *clusterState) {
+	views := c.viewsWithToken()
+	slices.SortStableFunc(views, func(a, b *agentView) int {
+		rank := func(v *agentView) int {
 			r := 0
 			if v.leader == "" {
 				r += 2
@@ -457,14 +450,14 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 	})
 	reasons := map[string]error{}
 	for _, v := range views {
-		if v.cutOff() { // each request would wait for its timeout
+		if v.isClientWithoutServer() { // each request would wait for its timeout
 			for _, what := range []string{"raft peers", "services", "health of servers"} {
-				reasons[what] = cmp.Or(reasons[what], fmt.Errorf("no server answers %s", v.node()))
+				reasons[what] = cmp.Or(reasons[what], fmt.Errorf("no server answers %s", v.nodeName()))
 			}
 			continue
 		}
 		send := clusterhealth.SendFunc(func(ctx context.Context, path string, body, out any) (http.Header, error) {
-			return o.send(ctx, v, path, nil, body, out)
+			return o.requestJSON(ctx, v, path, nil, body, out)
 		})
 		get := send.Get
 		if c.servers == nil {
@@ -494,10 +487,10 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 				c.subsets = found
 			}
 		}
-		if hasLeader := v.leader != "" || c.servers != nil && c.servers.Leader != nil; c.autopilot == nil && hasLeader && !c.lost() {
+		if hasLeader := v.leader != "" || c.servers != nil && c.servers.Leader != nil; c.autopilot == nil && hasLeader && !c.hasLostQuorum() {
 			var state api.AutopilotState
-			quick, cancel := context.WithTimeout(ctx, firstTimeout) // a new leader may not be ready yet
-			_, err := o.get(quick, v, "/v1/operator/autopilot/state", &state)
+			quick, cancel := context.WithTimeout(ctx, quickTimeout) // a new leader may not be ready yet
+			_, err := o.getJSON(quick, v, "/v1/operator/autopilot/state", &state)
 			cancel()
 			if err != nil {
 				reasons["health of servers"] = err
@@ -505,8 +498,8 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 				c.autopilot = &state
 			}
 		}
-		if c.snapshots == nil && v.leader != "" && !c.lost() {
-			quick, cancel := context.WithTimeout(ctx, firstTimeout)
+		if c.snapshots == nil && v.leader != "" && !c.hasLostQuorum() {
+			quick, cancel := context.WithTimeout(ctx, quickTimeout)
 			snapshots, err := clusterhealth.ReadSnapshots(quick, get)
 			cancel()
 			if err != nil {
@@ -515,20 +508,20 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 				c.snapshots = snapshots
 			}
 		}
-		if c.authority == nil {
-			c.authority = o.readAuthority(ctx, v)
+		if c.ca == nil {
+			c.ca = o.readCAState(ctx, v)
 		}
 	}
 	if c.servers == nil {
-		c.unknown = append(c.unknown, "raft peers: "+clusterhealth.DescribeError(cmp.Or(reasons["raft peers"], errOutside)))
+		c.unknown = append(c.unknown, "raft peers: "+clusterhealth.DescribeError(cmp.Or(reasons["raft peers"], errNoMemberQueried)))
 	}
 	if c.services == nil {
-		c.unknown = append(c.unknown, "services: "+clusterhealth.DescribeError(cmp.Or(reasons["services"], errOutside)))
+		c.unknown = append(c.unknown, "services: "+clusterhealth.DescribeError(cmp.Or(reasons["services"], errNoMemberQueried)))
 	} else {
 		c.unknown = append(c.unknown, c.services.Gaps.Causes()...)
 	}
 	if err := reasons["subsets of services"]; c.subsets == nil && err != nil {
-		c.skip("subsets of services", err)
+		c.markUnchecked("subsets of services", err)
 	}
 	if c.subsets != nil && c.subsets.unread > 0 {
 		c.unchecked = append(c.unchecked, fmt.Sprintf("%d subsets of services: only %d are read", c.subsets.unread, maxSubsets))
@@ -536,25 +529,25 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 	if c.autopilot == nil {
 		why := errNoLeader
 		if len(views) == 0 {
-			why = errOutside
+			why = errNoMemberQueried
 		}
-		c.skip("health of servers", cmp.Or(reasons["health of servers"], why))
+		c.markUnchecked("health of servers", cmp.Or(reasons["health of servers"], why))
 	}
 	if err := reasons["scheduled snapshots"]; c.snapshots == nil && err != nil {
-		c.skip("scheduled snapshots", err)
+		c.markUnchecked("scheduled snapshots", err)
 	}
-	for _, v := range c.ok() {
+	for _, v := range c.reachableViews() {
 		if v.diagnosis == nil {
-			c.skip("disk and gossip probes of "+v.where(), v.diagnosisErr)
+			c.markUnchecked("disk and gossip probes of "+v.nameAndAddress(), v.diagnosisErr)
 		}
 		if v.blockedErr != nil && !agentconn.IsNotFound(v.blockedErr) { // Consul has no such route
-			c.unknown = append(c.unknown, "blocked registrations of "+v.where()+": "+clusterhealth.DescribeError(v.blockedErr))
+			c.unknown = append(c.unknown, "blocked registrations of "+v.nameAndAddress()+": "+clusterhealth.DescribeError(v.blockedErr))
 		}
 	}
 	for _, v := range c.views {
 		response, _ := errors.AsType[api.StatusError](v.err)
 		switch {
-		case v.err == nil || v.named:
+		case v.err == nil || v.explicit:
 		case response.Code == http.StatusForbidden:
 			c.unknown = append(c.unknown, fmt.Sprintf("the agent at %s: %s; -all needs agent:read for every member, and -addr sends the token itself", v.address, clusterhealth.DescribeError(v.err)))
 		case agentconn.Answered(v.err):
@@ -566,24 +559,23 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 }
 
 var (
-	errNoLeader = errors.New("the cluster has no leader")
-	errOutside  = errors.New("no member of the cluster was queried")
+	errNoLeader        = errors.New("the cluster has no leader")
+	errNoMemberQueried = errors.New("no member of the cluster was queried")
 )
 
-func (c *cluster) skip(what string, why error) {
-	c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v", what, why))
+func (c *clusterState) markUnchecked(what string, err error) {
+	c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v", what, err))
 }
 
-// maxAnswer is the maximum size of a response that is read.
-const maxAnswer = 64 << 20
+const maxResponseBytes = 64 << 20
 
-// get decodes a response into out and returns its header.
-func (o *options) get(ctx context.Context, v *view, path string, out any) (http.Header, error) {
-	return o.send(ctx, v, path, nil, nil, out)
+// getJSON decodes a response into out and returns its header.
+func (o *options) getJSON(ctx context.Context, v *agentView, path string, out any) (http.Header, error) {
+	return o.requestJSON(ctx, v, path, nil, nil, out)
 }
 
-// send is get with request headers. Unless in is nil, it posts in as JSON.
-func (o *options) send(ctx context.Context, v *view, path string, header http.Header, in, out any) (http.Header, error) {
+// requestJSON is like getJSON with request headers. If in is not nil, it is POSTed as JSON.
+func (o *options) requestJSON(ctx context.Context, v *agentView, path string, header http.Header, in, out any) (http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	method, encoded := http.MethodGet, &bytes.Buffer{}
@@ -603,7 +595,7 @@ func (o *options) send(ctx context.Context, v *view, path string, header http.He
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body := io.LimitReader(resp.Body, maxAnswer)
+	body := io.LimitReader(resp.Body, maxResponseBytes)
 	if resp.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(body, 4<<10)) // if reading fails, the part received is shown
 		return nil, api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
@@ -614,37 +606,37 @@ func (o *options) send(ctx context.Context, v *view, path string, header http.He
 	return resp.Header, nil
 }
 
-func settingsOf(debug map[string]json.RawMessage) settings {
-	var s settings
+func parseAgentSettings(debug map[string]json.RawMessage) agentSettings {
+	var s agentSettings
 	for name, to := range map[string]any{
 		"HTTPAddrs": &s.httpAddrs, "HTTPSAddrs": &s.httpsAddrs, "AllowWriteHTTPFrom": &s.writeFrom,
 		"SerfBindAddrLAN": &s.serfAddr, "RetryJoinLAN": &s.retryJoin,
 		"EnableRemoteScriptChecks": &s.remoteScripts, "AutoEncryptTLS": &s.autoEncrypt, "TLS": &s.tls,
 		"ACLsEnabled": &s.acl, "ACLResolverSettings": &s.aclDefault,
 	} {
-		// Another type means that another program answered; its data cannot be interpreted.
+		// A type mismatch means that different software responded; its data cannot be interpreted.
 		_ = json.Unmarshal(debug[name], to)
 	}
 	s.serfAddr = strings.TrimPrefix(s.serfAddr, "tcp://")
 	return s
 }
 
-// skew is the time by which an agent's clock is ahead of the local one, with an error of up to
-// margin. Known is false if the response had no date.
-type skew struct {
+// clockSkew is how far an agent's clock is ahead of the local one, give or take margin. known is false if the response
+// had no Date header.
+type clockSkew struct {
 	known  bool
 	ahead  time.Duration
 	margin time.Duration
 }
 
-// skewOf compares the date of a response, which is truncated to seconds, with the times at which
-// the request was sent and the response received.
-func skewOf(date string, sent, received time.Time) skew {
+// estimateClockSkew compares a Date header, which is truncated to seconds, with the times at which the request was sent
+// and the response received.
+func estimateClockSkew(date string, sent, received time.Time) clockSkew {
 	t, err := http.ParseTime(date)
 	if err != nil {
-		return skew{}
+		return clockSkew{}
 	}
 	// At some moment between sent and received, the agent's clock was between t and t+1s.
-	least, most := t.Sub(received), t.Add(time.Second).Sub(sent)
-	return skew{known: true, ahead: (least + most) / 2, margin: (most - least) / 2}
+	minAhead, maxAhead := t.Sub(received), t.Add(time.Second).Sub(sent)
+	return clockSkew{known: true, ahead: (minAhead + maxAhead) / 2, margin: (maxAhead - minAhead) / 2}
 }

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// gossip is the part of an agent's diagnosis about gossip.
-type gossip struct {
+// gossipDiagnosis is the gossip section of an agent's diagnosis.
+type gossipDiagnosis struct {
 	Encrypted bool
-	Probes    []probe
+	Probes    []probeResult
 	Refused   []struct {
 		Host, Reason string
 		Count        uint64
@@ -28,8 +28,8 @@ type gossip struct {
 	}
 }
 
-// probe is the result of an agent's probe of one member.
-type probe struct {
+// probeResult is the result of an agent's probe of one member.
+type probeResult struct {
 	Member, Address string
 	Status          int
 	PingSeconds     *float64
@@ -38,209 +38,210 @@ type probe struct {
 	HeardSecondsAgo *float64
 }
 
-func (p *probe) failed() bool { return p.PingError != "" || p.StreamError != "" }
+func (p *probeResult) hasFailed() bool { return p.PingError != "" || p.StreamError != "" }
 
-// rounds is the number of times a failed probe is repeated. A single packet may get lost, and an
+// reprobeRounds is the number of times a failed probe is repeated. A single packet may get lost, and an
 // agent can only report in a later round that it received the ping of an earlier one.
-const rounds = 2
+const reprobeRounds = 2
 
-// confirm repeats the failed probes, from both agents if both were queried. A member that does not
-// answer any agent is no problem of gossip: checkMembers reports it.
-func (o *options) confirm(ctx context.Context, c *cluster) {
-	c.since = time.Now()
-	wanted := map[*view][]string{}
-	want := func(v *view, member string) {
-		if !slices.Contains(wanted[v], member) && len(wanted[v]) < maxMembersAsked {
+// repeatFailedProbes repeats each failed probe, from both sides if both agents were queried. A member that responds to
+// no agent is not a gossip problem; checkMembers reports it.
+func (o *options) repeatFailedProbes(ctx context.Context, c *clusterState) {
+	c.reprobeStart = time.Now()
+	wanted := map[*agentView][]string{}
+	want := func(v *agentView, member string) {
+		if !slices.Contains(wanted[v], member) && len(wanted[v]) < maxProbesPerRequest {
 			wanted[v] = append(wanted[v], member)
 		}
 	}
-	for _, v := range c.home() {
-		if v.gossip() == nil {
+	for _, v := range c.localDCViews() {
+		if v.gossipDiagnosis() == nil {
 			continue
 		}
-		for _, p := range v.gossip().Probes {
-			other := c.view(p.Member)
-			if !p.failed() || other == nil && (p.Status != statusAlive || p.hasEnded()) {
+		for _, p := range v.gossipDiagnosis().Probes {
+			other := c.viewForNode(p.Member)
+			if !p.hasFailed() || other == nil && (p.Status != statusAlive || p.provesProcessExited()) {
 				continue
 			}
 			want(v, p.Member)
-			if other != nil && other.gossip() != nil {
-				want(other, v.node())
+			if other != nil && other.gossipDiagnosis() != nil {
+				want(other, v.nodeName())
 			}
 		}
 	}
-	for range rounds {
+	for range reprobeRounds {
 		var wg sync.WaitGroup
-		turn := make(chan struct{}, maxAsked)
+		sem := make(chan struct{}, maxConcurrentQueries)
 		for v, members := range wanted {
 			wg.Go(func() {
-				turn <- struct{}{}
-				defer func() { <-turn }()
-				o.probeAgain(ctx, v, members)
+				sem <- struct{}{}
+				defer func() { <-sem }()
+				o.reprobeMembers(ctx, v, members)
 			})
 		}
 		wg.Wait()
 	}
 }
 
-// maxMembersAsked is the maximum number of members that an agent probes per request.
-const maxMembersAsked = 16
+// maxProbesPerRequest is the maximum number of members that an agent probes per request.
+const maxProbesPerRequest = 16
 
-// probeAgain stores the results. If an agent no longer answers, its earlier results are kept.
-func (o *options) probeAgain(ctx context.Context, v *view, members []string) {
+// reprobeMembers has the agent probe members and stores the results. If it no longer responds, its previous results are
+// kept.
+func (o *options) reprobeMembers(ctx context.Context, v *agentView, members []string) {
 	var d diagnosis
 	path := "/v1/ctl/diagnose?" + url.Values{"member": members}.Encode()
-	if _, err := o.get(ctx, v, path, &d); err != nil || d.Gossip == nil {
+	if _, err := o.getJSON(ctx, v, path, &d); err != nil || d.Gossip == nil {
 		return
 	}
-	v.again = map[string]probe{}
+	v.reprobes = map[string]probeResult{}
 	for _, p := range d.Gossip.Probes {
-		v.again[p.Member] = p
+		v.reprobes[p.Member] = p
 	}
 }
 
-// gossip returns the gossip part of the agent's diagnosis, or nil if there is none.
-func (v *view) gossip() *gossip {
+// gossipDiagnosis returns the gossip part of the agent's diagnosis, or nil if there is none.
+func (v *agentView) gossipDiagnosis() *gossipDiagnosis {
 	if v.diagnosis == nil {
 		return nil
 	}
 	return v.diagnosis.Gossip
 }
 
-// view returns the view of the agent with that name, or nil if it was not queried.
-func (c *cluster) view(node string) *view { return c.byNode[node] }
+// viewForNode returns the view of the agent with that name, or nil if it was not queried.
+func (c *clusterState) viewForNode(node string) *agentView { return c.byNode[node] }
 
-// way is the kind of failure between two agents.
-type way int
+// linkState classifies the gossip connectivity between two agents.
+type linkState int
 
 const (
-	wayOpen   way = iota
-	wayThere      // packets from the first do not reach the second
-	wayBack       // packets from the second do not reach the first
-	wayBoth       // packets do not arrive in either direction
-	wayNoPong     // packets arrive in both directions, but pings are not answered
-	waySilent     // the second was not queried and does not answer the first
-	wayStream     // packets arrive, but no TCP connection can be opened
+	linkOK             linkState = iota
+	linkForwardBlocked           // packets from the first do not reach the second
+	linkReverseBlocked           // packets from the second do not reach the first
+	linkBothBlocked              // packets do not arrive in either direction
+	linkNoAck                    // packets arrive in both directions, but pings are not acknowledged
+	linkNoResponse               // the second was not queried and does not respond to the first
+	linkTCPBlocked               // packets arrive, but no TCP connection can be opened
 )
 
-// trouble is a failed connection between two agents. The second one may not have been queried.
-type trouble struct {
-	from, to       *view // to is nil if it was not queried
-	name           string
-	there, back    probe
-	way            way
-	evidence       []string
-	sender, target string // names, in the blocked direction
+// brokenLink is a pair of agents that cannot gossip. The second one may not have been queried.
+type brokenLink struct {
+	from, to         *agentView // to is nil if it was not queried
+	name             string
+	forward, reverse probeResult
+	state            linkState
+	evidence         []string
+	sender, target   string // names, in the blocked direction
 }
 
-// troubles returns all pairs of agents that cannot exchange gossip, each pair once.
-func (c *cluster) troubles() []*trouble {
-	var list []*trouble
+// findBrokenLinks returns all pairs of agents that cannot exchange gossip, each pair once.
+func (c *clusterState) findBrokenLinks() []*brokenLink {
+	var list []*brokenLink
 	seen := map[[2]string]bool{}
-	for _, v := range c.home() {
-		for _, name := range slices.Sorted(maps.Keys(v.again)) {
-			there := v.again[name]
-			pair := [2]string{min(v.node(), name), max(v.node(), name)}
-			if seen[pair] || c.ended[name] != nil {
+	for _, v := range c.localDCViews() {
+		for _, name := range slices.Sorted(maps.Keys(v.reprobes)) {
+			forward := v.reprobes[name]
+			pair := [2]string{min(v.nodeName(), name), max(v.nodeName(), name)}
+			if seen[pair] || c.exited[name] != nil {
 				continue
 			}
-			t := &trouble{from: v, to: c.view(name), name: name, there: there, sender: v.node(), target: name}
+			t := &brokenLink{from: v, to: c.viewForNode(name), name: name, forward: forward, sender: v.nodeName(), target: name}
 			if t.to != nil {
-				t.back = t.to.again[v.node()]
+				t.reverse = t.to.reprobes[v.nodeName()]
 			}
-			if t.way = c.wayOf(t); t.way == wayOpen {
+			if t.state = c.classifyLink(t); t.state == linkOK {
 				continue
 			}
 			seen[pair] = true
-			if t.way == wayBack {
-				t.sender, t.target = name, v.node()
+			if t.state == linkReverseBlocked {
+				t.sender, t.target = name, v.nodeName()
 			}
-			t.evidence = c.evidenceOf(t)
+			t.evidence = c.linkEvidence(t)
 			list = append(list, t)
 		}
 	}
 	return list
 }
 
-// wayOf determines the kind of failure from the packets that each agent has received since the
-// repeated probes began, because both have sent packets since then.
-func (c *cluster) wayOf(t *trouble) way {
-	known := t.to != nil && t.back.Member != ""
-	if t.there.PingError == "" || known && t.back.PingError == "" {
-		if t.there.StreamError != "" {
-			return wayStream
+// classifyLink determines the link's state from the packets that each agent has received since the repeated probes
+// began, as both have sent packets since then.
+func (c *clusterState) classifyLink(t *brokenLink) linkState {
+	known := t.to != nil && t.reverse.Member != ""
+	if t.forward.PingError == "" || known && t.reverse.PingError == "" {
+		if t.forward.StreamError != "" {
+			return linkTCPBlocked
 		}
-		return wayOpen
+		return linkOK
 	}
-	comes, arrives := c.heard(t.there), known && c.heard(t.back)
+	reverseWorks, forwardWorks := c.receivedSinceReprobe(t.forward), known && c.receivedSinceReprobe(t.reverse)
 	switch {
-	case comes && arrives:
-		return wayNoPong
-	case comes:
-		return wayThere
-	case arrives:
-		return wayBack
+	case reverseWorks && forwardWorks:
+		return linkNoAck
+	case reverseWorks:
+		return linkForwardBlocked
+	case forwardWorks:
+		return linkReverseBlocked
 	case known:
-		return wayBoth
+		return linkBothBlocked
 	default:
-		return waySilent
+		return linkNoResponse
 	}
 }
 
-func (c *cluster) heard(p probe) bool {
-	return p.HeardSecondsAgo != nil && *p.HeardSecondsAgo <= time.Since(c.since).Seconds()
+func (c *clusterState) receivedSinceReprobe(p probeResult) bool {
+	return p.HeardSecondsAgo != nil && *p.HeardSecondsAgo <= time.Since(c.reprobeStart).Seconds()
 }
 
-func (c *cluster) evidenceOf(t *trouble) []string {
-	list := sideEvidence(t.from.where(), t.name, t.there)
-	if t.to != nil && t.back.Member != "" {
-		list = append(list, sideEvidence(t.to.where(), t.from.node(), t.back)...)
+func (c *clusterState) linkEvidence(t *brokenLink) []string {
+	list := probeEvidence(t.from.nameAndAddress(), t.name, t.forward)
+	if t.to != nil && t.reverse.Member != "" {
+		list = append(list, probeEvidence(t.to.nameAndAddress(), t.from.nodeName(), t.reverse)...)
 	}
 	return list
 }
 
-// sideEvidence returns the observations of one agent that probed the other.
-func sideEvidence(who, of string, p probe) []string {
-	at := fmt.Sprintf("%s at %s", of, p.Address)
+// probeEvidence returns the observations of one agent that probed the other.
+func probeEvidence(reporter, target string, p probeResult) []string {
+	at := fmt.Sprintf("%s at %s", target, p.Address)
 	var list []string
 	if p.PingError != "" {
-		list = append(list, fmt.Sprintf("%s pinged %s over UDP: no response", who, at))
+		list = append(list, fmt.Sprintf("%s pinged %s over UDP: no response", reporter, at))
 	} else {
-		list = append(list, fmt.Sprintf("%s pinged %s over UDP: response after %.1f ms", who, at, 1000**p.PingSeconds))
+		list = append(list, fmt.Sprintf("%s pinged %s over UDP: response after %.1f ms", reporter, at, 1000**p.PingSeconds))
 	}
 	if p.StreamError != "" {
-		list = append(list, fmt.Sprintf("%s cannot open a TCP connection to %s: %s", who, at, p.StreamError))
+		list = append(list, fmt.Sprintf("%s cannot open a TCP connection to %s: %s", reporter, at, p.StreamError))
 	}
 	switch ago := p.HeardSecondsAgo; {
 	case ago == nil:
-		list = append(list, fmt.Sprintf("%s has never received a packet from %s", who, of))
+		list = append(list, fmt.Sprintf("%s has never received a packet from %s", reporter, target))
 	default:
-		list = append(list, fmt.Sprintf("%s last received a packet from %s %s ago", who, of, seconds(*ago)))
+		list = append(list, fmt.Sprintf("%s last received a packet from %s %s ago", reporter, target, formatSeconds(*ago)))
 	}
 	if p.Status == statusFailed {
-		list = append(list, fmt.Sprintf("%s reports %s as failed", who, of))
+		list = append(list, fmt.Sprintf("%s reports %s as failed", reporter, target))
 	}
 	return list
 }
 
-func seconds(s float64) string {
+func formatSeconds(s float64) string {
 	if s < 10 {
 		return fmt.Sprintf("%.1f s", s)
 	}
 	return time.Duration(s * float64(time.Second)).Round(time.Second).String()
 }
 
-// checkReach reports agents that cannot exchange gossip. All agents that one agent fails to reach
+// checkGossipConnectivity reports agents that cannot exchange gossip. All agents that one agent fails to reach
 // in the same way are one finding.
-func checkReach(c *cluster) []finding {
+func checkGossipConnectivity(c *clusterState) []finding {
 	type group struct {
-		way    way
+		state  linkState
 		sender string
 	}
-	groups := map[group][]*trouble{}
+	groups := map[group][]*brokenLink{}
 	var order []group
-	for _, t := range c.troubles() {
-		g := group{t.way, t.sender}
+	for _, t := range c.findBrokenLinks() {
+		g := group{t.state, t.sender}
 		if groups[g] == nil {
 			order = append(order, g)
 		}
@@ -255,25 +256,25 @@ func checkReach(c *cluster) []finding {
 		}
 		to := strings.Join(targets, ", ")
 		f := finding{Severity: critical, Check: "gossip", Subject: g.sender, Evidence: evidence}
-		f.Summary, f.Fix = c.reachText(g.way, g.sender, to)
+		f.Summary, f.Fix = c.describeBrokenLink(g.state, g.sender, to)
 		list = append(list, f)
 	}
 	return list
 }
 
-func (c *cluster) reachText(w way, from, to string) (summary, fix string) {
+func (c *clusterState) describeBrokenLink(state linkState, from, to string) (summary, fix string) {
 	const open = "Open the gossip port (8301 by default), UDP and TCP, "
-	switch w {
-	case wayThere, wayBack:
+	switch state {
+	case linkForwardBlocked, linkReverseBlocked:
 		return fmt.Sprintf("Gossip is blocked in one direction: packets from %s do not reach %s, but the reverse direction works.", from, to),
 			fmt.Sprintf(open+"from %s to %s: check the outgoing firewall rules of the first, the incoming rules of the others, and the network between them.", from, to)
-	case wayBoth:
+	case linkBothBlocked:
 		return fmt.Sprintf("Gossip is blocked in both directions between %s and %s, although both answer HTTP requests.", from, to),
 			fmt.Sprintf(open+"in both directions between %s and %s: check firewalls, routes, and the address that each advertises (`ctl members`).", from, to)
-	case wayNoPong:
+	case linkNoAck:
 		return fmt.Sprintf("Packets arrive in both directions between %s and %s, but pings are not answered.", from, to),
 			"Compare the address and port that each advertises (advertise_addr, `ctl members`) with those it listens on, and the gossip keys; an overloaded agent may also answer too late."
-	case wayStream:
+	case linkTCPBlocked:
 		return fmt.Sprintf("Gossip of %s reaches %s over UDP, but not over TCP.", from, to),
 			fmt.Sprintf("Open the gossip port (8301 by default) for TCP from %s to %s: without it agents join and synchronise their state unreliably or not at all.", from, to)
 	default:
@@ -282,12 +283,12 @@ func (c *cluster) reachText(w way, from, to string) (summary, fix string) {
 	}
 }
 
-// pairsExplain reports whether all disagreement about a member is between agents that cannot
-// exchange gossip, which checkReach reports.
-func pairsExplain(troubles []*trouble, o *opinion) bool {
+// brokenLinksExplainDisagreement reports whether all disagreement about a member is between agents that cannot
+// exchange gossip, which checkGossipConnectivity reports.
+func brokenLinksExplainDisagreement(links []*brokenLink, o *memberReports) bool {
 	for _, v := range slices.Concat(o.failed, o.absent) {
-		if !slices.ContainsFunc(troubles, func(t *trouble) bool {
-			return t.from == v && t.name == o.member.Name || t.to == v && t.from.node() == o.member.Name
+		if !slices.ContainsFunc(links, func(t *brokenLink) bool {
+			return t.from == v && t.name == o.member.Name || t.to == v && t.from.nodeName() == o.member.Name
 		}) {
 			return false
 		}

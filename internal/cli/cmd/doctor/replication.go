@@ -14,25 +14,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 )
 
-// foreignSource is an element of the response of /v1/ctl/replication/suspended.
-type foreignSource struct{ Datacenter, Pinned, Found, Command string }
+// suspendedSource is an element of the /v1/ctl/replication/suspended response.
+type suspendedSource struct{ Datacenter, Pinned, Found, Command string }
 
-// readSuspended returns the sources that each reachable datacenter no longer replicates. The route needs no token, so the
+// readSuspendedReplication returns the sources that each reachable datacenter no longer replicates. The route needs no token, so the
 // local datacenter is queried even if the list of datacenters could not be read. unknown describes the failed reads.
-func (o *options) readSuspended(ctx context.Context, v *view, known []*health.Datacenter) (suspended map[string][]foreignSource, unknown []string) {
+func (o *options) readSuspendedReplication(ctx context.Context, v *agentView, known []*health.Datacenter) (suspended map[string][]suspendedSource, unknown []string) {
 	names := []string{v.self.Config.Datacenter}
 	for _, d := range known {
 		if d.RoundTrip != nil && d.Leader != "" && d.Name != names[0] {
 			names = append(names, d.Name)
 		}
 	}
-	suspended = map[string][]foreignSource{}
+	suspended = map[string][]suspendedSource{}
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	for _, name := range names {
 		all.Go(func() {
-			var list []foreignSource
-			_, err := o.get(ctx, v, "/v1/ctl/replication/suspended?"+url.Values{"dc": {name}}.Encode(), &list)
+			var list []suspendedSource
+			_, err := o.getJSON(ctx, v, "/v1/ctl/replication/suspended?"+url.Values{"dc": {name}}.Encode(), &list)
 			mu.Lock()
 			defer mu.Unlock()
 			suspended[name] = list
@@ -47,12 +47,12 @@ func (o *options) readSuspended(ctx context.Context, v *view, known []*health.Da
 }
 
 // isSuspended reports whether a datacenter has suspended the replication from source.
-func (d *datacenters) isSuspended(datacenter, source string) bool {
-	return slices.ContainsFunc(d.suspended[datacenter], func(f foreignSource) bool { return strings.EqualFold(f.Datacenter, source) })
+func (d *datacenterReports) isSuspended(datacenter, source string) bool {
+	return slices.ContainsFunc(d.suspended[datacenter], func(f suspendedSource) bool { return strings.EqualFold(f.Datacenter, source) })
 }
 
-// checkSuspended reports datacenters whose source of replication has become another cluster.
-func checkSuspended(c *cluster) (list []finding) {
+// checkSuspendedReplication reports datacenters whose replication source has become a different cluster.
+func checkSuspendedReplication(c *clusterState) (list []finding) {
 	for _, name := range slices.Sorted(maps.Keys(c.datacenters.suspended)) {
 		for _, f := range c.datacenters.suspended[name] {
 			list = append(list, finding{

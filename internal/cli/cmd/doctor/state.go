@@ -7,24 +7,24 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
-// state returns the state of the servers in a line, such as "Leader s1; 3 of 3 servers, 1 may fail".
-// It is empty if it is unknown.
-func (c *cluster) state() string {
+// summarizeServers describes the servers in one line, such as "Leader s1; 3 of 3 servers, 1 may fail". It returns "" if
+// their state is unknown.
+func (c *clusterState) summarizeServers() string {
 	if c.servers == nil || c.servers.Voters == 0 {
 		return ""
 	}
 	leader := "No leader"
-	if s := c.servers.Leader; s != nil && !c.lost() {
-		leader = "Leader " + nameOf(s, c.member(s))
+	if s := c.servers.Leader; s != nil && !c.hasLostQuorum() {
+		leader = "Leader " + peerName(s, c.memberForPeer(s))
 	}
 	return leader + clusterhealth.DurationSuffix(c.servers.LeaderFor) + "; " + c.servers.String()
 }
 
-// checkSize reports that the cluster has fewer servers than it is meant to have, after a failed
-// server was removed from Raft. Voters that do not run are reported by other checks.
-func checkSize(c *cluster) []finding {
+// checkServerCount reports that the cluster has fewer servers than expected after a failed server was removed from
+// Raft. Other checks report voters that are down.
+func checkServerCount(c *clusterState) []finding {
 	s := c.servers
-	if s == nil || s.Wanted == s.Voters || c.lost() {
+	if s == nil || s.Wanted == s.Voters || c.hasLostQuorum() {
 		return nil
 	}
 	f := finding{
@@ -47,20 +47,20 @@ func checkSize(c *cluster) []finding {
 
 // checkServices reports services without a healthy instance and failing checks as one finding, and
 // maintenance, which is intended, as a note.
-func checkServices(c *cluster) []finding {
+func checkServices(c *clusterState) []finding {
 	s := c.services
 	if s == nil {
 		return nil
 	}
 	var list []finding
-	from := "according to the catalog, read from " + c.servicesFrom.where()
+	from := "according to the catalog, read from " + c.servicesFrom.nameAndAddress()
 	if len(s.Down) > 0 || s.Failing > 0 { // the report lists the gaps separately
 		severity, text := warning, s.Summary()
 		if s.Level() == health.Critical {
 			severity = critical
 		}
 		if len(s.Down) == 1 {
-			text = "The service " + text // which begins with its name
+			text = "The service " + text // text starts with the service name
 		}
 		list = append(list, finding{
 			severity, "services", "", text + ".", append(s.FailureSummaries(), from),
@@ -77,7 +77,7 @@ func checkServices(c *cluster) []finding {
 }
 
 // checkSnapshots reports that scheduled snapshots fail, or that the last one is too old.
-func checkSnapshots(c *cluster) []finding {
+func checkSnapshots(c *clusterState) []finding {
 	s := c.snapshots
 	if s == nil || s.Level() == health.OK {
 		return nil

@@ -13,36 +13,36 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// maxSubsets is the number of subsets whose instances are read. Each takes a request.
+// maxSubsets limits how many subsets are checked, because each takes a request.
 const maxSubsets = 256
 
-// subset is a part of a service's instances, selected by a filter in a configuration entry of the kind service-resolver.
+// subset is the instances of a service that match a filter in its service-resolver config entry.
 type subset struct {
 	service, name, filter string
-	// empty reports whether the filter is invalid, or selects no instance although the service has some, and used whether the service's
-	// own discovery chain leads to the subset.
+	// empty is true if the filter is invalid or matches none of the service's instances, if it has any. used is true if
+	// the service's own discovery chain routes to the subset.
 	empty, used bool
-	// refused is the response to the filter if servers cannot use it, or "".
-	refused string
+	// filterError is the servers' response if they reject the filter, or "".
+	filterError string
 }
 
-// subsets are the subsets that were read.
-type subsets struct {
-	from   *view
+// subsetList holds the subsets that were read.
+type subsetList struct {
+	from   *agentView
 	list   []*subset
-	unread int // number of further ones
+	unread int // subsets beyond maxSubsets
 }
 
 // readSubsets reads the subsets of all services and whether they have instances.
-func (o *options) readSubsets(ctx context.Context, v *view) (*subsets, error) {
+func (o *options) readSubsets(ctx context.Context, v *agentView) (*subsetList, error) {
 	var resolvers []struct {
 		Name    string
 		Subsets map[string]struct{ Filter string }
 	}
-	if _, err := o.get(ctx, v, "/v1/config/service-resolver?stale", &resolvers); err != nil {
+	if _, err := o.getJSON(ctx, v, "/v1/config/service-resolver?stale", &resolvers); err != nil {
 		return nil, err
 	}
-	all := &subsets{from: v}
+	all := &subsetList{from: v}
 	for _, r := range resolvers {
 		for name, s := range r.Subsets {
 			if s.Filter != "" {
@@ -54,13 +54,13 @@ func (o *options) readSubsets(ctx context.Context, v *view) (*subsets, error) {
 	if all.unread = len(all.list) - maxSubsets; all.unread > 0 {
 		all.list = all.list[:maxSubsets]
 	}
-	turn := make(chan struct{}, maxAsked)
+	sem := make(chan struct{}, maxConcurrentQueries)
 	var wg sync.WaitGroup
 	failed := make([]error, len(all.list))
 	for i, s := range all.list {
 		wg.Go(func() {
-			turn <- struct{}{}
-			defer func() { <-turn }()
+			sem <- struct{}{}
+			defer func() { <-sem }()
 			failed[i] = o.readSubset(ctx, v, s)
 		})
 	}
@@ -69,25 +69,25 @@ func (o *options) readSubsets(ctx context.Context, v *view) (*subsets, error) {
 }
 
 // readSubset reads whether a subset has instances.
-func (o *options) readSubset(ctx context.Context, v *view, s *subset) error {
+func (o *options) readSubset(ctx context.Context, v *agentView, s *subset) error {
 	path := "/v1/health/service/" + url.PathEscape(s.service) + "?stale"
-	found := func(filter string) (bool, error) {
+	hasInstances := func(filter string) (bool, error) {
 		var instances []struct{}
-		header, err := o.get(ctx, v, path+filter, &instances)
+		header, err := o.getJSON(ctx, v, path+filter, &instances)
 		return len(instances) > 0 || header.Get("X-Consul-Results-Filtered-By-ACLs") == "true", err
 	}
-	selects, wrong := found("&filter=" + url.QueryEscape(s.filter))
-	if selects {
+	matched, filterErr := hasInstances("&filter=" + url.QueryEscape(s.filter))
+	if matched {
 		return nil
 	}
-	exists, err := found("")
+	exists, err := hasInstances("")
 	if err != nil {
 		return err // the filter is not the reason
 	}
-	if refusal, ok := errors.AsType[api.StatusError](wrong); ok {
-		s.refused = refusal.Body
-	} else if wrong != nil || !exists {
-		return wrong
+	if statusErr, ok := errors.AsType[api.StatusError](filterErr); ok {
+		s.filterError = statusErr.Body
+	} else if filterErr != nil || !exists {
+		return filterErr
 	}
 	s.empty = true
 	var chain struct {
@@ -95,8 +95,8 @@ func (o *options) readSubset(ctx context.Context, v *view, s *subset) error {
 			Targets map[string]struct{ Service, ServiceSubset string }
 		}
 	}
-	if _, err := o.get(ctx, v, "/v1/discovery-chain/"+url.PathEscape(s.service)+"?stale", &chain); err != nil {
-		return nil // an invalid chain leads nowhere
+	if _, err := o.getJSON(ctx, v, "/v1/discovery-chain/"+url.PathEscape(s.service)+"?stale", &chain); err != nil {
+		return nil // an invalid chain routes no traffic
 	}
 	for _, t := range chain.Chain.Targets {
 		s.used = s.used || strings.EqualFold(t.Service, s.service) && t.ServiceSubset == s.name
@@ -104,9 +104,9 @@ func (o *options) readSubset(ctx context.Context, v *view, s *subset) error {
 	return nil
 }
 
-// checkSubsets reports subsets without instances. It is a warning if the service's calls are sent there, and a note
-// otherwise: the subset may be prepared for a new version, or left from an old one.
-func checkSubsets(c *cluster) []finding {
+// checkSubsets reports subsets without instances. That is a warning if the service's traffic is routed there, and a
+// note otherwise: the subset may be prepared for a new version or left over from an old one.
+func checkSubsets(c *clusterState) []finding {
 	if c.subsets == nil {
 		return nil
 	}
@@ -118,12 +118,12 @@ func checkSubsets(c *cluster) []finding {
 		f := finding{
 			Severity: note, Check: "subset", Subject: s.service + "/" + s.name,
 			Summary:  fmt.Sprintf("The subset %s of the service %s selects none of its instances.", s.name, s.service),
-			Evidence: []string{fmt.Sprintf("the configuration entry service-resolver/%s has the filter %s, read from %s", s.service, s.filter, c.subsets.from.where())},
+			Evidence: []string{fmt.Sprintf("the configuration entry service-resolver/%s has the filter %s, read from %s", s.service, s.filter, c.subsets.from.nameAndAddress())},
 			Fix:      "None, if the instances are still to come or no longer exist. Otherwise correct",
 		}
-		if s.refused != "" {
+		if s.filterError != "" {
 			f.Summary = fmt.Sprintf("The filter for the subset %s of the service %s is invalid.", s.name, s.service)
-			f.Evidence = append(f.Evidence, s.refused)
+			f.Evidence = append(f.Evidence, s.filterError)
 			f.Fix = "Correct"
 		}
 		if s.used {

@@ -13,8 +13,8 @@ import (
 // TestAllSendsTheTokenToNoMember has members that claim to be servers, and that the servers cannot issue credentials for.
 func TestAllSendsTheTokenToNoMember(t *testing.T) {
 	const token = "secret-of-the-operator"
-	given := clitest.NewAgent(t, healthy(answers{selfURL: selfOf("s1", `"ACLsEnabled":true`, "true")}))
-	members := clitest.NewAgent(t, answers{selfURL: {Status: http.StatusForbidden, Body: "Permission denied"}})
+	given := clitest.NewAgent(t, healthyResponses(responses{selfURL: selfResponse("s1", `"ACLsEnabled":true`, "true")}))
+	members := clitest.NewAgent(t, responses{selfURL: {Status: http.StatusForbidden, Body: "Permission denied"}})
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		if strings.HasPrefix(address, "10.") {
 			address = strings.TrimPrefix(members.URL, "http://")
