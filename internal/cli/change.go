@@ -143,7 +143,7 @@ func (c *Change) Begin(format string, args ...any) (bool, error) {
 		if _, err := c.conn.Client(); err != nil {
 			return false, err
 		}
-		if err := c.conn.Refusal(); err != nil {
+		if err := c.conn.ReadOnlyError(); err != nil {
 			return false, err
 		}
 	}

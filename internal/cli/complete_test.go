@@ -26,18 +26,18 @@ func completed(f *cli.Factory) *cobra.Command {
 	cmd.Flags().String("id", "", "")
 	cmd.Flags().String("peer", "", "")
 	conn := f.ConnectServer(cmd)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveKeys, 1)
-	conn.CompleteFlag(cmd, "service", agentconn.LiveServices)
-	conn.CompleteFlag(cmd, "node", agentconn.LiveNodes)
-	conn.CompleteFlag(cmd, "member", agentconn.LiveMembers)
-	conn.CompleteFlag(cmd, "id", agentconn.LiveInstances)
-	conn.CompleteFlag(cmd, "peer", agentconn.LivePeerings)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.KeyNames, 1)
+	conn.CompleteFlag(cmd, "service", agentconn.ServiceNames)
+	conn.CompleteFlag(cmd, "node", agentconn.NodeNames)
+	conn.CompleteFlag(cmd, "member", agentconn.MemberNames)
+	conn.CompleteFlag(cmd, "id", agentconn.InstanceIDs)
+	conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
 	return cmd
 }
 
 func TestLiveCompletions(t *testing.T) {
 	t.Parallel()
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/kv/?keys=&separator=%2F":     {Body: `["a/","ab","b"]`},
 		"GET /v1/kv/a/?keys=&separator=%2F":   {Body: `["a/x","a/y/"]`},
 		"GET /v1/catalog/services":            {Body: `{"web":[],"wiki":["v1"],"db":[]}`},
@@ -70,7 +70,7 @@ func TestLiveCompletions(t *testing.T) {
 					args[i] = ""
 				}
 			}
-			got := clitest.Do(t, completed, clitest.Run{Args: args, Agent: agent, CompletionTime: time.Minute})
+			got := clitest.Do(t, completed, clitest.Run{Args: args, Agent: agent, CompletionTimeout: time.Minute})
 			if got.Out != c.want {
 				t.Errorf("got %q, want %q", got.Out, c.want)
 			}
@@ -95,7 +95,7 @@ func TestCompletionDoesNotWait(t *testing.T) {
 	cache := t.TempDir()
 	env := map[string]string{"CTL_HTTP_ADDR": srv.URL, "XDG_CACHE_HOME": cache}
 	complete := func(limit time.Duration) string {
-		return clitest.Do(t, completed, clitest.Run{Args: []string{"__completeNoDesc", "c", "-datacenter", ""}, Env: env, CompletionTime: limit}).Out
+		return clitest.Do(t, completed, clitest.Run{Args: []string{"__completeNoDesc", "c", "-datacenter", ""}, Env: env, CompletionTimeout: limit}).Out
 	}
 	for i := range 2 {
 		if got := complete(time.Minute); got != "n\n:4\n" || asked.Load() != 1 {

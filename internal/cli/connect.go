@@ -42,7 +42,7 @@ func (f *Factory) connect(cmd *cobra.Command, server bool) *Conn {
 	_ = cmd.RegisterFlagCompletionFunc(agentconn.ContextFlag, f.CompleteContexts(-1))
 	c := agentconn.New(f.environment(), flags)
 	if server {
-		c.CompleteFlag(cmd, "datacenter", agentconn.LiveDatacenters)
+		c.CompleteFlag(cmd, "datacenter", agentconn.DatacenterNames)
 	}
 	return c
 }
@@ -60,25 +60,25 @@ func connectionFlags(servers bool) *pflag.FlagSet {
 // address of the connection that was opened last.
 func (f *Factory) environment() agentconn.Environment {
 	return agentconn.Environment{
-		Streams:        f.Streams,
-		LookupEnv:      f.LookupEnv,
-		Dial:           f.Dial,
-		CompletionTime: f.CompletionTime,
-		Opened:         func(c *Conn) { f.conn = c },
+		Streams:           f.Streams,
+		LookupEnv:         f.LookupEnv,
+		Dial:              f.Dial,
+		CompletionTimeout: f.CompletionTime,
+		OnOpen:            func(c *Conn) { f.conn = c },
 	}
 }
 
 // Target resolves the context name, as for a command with --context and no other flag.
 func (f *Factory) Target(name string) (*agentconn.Target, error) {
-	return agentconn.ToContext(f.environment(), name).Target()
+	return agentconn.NewForContext(f.environment(), name).Target()
 }
 
 // TargetQuietly is Target without a token command, which may prompt; the token is then missing.
 // Error reports keep using the command's own connection.
 func (f *Factory) TargetQuietly(name string) (*agentconn.Target, error) {
 	env := f.environment()
-	env.Quiet, env.Opened = true, nil
-	return agentconn.ToContext(env, name).Target()
+	env.NoPrompt, env.OnOpen = true, nil
+	return agentconn.NewForContext(env, name).Target()
 }
 
 // ConnTo returns a second Conn, to the context name, that ignores the command's flags and
@@ -86,8 +86,8 @@ func (f *Factory) TargetQuietly(name string) (*agentconn.Target, error) {
 // must name the context.
 func (f *Factory) ConnTo(name string) (*Conn, error) {
 	env := f.environment()
-	env.Opened = nil
-	c := agentconn.ToContext(env, name)
+	env.OnOpen = nil
+	c := agentconn.NewForContext(env, name)
 	_, err := c.Client()
 	return c, err
 }
@@ -95,7 +95,7 @@ func (f *Factory) ConnTo(name string) (*Conn, error) {
 // ConnAt is ConnTo for the settings of a connection by their names, such as http-addr and token-file.
 func (f *Factory) ConnAt(settings map[string]string) (*Conn, error) {
 	env := f.environment()
-	env.Opened, env.LookupEnv = nil, func(string) (string, bool) { return "", false }
+	env.OnOpen, env.LookupEnv = nil, func(string) (string, bool) { return "", false }
 	flags := connectionFlags(false)
 	for name, value := range settings {
 		if err := flags.Set(name, value); err != nil {
@@ -110,7 +110,7 @@ func (f *Factory) ConnAt(settings map[string]string) (*Conn, error) {
 // Contexts reads the operator's contexts and returns them with the path of their file. The path is
 // empty if there is no home directory.
 func (f *Factory) Contexts() (file *contextfile.File, path string, err error) {
-	return agentconn.Contexts(f.LookupEnv)
+	return agentconn.LoadContexts(f.LookupEnv)
 }
 
 // CompleteContexts returns a completion that offers the names of all contexts for the first n
@@ -127,14 +127,14 @@ func (f *Factory) CompleteContexts(n int) cobra.CompletionFunc {
 
 // Explain returns the source of every setting of a command with the connection c. It does not connect
 // and runs no token command.
-func (f *Factory) Explain(c *Conn) ([]agentconn.Explained, error) {
+func (f *Factory) Explain(c *Conn) ([]agentconn.ExplainedSetting, error) {
 	rows, err := c.Explain()
 	if err != nil {
 		return nil, err
 	}
 	for _, other := range []struct{ name, env string }{{exitCodesFlag, exitCodesEnv}, {"no-prompt", noPromptEnv}, {"color", "NO_COLOR"}} {
 		if value, ok := f.LookupEnv(other.env); ok && value != "" {
-			rows = append(rows, agentconn.Explained{Setting: other.name, Value: value, Source: other.env})
+			rows = append(rows, agentconn.ExplainedSetting{Setting: other.name, Value: value, Source: other.env})
 		}
 	}
 	return rows, nil
@@ -142,4 +142,4 @@ func (f *Factory) Explain(c *Conn) ([]agentconn.Explained, error) {
 
 // Environment returns the settings given by environment variables, by name: CTL_* first, then
 // CONSUL_*.
-func (f *Factory) Environment() map[string]string { return agentconn.FromEnvironment(f.LookupEnv) }
+func (f *Factory) Environment() map[string]string { return agentconn.EnvSettings(f.LookupEnv) }

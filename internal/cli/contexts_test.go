@@ -47,7 +47,7 @@ func refused(t *testing.T) string {
 // TestBrokenFileOfContexts checks that an invalid contexts file does not matter if the operator
 // gives an address.
 func TestBrokenFileOfContexts(t *testing.T) {
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/k": {Status: 404}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/k": {Status: 404}})
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "ctl"), 0o700); err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func trial(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, _, err = client.KV().Get("k", conn.Query(cmd.Context()))
+		_, _, err = client.KV().Get("k", conn.QueryOptions(cmd.Context()))
 		return err
 	}}
 	conn = f.ConnectServer(get)
@@ -101,7 +101,7 @@ func trial(f *cli.Factory) *cobra.Command {
 		if ok, err := change.Begin("write key %s", "k"); !ok {
 			return err
 		}
-		if _, err := client.KV().Put(&api.KVPair{Key: "k", Value: []byte("v")}, other.Write(cmd.Context())); err != nil {
+		if _, err := client.KV().Put(&api.KVPair{Key: "k", Value: []byte("v")}, other.WriteOptions(cmd.Context())); err != nil {
 			return err
 		}
 		return change.Printf("Written: %s", "k")
@@ -119,7 +119,7 @@ func trial(f *cli.Factory) *cobra.Command {
 	return cli.Group("trial", "Try", "", get, put, sneak)
 }
 
-var answers = map[string]clitest.Answer{
+var answers = map[string]clitest.Response{
 	"GET /v1/kv/k": {Body: `[]`}, "PUT /v1/kv/k": {Body: "true"}, "GET /v1/kv/k?dc=dc7": {Body: `[]`},
 	"DELETE /v1/kv/k": {Body: "true"},
 }
@@ -246,7 +246,7 @@ func TestMarksKeepHandsOff(t *testing.T) {
 				t.Errorf("output %q, want %q", got.Out, want)
 			}
 			if n := len(agent.Requests()); n != c.asked {
-				t.Errorf("%d requests, want %d: %q", n, c.asked, agent.Lines())
+				t.Errorf("%d requests, want %d: %q", n, c.asked, agent.RequestLines())
 			}
 		})
 	}
@@ -275,7 +275,7 @@ func TestNothingIsSentTwice(t *testing.T) {
 	env := home(t, "a", map[string]*contextfile.Context{"a": {Addresses: []string{"http://" + l.Addr().String(), agent.URL}}})
 	got := clitest.Do(t, trial, clitest.Run{Args: []string{"trial", "put"}, Env: env})
 	if got.Code != 1 || !strings.Contains(got.Err, "outcome unknown") || len(agent.Requests()) != 0 {
-		t.Errorf("exit code %d, error %q, asked %q", got.Code, got.Err, agent.Lines())
+		t.Errorf("exit code %d, error %q, asked %q", got.Code, got.Err, agent.RequestLines())
 	}
 	if got := clitest.Do(t, trial, clitest.Run{Args: []string{"trial", "get"}, Env: env}); got.Code != 0 || len(agent.Requests()) != 1 {
 		t.Errorf("a read was not sent on: exit code %d, %s", got.Code, got.Err)
@@ -316,7 +316,7 @@ func TestTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := *target
-	got.Client, got.Endpoints, got.Environ = nil, nil, nil // of the last, TestEnvironLeadsToTheSamePlace has all
+	got.Client, got.Endpoints, got.Environ = nil, nil, nil // of the last, TestEnvironReachesSameTarget has all
 	want := agentconn.Target{Context: "prod", AddressFrom: `context "prod"`, TokenFrom: `context "prod"`, Datacenter: "dc7", ReadOnly: got.ReadOnly, Protected: true, Color: "red"}
 	if d := cmp.Diff(got, want, cmpopts.IgnoreUnexported(got)); d != "" || !strings.Contains(got.ReadOnly, "read-only") {
 		t.Errorf("(- got, + want):\n%s", d)

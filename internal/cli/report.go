@@ -20,7 +20,7 @@ type report struct {
 }
 
 func (f *Factory) describe(err error) report {
-	known := f.conn.Failure(err)
+	known := f.conn.DescribeFailure(err)
 	return report{
 		Class: known.Kind.String(), Message: err.Error(), Status: known.Status,
 		Address: known.Address, AddressFrom: known.AddressFrom, Context: known.Context, Hint: known.Hint,
@@ -92,7 +92,7 @@ func (f *Factory) finish(cmd *cobra.Command, err error) int {
 	}
 	code := ExitCode(err)
 	if code == ExitError && f.detailed(cmd) && !special {
-		code = f.conn.Failure(err).Kind.ExitCode()
+		code = f.conn.DescribeFailure(err).Kind.ExitCode()
 	}
 	if code == ExitError && cmd != nil && cmd.Annotations[comparisonKey] != "" && !errors.Is(err, ErrReported) {
 		return exitTrouble

@@ -112,7 +112,7 @@ func (f *Factory) helpCommand(root *cobra.Command) *cobra.Command {
 				if t, ok := topic(name); ok && i == 0 {
 					return f.page(t.Write)
 				}
-				if cmd = argv.Child(parent, name); cmd == nil {
+				if cmd = argv.FindSubcommand(parent, name); cmd == nil {
 					return unknown(parent, ExitUnknownCommand, "unknown command or topic %q%s", name, suggestHelp(parent, name))
 				}
 			}
@@ -126,7 +126,7 @@ func (f *Factory) helpCommand(root *cobra.Command) *cobra.Command {
 
 // completeHelp completes the arguments of `ctl help`.
 func completeHelp(root *cobra.Command, args []string) []cobra.Completion {
-	parent, rest := argv.Descend(root, args)
+	parent, rest := argv.FindCommand(root, args)
 	if len(rest) > 0 {
 		return nil
 	}
@@ -160,11 +160,11 @@ func (f *Factory) Run(ctx context.Context, root *cobra.Command, args []string) i
 	if argv.IsCompletion(args) {
 		return f.complete(ctx, root, args)
 	}
-	args = argv.Arrange(root, argv.Rewrite(root, args))
+	args = argv.MoveFlagsAfterCommand(root, argv.Rewrite(root, args))
 	if len(args) > 0 && (args[0] == "-v" || args[0] == "--version") {
 		args = args[:1] // ignore any command after it
 	}
-	if group, rest := argv.Descend(root, args); group.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
+	if group, rest := argv.FindCommand(root, args); group.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
 		// An unknown command must be reported before cobra reports its flags as unknown.
 		return f.finish(group, group.RunE(group, rest))
 	}
@@ -176,7 +176,7 @@ func (f *Factory) Run(ctx context.Context, root *cobra.Command, args []string) i
 // complete answers a completion request of a shell. Its standard error is only for debugging, and
 // its exit code is ignored.
 func (f *Factory) complete(ctx context.Context, root *cobra.Command, args []string) int {
-	args, restore := argv.Complete(root, args)
+	args, restore := argv.PrepareCompletion(root, args)
 	var answers bytes.Buffer
 	root.SetArgs(args)
 	root.SetOut(&answers)

@@ -27,7 +27,7 @@ func demo(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if _, err := client.KV().Put(&api.KVPair{Key: "k"}, conn.Write(cmd.Context())); err != nil {
+		if _, err := client.KV().Put(&api.KVPair{Key: "k"}, conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error! Failed writing data: %w", err)
 		}
 		return nil
@@ -178,23 +178,23 @@ func TestFailedRequests(t *testing.T) {
 	clitest.Check(t, demo, []clitest.Case{
 		{
 			Name: "outcome unknown", Args: "demo put k", Code: 1,
-			Answers: map[string]clitest.Answer{put: {Status: 503, Header: http.Header{"X-Ctl-Outcome": {"unknown"}}, Body: "leadership lost"}},
-			Err:     "Error! Failed writing data: Put \"",
+			Responses: map[string]clitest.Response{put: {Status: 503, Header: http.Header{"X-Ctl-Outcome": {"unknown"}}, Body: "leadership lost"}},
+			Err:       "Error! Failed writing data: Put \"",
 		},
 		{
 			Name: "unavailable is a plain failure", Args: "demo put k", Code: 1,
-			Answers: map[string]clitest.Answer{put: {Status: 503, Body: "shutting down"}},
-			Err:     "Error! Failed writing data: Unexpected response code: 503 (shutting down)\nAgent address: http://",
+			Responses: map[string]clitest.Response{put: {Status: 503, Body: "shutting down"}},
+			Err:       "Error! Failed writing data: Unexpected response code: 503 (shutting down)\nAgent address: http://",
 		},
 		{
 			Name: "no leader", Args: "demo put k", Code: 1,
-			Answers: map[string]clitest.Answer{put: {Status: 500, Body: "No cluster leader"}},
-			Err:     "Error! Failed writing data: Unexpected response code: 500 (No cluster leader)\nAgent address: http://",
+			Responses: map[string]clitest.Response{put: {Status: 500, Body: "No cluster leader"}},
+			Err:       "Error! Failed writing data: Unexpected response code: 500 (No cluster leader)\nAgent address: http://",
 		},
 		{
 			Name: "server error without a hint", Args: "demo put k", Code: 1,
-			Answers: map[string]clitest.Answer{put: {Status: 500, Body: "boom"}},
-			Err:     "Error! Failed writing data: Unexpected response code: 500 (boom)\n",
+			Responses: map[string]clitest.Response{put: {Status: 500, Body: "boom"}},
+			Err:       "Error! Failed writing data: Unexpected response code: 500 (boom)\n",
 		},
 		{
 			Name: "a setting that is invalid", Args: "demo put -http-addr ftp://x k", Code: 1,
@@ -207,7 +207,7 @@ func TestHints(t *testing.T) {
 	closed := closedAddress(t)
 	for _, c := range []struct {
 		name   string
-		answer *clitest.Answer
+		answer *clitest.Response
 		env    map[string]string
 		args   []string
 		want   []string
@@ -216,25 +216,25 @@ func TestHints(t *testing.T) {
 			[]string{"connection refused", "Agent address: http://" + closed + " (from --http-addr)", "Check that an agent is running there"}},
 		{"refused, from the environment", nil, map[string]string{"CONSUL_HTTP_ADDR": closed}, nil,
 			[]string{"(from CONSUL_HTTP_ADDR)"}},
-		{"outcome unknown", &clitest.Answer{Status: 503, Header: http.Header{"X-Ctl-Outcome": {"unknown"}}, Body: "leadership lost"}, nil, nil,
+		{"outcome unknown", &clitest.Response{Status: 503, Header: http.Header{"X-Ctl-Outcome": {"unknown"}}, Body: "leadership lost"}, nil, nil,
 			[]string{"outcome unknown: Unexpected response code: 503 (leadership lost)", "Read the data before you try again", "-cas"}},
-		{"no server responded", &clitest.Answer{Status: 500, Header: http.Header{"X-Ctl-Kind": {"unavailable"}}, Body: "connect to 10.0.0.1"}, nil, nil,
+		{"no server responded", &clitest.Response{Status: 500, Header: http.Header{"X-Ctl-Kind": {"unavailable"}}, Body: "connect to 10.0.0.1"}, nil, nil,
 			[]string{"Unexpected response code: 500 (connect to 10.0.0.1)", "Nothing was changed. Try again"}},
-		{"no leader by the kind, whatever the text", &clitest.Answer{Status: 500, Header: http.Header{"X-Ctl-Kind": {"no-leader"}}, Body: "an election"}, nil, nil,
+		{"no leader by the kind, whatever the text", &clitest.Response{Status: 500, Header: http.Header{"X-Ctl-Kind": {"no-leader"}}, Body: "an election"}, nil, nil,
 			[]string{"Unexpected response code: 500 (an election)", "ctl operator raft list-peers -stale"}},
-		{"another datacenter that is not joined", &clitest.Answer{Status: 500, Body: "No path to datacenter"}, nil, nil, []string{"ctl catalog datacenters"}},
-		{"no access control", &clitest.Answer{Status: 401, Body: "ACL support disabled"}, nil, nil, []string{"ctl acl init"}},
-		{"denied without a token", &clitest.Answer{Status: 403, Body: "Permission denied"}, nil, nil, []string{"No token was sent"}},
-		{"denied with a token", &clitest.Answer{Status: 403, Body: "ACL not found"}, map[string]string{"CONSUL_HTTP_TOKEN": "secret"}, nil,
+		{"another datacenter that is not joined", &clitest.Response{Status: 500, Body: "No path to datacenter"}, nil, nil, []string{"ctl catalog datacenters"}},
+		{"no access control", &clitest.Response{Status: 401, Body: "ACL support disabled"}, nil, nil, []string{"ctl acl init"}},
+		{"denied without a token", &clitest.Response{Status: 403, Body: "Permission denied"}, nil, nil, []string{"No token was sent"}},
+		{"denied with a token", &clitest.Response{Status: 403, Body: "ACL not found"}, map[string]string{"CONSUL_HTTP_TOKEN": "secret"}, nil,
 			[]string{"The token was taken from CONSUL_HTTP_TOKEN."}},
-		{"no leader", &clitest.Answer{Status: 500, Body: "No cluster leader"}, nil, nil, []string{"ctl operator raft list-peers -stale"}},
-		{"HTTPS to an HTTP port", &clitest.Answer{}, map[string]string{"CTL_HTTP_SSL": "true"}, nil, []string{"The agent uses HTTP"}},
+		{"no leader", &clitest.Response{Status: 500, Body: "No cluster leader"}, nil, nil, []string{"ctl operator raft list-peers -stale"}},
+		{"HTTPS to an HTTP port", &clitest.Response{}, map[string]string{"CTL_HTTP_SSL": "true"}, nil, []string{"The agent uses HTTP"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			run := clitest.Run{Args: append([]string{"demo", "put"}, append(c.args, "k")...), Env: c.env}
 			if c.answer != nil {
-				run.Agent = clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/kv/k": *c.answer})
+				run.Agent = clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/k": *c.answer})
 			}
 			got := clitest.Do(t, demo, run)
 			for _, w := range c.want {
@@ -294,7 +294,7 @@ func TestAnswerLost(t *testing.T) {
 }
 
 func TestErrorsAsJSON(t *testing.T) {
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/kv/k": {Status: 403, Body: "Permission denied"}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/k": {Status: 403, Body: "Permission denied"}})
 	got := clitest.Do(t, demo, clitest.Run{Args: []string{"demo", "put", "-o", "json", "k"}, Agent: agent})
 	want := fmt.Sprintf(`{
     "Class": "permission-denied",

@@ -98,7 +98,7 @@ func ReadDocument[T any](ctx context.Context, w *Watch, v View[T], key func(T) s
 	}
 	defer cancel()
 	w.out.filter.context = func() context.Context { return ctx }
-	first, meta, err := source(w.conn.Query(ctx))
+	first, meta, err := source(w.conn.QueryOptions(ctx))
 	if err != nil {
 		return Document[T]{}, w.timedOut(ctx, err)
 	}
@@ -167,7 +167,7 @@ func (s *watching[T]) run(ctx context.Context, first Document[T], meta *api.Quer
 		if index == 0 && !failed && !backoff.Sleep(ctx, pollTime) {
 			return s.end(ctx)
 		}
-		q := s.conn.Query(ctx)
+		q := s.conn.QueryOptions(ctx)
 		q.WaitIndex = index
 		now, meta, err := s.source(q)
 		switch {

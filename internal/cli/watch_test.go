@@ -176,7 +176,7 @@ func TestWatchEnds(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				got := clitest.Do(t, watched, clitest.Run{
 					Args: strings.Fields(c.args), Env: map[string]string{"NO_COLOR": "1"}, Terminal: c.terminal,
-					Dial: clitest.InMemory(t, &scripted{steps: c.steps}),
+					Dial: clitest.ServeInMemory(t, &scripted{steps: c.steps}),
 				})
 				if got.Code != c.code || !strings.HasPrefix(got.Err, c.err) || (c.err == "") != (got.Err == "") {
 					t.Errorf("exit code %d, error %q, want %d, %q", got.Code, got.Err, c.code, c.err)

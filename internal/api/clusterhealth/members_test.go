@@ -12,7 +12,7 @@ import (
 // TestMembersOfAnotherDatacenter checks that local members are never returned for a remote datacenter.
 func TestMembersOfAnotherDatacenter(t *testing.T) {
 	const own = `[{"Name":"s1","Status":1,"Tags":{"role":"consul","dc":"east"}},{"Name":"c1","Status":1,"Tags":{"role":"node","dc":"east"}}]`
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/agent/members":                                                   {Body: own},
 		"GET /v1/agent/members?dc=east":                                           {Body: own},
 		"GET /v1/agent/members?dc=west":                                           {Body: own},

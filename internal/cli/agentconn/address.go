@@ -7,22 +7,22 @@ import (
 	"strings"
 )
 
-// addresses returns the addresses of the agents, in the order to try them.
-func (s *values) addresses() []string {
-	if o := s.origin("http-addr"); o == s.context.origin && s.inUse() != nil {
-		return s.inUse().Addresses
+// agentAddresses returns the addresses of the agents, in the order to try them.
+func (s *resolvedSettings) agentAddresses() []string {
+	if o := s.originOf("http-addr"); o == s.context.origin && s.activeContext() != nil {
+		return s.activeContext().Addresses
 	}
-	return []string{s.text("http-addr")}
+	return []string{s.getString("http-addr")}
 }
 
 // splitAddress returns the scheme of an agent's address and the part after it.
-func (s *values) splitAddress(address string) (scheme, rest string, err error) {
-	ssl, err := s.truth("http-ssl")
+func (s *resolvedSettings) splitAddress(address string) (scheme, rest string, err error) {
+	ssl, err := s.getBool("http-ssl")
 	if err != nil {
 		return "", "", err
 	}
 	if scheme, rest, err = cutAddress(address); err != nil {
-		return "", "", fmt.Errorf("address %q from %s: %w", address, s.source("http-addr"), err)
+		return "", "", fmt.Errorf("address %q from %s: %w", address, s.describeSource("http-addr"), err)
 	}
 	if scheme == "http" && ssl {
 		scheme = "https"

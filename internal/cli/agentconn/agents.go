@@ -14,112 +14,113 @@ import (
 	"time"
 )
 
-// dialTime is the connect timeout for an agent when another agent can be tried instead.
-const dialTime = 2 * time.Second
+// failoverDialTimeout is the connect timeout when another agent can be tried instead.
+const failoverDialTimeout = 2 * time.Second
 
-// agents is the list of agents that one run may use. Requests are sent to the agent that answered
-// last; if it cannot be reached, they are sent to the next ones. Its methods may be called
-// concurrently.
-type agents struct {
-	list []agent // never empty, never modified
+// agentPool is the list of agents that a command may use. Requests go to the agent that responded last and fail over to
+// the next ones if it is unreachable. It is safe for concurrent use.
+type agentPool struct {
+	list []agentTransport // never empty, never modified
 
-	mu  sync.Mutex
-	now int // index of the agent used last
+	mu           sync.Mutex
+	currentIndex int // index of the agent used last
 }
 
-// agent is the address of one agent and the way to connect to it.
-type agent struct {
+// agentTransport is the address and HTTP transport of one agent.
+type agentTransport struct {
 	address   string // as the operator wrote it
 	base      *url.URL
 	transport http.RoundTripper
 }
 
-// findAgents returns the agents of the settings. It does not connect to them.
-func (c *Conn) findAgents() (*agents, error) { return c.agentsAt(c.values.addresses()) }
+// newDefaultAgentPool returns a pool of the configured agents. It does not connect to them.
+func (c *Conn) newDefaultAgentPool() (*agentPool, error) {
+	return c.newAgentPool(c.settings.agentAddresses())
+}
 
-// agentsAt returns the agents at addresses. It does not connect to them.
-func (c *Conn) agentsAt(addresses []string) (*agents, error) {
-	a := &agents{}
-	plain, err := c.values.httpTransport()
+// newAgentPool returns a pool of the agents at addresses. It does not connect to them.
+func (c *Conn) newAgentPool(addresses []string) (*agentPool, error) {
+	a := &agentPool{}
+	transport, err := c.settings.httpTransport()
 	if err != nil {
 		return nil, err
 	}
 	switch {
 	case c.env.Dial != nil:
-		plain.DialContext = c.env.Dial
+		transport.DialContext = c.env.Dial
 	case len(addresses) > 1:
-		plain.DialContext = (&net.Dialer{Timeout: dialTime, KeepAlive: 30 * time.Second}).DialContext
+		transport.DialContext = (&net.Dialer{Timeout: failoverDialTimeout, KeepAlive: 30 * time.Second}).DialContext
 	}
 	for _, address := range addresses {
-		scheme, rest, err := c.values.splitAddress(address)
+		scheme, rest, err := c.settings.splitAddress(address)
 		if err != nil {
 			return nil, err
 		}
-		one := agent{address: scheme + "://" + rest, transport: plain}
-		target := one.address
+		agent := agentTransport{address: scheme + "://" + rest, transport: transport}
+		target := agent.address
 		if scheme == "unix" {
-			socket := plain.Clone()
+			socket := transport.Clone()
 			socket.Proxy = nil
 			socket.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "unix", rest)
 			}
-			ssl, err := c.values.truth("http-ssl")
+			ssl, err := c.settings.getBool("http-ssl")
 			if err != nil {
 				return nil, err
 			}
-			one.transport, target = socket, "http://localhost"
+			agent.transport, target = socket, "http://localhost"
 			if ssl {
 				target = "https://localhost"
 			}
 		}
-		if one.base, err = url.Parse(target); err != nil {
-			return nil, fmt.Errorf("address %q from %s: %w", address, c.values.source("http-addr"), err)
+		if agent.base, err = url.Parse(target); err != nil {
+			return nil, fmt.Errorf("address %q from %s: %w", address, c.settings.describeSource("http-addr"), err)
 		}
-		a.list = append(a.list, one)
+		a.list = append(a.list, agent)
 	}
 	return a, nil
 }
 
-// base returns the URL that requests are built for; send rewrites it for the agent it uses.
-func (a *agents) base() string { return a.list[0].base.String() }
+// baseURL returns the URL that requests are built for; sendWithFailover rewrites it for the agent it uses.
+func (a *agentPool) baseURL() string { return a.list[0].base.String() }
 
-// current returns the address of the agent used last.
-func (a *agents) current() string {
+// currentAddress returns the address of the agent used last.
+func (a *agentPool) currentAddress() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.list[a.now].address
+	return a.list[a.currentIndex].address
 }
 
-// all returns the addresses of all agents.
-func (a *agents) all() []string {
+// addresses returns the addresses of all agents.
+func (a *agentPool) addresses() []string {
 	list := make([]string, len(a.list))
-	for i, one := range a.list {
-		list[i] = one.address
+	for i, agent := range a.list {
+		list[i] = agent.address
 	}
 	return list
 }
 
-// send sends req to the agent used last. While an agent cannot be reached, it tries the next one,
-// each once. A request that may have arrived is only repeated if it is a read.
-func (a *agents) send(req *http.Request) (*http.Response, error) {
+// sendWithFailover sends req to the agent used last and, while agents are unreachable, tries each of the others once. A
+// request that may have arrived is retried only if it is a read.
+func (a *agentPool) sendWithFailover(req *http.Request) (*http.Response, error) {
 	a.mu.Lock()
-	first := a.now
+	first := a.currentIndex
 	a.mu.Unlock()
 	var failures []error
 	for i := range a.list {
-		at := (first + i) % len(a.list)
+		index := (first + i) % len(a.list)
 		a.mu.Lock()
-		a.now = at
+		a.currentIndex = index
 		a.mu.Unlock()
-		try, err := a.list[at].addressed(req, a.list[0].base, i > 0)
+		attempt, err := a.list[index].rewriteRequest(req, a.list[0].base, i > 0)
 		if err != nil {
 			return nil, err
 		}
-		resp, err := a.list[at].send(try)
+		resp, err := a.list[index].roundTrip(attempt)
 		if err == nil {
 			return resp, nil
 		}
-		var unreach *unreachable
+		var unreach *unreachableError
 		if !errors.As(err, &unreach) || req.Context().Err() != nil || (req.Body != nil && req.GetBody == nil) {
 			return nil, err
 		}
@@ -132,19 +133,18 @@ func (a *agents) send(req *http.Request) (*http.Response, error) {
 	for i, err := range failures {
 		texts[i] = a.list[(first+i)%len(a.list)].address + ": " + err.Error()
 	}
-	return nil, &unreachable{fmt.Errorf("none of the %d addresses could be reached: %s", len(failures), strings.Join(texts, "; "))}
+	return nil, &unreachableError{fmt.Errorf("none of the %d addresses could be reached: %s", len(failures), strings.Join(texts, "; "))}
 }
 
-// addressed returns req rewritten for this agent. If the body was sent before, it is read again from its
-// start.
-func (a *agent) addressed(req *http.Request, base *url.URL, again bool) (*http.Request, error) {
+// rewriteRequest returns a copy of req addressed to this agent. On a retry, it rewinds the body.
+func (a *agentTransport) rewriteRequest(req *http.Request, base *url.URL, isRetry bool) (*http.Request, error) {
 	req = req.Clone(req.Context())
 	req.URL.Scheme, req.URL.Host, req.Host = a.base.Scheme, a.base.Host, ""
 	req.URL.Path = strings.TrimSuffix(a.base.Path, "/") + strings.TrimPrefix(req.URL.Path, strings.TrimSuffix(base.Path, "/"))
 	if req.URL.RawPath != "" {
 		req.URL.RawPath = strings.TrimSuffix(a.base.EscapedPath(), "/") + strings.TrimPrefix(req.URL.RawPath, strings.TrimSuffix(base.EscapedPath(), "/"))
 	}
-	if again && req.GetBody != nil {
+	if isRetry && req.GetBody != nil {
 		body, err := req.GetBody()
 		if err != nil {
 			return nil, err
@@ -154,7 +154,7 @@ func (a *agent) addressed(req *http.Request, base *url.URL, again bool) (*http.R
 	return req, nil
 }
 
-func (a *agent) send(req *http.Request) (*http.Response, error) {
+func (a *agentTransport) roundTrip(req *http.Request) (*http.Response, error) {
 	var sent atomic.Bool
 	trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
 	resp, err := a.transport.RoundTrip(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
@@ -162,7 +162,7 @@ func (a *agent) send(req *http.Request) (*http.Response, error) {
 		return resp, nil
 	}
 	if sent.Load() && req.Method != http.MethodGet {
-		return nil, outcomeUnknown(fmt.Errorf("the request was sent, but no response was received: %w", err))
+		return nil, outcomeUnknownError(fmt.Errorf("the request was sent, but no response was received: %w", err))
 	}
-	return nil, &unreachable{err}
+	return nil, &unreachableError{err}
 }

@@ -1,10 +1,9 @@
-// Package agentconn connects commands to an agent: it resolves the settings from flags, environment
-// variables and contexts, and sends requests with the official Go client of Consul.
+// Package agentconn connects commands to an agent: it resolves the settings from flags, environment variables and
+// contexts, and sends requests with Consul's official Go client.
 //
-// It does not define commands and prints nothing. Rules: every setting keeps its source, so that
-// errors and `ctl config explain` can name it; a read-only context refuses changes before a request
-// is sent; a request that may have arrived is repeated only if it is a read; the token is never sent to
-// a client agent at an address that the cluster reports.
+// It defines no commands and prints nothing. Invariants: every setting keeps its source, so that errors and `ctl config
+// explain` can name it; a read-only context rejects writes before a request is sent; a request that may have arrived is
+// retried only if it is a read; the token is never sent to a client agent at an address that the cluster reports.
 package agentconn
 
 import (
@@ -31,29 +30,28 @@ import (
 
 // Environment contains the dependencies of connections.
 type Environment struct {
-	// Streams are the streams of the process: a token command may prompt on them.
+	// Streams are the process's standard streams, on which a token command may prompt.
 	Streams *iostreams.Streams
 	// LookupEnv reads the environment.
 	LookupEnv func(name string) (string, bool)
 	// Dial opens connections to agents that are not addressed by a socket path; nil uses the
 	// network.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// CompletionTime is the timeout for queries to the agent during a completion; zero means 300
+	// CompletionTimeout is the timeout for queries to the agent during a completion; zero means 300
 	// ms.
-	CompletionTime time.Duration
-	// Quiet prevents token commands, which may prompt; the token is then missing.
-	Quiet bool
-	// Opened is called with each connection whose settings are about to be resolved; it may be nil.
-	Opened func(*Conn)
+	CompletionTimeout time.Duration
+	// NoPrompt skips token commands, which may prompt; the token is then empty.
+	NoPrompt bool
+	// OnOpen is called with each connection whose settings are about to be resolved; it may be nil.
+	OnOpen func(*Conn)
 }
 
-// New returns a connection with the settings in flags, which AddFlags has defined, in the environment
-// and in the operator's contexts. It does not read them yet.
+// New returns a connection configured by flags (see AddFlags), the environment and the operator's contexts. The
+// settings are not read yet.
 func New(env Environment, flags *pflag.FlagSet) *Conn { return &Conn{env: env, flags: flags} }
 
-// ToContext returns a connection to the context name, as for a command with --context and no other
-// flag.
-func ToContext(env Environment, name string) *Conn {
+// NewForContext returns a connection to the named context, as for a command with --context and no other flag.
+func NewForContext(env Environment, name string) *Conn {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.String(ContextFlag, name, "")
 	return New(env, flags)
@@ -67,18 +65,18 @@ type Conn struct {
 
 	// The following fields are set by Client.
 
-	values      *values
-	agents      *agents
+	settings    *resolvedSettings
+	agents      *agentPool
 	http        *http.Client
 	client      *api.Client
 	tokenSource string
 	secrets     []string
 	options     api.QueryOptions
-	kinds       *answerKinds
+	tracker     *responseTracker
 }
 
-// AddFlags adds the flags of the settings to flags: those for the agent itself or, with servers, those
-// that only apply to queries that servers answer.
+// AddFlags adds the connection flags to flags: those for the agent itself or, if servers is true, those that apply only
+// to queries handled by servers.
 func AddFlags(flags *pflag.FlagSet, servers bool) {
 	for _, s := range Settings() {
 		switch {
@@ -96,26 +94,26 @@ func AddFlags(flags *pflag.FlagSet, servers bool) {
 // Client returns the HTTP client. It does not connect yet. It fails if a setting is invalid or a
 // file that a setting names cannot be read; the error can be shown to the operator as it is.
 func (c *Conn) Client() (*api.Client, error) {
-	client, err := c.open()
+	client, err := c.newClient()
 	if err != nil {
 		return nil, fmt.Errorf("Error connecting to the agent: %w", err)
 	}
 	return client, nil
 }
 
-func (c *Conn) open() (*api.Client, error) {
-	if c.env.Opened != nil {
-		c.env.Opened(c)
+func (c *Conn) newClient() (*api.Client, error) {
+	if c.env.OnOpen != nil {
+		c.env.OnOpen(c)
 	}
-	context, err := chooseContext(c.flags, c.env.LookupEnv)
+	context, err := selectContext(c.flags, c.env.LookupEnv)
 	if err != nil {
 		return nil, err
 	}
-	c.values = readSettings(c.flags, c.env.LookupEnv, context)
-	if c.agents, err = c.findAgents(); err != nil {
+	c.settings = readSettings(c.flags, c.env.LookupEnv, context)
+	if c.agents, err = c.newDefaultAgentPool(); err != nil {
 		return nil, err
 	}
-	token, err := c.token()
+	token, err := c.resolveToken()
 	if err != nil {
 		return nil, err
 	}
@@ -123,24 +121,24 @@ func (c *Conn) open() (*api.Client, error) {
 	if token != "" {
 		c.secrets = append(c.secrets, token)
 	}
-	if auth := c.values.basicAuth(); auth != nil && auth.Password != "" {
+	if auth := c.settings.basicAuth(); auth != nil && auth.Password != "" {
 		c.secrets = append(c.secrets, auth.Password)
 	}
-	stale, err := c.values.truth("stale")
+	stale, err := c.settings.getBool("stale")
 	if err != nil {
 		return nil, err
 	}
-	c.options = api.QueryOptions{Datacenter: c.values.text("datacenter"), AllowStale: stale}
-	if c.kinds == nil { // the clients of earlier calls keep recording into it
-		c.kinds = &answerKinds{of: map[api.StatusError]failure.Kind{}}
+	c.options = api.QueryOptions{Datacenter: c.settings.getString("datacenter"), AllowStale: stale}
+	if c.tracker == nil { // the clients of earlier calls keep recording into it
+		c.tracker = &responseTracker{kindByError: map[api.StatusError]failure.Kind{}}
 	}
-	c.http = &http.Client{Transport: &roundTripper{agents: c.agents, token: token, refuse: c.Refusal(), kinds: c.kinds}}
+	c.http = &http.Client{Transport: &roundTripper{agents: c.agents, token: token, readOnlyErr: c.ReadOnlyError(), tracker: c.tracker}}
 	c.client, err = api.NewClient(&api.Config{
-		Address:    c.agents.base(),
+		Address:    c.agents.baseURL(),
 		HttpClient: c.http,
-		HttpAuth:   c.values.basicAuth(),
-		Namespace:  c.values.text("namespace"),
-		Partition:  c.values.text("partition"),
+		HttpAuth:   c.settings.basicAuth(),
+		Namespace:  c.settings.getString("namespace"),
+		Partition:  c.settings.getString("partition"),
 		// The official client reads CONSUL_HTTP_TOKEN and similar variables itself, and prefers
 		// them in some combinations. A token that no variable can contain prevents this;
 		// roundTripper replaces it by the right one.
@@ -149,21 +147,21 @@ func (c *Conn) open() (*api.Client, error) {
 	return c.client, err
 }
 
-// Refusal returns the error for changes in a read-only context, or nil if changes are allowed.
-func (c *Conn) Refusal() error {
-	if context := c.values.inUse(); context == nil || !context.ReadOnly {
+// ReadOnlyError returns the error for changes in a read-only context, or nil if changes are allowed.
+func (c *Conn) ReadOnlyError() error {
+	if context := c.settings.activeContext(); context == nil || !context.ReadOnly {
 		return nil
 	}
-	return failure.Newf(failure.PermissionDenied, "Context %s is read-only: this command makes changes, so no request was sent. Choose another context with --context, or make this one writable with `ctl context add -replace`", c.values.context.name)
+	return failure.Newf(failure.PermissionDenied, "Context %s is read-only: this command makes changes, so no request was sent. Choose another context with --context, or make this one writable with `ctl context add -replace`", c.settings.context.name)
 }
 
 // Address returns the address of the agent used last. Client must have been called.
-func (c *Conn) Address() string { return c.agents.current() }
+func (c *Conn) Address() string { return c.agents.currentAddress() }
 
 // Context returns the context in use with its name, or nil for none.
 func (c *Conn) Context() (context *contextfile.Context, name string) {
-	if context = c.values.inUse(); context != nil {
-		name = c.values.context.name
+	if context = c.settings.activeContext(); context != nil {
+		name = c.settings.context.name
 	}
 	return context, name
 }
@@ -173,28 +171,28 @@ func (c *Conn) Context() (context *contextfile.Context, name string) {
 // status is returned as an api.StatusError. Use it for responses too large for memory and for
 // endpoints that the official client has no method for. Client must have been called.
 func (c *Conn) Get(ctx context.Context, path string, query url.Values) (*http.Response, error) {
-	resp, err := c.Ask(ctx, path, query)
+	resp, err := c.GetRaw(ctx, path, query)
 	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, ErrorOf(resp)
+		return nil, ResponseError(resp)
 	}
 	return resp, nil
 }
 
-// Ask is Get for callers that handle every status themselves.
-func (c *Conn) Ask(ctx context.Context, path string, query url.Values) (*http.Response, error) {
-	return c.send(ctx, http.MethodGet, path, query, nil)
+// GetRaw is like Get but returns the response whatever its status.
+func (c *Conn) GetRaw(ctx context.Context, path string, query url.Values) (*http.Response, error) {
+	return c.sendRequest(ctx, http.MethodGet, path, query, nil)
 }
 
-// Do sends a request with a body as it is, with query and the parameters of the settings. It returns every response,
-// whatever its status. Client must have been called.
+// Do sends a request with a raw body, query and the parameters of the settings. It returns the response whatever its
+// status. Client must have been called.
 func (c *Conn) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	return c.send(ctx, method, path, query, bytes.NewReader(body))
+	return c.sendRequest(ctx, method, path, query, bytes.NewReader(body))
 }
 
-// Transport is a client.Transport over a Conn, for components of agents that run in a command.
+// Transport is a client.Transport over a Conn, for agent components that run inside a command.
 type Transport struct{ *Conn }
 
 // Do sends a request whose path is percent-encoded, and returns the response, whatever its status. Client must have been
@@ -206,31 +204,30 @@ func (t Transport) Do(ctx context.Context, method, path string, query url.Values
 	}
 	c := t.Conn
 	if dc := query.Get("dc"); dc != "" {
-		c = c.In(dc)
+		c = c.WithDatacenter(dc)
 	}
-	resp, err := c.send(ctx, method, path, query, bytes.NewReader(body))
+	resp, err := c.sendRequest(ctx, method, path, query, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, resp.Header, answer, err
+	respBody, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, resp.Header, respBody, err
 }
 
-// Put sends a PUT request with a body as it is, for parameters that the official client does not have. It
-// returns the body of the response; a status other than 200 is an api.StatusError. Client must have been
-// called.
+// Put sends a PUT request with a raw body, for parameters that the official client lacks. It returns the response body;
+// a status other than 200 is an api.StatusError. Client must have been called.
 func (c *Conn) Put(ctx context.Context, path string, query url.Values, body []byte) (string, error) {
-	return c.write(ctx, http.MethodPut, path, query, body)
+	return c.sendWrite(ctx, http.MethodPut, path, query, body)
 }
 
 // Post is Put with the method POST.
 func (c *Conn) Post(ctx context.Context, path string, query url.Values, body []byte) (string, error) {
-	return c.write(ctx, http.MethodPost, path, query, body)
+	return c.sendWrite(ctx, http.MethodPost, path, query, body)
 }
 
-func (c *Conn) write(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
-	resp, err := c.send(ctx, method, path, query, bytes.NewReader(body))
+func (c *Conn) sendWrite(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
+	resp, err := c.sendRequest(ctx, method, path, query, bytes.NewReader(body))
 	if err != nil {
 		return "", err
 	}
@@ -242,8 +239,8 @@ func (c *Conn) write(ctx context.Context, method, path string, query url.Values,
 	return strings.TrimSpace(string(text)), err
 }
 
-func (c *Conn) send(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
-	u, err := url.Parse(c.agents.base())
+func (c *Conn) sendRequest(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
+	u, err := url.Parse(c.agents.baseURL())
 	if err != nil {
 		return nil, err
 	}
@@ -251,7 +248,7 @@ func (c *Conn) send(ctx context.Context, method, path string, query url.Values, 
 	params := url.Values{}
 	maps.Copy(params, query)
 	for name, value := range map[string]string{
-		"dc": c.options.Datacenter, "ns": c.values.text("namespace"), "partition": c.values.text("partition"),
+		"dc": c.options.Datacenter, "ns": c.settings.getString("namespace"), "partition": c.settings.getString("partition"),
 	} {
 		if value != "" {
 			params.Set(name, value)
@@ -265,7 +262,7 @@ func (c *Conn) send(ctx context.Context, method, path string, query url.Values, 
 	if err != nil {
 		return nil, err
 	}
-	if auth := c.values.basicAuth(); auth != nil {
+	if auth := c.settings.basicAuth(); auth != nil {
 		req.SetBasicAuth(auth.Username, auth.Password)
 	}
 	return c.http.Do(req)
@@ -278,30 +275,30 @@ func (c *Conn) QueryJSON(path string, q *api.QueryOptions, v any) (*api.QueryMet
 	return c.client.Raw().Query(path, v, q)
 }
 
-// Query returns the options for a read, bound to ctx. Client must have been called.
-func (c *Conn) Query(ctx context.Context) *api.QueryOptions { return c.options.WithContext(ctx) }
+// QueryOptions returns the options for a read, bound to ctx. Client must have been called.
+func (c *Conn) QueryOptions(ctx context.Context) *api.QueryOptions { return c.options.WithContext(ctx) }
 
-// Write returns the options for a write, bound to ctx. Client must have been called.
-func (c *Conn) Write(ctx context.Context) *api.WriteOptions {
+// WriteOptions returns the options for a write, bound to ctx. Client must have been called.
+func (c *Conn) WriteOptions(ctx context.Context) *api.WriteOptions {
 	return (&api.WriteOptions{Datacenter: c.options.Datacenter}).WithContext(ctx)
 }
 
-// Incomplete reports whether a response lacked data because of missing rights.
-func (c *Conn) Incomplete() bool { return c != nil && c.kinds != nil && c.kinds.incomplete.Load() }
+// Incomplete reports whether ACLs filtered data from a response.
+func (c *Conn) Incomplete() bool { return c != nil && c.tracker != nil && c.tracker.incomplete.Load() }
 
 // ClearIncomplete resets Incomplete, for a command that knows that its result does not depend on the missing data.
 // Client must have been called.
-func (c *Conn) ClearIncomplete() { c.kinds.incomplete.Store(false) }
+func (c *Conn) ClearIncomplete() { c.tracker.incomplete.Store(false) }
 
-// UseToken makes all further requests use another token; "" is none. Client must have been called.
-func (c *Conn) UseToken(secret string) { c.http.Transport.(*roundTripper).token = secret }
+// SetToken sets the token for all further requests; "" means none. Client must have been called.
+func (c *Conn) SetToken(secret string) { c.http.Transport.(*roundTripper).token = secret }
 
-// TokenInUse returns the token that requests send, or "" for none. Client must have been called.
-func (c *Conn) TokenInUse() string { return c.http.Transport.(*roundTripper).token }
+// Token returns the token that requests send, or "" for none. Client must have been called.
+func (c *Conn) Token() string { return c.http.Transport.(*roundTripper).token }
 
-// In returns a Conn to the same agents that queries another datacenter. Client must have been
+// WithDatacenter returns a Conn to the same agents that queries another datacenter. Client must have been
 // called.
-func (c *Conn) In(datacenter string) *Conn {
+func (c *Conn) WithDatacenter(datacenter string) *Conn {
 	other := *c
 	other.options.Datacenter = datacenter
 	return &other
@@ -311,15 +308,15 @@ func (c *Conn) In(datacenter string) *Conn {
 // remove them from its output. Client must have been called.
 func (c *Conn) Secrets() []string { return c.secrets }
 
-// token returns the token to send, or "" for none. The origin with the higher precedence is used;
+// resolveToken returns the token to send, or "" for none. The origin with the higher precedence is used;
 // within one origin a file comes first, then a command.
-func (c *Conn) token() (string, error) {
-	name := c.values.tokenSetting()
-	if c.values.origin(name) == fromDefault {
+func (c *Conn) resolveToken() (string, error) {
+	name := c.settings.tokenSetting()
+	if c.settings.originOf(name) == fromDefault {
 		return "", nil
 	}
-	c.tokenSource = c.values.source(name)
-	text := c.values.text(name)
+	c.tokenSource = c.settings.describeSource(name)
+	text := c.settings.getString(name)
 	switch name {
 	case "token-file":
 		data, err := os.ReadFile(text)
@@ -328,7 +325,7 @@ func (c *Conn) token() (string, error) {
 		}
 		return strings.TrimSpace(string(data)), nil
 	case "token-command":
-		if c.env.Quiet {
+		if c.env.NoPrompt {
 			return "", nil
 		}
 		token, err := c.env.runTokenCommand(text)
@@ -341,14 +338,14 @@ func (c *Conn) token() (string, error) {
 	}
 }
 
-// tokenCommandTime is the timeout of a token command. It is long, because the command may prompt
+// tokenCommandTimeout is the timeout of a token command. It is long, because the command may prompt
 // for a passphrase.
-const tokenCommandTime = time.Minute
+const tokenCommandTimeout = time.Minute
 
 // runTokenCommand runs command in a shell and returns its output. Its standard error is shown,
 // because it may prompt for a passphrase.
 func (e *Environment) runTokenCommand(command string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), tokenCommandTime)
+	ctx, cancel := context.WithTimeout(context.Background(), tokenCommandTimeout)
 	defer cancel()
 	shell := []string{"sh", "-c"}
 	if runtime.GOOS == "windows" {
@@ -360,7 +357,7 @@ func (e *Environment) runTokenCommand(command string) (string, error) {
 	cmd.WaitDelay = time.Second
 	out, err := cmd.Output()
 	if ctx.Err() != nil {
-		return "", fmt.Errorf("%q did not finish within %v", command, tokenCommandTime)
+		return "", fmt.Errorf("%q did not finish within %v", command, tokenCommandTimeout)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%q: %w", command, err)

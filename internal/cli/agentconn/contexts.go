@@ -8,23 +8,23 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The flag and the variable with the name of the context to use.
+// The flag and the environment variable that select a context.
 const (
 	ContextFlag = "context"
 	ContextEnv  = "CTL_CONTEXT"
 )
 
-// chosen is the context selected for a run; its context is nil if none is selected.
-type chosen struct {
+// selectedContext is the context selected for a command; Context is nil if there is none.
+type selectedContext struct {
 	*contextfile.Context
 	name   string
 	origin origin
-	// ignored is the reason why the selected context is ignored; empty if it is used.
-	ignored string
+	// ignoreReason is the reason why the selected context is ignored; empty if it is used.
+	ignoreReason string
 }
 
-// from returns where the context was selected, for messages.
-func (c chosen) from() string {
+// describeSource returns where the context was selected, for messages.
+func (c selectedContext) describeSource() string {
 	switch c.origin {
 	case fromFlagContext:
 		return "--" + ContextFlag
@@ -35,27 +35,27 @@ func (c chosen) from() string {
 	}
 }
 
-// Contexts reads the operator's contexts and returns them with the path of their file. The path is
+// LoadContexts reads the operator's contexts and returns them with the path of their file. The path is
 // empty if there is no home directory.
-func Contexts(lookup func(string) (string, bool)) (file *contextfile.File, path string, err error) {
+func LoadContexts(lookup func(string) (string, bool)) (file *contextfile.File, path string, err error) {
 	path = contextfile.Path(lookup)
 	file, err = contextfile.Load(path)
 	return file, path, err
 }
 
-// chooseContext returns the context selected by flag, environment or file. An unknown name is an
+// selectContext returns the context selected by flag, environment or file. An unknown name is an
 // error; no name selects no context.
-func chooseContext(flags *pflag.FlagSet, lookup func(string) (string, bool)) (chosen, error) {
-	c := chosen{}
+func selectContext(flags *pflag.FlagSet, lookup func(string) (string, bool)) (selectedContext, error) {
+	c := selectedContext{}
 	if flag := flags.Lookup(ContextFlag); flag != nil && flag.Value.String() != "" {
 		c.name, c.origin = flag.Value.String(), fromFlagContext
 	} else if name, ok := lookup(ContextEnv); ok && name != "" {
 		c.name, c.origin = name, fromEnvContext
 	}
-	file, _, err := Contexts(lookup)
+	file, _, err := LoadContexts(lookup)
 	if err != nil {
-		if c.name == "" && addressBy(flags, lookup, fromCurrentContext) != "" {
-			return chosen{}, nil // the file's choice would be ignored anyway
+		if c.name == "" && addressOverrideSource(flags, lookup, fromCurrentContext) != "" {
+			return selectedContext{}, nil // the file's choice would be ignored anyway
 		}
 		return c, err
 	}
@@ -66,35 +66,35 @@ func chooseContext(flags *pflag.FlagSet, lookup func(string) (string, bool)) (ch
 		c.name, c.origin = file.Current, fromCurrentContext
 	}
 	if c.Context, err = file.Get(c.name); err != nil {
-		return c, fmt.Errorf("%s: %w%s", c.from(), err, suggest.Hint(c.name, file.Names()))
+		return c, fmt.Errorf("%s: %w%s", c.describeSource(), err, suggest.Hint(c.name, file.Names()))
 	}
 	return c, nil
 }
 
-// judge decides whether the selected context is used. Address, token and protection of a context
-// belong together: if a setting of higher precedence changes the address, the token must not be
-// sent there, and the protection does not apply. Only a context given with --context is kept, with
-// --http-addr as another way to reach the same cluster.
-func (s *values) judge(c chosen, lookup func(string) (string, bool)) chosen {
+// applyAddressOverride marks the selected context as ignored if a setting of higher precedence changes the address. A
+// context's address, token and protection belong together: the token must not be sent to another address, and the
+// protection does not apply there. Only a context given with --context is kept, with --http-addr as another route to
+// the same cluster.
+func (s *resolvedSettings) applyAddressOverride(c selectedContext, lookup func(string) (string, bool)) selectedContext {
 	if c.Context == nil || c.origin == fromFlagContext {
 		return c
 	}
-	if by := addressBy(s.flags, lookup, c.origin); by != "" {
-		c.ignored = by + " sets another address"
+	if by := addressOverrideSource(s.flags, lookup, c.origin); by != "" {
+		c.ignoreReason = by + " sets another address"
 	}
 	return c
 }
 
-// addressBy returns the flag or variable that sets an address and has precedence over a context of
+// addressOverrideSource returns the flag or variable that sets an address and has precedence over a context of
 // the given origin, or "" if there is none.
-func addressBy(flags *pflag.FlagSet, lookup func(string) (string, bool), context origin) string {
+func addressOverrideSource(flags *pflag.FlagSet, lookup func(string) (string, bool), context origin) string {
 	f := flags.Lookup("http-addr")
 	switch {
 	case f != nil && f.Value.String() != "":
 		return "--http-addr"
-	case environment(ctlPrefix, lookup)["http-addr"] != "":
+	case settingsFromEnv(ctlPrefix, lookup)["http-addr"] != "":
 		return "CTL_HTTP_ADDR"
-	case environment(consulPrefix, lookup)["http-addr"] != "" && context < fromConsulEnv:
+	case settingsFromEnv(consulPrefix, lookup)["http-addr"] != "" && context < fromConsulEnv:
 		return "CONSUL_HTTP_ADDR"
 	}
 	return ""

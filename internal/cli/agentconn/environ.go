@@ -1,16 +1,15 @@
 package agentconn
 
-// environ returns environment variables, as NAME=value, with which another ctl, or a client of
-// Consul, connects to the same agent. Variables of the operator that would change the
-// connection are set to "". A context is passed by its name, so that its protection and its other
-// addresses apply, too.
-func (s *values) environ(token string) []string {
+// childEnviron returns the environment variables, as NAME=value, with which another ctl or a Consul client connects to
+// the same agent. The user's variables that would change the connection are set to "". A context is passed by name, so
+// that its protection and its other addresses apply too.
+func (s *resolvedSettings) childEnviron(token string) []string {
 	name := ""
-	switch s.origin("http-addr") {
+	switch s.originOf("http-addr") {
 	case fromFlag, fromCtlEnv:
 		// An address variable would cause the context to be ignored.
 	default:
-		if s.inUse() != nil {
+		if s.activeContext() != nil {
 			name = s.context.name
 		}
 	}
@@ -19,22 +18,22 @@ func (s *values) environ(token string) []string {
 		if set.Env == "" {
 			continue
 		}
-		value, from := s.text(set.Name), s.origin(set.Name)
+		value, from := s.getString(set.Name), s.originOf(set.Name)
 		switch set.Name {
 		case "token":
 			value = token
 		case "token-file", "token-command":
 			value = "" // replaced by the token itself
 		}
-		own := value
-		if name != "" && (from.ofContext() || from == fromDefault) {
-			own = "" // the context contains it
+		ctlValue := value
+		if name != "" && (from.isContext() || from == fromDefault) {
+			ctlValue = "" // the context contains it
 		}
-		if set.Name == "token" && name != "" && s.origin(s.tokenSetting()).ofContext() {
-			own = ""
+		if set.Name == "token" && name != "" && s.originOf(s.tokenSetting()).isContext() {
+			ctlValue = ""
 		}
-		out = append(out, ctlPrefix+set.Env+"="+own)
-		if !set.OwnOnly {
+		out = append(out, ctlPrefix+set.Env+"="+ctlValue)
+		if !set.CtlOnly {
 			out = append(out, consulPrefix+set.Env+"="+value)
 		}
 	}

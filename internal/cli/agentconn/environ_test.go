@@ -10,10 +10,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/contextfile"
 )
 
-// TestEnvironLeadsToTheSamePlace checks that a command run with the environment of a target
+// TestEnvironReachesSameTarget checks that a command run with the environment of a target
 // connects to the same agents, with the same token and protection, regardless of the operator's own
 // environment.
-func TestEnvironLeadsToTheSamePlace(t *testing.T) {
+func TestEnvironReachesSameTarget(t *testing.T) {
 	dir := t.TempDir()
 	file := &contextfile.File{Current: "prod", Contexts: map[string]*contextfile.Context{
 		"prod": {Addresses: []string{"10.0.0.1:8500", "10.0.0.2:8500"}, Token: "of-prod", Protected: true},

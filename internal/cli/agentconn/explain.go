@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// Explained is a setting with its value and the source of the value.
-type Explained struct {
+// ExplainedSetting is a setting with its value and the source of the value.
+type ExplainedSetting struct {
 	Setting string
 	Value   string // secrets are masked
 	Source  string // empty if the setting has no value
@@ -17,37 +17,37 @@ type Explained struct {
 
 // Explain returns the source of every setting of the connection. It does not connect and runs no token
 // command.
-func (c *Conn) Explain() ([]Explained, error) {
-	context, err := chooseContext(c.flags, c.env.LookupEnv)
+func (c *Conn) Explain() ([]ExplainedSetting, error) {
+	context, err := selectContext(c.flags, c.env.LookupEnv)
 	if err != nil {
 		return nil, err
 	}
-	_, path, err := Contexts(c.env.LookupEnv)
+	_, path, err := LoadContexts(c.env.LookupEnv)
 	if err != nil {
 		return nil, err
 	}
-	c.values = readSettings(c.flags, c.env.LookupEnv, context)
-	context = c.values.context
-	rows := []Explained{{Setting: "contexts-file", Value: path, Source: "default"}, {Setting: ContextFlag}}
+	c.settings = readSettings(c.flags, c.env.LookupEnv, context)
+	context = c.settings.context
+	rows := []ExplainedSetting{{Setting: "contexts-file", Value: path, Source: "default"}, {Setting: ContextFlag}}
 	if path == "" {
 		rows[0].Source, rows[0].Note = "", "neither HOME nor XDG_CONFIG_HOME is set"
 	}
 	if context.Context != nil {
-		rows[1] = Explained{Setting: ContextFlag, Value: context.name, Source: context.from(), Note: marks(context)}
+		rows[1] = ExplainedSetting{Setting: ContextFlag, Value: context.name, Source: context.describeSource(), Note: formatContextNotes(context)}
 	}
 	for _, s := range Settings() {
-		if s.Hidden && c.values.origin(s.Name) == fromDefault {
+		if s.Hidden && c.settings.originOf(s.Name) == fromDefault {
 			continue
 		}
-		rows = append(rows, c.values.explain(s))
+		rows = append(rows, c.settings.explainSetting(s))
 	}
 	return rows, nil
 }
 
-func marks(c chosen) string {
+func formatContextNotes(c selectedContext) string {
 	var notes []string
-	if c.ignored != "" {
-		notes = append(notes, "ignored: "+c.ignored)
+	if c.ignoreReason != "" {
+		notes = append(notes, "ignored: "+c.ignoreReason)
 	}
 	if c.ReadOnly {
 		notes = append(notes, "read-only")
@@ -58,26 +58,26 @@ func marks(c chosen) string {
 	return strings.Join(notes, ", ")
 }
 
-func (s *values) explain(set Setting) Explained {
-	e := Explained{Setting: set.Name, Value: s.text(set.Name), Source: s.source(set.Name)}
+func (s *resolvedSettings) explainSetting(set Setting) ExplainedSetting {
+	e := ExplainedSetting{Setting: set.Name, Value: s.getString(set.Name), Source: s.describeSource(set.Name)}
 	switch {
-	case e.Value == "" && s.origin(set.Name) == fromDefault:
+	case e.Value == "" && s.originOf(set.Name) == fromDefault:
 		e.Source = ""
 	case set.Secret && e.Value != "":
 		e.Value = fmt.Sprintf("(secret, %d characters)", utf8.RuneCountInString(e.Value))
 	case set.Name == "http-addr":
-		e.Value = strings.Join(s.addresses(), ", ")
+		e.Value = strings.Join(s.agentAddresses(), ", ")
 	}
 	if strings.HasPrefix(set.Name, "token") && e.Source != "" && set.Name != s.tokenSetting() {
-		e.Note = "not used: --" + s.tokenSetting() + " from " + s.source(s.tokenSetting()) + " has precedence"
+		e.Note = "not used: --" + s.tokenSetting() + " from " + s.describeSource(s.tokenSetting()) + " has precedence"
 	}
 	return e
 }
 
-// FromEnvironment returns the settings given by environment variables, by name: CTL_* first, then
+// EnvSettings returns the settings given by environment variables, by name: CTL_* first, then
 // CONSUL_*.
-func FromEnvironment(lookup func(string) (string, bool)) map[string]string {
-	all := environment(consulPrefix, lookup)
-	maps.Copy(all, environment(ctlPrefix, lookup))
+func EnvSettings(lookup func(string) (string, bool)) map[string]string {
+	all := settingsFromEnv(consulPrefix, lookup)
+	maps.Copy(all, settingsFromEnv(ctlPrefix, lookup))
 	return all
 }

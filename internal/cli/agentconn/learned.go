@@ -15,43 +15,42 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// This file is about addresses that a command has learned from the cluster. Any client host can choose those of
-// gossip and the catalog, and any user of a host can listen on a free port. So the operator's token and password are
-// sent only to the addresses that the operator gave, with the one exception of [Conn.ServerEndpoint].
+// This file handles addresses that a command discovers from the cluster. Any client host can choose those in gossip and
+// the catalog, and any user of a host can listen on a free port. So the operator's token and password are sent only to
+// addresses that the operator gave, except in [Conn.ServerEndpoint].
 
-// Node is the agent of a node at an address that was learned from the cluster.
+// Node identifies a node's agent at an address discovered from the cluster.
 type Node struct {
 	Name, Address string
-	// Datacenter is "" for that of the agent that the operator gave.
+	// Datacenter is "" for the datacenter of the agent that the operator gave.
 	Datacenter string
 }
 
-// NodeEndpoint returns the agent of a node. Its requests never have the token of the command. Each has a credential
-// that is valid only for this request on this node, and that a server issues through via, an agent that the operator
-// gave. A request for which there is no credential is anonymous. Client must have been called.
+// NodeEndpoint returns an endpoint for a node's agent. Its requests never carry the command's token. Each carries a
+// credential that is valid only for that request on that node, issued by a server through via, an agent that the
+// operator gave. A request without a credential is anonymous. Client must have been called.
 func (c *Conn) NodeEndpoint(via Endpoint, node Node) (Endpoint, error) {
-	a, err := c.agentsAt([]string{node.Address})
+	a, err := c.newAgentPool([]string{node.Address})
 	if err != nil {
 		return Endpoint{}, err
 	}
 	t := &credentialTransport{
-		anonymous: roundTripper{agents: a, refuse: c.Refusal(), kinds: c.kinds},
+		anonymous: roundTripper{agents: a, readOnlyErr: c.ReadOnlyError(), tracker: c.tracker},
 		via:       via,
 		node:      node,
-		hasToken:  c.TokenInUse() != "",
+		hasToken:  c.Token() != "",
 	}
-	return learnedEndpoint(a, t), nil
+	return newDiscoveredEndpoint(a, t), nil
 }
 
-// ServerEndpoint returns the agent at address, whose host the caller has found in the Raft configuration. If the
-// command has a token, it is sent, but only over HTTPS to a verified certificate of a server. Client must have been
-// called.
+// ServerEndpoint returns an endpoint for the agent at address, whose host the caller found in the Raft configuration.
+// The command's token, if any, is sent only over HTTPS to a verified server certificate. Client must have been called.
 func (c *Conn) ServerEndpoint(address string) (Endpoint, error) {
-	a, err := c.agentsAt([]string{address})
+	a, err := c.newAgentPool([]string{address})
 	if err != nil {
 		return Endpoint{}, err
 	}
-	token := c.TokenInUse()
+	token := c.Token()
 	if token != "" {
 		transport, ok := a.list[0].transport.(*http.Transport)
 		if !ok || a.list[0].base.Scheme != "https" {
@@ -59,14 +58,14 @@ func (c *Conn) ServerEndpoint(address string) (Endpoint, error) {
 		}
 		transport.TLSClientConfig.VerifyConnection = requireServerCertificate
 	}
-	return learnedEndpoint(a, &roundTripper{agents: a, token: token, refuse: c.Refusal(), kinds: c.kinds}), nil
+	return newDiscoveredEndpoint(a, &roundTripper{agents: a, token: token, readOnlyErr: c.ReadOnlyError(), tracker: c.tracker}), nil
 }
 
-// learnedEndpoint returns an endpoint that follows no redirect: the other side would choose the request for which it
-// gets a credential.
-func learnedEndpoint(a *agents, t http.RoundTripper) Endpoint {
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return Endpoint{Address: a.list[0].address, URL: a.base(), HTTP: &http.Client{Transport: t, CheckRedirect: stay}}
+// newDiscoveredEndpoint returns an endpoint that does not follow redirects, which would let the remote side choose the
+// request for which it gets a credential.
+func newDiscoveredEndpoint(a *agentPool, t http.RoundTripper) Endpoint {
+	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return Endpoint{Address: a.list[0].address, URL: a.baseURL(), HTTP: &http.Client{Transport: t, CheckRedirect: noRedirect}}
 }
 
 // requireServerCertificate fails unless the peer has a verified certificate with a name server.DATACENTER.DOMAIN.
@@ -75,7 +74,7 @@ func requireServerCertificate(s tls.ConnectionState) error {
 		return errors.New("the token is not sent to an agent whose certificate is not verified")
 	}
 	leaf := s.VerifiedChains[0][0]
-	// A client agent chooses the names in the certificate that it gets with auto_encrypt, but not this URI.
+	// With auto_encrypt, a client agent chooses the DNS names in its certificate, but not this URI.
 	client := slices.ContainsFunc(leaf.URIs, func(u *url.URL) bool { return strings.HasPrefix(u.Path, "/agent/client/") })
 	if client || !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.HasPrefix(name, "server.") }) {
 		return errors.New("the token is not sent to an agent without the certificate of a server")
@@ -97,8 +96,8 @@ func (t *credentialTransport) RoundTrip(req *http.Request) (*http.Response, erro
 		return t.anonymous.RoundTrip(req)
 	}
 	next := t.anonymous
-	var unissued error // is no failure yet: the request may need no token
-	next.token, unissued = t.getCredential(req.Context(), req.Method, req.URL.RequestURI())
+	var issueErr error // not fatal yet: the request may need no token
+	next.token, issueErr = t.getCredential(req.Context(), req.Method, req.URL.RequestURI())
 	resp, err := next.RoundTrip(req)
 	if err != nil || resp.StatusCode != http.StatusForbidden {
 		return resp, err
@@ -108,10 +107,10 @@ func (t *credentialTransport) RoundTrip(req *http.Request) (*http.Response, erro
 	text := strings.TrimSpace(string(body))
 	const advice = "; the token itself is sent only to addresses that you give"
 	switch {
-	case IsNotFound(unissued):
+	case IsNotFound(issueErr):
 		text = "the servers issue no credentials for other agents (an older version, or Consul)" + advice
-	case unissued != nil:
-		return nil, fmt.Errorf("get a credential for node %s: %w", t.node.Name, unissued)
+	case issueErr != nil:
+		return nil, fmt.Errorf("get a credential for node %s: %w", t.node.Name, issueErr)
 	case next.token != "" && strings.Contains(text, failure.TextACLNotFound):
 		text = "the agent accepts no credentials (an older version, or Consul)" + advice
 	}

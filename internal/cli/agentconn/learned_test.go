@@ -21,16 +21,16 @@ import (
 
 const operatorToken = "secret-of-the-operator"
 
-// listener is a host that records the path, the token and the password of requests.
-type listener struct {
+// recordingServer records the path, token and password of each request.
+type recordingServer struct {
 	*httptest.Server
 	mu   sync.Mutex
 	seen []string
 }
 
-// listen starts a listener, with TLS if it has a certificate.
-func listen(t *testing.T, cert *tls.Certificate, respond http.HandlerFunc) *listener {
-	l := &listener{}
+// startRecordingServer starts a recordingServer, with TLS if cert is not nil.
+func startRecordingServer(t *testing.T, cert *tls.Certificate, respond http.HandlerFunc) *recordingServer {
+	l := &recordingServer{}
 	l.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		l.mu.Lock()
 		l.seen = append(l.seen, r.URL.Path+" "+r.Header.Get("X-Consul-Token")+r.Header.Get("Authorization"))
@@ -48,7 +48,7 @@ func listen(t *testing.T, cert *tls.Certificate, respond http.HandlerFunc) *list
 	return l
 }
 
-func (l *listener) requests() []string {
+func (l *recordingServer) requests() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.seen
@@ -63,7 +63,7 @@ func respondWith(status int, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, text, status) }
 }
 
-func connect(t *testing.T, env map[string]string, args ...string) *Conn {
+func openTestConn(t *testing.T, env map[string]string, args ...string) *Conn {
 	t.Helper()
 	conn := parsedConn(t, env, append(args, "--token="+operatorToken)...)
 	if _, err := conn.Client(); err != nil {
@@ -72,7 +72,7 @@ func connect(t *testing.T, env map[string]string, args ...string) *Conn {
 	return conn
 }
 
-func TestLearnedAddressesNeverGetTheToken(t *testing.T) {
+func TestDiscoveredAddressesNeverGetTheToken(t *testing.T) {
 	const self, credential = "/v1/agent/self", "/v1/agent/self for db GET /v1/agent/self"
 	denied := respondWith(http.StatusForbidden, "ACL not found")
 	for _, c := range []struct {
@@ -89,9 +89,9 @@ func TestLearnedAddressesNeverGetTheToken(t *testing.T) {
 			http.RedirectHandler("/v1/agent/monitor", http.StatusTemporaryRedirect).ServeHTTP, credential, "307"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			given, learned := listen(t, nil, c.server), listen(t, nil, c.agent)
-			conn := connect(t, map[string]string{"CONSUL_HTTP_AUTH": "user:password"}, "--http-addr="+given.URL)
-			e, err := conn.NodeEndpoint(conn.endpoints(conn.agents)[0], Node{Name: "db", Address: learned.URL})
+			given, discovered := startRecordingServer(t, nil, c.server), startRecordingServer(t, nil, c.agent)
+			conn := openTestConn(t, map[string]string{"CONSUL_HTTP_AUTH": "user:password"}, "--http-addr="+given.URL)
+			e, err := conn.NodeEndpoint(conn.newEndpoints(conn.agents)[0], Node{Name: "db", Address: discovered.URL})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -102,26 +102,26 @@ func TestLearnedAddressesNeverGetTheToken(t *testing.T) {
 			if (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
 				t.Errorf("got the error %v, want %q", err, c.err)
 			}
-			if d := cmp.Diff(learned.requests(), []string{c.seen}); d != "" {
+			if d := cmp.Diff(discovered.requests(), []string{c.seen}); d != "" {
 				t.Errorf("requests (- got, + want):\n%s", d)
 			}
 		})
 	}
 }
 
-// TestAgentOfANodeGetsNoToken covers drain, maint and logs. The node's address is that of the queried agent, whose port
+// TestNodeAgentGetsNoToken covers drain, maint and logs. The node's address is that of the queried agent, whose port
 // is used, so only the token shows which way a request took.
-func TestAgentOfANodeGetsNoToken(t *testing.T) {
-	host := listen(t, nil, func(w http.ResponseWriter, r *http.Request) {
+func TestNodeAgentGetsNoToken(t *testing.T) {
+	host := startRecordingServer(t, nil, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/ctl/credential" {
 			issueCredential(w, r)
 			return
 		}
 		fmt.Fprint(w, `{"Config":{"NodeName":"db"}}`)
 	})
-	conn := connect(t, nil, "--http-addr="+host.URL)
-	asked := &Agent{Endpoint: conn.endpoints(conn.agents)[0], Node: "s1"}
-	agent, err := conn.AgentOf(t.Context(), asked, &api.Node{Node: "db", Address: "127.0.0.1"}, "")
+	conn := openTestConn(t, nil, "--http-addr="+host.URL)
+	queried := &Agent{Endpoint: conn.newEndpoints(conn.agents)[0], Node: "s1"}
+	agent, err := conn.AgentForNode(t.Context(), queried, &api.Node{Node: "db", Address: "127.0.0.1"}, "")
 	if err == nil {
 		err = agent.SetMaintenance(t.Context(), "", true, "")
 	}
@@ -138,9 +138,9 @@ func TestAgentOfANodeGetsNoToken(t *testing.T) {
 }
 
 func TestRedirectsDoNotLeaveTheGivenAgent(t *testing.T) {
-	other := listen(t, nil, http.NotFound)
-	given := listen(t, nil, http.RedirectHandler(other.URL+"/v1/agent/self", http.StatusTemporaryRedirect).ServeHTTP)
-	if _, err := connect(t, nil, "--http-addr="+given.URL).AgentAt(t.Context(), ""); err == nil {
+	other := startRecordingServer(t, nil, http.NotFound)
+	given := startRecordingServer(t, nil, http.RedirectHandler(other.URL+"/v1/agent/self", http.StatusTemporaryRedirect).ServeHTTP)
+	if _, err := openTestConn(t, nil, "--http-addr="+given.URL).AgentAt(t.Context(), ""); err == nil {
 		t.Error("endless redirects caused no error")
 	}
 	if got := other.requests(); len(got) > 0 {
@@ -148,7 +148,7 @@ func TestRedirectsDoNotLeaveTheGivenAgent(t *testing.T) {
 	}
 }
 
-func TestOnlyTheCertificateOfAServerGetsTheToken(t *testing.T) {
+func TestOnlyServerCertificateGetsTheToken(t *testing.T) {
 	ca, err := certgen.NewCA(certgen.CAOptions{Domain: "consul", Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
@@ -185,8 +185,8 @@ func TestOnlyTheCertificateOfAServerGetsTheToken(t *testing.T) {
 		{"without verification", certificate(certgen.Server), map[string]string{"CONSUL_HTTP_SSL_VERIFY": "false"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			host := listen(t, c.cert, http.NotFound)
-			e, err := connect(t, c.env, "--ca-file="+caFile, "--tls-server-name=localhost").ServerEndpoint(host.URL)
+			host := startRecordingServer(t, c.cert, http.NotFound)
+			e, err := openTestConn(t, c.env, "--ca-file="+caFile, "--tls-server-name=localhost").ServerEndpoint(host.URL)
 			if err == nil {
 				_, err = e.Request(t.Context(), http.MethodGet, "/") //nolint:bodyclose // it always fails
 			}

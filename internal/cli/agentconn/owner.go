@@ -23,14 +23,14 @@ type Agent struct {
 	DNSPort          int // 0 or less without a DNS server
 	DNSDomain        string
 
-	// passes is whether the version of this agent passes requests on to other nodes.
-	passes bool
-	// through is whether requests are sent to the queried agent, which passes them on.
-	through bool
+	// canForward reports whether this agent's version can forward requests to other nodes.
+	canForward bool
+	// forwarded reports whether requests go to the queried agent, which forwards them.
+	forwarded bool
 }
 
-// selfTime is the timeout for the settings of an agent.
-const selfTime = 5 * time.Second
+// selfTimeout is the timeout for reading /v1/agent/self.
+const selfTimeout = 5 * time.Second
 
 // AgentAt returns the agent at an address that the operator gave; "" is the agent used last. Client must have been
 // called.
@@ -42,12 +42,12 @@ func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	return readAgent(ctx, list[0])
+	return fetchAgent(ctx, list[0])
 }
 
-// readAgent reads the settings of the agent at e.
-func readAgent(ctx context.Context, e Endpoint) (*Agent, error) {
-	ctx, cancel := context.WithTimeout(ctx, selfTime)
+// fetchAgent reads the settings of the agent at e.
+func fetchAgent(ctx context.Context, e Endpoint) (*Agent, error) {
+	ctx, cancel := context.WithTimeout(ctx, selfTimeout)
 	defer cancel()
 	resp, err := e.Request(ctx, http.MethodGet, "/v1/agent/self")
 	if err != nil {
@@ -71,60 +71,60 @@ func readAgent(ctx context.Context, e Endpoint) (*Agent, error) {
 	return &Agent{
 		Endpoint: e, Node: self.Config.NodeName, Datacenter: self.Config.Datacenter,
 		DNSPort: self.DebugConfig.DNSPort, DNSDomain: self.DebugConfig.DNSDomain,
-		passes: self.DebugConfig.RemoteActs != nil,
+		canForward: self.DebugConfig.RemoteActs != nil,
 	}, nil
 }
 
-// AgentOf returns the agent of a node of the catalog. If asked, the queried agent, is another one, it
-// passes requests on if the node has remote_acts. Otherwise the agent is expected at the node's address,
-// with the port of asked, and gets credentials instead of the token. If the operator gave an address, only
-// that one is used. The name is checked, because several agents may run at one address. The error has no
-// kind, because the queried agent is not at fault.
-func (c *Conn) AgentOf(ctx context.Context, asked *Agent, node *api.Node, address string) (*Agent, error) {
+// AgentForNode returns the agent of a catalog node. If the queried agent is a different one, it forwards requests if
+// the node has remote_acts enabled. Otherwise the agent is expected at the node's address on the queried agent's port,
+// and gets credentials instead of the token. If the operator gave an address, only that one is used. The node name is
+// checked, because several agents may run at one address. The error has no kind, because the queried agent is not at
+// fault.
+func (c *Conn) AgentForNode(ctx context.Context, queried *Agent, node *api.Node, address string) (*Agent, error) {
 	if address != "" {
 		list, err := c.Endpoints([]string{address})
 		if err != nil {
 			return nil, err
 		}
-		return readAgentOf(ctx, list[0], node)
+		return fetchNodeAgent(ctx, list[0], node)
 	}
-	if asked.runs(node) {
-		return asked, nil
+	if queried.isNode(node) {
+		return queried, nil
 	}
-	obstacle, err := asked.obstacle(ctx, node)
+	reason, err := queried.whyCannotForward(ctx, node)
 	if err != nil {
 		return nil, fmt.Errorf("the members cannot be read: %v", err) //nolint:errorlint // see above
 	}
-	if obstacle == "" {
-		return &Agent{Endpoint: asked.Endpoint, Node: node.Node, Datacenter: asked.Datacenter, through: true}, nil
+	if reason == "" {
+		return &Agent{Endpoint: queried.Endpoint, Node: node.Node, Datacenter: queried.Datacenter, forwarded: true}, nil
 	}
 	var found *Agent
-	learned := Node{Name: node.Node, Address: SameAPI(asked.Address, node.Address), Datacenter: node.Datacenter}
-	e, err := c.NodeEndpoint(asked.Endpoint, learned)
+	discovered := Node{Name: node.Node, Address: APIAddressOnHost(queried.Address, node.Address), Datacenter: node.Datacenter}
+	e, err := c.NodeEndpoint(queried.Endpoint, discovered)
 	if err == nil {
-		found, err = readAgentOf(ctx, e, node)
+		found, err = fetchNodeAgent(ctx, e, node)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s, or run this command on node %s (%w)", obstacle, node.Node, err)
+		return nil, fmt.Errorf("%s, or run this command on node %s (%w)", reason, node.Node, err)
 	}
 	return found, nil
 }
 
-// readAgentOf returns the agent at e if it is that of node.
-func readAgentOf(ctx context.Context, e Endpoint, node *api.Node) (*Agent, error) {
-	found, err := readAgent(ctx, e)
+// fetchNodeAgent returns the agent at e, or an error if it is not node's agent.
+func fetchNodeAgent(ctx context.Context, e Endpoint, node *api.Node) (*Agent, error) {
+	found, err := fetchAgent(ctx, e)
 	if err != nil {
-		return nil, fmt.Errorf("the agent of node %s cannot be reached at %s: %v", node.Node, e.Address, err) //nolint:errorlint // see AgentOf
+		return nil, fmt.Errorf("the agent of node %s cannot be reached at %s: %v", node.Node, e.Address, err) //nolint:errorlint // see AgentForNode
 	}
-	if !found.runs(node) {
+	if !found.isNode(node) {
 		return nil, fmt.Errorf("the agent at %s is %s, not %s", e.Address, found.Node, node.Node)
 	}
 	return found, nil
 }
 
-// SameAPI returns the address of the HTTP API on another host, expected at the port of the agent at address.
+// APIAddressOnHost returns the address of the HTTP API on another host, expected at the port of the agent at address.
 // HTTPS is never replaced by HTTP. Use the result with [Conn.NodeEndpoint].
-func SameAPI(address, host string) string {
+func APIAddressOnHost(address, host string) string {
 	scheme, port := "http", "8500"
 	if u, err := url.Parse(address); err == nil && (u.Scheme == "http" || u.Scheme == "https") {
 		scheme = u.Scheme
@@ -133,20 +133,23 @@ func SameAPI(address, host string) string {
 	return scheme + "://" + net.JoinHostPort(host, port)
 }
 
-func (a *Agent) runs(node *api.Node) bool { return a.Node == node.Node && a.isIn(node.Datacenter) }
+func (a *Agent) isNode(node *api.Node) bool {
+	return a.Node == node.Node && a.inDatacenter(node.Datacenter)
+}
 
-func (a *Agent) isIn(datacenter string) bool { return datacenter == "" || a.Datacenter == datacenter }
+func (a *Agent) inDatacenter(datacenter string) bool {
+	return datacenter == "" || a.Datacenter == datacenter
+}
 
-// obstacle returns why this agent cannot pass requests on to the agent of node, and what to do; "" if it
-// can.
-func (a *Agent) obstacle(ctx context.Context, node *api.Node) (string, error) {
+// whyCannotForward returns why this agent cannot forward requests to node's agent and how to fix that, or "" if it can.
+func (a *Agent) whyCannotForward(ctx context.Context, node *api.Node) (string, error) {
 	switch {
-	case !a.isIn(node.Datacenter):
+	case !a.inDatacenter(node.Datacenter):
 		return fmt.Sprintf("agent %s reaches only the nodes of datacenter %s: query an agent of %s", a.Node, a.Datacenter, node.Datacenter), nil
-	case !a.passes:
+	case !a.canForward:
 		return fmt.Sprintf("agent %s is of a version that does not pass requests on to other nodes: query a newer agent", a.Node), nil
 	}
-	m, err := a.member(ctx, node)
+	m, err := a.findMember(ctx, node)
 	if err != nil {
 		return "", err
 	}
@@ -156,8 +159,8 @@ func (a *Agent) obstacle(ctx context.Context, node *api.Node) (string, error) {
 	return fmt.Sprintf(`node %s accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it`, node.Node), nil
 }
 
-// member returns the member of this agent's gossip pool with the name of node, or nil.
-func (a *Agent) member(ctx context.Context, node *api.Node) (*api.AgentMember, error) {
+// findMember returns the member of this agent's gossip pool with the name of node, or nil.
+func (a *Agent) findMember(ctx context.Context, node *api.Node) (*api.AgentMember, error) {
 	resp, err := a.Request(ctx, http.MethodGet, "/v1/agent/members")
 	if err != nil {
 		return nil, err
@@ -173,29 +176,29 @@ func (a *Agent) member(ctx context.Context, node *api.Node) (*api.AgentMember, e
 	return nil, nil
 }
 
-// Stopped returns the reason why no agent runs on a node, or "" if one runs. Of nodes of other datacenters,
-// which this agent does not know, it returns "".
-func (a *Agent) Stopped(ctx context.Context, node *api.Node) (string, error) {
-	if !a.isIn(node.Datacenter) || a.runs(node) {
+// StoppedReason returns why no agent is running on node, or "" if one is. It also returns "" for nodes in other
+// datacenters, which this agent does not know.
+func (a *Agent) StoppedReason(ctx context.Context, node *api.Node) (string, error) {
+	if !a.inDatacenter(node.Datacenter) || a.isNode(node) {
 		return "", nil
 	}
-	m, err := a.member(ctx, node)
+	m, err := a.findMember(ctx, node)
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("read the members: %w", err)
 	case m == nil:
 		return fmt.Sprintf("node %s has no agent: it is not a member of datacenter %s", node.Node, a.Datacenter), nil
-	case stopped[m.Status] != "":
-		return fmt.Sprintf("the agent of node %s does not run: its state is %s", node.Node, stopped[m.Status]), nil
+	case stoppedStatuses[m.Status] != "":
+		return fmt.Sprintf("the agent of node %s does not run: its state is %s", node.Node, stoppedStatuses[m.Status]), nil
 	}
 	return "", nil
 }
 
-// stopped contains the states of members whose agent does not run, as numbered by Serf.
-var stopped = map[int]string{3: "left", 4: "failed"}
+// stoppedStatuses names the Serf member statuses of agents that are not running.
+var stoppedStatuses = map[int]string{3: "left", 4: "failed"}
 
-// SetMaintenance starts or ends the maintenance mode of a service of this agent, or of its node if
-// service is empty.
+// SetMaintenance enables or disables maintenance mode for one of this agent's services, or for its node if service is
+// empty.
 func (a *Agent) SetMaintenance(ctx context.Context, service string, enable bool, reason string) error {
 	query := url.Values{"enable": {strconv.FormatBool(enable)}}
 	if reason != "" {
@@ -203,7 +206,7 @@ func (a *Agent) SetMaintenance(ctx context.Context, service string, enable bool,
 	}
 	path := "/v1/agent/maintenance"
 	switch {
-	case a.through:
+	case a.forwarded:
 		path = "/v1/ctl/node/" + url.PathEscape(a.Node) + "/maintenance"
 		if service != "" {
 			query.Set("service", service)
@@ -218,14 +221,14 @@ func (a *Agent) SetMaintenance(ctx context.Context, service string, enable bool,
 	return resp.Body.Close()
 }
 
-// Monitor opens the log stream of this agent, from level on. The caller must close the response's body.
+// Monitor opens this agent's log stream at the given minimum level. The caller must close the response body.
 func (a *Agent) Monitor(ctx context.Context, level string, json bool) (*http.Response, error) {
 	query := url.Values{"loglevel": {level}}
 	if json {
 		query.Set("logjson", "true")
 	}
 	path := "/v1/agent/monitor?"
-	if a.through {
+	if a.forwarded {
 		path = "/v1/ctl/node/" + url.PathEscape(a.Node) + "/monitor?"
 	}
 	return a.Request(ctx, http.MethodGet, path+query.Encode())
@@ -243,7 +246,7 @@ func (e *Endpoint) Request(ctx context.Context, method, path string) (*http.Resp
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, ErrorOf(resp)
+		return nil, ResponseError(resp)
 	}
 	return resp, nil
 }

@@ -2,8 +2,8 @@ package agentconn
 
 import "testing"
 
-// TestSameAPI checks that a token is never sent without TLS because an address has no port.
-func TestSameAPI(t *testing.T) {
+// TestAPIAddressOnHost checks that a token is never sent without TLS because an address has no port.
+func TestAPIAddressOnHost(t *testing.T) {
 	for address, want := range map[string]string{
 		"http://127.0.0.1:8500":     "http://10.0.0.2:8500",
 		"https://c.example.com:9":   "https://10.0.0.2:9",
@@ -12,7 +12,7 @@ func TestSameAPI(t *testing.T) {
 		"https://c.example.com/api": "https://10.0.0.2:443",
 		"unix:///run/ctl.sock":      "http://10.0.0.2:8500",
 	} {
-		if got := SameAPI(address, "10.0.0.2"); got != want {
+		if got := APIAddressOnHost(address, "10.0.0.2"); got != want {
 			t.Errorf("%s: got %s, want %s", address, got, want)
 		}
 	}

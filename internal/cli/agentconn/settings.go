@@ -13,9 +13,9 @@ import (
 
 // Setting is one setting of the connection to an agent.
 type Setting struct {
-	Name    string // of the flag; also the key of the value
+	Name    string // flag name; also the key of the value
 	Env     string // name of the variable without its prefix; empty if there is none
-	OwnOnly bool   // only CTL_Env is read, because Consul has no such variable
+	CtlOnly bool   // only CTL_Env is read, because Consul has no such variable
 	NoFlag  bool   // environment only
 	Hidden  bool   // omitted from help, because it has no effect here
 	Secret  bool   // never shown
@@ -31,7 +31,7 @@ func (s Setting) Variables() []string {
 	switch {
 	case s.Env == "":
 		return nil
-	case s.OwnOnly:
+	case s.CtlOnly:
 		return []string{ctlPrefix + s.Env}
 	}
 	return []string{ctlPrefix + s.Env, consulPrefix + s.Env}
@@ -49,7 +49,7 @@ func Settings() []Setting {
 			Usage: "`ADDRESS` of the agent: host:port, http://, https:// or unix:///path (default " + DefaultAddress + ")"},
 		{Name: "token", Env: "HTTP_TOKEN", Secret: true, Usage: "ACL `TOKEN` to send with the request"},
 		{Name: "token-file", Env: "HTTP_TOKEN_FILE", Usage: "`FILE` that holds the ACL token"},
-		{Name: "token-command", Env: "HTTP_TOKEN_COMMAND", OwnOnly: true, Usage: "`COMMAND` whose output is the ACL token"},
+		{Name: "token-command", Env: "HTTP_TOKEN_COMMAND", CtlOnly: true, Usage: "`COMMAND` whose output is the ACL token"},
 		{Name: "ca-file", Env: "CACERT", Usage: "`FILE` with the CA certificates to trust"},
 		{Name: "ca-path", Env: "CAPATH", Usage: "`DIR` with the CA certificates to trust"},
 		{Name: "client-cert", Env: "CLIENT_CERT", Usage: "`FILE` with the client certificate, with --client-key"},
@@ -57,9 +57,9 @@ func Settings() []Setting {
 		{Name: "tls-server-name", Env: "TLS_SERVER_NAME", Usage: "`NAME` to expect in the agent's certificate"},
 		{Name: "namespace", Env: "NAMESPACE", Hidden: true, Usage: "sent to the agent, which supports only the `NAME` default"},
 		{Name: "partition", Env: "PARTITION", Hidden: true, Usage: "sent to the agent, which supports only the `NAME` default"},
-		{Name: "datacenter", Env: "DATACENTER", OwnOnly: true, Server: true,
+		{Name: "datacenter", Env: "DATACENTER", CtlOnly: true, Server: true,
 			Usage: "`NAME` of the datacenter to query (default: the agent's own)"},
-		{Name: "stale", Env: "STALE", OwnOnly: true, Server: true, Bool: true,
+		{Name: "stale", Env: "STALE", CtlOnly: true, Server: true, Bool: true,
 			Usage: "accept an answer from any server, even if it is outdated"},
 		{Name: "http-auth", Env: "HTTP_AUTH", NoFlag: true, Secret: true, Usage: "USER:PASSWORD for HTTP basic authentication"},
 		{Name: "http-ssl", Env: "HTTP_SSL", NoFlag: true, Bool: true, Usage: "true uses HTTPS if the address has no scheme"},
@@ -74,8 +74,8 @@ const (
 	ctlPrefix    = "CTL_"
 )
 
-// origin is the precedence of a value; higher values override lower ones. A context has the
-// precedence of its selection: by the file of contexts, by CTL_CONTEXT, or by --context.
+// origin is the precedence of a value; higher values override lower ones. A context takes the precedence of what
+// selected it: the contexts file, CTL_CONTEXT or --context.
 type origin uint8
 
 const (
@@ -88,33 +88,33 @@ const (
 	fromFlag
 )
 
-// ofContext reports whether the value was set by a context.
-func (o origin) ofContext() bool {
+// isContext reports whether the value was set by a context.
+func (o origin) isContext() bool {
 	return o == fromCurrentContext || o == fromEnvContext || o == fromFlagContext
 }
 
-// values holds the settings of one run, merged from all origins.
-type values struct {
+// resolvedSettings holds the settings of one run, merged from all origins.
+type resolvedSettings struct {
 	v       *viper.Viper
 	flags   *pflag.FlagSet
 	origins map[string]origin // by setting name, except flags
-	known   map[string]Setting
-	context chosen
+	byName  map[string]Setting
+	context selectedContext
 }
 
 // readSettings merges flags, environment and context. An empty variable counts as not set. So does
 // an empty flag, except --token, where it means no token.
-func readSettings(flags *pflag.FlagSet, lookup func(string) (string, bool), context chosen) *values {
-	s := &values{v: viper.New(), flags: flags, origins: map[string]origin{}, known: map[string]Setting{}}
+func readSettings(flags *pflag.FlagSet, lookup func(string) (string, bool), context selectedContext) *resolvedSettings {
+	s := &resolvedSettings{v: viper.New(), flags: flags, origins: map[string]origin{}, byName: map[string]Setting{}}
 	for _, set := range Settings() {
-		s.known[set.Name] = set
+		s.byName[set.Name] = set
 	}
-	s.context = s.judge(context, lookup)
+	s.context = s.applyAddressOverride(context, lookup)
 	layers := map[origin]map[string]string{
-		fromConsulEnv: environment(consulPrefix, lookup),
-		fromCtlEnv:    environment(ctlPrefix, lookup),
+		fromConsulEnv: settingsFromEnv(consulPrefix, lookup),
+		fromCtlEnv:    settingsFromEnv(ctlPrefix, lookup),
 	}
-	if c := s.context; c.Context != nil && c.ignored == "" {
+	if c := s.context; c.Context != nil && c.ignoreReason == "" {
 		layers[c.origin] = c.Settings()
 	}
 	// Layers are merged in ascending precedence.
@@ -135,11 +135,11 @@ func readSettings(flags *pflag.FlagSet, lookup func(string) (string, bool), cont
 	return s
 }
 
-// environment returns the settings given by variables with the prefix.
-func environment(prefix string, lookup func(string) (string, bool)) map[string]string {
+// settingsFromEnv returns the settings given by variables with the prefix.
+func settingsFromEnv(prefix string, lookup func(string) (string, bool)) map[string]string {
 	layer := map[string]string{}
 	for _, set := range Settings() {
-		if set.Env == "" || (set.OwnOnly && prefix == consulPrefix) {
+		if set.Env == "" || (set.CtlOnly && prefix == consulPrefix) {
 			continue
 		}
 		if value, ok := lookup(prefix + set.Env); ok && value != "" {
@@ -149,38 +149,38 @@ func environment(prefix string, lookup func(string) (string, bool)) map[string]s
 	return layer
 }
 
-// text returns the setting's value.
-func (s *values) text(name string) string { return s.v.GetString(name) }
+// getString returns the setting's value.
+func (s *resolvedSettings) getString(name string) string { return s.v.GetString(name) }
 
-// truth returns the setting's value as a boolean, or false if it has none.
-func (s *values) truth(name string) (bool, error) {
-	text := s.text(name)
+// getBool returns the setting's value as a boolean, or false if it has none.
+func (s *resolvedSettings) getBool(name string) (bool, error) {
+	text := s.getString(name)
 	if text == "" {
 		return false, nil
 	}
 	b, err := strconv.ParseBool(text)
 	if err != nil {
-		return false, fmt.Errorf("%s: %q is neither true nor false", s.source(name), text)
+		return false, fmt.Errorf("%s: %q is neither true nor false", s.describeSource(name), text)
 	}
 	return b, nil
 }
 
-func (s *values) origin(name string) origin {
+func (s *resolvedSettings) originOf(name string) origin {
 	if f := s.flags.Lookup(name); f != nil && f.Changed && (f.Value.String() != "" || name == "token") {
 		return fromFlag
 	}
 	return s.origins[name]
 }
 
-// source returns where the setting's value was set, for messages.
-func (s *values) source(name string) string {
-	switch s.origin(name) {
+// describeSource returns where the setting's value was set, for messages.
+func (s *resolvedSettings) describeSource(name string) string {
+	switch s.originOf(name) {
 	case fromFlag:
 		return "--" + name
 	case fromCtlEnv:
-		return ctlPrefix + s.known[name].Env
+		return ctlPrefix + s.byName[name].Env
 	case fromConsulEnv:
-		return consulPrefix + s.known[name].Env
+		return consulPrefix + s.byName[name].Env
 	case fromDefault:
 		return "default"
 	default:
@@ -189,10 +189,10 @@ func (s *values) source(name string) string {
 }
 
 // tokenSetting returns the name of the setting that supplies the token.
-func (s *values) tokenSetting() string {
+func (s *resolvedSettings) tokenSetting() string {
 	name := "token"
 	for _, other := range []string{"token-command", "token-file"} {
-		if s.origin(other) != fromDefault && s.origin(other) >= s.origin(name) {
+		if s.originOf(other) != fromDefault && s.originOf(other) >= s.originOf(name) {
 			name = other
 		}
 	}
@@ -200,8 +200,8 @@ func (s *values) tokenSetting() string {
 }
 
 // basicAuth returns the name and password for HTTP authentication, or nil for none.
-func (s *values) basicAuth() *api.HttpBasicAuth {
-	auth := s.text("http-auth")
+func (s *resolvedSettings) basicAuth() *api.HttpBasicAuth {
+	auth := s.getString("http-auth")
 	if auth == "" {
 		return nil
 	}
@@ -209,9 +209,9 @@ func (s *values) basicAuth() *api.HttpBasicAuth {
 	return &api.HttpBasicAuth{Username: user, Password: password}
 }
 
-// inUse returns the context in use, nil for none.
-func (s *values) inUse() *contextfile.Context {
-	if s.context.ignored != "" {
+// activeContext returns the context in use, nil for none.
+func (s *resolvedSettings) activeContext() *contextfile.Context {
+	if s.context.ignoreReason != "" {
 		return nil
 	}
 	return s.context.Context

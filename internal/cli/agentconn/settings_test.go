@@ -34,11 +34,11 @@ func parsedConn(t *testing.T, env map[string]string, args ...string) *Conn {
 func testConn(t *testing.T, env map[string]string, args ...string) *Conn {
 	t.Helper()
 	conn := parsedConn(t, env, args...)
-	context, err := chooseContext(conn.flags, conn.env.LookupEnv)
+	context, err := selectContext(conn.flags, conn.env.LookupEnv)
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn.values = readSettings(conn.flags, conn.env.LookupEnv, context)
+	conn.settings = readSettings(conn.flags, conn.env.LookupEnv, context)
 	return conn
 }
 
@@ -67,10 +67,10 @@ func TestSettingsPrecedence(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			conn := testConn(t, c.env, c.args...)
-			if got := conn.values.text(c.setting); got != c.want {
+			if got := conn.settings.getString(c.setting); got != c.want {
 				t.Errorf("value %q, want %q", got, c.want)
 			}
-			if got := conn.values.source(c.setting); got != c.source {
+			if got := conn.settings.describeSource(c.setting); got != c.source {
 				t.Errorf("source %q, want %q", got, c.source)
 			}
 		})
@@ -81,9 +81,9 @@ func TestSettingsPrecedence(t *testing.T) {
 func TestEverySettingIsRead(t *testing.T) {
 	for _, s := range Settings() {
 		t.Run(s.Name, func(t *testing.T) {
-			for prefix, allowed := range map[string]bool{"CTL_": true, "CONSUL_": !s.OwnOnly} {
+			for prefix, allowed := range map[string]bool{"CTL_": true, "CONSUL_": !s.CtlOnly} {
 				conn := testConn(t, map[string]string{prefix + s.Env: "true"})
-				if got := conn.values.text(s.Name) == "true"; got != allowed && s.Default != "true" {
+				if got := conn.settings.getString(s.Name) == "true"; got != allowed && s.Default != "true" {
 					t.Errorf("%s%s read: %v, want %v", prefix, s.Env, got, allowed)
 				}
 			}
@@ -118,13 +118,13 @@ func TestToken(t *testing.T) {
 		{"empty flag over file variable", map[string]string{"CTL_HTTP_TOKEN_FILE": file}, []string{"--token", ""}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := testConn(t, c.env, c.args...).token()
+			got, err := testConn(t, c.env, c.args...).resolveToken()
 			if err != nil || got != c.want {
 				t.Errorf("token %q, %v, want %q", got, err, c.want)
 			}
 		})
 	}
-	_, err := testConn(t, map[string]string{"CTL_HTTP_TOKEN_FILE": "/nonexistent"}).token()
+	_, err := testConn(t, map[string]string{"CTL_HTTP_TOKEN_FILE": "/nonexistent"}).resolveToken()
 	if err == nil || !strings.Contains(err.Error(), "CTL_HTTP_TOKEN_FILE") {
 		t.Errorf("a missing token file does not name its origin: %v", err)
 	}
@@ -136,7 +136,7 @@ func TestAddress(t *testing.T) {
 		env     map[string]string
 		address string
 		want    string
-		fails   string
+		wantErr string
 	}{
 		{"host and port", nil, "h:8500", "http://h:8500", ""},
 		{"http", nil, "http://h:8500", "http://h:8500", ""},
@@ -152,10 +152,10 @@ func TestAddress(t *testing.T) {
 		{"no text after the scheme", nil, "http://", "", "no host after the scheme"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			scheme, rest, err := testConn(t, c.env, "--http-addr", c.address).values.splitAddress(c.address)
-			if c.fails != "" {
-				if err == nil || !strings.Contains(err.Error(), c.fails) {
-					t.Errorf("error %v, want %q", err, c.fails)
+			scheme, rest, err := testConn(t, c.env, "--http-addr", c.address).settings.splitAddress(c.address)
+			if c.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
+					t.Errorf("error %v, want %q", err, c.wantErr)
 				}
 				return
 			}
@@ -207,7 +207,7 @@ func TestClientIgnoresTheProcessEnvironment(t *testing.T) {
 	}
 }
 
-func TestClientSendsWhatItIsTold(t *testing.T) {
+func TestClientSendsConfiguredSettings(t *testing.T) {
 	t.Parallel()
 	var user, password, query string
 	srv := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -224,7 +224,7 @@ func TestClientSendsWhatItIsTold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := client.Catalog().Nodes(conn.Query(t.Context())); err != nil {
+	if _, _, err := client.Catalog().Nodes(conn.QueryOptions(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if user != "ada" || password != "lo:ve" || query != "dc=dc2&stale=" {

@@ -9,18 +9,18 @@ import (
 
 // Endpoint is one agent of a Target.
 type Endpoint struct {
-	// Address is the address as the operator wrote it, with a scheme.
+	// Address is the address as the operator wrote it, including the scheme.
 	Address string
 	// URL is the base URL for requests; for a unix socket it is http://localhost or
 	// https://localhost.
 	URL string
-	// HTTP sends requests to this agent only, with the token and the password for HTTP
-	// authentication. If the context is read-only, it refuses requests that make changes.
+	// HTTP sends requests to this agent only, with the token and the HTTP basic auth password. If the context is
+	// read-only, it rejects writes.
 	HTTP *http.Client
 }
 
-// Target is a cluster as selected by flags, environment and context, for parts of this program that
-// need more than a few requests, such as the dashboard.
+// Target is a cluster as selected by flags, environment and context, for components that need more than a few requests,
+// such as the dashboard.
 type Target struct {
 	// Context is the name of the context in use; empty if there is none.
 	Context string
@@ -31,32 +31,31 @@ type Target struct {
 	Endpoints []Endpoint
 	// Client is the official client. It fails over among the agents.
 	Client *api.Client
-	// Datacenter is the datacenter to query; empty means the agent's own. Stale allows any server
-	// to answer.
+	// Datacenter is the datacenter to query; empty means the agent's own. Stale allows any server to respond.
 	Datacenter string
 	Stale      bool
-	// ReadOnly is the reason why changes are refused; empty if they are allowed.
+	// ReadOnly is the reason why writes are rejected; empty if they are allowed.
 	ReadOnly string
 	// Protected means that changes must be confirmed by typing the context's name.
 	Protected bool
-	// Color is the colour of the context; empty for none. See contextfile.Colors.
+	// Color is the context's color; empty for none. See contextfile.Colors.
 	Color string
-	// Environ contains variables, as NAME=value, with which other programs connect to the same
-	// agents. It includes the token.
+	// Environ contains variables, as NAME=value, with which other processes connect to the same agents. It includes the
+	// token.
 	Environ []string
 
 	conn *Conn
 }
 
-// WithToken returns the same target with another token. It is kept in memory only, and passed to other programs in their
-// environment. from is its source, for messages. The result has no Client.
+// WithToken returns a copy of the target with another token, which is kept only in memory and passed to other processes
+// in their environment. from is its source, for messages. The result has no Client.
 func (t *Target) WithToken(secret, from string) *Target {
 	c, other := *t.conn, *t
 	old := *c.http.Transport.(*roundTripper)
 	old.token = secret
 	c.http = &http.Client{Transport: &old}
 	other.conn, other.Client, other.TokenFrom = &c, nil, from
-	other.Endpoints = c.endpoints(c.agents)
+	other.Endpoints = c.newEndpoints(c.agents)
 	other.Environ = append(slices.Clone(t.Environ), ctlPrefix+"HTTP_TOKEN="+secret, consulPrefix+"HTTP_TOKEN="+secret)
 	return &other
 }
@@ -79,21 +78,21 @@ func (c *Conn) Target() (*Target, error) {
 		return nil, err
 	}
 	t := &Target{
-		AddressFrom: c.values.source("http-addr"),
+		AddressFrom: c.settings.describeSource("http-addr"),
 		TokenFrom:   c.tokenSource,
 		Client:      client,
 		conn:        c,
 		Datacenter:  c.options.Datacenter,
 		Stale:       c.options.AllowStale,
 	}
-	if context := c.values.inUse(); context != nil {
-		t.Context, t.Protected, t.Color = c.values.context.name, context.Protected, context.Color
+	if context := c.settings.activeContext(); context != nil {
+		t.Context, t.Protected, t.Color = c.settings.context.name, context.Protected, context.Color
 		if context.ReadOnly {
 			t.ReadOnly = "the context " + t.Context + " is read-only"
 		}
 	}
-	t.Endpoints = c.endpoints(c.agents)
-	t.Environ = c.values.environ(c.http.Transport.(*roundTripper).token)
+	t.Endpoints = c.newEndpoints(c.agents)
+	t.Environ = c.settings.childEnviron(c.http.Transport.(*roundTripper).token)
 	return t, nil
 }
 
@@ -101,21 +100,21 @@ func (c *Conn) Target() (*Target, error) {
 // command: its token, certificates and read-only mode. For addresses that the cluster reports, see
 // [Conn.NodeEndpoint]. Client must have been called.
 func (c *Conn) Endpoints(addresses []string) ([]Endpoint, error) {
-	a, err := c.agentsAt(addresses)
+	a, err := c.newAgentPool(addresses)
 	if err != nil {
 		return nil, err
 	}
-	return c.endpoints(a), nil
+	return c.newEndpoints(a), nil
 }
 
-func (c *Conn) endpoints(a *agents) []Endpoint {
+func (c *Conn) newEndpoints(a *agentPool) []Endpoint {
 	var list []Endpoint
 	token := c.http.Transport.(*roundTripper).token
-	for _, one := range a.list {
+	for _, agent := range a.list {
 		list = append(list, Endpoint{
-			Address: one.address, URL: one.base.String(),
+			Address: agent.address, URL: agent.base.String(),
 			HTTP: &http.Client{Transport: &roundTripper{
-				agents: &agents{list: []agent{one}}, token: token, auth: c.values.basicAuth(), refuse: c.Refusal(), kinds: c.kinds,
+				agents: &agentPool{list: []agentTransport{agent}}, token: token, auth: c.settings.basicAuth(), readOnlyErr: c.ReadOnlyError(), tracker: c.tracker,
 			}},
 		})
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // httpTransport returns a transport with the TLS settings.
-func (s *values) httpTransport() (*http.Transport, error) {
-	verify, err := s.truth("http-ssl-verify")
+func (s *resolvedSettings) httpTransport() (*http.Transport, error) {
+	verify, err := s.getBool("http-ssl-verify")
 	if err != nil {
 		return nil, err
 	}
@@ -29,19 +29,19 @@ func (s *values) httpTransport() (*http.Transport, error) {
 }
 
 // tlsConfig reads the files of the TLS settings. insecure disables the verification of the agent.
-func (s *values) tlsConfig(insecure bool) (*tls.Config, error) {
+func (s *resolvedSettings) tlsConfig(insecure bool) (*tls.Config, error) {
 	conf, err := api.SetupTLSConfig(&api.TLSConfig{
-		Address:            s.text("tls-server-name"),
-		CAFile:             s.text("ca-file"),
-		CAPath:             s.text("ca-path"),
-		CertFile:           s.text("client-cert"),
-		KeyFile:            s.text("client-key"),
+		Address:            s.getString("tls-server-name"),
+		CAFile:             s.getString("ca-file"),
+		CAPath:             s.getString("ca-path"),
+		CertFile:           s.getString("client-cert"),
+		KeyFile:            s.getString("client-key"),
 		InsecureSkipVerify: insecure,
 	})
 	if err != nil {
 		var files []string
 		for _, name := range []string{"ca-file", "ca-path", "client-cert", "client-key"} {
-			file, source := s.text(name), s.source(name)
+			file, source := s.getString(name), s.describeSource(name)
 			switch {
 			case file == "":
 			case source == "--"+name:

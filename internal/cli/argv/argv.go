@@ -1,13 +1,12 @@
-// Package argv makes cobra accept the argument syntax of Go's flag package, which Consul's command
-// line uses: long flags with one dash, and flags before the command.
+// Package argv makes cobra accept the argument syntax of Go's flag package, which Consul's command line uses: long
+// flags with one dash, and flags before the command.
 //
-// Rewrite changes the arguments before cobra parses them, using the command tree. It does not parse
-// them: it never validates a name or a value, so all error messages are cobra's. Rules, checked by
-// a fuzz test: the number of arguments never changes, the only edit is one added dash, and a second
-// rewrite changes nothing. A value is never edited.
+// Rewrite changes the arguments before cobra parses them, using the command tree. It never validates a name or a value,
+// so all error messages are cobra's. Invariants, checked by a fuzz test: the number of arguments never changes, the
+// only edit is one added dash, and a second rewrite changes nothing. A value is never edited.
 //
-// In both syntaxes a flag takes the next argument as its value even if that starts with a dash, "-"
-// alone is a positional argument (standard input) and "--" ends the flags.
+// In both syntaxes a flag takes the next argument as its value even if that starts with a dash, "-" alone is a
+// positional argument (standard input) and "--" ends the flags.
 package argv
 
 import (
@@ -19,28 +18,28 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// tailKey marks commands whose first positional argument ends the flags.
-const tailKey = "ctl.argv.tail"
+// stopFlagsKey marks commands whose first positional argument ends the flags.
+const stopFlagsKey = "ctl.argv.tail"
 
-// FreeTail ends the flags of cmd at its first positional argument, for commands whose values or
+// StopFlagsAtFirstArg ends the flags of cmd at its first positional argument, for commands whose values or
 // subcommands may look like flags (`kv put KEY -5`). It configures both cobra and Rewrite, so that
 // they cannot disagree.
-func FreeTail(cmd *cobra.Command) {
+func StopFlagsAtFirstArg(cmd *cobra.Command) {
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}
-	cmd.Annotations[tailKey] = "true"
+	cmd.Annotations[stopFlagsKey] = "true"
 	cmd.Flags().SetInterspersed(false)
 }
 
-// HasFreeTail reports whether FreeTail was called on cmd.
-func HasFreeTail(cmd *cobra.Command) bool { return cmd.Annotations[tailKey] == "true" }
+// StopsFlagsAtFirstArg reports whether StopFlagsAtFirstArg was called on cmd.
+func StopsFlagsAtFirstArg(cmd *cobra.Command) bool { return cmd.Annotations[stopFlagsKey] == "true" }
 
 // Rewrite returns args with a dash added to every long flag that has only one. It does not modify
 // args. The root's help command must exist already (cobra adds it when it executes; Prepare adds it
 // earlier).
 func Rewrite(root *cobra.Command, args []string) []string {
-	tokens := classify(root, args)
+	tokens := classifyArgs(root, args)
 	out := make([]string, len(tokens))
 	for i, t := range tokens {
 		out[i] = t.text
@@ -48,12 +47,12 @@ func Rewrite(root *cobra.Command, args []string) []string {
 	return out
 }
 
-// Arrange moves flags from before the command to after it, where cobra expects them: `--http-addr x
+// MoveFlagsAfterCommand moves flags from before the command to after it, where cobra expects them: `--http-addr x
 // kv get k` becomes `kv get --http-addr x k`. args must have been rewritten. Nothing is moved if no
 // command follows. The result is never nil, because cobra would then use the arguments of the
 // process.
-func Arrange(root *cobra.Command, args []string) []string {
-	tokens := classify(root, args)
+func MoveFlagsAfterCommand(root *cobra.Command, args []string) []string {
+	tokens := classifyArgs(root, args)
 	last := -1
 	for i, t := range tokens {
 		if t.kind == command {
@@ -75,25 +74,25 @@ func Arrange(root *cobra.Command, args []string) []string {
 // needs. The help flag takes no value, so Rewrite does not need it.
 func Prepare(root *cobra.Command) { root.InitDefaultHelpCmd() }
 
-type kind uint8
+type tokenKind uint8
 
 const (
-	command    kind = iota // the name of a command on the path
-	flagName               // a flag, with or without =value
-	flagValue              // the value of the preceding flag
-	positional             // an argument, or anything after the end of the flags
+	command    tokenKind = iota // the name of a command on the path
+	flagName                    // a flag, with or without =value
+	flagValue                   // the value of the preceding flag
+	positional                  // an argument, or anything after the end of the flags
 )
 
 type token struct {
 	text string
-	kind kind
+	kind tokenKind
 }
 
-// classify returns the kind of each argument, following args along the command tree, and its text
+// classifyArgs returns the kind of each argument, following args along the command tree, and its text
 // after rewriting.
-func classify(root *cobra.Command, args []string) []token {
+func classifyArgs(root *cobra.Command, args []string) []token {
 	tokens := make([]token, 0, len(args))
-	add := func(k kind, texts ...string) {
+	add := func(k tokenKind, texts ...string) {
 		for _, t := range texts {
 			tokens = append(tokens, token{t, k})
 		}
@@ -106,7 +105,7 @@ func classify(root *cobra.Command, args []string) []token {
 			break
 		}
 		if !strings.HasPrefix(arg, "-") && descending {
-			if sub := Child(cmd, arg); sub != nil {
+			if sub := FindSubcommand(cmd, arg); sub != nil {
 				cmd = sub
 				add(command, arg)
 				continue
@@ -114,16 +113,16 @@ func classify(root *cobra.Command, args []string) []token {
 		}
 		if !looksLikeFlag(arg) {
 			descending = false
-			if HasFreeTail(cmd) {
+			if StopsFlagsAtFirstArg(cmd) {
 				add(positional, args[i:]...)
 				break
 			}
 			add(positional, arg)
 			continue
 		}
-		text, flag := long(cmd, arg)
+		text, flag := normalizeFlag(cmd, arg)
 		add(flagName, text)
-		if takesNext(flag, arg) && i+1 < len(args) {
+		if consumesNextArg(flag, arg) && i+1 < len(args) {
 			i++
 			add(flagValue, args[i])
 		}
@@ -140,45 +139,45 @@ func looksLikeFlag(arg string) bool {
 	return arg[1] != '.' && (arg[1] < '0' || arg[1] > '9')
 }
 
-// long returns arg in the form that cobra expects, and the flag that it names, if any. A name of
+// normalizeFlag returns arg in the form that cobra expects, and the flag that it names, if any. A name of
 // two or more characters is a long name, known or not, so that the error for a mistyped name shows
 // the whole name.
-func long(cmd *cobra.Command, arg string) (string, *pflag.Flag) {
+func normalizeFlag(cmd *cobra.Command, arg string) (string, *pflag.Flag) {
 	name, _, _ := strings.Cut(strings.TrimLeft(arg[1:], "-"), "=")
 	if strings.HasPrefix(arg, "--") {
-		return arg, lookup(cmd, name)
+		return arg, lookupFlag(cmd, name)
 	}
 	if utf8.RuneCountInString(name) < 2 {
-		return arg, lookupShort(cmd, name)
+		return arg, lookupShorthand(cmd, name)
 	}
-	flag := lookup(cmd, name)
-	if flag == nil && slices.Contains(glued, name) {
-		if short := lookupShort(cmd, name[:1]); short != nil {
+	flag := lookupFlag(cmd, name)
+	if flag == nil && slices.Contains(attachedShorthands, name) {
+		if short := lookupShorthand(cmd, name[:1]); short != nil {
 			return arg, nil // shorthand with its value; no value follows
 		}
 	}
 	return "-" + arg, flag
 }
 
-// glued lists the shorthands that may be written together with their value. There is no general
+// attachedShorthands lists the shorthands that may be written together with their value. There is no general
 // rule, because `-ojson` and a mistyped `-outptu` cannot be distinguished.
-var glued = []string{"ojson", "ojsonl", "oname", "opretty", "otable", "owide", "oyaml"}
+var attachedShorthands = []string{"ojson", "ojsonl", "oname", "opretty", "otable", "owide", "oyaml"}
 
-func takesNext(flag *pflag.Flag, arg string) bool {
+func consumesNextArg(flag *pflag.Flag, arg string) bool {
 	return flag != nil && flag.NoOptDefVal == "" && !strings.Contains(arg, "=")
 }
 
-// lookup finds a long flag of cmd. For a flag that precedes its command it searches the commands
+// lookupFlag finds a long flag of cmd. For a flag that precedes its command it searches the commands
 // below. A name has the same meaning in the whole tree, so the first match is sufficient.
-func lookup(cmd *cobra.Command, name string) *pflag.Flag {
-	return search(cmd, func(c *cobra.Command) *pflag.Flag { return c.Flag(name) })
+func lookupFlag(cmd *cobra.Command, name string) *pflag.Flag {
+	return findFlagInTree(cmd, func(c *cobra.Command) *pflag.Flag { return c.Flag(name) })
 }
 
-func lookupShort(cmd *cobra.Command, name string) *pflag.Flag {
+func lookupShorthand(cmd *cobra.Command, name string) *pflag.Flag {
 	if len(name) != 1 { // pflag's shorthands are single bytes
 		return nil
 	}
-	return search(cmd, func(c *cobra.Command) *pflag.Flag {
+	return findFlagInTree(cmd, func(c *cobra.Command) *pflag.Flag {
 		if f := c.Flags().ShorthandLookup(name); f != nil {
 			return f
 		}
@@ -186,24 +185,24 @@ func lookupShort(cmd *cobra.Command, name string) *pflag.Flag {
 	})
 }
 
-func search(cmd *cobra.Command, find func(*cobra.Command) *pflag.Flag) *pflag.Flag {
+func findFlagInTree(cmd *cobra.Command, find func(*cobra.Command) *pflag.Flag) *pflag.Flag {
 	if f := find(cmd); f != nil {
 		return f
 	}
 	for _, sub := range cmd.Commands() {
-		if f := search(sub, find); f != nil {
+		if f := findFlagInTree(sub, find); f != nil {
 			return f
 		}
 	}
 	return nil
 }
 
-// Descend follows the command names at the start of args. It returns the command they lead to and
+// FindCommand follows the command names at the start of args. It returns the command they lead to and
 // the remaining arguments.
-func Descend(root *cobra.Command, args []string) (*cobra.Command, []string) {
+func FindCommand(root *cobra.Command, args []string) (*cobra.Command, []string) {
 	cmd := root
 	for i, a := range args {
-		sub := Child(cmd, a)
+		sub := FindSubcommand(cmd, a)
 		if sub == nil {
 			return cmd, args[i:]
 		}
@@ -212,8 +211,8 @@ func Descend(root *cobra.Command, args []string) (*cobra.Command, []string) {
 	return cmd, nil
 }
 
-// Child returns the command directly below cmd with that name or alias, or nil.
-func Child(cmd *cobra.Command, name string) *cobra.Command {
+// FindSubcommand returns the command directly below cmd with that name or alias, or nil.
+func FindSubcommand(cmd *cobra.Command, name string) *cobra.Command {
 	for _, sub := range cmd.Commands() {
 		if sub.Name() == name || sub.HasAlias(name) {
 			return sub

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// testTree has one command of every kind: plain, with a free tail, nested, with a one-letter flag,
-// with an alias.
+// testTree has one command of every kind: plain, with StopFlagsAtFirstArg, nested, with a one-letter flag, with an
+// alias.
 func testTree() *cobra.Command {
 	leaf := func(use string) *cobra.Command {
 		c := &cobra.Command{Use: use, RunE: func(*cobra.Command, []string) error { return nil }}
@@ -42,13 +42,13 @@ func testTree() *cobra.Command {
 	put := leaf("put")
 	put.Flags().Uint64("modify-index", 0, "")
 	put.Flags().Bool("cas", false, "")
-	FreeTail(put)
+	StopFlagsAtFirstArg(put)
 	kv.AddCommand(get, put)
 
 	lock := leaf("lock")
 	lock.Flags().IntP("limit", "n", 1, "")
 	lock.Flags().Bool("try", false, "")
-	FreeTail(lock)
+	StopFlagsAtFirstArg(lock)
 
 	forceLeave := leaf("force-leave")
 	forceLeave.Aliases = []string{"fl"}
@@ -156,23 +156,23 @@ func TestRewrite(t *testing.T) {
 		{"name that is part of a command's", "kv ge -recurse", "kv ge --recurse"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			want := words(c.want)
+			want := splitArgs(c.want)
 			if c.want == "" {
-				want = words(c.in)
+				want = splitArgs(c.in)
 			}
-			in := words(c.in)
+			in := splitArgs(c.in)
 			got := Rewrite(testTree(), in)
 			if d := cmp.Diff(got, want); d != "" {
 				t.Errorf("(- got, + want):\n%s", d)
 			}
-			if !slices.Equal(in, words(c.in)) {
+			if !slices.Equal(in, splitArgs(c.in)) {
 				t.Errorf("the arguments passed in were changed to %q", in)
 			}
 		})
 	}
 }
 
-func words(s string) []string {
+func splitArgs(s string) []string {
 	w := strings.Fields(s)
 	for i := range w {
 		if w[i] == "_" {
@@ -182,7 +182,7 @@ func words(s string) []string {
 	return append([]string{}, w...)
 }
 
-func TestArrange(t *testing.T) {
+func TestMoveFlagsAfterCommand(t *testing.T) {
 	for _, c := range []struct{ name, in, want string }{
 		{"nothing to move", "kv get --recurse k", "kv get --recurse k"},
 		{"before a command", "--http-addr x members --wan", "members --http-addr x --wan"},
@@ -197,14 +197,14 @@ func TestArrange(t *testing.T) {
 		{"no arguments", "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if d := cmp.Diff(Arrange(testTree(), words(c.in)), words(c.want)); d != "" {
+			if d := cmp.Diff(MoveFlagsAfterCommand(testTree(), splitArgs(c.in)), splitArgs(c.want)); d != "" {
 				t.Errorf("(- got, + want):\n%s", d)
 			}
 		})
 	}
 }
 
-func TestDescend(t *testing.T) {
+func TestFindCommand(t *testing.T) {
 	for _, c := range []struct{ name, in, cmd, rest string }{
 		{"nothing", "", "ctl", ""},
 		{"leaf", "kv get k", "ctl kv get", "k"},
@@ -213,7 +213,7 @@ func TestDescend(t *testing.T) {
 		{"alias", "fl n", "ctl force-leave", "n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cmd, rest := Descend(testTree(), words(c.in))
+			cmd, rest := FindCommand(testTree(), splitArgs(c.in))
 			if cmd.CommandPath() != c.cmd || strings.Join(rest, " ") != c.rest {
 				t.Errorf("got %q and %q, want %q and %q", cmd.CommandPath(), rest, c.cmd, c.rest)
 			}
@@ -221,30 +221,30 @@ func TestDescend(t *testing.T) {
 	}
 }
 
-// TestFreeTailAgrees checks that cobra and Rewrite see the end of the flags at
+// TestStopFlagsAtFirstArgMatchesCobra checks that cobra and Rewrite see the end of the flags at
 // the same place.
-func TestFreeTailAgrees(t *testing.T) {
+func TestStopFlagsAtFirstArgMatchesCobra(t *testing.T) {
 	for _, path := range []string{"kv put", "kv get", "lock", "members", "force-leave"} {
 		t.Run(path, func(t *testing.T) {
 			root := testTree()
-			cmd, _ := Descend(root, strings.Fields(path))
+			cmd, _ := FindCommand(root, strings.Fields(path))
 			rewritten := Rewrite(root, append(strings.Fields(path), "positional", "-stale"))
 			if err := cmd.ParseFlags([]string{"positional", "--stale"}); err != nil {
 				t.Fatal(err)
 			}
 			byCobra := !cmd.Flags().Changed("stale")
 			byRewrite := rewritten[len(rewritten)-1] == "-stale"
-			if byCobra != byRewrite || byCobra != HasFreeTail(cmd) {
-				t.Errorf("free tail: cobra %v, Rewrite %v, HasFreeTail %v", byCobra, byRewrite, HasFreeTail(cmd))
+			if byCobra != byRewrite || byCobra != StopsFlagsAtFirstArg(cmd) {
+				t.Errorf("free tail: cobra %v, Rewrite %v, HasFreeTail %v", byCobra, byRewrite, StopsFlagsAtFirstArg(cmd))
 			}
 		})
 	}
 }
 
-func TestComplete(t *testing.T) {
+func TestPrepareCompletion(t *testing.T) {
 	for _, c := range []struct {
-		name, in, want string
-		answer, shown  string
+		name, in, want     string
+		completions, shown string
 	}{
 		{"one dash", "kv get -rec", "kv get --rec", "--recurse\tread\n:4\n", "-recurse\tread\n:4\n"},
 		{"two dashes", "kv get --rec", "kv get --rec", "--recurse\n", "--recurse\n"},
@@ -260,11 +260,11 @@ func TestComplete(t *testing.T) {
 		{"behind two dashes", "kv get -- -r", "kv get -- -r", "--x\n", "--x\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, restore := Complete(testTree(), append([]string{cobra.ShellCompRequestCmd}, words(c.in)...))
-			if d := cmp.Diff(got, append([]string{cobra.ShellCompRequestCmd}, words(c.want)...)); d != "" {
+			got, restore := PrepareCompletion(testTree(), append([]string{cobra.ShellCompRequestCmd}, splitArgs(c.in)...))
+			if d := cmp.Diff(got, append([]string{cobra.ShellCompRequestCmd}, splitArgs(c.want)...)); d != "" {
 				t.Errorf("(- got, + want):\n%s", d)
 			}
-			if got := string(restore([]byte(c.answer))); got != c.shown {
+			if got := string(restore([]byte(c.completions))); got != c.shown {
 				t.Errorf("answers become %q, want %q", got, c.shown)
 			}
 		})
@@ -272,14 +272,13 @@ func TestComplete(t *testing.T) {
 	if !IsCompletion([]string{"__completeNoDesc", "x"}) || IsCompletion([]string{"kv"}) || IsCompletion(nil) {
 		t.Error("completion requests are not recognised")
 	}
-	if got, _ := Complete(testTree(), []string{"__complete"}); len(got) != 1 {
+	if got, _ := PrepareCompletion(testTree(), []string{"__complete"}); len(got) != 1 {
 		t.Errorf("a request without words became %q", got)
 	}
 }
 
-// FuzzRewrite checks the properties of every command line: the number of arguments is constant, an
-// argument gains at most one leading dash, and a second pass changes nothing. Arrange must keep
-// every argument.
+// FuzzRewrite checks the invariants of every command line: the number of arguments is constant, an argument gains at
+// most one leading dash, and a second pass changes nothing. MoveFlagsAfterCommand must keep every argument.
 func FuzzRewrite(f *testing.F) {
 	for _, seed := range []string{
 		"members -wan -status alive", "kv put -cas -modify-index=3 k -5", "agent -node -dc1 -config-dir x",
@@ -303,7 +302,7 @@ func FuzzRewrite(f *testing.F) {
 		if twice := Rewrite(root, once); !slices.Equal(once, twice) {
 			t.Errorf("%q: first %q, then %q", in, once, twice)
 		}
-		arranged := slices.Clone(Arrange(root, once))
+		arranged := slices.Clone(MoveFlagsAfterCommand(root, once))
 		want := slices.Clone(once)
 		slices.Sort(arranged)
 		slices.Sort(want)
@@ -313,8 +312,7 @@ func FuzzRewrite(f *testing.F) {
 	})
 }
 
-// FuzzValue checks that the value of a flag is never changed, whatever it is,
-// and that what follows it is.
+// FuzzValue checks that a flag's value is never rewritten, and that the flag after it is.
 func FuzzValue(f *testing.F) {
 	for _, v := range []string{"", "-", "--", "-dc1", "--dev", "-5", "members", "-o=json", "a=b"} {
 		f.Add(v)

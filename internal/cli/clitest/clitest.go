@@ -1,5 +1,5 @@
-// Package clitest runs commands in tests: against an agent with prepared responses and with streams
-// in memory. It is not for production code.
+// Package clitest runs commands in tests, against a fake agent with canned responses and with in-memory streams. It is
+// not for production code.
 package clitest
 
 import (
@@ -20,21 +20,21 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Answer is the agent's response to a request. A zero Status means 200.
-type Answer struct {
+// Response is the agent's response to a request. A zero Status means 200.
+type Response struct {
 	Status int
 	Header http.Header
 	Body   string
-	// Then replaces the answers to later requests.
-	Then map[string]Answer
+	// Then replaces the responses to later requests.
+	Then map[string]Response
 }
 
-// Agent is an HTTP server that responds to "METHOD /path?query" with the entry of Answers, and with
-// 404 "no answer planned" to all other requests. It records the requests. Repeated requests get the
-// same response, unless an answer changes it.
+// Agent is a fake agent: an HTTP server that responds to "METHOD /path?query" with the matching entry of Responses, and
+// to all other requests with 404 "no answer planned". It records the requests. Repeated requests get the same response
+// unless Response.Then changes it.
 type Agent struct {
-	URL     string
-	Answers map[string]Answer
+	URL       string
+	Responses map[string]Response
 
 	mu       sync.Mutex
 	requests []Request
@@ -48,9 +48,9 @@ type Request struct {
 }
 
 // NewAgent starts an agent that stops at the end of the test.
-func NewAgent(t *testing.T, answers map[string]Answer) *Agent {
+func NewAgent(t *testing.T, responses map[string]Response) *Agent {
 	t.Helper()
-	a := &Agent{Answers: maps.Clone(answers)}
+	a := &Agent{Responses: maps.Clone(responses)}
 	srv := httptest.NewServer(a)
 	t.Cleanup(srv.Close)
 	a.URL = srv.URL
@@ -63,20 +63,20 @@ func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	line := r.Method + " " + r.URL.RequestURI()
 	a.mu.Lock()
 	a.requests = append(a.requests, Request{Line: line, Header: r.Header, Body: string(body)})
-	answer, ok := a.Answers[line]
-	if answer.Then != nil {
-		maps.Copy(a.Answers, answer.Then)
+	resp, ok := a.Responses[line]
+	if resp.Then != nil {
+		maps.Copy(a.Responses, resp.Then)
 	}
 	a.mu.Unlock()
 	if !ok {
 		http.Error(w, "no answer planned: "+line, http.StatusNotFound)
 		return
 	}
-	maps.Copy(w.Header(), answer.Header)
-	if answer.Status != 0 {
-		w.WriteHeader(answer.Status)
+	maps.Copy(w.Header(), resp.Header)
+	if resp.Status != 0 {
+		w.WriteHeader(resp.Status)
 	}
-	_, _ = io.WriteString(w, answer.Body)
+	_, _ = io.WriteString(w, resp.Body)
 }
 
 // Requests returns the requests that the agent received, in order.
@@ -86,8 +86,8 @@ func (a *Agent) Requests() []Request {
 	return append([]Request(nil), a.requests...)
 }
 
-// Lines returns the request lines that the agent received, in order.
-func (a *Agent) Lines() []string {
+// RequestLines returns the request lines that the agent received, in order.
+func (a *Agent) RequestLines() []string {
 	var lines []string
 	for _, r := range a.Requests() {
 		lines = append(lines, r.Line)
@@ -105,9 +105,9 @@ type Run struct {
 	Build buildinfo.Info
 	// Terminal makes all three streams terminals.
 	Terminal bool
-	// CompletionTime and Dial are passed to the factory.
-	CompletionTime time.Duration
-	Dial           Dialer
+	// CompletionTimeout and Dial are passed to the factory.
+	CompletionTimeout time.Duration
+	Dial              Dialer
 }
 
 // Result is the output and exit code of a run.
@@ -134,7 +134,7 @@ func DoContext(ctx context.Context, build func(*cli.Factory) *cobra.Command, run
 		Streams: streams,
 		Build:   run.Build,
 
-		CompletionTime: run.CompletionTime,
+		CompletionTime: run.CompletionTimeout,
 		Dial:           run.Dial,
 		LookupEnv: func(name string) (string, bool) {
 			v, ok := env[name]
@@ -155,14 +155,14 @@ func DoContext(ctx context.Context, build func(*cli.Factory) *cobra.Command, run
 
 // Case is a row of a table test: a command line and its expected results.
 type Case struct {
-	Name    string
-	Args    string // split at spaces; '' is an empty argument
-	In      string
-	Answers map[string]Answer
-	Code    int
-	Out     string
-	Err     string   // expected start of standard error; empty means no output
-	Asked   []string // expected request lines; nil skips the check
+	Name         string
+	Args         string // split at spaces; '' is an empty argument
+	In           string
+	Responses    map[string]Response
+	Code         int
+	Out          string
+	Err          string   // expected start of standard error; empty means no output
+	WantRequests []string // expected request lines; nil skips the check
 }
 
 // Check runs every case, each against its own agent.
@@ -171,8 +171,8 @@ func Check(t *testing.T, build func(*cli.Factory) *cobra.Command, cases []Case) 
 	for _, c := range cases {
 		t.Run(c.Name, func(t *testing.T) {
 			t.Parallel()
-			agent := NewAgent(t, c.Answers)
-			got := Do(t, build, Run{Args: split(c.Args), In: c.In, Agent: agent})
+			agent := NewAgent(t, c.Responses)
+			got := Do(t, build, Run{Args: splitArgs(c.Args), In: c.In, Agent: agent})
 			if got.Code != c.Code {
 				t.Errorf("exit code %d, want %d", got.Code, c.Code)
 			}
@@ -182,8 +182,8 @@ func Check(t *testing.T, build func(*cli.Factory) *cobra.Command, cases []Case) 
 			if (c.Err == "") != (got.Err == "") || !strings.HasPrefix(got.Err, c.Err) {
 				t.Errorf("standard error\n%s, want it to begin with\n%s", got.Err, c.Err)
 			}
-			if c.Asked != nil {
-				if d := cmp.Diff(agent.Lines(), c.Asked); d != "" {
+			if c.WantRequests != nil {
+				if d := cmp.Diff(agent.RequestLines(), c.WantRequests); d != "" {
 					t.Errorf("requests (- got, + want):\n%s", d)
 				}
 			}
@@ -191,7 +191,7 @@ func Check(t *testing.T, build func(*cli.Factory) *cobra.Command, cases []Case) 
 	}
 }
 
-func split(line string) []string {
+func splitArgs(line string) []string {
 	args := strings.Fields(line)
 	for i, a := range args {
 		if a == "''" {

@@ -11,11 +11,11 @@ import (
 // Dialer opens connections, ignoring the address.
 type Dialer = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// InMemory serves h on in-memory connections until the end of the test. In a synctest bubble,
+// ServeInMemory serves h on in-memory connections until the end of the test. In a synctest bubble,
 // connections use the bubble's time.
-func InMemory(t *testing.T, h http.Handler) Dialer {
+func ServeInMemory(t *testing.T, h http.Handler) Dialer {
 	t.Helper()
-	p := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+	p := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	srv := &http.Server{Handler: h} //nolint:gosec // no stranger asks it
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(p) })
@@ -26,18 +26,18 @@ func InMemory(t *testing.T, h http.Handler) Dialer {
 	return p.dial
 }
 
-// pipes is a listener for in-memory connections.
-type pipes struct {
+// pipeListener is a listener for in-memory connections.
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (p *pipes) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	ours, theirs := net.Pipe()
+func (p *pipeListener) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	client, server := net.Pipe()
 	select {
-	case p.conns <- theirs:
-		return ours, nil
+	case p.conns <- server:
+		return client, nil
 	case <-p.closed:
 		return nil, net.ErrClosed
 	case <-ctx.Done():
@@ -46,7 +46,7 @@ func (p *pipes) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 }
 
 // Accept implements net.Listener.
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -56,10 +56,10 @@ func (p *pipes) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (p *pipes) Close() error {
+func (p *pipeListener) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: "memory", Net: "unix"} }
+func (p *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "memory", Net: "unix"} }

@@ -59,7 +59,7 @@ func TestMissingConsulCommands(t *testing.T) {
 		services deregister,services export,services exported-services,snapshot,tls ca create,tls cert create,
 		troubleshoot,validate,version,watch`, func(r rune) bool { return r == ',' || r == '\n' || r == '\t' }) {
 		words := strings.Fields(path)
-		if _, rest := argv.Descend(newTree(), words); len(rest) == 0 {
+		if _, rest := argv.FindCommand(newTree(), words); len(rest) == 0 {
 			continue
 		}
 		streams, _, errOut := iostreams.NewForTest("")
@@ -211,7 +211,7 @@ func TestConsulCommandLines(t *testing.T) {
 func checkFlagsParse(t *testing.T, args []string) {
 	t.Helper()
 	root := newTree()
-	cmd, rest := argv.Descend(root, argv.Arrange(root, argv.Rewrite(root, args)))
+	cmd, rest := argv.FindCommand(root, argv.MoveFlagsAfterCommand(root, argv.Rewrite(root, args)))
 	if cmd.HasSubCommands() && cmd.CommandPath() != "ctl keyring" { // these work without a subcommand in Consul
 		t.Fatalf("%q leads to %q only", args, cmd.CommandPath())
 	}
@@ -251,7 +251,7 @@ func TestFlagNamesMeanTheSame(t *testing.T) {
 func TestCommandsThatStopFlagsAtFirstArg(t *testing.T) {
 	var got []string
 	for _, c := range visibleCommands(newTree()) {
-		if argv.HasFreeTail(c) {
+		if argv.StopsFlagsAtFirstArg(c) {
 			got = append(got, c.CommandPath())
 		}
 	}
@@ -358,7 +358,7 @@ func TestSuggestionsForOtherToolsNames(t *testing.T) {
 // TestClusterNamesAreCompleted completes arguments that name something in the cluster.
 func TestClusterNamesAreCompleted(t *testing.T) {
 	t.Parallel()
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/catalog/services":          {Body: `{"web":[],"db":[]}`},
 		"GET /v1/catalog/nodes":             {Body: `[{"Node":"n1"},{"Node":"n2"}]`},
 		"GET /v1/kv/a/?keys=&separator=%2F": {Body: `["a/x","a/y"]`},

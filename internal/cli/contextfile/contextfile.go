@@ -1,11 +1,9 @@
-// Package contextfile stores the operator's contexts: named clusters, each with the addresses of
-// its agents, the source of its token, its TLS files, and its protection from changes. They are
-// stored in one JSON file, which only this package reads and writes.
+// Package contextfile stores the operator's contexts: named clusters, each with its agent addresses, token source, TLS
+// files and write protection. They are stored in one JSON file, which only this package reads and writes.
 //
-// It does not connect to agents and runs no command. Rules: the file is private (0600) and replaced
-// atomically, so that a crash never leaves a partial file; an unknown field is an error with its
-// line, because a mistyped "readonly" would leave a cluster unprotected; a token is stored only if
-// the operator insists.
+// It does not connect to agents or run commands. The file is private (0600) and replaced atomically, so a crash never
+// leaves a partial file. An unknown field is an error, reported with its line, because a mistyped "readonly" would
+// leave a cluster unprotected. A token is stored only on explicit request.
 package contextfile
 
 import (
@@ -25,7 +23,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/outfile"
 )
 
-// Context is one cluster as an operator reaches it.
+// Context describes how to connect to one cluster.
 type Context struct {
 	// Addresses of agents, in the form of --http-addr. If one cannot be reached, the next is tried.
 	// Never empty.
@@ -37,15 +35,14 @@ type Context struct {
 	TokenFile    string `json:"token_file,omitempty"`
 	TokenCommand string `json:"token_command,omitempty"`
 	Token        string `json:"token,omitempty"`
-	// TLS: authorities to trust, client certificate, and the name to expect. SkipVerify accepts any
-	// certificate.
+	// TLS settings: trusted CAs, client certificate and expected server name. SkipVerify accepts any certificate.
 	CAFile        string `json:"ca_file,omitempty"`
 	CAPath        string `json:"ca_path,omitempty"`
 	ClientCert    string `json:"client_cert,omitempty"`
 	ClientKey     string `json:"client_key,omitempty"`
 	TLSServerName string `json:"tls_server_name,omitempty"`
 	SkipVerify    bool   `json:"skip_verify,omitempty"`
-	// ReadOnly refuses every command that makes changes.
+	// ReadOnly rejects every command that makes changes.
 	ReadOnly bool `json:"readonly,omitempty"`
 	// Protected requires the context's name to be typed before every change.
 	Protected bool `json:"protected,omitempty"`
@@ -95,7 +92,7 @@ func Load(path string) (*File, error) {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(f); err != nil {
-		return nil, fmt.Errorf("%s:%d: %w; correct the contexts file, or move it away", path, lineOf(data, err, dec.InputOffset()), err)
+		return nil, fmt.Errorf("%s:%d: %w; correct the contexts file, or move it away", path, errorLine(data, err, dec.InputOffset()), err)
 	}
 	if f.Contexts == nil {
 		f.Contexts = map[string]*Context{}
@@ -105,7 +102,7 @@ func Load(path string) (*File, error) {
 		if c == nil {
 			return nil, fmt.Errorf("%s: context %q is null; write an object or remove it", path, name)
 		}
-		if err := errors.Join(CheckName(name), c.Check()); err != nil {
+		if err := errors.Join(ValidateName(name), c.Validate()); err != nil {
 			return nil, fmt.Errorf("%s: context %q: %w", path, name, err)
 		}
 	}
@@ -115,8 +112,8 @@ func Load(path string) (*File, error) {
 	return f, nil
 }
 
-// lineOf returns the line of data at which decoding failed.
-func lineOf(data []byte, err error, offset int64) int {
+// errorLine returns the line of data at which decoding failed.
+func errorLine(data []byte, err error, offset int64) int {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	switch {
@@ -152,7 +149,7 @@ func (f *File) Save(path string) error {
 // Names returns the names of all contexts, sorted.
 func (f *File) Names() []string { return slices.Sorted(maps.Keys(f.Contexts)) }
 
-// Get returns the context name, or an error if it does not exist.
+// Get returns the named context, or an error if it does not exist.
 func (f *File) Get(name string) (*Context, error) {
 	if c := f.Contexts[name]; c != nil {
 		return c, nil
@@ -163,7 +160,7 @@ func (f *File) Get(name string) (*Context, error) {
 	return nil, fmt.Errorf("context %q does not exist; known contexts: %s", name, strings.Join(f.Names(), ", "))
 }
 
-// Use makes name the current context and remembers the one before as the previous.
+// Use makes name the current context and records the old one as Previous.
 func (f *File) Use(name string) error {
 	if _, err := f.Get(name); err != nil {
 		return err
@@ -174,14 +171,13 @@ func (f *File) Use(name string) error {
 	return nil
 }
 
-// Remove deletes the context name. If it was the current one, there is no current context
-// afterwards.
+// Remove deletes the named context. If it was the current one, no context is current afterwards.
 func (f *File) Remove(name string) error {
 	if _, err := f.Get(name); err != nil {
 		return err
 	}
 	delete(f.Contexts, name)
-	f.renamed(name, "")
+	f.updateReferences(name, "")
 	return nil
 }
 
@@ -191,7 +187,7 @@ func (f *File) Rename(from, to string) error {
 	if err != nil {
 		return err
 	}
-	if err := CheckName(to); err != nil {
+	if err := ValidateName(to); err != nil {
 		return err
 	}
 	if f.Contexts[to] != nil {
@@ -199,11 +195,11 @@ func (f *File) Rename(from, to string) error {
 	}
 	delete(f.Contexts, from)
 	f.Contexts[to] = c
-	f.renamed(from, to)
+	f.updateReferences(from, to)
 	return nil
 }
 
-func (f *File) renamed(from, to string) {
+func (f *File) updateReferences(from, to string) {
 	if f.Current == from {
 		f.Current = to
 	}
@@ -212,19 +208,19 @@ func (f *File) renamed(from, to string) {
 	}
 }
 
-var nameForm = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
+var namePattern = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 
-// CheckName returns an error if name is not valid. "true" and "false" are not, because --yes=true
+// ValidateName returns an error if name is not valid. "true" and "false" are not, because --yes=true
 // must not name a context.
-func CheckName(name string) error {
-	if !nameForm().MatchString(name) || name == "true" || name == "false" {
+func ValidateName(name string) error {
+	if !namePattern().MatchString(name) || name == "true" || name == "false" {
 		return fmt.Errorf("%q is not a valid context name: use up to 64 letters, digits and . _ @ -, starting with a letter or digit; true and false are not allowed", name)
 	}
 	return nil
 }
 
-// Check validates the context itself, without reading files or connecting.
-func (c *Context) Check() error {
+// Validate validates the context itself, without reading files or connecting.
+func (c *Context) Validate() error {
 	var problems []error
 	if len(c.Addresses) == 0 || slices.Contains(c.Addresses, "") {
 		problems = append(problems, errors.New("addresses: at least one address is needed, and none may be empty"))
@@ -247,8 +243,8 @@ func (c *Context) Check() error {
 	return errors.Join(problems...)
 }
 
-// Settings returns the connection settings of the context, by the setting names of package cli.
-// Settings that the context does not have are omitted.
+// Settings returns the context's connection settings, keyed by the setting names of package agentconn. Unset settings
+// are omitted.
 func (c *Context) Settings() map[string]string {
 	all := map[string]string{
 		"http-addr": c.Addresses[0], "datacenter": c.Datacenter,

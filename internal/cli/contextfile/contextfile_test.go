@@ -63,7 +63,7 @@ func TestSaveAndLoad(t *testing.T) {
 	}
 }
 
-func TestLoadRefuses(t *testing.T) {
+func TestLoadRejectsInvalidFiles(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"unknown field, with its line", "{\n \"contexts\": {\n  \"a\": {\"addresses\": [\"x\"], \"read_only\": true}}}", `:3: json: unknown field "read_only"`},
 
@@ -97,7 +97,7 @@ func TestUseRenameRemove(t *testing.T) {
 	steps := []struct {
 		name              string
 		do                func() error
-		fails             string
+		wantErr           string
 		current, previous string
 	}{
 		{"use", func() error { return f.Use("a") }, "", "a", ""},
@@ -113,8 +113,8 @@ func TestUseRenameRemove(t *testing.T) {
 	}
 	for _, s := range steps {
 		err := s.do()
-		if (err == nil) != (s.fails == "") || (err != nil && !strings.Contains(err.Error(), s.fails)) {
-			t.Errorf("%s: error %v, want %q", s.name, err, s.fails)
+		if (err == nil) != (s.wantErr == "") || (err != nil && !strings.Contains(err.Error(), s.wantErr)) {
+			t.Errorf("%s: error %v, want %q", s.name, err, s.wantErr)
 		}
 		if f.Current != s.current || f.Previous != s.previous {
 			t.Errorf("%s: current %q, previous %q, want %q and %q", s.name, f.Current, f.Previous, s.current, s.previous)

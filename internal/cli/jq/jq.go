@@ -1,9 +1,8 @@
-// Package jq filters the JSON output of commands with expressions of the program jq.
+// Package jq filters the JSON output of commands with jq expressions.
 //
-// It uses gojq, which differs from jq in details: members of an object are sorted by name, and
-// integers keep all their digits. An expression can only access its input: env and $ENV are empty,
-// and it cannot read further input, modules or files. It may run endlessly, as `repeat(1)` does;
-// the context stops it.
+// It uses gojq, which differs from jq in details: object keys are sorted, and integers keep their full precision. An
+// expression can only access its input: env and $ENV are empty, and it cannot read further input, modules or files. It
+// may run forever, as `repeat(1)` does; canceling the context stops it.
 package jq
 
 import (
@@ -25,18 +24,17 @@ type Filter struct {
 	code *gojq.Code
 }
 
-// New compiles the expression text. The error contains the column of a mistake, counted in
-// characters from 1.
+// New compiles the expression text. The error includes the 1-based column, counted in characters.
 func New(text string) (*Filter, error) {
-	code, err := compile(text)
+	code, err := compileQuery(text)
 	if err == nil {
 		return &Filter{text, code}, nil
 	}
 	at := -1
 	if parse, ok := errors.AsType[*gojq.ParseError](err); ok {
 		at = parse.Offset - len(parse.Token)
-	} else if name := missing(err); name != "" {
-		at = find(text, name)
+	} else if name := undefinedName(err); name != "" {
+		at = findUndefinedName(text, name)
 	}
 	if at < 0 || at > len(text) {
 		return nil, err
@@ -44,7 +42,7 @@ func New(text string) (*Filter, error) {
 	return nil, fmt.Errorf("column %d: %w", 1+utf8.RuneCountInString(text[:at]), err)
 }
 
-func compile(text string) (*gojq.Code, error) {
+func compileQuery(text string) (*gojq.Code, error) {
 	q, err := gojq.Parse(text)
 	if err != nil {
 		return nil, err
@@ -61,8 +59,8 @@ func compile(text string) (*gojq.Code, error) {
 	return code, err
 }
 
-// missing returns the name that the compiler does not know, or "" if err has another cause.
-func missing(err error) string {
+// undefinedName returns the name that err reports as undefined, or "" if err has another cause.
+func undefinedName(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -71,16 +69,15 @@ func missing(err error) string {
 	return name
 }
 
-// find returns the position in text of the name that the compiler does not know, or -1 if it cannot
-// be determined. The compiler does not report the position, so find replaces each occurrence by
-// another name: the right one is where the compiler then reports that name.
-func find(text, name string) int {
+// findUndefinedName returns the offset in text of the undefined name, or -1 if it cannot be determined. The compiler
+// reports no position, so each occurrence is replaced in turn by another name until the compiler reports that name.
+func findUndefinedName(text, name string) int {
 	other := name + "_elsewhere"
 	for at := 0; at < len(text); at++ {
 		if !strings.HasPrefix(text[at:], name) {
 			continue
 		}
-		if _, err := compile(text[:at] + other + text[at+len(name):]); missing(err) == other {
+		if _, err := compileQuery(text[:at] + other + text[at+len(name):]); undefinedName(err) == other {
 			return at
 		}
 	}
@@ -100,11 +97,11 @@ func (e *Error) Error() string { return e.err.Error() }
 // Unwrap returns the error of gojq.
 func (e *Error) Unwrap() error { return e.err }
 
-// Write applies f to the JSON form of v and writes the results, one per line or, if indent is not
-// empty, indented. Strings are written without quotes. Results that precede a failure are written.
-// It fails with an *Error, with the error of ctx when it ends, or with the error of w.
+// Write applies f to the JSON form of v and writes the results, one per line or, if indent is not empty, indented.
+// Strings are written without quotes. Results that precede a failure are written. It returns an *Error, the error of
+// ctx if it is done, or the error of w.
 func (f *Filter) Write(ctx context.Context, w io.Writer, v any, indent string) error {
-	in, err := plain(v)
+	in, err := toJSONValue(v)
 	if err != nil {
 		return err
 	}
@@ -115,7 +112,7 @@ func (f *Filter) Write(ctx context.Context, w io.Writer, v any, indent string) e
 			return nil
 		}
 		if err, failed := out.(error); failed {
-			return ended(ctx, err)
+			return convertRunError(ctx, err)
 		}
 		if err := writeResult(w, out, indent); err != nil {
 			return err
@@ -123,8 +120,8 @@ func (f *Filter) Write(ctx context.Context, w io.Writer, v any, indent string) e
 	}
 }
 
-// ended returns the error for a filter that ended with err, or nil if the expression halted.
-func ended(ctx context.Context, err error) error {
+// convertRunError converts an error from running a filter. It returns nil if the expression halted normally.
+func convertRunError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -139,8 +136,8 @@ func ended(ctx context.Context, err error) error {
 	return &Error{err}
 }
 
-// plain converts v to plain JSON values. Numbers keep their digits.
-func plain(v any) (any, error) {
+// toJSONValue converts v to generic JSON values, preserving number precision.
+func toJSONValue(v any) (any, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return nil, fmt.Errorf("encode output: %w", err)
@@ -164,11 +161,11 @@ func writeResult(w io.Writer, v any, indent string) error {
 		return fmt.Errorf("encode output: %w", err)
 	}
 	if indent != "" {
-		var spread bytes.Buffer
-		if err := json.Indent(&spread, b, "", indent); err != nil {
+		var indented bytes.Buffer
+		if err := json.Indent(&indented, b, "", indent); err != nil {
 			return fmt.Errorf("encode output: %w", err)
 		}
-		b = spread.Bytes()
+		b = indented.Bytes()
 	}
 	_, err = w.Write(append(b, '\n'))
 	return err

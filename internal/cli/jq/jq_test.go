@@ -55,7 +55,7 @@ func TestWrite(t *testing.T) {
 	}
 }
 
-func TestNewSaysWhatIsWrongAndWhere(t *testing.T) {
+func TestNewReportsErrorAndColumn(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"it ends too early", ".a | ", "column 6: unexpected EOF"},
 		{"a sign that does not belong there", ".[] | select(.a == )", `column 20: unexpected token ")"`},
@@ -85,7 +85,7 @@ func TestNewSaysWhatIsWrongAndWhere(t *testing.T) {
 	}
 }
 
-func TestWriteSaysWhatDoesNotFit(t *testing.T) {
+func TestWriteReportsRuntimeErrors(t *testing.T) {
 	for _, c := range []struct{ name, text, out, want string }{
 		{"a field of text", ".[].name.first", "", `expected an object but got: string ("n1")`},
 		{"members of a number", "1, (.[1].Check | .[])", "1\n", "cannot iterate over: number (1.5)"},
@@ -100,8 +100,8 @@ func TestWriteSaysWhatDoesNotFit(t *testing.T) {
 			}
 			var b strings.Builder
 			err = f.Write(t.Context(), &b, nodes, "")
-			var misfit *Error
-			if !errors.As(err, &misfit) || err.Error() != c.want || misfit.Unwrap() == nil {
+			var runErr *Error
+			if !errors.As(err, &runErr) || err.Error() != c.want || runErr.Unwrap() == nil {
 				t.Errorf("got %v, want %s", err, c.want)
 			}
 			if b.String() != c.out {
@@ -111,26 +111,26 @@ func TestWriteSaysWhatDoesNotFit(t *testing.T) {
 	}
 }
 
-// cancelling ends a context once something is written.
-type cancelling struct {
+// cancelingWriter cancels a context on the first write.
+type cancelingWriter struct {
 	cancel context.CancelFunc
 	n      int
 }
 
-func (c *cancelling) Write(p []byte) (int, error) {
+func (c *cancelingWriter) Write(p []byte) (int, error) {
 	c.cancel()
 	c.n++
 	return len(p), nil
 }
 
-func TestTheContextEndsAFilterThatDoesNot(t *testing.T) {
+func TestContextCancelsEndlessFilter(t *testing.T) {
 	for _, text := range []string{`repeat(1)`, `1, ([range(infinite)] | length)`, `1, (def f: f; f)`} {
 		f, err := New(text)
 		if err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		w := &cancelling{cancel: cancel}
+		w := &cancelingWriter{cancel: cancel}
 		if err := f.Write(ctx, w, nil, ""); !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: %v", text, err)
 		}
@@ -140,27 +140,26 @@ func TestTheContextEndsAFilterThatDoesNot(t *testing.T) {
 	}
 }
 
-type broken struct{ err error }
+type failingWriter struct{ err error }
 
-func (b broken) Write([]byte) (int, error) { return 0, b.err }
+func (b failingWriter) Write([]byte) (int, error) { return 0, b.err }
 
-func TestWriteFailsAsItsWriterDoes(t *testing.T) {
+func TestWriteReturnsWriterError(t *testing.T) {
 	f, err := New("repeat(1)")
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := errors.New("the pipe is closed")
-	var misfit *Error
-	if err := f.Write(t.Context(), broken{want}, nil, ""); !errors.Is(err, want) || errors.As(err, &misfit) {
+	var runErr *Error
+	if err := f.Write(t.Context(), failingWriter{want}, nil, ""); !errors.Is(err, want) || errors.As(err, &runErr) {
 		t.Errorf("got %v", err)
 	}
-	if err := f.Write(t.Context(), broken{want}, func() {}, ""); err == nil || errors.Is(err, want) {
+	if err := f.Write(t.Context(), failingWriter{want}, func() {}, ""); err == nil || errors.Is(err, want) {
 		t.Errorf("what has no JSON: %v", err)
 	}
 }
 
-// FuzzNew demands of every text that it is understood, or refused at a column it
-// has.
+// FuzzNew checks that every expression either compiles or is rejected at a column within it.
 func FuzzNew(f *testing.F) {
 	for _, text := range []string{".", ".[", "foo", "$x|$x", `"\(foo)"`, "def f: f; .", "@json", `"é"|}`, "[limit(3;repeat(1))]", "break $x"} {
 		f.Add(text)

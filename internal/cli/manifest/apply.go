@@ -14,9 +14,9 @@ import (
 // Read returns the objects in the cluster of a that the documents describe. Missing ones are left out.
 func Read(ctx context.Context, a Agent, documents []Document) ([]Document, error) {
 	var all []Document
-	asked := make(map[id]bool, len(documents))
+	requested := make(map[objectID]bool, len(documents))
 	for _, d := range documents {
-		asked[idOf(d)] = true
+		requested[documentID(d)] = true
 	}
 	for _, k := range Kinds() {
 		var names []string
@@ -34,53 +34,54 @@ func Read(ctx context.Context, a Agent, documents []Document) ([]Document, error
 		}
 		all = append(all, found...)
 	}
-	// Plan deletes what is not wanted. An object that was not asked for must not get there.
-	return slices.DeleteFunc(all, func(d Document) bool { return !asked[idOf(d)] }), nil
+	// Plan deletes unwanted objects, so it must never see one that was not requested.
+	return slices.DeleteFunc(all, func(d Document) bool { return !requested[documentID(d)] }), nil
 }
 
-// Apply makes changes in the cluster of a and calls report after each one, one call at a time, in their order. A change
-// that the agent refuses, for example because it refers to an object that a later change creates, is tried again after the
-// others. A change fails with failure.Conflict if another client has changed the object since it was read.
+// Apply applies changes to a's cluster and calls report after each one, serially and in order. A change that the agent
+// rejects, for example because it refers to an object that a later change creates, is retried after the others. A
+// change fails with failure.Conflict if another client has modified the object since it was read.
 //
-// Apply makes all changes that are possible. It returns an error only if it had to stop: when ctx is done, or when the
-// agent does not respond. The remaining changes are not reported then.
+// Apply makes every change it can. It returns an error only if it had to stop because ctx is done or the agent does not
+// respond. The remaining changes are then not reported.
 func Apply(ctx context.Context, a Agent, changes []Change, report func(Change, error)) error {
 	for {
-		var refused []Change
+		var rejected []Change
 		var reasons []error
 		for rest := changes; len(rest) > 0; {
-			n := batch(rest)
+			n := nextBatchSize(rest)
 			errs := make([]error, n)
 			var wg sync.WaitGroup
 			for i, c := range rest[:n] {
-				wg.Go(func() { errs[i] = apply(ctx, a, c) })
+				wg.Go(func() { errs[i] = applyChange(ctx, a, c) })
 			}
 			wg.Wait()
 			for i, err := range errs {
-				_, broken := errors.AsType[*url.Error](err)
+				_, isNetworkError := errors.AsType[*url.Error](err)
 				switch {
-				case err != nil && (broken || ctx.Err() != nil):
+				case err != nil && (isNetworkError || ctx.Err() != nil):
 					return err
 				case err == nil || failure.Is(err, failure.Conflict):
 					report(rest[i], err)
 				default:
-					refused, reasons = append(refused, rest[i]), append(reasons, err)
+					rejected, reasons = append(rejected, rest[i]), append(reasons, err)
 				}
 			}
 			rest = rest[n:]
 		}
-		if len(refused) == len(changes) { // another attempt would be the same
-			for i, c := range refused {
+		if len(rejected) == len(changes) { // no progress; retrying would not help
+			for i, c := range rejected {
 				report(c, reasons[i])
 			}
 			return nil
 		}
-		changes = refused
+		changes = rejected
 	}
 }
 
-// batch returns how many of the first changes can be made at the same time: those of one kind that all write or all delete.
-func batch(changes []Change) int {
+// nextBatchSize returns how many leading changes can be applied concurrently: those of one kind that are all writes or
+// all deletes.
+func nextBatchSize(changes []Change) int {
 	first := changes[0]
 	n := slices.IndexFunc(changes, func(c Change) bool {
 		return c.Document().Kind != first.Document().Kind || (c.Want == nil) != (first.Want == nil)
@@ -88,18 +89,18 @@ func batch(changes []Change) int {
 	if n < 0 {
 		n = len(changes)
 	}
-	return min(n, parallel)
+	return min(n, maxConcurrency)
 }
 
-// attempts is how often a change is repeated that was refused although the object is as it was read: other objects have
-// changed what agents compute about it, such as the status of a route.
-const attempts = 5
+// maxAttempts limits the attempts at a change that is rejected although the spec is unchanged, because other objects
+// have changed a computed field such as a route's status.
+const maxAttempts = 5
 
-// apply makes one change. It succeeds if another client has made the same change.
-func apply(ctx context.Context, a Agent, c Change) (err error) {
+// applyChange applies one change. It also succeeds if another client has made the same change.
+func applyChange(ctx context.Context, a Agent, c Change) (err error) {
 	d := c.Document()
-	k := Find(d.Kind)
-	for range attempts {
+	k := FindKind(d.Kind)
+	for range maxAttempts {
 		if c.Want == nil {
 			err = k.Delete(ctx, a, *c.Have)
 		} else {
@@ -108,16 +109,16 @@ func apply(ctx context.Context, a Agent, c Change) (err error) {
 		if !failure.Is(err, failure.Conflict) {
 			return err
 		}
-		now, unread := k.Read(ctx, a, []string{d.Name})
+		current, readErr := k.Read(ctx, a, []string{d.Name})
 		switch {
-		case unread != nil:
+		case readErr != nil:
 			return err
-		case c.Want == nil && len(now) == 0, c.Want != nil && len(now) == 1 && bytes.Equal(now[0].Spec, d.Spec):
+		case c.Want == nil && len(current) == 0, c.Want != nil && len(current) == 1 && bytes.Equal(current[0].Spec, d.Spec):
 			return nil
-		case c.Have == nil || len(now) == 0 || !bytes.Equal(now[0].Spec, c.Have.Spec):
+		case c.Have == nil || len(current) == 0 || !bytes.Equal(current[0].Spec, c.Have.Spec):
 			return err
 		}
-		c.Have = &now[0]
+		c.Have = &current[0]
 	}
 	return err
 }

@@ -17,20 +17,20 @@ type AuthMethod struct {
 	Type        string
 	DisplayName string
 	Description string
-	// MaxTokenTTL is the time after which tokens of logins expire; none means that they do not.
+	// MaxTokenTTL is the lifetime of login tokens; if unset, they do not expire.
 	MaxTokenTTL Duration
 	// TokenLocality is local, the default, or global.
 	TokenLocality string
 	// Config contains the settings of the type. They may include secrets.
 	Config map[string]any
-	// BindingRules give rights to the tokens of logins.
+	// BindingRules grant permissions to login tokens.
 	BindingRules []BindingRule
 }
 
-// BindingRule gives rights to the tokens of the logins that it selects.
+// BindingRule grants permissions to the tokens of the logins that it selects.
 type BindingRule struct {
 	Description string
-	// Selector is an expression over the attributes of a login; none selects all logins.
+	// Selector is an expression over the attributes of a login; empty selects all logins.
 	Selector string
 	// BindType is service, node, role, policy or templated-policy.
 	BindType string
@@ -40,8 +40,8 @@ type BindingRule struct {
 	BindVars *TemplateVariables
 }
 
-// authMethods is the Kind of auth methods.
-type authMethods struct{}
+// authMethodKind is the Kind of auth methods.
+type authMethodKind struct{}
 
 const (
 	pathMethod = "/v1/acl/auth-method"
@@ -62,38 +62,38 @@ type ruleJSON struct {
 	BindingRule
 }
 
-func (authMethods) Kind() string { return KindAuthMethod }
-func (authMethods) Spec() any    { return AuthMethod{} }
+func (authMethodKind) Kind() string { return KindAuthMethod }
+func (authMethodKind) Spec() any    { return AuthMethod{} }
 
-func (authMethods) Check(name string, spec json.RawMessage) (json.RawMessage, error) {
+func (authMethodKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage, error) {
 	m, err := parseMethod(spec)
 	if err == nil && !names.ValidAuthMethod(name) {
-		err = errName
+		err = errInvalidName
 	}
 	if err == nil && m.Type == "" {
 		err = errors.New("Type is missing: jwt, kubernetes or aws-iam") //nolint:staticcheck // the name of a field
 	}
-	return encode(m), err
+	return encodeCanonical(m), err
 }
 
-// parseMethod decodes a spec. Its numbers keep their digits.
+// parseMethod decodes a spec, preserving number precision.
 func parseMethod(spec json.RawMessage) (AuthMethod, error) {
 	var m AuthMethod
-	if err := strict(spec, &m); err != nil {
+	if err := decodeStrict(spec, &m); err != nil {
 		return m, err
 	}
 	sortByJSON(m.BindingRules)
 	return m, nil
 }
 
-// read returns an auth method with its binding rules, or nil.
-func (authMethods) read(ctx context.Context, a Agent, name string) (*Document, []ruleJSON, error) {
+// readWithRules returns an auth method with its binding rules, or nil.
+func (authMethodKind) readWithRules(ctx context.Context, a Agent, name string) (*Document, []ruleJSON, error) {
 	var found methodJSON
-	if ok, err := get(ctx, a, pathMethod+"/"+name, &found); !ok {
+	if ok, err := getJSON(ctx, a, pathMethod+"/"+name, &found); !ok {
 		return nil, nil, err
 	}
 	var rules []ruleJSON
-	if err := call(ctx, a, http.MethodGet, "/v1/acl/binding-rules", url.Values{"authmethod": {found.Name}}, nil, &rules); err != nil {
+	if err := sendJSON(ctx, a, http.MethodGet, "/v1/acl/binding-rules", url.Values{"authmethod": {found.Name}}, nil, &rules); err != nil {
 		return nil, nil, err
 	}
 	m := AuthMethod{
@@ -108,13 +108,13 @@ func (authMethods) read(ctx context.Context, a Agent, name string) (*Document, [
 		m.BindingRules = append(m.BindingRules, r.BindingRule)
 	}
 	sortByJSON(m.BindingRules)
-	return &Document{Kind: KindAuthMethod, Name: found.Name, Spec: encode(m), Index: found.ModifyIndex}, rules, nil
+	return &Document{Kind: KindAuthMethod, Name: found.Name, Spec: encodeCanonical(m), Index: found.ModifyIndex}, rules, nil
 }
 
-func (k authMethods) List(ctx context.Context, a Agent) ([]Document, []Omitted, error) {
+func (k authMethodKind) List(ctx context.Context, a Agent) ([]Document, []Omitted, error) {
 	var list []struct{ Name string } // without settings
-	err := call(ctx, a, http.MethodGet, pathMethod+"s", nil, nil, &list)
-	if disabled(err) {
+	err := sendJSON(ctx, a, http.MethodGet, pathMethod+"s", nil, nil, &list)
+	if isACLDisabled(err) {
 		return nil, nil, nil
 	}
 	if err != nil {
@@ -125,34 +125,34 @@ func (k authMethods) List(ctx context.Context, a Agent) ([]Document, []Omitted, 
 		names = append(names, m.Name)
 	}
 	found, err := k.Read(ctx, a, names)
-	slices.SortFunc(found, byName)
+	slices.SortFunc(found, compareByName)
 	return found, nil, err
 }
 
-func (k authMethods) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
-	return each(ctx, names, func(ctx context.Context, name string) (*Document, error) {
-		d, _, err := k.read(ctx, a, name)
+func (k authMethodKind) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
+	return mapConcurrently(ctx, names, func(ctx context.Context, name string) (*Document, error) {
+		d, _, err := k.readWithRules(ctx, a, name)
 		return d, err
 	})
 }
 
-// current returns the binding rules of the auth method that have describes. It fails with failure.Conflict if the method
-// or its rules have changed since.
-func (k authMethods) current(ctx context.Context, a Agent, d Document, have *Document) ([]ruleJSON, error) {
-	found, rules, err := k.read(ctx, a, d.Name)
+// rulesIfUnchanged returns the binding rules of the auth method that have describes. It fails with failure.Conflict if
+// the method or its rules have changed since.
+func (k authMethodKind) rulesIfUnchanged(ctx context.Context, a Agent, d Document, have *Document) ([]ruleJSON, error) {
+	found, rules, err := k.readWithRules(ctx, a, d.Name)
 	switch {
 	case err != nil:
 		return nil, err
 	case (found == nil) != (have == nil), found != nil && string(found.Spec) != string(have.Spec):
-		return nil, conflict(d)
+		return nil, conflictError(d)
 	}
 	return rules, nil
 }
 
-// Write writes the method first, because its rules refer to it. If a rule is refused, the others are as they were, and the
-// next write continues.
-func (k authMethods) Write(ctx context.Context, a Agent, want Document, have *Document) error {
-	old, err := k.current(ctx, a, want, have)
+// Write writes the method first, because its rules refer to it. If a rule is rejected, the others are unchanged, and
+// the next write resumes.
+func (k authMethodKind) Write(ctx context.Context, a Agent, want Document, have *Document) error {
+	old, err := k.rulesIfUnchanged(ctx, a, want, have)
 	if err != nil {
 		return err
 	}
@@ -160,46 +160,46 @@ func (k authMethods) Write(ctx context.Context, a Agent, want Document, have *Do
 	if err != nil {
 		return err
 	}
-	body, err := fields(want.Spec)
+	body, err := decodeObject(want.Spec)
 	if err != nil {
 		return err
 	}
 	body["Name"] = want.Name
 	delete(body, "BindingRules")
 	if have == nil {
-		err = call(ctx, a, http.MethodPut, pathMethod, nil, body, nil)
+		err = sendJSON(ctx, a, http.MethodPut, pathMethod, nil, body, nil)
 	} else {
-		err = changed(call(ctx, a, http.MethodPut, pathMethod+"/"+want.Name, ifIndex(have), body, nil), want)
+		err = convertCASError(sendJSON(ctx, a, http.MethodPut, pathMethod+"/"+want.Name, casQuery(have), body, nil), want)
 	}
 	if err != nil {
 		return err
 	}
 	for _, r := range m.BindingRules {
-		if i := slices.IndexFunc(old, func(o ruleJSON) bool { return same(o.BindingRule, r) }); i >= 0 {
+		if i := slices.IndexFunc(old, func(o ruleJSON) bool { return equalSpecs(o.BindingRule, r) }); i >= 0 {
 			old = slices.Delete(old, i, i+1)
 			continue
 		}
-		rule, err := fields(encode(r)) // without empty members, which earlier versions of agents do not know
+		rule, err := decodeObject(encodeCanonical(r)) // omits empty fields, which older agents do not know
 		if err != nil {
 			return err
 		}
 		rule["AuthMethod"] = want.Name
-		if err := call(ctx, a, http.MethodPut, pathRule, nil, rule, nil); err != nil {
+		if err := sendJSON(ctx, a, http.MethodPut, pathRule, nil, rule, nil); err != nil {
 			return err
 		}
 	}
 	for _, r := range old {
-		if err := call(ctx, a, http.MethodDelete, pathRule+"/"+r.ID, nil, nil, nil); err != nil {
+		if err := sendJSON(ctx, a, http.MethodDelete, pathRule+"/"+r.ID, nil, nil, nil); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Delete deletes an auth method. The cluster deletes its binding rules, and the tokens of its logins.
-func (k authMethods) Delete(ctx context.Context, a Agent, have Document) error {
-	if _, err := k.current(ctx, a, have, &have); err != nil {
+// Delete deletes an auth method. The cluster deletes its binding rules and login tokens.
+func (k authMethodKind) Delete(ctx context.Context, a Agent, have Document) error {
+	if _, err := k.rulesIfUnchanged(ctx, a, have, &have); err != nil {
 		return err
 	}
-	return changed(call(ctx, a, http.MethodDelete, pathMethod+"/"+have.Name, ifIndex(&have), nil, nil), have)
+	return convertCASError(sendJSON(ctx, a, http.MethodDelete, pathMethod+"/"+have.Name, casQuery(&have), nil, nil), have)
 }

@@ -17,36 +17,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
-// follow returns the value to which a reference refers, or the value itself.
-func follow(n *yaml.Node) *yaml.Node {
+// resolveAlias returns the node that a YAML alias refers to, or n itself.
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	for n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
 	return n
 }
 
-// count counts a reference at n. It reports false if the file has too many, or one that contains itself.
-func (r *reader) count(n *yaml.Node) bool {
-	if r.followed++; r.followed == maxFollowed {
-		r.fail(n, "the references of the file stand for more than %d values", maxFollowed)
+// countAlias counts an alias at n. It returns false if the file has too many, or a cyclic one.
+func (r *documentReader) countAlias(n *yaml.Node) bool {
+	if r.aliasCount++; r.aliasCount == maxAliases {
+		r.addProblem(n, "the references of the file stand for more than %d values", maxAliases)
 	}
-	return r.followed < maxFollowed
+	return r.aliasCount < maxAliases
 }
 
-// spec converts the spec of a document to the JSON that Kind.Check takes, and reports fields that its type does not have.
-func (r *reader) spec(n *yaml.Node, of any) any {
-	t, fields := SpecFields(of)
-	return r.object(n, "", t, fields)
+// convertSpec converts a document's spec to the JSON that Kind.Canonicalize takes, and reports unknown fields.
+func (r *documentReader) convertSpec(n *yaml.Node, prototype any) any {
+	t, fields := SpecFields(prototype)
+	return r.convertStruct(n, "", t, fields)
 }
 
-// value converts a value of a file to one of type t. path leads to it. Scalars for texts keep their spelling: a version 1.10
-// need not be in quotes.
-func (r *reader) value(n *yaml.Node, path string, t reflect.Type) any {
+// convertValue converts the YAML node at path to a value of type t. Scalars converted to strings keep their spelling,
+// so a version such as 1.10 needs no quotes.
+func (r *documentReader) convertValue(n *yaml.Node, path string, t reflect.Type) any {
 	if n.Kind == yaml.AliasNode {
-		r.count(n)
-		n = follow(n)
+		r.countAlias(n)
+		n = resolveAlias(n)
 	}
-	if r.followed >= maxFollowed || n.ShortTag() == "!!null" {
+	if r.aliasCount >= maxAliases || n.ShortTag() == "!!null" {
 		return nil
 	}
 	for t.Kind() == reflect.Pointer {
@@ -55,36 +55,38 @@ func (r *reader) value(n *yaml.Node, path string, t reflect.Type) any {
 	switch t {
 	case reflect.TypeFor[Duration](), reflect.TypeFor[entry.Duration](), reflect.TypeFor[entry.Nanoseconds]():
 		if _, err := time.ParseDuration(n.Value); n.Kind != yaml.ScalarNode || err != nil {
-			r.fail(n, "%s must be a duration such as 5s", path)
+			r.addProblem(n, "%s must be a duration such as 5s", path)
 		}
 		return n.Value
 	case reflect.TypeFor[time.Time]():
-		return r.scalar(n, path, reflect.TypeFor[string]())
+		return r.convertScalar(n, path, reflect.TypeFor[string]())
 	case reflect.TypeFor[[]byte]():
 		if _, err := base64.StdEncoding.DecodeString(n.Value); n.Kind != yaml.ScalarNode || err != nil {
-			r.fail(n, "%s must be in base64", path)
+			r.addProblem(n, "%s must be in base64", path)
 		}
 		return n.Value
 	}
 	switch t.Kind() {
 	case reflect.Interface:
-		return r.free(n, path)
+		return r.convertUntyped(n, path)
 	case reflect.Struct:
-		return r.object(n, path, t, FieldsOf(t))
+		return r.convertStruct(n, path, t, FieldsOf(t))
 	case reflect.Map:
-		return r.mapping(n, path, t.Elem())
+		return r.convertMap(n, path, t.Elem())
 	case reflect.Slice:
-		return r.list(n, path, t.Elem())
+		return r.convertList(n, path, t.Elem())
 	default:
-		return r.scalar(n, path, t)
+		return r.convertScalar(n, path, t)
 	}
 }
 
-// object converts an object with known fields.
-func (r *reader) object(n *yaml.Node, path string, t reflect.Type, fields []Field) any {
+// convertStruct converts an object with known fields.
+func (r *documentReader) convertStruct(n *yaml.Node, path string, t reflect.Type, fields []Field) any {
 	object := map[string]any{}
-	r.members(n, objectName(path), func(key, value *yaml.Node) {
-		i := slices.IndexFunc(fields, func(f Field) bool { return fold(key.Value) == fold(f.Name) || fold(key.Value) == f.Alias })
+	r.forEachMember(n, objectName(path), func(key, value *yaml.Node) {
+		i := slices.IndexFunc(fields, func(f Field) bool {
+			return normalizeFieldName(key.Value) == normalizeFieldName(f.Name) || normalizeFieldName(key.Value) == f.Alias
+		})
 		switch {
 		case i < 0:
 			names := make([]string, len(fields))
@@ -95,14 +97,14 @@ func (r *reader) object(n *yaml.Node, path string, t reflect.Type, fields []Fiel
 			if hint == "" {
 				hint = "; the fields are " + strings.Join(names, ", ")
 			}
-			r.fail(key, "%s has no field %s%s", objectName(path), key.Value, hint)
+			r.addProblem(key, "%s has no field %s%s", objectName(path), key.Value, hint)
 		case fields[i].Computed:
 		default:
 			name := fields[i].Name
-			if _, twice := object[name]; twice {
-				r.fail(key, "%s is given twice", join(path, name))
+			if _, duplicate := object[name]; duplicate {
+				r.addProblem(key, "%s is given twice", joinPath(path, name))
 			}
-			if v := r.value(value, join(path, name), t.FieldByIndex(fields[i].Index).Type); v != nil {
+			if v := r.convertValue(value, joinPath(path, name), t.FieldByIndex(fields[i].Index).Type); v != nil {
 				object[name] = v
 			}
 		}
@@ -110,125 +112,126 @@ func (r *reader) object(n *yaml.Node, path string, t reflect.Type, fields []Fiel
 	return object
 }
 
-// members calls use for each member of an object. Members of the key << are those of other objects, whose values are used
-// where the object has none.
-func (r *reader) members(n *yaml.Node, path string, use func(key, value *yaml.Node)) {
-	if n = follow(n); n.Kind != yaml.MappingNode {
-		r.fail(n, "%s must be an object", path)
+// forEachMember calls fn for each member of an object, including those merged with the key <<. The object's own members
+// take precedence.
+func (r *documentReader) forEachMember(n *yaml.Node, path string, fn func(key, value *yaml.Node)) {
+	if n = resolveAlias(n); n.Kind != yaml.MappingNode {
+		r.addProblem(n, "%s must be an object", path)
 		return
 	}
 	own := map[string]bool{}
 	for i := 0; i < len(n.Content); i += 2 {
-		if key := follow(n.Content[i]); key.ShortTag() != "!!merge" {
+		if key := resolveAlias(n.Content[i]); key.ShortTag() != "!!merge" {
 			own[key.Value] = true
-			use(key, n.Content[i+1])
+			fn(key, n.Content[i+1])
 		}
 	}
 	for i := 0; i < len(n.Content); i += 2 {
-		if follow(n.Content[i]).ShortTag() != "!!merge" {
+		if resolveAlias(n.Content[i]).ShortTag() != "!!merge" {
 			continue
 		}
-		merged := []*yaml.Node{follow(n.Content[i+1])}
+		merged := []*yaml.Node{resolveAlias(n.Content[i+1])}
 		if merged[0].Kind == yaml.SequenceNode {
 			merged = merged[0].Content
 		}
 		for _, m := range merged {
-			if !r.count(m) {
+			if !r.countAlias(m) {
 				return
 			}
-			r.members(m, path, func(key, value *yaml.Node) {
+			r.forEachMember(m, path, func(key, value *yaml.Node) {
 				if !own[key.Value] {
 					own[key.Value] = true
-					use(key, value)
+					fn(key, value)
 				}
 			})
 		}
 	}
 }
 
-func (r *reader) mapping(n *yaml.Node, path string, element reflect.Type) any {
+func (r *documentReader) convertMap(n *yaml.Node, path string, element reflect.Type) any {
 	object := map[string]any{}
-	r.members(n, path, func(key, value *yaml.Node) {
-		if _, twice := object[key.Value]; twice {
-			r.fail(key, "%s is given twice", join(path, key.Value))
+	r.forEachMember(n, path, func(key, value *yaml.Node) {
+		if _, duplicate := object[key.Value]; duplicate {
+			r.addProblem(key, "%s is given twice", joinPath(path, key.Value))
 		}
-		object[key.Value] = r.value(value, join(path, key.Value), element)
+		object[key.Value] = r.convertValue(value, joinPath(path, key.Value), element)
 	})
 	return object
 }
 
-func (r *reader) list(n *yaml.Node, path string, element reflect.Type) any {
+func (r *documentReader) convertList(n *yaml.Node, path string, element reflect.Type) any {
 	if n.Kind != yaml.SequenceNode {
-		r.fail(n, "%s must be a list", path)
+		r.addProblem(n, "%s must be a list", path)
 		return nil
 	}
 	list := make([]any, len(n.Content))
 	for i, e := range n.Content {
-		list[i] = r.value(e, path+"["+strconv.Itoa(i)+"]", element)
+		list[i] = r.convertValue(e, path+"["+strconv.Itoa(i)+"]", element)
 	}
 	return list
 }
 
-// free converts a value whose type the file determines.
-func (r *reader) free(n *yaml.Node, path string) any {
+// convertUntyped converts a value whose type is determined by the file.
+func (r *documentReader) convertUntyped(n *yaml.Node, path string) any {
 	switch n.Kind {
 	case yaml.MappingNode:
-		return r.mapping(n, path, reflect.TypeFor[any]())
+		return r.convertMap(n, path, reflect.TypeFor[any]())
 	case yaml.SequenceNode:
-		return r.list(n, path, reflect.TypeFor[any]())
+		return r.convertList(n, path, reflect.TypeFor[any]())
 	}
 	switch n.ShortTag() {
 	case "!!bool":
-		return r.scalar(n, path, reflect.TypeFor[bool]())
+		return r.convertScalar(n, path, reflect.TypeFor[bool]())
 	case "!!int", "!!float":
-		return r.scalar(n, path, reflect.TypeFor[float64]())
+		return r.convertScalar(n, path, reflect.TypeFor[float64]())
 	default:
-		return r.scalar(n, path, reflect.TypeFor[string]())
+		return r.convertScalar(n, path, reflect.TypeFor[string]())
 	}
 }
 
-// scalar converts a text, number or bool.
-func (r *reader) scalar(n *yaml.Node, path string, t reflect.Type) any {
+// convertScalar converts a string, number or bool.
+func (r *documentReader) convertScalar(n *yaml.Node, path string, t reflect.Type) any {
 	tag := n.ShortTag()
 	switch {
 	case n.Kind != yaml.ScalarNode:
-		r.fail(n, "%s must be a single value, not a list or an object", path)
+		r.addProblem(n, "%s must be a single value, not a list or an object", path)
 	case t.Kind() == reflect.String && tag == "!!binary":
 		text, err := base64.StdEncoding.DecodeString(n.Value)
 		if err == nil && utf8.Valid(text) {
 			return string(text)
 		}
-		r.fail(n, "%s must be text; the value of a key that is not text belongs in Base64, without !!binary", path)
+		r.addProblem(n, "%s must be text; the value of a key that is not text belongs in Base64, without !!binary", path)
 	case t.Kind() == reflect.String:
 		return n.Value
 	case t.Kind() == reflect.Bool:
 		if b, err := strconv.ParseBool(strings.ToLower(n.Value)); err == nil && tag == "!!bool" {
 			return b
 		}
-		r.fail(n, "%s must be true or false", path)
+		r.addProblem(n, "%s must be true or false", path)
 	default:
-		number, ok := numberOf(n.Value)
+		number, ok := parseYAMLNumber(n.Value)
 		if !ok || tag != "!!int" && tag != "!!float" {
-			r.fail(n, "%s must be a number", path)
+			r.addProblem(n, "%s must be a number", path)
 			return nil
 		}
 		if t.Kind() == reflect.Float64 || t.Kind() == reflect.Float32 {
 			return number
 		}
-		if whole, ok := integer(number, t); ok {
+		if whole, ok := toInteger(number, t); ok {
 			return whole
 		}
-		least := ""
+		minHint := ""
 		if reflect.Zero(t).CanUint() {
-			least = ", 0 or more"
+			minHint = ", 0 or more"
 		}
-		r.fail(n, "%s must be a whole number%s, not %s", path, least, n.Value)
+		r.addProblem(n, "%s must be a whole number%s, not %s", path, minHint, n.Value)
 	}
 	return nil
 }
 
-// integer converts a number, which may be written as 1e3, to one for the integer type t. It reports false if it does not fit.
-func integer(number json.Number, t reflect.Type) (json.Number, bool) {
+// toInteger converts a number, which may be written as 1e3, to the integer type t. It returns false if the number does
+// not fit.
+func toInteger(number json.Number, t reflect.Type) (json.Number, bool) {
 	text := number.String()
 	if f, err := number.Float64(); err == nil && strings.ContainsAny(text, ".eE") && f == math.Trunc(f) {
 		text = strconv.FormatFloat(f, 'f', 0, 64)
@@ -242,8 +245,8 @@ func integer(number json.Number, t reflect.Type) (json.Number, bool) {
 	return json.Number(text), err == nil
 }
 
-// numberOf converts a number of YAML, such as 0x10, 1_000 or 1.5, to one of JSON.
-func numberOf(text string) (json.Number, bool) {
+// parseYAMLNumber converts a YAML number, such as 0x10, 1_000 or 1.5, to a JSON number.
+func parseYAMLNumber(text string) (json.Number, bool) {
 	text = strings.TrimPrefix(text, "+")
 	if n, err := strconv.ParseInt(text, 0, 64); err == nil {
 		return json.Number(strconv.FormatInt(n, 10)), true
@@ -258,7 +261,7 @@ func numberOf(text string) (json.Number, bool) {
 	return json.Number(strconv.FormatFloat(f, 'g', -1, 64)), err == nil && !math.IsInf(f, 0) && !math.IsNaN(f)
 }
 
-func join(path, key string) string {
+func joinPath(path, key string) string {
 	if path == "" {
 		return key
 	}

@@ -18,12 +18,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry/formats"
 )
 
-// entries is the Kind of the configuration entries of one kind. Intentions are entries, too.
-type entries struct{ kind string }
+// configEntryKind is the Kind for one kind of config entry. Intentions are config entries too.
+type configEntryKind struct{ kind string }
 
-func (e entries) Kind() string { return e.kind }
+func (e configEntryKind) Kind() string { return e.kind }
 
-func (e entries) Spec() any {
+func (e configEntryKind) Spec() any {
 	spec, err := entry.New(e.kind)
 	if err != nil {
 		panic("manifest: " + err.Error()) // Kinds only returns known kinds
@@ -31,8 +31,8 @@ func (e entries) Spec() any {
 	return spec
 }
 
-func (e entries) Check(name string, spec json.RawMessage) (json.RawMessage, error) {
-	wanted, err := e.decode(name, spec)
+func (e configEntryKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage, error) {
+	wanted, err := e.decodeEntry(name, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (e entries) Check(name string, spec json.RawMessage) (json.RawMessage, erro
 	if _, required := wanted.Key(); required != name {
 		return nil, fmt.Errorf("the name must be %q", required)
 	}
-	return encode(wanted), nil
+	return encodeCanonical(wanted), nil
 }
 
 // Warnings describes the values of a checked document that agents store but do not know.
@@ -50,40 +50,40 @@ func (d Document) Warnings() []string {
 	if !slices.Contains(entry.Kinds(), d.Kind) {
 		return nil
 	}
-	e, err := entries{d.Kind}.decode(d.Name, d.Spec)
-	if err != nil { // Check reports it
+	e, err := configEntryKind{d.Kind}.decodeEntry(d.Name, d.Spec)
+	if err != nil { // Canonicalize reports it
 		return nil
 	}
 	return entry.Warnings(e)
 }
 
-// CheckEnforced fails if the document is a config entry that requests a protection which ctl does not apply.
+// CheckEnforced fails if the document is a config entry that requests a protection that ctl does not enforce.
 func (d Document) CheckEnforced() error {
 	if !slices.Contains(entry.Kinds(), d.Kind) {
 		return nil
 	}
-	e, err := entries{d.Kind}.decode(d.Name, d.Spec)
+	e, err := configEntryKind{d.Kind}.decodeEntry(d.Name, d.Spec)
 	if err != nil {
 		return err
 	}
 	return entry.CheckEnforced(e)
 }
 
-// decode returns the entry with a name and a spec.
-func (e entries) decode(name string, spec json.RawMessage) (entry.Entry, error) {
-	members, err := fields(spec)
+// decodeEntry returns the entry with a name and a spec.
+func (e configEntryKind) decodeEntry(name string, spec json.RawMessage) (entry.Entry, error) {
+	members, err := decodeObject(spec)
 	if err != nil {
 		return nil, err
 	}
 	members["Kind"] = e.kind
-	if e.kind != entry.KindMesh { // which has no field for its name
+	if e.kind != entry.KindMesh { // a mesh entry has no name field
 		members["Name"] = name
 	}
 	return entry.Decode(members)
 }
 
-// fields decodes a JSON object. Its numbers keep their digits.
-func fields(text json.RawMessage) (map[string]any, error) {
+// decodeObject decodes a JSON object, preserving number precision.
+func decodeObject(text json.RawMessage) (map[string]any, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	var members map[string]any
@@ -96,8 +96,8 @@ func fields(text json.RawMessage) (map[string]any, error) {
 	return members, nil
 }
 
-// document returns the document of an entry in a response. It fails if this version does not know a field of the entry.
-func (e entries) document(members map[string]any) (*Document, error) {
+// toDocument returns the document of an entry in a response. It fails if this version does not know a field of the entry.
+func (e configEntryKind) toDocument(members map[string]any) (*Document, error) {
 	name, _ := members["Name"].(string)
 	removeDefaults(members)
 	found, err := entry.Decode(members)
@@ -109,11 +109,11 @@ func (e entries) document(members map[string]any) (*Document, error) {
 	}
 	_, name = found.Key()
 	index, _ := strconv.ParseUint(fmt.Sprint(members["ModifyIndex"]), 10, 64)
-	return &Document{Kind: e.kind, Name: name, Spec: encode(found), Index: index}, nil
+	return &Document{Kind: e.kind, Name: name, Spec: encodeCanonical(found), Index: index}, nil
 }
 
-// removeDefaults removes the names of the default namespace and partition, which agents of Consul Enterprise add to entries. Maps
-// that clients fill stay as they are.
+// removeDefaults removes the default namespace and partition names, which Consul Enterprise adds to entries.
+// User-defined maps are left unchanged.
 func removeDefaults(value any) {
 	switch v := value.(type) {
 	case []any:
@@ -134,42 +134,42 @@ func removeDefaults(value any) {
 	}
 }
 
-// unknownKind is the beginning of the response to a request for a kind that an agent does not know.
+// unknownKind is the prefix of an agent's error for an unknown config entry kind.
 const unknownKind = "invalid config entry kind"
 
-func (e entries) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
+func (e configEntryKind) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
 	var all []map[string]any
-	err = call(ctx, a, http.MethodGet, "/v1/config/"+e.kind, nil, nil, &all)
-	if refusal, ok := errors.AsType[api.StatusError](err); ok && strings.Contains(refusal.Body, unknownKind) {
-		return nil, nil, nil // the agent has an earlier version
+	err = sendJSON(ctx, a, http.MethodGet, "/v1/config/"+e.kind, nil, nil, &all)
+	if statusErr, ok := errors.AsType[api.StatusError](err); ok && strings.Contains(statusErr.Body, unknownKind) {
+		return nil, nil, nil // the agent is an older version
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, members := range all {
-		d, err := e.document(members)
+		d, err := e.toDocument(members)
 		if err != nil {
 			omitted = append(omitted, Omitted{e.kind, fmt.Sprint(members["Name"]), "this version of ctl does not support it: " + err.Error()})
 			continue
 		}
 		found = append(found, *d)
 	}
-	slices.SortFunc(found, byName)
+	slices.SortFunc(found, compareByName)
 	return found, omitted, nil
 }
 
-func (e entries) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
-	return each(ctx, names, func(ctx context.Context, name string) (*Document, error) {
+func (e configEntryKind) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
+	return mapConcurrently(ctx, names, func(ctx context.Context, name string) (*Document, error) {
 		var members map[string]any
-		if ok, err := get(ctx, a, "/v1/config/"+e.kind+"/"+name, &members); !ok {
+		if ok, err := getJSON(ctx, a, "/v1/config/"+e.kind+"/"+name, &members); !ok {
 			return nil, err
 		}
-		return e.document(members)
+		return e.toDocument(members)
 	})
 }
 
-func (e entries) Write(ctx context.Context, a Agent, want Document, have *Document) error {
-	wanted, err := e.decode(want.Name, want.Spec)
+func (e configEntryKind) Write(ctx context.Context, a Agent, want Document, have *Document) error {
+	wanted, err := e.decodeEntry(want.Name, want.Spec)
 	if err != nil {
 		return err
 	}
@@ -177,9 +177,9 @@ func (e entries) Write(ctx context.Context, a Agent, want Document, have *Docume
 	if err != nil {
 		return err
 	}
-	return checkAndSet(ctx, a, http.MethodPut, "/v1/config", ifIndex(have), body, want)
+	return checkAndSet(ctx, a, http.MethodPut, "/v1/config", casQuery(have), body, want)
 }
 
-func (e entries) Delete(ctx context.Context, a Agent, have Document) error {
-	return checkAndSet(ctx, a, http.MethodDelete, "/v1/config/"+e.kind+"/"+have.Name, ifIndex(&have), nil, have)
+func (e configEntryKind) Delete(ctx context.Context, a Agent, have Document) error {
+	return checkAndSet(ctx, a, http.MethodDelete, "/v1/config/"+e.kind+"/"+have.Name, casQuery(&have), nil, have)
 }

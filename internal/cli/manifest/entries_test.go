@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestEntriesOfConsul compares documents of the requests and the responses that were recorded with Consul 1.16. A file
-// that was applied must not differ from what the agent then returns.
-func TestEntriesOfConsul(t *testing.T) {
+// TestConsulEntriesRoundTrip compares the documents of requests and responses recorded with Consul 1.16. An applied
+// file must not differ from what the agent then returns.
+func TestConsulEntriesRoundTrip(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../api/entry/testdata/entries.txt")
 	if err != nil {
@@ -18,18 +18,18 @@ func TestEntriesOfConsul(t *testing.T) {
 	lines, compared := strings.Split(string(text), "\n"), 0
 	for i, line := range lines[:len(lines)-1] {
 		request, ok := strings.CutPrefix(line, "> ")
-		response, answered := strings.CutPrefix(lines[i+1], "< ")
+		response, hasResponse := strings.CutPrefix(lines[i+1], "< ")
 		var members map[string]any
-		if !ok || !answered || json.Unmarshal([]byte(response), &members) != nil { // some responses are abridged
+		if !ok || !hasResponse || json.Unmarshal([]byte(response), &members) != nil { // some responses are abridged
 			continue
 		}
-		k := entries{members["Kind"].(string)}
-		got, err := k.document(members)
+		k := configEntryKind{members["Kind"].(string)}
+		got, err := k.toDocument(members)
 		if err != nil {
 			t.Errorf("%s: %v", response, err)
 			continue
 		}
-		spec, err := fields(json.RawMessage(request))
+		spec, err := decodeObject(json.RawMessage(request))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestEntriesOfConsul(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := k.Check(got.Name, sent)
+		want, err := k.Canonicalize(got.Name, sent)
 		if err != nil || string(got.Spec) != string(want) {
 			t.Errorf("%s\nreturned as %s\nwant %s, error %v", request, got.Spec, want, err)
 		}

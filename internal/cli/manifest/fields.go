@@ -21,8 +21,8 @@ type Field struct {
 	Computed bool
 }
 
-// FieldsOf returns the fields of a type in their order. Those of embedded types belong to it. The tag "entry" has the
-// meaning that package entry defines.
+// FieldsOf returns the fields of t in order, including those of embedded types. The "entry" tag is interpreted as in
+// package entry.
 func FieldsOf(t reflect.Type) []Field {
 	var fields []Field
 	for _, f := range reflect.VisibleFields(t) {
@@ -52,9 +52,9 @@ func SpecFields(spec any) (reflect.Type, []Field) {
 	return t, fields
 }
 
-// encode returns the canonical form of a spec, which is a struct or a pointer to one: its fields in their order, without
+// encodeCanonical returns the canonical form of a spec, which is a struct or a pointer to one: its fields in their order, without
 // those that have their zero value.
-func encode(spec any) json.RawMessage {
+func encodeCanonical(spec any) json.RawMessage {
 	_, fields := SpecFields(spec)
 	return appendFields(nil, reflect.Indirect(reflect.ValueOf(spec)), fields)
 }
@@ -64,20 +64,20 @@ func appendFields(dst []byte, v reflect.Value, fields []Field) []byte {
 	start := len(dst)
 	for _, f := range fields {
 		value := v.FieldByIndex(f.Index)
-		if f.Computed || absent(value) {
+		if f.Computed || isOmitted(value) {
 			continue
 		}
 		if len(dst) > start {
 			dst = append(dst, ',')
 		}
-		dst = append(appendPlain(dst, f.Name), ':')
+		dst = append(appendScalar(dst, f.Name), ':')
 		dst = appendValue(dst, value)
 	}
 	return append(dst, '}')
 }
 
-// absent reports whether a field is left out of its object. A pointer to a zero value is not: it differs from nil.
-func absent(v reflect.Value) bool {
+// isOmitted reports whether a field is omitted from its object. A pointer to a zero value is not: it differs from nil.
+func isOmitted(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Map, reflect.Slice:
 		return v.Len() == 0
@@ -85,7 +85,7 @@ func absent(v reflect.Value) bool {
 		if _, ok := v.Interface().(time.Time); ok {
 			return v.IsZero()
 		}
-		return !slices.ContainsFunc(FieldsOf(v.Type()), func(f Field) bool { return !f.Computed && !absent(v.FieldByIndex(f.Index)) })
+		return !slices.ContainsFunc(FieldsOf(v.Type()), func(f Field) bool { return !f.Computed && !isOmitted(v.FieldByIndex(f.Index)) })
 	default:
 		return v.IsZero()
 	}
@@ -94,13 +94,13 @@ func absent(v reflect.Value) bool {
 func appendValue(dst []byte, v reflect.Value) []byte {
 	switch value := v.Interface().(type) {
 	case entry.Duration:
-		return appendPlain(dst, time.Duration(value).String())
+		return appendScalar(dst, time.Duration(value).String())
 	case entry.Nanoseconds:
-		return appendPlain(dst, time.Duration(value).String())
+		return appendScalar(dst, time.Duration(value).String())
 	case Duration:
-		return appendPlain(dst, time.Duration(value).String())
+		return appendScalar(dst, time.Duration(value).String())
 	case time.Time, []byte:
-		return appendPlain(dst, value)
+		return appendScalar(dst, value)
 	}
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
@@ -120,7 +120,7 @@ func appendValue(dst []byte, v reflect.Value) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = append(appendPlain(dst, key), ':')
+			dst = append(appendScalar(dst, key), ':')
 			dst = appendValue(dst, keys[key])
 		}
 		return append(dst, '}')
@@ -134,18 +134,20 @@ func appendValue(dst []byte, v reflect.Value) []byte {
 		}
 		return append(dst, ']')
 	default:
-		return appendPlain(dst, v.Interface())
+		return appendScalar(dst, v.Interface())
 	}
 }
 
-// appendPlain appends a text, a number, a bool, a time or bytes.
-func appendPlain(dst []byte, value any) []byte {
+// appendScalar appends a string, number, bool, time or byte slice.
+func appendScalar(dst []byte, value any) []byte {
 	text, err := iostreams.MarshalJSON(value, "", "")
-	if err != nil { // a number that is infinite: Kind.Check refuses it
+	if err != nil { // an infinite number, which Kind.Canonicalize rejects
 		return append(dst, "null"...)
 	}
 	return append(dst, text...)
 }
 
-// fold returns the form of a field's name in which agents compare it.
-func fold(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+// normalizeFieldName returns a field name in the form in which agents compare it.
+func normalizeFieldName(name string) string {
+	return strings.ToLower(strings.ReplaceAll(name, "_", ""))
+}

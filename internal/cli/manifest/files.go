@@ -21,31 +21,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
-// Problem is a mistake in a file.
+// Problem is an error in a file.
 type Problem struct {
-	At   string // the position, such as web.yaml:12
-	What string
+	Position string // the position, such as web.yaml:12
+	Message  string
 }
 
-// Problems is the error of files with mistakes. It contains all of them, in the order of the files.
+// Problems is an error that lists all problems found, in file order.
 type Problems []Problem
 
 // Error implements error.
 func (p Problems) Error() string {
 	lines := make([]string, len(p))
 	for i, one := range p {
-		lines[i] = one.At + ": " + one.What
+		lines[i] = one.Position + ": " + one.Message
 	}
 	return strings.Join(lines, "\n")
 }
 
-// ReadFiles reads the documents of files, and of all files below directories whose names end in .yaml, .yml or .json.
-// Files and directories whose names begin with a dot are ignored. The path "-" is the file stdin.
+// ReadFiles reads the documents in the given files, and in all .yaml, .yml and .json files under the given directories.
+// Files and directories whose names begin with a dot are ignored. The path "-" reads stdin.
 //
-// A file contains any number of documents: as YAML, separated by ---, or as JSON, one after the other; a list of documents
-// counts as its elements. A file that is given twice is read once. Mistakes in documents are returned as Problems.
+// A file contains any number of documents: as YAML, separated by ---, or as concatenated JSON; a list of documents
+// counts as its elements. A file that is given twice is read once. Errors in documents are returned as Problems.
 func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
-	r := reader{seen: map[id]string{}}
+	r := documentReader{seen: map[objectID]string{}}
 	read := map[string]bool{}
 	for _, path := range paths {
 		if path == "-" {
@@ -53,10 +53,10 @@ func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 			if err != nil {
 				return nil, fmt.Errorf("read standard input: %w", err)
 			}
-			r.file("standard input", data)
+			r.readFile("standard input", data)
 			continue
 		}
-		files, err := filesBelow(path)
+		files, err := findManifestFiles(path)
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +73,7 @@ func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 			if err != nil {
 				return nil, err
 			}
-			r.file(file, data)
+			r.readFile(file, data)
 		}
 	}
 	if len(r.problems) > 0 {
@@ -82,8 +82,8 @@ func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 	return r.documents, nil
 }
 
-// filesBelow returns the files with documents below a directory, or path itself if it is a file.
-func filesBelow(path string) ([]string, error) {
+// findManifestFiles returns the manifest files under a directory, or path itself if it is a file.
+func findManifestFiles(path string) ([]string, error) {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
 		return []string{path}, err
 	}
@@ -113,20 +113,19 @@ func filesBelow(path string) ([]string, error) {
 	return files, err
 }
 
-// reader collects the documents and mistakes of files.
-type reader struct {
-	documents []Document
-	problems  Problems
-	seen      map[id]string // positions of the documents
-	name      string        // of the current file
-	followed  int           // references in the current file
+// documentReader collects the documents and problems of files.
+type documentReader struct {
+	documents  []Document
+	problems   Problems
+	seen       map[objectID]string // positions of the documents
+	name       string              // name of the current file
+	aliasCount int                 // aliases resolved in the current file
 }
 
-// maxFollowed limits how often the references of a file are followed. Without a limit, a few references to references fill
-// the memory.
-const maxFollowed = 100_000
+// maxAliases limits how many aliases are resolved per file. Without a limit, a few nested aliases would exhaust memory.
+const maxAliases = 100_000
 
-func (r *reader) fail(n *yaml.Node, format string, args ...any) {
+func (r *documentReader) addProblem(n *yaml.Node, format string, args ...any) {
 	at := r.name
 	if n != nil && n.Line > 0 {
 		at = fmt.Sprintf("%s:%d", r.name, n.Line)
@@ -134,28 +133,28 @@ func (r *reader) fail(n *yaml.Node, format string, args ...any) {
 	r.problems = append(r.problems, Problem{at, fmt.Sprintf(format, args...)})
 }
 
-func (r *reader) file(name string, data []byte) {
-	r.name, r.followed = name, 0
-	values, err := parse(name, data)
+func (r *documentReader) readFile(name string, data []byte) {
+	r.name, r.aliasCount = name, 0
+	values, err := parseFile(name, data)
 	for _, v := range values {
 		if v.Kind == yaml.SequenceNode {
 			for _, element := range v.Content {
-				r.document(element)
+				r.readDocument(element)
 			}
 			continue
 		}
-		r.document(v)
+		r.readDocument(v)
 	}
 	if err != nil {
 		r.problems = append(r.problems, Problem{name, err.Error()})
 	}
 }
 
-// parse returns the values in a file as nodes of YAML.
-func parse(name string, data []byte) ([]*yaml.Node, error) {
+// parseFile returns the values in a file as YAML nodes.
+func parseFile(name string, data []byte) ([]*yaml.Node, error) {
 	data = bytes.TrimPrefix(data, []byte("\ufeff"))
-	utf16 := bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) // which is valid YAML
-	if valid := validPrefix(data); valid < len(data) && !utf16 {
+	utf16 := bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) // UTF-16 is valid YAML
+	if valid := validUTF8PrefixLen(data); valid < len(data) && !utf16 {
 		line := bytes.Count(data[:valid], []byte("\n")) + 1
 		return nil, fmt.Errorf("line %d: not valid UTF-8 (byte %#x): save the file as UTF-8; the value of a key that is not text belongs in Base64", line, data[valid])
 	}
@@ -167,15 +166,15 @@ func parse(name string, data []byte) ([]*yaml.Node, error) {
 	if err == nil || extension == ".json" {
 		return values, err
 	}
-	// Objects of YAML may begin with a bracket, too.
+	// YAML flow collections also begin with a bracket.
 	if inYAML, invalid := parseYAML(data); invalid == nil || extension == ".yaml" || extension == ".yml" {
 		return inYAML, invalid
 	}
 	return values, err
 }
 
-// validPrefix returns the length of the valid UTF-8 at the beginning of data.
-func validPrefix(data []byte) int {
+// validUTF8PrefixLen returns the length of the valid UTF-8 at the beginning of data.
+func validUTF8PrefixLen(data []byte) int {
 	for i := 0; i < len(data); {
 		r, n := utf8.DecodeRune(data[i:])
 		if r == utf8.RuneError && n <= 1 {
@@ -202,13 +201,14 @@ func parseYAML(data []byte) (values []*yaml.Node, err error) {
 	}
 }
 
-// parseJSON returns the values in a file. They have the positions that the YAML parser, which refuses some JSON, would set.
+// parseJSON returns the values in a file as YAML nodes with line numbers. The YAML parser cannot be used, because it
+// rejects some valid JSON.
 func parseJSON(data []byte) (values []*yaml.Node, err error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
 	lines := lineCounter{data: data}
 	for {
-		v, err := jsonNode(d, &lines, 0)
+		v, err := decodeJSONNode(d, &lines, 0)
 		if errors.Is(err, io.EOF) {
 			return values, nil
 		} else if err != nil {
@@ -216,7 +216,7 @@ func parseJSON(data []byte) (values []*yaml.Node, err error) {
 			if rest := bytes.TrimLeft(data[d.InputOffset():], " \t\r\n,"); len(rest) > 0 && (rest[0] == '/' || rest[0] == '#') {
 				hint = "; JSON has no comments, but YAML has: rename the file to .yaml and begin comments with #"
 			}
-			return values, fmt.Errorf("line %d: not valid JSON: %w%s", lines.at(d.InputOffset()), err, hint)
+			return values, fmt.Errorf("line %d: not valid JSON: %w%s", lines.lineAt(d.InputOffset()), err, hint)
 		}
 		values = append(values, v)
 	}
@@ -229,16 +229,16 @@ type lineCounter struct {
 	lines  int
 }
 
-func (c *lineCounter) at(offset int64) int {
+func (c *lineCounter) lineAt(offset int64) int {
 	c.lines += bytes.Count(c.data[c.offset:offset], []byte("\n"))
 	c.offset = offset
 	return c.lines + 1
 }
 
-// maxDepth limits how deep the values of a JSON file are nested, because the stack is limited, too.
+// maxDepth limits the nesting depth of a JSON file, to prevent a stack overflow.
 const maxDepth = 1000
 
-func jsonNode(d *json.Decoder, lines *lineCounter, depth int) (*yaml.Node, error) {
+func decodeJSONNode(d *json.Decoder, lines *lineCounter, depth int) (*yaml.Node, error) {
 	if depth > maxDepth {
 		return nil, fmt.Errorf("more than %d values are nested", maxDepth)
 	}
@@ -246,7 +246,7 @@ func jsonNode(d *json.Decoder, lines *lineCounter, depth int) (*yaml.Node, error
 	if err != nil {
 		return nil, err
 	}
-	n := &yaml.Node{Kind: yaml.ScalarNode, Line: lines.at(d.InputOffset())}
+	n := &yaml.Node{Kind: yaml.ScalarNode, Line: lines.lineAt(d.InputOffset())}
 	switch t := token.(type) {
 	case json.Delim:
 		n.Kind, n.Tag = yaml.SequenceNode, "!!seq"
@@ -254,14 +254,14 @@ func jsonNode(d *json.Decoder, lines *lineCounter, depth int) (*yaml.Node, error
 			n.Kind, n.Tag = yaml.MappingNode, "!!map"
 		}
 		for d.More() {
-			child, err := jsonNode(d, lines, depth+1) // keys are texts, which are nodes, too
+			child, err := decodeJSONNode(d, lines, depth+1) // keys are string nodes too
 			if err != nil {
-				return nil, unexpectedEnd(err)
+				return nil, noEOF(err)
 			}
 			n.Content = append(n.Content, child)
 		}
 		_, err = d.Token() // the closing bracket
-		return n, unexpectedEnd(err)
+		return n, noEOF(err)
 	case string:
 		n.Tag, n.Value = "!!str", t
 	case json.Number:
@@ -277,31 +277,30 @@ func jsonNode(d *json.Decoder, lines *lineCounter, depth int) (*yaml.Node, error
 	return n, nil
 }
 
-// unexpectedEnd replaces io.EOF, which is no error between two values.
-func unexpectedEnd(err error) error {
+// noEOF converts io.EOF, which is valid only between values, to io.ErrUnexpectedEOF.
+func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
 	return err
 }
 
-// document adds one document.
-func (r *reader) document(n *yaml.Node) {
-	n = follow(n)
+func (r *documentReader) readDocument(n *yaml.Node) {
+	n = resolveAlias(n)
 	if n.Kind != yaml.MappingNode {
-		r.fail(n, "a document with kind, name and spec is required here")
+		r.addProblem(n, "a document with kind, name and spec is required here")
 		return
 	}
 	members := map[string]*yaml.Node{}
 	var unknown []string
-	var first *yaml.Node // unknown field
+	var first *yaml.Node // first unknown field
 	before := len(r.problems)
 	for i := 0; i < len(n.Content); i += 2 {
 		switch key := n.Content[i]; {
 		case members[key.Value] != nil:
-			r.fail(key, "%s is given twice", key.Value)
+			r.addProblem(key, "%s is given twice", key.Value)
 		case slices.Contains([]string{"kind", "name", "spec", "$schema"}, key.Value):
-			members[key.Value] = follow(n.Content[i+1])
+			members[key.Value] = resolveAlias(n.Content[i+1])
 		default:
 			unknown, first = append(unknown, key.Value), cmp.Or(first, key)
 		}
@@ -311,66 +310,66 @@ func (r *reader) document(n *yaml.Node) {
 		if slices.Contains(unknown, "Kind") {
 			hint = "; ctl config write takes a configuration entry in the form of Consul"
 		}
-		noun := "field"
+		label := "field"
 		if len(unknown) > 1 {
-			noun = "fields"
+			label = "fields"
 		}
-		r.fail(first, "unknown %s %s: a document has only kind, name and spec; the fields of the object belong below spec%s", noun, strings.Join(unknown, ", "), hint)
+		r.addProblem(first, "unknown %s %s: a document has only kind, name and spec; the fields of the object belong below spec%s", label, strings.Join(unknown, ", "), hint)
 	}
 	if len(r.problems) > before {
 		return
 	}
-	d := Document{At: fmt.Sprintf("%s:%d", r.name, n.Line)}
+	d := Document{Position: fmt.Sprintf("%s:%d", r.name, n.Line)}
 	var ok bool
-	if d.Kind, ok = r.text(n, members, "kind"); !ok {
+	if d.Kind, ok = r.requiredString(n, members, "kind"); !ok {
 		return
 	}
-	k := Find(d.Kind)
+	k := FindKind(d.Kind)
 	if k == nil {
 		names := KindNames()
-		r.fail(members["kind"], "unknown kind %q%s", d.Kind, cmp.Or(suggest.Hint(d.Kind, names), "; the kinds are "+strings.Join(names, ", ")))
+		r.addProblem(members["kind"], "unknown kind %q%s", d.Kind, cmp.Or(suggest.Hint(d.Kind, names), "; the kinds are "+strings.Join(names, ", ")))
 		return
 	}
-	if d.Name, ok = r.text(n, members, "name"); !ok {
+	if d.Name, ok = r.requiredString(n, members, "name"); !ok {
 		return
 	}
-	if d.Name == "" && d.Kind != KindPreparedQuery { // a template for all names has none
-		r.fail(members["name"], "the name of the %s is empty", d.Kind)
+	if d.Name == "" && d.Kind != KindPreparedQuery { // a catch-all template has no name
+		r.addProblem(members["name"], "the name of the %s is empty", d.Kind)
 		return
 	}
-	if at, twice := r.seen[idOf(d)]; twice {
-		r.fail(n, "%s is already defined at %s", d.Title(), at)
+	if at, duplicate := r.seen[documentID(d)]; duplicate {
+		r.addProblem(n, "%s is already defined at %s", d.Title(), at)
 		return
 	}
-	r.seen[idOf(d)] = d.At
+	r.seen[documentID(d)] = d.Position
 	spec := members["spec"]
 	if spec == nil {
 		spec = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line}
 	}
-	value := r.spec(spec, k.Spec())
+	value := r.convertSpec(spec, k.Spec())
 	if len(r.problems) > before {
 		return
 	}
 	text, err := json.Marshal(value)
 	if err == nil {
-		d.Spec, err = k.Check(d.Name, text)
+		d.Spec, err = k.Canonicalize(d.Name, text)
 	}
 	if err != nil {
-		r.fail(n, "%s: %v", d.Title(), err)
+		r.addProblem(n, "%s: %v", d.Title(), err)
 		return
 	}
 	r.documents = append(r.documents, d)
 }
 
-// text returns the kind or the name of a document.
-func (r *reader) text(n *yaml.Node, members map[string]*yaml.Node, key string) (string, bool) {
+// requiredString returns the kind or the name of a document.
+func (r *documentReader) requiredString(n *yaml.Node, members map[string]*yaml.Node, key string) (string, bool) {
 	value := members[key]
 	switch {
 	case value == nil:
-		r.fail(n, "%s is missing: a document has kind, name and spec", key)
+		r.addProblem(n, "%s is missing: a document has kind, name and spec", key)
 		return "", false
 	case value.Kind != yaml.ScalarNode || value.ShortTag() == "!!null":
-		r.fail(value, "%s must be a text", key)
+		r.addProblem(value, "%s must be a text", key)
 		return "", false
 	}
 	return value.Value, true

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// read reads the documents in one file with a name.
-func read(t *testing.T, name, text string) ([]Document, error) {
+// readTestFile writes text to a file with the given name and reads its documents.
+func readTestFile(t *testing.T, name, text string) ([]Document, error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -18,7 +18,7 @@ func read(t *testing.T, name, text string) ([]Document, error) {
 	}
 	documents, err := ReadFiles([]string{path}, nil)
 	for i := range documents {
-		documents[i].At = strings.TrimPrefix(documents[i].At, filepath.Dir(path)+"/")
+		documents[i].Position = strings.TrimPrefix(documents[i].Position, filepath.Dir(path)+"/")
 	}
 	return documents, err
 }
@@ -56,7 +56,7 @@ spec:
 			if strings.HasPrefix(c.document, "{") {
 				name = "a.json"
 			}
-			found, err := read(t, name, c.document)
+			found, err := readTestFile(t, name, c.document)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,7 +67,7 @@ spec:
 			if err := WriteYAML(&b, found[0]); err != nil {
 				t.Fatal(err)
 			}
-			again, err := read(t, "b.yaml", b.String())
+			again, err := readTestFile(t, "b.yaml", b.String())
 			if err != nil || string(again[0].Spec) != c.want {
 				t.Errorf("after writing and reading: %v, error %v\n%s", again, err, &b)
 			}
@@ -75,7 +75,7 @@ spec:
 	}
 }
 
-func TestMistakesHaveAPosition(t *testing.T) {
+func TestErrorsHaveAPosition(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, file, text, want string }{
 		{"unknown kind", "a.yaml", "\nkind: service-default\nname: web", `a.yaml:2: unknown kind "service-default"; did you mean service-defaults?`},
@@ -95,7 +95,7 @@ func TestMistakesHaveAPosition(t *testing.T) {
 		{"a field given twice", "a.yaml", "kind: key\nname: a\nspec: {Value: 1, value: 2}", "a.yaml:3: Value is given twice"},
 		{"broken YAML", "a.yaml", "kind: key\nname: [", "a.yaml: not valid YAML: line 2"},
 		{"broken JSON", "a.json", "{\"kind\":\n\"key\"", "a.json: line 2: not valid JSON: unexpected EOF"},
-		{"references to references", "a.yaml", bomb(), "values"},
+		{"references to references", "a.yaml", aliasBomb(), "values"},
 		{"a merged object that contains itself", "a.yaml", "kind: proxy-defaults\nname: global\nspec:\n  Config: &a\n    <<: *a", "values"},
 		{"many nested values", "a.json", strings.Repeat("[", 1e6), "a.json: line 1: not valid JSON: more than 1000 values are nested"},
 		{"a negative number", "a.yaml", "kind: key\nname: a\nspec: {Flags: -1}", "a.yaml:3: Flags must be a whole number, 0 or more, not -1"},
@@ -115,7 +115,7 @@ func TestMistakesHaveAPosition(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			_, err := read(t, c.file, c.text)
+			_, err := readTestFile(t, c.file, c.text)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
@@ -123,8 +123,8 @@ func TestMistakesHaveAPosition(t *testing.T) {
 	}
 }
 
-// bomb returns a small file with references that stand for 9^9 values.
-func bomb() string {
+// aliasBomb returns a small file whose aliases expand to 9^9 values.
+func aliasBomb() string {
 	var b strings.Builder
 	b.WriteString("kind: proxy-defaults\nname: global\nspec:\n  Config:\n    a0: &a0 x\n")
 	for i := range 9 {
@@ -149,7 +149,7 @@ func TestFileFormats(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			found, err := read(t, c.file, c.text)
+			found, err := readTestFile(t, c.file, c.text)
 			if err != nil || len(found) != 1 || found[0].Name != "a" {
 				t.Errorf("documents %v, error %v; want one with the name a", found, err)
 			}

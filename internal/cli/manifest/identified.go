@@ -9,68 +9,68 @@ import (
 	"strings"
 )
 
-// The objects of an identified Kind have no check-and-set in Consul, which ignores the parameter cas. There, a change of
-// another client can be overwritten if it arrives between the last read and the write.
+// Consul has no check-and-set for idKind objects and ignores the cas parameter. There, another client's change can be
+// overwritten if it arrives between the last read and the write.
 
-// identified is a Kind whose objects have an ID, which the cluster chooses. Documents do not contain it.
-type identified struct {
+// idKind is a Kind whose objects have a cluster-assigned ID. Documents do not contain the ID.
+type idKind struct {
 	kind string
-	// path is that of all objects: a request without an ID creates one, with method create.
-	path, create string
-	spec         any
-	// check returns the canonical form of a spec.
-	check func(name string, spec json.RawMessage) (json.RawMessage, error)
-	// all returns all objects.
-	all func(ctx context.Context, a Agent) ([]object, error)
+	// path is the collection path; a createMethod request without an ID creates an object.
+	path, createMethod string
+	spec               any
+	// canonicalize returns the canonical form of a spec.
+	canonicalize func(name string, spec json.RawMessage) (json.RawMessage, error)
+	// listAll returns all objects.
+	listAll func(ctx context.Context, a Agent) ([]clusterObject, error)
 	// find returns the object at a path below path, or nil: at its ID or at name/NAME.
-	find func(ctx context.Context, a Agent, path string) (*object, error)
-	// unnamed is true if agents have no path for names. All objects are read then to find some of them.
-	unnamed bool
+	find func(ctx context.Context, a Agent, path string) (*clusterObject, error)
+	// noLookupByName is true if agents cannot look up an object by name, so that all objects must be listed.
+	noLookupByName bool
 }
 
-// object is an object of a cluster.
-type object struct {
+// clusterObject is an object of a cluster.
+type clusterObject struct {
 	Document
-	// omitted is the reason why no document can describe the object, or "". Built-in objects have the reason builtIn.
-	omitted string
+	// omitReason is why no document can describe the object, or "". Built-in objects have reasonBuiltIn.
+	omitReason string
 }
 
-// builtIn is the reason to omit objects that every cluster has.
-const builtIn = "every cluster has it"
+// reasonBuiltIn is the reason to omit objects that every cluster has.
+const reasonBuiltIn = "every cluster has it"
 
-// nameless is the reason to omit objects that only have an ID.
-const nameless = "it has no name"
+// reasonUnnamed is the reason to omit objects that only have an ID.
+const reasonUnnamed = "it has no name"
 
-func (k identified) Kind() string { return k.kind }
-func (k identified) Spec() any    { return k.spec }
+func (k idKind) Kind() string { return k.kind }
+func (k idKind) Spec() any    { return k.spec }
 
-func (k identified) Check(name string, spec json.RawMessage) (json.RawMessage, error) {
-	return k.check(name, spec)
+func (k idKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage, error) {
+	return k.canonicalize(name, spec)
 }
 
-func (k identified) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
-	all, err := k.all(ctx, a)
-	if err != nil && !disabled(err) {
+func (k idKind) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
+	all, err := k.listAll(ctx, a)
+	if err != nil && !isACLDisabled(err) {
 		return nil, nil, err
 	}
 	for _, o := range all {
-		switch o.omitted {
+		switch o.omitReason {
 		case "":
 			found = append(found, o.Document)
-		case builtIn:
+		case reasonBuiltIn:
 		default:
-			omitted = append(omitted, Omitted{k.kind, o.Name, o.omitted})
+			omitted = append(omitted, Omitted{k.kind, o.Name, o.omitReason})
 		}
 	}
-	slices.SortFunc(found, byName)
+	slices.SortFunc(found, compareByName)
 	return found, omitted, nil
 }
 
-func (k identified) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
-	if k.unnamed {
-		return k.search(ctx, a, names)
+func (k idKind) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
+	if k.noLookupByName {
+		return k.findByNames(ctx, a, names)
 	}
-	return each(ctx, names, func(ctx context.Context, name string) (*Document, error) {
+	return mapConcurrently(ctx, names, func(ctx context.Context, name string) (*Document, error) {
 		found, err := k.find(ctx, a, "name/"+name)
 		if found == nil || err != nil {
 			return nil, err
@@ -79,13 +79,13 @@ func (k identified) Read(ctx context.Context, a Agent, names []string) ([]Docume
 	})
 }
 
-// search returns the objects with these names from the list of all objects.
-func (k identified) search(ctx context.Context, a Agent, names []string) ([]Document, error) {
+// findByNames returns the objects with these names from the list of all objects.
+func (k idKind) findByNames(ctx context.Context, a Agent, names []string) ([]Document, error) {
 	wanted := make(map[string]bool, len(names))
 	for _, name := range names {
 		wanted[strings.ToLower(name)] = true
 	}
-	all, err := k.all(ctx, a)
+	all, err := k.listAll(ctx, a)
 	if err != nil {
 		return nil, err
 	}
@@ -93,9 +93,9 @@ func (k identified) search(ctx context.Context, a Agent, names []string) ([]Docu
 	for _, o := range all {
 		name := strings.ToLower(o.Name)
 		switch {
-		case !wanted[name] || o.omitted == nameless:
-		case o.omitted != "":
-			return nil, fmt.Errorf("the existing %s cannot be compared: %s", o.Title(), o.omitted)
+		case !wanted[name] || o.omitReason == reasonUnnamed:
+		case o.omitReason != "":
+			return nil, fmt.Errorf("the existing %s cannot be compared: %s", o.Title(), o.omitReason)
 		default:
 			found = append(found, o.Document)
 			delete(wanted, name)
@@ -104,40 +104,40 @@ func (k identified) search(ctx context.Context, a Agent, names []string) ([]Docu
 	return found, nil
 }
 
-// unchanged fails with failure.Conflict if an object has changed since it was read. Agents of Consul do not check this
-// themselves.
-func (k identified) unchanged(ctx context.Context, a Agent, have Document) error {
+// checkUnchanged fails with failure.Conflict if an object has changed since it was read. Consul agents do not check
+// this themselves.
+func (k idKind) checkUnchanged(ctx context.Context, a Agent, have Document) error {
 	found, err := k.find(ctx, a, have.id)
 	if err == nil && (found == nil || found.Index != have.Index) {
-		err = conflict(have)
+		err = conflictError(have)
 	}
 	return err
 }
 
-func (k identified) Write(ctx context.Context, a Agent, want Document, have *Document) error {
-	body, err := fields(want.Spec)
+func (k idKind) Write(ctx context.Context, a Agent, want Document, have *Document) error {
+	body, err := decodeObject(want.Spec)
 	if err != nil {
 		return err
 	}
 	body["Name"] = want.Name
 	if have != nil {
-		if err := k.unchanged(ctx, a, *have); err != nil {
+		if err := k.checkUnchanged(ctx, a, *have); err != nil {
 			return err
 		}
-		return changed(call(ctx, a, http.MethodPut, k.path+"/"+have.id, ifIndex(have), body, nil), want)
+		return convertCASError(sendJSON(ctx, a, http.MethodPut, k.path+"/"+have.id, casQuery(have), body, nil), want)
 	}
-	err = call(ctx, a, k.create, k.path, nil, body, nil) // which agents refuse if the name is in use
+	err = sendJSON(ctx, a, k.createMethod, k.path, nil, body, nil) // agents reject this if the name is in use
 	if err != nil {
 		if found, _ := k.Read(ctx, a, []string{want.Name}); len(found) > 0 { // created by another client
-			return conflict(want)
+			return conflictError(want)
 		}
 	}
 	return err
 }
 
-func (k identified) Delete(ctx context.Context, a Agent, have Document) error {
-	if err := k.unchanged(ctx, a, have); err != nil {
+func (k idKind) Delete(ctx context.Context, a Agent, have Document) error {
+	if err := k.checkUnchanged(ctx, a, have); err != nil {
 		return err
 	}
-	return changed(call(ctx, a, http.MethodDelete, k.path+"/"+have.id, ifIndex(&have), nil, nil), have)
+	return convertCASError(sendJSON(ctx, a, http.MethodDelete, k.path+"/"+have.id, casQuery(&have), nil, nil), have)
 }

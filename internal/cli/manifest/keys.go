@@ -25,21 +25,21 @@ type Key struct {
 	Flags uint64
 }
 
-// keys is the Kind of keys. Keys that are locked or expire are omitted: a program maintains them.
-type keys struct {
-	below string // the prefix of the keys to list
+// keyKind is the Kind of KV keys. Locked and expiring keys are omitted, because an application maintains them.
+type keyKind struct {
+	prefix string // the prefix of the keys to list
 }
 
-func (keys) Kind() string { return KindKey }
-func (keys) Spec() any    { return Key{} }
+func (keyKind) Kind() string { return KindKey }
+func (keyKind) Spec() any    { return Key{} }
 
-func (keys) Check(name string, spec json.RawMessage) (json.RawMessage, error) {
+func (keyKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage, error) {
 	var k Key
-	if err := strict(spec, &k); err != nil {
+	if err := decodeStrict(spec, &k); err != nil {
 		return nil, err
 	}
 	switch {
-	case !writable(name):
+	case !isWritableKey(name):
 		return nil, errors.New("the name of a key must not be empty, begin with a slash or contain unprintable characters")
 	case k.Value != "" && len(k.Base64) > 0:
 		return nil, errors.New("Value and Base64 exclude each other: use Base64 only for a value that is not text")
@@ -47,8 +47,8 @@ func (keys) Check(name string, spec json.RawMessage) (json.RawMessage, error) {
 	return keySpec(append([]byte(k.Value), k.Base64...), k.Flags), nil
 }
 
-// writable reports whether clients can write a key, whose name is a part of the address.
-func writable(name string) bool {
+// isWritableKey reports whether clients can write the key, whose name is part of the URL.
+func isWritableKey(name string) bool {
 	return name != "" && name[0] != '/' && !strings.ContainsFunc(name, func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) })
 }
 
@@ -60,7 +60,7 @@ func keySpec(value []byte, flags uint64) json.RawMessage {
 	} else {
 		k.Base64 = value
 	}
-	return encode(k)
+	return encodeCanonical(k)
 }
 
 // isText reports whether a value is UTF-8 that files can contain without escapes.
@@ -80,13 +80,13 @@ type keyJSON struct {
 	ModifyIndex uint64
 }
 
-func (k keyJSON) document() Document {
+func (k keyJSON) toDocument() Document {
 	return Document{Kind: KindKey, Name: k.Key, Spec: keySpec(k.Value, k.Flags), Index: k.ModifyIndex}
 }
 
-func (k keys) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
+func (k keyKind) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
 	var all []keyJSON
-	err = call(ctx, a, http.MethodGet, "/v1/kv/"+k.below, url.Values{"recurse": {""}}, nil, &all)
+	err = sendJSON(ctx, a, http.MethodGet, "/v1/kv/"+k.prefix, url.Values{"recurse": {""}}, nil, &all)
 	if isNotFound(err) {
 		return nil, nil, nil
 	}
@@ -97,11 +97,11 @@ func (k keys) List(ctx context.Context, a Agent) (found []Document, omitted []Om
 			reason = "a session holds it as a lock"
 		case key.Expires != 0:
 			reason = "it expires"
-		case !writable(key.Key):
+		case !isWritableKey(key.Key):
 			reason = "clients cannot write a key with this name one by one"
 		}
 		if reason == "" {
-			found = append(found, key.document())
+			found = append(found, key.toDocument())
 		} else {
 			omitted = append(omitted, Omitted{KindKey, key.Key, reason})
 		}
@@ -109,74 +109,74 @@ func (k keys) List(ctx context.Context, a Agent) (found []Document, omitted []Om
 	return found, omitted, err
 }
 
-func (keys) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
-	return each(ctx, names, func(ctx context.Context, name string) (*Document, error) {
+func (keyKind) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
+	return mapConcurrently(ctx, names, func(ctx context.Context, name string) (*Document, error) {
 		if NeedsTransaction(name) {
-			return readPath(ctx, a, name)
+			return readKeyInTxn(ctx, a, name)
 		}
 		var found []keyJSON
-		if ok, err := get(ctx, a, "/v1/kv/"+name, &found); !ok || len(found) == 0 {
+		if ok, err := getJSON(ctx, a, "/v1/kv/"+name, &found); !ok || len(found) == 0 {
 			return nil, err
 		}
-		d := found[0].document()
+		d := found[0].toDocument()
 		return &d, nil
 	})
 }
 
-func (keys) Write(ctx context.Context, a Agent, want Document, have *Document) error {
+func (keyKind) Write(ctx context.Context, a Agent, want Document, have *Document) error {
 	var k Key
 	if err := json.Unmarshal(want.Spec, &k); err != nil {
 		return fmt.Errorf("decode the spec of %s: %w", want.Title(), err)
 	}
 	value := append([]byte(k.Value), k.Base64...)
 	if NeedsTransaction(want.Name) {
-		return changePath(ctx, a, "cas", map[string]any{"Value": value, "Flags": k.Flags}, want, have)
+		return changeKeyInTxn(ctx, a, "cas", map[string]any{"Value": value, "Flags": k.Flags}, want, have)
 	}
-	query := ifIndex(have)
+	query := casQuery(have)
 	query.Set("flags", strconv.FormatUint(k.Flags, 10))
 	return checkAndSet(ctx, a, http.MethodPut, "/v1/kv/"+want.Name, query, value, want)
 }
 
-func (keys) Delete(ctx context.Context, a Agent, have Document) error {
+func (keyKind) Delete(ctx context.Context, a Agent, have Document) error {
 	if NeedsTransaction(have.Name) {
-		return changePath(ctx, a, "delete-cas", map[string]any{}, have, &have)
+		return changeKeyInTxn(ctx, a, "delete-cas", map[string]any{}, have, &have)
 	}
-	return checkAndSet(ctx, a, http.MethodDelete, "/v1/kv/"+have.Name, ifIndex(&have), nil, have)
+	return checkAndSet(ctx, a, http.MethodDelete, "/v1/kv/"+have.Name, casQuery(&have), nil, have)
 }
 
-// NeedsTransaction reports whether only transactions can read and write a key. Agents of Consul shorten the path of a request
-// whose name contains elements such as "..", or empty ones, and respond with another key. Clients refuse unprintable characters.
+// NeedsTransaction reports whether a key can be read and written only in a transaction. Consul agents clean request
+// paths that contain ".." or empty elements, and so respond with another key. Clients reject unprintable characters.
 func NeedsTransaction(name string) bool {
 	return path.Clean("/"+name) != "/"+strings.TrimSuffix(name, "/") || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
 const pathTransaction = "/v1/txn"
 
-func keyOperation(verb, name string, members map[string]any) any {
+func newKVTxn(verb, name string, members map[string]any) any {
 	members["Verb"], members["Key"] = verb, name
 	return []any{map[string]any{"KV": members}}
 }
 
-// readPath reads a key by a transaction. It returns nil if there is none.
-func readPath(ctx context.Context, a Agent, name string) (*Document, error) {
+// readKeyInTxn reads a key in a transaction. It returns nil if the key does not exist.
+func readKeyInTxn(ctx context.Context, a Agent, name string) (*Document, error) {
 	var found struct{ Results []struct{ KV keyJSON } }
 	// The verb get would fail for a missing key.
-	if err := call(ctx, a, http.MethodPut, pathTransaction, nil, keyOperation("get-tree", name, map[string]any{}), &found); err != nil {
+	if err := sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, newKVTxn("get-tree", name, map[string]any{}), &found); err != nil {
 		return nil, err
 	}
 	for _, r := range found.Results {
 		if r.KV.Key == name {
-			d := r.KV.document()
+			d := r.KV.toDocument()
 			return &d, nil
 		}
 	}
 	return nil, nil
 }
 
-// changePath writes or deletes a key by a transaction, if it is still as have describes it.
-func changePath(ctx context.Context, a Agent, verb string, members map[string]any, d Document, have *Document) error {
+// changeKeyInTxn writes or deletes a key in a transaction, if it still matches have.
+func changeKeyInTxn(ctx context.Context, a Agent, verb string, members map[string]any, d Document, have *Document) error {
 	if have != nil {
 		members["Index"] = have.Index
 	}
-	return changed(call(ctx, a, http.MethodPut, pathTransaction, nil, keyOperation(verb, d.Name, members), nil), d)
+	return convertCASError(sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, newKVTxn(verb, d.Name, members), nil), d)
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// Names of the kinds that are no configuration entries. Configuration entries have the kinds of package entry.
+// Names of the kinds that are not config entries. Config entries use the kinds of package entry.
 const (
 	KindKey           = "key"
 	KindPolicy        = "policy"
@@ -18,17 +18,17 @@ const (
 
 // Kinds returns one value per kind. Objects refer only to those of their own kind and of kinds before it.
 func Kinds() []Kind {
-	kinds := []Kind{keys{}, policies(), roles(), authMethods{}}
+	kinds := []Kind{keyKind{}, newPolicyKind(), newRoleKind(), authMethodKind{}}
 	for _, kind := range entry.Kinds() {
 		if kind != entry.KindBoundAPIGateway { // the servers write it
-			kinds = append(kinds, entries{kind})
+			kinds = append(kinds, configEntryKind{kind})
 		}
 	}
-	return append(kinds, queries(), nodes{})
+	return append(kinds, newQueryKind(), externalNodeKind{})
 }
 
-// Find returns the kind with a name, or nil.
-func Find(name string) Kind {
+// FindKind returns the kind with a name, or nil.
+func FindKind(name string) Kind {
 	for _, k := range Kinds() {
 		if k.Kind() == name {
 			return k
@@ -37,13 +37,13 @@ func Find(name string) Kind {
 	return nil
 }
 
-// id identifies an object.
-type id struct{ kind, name string }
+// objectID identifies an object.
+type objectID struct{ kind, name string }
 
-// idOf returns the identity of an object. All names but those of keys are compared without letter case, as agents do.
-func idOf(d Document) id {
+// documentID returns the identity of d's object. As in agents, all names except those of keys are case-insensitive.
+func documentID(d Document) objectID {
 	if d.Kind == KindKey {
-		return id{d.Kind, d.Name}
+		return objectID{d.Kind, d.Name}
 	}
-	return id{d.Kind, strings.ToLower(d.Name)}
+	return objectID{d.Kind, strings.ToLower(d.Name)}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// RecordPrefix is the beginning of the keys that record which objects were applied with a label.
+// RecordPrefix is the prefix of the keys that record which objects were applied with a label.
 const RecordPrefix = "ctl/apply/"
 
-// MigrationPrefix is the beginning of the keys in which a migration records what it has copied.
+// MigrationPrefix is the prefix of the keys in which a migration records what it has copied.
 const MigrationPrefix = "ctl/migrate/"
 
 // isRecord reports whether a document is the record of a label or of a migration.
@@ -25,8 +25,8 @@ func isRecord(d Document) bool {
 	return d.Kind == KindKey && (strings.HasPrefix(d.Name, RecordPrefix) || strings.HasPrefix(d.Name, MigrationPrefix))
 }
 
-// ValidLabel fails if a label cannot have this name.
-func ValidLabel(label string) error {
+// ValidateLabel returns an error if label is not a valid label name.
+func ValidateLabel(label string) error {
 	if label == "" || strings.ContainsFunc(label, func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_.", r))
 	}) {
@@ -35,15 +35,15 @@ func ValidLabel(label string) error {
 	return nil
 }
 
-// Labelled returns the kinds and names of the objects that were applied with a label. Those that were also applied with
-// another label are in shared instead of own. It fails if the token may not read the records of all labels.
-func Labelled(ctx context.Context, a Agent, label string) (own, shared []Document, err error) {
-	records, _, err := keys{below: RecordPrefix}.List(ctx, allRecords{a})
+// ListLabeled returns the kinds and names of the objects that were applied with label. Those also applied with another
+// label are in shared instead of own. It fails if the token is not allowed to read the records of all labels.
+func ListLabeled(ctx context.Context, a Agent, label string) (own, shared []Document, err error) {
+	records, _, err := keyKind{prefix: RecordPrefix}.List(ctx, unfilteredAgent{a})
 	if err != nil {
 		return nil, nil, err
 	}
 	var recorded []Document
-	others := map[id]bool{}
+	others := map[objectID]bool{}
 	for _, r := range records {
 		list, err := parseRecord(r)
 		if err != nil {
@@ -54,11 +54,11 @@ func Labelled(ctx context.Context, a Agent, label string) (own, shared []Documen
 			continue
 		}
 		for _, d := range list {
-			others[idOf(d)] = true
+			others[documentID(d)] = true
 		}
 	}
 	for _, d := range recorded {
-		if others[idOf(d)] {
+		if others[documentID(d)] {
 			shared = append(shared, d)
 		} else {
 			own = append(own, d)
@@ -67,12 +67,12 @@ func Labelled(ctx context.Context, a Agent, label string) (own, shared []Documen
 	return own, shared, nil
 }
 
-// allRecords is an agent that refuses a filtered list of records: objects with another label would seem to have none, and would be
-// deleted.
-type allRecords struct{ Agent }
+// unfilteredAgent is an Agent that rejects ACL-filtered record lists: objects with another label would appear to have
+// none and be deleted.
+type unfilteredAgent struct{ Agent }
 
 // Do implements Agent.
-func (a allRecords) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+func (a unfilteredAgent) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
 	resp, err := a.Agent.Do(ctx, method, path, query, body)
 	if err == nil && cmp.Or(resp.Header.Get("X-Consul-Results-Filtered-By-ACLs"), resp.Header.Get("X-Ctl-Incomplete")) != "" {
 		resp.Body.Close()
@@ -104,7 +104,7 @@ func parseRecord(record Document) ([]Document, error) {
 
 // readRecord returns the record of a label, or nil, and its content.
 func readRecord(ctx context.Context, a Agent, label string) (*Document, []Document, error) {
-	found, err := keys{}.Read(ctx, a, []string{RecordPrefix + label})
+	found, err := keyKind{}.Read(ctx, a, []string{RecordPrefix + label})
 	if err != nil || len(found) == 0 {
 		return nil, nil, err
 	}
@@ -120,12 +120,12 @@ func Relabel(ctx context.Context, a Agent, label string, added, removed []Docume
 		if err != nil {
 			return nil, err
 		}
-		kept := map[id]Document{}
+		kept := map[objectID]Document{}
 		for _, d := range slices.Concat(recorded, added) {
-			kept[idOf(d)] = Document{Kind: d.Kind, Name: d.Name}
+			kept[documentID(d)] = Document{Kind: d.Kind, Name: d.Name}
 		}
 		for _, d := range removed {
-			delete(kept, idOf(d))
+			delete(kept, documentID(d))
 		}
 		names := map[string][]string{}
 		for _, d := range kept {
@@ -142,8 +142,8 @@ func Relabel(ctx context.Context, a Agent, label string, added, removed []Docume
 		if record != nil && string(record.Spec) == string(want.Spec) {
 			return nil, nil
 		}
-		if err := (keys{}).Write(ctx, a, want, record); !failure.Is(err, failure.Conflict) {
-			return Without(added, recorded), err
+		if err := (keyKind{}).Write(ctx, a, want, record); !failure.Is(err, failure.Conflict) {
+			return Subtract(added, recorded), err
 		}
 	}
 }

@@ -14,7 +14,7 @@ func List(ctx context.Context, a Agent, kinds []string, prefix string) (found []
 			continue
 		}
 		if k.Kind() == KindKey {
-			k = keys{below: prefix}
+			k = keyKind{prefix: prefix}
 		}
 		documents, left, err := k.List(ctx, a)
 		if err != nil {

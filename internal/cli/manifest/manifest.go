@@ -1,13 +1,12 @@
-// Package manifest describes the state of a cluster as documents, which files can contain: keys, configuration entries,
-// access control, prepared queries and external nodes.
+// Package manifest describes the state of a cluster as documents that can be stored in files: KV keys, config entries,
+// ACLs, prepared queries and external nodes.
 //
-// A document has a kind, a name and a spec. The spec is the object of the public HTTP API without its name, its
-// identifiers and everything that the cluster computes, so that documents of one cluster fit another one. References
-// between objects are by name.
+// A document has a kind, a name and a spec. The spec is the public HTTP API object without its name, IDs and computed
+// fields, so that documents are portable between clusters. Objects refer to each other by name.
 //
-// Rules: a spec is always in its canonical form, so that two specs describe the same object if their bytes are equal;
-// every change is a check-and-set against the object that was read, so that changes of other clients are never overwritten.
-// Tokens, sessions and services of agents are not part of it: their owners create them.
+// Invariants: a spec is always in canonical form, so two specs describe the same object if their bytes are equal; every
+// change is a check-and-set against the object that was read, so other clients' changes are never overwritten. Tokens,
+// sessions and agent services are out of scope: their owners create them.
 package manifest
 
 import (
@@ -23,14 +22,14 @@ type Document struct {
 	Kind string `json:"kind"`
 	// Name identifies the object among those of its kind.
 	Name string `json:"name"`
-	// Spec is a JSON object in the canonical form that Kind.Check returns.
+	// Spec is a JSON object in the canonical form that Kind.Canonicalize returns.
 	Spec json.RawMessage `json:"spec,omitempty"`
 
 	// Index is the ModifyIndex of the object in the cluster that the document was read from. It is 0 for a document of a
 	// file.
 	Index uint64 `json:"-"`
-	// At is the position in a file, such as "web.yaml:12", or "" for a document of a cluster.
-	At string `json:"-"`
+	// Position is the location in a file, such as "web.yaml:12", or "" for a document read from a cluster.
+	Position string `json:"-"`
 
 	// id is the ID that the cluster has given to the object, for kinds that have one.
 	id string
@@ -61,11 +60,11 @@ type Kind interface {
 	// Spec returns a value of the Go type of specs. The exported fields of the type are the fields of specs.
 	Spec() any
 
-	// Check returns the canonical form of a spec that a client wrote. Its error names the field that is wrong.
-	Check(name string, spec json.RawMessage) (json.RawMessage, error)
+	// Canonicalize validates a user-written spec and returns its canonical form. Its error names the invalid field.
+	Canonicalize(name string, spec json.RawMessage) (json.RawMessage, error)
 
 	// List returns all objects, sorted by name, and those that documents cannot describe. Both are empty if the cluster
-	// does not have this feature, for example because access control is disabled.
+	// lacks the feature, for example because ACLs are disabled.
 	List(ctx context.Context, a Agent) ([]Document, []Omitted, error)
 
 	// Read returns the objects with these names, in any order. Missing ones are left out.

@@ -12,8 +12,9 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// nodes is the Kind of nodes without an agent. Like the leader, it recognises the others by the check serfHealth.
-type nodes struct{}
+// externalNodeKind is the Kind of nodes without an agent. Like the leader, it recognizes agent nodes by their
+// serfHealth check.
+type externalNodeKind struct{}
 
 const serfHealth = "serfHealth"
 
@@ -43,78 +44,78 @@ type checkJSON struct {
 	ModifyIndex             uint64
 }
 
-// registered is a node as the catalog contains it.
-type registered struct {
+// catalogNode is a node as registered in the catalog.
+type catalogNode struct {
 	nodeJSON
-	spec     ExternalNode
-	services map[string]serviceJSON
-	checks   map[string]checkJSON
-	omitted  string // the reason to omit it, or ""
+	spec       ExternalNode
+	services   map[string]serviceJSON
+	checks     map[string]checkJSON
+	omitReason string // the reason to omit it, or ""
 }
 
-func (r *registered) document() Document {
-	return Document{Kind: KindExternalNode, Name: r.Node, Spec: encode(r.spec), Index: r.ModifyIndex}
+func (r *catalogNode) toDocument() Document {
+	return Document{Kind: KindExternalNode, Name: r.Node, Spec: encodeCanonical(r.spec), Index: r.ModifyIndex}
 }
 
-func (nodes) Kind() string { return KindExternalNode }
-func (nodes) Spec() any    { return ExternalNode{} }
+func (externalNodeKind) Kind() string { return KindExternalNode }
+func (externalNodeKind) Spec() any    { return ExternalNode{} }
 
-func (nodes) Check(_ string, spec json.RawMessage) (json.RawMessage, error) {
+func (externalNodeKind) Canonicalize(_ string, spec json.RawMessage) (json.RawMessage, error) {
 	var n ExternalNode
-	if err := strict(spec, &n); err != nil {
+	if err := decodeStrict(spec, &n); err != nil {
 		return nil, err
 	}
-	err := n.complete()
-	return encode(n), err
+	err := n.normalize()
+	return encodeCanonical(n), err
 }
 
-// read returns a node, or nil if there is none.
-func (nodes) read(ctx context.Context, a Agent, name string) (*registered, error) {
+// readNode returns a node, or nil if there is none.
+func (externalNodeKind) readNode(ctx context.Context, a Agent, name string) (*catalogNode, error) {
 	var found *struct {
 		Node     *nodeJSON
 		Services map[string]serviceJSON
 	}
-	if ok, err := get(ctx, a, "/v1/catalog/node/"+name, &found); !ok || found == nil || found.Node == nil {
+	if ok, err := getJSON(ctx, a, "/v1/catalog/node/"+name, &found); !ok || found == nil || found.Node == nil {
 		return nil, err
 	}
 	var checks []checkJSON
-	if err := call(ctx, a, http.MethodGet, "/v1/health/node/"+name, nil, nil, &checks); err != nil {
+	if err := sendJSON(ctx, a, http.MethodGet, "/v1/health/node/"+name, nil, nil, &checks); err != nil {
 		return nil, err
 	}
-	r := &registered{nodeJSON: *found.Node, services: found.Services, checks: map[string]checkJSON{}}
+	r := &catalogNode{nodeJSON: *found.Node, services: found.Services, checks: map[string]checkJSON{}}
 	r.spec = ExternalNode{Address: r.Address, TaggedAddresses: r.TaggedAddresses, Meta: r.Meta, Locality: r.Locality}
-	of := map[string][]ExternalCheck{}
+	checksByService := map[string][]ExternalCheck{}
 	for _, c := range checks {
 		r.checks[c.CheckID] = c
 		if c.CheckID == serfHealth {
-			r.omitted = "it has an agent, which registers its services"
+			r.omitReason = "it has an agent, which registers its services"
 		}
-		if !isZero(c.Definition) {
+		if !isEmptySpec(c.Definition) {
 			c.Status = ""
 		}
-		of[c.ServiceID] = append(of[c.ServiceID], c.ExternalCheck)
+		checksByService[c.ServiceID] = append(checksByService[c.ServiceID], c.ExternalCheck)
 	}
-	r.spec.Checks = of[""]
+	r.spec.Checks = checksByService[""]
 	for _, s := range r.services {
 		if s.Kind != "" || s.Connect.Native {
-			r.omitted = fmt.Sprintf("its service %s is a part of the mesh, which a program registers", s.ID)
+			r.omitReason = fmt.Sprintf("its service %s is a part of the mesh, which a program registers", s.ID)
 		}
-		s.Checks = of[s.ID]
+		s.Checks = checksByService[s.ID]
 		r.spec.Services = append(r.spec.Services, s.ExternalService)
 	}
-	if err := r.spec.complete(); err != nil {
-		r.omitted = "it breaks the rules of documents: " + err.Error()
+	if err := r.spec.normalize(); err != nil {
+		r.omitReason = "it breaks the rules of documents: " + err.Error()
 	}
 	return r, nil
 }
 
-func (k nodes) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
+func (k externalNodeKind) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
 	var list []nodeJSON
-	if err := call(ctx, a, http.MethodGet, "/v1/catalog/nodes", nil, nil, &list); err != nil {
+	if err := sendJSON(ctx, a, http.MethodGet, "/v1/catalog/nodes", nil, nil, &list); err != nil {
 		return nil, nil, err
 	}
 	var checks []checkJSON
-	if err := call(ctx, a, http.MethodGet, "/v1/health/state/any", nil, nil, &checks); err != nil {
+	if err := sendJSON(ctx, a, http.MethodGet, "/v1/health/state/any", nil, nil, &checks); err != nil {
 		return nil, nil, err
 	}
 	members := map[string]bool{}
@@ -124,103 +125,103 @@ func (k nodes) List(ctx context.Context, a Agent) (found []Document, omitted []O
 		}
 	}
 	list = slices.DeleteFunc(list, func(n nodeJSON) bool { return members[n.Node] })
-	all, err := each(ctx, list, func(ctx context.Context, n nodeJSON) (*registered, error) { return k.read(ctx, a, n.Node) })
+	all, err := mapConcurrently(ctx, list, func(ctx context.Context, n nodeJSON) (*catalogNode, error) { return k.readNode(ctx, a, n.Node) })
 	for _, r := range all {
-		if r.omitted == "" {
-			found = append(found, r.document())
+		if r.omitReason == "" {
+			found = append(found, r.toDocument())
 		} else {
-			omitted = append(omitted, Omitted{KindExternalNode, r.Node, r.omitted})
+			omitted = append(omitted, Omitted{KindExternalNode, r.Node, r.omitReason})
 		}
 	}
-	slices.SortFunc(found, byName)
+	slices.SortFunc(found, compareByName)
 	return found, omitted, err
 }
 
-func (k nodes) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
-	return each(ctx, names, func(ctx context.Context, name string) (*Document, error) {
-		r, err := k.read(ctx, a, name)
+func (k externalNodeKind) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
+	return mapConcurrently(ctx, names, func(ctx context.Context, name string) (*Document, error) {
+		r, err := k.readNode(ctx, a, name)
 		switch {
 		case r == nil || err != nil:
 			return nil, err
-		case r.omitted != "":
-			return nil, fmt.Errorf("node %s is no external node: %s", name, r.omitted)
+		case r.omitReason != "":
+			return nil, fmt.Errorf("node %s is no external node: %s", name, r.omitReason)
 		}
-		d := r.document()
+		d := r.toDocument()
 		return &d, nil
 	})
 }
 
-// change applies the operations that make returns for the current state of a node, all or none. It fails with
-// failure.Conflict if the node is not as have describes it. Each operation is a check-and-set, which is repeated if only the
-// status of a check has changed.
-func (k nodes) change(ctx context.Context, a Agent, d Document, have *Document, operations func(*registered) []any) error {
-	var refused error
-	for range attempts {
-		now, err := k.read(ctx, a, d.Name)
+// applyTxn atomically applies the operations returned for the node's current state. It fails with failure.Conflict if
+// the node no longer matches have. Each operation is a check-and-set, which is retried if only a check's status has
+// changed.
+func (k externalNodeKind) applyTxn(ctx context.Context, a Agent, d Document, have *Document, operations func(*catalogNode) []any) error {
+	var rejected error
+	for range maxAttempts {
+		current, err := k.readNode(ctx, a, d.Name)
 		switch {
 		case err != nil:
 			return err
-		case (now == nil) != (have == nil), now != nil && string(now.document().Spec) != string(have.Spec):
-			return conflict(d)
-		case now == nil:
-			now = &registered{}
+		case (current == nil) != (have == nil), current != nil && string(current.toDocument().Spec) != string(have.Spec):
+			return conflictError(d)
+		case current == nil:
+			current = &catalogNode{}
 		}
-		refused = call(ctx, a, http.MethodPut, pathTransaction, nil, operations(now), nil)
-		if status, ok := errors.AsType[api.StatusError](refused); !ok || status.Code != http.StatusConflict {
-			return refused
+		rejected = sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, operations(current), nil)
+		if status, ok := errors.AsType[api.StatusError](rejected); !ok || status.Code != http.StatusConflict {
+			return rejected
 		}
 	}
-	return refused
+	return rejected
 }
 
-// Write registers only what differs. A transaction has at most 64 operations, so that this is the limit for the changed
-// services and checks of a node.
-func (k nodes) Write(ctx context.Context, a Agent, want Document, have *Document) error {
+// Write registers only what differs. A transaction has at most 64 operations, which limits the number of changed
+// services and checks per node.
+func (k externalNodeKind) Write(ctx context.Context, a Agent, want Document, have *Document) error {
 	var n ExternalNode
-	if err := strict(want.Spec, &n); err != nil {
+	if err := decodeStrict(want.Spec, &n); err != nil {
 		return err
 	}
-	if err := n.complete(); err != nil {
+	if err := n.normalize(); err != nil {
 		return err
 	}
-	return k.change(ctx, a, want, have, func(now *registered) []any {
-		node := nodeJSON{now.ID, want.Name, n.Address, n.TaggedAddresses, n.Meta, n.Locality, now.ModifyIndex}
-		ops := []any{operation("Node", "cas", "", node)}
-		services, checks := n.services(), n.checks()
-		oldServices, oldChecks := now.spec.services(), now.spec.checks()
+	return k.applyTxn(ctx, a, want, have, func(current *catalogNode) []any {
+		node := nodeJSON{current.ID, want.Name, n.Address, n.TaggedAddresses, n.Meta, n.Locality, current.ModifyIndex}
+		ops := []any{newTxnOp("Node", "cas", "", node)}
+		services, checks := n.servicesByID(), n.checksByID()
+		oldServices, oldChecks := current.spec.servicesByID(), current.spec.checksByID()
 		for _, id := range slices.Sorted(maps.Keys(services)) {
-			if s := services[id]; !same(s, oldServices[id]) {
-				ops = append(ops, operation("Service", "cas", want.Name, s.request(now.services[id].ModifyIndex)))
+			if s := services[id]; !equalSpecs(s, oldServices[id]) {
+				ops = append(ops, newTxnOp("Service", "cas", want.Name, s.toRequest(current.services[id].ModifyIndex)))
 			}
 		}
 		for _, id := range slices.Sorted(maps.Keys(checks)) {
-			if c := checks[id]; !same(c, oldChecks[id]) {
-				ops = append(ops, operation("Check", "cas", "", c.request(want.Name, now.checks[id])))
+			if c := checks[id]; !equalSpecs(c, oldChecks[id]) {
+				ops = append(ops, newTxnOp("Check", "cas", "", c.toRequest(want.Name, current.checks[id])))
 			}
 		}
 		for _, id := range slices.Sorted(maps.Keys(oldChecks)) {
 			_, kept := services[oldChecks[id].ServiceID]
-			if _, wanted := checks[id]; !wanted && (kept || oldChecks[id].ServiceID == "") { // others end with their service
-				ops = append(ops, operation("Check", "delete-cas", "", map[string]any{"Node": want.Name, "CheckID": id, "ModifyIndex": now.checks[id].ModifyIndex}))
+			if _, wanted := checks[id]; !wanted && (kept || oldChecks[id].ServiceID == "") { // the others are deleted with their service
+				ops = append(ops, newTxnOp("Check", "delete-cas", "", map[string]any{"Node": want.Name, "CheckID": id, "ModifyIndex": current.checks[id].ModifyIndex}))
 			}
 		}
 		for _, id := range slices.Sorted(maps.Keys(oldServices)) {
 			if _, wanted := services[id]; !wanted {
-				ops = append(ops, operation("Service", "delete-cas", want.Name, map[string]any{"ID": id, "Service": oldServices[id].Service, "ModifyIndex": now.services[id].ModifyIndex}))
+				ops = append(ops, newTxnOp("Service", "delete-cas", want.Name, map[string]any{"ID": id, "Service": oldServices[id].Service, "ModifyIndex": current.services[id].ModifyIndex}))
 			}
 		}
 		return ops
 	})
 }
 
-func (k nodes) Delete(ctx context.Context, a Agent, have Document) error {
-	return k.change(ctx, a, have, &have, func(now *registered) []any {
-		return []any{operation("Node", "delete-cas", "", nodeJSON{ID: now.ID, Node: now.Node, Address: now.Address, ModifyIndex: now.ModifyIndex})}
+func (k externalNodeKind) Delete(ctx context.Context, a Agent, have Document) error {
+	return k.applyTxn(ctx, a, have, &have, func(current *catalogNode) []any {
+		return []any{newTxnOp("Node", "delete-cas", "", nodeJSON{ID: current.ID, Node: current.Node, Address: current.Address, ModifyIndex: current.ModifyIndex})}
 	})
 }
 
-// operation returns an operation of a transaction. node is that of a service.
-func operation(kind, verb, node string, object any) any {
+// newTxnOp returns a transaction operation. node is set only for service operations.
+func newTxnOp(kind, verb, node string, object any) any {
 	o := map[string]any{"Verb": verb, kind: object}
 	if node != "" {
 		o["Node"] = node
@@ -228,37 +229,37 @@ func operation(kind, verb, node string, object any) any {
 	return map[string]any{kind: o}
 }
 
-// request returns the service for a request, with its weights, which agents do not complete.
-func (s ExternalService) request(index uint64) any {
+// toRequest returns the service in request form, with explicit weights, because agents do not default them.
+func (s ExternalService) toRequest(index uint64) any {
 	if s.Weights == (Weights{}) {
 		s.Weights = Weights{1, 1}
 	}
 	return withMembers(s, map[string]any{"ModifyIndex": index})
 }
 
-// request returns the check for a request. It keeps the status and the output that a program has set.
-func (c placedCheck) request(node string, now checkJSON) any {
+// toRequest returns the check in request form. It keeps the status and output set by an external monitor.
+func (c ownedCheck) toRequest(node string, current checkJSON) any {
 	if c.Status == "" {
-		c.Status = now.Status
+		c.Status = current.Status
 	}
 	if c.Status == "" {
 		c.Status = "critical"
 	}
-	return withMembers(c, map[string]any{"Node": node, "Output": now.Output, "ModifyIndex": now.ModifyIndex})
+	return withMembers(c, map[string]any{"Node": node, "Output": current.Output, "ModifyIndex": current.ModifyIndex})
 }
 
 // withMembers returns the JSON object of a spec with more members.
 func withMembers(spec any, more map[string]any) any {
-	members, err := fields(encode(spec))
+	members, err := decodeObject(encodeCanonical(spec))
 	if err != nil {
-		panic("manifest: " + err.Error()) // encode returns an object
+		panic("manifest: " + err.Error()) // encodeCanonical returns an object
 	}
 	maps.Copy(members, more)
 	return members
 }
 
-// same reports whether two specs have the same canonical form.
-func same(a, b any) bool { return string(encode(a)) == string(encode(b)) }
+// equalSpecs reports whether two specs have the same canonical form.
+func equalSpecs(a, b any) bool { return string(encodeCanonical(a)) == string(encodeCanonical(b)) }
 
-// isZero reports whether a spec has no field.
-func isZero(spec any) bool { return string(encode(spec)) == "{}" }
+// isEmptySpec reports whether a spec has no field.
+func isEmptySpec(spec any) bool { return string(encodeCanonical(spec)) == "{}" }

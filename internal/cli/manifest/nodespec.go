@@ -9,12 +9,11 @@ import (
 	"time"
 )
 
-// ExternalNode is the spec of a node without an agent, with its services and checks, such as a database that a cloud
-// operates.
+// ExternalNode is the spec of a node without an agent, such as a managed cloud database, with its services and checks.
 type ExternalNode struct {
 	Address         string
 	TaggedAddresses map[string]string
-	// Meta is the metadata of the node. Programs that check external nodes look for external-node and external-probe.
+	// Meta is the node's metadata. External health monitors look for external-node and external-probe.
 	Meta     map[string]string
 	Locality *Locality
 	Services []ExternalService
@@ -60,10 +59,10 @@ type ExternalCheck struct {
 	// Name is the name to show. Its default is CheckID.
 	Name  string
 	Notes string
-	// Status is passing, warning or critical, the default. A check with a Definition has none: the program that performs
+	// Status is passing, warning or critical (the default). A check with a Definition has none: the monitor that runs
 	// the check sets it.
 	Status string
-	// Definition describes the check for the program that performs it, such as consul-esm.
+	// Definition describes the check for the monitor that runs it, such as consul-esm.
 	Definition CheckDefinition
 }
 
@@ -86,8 +85,8 @@ type CheckDefinition struct {
 	DeregisterCriticalServiceAfter Duration
 }
 
-// Duration is a duration whose JSON is a text such as "10s". In responses of agents it may also be a number of
-// nanoseconds, or an empty text.
+// Duration is a duration whose JSON form is a string such as "10s". In agent responses it may also be a number of
+// nanoseconds or an empty string.
 type Duration time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -105,15 +104,14 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// The states of a check.
-var states = []string{"passing", "warning", "critical"}
+var checkStatuses = []string{"passing", "warning", "critical"}
 
-// complete sets the defaults, sorts the lists, whose order has no meaning, and checks the node.
-func (n *ExternalNode) complete() error {
+// normalize sets defaults, sorts the lists, whose order is insignificant, and validates the node.
+func (n *ExternalNode) normalize() error {
 	if n.Address == "" {
 		return errors.New("Address is missing") //nolint:staticcheck // the name of a field
 	}
-	if err := completeChecks(n.Checks); err != nil {
+	if err := normalizeChecks(n.Checks); err != nil {
 		return err
 	}
 	for i := range n.Services {
@@ -125,13 +123,13 @@ func (n *ExternalNode) complete() error {
 		if s.Weights == (Weights{1, 1}) {
 			s.Weights = Weights{}
 		}
-		if err := completeChecks(s.Checks); err != nil {
+		if err := normalizeChecks(s.Checks); err != nil {
 			return err
 		}
 	}
 	slices.SortFunc(n.Services, func(a, b ExternalService) int { return cmp.Compare(a.ID, b.ID) })
 	known := map[string]bool{}
-	for id := range n.services() {
+	for id := range n.servicesByID() {
 		known[id] = true
 	}
 	if len(known) < len(n.Services) {
@@ -141,16 +139,16 @@ func (n *ExternalNode) complete() error {
 	for _, s := range n.Services {
 		all += len(s.Checks)
 	}
-	if len(n.checks()) < all {
+	if len(n.checksByID()) < all {
 		return errors.New("two checks have the same CheckID; it must be unique on the node")
 	}
 	return nil
 }
 
-func completeChecks(checks []ExternalCheck) error {
+func normalizeChecks(checks []ExternalCheck) error {
 	for i := range checks {
 		c := &checks[i]
-		defined := !isZero(c.Definition)
+		defined := !isEmptySpec(c.Definition)
 		c.CheckID, c.Name = cmp.Or(c.CheckID, c.Name), cmp.Or(c.Name, c.CheckID)
 		switch {
 		case c.CheckID == "":
@@ -159,7 +157,7 @@ func completeChecks(checks []ExternalCheck) error {
 			return fmt.Errorf("check %q has a Status and a Definition: the program that performs the check sets the status", c.CheckID)
 		case !defined:
 			c.Status = cmp.Or(c.Status, "critical")
-			if !slices.Contains(states, c.Status) {
+			if !slices.Contains(checkStatuses, c.Status) {
 				return fmt.Errorf("the Status of check %q must be passing, warning or critical, not %q", c.CheckID, c.Status)
 			}
 		}
@@ -168,8 +166,8 @@ func completeChecks(checks []ExternalCheck) error {
 	return nil
 }
 
-// services returns the services by ID, without their checks.
-func (n *ExternalNode) services() map[string]ExternalService {
+// servicesByID returns the services by ID, without their checks.
+func (n *ExternalNode) servicesByID() map[string]ExternalService {
 	all := map[string]ExternalService{}
 	for _, s := range n.Services {
 		s.Checks = nil
@@ -178,21 +176,21 @@ func (n *ExternalNode) services() map[string]ExternalService {
 	return all
 }
 
-// placedCheck is a check with the service to which it belongs, or "".
-type placedCheck struct {
+// ownedCheck is a check with the ID of its service, or "" for a node check.
+type ownedCheck struct {
 	ServiceID string
 	ExternalCheck
 }
 
-// checks returns the checks of the node and its services by ID.
-func (n *ExternalNode) checks() map[string]placedCheck {
-	all := map[string]placedCheck{}
+// checksByID returns the checks of the node and its services by ID.
+func (n *ExternalNode) checksByID() map[string]ownedCheck {
+	all := map[string]ownedCheck{}
 	for _, c := range n.Checks {
-		all[c.CheckID] = placedCheck{"", c}
+		all[c.CheckID] = ownedCheck{"", c}
 	}
 	for _, s := range n.Services {
 		for _, c := range s.Checks {
-			all[c.CheckID] = placedCheck{s.ID, c}
+			all[c.CheckID] = ownedCheck{s.ID, c}
 		}
 	}
 	return all

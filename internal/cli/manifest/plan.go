@@ -37,15 +37,15 @@ func (c Change) Verb() string {
 //
 // The order is that of dependencies: objects are written before those that refer to them, and deleted after them.
 func Plan(want, have []Document) []Change {
-	existing := make(map[id]*Document, len(have))
+	existing := make(map[objectID]*Document, len(have))
 	for i := range have {
-		existing[idOf(have[i])] = &have[i]
+		existing[documentID(have[i])] = &have[i]
 	}
 	var changes []Change
 	for i := range want {
 		w := &want[i]
-		h := existing[idOf(*w)]
-		delete(existing, idOf(*w))
+		h := existing[documentID(*w)]
+		delete(existing, documentID(*w))
 		if h == nil || !bytes.Equal(w.Spec, h.Spec) {
 			changes = append(changes, Change{Want: w, Have: h})
 		}
@@ -72,14 +72,14 @@ func Plan(want, have []Document) []Change {
 	return changes
 }
 
-// byName compares documents of one kind.
-func byName(a, b Document) int { return cmp.Compare(a.Name, b.Name) }
+// compareByName compares documents of one kind.
+func compareByName(a, b Document) int { return cmp.Compare(a.Name, b.Name) }
 
-// Without returns the documents of a list that do not describe the same objects as those of another.
-func Without(list, others []Document) []Document {
-	known := make(map[id]bool, len(others))
+// Subtract returns the documents in list whose objects are not in others.
+func Subtract(list, others []Document) []Document {
+	known := make(map[objectID]bool, len(others))
 	for _, d := range others {
-		known[idOf(d)] = true
+		known[documentID(d)] = true
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(d Document) bool { return known[idOf(d)] })
+	return slices.DeleteFunc(slices.Clone(list), func(d Document) bool { return known[documentID(d)] })
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func documents(text string) (list []Document) {
+func parseTestDocuments(text string) (list []Document) {
 	for one := range strings.FieldsSeq(text) {
 		parts := strings.Split(one, "/")
 		list = append(list, Document{Kind: parts[0], Name: parts[1], Spec: json.RawMessage(parts[2])})
@@ -28,7 +28,7 @@ func TestPlan(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			var got []string
-			for _, change := range Plan(documents(c.want), documents(c.have)) {
+			for _, change := range Plan(parseTestDocuments(c.want), parseTestDocuments(c.have)) {
 				got = append(got, change.Verb()+" "+change.Document().Title())
 			}
 			if got := strings.Join(got, ", "); got != c.changes {

@@ -12,7 +12,7 @@ import (
 type PreparedQuery struct {
 	// Token is used instead of that of the client who runs the query.
 	Token string
-	// Template makes the query answer for all names that begin with its own.
+	// Template makes the query match all names that begin with its own.
 	Template QueryTemplate
 	// Service selects the instances that the query returns.
 	Service QueryService
@@ -22,7 +22,7 @@ type PreparedQuery struct {
 
 // QueryTemplate makes a prepared query a template.
 type QueryTemplate struct {
-	// Type is name_prefix_match, or none for a query that is no template.
+	// Type is name_prefix_match, or empty if the query is not a template.
 	Type string
 	// Regexp is matched with the requested name; its groups can be used in the query.
 	Regexp string
@@ -36,13 +36,13 @@ type QueryService struct {
 	Service string
 	// SamenessGroup has no effect; agents store it.
 	SamenessGroup string
-	// Failover lists the datacenters and peers that are asked if there is no matching instance.
+	// Failover lists the datacenters and peers to query if no instance matches.
 	Failover QueryFailover
 	// OnlyPassing excludes instances with a warning. Critical ones are always excluded.
 	OnlyPassing bool
-	// IgnoreCheckIDs are checks that do not count for the health.
+	// IgnoreCheckIDs are checks that do not affect health.
 	IgnoreCheckIDs []string
-	// Near is the node whose neighbours come first, or _agent.
+	// Near sorts instances by distance from this node, or from _agent.
 	Near string
 	// Tags must all be present, except those that begin with an exclamation mark, which must be absent.
 	Tags []string
@@ -56,9 +56,9 @@ type QueryService struct {
 	Peer string
 }
 
-// QueryFailover lists the datacenters and peers that are asked if there is no matching instance.
+// QueryFailover lists the datacenters and peers to query if no instance matches.
 type QueryFailover struct {
-	// NearestN is the number of the nearest datacenters that are asked first.
+	// NearestN is the number of nearest datacenters to query first.
 	NearestN    int
 	Datacenters []string
 	// Targets replace NearestN and Datacenters.
@@ -70,24 +70,24 @@ type QueryTarget struct{ Peer, Datacenter string }
 
 // QueryDNS contains settings for answers over DNS.
 type QueryDNS struct {
-	// TTL is a duration such as 10s, or none for the TTL of the service.
+	// TTL is a duration such as 10s; if empty, the service's TTL is used.
 	TTL string
 }
 
 const pathQuery = "/v1/query"
 
-func queries() Kind {
+func newQueryKind() Kind {
 	type response struct {
 		ID, Name, Session string
 		ModifyIndex       uint64
 		PreparedQuery
 	}
-	read := func(ctx context.Context, a Agent, path string) ([]object, error) {
+	read := func(ctx context.Context, a Agent, path string) ([]clusterObject, error) {
 		var list []response
-		if ok, err := get(ctx, a, path, &list); !ok {
+		if ok, err := getJSON(ctx, a, path, &list); !ok {
 			return nil, err
 		}
-		all := make([]object, len(list))
+		all := make([]clusterObject, len(list))
 		names := map[string]bool{}
 		for i, q := range list {
 			omitted := ""
@@ -97,22 +97,22 @@ func queries() Kind {
 			case strings.HasPrefix(q.Token, "<hidden>"):
 				omitted = "it contains a token, which yours may not read"
 			case q.Name == "" && q.Template.Type == "":
-				omitted = nameless
+				omitted = reasonUnnamed
 			case names[strings.ToLower(q.Name)]:
 				omitted = "a query and a template have the same name"
 			default:
 				names[strings.ToLower(q.Name)] = true
 			}
-			d := Document{Kind: KindPreparedQuery, Name: q.Name, Spec: encode(q.PreparedQuery), Index: q.ModifyIndex, id: q.ID}
-			all[i] = object{d, omitted}
+			d := Document{Kind: KindPreparedQuery, Name: q.Name, Spec: encodeCanonical(q.PreparedQuery), Index: q.ModifyIndex, id: q.ID}
+			all[i] = clusterObject{d, omitted}
 		}
 		return all, nil
 	}
-	return identified{
-		kind: KindPreparedQuery, path: pathQuery, create: http.MethodPost, spec: PreparedQuery{},
-		check: func(name string, spec json.RawMessage) (json.RawMessage, error) {
+	return idKind{
+		kind: KindPreparedQuery, path: pathQuery, createMethod: http.MethodPost, spec: PreparedQuery{},
+		canonicalize: func(name string, spec json.RawMessage) (json.RawMessage, error) {
 			var q PreparedQuery
-			err := strict(spec, &q)
+			err := decodeStrict(spec, &q)
 			switch {
 			case err != nil:
 			case name == "" && q.Template.Type == "":
@@ -120,11 +120,11 @@ func queries() Kind {
 			case q.Service.Service == "":
 				err = errors.New("Service.Service is missing: the name of the service") //nolint:staticcheck // the name of a field
 			}
-			return encode(q), err
+			return encodeCanonical(q), err
 		},
-		unnamed: true,
-		all:     func(ctx context.Context, a Agent) ([]object, error) { return read(ctx, a, pathQuery) },
-		find: func(ctx context.Context, a Agent, path string) (*object, error) {
+		noLookupByName: true,
+		listAll:        func(ctx context.Context, a Agent) ([]clusterObject, error) { return read(ctx, a, pathQuery) },
+		find: func(ctx context.Context, a Agent, path string) (*clusterObject, error) {
 			found, err := read(ctx, a, pathQuery+"/"+path)
 			if len(found) == 0 {
 				return nil, err

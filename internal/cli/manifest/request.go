@@ -18,9 +18,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// call sends a request with the JSON of body, if any, and decodes the response into answer, unless it is nil. A status
+// sendJSON sends a request with body as JSON, if any, and decodes the response into out unless it is nil. A status
 // other than 200 is an api.StatusError.
-func call(ctx context.Context, a Agent, method, path string, query url.Values, body, answer any) error {
+func sendJSON(ctx context.Context, a Agent, method, path string, query url.Values, body, out any) error {
 	var sent []byte
 	if raw, ok := body.([]byte); ok {
 		sent = raw
@@ -41,20 +41,20 @@ func call(ctx context.Context, a Agent, method, path string, query url.Values, b
 		return fmt.Errorf("read the response to %s %s: %w", method, path, err)
 	case resp.StatusCode != http.StatusOK:
 		return api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
-	case answer == nil:
+	case out == nil:
 		return nil
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber() // fields of any type keep large numbers
-	if err := d.Decode(answer); err != nil {
+	d.UseNumber() // preserve large numbers in untyped fields
+	if err := d.Decode(out); err != nil {
 		return fmt.Errorf("decode the response to %s %s: %w", method, path, err)
 	}
 	return nil
 }
 
-// get reads an object. found is false if the agent responds that it does not exist.
-func get(ctx context.Context, a Agent, path string, answer any) (found bool, err error) {
-	err = call(ctx, a, http.MethodGet, path, nil, nil, answer)
+// getJSON reads an object. found is false if the agent responds that it does not exist.
+func getJSON(ctx context.Context, a Agent, path string, out any) (found bool, err error) {
+	err = sendJSON(ctx, a, http.MethodGet, path, nil, nil, out)
 	if isNotFound(err) {
 		return false, nil
 	}
@@ -63,31 +63,31 @@ func get(ctx context.Context, a Agent, path string, answer any) (found bool, err
 
 // isNotFound reports whether an agent responded that an object does not exist.
 func isNotFound(err error) bool {
-	refusal, ok := errors.AsType[api.StatusError](err)
-	return ok && refusal.Code == http.StatusNotFound
+	statusErr, ok := errors.AsType[api.StatusError](err)
+	return ok && statusErr.Code == http.StatusNotFound
 }
 
-// disabled reports whether an agent refused a request because the cluster has no access control.
-func disabled(err error) bool {
-	refusal, ok := errors.AsType[api.StatusError](err)
-	return ok && refusal.Code == http.StatusUnauthorized && strings.Contains(refusal.Body, failure.TextACLDisabled)
+// isACLDisabled reports whether an agent rejected a request because ACLs are disabled.
+func isACLDisabled(err error) bool {
+	statusErr, ok := errors.AsType[api.StatusError](err)
+	return ok && statusErr.Code == http.StatusUnauthorized && strings.Contains(statusErr.Body, failure.TextACLDisabled)
 }
 
-// conflict returns the error for an object that is no longer the one that was read.
-func conflict(d Document) error {
+// conflictError returns the error for an object that has changed since it was read.
+func conflictError(d Document) error {
 	return failure.Newf(failure.Conflict, "%s was changed by another client in the meantime, and was not overwritten", d.Title())
 }
 
-// changed returns the error for a response that refuses a write because of the parameter cas; other errors stay as they are.
-func changed(err error, d Document) error {
-	if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusConflict {
-		return conflict(d)
+// convertCASError converts a check-and-set rejection to conflictError and returns other errors unchanged.
+func convertCASError(err error, d Document) error {
+	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusConflict {
+		return conflictError(d)
 	}
 	return err
 }
 
-// ifIndex returns the parameters of a write that requires the ModifyIndex of have; nil requires that there is no object.
-func ifIndex(have *Document) url.Values {
+// casQuery returns the parameters of a write that requires the ModifyIndex of have; nil requires that there is no object.
+func casQuery(have *Document) url.Values {
 	index := uint64(0)
 	if have != nil {
 		index = have.Index
@@ -95,15 +95,15 @@ func ifIndex(have *Document) url.Values {
 	return url.Values{"cas": {strconv.FormatUint(index, 10)}}
 }
 
-// parallel is the number of requests that are sent at the same time.
-const parallel = 16
+// maxConcurrency is the maximum number of concurrent requests.
+const maxConcurrency = 16
 
-// each calls read for each element, several at a time, and returns the results in order, without those that are nil. It
-// returns the first error.
-func each[E, T any](ctx context.Context, list []E, read func(context.Context, E) (*T, error)) ([]T, error) {
+// mapConcurrently calls read concurrently for each element and returns the non-nil results in order, or the first
+// error.
+func mapConcurrently[E, T any](ctx context.Context, list []E, read func(context.Context, E) (*T, error)) ([]T, error) {
 	found := make([]*T, len(list))
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	group.SetLimit(maxConcurrency)
 	for i, e := range list {
 		group.Go(func() (err error) {
 			found[i], err = read(ctx, e)
@@ -122,21 +122,21 @@ func each[E, T any](ctx context.Context, list []E, read func(context.Context, E)
 	return all, nil
 }
 
-// checkAndSet sends a write that the agent answers with true, or with false if the object has another index than query
-// requires.
+// checkAndSet sends a write to which the agent responds true, or false if the object's index differs from the one in
+// query.
 func checkAndSet(ctx context.Context, a Agent, method, path string, query url.Values, body any, d Document) error {
 	var done bool
-	if err := call(ctx, a, method, path, query, body, &done); err != nil {
+	if err := sendJSON(ctx, a, method, path, query, body, &done); err != nil {
 		return err
 	}
 	if !done {
-		return conflict(d)
+		return conflictError(d)
 	}
 	return nil
 }
 
-// strict decodes a spec and refuses unknown fields. Numbers in fields of any type keep their digits.
-func strict(spec json.RawMessage, into any) error {
+// decodeStrict decodes a spec and rejects unknown fields. Numbers in untyped fields keep their precision.
+func decodeStrict(spec json.RawMessage, into any) error {
 	d := json.NewDecoder(bytes.NewReader(spec))
 	d.DisallowUnknownFields()
 	d.UseNumber()

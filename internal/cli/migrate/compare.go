@@ -14,13 +14,13 @@ import (
 
 // comparison is the difference between the clusters.
 type comparison struct {
-	seen    map[string]uint64 // as in part, if all changes succeed
-	changes []manifest.Change // in the order of dependencies
-	made    map[uint64]copied // the journal's records of the changes
+	seen    map[string]uint64     // the next value of objectGroup.seen, if all changes succeed
+	changes []manifest.Change     // in the order of dependencies
+	records map[uint64]copyRecord // journal records of the changes
 }
 
-// again makes the next pass compare an object again. exists is true if the old cluster has it.
-func (c *comparison) again(id string, exists bool) {
+// markForRecompare makes the next pass compare the object again. exists is true if the old cluster has it.
+func (c *comparison) markForRecompare(id string, exists bool) {
 	if exists {
 		delete(c.seen, id)
 	} else {
@@ -28,28 +28,28 @@ func (c *comparison) again(id string, exists bool) {
 	}
 }
 
-// Reasons to leave an object as it is in the new cluster.
+// Reasons to leave an object unchanged in the new cluster.
 const (
-	reasonOther   = "the new cluster has another one with this name"
-	reasonBoth    = "it was changed in both clusters"
-	reasonDeleted = "it was changed in the new cluster, and deleted in the old one"
-	reasonSecret  = "the new cluster has another token with this secret, %s"
-	reasonRights  = "it refers to the %s, and the new cluster has another one with this name, with other rights"
-	reasonAll     = "the old cluster has no object of this kind any more, so the copy stays"
+	reasonNameConflict  = "the new cluster has another one with this name"
+	reasonChangedInBoth = "it was changed in both clusters"
+	reasonDeleted       = "it was changed in the new cluster, and deleted in the old one"
+	reasonSecret        = "the new cluster has another token with this secret, %s"
+	reasonPermissions   = "it refers to the %s, and the new cluster has another one with this name, with other rights"
+	reasonKindEmpty     = "the old cluster has no object of this kind any more, so the copy stays"
 )
 
-// maxRead is the number of changed objects above which reading all of them is faster than one by one.
-const maxRead = 500
+// maxSingleReads is the number of changed objects above which listing all is faster than reading them one by one.
+const maxSingleReads = 500
 
 // decision is the result of the comparison of an object.
 type decision struct {
 	change bool
-	reason string // why it is left, or ""; an object that was only changed in the new cluster needs none
+	reason string // why it is skipped, or ""; not needed for an object changed only in the new cluster
 }
 
-// decide compares an object. The hashes are those of its specs in the old and in the new cluster, or 0 if there is none; c is
-// the last copy, if there was one.
-func decide(from, to uint64, c copied, known bool) decision {
+// decideChange decides whether to copy an object. from and to are the hashes of its specs in the old and new cluster,
+// or 0 if it does not exist there; c is the record of the last copy, if known.
+func decideChange(from, to uint64, c copyRecord, known bool) decision {
 	switch {
 	case from == to:
 		return decision{}
@@ -58,42 +58,42 @@ func decide(from, to uint64, c copied, known bool) decision {
 	case !known && from == 0, known && from == c.after:
 		return decision{} // only the new cluster has it, or has changed it
 	case !known:
-		return decision{reason: reasonOther}
+		return decision{reason: reasonNameConflict}
 	case from == 0:
 		return decision{reason: reasonDeleted}
 	default:
-		return decision{reason: reasonBoth}
+		return decision{reason: reasonChangedInBoth}
 	}
 }
 
-// compare returns the changes that a part needs. After the first pass, it only reads the objects that were changed in the old
-// cluster.
-func (m *Migration) compare(ctx context.Context, p *part) (*comparison, error) {
+// compareGroup returns the changes that a group needs. After the first pass, it reads only the objects that changed in
+// the old cluster.
+func (m *Migration) compareGroup(ctx context.Context, p *objectGroup) (*comparison, error) {
 	source, omitted, err := p.list(ctx, m.From)
 	if err != nil {
 		return nil, fmt.Errorf("read the old cluster: %w", err)
 	}
-	c := &comparison{seen: make(map[string]uint64, len(source)), made: map[uint64]copied{}}
+	c := &comparison{seen: make(map[string]uint64, len(source)), records: map[uint64]copyRecord{}}
 	wanted := make(map[string]*manifest.Document, len(source))
-	kinds := map[string]bool{} // that the old cluster has
-	var names []string         // of the changed objects
-	left := map[string]bool{}
+	kinds := map[string]bool{} // kinds that the old cluster has
+	var names []string         // names of the changed objects
+	skipped := map[string]bool{}
 	for i := range source {
 		d := &source[i]
-		id := identity(d.Kind, d.Name)
-		if err := d.CheckEnforced(); err != nil { // here, so that a plan shows it, too
-			left[id] = true
-			m.leave(Fail, d.Kind, d.Name, err.Error())
+		id := objectKey(d.Kind, d.Name)
+		if err := d.CheckEnforced(); err != nil { // checked here so that a plan shows it too
+			skipped[id] = true
+			m.reportSkipped(Fail, d.Kind, d.Name, err.Error())
 			continue
 		}
-		wanted[id], c.seen[id], kinds[d.Kind] = d, hash(d.Spec), true
+		wanted[id], c.seen[id], kinds[d.Kind] = d, nonzeroHash(d.Spec), true
 		if p.seen[id] != c.seen[id] {
 			names = append(names, d.Name)
 		}
 	}
 	for _, o := range omitted {
-		left[identity(o.Kind, o.Name)] = true
-		m.leave(Leave, o.Kind, o.Name, o.Reason)
+		skipped[objectKey(o.Kind, o.Name)] = true
+		m.reportSkipped(Leave, o.Kind, o.Name, o.Reason)
 	}
 	for id := range p.seen {
 		if _, exists := c.seen[id]; !exists {
@@ -105,27 +105,27 @@ func (m *Migration) compare(ctx context.Context, p *part) (*comparison, error) {
 		return c, nil
 	}
 	var target []manifest.Document
-	var fixed []manifest.Omitted // objects of the new cluster that cannot be replaced
-	if p.seen != nil && p.read != nil && len(names) <= maxRead && !slices.ContainsFunc(names, manifest.NeedsTransaction) {
+	var irreplaceable []manifest.Omitted // objects of the new cluster that cannot be replaced
+	if p.seen != nil && p.read != nil && len(names) <= maxSingleReads && !slices.ContainsFunc(names, manifest.NeedsTransaction) {
 		target, err = p.read(ctx, m.To, names)
 	} else {
-		target, fixed, err = p.list(ctx, m.To)
+		target, irreplaceable, err = p.list(ctx, m.To)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the new cluster: %w", err)
 	}
 	existing := make(map[string]*manifest.Document, len(target))
-	secrets := map[string]string{} // accessors of tokens
+	secrets := map[string]string{} // token accessors by secret
 	for i := range target {
 		d := &target[i]
-		existing[identity(d.Kind, d.Name)] = d
-		secrets[secretOf(d)] = d.Name
+		existing[objectKey(d.Kind, d.Name)] = d
+		secrets[tokenSecret(d)] = d.Name
 	}
-	for _, o := range fixed {
-		if id := identity(o.Kind, o.Name); wanted[id] != nil {
-			m.leave(Leave, o.Kind, o.Name, reasonOther+", which cannot be replaced: "+o.Reason)
+	for _, o := range irreplaceable {
+		if id := objectKey(o.Kind, o.Name); wanted[id] != nil {
+			m.reportSkipped(Leave, o.Kind, o.Name, reasonNameConflict+", which cannot be replaced: "+o.Reason)
 			delete(wanted, id)
-			left[id] = true
+			skipped[id] = true
 		}
 	}
 
@@ -144,51 +144,51 @@ func (m *Migration) compare(ctx context.Context, p *part) (*comparison, error) {
 		}
 	}
 	overwrite := m.Overwrite && p.seen == nil
-	decided := func(id string, w, h *manifest.Document) (d decision, from, to uint64, last copied) {
+	decideObject := func(id string, w, h *manifest.Document) (d decision, from, to uint64, last copyRecord) {
 		if h != nil {
-			to = hash(h.Spec)
+			to = nonzeroHash(h.Spec)
 		}
 		if w != nil {
-			from = hash(w.Spec)
+			from = nonzeroHash(w.Spec)
 		}
-		last, known := m.journal.copies[hash(id)]
-		if h != nil && unused(h) {
-			last, known = copied{before: to}, true
+		last, known := m.journal.records[nonzeroHash(id)]
+		if h != nil && isDefaultAnonymousToken(h) {
+			last, known = copyRecord{before: to}, true
 		}
-		return decide(from, to, last, known), from, to, last
+		return decideChange(from, to, last, known), from, to, last
 	}
-	others := map[string]bool{} // policies and roles that the new cluster has with other rights
+	conflicting := map[string]bool{} // policies and roles with different permissions in the new cluster
 	for _, kind := range []string{manifest.KindPolicy, manifest.KindRole} {
 		for id, w := range wanted {
 			if w.Kind != kind || overwrite {
 				continue
 			}
-			if d, _, _, _ := decided(id, w, existing[id]); d.reason == reasonOther || d.change && referenceTo(w, others) != "" {
-				others[id] = true
+			if d, _, _, _ := decideObject(id, w, existing[id]); d.reason == reasonNameConflict || d.change && findACLReference(w, conflicting) != "" {
+				conflicting[id] = true
 			}
 		}
 	}
 	check := func(id string, w, h *manifest.Document) {
 		title := cmp.Or(w, h)
-		d, from, to, last := decided(id, w, h)
-		if other := referenceTo(title, others); d.change && w != nil && other != "" {
-			d = decision{reason: fmt.Sprintf(reasonRights, other)}
+		d, from, to, last := decideObject(id, w, h)
+		if other := findACLReference(title, conflicting); d.change && w != nil && other != "" {
+			d = decision{reason: fmt.Sprintf(reasonPermissions, other)}
 		}
-		if other := secrets[secretOf(title)]; h == nil && title.Kind == KindToken && other != "" {
+		if other := secrets[tokenSecret(title)]; h == nil && title.Kind == KindToken && other != "" {
 			d = decision{reason: fmt.Sprintf(reasonSecret, other)}
 		}
 		if d.change && w == nil && !kinds[h.Kind] {
-			d = decision{reason: reasonAll}
+			d = decision{reason: reasonKindEmpty}
 		}
 		switch {
-		case d.change, overwrite && w != nil && from != to && (h != nil || d.reason == reasonBoth):
+		case d.change, overwrite && w != nil && from != to && (h != nil || d.reason == reasonChangedInBoth):
 			add(w, h)
-			c.made[hash(id)] = copied{to, from}
+			c.records[nonzeroHash(id)] = copyRecord{to, from}
 		case d.reason != "":
-			m.leave(Leave, title.Kind, title.Name, d.reason)
-			c.again(id, w != nil)
-		case from == to && last != copied{from, from}: // a copy by other means, or an interrupted one
-			c.made[hash(id)] = copied{to, from}
+			m.reportSkipped(Leave, title.Kind, title.Name, d.reason)
+			c.markForRecompare(id, w != nil)
+		case from == to && last != copyRecord{from, from}: // a copy by other means, or an interrupted one
+			c.records[nonzeroHash(id)] = copyRecord{to, from}
 		}
 	}
 	for id, w := range wanted {
@@ -197,7 +197,7 @@ func (m *Migration) compare(ctx context.Context, p *part) (*comparison, error) {
 		}
 	}
 	for id, h := range existing {
-		if wanted[id] == nil && !left[id] && !m.additive {
+		if wanted[id] == nil && !skipped[id] && !m.additive {
 			check(id, nil, h)
 		}
 	}
@@ -205,25 +205,25 @@ func (m *Migration) compare(ctx context.Context, p *part) (*comparison, error) {
 	return c, nil
 }
 
-// pass compares and copies a part.
-func (m *Migration) pass(ctx context.Context, p *part) error {
-	m.passing.Lock()
-	defer m.passing.Unlock()
-	c, err := m.compare(ctx, p)
+// syncGroup runs one pass that compares and copies a group.
+func (m *Migration) syncGroup(ctx context.Context, p *objectGroup) error {
+	m.syncMu.Lock()
+	defer m.syncMu.Unlock()
+	c, err := m.compareGroup(ctx, p)
 	if err != nil {
 		return err
 	}
-	if len(c.made) > 0 {
-		if err := m.journal.record(ctx, c.made); err != nil {
+	if len(c.records) > 0 {
+		if err := m.journal.writeRecords(ctx, c.records); err != nil {
 			return err
 		}
 	}
-	made, err := m.apply(ctx, c)
+	records, err := m.applyChanges(ctx, c)
 	if err != nil {
 		return fmt.Errorf("write to the new cluster: %w", err)
 	}
-	if len(made) > 0 {
-		if err := m.journal.record(ctx, made); err != nil {
+	if len(records) > 0 {
+		if err := m.journal.writeRecords(ctx, records); err != nil {
 			return err
 		}
 	}
@@ -231,22 +231,22 @@ func (m *Migration) pass(ctx context.Context, p *part) error {
 	return nil
 }
 
-// apply makes the changes of a comparison, and returns the journal's records of those that succeeded. The next pass tries the
-// others again.
-func (m *Migration) apply(ctx context.Context, c *comparison) (made map[uint64]copied, err error) {
-	made = map[uint64]copied{}
+// applyChanges applies the changes of a comparison and returns the journal records of those that succeeded. The next
+// pass retries the others.
+func (m *Migration) applyChanges(ctx context.Context, c *comparison) (records map[uint64]copyRecord, err error) {
+	records = map[uint64]copyRecord{}
 	done := func(change manifest.Change, err error) {
 		d := change.Document()
-		id := identity(d.Kind, d.Name)
+		id := objectKey(d.Kind, d.Name)
 		if err == nil {
 			delete(m.reported, id)
-			after := c.made[hash(id)].after
-			made[hash(id)] = copied{after, after}
-			m.report(Event{Action: change.Verb(), Kind: d.Kind, Name: d.Name})
+			after := c.records[nonzeroHash(id)].after
+			records[nonzeroHash(id)] = copyRecord{after, after}
+			m.reportEvent(Event{Action: change.Verb(), Kind: d.Kind, Name: d.Name})
 			return
 		}
-		c.again(id, change.Want != nil)
-		m.leave(Fail, d.Kind, d.Name, err.Error())
+		c.markForRecompare(id, change.Want != nil)
+		m.reportSkipped(Fail, d.Kind, d.Name, err.Error())
 	}
 	var objects, keys, tokens []manifest.Change
 	for _, change := range c.changes {
@@ -266,11 +266,11 @@ func (m *Migration) apply(ctx context.Context, c *comparison) (made map[uint64]c
 		return nil, err
 	}
 	errs := make([]error, len(tokens))
-	group, asked := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	group, reqCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrency)
 	for i, change := range tokens {
 		group.Go(func() error {
-			if errs[i] = changeToken(asked, m.To, change); status(errs[i]) == 0 {
+			if errs[i] = applyTokenChange(reqCtx, m.To, change); statusCode(errs[i]) == 0 {
 				return errs[i] // nil, or no response
 			}
 			return nil
@@ -282,15 +282,15 @@ func (m *Migration) apply(ctx context.Context, c *comparison) (made map[uint64]c
 	for i, change := range tokens {
 		done(change, errs[i])
 	}
-	return made, nil
+	return records, nil
 }
 
 // Overwrites reports whether a change that Plan has returned replaces an object that the migration has not created.
 func (m *Migration) Overwrites(c manifest.Change) bool {
-	if c.Want == nil || c.Have == nil || unused(c.Have) {
+	if c.Want == nil || c.Have == nil || isDefaultAnonymousToken(c.Have) {
 		return false
 	}
-	last, known := m.journal.copies[hash(identity(c.Have.Kind, c.Have.Name))]
-	now := hash(c.Have.Spec)
+	last, known := m.journal.records[nonzeroHash(objectKey(c.Have.Kind, c.Have.Name))]
+	now := nonzeroHash(c.Have.Spec)
 	return !known || now != last.before && now != last.after
 }

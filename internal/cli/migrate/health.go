@@ -11,60 +11,60 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
-// health copies the states of the checks of external nodes that a program performs, such as consul-esm. Documents do not
-// contain them, so that these services would be critical in the new cluster until the program checks them there.
-type health struct {
+// healthCopier copies the statuses of external node checks that a monitor such as consul-esm runs. Documents do not
+// contain them, so these services would otherwise be critical in the new cluster until the monitor checks them there.
+type healthCopier struct {
 	from, to manifest.Agent
 
 	mu sync.Mutex
-	// copied has the last state of each check that was copied. A state that did not change is not copied again, because a
-	// program may check the node in the new cluster, too.
+	// copied holds the last copied status of each check. An unchanged status is not copied again, because a monitor may
+	// be checking the node in the new cluster too.
 	copied map[string]string
 }
 
-// stateJSON is a check in responses and requests.
-type stateJSON struct {
+// checkJSON is a check in responses and requests.
+type checkJSON struct {
 	Node, CheckID, Name, Notes, Status, Output, ServiceID string
 
 	Definition json.RawMessage `json:",omitempty"`
 }
 
-func (s *stateJSON) id() string { return s.Node + " " + s.CheckID }
+func (s *checkJSON) checkKey() string { return s.Node + " " + s.CheckID }
 
-// defined reports whether a program performs the check.
-func (s *stateJSON) defined() bool {
+// hasDefinition reports whether an external monitor runs the check.
+func (s *checkJSON) hasDefinition() bool {
 	var definition map[string]any
 	return json.Unmarshal(s.Definition, &definition) == nil && len(definition) > 0
 }
 
-func (h *health) copy(ctx context.Context) error {
+func (h *healthCopier) copyStatuses(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	source, err := externalChecks(ctx, h.from)
+	source, err := listExternalChecks(ctx, h.from)
 	if err != nil || len(source) == 0 {
 		return err
 	}
-	target, err := externalChecks(ctx, h.to)
+	target, err := listExternalChecks(ctx, h.to)
 	if err != nil {
 		return err
 	}
 	if h.copied == nil {
 		h.copied = map[string]string{}
 	}
-	group, asked := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
-	for id, there := range source {
-		here, exists := target[id]
-		if !exists || h.copied[id] == there.Status {
+	group, reqCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrency)
+	for id, src := range source {
+		dst, exists := target[id]
+		if !exists || h.copied[id] == src.Status {
 			continue
 		}
-		h.copied[id] = there.Status
-		if here.Status == there.Status {
+		h.copied[id] = src.Status
+		if dst.Status == src.Status {
 			continue
 		}
-		here.Status, here.Output = there.Status, there.Output
+		dst.Status, dst.Output = src.Status, src.Output
 		group.Go(func() error {
-			_, err := request(asked, h.to, http.MethodPut, "/v1/catalog/register", nil, map[string]any{"Node": here.Node, "SkipNodeUpdate": true, "Check": here}, nil)
+			_, err := sendJSON(reqCtx, h.to, http.MethodPut, "/v1/catalog/register", nil, map[string]any{"Node": dst.Node, "SkipNodeUpdate": true, "Check": dst}, nil)
 			return err
 		})
 	}
@@ -75,10 +75,10 @@ func (h *health) copy(ctx context.Context) error {
 	return nil
 }
 
-// externalChecks returns the checks with a definition on nodes without an agent.
-func externalChecks(ctx context.Context, a manifest.Agent) (map[string]*stateJSON, error) {
-	var all []*stateJSON
-	if _, err := get(ctx, a, "/v1/health/state/any", nil, &all); err != nil {
+// listExternalChecks returns the checks with a definition on nodes without an agent.
+func listExternalChecks(ctx context.Context, a manifest.Agent) (map[string]*checkJSON, error) {
+	var all []*checkJSON
+	if _, err := getJSON(ctx, a, "/v1/health/state/any", nil, &all); err != nil {
 		return nil, err
 	}
 	members := map[string]bool{}
@@ -87,10 +87,10 @@ func externalChecks(ctx context.Context, a manifest.Agent) (map[string]*stateJSO
 			members[s.Node] = true
 		}
 	}
-	found := map[string]*stateJSON{}
+	found := map[string]*checkJSON{}
 	for _, s := range all {
-		if !members[s.Node] && s.defined() {
-			found[s.id()] = s
+		if !members[s.Node] && s.hasDefinition() {
+			found[s.checkKey()] = s
 		}
 	}
 	return found, nil

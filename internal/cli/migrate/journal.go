@@ -20,39 +20,39 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// journalPrefix is the beginning of the keys that contain the journal.
+// journalPrefix is the prefix of the journal's keys.
 const journalPrefix = manifest.MigrationPrefix
 
 const (
-	// shards is the number of keys of the journal, which keeps each one below the limit for values: 20,000 objects.
-	shards = 64
+	// journalShards is the number of journal keys. Sharding keeps each below the value size limit, which is 20,000
+	// objects.
+	journalShards = 64
 	// recordSize is the size of a record: the object, and its hashes before and after the copy.
 	recordSize = 3 * 8
 )
 
-// copied describes the last copy of an object: the hashes of its spec in the new cluster before and after. A hash of 0 means
-// that there was none. The journal is written before the copies, so that either can be the current one if the migration is
-// interrupted. When the copy has succeeded, both are the hash of the copy.
-type copied struct{ before, after uint64 }
+// copyRecord describes the last copy of an object: the hashes of its spec in the new cluster before and after, or 0 if
+// it did not exist. The journal is written ahead of the copy, so either hash can be current if the migration is
+// interrupted. Once the copy has succeeded, both are the hash of the copy.
+type copyRecord struct{ before, after uint64 }
 
-// journal records the copied objects, by the hash of their identity. It is safe for concurrent use only by readers.
+// journal records the copied objects by the hash of their objectKey. Only concurrent reads are safe.
 type journal struct {
-	to     manifest.Agent
-	copies map[uint64]copied
-	taken  uint64 // the ModifyIndex of processKey since this process writes the journal
+	to        manifest.Agent
+	records   map[uint64]copyRecord
+	lockIndex uint64 // ModifyIndex of processKey when this process acquired the journal
 	// source has the IDs of the old cluster's servers. Objects of another old cluster would seem to be deleted.
 	source []string
 }
 
-// processKey describes the process that writes the journal. Each migration begins with a new value, and an earlier process
-// that still runs stops when it finds another one: two processes would overwrite each other's records.
+// processKey identifies the process that owns the journal. Each migration writes a new value, and an older process that
+// is still running stops when it sees the change, because two processes would overwrite each other's records.
 const processKey = journalPrefix + "process"
 
-// sourceKey contains the source of the last migration, one ID a line.
+// sourceKey contains the server IDs of the last migration's source, one per line.
 const sourceKey = journalPrefix + "source"
 
-// hash returns a hash of a text that is never 0.
-func hash[T ~string | ~[]byte](text T) uint64 {
+func nonzeroHash[T ~string | ~[]byte](text T) uint64 {
 	sum := sha256.Sum256([]byte(text))
 	return binary.LittleEndian.Uint64(sum[:]) | 1
 }
@@ -65,24 +65,24 @@ type keyOperation struct {
 	Index     uint64
 }
 
-// transact applies operations, all or none. It returns the index of the last result. A refused check is an api.StatusError with
-// status 409.
-func transact(ctx context.Context, a manifest.Agent, operations ...keyOperation) (uint64, error) {
+// applyKVTxn applies operations atomically and returns the index of the last result. A failed check is an
+// api.StatusError with status 409.
+func applyKVTxn(ctx context.Context, a manifest.Agent, operations ...keyOperation) (uint64, error) {
 	var body []any
 	for _, o := range operations {
 		body = append(body, map[string]any{"KV": o})
 	}
-	var answer struct {
+	var out struct {
 		Results []struct{ KV struct{ ModifyIndex uint64 } }
 	}
-	if _, err := request(ctx, a, http.MethodPut, "/v1/txn", nil, body, &answer); err != nil || len(answer.Results) == 0 {
+	if _, err := sendJSON(ctx, a, http.MethodPut, "/v1/txn", nil, body, &out); err != nil || len(out.Results) == 0 {
 		return 0, err
 	}
-	return answer.Results[len(answer.Results)-1].KV.ModifyIndex, nil
+	return out.Results[len(out.Results)-1].KV.ModifyIndex, nil
 }
 
-// take makes this process the one that writes the journal.
-func (j *journal) take(ctx context.Context) (err error) {
+// acquire makes this process the owner of the journal.
+func (j *journal) acquire(ctx context.Context) (err error) {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "a machine without a name"
@@ -92,20 +92,21 @@ func (j *journal) take(ctx context.Context) (err error) {
 	if len(j.source) > 0 {
 		operations = slices.Insert(operations, 0, keyOperation{Verb: "set", Key: sourceKey, Value: []byte(strings.Join(j.source, "\n"))})
 	}
-	if j.taken, err = transact(ctx, j.to, operations...); err != nil {
+	if j.lockIndex, err = applyKVTxn(ctx, j.to, operations...); err != nil {
 		return fmt.Errorf("write the journal of the migration: %w", err)
 	}
-	return j.read(ctx)
+	return j.load(ctx)
 }
 
-// read replaces the records by those in the new cluster. It fails if they are about another old cluster.
-func (j *journal) read(ctx context.Context) error {
-	j.copies = map[uint64]copied{}
+// load replaces the records with those stored in the new cluster. It fails if they belong to a different source
+// cluster.
+func (j *journal) load(ctx context.Context) error {
+	j.records = map[uint64]copyRecord{}
 	var keys []struct {
 		Key   string
 		Value []byte
 	}
-	if _, err := get(ctx, j.to, "/v1/kv/"+journalPrefix, url.Values{"recurse": {""}}, &keys); err != nil {
+	if _, err := getJSON(ctx, j.to, "/v1/kv/"+journalPrefix, url.Values{"recurse": {""}}, &keys); err != nil {
 		return fmt.Errorf("read the journal of the migration: %w", err)
 	}
 	for _, k := range keys {
@@ -123,36 +124,36 @@ func (j *journal) read(ctx context.Context) error {
 			return fmt.Errorf("the key %s, which belongs to the journal of the migration, is damaged; delete it, and its objects are compared again", k.Key)
 		}
 		for r := range slices.Chunk(k.Value, recordSize) {
-			j.copies[binary.LittleEndian.Uint64(r)] = copied{binary.LittleEndian.Uint64(r[8:]), binary.LittleEndian.Uint64(r[16:])}
+			j.records[binary.LittleEndian.Uint64(r)] = copyRecord{binary.LittleEndian.Uint64(r[8:]), binary.LittleEndian.Uint64(r[16:])}
 		}
 	}
 	return nil
 }
 
-// record changes records. The value of one that ends is zero. It fails if another process has taken the journal.
-func (j *journal) record(ctx context.Context, made map[uint64]copied) error {
+// writeRecords updates records; a zero record is deleted. It fails if another process has acquired the journal.
+func (j *journal) writeRecords(ctx context.Context, records map[uint64]copyRecord) error {
 	values := map[uint64][]byte{}
-	for id, c := range made {
-		values[id%shards] = nil
-		if j.copies[id] = c; c == (copied{}) {
-			delete(j.copies, id)
+	for id, c := range records {
+		values[id%journalShards] = nil
+		if j.records[id] = c; c == (copyRecord{}) {
+			delete(j.records, id)
 		}
 	}
-	for id, c := range j.copies {
-		if value, changed := values[id%shards]; changed {
+	for id, c := range j.records {
+		if value, changed := values[id%journalShards]; changed {
 			value = binary.LittleEndian.AppendUint64(value, id)
 			value = binary.LittleEndian.AppendUint64(value, c.before)
-			values[id%shards] = binary.LittleEndian.AppendUint64(value, c.after)
+			values[id%journalShards] = binary.LittleEndian.AppendUint64(value, c.after)
 		}
 	}
-	group, asked := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	group, reqCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrency)
 	for shard, value := range values {
 		group.Go(func() error {
 			key := fmt.Sprintf("%s%02d", journalPrefix, shard)
-			_, err := transact(asked, j.to, keyOperation{Verb: "check-index", Key: processKey, Index: j.taken}, keyOperation{Verb: "set", Key: key, Value: value})
-			if status(err) == http.StatusConflict {
-				return j.replaced(ctx)
+			_, err := applyKVTxn(reqCtx, j.to, keyOperation{Verb: "check-index", Key: processKey, Index: j.lockIndex}, keyOperation{Verb: "set", Key: key, Value: value})
+			if statusCode(err) == http.StatusConflict {
+				return j.takeoverError(ctx)
 			}
 			if err != nil {
 				return fmt.Errorf("write the journal of the migration, key %s: %w", key, err)
@@ -163,31 +164,32 @@ func (j *journal) record(ctx context.Context, made map[uint64]copied) error {
 	return group.Wait()
 }
 
-// replaced returns the error for a journal that another process has taken.
-func (j *journal) replaced(ctx context.Context) error {
+// takeoverError returns the error for a journal that another process has acquired.
+func (j *journal) takeoverError(ctx context.Context) error {
 	var keys []struct{ Value []byte }
-	if _, err := get(ctx, j.to, "/v1/kv/"+processKey, nil, &keys); err != nil || len(keys) == 0 {
+	if _, err := getJSON(ctx, j.to, "/v1/kv/"+processKey, nil, &keys); err != nil || len(keys) == 0 {
 		return failure.New(failure.Conflict, "another ctl migrate has ended the migration with -finish")
 	}
 	return failure.Newf(failure.Conflict, "another ctl migrate has taken over: %s", keys[0].Value)
 }
 
-// guard returns when another process has taken the journal, with the reason, or when ctx ends.
-func (j *journal) guard(ctx context.Context) error {
-	pauses := backoff.New(minPause, maxPause)
-	for index := j.taken; ctx.Err() == nil; {
+// waitForTakeover blocks until another process acquires the journal, which it returns as an error, or until ctx is
+// done.
+func (j *journal) waitForTakeover(ctx context.Context) error {
+	delays := backoff.New(minBackoff, maxBackoff)
+	for index := j.lockIndex; ctx.Err() == nil; {
 		var keys []struct{ ModifyIndex uint64 }
-		asked, cancel := context.WithTimeout(ctx, waitTime+answerTime)
-		next, err := get(asked, j.to, "/v1/kv/"+processKey, url.Values{"index": {strconv.FormatUint(index, 10)}, "wait": {waitTime.String()}}, &keys)
+		reqCtx, cancel := context.WithTimeout(ctx, blockingWait+responseTimeout)
+		next, err := getJSON(reqCtx, j.to, "/v1/kv/"+processKey, url.Values{"index": {strconv.FormatUint(index, 10)}, "wait": {blockingWait.String()}}, &keys)
 		cancel()
 		switch {
 		case err != nil:
-			backoff.Sleep(ctx, pauses.Next()) // the passes report the failure
+			backoff.Sleep(ctx, delays.Next()) // the passes report the failure
 			continue
-		case len(keys) == 0 || keys[0].ModifyIndex != j.taken:
-			return j.replaced(ctx)
+		case len(keys) == 0 || keys[0].ModifyIndex != j.lockIndex:
+			return j.takeoverError(ctx)
 		}
-		pauses.Reset()
+		delays.Reset()
 		index = next
 	}
 	return nil
@@ -195,15 +197,15 @@ func (j *journal) guard(ctx context.Context) error {
 
 // remove deletes the journal.
 func (j *journal) remove(ctx context.Context) error {
-	_, err := request(ctx, j.to, http.MethodDelete, "/v1/kv/"+journalPrefix, url.Values{"recurse": {""}}, nil, nil)
+	_, err := sendJSON(ctx, j.to, http.MethodDelete, "/v1/kv/"+journalPrefix, url.Values{"recurse": {""}}, nil, nil)
 	return err
 }
 
-// parallel is the number of requests that are sent at the same time.
-const parallel = 16
+// maxConcurrency is the maximum number of concurrent requests.
+const maxConcurrency = 16
 
-// identity returns a text that identifies an object. The names of keys are compared with letter case, others without.
-func identity(kind, name string) string {
+// objectKey returns a string that identifies an object. All names except those of KV keys are case-insensitive.
+func objectKey(kind, name string) string {
 	if kind != manifest.KindKey {
 		name = strings.ToLower(name)
 	}

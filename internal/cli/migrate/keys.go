@@ -16,7 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// listKeys returns all keys, locked ones, too, because clients read them. The locks are not copied.
+// listKeys returns all keys, including locked ones, because clients read them. The locks are not copied.
 func listKeys(ctx context.Context, a manifest.Agent) (found []manifest.Document, omitted []manifest.Omitted, err error) {
 	type key struct {
 		Key         string
@@ -25,56 +25,56 @@ func listKeys(ctx context.Context, a manifest.Agent) (found []manifest.Document,
 		Expires     int64
 		ModifyIndex uint64
 	}
-	kind := manifest.Find(manifest.KindKey)
+	kind := manifest.FindKind(manifest.KindKey)
 	add := func(k key) error {
 		if strings.HasPrefix(k.Key, journalPrefix) {
 			return nil
 		}
-		leave := func(reason string) {
+		skip := func(reason string) {
 			omitted = append(omitted, manifest.Omitted{Kind: manifest.KindKey, Name: k.Key, Reason: reason})
 		}
 		switch {
 		case k.Expires != 0:
-			leave("it expires, and the client that renews it will create it")
+			skip("it expires, and the client that renews it will create it")
 			return nil
 		case strings.ContainsRune(k.Key, utf8.RuneError):
-			leave("its name is not UTF-8")
+			skip("its name is not UTF-8")
 			return nil
 		}
 		text, err := json.Marshal(manifest.Key{Base64: k.Value, Flags: k.Flags})
 		if err != nil {
 			return fmt.Errorf("encode key %s: %w", k.Key, err)
 		}
-		spec, err := kind.Check("any", text)
+		spec, err := kind.Canonicalize("any", text)
 		if err != nil {
-			leave(err.Error())
+			skip(err.Error())
 			return nil
 		}
 		found = append(found, manifest.Document{Kind: manifest.KindKey, Name: k.Key, Spec: spec, Index: k.ModifyIndex})
 		return nil
 	}
-	if _, err := get(ctx, a, "/v1/kv/", url.Values{"recurse": {""}}, each(add)); err != nil {
+	if _, err := getJSON(ctx, a, "/v1/kv/", url.Values{"recurse": {""}}, streamArray(add)); err != nil {
 		return nil, nil, err
 	}
-	return found, append(omitted, omittedBy(a, manifest.KindKey)...), nil
+	return found, append(omitted, snapshotOmissions(a, manifest.KindKey)...), nil
 }
 
 func readKeys(ctx context.Context, a manifest.Agent, names []string) ([]manifest.Document, error) {
-	return manifest.Find(manifest.KindKey).Read(ctx, a, names)
+	return manifest.FindKind(manifest.KindKey).Read(ctx, a, names)
 }
 
-// Limits of a transaction, which all versions of agents accept.
+// Transaction limits that all agent versions accept.
 const (
 	maxKeys      = 64
-	maxKeysBytes = 200 << 10 // of specs
+	maxKeysBytes = 200 << 10 // total size of the specs
 )
 
-// writeKeys creates, updates and deletes keys, many at a time, and calls done for those that succeeded. It returns the others,
-// for example those that another client has changed, unless only a transaction can write them.
+// writeKeys creates, updates and deletes keys in batches and calls done for those that succeeded. It returns the
+// others, such as keys that another client has changed, unless only a transaction can write them.
 func writeKeys(ctx context.Context, to manifest.Agent, changes []manifest.Change, done func(manifest.Change, error)) (others []manifest.Change, err error) {
 	var mu sync.Mutex // held during calls of done, and guards others
-	group, asked := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	group, reqCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrency)
 	for len(changes) > 0 {
 		n, size := 0, 0
 		for n < min(len(changes), maxKeys) && (n == 0 || size+len(changes[n].Document().Spec) <= maxKeysBytes) {
@@ -84,15 +84,15 @@ func writeKeys(ctx context.Context, to manifest.Agent, changes []manifest.Change
 		batch := changes[:n]
 		changes = changes[n:]
 		group.Go(func() error {
-			err := writeBatch(asked, to, batch)
-			if err != nil && status(err) == 0 {
+			err := writeBatch(reqCtx, to, batch)
+			if err != nil && statusCode(err) == 0 {
 				return err // no response
 			}
 			for i, change := range batch {
 				reason := err
 				if err != nil && manifest.NeedsTransaction(change.Document().Name) {
-					reason = writeBatch(asked, to, batch[i:i+1])
-					if status(reason) == http.StatusConflict {
+					reason = writeBatch(reqCtx, to, batch[i:i+1])
+					if statusCode(reason) == http.StatusConflict {
 						reason = failure.New(failure.Conflict, "it was changed by another client in the meantime, and was not overwritten")
 					}
 				}
@@ -110,7 +110,7 @@ func writeKeys(ctx context.Context, to manifest.Agent, changes []manifest.Change
 	return others, group.Wait()
 }
 
-// writeBatch makes changes of keys, all or none.
+// writeBatch applies key changes atomically.
 func writeBatch(ctx context.Context, to manifest.Agent, changes []manifest.Change) error {
 	operations := make([]keyOperation, len(changes))
 	for i, c := range changes {
@@ -129,6 +129,6 @@ func writeBatch(ctx context.Context, to manifest.Agent, changes []manifest.Chang
 		}
 		operations[i] = o
 	}
-	_, err := transact(ctx, to, operations...)
+	_, err := applyKVTxn(ctx, to, operations...)
 	return err
 }

@@ -1,12 +1,12 @@
-// Package migrate moves the state of an old cluster, of Consul or of ctl, to a new one.
+// Package migrate moves the state of an old Consul or ctl cluster to a new one.
 //
-// It copies keys, access control with the secrets of tokens, configuration entries, prepared queries and external nodes. It
-// can then repeat each change of the old cluster, and register the services of each cluster in the other one, so that
-// clients find all instances while agents move one by one.
+// It copies KV keys, ACLs including token secrets, config entries, prepared queries and external nodes. It can then
+// replicate each change from the old cluster and mirror each cluster's services in the other, so that clients find all
+// instances while agents move one by one.
 //
-// Rules: the old cluster determines the state until the move ends, but objects that a client has changed in the new cluster
-// are left as they are. A journal in the new cluster records the copies, so that an interrupted migration continues. The old
-// cluster is only read, except that it receives the copies of services.
+// The old cluster is the source of truth until the migration finishes, but objects that a client has changed in the new
+// cluster are left unchanged. A journal in the new cluster records the copies, so an interrupted migration can resume.
+// The old cluster is only read, except that it receives the mirrored services.
 package migrate
 
 import (
@@ -22,11 +22,11 @@ const (
 	Create = "create"
 	Update = "update"
 	Delete = "delete"
-	// Leave is an object that is not copied, because it cannot be or because the new cluster has another one.
+	// Leave reports an object that is skipped, because it cannot be copied or conflicts with one in the new cluster.
 	Leave = "leave"
-	// Fail is a change that the new cluster has refused. The next pass tries it again.
+	// Fail reports a change that the new cluster rejected. The next pass retries it.
 	Fail = "fail"
-	// Retry is a pass of Follow that has failed and is repeated, and Recover its success. Only Reason is set.
+	// Retry reports a failed Sync pass that will be retried, and Recover its later success. Only Reason is set.
 	Retry   = "retry"
 	Recover = "recover"
 )
@@ -41,7 +41,7 @@ type Event struct {
 
 // Config contains the two clusters and the settings of a Migration.
 type Config struct {
-	// From is the old cluster. Its token must permit to read everything, and to write ACLs, which shows secrets.
+	// From is the old cluster. Its token must be allowed to read everything and to write ACLs, which reveals secrets.
 	From manifest.Agent
 	// To is the new cluster, with a management token.
 	To manifest.Agent
@@ -55,27 +55,27 @@ type Config struct {
 type Migration struct {
 	Config
 	journal       *journal
-	keys, objects *part
-	health        health
+	keys, objects *objectGroup
+	health        healthCopier
 	// additive is true if objects that the old cluster lacks are never deleted in the new one. A snapshot can be older than an
 	// earlier copy, or from another cluster.
 	additive bool
 
-	passing  sync.Mutex        // held while a part is compared and copied; guards the fields above
-	reported map[string]string // the last reason by object, so that it is reported once; guarded by passing
+	syncMu   sync.Mutex        // held while a group is compared and copied; guards the fields above
+	reported map[string]string // last reason by object, so that it is reported once; guarded by syncMu
 
-	reporting sync.Mutex // held during calls of Report
+	reportMu sync.Mutex // held during calls of Report
 }
 
-// New returns a Migration. It continues an earlier one to the same cluster.
+// New returns a Migration. It resumes an earlier migration to the same cluster.
 func New(ctx context.Context, c Config) (*Migration, error) {
 	_, additive := c.From.(*Snapshot)
 	if !additive {
-		c.From = patient{c.From}
+		c.From = retryingAgent{c.From}
 	}
-	c.From = complete{c.From}
-	c.To = patient{c.To}
-	source, err := serverIDs(ctx, c.From)
+	c.From = unfilteredAgent{c.From}
+	c.To = retryingAgent{c.To}
+	source, err := listServerIDs(ctx, c.From)
 	if err != nil {
 		return nil, fmt.Errorf("read the servers of the old cluster: %w", err)
 	}
@@ -83,22 +83,22 @@ func New(ctx context.Context, c Config) (*Migration, error) {
 	return &Migration{
 		Config:   c,
 		journal:  j,
-		keys:     &part{list: listKeys, read: readKeys},
-		objects:  &part{list: listObjects},
-		health:   health{from: c.From, to: c.To},
+		keys:     &objectGroup{list: listKeys, read: readKeys},
+		objects:  &objectGroup{list: listObjects},
+		health:   healthCopier{from: c.From, to: c.To},
 		additive: additive,
 		reported: map[string]string{},
-	}, j.read(ctx)
+	}, j.load(ctx)
 }
 
-// parts returns the parts in the order in which they are copied.
-func (m *Migration) parts() []*part { return []*part{m.objects, m.keys} }
+// groups returns the object groups in copy order.
+func (m *Migration) groups() []*objectGroup { return []*objectGroup{m.objects, m.keys} }
 
-// Plan compares the clusters and returns the changes that Copy would make. It reports the objects that it would leave.
+// Plan compares the clusters and returns the changes that Copy would make. It reports the objects that Copy would skip.
 func (m *Migration) Plan(ctx context.Context) ([]manifest.Change, error) {
 	var all []manifest.Change
-	for _, p := range m.parts() {
-		c, err := m.compare(ctx, p)
+	for _, p := range m.groups() {
+		c, err := m.compareGroup(ctx, p)
 		if err != nil {
 			return nil, err
 		}
@@ -107,31 +107,31 @@ func (m *Migration) Plan(ctx context.Context) ([]manifest.Change, error) {
 	return all, nil
 }
 
-// Copy makes the new cluster equal to the old one. Refused objects do not prevent the others. Another process that copies to
-// the same cluster stops.
+// Copy makes the new cluster match the old one. Rejected objects do not block the others. Any other process that is
+// copying to the same cluster stops.
 func (m *Migration) Copy(ctx context.Context) error {
-	if err := m.journal.take(ctx); err != nil {
+	if err := m.journal.acquire(ctx); err != nil {
 		return err
 	}
-	for _, p := range m.parts() {
-		if err := m.pass(ctx, p); err != nil {
+	for _, p := range m.groups() {
+		if err := m.syncGroup(ctx, p); err != nil {
 			return err
 		}
 	}
-	return m.health.copy(ctx)
+	return m.health.copyStatuses(ctx)
 }
 
-func (m *Migration) report(e Event) {
-	m.reporting.Lock()
-	defer m.reporting.Unlock()
+func (m *Migration) reportEvent(e Event) {
+	m.reportMu.Lock()
+	defer m.reportMu.Unlock()
 	m.Report(e)
 }
 
-// leave reports an object that is not copied, or that was refused, unless the reason is known.
-func (m *Migration) leave(action, kind, name, reason string) {
-	id := identity(kind, name)
+// reportSkipped reports a skipped or rejected object, unless the same reason was already reported.
+func (m *Migration) reportSkipped(action, kind, name, reason string) {
+	id := objectKey(kind, name)
 	if m.reported[id] != reason {
 		m.reported[id] = reason
-		m.report(Event{action, kind, name, reason})
+		m.reportEvent(Event{action, kind, name, reason})
 	}
 }

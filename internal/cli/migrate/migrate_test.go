@@ -16,34 +16,34 @@ func TestDecisions(t *testing.T) {
 	for _, test := range []struct {
 		name     string
 		from, to uint64
-		last     *copied
+		last     *copyRecord
 		want     decision
 	}{
 		{"new object", a, none, nil, decision{change: true}},
 		{"equal", a, a, nil, decision{}},
 		{"the new cluster has its own one", none, a, nil, decision{}},
-		{"another one with the same name", a, b, nil, decision{reason: reasonOther}},
-		{"changed in the old cluster", b, a, &copied{none, a}, decision{change: true}},
-		{"deleted in the old cluster", none, a, &copied{none, a}, decision{change: true}},
-		{"changed in the new cluster", a, b, &copied{none, a}, decision{}},
-		{"changed in both", b, c, &copied{none, a}, decision{reason: reasonBoth}},
-		{"changed in the new cluster, deleted in the old one", none, b, &copied{none, a}, decision{reason: reasonDeleted}},
-		{"interrupted before the object was created", a, none, &copied{none, a}, decision{change: true}},
-		{"interrupted before the update, and changed again", c, a, &copied{a, b}, decision{change: true}},
-		{"interrupted after the update, and changed again", c, b, &copied{a, b}, decision{change: true}},
+		{"another one with the same name", a, b, nil, decision{reason: reasonNameConflict}},
+		{"changed in the old cluster", b, a, &copyRecord{none, a}, decision{change: true}},
+		{"deleted in the old cluster", none, a, &copyRecord{none, a}, decision{change: true}},
+		{"changed in the new cluster", a, b, &copyRecord{none, a}, decision{}},
+		{"changed in both", b, c, &copyRecord{none, a}, decision{reason: reasonChangedInBoth}},
+		{"changed in the new cluster, deleted in the old one", none, b, &copyRecord{none, a}, decision{reason: reasonDeleted}},
+		{"interrupted before the object was created", a, none, &copyRecord{none, a}, decision{change: true}},
+		{"interrupted before the update, and changed again", c, a, &copyRecord{a, b}, decision{change: true}},
+		{"interrupted after the update, and changed again", c, b, &copyRecord{a, b}, decision{change: true}},
 	} {
-		var last copied
+		var last copyRecord
 		if test.last != nil {
 			last = *test.last
 		}
-		if got := decide(test.from, test.to, last, test.last != nil); got != test.want {
+		if got := decideChange(test.from, test.to, last, test.last != nil); got != test.want {
 			t.Errorf("%s: %+v, want %+v", test.name, got, test.want)
 		}
 	}
 }
 
-// node returns the document of a node with services of two checks each.
-func node(t *testing.T, services ...string) *manifest.Document {
+// newNodeDocument returns the document of a node with services of two checks each.
+func newNodeDocument(t *testing.T, services ...string) *manifest.Document {
 	t.Helper()
 	n := manifest.ExternalNode{Address: "10.0.0.1"}
 	for _, s := range services {
@@ -58,15 +58,15 @@ func node(t *testing.T, services ...string) *manifest.Document {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, err := manifest.Find(manifest.KindExternalNode).Check("n", text)
+	spec, err := manifest.FindKind(manifest.KindExternalNode).Canonicalize("n", text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &manifest.Document{Kind: manifest.KindExternalNode, Name: "n", Spec: spec}
 }
 
-// TestSteps checks that no step of a node with many services exceeds the operations that an agent accepts.
-func TestSteps(t *testing.T) {
+// TestSplitNodeUpdate checks that no step of a node with many services exceeds the operations that an agent accepts.
+func TestSplitNodeUpdate(t *testing.T) {
 	t.Parallel()
 	var many, others []string
 	for i := range 100 {
@@ -92,13 +92,13 @@ func TestSteps(t *testing.T) {
 		want, have *manifest.Document
 		steps      int
 	}{
-		{"a small node", node(t, "a"), nil, 1},
-		{"many new services", node(t, many...), nil, 7},
-		{"other services", node(t, others...), node(t, many...), 8},
-		{"many services end", node(t), node(t, many...), 2},
-		{"one of many changes", node(t, append(slices.Clone(many[1:]), "s0:x")...), node(t, many...), 1},
+		{"a small node", newNodeDocument(t, "a"), nil, 1},
+		{"many new services", newNodeDocument(t, many...), nil, 7},
+		{"other services", newNodeDocument(t, others...), newNodeDocument(t, many...), 8},
+		{"many services end", newNodeDocument(t), newNodeDocument(t, many...), 2},
+		{"one of many changes", newNodeDocument(t, append(slices.Clone(many[1:]), "s0:x")...), newNodeDocument(t, many...), 1},
 	} {
-		list, err := steps(*test.want, test.have)
+		list, err := splitNodeUpdate(*test.want, test.have)
 		if err != nil {
 			t.Fatal(err)
 		}

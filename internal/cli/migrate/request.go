@@ -22,9 +22,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// request sends a request with the JSON of body, if any, and decodes the response into answer, unless it is nil. answer may
-// also be a function that each has returned. A status other than 200 is an api.StatusError. It returns the index of the response.
-func request(ctx context.Context, a manifest.Agent, method, path string, query url.Values, body, answer any) (index uint64, err error) {
+// sendJSON sends a request with body as JSON, if any, decodes the response into out unless it is nil, and returns the
+// response's index. out may also be a function returned by streamArray. A status other than 200 is an api.StatusError.
+func sendJSON(ctx context.Context, a manifest.Agent, method, path string, query url.Values, body, out any) (index uint64, err error) {
 	sent, ok := body.([]byte)
 	if !ok && body != nil {
 		if sent, err = json.Marshal(body); err != nil {
@@ -41,14 +41,14 @@ func request(ctx context.Context, a manifest.Agent, method, path string, query u
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // if reading fails, the part received is shown
 		return index, api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
 	}
-	if answer == nil {
+	if out == nil {
 		return index, nil
 	}
 	d := json.NewDecoder(resp.Body)
-	if decode, ok := answer.(func(*json.Decoder) error); ok {
+	if decode, ok := out.(func(*json.Decoder) error); ok {
 		err = decode(d)
 	} else {
-		err = d.Decode(answer)
+		err = d.Decode(out)
 	}
 	if err != nil {
 		return index, fmt.Errorf("decode the response to %s %s: %w", method, path, err)
@@ -56,8 +56,9 @@ func request(ctx context.Context, a manifest.Agent, method, path string, query u
 	return index, nil
 }
 
-// each returns an answer for request that decodes a list one element after the other, so that its text need not fit in memory.
-func each[T any](use func(T) error) func(*json.Decoder) error {
+// streamArray returns a decoder for sendJSON that passes each array element to use, so that the response need not fit
+// in memory.
+func streamArray[T any](use func(T) error) func(*json.Decoder) error {
 	return func(d *json.Decoder) error {
 		if begin, err := d.Token(); err != nil || begin != json.Delim('[') {
 			return cmp.Or(err, errors.New("a list is required"))
@@ -76,33 +77,33 @@ func each[T any](use func(T) error) func(*json.Decoder) error {
 	}
 }
 
-// get reads a list. A response with status 404 is an empty one.
-func get(ctx context.Context, a manifest.Agent, path string, query url.Values, answer any) (index uint64, err error) {
-	index, err = request(ctx, a, http.MethodGet, path, query, nil, answer)
-	if status(err) == http.StatusNotFound {
+// getJSON reads a list. A 404 response counts as an empty list.
+func getJSON(ctx context.Context, a manifest.Agent, path string, query url.Values, out any) (index uint64, err error) {
+	index, err = sendJSON(ctx, a, http.MethodGet, path, query, nil, out)
+	if statusCode(err) == http.StatusNotFound {
 		err = nil
 	}
 	return index, err
 }
 
-// status returns the status of a response that was returned as an error, or 0.
-func status(err error) int {
-	refusal, _ := errors.AsType[api.StatusError](err)
-	return refusal.Code
+// statusCode returns the status of a response that was returned as an error, or 0.
+func statusCode(err error) int {
+	statusErr, _ := errors.AsType[api.StatusError](err)
+	return statusErr.Code
 }
 
-// disabled reports whether an agent refused a request because the cluster has no access control.
-func disabled(err error) bool {
-	refusal, _ := errors.AsType[api.StatusError](err)
-	return refusal.Code == http.StatusUnauthorized && strings.Contains(refusal.Body, failure.TextACLDisabled)
+// isACLDisabled reports whether an agent rejected a request because ACLs are disabled.
+func isACLDisabled(err error) bool {
+	statusErr, _ := errors.AsType[api.StatusError](err)
+	return statusErr.Code == http.StatusUnauthorized && strings.Contains(statusErr.Body, failure.TextACLDisabled)
 }
 
-// complete is the agent of the old cluster. It refuses filtered lists: an object that a token may not read would seem to be
-// deleted.
-type complete struct{ manifest.Agent }
+// unfilteredAgent wraps the old cluster's agent. It rejects ACL-filtered lists, because a filtered object would appear
+// to be deleted.
+type unfilteredAgent struct{ manifest.Agent }
 
 // Do implements manifest.Agent.
-func (c complete) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+func (c unfilteredAgent) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
 	resp, err := c.Agent.Do(ctx, method, path, query, body)
 	switch {
 	case err != nil:
@@ -114,18 +115,18 @@ func (c complete) Do(ctx context.Context, method, path string, query url.Values,
 	return resp, nil
 }
 
-// electionTime is how long a request is repeated while a cluster has no leader.
-const electionTime = time.Minute
+// electionTimeout is how long a request is retried while a cluster has no leader.
+const electionTimeout = time.Minute
 
-// patient is an agent whose cluster may elect a new leader. It repeats requests that were not processed for that reason. A
-// write may arrive twice; those of a migration have the same effect then.
-type patient struct{ manifest.Agent }
+// retryingAgent retries requests that were not processed because of a leader election. A write may arrive twice; a
+// migration's writes are idempotent.
+type retryingAgent struct{ manifest.Agent }
 
 // Do implements manifest.Agent.
-func (p patient) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	pauses := backoff.New(minPause/4, maxPause/4)
-	for began := time.Now(); ; {
-		resp, err := p.once(ctx, method, path, query, body)
+func (p retryingAgent) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+	delays := backoff.New(minBackoff/4, maxBackoff/4)
+	for start := time.Now(); ; {
+		resp, err := p.doWithTimeout(ctx, method, path, query, body)
 		if err != nil || resp.StatusCode < http.StatusTooManyRequests {
 			return resp, err
 		}
@@ -134,7 +135,7 @@ func (p patient) Do(ctx context.Context, method, path string, query url.Values, 
 		resp.Body = io.NopCloser(bytes.NewReader(text))
 		switch failure.KindOfResponse(resp.StatusCode, resp.Header.Get, string(text)) {
 		case failure.NoLeader, failure.Unavailable, failure.OutcomeUnknown, failure.RateLimited:
-			if time.Since(began) < electionTime && backoff.Sleep(ctx, pauses.Next()) {
+			if time.Since(start) < electionTimeout && backoff.Sleep(ctx, delays.Next()) {
 				continue
 			}
 		}
@@ -142,41 +143,42 @@ func (p patient) Do(ctx context.Context, method, path string, query url.Values, 
 	}
 }
 
-// silenceTime is how long an agent may prepare a response. It is long, because one contains all keys.
-const silenceTime = 3 * time.Minute
+// requestTimeout is how long an agent may take to start responding. It is long because one response contains all keys.
+const requestTimeout = 3 * time.Minute
 
-// once sends a request, and fails if there is no response for a long time, as when a machine is suspended.
-func (p patient) once(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	asked, cancel := context.WithCancel(ctx)
-	silent := time.AfterFunc(silenceTime, cancel)
-	resp, err := p.Agent.Do(asked, method, path, query, body)
-	if !silent.Stop() && ctx.Err() == nil && err != nil {
-		err = &url.Error{Op: method, URL: path, Err: fmt.Errorf("no response within %s", silenceTime)}
+// doWithTimeout sends a request once and fails if there is no response within requestTimeout, as when a host is
+// suspended.
+func (p retryingAgent) doWithTimeout(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+	reqCtx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(requestTimeout, cancel)
+	resp, err := p.Agent.Do(reqCtx, method, path, query, body)
+	if !timer.Stop() && ctx.Err() == nil && err != nil {
+		err = &url.Error{Op: method, URL: path, Err: fmt.Errorf("no response within %s", requestTimeout)}
 	}
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	resp.Body = cancelling{resp.Body, cancel}
+	resp.Body = cancelOnClose{resp.Body, cancel}
 	return resp, nil
 }
 
-// cancelling is a body that ends its request when it is closed.
-type cancelling struct {
+// cancelOnClose is a response body that cancels its request when closed.
+type cancelOnClose struct {
 	io.ReadCloser
 	cancel func()
 }
 
 // Close implements io.Closer.
-func (c cancelling) Close() error {
+func (c cancelOnClose) Close() error {
 	defer c.cancel()
 	return c.ReadCloser.Close()
 }
 
-// serverIDs returns the IDs of a cluster's servers.
-func serverIDs(ctx context.Context, a manifest.Agent) ([]string, error) {
+// listServerIDs returns the IDs of a cluster's servers.
+func listServerIDs(ctx context.Context, a manifest.Agent) ([]string, error) {
 	var list []struct{ ID string }
-	if _, err := get(ctx, a, "/v1/catalog/service/"+servers, nil, &list); err != nil {
+	if _, err := getJSON(ctx, a, "/v1/catalog/service/"+serverServiceName, nil, &list); err != nil {
 		return nil, err
 	}
 	var ids []string
@@ -190,37 +192,38 @@ func serverIDs(ctx context.Context, a manifest.Agent) ([]string, error) {
 
 // SameCluster reports whether two agents belong to the same cluster: one of its servers is in the catalog of both.
 func SameCluster(ctx context.Context, a, b manifest.Agent) (bool, error) {
-	first, err := serverIDs(ctx, a)
+	first, err := listServerIDs(ctx, a)
 	if err != nil {
 		return false, err
 	}
-	second, err := serverIDs(ctx, b)
+	second, err := listServerIDs(ctx, b)
 	return slices.ContainsFunc(second, func(id string) bool { return slices.Contains(first, id) }), err
 }
 
-// Unsupported returns the parts of a cluster that a migration does not copy: those of Consul Enterprise and of old versions.
-func Unsupported(ctx context.Context, from manifest.Agent) (parts []string, err error) {
-	from = patient{from}
+// UnsupportedFeatures describes what a migration does not copy from a cluster: features of Consul Enterprise and of old
+// versions.
+func UnsupportedFeatures(ctx context.Context, from manifest.Agent) (features []string, err error) {
+	from = retryingAgent{from}
 	for _, kind := range []string{"partition", "namespace"} {
 		var list []struct{ Name string }
-		if _, err := get(ctx, from, "/v1/"+kind+"s", nil, &list); err != nil {
+		if _, err := getJSON(ctx, from, "/v1/"+kind+"s", nil, &list); err != nil {
 			return nil, fmt.Errorf("read the %ss of the old cluster: %w", kind, err)
 		}
 		for _, p := range list {
 			if p.Name != "default" {
-				parts = append(parts, kind+" "+p.Name+" of Consul Enterprise")
+				features = append(features, kind+" "+p.Name+" of Consul Enterprise")
 			}
 		}
 	}
-	if _, err := get(ctx, from, "/v1/config/service-intentions", nil, nil); status(err) == 0 || status(err) == http.StatusForbidden {
-		return parts, nil // the comparison reports missing rights
+	if _, err := getJSON(ctx, from, "/v1/config/service-intentions", nil, nil); statusCode(err) == 0 || statusCode(err) == http.StatusForbidden {
+		return features, nil // the comparison reports missing permissions
 	}
 	var intentions []struct{}
-	if _, err := get(ctx, from, "/v1/connect/intentions", nil, &intentions); err != nil {
+	if _, err := getJSON(ctx, from, "/v1/connect/intentions", nil, &intentions); err != nil {
 		return nil, fmt.Errorf("read the intentions of the old cluster: %w", err)
 	}
 	if len(intentions) > 0 {
-		parts = append(parts, fmt.Sprintf("%d intentions of a version before Consul 1.9: update the old cluster to copy them", len(intentions)))
+		features = append(features, fmt.Sprintf("%d intentions of a version before Consul 1.9: update the old cluster to copy them", len(intentions)))
 	}
-	return parts, nil
+	return features, nil
 }

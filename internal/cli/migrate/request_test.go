@@ -16,17 +16,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// scripted is an agent that responds with texts in their order, and repeats the last one. The first three characters are the
+// scriptedAgent returns its responses in order and repeats the last one. The first three characters of each are the
 // status.
-type scripted struct {
-	answers []string
-	header  http.Header
-	asked   int
+type scriptedAgent struct {
+	responses []string
+	header    http.Header
+	requests  int
 }
 
-func (s *scripted) Do(context.Context, string, string, url.Values, []byte) (*http.Response, error) {
-	text := s.answers[min(s.asked, len(s.answers)-1)]
-	s.asked++
+func (s *scriptedAgent) Do(context.Context, string, string, url.Values, []byte) (*http.Response, error) {
+	text := s.responses[min(s.requests, len(s.responses)-1)]
+	s.requests++
 	status := 0
 	for _, digit := range text[:3] {
 		status = 10*status + int(digit-'0')
@@ -38,14 +38,14 @@ func (s *scripted) Do(context.Context, string, string, url.Values, []byte) (*htt
 	return &http.Response{StatusCode: status, Header: header, Body: io.NopCloser(strings.NewReader(strings.TrimSpace(text[3:])))}, nil
 }
 
-// TestElections checks that requests wait for a new leader, for a limited time, and that other refusals return at once.
+// TestElections checks that requests wait a limited time for a new leader, and that other errors return immediately.
 func TestElections(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		name    string
-		answers []string
-		status  int
-		asked   int // 0 for several times
+		name      string
+		responses []string
+		status    int
+		requests  int // 0 for several times
 	}{
 		{"a new leader", []string{"500 No cluster leader", "500 No cluster leader", "200 true"}, 200, 3},
 		{"too many requests", []string{"429 slow down", "200 true"}, 200, 2},
@@ -55,32 +55,32 @@ func TestElections(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				agent, began := &scripted{answers: test.answers}, time.Now()
-				resp, err := patient{agent}.Do(t.Context(), "PUT", "/v1/kv/a", nil, nil)
+				agent, start := &scriptedAgent{responses: test.responses}, time.Now()
+				resp, err := retryingAgent{agent}.Do(t.Context(), "PUT", "/v1/kv/a", nil, nil)
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer resp.Body.Close()
 				body, err := io.ReadAll(resp.Body)
-				last := test.answers[len(test.answers)-1]
+				last := test.responses[len(test.responses)-1]
 				if err != nil || resp.StatusCode != test.status || string(body) != last[4:] {
 					t.Errorf("status %d, body %s, error %v, want %s", resp.StatusCode, body, err, last)
 				}
-				if test.asked != 0 && agent.asked != test.asked {
-					t.Errorf("%d requests, want %d", agent.asked, test.asked)
+				if test.requests != 0 && agent.requests != test.requests {
+					t.Errorf("%d requests, want %d", agent.requests, test.requests)
 				}
-				if waited := time.Since(began); waited > 2*electionTime {
-					t.Errorf("waited for %s, want about %s at most", waited, electionTime)
+				if waited := time.Since(start); waited > 2*electionTimeout {
+					t.Errorf("waited for %s, want about %s at most", waited, electionTimeout)
 				}
 			})
 		})
 	}
 }
 
-// suspended is an agent that accepts requests and does not respond.
-type suspended struct{}
+// unresponsiveAgent is an agent that accepts requests and does not respond.
+type unresponsiveAgent struct{}
 
-func (suspended) Do(ctx context.Context, _, _ string, _ url.Values, _ []byte) (*http.Response, error) {
+func (unresponsiveAgent) Do(ctx context.Context, _, _ string, _ url.Values, _ []byte) (*http.Response, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -88,7 +88,7 @@ func (suspended) Do(ctx context.Context, _, _ string, _ url.Values, _ []byte) (*
 func TestSuspendedAgent(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		resp, err := patient{suspended{}}.Do(t.Context(), "GET", "/v1/kv/", nil, nil)
+		resp, err := retryingAgent{unresponsiveAgent{}}.Do(t.Context(), "GET", "/v1/kv/", nil, nil)
 		if resp != nil {
 			defer resp.Body.Close()
 		}
@@ -101,20 +101,20 @@ func TestSuspendedAgent(t *testing.T) {
 // TestFilteredLists checks that the old cluster cannot seem to have fewer objects than it has.
 func TestFilteredLists(t *testing.T) {
 	t.Parallel()
-	for _, agent := range []*scripted{
-		{answers: []string{"403 Permission denied"}},
-		{answers: []string{"200 []"}, header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}},
+	for _, agent := range []*scriptedAgent{
+		{responses: []string{"403 Permission denied"}},
+		{responses: []string{"200 []"}, header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}},
 	} {
-		_, _, err := listKeys(t.Context(), complete{agent})
+		_, _, err := listKeys(t.Context(), unfilteredAgent{agent})
 		if !failure.Is(err, failure.PermissionDenied) || !strings.Contains(err.Error(), "lacks rights for /v1/kv/") {
-			t.Errorf("list of keys with a response %s: error %v, want one about missing rights", agent.answers[0], err)
+			t.Errorf("list of keys with a response %s: error %v, want one about missing rights", agent.responses[0], err)
 		}
 	}
 }
 
 func TestTokensThatCannotBeCopied(t *testing.T) {
 	t.Parallel()
-	agent := &scripted{answers: []string{`200 [
+	agent := &scriptedAgent{responses: []string{`200 [
 		{"AccessorID":"1","SecretID":"s1","Legacy":true,"Type":"client"},
 		{"AccessorID":"2","SecretID":"s2","ExpirationTime":"2020-01-01T00:00:00Z"},
 		{"AccessorID":"3","SecretID":"s3","Policies":null,"Unknown":{"a":1},"Namespace":"default"}]`}}
@@ -125,7 +125,7 @@ func TestTokensThatCannotBeCopied(t *testing.T) {
 	if len(omitted) != 2 || !strings.Contains(omitted[0].Reason, "before 1.4") || omitted[1].Reason != "it has expired" {
 		t.Errorf("omitted %+v, want tokens 1 and 2 with the reasons", omitted)
 	}
-	if _, _, err := listTokens(t.Context(), &scripted{answers: []string{`200 [{"AccessorID":"1","SecretID":"<hidden>"}]`}}); !failure.Is(err, failure.PermissionDenied) {
+	if _, _, err := listTokens(t.Context(), &scriptedAgent{responses: []string{`200 [{"AccessorID":"1","SecretID":"<hidden>"}]`}}); !failure.Is(err, failure.PermissionDenied) {
 		t.Errorf("hidden secrets: error %v, want one about missing rights", err)
 	}
 }
@@ -141,7 +141,7 @@ func TestReferences(t *testing.T) {
 		{manifest.KindAuthMethod, `{"BindingRules":[{"BindType":"service","BindName":"web"},{"BindType":"role","BindName":"web"}]}`, "role web"},
 		{manifest.KindKey, `{"Value":"x"}`, ""},
 	} {
-		if got := referenceTo(&manifest.Document{Kind: test.kind, Spec: []byte(test.spec)}, others); got != test.want {
+		if got := findACLReference(&manifest.Document{Kind: test.kind, Spec: []byte(test.spec)}, others); got != test.want {
 			t.Errorf("reference of %s %s = %q, want %q", test.kind, test.spec, got, test.want)
 		}
 	}
@@ -157,40 +157,40 @@ func TestEnterpriseFields(t *testing.T) {
 		"service-splitter":   `"Splits":[{"Weight":100,` + in + `}]`,
 		"service-resolver":   `"Redirect":{"Service":"b",` + in + `}`,
 	} {
-		agent := &scripted{answers: []string{fmt.Sprintf(`200 [{"Kind":%q,"Name":"web",%s,%s,"CreateIndex":5,"ModifyIndex":7}]`, kind, in, spec)}}
-		found, omitted, err := manifest.Find(kind).List(t.Context(), agent)
+		agent := &scriptedAgent{responses: []string{fmt.Sprintf(`200 [{"Kind":%q,"Name":"web",%s,%s,"CreateIndex":5,"ModifyIndex":7}]`, kind, in, spec)}}
+		found, omitted, err := manifest.FindKind(kind).List(t.Context(), agent)
 		if err != nil || len(found) != 1 {
 			t.Errorf("%s: found %v, omitted %v, error %v, want one", kind, found, omitted, err)
 		}
 	}
 }
 
-// byPath is an agent that responds to some paths, and to others with status 404.
-type byPath map[string]string
+// agentByPath is an agent that responds to some paths, and to others with status 404.
+type agentByPath map[string]string
 
-func (b byPath) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+func (b agentByPath) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
 	text, known := b[path]
 	if !known {
 		text = "404 Invalid URL path"
 	}
-	return (&scripted{answers: []string{text}}).Do(ctx, method, path, query, body)
+	return (&scriptedAgent{responses: []string{text}}).Do(ctx, method, path, query, body)
 }
 
-func TestUnsupported(t *testing.T) {
+func TestUnsupportedFeatures(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		agent byPath
+		agent agentByPath
 		want  []string
 	}{
-		{byPath{"/v1/config/service-intentions": "200 []"}, nil},
-		{byPath{
+		{agentByPath{"/v1/config/service-intentions": "200 []"}, nil},
+		{agentByPath{
 			"/v1/namespaces": `200 [{"Name":"default"},{"Name":"team"}]`, "/v1/partitions": `200 [{"Name":"default"},{"Name":"edge"}]`,
 			"/v1/config/service-intentions": "200 []", "/v1/connect/intentions": `200 [{}]`,
 		}, []string{"partition edge of Consul Enterprise", "namespace team of Consul Enterprise"}},
-		{byPath{"/v1/config/service-intentions": "400 invalid config entry kind: service-intentions", "/v1/connect/intentions": `200 [{},{}]`},
+		{agentByPath{"/v1/config/service-intentions": "400 invalid config entry kind: service-intentions", "/v1/connect/intentions": `200 [{},{}]`},
 			[]string{"2 intentions of a version before Consul 1.9: update the old cluster to copy them"}},
 	} {
-		got, err := Unsupported(t.Context(), test.agent)
+		got, err := UnsupportedFeatures(t.Context(), test.agent)
 		if err != nil || !slices.Equal(got, test.want) {
 			t.Errorf("Unsupported(%v) = %q, error %v, want %q", test.agent, got, err, test.want)
 		}

@@ -14,41 +14,41 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
-// Origins of copied nodes. They are the values of originKey, and the ends of the names.
+// Origins of mirrored nodes. They are the values of originMetaKey and the suffixes of the node names.
 const (
 	originOld = "old"
 	originNew = "new"
 )
 
-// originKey is the metadata of the copies of nodes. Its value is the cluster in which the original is.
-const originKey = "ctl-migrate"
+// originMetaKey is the node metadata key that marks a mirrored node. Its value names the cluster that has the original.
+const originMetaKey = "ctl-migrate"
 
 const (
-	// serfHealth is the check of nodes with an agent. The leader deletes nodes that have it and are no members, so copies have
-	// another one.
+	// serfHealth is the check of nodes with an agent. The leader deletes nodes that have it but are not members, so
+	// mirrored nodes use agentCheck instead.
 	serfHealth = "serfHealth"
 	agentCheck = "agent"
-	// servers is the service of the servers themselves. Agents find their own servers by it, so it is not copied.
-	servers = "consul"
+	// serverServiceName is the servers' own service. Agents use it to find their servers, so it is not mirrored.
+	serverServiceName = "consul"
 	// maxOperations is the number of services and checks that are written at once. Agents accept 64 operations.
 	maxOperations = 50
 )
 
-// catalogLists returns the lists that change with each service, node and check.
-func catalogLists() []string {
+// catalogWatchPaths returns the paths to watch for changes to services, nodes and checks.
+func catalogWatchPaths() []string {
 	return []string{"/v1/catalog/services", "/v1/catalog/nodes", "/v1/health/state/any"}
 }
 
-// copies registers the services of one cluster in another one, as external nodes.
-type copies struct {
+// serviceMirror registers one cluster's services in another, as external nodes.
+type serviceMirror struct {
 	from, to manifest.Agent
 	origin   string
-	// written are the copies in the other cluster, or nil if they must be read.
+	// written holds the mirrored nodes in the target cluster, or nil if they must be read.
 	written map[string]manifest.Document
 }
 
-// instance is an instance of a service in responses.
-type instance struct {
+// serviceInstance is an instance of a service in responses.
+type serviceInstance struct {
 	Node struct {
 		Node, Address   string
 		TaggedAddresses map[string]string
@@ -64,21 +64,21 @@ type instance struct {
 	}
 }
 
-// pass makes the copies equal to the services of the other cluster.
-func (c *copies) pass(ctx context.Context) error {
-	wanted, err := c.read(ctx)
+// sync makes the mirrored nodes match the source cluster's services.
+func (c *serviceMirror) sync(ctx context.Context) error {
+	wanted, err := c.readSourceNodes(ctx)
 	if err != nil {
 		return fmt.Errorf("read the services: %w", err)
 	}
 	if c.written == nil {
-		if c.written, err = copiesIn(ctx, c.to, c.origin); err != nil {
+		if c.written, err = listMirroredNodes(ctx, c.to, c.origin); err != nil {
 			return fmt.Errorf("read the copies of services: %w", err)
 		}
 	}
 	changes := manifest.Plan(slices.Collect(maps.Values(wanted)), slices.Collect(maps.Values(c.written)))
 	errs := make([]error, len(changes))
 	group := errgroup.Group{}
-	group.SetLimit(parallel)
+	group.SetLimit(maxConcurrency)
 	for i, change := range changes {
 		group.Go(func() error {
 			errs[i] = writeNode(ctx, c.to, change)
@@ -94,21 +94,21 @@ func (c *copies) pass(ctx context.Context) error {
 	return nil
 }
 
-// read returns the nodes with their services, as documents by name. The parts of the mesh are not among them, because the
-// clusters have different certificate authorities.
-func (c *copies) read(ctx context.Context) (map[string]manifest.Document, error) {
+// readSourceNodes returns the nodes with their services, as documents by name. Mesh services are excluded, because the
+// clusters have different CAs.
+func (c *serviceMirror) readSourceNodes(ctx context.Context) (map[string]manifest.Document, error) {
 	var names map[string][]string
-	if _, err := get(ctx, c.from, "/v1/catalog/services", nil, &names); err != nil {
+	if _, err := getJSON(ctx, c.from, "/v1/catalog/services", nil, &names); err != nil {
 		return nil, err
 	}
-	delete(names, servers)
+	delete(names, serverServiceName)
 	services := slices.Sorted(maps.Keys(names))
-	lists := make([][]instance, len(services))
-	group, asked := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	lists := make([][]serviceInstance, len(services))
+	group, reqCtx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrency)
 	for i, name := range services {
 		group.Go(func() error {
-			_, err := get(asked, c.from, "/v1/health/service/"+name, nil, &lists[i])
+			_, err := getJSON(reqCtx, c.from, "/v1/health/service/"+name, nil, &lists[i])
 			return err
 		})
 	}
@@ -117,17 +117,17 @@ func (c *copies) read(ctx context.Context) (map[string]manifest.Document, error)
 	}
 	nodes := map[string]*manifest.ExternalNode{}
 	for _, i := range slices.Concat(lists...) {
-		c.add(nodes, &i)
+		c.addInstance(nodes, &i)
 	}
 	documents := make(map[string]manifest.Document, len(nodes))
-	kind := manifest.Find(manifest.KindExternalNode)
+	kind := manifest.FindKind(manifest.KindExternalNode)
 	for name, n := range nodes {
 		text, err := json.Marshal(n)
 		if err != nil {
 			return nil, fmt.Errorf("encode node %s: %w", name, err)
 		}
 		d := manifest.Document{Kind: manifest.KindExternalNode, Name: name}
-		if d.Spec, err = kind.Check(name, text); err != nil {
+		if d.Spec, err = kind.Canonicalize(name, text); err != nil {
 			return nil, fmt.Errorf("copy node %s: %w", name, err)
 		}
 		documents[name] = d
@@ -135,12 +135,12 @@ func (c *copies) read(ctx context.Context) (map[string]manifest.Document, error)
 	return documents, nil
 }
 
-// add adds an instance to the copy of its node, unless its node has no agent or is a copy itself.
-func (c *copies) add(nodes map[string]*manifest.ExternalNode, i *instance) {
-	if i.Service.Kind != "" || i.Node.Meta[originKey] != "" {
+// addInstance adds an instance to its mirrored node, unless its node has no agent or is itself a mirror.
+func (c *serviceMirror) addInstance(nodes map[string]*manifest.ExternalNode, i *serviceInstance) {
+	if i.Service.Kind != "" || i.Node.Meta[originMetaKey] != "" {
 		return
 	}
-	var own, ofNode []manifest.ExternalCheck
+	var serviceChecks, nodeChecks []manifest.ExternalCheck
 	member := false
 	for _, check := range i.Checks {
 		copied := manifest.ExternalCheck{CheckID: check.CheckID, Name: check.Name, Notes: check.Notes, Status: check.Status}
@@ -148,11 +148,11 @@ func (c *copies) add(nodes map[string]*manifest.ExternalNode, i *instance) {
 		case check.CheckID == serfHealth:
 			member = true
 			copied.CheckID, copied.Name = agentCheck, "Agent in the "+c.origin+" cluster"
-			ofNode = append(ofNode, copied)
+			nodeChecks = append(nodeChecks, copied)
 		case check.ServiceID == "":
-			ofNode = append(ofNode, copied)
+			nodeChecks = append(nodeChecks, copied)
 		default:
-			own = append(own, copied)
+			serviceChecks = append(serviceChecks, copied)
 		}
 	}
 	if !member {
@@ -166,46 +166,46 @@ func (c *copies) add(nodes map[string]*manifest.ExternalNode, i *instance) {
 		if meta == nil {
 			meta = map[string]string{}
 		}
-		meta[originKey] = c.origin
-		n = &manifest.ExternalNode{Address: i.Node.Address, TaggedAddresses: i.Node.TaggedAddresses, Meta: meta, Locality: i.Node.Locality, Checks: ofNode}
+		meta[originMetaKey] = c.origin
+		n = &manifest.ExternalNode{Address: i.Node.Address, TaggedAddresses: i.Node.TaggedAddresses, Meta: meta, Locality: i.Node.Locality, Checks: nodeChecks}
 		nodes[name] = n
 	}
 	service := i.Service.ExternalService
-	service.Checks, service.EnableTagOverride = own, false
+	service.Checks, service.EnableTagOverride = serviceChecks, false
 	n.Services = append(n.Services, service)
 }
 
-// copiesIn returns the copies of nodes in a cluster.
-func copiesIn(ctx context.Context, a manifest.Agent, origin string) (map[string]manifest.Document, error) {
+// listMirroredNodes returns the nodes in a cluster that are mirrored from origin.
+func listMirroredNodes(ctx context.Context, a manifest.Agent, origin string) (map[string]manifest.Document, error) {
 	all, _, err := manifest.List(ctx, a, []string{manifest.KindExternalNode}, "")
 	if err != nil {
 		return nil, err
 	}
 	found := map[string]manifest.Document{}
 	for _, d := range all {
-		if originOf(d) == origin {
+		if mirrorOrigin(d) == origin {
 			found[d.Name] = d
 		}
 	}
 	return found, nil
 }
 
-// originOf returns the cluster of which an external node is a copy, or "" for all other objects.
-func originOf(d manifest.Document) string {
+// mirrorOrigin returns the cluster from which an external node is mirrored, or "" for all other objects.
+func mirrorOrigin(d manifest.Document) string {
 	var n struct{ Meta map[string]string }
 	if d.Kind != manifest.KindExternalNode || json.Unmarshal(d.Spec, &n) != nil {
 		return ""
 	}
-	return n.Meta[originKey]
+	return n.Meta[originMetaKey]
 }
 
 // writeNode makes a change of an external node. A node with many services is written in steps.
 func writeNode(ctx context.Context, to manifest.Agent, c manifest.Change) error {
-	kind := manifest.Find(manifest.KindExternalNode)
+	kind := manifest.FindKind(manifest.KindExternalNode)
 	if c.Want == nil {
 		return kind.Delete(ctx, to, *c.Have)
 	}
-	list, err := steps(*c.Want, c.Have)
+	list, err := splitNodeUpdate(*c.Want, c.Have)
 	if err != nil {
 		return err
 	}
@@ -219,8 +219,9 @@ func writeNode(ctx context.Context, to manifest.Agent, c manifest.Change) error 
 	return nil
 }
 
-// steps returns the documents that lead from one state of a node to another, so that each step needs only some operations.
-func steps(want manifest.Document, have *manifest.Document) ([]manifest.Document, error) {
+// splitNodeUpdate returns the intermediate documents that lead from have to want, so that each step needs a limited
+// number of operations.
+func splitNodeUpdate(want manifest.Document, have *manifest.Document) ([]manifest.Document, error) {
 	var target, now manifest.ExternalNode
 	if err := json.Unmarshal(want.Spec, &target); err != nil {
 		return nil, fmt.Errorf("decode node %s: %w", want.Name, err)
@@ -245,7 +246,7 @@ func steps(want manifest.Document, have *manifest.Document) ([]manifest.Document
 				return fmt.Errorf("encode node %s: %w", want.Name, err)
 			}
 			d := manifest.Document{Kind: want.Kind, Name: want.Name}
-			if d.Spec, err = manifest.Find(want.Kind).Check(want.Name, text); err != nil {
+			if d.Spec, err = manifest.FindKind(want.Kind).Canonicalize(want.Name, text); err != nil {
 				return fmt.Errorf("copy node %s: %w", want.Name, err)
 			}
 			list, operations = append(list, d), n
@@ -258,7 +259,7 @@ func steps(want manifest.Document, have *manifest.Document) ([]manifest.Document
 	kept := map[string]bool{}
 	for _, s := range target.Services {
 		kept[s.ID] = true
-		if old, exists := services[s.ID]; !exists || !equal(s, old) {
+		if old, exists := services[s.ID]; !exists || !equalServices(s, old) {
 			if err := step(s.ID, &s, 1+max(len(s.Checks), len(old.Checks))); err != nil {
 				return nil, err
 			}
@@ -274,7 +275,7 @@ func steps(want manifest.Document, have *manifest.Document) ([]manifest.Document
 	return append(list, want), nil
 }
 
-func equal(a, b manifest.ExternalService) bool {
+func equalServices(a, b manifest.ExternalService) bool {
 	x, errA := json.Marshal(a)
 	y, errB := json.Marshal(b)
 	return errA == nil && errB == nil && string(x) == string(y)

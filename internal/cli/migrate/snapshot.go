@@ -17,18 +17,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
-// Snapshot is the decoded snapshot of a cluster of Consul. It responds to requests as an agent of the cluster would have, as far
-// as a Migration needs it. Its methods may be called concurrently.
+// Snapshot is a decoded Consul snapshot. It responds to requests as an agent of that cluster would, as far as a
+// Migration needs. It is safe for concurrent use.
 //
-// The documentation of Consul names the types of the lines, but not the members of their objects. They are read both as the HTTP
-// API shows them and as the snapshots of Consul 1.16 contain them. An object with a value in an unknown member is omitted, because
-// its copy would be incomplete.
+// Consul's documentation names the line types but not their fields. They are read both in the HTTP API's form and in
+// that of Consul 1.16 snapshots. An object with a value in an unknown field is omitted, because its copy would be
+// incomplete.
 type Snapshot struct {
 	keys []storedKey
-	// answers are the bodies of all other responses by path. Binding rules have the path of the list and the auth method.
-	answers map[string]any
-	omitted []manifest.Omitted
-	unknown map[string]int // numbers of objects by type
+	// responses holds the bodies of all other responses by path. Binding rules are keyed by the list path and the auth
+	// method.
+	responses map[string]any
+	omitted   []manifest.Omitted
+	unknown   map[string]int // numbers of objects by type
 }
 
 // storedKey is a key in a snapshot and in responses. Large clusters have millions of them, so it has no other members.
@@ -38,8 +39,8 @@ type storedKey struct {
 	Flags uint64
 }
 
-// recomputed are the types of objects that each cluster computes itself, or whose owners create them again.
-var recomputed = []string{
+// recomputedTypes are the types of objects that each cluster computes itself, or whose owners create them again.
+var recomputedTypes = []string{
 	"SnapshotHeader", "Index", "Autopilot", "Session", "CoordinateBatchUpdate", "Tombstone", "FederationState", "ChunkingState",
 	"SystemMetadata", "ServiceVirtualIP", "FreeVirtualIP", "ConnectCA", "ConnectCAConfig", "ConnectCAProviderState",
 }
@@ -62,7 +63,7 @@ func ReadSnapshot(from io.Reader) (*Snapshot, error) {
 		case err == io.EOF && n == 1:
 			return nil, errors.New(`the input is empty; use the output of "consul snapshot decode FILE", which Consul 1.19 and later have`)
 		case err == io.EOF:
-			return r.finish(), nil
+			return r.buildSnapshot(), nil
 		case errors.Is(err, io.ErrUnexpectedEOF):
 			return nil, fmt.Errorf("the input ends in the middle of object %d; decode the snapshot again", n)
 		case err == nil && (line.Type == "" || len(line.Data) == 0):
@@ -71,7 +72,7 @@ func ReadSnapshot(from io.Reader) (*Snapshot, error) {
 		if err != nil {
 			return nil, fmt.Errorf("object %d is not a line of `consul snapshot decode`: %w; use the output of this command of Consul 1.19 or later", n, err)
 		}
-		r.add(n, line.Type, line.Data)
+		r.addObject(n, line.Type, line.Data)
 	}
 }
 
@@ -92,55 +93,55 @@ func (s *Snapshot) Do(_ context.Context, method, path string, query url.Values, 
 		return nil, fmt.Errorf("%s %s: a snapshot cannot be changed", method, path)
 	}
 	if path == "/v1/kv/" {
-		return respond(http.StatusOK, &keyList{left: s.keys}), nil
+		return newResponse(http.StatusOK, &keyListReader{remaining: s.keys}), nil
 	}
 	if method := query.Get("authmethod"); method != "" {
 		path += "?" + method
 	}
-	answer, exists := s.answers[path]
+	out, exists := s.responses[path]
 	if !exists {
-		return respond(http.StatusNotFound, strings.NewReader("")), nil
+		return newResponse(http.StatusNotFound, strings.NewReader("")), nil
 	}
-	text, err := json.Marshal(answer)
+	text, err := json.Marshal(out)
 	if err != nil {
 		return nil, fmt.Errorf("encode %s of the snapshot: %w", path, err)
 	}
-	return respond(http.StatusOK, bytes.NewReader(text)), nil
+	return newResponse(http.StatusOK, bytes.NewReader(text)), nil
 }
 
-func respond(status int, body io.Reader) *http.Response {
+func newResponse(status int, body io.Reader) *http.Response {
 	return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(body)}
 }
 
-// keyList reads as the JSON list of keys. It encodes them one by one, because all together need much memory.
-type keyList struct {
-	left  []storedKey
-	text  []byte // encoded and not yet read
-	begun bool
-	ended bool
+// keyListReader streams the keys as a JSON array. It encodes them one by one to save memory.
+type keyListReader struct {
+	remaining []storedKey
+	text      []byte // encoded and not yet read
+	started   bool
+	done      bool
 }
 
 // Read implements io.Reader.
-func (l *keyList) Read(p []byte) (int, error) {
+func (l *keyListReader) Read(p []byte) (int, error) {
 	if len(l.text) == 0 {
 		switch {
-		case l.ended:
+		case l.done:
 			return 0, io.EOF
-		case len(l.left) == 0:
-			l.text, l.ended = []byte("]"), true
-			if !l.begun {
+		case len(l.remaining) == 0:
+			l.text, l.done = []byte("]"), true
+			if !l.started {
 				l.text = []byte("[]")
 			}
 		default:
-			text, err := json.Marshal(l.left[0])
+			text, err := json.Marshal(l.remaining[0])
 			if err != nil {
-				return 0, fmt.Errorf("encode key %s: %w", l.left[0].Key, err)
+				return 0, fmt.Errorf("encode key %s: %w", l.remaining[0].Key, err)
 			}
 			separator := byte(',')
-			if !l.begun {
+			if !l.started {
 				separator = '['
 			}
-			l.text, l.left, l.begun = append([]byte{separator}, text...), l.left[1:], true
+			l.text, l.remaining, l.started = append([]byte{separator}, text...), l.remaining[1:], true
 		}
 	}
 	n := copy(p, l.text)
@@ -148,10 +149,10 @@ func (l *keyList) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// omittedBy returns the objects of a kind that a snapshot contains, and that its responses lack. Other agents have none. The kind
-// "" stands for all that are no keys.
-func omittedBy(a manifest.Agent, kind string) (found []manifest.Omitted) {
-	if c, ok := a.(complete); ok {
+// snapshotOmissions returns the objects of a kind that a snapshot contains but omits from its responses, or nil if a is
+// not a snapshot. The kind "" means all kinds except KV keys.
+func snapshotOmissions(a manifest.Agent, kind string) (found []manifest.Omitted) {
+	if c, ok := a.(unfilteredAgent); ok {
 		a = c.Agent
 	}
 	s, ok := a.(*Snapshot)

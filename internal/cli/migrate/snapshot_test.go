@@ -17,10 +17,10 @@ import (
 
 var live = flag.String("live", "", "address of the agent of Consul whose state testdata/stored.jsonl contains; writes testdata/documents.jsonl")
 
-// consul is an agent of a running cluster.
-type consul struct{ url string }
+// liveAgent is an agent of a running cluster.
+type liveAgent struct{ url string }
 
-func (c consul) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+func (c liveAgent) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.url+path+"?"+query.Encode(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -29,11 +29,12 @@ func (c consul) Do(ctx context.Context, method, path string, query url.Values, b
 	return http.DefaultClient.Do(req)
 }
 
-// documents returns all objects that a migration copies from a cluster, one a line, and the titles of those that it leaves.
-func documents(t *testing.T, a manifest.Agent) (lines, left []string) {
+// listDocumentLines returns all objects that a migration copies from a cluster, one per line, and the titles of those
+// that it skips.
+func listDocumentLines(t *testing.T, a manifest.Agent) (lines, left []string) {
 	t.Helper()
 	for _, list := range []func(context.Context, manifest.Agent) ([]manifest.Document, []manifest.Omitted, error){listKeys, listObjects} {
-		found, omitted, err := list(t.Context(), complete{a})
+		found, omitted, err := list(t.Context(), unfilteredAgent{a})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,14 +62,14 @@ func readSnapshot(t *testing.T, text string) *Snapshot {
 	return s
 }
 
-// TestSnapshotEqualsCluster compares the objects of a snapshot with those that the HTTP API of the same cluster returned. The
-// cluster was one of Consul 1.16.4, which has no command to decode snapshots: stored.jsonl has the content of its snapshot in the
-// documented form of lines, without the keys of the certificate authority, and api.jsonl has the objects of the HTTP API.
+// TestSnapshotEqualsCluster compares a snapshot's objects with those that the same cluster's HTTP API returned. The
+// cluster ran Consul 1.16.4, which has no command to decode snapshots: stored.jsonl has its snapshot's content in the
+// documented line format, without the CA keys, and api.jsonl has the HTTP API objects.
 func TestSnapshotEqualsCluster(t *testing.T) {
 	t.Parallel()
 	const wanted = "testdata/documents.jsonl"
 	if *live != "" {
-		lines, _ := documents(t, consul{*live})
+		lines, _ := listDocumentLines(t, liveAgent{*live})
 		if err := os.WriteFile(wanted, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +83,7 @@ func TestSnapshotEqualsCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, left := documents(t, readSnapshot(t, string(text)))
+		got, left := listDocumentLines(t, readSnapshot(t, string(text)))
 		if wantLeft := []string{"prepared-query short: it ends with a session"}; !slices.Equal(left, wantLeft) {
 			t.Errorf("%s: left %q, want %q", file, left, wantLeft)
 		}
@@ -152,7 +153,7 @@ func TestOmittedObjects(t *testing.T) {
 			left: []string{"external-node a: this version of ctl does not know its member Service.New"}},
 	} {
 		s := readSnapshot(t, test.text)
-		lines, left := documents(t, s)
+		lines, left := listDocumentLines(t, s)
 		var copied []string
 		for i, line := range lines {
 			var d manifest.Document
@@ -190,7 +191,7 @@ func TestSnapshotDeletesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.journal.copies[hash(identity(manifest.KindKey, "old"))] = copied{after: hash(old[0].Spec)}
+	m.journal.records[nonzeroHash(objectKey(manifest.KindKey, "old"))] = copyRecord{after: nonzeroHash(old[0].Spec)}
 	changes, err := m.Plan(t.Context())
 	if err != nil || len(changes) != 1 || changes[0].Verb() != Create || changes[0].Want.Name != "new" {
 		t.Errorf("changes %+v, error %v, want only the creation of the key new", changes, err)

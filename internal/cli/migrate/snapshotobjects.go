@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
-// Objects of a snapshot, with the members that are copied. They embed the types of specs; a member of the same name replaces that
-// of the spec, because it has another form in snapshots.
+// Snapshot objects, with the fields that are copied. They embed the spec types; a field of the same name shadows the
+// spec's, because it has a different form in snapshots.
 type (
 	storedPolicy struct {
 		ID, Name string
@@ -23,12 +23,12 @@ type (
 	}
 	storedRole struct {
 		ID, Name string
-		Policies []link
+		Policies []aclLink
 		manifest.Role
 	}
 	storedToken struct {
 		AccessorID string
-		token
+		tokenSpec
 	}
 	storedMethod struct {
 		Name string
@@ -66,31 +66,31 @@ type (
 	}
 )
 
-// withoutEffect are members that clusters compute, and those that only describe the history of an object.
-var withoutEffect = []string{
+// ignoredFields are computed fields and those that only describe an object's history.
+var ignoredFields = []string{
 	"CreateIndex", "ModifyIndex", "LockIndex", "Session", "Hash", "CreateTime", "ExpirationTTL", "AuthMethod", "Datacenter", "SkipNodeUpdate",
 	"ServiceName", "ServiceTags", "Type",
 }
 
-// directory contains the names of policies or roles by ID. Tokens and roles refer to them by ID, also to those that were deleted.
-type directory struct {
+// nameIndex maps policy or role IDs to names. Tokens and roles refer to them by ID, even after they were deleted.
+type nameIndex struct {
 	names map[string]string
 	// partial is true if the name or the ID of an object is unknown.
 	partial bool
 }
 
-func (d *directory) add(id, name string) {
+func (d *nameIndex) add(id, name string) {
 	d.names[id] = name
 	d.partial = d.partial || id == "" || name == ""
 }
 
-// resolve returns the links to existing objects, or an ID that it cannot resolve.
-func (d *directory) resolve(links []link) (found []link, unknown string) {
+// resolveLinks returns the links to existing objects, or an ID that it cannot resolve.
+func (d *nameIndex) resolveLinks(links []aclLink) (found []aclLink, unknown string) {
 	for _, l := range links {
 		name, exists := d.names[l.ID]
 		switch {
 		case exists:
-			found = append(found, link{l.ID, name})
+			found = append(found, aclLink{l.ID, name})
 		case strings.HasPrefix(l.ID, builtInPrefix), l.ID == "":
 			found = append(found, l)
 		case d.partial || len(d.names) == 0:
@@ -100,10 +100,10 @@ func (d *directory) resolve(links []link) (found []link, unknown string) {
 	return found, ""
 }
 
-// snapshotReader collects the objects of a snapshot, until all are known and the responses can be made.
+// snapshotReader collects a snapshot's objects until all are known and the responses can be built.
 type snapshotReader struct {
 	*Snapshot
-	policies, roles directory
+	policies, roles nameIndex
 	storedRoles     []storedRole
 	tokens          []storedToken
 	methods         []storedMethod
@@ -115,46 +115,46 @@ type snapshotReader struct {
 
 func newSnapshotReader() *snapshotReader {
 	r := &snapshotReader{
-		Snapshot: &Snapshot{answers: map[string]any{}, unknown: map[string]int{}},
-		policies: directory{names: map[string]string{}},
-		roles:    directory{names: map[string]string{}},
+		Snapshot: &Snapshot{responses: map[string]any{}, unknown: map[string]int{}},
+		policies: nameIndex{names: map[string]string{}},
+		roles:    nameIndex{names: map[string]string{}},
 		rules:    map[string][]storedRule{},
 		partial:  map[string]bool{},
 		nodes:    map[string][]json.RawMessage{},
 		agents:   map[string]bool{},
 	}
 	for _, kind := range manifest.KindNames() {
-		r.answers["/v1/config/"+kind] = []any{}
+		r.responses["/v1/config/"+kind] = []any{}
 	}
 	for _, list := range []string{"acl/policies", "acl/roles", "acl/auth-methods", "acl/tokens", "query", "catalog/nodes", "health/state/any"} {
-		r.answers["/v1/"+list] = []any{}
+		r.responses["/v1/"+list] = []any{}
 	}
 	return r
 }
 
-// list adds an object to the response for a list.
-func (r *snapshotReader) list(path string, object any) {
-	all, _ := r.answers[path].([]any)
-	r.answers[path] = append(all, object)
+// appendToList adds an object to the response for a list.
+func (r *snapshotReader) appendToList(path string, object any) {
+	all, _ := r.responses[path].([]any)
+	r.responses[path] = append(all, object)
 }
 
-// omit records an object that is not copied. n is its number in the input.
-func (r *snapshotReader) omit(n int, kind, name, reason string) {
+// recordOmitted records an object that is not copied. n is its number in the input.
+func (r *snapshotReader) recordOmitted(n int, kind, name, reason string) {
 	r.omitted = append(r.omitted, manifest.Omitted{Kind: kind, Name: cmp.Or(name, fmt.Sprintf("in object %d of the snapshot", n)), Reason: reason})
 }
 
-// add adds the object with number n.
-func (r *snapshotReader) add(n int, name string, data json.RawMessage) {
-	// Some versions write the names of some types with this end.
+// addObject adds the object with number n.
+func (r *snapshotReader) addObject(n int, name string, data json.RawMessage) {
+	// Some versions add this suffix to some type names.
 	switch name = strings.TrimSuffix(name, "Request"); name {
 	case "KVS":
-		var k struct { // with all members that keys have, because removing unknown ones takes three times as long
+		var k struct { // declares all key fields, because pruning unknown ones takes three times as long
 			storedKey
 			Session                             string
 			LockIndex, CreateIndex, ModifyIndex uint64
 		}
 		if reason := decodeStored(data, &k); reason != "" || k.Key == "" {
-			r.omit(n, manifest.KindKey, k.Key, cmp.Or(reason, reasonNoName))
+			r.recordOmitted(n, manifest.KindKey, k.Key, cmp.Or(reason, reasonNoName))
 			return
 		}
 		r.keys = append(r.keys, k.storedKey)
@@ -163,24 +163,24 @@ func (r *snapshotReader) add(n int, name string, data json.RawMessage) {
 		reason := decodeStored(data, &p)
 		r.policies.add(p.ID, p.Name)
 		if reason != "" || p.ID == "" || p.Name == "" {
-			r.omit(n, manifest.KindPolicy, p.Name, cmp.Or(reason, reasonNoName))
+			r.recordOmitted(n, manifest.KindPolicy, p.Name, cmp.Or(reason, reasonNoName))
 			return
 		}
-		r.list("/v1/acl/policies", map[string]string{"ID": p.ID, "Name": p.Name})
-		r.answers["/v1/acl/policy/"+p.ID] = p
+		r.appendToList("/v1/acl/policies", map[string]string{"ID": p.ID, "Name": p.Name})
+		r.responses["/v1/acl/policy/"+p.ID] = p
 	case "ACLRole":
 		var role storedRole
 		reason := decodeStored(data, &role)
 		r.roles.add(role.ID, role.Name)
 		if reason != "" || role.ID == "" || role.Name == "" {
-			r.omit(n, manifest.KindRole, role.Name, cmp.Or(reason, reasonNoName))
+			r.recordOmitted(n, manifest.KindRole, role.Name, cmp.Or(reason, reasonNoName))
 			return
 		}
 		r.storedRoles = append(r.storedRoles, role)
 	case "ACLToken":
 		var t storedToken
 		if reason := decodeStored(data, &t); reason != "" || t.AccessorID == "" || t.SecretID == "" {
-			r.omit(n, KindToken, t.AccessorID, cmp.Or(reason, "it has no AccessorID or no SecretID"))
+			r.recordOmitted(n, KindToken, t.AccessorID, cmp.Or(reason, "it has no AccessorID or no SecretID"))
 			return
 		}
 		if t.ExpirationTime == nil || t.ExpirationTime.After(time.Now()) {
@@ -189,14 +189,14 @@ func (r *snapshotReader) add(n int, name string, data json.RawMessage) {
 	case "ACLAuthMethod":
 		var m storedMethod
 		if reason := decodeStored(data, &m); reason != "" || m.Name == "" {
-			r.omit(n, manifest.KindAuthMethod, m.Name, cmp.Or(reason, reasonNoName))
+			r.recordOmitted(n, manifest.KindAuthMethod, m.Name, cmp.Or(reason, reasonNoName))
 			return
 		}
 		r.methods = append(r.methods, m)
 	case "ACLBindingRule":
 		var rule storedRule
 		if reason := decodeStored(data, &rule); reason != "" || rule.AuthMethod == "" {
-			r.omit(n, "binding-rule", rule.ID, cmp.Or(reason, "it has no AuthMethod"))
+			r.recordOmitted(n, "binding-rule", rule.ID, cmp.Or(reason, "it has no AuthMethod"))
 			r.partial[rule.AuthMethod] = true
 			return
 		}
@@ -204,31 +204,31 @@ func (r *snapshotReader) add(n int, name string, data json.RawMessage) {
 	case "PreparedQuery":
 		var q storedQuery
 		if reason := decodeStored(data, &q); reason != "" {
-			r.omit(n, manifest.KindPreparedQuery, q.Name, reason)
+			r.recordOmitted(n, manifest.KindPreparedQuery, q.Name, reason)
 			return
 		}
-		r.list("/v1/query", q)
+		r.appendToList("/v1/query", q)
 	case "ConfigEntry":
 		r.addEntry(n, data)
 	case "Register":
 		r.addRegistration(n, data)
 	default:
-		if !slices.Contains(recomputed, name) {
+		if !slices.Contains(recomputedTypes, name) {
 			r.unknown[name]++
 		}
 	}
 }
 
 const (
-	reasonNoName = "it has no name or no ID"
-	reasonForm   = "this version of ctl does not understand it: "
+	reasonNoName     = "it has no name or no ID"
+	reasonUnparsable = "this version of ctl does not understand it: "
 )
 
 // addEntry adds a configuration entry. Consul 1.16 stores it as the member Entry of an object, which may contain the kind.
 func (r *snapshotReader) addEntry(n int, data json.RawMessage) {
-	members, err := readMembers(data)
+	members, err := decodeObject(data)
 	if err != nil {
-		r.omit(n, "configuration entry", "", reasonForm+err.Error())
+		r.recordOmitted(n, "configuration entry", "", reasonUnparsable+err.Error())
 		return
 	}
 	kind, _ := members["Kind"].(string)
@@ -242,14 +242,14 @@ func (r *snapshotReader) addEntry(n int, data json.RawMessage) {
 	if config, ok := members["Config"].(map[string]any); ok && kind == "proxy-defaults" && members["Protocol"] == config["protocol"] {
 		delete(members, "Protocol") // Consul 1.16 stores a copy
 	}
-	k := manifest.Find(kind)
+	k := manifest.FindKind(kind)
 	switch {
 	case kind == "bound-api-gateway": // the servers write it
 	case k == nil:
 		r.unknown["ConfigEntry with kind "+cmp.Or(kind, "none")]++
 	default:
-		removeEmpty(members, reflect.TypeOf(k.Spec()), nil) // the migration reports entries with unknown members
-		r.list("/v1/config/"+kind, members)
+		pruneUnknownFields(members, reflect.TypeOf(k.Spec()), nil) // the migration reports entries with unknown members
+		r.appendToList("/v1/config/"+kind, members)
 	}
 }
 
@@ -262,7 +262,7 @@ func (r *snapshotReader) addRegistration(n int, data json.RawMessage) {
 		Checks         []check
 	}
 	if err := json.Unmarshal(data, &part); err != nil || part.Node == "" {
-		r.omit(n, manifest.KindExternalNode, part.Node, reasonNoName)
+		r.recordOmitted(n, manifest.KindExternalNode, part.Node, reasonNoName)
 		return
 	}
 	if slices.Contains(append(part.Checks, part.Check), check{serfHealth}) {
@@ -274,53 +274,53 @@ func (r *snapshotReader) addRegistration(n int, data json.RawMessage) {
 	}
 }
 
-// finish makes the responses that need several objects.
-func (r *snapshotReader) finish() *Snapshot {
+// buildSnapshot builds the responses that depend on several objects.
+func (r *snapshotReader) buildSnapshot() *Snapshot {
 	for _, role := range r.storedRoles {
-		found, unknown := r.policies.resolve(role.Policies)
+		found, unknown := r.policies.resolveLinks(role.Policies)
 		if unknown != "" {
-			r.omit(0, manifest.KindRole, role.Name, "the name of its policy "+unknown+" is unknown")
+			r.recordOmitted(0, manifest.KindRole, role.Name, "the name of its policy "+unknown+" is unknown")
 			continue
 		}
 		role.Policies = found
-		r.list("/v1/acl/roles", role)
+		r.appendToList("/v1/acl/roles", role)
 	}
 	for _, t := range r.tokens {
 		var noPolicy, noRole string
-		t.Policies, noPolicy = r.policies.resolve(t.Policies)
-		t.Roles, noRole = r.roles.resolve(t.Roles)
+		t.Policies, noPolicy = r.policies.resolveLinks(t.Policies)
+		t.Roles, noRole = r.roles.resolveLinks(t.Roles)
 		if unknown := cmp.Or(noPolicy, noRole); unknown != "" {
-			r.omit(0, KindToken, t.AccessorID, "the name of its policy or role "+unknown+" is unknown")
+			r.recordOmitted(0, KindToken, t.AccessorID, "the name of its policy or role "+unknown+" is unknown")
 			continue
 		}
-		r.list("/v1/acl/tokens", t)
+		r.appendToList("/v1/acl/tokens", t)
 	}
 	for _, m := range r.methods {
 		if r.partial[m.Name] {
-			r.omit(0, manifest.KindAuthMethod, m.Name, "one of its binding rules cannot be copied")
+			r.recordOmitted(0, manifest.KindAuthMethod, m.Name, "one of its binding rules cannot be copied")
 			continue
 		}
-		r.list("/v1/acl/auth-methods", map[string]string{"Name": m.Name})
-		r.answers["/v1/acl/auth-method/"+m.Name] = struct {
+		r.appendToList("/v1/acl/auth-methods", map[string]string{"Name": m.Name})
+		r.responses["/v1/acl/auth-method/"+m.Name] = struct {
 			storedMethod
 			MaxTokenTTL string
 		}{m, time.Duration(m.MaxTokenTTL).String()}
-		r.answers["/v1/acl/binding-rules?"+m.Name] = append([]storedRule{}, r.rules[m.Name]...)
+		r.responses["/v1/acl/binding-rules?"+m.Name] = append([]storedRule{}, r.rules[m.Name]...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.nodes)) {
-		r.finishNode(name)
+		r.buildNodeResponses(name)
 	}
 	return r.Snapshot
 }
 
-// finishNode makes the responses for an external node.
-func (r *snapshotReader) finishNode(name string) {
+// buildNodeResponses builds the responses for an external node.
+func (r *snapshotReader) buildNodeResponses(name string) {
 	services, checks := map[string]*storedService{}, []*storedCheck{}
 	var node storedRegistration
 	for _, data := range r.nodes[name] {
 		node = storedRegistration{}
 		if reason := decodeStored(data, &node); reason != "" {
-			r.omit(0, manifest.KindExternalNode, name, reason)
+			r.recordOmitted(0, manifest.KindExternalNode, name, reason)
 			return
 		}
 		if node.Service != nil {
@@ -334,58 +334,58 @@ func (r *snapshotReader) finishNode(name string) {
 				c.Definition = nil
 			}
 			checks = append(checks, c)
-			r.list("/v1/health/state/any", c)
+			r.appendToList("/v1/health/state/any", c)
 		}
 	}
 	found := map[string]any{
 		"ID": node.ID, "Node": name, "Address": node.Address, "TaggedAddresses": node.TaggedAddresses, "Meta": node.NodeMeta, "Locality": node.Locality,
 	}
-	r.list("/v1/catalog/nodes", found)
-	r.answers["/v1/catalog/node/"+name] = map[string]any{"Node": found, "Services": services}
-	r.answers["/v1/health/node/"+name] = checks
+	r.appendToList("/v1/catalog/nodes", found)
+	r.responses["/v1/catalog/node/"+name] = map[string]any{"Node": found, "Services": services}
+	r.responses["/v1/health/node/"+name] = checks
 }
 
 // decodeStored decodes an object, and returns the reason why it cannot be copied, or "".
 func decodeStored(data json.RawMessage, object any) string {
-	if strict(data, object) == nil {
+	if decodeStrict(data, object) == nil {
 		return ""
 	}
-	members, err := readMembers(data)
+	members, err := decodeObject(data)
 	if err != nil {
-		return reasonForm + err.Error()
+		return reasonUnparsable + err.Error()
 	}
-	unknown := removeEmpty(members, reflect.TypeOf(object), withoutEffect)
+	unknown := pruneUnknownFields(members, reflect.TypeOf(object), ignoredFields)
 	text, err := json.Marshal(members)
 	if err == nil {
 		err = json.Unmarshal(text, object)
 	}
 	switch {
 	case err != nil:
-		return reasonForm + err.Error()
+		return reasonUnparsable + err.Error()
 	case unknown != "":
 		return "this version of ctl does not know its member " + unknown
 	}
 	return ""
 }
 
-// strict decodes an object and refuses unknown members.
-func strict(data json.RawMessage, object any) error {
+// decodeStrict decodes an object and rejects unknown fields.
+func decodeStrict(data json.RawMessage, object any) error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	return d.Decode(object)
 }
 
-// readMembers decodes an object. Its numbers keep their digits.
-func readMembers(data json.RawMessage) (members map[string]any, err error) {
+// decodeObject decodes a JSON object, preserving number precision.
+func decodeObject(data json.RawMessage) (members map[string]any, err error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
 	err = d.Decode(&members)
 	return members, err
 }
 
-// removeEmpty removes the members that type t does not have, if they have no value or their name is in ignored. It returns the path
-// of one that is left, or "".
-func removeEmpty(value any, t reflect.Type, ignored []string) (unknown string) {
+// pruneUnknownFields removes the fields that type t lacks if they are empty or listed in ignored. It returns the path
+// of a remaining unknown field, or "".
+func pruneUnknownFields(value any, t reflect.Type, ignored []string) (unknown string) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -398,16 +398,16 @@ func removeEmpty(value any, t reflect.Type, ignored []string) (unknown string) {
 			return "" // an object of any form
 		}
 		for _, name := range slices.Sorted(maps.Keys(value)) {
-			member, of := value[name], reflect.Type(nil)
+			member, fieldType := value[name], reflect.Type(nil)
 			if t.Kind() == reflect.Map {
-				of = t.Elem()
+				fieldType = t.Elem()
 			} else if i := slices.IndexFunc(fields, func(f manifest.Field) bool { return f.Name == name }); i >= 0 {
-				of = fields[i].Type
+				fieldType = fields[i].Type
 			}
 			path := name
 			switch {
-			case of != nil:
-				if path = removeEmpty(member, of, ignored); path != "" {
+			case fieldType != nil:
+				if path = pruneUnknownFields(member, fieldType, ignored); path != "" {
 					path = name + "." + path
 				}
 			case isEmpty(member), slices.Contains(ignored, name), (name == "Namespace" || name == "Partition") && member == "default":
@@ -419,14 +419,14 @@ func removeEmpty(value any, t reflect.Type, ignored []string) (unknown string) {
 	case []any:
 		for _, element := range value {
 			if t.Kind() == reflect.Slice {
-				unknown = cmp.Or(unknown, removeEmpty(element, t.Elem(), ignored))
+				unknown = cmp.Or(unknown, pruneUnknownFields(element, t.Elem(), ignored))
 			}
 		}
 	}
 	return unknown
 }
 
-// isEmpty reports whether a JSON value contains nothing but empty texts, zeros and false.
+// isEmpty reports whether a JSON value contains only empty strings, zeros and false.
 func isEmpty(value any) bool {
 	switch value := value.(type) {
 	case map[string]any:

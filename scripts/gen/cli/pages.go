@@ -191,7 +191,7 @@ a command; ` + "`--token \"\"`" + ` sends no token.
 		if s.NoFlag {
 			flag = ""
 		}
-		if s.OwnOnly {
+		if s.CtlOnly {
 			consul = ""
 		}
 		if s.Default != "" {

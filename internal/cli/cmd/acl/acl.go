@@ -187,7 +187,7 @@ func (o *resourceType[T]) newReadCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		found, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
+		found, err := selected.fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 		if err != nil {
 			return err
 		}
@@ -216,7 +216,7 @@ func (o *resourceType[T]) newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		found, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
+		found, err := selected.fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 		if err != nil {
 			return err
 		}
@@ -224,7 +224,7 @@ func (o *resourceType[T]) newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if ok, err := change.Begin("delete the %s %s", o.name, id); !ok || err != nil {
 			return err
 		}
-		if _, err := o.deleteByID(client.ACL(), id, conn.Write(cmd.Context())); err != nil {
+		if _, err := o.deleteByID(client.ACL(), id, conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting the %s: %w", o.name, err)
 		}
 		return change.Made(id, "%s %q deleted successfully", strings.ToUpper(o.name[:1])+o.name[1:], id)
@@ -324,7 +324,7 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 			return err
 		}
 		if selected.id != "" {
-			if q.AccessorID, err = selected.resolveIDPrefix(client, conn.Query(cmd.Context())); err != nil {
+			if q.AccessorID, err = selected.resolveIDPrefix(client, conn.QueryOptions(cmd.Context())); err != nil {
 				return err
 			}
 		}
@@ -395,7 +395,7 @@ The agent forgets the token when it stops, unless acl.enable_token_persistence i
 		if err != nil {
 			return err
 		}
-		agent, w := client.Agent(), conn.Write(cmd.Context())
+		agent, w := client.Agent(), conn.WriteOptions(cmd.Context())
 		set, ok := map[string]func(string, *api.WriteOptions) (*api.WriteMeta, error){
 			"default": agent.UpdateDefaultACLToken, "agent": agent.UpdateAgentACLToken, "recovery": agent.UpdateAgentRecoveryACLToken,
 			"agent_recovery": agent.UpdateAgentRecoveryACLToken, "master": agent.UpdateAgentRecoveryACLToken, "replication": agent.UpdateReplicationACLToken,

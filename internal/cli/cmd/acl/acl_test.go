@@ -13,7 +13,7 @@ import (
 // TestPOSTQueriesInReadOnlyContext runs commands that send POST requests but change nothing.
 func TestPOSTQueriesInReadOnlyContext(t *testing.T) {
 	t.Parallel()
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"POST /v1/internal/acl/authorize?explain=":              {Body: `[{"Resource":"key","Access":"read","Allow":true}]`},
 		"POST /v1/acl/templated-policy/preview/builtin/service": {Body: `{"Rules":"service \"web\" {}"}`},
 		"PUT /v1/acl/token": {Body: `{}`},
@@ -43,20 +43,20 @@ func TestExplainByAccessor(t *testing.T) {
 		authorize = "POST /v1/internal/acl/authorize?explain="
 		response  = `[{"Resource":"key","Segment":"a","Access":"read","Allow":true,"AccessorID":"` + accessor + `","Policy":"p","Rule":"key \"a\" {}"}]`
 	)
-	list := clitest.Answer{Body: `[{"AccessorID":"` + accessor + `"},{"AccessorID":"5b7c9a1e-0000-4000-8000-000000000001"}]`}
+	list := clitest.Response{Body: `[{"AccessorID":"` + accessor + `"},{"AccessorID":"5b7c9a1e-0000-4000-8000-000000000001"}]`}
 	clitest.Check(t, acl.NewCommand, []clitest.Case{
 		{
-			Name: "a beginning", Args: "acl explain -accessor-id 4b7c key:read a", Answers: map[string]clitest.Answer{"GET /v1/acl/tokens": list, authorize: {Body: response}},
+			Name: "a beginning", Args: "acl explain -accessor-id 4b7c key:read a", Responses: map[string]clitest.Response{"GET /v1/acl/tokens": list, authorize: {Body: response}},
 			Out: "Allowed: the rule key \"a\" {} in the policy p\n",
 		},
 		{
-			Name: "no such token", Args: "acl explain -accessor-id 6 key:read a", Answers: map[string]clitest.Answer{"GET /v1/acl/tokens": list}, Code: 1,
+			Name: "no such token", Args: "acl explain -accessor-id 6 key:read a", Responses: map[string]clitest.Response{"GET /v1/acl/tokens": list}, Code: 1,
 			Err: "Error! There is no token whose ID begins with \"6\"",
 		},
 		{
 			Name: "older servers, which answer for the token of the request", Args: "acl explain -accessor-id " + accessor + " key:read a", Code: 1,
-			Answers: map[string]clitest.Answer{authorize: {Body: `[{"Resource":"key","Segment":"a","Access":"read","Allow":true}]`}},
-			Err:     "The servers explain only the token of the request: ",
+			Responses: map[string]clitest.Response{authorize: {Body: `[{"Resource":"key","Segment":"a","Access":"read","Allow":true}]`}},
+			Err:       "The servers explain only the token of the request: ",
 		},
 	})
 }

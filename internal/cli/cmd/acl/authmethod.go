@@ -104,7 +104,7 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 		write := client.ACL().AuthMethodCreate
 		if update {
 			write = client.ACL().AuthMethodUpdate
-			old, _, err := client.ACL().AuthMethodRead(*name, conn.Query(cmd.Context()))
+			old, _, err := client.ACL().AuthMethodRead(*name, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return cli.Failf("Error reading the auth method: %w", err)
 			}
@@ -148,7 +148,7 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 			}
 			m.Config[member] = string(data)
 		}
-		written, _, err := write(m, conn.Write(cmd.Context()))
+		written, _, err := write(m, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to %s the auth method: %w", verb, err)
 		}
@@ -238,7 +238,7 @@ ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 		write := client.ACL().BindingRuleCreate
 		if update {
 			write = client.ACL().BindingRuleUpdate
-			old, err := (&selector[api.ACLBindingRule]{resource: bindingRules, id: id}).fetchSelected(cmd, client, conn.Query(cmd.Context()))
+			old, err := (&selector[api.ACLBindingRule]{resource: bindingRules, id: id}).fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return err
 			}
@@ -254,7 +254,7 @@ ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 				}
 			}
 		}
-		written, _, err := write(&r, conn.Write(cmd.Context()))
+		written, _, err := write(&r, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to write the binding rule: %w", err)
 		}
@@ -284,7 +284,7 @@ func newTemplateListCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		found, _, err := client.ACL().TemplatedPolicyList(conn.Query(cmd.Context()))
+		found, _, err := client.ACL().TemplatedPolicyList(conn.QueryOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to retrieve the templated policies: %w", err)
 		}
@@ -305,7 +305,7 @@ func newTemplateReadCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t, _, err := client.ACL().TemplatedPolicyReadByName(*name, conn.Query(cmd.Context()))
+		t, _, err := client.ACL().TemplatedPolicyReadByName(*name, conn.QueryOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Error reading templated policy %q: %w", *name, err)
 		}
@@ -340,7 +340,7 @@ func newTemplatePreviewCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		p, _, err := client.ACL().TemplatedPolicyPreview(&api.ACLTemplatedPolicy{TemplateName: *name, TemplateVariables: v}, conn.Write(cmd.Context()))
+		p, _, err := client.ACL().TemplatedPolicyPreview(&api.ACLTemplatedPolicy{TemplateName: *name, TemplateVariables: v}, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to generate the templated policy: %w", err)
 		}

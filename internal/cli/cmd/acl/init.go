@@ -41,7 +41,7 @@ type phaseResponse struct {
 }
 
 func (i *aclRollout) fetchPhase(ctx context.Context) (p phaseResponse, err error) {
-	resp, err := i.conn.Ask(ctx, phasePath, nil)
+	resp, err := i.conn.GetRaw(ctx, phasePath, nil)
 	if err != nil {
 		return p, err
 	}
@@ -160,7 +160,7 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 	}
 	secret := strings.TrimSpace(string(stored))
 	if secret != "" {
-		i.conn.UseToken(secret)
+		i.conn.SetToken(secret)
 		if i.hasManagementToken(ctx) {
 			return nil
 		}
@@ -184,7 +184,7 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 		_ = os.Remove(i.tokenFile) // created above, and now useless
 		return cli.Failf("The first token exists already. Repeat the command with it: -token-file FILE")
 	}
-	i.conn.UseToken(secret)
+	i.conn.SetToken(secret)
 	used, err := i.saveTokenFileInContext()
 	if err != nil {
 		return err
@@ -204,7 +204,7 @@ func tokenFileName(cluster string) string {
 
 // hasManagementToken reports whether the connection uses a management token.
 func (i *aclRollout) hasManagementToken(ctx context.Context) bool {
-	self, _, err := i.client.ACL().TokenReadSelf(i.conn.Query(ctx))
+	self, _, err := i.client.ACL().TokenReadSelf(i.conn.QueryOptions(ctx))
 	return err == nil && slices.ContainsFunc(self.Policies, func(l *api.ACLLink) bool { return l.Name == "global-management" })
 }
 
@@ -251,7 +251,7 @@ func (i *aclRollout) memberEndpoint(m *api.AgentMember, localNode string) (agent
 	if m.Name == localNode {
 		return queried[0], nil // its API may listen only on that address
 	}
-	return i.conn.NodeEndpoint(queried[0], agentconn.Node{Name: m.Name, Address: agentconn.SameAPI(i.conn.Address(), m.Addr)})
+	return i.conn.NodeEndpoint(queried[0], agentconn.Node{Name: m.Name, Address: agentconn.APIAddressOnHost(i.conn.Address(), m.Addr)})
 }
 
 // dnsTokenDescription describes the token that agents use for DNS queries.
@@ -259,7 +259,7 @@ const dnsTokenDescription = "DNS of all agents"
 
 // distributeAgentTokens installs the required tokens on every live member.
 func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
-	q := i.conn.Query(ctx)
+	q := i.conn.QueryOptions(ctx)
 	members, err := i.client.Agent().MembersOpts(api.MembersOpts{})
 	if err != nil {
 		return cli.Failf("Error reading the members: %w", err)
@@ -341,10 +341,10 @@ func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *api.
 		return "", cli.Failf("Error reading the policy %s: %w", name, err)
 	}
 	if old == nil {
-		_, _, err = i.client.ACL().PolicyCreate(&api.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joinUniqueLines(rules)}, i.conn.Write(ctx))
+		_, _, err = i.client.ACL().PolicyCreate(&api.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joinUniqueLines(rules)}, i.conn.WriteOptions(ctx))
 	} else if all := joinUniqueLines(append(strings.Split(strings.TrimSpace(old.Rules), "\n"), rules...)); all != old.Rules {
 		old.Rules = all
-		_, _, err = i.client.ACL().PolicyUpdate(old, i.conn.Write(ctx))
+		_, _, err = i.client.ACL().PolicyUpdate(old, i.conn.WriteOptions(ctx))
 	}
 	if err != nil {
 		return "", cli.Failf("Failed to write the policy %s: %w", name, err)
@@ -363,7 +363,7 @@ func (i *aclRollout) ensureToken(ctx context.Context, known map[string]agentToke
 	if found, ok := known[t.Description]; ok {
 		return found, nil
 	}
-	created, _, err := i.client.ACL().TokenCreate(&t, i.conn.Write(ctx))
+	created, _, err := i.client.ACL().TokenCreate(&t, i.conn.WriteOptions(ctx))
 	if err != nil {
 		return agentToken{}, cli.Failf("Failed to create the token %q: %w", t.Description, err)
 	}

@@ -27,7 +27,7 @@ func TestMembersGetNoSecrets(t *testing.T) {
 	}
 	for _, args := range []string{"init -token-out " + filepath.Join(t.TempDir(), "token"), "refused", "enforce -yes"} {
 		other := clitest.NewAgent(t, nil)
-		server := clitest.InMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		server := clitest.ServeInMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if response, ok := responses[r.URL.Path]; ok {
 				fmt.Fprint(w, response)
 			} else if strings.HasPrefix(r.URL.Path, "/v1/acl/policy/name/") {
@@ -52,7 +52,7 @@ func TestMembersGetNoSecrets(t *testing.T) {
 
 func TestViolationsAreUnknownIfNoAgentResponds(t *testing.T) {
 	t.Parallel()
-	server := clitest.InMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := clitest.ServeInMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v1/ctl/acl/phase":
 			fmt.Fprint(w, `{"Phase":"permissive"}`)

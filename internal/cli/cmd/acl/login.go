@@ -47,7 +47,7 @@ of a CI job, and write the secret of the new token to a file.`,
 		if ok, err := change.Begin("create a token with the auth method %s", *method); !ok || err != nil {
 			return err
 		}
-		t, _, err := client.ACL().Login(&api.ACLLoginParams{AuthMethod: *method, BearerToken: token, Meta: *meta}, conn.Write(cmd.Context()))
+		t, _, err := client.ACL().Login(&api.ACLLoginParams{AuthMethod: *method, BearerToken: token, Meta: *meta}, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Error logging in: %w", err)
 		}
@@ -76,7 +76,7 @@ func NewLogoutCommand(f *cli.Factory) *cobra.Command {
 		if ok, err := change.Begin("delete the token of this command"); !ok || err != nil {
 			return err
 		}
-		if _, err := client.ACL().Logout(conn.Write(cmd.Context())); err != nil {
+		if _, err := client.ACL().Logout(conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error destroying token: %w", err)
 		}
 		return nil

@@ -91,7 +91,7 @@ ctl acl policy create -name nodes -rules 'node_prefix "" { policy = "read" }'`,
 			if id != "" {
 				s.name, newName = "", name
 			}
-			old, err := s.fetchSelected(cmd, client, conn.Query(cmd.Context()))
+			old, err := s.fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return err
 			}
@@ -121,7 +121,7 @@ ctl acl policy create -name nodes -rules 'node_prefix "" { policy = "read" }'`,
 		if update {
 			write = client.ACL().PolicyUpdate
 		}
-		written, _, err := write(p, conn.Write(cmd.Context()))
+		written, _, err := write(p, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to write the policy: %w", err)
 		}

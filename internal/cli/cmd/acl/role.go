@@ -82,7 +82,7 @@ all links, and the description is removed if it is not given.`
 			if id == "" {
 				s.name = *name
 			}
-			old, err := s.fetchSelected(cmd, client, conn.Query(cmd.Context()))
+			old, err := s.fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return err
 			}
@@ -98,7 +98,7 @@ all links, and the description is removed if it is not given.`
 		}
 		r.Policies, r.ServiceIdentities = append(r.Policies, l.policies...), append(r.ServiceIdentities, l.services...)
 		r.NodeIdentities, r.TemplatedPolicies = append(r.NodeIdentities, l.nodes...), append(r.TemplatedPolicies, l.templates...)
-		written, _, err := write(r, conn.Write(cmd.Context()))
+		written, _, err := write(r, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to write the role: %w", err)
 		}

@@ -102,7 +102,7 @@ func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 			return err
 		}
 		t.Policies, t.Roles, t.ServiceIdentities, t.NodeIdentities, t.TemplatedPolicies = l.policies, l.roles, l.services, l.nodes, l.templates
-		created, _, err := client.ACL().TokenCreate(&t, conn.Write(cmd.Context()))
+		created, _, err := client.ACL().TokenCreate(&t, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to create new token: %w", err)
 		}
@@ -139,7 +139,7 @@ func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
+		t, err := selected.fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 		if err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 		t.Policies, t.Roles = mergeLinks(t.Policies, replacements.policies, additions.policies), mergeLinks(t.Roles, replacements.roles, additions.roles)
 		t.ServiceIdentities, t.NodeIdentities = mergeLinks(t.ServiceIdentities, replacements.services, additions.services), mergeLinks(t.NodeIdentities, replacements.nodes, additions.nodes)
 		t.TemplatedPolicies = mergeLinks(t.TemplatedPolicies, replacements.templates, additions.templates)
-		updated, _, err := client.ACL().TokenUpdate(t, conn.Write(cmd.Context()))
+		updated, _, err := client.ACL().TokenUpdate(t, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to update token %s: %w", t.AccessorID, err)
 		}
@@ -186,14 +186,14 @@ func newTokenCloneCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t, err := selected.fetchSelected(cmd, client, conn.Query(cmd.Context()))
+		t, err := selected.fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 		if err != nil {
 			return err
 		}
 		if ok, err := change.Begin("clone a token"); !ok || err != nil {
 			return err
 		}
-		clone, _, err := client.ACL().TokenClone(t.AccessorID, *description, conn.Write(cmd.Context()))
+		clone, _, err := client.ACL().TokenClone(t.AccessorID, *description, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Error cloning token: %w", err)
 		}
@@ -218,7 +218,7 @@ func newTokenReadCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		q := conn.Query(cmd.Context())
+		q := conn.QueryOptions(cmd.Context())
 		var t *api.ACLToken
 		if *self {
 			if t, _, err = client.ACL().TokenReadSelf(q); err != nil {

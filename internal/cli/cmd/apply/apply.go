@@ -48,7 +48,7 @@ func (s *sourceOptions) validateFlags(cmd *cobra.Command) error {
 	case s.prune && s.label == "":
 		return cli.Usagef(cmd, "-prune requires -label: only objects that were applied with this label are deleted")
 	case s.label != "":
-		if err := manifest.ValidLabel(s.label); err != nil {
+		if err := manifest.ValidateLabel(s.label); err != nil {
 			return cli.Usagef(cmd, "-label: %w", err)
 		}
 	}
@@ -62,23 +62,23 @@ func (s *sourceOptions) planChanges(ctx context.Context, want []manifest.Documen
 	}
 	for _, d := range want {
 		for _, w := range d.Warnings() {
-			fmt.Fprintf(s.f.Streams.Err, "Warning: %s: %s\n", d.At, w)
+			fmt.Fprintf(s.f.Streams.Err, "Warning: %s: %s\n", d.Position, w)
 		}
 	}
 	read := want
 	if s.prune {
-		own, shared, err := manifest.Labelled(ctx, s.conn, s.label)
+		own, shared, err := manifest.ListLabeled(ctx, s.conn, s.label)
 		if err != nil {
 			return nil, cli.Failf("Error reading what was applied with the label %s: %w", s.label, err)
 		}
-		own, labeled := manifest.Without(own, want), slices.Concat(own, shared)
-		s.obsolete = manifest.Without(labeled, want)
+		own, labeled := manifest.Subtract(own, want), slices.Concat(own, shared)
+		s.obsolete = manifest.Subtract(labeled, want)
 		if len(own) > 0 && len(s.obsolete) == len(labeled) && !s.pruneAll {
 			return nil, cli.Fail(failure.Invalid, "The files contain nothing that was applied with the label %s, so --prune would delete all of it: %s. "+
 				"Nothing was changed. Check the label and the files, or give --prune-all.", s.label, cli.Count(len(own), "object", "objects"))
 		}
 		read = slices.Concat(want, own)
-		for _, d := range manifest.Without(shared, want) {
+		for _, d := range manifest.Subtract(shared, want) {
 			fmt.Fprintf(s.f.Streams.Err, "Not deleting %s %s: it also has another label. `ctl kv get -recurse %s` lists the labels.\n", d.Kind, d.Name, manifest.RecordPrefix)
 		}
 	}
@@ -168,7 +168,7 @@ func (o *applyOptions) runApply(cmd *cobra.Command) error {
 	failed, err := o.applyChanges(cmd, changes)
 	if o.label != "" && failed != nil {
 		// Objects that could not be written belong to another client, unless they had the label before.
-		removed := slices.Concat(manifest.Without(o.obsolete, failed.undeleted), manifest.Without(failed.unwritten, manifest.Without(want, added)))
+		removed := slices.Concat(manifest.Subtract(o.obsolete, failed.undeleted), manifest.Subtract(failed.unwritten, manifest.Subtract(want, added)))
 		if len(removed) > 0 {
 			if _, relabelErr := o.updateLabelRecord(cmd.Context(), nil, removed); err == nil {
 				err = relabelErr
@@ -208,11 +208,11 @@ func (o *applyOptions) applyChanges(cmd *cobra.Command, changes []manifest.Chang
 		d := c.Document()
 		if err != nil {
 			at := ""
-			if d.At != "" {
-				at = d.At + ": "
+			if d.Position != "" {
+				at = d.Position + ": "
 			}
 			failures = append(failures, cli.Failf("%sError applying %s: %w", at, d.Title(), err))
-			switch kind := o.conn.Failure(err).Kind; {
+			switch kind := o.conn.DescribeFailure(err).Kind; {
 			case c.Want == nil:
 				failed.undeleted = append(failed.undeleted, d)
 			case kind != failure.OutcomeUnknown && kind != failure.Timeout:

@@ -12,17 +12,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 // labelRecordsResponse returns the response to the request for the records of labels, each with keys that were applied with the label.
-func labelRecordsResponse(labels map[string]string) clitest.Answer {
+func labelRecordsResponse(labels map[string]string) clitest.Response {
 	var found []string
 	for _, label := range slices.Sorted(maps.Keys(labels)) {
 		names := strings.Join(strings.Fields(labels[label]), `","`)
 		value := base64.StdEncoding.EncodeToString([]byte(`{"key":["` + names + `"]}`))
 		found = append(found, `{"Key":"ctl/apply/`+label+`","Value":"`+value+`","ModifyIndex":4}`)
 	}
-	return clitest.Answer{Body: "[" + strings.Join(found, ",") + "]"}
+	return clitest.Response{Body: "[" + strings.Join(found, ",") + "]"}
 }
 
 // Agent responses for key a with the values 1 and 2.
@@ -37,7 +37,7 @@ func TestApply(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
 			Name: "another client has written another value", Args: "apply -f -", In: both, Code: 14,
-			Answers: responses{
+			Responses: responses{
 				"PUT /v1/kv/a?cas=0&flags=0": {Body: "false", Then: responses{"GET /v1/kv/a": {Body: keyWithValue2}}},
 				"PUT /v1/kv/b?cas=0&flags=0": {Body: "true"},
 			},
@@ -46,27 +46,27 @@ func TestApply(t *testing.T) {
 		},
 		{
 			Name: "another client has written the same value", Args: "apply -f -", In: a,
-			Answers: responses{"PUT /v1/kv/a?cas=0&flags=0": {Body: "false", Then: responses{"GET /v1/kv/a": {Body: keyWithValue1}}}},
-			Out:     "Created key a\n",
+			Responses: responses{"PUT /v1/kv/a?cas=0&flags=0": {Body: "false", Then: responses{"GET /v1/kv/a": {Body: keyWithValue1}}}},
+			Out:       "Created key a\n",
 		},
 		{
 			Name: "an unknown protocol", Args: "apply -f -", In: `{"kind":"service-defaults","name":"web","spec":{"Protocol":"htp"}}`,
-			Answers: responses{"GET /v1/config/service-defaults": {Body: "[]"}, "PUT /v1/config?cas=0": {Body: "true"}},
-			Out:     "Created service-defaults web\n",
-			Err:     "Warning: standard input:1: protocol \"htp\" is unknown; valid values: tcp, http, http2, grpc\n",
+			Responses: responses{"GET /v1/config/service-defaults": {Body: "[]"}, "PUT /v1/config?cas=0": {Body: "true"}},
+			Out:       "Created service-defaults web\n",
+			Err:       "Warning: standard input:1: protocol \"htp\" is unknown; valid values: tcp, http, http2, grpc\n",
 		},
 		{
 			Name: "an existing key", Args: "apply -f -", In: a,
-			Answers: responses{"GET /v1/kv/a": {Body: keyWithValue2}, "PUT /v1/kv/a?cas=9&flags=0": {Body: "true"}},
-			Out:     "Updated key a\n",
+			Responses: responses{"GET /v1/kv/a": {Body: keyWithValue2}, "PUT /v1/kv/a?cas=9&flags=0": {Body: "true"}},
+			Out:       "Updated key a\n",
 		},
 		{
-			Name: "nothing to change", Args: "apply -f -", In: a, Answers: responses{"GET /v1/kv/a": {Body: keyWithValue1}},
-			Out: "Nothing to change: 1 object is as the files describe\n", Asked: []string{"GET /v1/kv/a"},
+			Name: "nothing to change", Args: "apply -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue1}},
+			Out: "Nothing to change: 1 object is as the files describe\n", WantRequests: []string{"GET /v1/kv/a"},
 		},
 		{
 			Name: "an object that needs a later one is tried again", Args: "apply -f -", In: `{"kind":"role","name":"r"}{"kind":"policy","name":"p"}`,
-			Answers: responses{
+			Responses: responses{
 				"PUT /v1/acl/policy": {Status: 500, Body: "not yet"},
 				"PUT /v1/acl/role":   {Body: "{}", Then: responses{"PUT /v1/acl/policy": {Body: "{}"}}},
 			},
@@ -74,14 +74,14 @@ func TestApply(t *testing.T) {
 		},
 		{
 			Name: "a key whose address Consul would shorten is written by a transaction", Args: "apply -f -", In: `{"kind":"key","name":"a/../b"}`,
-			Answers: responses{"PUT /v1/txn": {Body: `{"Results":[{"KV":{"Key":"a/../bc","ModifyIndex":1}}]}`}},
-			Out:     "Created key a/../b\n", Asked: []string{"PUT /v1/txn", "PUT /v1/txn"},
+			Responses: responses{"PUT /v1/txn": {Body: `{"Results":[{"KV":{"Key":"a/../bc","ModifyIndex":1}}]}`}},
+			Out:       "Created key a/../b\n", WantRequests: []string{"PUT /v1/txn", "PUT /v1/txn"},
 		},
 		{
 			Name: "an agent that responds with another object", Args: "apply -f - -yes", In: a, Code: 13,
-			Answers: responses{"GET /v1/kv/a": {Body: `[{"Key":"other","ModifyIndex":7}]`}},
-			Err:     "standard input:1: Error applying key a: ", // other is not deleted
-			Asked:   []string{"GET /v1/kv/a", "PUT /v1/kv/a?cas=0&flags=0"},
+			Responses:    responses{"GET /v1/kv/a": {Body: `[{"Key":"other","ModifyIndex":7}]`}},
+			Err:          "standard input:1: Error applying key a: ", // other is not deleted
+			WantRequests: []string{"GET /v1/kv/a", "PUT /v1/kv/a?cas=0&flags=0"},
 		},
 		{
 			Name: "a file in an argument without -f", Args: "apply -f a.yaml b.yaml", Code: 1,
@@ -89,7 +89,7 @@ func TestApply(t *testing.T) {
 		},
 		{
 			Name: "pruning deletes only what was applied with the label, and with no other", Args: "apply -R -f - -l x -prune -yes", In: a,
-			Answers: responses{
+			Responses: responses{
 				"GET /v1/kv/a":                         {Body: keyWithValue1},
 				"GET /v1/kv/b":                         {Body: `[{"Key":"b","Value":null,"ModifyIndex":3}]`},
 				"GET /v1/kv/ctl/apply/?recurse=":       labelRecordsResponse(map[string]string{"x": "a b c", "y": "c d"}),
@@ -102,21 +102,21 @@ func TestApply(t *testing.T) {
 		},
 		{
 			Name: "a token that may not read the records of other labels", Args: "apply -f - -l x -prune -yes", In: a, Code: 12,
-			Answers: responses{"GET /v1/kv/ctl/apply/?recurse=": {
+			Responses: responses{"GET /v1/kv/ctl/apply/?recurse=": {
 				Body: labelRecordsResponse(map[string]string{"x": "a b"}).Body, Header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}},
 			}},
-			Err:   "Error reading what was applied with the label x: the token may not read which objects have other labels",
-			Asked: []string{"GET /v1/kv/ctl/apply/?recurse="},
+			Err:          "Error reading what was applied with the label x: the token may not read which objects have other labels",
+			WantRequests: []string{"GET /v1/kv/ctl/apply/?recurse="},
 		},
 		{
 			Name: "files with nothing of the label", Args: "apply -f - -l x -prune -yes", In: "# comment", Code: 1,
-			Answers: responses{"GET /v1/kv/ctl/apply/?recurse=": labelRecordsResponse(map[string]string{"x": "a b"})},
-			Err:     "The files contain nothing that was applied with the label x, so --prune would delete all of it: 2 objects. Nothing was changed.",
-			Asked:   []string{"GET /v1/kv/ctl/apply/?recurse="},
+			Responses:    responses{"GET /v1/kv/ctl/apply/?recurse=": labelRecordsResponse(map[string]string{"x": "a b"})},
+			Err:          "The files contain nothing that was applied with the label x, so --prune would delete all of it: 2 objects. Nothing was changed.",
+			WantRequests: []string{"GET /v1/kv/ctl/apply/?recurse="},
 		},
 		{
 			Name: "deleting everything on purpose", Args: "apply -f - -l x -prune -prune-all -yes", In: "# comment",
-			Answers: responses{
+			Responses: responses{
 				"GET /v1/kv/b":                         {Body: `[{"Key":"b","Value":null,"ModifyIndex":3}]`},
 				"GET /v1/kv/ctl/apply/?recurse=":       labelRecordsResponse(map[string]string{"x": "b"}),
 				"GET /v1/kv/ctl/apply/x":               labelRecordsResponse(map[string]string{"x": "b"}),
@@ -125,7 +125,7 @@ func TestApply(t *testing.T) {
 			},
 			Out: "Deleted key b\n",
 		},
-		{Name: "deleting requires a confirmation", Args: "apply -f - -label x -prune", In: a, Code: 1, Answers: responses{
+		{Name: "deleting requires a confirmation", Args: "apply -f - -label x -prune", In: a, Code: 1, Responses: responses{
 			"GET /v1/kv/a":                   {Body: keyWithValue1},
 			"GET /v1/kv/b":                   {Body: `[{"Key":"b","Value":null,"ModifyIndex":3}]`},
 			"GET /v1/kv/ctl/apply/?recurse=": labelRecordsResponse(map[string]string{"x": "a b"}),
@@ -161,17 +161,17 @@ func TestDiffExitCodes(t *testing.T) {
 	t.Parallel()
 	const a = `{"kind":"key","name":"a","spec":{"Value":"1"}}`
 	clitest.Check(t, NewDiffCommand, []clitest.Case{
-		{Name: "equal", Args: "diff -f -", In: a, Answers: responses{"GET /v1/kv/a": {Body: keyWithValue1}}, Out: "No difference.\n"},
-		{Name: "different", Args: "diff -f -", In: a, Answers: responses{"GET /v1/kv/a": {Body: keyWithValue2}}, Code: 1, Out: "~ key a (standard input:1)\n    -Value: \"2\"\n    +Value: \"1\"\n"},
+		{Name: "equal", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue1}}, Out: "No difference.\n"},
+		{Name: "different", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue2}}, Code: 1, Out: "~ key a (standard input:1)\n    -Value: \"2\"\n    +Value: \"1\"\n"},
 		{Name: "invalid", Args: "diff -f -", In: `{"kind":"key"}`, Code: 2, Err: "standard input:1: name is missing"},
 		{Name: "an unknown flag", Args: "diff -g x", Code: 2, Err: "unknown shorthand flag"},
-		{Name: "an error of the agent", Args: "diff -f -", In: a, Code: 2, Answers: responses{"GET /v1/kv/a": {Status: 500, Body: "broken"}}, Err: "Error reading the state of the cluster"},
+		{Name: "an error of the agent", Args: "diff -f -", In: a, Code: 2, Responses: responses{"GET /v1/kv/a": {Status: 500, Body: "broken"}}, Err: "Error reading the state of the cluster"},
 		{
 			Name: "a secret", Args: "diff -f -", In: `{"kind":"prepared-query","name":"q","spec":{"Token":"new\"","Service":{"Service":"web"}}}`, Code: 1,
-			Answers: responses{"GET /v1/query": {Body: `[{"ID":"1","Name":"q","Token":"old","Service":{"Service":"web"}}]`}},
-			Out:     "~ prepared-query q (standard input:1)\n    -Token: (hidden)\n    +Token: (hidden, differs)\n     Service:\n       Service: web\n",
+			Responses: responses{"GET /v1/query": {Body: `[{"ID":"1","Name":"q","Token":"old","Service":{"Service":"web"}}]`}},
+			Out:       "~ prepared-query q (standard input:1)\n    -Token: (hidden)\n    +Token: (hidden, differs)\n     Service:\n       Service: web\n",
 		},
-		{Name: "refused", Args: "diff -f -", In: a, Code: 12, Answers: responses{"GET /v1/kv/a": {Status: 403, Body: "Permission denied"}}, Err: "Error reading the state of the cluster: Unexpected response code: 403 (Permission denied)"},
+		{Name: "refused", Args: "diff -f -", In: a, Code: 12, Responses: responses{"GET /v1/kv/a": {Status: 403, Body: "Permission denied"}}, Err: "Error reading the state of the cluster: Unexpected response code: 403 (Permission denied)"},
 	})
 }
 
@@ -184,8 +184,8 @@ func TestQueriesAreReadOnce(t *testing.T) {
 		fmt.Fprintf(&list, `,{"ID":"%d","Name":"Q%d","Service":{"Service":"web"}}`, i, i)
 	}
 	clitest.Check(t, NewDiffCommand, []clitest.Case{{
-		Name: "50 queries", Args: "diff -f -", In: in.String(), Answers: responses{"GET /v1/query": {Body: `[{"ID":"x"}` + list.String() + "]"}},
-		Out: "No difference.\n", Asked: []string{"GET /v1/query"},
+		Name: "50 queries", Args: "diff -f -", In: in.String(), Responses: responses{"GET /v1/query": {Body: `[{"ID":"x"}` + list.String() + "]"}},
+		Out: "No difference.\n", WantRequests: []string{"GET /v1/query"},
 	}})
 }
 
@@ -193,16 +193,16 @@ func TestExport(t *testing.T) {
 	t.Parallel()
 	clitest.Check(t, NewExportCommand, []clitest.Case{
 		{
-			Name: "keys of programs are left out", Args: "export key c", Answers: responses{"GET /v1/kv/c?recurse=": {Body: `[
+			Name: "keys of programs are left out", Args: "export key c", Responses: responses{"GET /v1/kv/c?recurse=": {Body: `[
 				{"Key":"c","Value":"AP8=","Flags":3},{"Key":"ca","Value":"YQpi"},{"Key":"cb","Session":"s"},{"Key":"ctl/apply/x","Value":"W10="}]`}},
 			Out: "kind: key\nname: c\nspec:\n  Base64: AP8=\n  Flags: 3\n---\nkind: key\nname: ca\nspec:\n  Value: |-\n    a\n    b\n",
 			Err: "Left out: key cb: a session holds it as a lock\n",
 		},
 		{
-			Name: "queries without a name", Args: "export prepared-query", Answers: responses{"GET /v1/query": {Body: `[{"ID":"1","Service":{"Service":"web"}}]`}},
+			Name: "queries without a name", Args: "export prepared-query", Responses: responses{"GET /v1/query": {Body: `[{"ID":"1","Service":{"Service":"web"}}]`}},
 			Err: "Left out: prepared-query : it has no name\n",
 		},
 		{Name: "unknown kind", Args: "export keys", Code: 1, Err: `unknown kind "keys"; did you mean key?`},
-		{Name: "JSON", Args: "export mesh -o jsonl", Answers: responses{"GET /v1/config/mesh": {Body: `[{"Kind":"mesh","CreateIndex":1,"ModifyIndex":1}]`}}, Out: `{"kind":"mesh","name":"mesh","spec":{}}` + "\n"},
+		{Name: "JSON", Args: "export mesh -o jsonl", Responses: responses{"GET /v1/config/mesh": {Body: `[{"Kind":"mesh","CreateIndex":1,"ModifyIndex":1}]`}}, Out: `{"kind":"mesh","name":"mesh","spec":{}}` + "\n"},
 	})
 }

@@ -27,7 +27,7 @@ func toDifferences(changes []manifest.Change) []difference {
 	list := make([]difference, 0, len(changes))
 	for _, c := range changes {
 		d := c.Document()
-		row := difference{Change: c.Verb(), Kind: d.Kind, Name: d.Name, File: d.At}
+		row := difference{Change: c.Verb(), Kind: d.Kind, Name: d.Name, File: d.Position}
 		if c.Have != nil {
 			row.Have = hideSecrets(*c.Have, nil)
 		}

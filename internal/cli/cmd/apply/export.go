@@ -44,7 +44,7 @@ ctl export service-defaults -o json`,
 			var selected []string
 			prefix := ""
 			if len(args) > 0 {
-				if manifest.Find(args[0]) == nil {
+				if manifest.FindKind(args[0]) == nil {
 					return cli.Usagef(cmd, "unknown kind %q%s", args[0], suggest.Hint(args[0], kinds))
 				}
 				selected = args[:1]

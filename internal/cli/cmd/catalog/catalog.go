@@ -98,8 +98,8 @@ ctl catalog nodes -format json`,
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	o.conn.CompleteFlag(cmd, "service", agentconn.LiveServices)
-	o.conn.CompleteFlag(cmd, "near", agentconn.LiveNodes)
+	o.conn.CompleteFlag(cmd, "service", agentconn.ServiceNames)
+	o.conn.CompleteFlag(cmd, "near", agentconn.NodeNames)
 	return cmd
 }
 

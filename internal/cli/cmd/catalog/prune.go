@@ -141,9 +141,9 @@ func (o *pruneOptions) run(ctx context.Context) error {
 
 func (o *pruneOptions) removeCandidate(ctx context.Context, client *api.Client, l *pruneCandidate) error {
 	if l.ServiceID == "" {
-		return client.Agent().ForceLeaveOptions(l.Node, api.ForceLeaveOpts{Prune: true}, o.conn.Query(ctx))
+		return client.Agent().ForceLeaveOptions(l.Node, api.ForceLeaveOpts{Prune: true}, o.conn.QueryOptions(ctx))
 	}
-	_, err := client.Catalog().Deregister(&api.CatalogDeregistration{Node: l.Node, ServiceID: l.ServiceID}, o.conn.Write(ctx))
+	_, err := client.Catalog().Deregister(&api.CatalogDeregistration{Node: l.Node, ServiceID: l.ServiceID}, o.conn.WriteOptions(ctx))
 	return err
 }
 
@@ -196,7 +196,7 @@ func (o *pruneOptions) listCriticalChecks(ctx context.Context) (checks []critica
 	if _, err := o.conn.Client(); err != nil { // reports configuration errors
 		return nil, err
 	}
-	resp, err := o.conn.Ask(ctx, "/v1/ctl/critical", url.Values{"for": {o.criticalFor.String()}})
+	resp, err := o.conn.GetRaw(ctx, "/v1/ctl/critical", url.Values{"for": {o.criticalFor.String()}})
 	if err != nil {
 		return nil, cli.Failf("Error listing critical checks: %w", err)
 	}
@@ -226,7 +226,7 @@ func (o *pruneOptions) fillNodeServices(ctx context.Context, list []*pruneCandid
 		if l.ServiceID != "" {
 			continue
 		}
-		node, _, err := client.Catalog().Node(l.Node, o.conn.Query(ctx))
+		node, _, err := client.Catalog().Node(l.Node, o.conn.QueryOptions(ctx))
 		if err != nil {
 			return cli.Failf("Error reading node %s: %w", l.Node, err)
 		}

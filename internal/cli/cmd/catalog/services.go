@@ -43,7 +43,7 @@ ctl catalog services -node-meta rack=r1 -format json`,
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	o.conn.CompleteFlag(cmd, "node", agentconn.LiveNodes)
+	o.conn.CompleteFlag(cmd, "node", agentconn.NodeNames)
 	return cmd
 }
 

@@ -69,8 +69,8 @@ ctl changes -since 10m -o json`,
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	o.conn.CompleteFlag(cmd, "node", agentconn.LiveNodes)
-	o.conn.CompleteFlag(cmd, "service", agentconn.LiveServices)
+	o.conn.CompleteFlag(cmd, "node", agentconn.NodeNames)
+	o.conn.CompleteFlag(cmd, "service", agentconn.ServiceNames)
 	cli.DetailedExit(cmd)
 	return cmd
 }

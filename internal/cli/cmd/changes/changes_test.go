@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const historyBody = `{"Begin": "2026-01-30T08:00:00Z", "Changes": [
 {"Time": "2026-01-31T08:00:00Z", "Kind": "member", "Node": "c1", "Before": "", "After": "alive"},
@@ -26,7 +26,7 @@ const emptyHistoryBody = `{"Begin":"2026-01-30T08:00:00Z","Changes":[]}`
 func catalogResponses(pairs ...string) responses {
 	all := responses{"GET /v1/catalog/nodes": {Body: `[{"Node":"c1"}]`}, "GET /v1/catalog/services": {Body: `{"web":[]}`}}
 	for i := 0; i < len(pairs); i += 2 {
-		all[pairs[i]] = clitest.Answer{Body: pairs[i+1]}
+		all[pairs[i]] = clitest.Response{Body: pairs[i+1]}
 	}
 	return all
 }
@@ -37,7 +37,7 @@ func TestChanges(t *testing.T) {
 	defer func() { time.Local = local }()
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "a table", Args: "changes", Answers: responses{"GET /v1/ctl/changes?since=1h0m0s": {Body: historyBody}},
+			Name: "a table", Args: "changes", Responses: responses{"GET /v1/ctl/changes?since=1h0m0s": {Body: historyBody}},
 			Out: "Time                 Kind     Node  Service  Check              Change               Reason\n" +
 				"2026-01-31 08:00:00  member   c1                                joined\n" +
 				"2026-01-31 08:00:01  service  c1    web                         registered\n" +
@@ -48,32 +48,32 @@ func TestChanges(t *testing.T) {
 		},
 		{
 			Name: "filters, as JSON", Args: "changes -since 2h -kind member,leader -node c1 -service web -o json",
-			Answers: catalogResponses("GET /v1/ctl/changes?kind=member%2Cleader&node=c1&service=web&since=2h0m0s", emptyHistoryBody),
-			Out:     "[]\n",
+			Responses: catalogResponses("GET /v1/ctl/changes?kind=member%2Cleader&node=c1&service=web&since=2h0m0s", emptyHistoryBody),
+			Out:       "[]\n",
 		},
 		{
 			Name: "a mistyped node", Args: "changes -node c11", Code: 13,
-			Answers: catalogResponses("GET /v1/ctl/changes?node=c11&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=c11", emptyHistoryBody),
-			Err:     "Node \"c11\" does not exist; did you mean c1?\n",
+			Responses: catalogResponses("GET /v1/ctl/changes?node=c11&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=c11", emptyHistoryBody),
+			Err:       "Node \"c11\" does not exist; did you mean c1?\n",
 		},
 		{
 			Name: "a node without a similar name", Args: "changes -node other", Code: 13,
-			Answers: catalogResponses("GET /v1/ctl/changes?node=other&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=other", emptyHistoryBody),
-			Err:     "Node \"other\" does not exist. `ctl catalog nodes` lists all nodes.\n",
+			Responses: catalogResponses("GET /v1/ctl/changes?node=other&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=other", emptyHistoryBody),
+			Err:       "Node \"other\" does not exist. `ctl catalog nodes` lists all nodes.\n",
 		},
 		{
 			Name: "a node that was removed earlier", Args: "changes -node c11",
-			Answers: catalogResponses("GET /v1/ctl/changes?node=c11&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=c11", historyBody),
-			Out:     "Nothing changed.\n",
+			Responses: catalogResponses("GET /v1/ctl/changes?node=c11&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=c11", historyBody),
+			Out:       "Nothing changed.\n",
 		},
 		{
 			Name: "a mistyped service", Args: "changes -node C1 -service wbe", Code: 13,
-			Answers: catalogResponses("GET /v1/ctl/changes?node=C1&service=wbe&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?service=wbe", emptyHistoryBody),
-			Err:     "Service \"wbe\" does not exist; did you mean web?\n",
+			Responses: catalogResponses("GET /v1/ctl/changes?node=C1&service=wbe&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?service=wbe", emptyHistoryBody),
+			Err:       "Service \"wbe\" does not exist; did you mean web?\n",
 		},
 		{
 			Name: "a node that the token may not read", Args: "changes -node secret",
-			Answers: responses{
+			Responses: responses{
 				"GET /v1/ctl/changes?node=secret&since=1h0m0s": {Body: emptyHistoryBody},
 				"GET /v1/catalog/nodes":                        {Body: "[]", Header: http.Header{"X-Consul-Lastcontact": {"0"}, "X-Consul-Results-Filtered-By-Acls": {"true"}}},
 			},
@@ -81,12 +81,12 @@ func TestChanges(t *testing.T) {
 		},
 		{
 			Name: "a history that begins later", Args: "changes",
-			Answers: responses{"GET /v1/ctl/changes?since=1h0m0s": {Body: `{"Begin":"2999-01-31T08:00:00Z","Changes":[]}`}},
-			Out:     "Nothing changed.\n\nThe history begins at 2999-01-31 08:00:00; earlier changes are unknown.\n",
+			Responses: responses{"GET /v1/ctl/changes?since=1h0m0s": {Body: `{"Begin":"2999-01-31T08:00:00Z","Changes":[]}`}},
+			Out:       "Nothing changed.\n\nThe history begins at 2999-01-31 08:00:00; earlier changes are unknown.\n",
 		},
 		{
 			Name: "servers without a history", Args: "changes", Code: 1, Err: "The servers keep no history: ",
-			Answers: responses{"GET /v1/ctl/changes?since=1h0m0s": {Status: http.StatusNotFound, Body: "Invalid URL path"}},
+			Responses: responses{"GET /v1/ctl/changes?since=1h0m0s": {Status: http.StatusNotFound, Body: "Invalid URL path"}},
 		},
 		{Name: "no duration", Args: "changes -since 0s", Code: 1, Err: "-since=0s: use a positive duration"},
 	})

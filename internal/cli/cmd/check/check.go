@@ -99,7 +99,7 @@ ctl check -format prometheus > cluster.prom`,
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(outputFormats(), cobra.ShellCompDirectiveNoFileComp))
 	o.filter = f.Filter(cmd, nil)
 	o.conn = f.ConnectServer(cmd)
-	o.conn.CompleteFlag(cmd, "service", agentconn.LiveServices)
+	o.conn.CompleteFlag(cmd, "service", agentconn.ServiceNames)
 	cmd.SetFlagErrorFunc(usageError)
 	return cmd
 }
@@ -172,7 +172,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	o.send = clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
-	results := o.runChecks(client, o.conn.Query(ctx), services)
+	results := o.runChecks(client, o.conn.QueryOptions(ctx), services)
 	overall := ok
 	for _, r := range results {
 		overall = health.WorseLevel(overall, r.Status)

@@ -8,7 +8,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const (
 	threeMembers = `[{"Name":"s1","Status":1,"Tags":{"role":"consul","id":"i1"}},{"Name":"s2","Status":1,"Tags":{"role":"consul","id":"i2"}},{"Name":"s3","Status":1,"Tags":{"role":"consul","id":"i3"}}]`
@@ -31,8 +31,8 @@ func clusterResponses(leader, members, raft string) responses {
 	if leader == "" {
 		stale = "?stale="
 	}
-	m["GET /v1/agent/members"+stale] = clitest.Answer{Body: members}
-	m["GET /v1/operator/raft/configuration"+stale] = clitest.Answer{Body: raft}
+	m["GET /v1/agent/members"+stale] = clitest.Response{Body: members}
+	m["GET /v1/operator/raft/configuration"+stale] = clitest.Response{Body: raft}
 	return m
 }
 
@@ -57,74 +57,74 @@ func TestCheck(t *testing.T) {
 	const all = "OK        leader: 10.0.0.1:8300\nOK        servers: 3 of 3 servers, 1 may fail\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "all is well", Args: "check", Answers: healthy,
+			Name: "all is well", Args: "check", Responses: healthy,
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nOK\n",
 		},
 		{
-			Name: "a service with few instances is a warning", Args: "check -service web:2", Code: 1, Answers: healthy,
+			Name: "a service with few instances is a warning", Args: "check -service web:2", Code: 1, Responses: healthy,
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nWARNING   service/web: 1 of 2 instances passing\nWARNING\n",
 		},
 		{
 			Name: "a failing sidecar proxy is mentioned", Args: "check -cluster -service web",
-			Answers: withOverrides(healthy, responses{"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[{"ServiceID":"p","Status":"critical"}]}]`}}),
+			Responses: withOverrides(healthy, responses{"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[{"ServiceID":"p","Status":"critical"}]}]`}}),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\n" +
 				"OK        service/web: 1 of 2 instances passing; 1 of 1 sidecar proxies failing, see `ctl why web`\nOK\n",
 		},
 		{
-			Name: "with too few it is critical", Args: "check -service web:3:2", Code: 2, Answers: healthy,
+			Name: "with too few it is critical", Args: "check -service web:3:2", Code: 2, Responses: healthy,
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nCRITICAL  service/web: 1 of 2 instances passing\nCRITICAL\n",
 		},
 		{
-			Name: "one server less is a warning", Args: "check", Code: 1, Answers: clusterResponses("10.0.0.1:8300", oneFailed, raftConfigJSON("20000")),
+			Name: "one server less is a warning", Args: "check", Code: 1, Responses: clusterResponses("10.0.0.1:8300", oneFailed, raftConfigJSON("20000")),
 			Out: "OK        leader: 10.0.0.1:8300\nWARNING   servers: 2 of 3 servers, none may fail; missing: s3\n" +
 				"OK        gap: no server is behind the leader\nWARNING   members: 2 alive, 1 failed: s3\nOK        services: no check fails\nWARNING\n",
 		},
 		{
-			Name: "a server that has just failed is missing before gossip reports it", Args: "check -tolerance 1", Code: 1, Answers: clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("0")),
+			Name: "a server that has just failed is missing before gossip reports it", Args: "check -tolerance 1", Code: 1, Responses: clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("0")),
 			Out: "OK        leader: 10.0.0.1:8300\nWARNING   servers: 2 of 3 servers, none may fail; missing: s2\n" +
 				"OK        gap: no server is behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nWARNING\n",
 		},
 		{
 			Name: "where no server tells its index gossip decides", Args: "check -tolerance 1", Code: 3,
-			Answers: clusterResponses("10.0.0.1:8300", threeMembers, strings.ReplaceAll(raftConfigJSON("0"), "20000", "0")),
+			Responses: clusterResponses("10.0.0.1:8300", threeMembers, strings.ReplaceAll(raftConfigJSON("0"), "20000", "0")),
 			Out: "OK        leader: 10.0.0.1:8300\nOK        servers: 3 of 3 servers, 1 may fail\n" +
 				"UNKNOWN   gap: the agent does not report the indexes of servers\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nUNKNOWN\n",
 		},
 		{
-			Name: "without a tolerance; a failed member still counts", Args: "check -tolerance 0", Code: 1, Answers: clusterResponses("10.0.0.1:8300", oneFailed, raftConfigJSON("20000")),
+			Name: "without a tolerance; a failed member still counts", Args: "check -tolerance 0", Code: 1, Responses: clusterResponses("10.0.0.1:8300", oneFailed, raftConfigJSON("20000")),
 			Out: "OK        leader: 10.0.0.1:8300\nOK        servers: 2 of 3 servers, none may fail; missing: s3\n" +
 				"OK        gap: no server is behind the leader\nWARNING   members: 2 alive, 1 failed: s3\nOK        services: no check fails\nWARNING\n",
 		},
 		{
-			Name: "no leader and no quorum", Args: "check", Code: 2, Answers: clusterResponses("", twoFailed, raftConfigJSON("0")),
+			Name: "no leader and no quorum", Args: "check", Code: 2, Responses: clusterResponses("", twoFailed, raftConfigJSON("0")),
 			Out: "CRITICAL  leader: the cluster has no leader\nCRITICAL  servers: no quorum: 1 of 3 servers, 2 needed; missing: s2, s3\n" +
 				"WARNING   members: 1 alive, 2 failed: s2, s3\nUNKNOWN   services: the data is stale: the cluster has no leader\nCRITICAL\n",
 		},
 		{
 			Name: "two servers ended a moment ago: neither gossip nor the agent knows it", Args: "check", Code: 2,
-			Answers: withOverrides(clusterResponses("10.0.0.1:8300", strings.Replace(threeMembers, `"Status":1,"Tags":{`, `"Addr":"10.0.0.1","Status":1,"Tags":{"port":"8300",`, 1), twoDown), responses{
+			Responses: withOverrides(clusterResponses("10.0.0.1:8300", strings.Replace(threeMembers, `"Status":1,"Tags":{`, `"Addr":"10.0.0.1","Status":1,"Tags":{"port":"8300",`, 1), twoDown), responses{
 				"GET /v1/operator/raft/configuration?stale=": {Body: twoDown},
 			}),
 			Out: "CRITICAL  leader: the leader s1 (10.0.0.1:8300) has no quorum\nCRITICAL  servers: no quorum: 1 of 3 servers, 2 needed; missing: s2, s3\n" +
 				"OK        members: 3 alive, 0 failed\nUNKNOWN   services: the data is stale: the cluster has no leader\nCRITICAL\n",
 		},
 		{
-			Name: "a service without a healthy instance, and a node in maintenance", Args: "check", Code: 2, Answers: withOverrides(healthy, unhealthy),
+			Name: "a service without a healthy instance, and a node in maintenance", Args: "check", Code: 2, Responses: withOverrides(healthy, unhealthy),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\n" +
 				"CRITICAL  services: web has no healthy instance, 1 check fails; web on n1: connection refused for 4 min; in maintenance: n2\nCRITICAL\n",
 		},
 		{
-			Name: "the same, where services do not count", Args: "check -cluster", Answers: withOverrides(healthy, unhealthy),
+			Name: "the same, where services do not count", Args: "check -cluster", Responses: withOverrides(healthy, unhealthy),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK\n",
 		},
 		{
-			Name: "a failed server was removed from Raft", Args: "check", Code: 1, Answers: removed,
+			Name: "a failed server was removed from Raft", Args: "check", Code: 1, Responses: removed,
 			Out: "OK        leader: 10.0.0.1:8300\nWARNING   servers: 2 of 3 servers, none may fail; missing: s3\n" +
 				"OK        gap: no server is behind the leader\nOK        members: 2 alive, 0 failed\nOK        services: no check fails\nWARNING\n",
 		},
 		{
 			Name: "the leader has just ended, and the agent still reports it", Args: "check", Code: 1,
-			Answers: withOverrides(clusterResponses("10.0.0.2:8300", threeMembers, `{"Servers":[{"ID":"i1","Node":"s1","Address":"10.0.0.1:8300","Leader":true,"Voter":true,"LastIndex":9},`+
+			Responses: withOverrides(clusterResponses("10.0.0.2:8300", threeMembers, `{"Servers":[{"ID":"i1","Node":"s1","Address":"10.0.0.1:8300","Leader":true,"Voter":true,"LastIndex":9},`+
 				`{"ID":"i2","Node":"s2","Address":"10.0.0.2:8300","Voter":true},{"ID":"i3","Node":"s3","Voter":true,"LastIndex":9}]}`), responses{
 				"GET /v1/ctl/changes?kind=member%2Cleader": {Body: `{"Now":"2026-01-31T08:00:08Z","Changes":[{"Time":"2026-01-31T08:00:02Z","Kind":"leader","Node":"s2","Before":"leader"},` +
 					`{"Time":"2026-01-31T08:00:03Z","Kind":"leader","Node":"s1","After":"leader"}]}`},
@@ -134,14 +134,14 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			Name: "a server is back, but has no vote yet", Args: "check", Code: 1,
-			Answers: clusterResponses("10.0.0.1:8300", strings.ReplaceAll(threeMembers, `"id"`, `"expect":"3","id"`),
+			Responses: clusterResponses("10.0.0.1:8300", strings.ReplaceAll(threeMembers, `"id"`, `"expect":"3","id"`),
 				`{"Servers":[{"ID":"i1","Node":"s1","Leader":true,"Voter":true,"LastIndex":9},{"ID":"i2","Node":"s2","Voter":true,"LastIndex":9},{"ID":"i3","Node":"s3","LastIndex":9}]}`),
 			Out: "OK        leader: 10.0.0.1:8300\nWARNING   servers: 2 of 3 servers, none may fail; without a vote yet: s3\n" +
 				"OK        gap: no server is behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nWARNING\n",
 		},
 		{
 			Name: "a node is off for maintenance, and two agents have one name", Args: "check", Code: 1,
-			Answers: withOverrides(healthy, responses{
+			Responses: withOverrides(healthy, responses{
 				"GET /v1/agent/members":                {Body: strings.Replace(threeMembers, "[", `[{"Name":"c1","Status":4},{"Name":"c2","Status":1},`, 1)},
 				"GET /v1/health/state/critical?stale=": {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`},
 				"GET /v1/ctl/services?stale=":          {Body: "[]"},
@@ -154,44 +154,44 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			Name: "and the operator has set two", Args: "check",
-			Answers: withOverrides(removed, responses{"GET /v1/operator/autopilot/configuration?stale=": {Body: `{"MinQuorum":2}`}}),
+			Responses: withOverrides(removed, responses{"GET /v1/operator/autopilot/configuration?stale=": {Body: `{"MinQuorum":2}`}}),
 			Out: "OK        leader: 10.0.0.1:8300\nOK        servers: 2 of 2 servers, none may fail\n" +
 				"OK        gap: no server is behind the leader\nOK        members: 2 alive, 0 failed\nOK        services: no check fails\nOK\n",
 		},
 		{
-			Name: "a server far behind", Args: "check -format nagios", Code: 2, Answers: clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("10000")),
+			Name: "a server far behind", Args: "check -format nagios", Code: 2, Responses: clusterResponses("10.0.0.1:8300", threeMembers, raftConfigJSON("10000")),
 			Out: "CTL CRITICAL - gap: s2 is 10000 entries behind the leader | 'leader'=1;;1: 'servers'=1;1:;0: 'gap'=10000;1000;10000 'members'=0;0; 'services'=0;0;\n" +
 				"OK: leader: 10.0.0.1:8300\nOK: servers: 3 of 3 servers, 1 may fail\nCRITICAL: gap: s2 is 10000 entries behind the leader\nOK: members: 3 alive, 0 failed\nOK: services: no check fails\n",
 		},
 		{
-			Name: "a plugin's line when all is well", Args: "check -o nagios -service web", Answers: healthy,
+			Name: "a plugin's line when all is well", Args: "check -o nagios -service web", Responses: healthy,
 			Out: "CTL OK - 6 checks passed | 'leader'=1;;1: 'servers'=1;1:;0: 'gap'=10;1000;10000 'members'=0;0; 'services'=0;0; 'service/web'=1;1:;1:\n" +
 				"OK: leader: 10.0.0.1:8300\nOK: servers: 3 of 3 servers, 1 may fail\nOK: gap: s2 is 10 entries behind the leader\nOK: members: 3 alive, 0 failed\nOK: services: no check fails\nOK: service/web: 1 of 2 instances passing\n",
 		},
 		{
 			Name: "recent snapshots", Args: "check -format nagios -cluster",
-			Answers: withOverrides(healthy, responses{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":9000,"Age":720.4}`}}),
+			Responses: withOverrides(healthy, responses{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":9000,"Age":720.4}`}}),
 			Out: "CTL OK - 5 checks passed | 'leader'=1;;1: 'servers'=1;1:;0: 'gap'=10;1000;10000 'members'=0;0; 'snapshots'=720;7200;\n" +
 				"OK: leader: 10.0.0.1:8300\nOK: servers: 3 of 3 servers, 1 may fail\nOK: gap: s2 is 10 entries behind the leader\nOK: members: 3 alive, 0 failed\nOK: snapshots: the last one was saved 12m0s ago\n",
 		},
 		{
 			Name: "snapshots that fail", Args: "check -cluster", Code: 1,
-			Answers: withOverrides(healthy, responses{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":90,"Error":"disk full"}`}}),
+			Responses: withOverrides(healthy, responses{"GET /v1/ctl/snapshots": {Body: `{"Enabled":true,"Interval":3600,"Running":90,"Error":"disk full"}`}}),
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\n" +
 				"WARNING   snapshots: the last attempt failed, and none has been saved yet: disk full\nWARNING\n",
 		},
 		{
-			Name: "filtered", Args: "check --jq .Status,(.Checks[]|select(.Value==10).Check)", Answers: healthy, Out: "OK\ngap\n",
+			Name: "filtered", Args: "check --jq .Status,(.Checks[]|select(.Value==10).Check)", Responses: healthy, Out: "OK\ngap\n",
 		},
 		{
-			Name: "filtered, though it is no JSON", Args: "check --jq . -o nagios", Code: 3, Answers: healthy,
+			Name: "filtered, though it is no JSON", Args: "check --jq . -o nagios", Code: 3, Responses: healthy,
 			Err: "-jq filters JSON: it can be combined with -format json, not with -format nagios",
 		},
 		{
-			Name: "a filter that does not fit", Args: "check --jq .Status.x", Code: 3, Answers: healthy, Err: `--jq: expected an object but got: string ("OK")`,
+			Name: "a filter that does not fit", Args: "check --jq .Status.x", Code: 3, Responses: healthy, Err: `--jq: expected an object but got: string ("OK")`,
 		},
 		{
-			Name: "for Prometheus", Args: "check -format prometheus -service web:2", Code: 1, Answers: healthy,
+			Name: "for Prometheus", Args: "check -format prometheus -service web:2", Code: 1, Responses: healthy,
 			Out: `# HELP ctl_check_status State of a check: 0 ok, 1 warning, 2 critical, 3 unknown.
 # TYPE ctl_check_status gauge
 ctl_check_status{check="leader"} 0
@@ -215,7 +215,7 @@ ctl_check_overall 1
 		},
 		{
 			Name: "data without read permission is unknown, not ok", Args: "check", Code: 3,
-			Answers: responses{
+			Responses: responses{
 				"GET /v1/status/leader": {Body: `"10.0.0.1:8300"`}, "GET /v1/agent/members": {Body: threeMembers},
 				"GET /v1/operator/raft/configuration":  {Status: 403, Body: "Permission denied"},
 				"GET /v1/health/state/critical?stale=": {Body: "[]"},

@@ -70,7 +70,7 @@ ctl config chain -o json web`,
 	out = f.Output(cmd)
 	conn = f.ConnectServer(cmd)
 	watch = f.Watch(cmd, out, conn)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveServices, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 1)
 	return cmd
 }
 

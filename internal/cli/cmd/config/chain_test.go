@@ -43,7 +43,7 @@ const subsetsChain = `{"Chain":{"ServiceName":"web","Datacenter":"dc1","Protocol
 "v4":{"Service":"new","ServiceSubset":"v4","Datacenter":"dc1","Subset":{"Filter":"a==4"}}}}}`
 
 func TestChain(t *testing.T) {
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/discovery-chain/web":                       {Body: routedChain},
 		"GET /v1/discovery-chain/db":                        {Body: directChain},
 		"GET /v1/discovery-chain/loop":                      {Status: 500, Body: "detected circular reference: [a -> a]"},

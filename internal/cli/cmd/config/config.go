@@ -20,12 +20,12 @@ ctl config explain`,
 		newWriteCommand(f), newReadCommand(f), newListCommand(f), newDeleteCommand(f), newChainCommand(f), newExplainCommand(f))
 }
 
-var explainView = cli.View[agentconn.Explained]{
-	Columns: []cli.Column[agentconn.Explained]{
-		{Name: "Setting", Value: func(e agentconn.Explained) string { return e.Setting }},
-		{Name: "Value", Value: func(e agentconn.Explained) string { return e.Value }},
-		{Name: "Source", Value: func(e agentconn.Explained) string { return e.Source }},
-		{Name: "Note", Value: func(e agentconn.Explained) string { return e.Note }},
+var explainView = cli.View[agentconn.ExplainedSetting]{
+	Columns: []cli.Column[agentconn.ExplainedSetting]{
+		{Name: "Setting", Value: func(e agentconn.ExplainedSetting) string { return e.Setting }},
+		{Name: "Value", Value: func(e agentconn.ExplainedSetting) string { return e.Value }},
+		{Name: "Source", Value: func(e agentconn.ExplainedSetting) string { return e.Source }},
+		{Name: "Note", Value: func(e agentconn.ExplainedSetting) string { return e.Note }},
 	},
 }
 

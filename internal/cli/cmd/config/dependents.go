@@ -23,7 +23,7 @@ func dependentEntriesHint(ctx context.Context, conn *cli.Conn, err error, resolv
 	var titles []string
 	for _, kind := range []string{entry.KindServiceSplitter, entry.KindServiceRouter, entry.KindServiceResolver} {
 		var list []map[string]any
-		if _, err := conn.QueryJSON("/v1/config/"+kind, conn.Query(ctx), &list); err != nil {
+		if _, err := conn.QueryJSON("/v1/config/"+kind, conn.QueryOptions(ctx), &list); err != nil {
 			return ""
 		}
 		for _, e := range list {

@@ -339,13 +339,13 @@ ctl config delete -filename web.hcl`,
 			}
 			deleted := true
 			if cas.enabled {
-				deleted, _, err = client.ConfigEntries().DeleteCAS(selected.kind, selected.name, cas.index, conn.Write(cmd.Context()))
+				deleted, _, err = client.ConfigEntries().DeleteCAS(selected.kind, selected.name, cas.index, conn.WriteOptions(cmd.Context()))
 			} else {
 				// Agents also report success for an entry that does not exist.
-				if _, err := conn.QueryJSON("/v1/config/"+title, conn.Query(cmd.Context()), &entryRow{}); isNotFound(err) {
+				if _, err := conn.QueryJSON("/v1/config/"+title, conn.QueryOptions(cmd.Context()), &entryRow{}); isNotFound(err) {
 					return change.Printf("There is no %s", title)
 				}
-				_, err = client.ConfigEntries().Delete(selected.kind, selected.name, conn.Write(cmd.Context()))
+				_, err = client.ConfigEntries().Delete(selected.kind, selected.name, conn.WriteOptions(cmd.Context()))
 			}
 			if err != nil {
 				return cli.Failf("Error deleting config entry %s: %w%s%s", title, err,

@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const storedEntry = `{"Kind":"service-defaults","Name":"web","Protocol":"http","Hash":18446744073709551615,"CreateIndex":5,"ModifyIndex":7}`
 
@@ -30,23 +30,23 @@ func TestEntries(t *testing.T) {
 	wrong := file("wrong.yaml", "kind: service-splitter\nname: web")
 	written := responses{"PUT /v1/config": {Body: "true"}}
 	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "write", Args: "config write " + good, Answers: written, Out: "Config entry written: service-defaults/web\n"},
-		{Name: "write standard input", Args: "config write -", In: `{"kind":"mesh"}`, Answers: written, Out: "Config entry written: mesh/mesh\n"},
-		{Name: "write an unknown protocol", Args: "config write -", Answers: written,
+		{Name: "write", Args: "config write " + good, Responses: written, Out: "Config entry written: service-defaults/web\n"},
+		{Name: "write standard input", Args: "config write -", In: `{"kind":"mesh"}`, Responses: written, Out: "Config entry written: mesh/mesh\n"},
+		{Name: "write an unknown protocol", Args: "config write -", Responses: written,
 			In:  `{"Kind":"service-defaults","Name":"web","Protocol":"htp","MeshGateway":{"Mode":"lokal"}}`,
 			Out: "Config entry written: service-defaults/web\n",
 			Err: "Warning: standard input: protocol \"htp\" is unknown; valid values: tcp, http, http2, grpc\n" +
 				"Warning: standard input: mode of mesh_gateway \"lokal\" is unknown; valid values: none, local, remote\n"},
-		{Name: "write an unknown protocol for all proxies", Args: "config write -", Answers: written,
+		{Name: "write an unknown protocol for all proxies", Args: "config write -", Responses: written,
 			In:  `{"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"htp"}}`,
 			Out: "Config entry written: proxy-defaults/global\n",
 			Err: "Warning: standard input: protocol \"htp\" is unknown; valid values: tcp, http, http2, grpc\n"},
-		{Name: "write known values", Args: "config write -", Answers: written,
+		{Name: "write known values", Args: "config write -", Responses: written,
 			In:  `{"Kind":"service-defaults","Name":"web","Protocol":"HTTP","MeshGateway":{"Mode":"local"}}`,
 			Out: "Config entry written: service-defaults/web\n"},
-		{Name: "write an old index", Args: "config write -cas -modify-index 3 " + good, Code: 1, Answers: responses{"PUT /v1/config?cas=3": {Body: "false"}},
+		{Name: "write an old index", Args: "config write -cas -modify-index 3 " + good, Code: 1, Responses: responses{"PUT /v1/config?cas=3": {Body: "false"}},
 			Err: "Config entry not updated: service-defaults/web. Its index is not 3; ctl config read shows it\n"},
-		{Name: "write refused", Args: "config write " + good, Code: 1, Answers: responses{"PUT /v1/config": {Status: 500, Body: "no"}},
+		{Name: "write refused", Args: "config write " + good, Code: 1, Responses: responses{"PUT /v1/config": {Status: 500, Body: "no"}},
 			Err: "Error writing config entry service-defaults/web: Unexpected response code: 500 (no)\n"},
 		{Name: "an unknown key", Args: "config write " + unknown, Code: 1,
 			Err: unknown + ": Failed to decode config entry input: 1 error occurred:\n\t* invalid config key \"Protocl\"\n\n\n"},
@@ -56,31 +56,31 @@ func TestEntries(t *testing.T) {
 		{Name: "a key given twice", Args: "config write " + twice, Code: 1, Err: twice + ":3:1: name is given twice\n"},
 		{Name: "several documents", Args: "config write " + several, Code: 1, Err: several + " contains several documents; write each entry to a file of its own\n"},
 		{Name: "a dry run checks the entry", Args: "config write -dry-run " + wrong, Code: 1, Err: wrong + ": no splits configured\n"},
-		{Name: "read", Args: "config read -kind service-defaults -name web", Answers: responses{"GET /v1/config/service-defaults/web": {Body: storedEntry}},
+		{Name: "read", Args: "config read -kind service-defaults -name web", Responses: responses{"GET /v1/config/service-defaults/web": {Body: storedEntry}},
 			Out: "{\n    \"Kind\": \"service-defaults\",\n    \"Name\": \"web\",\n    \"Protocol\": \"http\",\n    \"CreateIndex\": 5,\n    \"ModifyIndex\": 7\n}\n"},
-		{Name: "read YAML", Args: "config read -kind service-defaults -name web -o yaml", Answers: responses{"GET /v1/config/service-defaults/web": {Body: storedEntry}},
+		{Name: "read YAML", Args: "config read -kind service-defaults -name web -o yaml", Responses: responses{"GET /v1/config/service-defaults/web": {Body: storedEntry}},
 			Out: "Kind: service-defaults\nName: web\nProtocol: http\nCreateIndex: 5\nModifyIndex: 7\n"},
 		{Name: "read a missing entry", Args: "config read -kind service-defaults -name db", Code: 1,
-			Answers: responses{"GET /v1/config/service-defaults/db": {Status: 404, Body: `Config entry not found for "service-defaults" / "db"`}},
-			Err:     "Error reading config entry service-defaults/db: Unexpected response code: 404 (Config entry not found for \"service-defaults\" / \"db\")\n"},
+			Responses: responses{"GET /v1/config/service-defaults/db": {Status: 404, Body: `Config entry not found for "service-defaults" / "db"`}},
+			Err:       "Error reading config entry service-defaults/db: Unexpected response code: 404 (Config entry not found for \"service-defaults\" / \"db\")\n"},
 		{Name: "check a filter", Args: "config write -dry-run -", In: `{"Kind":"service-resolver","Name":"web","Subsets":{"v1":{"Filter":"Service.Meta.v ="}}}`, Code: 1,
 			Err: "standard input: Filter for subset \"v1\" is not a valid expression: "},
-		{Name: "list a kind", Args: "config list -kind service-defaults", Answers: responses{"GET /v1/config/service-defaults": {Body: "[" + storedEntry + "]"}}, Out: "web\n"},
-		{Name: "list an unknown kind", Args: "config list -kind nope", Code: 1, Answers: responses{"GET /v1/config/nope": {Status: 500, Body: "invalid config entry kind: nope"}},
+		{Name: "list a kind", Args: "config list -kind service-defaults", Responses: responses{"GET /v1/config/service-defaults": {Body: "[" + storedEntry + "]"}}, Out: "web\n"},
+		{Name: "list an unknown kind", Args: "config list -kind nope", Code: 1, Responses: responses{"GET /v1/config/nope": {Status: 500, Body: "invalid config entry kind: nope"}},
 			Err: "Error listing config entries for kind \"nope\": Unexpected response code: 500 (invalid config entry kind: nope)\n"},
 		{Name: "list a mistyped kind", Args: "config list -kind service-default", Code: 1,
-			Answers: responses{"GET /v1/config/service-default": {Status: 500, Body: "invalid config entry kind: service-default"}},
-			Err:     "Error listing config entries for kind \"service-default\": Unexpected response code: 500 (invalid config entry kind: service-default); did you mean service-defaults?\n"},
+			Responses: responses{"GET /v1/config/service-default": {Status: 500, Body: "invalid config entry kind: service-default"}},
+			Err:       "Error listing config entries for kind \"service-default\": Unexpected response code: 500 (invalid config entry kind: service-default); did you mean service-defaults?\n"},
 		{Name: "write a mistyped kind", Args: "config write -", In: `{"Kind":"service-default","Name":"web"}`, Code: 1,
 			Err: "standard input: Failed to decode config entry input: invalid config entry kind: service-default; did you mean service-defaults?\n"},
-		{Name: "list all", Args: "config list", Answers: responses{"GET /v1/config/": {Body: "[" + storedEntry + `,{"Kind":"mesh"}]`}}, Out: "service-defaults/web\nmesh/mesh\n"},
-		{Name: "list by filter", Args: "config list -kind service-defaults -filter Name==a", Answers: responses{"GET /v1/config/service-defaults?filter=Name%3D%3Da": {Body: "[]"}}},
-		{Name: "delete", Args: "config delete -kind service-defaults -name web", Answers: responses{"GET /v1/config/service-defaults/web": {Body: storedEntry}, "DELETE /v1/config/service-defaults/web": {Body: "{}"}}, Out: "Config entry deleted: service-defaults/web\n"},
-		{Name: "delete a missing entry", Args: "config delete -kind service-defaults -name wep", Answers: responses{
+		{Name: "list all", Args: "config list", Responses: responses{"GET /v1/config/": {Body: "[" + storedEntry + `,{"Kind":"mesh"}]`}}, Out: "service-defaults/web\nmesh/mesh\n"},
+		{Name: "list by filter", Args: "config list -kind service-defaults -filter Name==a", Responses: responses{"GET /v1/config/service-defaults?filter=Name%3D%3Da": {Body: "[]"}}},
+		{Name: "delete", Args: "config delete -kind service-defaults -name web", Responses: responses{"GET /v1/config/service-defaults/web": {Body: storedEntry}, "DELETE /v1/config/service-defaults/web": {Body: "{}"}}, Out: "Config entry deleted: service-defaults/web\n"},
+		{Name: "delete a missing entry", Args: "config delete -kind service-defaults -name wep", Responses: responses{
 			"GET /v1/config/service-defaults/wep":    {Status: 404, Body: `Config entry not found for "service-defaults" / "wep"`},
 			"DELETE /v1/config/service-defaults/wep": {Body: "{}"},
 		}, Out: "There is no service-defaults/wep\n"},
-		{Name: "delete a resolver that others need", Args: "config delete -kind service-resolver -name web", Code: 1, Answers: responses{
+		{Name: "delete a resolver that others need", Args: "config delete -kind service-resolver -name web", Code: 1, Responses: responses{
 			"DELETE /v1/config/service-resolver/web": {Status: 500, Body: `service "web" does not have a subset named "v1"`},
 			"GET /v1/config/service-resolver/web":    {Body: `{"Kind":"service-resolver","Name":"web"}`},
 			"GET /v1/config/service-splitter": {Body: `[{"Kind":"service-splitter","Name":"web","Splits":[{"Weight":100,"ServiceSubset":"v1"}]},
@@ -88,8 +88,8 @@ func TestEntries(t *testing.T) {
 			"GET /v1/config/service-router":   {Body: `[{"Kind":"service-router","Name":"api","Routes":[{"Destination":{"Service":"web","ServiceSubset":"v2"}}]}]`},
 			"GET /v1/config/service-resolver": {Body: `[{"Kind":"service-resolver","Name":"web","Subsets":{"v1":{}},"Failover":{"v2":{"ServiceSubset":"v1"}}}]`},
 		}, Err: "Error deleting config entry service-resolver/web: Unexpected response code: 500 (service \"web\" does not have a subset named \"v1\"); service-splitter/web needs it: delete it first\n"},
-		{Name: "delete the entry of a file", Args: "config delete -filename " + good, Answers: responses{"GET /v1/config/service-defaults/web": {Status: 403, Body: "Permission denied"}, "DELETE /v1/config/service-defaults/web": {Body: "{}"}}, Out: "Config entry deleted: service-defaults/web\n"},
-		{Name: "delete an old index", Args: "config delete -cas -modify-index 3 -filename " + good, Code: 1, Answers: responses{"DELETE /v1/config/service-defaults/web?cas=3": {Body: "false"}},
+		{Name: "delete the entry of a file", Args: "config delete -filename " + good, Responses: responses{"GET /v1/config/service-defaults/web": {Status: 403, Body: "Permission denied"}, "DELETE /v1/config/service-defaults/web": {Body: "{}"}}, Out: "Config entry deleted: service-defaults/web\n"},
+		{Name: "delete an old index", Args: "config delete -cas -modify-index 3 -filename " + good, Code: 1, Responses: responses{"DELETE /v1/config/service-defaults/web?cas=3": {Body: "false"}},
 			Err: "Config entry not deleted: service-defaults/web. Its index is not 3; ctl config read shows it\n"},
 	})
 }

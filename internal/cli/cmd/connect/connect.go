@@ -115,7 +115,7 @@ ctl connect ca set-config -config-file ca.json`,
 			if ok, err := change.Begin("change the certificate authority's configuration"); !ok {
 				return err
 			}
-			if _, err := client.Connect().CASetConfig(config, conn.Write(cmd.Context())); err != nil {
+			if _, err := client.Connect().CASetConfig(config, conn.WriteOptions(cmd.Context())); err != nil {
 				return cli.Failf("Error setting CA configuration: %w", err)
 			}
 			return change.Printf("Configuration updated!")
@@ -207,7 +207,7 @@ ctl connect ca rotate -force-without-cross-signing   # the old key was stolen`,
 // rotateRootCA replaces the root and returns the old and new root IDs. They are equal in a secondary datacenter, where
 // only the intermediate certificate is replaced.
 func rotateRootCA(cmd *cobra.Command, conn *cli.Conn, client *api.Client, force bool) (oldRootID, newRootID string, err error) {
-	query := conn.Query(cmd.Context())
+	query := conn.QueryOptions(cmd.Context())
 	query.AllowStale = false
 	roots, _, err := client.Connect().CARoots(query)
 	if err != nil {
@@ -223,7 +223,7 @@ func rotateRootCA(cmd *cobra.Command, conn *cli.Conn, client *api.Client, force 
 		ForceWithoutCrossSigning bool
 		Rotate                   bool
 	}{config.Provider, config.Config, force, true}
-	if _, err := client.Raw().Write("/v1/connect/ca/configuration", change, nil, conn.Write(cmd.Context())); err != nil {
+	if _, err := client.Raw().Write("/v1/connect/ca/configuration", change, nil, conn.WriteOptions(cmd.Context())); err != nil {
 		return "", "", err
 	}
 	newRoots, _, err := client.Connect().CARoots(query)

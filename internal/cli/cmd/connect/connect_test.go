@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const (
 	configPath = "/v1/connect/ca/configuration"
@@ -30,17 +30,17 @@ func TestCAConfigCommands(t *testing.T) {
 	misspelled := file("misspelt.json", `{"Provider":"consul","Confg":{"LeafCertTTL":"72h"}}`)
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "get-config", Args: "connect ca get-config", Answers: responses{"GET " + configPath: {Body: config}},
+			Name: "get-config", Args: "connect ca get-config", Responses: responses{"GET " + configPath: {Body: config}},
 			Out: "{\n\t\"Provider\": \"consul\",\n\t\"Config\": {\n\t\t\"LeafCertTTL\": \"72h\"\n\t},\n\t\"State\": null,\n\t\"ForceWithoutCrossSigning\": false,\n\t\"CreateIndex\": 5,\n\t\"ModifyIndex\": 7\n}\n",
 		},
 		{
-			Name: "get-config refused", Args: "connect ca get-config", Code: 1, Answers: responses{"GET " + configPath: {Status: 500, Body: "Connect must be enabled in order to use this endpoint"}},
+			Name: "get-config refused", Args: "connect ca get-config", Code: 1, Responses: responses{"GET " + configPath: {Status: 500, Body: "Connect must be enabled in order to use this endpoint"}},
 			Err: "Error querying CA configuration: Unexpected response code: 500 (Connect must be enabled in order to use this endpoint)\n",
 		},
-		{Name: "set-config", Args: "connect ca set-config -config-file " + good, Answers: responses{"PUT " + configPath: {}}, Out: "Configuration updated!\n"},
-		{Name: "set-config of standard input", Args: "connect ca set-config -config-file -", In: config, Answers: responses{"PUT " + configPath: {}}, Out: "Configuration updated!\n"},
+		{Name: "set-config", Args: "connect ca set-config -config-file " + good, Responses: responses{"PUT " + configPath: {}}, Out: "Configuration updated!\n"},
+		{Name: "set-config of standard input", Args: "connect ca set-config -config-file -", In: config, Responses: responses{"PUT " + configPath: {}}, Out: "Configuration updated!\n"},
 		{
-			Name: "set-config refused", Args: "connect ca set-config -config-file " + good, Code: 1, Answers: responses{"PUT " + configPath: {Status: 500, Body: "no"}},
+			Name: "set-config refused", Args: "connect ca set-config -config-file " + good, Code: 1, Responses: responses{"PUT " + configPath: {Status: 500, Body: "no"}},
 			Err: "Error setting CA configuration: Unexpected response code: 500 (no)\n",
 		},
 		{Name: "set-config of nothing", Args: "connect ca set-config", Code: 1, Err: "The -config-file flag is required\n"},
@@ -50,8 +50,8 @@ func TestCAConfigCommands(t *testing.T) {
 		{Name: "set-config of no file", Args: "connect ca set-config -config-file " + dir + "/none", Code: 1, Err: "Error reading config file: open " + dir + "/none: no such file or directory\n"},
 		{
 			Name: "rotate at servers that cannot", Args: "connect ca rotate", Code: 1,
-			Answers: responses{"GET " + configPath: {Body: config}, "GET " + rootsPath: {Body: `{"ActiveRootID":"a"}`}, "PUT " + configPath: {}},
-			Err:     "Error rotating the root certificate: the root has not changed: these are servers of Consul, which do not support this; change PrivateKeyType or PrivateKeyBits with set-config instead\n",
+			Responses: responses{"GET " + configPath: {Body: config}, "GET " + rootsPath: {Body: `{"ActiveRootID":"a"}`}, "PUT " + configPath: {}},
+			Err:       "Error rotating the root certificate: the root has not changed: these are servers of Consul, which do not support this; change PrivateKeyType or PrivateKeyBits with set-config instead\n",
 		},
 	})
 }

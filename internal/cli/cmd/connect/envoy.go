@@ -160,12 +160,12 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 	if err != nil {
 		return nil, err
 	}
-	service, _, err := client.Agent().Service(id, o.conn.Query(cmd.Context()))
+	service, _, err := client.Agent().Service(id, o.conn.QueryOptions(cmd.Context()))
 	if err != nil {
 		return nil, cli.Failf("failed fetch proxy config from local agent: %w", err)
 	}
 	b := &bootstrapConfig{
-		id: id, service: service.Service, datacenter: service.Datacenter, token: o.conn.TokenInUse(), adminLog: o.adminLog, lookupEnv: o.f.LookupEnv,
+		id: id, service: service.Service, datacenter: service.Datacenter, token: o.conn.Token(), adminLog: o.adminLog, lookupEnv: o.f.LookupEnv,
 	}
 	if service.Proxy != nil {
 		b.settings = service.Proxy.Config

@@ -289,38 +289,38 @@ func TestEnvoyFailures(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "no proxy", Args: "connect envoy", Code: 1, Err: "No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required\n"},
 		{
-			Name: "no sidecar", Args: "connect envoy -sidecar-for x", Code: 1, Answers: envoyResponses(sidecar, plainPort),
+			Name: "no sidecar", Args: "connect envoy -sidecar-for x", Code: 1, Responses: envoyResponses(sidecar, plainPort),
 			Err: "No sidecar proxy registered for x",
 		},
 		{
 			Name: "an unknown id", Args: "connect envoy -proxy-id x", Code: 1,
-			Answers: responses{"GET /v1/agent/service/x": {Status: 404, Body: "unknown service ID: x"}},
-			Err:     "failed fetch proxy config from local agent: Unexpected response code: 404 (unknown service ID: x)",
+			Responses: responses{"GET /v1/agent/service/x": {Status: 404, Body: "unknown service ID: x"}},
+			Err:       "failed fetch proxy config from local agent: Unexpected response code: 404 (unknown service ID: x)",
 		},
 		{
 			Name: "a token that may not read the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
-			Answers: responses{"GET " + sidecarPath: {Body: sidecar}, "GET " + selfPath: {Status: 403, Body: "Permission denied"}},
-			Err:     "The token may not read the ports of the agent. Name the one for proxies, such as -grpc-addr 127.0.0.1:8502: ",
+			Responses: responses{"GET " + sidecarPath: {Body: sidecar}, "GET " + selfPath: {Status: 403, Body: "Permission denied"}},
+			Err:       "The token may not read the ports of the agent. Name the one for proxies, such as -grpc-addr 127.0.0.1:8502: ",
 		},
 		{
-			Name: "an agent without the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Answers: envoyResponses(sidecar, `{}`),
+			Name: "an agent without the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Responses: envoyResponses(sidecar, `{}`),
 			Err: "the agent does not configure proxies: set ports.grpc in its configuration, usually to 8502, and restart it\n",
 		},
 		{
-			Name: "invalid JSON in a setting", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Answers: envoyResponses(bad, plainPort),
+			Name: "invalid JSON in a setting", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Responses: envoyResponses(bad, plainPort),
 			Err: "envoy_tracing_json of web-proxy is not valid JSON",
 		},
 		{
 			Name: "an unset variable", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
-			Answers: envoyResponses(strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"$NOT_SET"}`, 1), plainPort),
-			Err:     "envoy_statsd_url of web-proxy: the environment variable NOT_SET is not set\n",
+			Responses: envoyResponses(strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"$NOT_SET"}`, 1), plainPort),
+			Err:       "envoy_statsd_url of web-proxy: the environment variable NOT_SET is not set\n",
 		},
 		{
 			Name: "a file without a certificate", Args: "connect envoy -proxy-id web-proxy -bootstrap -grpc-ca-file /dev/null", Code: 1,
-			Answers: envoyResponses(sidecar, plainPort), Err: "-grpc-ca-file: /dev/null contains no certificate in PEM format\n",
+			Responses: envoyResponses(sidecar, plainPort), Err: "-grpc-ca-file: /dev/null contains no certificate in PEM format\n",
 		},
 		{
-			Name: "no Envoy", Args: "connect envoy -proxy-id web-proxy -envoy-binary /does/not/exist", Code: 1, Answers: envoyResponses(sidecar, plainPort),
+			Name: "no Envoy", Args: "connect envoy -proxy-id web-proxy -envoy-binary /does/not/exist", Code: 1, Responses: envoyResponses(sidecar, plainPort),
 			Err: "Error starting /does/not/exist: no such file or directory\n",
 		},
 	})

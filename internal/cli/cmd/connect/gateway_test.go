@@ -44,8 +44,8 @@ func TestRegisterGateway(t *testing.T) {
 				t.Fatal(err)
 			}
 			resps := envoyResponses(sidecar, plainPort)
-			resps["PUT /v1/agent/service/register"] = clitest.Answer{Status: http.StatusOK}
-			resps["GET /v1/agent/service/"+want.ID] = clitest.Answer{Body: c.want[:len(c.want)-1] + `,"Service":"x","Datacenter":"dc1"}`}
+			resps["PUT /v1/agent/service/register"] = clitest.Response{Status: http.StatusOK}
+			resps["GET /v1/agent/service/"+want.ID] = clitest.Response{Body: c.want[:len(c.want)-1] + `,"Service":"x","Datacenter":"dc1"}`}
 			agent := clitest.NewAgent(t, resps)
 			r := clitest.Do(t, NewCommand, clitest.Run{Args: strings.Fields("connect envoy -bootstrap " + c.flags), Agent: agent})
 			if r.Code != 0 {
@@ -95,15 +95,15 @@ func TestGatewayFlags(t *testing.T) {
 			Err: "-wan-address :1: it needs an address that other datacenters reach\n",
 		},
 		{
-			Name: "servers of ctl", Args: "connect envoy -gateway=mesh -register -expose-servers", Code: 1, Answers: responses{"GET /v1/agent/self": {Body: `{"Config":{"CtlVersion":"1.0"}}`}},
+			Name: "servers of ctl", Args: "connect envoy -gateway=mesh -register -expose-servers", Code: 1, Responses: responses{"GET /v1/agent/self": {Body: `{"Config":{"CtlVersion":"1.0"}}`}},
 			Err: "-expose-servers: only servers of Consul connect to other datacenters through mesh gateways. Let the servers of ctl reach each other directly, or make separate clusters and peer them\n",
 		},
 		{
-			Name: "no gateway", Args: "connect envoy -gateway=ingress", Code: 1, Answers: two,
+			Name: "no gateway", Args: "connect envoy -gateway=ingress", Code: 1, Responses: two,
 			Err: "No ingress-gateway registered at this agent, or the token may not read it. To register one, use -register\n",
 		},
 		{
-			Name: "several gateways", Args: "connect proxy -gateway=mesh", Code: 1, Answers: two,
+			Name: "several gateways", Args: "connect proxy -gateway=mesh", Code: 1, Responses: two,
 			Err: "More than one mesh-gateway registered at this agent. Start the proxy with -proxy-id and one of the following IDs: a, b\n",
 		},
 		{Name: "an API gateway without Envoy", Args: "connect proxy -gateway=api", Code: 1, Err: proxy("the built-in proxy cannot be an API gateway: use ctl connect envoy -gateway=api")},

@@ -30,11 +30,11 @@ func TestProxyFlags(t *testing.T) {
 		{Name: "a bad upstream", Args: "connect proxy -service a -upstream db", Code: 1, Err: usage("-upstream db: it must have the form NAME:PORT or NAME:ADDRESS:PORT, such as db:5432")},
 		{Name: "a bad port", Args: "connect proxy -service a -listen :x -service-addr :1", Code: 1, Err: usage("-listen :x: the port must be a number from 1 to 65535")},
 		{
-			Name: "no proxy", Args: "connect proxy -sidecar-for db", Code: 1, Answers: found,
+			Name: "no proxy", Args: "connect proxy -sidecar-for db", Code: 1, Responses: found,
 			Err: "No sidecar proxy registered for db at this agent, or the token may not read it. Its registration needs \"connect\": {\"sidecar_service\": {}}\n",
 		},
 		{
-			Name: "several proxies", Args: "connect proxy -sidecar-for web", Code: 1, Answers: found,
+			Name: "several proxies", Args: "connect proxy -sidecar-for web", Code: 1, Responses: found,
 			Err: "More than one sidecar proxy registered for web. Start the proxy with -proxy-id and one of the following IDs: a, b\n",
 		},
 	})

@@ -285,10 +285,10 @@ func (o *addOptions) runAdd(cmd *cobra.Command, args []string) error {
 
 // addContext validates c and adds it to the contexts file.
 func addContext(f *cli.Factory, change *cli.Change, name string, c *contextfile.Context, replace, use bool) error {
-	if err := contextfile.CheckName(name); err != nil {
+	if err := contextfile.ValidateName(name); err != nil {
 		return err
 	}
-	problems := []error{c.Check()}
+	problems := []error{c.Validate()}
 	for _, a := range c.Addresses {
 		if a != "" { // Validate reports empty addresses
 			problems = append(problems, agentconn.CheckAddress(a))

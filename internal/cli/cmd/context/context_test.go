@@ -15,7 +15,7 @@ import (
 func TestCommandSequence(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/agent/self":    {Body: `{"Config":{"Datacenter":"dc1","Version":"1.21.4"}}`},
 		"GET /v1/status/leader": {Body: `"10.0.0.1:8300"`},
 	})

@@ -173,7 +173,7 @@ func (o *options) run(ctx context.Context) error {
 	}
 	// Fail before anything is written if the agent cannot be reached.
 	self, err := o.fetchWithTimeout(ctx, size, selfPath, nil)
-	if err != nil && !agentconn.Answered(err) {
+	if err != nil && !agentconn.IsStatusError(err) {
 		return cli.Failf("Error querying the agent: %w", err)
 	}
 	o.initIndex(b, self)

@@ -47,8 +47,8 @@ const logBody = "2026-01-01T00:00:00Z [INFO]  agent: started\n" +
 	"2026-01-01T00:00:03Z [INFO]  agent: value " + configCanary + " again, and " + cliTokenCanary + "\n" +
 	"2026-01-01T00:00:04Z [INFO]  agent: last line\n"
 
-func agentResponses() map[string]clitest.Answer {
-	return map[string]clitest.Answer{
+func agentResponses() map[string]clitest.Response {
+	return map[string]clitest.Response{
 		"GET /v1/agent/self":                         {Body: selfBody},
 		"GET /v1/agent/host":                         {Body: `{"CPU": []}`},
 		"GET /v1/agent/members":                      {Body: `[{"Name": "n1"}]`},
@@ -203,8 +203,8 @@ func TestACaptureHasEverythingAndNoSecret(t *testing.T) {
 func TestWhatCannotBeCapturedIsRecorded(t *testing.T) {
 	a := agentResponses()
 	delete(a, "GET /v1/agent/host")
-	a["GET /debug/pprof/"] = clitest.Answer{Status: 404, Body: "profiles are off"}
-	a["GET /v1/agent/members"] = clitest.Answer{Status: 403, Body: "Permission denied: token " + cliTokenCanary}
+	a["GET /debug/pprof/"] = clitest.Response{Status: 404, Body: "profiles are off"}
+	a["GET /v1/agent/members"] = clitest.Response{Status: 403, Body: "Permission denied: token " + cliTokenCanary}
 	r, out := runDebugCommand(t, clitest.NewAgent(t, a), nil, "-capture=host,members,pprof,metrics")
 	if r.Code != 0 || !strings.Contains(r.Err, "Set enable_debug to true") || strings.Contains(r.Err, cliTokenCanary) {
 		t.Fatalf("%+v", r)
@@ -224,7 +224,7 @@ func TestWhatCannotBeCapturedIsRecorded(t *testing.T) {
 
 func TestSizeLimitStopsCapture(t *testing.T) {
 	a := agentResponses()
-	a["GET /v1/agent/metrics"] = clitest.Answer{Body: `"` + strings.Repeat("x", 3000) + `"`}
+	a["GET /v1/agent/metrics"] = clitest.Response{Body: `"` + strings.Repeat("x", 3000) + `"`}
 	r, out := runDebugCommand(t, clitest.NewAgent(t, a), nil, "-capture=members,metrics", "-max-size=4k")
 	if r.Code != 0 || !strings.Contains(r.Err, "-max-size") {
 		t.Fatalf("%+v", r)
@@ -294,7 +294,7 @@ func TestInvalidCaptureIsRejected(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, args, want string
-		responses        map[string]clitest.Answer
+		responses        map[string]clitest.Response
 	}{
 		{"a short duration", "-duration=9s", "Capture validation failed: -duration 9s is too short, it must be at least 10s\n", nil},
 		{"a short interval", "-interval=1s", "Capture validation failed: -interval 1s is too short", nil},
@@ -302,7 +302,7 @@ func TestInvalidCaptureIsRejected(t *testing.T) {
 		{"an unknown target", "-capture=agent,disk", `Capture validation failed: unknown capture target "disk": use agent, host`, nil},
 		{"an invalid size", "-max-size=big", `Capture validation failed: -max-size "big": use a number`, nil},
 		{"an archive that exists", "-output=" + taken, "Capture validation failed: " + taken + ".tar.gz already exists", agentResponses()},
-		{"nothing can be captured", "-capture=host", "Nothing could be captured: host.json: Unexpected response code: 403 (no)", map[string]clitest.Answer{
+		{"nothing can be captured", "-capture=host", "Nothing could be captured: host.json: Unexpected response code: 403 (no)", map[string]clitest.Response{
 			"GET /v1/agent/self": {Status: 403, Body: "no"}, "GET /v1/agent/host": {Status: 403, Body: "no"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -49,7 +49,7 @@ demo runs on a machine: the command uses it if there is one.`,
 ctl demo ctl dash`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), args) },
 	}
-	argv.FreeTail(cmd)
+	argv.StopFlagsAtFirstArg(cmd)
 	return cmd
 }
 

@@ -18,7 +18,7 @@ import (
 
 // secondaryRoots returns the roots of a datacenter whose intermediate has a lifetime of one year and expires after
 // left.
-func secondaryRoots(t *testing.T, active string, left time.Duration) clitest.Answer {
+func secondaryRoots(t *testing.T, active string, left time.Duration) clitest.Response {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -34,25 +34,25 @@ func secondaryRoots(t *testing.T, active string, left time.Duration) clitest.Ans
 	if err != nil {
 		t.Fatal(err)
 	}
-	return clitest.Answer{Body: fmt.Sprintf(`{"ActiveRootID":%q,"TrustDomain":"t.consul","Roots":[{"ID":%[1]q,"SigningKeyID":"ab:01","Active":true,"NotAfter":"2090-01-01T00:00:00Z","IntermediateCerts":[%s]}]}`, active, text)}
+	return clitest.Response{Body: fmt.Sprintf(`{"ActiveRootID":%q,"TrustDomain":"t.consul","Roots":[{"ID":%[1]q,"SigningKeyID":"ab:01","Active":true,"NotAfter":"2090-01-01T00:00:00Z","IntermediateCerts":[%s]}]}`, active, text)}
 }
 
 func TestSecondaryDatacenterCA(t *testing.T) {
 	const primaryURL = rootsURL + "&dc=dc0"
-	primaryRoots := clitest.Answer{Body: `{"ActiveRootID":"r1","TrustDomain":"t.consul","Roots":[]}`}
-	unreachable := clitest.Answer{Status: 500, Body: "Remote DC has no server currently reachable"}
+	primaryRoots := clitest.Response{Body: `{"ActiveRootID":"r1","TrustDomain":"t.consul","Roots":[]}`}
+	unreachable := clitest.Response{Status: 500, Body: "Remote DC has no server currently reachable"}
 	self := selfResponse("s1", "", "true")
 	self.Body = strings.Replace(self.Body, `"NodeName"`, `"PrimaryDatacenter":"dc0","NodeName"`, 1)
 	for _, c := range []struct {
 		name          string
-		here, primary clitest.Answer
+		here, primary clitest.Response
 		found         string
 		evidence, fix string
 	}{
 		{"the same root", secondaryRoots(t, "r1", 300*day), primaryRoots, "", "", ""},
 		{"the primary datacenter is unreachable", secondaryRoots(t, "r1", 200*day), unreachable, "", "", ""},
 		{
-			"no intermediate yet", clitest.Answer{Body: `{"ActiveRootID":"","Roots":[]}`}, unreachable,
+			"no intermediate yet", clitest.Response{Body: `{"ActiveRootID":"","Roots":[]}`}, unreachable,
 			"warning certificate/dc1", "a request to dc0 fails: Unexpected response code: 500 (Remote DC has no server", "replication token",
 		},
 		{"an intermediate that is not renewed", secondaryRoots(t, "r1", 100*day), unreachable, "warning certificate/dc1", "was not renewed in time", "8300/tcp"},

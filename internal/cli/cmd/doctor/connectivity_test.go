@@ -22,11 +22,11 @@ func probeJSON(member, ping, stream, lastPacket string) string {
 }
 
 // gossipDiagnosisResponse returns an agent's diagnosis with these fields in Gossip.
-func gossipDiagnosisResponse(probes []string, more string) clitest.Answer {
+func gossipDiagnosisResponse(probes []string, more string) clitest.Response {
 	if more == "" {
 		more = `"Refused":[],"Joins":[]`
 	}
-	return clitest.Answer{Body: `{"Gossip":{"Encrypted":true,"Probes":[` + strings.Join(probes, ",") + `],` + more + `}}`}
+	return clitest.Response{Body: `{"Gossip":{"Encrypted":true,"Probes":[` + strings.Join(probes, ",") + `],` + more + `}}`}
 }
 
 // probeResponses returns the same result for a random sample and for a query of one member.

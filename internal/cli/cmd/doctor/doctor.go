@@ -153,7 +153,7 @@ func (o *options) run(ctx context.Context) error {
 		r = runChecks(c)
 	} else {
 		r.addQueriedAgents(c)
-		if agentconn.Answered(err) { // the agent is running
+		if agentconn.IsStatusError(err) { // the agent is running
 			r.Unknown = append(r.Unknown, "the cluster: "+clusterhealth.DescribeError(err))
 		} else {
 			r.Unchecked = append(r.Unchecked, "the cluster: "+err.Error())

@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const (
 	selfURL     = "GET /v1/agent/self"
@@ -37,22 +37,22 @@ func serverMemberJSON(i, status int) string {
 	return fmt.Sprintf(`{"Name":"s%d","Addr":"10.0.0.%d","Status":%d,"Tags":{"role":"consul","id":"id%d","port":"8300","build":"1.21.4:a","expect":"3"}}`, i, i, status, i)
 }
 
-func jsonArrayResponse(items ...string) clitest.Answer {
-	return clitest.Answer{Body: "[" + strings.Join(items, ",") + "]"}
+func jsonArrayResponse(items ...string) clitest.Response {
+	return clitest.Response{Body: "[" + strings.Join(items, ",") + "]"}
 }
 
 // selfResponse returns a server's /v1/agent/self response, with extra settings and the serf_lan entry of Stats.
-func selfResponse(name, settings, serf string) clitest.Answer {
+func selfResponse(name, settings, serf string) clitest.Response {
 	if settings != "" {
 		settings = "," + settings
 	}
-	return clitest.Answer{Body: fmt.Sprintf(`{"Config":{"Datacenter":"dc1","NodeName":%q,"Server":true},
+	return clitest.Response{Body: fmt.Sprintf(`{"Config":{"Datacenter":"dc1","NodeName":%q,"Server":true},
 "DebugConfig":{"HTTPAddrs":["tcp://127.0.0.1:8500"],"HTTPSAddrs":[],"SerfBindAddrLAN":"tcp://127.0.0.1:8301","RetryJoinLAN":["10.0.0.1","10.0.0.2:8301"]%s},
 "Stats":{"serf_lan":{"encrypted":%q}}}`, name, settings, serf)}
 }
 
-func diskDiagnosisResponse(free, total, fsync, err string) clitest.Answer {
-	return clitest.Answer{Body: fmt.Sprintf(`{"DataDir":{"Path":"/data","FreeBytes":%s,"TotalBytes":%s,"FsyncSeconds":%s,"Error":%q}}`, free, total, fsync, err)}
+func diskDiagnosisResponse(free, total, fsync, err string) clitest.Response {
+	return clitest.Response{Body: fmt.Sprintf(`{"DataDir":{"Path":"/data","FreeBytes":%s,"TotalBytes":%s,"FsyncSeconds":%s,"Error":%q}}`, free, total, fsync, err)}
 }
 
 const raftBody = `{"Servers":[
@@ -60,33 +60,33 @@ const raftBody = `{"Servers":[
 {"ID":"id2","Node":"s2","Address":"10.0.0.2:8300","Voter":true},
 {"ID":"id3","Node":"s3","Address":"10.0.0.3:8300","Voter":true}%s]}`
 
-func raftResponse(more string) clitest.Answer {
-	return clitest.Answer{Body: fmt.Sprintf(raftBody, more)}
+func raftResponse(more string) clitest.Response {
+	return clitest.Response{Body: fmt.Sprintf(raftBody, more)}
 }
 
 // raftResponseWithIndexes returns the Raft configuration with each server's last log index; 0 marks a server that does
 // not respond to the others.
-func raftResponseWithIndexes(last ...int) clitest.Answer {
+func raftResponseWithIndexes(last ...int) clitest.Response {
 	var servers []string
 	for i, n := range last {
 		servers = append(servers, fmt.Sprintf(`{"ID":"id%[1]d","Node":"s%[1]d","Address":"10.0.0.%[1]d:8300","Leader":%[2]t,"Voter":true,"LastIndex":%[3]d}`, i+1, i == 0, n))
 	}
-	return clitest.Answer{Body: `{"Servers":[` + strings.Join(servers, ",") + `]}`}
+	return clitest.Response{Body: `{"Servers":[` + strings.Join(servers, ",") + `]}`}
 }
 
-func autopilotStateResponse(s3 string) clitest.Answer {
-	return clitest.Answer{Body: fmt.Sprintf(`{"Healthy":true,"FailureTolerance":1,"Leader":"id1","Servers":{
+func autopilotStateResponse(s3 string) clitest.Response {
+	return clitest.Response{Body: fmt.Sprintf(`{"Healthy":true,"FailureTolerance":1,"Leader":"id1","Servers":{
 "id1":{"ID":"id1","Name":"s1","NodeStatus":"alive","Healthy":true,"LastIndex":900,"LastContact":"0s","Status":"leader"},
 "id3":{"ID":"id3","Name":"s3","NodeStatus":"alive","LastContact":"3s","LastIndex":100,"Status":"voter",%s}}}`, s3)}
 }
 
-func caRootsResponse(left time.Duration) clitest.Answer {
-	return clitest.Answer{Body: fmt.Sprintf(`{"Roots":[{"ID":"r","Name":"the root","Active":true,"NotAfter":%q}]}`, time.Now().Add(left).UTC().Format(time.RFC3339))}
+func caRootsResponse(left time.Duration) clitest.Response {
+	return clitest.Response{Body: fmt.Sprintf(`{"Roots":[{"ID":"r","Name":"the root","Active":true,"NotAfter":%q}]}`, time.Now().Add(left).UTC().Format(time.RFC3339))}
 }
 
 // datacentersResponse returns dc1's report about itself and dc2, with the given fields, servers and replicas for dc2.
-func datacentersResponse(fields, servers, replicas string) clitest.Answer {
-	return clitest.Answer{Body: fmt.Sprintf(`[{"Name":"dc1","Leader":"s1","RoundTrip":0.001,"Servers":[]},{"Name":"dc2",%s,"Servers":[%s],"Copies":[%s]}]`, fields, servers, replicas)}
+func datacentersResponse(fields, servers, replicas string) clitest.Response {
+	return clitest.Response{Body: fmt.Sprintf(`[{"Name":"dc1","Leader":"s1","RoundTrip":0.001,"Servers":[]},{"Name":"dc2",%s,"Servers":[%s],"Copies":[%s]}]`, fields, servers, replicas)}
 }
 
 // healthyResponses returns the responses of s1, one of three healthy servers, with overrides applied.
@@ -108,7 +108,7 @@ func healthyResponses(overrides responses) responses {
 }
 
 // withSkewedDate sets a response's Date header as if the agent's clock were ahead.
-func withSkewedDate(a clitest.Answer, ahead time.Duration) clitest.Answer {
+func withSkewedDate(a clitest.Response, ahead time.Duration) clitest.Response {
 	a.Header = http.Header{"Date": {time.Now().Add(ahead).UTC().Format(http.TimeFormat)}}
 	return a
 }
@@ -318,7 +318,7 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"a server that was replaced a moment ago",
-			responses{raftURL: clitest.Answer{Body: strings.Replace(fmt.Sprintf(raftBody, ""), `"id3"`, `"old3"`, 1)}},
+			responses{raftURL: clitest.Response{Body: strings.Replace(fmt.Sprintf(raftBody, ""), `"id3"`, `"old3"`, 1)}},
 			"warning stale-peer/s3", "the server there now has id id3", "The leader removes the old peer",
 		},
 		{
@@ -601,8 +601,8 @@ func TestNoAgentToQuery(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "no agent", Args: "doctor -http-addr 127.0.0.1:1", Code: 10, Err: "Error querying the agent at http://127.0.0.1:1: "},
 		{Name: "none of several", Args: "doctor -http-addr 127.0.0.1:1 -addr 127.0.0.1:2", Code: 10, Err: "None of the 2 agents could be queried: http://127.0.0.1:1: "},
-		{Name: "no right", Args: "doctor", Code: 12, Answers: responses{selfURL: {Status: 403, Body: "Permission denied"}}, Err: "Error querying the agent at "},
-		{Name: "no agent but something else", Args: "doctor", Code: 1, Answers: responses{selfURL: {Body: `{}`}}, Err: "Error querying the agent at "},
+		{Name: "no right", Args: "doctor", Code: 12, Responses: responses{selfURL: {Status: 403, Body: "Permission denied"}}, Err: "Error querying the agent at "},
+		{Name: "no agent but something else", Args: "doctor", Code: 1, Responses: responses{selfURL: {Body: `{}`}}, Err: "Error querying the agent at "},
 		{Name: "no time", Args: "doctor -timeout 0s", Code: 1, Err: "-timeout 0s must be greater than 0"},
 	})
 }
@@ -658,7 +658,7 @@ func TestUnjoinedClientIsToldToJoin(t *testing.T) {
 }
 
 func TestFailedReadsAreUnknown(t *testing.T) {
-	failed := clitest.Answer{Status: http.StatusInternalServerError, Body: "broken"}
+	failed := clitest.Response{Status: http.StatusInternalServerError, Body: "broken"}
 	other := clitest.NewAgent(t, healthyResponses(responses{selfURL: selfResponse("s2", "", "true"), "GET /v1/ctl/blocked": failed}))
 	if r, code := runDoctor(t, healthyResponses(nil), "-addr", other.URL); code != 3 {
 		t.Errorf("blocked registrations: got exit code %d, report %+v, want 3", code, r)

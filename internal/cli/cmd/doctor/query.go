@@ -232,7 +232,7 @@ func (o *options) queryRemainingMembers(ctx context.Context, c *clusterState) {
 	}
 	first, before := c.reachableViews()[0], len(c.views)
 	if !first.hasACLsEnabled() {
-		o.conn.UseToken("") // so the endpoints below need no credentials from a server
+		o.conn.SetToken("") // so the endpoints below need no credentials from a server
 	}
 	via := agentconn.Endpoint{Address: first.address, URL: first.url, HTTP: first.http}
 	for _, node := range others {
@@ -244,7 +244,7 @@ func (o *options) queryRemainingMembers(ctx context.Context, c *clusterState) {
 			c.markUnchecked(node.Name, err)
 			continue
 		}
-		c.views = append(c.views, &agentView{address: e.Address, http: e.HTTP, url: e.URL, delegated: o.conn.TokenInUse() != ""})
+		c.views = append(c.views, &agentView{address: e.Address, http: e.HTTP, url: e.URL, delegated: o.conn.Token() != ""})
 	}
 	o.queryAgents(ctx, c.views[before:])
 	c.dedupeViews()
@@ -286,7 +286,7 @@ func (c *clusterState) unqueriedMembers() []agentconn.Node {
 		if m.Tags["role"] == "consul" {
 			list = &servers
 		}
-		*list = append(*list, agentconn.Node{Name: m.Name, Address: agentconn.SameAPI(first.address, m.Addr)})
+		*list = append(*list, agentconn.Node{Name: m.Name, Address: agentconn.APIAddressOnHost(first.address, m.Addr)})
 	}
 	rand.Shuffle(len(clients), func(i, j int) { clients[i], clients[j] = clients[j], clients[i] })
 	return append(servers, clients...)
@@ -550,7 +550,7 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 		case v.err == nil || v.explicit:
 		case response.Code == http.StatusForbidden:
 			c.unknown = append(c.unknown, fmt.Sprintf("the agent at %s: %s; -all needs agent:read for every member, and -addr sends the token itself", v.address, clusterhealth.DescribeError(v.err)))
-		case agentconn.Answered(v.err):
+		case agentconn.IsStatusError(v.err):
 			c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v; to query it with your token, give it with -addr", v.address, v.err))
 		default:
 			c.unchecked = append(c.unchecked, v.address+" does not answer; if its HTTP API has another address, give it with -addr")

@@ -37,7 +37,7 @@ ctl watch -type event -name deploy cat`,
 			if ok, err := change.Begin("send the event %s", e.Name); !ok || err != nil {
 				return err
 			}
-			id, _, err := client.Event().Fire(&e, conn.Write(cmd.Context()))
+			id, _, err := client.Event().Fire(&e, conn.WriteOptions(cmd.Context()))
 			if err != nil {
 				return cli.Failf("Error firing event: %w", err)
 			}

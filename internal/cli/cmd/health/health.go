@@ -86,9 +86,9 @@ ctl health node n2`,
 			case len(args) == 0:
 				return []cobra.Completion{"service", "node"}, cobra.ShellCompDirectiveNoFileComp
 			case len(args) == 1 && args[0] == "service":
-				return o.conn.Complete(agentconn.LiveServices, 2)(cmd, args, typed)
+				return o.conn.Complete(agentconn.ServiceNames, 2)(cmd, args, typed)
 			case len(args) == 1 && args[0] == "node":
-				return o.conn.Complete(agentconn.LiveNodes, 2)(cmd, args, typed)
+				return o.conn.Complete(agentconn.NodeNames, 2)(cmd, args, typed)
 			default:
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
@@ -97,7 +97,7 @@ ctl health node n2`,
 	cmd.Flags().StringVar(&o.peer, "peer", "", "the service of the other cluster `NAME`")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
-	o.conn.CompleteFlag(cmd, "peer", agentconn.LivePeerings)
+	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	cli.DetailedExit(cmd)
 	return cmd

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const (
 	leaderURL   = "GET /v1/status/leader"
@@ -55,12 +55,12 @@ func TestSummary(t *testing.T) {
 	}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "all is well", Args: "health", Answers: clusterResponses("10.0.0.1:8300", singleMember, passing, `{"consul":[],"web":[]}`),
+			Name: "all is well", Args: "health", Responses: clusterResponses("10.0.0.1:8300", singleMember, passing, `{"consul":[],"web":[]}`),
 			Out: "Leader     s1 (10.0.0.1:8300)\nServers    1 alive\nClients    0 alive\nServices   2: 2 passing\nChecks     1: 1 passing\n\nAll checks pass.\n",
 		},
 		{
 			Name: "the worst status first; services on a failed node are critical", Args: "health", Code: 16,
-			Answers: clusterResponses("10.0.0.1:8300", members, strings.Join([]string{maint, slow, passing, dead}, ","), `{"consul":[],"web":[],"api":[],"db":[]}`),
+			Responses: clusterResponses("10.0.0.1:8300", members, strings.Join([]string{maint, slow, passing, dead}, ","), `{"consul":[],"web":[],"api":[],"db":[]}`),
 			Out: "Leader     s1 (10.0.0.1:8300)\n" +
 				"Servers    1 alive, 1 failed (s2)\n" +
 				"Clients    1 alive, 1 left\n" +
@@ -73,11 +73,11 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "warnings and maintenance are nothing critical", Args: "health -o name", Out: "c1/http\nc1/_service_maintenance:api\n",
-			Answers: clusterResponses("10.0.0.1:8300", singleMember, maint+","+slow, `{"web":[]}`),
+			Responses: clusterResponses("10.0.0.1:8300", singleMember, maint+","+slow, `{"web":[]}`),
 		},
 		{
 			Name: "a service is in maintenance if all its instances are, whatever their checks report", Args: "health",
-			Answers: clusterResponses("10.0.0.1:8300", singleMember, strings.Join([]string{passing, off, drained}, ","), `{"shop":[],"web":[]}`),
+			Responses: clusterResponses("10.0.0.1:8300", singleMember, strings.Join([]string{passing, off, drained}, ","), `{"shop":[],"web":[]}`),
 			Out: "Leader     s1 (10.0.0.1:8300)\nServers    1 alive\nClients    0 alive\n" +
 				"Services   2: 1 passing, 1 in maintenance\n" +
 				"Checks     3: 1 passing, 2 in maintenance\n\n" +
@@ -87,19 +87,19 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "a client in maintenance may be off", Args: "health -o name", Out: "c3/_node_maintenance\nc3/serfHealth\n",
-			Answers: clusterResponses("10.0.0.1:8300", strings.TrimSuffix(singleMember, "]")+`,{"Name":"c3","Status":4,"Tags":{"role":"node"}}]`,
+			Responses: clusterResponses("10.0.0.1:8300", strings.TrimSuffix(singleMember, "]")+`,{"Name":"c3","Status":4,"Tags":{"role":"node"}}]`,
 				drained+`,{"Node":"c3","CheckID":"serfHealth","Status":"critical"}`, `{}`),
 		},
 		{
 			Name: "a failed member is critical without a critical check", Args: "health -o name", Code: 16,
-			Answers: clusterResponses("10.0.0.1:8300", members, passing, `{}`),
+			Responses: clusterResponses("10.0.0.1:8300", members, passing, `{}`),
 		},
 		{
-			Name: "no leader: the data of the server", Args: "health", Code: 16, Answers: stale,
+			Name: "no leader: the data of the server", Args: "health", Code: 16, Responses: stale,
 			Out: "Leader     none: nothing can be written, and what follows may be old\nServers    1 alive\nClients    0 alive\nServices   0\nChecks     1: 1 unknown\n\nUnknown: the data is stale: the cluster has no leader.\n",
 		},
 		{
-			Name: "JSON", Args: "health -o json", Answers: clusterResponses("10.0.0.9:8300", `[]`, "", `{}`),
+			Name: "JSON", Args: "health -o json", Responses: clusterResponses("10.0.0.9:8300", `[]`, "", `{}`),
 			Out: `{
     "Healthy": true,
     "Status": "OK",
@@ -137,7 +137,7 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "checks that cannot be read", Args: "health", Code: 12, Err: "Error reading checks: ",
-			Answers: responses{leaderURL: {Body: `"10.0.0.1:8300"`}, membersURL: {Body: `[]`}, anyURL: {Status: 403, Body: "Permission denied"}},
+			Responses: responses{leaderURL: {Body: `"10.0.0.1:8300"`}, membersURL: {Body: `[]`}, anyURL: {Status: 403, Body: "Permission denied"}},
 		},
 		{Name: "unknown command", Args: "health web", Code: 1, Err: `unknown object "web": use service NAME or node NAME`},
 	})
@@ -150,7 +150,7 @@ func TestService(t *testing.T) {
 {"Node":{"Node":"c1"},"Service":{"ID":"web2"},"Checks":[` + node + `,{"Node":"c1","CheckID":"tcp","Status":"critical","ServiceID":"web2","Output":"connection refused"}]}]`
 	clitest.Check(t, NewCommand, withLeader([]clitest.Case{
 		{
-			Name: "checks of instances and, once, of their node", Args: "health service web", Code: 16, Answers: responses{url: {Body: body}},
+			Name: "checks of instances and, once, of their node", Args: "health service web", Code: 16, Responses: responses{url: {Body: body}},
 			Out: "State     Node  Service  Check       Reason\n" +
 				"critical  c1    web2     tcp         connection refused\n" +
 				"warning   c1    web1     http        slow\n" +
@@ -158,11 +158,11 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "nothing critical", Args: "health service -o name web", Out: "c1/serfHealth\n",
-			Answers: responses{url: {Body: `[{"Node":{"Node":"c1"},"Service":{"ID":"web1"},"Checks":[` + node + `]}]`}},
+			Responses: responses{url: {Body: `[{"Node":{"Node":"c1"},"Service":{"ID":"web1"},"Checks":[` + node + `]}]`}},
 		},
 		{
 			Name: "an agent that cannot sync", Args: "health service web", Code: 3,
-			Answers: responses{
+			Responses: responses{
 				url:                   {Body: `[{"Checks":[{"Node":"c1","CheckID":"tcp","ServiceID":"web","ServiceName":"web","Status":"passing"},` + passing + `]}]`},
 				"GET /v1/ctl/blocked": {Body: `[{"Node":"c1","Reason":"denied","OutOfSync":true}]`},
 			},
@@ -171,7 +171,7 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "a failing sidecar proxy", Args: "health service -o name web", Out: "c1/serfHealth\n",
-			Answers: responses{
+			Responses: responses{
 				url:                          {Body: `[{"Checks":[` + node + `]}]`},
 				"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[` + off + `]}]`},
 			},
@@ -179,24 +179,24 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "hidden data that the verdict does not need", Args: "health service -o name web", Out: "c1/serfHealth\n",
-			Answers: responses{url: {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
+			Responses: responses{url: {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
-			Name: "no such service", Args: "health service web", Code: 13, Answers: responses{url: {Body: `[]`}},
+			Name: "no such service", Args: "health service web", Code: 13, Responses: responses{url: {Body: `[]`}},
 			Err: "Service \"web\" does not exist. `ctl services list` lists all services.\n",
 		},
 		{
-			Name: "a service of another cluster", Args: "health service -peer west -o name web", Code: 16, Answers: responses{url + "?peer=west": {Body: body}},
+			Name: "a service of another cluster", Args: "health service -peer west -o name web", Code: 16, Responses: responses{url + "?peer=west": {Body: body}},
 			Out: "c1/tcp\nc1/http\nc1/serfHealth\n",
 		},
 		{
 			Name: "hidden local data and a service of another cluster", Args: "health service -peer west -o name web", Out: "c1/serfHealth\n",
-			Answers: responses{url + "?peer=west": {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
+			Responses: responses{url + "?peer=west": {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
 			Name: "a service that another cluster does not export", Args: "health service -peer west web", Code: 13,
-			Answers: responses{url + "?peer=west": {Body: `[]`}},
-			Err:     "The cluster \"west\" exports no service \"web\". `ctl services list -peer west` lists its services.\n",
+			Responses: responses{url + "?peer=west": {Body: `[]`}},
+			Err:       "The cluster \"west\" exports no service \"web\". `ctl services list -peer west` lists its services.\n",
 		},
 		{Name: "a node of another cluster", Args: "health node -peer west c1", Code: 1, Err: "-peer requires service NAME: other clusters share only services\n"},
 		{Name: "no name", Args: "health service", Code: 1, Err: "exactly one service name is required, 0 were given\n"},
@@ -207,17 +207,17 @@ func TestNode(t *testing.T) {
 	url, catalog := "GET /v1/health/node/c1", "GET /v1/catalog/node/c1"
 	clitest.Check(t, NewCommand, withLeader([]clitest.Case{
 		{
-			Name: "all checks on it", Args: "health node c1", Answers: responses{url: {Body: "[" + maint + "," + slow + "]"}},
+			Name: "all checks on it", Args: "health node c1", Responses: responses{url: {Body: "[" + maint + "," + slow + "]"}},
 			Out: "State        Node  Service  Check                     Reason\n" +
 				"warning      c1    web1     http                      slow\n" +
 				"maintenance  c1    api      _service_maintenance:api  new release\n",
 		},
 		{
 			Name: "a node without checks", Args: "health node c1", Out: "There are no checks.\n",
-			Answers: responses{url: {Body: `[]`}, catalog: {Body: `{"Node":{"Node":"c1"},"Services":{}}`}},
+			Responses: responses{url: {Body: `[]`}, catalog: {Body: `{"Node":{"Node":"c1"},"Services":{}}`}},
 		},
 		{
-			Name: "no such node", Args: "health node c1", Code: 13, Answers: responses{url: {Body: `[]`}, catalog: {Body: `null`}},
+			Name: "no such node", Args: "health node c1", Code: 13, Responses: responses{url: {Body: `[]`}, catalog: {Body: `null`}},
 			Err: "Node \"c1\" does not exist. `ctl catalog nodes` lists all nodes.\n",
 		},
 	}))
@@ -301,8 +301,8 @@ func TestWatchReportsLeaderLoss(t *testing.T) {
 // withLeader adds a leader response to each case.
 func withLeader(cases []clitest.Case) []clitest.Case {
 	for _, c := range cases {
-		if c.Answers != nil {
-			c.Answers["GET /v1/status/leader"] = clitest.Answer{Body: `"10.0.0.1:8300"`}
+		if c.Responses != nil {
+			c.Responses["GET /v1/status/leader"] = clitest.Response{Body: `"10.0.0.1:8300"`}
 		}
 	}
 	return cases

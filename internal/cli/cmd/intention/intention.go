@@ -103,7 +103,7 @@ func newMatchCommand(f *cli.Factory) *cobra.Command {
 	destination := cmd.Flags().Bool("destination", false, "match calls to the service, which is the default")
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	watch := f.Watch(cmd, out, conn)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveServices, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
 			return cli.Usagef(cmd, "Error: command requires exactly one argument: src or dst")
@@ -160,7 +160,7 @@ as such. With -path, the command checks a request.`,
 	method := cmd.Flags().String("method", "GET", "`METHOD` of the request")
 	headers := cmd.Flags().StringArray("header", nil, "header of the request, as `'NAME: VALUE'`; may be repeated")
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveServices, 2)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
 			return cli.Usagef(cmd, "Error: command requires exactly two arguments: src and dst")
@@ -256,9 +256,9 @@ func findIntention(cmd *cobra.Command, conn *cli.Conn, args []string) (*api.Inte
 	}
 	var found *api.Intention
 	if len(args) == 2 {
-		found, _, err = client.Connect().IntentionGetExact(args[0], args[1], conn.Query(cmd.Context()))
+		found, _, err = client.Connect().IntentionGetExact(args[0], args[1], conn.QueryOptions(cmd.Context()))
 	} else {
-		found, _, err = client.Connect().IntentionGet(args[0], conn.Query(cmd.Context())) //nolint:staticcheck // old scripts have IDs
+		found, _, err = client.Connect().IntentionGet(args[0], conn.QueryOptions(cmd.Context())) //nolint:staticcheck // old scripts have IDs
 	}
 	if err == nil && found == nil {
 		err = fmt.Errorf("Intention %s not found; ctl intention list shows all", strings.Join(args, " => ")) //nolint:staticcheck // Consul's text
@@ -275,7 +275,7 @@ func newGetCommand(f *cli.Factory) *cobra.Command {
 		Example: "ctl intention get web db",
 	}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveServices, 2)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		i, err := findIntention(cmd, conn, args)
 		if err != nil {
@@ -317,7 +317,7 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		Example: "ctl intention delete web db",
 	}
 	conn := f.ConnectServer(cmd)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveServices, 2)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 2)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		i, err := findIntention(cmd, conn, args)
@@ -331,7 +331,7 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if _, err := client.Connect().IntentionDeleteExact(i.SourceString(), i.DestinationString(), conn.Write(cmd.Context())); err != nil {
+		if _, err := client.Connect().IntentionDeleteExact(i.SourceString(), i.DestinationString(), conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting the intention: %w", err)
 		}
 		return change.Made(intentionKey(i), "Intention deleted.")
@@ -369,7 +369,7 @@ can contain permissions for HTTP requests.`,
 	flags.StringVar(&c.description, "description", "", "`TEXT` for lists")
 	flags.StringToStringVar(&c.meta, "meta", nil, "`KEY=VALUE` to store with the intention, which then has an ID; may be repeated")
 	c.conn = f.ConnectServer(cmd)
-	cmd.ValidArgsFunction = c.conn.Complete(agentconn.LiveServices, 2)
+	cmd.ValidArgsFunction = c.conn.Complete(agentconn.ServiceNames, 2)
 	cmd.RunE = c.runCreate
 	c.change = f.Change(cmd, c.conn)
 	return cmd
@@ -447,7 +447,7 @@ func (c *createOptions) parseIntentions(cmd *cobra.Command, args []string) (list
 }
 
 func (c *createOptions) saveIntention(cmd *cobra.Command, connect *api.Connect, i *api.Intention) error {
-	old, _, err := connect.IntentionGetExact(i.SourceString(), i.DestinationString(), c.conn.Query(cmd.Context()))
+	old, _, err := connect.IntentionGetExact(i.SourceString(), i.DestinationString(), c.conn.QueryOptions(cmd.Context()))
 	if err != nil {
 		return err
 	}
@@ -455,14 +455,14 @@ func (c *createOptions) saveIntention(cmd *cobra.Command, connect *api.Connect, 
 		return fmt.Errorf("there is already one for %s; -replace replaces it", intentionKey(i))
 	}
 	if len(i.Meta) == 0 {
-		_, err = connect.IntentionUpsert(i, c.conn.Write(cmd.Context()))
+		_, err = connect.IntentionUpsert(i, c.conn.WriteOptions(cmd.Context()))
 		return err
 	}
 	if old != nil && old.ID != "" {
 		i.ID = old.ID
-		_, err = connect.IntentionUpdate(i, c.conn.Write(cmd.Context())) //nolint:staticcheck // only these have metadata
+		_, err = connect.IntentionUpdate(i, c.conn.WriteOptions(cmd.Context())) //nolint:staticcheck // only these have metadata
 		return err
 	}
-	_, _, err = connect.IntentionCreate(i, c.conn.Write(cmd.Context())) //nolint:staticcheck // only these have metadata
+	_, _, err = connect.IntentionCreate(i, c.conn.WriteOptions(cmd.Context())) //nolint:staticcheck // only these have metadata
 	return err
 }

@@ -23,64 +23,64 @@ func TestCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	const check = "GET /v1/connect/intentions/check?destination=db&explain=&"
-	none := clitest.Answer{Status: 404, Body: "Intention not found"}
+	none := clitest.Response{Status: 404, Body: "Intention not found"}
 	clitest.Check(t, intention.NewCommand, []clitest.Case{
-		{Name: "list", Args: "intention list", Answers: map[string]clitest.Answer{"GET /v1/connect/intentions": {Body: "[" + allow + "," + l7 + "]"}},
+		{Name: "list", Args: "intention list", Responses: map[string]clitest.Response{"GET /v1/connect/intentions": {Body: "[" + allow + "," + l7 + "]"}},
 			Out: "ID  Source  Action         Destination  Precedence\n    web     allow          db           9\n    web     2 permissions  db           9\n"},
-		{Name: "list with another cluster", Args: "intention list", Answers: map[string]clitest.Answer{"GET /v1/connect/intentions": {Body: "[" + peer + "]"}},
+		{Name: "list with another cluster", Args: "intention list", Responses: map[string]clitest.Response{"GET /v1/connect/intentions": {Body: "[" + peer + "]"}},
 			Out: "ID  Source    Action  Destination  Precedence\n    east/web  deny    db           9\n"},
-		{Name: "list without intentions", Args: "intention list", Answers: map[string]clitest.Answer{"GET /v1/connect/intentions": {Body: "[]"}},
+		{Name: "list without intentions", Args: "intention list", Responses: map[string]clitest.Response{"GET /v1/connect/intentions": {Body: "[]"}},
 			Out: "There are no intentions.\n", Code: 2},
-		{Name: "list that fails", Args: "intention list", Answers: map[string]clitest.Answer{"GET /v1/connect/intentions": {Status: 403, Body: "Permission denied"}},
+		{Name: "list that fails", Args: "intention list", Responses: map[string]clitest.Response{"GET /v1/connect/intentions": {Status: 403, Body: "Permission denied"}},
 			Err: "Failed to retrieve the intentions list", Code: 2},
-		{Name: "get", Args: "intention get web db", Answers: map[string]clitest.Answer{"GET " + exact: {Body: allow}},
+		{Name: "get", Args: "intention get web db", Responses: map[string]clitest.Response{"GET " + exact: {Body: allow}},
 			Out: "Source:        web\nDestination:   db\nAction:        allow\nDescription:   orders\n"},
-		{Name: "get an unknown one", Args: "intention get web db", Answers: map[string]clitest.Answer{"GET " + exact: none},
+		{Name: "get an unknown one", Args: "intention get web db", Responses: map[string]clitest.Response{"GET " + exact: none},
 			Err: "Error: Intention web => db not found", Code: 1},
-		{Name: "match", Args: "intention match db", Answers: map[string]clitest.Answer{"GET /v1/connect/intentions/match?by=destination&name=db": {Body: `{"db":[` + allow + "]}"}},
+		{Name: "match", Args: "intention match db", Responses: map[string]clitest.Response{"GET /v1/connect/intentions/match?by=destination&name=db": {Body: `{"db":[` + allow + "]}"}},
 			Out: "web => db (allow)\n"},
-		{Name: "match calls from a service", Args: "intention match -source web", Answers: map[string]clitest.Answer{"GET /v1/connect/intentions/match?by=source&name=web": {Body: `{"web":[` + l7 + "]}"}},
+		{Name: "match calls from a service", Args: "intention match -source web", Responses: map[string]clitest.Response{"GET /v1/connect/intentions/match?by=source&name=web": {Body: `{"web":[` + l7 + "]}"}},
 			Out: "web => db (2 permissions)\n"},
-		{Name: "check an allowed call", Args: "intention check web db", Answers: map[string]clitest.Answer{check + "source=web": {Body: `{"Allowed":true,"Reason":"Matched one","Intention":` + allow + `}`}},
+		{Name: "check an allowed call", Args: "intention check web db", Responses: map[string]clitest.Response{check + "source=web": {Body: `{"Allowed":true,"Reason":"Matched one","Intention":` + allow + `}`}},
 			Out: "Allowed\nMatched one\n"},
-		{Name: "check a call that the default allows", Args: "intention check web db", Answers: map[string]clitest.Answer{
+		{Name: "check a call that the default allows", Args: "intention check web db", Responses: map[string]clitest.Response{
 			check + "source=web": {Body: `{"Allowed":true,"Reason":"Default behavior configured by ACLs"}`},
 		}, Out: "Allowed\nNo intention matches: the default allows calls\n"},
-		{Name: "check a call that the default denies", Args: "intention check web db", Answers: map[string]clitest.Answer{
+		{Name: "check a call that the default denies", Args: "intention check web db", Responses: map[string]clitest.Response{
 			check + "source=web": {Body: `{"Allowed":false,"Reason":"Default behavior configured by ACLs"}`},
 		}, Out: "Denied\nNo intention matches: the default denies calls\n", Code: 1},
-		{Name: "check a request that no permission matches", Args: "intention check -path /x web db", Answers: map[string]clitest.Answer{
+		{Name: "check a request that no permission matches", Args: "intention check -path /x web db", Responses: map[string]clitest.Response{
 			check + "method=GET&path=%2Fx&source=web": {Body: `{"Allowed":true,"Reason":"Matched one","Intention":` + l7 + `}`},
 		}, Out: "Allowed\nMatched one\nNo permission matches: the default decides (allow)\n"},
-		{Name: "check with an agent of Consul", Args: "intention check web db", Answers: map[string]clitest.Answer{check + "source=web": {Body: `{"Allowed":false}`}},
+		{Name: "check with an agent of Consul", Args: "intention check web db", Responses: map[string]clitest.Response{check + "source=web": {Body: `{"Allowed":false}`}},
 			Out: "Denied\n", Code: 1},
-		{Name: "check a connection that permissions decide about", Args: "intention check web db", Answers: map[string]clitest.Answer{
+		{Name: "check a connection that permissions decide about", Args: "intention check web db", Responses: map[string]clitest.Response{
 			check + "source=web": {Body: `{"Allowed":false,"Reason":"Matched one","Intention":` + l7 + `}`},
 		}, Out: "Denied\nMatched one\nIts permissions decide about each HTTP request: -path checks one\n", Code: 1},
-		{Name: "check a request", Args: "intention check -path /x -header A:b web db", Answers: map[string]clitest.Answer{
+		{Name: "check a request", Args: "intention check -path /x -header A:b web db", Responses: map[string]clitest.Response{
 			check + "header=A%3Ab&method=GET&path=%2Fx&source=web": {Body: `{"Allowed":false,"Reason":"Matched one","Intention":` + l7 + `,"Permission":2}`},
 		}, Out: "Denied\nMatched one\nPermission 2 decides\n", Code: 1},
-		{Name: "check a request with an agent of Consul", Args: "intention check -path /x web db", Answers: map[string]clitest.Answer{
+		{Name: "check a request with an agent of Consul", Args: "intention check -path /x web db", Responses: map[string]clitest.Response{
 			check + "method=GET&path=%2Fx&source=web": {Body: `{"Allowed":true}`},
 		}, Err: "Error checking the connection: this agent knows no requests", Code: 2},
-		{Name: "check that fails", Args: "intention check web db", Answers: map[string]clitest.Answer{check + "source=web": {Status: 500, Body: "No cluster leader"}},
+		{Name: "check that fails", Args: "intention check web db", Responses: map[string]clitest.Response{check + "source=web": {Status: 500, Body: "No cluster leader"}},
 			Err: "Error checking the connection: ", Code: 2},
-		{Name: "create", Args: "intention create web db", Answers: map[string]clitest.Answer{"GET " + exact: none, "PUT " + exact: {Body: "true"}},
-			Out: "Created: web => db (allow)\n", Asked: []string{"GET " + exact, "PUT " + exact}},
-		{Name: "create one that exists", Args: "intention create -deny web db", Answers: map[string]clitest.Answer{"GET " + exact: {Body: allow}},
+		{Name: "create", Args: "intention create web db", Responses: map[string]clitest.Response{"GET " + exact: none, "PUT " + exact: {Body: "true"}},
+			Out: "Created: web => db (allow)\n", WantRequests: []string{"GET " + exact, "PUT " + exact}},
+		{Name: "create one that exists", Args: "intention create -deny web db", Responses: map[string]clitest.Response{"GET " + exact: {Body: allow}},
 			Err: `Error creating intention "web => db (deny)": there is already one`, Code: 1},
-		{Name: "replace", Args: "intention create -deny -replace web db", Answers: map[string]clitest.Answer{"GET " + exact: {Body: allow}, "PUT " + exact: {Body: "true"}},
+		{Name: "replace", Args: "intention create -deny -replace web db", Responses: map[string]clitest.Response{"GET " + exact: {Body: allow}, "PUT " + exact: {Body: "true"}},
 			Out: "Created: web => db (deny)\n"},
-		{Name: "create one with metadata", Args: "intention create -meta a=b web db", Answers: map[string]clitest.Answer{
+		{Name: "create one with metadata", Args: "intention create -meta a=b web db", Responses: map[string]clitest.Response{
 			"GET " + exact: none, "POST /v1/connect/intentions": {Body: `{"ID":"1"}`},
 		}, Out: "Created: web => db (allow)\n"},
-		{Name: "create from a file", Args: "intention create -file " + file, Answers: map[string]clitest.Answer{"GET " + exact: none, "PUT " + exact: {Body: "true"}},
+		{Name: "create from a file", Args: "intention create -file " + file, Responses: map[string]clitest.Response{"GET " + exact: none, "PUT " + exact: {Body: "true"}},
 			Out: "Created: web => db (2 permissions)\n"},
 		{Name: "create from a file without an intention", Args: "intention create -file -", In: "{}", Err: "- has no SourceName", Code: 1},
 		{Name: "create from a configuration entry", Args: "intention create -file -", Code: 1,
 			In:  `{"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"allow"}]}`,
 			Err: "- contains a configuration entry (service-intentions), not an intention: ctl config write - writes it\n"},
-		{Name: "delete", Args: "intention delete web db", Answers: map[string]clitest.Answer{"GET " + exact: {Body: allow}, "DELETE /v1/connect/intentions/exact?destination=default%2Fdb&source=default%2Fweb": {Body: "true"}, "DELETE " + exact: {Body: "true"}},
+		{Name: "delete", Args: "intention delete web db", Responses: map[string]clitest.Response{"GET " + exact: {Body: allow}, "DELETE /v1/connect/intentions/exact?destination=default%2Fdb&source=default%2Fweb": {Body: "true"}, "DELETE " + exact: {Body: "true"}},
 			Out: "Intention deleted.\n"},
 	})
 }

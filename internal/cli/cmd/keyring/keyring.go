@@ -192,7 +192,7 @@ func (c *keyringOptions) runRotationStep(cmd *cobra.Command, s rotationStep, key
 	if err := c.change.Printf("%s", s.progress); err != nil {
 		return err
 	}
-	w := c.conn.Write(cmd.Context())
+	w := c.conn.WriteOptions(cmd.Context())
 	w.RelayFactor = uint8(c.relayFactor)
 	if err := s.run(client.Operator(), strings.TrimSpace(string(data)), w); err != nil {
 		return cli.Failf("error: %w", err)
@@ -221,7 +221,7 @@ func (c *keyringOptions) runList(cmd *cobra.Command, out *cli.Output, primaryOnl
 }
 
 func (c *keyringOptions) fetchKeyrings(ctx context.Context, client *api.Client) ([]*api.KeyringResponse, error) {
-	q := c.conn.Query(ctx)
+	q := c.conn.QueryOptions(ctx)
 	q.RelayFactor, q.LocalOnly = uint8(c.relayFactor), c.localOnly
 	pools, err := client.Operator().KeyringList(q)
 	return append([]*api.KeyringResponse{}, pools...), err

@@ -7,7 +7,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const url = "/v1/operator/keyring"
 
@@ -22,20 +22,20 @@ func TestList(t *testing.T) {
 	)
 	a := responses{"GET " + url: {Body: listResponse}, "GET " + url + "?local-only=true": {Body: listResponse}, "GET " + url + "?relay-factor=5": {Body: listResponse}}
 	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "by option", Args: "keyring -list", Answers: a, Out: all},
-		{Name: "by command", Args: "keyring list", Answers: a, Out: all},
-		{Name: "primary keys by option", Args: "keyring -list-primary", Answers: a, Out: primaries},
-		{Name: "primary keys by command", Args: "keyring list -primary", Answers: a, Out: primaries},
-		{Name: "of the LAN", Args: "keyring -list -local-only", Answers: a, Out: all, Asked: []string{"GET " + url + "?local-only=true"}},
-		{Name: "with relays", Args: "keyring list -relay-factor=5", Answers: a, Out: all, Asked: []string{"GET " + url + "?relay-factor=5"}},
+		{Name: "by option", Args: "keyring -list", Responses: a, Out: all},
+		{Name: "by command", Args: "keyring list", Responses: a, Out: all},
+		{Name: "primary keys by option", Args: "keyring -list-primary", Responses: a, Out: primaries},
+		{Name: "primary keys by command", Args: "keyring list -primary", Responses: a, Out: primaries},
+		{Name: "of the LAN", Args: "keyring -list -local-only", Responses: a, Out: all, WantRequests: []string{"GET " + url + "?local-only=true"}},
+		{Name: "with relays", Args: "keyring list -relay-factor=5", Responses: a, Out: all, WantRequests: []string{"GET " + url + "?relay-factor=5"}},
 		{
-			Name: "table", Args: "keyring list -o table", Answers: a,
+			Name: "table", Args: "keyring list -o table", Responses: a,
 			Out: "Pool       Key   Members  Encrypting\nWAN        aaa=  2/3      0/3\nWAN        bbb=  3/3      3/3\ndc1 (LAN)  bbb=  4/4      4/4\n",
 		},
-		{Name: "names by option", Args: "keyring -list -o name", Answers: a, Out: "aaa=\nbbb=\nbbb=\n"},
-		{Name: "JSON of nothing", Args: "keyring -list -o json", Answers: responses{"GET " + url: {Body: `[]`}}, Out: "[]\n"},
+		{Name: "names by option", Args: "keyring -list -o name", Responses: a, Out: "aaa=\nbbb=\nbbb=\n"},
+		{Name: "JSON of nothing", Args: "keyring -list -o json", Responses: responses{"GET " + url: {Body: `[]`}}, Out: "[]\n"},
 		{
-			Name: "without encryption", Args: "keyring -list", Code: 1, Answers: responses{"GET " + url: {Status: 500, Body: "Keyring is empty (encryption not enabled)"}},
+			Name: "without encryption", Args: "keyring -list", Code: 1, Responses: responses{"GET " + url: {Status: 500, Body: "Keyring is empty (encryption not enabled)"}},
 			Out: gathering, Err: "error: Unexpected response code: 500 (Keyring is empty (encryption not enabled))\n",
 		},
 	})
@@ -50,10 +50,10 @@ func TestChange(t *testing.T) {
 		a := responses{c.method + " " + url: {}, c.method + " " + url + "?relay-factor=3": {}}
 		rejected := responses{c.method + " " + url: {Status: 500, Body: "the key is not removed: db3"}}
 		clitest.Check(t, NewCommand, []clitest.Case{
-			{Name: c.name + " by option", Args: "keyring -" + c.name + "=key", Answers: a, Out: c.text, Asked: []string{c.method + " " + url}},
-			{Name: c.name + " by command", Args: "keyring " + c.name + " key", Answers: a, Out: c.text, Asked: []string{c.method + " " + url}},
-			{Name: c.name + " with relays", Args: "keyring " + c.name + " -relay-factor 3 key", Answers: a, Out: c.text, Asked: []string{c.method + " " + url + "?relay-factor=3"}},
-			{Name: c.name + " refused", Args: "keyring " + c.name + " key", Answers: rejected, Code: 1, Out: c.text, Err: "error: Unexpected response code: 500 (the key is not removed: db3)\n"},
+			{Name: c.name + " by option", Args: "keyring -" + c.name + "=key", Responses: a, Out: c.text, WantRequests: []string{c.method + " " + url}},
+			{Name: c.name + " by command", Args: "keyring " + c.name + " key", Responses: a, Out: c.text, WantRequests: []string{c.method + " " + url}},
+			{Name: c.name + " with relays", Args: "keyring " + c.name + " -relay-factor 3 key", Responses: a, Out: c.text, WantRequests: []string{c.method + " " + url + "?relay-factor=3"}},
+			{Name: c.name + " refused", Args: "keyring " + c.name + " key", Responses: rejected, Code: 1, Out: c.text, Err: "error: Unexpected response code: 500 (the key is not removed: db3)\n"},
 			{Name: c.name + " without a key", Args: "keyring " + c.name, Code: 1, Err: "One key must be specified (got 0).\n"},
 			{Name: c.name + " of the LAN only", Args: "keyring -local-only -" + c.name + "=key", Code: 1, Err: "-local-only is for listing keys"},
 			{Name: c.name + " with too many relays", Args: "keyring " + c.name + " -relay-factor 6 key", Code: 1, Err: "-relay-factor 6 is not from 0 to 5.\n"},
@@ -71,7 +71,7 @@ func TestChange(t *testing.T) {
 			agent := clitest.NewAgent(t, a)
 			got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"keyring", "-" + c.name, "key", "-dry-run"}, Agent: agent})
 			if got.Code != 0 || len(agent.Requests()) != 0 || slices.Contains([]string{"", c.text}, got.Out) {
-				t.Errorf("%+v, asked %q", got, agent.Lines())
+				t.Errorf("%+v, asked %q", got, agent.RequestLines())
 			}
 		})
 	}

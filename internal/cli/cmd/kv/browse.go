@@ -61,7 +61,7 @@ ctl kv ls -l config`,
 	o.progress = f.Progress(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
 	cli.DetailedExit(cmd)
 	return cmd
 }
@@ -209,7 +209,7 @@ ctl kv tree config`,
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
 	cli.DetailedExit(cmd)
 	return cmd
 }

@@ -70,7 +70,7 @@ func configureCopyCommand(f *cli.Factory, o *copyOptions, cmd *cobra.Command) *c
 	o.change = f.Change(cmd, o.conn)
 	o.change.Brief(cmd)
 	o.progress = f.Progress(cmd)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 2)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 2)
 	cli.DetailedExit(cmd)
 	return cmd
 }
@@ -181,7 +181,7 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 	if len(sources) == 0 {
 		hint := ""
 		if !o.recurse {
-			hint = childKeysHint(ctx, kv, from, "-recurse includes them.", o.conn.Query(ctx))
+			hint = childKeysHint(ctx, kv, from, "-recurse includes them.", o.conn.QueryOptions(ctx))
 		}
 		return nil, cli.Fail(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.describeSource(from), hint)
 	}
@@ -245,7 +245,7 @@ func abbreviateKeyList(keys []string) string {
 // readFromLeader returns the key or, with --recurse, all keys with that prefix. A plan based on a stale read would fail
 // its check-and-set.
 func (o *copyOptions) readFromLeader(ctx context.Context, kv *api.KV, key string) (api.KVPairs, error) {
-	q := o.conn.Query(ctx)
+	q := o.conn.QueryOptions(ctx)
 	q.AllowStale = false
 	if o.recurse {
 		pairs, _, err := kv.List(key, q)
@@ -269,7 +269,7 @@ func (o *copyOptions) applyStep(ctx context.Context, kv *api.KV, s *copyStep) er
 	alreadyCopied := o.move && s.Action == actionMove && s.targetIndex != 0 // a previous run has copied it; only the deletion remains
 	if s.Action != actionNone && !alreadyCopied {
 		pair := &api.KVPair{Key: s.To, Flags: s.source.Flags, Value: s.source.Value, ModifyIndex: s.targetIndex}
-		ok, _, err := kv.CAS(pair, o.conn.Write(ctx))
+		ok, _, err := kv.CAS(pair, o.conn.WriteOptions(ctx))
 		if err != nil {
 			return cli.Failf("Error writing key %s: %w", s.To, err)
 		}
@@ -280,7 +280,7 @@ func (o *copyOptions) applyStep(ctx context.Context, kv *api.KV, s *copyStep) er
 	if !o.move {
 		return nil
 	}
-	ok, _, err := kv.DeleteCAS(&api.KVPair{Key: s.From, ModifyIndex: s.source.ModifyIndex}, o.conn.Write(ctx))
+	ok, _, err := kv.DeleteCAS(&api.KVPair{Key: s.From, ModifyIndex: s.source.ModifyIndex}, o.conn.WriteOptions(ctx))
 	if err != nil {
 		return cli.Failf("Error deleting key %s after copying it to %s: %w", s.From, s.To, err)
 	}

@@ -39,7 +39,7 @@ ctl kv delete -cas -modify-index=123 config/limit`,
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.progress = f.Progress(cmd)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
 	return cmd
 }
 
@@ -69,7 +69,7 @@ func (o *deleteOptions) runDelete(cmd *cobra.Command, args []string) error {
 	if ok, err := o.change.Begin("%s", action); !ok {
 		return err
 	}
-	kv, write := client.KV(), o.conn.Write(cmd.Context())
+	kv, write := client.KV(), o.conn.WriteOptions(cmd.Context())
 	success := "Success! Deleted key: %s\n"
 	switch {
 	case o.recurse:

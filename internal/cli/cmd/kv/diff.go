@@ -64,8 +64,8 @@ ctl kv diff -o jsonl config/ backup/`,
 	o.out = f.Output(cmd)
 	o.progress = f.Progress(cmd)
 	o.conn = f.ConnectServer(cmd)
-	o.conn.CompleteFlag(cmd, "against-datacenter", agentconn.LiveDatacenters)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 2)
+	o.conn.CompleteFlag(cmd, "against-datacenter", agentconn.DatacenterNames)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 2)
 	cli.ComparisonExit(cmd)
 	return cmd
 }
@@ -173,7 +173,7 @@ func (o *diffOptions) runDiff(ctx context.Context, prefix, otherPrefix string) e
 		}
 	}
 	if o.dc != "" {
-		otherConn = otherConn.In(o.dc)
+		otherConn = otherConn.WithDatacenter(o.dc)
 	}
 	bar := o.progress.Start(cli.Work{What: "Comparing", Unit: "keys"})
 	list, err := o.diffPrefixes(ctx, bar, prefix, otherConn, otherPrefix)

@@ -58,7 +58,7 @@ ctl kv edit -draft /tmp/ctl-edit-1/limit config/limit`,
 	cmd.Flags().StringVar(&o.draftPath, "draft", "", "start with the text in `FILE` instead of the stored value")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
 	cli.DetailedExit(cmd)
 	return cmd
 }
@@ -108,7 +108,7 @@ func (o *editOptions) runEdit(ctx context.Context, key string) error {
 
 // readFromLeader returns the key. A key that does not exist has index 0 and no value.
 func (o *editOptions) readFromLeader(ctx context.Context, kv *api.KV, key string) (*api.KVPair, error) {
-	q := o.conn.Query(ctx)
+	q := o.conn.QueryOptions(ctx)
 	q.AllowStale = false
 	pair, _, err := kv.Get(key, q)
 	if err != nil {
@@ -197,7 +197,7 @@ func (o *editOptions) launchEditor(ctx context.Context, editor, path string) ([]
 // saveIfUnchanged writes value if the key has not been changed since it was read. Otherwise it keeps the
 // draft.
 func (o *editOptions) saveIfUnchanged(ctx context.Context, kv *api.KV, original *api.KVPair, value []byte, path string) error {
-	ok, _, err := kv.CAS(&api.KVPair{Key: original.Key, Flags: original.Flags, Value: value, ModifyIndex: original.ModifyIndex}, o.conn.Write(ctx))
+	ok, _, err := kv.CAS(&api.KVPair{Key: original.Key, Flags: original.Flags, Value: value, ModifyIndex: original.ModifyIndex}, o.conn.WriteOptions(ctx))
 	switch {
 	case err != nil:
 		return cli.Failf("Error writing key %s: %w. The draft is in %s", original.Key, err, path)

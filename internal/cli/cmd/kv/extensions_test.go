@@ -19,65 +19,65 @@ func pairJSON(key, value string, index int) string {
 	return fmt.Sprintf(`{"Key":%q,"Value":%q,"ModifyIndex":%d,"Flags":0}`, key, base64.StdEncoding.EncodeToString([]byte(value)), index)
 }
 
-func listResponse(pairs ...string) clitest.Answer {
-	return clitest.Answer{Body: "[" + strings.Join(pairs, ",") + "]"}
+func listResponse(pairs ...string) clitest.Response {
+	return clitest.Response{Body: "[" + strings.Join(pairs, ",") + "]"}
 }
 
 func TestBrowse(t *testing.T) {
-	names := clitest.Answer{Body: `["app/a","app/b/","app/b/c","app/b/d/e","app/z"]`}
-	none := clitest.Answer{Status: 404}
+	names := clitest.Response{Body: `["app/a","app/b/","app/b/c","app/b/d/e","app/z"]`}
+	none := clitest.Response{Status: 404}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
 			Name: "ls: one level, names of that level", Args: "kv ls app",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/app/?keys=&limit=10000&separator=%2F": {Body: `["app/","app/a","app/b/"]`}}, Out: "a\nb/\n",
+			Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=&limit=10000&separator=%2F": {Body: `["app/","app/a","app/b/"]`}}, Out: "a\nb/\n",
 		},
 		{
 			Name: "ls -o name: whole keys", Args: "kv ls -o name /app/",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/app/?keys=&limit=10000&separator=%2F": {Body: `["app/a","app/b/"]`}}, Out: "app/a\napp/b/\n",
+			Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=&limit=10000&separator=%2F": {Body: `["app/a","app/b/"]`}}, Out: "app/a\napp/b/\n",
 		},
 		{
 			Name: "ls -l counts the keys below", Args: "kv ls -l app",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/app/?limit=10000&recurse=": listResponse(pairJSON("app/a", "12", 3), pairJSON("app/b/c", "345", 9), pairJSON("app/b/d/e", "", 7))},
-			Out:     "Name  Keys  Bytes  ModifyIndex\na     1     2      3\nb/    2     3      9\n",
+			Responses: map[string]clitest.Response{"GET /v1/kv/app/?limit=10000&recurse=": listResponse(pairJSON("app/a", "12", 3), pairJSON("app/b/c", "345", 9), pairJSON("app/b/d/e", "", 7))},
+			Out:       "Name  Keys  Bytes  ModifyIndex\na     1     2      3\nb/    2     3      9\n",
 		},
 		{
-			Name: "ls of nothing", Args: "kv ls app", Code: 13, Answers: map[string]clitest.Answer{"GET /v1/kv/app/?keys=&limit=10000&separator=%2F": none},
+			Name: "ls of nothing", Args: "kv ls app", Code: 13, Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=&limit=10000&separator=%2F": none},
 			Err: "No keys exist below app/. `ctl kv get -keys app` lists keys that begin with this prefix.\n",
 		},
 		{
-			Name: "tree; a prefix may also be a key", Args: "kv tree app", Answers: map[string]clitest.Answer{"GET /v1/kv/app/?keys=": names},
+			Name: "tree; a prefix may also be a key", Args: "kv tree app", Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=": names},
 			Out: "app/\n├── a\n├── b/\n│   ├── c\n│   └── d/\n│       └── e\n└── z\n\n5 keys\n",
 		},
 		{
-			Name: "tree, one level", Args: "kv tree -depth 1 app", Answers: map[string]clitest.Answer{"GET /v1/kv/app/?keys=": names},
+			Name: "tree, one level", Args: "kv tree -depth 1 app", Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=": names},
 			Out: "app/\n├── a\n├── b/ (3 keys)\n└── z\n\n5 keys\n",
 		},
 		{
-			Name: "tree as rows", Args: "kv tree -o table app", Answers: map[string]clitest.Answer{"GET /v1/kv/app/?keys=": {Body: `["app/b/c","app/b/d"]`}},
+			Name: "tree as rows", Args: "kv tree -o table app", Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=": {Body: `["app/b/c","app/b/d"]`}},
 			Out: "Key      Depth  Keys\napp/b/   1      2\napp/b/c  2      1\napp/b/d  2      1\n",
 		},
 		{
-			Name: "no control characters reach the terminal", Args: "kv tree app", Answers: map[string]clitest.Answer{"GET /v1/kv/app/?keys=": {Body: `["app/\u001b[2Jü"]`}},
+			Name: "no control characters reach the terminal", Args: "kv tree app", Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=": {Body: `["app/\u001b[2Jü"]`}},
 			Out: "app/\n└── \\x1b[2Jü\n\n1 keys\n",
 		},
-		{Name: "tree of no keys at all", Args: "kv tree", Answers: map[string]clitest.Answer{"GET /v1/kv/?keys=": none}, Out: "/\n\n0 keys\n"},
+		{Name: "tree of no keys at all", Args: "kv tree", Responses: map[string]clitest.Response{"GET /v1/kv/?keys=": none}, Out: "/\n\n0 keys\n"},
 		{Name: "negative depth", Args: "kv tree -depth -1", Code: 1, Err: "-depth -1 is negative; 0 shows all levels\n"},
 	})
 }
 
 func TestDiff(t *testing.T) {
-	responses := map[string]clitest.Answer{
+	responses := map[string]clitest.Response{
 		"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/same", "x", 1), pairJSON("a/gone", "12", 2), pairJSON("a/other", "1", 3), pairJSON("a/size", "1", 3)),
 		"GET /v1/kv/b/?limit=10000&recurse=": listResponse(pairJSON("b/same", "x", 9), pairJSON("b/new", "", 8), pairJSON("b/other", "2", 3), pairJSON("b/size", "123", 3)),
 	}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "names and sizes, never values", Args: "kv diff a/ b/", Code: 1, Answers: responses,
+			Name: "names and sizes, never values", Args: "kv diff a/ b/", Code: 1, Responses: responses,
 			Out: "- gone (2 bytes)\n+ new (0 bytes)\n~ other (1 byte -> 1 byte)\n~ size (1 byte -> 3 bytes)\n",
 		},
 		{
 			Name: "values", Args: "kv diff -values a/ b/", Code: 1,
-			Answers: map[string]clitest.Answer{
+			Responses: map[string]clitest.Response{
 				"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/bin", "\x1b[2J", 2), pairJSON("a/gone", "12", 2), pairJSON("a/list", "x\ny\n", 3), pairJSON("a/same", "s", 1)),
 				"GET /v1/kv/b/?limit=10000&recurse=": listResponse(pairJSON("b/bin", "1", 3), pairJSON("b/list", "x\nz\n", 3), pairJSON("b/same", "s", 2)),
 			},
@@ -86,23 +86,23 @@ func TestDiff(t *testing.T) {
 		},
 		{
 			Name: "values as JSON", Args: "kv diff -values -o jsonl a/g b/n", Code: 1,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
-			Out:     `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0,"Value":"MTI="},"There":null}` + "\n",
+			Responses: map[string]clitest.Response{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
+			Out:       `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0,"Value":"MTI="},"There":null}` + "\n",
 		},
-		{Name: "none", Args: "kv diff a/ a/", Answers: responses, Out: "No difference.\n"},
+		{Name: "none", Args: "kv diff a/ a/", Responses: responses, Out: "No difference.\n"},
 		{
 			Name: "a line of JSON each", Args: "kv diff -o jsonl a/g b/n", Code: 1,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
-			Out:     `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0},"There":null}` + "\n",
+			Responses: map[string]clitest.Response{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
+			Out:       `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0},"There":null}` + "\n",
 		},
 		{
 			Name: "a failure is no difference", Args: "kv diff a/ b/", Code: 12, Err: "on the other side: Error querying Consul agent: ",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a/?limit=10000&recurse=": {Status: 404}, "GET /v1/kv/b/?limit=10000&recurse=": {Status: 403, Body: "Permission denied"}},
+			Responses: map[string]clitest.Response{"GET /v1/kv/a/?limit=10000&recurse=": {Status: 404}, "GET /v1/kv/b/?limit=10000&recurse=": {Status: 403, Body: "Permission denied"}},
 		},
 		{Name: "nothing to compare with", Args: "kv diff a/", Code: 2, Err: "give a second prefix, -against-context or -against-datacenter to compare with\n"},
 		{
 			Name: "the same prefix in another datacenter", Args: "kv diff -against-datacenter west a/", Code: 1,
-			Answers: map[string]clitest.Answer{
+			Responses: map[string]clitest.Response{
 				"GET /v1/kv/a/?limit=10000&recurse=":         listResponse(pairJSON("a/x", "1", 1)),
 				"GET /v1/kv/a/?dc=west&limit=10000&recurse=": listResponse(pairJSON("a/x", "22", 1), pairJSON("a/y", "", 2)),
 			},
@@ -110,15 +110,15 @@ func TestDiff(t *testing.T) {
 		},
 		{
 			Name: "another prefix in another datacenter, from one that is not the agent's own", Args: "kv diff -datacenter east -against-datacenter west a/ b/",
-			Answers: map[string]clitest.Answer{
+			Responses: map[string]clitest.Response{
 				"GET /v1/kv/a/?dc=east&limit=10000&recurse=": listResponse(pairJSON("a/x", "1", 1)),
 				"GET /v1/kv/b/?dc=west&limit=10000&recurse=": listResponse(pairJSON("b/x", "1", 7)),
 			},
-			Out: "No difference.\n", Asked: []string{"GET /v1/kv/a/?dc=east&limit=10000&recurse=", "GET /v1/kv/b/?dc=west&limit=10000&recurse="},
+			Out: "No difference.\n", WantRequests: []string{"GET /v1/kv/a/?dc=east&limit=10000&recurse=", "GET /v1/kv/b/?dc=west&limit=10000&recurse="},
 		},
 		{
 			Name: "a datacenter that is not there is no difference", Args: "kv diff -against-datacenter nowhere a/", Code: 10,
-			Answers: map[string]clitest.Answer{
+			Responses: map[string]clitest.Response{
 				"GET /v1/kv/a/?limit=10000&recurse=":            {Status: 404},
 				"GET /v1/kv/a/?dc=nowhere&limit=10000&recurse=": {Status: 500, Body: "No path to datacenter"},
 			},
@@ -129,8 +129,8 @@ func TestDiff(t *testing.T) {
 }
 
 func TestDiffAgainstContext(t *testing.T) {
-	here := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/x", "1", 1))})
-	there := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/x", "2", 1))})
+	here := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/x", "1", 1))})
+	there := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/x", "2", 1))})
 	dir := t.TempDir()
 	path := filepath.Join(dir, "ctl", "config.json")
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -145,7 +145,7 @@ func TestDiffAgainstContext(t *testing.T) {
 	if got.Code != 1 || got.Out != "~ x (1 byte -> 1 byte)\n" {
 		t.Errorf("got %+v", got)
 	}
-	there.Answers["GET /v1/kv/a/?dc=west&limit=10000&recurse="] = listResponse(pairJSON("a/x", "1", 1))
+	there.Responses["GET /v1/kv/a/?dc=west&limit=10000&recurse="] = listResponse(pairJSON("a/x", "1", 1))
 	got = clitest.Do(t, NewCommand, clitest.Run{
 		Args: []string{"kv", "diff", "-against-context", "other", "-against-datacenter", "west", "a/"}, Agent: here, Env: map[string]string{"XDG_CONFIG_HOME": dir},
 	})
@@ -156,76 +156,76 @@ func TestDiffAgainstContext(t *testing.T) {
 
 func TestCopy(t *testing.T) {
 	from := listResponse(pairJSON("a/x", "1", 5), pairJSON("a/y/z", "2", 6))
-	sources := func(more map[string]clitest.Answer) map[string]clitest.Answer {
-		m := map[string]clitest.Answer{"GET /v1/kv/a/?recurse=": from, "GET /v1/kv/b/?recurse=": {Status: 404}}
+	sources := func(more map[string]clitest.Response) map[string]clitest.Response {
+		m := map[string]clitest.Response{"GET /v1/kv/a/?recurse=": from, "GET /v1/kv/b/?recurse=": {Status: 404}}
 		maps.Copy(m, more)
 		return m
 	}
-	yes, no := clitest.Answer{Body: "true"}, clitest.Answer{Body: "false"}
+	yes, no := clitest.Response{Body: "true"}, clitest.Response{Body: "false"}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
 			Name: "one key", Args: "kv cp a b", Out: "Copied: a -> b\n",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes},
+			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes},
 		},
 		{
 			Name: "all below a prefix", Args: "kv cp -recurse a/ b/", Out: "Copied: a/x -> b/x\nCopied: a/y/z -> b/y/z\n",
-			Answers: sources(map[string]clitest.Answer{"PUT /v1/kv/b/x?cas=0": yes, "PUT /v1/kv/b/y/z?cas=0": yes}),
+			Responses: sources(map[string]clitest.Response{"PUT /v1/kv/b/x?cas=0": yes, "PUT /v1/kv/b/y/z?cas=0": yes}),
 		},
 		{
 			Name: "a move deletes unchanged keys", Args: "kv mv -recurse a/ b/", Out: "Moved: a/x -> b/x\nMoved: a/y/z -> b/y/z\n",
-			Answers: sources(map[string]clitest.Answer{
+			Responses: sources(map[string]clitest.Response{
 				"PUT /v1/kv/b/x?cas=0": yes, "DELETE /v1/kv/a/x?cas=5": yes, "PUT /v1/kv/b/y/z?cas=0": yes, "DELETE /v1/kv/a/y/z?cas=6": yes,
 			}),
 		},
 		{
-			Name: "a dry run lists every key and writes nothing", Args: "kv mv -recurse -dry-run a/ b/", Answers: sources(nil),
-			Out: "move a/x -> b/x\nmove a/y/z -> b/y/z\n", Asked: []string{"GET /v1/kv/a/?recurse=", "GET /v1/kv/b/?recurse="},
+			Name: "a dry run lists every key and writes nothing", Args: "kv mv -recurse -dry-run a/ b/", Responses: sources(nil),
+			Out: "move a/x -> b/x\nmove a/y/z -> b/y/z\n", WantRequests: []string{"GET /v1/kv/a/?recurse=", "GET /v1/kv/b/?recurse="},
 		},
 		{
 			Name: "another value is there: nothing is written", Args: "kv cp -recurse a/ b/", Code: 14,
-			Answers: sources(map[string]clitest.Answer{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/y/z", "other", 8))}),
-			Err:     "Already exists with another value: b/y/z. Nothing was changed; -force overwrites.\n",
-			Asked:   []string{"GET /v1/kv/a/?recurse=", "GET /v1/kv/b/?recurse="},
+			Responses:    sources(map[string]clitest.Response{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/y/z", "other", 8))}),
+			Err:          "Already exists with another value: b/y/z. Nothing was changed; -force overwrites.\n",
+			WantRequests: []string{"GET /v1/kv/a/?recurse=", "GET /v1/kv/b/?recurse="},
 		},
 		{
 			Name: "force wants to be sure", Args: "kv cp -force a b", Code: 1, Err: "To copy 1 keys from a to b, and overwrite 1 of them",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7))},
+			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7))},
 		},
 		{
 			Name: "force overwrites the version that it read", Args: "kv cp -force -yes a b", Out: "Copied: a -> b\n",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7)), "PUT /v1/kv/b?cas=7": yes},
+			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7)), "PUT /v1/kv/b?cas=7": yes},
 		},
 		{
 			Name: "the same value is there: it goes on behind it", Args: "kv cp -recurse a/ b/", Out: "There already: a/x -> b/x\nCopied: a/y/z -> b/y/z\n",
-			Answers: sources(map[string]clitest.Answer{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/x", "1", 8)), "PUT /v1/kv/b/y/z?cas=0": yes}),
+			Responses: sources(map[string]clitest.Response{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/x", "1", 8)), "PUT /v1/kv/b/y/z?cas=0": yes}),
 		},
 		{
 			Name: "a move that was broken off goes on with the deletion", Args: "kv mv a b", Out: "Moved: a -> b\n",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "1", 7)), "DELETE /v1/kv/a?cas=5": yes},
+			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "1", 7)), "DELETE /v1/kv/a?cas=5": yes},
 		},
 		{
 			Name: "a conflict is reported with the completed changes", Args: "kv cp -recurse a/ b/", Code: 14, Out: "Copied: a/x -> b/x\n",
-			Answers: sources(map[string]clitest.Answer{"PUT /v1/kv/b/x?cas=0": yes, "PUT /v1/kv/b/y/z?cas=0": no}),
-			Err:     "Key b/y/z was changed in the meantime and not written. Before that, 1 of 2 keys were processed; the 0 after it were not changed.",
+			Responses: sources(map[string]clitest.Response{"PUT /v1/kv/b/x?cas=0": yes, "PUT /v1/kv/b/y/z?cas=0": no}),
+			Err:       "Key b/y/z was changed in the meantime and not written. Before that, 1 of 2 keys were processed; the 0 after it were not changed.",
 		},
 		{
 			Name: "a source that changed is not deleted", Args: "kv mv a b", Code: 14,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes, "DELETE /v1/kv/a?cas=5": no},
-			Err:     "Key a was changed in the meantime and not deleted; its copy b has the old value.",
+			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes, "DELETE /v1/kv/a?cas=5": no},
+			Err:       "Key a was changed in the meantime and not deleted; its copy b has the old value.",
 		},
 		{
 			Name: "a locked key keeps its session", Args: "kv mv a b", Code: 14,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": {Body: `[{"Key":"a","Session":"s","ModifyIndex":5}]`}, "GET /v1/kv/b": {Status: 404}},
-			Err:     "Locked by a session, which would lose the lock: a.",
+			Responses: map[string]clitest.Response{"GET /v1/kv/a": {Body: `[{"Key":"a","Session":"s","ModifyIndex":5}]`}, "GET /v1/kv/b": {Status: 404}},
+			Err:       "Locked by a session, which would lose the lock: a.",
 		},
 		{
-			Name: "no such key", Args: "kv cp a b", Code: 13, Answers: map[string]clitest.Answer{"GET /v1/kv/a": {Status: 404}},
+			Name: "no such key", Args: "kv cp a b", Code: 13, Responses: map[string]clitest.Response{"GET /v1/kv/a": {Status: 404}},
 			Err: "No key a exists. Nothing was changed.\n",
 		},
 		{
 			Name: "no such key, but keys below it", Args: "kv mv a b", Code: 13,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": {Status: 404}, "GET /v1/kv/a/?keys=": {Body: `["a/x","a/y"]`}},
-			Err:     "No key a exists. Nothing was changed.\nKeys below a/: 2. -recurse includes them.\n",
+			Responses: map[string]clitest.Response{"GET /v1/kv/a": {Status: 404}, "GET /v1/kv/a/?keys=": {Body: `["a/x","a/y"]`}},
+			Err:       "No key a exists. Nothing was changed.\nKeys below a/: 2. -recurse includes them.\n",
 		},
 		{Name: "into itself", Args: "kv mv -recurse a/ a/b/", Code: 1, Err: `"a/" and "a/b/" overlap`},
 		{Name: "the same", Args: "kv cp a /a", Code: 1, Err: "FROM and TO are the same\n"},
@@ -253,11 +253,11 @@ func runWithEditor(t *testing.T, editor string, agent *clitest.Agent, args ...st
 func TestEdit(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	const get, put = "GET /v1/kv/app/a.json", "PUT /v1/kv/app/a.json?cas=5"
-	yes := clitest.Answer{Body: "true"}
+	yes := clitest.Response{Body: "true"}
 	tests := []struct {
 		name      string
 		editor    string
-		responses map[string]clitest.Answer
+		responses map[string]clitest.Response
 		args      []string
 		code      int
 		out       string
@@ -266,30 +266,30 @@ func TestEdit(t *testing.T) {
 	}{
 		{
 			name: "a change is written by check-and-set without the editor's newline", editor: `test "$(cat "$1")" = old && echo new > "$1"`,
-			responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new",
+			responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "old", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new",
 		},
 		{
 			name: "a value's own newline stays", editor: `echo new > "$1"`,
-			responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old\n", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new\n",
+			responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "old\n", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new\n",
 		},
 		{
-			name: "nothing changed", editor: `true`, responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old", 5))},
+			name: "nothing changed", editor: `true`, responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "old", 5))},
 			out: "Not changed: app/a.json\n", wrote: "-",
 		},
 		{
 			name: "a key that is not there must stay so until it is written", editor: `printf x > "$1"`,
-			responses: map[string]clitest.Answer{get: {Status: 404}, "PUT /v1/kv/app/a.json?cas=0": yes}, out: "Success! Data written to: app/a.json\n", wrote: "x",
+			responses: map[string]clitest.Response{get: {Status: 404}, "PUT /v1/kv/app/a.json?cas=0": yes}, out: "Success! Data written to: app/a.json\n", wrote: "x",
 		},
 		{
-			name: "an editor that fails", editor: `echo new > "$1"; exit 3`, responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old", 5))},
+			name: "an editor that fails", editor: `echo new > "$1"; exit 3`, responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "old", 5))},
 			code: 1, err: []string{"exit status 3. Nothing was changed; your text is in "}, wrote: "-",
 		},
 		{
 			name: "the file is the operator's alone and named as the key", editor: `stat -c %a "$1" >> "$1"; basename "$1" >> "$1"`,
-			responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "600\na.json",
+			responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "600\na.json",
 		},
 		{
-			name: "no text", editor: `echo new > "$1"`, responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "\xff\xfe", 5))},
+			name: "no text", editor: `echo new > "$1"`, responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "\xff\xfe", 5))},
 			code: 1, err: []string{"The value of app/a.json is not text."}, wrote: "-",
 		},
 		{
@@ -330,7 +330,7 @@ func TestEdit(t *testing.T) {
 
 func TestEditConflictKeepsTheDraft(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/kv/a": listResponse(pairJSON("a", "theirs", 5)), "PUT /v1/kv/a?cas=5": {Body: "false"},
 	})
 	got := runWithEditor(t, `echo mine > "$1"`, agent, "a")
@@ -348,7 +348,7 @@ func TestEditConflictKeepsTheDraft(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("draft %q: %v %v", path, info, err)
 	}
-	agent = clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "theirs", 8)), "PUT /v1/kv/a?cas=8": {Body: "true"}})
+	agent = clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "theirs", 8)), "PUT /v1/kv/a?cas=8": {Body: "true"}})
 	if got := runWithEditor(t, `true`, agent, "-draft", path, "a"); got.Code != 0 {
 		t.Errorf("going on with the draft: %+v", got)
 	}
@@ -384,17 +384,17 @@ func TestMirror(t *testing.T) {
 	const states = "GET /v1/ctl/kv-mirrors"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "states", Args: "kv mirror", Answers: map[string]clitest.Answer{states: {
+			Name: "states", Args: "kv mirror", Responses: map[string]clitest.Response{states: {
 				Body: `[{"Datacenter":"dc1","Prefix":"a/","TargetPrefix":"b/","Keys":3},{"Datacenter":"dc3","Prefix":"c/","TargetPrefix":"c/","Keys":1,"Lag":61.2,"Error":"No path to datacenter"}]`,
 			}},
 			Out: "From  Prefix  Target  Keys  Lag   Error\ndc1   a/      b/      3     none\ndc3   c/      c/      1     1m1s  No path to datacenter\n",
 		},
-		{Name: "no mirrors", Args: "kv mirror", Answers: map[string]clitest.Answer{states: {Body: `[]`}}, Out: "No mirrors. kv_mirrors in the configuration of the servers defines them.\n"},
+		{Name: "no mirrors", Args: "kv mirror", Responses: map[string]clitest.Response{states: {Body: `[]`}}, Out: "No mirrors. kv_mirrors in the configuration of the servers defines them.\n"},
 		{Name: "without a prefix", Args: "kv mirror -from dc2", Code: 1, Err: "-from needs the beginning of the keys to copy, such as config/"},
 		{Name: "without a source", Args: "kv mirror config/", Code: 1, Err: "name the datacenter to copy from with -from"},
 		{
 			Name: "copies below their own source", Args: "kv mirror -from DC1 config/ config/copies/", Code: 1, Err: "Error: DC1 is the datacenter of the copies, too. config/ and config/copies/ overlap",
-			Answers: map[string]clitest.Answer{"GET /v1/agent/self": {Body: `{"Config":{"Datacenter":"dc1"}}`}},
+			Responses: map[string]clitest.Response{"GET /v1/agent/self": {Body: `{"Config":{"Datacenter":"dc1"}}`}},
 		},
 		{Name: "a source below its copies", Args: "kv mirror -datacenter dc2 -from dc2 config/a/ config/", Code: 1, Err: "Error: dc2 is the datacenter of the copies, too. config/a/ and config/ overlap"},
 	})

@@ -58,7 +58,7 @@ ctl kv get -watch -once -timeout 10m config/limit`,
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	o.progress = f.Progress(cmd)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
 	return cmd
 }
 
@@ -90,7 +90,7 @@ func (o *getOptions) runGet(cmd *cobra.Command, args []string) error {
 }
 
 func (o *getOptions) printValueAtIndex(ctx context.Context, key string) error {
-	versions, _, err := fetchVersions(o.conn, o.conn.Query(ctx), key, url.Values{"at": {strconv.FormatUint(o.atIndex, 10)}})
+	versions, _, err := fetchVersions(o.conn, o.conn.QueryOptions(ctx), key, url.Values{"at": {strconv.FormatUint(o.atIndex, 10)}})
 	if err != nil {
 		return err
 	}

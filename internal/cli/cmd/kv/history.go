@@ -35,7 +35,7 @@ func fetchVersions(conn *cli.Conn, q *api.QueryOptions, key string, query url.Va
 	}
 	resp, err := conn.Get(q.Context(), "/v1/kv/"+key, query)
 	if err != nil {
-		if conn.Failure(err).Kind == failure.NotFound && query.Has("history") {
+		if conn.DescribeFailure(err).Kind == failure.NotFound && query.Has("history") {
 			return nil, nil, cli.Fail(failure.NotFound, "Error! No version of %s is kept: the key has never existed, was purged, or kv_history_max is 0", key)
 		}
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
@@ -77,7 +77,7 @@ ctl kv rollback config/limit 4711`,
 				return err
 			}
 			if diff {
-				versions, _, err := fetchVersions(conn, conn.Query(cmd.Context()), key, url.Values{"history": {""}})
+				versions, _, err := fetchVersions(conn, conn.QueryOptions(cmd.Context()), key, url.Values{"history": {""}})
 				if err != nil {
 					return err
 				}
@@ -94,7 +94,7 @@ ctl kv rollback config/limit 4711`,
 	out = f.Output(cmd)
 	conn = f.ConnectServer(cmd)
 	watch = f.Watch(cmd, out, conn)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.KeyNames, 1)
 	return cmd
 }
 
@@ -162,7 +162,7 @@ ctl kv rollback config/limit 4711`,
 			if err != nil {
 				return err
 			}
-			versions, _, err := fetchVersions(conn, conn.Query(cmd.Context()), key, url.Values{"history": {""}})
+			versions, _, err := fetchVersions(conn, conn.QueryOptions(cmd.Context()), key, url.Values{"history": {""}})
 			if err != nil {
 				return err
 			}
@@ -177,7 +177,7 @@ ctl kv rollback config/limit 4711`,
 			if !versions[0].Deleted {
 				pair.ModifyIndex = versions[0].ModifyIndex
 			}
-			done, _, err := client.KV().CAS(pair, conn.Write(cmd.Context()))
+			done, _, err := client.KV().CAS(pair, conn.WriteOptions(cmd.Context()))
 			switch {
 			case err != nil:
 				return cli.Failf("Error! Failed writing data: %w", err)
@@ -189,7 +189,7 @@ ctl kv rollback config/limit 4711`,
 	}
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.KeyNames, 1)
 	return cmd
 }
 
@@ -227,7 +227,7 @@ ctl kv purge config/password`,
 	}
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.KeyNames, 1)
 	return cmd
 }
 

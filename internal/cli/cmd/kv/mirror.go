@@ -60,7 +60,7 @@ ctl kv mirror -from dc2 config/ dc2/config/`,
 	cmd.Flags().StringVar(&o.from, "from", "", "copy from the datacenter `NAME`")
 	cmd.Flags().BoolVar(&o.once, "once", false, "copy once and exit")
 	o.conn = f.ConnectServer(cmd)
-	o.conn.CompleteFlag(cmd, "from", agentconn.LiveDatacenters)
+	o.conn.CompleteFlag(cmd, "from", agentconn.DatacenterNames)
 	o.change = f.Change(cmd, o.conn)
 	cli.DetailedExit(cmd)
 	return cmd
@@ -105,7 +105,7 @@ func (o *mirrorOptions) listMirrors(ctx context.Context) error {
 		return err
 	}
 	var list []mirrorStatus
-	if _, err := o.conn.QueryJSON("/v1/ctl/kv-mirrors", o.conn.Query(ctx), &list); err != nil {
+	if _, err := o.conn.QueryJSON("/v1/ctl/kv-mirrors", o.conn.QueryOptions(ctx), &list); err != nil {
 		return cli.Failf("Error reading the mirrors: %w", err)
 	}
 	return cli.Show(o.change.List(), mirrorStatusView, list)
@@ -155,10 +155,10 @@ func (o *mirrorOptions) checkPrefixOverlap(ctx context.Context, spec kvmirror.Sp
 	if spec.Target == spec.Prefix || !strings.HasPrefix(spec.Target, spec.Prefix) && !strings.HasPrefix(spec.Prefix, spec.Target) {
 		return nil
 	}
-	localDC := o.conn.Query(ctx).Datacenter
+	localDC := o.conn.QueryOptions(ctx).Datacenter
 	if localDC == "" {
 		var self struct{ Config struct{ Datacenter string } }
-		if _, err := o.conn.QueryJSON("/v1/agent/self", o.conn.Query(ctx), &self); err != nil {
+		if _, err := o.conn.QueryJSON("/v1/agent/self", o.conn.QueryOptions(ctx), &self); err != nil {
 			return cli.Failf("Error reading the name of this datacenter: %w", err)
 		}
 		localDC = self.Config.Datacenter

@@ -12,7 +12,7 @@ import (
 // the totals.
 func TestProgress(t *testing.T) {
 	const two = `[{"Key":"a/1","Value":"MTI="},{"Key":"a/2","Value":"MzQ="}]`
-	responses := map[string]clitest.Answer{
+	responses := map[string]clitest.Response{
 		"GET /v1/kv/a/?recurse=": {Body: two}, "GET /v1/kv/a/?limit=10000&recurse=": {Body: two}, "GET /v1/kv/b/?limit=10000&recurse=": {Body: two},
 		"PUT /v1/kv/a/1": {Body: "true"}, "PUT /v1/kv/a/2": {Body: "true"}, "DELETE /v1/kv/a/?recurse=": {Body: "true"},
 		"GET /v1/kv/c/?recurse=": {Status: 404}, "PUT /v1/kv/c/1?cas=0&flags=0": {Body: "true"}, "PUT /v1/kv/c/2?cas=0&flags=0": {Body: "true"},

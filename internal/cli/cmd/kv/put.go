@@ -57,8 +57,8 @@ ctl kv put -cas -modify-index=0 config/once "only if it does not exist"`,
 	flags.DurationVar(&o.ttl, "ttl", 0, "delete the key after `TIME`, such as 12h, unless it is written again")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 1)
-	argv.FreeTail(cmd)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
+	argv.StopFlagsAtFirstArg(cmd)
 	return cmd
 }
 
@@ -74,7 +74,7 @@ func (o *putOptions) runPut(cmd *cobra.Command, args []string) error {
 	if ok, err := o.change.Begin("write %d bytes to key %s", len(entry.Value), entry.Key); !ok {
 		return err
 	}
-	kv, write := client.KV(), o.conn.Write(cmd.Context())
+	kv, write := client.KV(), o.conn.WriteOptions(cmd.Context())
 	switch {
 	case o.ttl != 0:
 		return o.putWithTTL(cmd.Context(), entry)

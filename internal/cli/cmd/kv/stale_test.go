@@ -9,8 +9,8 @@ import (
 )
 
 func TestNoLeaderSuggestsStaleOnlyForReads(t *testing.T) {
-	noLeader := clitest.Answer{Status: 500, Body: "No cluster leader"}
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a": noLeader, "PUT /v1/kv/a": noLeader})
+	noLeader := clitest.Response{Status: 500, Body: "No cluster leader"}
+	agent := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/a": noLeader, "PUT /v1/kv/a": noLeader})
 	for args, want := range map[string]bool{"kv get a": true, "kv put a b": false} {
 		got := clitest.Do(t, kv.NewCommand, clitest.Run{Args: strings.Fields(args), Agent: agent}).Err
 		if !strings.Contains(got, "no leader") || strings.Contains(got, "add -stale") != want {

@@ -38,7 +38,7 @@ func fetchEntries(conn *cli.Conn, q *api.QueryOptions, key string, query url.Val
 	if q.WaitTime > 0 {
 		query.Set("wait", q.WaitTime.String())
 	}
-	resp, err := conn.Ask(q.Context(), "/v1/kv/"+key, query)
+	resp, err := conn.GetRaw(q.Context(), "/v1/kv/"+key, query)
 	if err != nil {
 		return nil, nil, cli.Failf("Error querying Consul agent: %w", err)
 	}
@@ -49,7 +49,7 @@ func fetchEntries(conn *cli.Conn, q *api.QueryOptions, key string, query url.Val
 		err = json.NewDecoder(resp.Body).Decode(&list)
 	case http.StatusNotFound:
 	default:
-		err = agentconn.ErrorOf(resp)
+		err = agentconn.ResponseError(resp)
 	}
 	if err != nil {
 		return nil, nil, cli.Failf("Error querying Consul agent: %w", err)

@@ -61,7 +61,7 @@ ctl kv export config/ > config.json`,
 	out = f.Output(cmd)
 	progress = f.Progress(cmd)
 	conn = f.ConnectServer(cmd)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveKeys, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.KeyNames, 1)
 	return cmd
 }
 
@@ -134,7 +134,7 @@ func (o *importOptions) runImport(cmd *cobra.Command, args []string) error {
 	bar := o.progress.Start(work)
 	defer bar.End()
 	for i, p := range pairs {
-		if _, err := client.KV().Put(p, o.conn.Write(cmd.Context())); err != nil {
+		if _, err := client.KV().Put(p, o.conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error! Failed writing data for key %s (%d of %d keys imported before it): %w", p.Key, i, len(pairs), err)
 		}
 		bar.Add(1, int64(len(p.Value)))

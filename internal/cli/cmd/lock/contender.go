@@ -49,7 +49,7 @@ func isPermanentError(err error) bool {
 func (c contender) readLockState(ctx context.Context, index uint64, wait time.Duration) (lockState, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait+requestTimeout)
 	defer cancel()
-	q := c.keys.conn.Query(ctx)
+	q := c.keys.conn.QueryOptions(ctx)
 	q.AllowStale, q.RequireConsistent = false, true
 	q.WaitIndex, q.WaitTime = index, wait
 	return c.keys.readState(q)

@@ -63,7 +63,7 @@ ctl lock -try 10s backup ./backup.sh      # give up after 10 s
 ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runLock(cmd, args) },
 	}
-	argv.FreeTail(cmd)
+	argv.StopFlagsAtFirstArg(cmd)
 	flags := cmd.Flags()
 	flags.IntVarP(&o.maxHolders, "limit", "n", 1, "`NUMBER` of programs that can hold the lock at the same time")
 	flags.StringVar(&o.name, "name", "", "`NAME` of the session; by default it contains the program")

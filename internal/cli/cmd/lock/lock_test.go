@@ -29,7 +29,7 @@ const (
 // newContender returns a contender for the prefix job, whose agent creates sessions and passes other requests to handle.
 func newContender(t *testing.T, limit int, handle http.HandlerFunc) contender {
 	t.Helper()
-	transport := &http.Transport{DialContext: clitest.InMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	transport := &http.Transport{DialContext: clitest.ServeInMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", "7")
 		w.Header().Set("X-Consul-Lastcontact", "0")
 		if r.URL.Path != "/v1/session/create" {

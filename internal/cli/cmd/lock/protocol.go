@@ -74,17 +74,17 @@ func (m mutex) lockPair() *api.KVPair {
 }
 
 func (m mutex) tryAcquire(ctx context.Context) (bool, error) {
-	ok, _, err := m.kv.Acquire(m.lockPair(), m.conn.Write(ctx))
+	ok, _, err := m.kv.Acquire(m.lockPair(), m.conn.WriteOptions(ctx))
 	return ok, err
 }
 
 func (m mutex) tryRelease(ctx context.Context) (done bool, err error) {
 	if m.isHeld() {
-		_, _, err = m.kv.Release(m.lockPair(), m.conn.Write(ctx))
+		_, _, err = m.kv.Release(m.lockPair(), m.conn.WriteOptions(ctx))
 		return false, err
 	}
 	if m.pair != nil && !m.isFull() {
-		_, _, err = m.kv.DeleteCAS(m.pair, m.conn.Write(ctx)) // false if the next holder won the race
+		_, _, err = m.kv.DeleteCAS(m.pair, m.conn.WriteOptions(ctx)) // false if the next holder won the race
 	}
 	return err == nil, err
 }
@@ -185,13 +185,13 @@ func (s semaphore) isLockDelayOver(ctx context.Context, holder string) (bool, er
 	if ok, err := s.lockContenderKey(ctx, holder); !ok {
 		return false, err
 	}
-	_, err := s.kv.Delete(s.dir+holder, s.conn.Write(ctx))
+	_, err := s.kv.Delete(s.dir+holder, s.conn.WriteOptions(ctx))
 	return err == nil, err
 }
 
 // lockContenderKey locks session id's contender key with this session.
 func (s semaphore) lockContenderKey(ctx context.Context, id string) (bool, error) {
-	ok, _, err := s.kv.Acquire(&api.KVPair{Key: s.dir + id, Session: s.session, Flags: api.SemaphoreFlagValue}, s.conn.Write(ctx))
+	ok, _, err := s.kv.Acquire(&api.KVPair{Key: s.dir + id, Session: s.session, Flags: api.SemaphoreFlagValue}, s.conn.WriteOptions(ctx))
 	return ok, err
 }
 
@@ -199,13 +199,13 @@ func (s semaphore) lockContenderKey(ctx context.Context, id string) (bool, error
 func (s semaphore) writeHolders(ctx context.Context, holders map[string]bool) (ok bool, err error) {
 	pair := &api.KVPair{Key: s.lockKey(), Flags: api.SemaphoreFlagValue, ModifyIndex: s.index}
 	if len(holders) == 0 {
-		ok, _, err = s.kv.DeleteCAS(pair, s.conn.Write(ctx))
+		ok, _, err = s.kv.DeleteCAS(pair, s.conn.WriteOptions(ctx))
 		return ok, err
 	}
 	if pair.Value, err = json.Marshal(semaphoreValue{s.limit, holders}); err != nil {
 		return false, err
 	}
-	ok, _, err = s.kv.CAS(pair, s.conn.Write(ctx))
+	ok, _, err = s.kv.CAS(pair, s.conn.WriteOptions(ctx))
 	return ok, err
 }
 
@@ -216,7 +216,7 @@ func (s semaphore) tryRelease(ctx context.Context) (done bool, err error) {
 		}
 	}
 	if s.hasContenderKey {
-		_, err = s.kv.Delete(s.dir+s.session, s.conn.Write(ctx))
+		_, err = s.kv.Delete(s.dir+s.session, s.conn.WriteOptions(ctx))
 	}
 	return err == nil, err
 }

@@ -55,7 +55,7 @@ func createSession(ctx context.Context, conn *cli.Conn, client *api.Client, name
 		Behavior:  behavior,
 		TTL:       sessionTTL.String(),
 		LockDelay: sessionTTL,
-	}, conn.Write(ctx))
+	}, conn.WriteOptions(ctx))
 	return s, err
 }
 
@@ -79,7 +79,7 @@ func (s *session) keepAlive(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, termAfter)
 			defer cancel()
 			sent := time.Now()
-			entry, _, err := s.api.Renew(s.id, s.conn.Write(ctx))
+			entry, _, err := s.api.Renew(s.id, s.conn.WriteOptions(ctx))
 			switch {
 			case err != nil: // the deadline is unchanged
 			case entry == nil:
@@ -103,4 +103,4 @@ func (s *session) childDeadline() supervisor.Deadline {
 }
 
 // destroy destroys the session. If that fails, the session expires.
-func (s *session) destroy(ctx context.Context) { _, _ = s.api.Destroy(s.id, s.conn.Write(ctx)) }
+func (s *session) destroy(ctx context.Context) { _, _ = s.api.Destroy(s.id, s.conn.WriteOptions(ctx)) }

@@ -74,7 +74,7 @@ ctl drain -undo n2`,
 	flags.DurationVar(&d.timeout, "timeout", defaultDrainTimeout, "`TIME` to wait until the node is no longer found")
 	d.conn = f.ConnectServer(cmd)
 	d.change = f.Change(cmd, d.conn)
-	cmd.ValidArgsFunction = d.conn.Complete(agentconn.LiveNodes, 1)
+	cmd.ValidArgsFunction = d.conn.Complete(agentconn.NodeNames, 1)
 	cli.DetailedExit(cmd)
 	return cmd
 }
@@ -163,7 +163,7 @@ func (d *drainOptions) disableViaCatalog(ctx context.Context, client *api.Client
 		return err
 	}
 	removal := &api.CatalogDeregistration{Node: node.Node, Datacenter: node.Datacenter, CheckID: check.CheckID}
-	if _, err := client.Catalog().Deregister(removal, d.conn.Write(ctx)); err != nil {
+	if _, err := client.Catalog().Deregister(removal, d.conn.WriteOptions(ctx)); err != nil {
 		return cli.Failf("No agent runs on node %s, and the check %s cannot be removed from the catalog: %w", node.Node, check.CheckID, err)
 	}
 	return d.change.Made(node.Node, "%s is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.", subject)
@@ -176,7 +176,7 @@ func (d *drainOptions) fetchMaintenanceCheck(ctx context.Context, client *api.Cl
 
 // fetchNodeCheck returns one of a node's checks, or nil.
 func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *api.Client, nodeName, checkID string) (*api.HealthCheck, error) {
-	checks, _, err := client.Health().Node(nodeName, d.conn.Query(ctx))
+	checks, _, err := client.Health().Node(nodeName, d.conn.QueryOptions(ctx))
 	if err != nil {
 		return nil, cli.Failf("Error reading the checks of node %s: %w", nodeName, err)
 	}
@@ -189,7 +189,7 @@ func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *api.Client, n
 // findNodeAndAgents returns a node, the queried agent and the node's agent, which may be the same. nodeAgent is nil if
 // no agent runs on the node and maintenance is being disabled, which works without one.
 func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *api.Client, nodeName string) (node *api.CatalogNode, queried, nodeAgent *agentconn.Agent, err error) {
-	if node, _, err = client.Catalog().Node(nodeName, d.conn.Query(ctx)); err != nil {
+	if node, _, err = client.Catalog().Node(nodeName, d.conn.QueryOptions(ctx)); err != nil {
 		return nil, nil, nil, cli.Failf("Error reading node %q: %w", nodeName, err)
 	}
 	if node == nil {
@@ -199,7 +199,7 @@ func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *api.Client
 		return nil, nil, nil, cli.Failf("Error reading the settings of the agent: %w", err)
 	}
 	if d.addr == "" {
-		stopped, err := queried.Stopped(ctx, node.Node)
+		stopped, err := queried.StoppedReason(ctx, node.Node)
 		switch {
 		case err != nil:
 			return nil, nil, nil, cli.Failf("Error looking for the agent of node %s: %w", node.Node.Node, err)
@@ -209,7 +209,7 @@ func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *api.Client
 			return nil, nil, nil, cli.Fail(failure.Unavailable, "Only the node's own agent can start its maintenance mode, but %s. Nothing was changed.", stopped)
 		}
 	}
-	if nodeAgent, err = d.conn.AgentOf(ctx, queried, node.Node, d.addr); err != nil {
+	if nodeAgent, err = d.conn.AgentForNode(ctx, queried, node.Node, d.addr); err != nil {
 		return nil, nil, nil, cli.ExitAs(failure.Unavailable.ExitCode(), cli.Failf("Only the node's own agent can change its maintenance mode, but %w. Nothing was changed.", err))
 	}
 	return node, queried, nodeAgent, nil
@@ -311,7 +311,7 @@ func (d *drainOptions) servicesWithoutOtherInstances(ctx context.Context, client
 
 // fetchHealthyTargets returns the healthy instances of a service on the node and on others.
 func (d *drainOptions) fetchHealthyTargets(ctx context.Context, client *api.Client, node, service string) (onNode, others []dnsTarget, err error) {
-	entries, _, err := client.Health().Service(service, "", false, d.conn.Query(ctx))
+	entries, _, err := client.Health().Service(service, "", false, d.conn.QueryOptions(ctx))
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the health of service %q: %w", service, err)
 	}

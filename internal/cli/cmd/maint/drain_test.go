@@ -32,34 +32,34 @@ const (
 )
 
 // nodeResponses returns the responses of an agent on node n1 whose DNS server listens on port dns.
-func nodeResponses(dns int, web string) map[string]clitest.Answer {
-	return map[string]clitest.Answer{
+func nodeResponses(dns int, web string) map[string]clitest.Response {
+	return map[string]clitest.Response{
 		selfURL: {Body: fmt.Sprintf(self, dns)}, nodeURL: {Body: node}, webURL: {Body: "[" + web + "]"},
-		stateURL: {Body: "[]"}, onURL: {Then: map[string]clitest.Answer{stateURL: {Body: maintenanceChecks}}},
+		stateURL: {Body: "[]"}, onURL: {Then: map[string]clitest.Response{stateURL: {Body: maintenanceChecks}}},
 	}
 }
 
 func TestDrain(t *testing.T) {
 	// Agents on node n9, through which n1 is drained.
-	onOther := func(config, members string) map[string]clitest.Answer {
+	onOther := func(config, members string) map[string]clitest.Response {
 		responses := nodeResponses(0, web1)
 		delete(responses, onURL)
-		responses[selfURL] = clitest.Answer{Body: `{"Config":{"NodeName":"n9","Datacenter":"dc1"},"DebugConfig":{` + config + `}}`}
-		responses["GET /v1/agent/members"] = clitest.Answer{Body: members}
+		responses[selfURL] = clitest.Response{Body: `{"Config":{"NodeName":"n9","Datacenter":"dc1"},"DebugConfig":{` + config + `}}`}
+		responses["GET /v1/agent/members"] = clitest.Response{Body: members}
 		return responses
 	}
 	const reachable = `[{"Name":"n1","Tags":{"remote_acts":"1"}},{"Name":"n9"}]`
 	through := onOther(`"RemoteActs":false`, reachable)
 	through["PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk"] = nodeResponses(0, "")[onURL]
-	through["PUT /v1/ctl/node/n1/maintenance?enable=false&service=web"] = clitest.Answer{}
+	through["PUT /v1/ctl/node/n1/maintenance?enable=false&service=web"] = clitest.Response{}
 	// Node n1 without its agent.
 	dead := onOther(`"RemoteActs":false`, `[{"Name":"n1","Status":4},{"Name":"n9","Status":1}]`)
-	dead[stateURL] = clitest.Answer{Body: maintenanceChecks}
-	dead["PUT /v1/catalog/deregister"] = clitest.Answer{Body: "true"}
+	dead[stateURL] = clitest.Response{Body: maintenanceChecks}
+	dead["PUT /v1/catalog/deregister"] = clitest.Response{Body: "true"}
 	undone := nodeResponses(0, web1)
-	undone[stateURL] = clitest.Answer{Body: maintenanceChecks}
-	undone["PUT /v1/agent/maintenance?enable=false"] = clitest.Answer{Then: map[string]clitest.Answer{stateURL: {Body: "[]"}}}
-	with := func(responses map[string]clitest.Answer, url string, a clitest.Answer) map[string]clitest.Answer {
+	undone[stateURL] = clitest.Response{Body: maintenanceChecks}
+	undone["PUT /v1/agent/maintenance?enable=false"] = clitest.Response{Then: map[string]clitest.Response{stateURL: {Body: "[]"}}}
+	with := func(responses map[string]clitest.Response, url string, a clitest.Response) map[string]clitest.Response {
 		responses = maps.Clone(responses)
 		responses[url] = a
 		return responses
@@ -67,96 +67,96 @@ func TestDrain(t *testing.T) {
 	const noDNS = " DNS could not be checked: agent n1 has no DNS server\n"
 	clitest.Check(t, maint.NewDrainCommand, []clitest.Case{
 		{
-			Name: "without a terminal and --yes nothing is changed", Args: "drain n1", Answers: nodeResponses(0, web1+","+criticalWeb2), Code: 1,
-			Err:   "To drain node n1 (no healthy instance would be left of web), at http://127.0.0.1:",
-			Asked: []string{nodeURL, selfURL, stateURL, webURL},
+			Name: "without a terminal and --yes nothing is changed", Args: "drain n1", Responses: nodeResponses(0, web1+","+criticalWeb2), Code: 1,
+			Err:          "To drain node n1 (no healthy instance would be left of web), at http://127.0.0.1:",
+			WantRequests: []string{nodeURL, selfURL, stateURL, webURL},
 		},
 		{
-			Name: "the last healthy instance", Args: "drain --yes n1", Answers: nodeResponses(0, web1+","+criticalWeb2),
+			Name: "the last healthy instance", Args: "drain --yes n1", Responses: nodeResponses(0, web1+","+criticalWeb2),
 			Out: "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
-			Name: "a healthy instance elsewhere", Args: "drain --yes n1", Answers: nodeResponses(0, web1+","+web2),
+			Name: "a healthy instance elsewhere", Args: "drain --yes n1", Responses: nodeResponses(0, web1+","+web2),
 			Out: "Node n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
-			Name: "already in maintenance", Args: "drain --yes n1", Answers: with(nodeResponses(0, web2), stateURL, clitest.Answer{Body: maintenanceChecks}),
+			Name: "already in maintenance", Args: "drain --yes n1", Responses: with(nodeResponses(0, web2), stateURL, clitest.Response{Body: maintenanceChecks}),
 			Out: "Node n1 was already in maintenance, and its reason remains: new disk\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "the other instance was drained after the question", Args: "drain --yes n1",
-			Answers: with(nodeResponses(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{stateURL: {Body: maintenanceChecks}, webURL: {Body: "[" + web1 + "," + criticalWeb2 + "]"}}}),
-			Out:     "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+			Responses: with(nodeResponses(0, web1+","+web2), onURL, clitest.Response{Then: map[string]clitest.Response{stateURL: {Body: maintenanceChecks}, webURL: {Body: "[" + web1 + "," + criticalWeb2 + "]"}}}),
+			Out:       "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "another operator ends the maintenance", Args: "drain --yes n1", Code: 14,
-			Answers: with(nodeResponses(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{
-				stateURL: {Body: maintenanceChecks, Then: map[string]clitest.Answer{stateURL: {Body: "[]"}}},
+			Responses: with(nodeResponses(0, web1+","+web2), onURL, clitest.Response{Then: map[string]clitest.Response{
+				stateURL: {Body: maintenanceChecks, Then: map[string]clitest.Response{stateURL: {Body: "[]"}}},
 			}}),
 			Err: "Node n1 is no longer in maintenance: another operator has ended it.\n",
 		},
 		{
 			Name: "the agent of the node does not run", Args: "drain --yes -reason=disk n1", Code: 10,
-			Answers: with(through, "PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk", clitest.Answer{Status: 409, Body: "the agent of node n1 does not run: its state is failed"}),
-			Err:     "The agent of node n1 did not confirm the change: the agent of node n1 does not run: its state is failed.\n",
+			Responses: with(through, "PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk", clitest.Response{Status: 409, Body: "the agent of node n1 does not run: its state is failed"}),
+			Err:       "The agent of node n1 did not confirm the change: the agent of node n1 does not run: its state is failed.\n",
 		},
-		{Name: "the way back of a node that is not in maintenance", Args: "drain -undo n1", Answers: with(undone, stateURL, clitest.Answer{Body: "[]"}), Out: "Node n1 was not in maintenance.\n"},
+		{Name: "the way back of a node that is not in maintenance", Args: "drain -undo n1", Responses: with(undone, stateURL, clitest.Response{Body: "[]"}), Out: "Node n1 was not in maintenance.\n"},
 		{
-			Name: "the way back without the agent", Args: "drain -undo n1", Answers: dead,
+			Name: "the way back without the agent", Args: "drain -undo n1", Responses: dead,
 			Out: "Node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
 		},
 		{
-			Name: "the way back of a node without an agent", Args: "drain -undo n1", Answers: with(dead, "GET /v1/agent/members", clitest.Answer{Body: `[{"Name":"n9","Status":1}]`}),
+			Name: "the way back of a node without an agent", Args: "drain -undo n1", Responses: with(dead, "GET /v1/agent/members", clitest.Response{Body: `[{"Name":"n9","Status":1}]`}),
 			Out: "Node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
 		},
 		{
 			Name: "the way back without the agent and without the right", Args: "drain -undo n1", Code: 12,
-			Answers: with(dead, "PUT /v1/catalog/deregister", clitest.Answer{Status: 403, Body: "Permission denied: token lacks permission 'node:write' on \"n1\""}),
-			Err:     "No agent runs on node n1, and the check _node_maintenance cannot be removed from the catalog: ",
+			Responses: with(dead, "PUT /v1/catalog/deregister", clitest.Response{Status: 403, Body: "Permission denied: token lacks permission 'node:write' on \"n1\""}),
+			Err:       "No agent runs on node n1, and the check _node_maintenance cannot be removed from the catalog: ",
 		},
 		{
-			Name: "nothing to end without the agent", Args: "drain -undo n1", Answers: with(dead, stateURL, clitest.Answer{Body: "[]"}),
-			Out: "Node n1 was not in maintenance.\n", Asked: []string{nodeURL, selfURL, "GET /v1/agent/members", stateURL},
+			Name: "nothing to end without the agent", Args: "drain -undo n1", Responses: with(dead, stateURL, clitest.Response{Body: "[]"}),
+			Out: "Node n1 was not in maintenance.\n", WantRequests: []string{nodeURL, selfURL, "GET /v1/agent/members", stateURL},
 		},
 		{
-			Name: "maintenance needs the agent", Args: "drain --yes n1", Answers: dead, Code: 10,
+			Name: "maintenance needs the agent", Args: "drain --yes n1", Responses: dead, Code: 10,
 			Err: "Only the node's own agent can start its maintenance mode, but the agent of node n1 does not run: its state is failed. Nothing was changed.\n",
 		},
 		{Name: "an empty name", Args: "drain ''", Code: 1, Err: "the node name is empty\n"},
-		{Name: "the way back asks nothing", Args: "drain -undo n1", Answers: undone, Out: "Node n1 is no longer in maintenance.\n"},
+		{Name: "the way back asks nothing", Args: "drain -undo n1", Responses: undone, Out: "Node n1 is no longer in maintenance.\n"},
 		{
-			Name: "another node with remote_acts", Args: "drain --yes -reason=disk n1", Answers: through,
+			Name: "another node with remote_acts", Args: "drain --yes -reason=disk n1", Responses: through,
 			Out: "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances. DNS could not be checked: agent n9 has no DNS server\n",
 		},
 		{
-			Name: "another node without it", Args: "drain --yes n1", Answers: onOther(`"RemoteActs":true`, `[{"Name":"n1"},{"Name":"n9","Tags":{"remote_acts":"1"}}]`), Code: 10,
+			Name: "another node without it", Args: "drain --yes n1", Responses: onOther(`"RemoteActs":true`, `[{"Name":"n1"},{"Name":"n9","Tags":{"remote_acts":"1"}}]`), Code: 10,
 			Err: "Only the node's own agent can change its maintenance mode, but node n1 accepts no requests of other agents: " +
 				`set "remote_acts": true in the configuration of its agent and restart it, or run this command on node n1 (the agent at http://127.0.0.1:`,
 		},
 		{
-			Name: "another node through an agent of an older version", Args: "drain --yes n1", Answers: onOther("", reachable), Code: 10,
+			Name: "another node through an agent of an older version", Args: "drain --yes n1", Responses: onOther("", reachable), Code: 10,
 			Err: "Only the node's own agent can change its maintenance mode, but agent n9 is of a version that does not pass requests on to other nodes: query a newer agent",
 		},
 		{
-			Name: "a wrong address", Args: "drain --yes -addr=127.0.0.1:1 n1", Answers: through, Code: 10,
+			Name: "a wrong address", Args: "drain --yes -addr=127.0.0.1:1 n1", Responses: through, Code: 10,
 			Err: "Only the node's own agent can change its maintenance mode, but the agent of node n1 cannot be reached at http://127.0.0.1:1: ",
 		},
 		{
-			Name: "no such node", Args: "drain --yes n1", Answers: map[string]clitest.Answer{nodeURL: {Body: "null"}}, Code: 13,
+			Name: "no such node", Args: "drain --yes n1", Responses: map[string]clitest.Response{nodeURL: {Body: "null"}}, Code: 13,
 			Err: "Node \"n1\" does not exist. `ctl catalog nodes` lists all nodes.\n",
 		},
 		{Name: "no name", Args: "drain", Code: 1, Err: "exactly one node name is required, 0 were given\n"},
 	})
 	clitest.Check(t, maint.NewCommand, []clitest.Case{
-		{Name: "maint -node", Args: "maint -disable -node=n1", Answers: undone, Out: "Node n1 is no longer in maintenance.\n"},
+		{Name: "maint -node", Args: "maint -disable -node=n1", Responses: undone, Out: "Node n1 is no longer in maintenance.\n"},
 		{
-			Name: "a service of another node", Args: "maint -disable -node=n1 -service=web", Answers: through,
+			Name: "a service of another node", Args: "maint -disable -node=n1 -service=web", Responses: through,
 			Out: "Service maintenance is now disabled for \"web\" on node n1\n",
 		},
 		{
 			Name: "a service of a node without its agent", Args: "maint -disable -node=n1 -service=web",
-			Answers: with(dead, stateURL, clitest.Answer{Body: `[{"CheckID":"_service_maintenance:web","ServiceID":"web","Status":"critical"}]`}),
-			Out:     "Service \"web\" on node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
+			Responses: with(dead, stateURL, clitest.Response{Body: `[{"CheckID":"_service_maintenance:web","ServiceID":"web","Status":"critical"}]`}),
+			Out:       "Service \"web\" on node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
 		},
 		{Name: "maint -node and nothing to do", Args: "maint -node=n1", Code: 1, Err: "Node requires either -enable or -disable\n"},
 	})
@@ -222,7 +222,7 @@ func TestDrainPromptsOnATerminal(t *testing.T) {
 			if want := "About to drain node n1 (no healthy instance would be left of web), at "; !strings.HasPrefix(r.Err, want) {
 				t.Errorf("standard error %q, want it to begin with %q", r.Err, want)
 			}
-			if changed := slices.Contains(agent.Lines(), onURL); changed != c.changed || (r.Code == 0) != c.changed {
+			if changed := slices.Contains(agent.RequestLines(), onURL); changed != c.changed || (r.Code == 0) != c.changed {
 				t.Errorf("maintenance set: %v, exit code %d, want set: %v", changed, r.Code, c.changed)
 			}
 		})

@@ -53,8 +53,8 @@ ctl maint -enable -node n2 -service web1`,
 	flags.StringVar(&o.node, "node", "", "`NAME` of another node, which is reached as by ctl drain")
 	o.conn = f.Connect(cmd)
 	o.change = f.Change(cmd, o.conn)
-	o.conn.CompleteFlag(cmd, "service", agentconn.LiveInstances)
-	o.conn.CompleteFlag(cmd, "node", agentconn.LiveNodes)
+	o.conn.CompleteFlag(cmd, "service", agentconn.InstanceIDs)
+	o.conn.CompleteFlag(cmd, "node", agentconn.NodeNames)
 	return cmd
 }
 
@@ -82,7 +82,7 @@ func (o *maintOptions) runMaint(cmd *cobra.Command) error {
 	if !o.enable && !o.disable {
 		return o.listMaintenance(client, cmd)
 	}
-	return o.setLocalMaintenance(client.Agent(), o.conn.Query(cmd.Context()))
+	return o.setLocalMaintenance(client.Agent(), o.conn.QueryOptions(cmd.Context()))
 }
 
 // setLocalMaintenance enables or disables maintenance mode on the queried agent, and prints Consul's message.
@@ -157,7 +157,7 @@ func nodeOrServiceID(c *api.AgentCheck) string {
 }
 
 func (o *maintOptions) listMaintenance(client *api.Client, cmd *cobra.Command) error {
-	checks, err := client.Agent().ChecksWithFilterOpts("", o.conn.Query(cmd.Context()))
+	checks, err := client.Agent().ChecksWithFilterOpts("", o.conn.QueryOptions(cmd.Context()))
 	if err != nil {
 		return cli.Failf("Error getting checks: %w", err)
 	}

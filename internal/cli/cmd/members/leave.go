@@ -72,7 +72,7 @@ ctl force-leave server03 -prune`,
 				return err
 			}
 			alive := isMemberAlive(client, args[0], opts.WAN)
-			if err := client.Agent().ForceLeaveOptions(args[0], opts, conn.Query(cmd.Context())); err != nil {
+			if err := client.Agent().ForceLeaveOptions(args[0], opts, conn.QueryOptions(cmd.Context())); err != nil {
 				return cli.Failf("Error force leaving: %w", err)
 			}
 			if alive {
@@ -86,7 +86,7 @@ ctl force-leave server03 -prune`,
 	cmd.Flags().BoolVar(&opts.WAN, "wan", false, "only in the WAN pool; NODE is then name.datacenter")
 	conn = f.Connect(cmd)
 	change = f.Change(cmd, conn)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveMembers, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.MemberNames, 1)
 	return cmd
 }
 

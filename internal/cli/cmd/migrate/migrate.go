@@ -179,7 +179,7 @@ func (o *options) checkSourceCluster(ctx context.Context, from manifest.Agent) e
 	case same:
 		return cli.Failf("%s belongs to the cluster of %s: give an agent of the old cluster with -from, and one of the new cluster with -http-addr", o.from, o.conn.Address())
 	}
-	parts, err := migrate.Unsupported(ctx, from)
+	parts, err := migrate.UnsupportedFeatures(ctx, from)
 	if err != nil {
 		return cli.Failf("Error reading the other cluster: %w", err)
 	}
@@ -236,7 +236,7 @@ func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
 		}
 		fmt.Fprintln(o.f.Streams.Err, "Following the other cluster until interrupted.")
 		r.brief = false
-		if err := m.Follow(ctx); err != nil {
+		if err := m.Sync(ctx); err != nil {
 			return cli.Failf("Stopped following the other cluster: %w", err)
 		}
 		return r.sink.Close()
@@ -265,7 +265,7 @@ func (o *options) runFinish(ctx context.Context) error {
 		where = "in both clusters"
 	}
 	description := fmt.Sprintf("remove the copies of services that -follow has registered %s, and the journal of the migration", where)
-	names, err := migrate.Copied(ctx, o.conn)
+	names, err := migrate.MirroredNodes(ctx, o.conn)
 	if err != nil {
 		return cli.Failf("Error reading the new cluster: %w", err)
 	}

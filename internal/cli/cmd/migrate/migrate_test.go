@@ -25,7 +25,7 @@ func TestBadInput(t *testing.T) {
 
 func TestBothAddressesOfOneCluster(t *testing.T) {
 	t.Parallel()
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/catalog/service/consul": {Body: `[{"ID":"1"}]`}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/catalog/service/consul": {Body: `[{"ID":"1"}]`}})
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"migrate", "-from", agent.URL}, Agent: agent})
 	if want := agent.URL + " belongs to the cluster of " + agent.URL; got.Code != 1 || !strings.HasPrefix(got.Err, want) {
 		t.Errorf("exit code %d, standard error %s, want 1 and %s", got.Code, got.Err, want)

@@ -63,7 +63,7 @@ ctl logs -log-json s1 s2 | jq 'select(."@level" == "error")'`,
 	cmd.Flags().StringVar(&l.level, "log-level", "INFO", "lowest `LEVEL` to show: trace, debug, info, warn or error")
 	cmd.Flags().BoolVar(&l.json, "log-json", false, `show every line as a JSON object, with the node as "@node"`)
 	l.conn = f.Connect(cmd)
-	cmd.ValidArgsFunction = l.conn.Complete(agentconn.LiveMembers, -1)
+	cmd.ValidArgsFunction = l.conn.Complete(agentconn.MemberNames, -1)
 	cli.DetailedExit(cmd)
 	return cmd
 }
@@ -97,7 +97,7 @@ func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
-			agent, err := l.conn.AgentOf(ctx, queried, node, "")
+			agent, err := l.conn.AgentForNode(ctx, queried, node, "")
 			if err == nil {
 				err = l.streamAgentLog(ctx, agent, width)
 			}

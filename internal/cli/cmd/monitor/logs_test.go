@@ -68,17 +68,17 @@ func TestLogsOfTwoAgentsThatRestart(t *testing.T) {
 
 func TestLogs(t *testing.T) {
 	const self, members = "GET /v1/agent/self", "GET /v1/agent/members"
-	n1 := map[string]clitest.Answer{
+	n1 := map[string]clitest.Response{
 		self: {Body: `{"Config":{"NodeName":"n1"}}`}, members: {Body: loopbackMembers},
 		"GET /v1/agent/monitor?loglevel=loud": {Status: 400, Body: "Unknown log level: loud"},
 	}
 	clitest.Check(t, NewLogsCommand, []clitest.Case{
 		{
-			Name: "a refused request is not repeated", Args: "logs -log-level=loud n1", Answers: n1, Code: 1,
+			Name: "a refused request is not repeated", Args: "logs -log-level=loud n1", Responses: n1, Code: 1,
 			Err: "n1: not followed: Unexpected response code: 400 (Unknown log level: loud)\n",
 		},
-		{Name: "an agent that cannot be reached", Args: "logs other", Answers: n1, Code: 1, Err: "other: not followed: agent n1 is of a version that does not pass requests on to other nodes: query a newer agent, or run this command on node other (the agent of node other cannot be reached at http://127.0.0.2:"},
-		{Name: "no such node", Args: "logs n1 x", Answers: n1, Code: 13, Err: "Node \"x\" does not exist. `ctl members` lists all nodes.\n"},
+		{Name: "an agent that cannot be reached", Args: "logs other", Responses: n1, Code: 1, Err: "other: not followed: agent n1 is of a version that does not pass requests on to other nodes: query a newer agent, or run this command on node other (the agent of node other cannot be reached at http://127.0.0.2:"},
+		{Name: "no such node", Args: "logs n1 x", Responses: n1, Code: 13, Err: "Node \"x\" does not exist. `ctl members` lists all nodes.\n"},
 		{Name: "no name", Args: "logs", Code: 1, Err: "at least one node name is required; `ctl members` lists them\n"},
 	})
 }

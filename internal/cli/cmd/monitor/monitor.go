@@ -58,7 +58,7 @@ func (o *monitorOptions) runMonitor(ctx context.Context) error {
 	// A goroutine in the official client reads the stream. Closing stop terminates it, even if it is waiting to deliver
 	// a line.
 	stop := make(chan struct{})
-	lines, err := start(o.level, stop, o.conn.Query(ctx))
+	lines, err := start(o.level, stop, o.conn.QueryOptions(ctx))
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil

@@ -18,18 +18,18 @@ func TestMonitor(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
 			Name: "lines until the agent ends", Args: "monitor", Code: 1,
-			Answers: map[string]clitest.Answer{"GET /v1/agent/monitor?loglevel=INFO": {Body: lines}},
-			Out:     "2026-11-23 [INFO] a\n \n2026-11-23 [INFO] b\n", Err: ended,
+			Responses: map[string]clitest.Response{"GET /v1/agent/monitor?loglevel=INFO": {Body: lines}},
+			Out:       "2026-11-23 [INFO] a\n \n2026-11-23 [INFO] b\n", Err: ended,
 		},
 		{
 			Name: "level and JSON", Args: "monitor -log-level debug -log-json", Code: 1,
-			Answers: map[string]clitest.Answer{"GET /v1/agent/monitor?logjson=true&loglevel=debug": {Body: "{}\n"}},
-			Out:     "{}\n", Err: ended,
+			Responses: map[string]clitest.Response{"GET /v1/agent/monitor?logjson=true&loglevel=debug": {Body: "{}\n"}},
+			Out:       "{}\n", Err: ended,
 		},
 		{
 			Name: "unknown level", Args: "monitor -log-level loud", Code: 1,
-			Answers: map[string]clitest.Answer{"GET /v1/agent/monitor?loglevel=loud": {Status: 400, Body: "Unknown log level: loud"}},
-			Err:     "Error starting monitor: Unexpected response code: 400 (Unknown log level: loud)\n",
+			Responses: map[string]clitest.Response{"GET /v1/agent/monitor?loglevel=loud": {Status: 400, Body: "Unknown log level: loud"}},
+			Err:       "Error starting monitor: Unexpected response code: 400 (Unknown log level: loud)\n",
 		},
 		{Name: "argument", Args: "monitor x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
 	})

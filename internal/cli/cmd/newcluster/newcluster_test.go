@@ -301,7 +301,7 @@ func TestFilesStayInTheDirectory(t *testing.T) {
 // rotation.
 func TestGossipKeyWhileAServerIsDown(t *testing.T) {
 	t.Parallel()
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/operator/keyring": {Status: http.StatusInternalServerError, Body: "WAN: the keys of 1 of 3 members are unknown: server1.dc1 (it did not answer)"},
 		"GET /v1/operator/keyring?local-only": {Body: `[{"WAN":false,"Datacenter":"dc1","Messages":{"server1":"its keys are unknown: it is failed"},` +
 			`"Keys":{"new":4,"old":4},"PrimaryKeys":{"new":3,"old":1},"NumNodes":4}]`},
@@ -320,7 +320,7 @@ func TestAgentToken(t *testing.T) {
 		{"not one with only the same description", `"Policies":[{"Name":"global-management"}]`, "new"},
 		{"not that of another datacenter", `"NodeIdentities":[{"NodeName":"web","Datacenter":"dc2"}]`, "new"},
 	} {
-		agent := clitest.NewAgent(t, map[string]clitest.Answer{
+		agent := clitest.NewAgent(t, map[string]clitest.Response{
 			"GET /v1/acl/tokens": {Body: `[{"SecretID":"old","Description":"Agent web",` + c.permissions + `}]`},
 			"PUT /v1/acl/token":  {Body: `{"SecretID":"new"}`},
 		})

@@ -144,14 +144,14 @@ func (o *setConfigOptions) runSetConfig(cmd *cobra.Command) error {
 		return err
 	}
 	// The update is a check-and-set, so the configuration must be read from the leader.
-	query := o.conn.Query(cmd.Context())
+	query := o.conn.QueryOptions(cmd.Context())
 	query.AllowStale = false
 	conf, err := client.Operator().AutopilotGetConfiguration(query)
 	if err != nil {
 		return cli.Failf("Error querying Autopilot configuration: %w", err)
 	}
 	o.applyChangedFlags(cmd, conf)
-	ok, err := client.Operator().AutopilotCASConfiguration(conf, o.conn.Write(cmd.Context()))
+	ok, err := client.Operator().AutopilotCASConfiguration(conf, o.conn.WriteOptions(cmd.Context()))
 	if err != nil {
 		return cli.Failf("Error setting Autopilot configuration: %w", err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 func TestRaft(t *testing.T) {
 	const three = `{"Servers":[
@@ -20,7 +20,7 @@ func TestRaft(t *testing.T) {
 	conf := "GET /v1/operator/raft/configuration"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "list-peers", Args: "operator raft list-peers", Answers: responses{conf: {Body: three}},
+			Name: "list-peers", Args: "operator raft list-peers", Responses: responses{conf: {Body: three}},
 			Out: "" +
 				"Node       ID    Address         State     Voter  RaftProtocol  Commit Index  Trails Leader By\n" +
 				"n1         id-1  127.0.0.1:8300  leader    true   3             225           -\n" +
@@ -28,13 +28,13 @@ func TestRaft(t *testing.T) {
 				"(unknown)  id-3  127.0.0.3:8300  follower  false  3             226           0 commits\n",
 		},
 		{
-			Name: "list-peers without a leader", Args: "operator raft list-peers -stale", Answers: responses{conf + "?stale=": {Body: noLeader}},
+			Name: "list-peers without a leader", Args: "operator raft list-peers -stale", Responses: responses{conf + "?stale=": {Body: noLeader}},
 			Out: "" +
 				"Node  ID    Address         State     Voter  RaftProtocol  Commit Index  Trails Leader By\n" +
 				"n2    id-2  127.0.0.2:8300  follower  true   3             223           -\n",
 		},
 		{
-			Name: "list-peers as JSON", Args: "operator raft list-peers -format json", Answers: responses{conf: {Body: noLeader}},
+			Name: "list-peers as JSON", Args: "operator raft list-peers -format json", Responses: responses{conf: {Body: noLeader}},
 			Out: `{
     "Servers": [
         {
@@ -52,41 +52,41 @@ func TestRaft(t *testing.T) {
 `,
 		},
 		{
-			Name: "list-peers refused", Args: "operator raft list-peers", Code: 1, Answers: responses{conf: {Status: 500, Body: "No cluster leader"}},
+			Name: "list-peers refused", Args: "operator raft list-peers", Code: 1, Responses: responses{conf: {Status: 500, Body: "No cluster leader"}},
 			Err: "Error getting peers: Unexpected response code: 500 (No cluster leader)\n",
 		},
 		{Name: "list-peers with an argument", Args: "operator raft list-peers x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
 		{
-			Name: "remove-peer by id", Args: "operator raft remove-peer -id x", Answers: responses{"DELETE /v1/operator/raft/peer?id=x": {}},
+			Name: "remove-peer by id", Args: "operator raft remove-peer -id x", Responses: responses{"DELETE /v1/operator/raft/peer?id=x": {}},
 			Out: "Removed peer with id \"x\"\n",
 		},
 		{
 			Name: "remove-peer by address", Args: "operator raft remove-peer -address 127.0.0.1:8300",
-			Answers: responses{"DELETE /v1/operator/raft/peer?address=127.0.0.1%3A8300": {}}, Out: "Removed peer with address \"127.0.0.1:8300\"\n",
+			Responses: responses{"DELETE /v1/operator/raft/peer?address=127.0.0.1%3A8300": {}}, Out: "Removed peer with address \"127.0.0.1:8300\"\n",
 		},
 		{
 			Name: "remove-peer unknown", Args: "operator raft remove-peer -id x", Code: 1,
-			Answers: responses{"DELETE /v1/operator/raft/peer?id=x": {Status: 500, Body: `id "x" was not found in the Raft configuration`}},
-			Err:     "Error removing peer: Unexpected response code: 500 (id \"x\" was not found in the Raft configuration)\n",
+			Responses: responses{"DELETE /v1/operator/raft/peer?id=x": {Status: 500, Body: `id "x" was not found in the Raft configuration`}},
+			Err:       "Error removing peer: Unexpected response code: 500 (id \"x\" was not found in the Raft configuration)\n",
 		},
 		{Name: "remove-peer without a server", Args: "operator raft remove-peer", Code: 1, Err: "Give either -id or -address"},
 		{Name: "remove-peer of two", Args: "operator raft remove-peer -id x -address y", Code: 1, Err: "Give either -id or -address"},
 		{
-			Name: "transfer-leader", Args: "operator raft transfer-leader", Answers: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":true}`}},
+			Name: "transfer-leader", Args: "operator raft transfer-leader", Responses: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":true}`}},
 			Out: "Success\n",
 		},
 		{
 			Name: "transfer-leader to one", Args: "operator raft transfer-leader -id x",
-			Answers: responses{"POST /v1/operator/raft/transfer-leader?id=x": {Body: `{"Success":true}`}}, Out: "Success\n",
+			Responses: responses{"POST /v1/operator/raft/transfer-leader?id=x": {Body: `{"Success":true}`}}, Out: "Success\n",
 		},
 		{
 			Name: "transfer-leader refused", Args: "operator raft transfer-leader", Code: 1,
-			Answers: responses{"POST /v1/operator/raft/transfer-leader": {Status: 500, Body: "cannot find peer"}},
-			Err:     "Error transferring leadership: Unexpected response code: 500 (cannot find peer)\n",
+			Responses: responses{"POST /v1/operator/raft/transfer-leader": {Status: 500, Body: "cannot find peer"}},
+			Err:       "Error transferring leadership: Unexpected response code: 500 (cannot find peer)\n",
 		},
 		{
 			Name: "transfer-leader not carried out", Args: "operator raft transfer-leader", Code: 1,
-			Answers: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":false}`}}, Err: "Error transferring leadership: ",
+			Responses: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":false}`}}, Err: "Error transferring leadership: ",
 		},
 		{Name: "group alone", Args: "operator raft", Code: 1, Err: "ctl operator raft: a command is missing\n"},
 	})
@@ -99,7 +99,7 @@ const configURL = "/v1/operator/autopilot/configuration"
 func TestAutopilotConfig(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "get-config", Args: "operator autopilot get-config", Answers: responses{"GET " + configURL: {Body: config}},
+			Name: "get-config", Args: "operator autopilot get-config", Responses: responses{"GET " + configURL: {Body: config}},
 			Out: `CleanupDeadServers = true
 LastContactThreshold = 200ms
 MaxTrailingLogs = 250
@@ -111,7 +111,7 @@ UpgradeVersionTag = ""
 `,
 		},
 		{
-			Name: "get-config as JSON", Args: "operator autopilot get-config -o json", Answers: responses{"GET " + configURL: {Body: config}},
+			Name: "get-config as JSON", Args: "operator autopilot get-config -o json", Responses: responses{"GET " + configURL: {Body: config}},
 			Out: `{
     "CleanupDeadServers": true,
     "LastContactThreshold": "200ms",
@@ -128,13 +128,13 @@ UpgradeVersionTag = ""
 		},
 		{
 			Name: "set-config", Args: "operator autopilot set-config -stale -min-quorum=3",
-			Answers: responses{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "true"}},
-			Out:     "Configuration updated!\n",
+			Responses: responses{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "true"}},
+			Out:       "Configuration updated!\n",
 		},
 		{
 			Name: "set-config overtaken", Args: "operator autopilot set-config -min-quorum=3", Code: 1,
-			Answers: responses{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "false"}},
-			Err:     "Configuration could not be atomically updated, please try again\n",
+			Responses: responses{"GET " + configURL: {Body: config}, "PUT " + configURL + "?cas=5": {Body: "false"}},
+			Err:       "Configuration could not be atomically updated, please try again\n",
 		},
 		{
 			Name: "set-config with a wrong time", Args: "operator autopilot set-config -last-contact-threshold=soon", Code: 1,
@@ -188,7 +188,7 @@ func TestAutopilotState(t *testing.T) {
 "id-1":{"ID":"id-1","Name":"n1","Address":"127.0.0.1:8300","NodeStatus":"alive","Version":"1.21.4","LastContact":"0s","LastTerm":2,"LastIndex":225,"Healthy":true,"StableSince":"2026-11-23T10:00:00Z","ReadReplica":false,"Status":"leader","Meta":{"consul-version":"1.21.4","a":"b"},"NodeType":"voter"},
 "id-0":{"ID":"id-0","Name":"n0","Address":"127.0.0.2:8300","NodeStatus":"failed","Version":"1.21.4","LastContact":"1m0s","LastTerm":1,"LastIndex":20,"Healthy":false,"StableSince":"2026-11-23T10:00:00Z","Status":"non-voter","Meta":null,"NodeType":"voter"}}}`
 	clitest.Check(t, NewCommand, []clitest.Case{{
-		Name: "state", Args: "operator autopilot state", Answers: responses{"GET /v1/operator/autopilot/state": {Body: state}},
+		Name: "state", Args: "operator autopilot state", Responses: responses{"GET /v1/operator/autopilot/state": {Body: state}},
 		Out: `Healthy:                      true
 Failure Tolerance:            0
 Optimistic Failure Tolerance: 0
@@ -224,8 +224,8 @@ Servers:
 `,
 	}, {
 		Name: "refused", Args: "operator autopilot state -format json", Code: 1,
-		Answers: responses{"GET /v1/operator/autopilot/state": {Status: 403, Body: "Permission denied"}},
-		Err:     "{\n    \"Class\": \"permission-denied\",\n",
+		Responses: responses{"GET /v1/operator/autopilot/state": {Status: 403, Body: "Permission denied"}},
+		Err:       "{\n    \"Class\": \"permission-denied\",\n",
 	}})
 }
 
@@ -239,24 +239,24 @@ func TestUsage(t *testing.T) {
 	const billable = "Billable Service Instances Total: 6\ndc1 Billable Service Instances: 6\n\nBillable Services\nServices  Service instances\n8         6\n"
 	const connect = "Connect Services\nType            Service instances\nconnect-native  12\nconnect-proxy   1\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "one datacenter", Args: "operator usage instances", Answers: one, Out: billable + "\nNodes\nDatacenter  Count\ndc1         2\nTotal       2\n\n" + connect},
-		{Name: "billable", Args: "operator usage instances -billable", Answers: one, Out: billable},
-		{Name: "of the mesh", Args: "operator usage instances -connect", Answers: one, Out: connect},
+		{Name: "one datacenter", Args: "operator usage instances", Responses: one, Out: billable + "\nNodes\nDatacenter  Count\ndc1         2\nTotal       2\n\n" + connect},
+		{Name: "billable", Args: "operator usage instances -billable", Responses: one, Out: billable},
+		{Name: "of the mesh", Args: "operator usage instances -connect", Responses: one, Out: connect},
 		{
-			Name: "all datacenters", Args: "operator usage instances -all-datacenters", Answers: all,
+			Name: "all datacenters", Args: "operator usage instances -all-datacenters", Responses: all,
 			Out: "Billable Service Instances Total: 6\ndc1 Billable Service Instances: 6\ndc2 Billable Service Instances: 0\n\n" +
 				"Billable Services\nDatacenter  Services  Service instances\ndc1         8         6\ndc2         1         0\nTotal       9         6\n\n" +
 				"Nodes\nDatacenter  Count\ndc1         2\ndc2         1\nTotal       3\n\n" +
 				"Connect Services\nDatacenter  Type            Service instances\ndc1         connect-native  12\ndc1         connect-proxy   1\ndc2         connect-proxy   0\n",
 		},
 		{
-			Name: "as a table", Args: "operator usage instances -all-datacenters -o table", Answers: all,
+			Name: "as a table", Args: "operator usage instances -all-datacenters -o table", Responses: all,
 			Out: "Datacenter  Nodes  Services  Instances  Billable\ndc1         2      8         9          6\ndc2         1      1         1          0\n",
 		},
 		{
 			Name: "a datacenter that does not answer", Args: "operator usage instances -all-datacenters", Code: 1,
-			Answers: responses{"GET /v1/catalog/datacenters": {Body: `["dc1"]`}, "GET /v1/operator/usage?dc=dc1": {Status: 500, Body: "No path to datacenter"}},
-			Err:     "Error fetching usage information: datacenter dc1: Unexpected response code: 500 (No path to datacenter)\n",
+			Responses: responses{"GET /v1/catalog/datacenters": {Body: `["dc1"]`}, "GET /v1/operator/usage?dc=dc1": {Status: 500, Body: "No path to datacenter"}},
+			Err:       "Error fetching usage information: datacenter dc1: Unexpected response code: 500 (No path to datacenter)\n",
 		},
 	})
 }

@@ -129,7 +129,7 @@ ctl operator raft remove-peer -address 192.168.17.161:8300`,
 			if ok, err := change.Begin("remove the server with %s %s from the Raft configuration", idKind, idValue); !ok {
 				return err
 			}
-			if err := remove(idValue, conn.Write(cmd.Context())); err != nil {
+			if err := remove(idValue, conn.WriteOptions(cmd.Context())); err != nil {
 				return cli.Failf("Error removing peer: %w", err)
 			}
 			return change.Printf("Removed peer with %s %q", idKind, idValue)
@@ -168,7 +168,7 @@ ctl operator raft transfer-leader -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a`,
 			if ok, err := change.Begin("transfer leadership to %s", to); !ok {
 				return err
 			}
-			resp, err := client.Operator().RaftLeaderTransfer(id, conn.Query(cmd.Context()))
+			resp, err := client.Operator().RaftLeaderTransfer(id, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return cli.Failf("Error transferring leadership: %w", err)
 			}

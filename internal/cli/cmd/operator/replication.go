@@ -43,7 +43,7 @@ ctl operator replication accept -datacenter dc2 -yes dc1`,
 			}
 			var accepted struct{ Cluster string }
 			path := "/v1/ctl/replication/accept/" + url.PathEscape(source)
-			if _, err := client.Raw().Write(path, nil, &accepted, conn.Write(cmd.Context())); err != nil {
+			if _, err := client.Raw().Write(path, nil, &accepted, conn.WriteOptions(cmd.Context())); err != nil {
 				return cli.Failf("Error accepting datacenter %s: %w", source, err)
 			}
 			if accepted.Cluster == "" {
@@ -53,7 +53,7 @@ ctl operator replication accept -datacenter dc2 -yes dc1`,
 		},
 	}
 	conn = f.ConnectServer(cmd)
-	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveDatacenters, 1)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.DatacenterNames, 1)
 	change = f.Change(cmd, conn)
 	return cmd
 }

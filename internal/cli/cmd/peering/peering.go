@@ -107,7 +107,7 @@ The servers of this cluster need the setting ports.grpc_tls.`,
 			return err
 		}
 		request := api.PeeringGenerateTokenRequest{PeerName: *name, Meta: *meta, ServerExternalAddresses: *external}
-		resp, _, err := client.Peerings().GenerateToken(cmd.Context(), request, conn.Write(cmd.Context()))
+		resp, _, err := client.Peerings().GenerateToken(cmd.Context(), request, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Error generating peering token for %s: %w", *name, err)
 		}
@@ -158,7 +158,7 @@ ctl peering list shows the state ACTIVE.`,
 			return err
 		}
 		request := api.PeeringEstablishRequest{PeerName: *name, PeeringToken: strings.TrimSpace(string(text)), Meta: *meta}
-		if _, _, err := client.Peerings().Establish(cmd.Context(), request, conn.Write(cmd.Context())); err != nil {
+		if _, _, err := client.Peerings().Establish(cmd.Context(), request, conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error establishing peering for %s: %w", *name, err)
 		}
 		return change.Made(*name, "Successfully established peering connection with %s", *name)
@@ -306,7 +306,7 @@ deleted there, too.`,
 		if ok, err := change.Begin("end the connection to the cluster %s", *name); !ok || err != nil {
 			return err
 		}
-		if _, err := client.Peerings().Delete(cmd.Context(), *name, conn.Write(cmd.Context())); err != nil {
+		if _, err := client.Peerings().Delete(cmd.Context(), *name, conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting peering for %s: %w", *name, err)
 		}
 		return change.Made(*name, "Successfully submitted peering connection, %s, for deletion", *name)

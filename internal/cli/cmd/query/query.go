@@ -86,7 +86,7 @@ func findQuery(conn *cli.Conn, cmd *cobra.Command, nameOrID string) (*preparedQu
 	if err != nil {
 		return nil, err
 	}
-	list, _, err := client.PreparedQuery().List(conn.Query(cmd.Context()))
+	list, _, err := client.PreparedQuery().List(conn.QueryOptions(cmd.Context()))
 	if err != nil {
 		return nil, cli.Failf("Error reading prepared queries: %w", err)
 	}
@@ -152,7 +152,7 @@ longest name that begins it, with its variables replaced.`,
 				return err
 			}
 			var resp struct{ Query *preparedQuery }
-			if _, err := conn.QueryJSON("/v1/query/"+name+"/explain", conn.Query(cmd.Context()), &resp); err != nil {
+			if _, err := conn.QueryJSON("/v1/query/"+name+"/explain", conn.QueryOptions(cmd.Context()), &resp); err != nil {
 				return cli.Failf("Error explaining query %q: %w", name, err)
 			}
 			return showQueryDefinition(out, resp.Query)
@@ -197,7 +197,7 @@ dig @127.0.0.1 -p 8600 db.query.consul    # the same over DNS`,
 			if err != nil {
 				return err
 			}
-			found, _, err := client.PreparedQuery().Execute(name, conn.Query(cmd.Context()))
+			found, _, err := client.PreparedQuery().Execute(name, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return cli.Failf("Error running query %q: %w", name, err)
 			}

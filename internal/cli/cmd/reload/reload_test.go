@@ -9,15 +9,15 @@ import (
 func TestReload(t *testing.T) {
 	url := "PUT /v1/agent/reload"
 	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "reloads", Args: "reload", Answers: map[string]clitest.Answer{url: {}}, Out: "Configuration reload triggered\n"},
+		{Name: "reloads", Args: "reload", Responses: map[string]clitest.Response{url: {}}, Out: "Configuration reload triggered\n"},
 		{
-			Name: "a change that needs a restart", Args: "reload", Answers: map[string]clitest.Answer{url: {Body: `{"NeedRestart":["ports.grpc_tls","datacenter"]}`}},
+			Name: "a change that needs a restart", Args: "reload", Responses: map[string]clitest.Response{url: {Body: `{"NeedRestart":["ports.grpc_tls","datacenter"]}`}},
 			Out: "Configuration reload triggered\n", Err: "Changed settings that take effect only after a restart of the agent: ports.grpc_tls, datacenter\n",
 		},
 		{
 			Name: "mistake in the files", Args: "reload", Code: 1,
-			Answers: map[string]clitest.Answer{url: {Status: 500, Body: "server.json:3:5: servr: no such key"}},
-			Err:     "Error reloading: Unexpected response code: 500 (server.json:3:5: servr: no such key)\n",
+			Responses: map[string]clitest.Response{url: {Status: 500, Body: "server.json:3:5: servr: no such key"}},
+			Err:       "Error reloading: Unexpected response code: 500 (server.json:3:5: servr: no such key)\n",
 		},
 		{Name: "argument", Args: "reload x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
 	})

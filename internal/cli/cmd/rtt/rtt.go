@@ -134,7 +134,7 @@ type nodeCoordinate struct {
 func (o *rttOptions) fetchCoordinates(ctx context.Context, client *api.Client) ([]nodeCoordinate, error) {
 	var list []nodeCoordinate
 	if !o.wan {
-		entries, _, err := client.Coordinate().Nodes(o.conn.Query(ctx))
+		entries, _, err := client.Coordinate().Nodes(o.conn.QueryOptions(ctx))
 		if err != nil {
 			return nil, cli.Failf("Error getting coordinates: %w", err)
 		}

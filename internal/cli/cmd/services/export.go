@@ -26,7 +26,7 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 	name := cmd.Flags().String("name", "", "`NAME` of the service, which is required")
 	peers := cmd.Flags().StringSlice("consumer-peers", nil, "`PEERS` that may use it, separated by commas; required")
 	conn := f.ConnectServer(cmd)
-	conn.CompleteFlag(cmd, "name", agentconn.LiveServices)
+	conn.CompleteFlag(cmd, "name", agentconn.ServiceNames)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *name == "" {
@@ -44,7 +44,7 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 			return err
 		}
 		for done := false; !done; {
-			entry, err := fetchExportedServicesEntry(client, conn.Query(cmd.Context()))
+			entry, err := fetchExportedServicesEntry(client, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return cli.Failf("Error reading config entry exported-services/default: %w", err)
 			}
@@ -52,14 +52,14 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 				break
 			}
 			// Retry if the entry was changed concurrently.
-			if done, _, err = client.ConfigEntries().CAS(entry, entry.ModifyIndex, conn.Write(cmd.Context())); err != nil {
+			if done, _, err = client.ConfigEntries().CAS(entry, entry.ModifyIndex, conn.WriteOptions(cmd.Context())); err != nil {
 				return cli.Failf("Error writing config entry exported-services/default: %w", err)
 			}
 		}
 		if err := change.Made(*name, "Successfully exported service %q to cluster peers %q", *name, list); err != nil {
 			return err
 		}
-		for _, missing := range missingNameWarnings(client, conn.Query(cmd.Context()), *name, *peers) {
+		for _, missing := range missingNameWarnings(client, conn.QueryOptions(cmd.Context()), *name, *peers) {
 			fmt.Fprintln(f.Streams.Err, missing)
 		}
 		return nil

@@ -13,21 +13,21 @@ func TestExport(t *testing.T) {
 	const done = "Successfully exported service \"web\" to cluster peers \"east,west\"\n"
 	clitest.Check(t, services.NewCommand, []clitest.Case{
 		{Name: "the first service", Args: "services export -name web -consumer-peers east,west", Out: done,
-			Answers: map[string]clitest.Answer{read: {Status: 404, Body: "Config entry not found"}, "PUT /v1/config?cas=0": {Body: "true"}}},
+			Responses: map[string]clitest.Response{read: {Status: 404, Body: "Config entry not found"}, "PUT /v1/config?cas=0": {Body: "true"}}},
 		{Name: "another peer", Args: "services export -name web -consumer-peers east,west", Out: done,
-			Answers: map[string]clitest.Answer{read: {Body: web}, "PUT /v1/config?cas=7": {Body: "true"}}},
+			Responses: map[string]clitest.Response{read: {Body: web}, "PUT /v1/config?cas=7": {Body: "true"}}},
 		{Name: "a known peer", Args: "services export -name web -consumer-peers east", Out: "Successfully exported service \"web\" to cluster peers \"east\"\n",
-			Answers: map[string]clitest.Answer{read: {Body: web}}, Asked: []string{read, "GET /v1/catalog/service/web", "GET /v1/peerings"}},
+			Responses: map[string]clitest.Response{read: {Body: web}}, WantRequests: []string{read, "GET /v1/catalog/service/web", "GET /v1/peerings"}},
 		{Name: "names that do not exist", Args: "services export -name web -consumer-peers east,west", Out: done,
-			Answers: map[string]clitest.Answer{
+			Responses: map[string]clitest.Response{
 				read: {Body: web}, "PUT /v1/config?cas=7": {Body: "true"}, "GET /v1/catalog/service/web": {Body: "[]"}, "GET /v1/peerings": {Body: `[{"Name":"east"}]`},
 			},
 			Err: "The service \"web\" has no instance yet; `ctl services list` lists all services.\nThere is no peering \"west\" yet; `ctl peering list` lists all.\n"},
 		{Name: "without a peer", Args: "services export -name web", Err: "Missing the required -consumer-peers flag", Code: 1},
 		{Name: "without a name", Args: "services export -consumer-peers east", Err: "Missing the required -name flag", Code: 1},
 		{Name: "list", Args: "services exported-services", Out: "Service  Consumer Peers\nweb      east, west\n",
-			Answers: map[string]clitest.Answer{"GET /v1/exported-services": {Body: `[{"Service":"web","Consumers":{"Peers":["east","west"]}}]`}}},
+			Responses: map[string]clitest.Response{"GET /v1/exported-services": {Body: `[{"Service":"web","Consumers":{"Peers":["east","west"]}}]`}}},
 		{Name: "list without exported services", Args: "services exported-services", Out: "No services are exported.\n",
-			Answers: map[string]clitest.Answer{"GET /v1/exported-services": {Body: `[]`}}},
+			Responses: map[string]clitest.Response{"GET /v1/exported-services": {Body: `[]`}}},
 	})
 }

@@ -56,7 +56,7 @@ ctl services list -o name`,
 	cmd.Flags().StringVar(&o.peer, "peer", "", "only services of the other cluster `NAME`")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
-	o.conn.CompleteFlag(cmd, "peer", agentconn.LivePeerings)
+	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	cli.DetailedExit(cmd)
 	return cmd
@@ -246,9 +246,9 @@ ctl services show -watch -once -timeout 10m web`,
 	cmd.Flags().StringVar(&o.peer, "peer", "", "the service of the other cluster `NAME`")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
-	o.conn.CompleteFlag(cmd, "peer", agentconn.LivePeerings)
+	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveServices, 1)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.ServiceNames, 1)
 	cli.DetailedExit(cmd)
 	return cmd
 }

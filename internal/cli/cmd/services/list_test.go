@@ -21,44 +21,44 @@ const (
 )
 
 func TestList(t *testing.T) {
-	responses := map[string]clitest.Answer{
+	responses := map[string]clitest.Response{
 		catalog: {Body: `{"web":["v2","v1"],"db":[],"gone":[]}`}, web: {Body: webBody}, db: {Body: dbBody},
 		"GET /v1/health/service/gone": {Body: `[]`},
 	}
 	const summaries = "GET /v1/ctl/services"
-	both := map[string]clitest.Answer{summaries: {Body: `[
+	both := map[string]clitest.Response{summaries: {Body: `[
 		{"Name":"db","Kind":"","Tags":[],"Instances":1,"Passing":1,"Warning":0,"Critical":0,"Maintenance":0},
 		{"Name":"web","Kind":"","Tags":["v1","v2"],"Instances":4,"Passing":1,"Warning":1,"Critical":2,"Maintenance":1}]`}}
 	clitest.Check(t, services.NewCommand, []clitest.Case{
 		{
-			Name: "one request", Args: "services list", Answers: both, Asked: []string{summaries},
+			Name: "one request", Args: "services list", Responses: both, WantRequests: []string{summaries},
 			Out: "Service  Instances  Passing  Warning  Critical  Maintenance  Tags\n" +
 				"db       1          1        0        0         0\n" +
 				"web      4          1        1        1         1            v1,v2\n",
 		},
-		{Name: "one request, those that do not pass", Args: "services list -failing -o name", Answers: both, Out: "web\n"},
+		{Name: "one request, those that do not pass", Args: "services list -failing -o name", Responses: both, Out: "web\n"},
 		{
 			Name: "summaries that cannot be read", Args: "services list", Code: 1, Err: "Error listing services: Unexpected response code: 500 (boom)",
-			Answers: map[string]clitest.Answer{summaries: {Status: 500, Body: "boom"}},
+			Responses: map[string]clitest.Response{summaries: {Status: 500, Body: "boom"}},
 		},
 		{
-			Name: "instances by health, the node's checks too; no check is passing", Args: "services list", Answers: responses,
+			Name: "instances by health, the node's checks too; no check is passing", Args: "services list", Responses: responses,
 			Out: "Service  Instances  Passing  Warning  Critical  Maintenance  Tags\n" +
 				"db       1          1        0        0         0\n" +
 				"web      4          1        1        1         1            v1,v2\n",
 		},
-		{Name: "those that do not pass", Args: "service list -failing -o name", Answers: responses, Out: "web\n"},
+		{Name: "those that do not pass", Args: "service list -failing -o name", Responses: responses, Out: "web\n"},
 		{
 			Name: "no failing service", Args: "services list -failing", Out: "No services match.\n",
-			Answers: map[string]clitest.Answer{catalog: {Body: `{"db":[]}`}, db: {Body: dbBody}},
+			Responses: map[string]clitest.Response{catalog: {Body: `{"db":[]}`}, db: {Body: dbBody}},
 		},
 		{
 			Name: "one that cannot be read fails the whole", Args: "services list", Code: 1, Err: "Error listing services: ",
-			Answers: map[string]clitest.Answer{catalog: {Body: `{"db":[]}`}, db: {Status: 500, Body: "boom"}},
+			Responses: map[string]clitest.Response{catalog: {Body: `{"db":[]}`}, db: {Status: 500, Body: "boom"}},
 		},
 		{
 			Name: "those of another cluster", Args: "services list -peer west",
-			Answers: map[string]clitest.Answer{
+			Responses: map[string]clitest.Response{
 				"GET /v1/peering/west": {Body: `{"Name":"west","StreamStatus":{"ImportedServices":["web","db"]}}`},
 				web + "?peer=west":     {Body: webBody}, db + "?peer=west": {Body: dbBody},
 			},
@@ -68,8 +68,8 @@ func TestList(t *testing.T) {
 		},
 		{
 			Name: "those of an unknown cluster", Args: "services list -peer nobody", Code: 13,
-			Answers: map[string]clitest.Answer{"GET /v1/peering/nobody": {Status: 404, Body: "Peering not found for \"nobody\""}},
-			Err:     "Error listing services: there is no peering with the name \"nobody\". `ctl peering list` lists all\n",
+			Responses: map[string]clitest.Response{"GET /v1/peering/nobody": {Status: 404, Body: "Peering not found for \"nobody\""}},
+			Err:       "Error listing services: there is no peering with the name \"nobody\". `ctl peering list` lists all\n",
 		},
 		{Name: "an argument", Args: "services list web", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
 	})
@@ -78,7 +78,7 @@ func TestList(t *testing.T) {
 func TestShow(t *testing.T) {
 	clitest.Check(t, services.NewCommand, []clitest.Case{
 		{
-			Name: "instances with failing checks, sorted by node", Args: "services show web", Answers: map[string]clitest.Answer{web: {Body: webBody}},
+			Name: "instances with failing checks, sorted by node", Args: "services show web", Responses: map[string]clitest.Response{web: {Body: webBody}},
 			Out: "Instance  Node  Address       Health       Tags  Not passing\n" +
 				"web1      n1    [fd00::1]:80  passing      v1\n" +
 				"web2      n2    10.0.0.2:80   critical     v2    http: 429 rate limited; serfHealth: Agent not live or unreachable\n" +
@@ -87,24 +87,24 @@ func TestShow(t *testing.T) {
 		},
 		{
 			Name: "a tag", Args: "services show -tag v1 -o name web",
-			Answers: map[string]clitest.Answer{web + "?tag=v1": {Body: webBody}}, Out: "web1\nweb2\nweb3\nweb4\n",
+			Responses: map[string]clitest.Response{web + "?tag=v1": {Body: webBody}}, Out: "web1\nweb2\nweb3\nweb4\n",
 		},
 		{
-			Name: "unknown", Args: "services show nobody", Code: 13, Answers: map[string]clitest.Answer{"GET /v1/health/service/nobody": {Body: `[]`}},
+			Name: "unknown", Args: "services show nobody", Code: 13, Responses: map[string]clitest.Response{"GET /v1/health/service/nobody": {Body: `[]`}},
 			Err: "Service \"nobody\" does not exist. `ctl services list` lists all services.\n",
 		},
 		{
-			Name: "no instance with the tag", Args: "services show -tag v9 web", Code: 13, Answers: map[string]clitest.Answer{web + "?tag=v9": {Body: `[]`}},
+			Name: "no instance with the tag", Args: "services show -tag v9 web", Code: 13, Responses: map[string]clitest.Response{web + "?tag=v9": {Body: `[]`}},
 			Err: "Service \"web\" has no instance with tag \"v9\".",
 		},
 		{
 			Name: "a service of another cluster", Args: "services show -peer west -o name web",
-			Answers: map[string]clitest.Answer{web + "?peer=west": {Body: webBody}}, Out: "web1\nweb2\nweb3\nweb4\n",
+			Responses: map[string]clitest.Response{web + "?peer=west": {Body: webBody}}, Out: "web1\nweb2\nweb3\nweb4\n",
 		},
 		{
 			Name: "a service that another cluster does not export", Args: "services show -peer west web", Code: 13,
-			Answers: map[string]clitest.Answer{web + "?peer=west": {Body: `[]`}},
-			Err:     "The cluster \"west\" exports no such instance of service \"web\". `ctl services list -peer west` lists its services.\n",
+			Responses: map[string]clitest.Response{web + "?peer=west": {Body: `[]`}},
+			Err:       "The cluster \"west\" exports no such instance of service \"web\". `ctl services list -peer west` lists its services.\n",
 		},
 		{Name: "no name", Args: "services show", Code: 1, Err: "exactly one service name is required, 0 were given\n"},
 	})

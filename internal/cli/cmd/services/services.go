@@ -106,7 +106,7 @@ func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	for _, d := range list {
-		_, err := client.Raw().Write("/v1/agent/service/register", json.RawMessage(d.json), nil, o.conn.Write(cmd.Context()))
+		_, err := client.Raw().Write("/v1/agent/service/register", json.RawMessage(d.json), nil, o.conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Error registering service %q: %w", d.Name, err)
 		}
@@ -171,7 +171,7 @@ ctl services deregister web.json`,
 				return err
 			}
 			for _, d := range list {
-				if err := client.Agent().ServiceDeregisterOpts(d.serviceID(), conn.Query(cmd.Context())); err != nil {
+				if err := client.Agent().ServiceDeregisterOpts(d.serviceID(), conn.QueryOptions(cmd.Context())); err != nil {
 					return cli.Failf("Error deregistering service %q: %w", d.serviceID(), err)
 				}
 				if err := change.Printf("Deregistered service: %s", d.serviceID()); err != nil {
@@ -185,7 +185,7 @@ ctl services deregister web.json`,
 	cmd.Flags().StringVar(&node, "node", "", "`NODE` the service is on, instead of the agent's own")
 	conn = f.Connect(cmd)
 	change = f.Change(cmd, conn)
-	conn.CompleteFlag(cmd, "id", agentconn.LiveInstances)
+	conn.CompleteFlag(cmd, "id", agentconn.InstanceIDs)
 	return cmd
 }
 
@@ -206,7 +206,7 @@ func deregisterFromCatalog(cmd *cobra.Command, conn *cli.Conn, change *cli.Chang
 	if err != nil {
 		return err
 	}
-	catalogNode, _, err := client.Catalog().Node(node, conn.Query(cmd.Context()))
+	catalogNode, _, err := client.Catalog().Node(node, conn.QueryOptions(cmd.Context()))
 	switch {
 	case err != nil:
 		return cli.Failf("Error deregistering service %q: %w", id, err)
@@ -218,7 +218,7 @@ func deregisterFromCatalog(cmd *cobra.Command, conn *cli.Conn, change *cli.Chang
 	if ok, err := change.Begin("deregister service %s on node %s", id, node); !ok {
 		return err
 	}
-	if _, err := client.Catalog().Deregister(&api.CatalogDeregistration{Node: node, ServiceID: id}, conn.Write(cmd.Context())); err != nil {
+	if _, err := client.Catalog().Deregister(&api.CatalogDeregistration{Node: node, ServiceID: id}, conn.WriteOptions(cmd.Context())); err != nil {
 		return cli.Failf("Error deregistering service %q: %w", id, err)
 	}
 	return change.Printf("Deregistered service: %s", id)

@@ -15,7 +15,7 @@ const register = "PUT /v1/agent/service/register"
 // runAndRecordRequests runs a command against an agent that accepts everything, and returns the requests.
 func runAndRecordRequests(t *testing.T, args ...string) (clitest.Result, []clitest.Request) {
 	t.Helper()
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{register: {}, "PUT /v1/agent/service/deregister/web1": {}, "PUT /v1/agent/service/deregister/db": {}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{register: {}, "PUT /v1/agent/service/deregister/web1": {}, "PUT /v1/agent/service/deregister/db": {}})
 	r := clitest.Do(t, services.NewCommand, clitest.Run{Args: args, Agent: agent})
 	return r, agent.Requests()
 }
@@ -84,7 +84,7 @@ func TestRegisterWithASidecar(t *testing.T) {
 	if err := os.WriteFile(path, []byte(`service { name="web" port=80 connect { sidecar_service {} } }`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{register: {}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{register: {}})
 	r := clitest.Do(t, services.NewCommand, clitest.Run{Args: []string{"services", "register", path}, Agent: agent})
 	if r.Code != 0 || r.Out != "Registered service: web\n" || r.Err != "" {
 		t.Errorf("got %d %q %q", r.Code, r.Out, r.Err)
@@ -110,22 +110,22 @@ func TestInvalidInputIsRejected(t *testing.T) {
 		{Name: "nothing to deregister", Args: "services deregister", Code: 1, Err: "Error: service deregistration requires either -id or files\n"},
 		{
 			Name: "unknown", Args: "services deregister -id no", Code: 1,
-			Answers: map[string]clitest.Answer{"PUT /v1/agent/service/deregister/no": {Status: 404, Body: "Unknown service ID"}},
-			Err:     "Error deregistering service \"no\": Unexpected response code: 404 (Unknown service ID)\n",
+			Responses: map[string]clitest.Response{"PUT /v1/agent/service/deregister/no": {Status: 404, Body: "Unknown service ID"}},
+			Err:       "Error deregistering service \"no\": Unexpected response code: 404 (Unknown service ID)\n",
 		},
 	})
 }
 
 func TestDeregisterOnAnotherNode(t *testing.T) {
-	node := map[string]clitest.Answer{
+	node := map[string]clitest.Response{
 		"GET /v1/catalog/node/n2":    {Body: `{"Node":{"Node":"n2"},"Services":{"web":{"ID":"web","Service":"web"}}}`},
 		"GET /v1/catalog/node/n3":    {Body: `null`},
 		"PUT /v1/catalog/deregister": {Body: "true"},
 	}
 	clitest.Check(t, services.NewCommand, []clitest.Case{
-		{Name: "there", Args: "services deregister -node=n2 -id=web", Answers: node, Out: "Deregistered service: web\n"},
-		{Name: "no such id", Args: "services deregister -node=n2 -id=db", Code: 1, Answers: node, Err: "Error deregistering service \"db\": node \"n2\" has no service with that id\n"},
-		{Name: "no such node", Args: "services deregister -node=n3 -id=db", Code: 1, Answers: node, Err: "Error deregistering service \"db\": the catalog has no node \"n3\"\n"},
+		{Name: "there", Args: "services deregister -node=n2 -id=web", Responses: node, Out: "Deregistered service: web\n"},
+		{Name: "no such id", Args: "services deregister -node=n2 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": node \"n2\" has no service with that id\n"},
+		{Name: "no such node", Args: "services deregister -node=n3 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": the catalog has no node \"n3\"\n"},
 		{Name: "no id", Args: "services deregister -node=n2", Code: 1, Err: "Error: service deregistration requires either -id or files\n"},
 	})
 }

@@ -99,7 +99,7 @@ ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 			// The official client omits a lock-delay of 0, which would then become the default.
 			s.LockDelay = delay.String()
 			var created struct{ ID string }
-			if _, err := client.Raw().Write("/v1/session/create", &s, &created, conn.Write(cmd.Context())); err != nil {
+			if _, err := client.Raw().Write("/v1/session/create", &s, &created, conn.WriteOptions(cmd.Context())); err != nil {
 				return cli.Failf("Error creating the session: %w", err)
 			}
 			return change.Made(created.ID, "%s", created.ID)
@@ -137,14 +137,14 @@ the behavior delete, deleted. Their holders lose the lock without being asked.`,
 				return err
 			}
 			for _, id := range args {
-				found, _, err := client.Session().Info(id, conn.Query(cmd.Context()))
+				found, _, err := client.Session().Info(id, conn.QueryOptions(cmd.Context()))
 				if err != nil {
 					return cli.Failf("Error reading session %s: %w", id, err)
 				}
 				if found == nil {
 					return cli.Failf("Error! There is no session %q", id)
 				}
-				if _, err := client.Session().Destroy(id, conn.Write(cmd.Context())); err != nil {
+				if _, err := client.Session().Destroy(id, conn.WriteOptions(cmd.Context())); err != nil {
 					return cli.Failf("Error destroying session %s: %w", id, err)
 				}
 				if err := change.Made(id, "Destroyed session: %s", id); err != nil {

@@ -30,7 +30,7 @@ func TestSaveOnAFullDisk(t *testing.T) {
 	if err := os.WriteFile(file, []byte("old"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/snapshot": {Body: string(buildArchive(t))}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(buildArchive(t))}})
 	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "save", file}, Agent: agent})
 	if got.Code != 1 || !strings.Contains(got.Err, "Error writing the file: ") || !strings.Contains(got.Err, "no space left on device") {
 		t.Errorf("%+v", got)

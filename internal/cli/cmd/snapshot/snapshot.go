@@ -123,7 +123,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			err = writeOutput(f.Streams, name, func(out io.Writer) error {
 				bar := progress.Start(cli.Work{What: "Saving"})
 				defer bar.End()
-				state, _, err := client.Snapshot().Save(conn.Query(cmd.Context()))
+				state, _, err := client.Snapshot().Save(conn.QueryOptions(cmd.Context()))
 				if err != nil {
 					return cli.Failf("Error saving snapshot: %w", err)
 				}
@@ -236,7 +236,7 @@ FILE may be a pipe, or - for standard input. These are first copied to a tempora
 					return err
 				}
 				sent := &uploadProgressReader{Reader: file, progress: progress, bar: progress.Start(cli.Work{What: "Sending", Bytes: size})}
-				err = client.Snapshot().Restore(conn.Write(cmd.Context()), sent)
+				err = client.Snapshot().Restore(conn.WriteOptions(cmd.Context()), sent)
 				sent.endProgress()
 				if err != nil {
 					return cli.Failf("Error restoring snapshot: %w", err)

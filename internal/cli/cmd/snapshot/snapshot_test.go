@@ -53,7 +53,7 @@ func TestSaveVerifiesBeforeItReplacesAFile(t *testing.T) {
 			if err := os.WriteFile(file, []byte("old"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/snapshot": {Body: c.body}})
+			agent := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: c.body}})
 			got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "save", file}, Agent: agent})
 			if got.Out != c.out || !strings.Contains(got.Err, c.err) || (got.Code == 0) != (c.err == "") {
 				t.Errorf("%+v", got)
@@ -70,7 +70,7 @@ func TestSaveVerifiesBeforeItReplacesAFile(t *testing.T) {
 
 func TestRestoreReadsTheFileFirst(t *testing.T) {
 	good, file := buildArchive(t), filepath.Join(t.TempDir(), "backup.snap")
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/snapshot": {}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": {}})
 	for _, c := range []struct {
 		content  []byte
 		out, err string
@@ -84,7 +84,7 @@ func TestRestoreReadsTheFileFirst(t *testing.T) {
 		}
 		got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "restore", file}, Agent: agent})
 		if got.Out != c.out || !strings.Contains(got.Err, c.err) || len(agent.Requests()) != c.requests {
-			t.Errorf("%d bytes: %+v, requests %v", len(c.content), got, agent.Lines())
+			t.Errorf("%d bytes: %+v, requests %v", len(c.content), got, agent.RequestLines())
 		}
 	}
 	if body := agent.Requests()[0].Body; body != string(good) {
@@ -97,7 +97,7 @@ func TestProgressOfARestore(t *testing.T) {
 	if err := os.WriteFile(file, buildArchive(t), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/snapshot": {}})
+	agent := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": {}})
 	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "restore", "-progress=json", file}, Agent: agent})
 	if sending, restoring, _ := strings.Cut(got.Err, "\n"); !strings.Contains(sending, `"What":"Sending"`) || !strings.Contains(restoring, `"What":"Restoring"`) {
 		t.Errorf("progress as JSON: %s", got.Err)

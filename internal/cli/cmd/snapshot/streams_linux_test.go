@@ -28,7 +28,7 @@ func TestSaveToStandardOutput(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Chdir(t.TempDir())
-			agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/snapshot": {Body: c.body}})
+			agent := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: c.body}})
 			args := append([]string{"snapshot", "save"}, c.args...)
 			got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: args, Agent: agent, Terminal: c.terminal})
 			if got.Code != c.code || got.Out != c.out || !strings.Contains(got.Err, c.err) {
@@ -59,7 +59,7 @@ func TestReadFromStreams(t *testing.T) {
 	for content, code := range map[string]int{good: 0, good[:100]: 1, "": 1} {
 		for _, command := range []string{"restore", "inspect"} {
 			for _, name := range []string{"-", pipeWithContent(t, content)} {
-				agent := clitest.NewAgent(t, map[string]clitest.Answer{"PUT /v1/snapshot": {}})
+				agent := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": {}})
 				got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", command, name}, In: content, Agent: agent})
 				var sent, want string
 				for _, r := range agent.Requests() {

@@ -93,9 +93,9 @@ ctl wait kv config/limit=10 && echo go`,
 func (o *waitOptions) completeCondition(cmd *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	switch {
 	case len(args) == 0 && strings.HasPrefix(toComplete, servicePrefix):
-		return o.conn.CompleteAfter(servicePrefix, agentconn.LiveServices)(cmd, args, toComplete)
+		return o.conn.CompleteWithPrefix(servicePrefix, agentconn.ServiceNames)(cmd, args, toComplete)
 	case len(args) == 1 && args[0] == "kv":
-		return o.conn.Complete(agentconn.LiveKeys, 2)(cmd, args, toComplete)
+		return o.conn.Complete(agentconn.KeyNames, 2)(cmd, args, toComplete)
 	case len(args) == 0:
 		return []cobra.Completion{"leader", "members=", "service/", "kv"}, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	case len(args) == 1 && strings.HasPrefix(args[0], servicePrefix):
@@ -146,7 +146,7 @@ func (o *waitOptions) runWait(ctx context.Context, c condition) error {
 func (o *waitOptions) waitForCondition(ctx context.Context, client *api.Client, c condition) (string, error) {
 	state, index, delay := "no response yet", uint64(0), o.retryDelay
 	for {
-		q := o.conn.Query(ctx)
+		q := o.conn.QueryOptions(ctx)
 		q.WaitIndex = index
 		satisfied, current, next, err := c.queryAndEvaluate(client, q)
 		switch {

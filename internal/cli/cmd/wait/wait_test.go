@@ -155,7 +155,7 @@ func TestWait(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				agent := &scriptedAgent{responses: test.responses}
-				got := clitest.Do(t, newFastCommand, clitest.Run{Args: append([]string{"wait"}, strings.Fields(test.args)...), Dial: clitest.InMemory(t, agent)})
+				got := clitest.Do(t, newFastCommand, clitest.Run{Args: append([]string{"wait"}, strings.Fields(test.args)...), Dial: clitest.ServeInMemory(t, agent)})
 				if got.Code != test.code || got.Out != test.out {
 					t.Errorf("got %d %q, want %d %q", got.Code, got.Out, test.code, test.out)
 				}

@@ -52,7 +52,7 @@ ctl watch -type=checks -state=critical
 ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runWatch(cmd, args) },
 	}
-	argv.FreeTail(cmd)
+	argv.StopFlagsAtFirstArg(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.plan.Type, "type", "", "what to watch: a `TYPE` of the list above")
 	flags.StringVar(&o.plan.Key, "key", "", "`KEY` to watch, of type key")
@@ -157,7 +157,7 @@ func (r connTransport) Do(ctx context.Context, _, path string, query url.Values,
 	if err != nil {
 		return 0, nil, nil, err
 	}
-	resp, err := r.conn.Ask(ctx, plain, query)
+	resp, err := r.conn.GetRaw(ctx, plain, query)
 	if err != nil {
 		return 0, nil, nil, err
 	}

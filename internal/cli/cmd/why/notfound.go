@@ -16,7 +16,7 @@ import (
 // serviceNotFoundError returns the error for a service that has no instance in the datacenter. It searches other
 // datacenters, peers, the queried agent and similar names; failed searches are ignored.
 func (o *whyOptions) serviceNotFoundError(ctx context.Context, client *api.Client, agent agentInfo, name string) error {
-	q := o.conn.Query(ctx)
+	q := o.conn.QueryOptions(ctx)
 	dc := q.Datacenter
 	if dc == "" {
 		dc = agent.datacenter
@@ -35,7 +35,7 @@ func (o *whyOptions) serviceNotFoundError(ctx context.Context, client *api.Clien
 		if other == dc {
 			continue
 		}
-		instances, _, err := client.Health().Service(name, "", false, o.conn.In(other).Query(ctx))
+		instances, _, err := client.Health().Service(name, "", false, o.conn.WithDatacenter(other).QueryOptions(ctx))
 		if err == nil && len(instances) > 0 {
 			fmt.Fprintf(&text, " Datacenter %s has %d: look up %s.service.%s.%s, or run `ctl why -datacenter=%s %s`.", other, len(instances), name, other, agent.domain, other, name)
 		}

@@ -81,7 +81,7 @@ ctl why --watch web`,
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveServices, 2)
+	cmd.ValidArgsFunction = o.conn.Complete(agentconn.ServiceNames, 2)
 	cli.DetailedExit(cmd)
 	return cmd
 }

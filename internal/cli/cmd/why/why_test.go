@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/why"
 )
 
-type responses = map[string]clitest.Answer
+type responses = map[string]clitest.Response
 
 const (
 	healthURL  = "GET /v1/health/service/web"
@@ -35,37 +35,37 @@ func instanceJSON(node, id, tags string, checks ...string) string {
 	return `{"Node":{"Node":"` + node + `","Address":"10.0.0.1"},"Service":{"ID":"` + id + `","Service":"web","Port":80,"Tags":[` + tags + `]},"Checks":[` + strings.Join(checks, ",") + `]}`
 }
 
-func healthResponse(instances ...string) clitest.Answer {
-	return clitest.Answer{Body: "[" + strings.Join(instances, ",") + "]"}
+func healthResponse(instances ...string) clitest.Response {
+	return clitest.Response{Body: "[" + strings.Join(instances, ",") + "]"}
 }
 
 func TestWhy(t *testing.T) {
 	clitest.Check(t, why.NewCommand, withLeader([]clitest.Case{
 		{
 			Name: "the only sidecar proxy fails", Args: "why web", Code: 16,
-			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), "GET /v1/health/connect/web": {Body: `[{"Node":{"Node":"c1"},` +
+			Responses: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), "GET /v1/health/connect/web": {Body: `[{"Node":{"Node":"c1"},` +
 				`"Service":{"ID":"p1","Kind":"connect-proxy","Proxy":{"DestinationServiceID":"web1"}},"Checks":[` + critical + `]}]`}},
 			Out: "web: DNS returns 1 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found\n" +
 				"  its sidecar proxy p1 fails, so the mesh cannot reach it: check http is critical: 500 pool exhausted\n",
 		},
 		{
 			Name: "the DNS token may not read the service", Args: "why web",
-			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), dnsURL: {Body: `{"c1":"lacks service:read"}`}},
+			Responses: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), dnsURL: {Body: `{"c1":"lacks service:read"}`}},
 			Out: "web: DNS returns 0 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found by ?passing, not by DNS\n" +
 				"  the agent's DNS token lacks service:read: set another one with `ctl acl set-agent-token dns`\n",
 		},
 		{
 			Name: "the permissions of the DNS token are unknown", Args: "why -o name web", Code: 3,
-			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), dnsURL: {Status: 500, Body: "no"}},
-			Out:     "c1/web1\n", Err: "The state is unknown",
+			Responses: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), dnsURL: {Status: 500, Body: "no"}},
+			Out:       "c1/web1\n", Err: "The state is unknown",
 		},
 		{
 			Name: "hidden data that the verdict does not need", Args: "why -o name web", Out: "c1/web1\n",
-			Answers: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), "GET /v1/ctl/blocked": {Body: "[]", Header: map[string][]string{"X-Ctl-Incomplete": {"true"}}}},
+			Responses: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), "GET /v1/ctl/blocked": {Body: "[]", Header: map[string][]string{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
 			Name: "each reason, the excluded instances first", Args: "why web",
-			Answers: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(
+			Responses: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(
 				instanceJSON("c1", "web1", "", alive), instanceJSON("c1", "web2", "", webMaintenance, critical, alive), instanceJSON("c2", "web3", "", critical, nodeMaintenance, failed), instanceJSON("c3", "web4", "", warning))},
 			Out: `web: DNS returns 2 of 4 instances, ?passing returns 1.
 
@@ -86,7 +86,7 @@ web1 on c1 (10.0.0.1:80): found
 		},
 		{
 			Name: "the reason comes first, then the output that contains it", Args: "why web", Code: 16,
-			Answers: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "web1", "", pool))},
+			Responses: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "web1", "", pool))},
 			Out: `web: DNS returns 0 of 1 instances, ?passing returns 0.
 
 web1 on c1 (10.0.0.1:80): not found
@@ -96,7 +96,7 @@ web1 on c1 (10.0.0.1:80): not found
 		},
 		{
 			Name: "an agent with only_passing", Args: "why web", Code: 16,
-			Answers: responses{selfURL: {Body: selfPassing}, healthURL: healthResponse(instanceJSON("c3", "web4", "", warning))},
+			Responses: responses{selfURL: {Body: selfPassing}, healthURL: healthResponse(instanceJSON("c3", "web4", "", warning))},
 			Out: `web: DNS returns 0 of 1 instances, ?passing returns 0.
 Agent n1 omits instances with warnings from DNS, too (dns_config.only_passing).
 
@@ -106,7 +106,7 @@ web4 on c3 (10.0.0.1:80): not found
 		},
 		{
 			Name: "a tag, in any case", Args: "why -tag v2 web",
-			Answers: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "a", `"V2"`, alive), instanceJSON("c1", "b", `"v1","x"`, alive), instanceJSON("c1", "c", "", alive))},
+			Responses: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "a", `"V2"`, alive), instanceJSON("c1", "b", `"v1","x"`, alive), instanceJSON("c1", "c", "", alive))},
 			Out: `web: DNS returns 1 of 3 instances, ?passing returns 1.
 
 b on c1 (10.0.0.1:80): not found
@@ -120,7 +120,7 @@ a on c1 (10.0.0.1:80): found
 		},
 		{
 			Name: "a name that DNS cannot look up", Args: "why a.b", Code: 16,
-			Answers: responses{selfURL: {Body: agentInfo}, "GET /v1/health/service/a.b": healthResponse(instanceJSON("c1", "a", "", alive))},
+			Responses: responses{selfURL: {Body: agentInfo}, "GET /v1/health/service/a.b": healthResponse(instanceJSON("c1", "a", "", alive))},
 			Out: `a.b: DNS returns 0 of 1 instances, ?passing returns 1.
 The name contains a dot, so DNS cannot look it up: only the HTTP API finds this service.
 
@@ -129,7 +129,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 		},
 		{
 			Name: "another datacenter", Args: "why web", Code: 13,
-			Answers: responses{
+			Responses: responses{
 				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/catalog/datacenters": {Body: `["dc1","dc2","dc3"]`},
 				healthURL + "?dc=dc2": healthResponse(instanceJSON("c1", "a", "")), healthURL + "?dc=dc3": healthResponse(),
 			},
@@ -137,7 +137,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 		},
 		{
 			Name: "another cluster", Args: "why web", Code: 13,
-			Answers: responses{
+			Responses: responses{
 				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/peerings": {Body: `[{"Name":"east"},{"Name":"west"}]`},
 				healthURL + "?peer=east": healthResponse(), healthURL + "?peer=west": healthResponse(instanceJSON("c1", "a", ""), instanceJSON("c2", "a", "")),
 			},
@@ -145,7 +145,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 		},
 		{
 			Name: "an agent that has not registered its service; a similar name", Args: "why web", Code: 13,
-			Answers: responses{
+			Responses: responses{
 				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/agent/services": {Body: `{"w1":{"ID":"w1","Service":"web"}}`},
 				"GET /v1/catalog/services": {Body: `{"weba":[]}`},
 			},
@@ -192,7 +192,7 @@ func TestTrafficPaths(t *testing.T) {
 	}
 	clitest.Check(t, why.NewCommand, withLeader([]clitest.Case{
 		{
-			Name: "denied", Args: "why web db", Code: 16, Answers: respondWith(trafficPathJSON("db", "db", 1, healthy, denied)),
+			Name: "denied", Args: "why web db", Code: 16, Responses: respondWith(trafficPathJSON("db", "db", 1, healthy, denied)),
 			Out: `web cannot call db: the intention * => db denies the calls.
 
 web => db
@@ -202,11 +202,11 @@ web => db
 `,
 		},
 		{
-			Name: "upstreams replace what could be called", Args: "why web db", Answers: respondWith(trafficPathJSON("db", "db", 0, denied), trafficPathJSON("spare", "db", 1, healthy)),
+			Name: "upstreams replace what could be called", Args: "why web db", Responses: respondWith(trafficPathJSON("db", "db", 0, denied), trafficPathJSON("spare", "db", 1, healthy)),
 			Out: "web can call db.\n\nweb => spare, called as db\n  yes  the proxy of web is healthy\n",
 		},
 		{
-			Name: "a part of the calls", Args: "why -o name web db", Answers: respondWith(trafficPathJSON("db", "db", 1, healthy), trafficPathJSON("spare", "db", 1, denied)),
+			Name: "a part of the calls", Args: "why -o name web db", Responses: respondWith(trafficPathJSON("db", "db", 1, healthy), trafficPathJSON("spare", "db", 1, denied)),
 			Out: "web => db\nweb => spare, called as db\n",
 		},
 		{
@@ -220,8 +220,8 @@ web => db
 // withLeader adds a response that names the cluster leader to each case.
 func withLeader(cases []clitest.Case) []clitest.Case {
 	for _, c := range cases {
-		if c.Answers != nil {
-			c.Answers["GET /v1/status/leader"] = clitest.Answer{Body: `"10.0.0.1:8300"`}
+		if c.Responses != nil {
+			c.Responses["GET /v1/status/leader"] = clitest.Response{Body: `"10.0.0.1:8300"`}
 		}
 	}
 	return cases

@@ -53,7 +53,7 @@ func TestChangesOfOthersAreKept(t *testing.T) {
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			t.Parallel()
-			k := manifest.Find(c.kind)
+			k := manifest.FindKind(c.kind)
 			add := func(part string) error {
 				have, err := k.Read(t.Context(), agent, []string{"shared"})
 				if err != nil {
@@ -74,7 +74,7 @@ func TestChangesOfOthersAreKept(t *testing.T) {
 					return err
 				}
 				want := manifest.Document{Kind: c.kind, Name: "shared"}
-				if want.Spec, err = k.Check(want.Name, changed); err != nil {
+				if want.Spec, err = k.Canonicalize(want.Name, changed); err != nil {
 					return err
 				}
 				return k.Write(t.Context(), agent, want, existing)
@@ -141,7 +141,7 @@ func TestFilesAreAppliedTogether(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	labelled, _, err := manifest.Labelled(t.Context(), agent, "shop")
+	labelled, _, err := manifest.ListLabeled(t.Context(), agent, "shop")
 	if have := agent.list(t); err != nil || len(labelled) != 3*objects || len(have) != 3*objects {
 		t.Errorf("%d objects with the label and %d in total, error %v; want %d", len(labelled), len(have), err, 3*objects)
 	}
