@@ -82,7 +82,7 @@ type copyStep struct {
 	Action string
 
 	source      *api.KVPair
-	targetIndex uint64 // of the target; 0 if it must not exist
+	targetIndex uint64 // ModifyIndex of the target; 0 if it must not exist
 }
 
 const (

@@ -261,7 +261,7 @@ func TestEdit(t *testing.T) {
 		args      []string
 		code      int
 		out       string
-		err       []string // parts of standard error
+		err       []string // substrings of standard error
 		wrote     string   // body of the write; "-" for no write
 	}{
 		{

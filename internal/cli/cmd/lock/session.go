@@ -102,5 +102,5 @@ func (s *session) childDeadline() supervisor.Deadline {
 	return supervisor.Deadline{Term: renewed.Add(termAfter), Kill: renewed.Add(killAfter)}
 }
 
-// destroy destroys the session. If that fails, the session expires.
+// destroy ignores errors, because the session then expires.
 func (s *session) destroy(ctx context.Context) { _, _ = s.api.Destroy(s.id, s.conn.WriteOptions(ctx)) }

@@ -213,12 +213,12 @@ func serveDNS(t *testing.T, first int32) (port int, queries *atomic.Int32) {
 
 func TestDrainPromptsOnATerminal(t *testing.T) {
 	for _, c := range []struct {
-		name, answer string
-		changed      bool
+		name, input string
+		changed     bool
 	}{{"yes", "y\n", true}, {"anything else is no", "\n", false}} {
 		t.Run(c.name, func(t *testing.T) {
 			agent := clitest.NewAgent(t, nodeResponses(0, web1))
-			r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "n1"}, In: c.answer, Terminal: true, Agent: agent})
+			r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "n1"}, In: c.input, Terminal: true, Agent: agent})
 			if want := "About to drain node n1 (no healthy instance would be left of web), at "; !strings.HasPrefix(r.Err, want) {
 				t.Errorf("standard error %q, want it to begin with %q", r.Err, want)
 			}

@@ -69,7 +69,7 @@ func generateClusterSecrets(c *clusterSpec) *clusterSecrets {
 	gossip := make([]byte, 32)
 	rand.Read(gossip) // never fails: it terminates the process on error
 	k := &clusterSecrets{gossipKey: base64.StdEncoding.EncodeToString(gossip), managementToken: uuid.NewString(), agentTokens: map[string]string{}}
-	for _, m := range c.Machines {
+	for _, m := range c.Hosts {
 		k.agentTokens[m.Name] = uuid.NewString()
 	}
 	return k

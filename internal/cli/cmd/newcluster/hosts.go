@@ -41,7 +41,7 @@ type hostSpec struct {
 // clusterSpec is the content of cluster.json, which lists a cluster's hosts.
 type clusterSpec struct {
 	Datacenter string     `json:"datacenter"`
-	Machines   []hostSpec `json:"machines"`
+	Hosts      []hostSpec `json:"machines"`
 }
 
 func readClusterSpec(file string) (*clusterSpec, error) {
@@ -67,7 +67,7 @@ func marshalIndentedJSON(v any) ([]byte, error) {
 
 func (c *clusterSpec) serverAddresses() []string {
 	var list []string
-	for _, m := range c.Machines {
+	for _, m := range c.Hosts {
 		if m.Server {
 			list = append(list, m.Address.String())
 		}
@@ -98,23 +98,23 @@ func (c *clusterSpec) addOrReplaceHosts(ctx context.Context, flag string, entrie
 		if err := certgen.ValidateClientHostname(m.Name); err != nil && !server {
 			return cli.Failf("%s: %w: give another name, NAME=%s", flag, err, m.Host)
 		}
-		same := slices.IndexFunc(c.Machines, func(o hostSpec) bool { return o.Name == m.Name })
-		if i := slices.IndexFunc(c.Machines, func(o hostSpec) bool { return o.Address == m.Address }); i >= 0 && i != same {
-			return cli.Failf("%s: %s and %s have the same address, %s: each machine runs one agent", flag, c.Machines[i].Name, m.Name, m.Address)
+		same := slices.IndexFunc(c.Hosts, func(o hostSpec) bool { return o.Name == m.Name })
+		if i := slices.IndexFunc(c.Hosts, func(o hostSpec) bool { return o.Address == m.Address }); i >= 0 && i != same {
+			return cli.Failf("%s: %s and %s have the same address, %s: each machine runs one agent", flag, c.Hosts[i].Name, m.Name, m.Address)
 		}
 		switch {
 		case same < 0:
-			c.Machines = append(c.Machines, m)
-		case c.Machines[same].added:
+			c.Hosts = append(c.Hosts, m)
+		case c.Hosts[same].added:
 			return cli.Failf("%s: two machines have the name %s: give them names, NAME=HOST", flag, m.Name)
-		case c.Machines[same].Server != server:
+		case c.Hosts[same].Server != server:
 			return cli.Failf("%s: the cluster has a machine %s with the other role: give another name, NAME=%s", flag, m.Name, m.Host)
 		default:
-			c.Machines[same] = m
+			c.Hosts[same] = m
 		}
 	}
-	if len(c.Machines) > 1 {
-		for _, m := range c.Machines {
+	if len(c.Hosts) > 1 {
+		for _, m := range c.Hosts {
 			if m.Address.IsLoopback() {
 				return cli.Failf("%s has the address %s, at which other machines cannot reach it: give its address in their network. `ctl demo` starts a cluster on this machine", m.Name, m.Address)
 			}
@@ -131,7 +131,7 @@ func (c *clusterSpec) nextUnusedName(server bool) string {
 	}
 	for n := 1; ; n++ {
 		name := fmt.Sprint(role, n)
-		if !slices.ContainsFunc(c.Machines, func(m hostSpec) bool { return m.Name == name }) {
+		if !slices.ContainsFunc(c.Hosts, func(m hostSpec) bool { return m.Name == name }) {
 			return name
 		}
 	}

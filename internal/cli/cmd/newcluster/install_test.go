@@ -17,7 +17,7 @@ func TestCopyScript(t *testing.T) {
 	tools, remote := t.TempDir(), t.TempDir()
 	script := "cd ${0%/*}; cat host; cat ctl; [ -h ctl ] && echo a link; stat -c %u:%a . ctl.d/secret.json; ! grep -q 10.0.0.3 host\n"
 	login := "sh"
-	if fish, err := exec.LookPath("fish"); err == nil { // has another syntax
+	if fish, err := exec.LookPath("fish"); err == nil { // has a different syntax
 		login = fish
 	}
 	for name, text := range map[string]string{

@@ -35,9 +35,9 @@ type invitation struct {
 
 // invitationHeader is the fixed-length part of an invitation.
 type invitationHeader struct {
-	ID        uuid.UUID
-	Key       [16]byte // AES key
-	Authority [sha256.Size]byte
+	ID     uuid.UUID
+	Key    [16]byte // AES key
+	CAHash [sha256.Size]byte
 }
 
 const (
@@ -89,7 +89,7 @@ func (i *invitation) newAEAD() (cipher.AEAD, error) {
 // previous invitations.
 func (a *apiClient) createInvitation(ctx context.Context, urls []string, caCert *x509.Certificate, hostName, dir string) (*invitation, error) {
 	i := &invitation{hostName: hostName, urls: urls}
-	i.ID, i.Authority = uuid.New(), sha256.Sum256(caCert.Raw)
+	i.ID, i.CAHash = uuid.New(), sha256.Sum256(caCert.Raw)
 	rand.Read(i.Key[:]) // never fails: it terminates the process on error
 	all, err := readFileSet(dir)
 	if err != nil {
@@ -118,7 +118,7 @@ func (i *invitation) redeemInto(ctx context.Context, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil { // before the invitation is used
 		return err
 	}
-	a, err := connectToFirstServer(ctx, i.urls, pinnedCATLSConfig(i.Authority), "")
+	a, err := connectToFirstServer(ctx, i.urls, pinnedCATLSConfig(i.CAHash), "")
 	if err != nil {
 		return err
 	}

@@ -134,7 +134,7 @@ func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
 	k := generateClusterSecrets(c)
 	all := fileSet{caCertFile: ca.CertPEM, caKeyFile: ca.KeyPEM, managementTokenFile: []byte(k.managementToken + "\n"), installFile: clusterInstallScript}
 	all[readmeFile], all[".gitignore"] = renderReadme(c), []byte("*secret*\n*-key.pem\n")
-	for _, m := range c.Machines {
+	for _, m := range c.Hosts {
 		hostFiles, err := k.generateHostFiles(c, m, ca)
 		if err != nil {
 			return err
@@ -176,7 +176,7 @@ Next, copy the files to the machines by ssh and start the agents, and give ctl a
 `, installCommand(abs),
 		ctl, c.Datacenter, &addresses, shellquote.Quote(filepath.Join(abs, caCertFile)), shellquote.Quote(filepath.Join(abs, managementTokenFile)),
 		ctl, c.Datacenter,
-		ctl, len(c.Machines),
+		ctl, len(c.Hosts),
 		ctl)
 }
 
@@ -252,7 +252,7 @@ func (o *initOptions) renewCertificates(dir string) error {
 	if ok, err := o.change.Begin("create new certificates for %s in %s", c, dir); !ok {
 		return err
 	}
-	for _, m := range c.Machines {
+	for _, m := range c.Hosts {
 		hostFiles, err := issueHostCertificate(ca, c.Datacenter, m)
 		if err != nil {
 			return err
@@ -279,12 +279,12 @@ func (o *initOptions) addHosts(ctx context.Context, dir string) error {
 		return err
 	}
 	var added []hostSpec
-	for _, m := range c.Machines {
+	for _, m := range c.Hosts {
 		if m.added {
 			added = append(added, m)
 		}
 	}
-	if ok, err := o.change.Begin("add %s to the cluster of %s", &clusterSpec{Machines: added}, dir); !ok {
+	if ok, err := o.change.Begin("add %s to the cluster of %s", &clusterSpec{Hosts: added}, dir); !ok {
 		return err
 	}
 	tokenFile := filepath.Join(dir, managementTokenFile)
@@ -343,12 +343,12 @@ or run this on %s as root, within an hour:
 // String describes the hosts: "3 servers and 1 client".
 func (c *clusterSpec) String() string {
 	servers := 0
-	for _, m := range c.Machines {
+	for _, m := range c.Hosts {
 		if m.Server {
 			servers++
 		}
 	}
-	parts := []string{cli.Count(servers, "server", "servers"), cli.Count(len(c.Machines)-servers, "client", "clients")}
+	parts := []string{cli.Count(servers, "server", "servers"), cli.Count(len(c.Hosts)-servers, "client", "clients")}
 	parts = slices.DeleteFunc(parts, func(p string) bool { return strings.HasPrefix(p, "0 ") })
 	return strings.Join(parts, " and ")
 }

@@ -334,7 +334,7 @@ func TestAgentToken(t *testing.T) {
 func TestInvitationRoundTrip(t *testing.T) {
 	t.Parallel()
 	i := &invitation{hostName: "web", urls: []string{"https://10.0.0.1:8501", "https://[fd00::1]:8501"}}
-	i.Key[3], i.ID[5], i.Authority[7] = 1, 2, 3
+	i.Key[3], i.ID[5], i.CAHash[7] = 1, 2, 3
 	text := i.String()
 	got, err := parseInvitation(text)
 	if err != nil || got.invitationHeader != i.invitationHeader || got.hostName != i.hostName || !slices.Equal(got.urls, i.urls) {

@@ -35,7 +35,7 @@ func TestValidate(t *testing.T) {
 		name     string
 		args     string // @ stands for the directory
 		code     int
-		out, err string // parts; @ stands for the directory
+		out, err string // substrings; @ stands for the directory
 		quiet    bool   // nothing on standard output
 	}{
 		{"valid", "@/good.json", 0, "Configuration is valid!\n", "", false},

@@ -307,8 +307,8 @@ func successTone(ok bool) iostreams.Tone {
 	return iostreams.Bad
 }
 
-// writeServiceReport writes a sentence about the service and a paragraph for each excluded instance. Instances
-// that are found everywhere take one line each.
+// writeServiceReport writes a summary sentence and a paragraph for each excluded instance. Instances that are not
+// excluded take one line each.
 func writeServiceReport(w io.Writer, name string, s agentInfo, list []instanceReport, now time.Time) error {
 	dns, passing := 0, 0
 	for _, i := range list {
