@@ -332,5 +332,5 @@ func (p *checkPage) Do(_ *page.Env, a ui.Action) page.Effect {
 	return page.Effect{}
 }
 
-// SelectedObject implements Chooser.
+// SelectedObject implements page.ObjectSelector.
 func (p *checkPage) SelectedObject() (object.Object, bool) { return object.FromRow(p.check) }

@@ -80,7 +80,7 @@ func (p *eventsPage) isAfterPlayback(e *timelineEntry) bool {
 	return !p.asOf.IsZero() && e.at.After(p.asOf)
 }
 
-// SelectedTime implements Timed.
+// SelectedTime implements page.TimeSelector.
 func (p *eventsPage) SelectedTime() (at time.Time, ok bool) {
 	e, ok := p.Table.Selected()
 	if !ok {

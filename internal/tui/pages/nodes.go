@@ -320,7 +320,7 @@ func (p *nodePage) RequiredPermission(a ui.Action) (source.Permission, bool) {
 	return source.WritePermission("node", p.name), a == ui.Maintain
 }
 
-// SelectedObject implements Chooser.
+// SelectedObject implements page.ObjectSelector.
 func (p *nodePage) SelectedObject() (object.Object, bool) {
 	r, ok := p.Table.Selected()
 	switch {

@@ -402,8 +402,8 @@ func maintenanceText(env *page.Env, c *source.Check) string {
 	return ui.Sanitize(text)
 }
 
-// drawRecentChanges returns the recent changes with a title, the newest first. Of each check it contains only the
-// last change, so that a flapping check does not displace the others; the Events page contains all.
+// drawRecentChanges draws the recent changes under a title, newest first. It shows only the last change of each check,
+// so that a flapping check does not displace the others; the Events page shows all.
 func drawRecentChanges(env *page.Env, width, height int) []string {
 	th := env.Theme
 	lines := []string{"", th.Title.Render("Recent changes")}

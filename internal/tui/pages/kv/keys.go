@@ -491,7 +491,7 @@ func openConflictPage(base, theirs source.Key, mine []byte) page.Effect {
 // formatThreeWayDiff returns the three values, with marks at the lines that differ from the original.
 func formatThreeWayDiff(base, theirs source.Key, mine []byte) string {
 	var b strings.Builder
-	part := func(title string, v []byte, against []byte) {
+	writeSection := func(title string, v []byte, against []byte) {
 		b.WriteString(title + "\n")
 		old := map[string]bool{}
 		for l := range strings.SplitSeq(formatValue(against, formatRaw), "\n") {
@@ -507,12 +507,12 @@ func formatThreeWayDiff(base, theirs source.Key, mine []byte) string {
 		b.WriteString("\n")
 	}
 	if theirs.Found {
-		part("Now, at index "+format.NumberCell(theirs.ModifyIndex).Text+" (+ marks new lines)", theirs.Value, base.Value)
+		writeSection("Now, at index "+format.NumberCell(theirs.ModifyIndex).Text+" (+ marks new lines)", theirs.Value, base.Value)
 	} else {
 		b.WriteString("Now\n    (deleted)\n\n")
 	}
-	part("Yours (+ marks new lines)", mine, base.Value)
-	part("Original, at index "+format.NumberCell(base.ModifyIndex).Text, base.Value, base.Value)
+	writeSection("Yours (+ marks new lines)", mine, base.Value)
+	writeSection("Original, at index "+format.NumberCell(base.ModifyIndex).Text, base.Value, base.Value)
 	return b.String()
 }
 
@@ -668,13 +668,13 @@ func (p *keyPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return doKeyAction(env, a, p.key)
 }
 
-// SelectedObject implements Chooser.
+// SelectedObject implements page.ObjectSelector.
 func (p *treePage) SelectedObject() (object.Object, bool) {
 	n, ok := p.tree.Selected()
 	return object.FromKey(n.ID), ok
 }
 
-// SelectedObject implements Chooser.
+// SelectedObject implements page.ObjectSelector.
 func (p *keyPage) SelectedObject() (object.Object, bool) { return object.FromKey(p.key), true }
 
 var (
