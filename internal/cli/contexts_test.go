@@ -22,8 +22,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/contextfile"
 )
 
-// home writes a contexts file and returns the environment with which commands find it.
-func home(t *testing.T, current string, contexts map[string]*contextfile.Context) map[string]string {
+// writeContextsFile writes a contexts file and returns the environment with which commands find it.
+func writeContextsFile(t *testing.T, current string, contexts map[string]*contextfile.Context) map[string]string {
 	t.Helper()
 	dir := t.TempDir()
 	f := &contextfile.File{Current: current, Contexts: contexts}
@@ -33,8 +33,8 @@ func home(t *testing.T, current string, contexts map[string]*contextfile.Context
 	return map[string]string{"XDG_CONFIG_HOME": dir}
 }
 
-// refused is an address without a listener.
-func refused(t *testing.T) string {
+// unusedAddress returns an address without a listener.
+func unusedAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -44,9 +44,9 @@ func refused(t *testing.T) string {
 	return "http://" + l.Addr().String()
 }
 
-// TestBrokenFileOfContexts checks that an invalid contexts file does not matter if the operator
+// TestInvalidContextsFile checks that an invalid contexts file does not matter if the operator
 // gives an address.
-func TestBrokenFileOfContexts(t *testing.T) {
+func TestInvalidContextsFile(t *testing.T) {
 	agent := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/k": {Status: 404}})
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "ctl"), 0o700); err != nil {
@@ -72,7 +72,7 @@ func TestBrokenFileOfContexts(t *testing.T) {
 			if c.variable != "" {
 				env[c.variable] = agent.URL
 			}
-			got := clitest.Do(t, trial, clitest.Run{Args: strings.Fields(c.args), Env: env})
+			got := clitest.Do(t, newTrialCommand, clitest.Run{Args: strings.Fields(c.args), Env: env})
 			if got.Err != c.err || (got.Code != 0) != (c.err != "") {
 				t.Errorf("got %d %q, want %q", got.Code, got.Err, c.err)
 			}
@@ -80,8 +80,8 @@ func TestBrokenFileOfContexts(t *testing.T) {
 	}
 }
 
-// trial is a group with a command that reads and one that writes.
-func trial(f *cli.Factory) *cobra.Command {
+// newTrialCommand returns a group with a read command and a write command.
+func newTrialCommand(f *cli.Factory) *cobra.Command {
 	var conn, other *agentconn.Conn
 	var change *cli.Change
 	get := &cobra.Command{Use: "get", RunE: func(cmd *cobra.Command, _ []string) error {
@@ -119,14 +119,14 @@ func trial(f *cli.Factory) *cobra.Command {
 	return cli.Group("trial", "Try", "", get, put, sneak)
 }
 
-var answers = map[string]clitest.Response{
+var kvResponses = map[string]clitest.Response{
 	"GET /v1/kv/k": {Body: `[]`}, "PUT /v1/kv/k": {Body: "true"}, "GET /v1/kv/k?dc=dc7": {Body: `[]`},
 	"DELETE /v1/kv/k": {Body: "true"},
 }
 
 func TestContextsReachTheirCluster(t *testing.T) {
 	t.Parallel()
-	agent, elsewhere := clitest.NewAgent(t, answers), clitest.NewAgent(t, answers)
+	agent, otherAgent := clitest.NewAgent(t, kvResponses), clitest.NewAgent(t, kvResponses)
 	token := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(token, []byte("of-file\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -134,17 +134,17 @@ func TestContextsReachTheirCluster(t *testing.T) {
 	contexts := map[string]*contextfile.Context{
 		"here":  {Addresses: []string{agent.URL}, TokenFile: token},
 		"dc7":   {Addresses: []string{agent.URL}, Datacenter: "dc7", TokenCommand: "echo of-command"},
-		"there": {Addresses: []string{elsewhere.URL}, Token: "inline"},
-		"spare": {Addresses: []string{refused(t), refused(t), agent.URL}},
-		"gone":  {Addresses: []string{refused(t), refused(t)}},
+		"there": {Addresses: []string{otherAgent.URL}, Token: "inline"},
+		"spare": {Addresses: []string{unusedAddress(t), unusedAddress(t), agent.URL}},
+		"gone":  {Addresses: []string{unusedAddress(t), unusedAddress(t)}},
 	}
 	for _, c := range []struct {
 		name, current string
 		env           map[string]string
 		args          string
-		elsewhere     bool // the other agent must receive the request
+		useOtherAgent bool // the other agent must receive the request
 		line, token   string
-		fails         string
+		wantErr       string
 	}{
 		{name: "the one chosen", current: "here", args: "trial get", line: "GET /v1/kv/k", token: "of-file"},
 		{name: "by flag", current: "there", args: "trial get -context here", line: "GET /v1/kv/k", token: "of-file"},
@@ -155,31 +155,31 @@ func TestContextsReachTheirCluster(t *testing.T) {
 		{name: "token flag over the context", current: "here", args: "trial get -token mine", line: "GET /v1/kv/k", token: "mine"},
 		{name: "token variable over the chosen context", current: "here", env: map[string]string{"CONSUL_HTTP_TOKEN": "env"}, args: "trial get", line: "GET /v1/kv/k", token: "env"},
 		{name: "context named by flag over token variable", current: "", env: map[string]string{"CTL_HTTP_TOKEN": "env"}, args: "trial get -context here", line: "GET /v1/kv/k", token: "of-file"},
-		{name: "context named by variable over CONSUL_", current: "", env: map[string]string{"CTL_CONTEXT": "here", "CONSUL_HTTP_TOKEN": "env", "CONSUL_HTTP_ADDR": elsewhere.URL}, args: "trial get", line: "GET /v1/kv/k", token: "of-file"},
-		{name: "address variable leaves the chosen context aside, with its token", current: "here", env: map[string]string{"CONSUL_HTTP_ADDR": elsewhere.URL}, args: "trial get", elsewhere: true, line: "GET /v1/kv/k", token: ""},
-		{name: "address flag leaves the chosen context aside", current: "here", args: "trial get -http-addr " + elsewhere.URL, elsewhere: true, line: "GET /v1/kv/k", token: ""},
-		{name: "context flag overrides address variable", current: "", env: map[string]string{"CTL_HTTP_ADDR": elsewhere.URL}, args: "trial get -context here", line: "GET /v1/kv/k", token: "of-file"},
-		{name: "context and address by flag: same cluster, another way", current: "", args: "trial get -context here -http-addr " + elsewhere.URL, elsewhere: true, line: "GET /v1/kv/k", token: "of-file"},
+		{name: "context named by variable over CONSUL_", current: "", env: map[string]string{"CTL_CONTEXT": "here", "CONSUL_HTTP_TOKEN": "env", "CONSUL_HTTP_ADDR": otherAgent.URL}, args: "trial get", line: "GET /v1/kv/k", token: "of-file"},
+		{name: "address variable leaves the chosen context aside, with its token", current: "here", env: map[string]string{"CONSUL_HTTP_ADDR": otherAgent.URL}, args: "trial get", useOtherAgent: true, line: "GET /v1/kv/k", token: ""},
+		{name: "address flag leaves the chosen context aside", current: "here", args: "trial get -http-addr " + otherAgent.URL, useOtherAgent: true, line: "GET /v1/kv/k", token: ""},
+		{name: "context flag overrides address variable", current: "", env: map[string]string{"CTL_HTTP_ADDR": otherAgent.URL}, args: "trial get -context here", line: "GET /v1/kv/k", token: "of-file"},
+		{name: "context and address by flag: same cluster, another way", current: "", args: "trial get -context here -http-addr " + otherAgent.URL, useOtherAgent: true, line: "GET /v1/kv/k", token: "of-file"},
 		{name: "next address where one cannot be reached", current: "spare", args: "trial get", line: "GET /v1/kv/k"},
 		{name: "a write fails over too, with its body", current: "spare", args: "trial put", line: "PUT /v1/kv/k"},
-		{name: "no address answers", current: "gone", args: "trial get", fails: "none of the 2 addresses could be reached: http://127.0.0.1:"},
-		{name: "unknown context", current: "", args: "trial get -context her", fails: `Error connecting to the agent: --context: context "her" does not exist; known contexts: dc7, gone, here, spare, there; did you mean here?`},
-		{name: "unknown context by variable", current: "", env: map[string]string{"CTL_CONTEXT": "x"}, args: "trial get", fails: `Error connecting to the agent: CTL_CONTEXT: context "x" does not exist`},
+		{name: "no address answers", current: "gone", args: "trial get", wantErr: "none of the 2 addresses could be reached: http://127.0.0.1:"},
+		{name: "unknown context", current: "", args: "trial get -context her", wantErr: `Error connecting to the agent: --context: context "her" does not exist; known contexts: dc7, gone, here, spare, there; did you mean here?`},
+		{name: "unknown context by variable", current: "", env: map[string]string{"CTL_CONTEXT": "x"}, args: "trial get", wantErr: `Error connecting to the agent: CTL_CONTEXT: context "x" does not exist`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			env := home(t, c.current, contexts)
+			env := writeContextsFile(t, c.current, contexts)
 			maps.Copy(env, c.env)
-			ask := agent
-			if c.elsewhere {
-				ask = elsewhere
+			target := agent
+			if c.useOtherAgent {
+				target = otherAgent
 			}
-			before, all := len(ask.Requests()), len(agent.Requests())+len(elsewhere.Requests())
-			got := clitest.Do(t, trial, clitest.Run{Args: strings.Fields(c.args), Env: env})
-			if c.fails != "" {
-				if got.Code != 1 || !strings.Contains(got.Err, c.fails) {
-					t.Errorf("exit code %d, error %q, want %q", got.Code, got.Err, c.fails)
+			before, all := len(target.Requests()), len(agent.Requests())+len(otherAgent.Requests())
+			got := clitest.Do(t, newTrialCommand, clitest.Run{Args: strings.Fields(c.args), Env: env})
+			if c.wantErr != "" {
+				if got.Code != 1 || !strings.Contains(got.Err, c.wantErr) {
+					t.Errorf("exit code %d, error %q, want %q", got.Code, got.Err, c.wantErr)
 				}
-				if len(agent.Requests())+len(elsewhere.Requests()) != all {
+				if len(agent.Requests())+len(otherAgent.Requests()) != all {
 					t.Error("somebody was asked")
 				}
 				return
@@ -187,7 +187,7 @@ func TestContextsReachTheirCluster(t *testing.T) {
 			if got.Code != 0 {
 				t.Fatalf("exit code %d: %s", got.Code, got.Err)
 			}
-			requests := ask.Requests()[before:]
+			requests := target.Requests()[before:]
 			if len(requests) != 1 || requests[0].Line != c.line || requests[0].Header.Get("X-Consul-Token") != c.token {
 				t.Errorf("asked %+v, want %q with token %q", requests, c.line, c.token)
 			}
@@ -198,7 +198,7 @@ func TestContextsReachTheirCluster(t *testing.T) {
 	}
 }
 
-func TestMarksKeepHandsOff(t *testing.T) {
+func TestReadOnlyAndProtectedContexts(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, args, in string
@@ -207,9 +207,9 @@ func TestMarksKeepHandsOff(t *testing.T) {
 		context        contextfile.Context
 		code           int
 		out, err       string
-		asked          int
+		requests       int
 	}{
-		{name: "read-only: reading works", args: "trial get", context: contextfile.Context{ReadOnly: true}, asked: 1},
+		{name: "read-only: reading works", args: "trial get", context: contextfile.Context{ReadOnly: true}, requests: 1},
 		{name: "read-only: writing is refused before any request", args: "trial put", context: contextfile.Context{ReadOnly: true}, code: 1,
 			err: "Context prod is read-only: this command makes changes, so no request was sent."},
 		{name: "read-only: --yes does not help", args: "trial put --yes=prod", context: contextfile.Context{ReadOnly: true}, code: 1, err: "Context prod is read-only"},
@@ -219,34 +219,34 @@ func TestMarksKeepHandsOff(t *testing.T) {
 			err: "Context prod is protected. To write key k, give --yes=prod. Nothing was changed.\n"},
 		{name: "protected: --yes alone is not enough", args: "trial put --yes", context: contextfile.Context{Protected: true}, code: 1, err: "Context prod is protected."},
 		{name: "protected: another name is refused", args: "trial put --yes=staging", context: contextfile.Context{Protected: true}, code: 1, err: "--yes=staging is not the name of the context in use, which is prod."},
-		{name: "protected: the name", args: "trial put -yes=prod", context: contextfile.Context{Protected: true}, out: "Written: k\n", asked: 1},
-		{name: "protected: the name typed", args: "trial put", in: "prod\n", terminal: true, context: contextfile.Context{Protected: true}, out: "Written: k\n", asked: 1,
+		{name: "protected: the name", args: "trial put -yes=prod", context: contextfile.Context{Protected: true}, out: "Written: k\n", requests: 1},
+		{name: "protected: the name typed", args: "trial put", in: "prod\n", terminal: true, context: contextfile.Context{Protected: true}, out: "Written: k\n", requests: 1,
 			err: "About to write key k, in context prod (http://127.0.0.1:"},
 		{name: "protected: something else typed", args: "trial put", in: "y\n", terminal: true, context: contextfile.Context{Protected: true}, code: 1, err: "About to write key k, in context prod"},
 		{name: "protected: nothing typed", args: "trial put", terminal: true, context: contextfile.Context{Protected: true}, code: 1, err: "About to write key k, in context prod"},
 		{name: "protected: a terminal with CTL_NO_PROMPT", args: "trial put", in: "prod\n", terminal: true, env: map[string]string{"CTL_NO_PROMPT": "1", "NO_COLOR": "1"}, context: contextfile.Context{Protected: true}, code: 1, err: "Context prod is protected."},
-		{name: "plain: nothing is asked, as Consul", args: "trial put", terminal: true, out: "Written: k\n", asked: 1},
+		{name: "plain: nothing is asked, as Consul", args: "trial put", terminal: true, out: "Written: k\n", requests: 1},
 		{name: "plain: --yes for another context", args: "trial put --yes=prod2", code: 1, err: "--yes=prod2 does not match"},
 		{name: "dry run", args: "trial put -dry-run", out: "Dry run, nothing was changed. Would write key k, in context prod (AGENT)\n"},
 		{name: "dry run in a protected context", args: "trial put -dry-run", context: contextfile.Context{Protected: true}, out: "Dry run, nothing was changed. Would write key k, in context prod (AGENT)\n"},
 		{name: "dry run as data", args: "trial put -dry-run -ojsonl", out: `{"Action":"trial put","Message":"Dry run, nothing was changed. Would write key k, in context prod (AGENT)","DryRun":true}` + "\n"},
-		{name: "result as data", args: "trial put -ojsonl", out: `{"Action":"trial put","Message":"Written: k"}` + "\n", asked: 1},
+		{name: "result as data", args: "trial put -ojsonl", out: `{"Action":"trial put","Message":"Written: k"}` + "\n", requests: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			agent := clitest.NewAgent(t, answers)
+			agent := clitest.NewAgent(t, kvResponses)
 			c.context.Addresses = []string{agent.URL}
-			env := home(t, "prod", map[string]*contextfile.Context{"prod": &c.context})
+			env := writeContextsFile(t, "prod", map[string]*contextfile.Context{"prod": &c.context})
 			maps.Copy(env, c.env)
-			got := clitest.Do(t, trial, clitest.Run{Args: strings.Fields(c.args), In: c.in, Env: env, Terminal: c.terminal})
+			got := clitest.Do(t, newTrialCommand, clitest.Run{Args: strings.Fields(c.args), In: c.in, Env: env, Terminal: c.terminal})
 			if got.Code != c.code || !strings.HasPrefix(got.Err, c.err) || (c.err == "" && got.Err != "") {
 				t.Errorf("exit code %d, error %q, want %d, %q", got.Code, got.Err, c.code, c.err)
 			}
 			if want := strings.ReplaceAll(c.out, "AGENT", agent.URL); got.Out != want {
 				t.Errorf("output %q, want %q", got.Out, want)
 			}
-			if n := len(agent.Requests()); n != c.asked {
-				t.Errorf("%d requests, want %d: %q", n, c.asked, agent.RequestLines())
+			if n := len(agent.Requests()); n != c.requests {
+				t.Errorf("%d requests, want %d: %q", n, c.requests, agent.RequestLines())
 			}
 		})
 	}
@@ -271,13 +271,13 @@ func TestNothingIsSentTwice(t *testing.T) {
 			c.Close()
 		}
 	}()
-	agent := clitest.NewAgent(t, answers)
-	env := home(t, "a", map[string]*contextfile.Context{"a": {Addresses: []string{"http://" + l.Addr().String(), agent.URL}}})
-	got := clitest.Do(t, trial, clitest.Run{Args: []string{"trial", "put"}, Env: env})
+	agent := clitest.NewAgent(t, kvResponses)
+	env := writeContextsFile(t, "a", map[string]*contextfile.Context{"a": {Addresses: []string{"http://" + l.Addr().String(), agent.URL}}})
+	got := clitest.Do(t, newTrialCommand, clitest.Run{Args: []string{"trial", "put"}, Env: env})
 	if got.Code != 1 || !strings.Contains(got.Err, "outcome unknown") || len(agent.Requests()) != 0 {
 		t.Errorf("exit code %d, error %q, asked %q", got.Code, got.Err, agent.RequestLines())
 	}
-	if got := clitest.Do(t, trial, clitest.Run{Args: []string{"trial", "get"}, Env: env}); got.Code != 0 || len(agent.Requests()) != 1 {
+	if got := clitest.Do(t, newTrialCommand, clitest.Run{Args: []string{"trial", "get"}, Env: env}); got.Code != 0 || len(agent.Requests()) != 1 {
 		t.Errorf("a read was not sent on: exit code %d, %s", got.Code, got.Err)
 	}
 }
@@ -292,8 +292,8 @@ func TestTokenCommands(t *testing.T) {
 		{"prints two lines", "echo a; echo b", "", "Error connecting to the agent: token command from --token-command: \"echo a; echo b\" printed more than one line"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			agent := clitest.NewAgent(t, answers)
-			got := clitest.Do(t, trial, clitest.Run{Args: []string{"trial", "get", "-token-command", c.command}, Agent: agent})
+			agent := clitest.NewAgent(t, kvResponses)
+			got := clitest.Do(t, newTrialCommand, clitest.Run{Args: []string{"trial", "get", "-token-command", c.command}, Agent: agent})
 			if !strings.HasPrefix(got.Err, c.err) || (c.err == "") != (got.Code == 0) {
 				t.Fatalf("exit code %d, error %q, want %q", got.Code, got.Err, c.err)
 			}
@@ -306,8 +306,8 @@ func TestTokenCommands(t *testing.T) {
 
 func TestTarget(t *testing.T) {
 	t.Parallel()
-	agent := clitest.NewAgent(t, answers)
-	env := home(t, "", map[string]*contextfile.Context{"prod": {
+	agent := clitest.NewAgent(t, kvResponses)
+	env := writeContextsFile(t, "", map[string]*contextfile.Context{"prod": {
 		Addresses: []string{agent.URL, "unix:///run/x.sock"}, Token: "t", Datacenter: "dc7", ReadOnly: true, Protected: true, Color: "red",
 	}})
 	f := &cli.Factory{LookupEnv: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}
@@ -316,7 +316,7 @@ func TestTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := *target
-	got.Client, got.Endpoints, got.Environ = nil, nil, nil // of the last, TestEnvironReachesSameTarget has all
+	got.Client, got.Endpoints, got.Environ = nil, nil, nil // Environ is covered by TestEnvironReachesSameTarget
 	want := agentconn.Target{Context: "prod", AddressFrom: `context "prod"`, TokenFrom: `context "prod"`, Datacenter: "dc7", ReadOnly: got.ReadOnly, Protected: true, Color: "red"}
 	if d := cmp.Diff(got, want, cmpopts.IgnoreUnexported(got)); d != "" || !strings.Contains(got.ReadOnly, "read-only") {
 		t.Errorf("(- got, + want):\n%s", d)
@@ -338,8 +338,8 @@ func TestTarget(t *testing.T) {
 
 func TestErrorsNameTheContext(t *testing.T) {
 	t.Parallel()
-	env := home(t, "prod", map[string]*contextfile.Context{"prod": {Addresses: []string{refused(t)}}})
-	got := clitest.Do(t, trial, clitest.Run{Args: []string{"trial", "put", "-o", "json"}, Env: env})
+	env := writeContextsFile(t, "prod", map[string]*contextfile.Context{"prod": {Addresses: []string{unusedAddress(t)}}})
+	got := clitest.Do(t, newTrialCommand, clitest.Run{Args: []string{"trial", "put", "-o", "json"}, Env: env})
 	var object struct{ Class, Context, Address, AddressFrom, Hint string }
 	if err := json.Unmarshal([]byte(got.Err), &object); err != nil {
 		t.Fatalf("%v: %s", err, got.Err)

@@ -88,8 +88,7 @@ type token struct {
 	kind tokenKind
 }
 
-// classifyArgs returns the kind of each argument, following args along the command tree, and its text
-// after rewriting.
+// classifyArgs walks args along the command tree and returns each argument's kind and rewritten text.
 func classifyArgs(root *cobra.Command, args []string) []token {
 	tokens := make([]token, 0, len(args))
 	add := func(k tokenKind, texts ...string) {
@@ -197,8 +196,7 @@ func findFlagInTree(cmd *cobra.Command, find func(*cobra.Command) *pflag.Flag) *
 	return nil
 }
 
-// FindCommand follows the command names at the start of args. It returns the command they lead to and
-// the remaining arguments.
+// FindCommand returns the command named by the leading args, and the remaining arguments.
 func FindCommand(root *cobra.Command, args []string) (*cobra.Command, []string) {
 	cmd := root
 	for i, a := range args {

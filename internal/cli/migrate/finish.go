@@ -35,7 +35,7 @@ func Finish(ctx context.Context, to manifest.Agent) (int, error) {
 	}
 	n, err := deleteMirroredNodes(ctx, to, originOld)
 	if err == nil {
-		err = (&journal{to: to}).remove(ctx)
+		err = (&journal{to: to}).deleteAllKeys(ctx)
 	}
 	return n, err
 }

@@ -195,8 +195,8 @@ func (j *journal) waitForTakeover(ctx context.Context) error {
 	return nil
 }
 
-// remove deletes the journal.
-func (j *journal) remove(ctx context.Context) error {
+// deleteAllKeys deletes the journal.
+func (j *journal) deleteAllKeys(ctx context.Context) error {
 	_, err := sendJSON(ctx, j.to, http.MethodDelete, "/v1/kv/"+journalPrefix, url.Values{"recurse": {""}}, nil, nil)
 	return err
 }
