@@ -17,8 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-// completed is a command whose arguments and flags are completed live.
-func completed(f *cli.Factory) *cobra.Command {
+// newCompletionCommand returns a command whose arguments and flags are completed by querying the agent.
+func newCompletionCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{Use: "c", RunE: func(*cobra.Command, []string) error { return nil }}
 	cmd.Flags().String("service", "", "")
 	cmd.Flags().String("node", "", "")
@@ -70,7 +70,7 @@ func TestLiveCompletions(t *testing.T) {
 					args[i] = ""
 				}
 			}
-			got := clitest.Do(t, completed, clitest.Run{Args: args, Agent: agent, CompletionTimeout: time.Minute})
+			got := clitest.Do(t, newCompletionCommand, clitest.Run{Args: args, Agent: agent, CompletionTimeout: time.Minute})
 			if got.Out != c.want {
 				t.Errorf("got %q, want %q", got.Out, c.want)
 			}
@@ -78,14 +78,14 @@ func TestLiveCompletions(t *testing.T) {
 	}
 }
 
-// TestCompletionDoesNotWait asks an agent that never answers.
+// TestCompletionDoesNotWait queries an agent that never responds.
 func TestCompletionDoesNotWait(t *testing.T) {
 	t.Parallel()
-	var mute atomic.Bool
-	var asked atomic.Int32
+	var hang atomic.Bool
+	var requests atomic.Int32
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked.Add(1)
-		if mute.Load() {
+		requests.Add(1)
+		if hang.Load() {
 			<-r.Context().Done()
 			return
 		}
@@ -95,15 +95,15 @@ func TestCompletionDoesNotWait(t *testing.T) {
 	cache := t.TempDir()
 	env := map[string]string{"CTL_HTTP_ADDR": srv.URL, "XDG_CACHE_HOME": cache}
 	complete := func(limit time.Duration) string {
-		return clitest.Do(t, completed, clitest.Run{Args: []string{"__completeNoDesc", "c", "-datacenter", ""}, Env: env, CompletionTimeout: limit}).Out
+		return clitest.Do(t, newCompletionCommand, clitest.Run{Args: []string{"__completeNoDesc", "c", "-datacenter", ""}, Env: env, CompletionTimeout: limit}).Out
 	}
 	for i := range 2 {
-		if got := complete(time.Minute); got != "n\n:4\n" || asked.Load() != 1 {
-			t.Errorf("completion %d: %q, asked %d times, want once", i+1, got, asked.Load())
+		if got := complete(time.Minute); got != "n\n:4\n" || requests.Load() != 1 {
+			t.Errorf("completion %d: %q, asked %d times, want once", i+1, got, requests.Load())
 		}
 	}
-	// The cached answer is outdated now, and the agent no longer responds.
-	mute.Store(true)
+	// The cached response is now stale, and the agent no longer responds.
+	hang.Store(true)
 	files, err := filepath.Glob(filepath.Join(cache, "ctl", "completion", "*.json"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("files %v, %v", files, err)
@@ -115,16 +115,16 @@ func TestCompletionDoesNotWait(t *testing.T) {
 	if err := os.WriteFile(files[0], []byte(`{"At":"`+old+`","Names":["old"]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	const usual = 0 // 0 uses the default of 300 ms
+	const defaultTimeout = 0 // 0 uses the default of 300 ms
 	start := time.Now()
-	if got := complete(usual); got != "old\n:4\n" { // without a timeout it would never return
+	if got := complete(defaultTimeout); got != "old\n:4\n" { // without a timeout it would never return
 		t.Errorf("completion of a mute agent: %q", got)
 	}
 	if took := time.Since(start); took < 300*time.Millisecond {
 		t.Errorf("the agent had %v to answer, want 300 ms", took)
 	}
 	env["CTL_HTTP_TOKEN"] = "other"
-	if got := complete(usual); got != ":4\n" {
+	if got := complete(defaultTimeout); got != ":4\n" {
 		t.Errorf("the answer to another token was used: %q", got)
 	}
 }

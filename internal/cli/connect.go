@@ -12,7 +12,7 @@ import (
 // Conn is a command's connection to an agent: Connect and ConnectServer return it.
 type Conn = agentconn.Conn
 
-// Transport lets components of agents send their requests over a Conn.
+// Transport lets agent components send their requests over a Conn.
 type Transport = agentconn.Transport
 
 // groupHTTP marks the flags of a Conn, which help lists in a separate group.
@@ -21,18 +21,18 @@ const groupHTTP = "HTTP API Options"
 const groupKey = "ctl.group"
 
 // Connect adds the connection flags to cmd, for commands that query the agent itself.
-func (f *Factory) Connect(cmd *cobra.Command) *Conn { return f.connect(cmd, false) }
+func (f *Factory) Connect(cmd *cobra.Command) *Conn { return f.newConn(cmd, false) }
 
 // ConnectServer adds the connection flags to cmd, for commands that query the servers through the
 // agent: those of Connect, and --datacenter and --stale.
-func (f *Factory) ConnectServer(cmd *cobra.Command) *Conn { return f.connect(cmd, true) }
+func (f *Factory) ConnectServer(cmd *cobra.Command) *Conn { return f.newConn(cmd, true) }
 
-func (f *Factory) connect(cmd *cobra.Command, server bool) *Conn {
+func (f *Factory) newConn(cmd *cobra.Command, server bool) *Conn {
 	flags := cmd.Flags()
-	if f.connecting == nil {
-		f.connecting = connectionFlags(false)
+	if f.sharedConnFlags == nil {
+		f.sharedConnFlags = connectionFlags(false)
 	}
-	flags.AddFlagSet(f.connecting)
+	flags.AddFlagSet(f.sharedConnFlags)
 	if server {
 		flags.AddFlagSet(connectionFlags(true))
 	}
@@ -40,61 +40,60 @@ func (f *Factory) connect(cmd *cobra.Command, server bool) *Conn {
 	flags.Lookup(agentconn.ContextFlag).Annotations = map[string][]string{groupKey: {groupHTTP}}
 	// Names are fixed; this fails only for a flag that does not exist.
 	_ = cmd.RegisterFlagCompletionFunc(agentconn.ContextFlag, f.CompleteContexts(-1))
-	c := agentconn.New(f.environment(), flags)
+	c := agentconn.New(f.connEnvironment(), flags)
 	if server {
 		c.CompleteFlag(cmd, "datacenter", agentconn.DatacenterNames)
 	}
 	return c
 }
 
-// connectionFlags returns the flags of AddFlags, marked for the help.
+// connectionFlags returns the flags added by agentconn.AddFlags, annotated with their help group.
 func connectionFlags(servers bool) *pflag.FlagSet {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.SortFlags = false // help has them in the order of Settings
+	flags.SortFlags = false // help lists them in Settings order
 	agentconn.AddFlags(flags, servers)
 	flags.VisitAll(func(flag *pflag.Flag) { flag.Annotations = map[string][]string{groupKey: {groupHTTP}} })
 	return flags
 }
 
-// environment returns the environment of the command's connections. Errors are reported with the
-// address of the connection that was opened last.
-func (f *Factory) environment() agentconn.Environment {
+// connEnvironment returns the environment for the command's connections. Errors are reported with the address of the
+// most recently opened connection.
+func (f *Factory) connEnvironment() agentconn.Environment {
 	return agentconn.Environment{
 		Streams:           f.Streams,
 		LookupEnv:         f.LookupEnv,
 		Dial:              f.Dial,
-		CompletionTimeout: f.CompletionTime,
+		CompletionTimeout: f.CompletionTimeout,
 		OnOpen:            func(c *Conn) { f.conn = c },
 	}
 }
 
-// Target resolves the context name, as for a command with --context and no other flag.
+// Target resolves the named context, as for a command with --context and no other flag.
 func (f *Factory) Target(name string) (*agentconn.Target, error) {
-	return agentconn.NewForContext(f.environment(), name).Target()
+	return agentconn.NewForContext(f.connEnvironment(), name).Target()
 }
 
-// TargetQuietly is Target without a token command, which may prompt; the token is then missing.
-// Error reports keep using the command's own connection.
-func (f *Factory) TargetQuietly(name string) (*agentconn.Target, error) {
-	env := f.environment()
+// TargetNoPrompt is like Target but skips the token command, which may prompt; the token is then empty. Error reports
+// keep using the command's own connection.
+func (f *Factory) TargetNoPrompt(name string) (*agentconn.Target, error) {
+	env := f.connEnvironment()
 	env.NoPrompt, env.OnOpen = true, nil
 	return agentconn.NewForContext(env, name).Target()
 }
 
-// ConnTo returns a second Conn, to the context name, that ignores the command's flags and
-// environment. Errors are reported with the address of the command's own connection, so their text
-// must name the context.
-func (f *Factory) ConnTo(name string) (*Conn, error) {
-	env := f.environment()
+// ConnToContext returns a second Conn, to the named context, that ignores the command's flags and environment. Errors
+// are reported with the address of the command's own connection, so their text must name the context.
+func (f *Factory) ConnToContext(name string) (*Conn, error) {
+	env := f.connEnvironment()
 	env.OnOpen = nil
 	c := agentconn.NewForContext(env, name)
 	_, err := c.Client()
 	return c, err
 }
 
-// ConnAt is ConnTo for the settings of a connection by their names, such as http-addr and token-file.
-func (f *Factory) ConnAt(settings map[string]string) (*Conn, error) {
-	env := f.environment()
+// ConnFromSettings is like ConnToContext but takes connection settings by name, such as http-addr and token-file.
+func (f *Factory) ConnFromSettings(settings map[string]string) (*Conn, error) {
+	env := f.connEnvironment()
 	env.OnOpen, env.LookupEnv = nil, func(string) (string, bool) { return "", false }
 	flags := connectionFlags(false)
 	for name, value := range settings {
@@ -125,9 +124,9 @@ func (f *Factory) CompleteContexts(n int) cobra.CompletionFunc {
 	}
 }
 
-// Explain returns the source of every setting of a command with the connection c. It does not connect
-// and runs no token command.
-func (f *Factory) Explain(c *Conn) ([]agentconn.ExplainedSetting, error) {
+// ExplainSettings returns the source of every setting of a command that uses c. It does not connect or run the token
+// command.
+func (f *Factory) ExplainSettings(c *Conn) ([]agentconn.ExplainedSetting, error) {
 	rows, err := c.Explain()
 	if err != nil {
 		return nil, err
@@ -140,6 +139,6 @@ func (f *Factory) Explain(c *Conn) ([]agentconn.ExplainedSetting, error) {
 	return rows, nil
 }
 
-// Environment returns the settings given by environment variables, by name: CTL_* first, then
+// EnvSettings returns the settings given by environment variables, by name: CTL_* first, then
 // CONSUL_*.
-func (f *Factory) Environment() map[string]string { return agentconn.EnvSettings(f.LookupEnv) }
+func (f *Factory) EnvSettings() map[string]string { return agentconn.EnvSettings(f.LookupEnv) }

@@ -6,9 +6,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// notYet lists commands of Consul that were missing here, command groups as one entry. It is only
-// consulted for unknown names, so an entry for a command that exists by now is harmless.
-const notYet = `acl
+// unimplementedConsulCommands lists Consul commands that ctl lacked, one entry per command group. It is consulted only
+// for unknown names, so an entry for a command that now exists is harmless.
+const unimplementedConsulCommands = `acl
 connect expose
 connect redirect-traffic
 login
@@ -17,11 +17,11 @@ resource
 troubleshoot
 `
 
-// ofConsul reports whether Consul has a command of this name below parent.
-func ofConsul(parent *cobra.Command, name string) bool {
+// isConsulCommand reports whether Consul has a command of this name below parent.
+func isConsulCommand(parent *cobra.Command, name string) bool {
 	_, path, _ := strings.Cut(parent.CommandPath(), " ")
 	path = strings.TrimSpace(path + " " + name)
-	for known := range strings.Lines(notYet) {
+	for known := range strings.Lines(unimplementedConsulCommands) {
 		if strings.TrimSuffix(known, "\n") == path {
 			return true
 		}
@@ -29,11 +29,10 @@ func ofConsul(parent *cobra.Command, name string) bool {
 	return false
 }
 
-// unknownCommand returns the text that follows the error for an unknown command of parent: similar
-// names or, for a command of Consul, that it is not implemented. No similar name is suggested then,
-// because the operator did not mistype.
-func unknownCommand(parent *cobra.Command, name string) string {
-	if ofConsul(parent, name) {
+// unknownCommandHint returns the suffix of an unknown-command error: similar names under parent or, for a Consul
+// command, a note that it is not implemented. The latter has no suggestions, because the user did not mistype.
+func unknownCommandHint(parent *cobra.Command, name string) string {
+	if isConsulCommand(parent, name) {
 		return "; it is a command of Consul that this version of " + parent.Root().Name() + " does not implement yet. Nothing was done"
 	}
 	return suggestCommand(parent, name)

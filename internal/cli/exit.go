@@ -53,9 +53,9 @@ type exitError struct {
 	code int
 	err  error
 	help *cobra.Command
-	// list is a group of commands. The error is followed by how to list them, not by the group's
-	// help, which would move the error out of sight.
-	list *cobra.Command
+	// group is a command group. The error is followed by a hint on how to list its commands rather than by its help,
+	// which would scroll the error out of sight.
+	group *cobra.Command
 }
 
 func (e *exitError) Error() string {
@@ -71,9 +71,9 @@ func (e *exitError) Unwrap() error { return e.err }
 // begin as Consul's do ("Error! ..."). It supports %w.
 func Failf(format string, args ...any) error { return fmt.Errorf(format, args...) }
 
-// Fail is Failf for a failure of a known kind, which determines the detailed exit code and the
-// class of the JSON error.
-func Fail(kind failure.Kind, format string, args ...any) error {
+// FailKindf is like Failf for a failure of a known kind, which determines the detailed exit code and the class of the
+// JSON error.
+func FailKindf(kind failure.Kind, format string, args ...any) error {
 	return failure.Newf(kind, format, args...)
 }
 
@@ -82,41 +82,40 @@ func Usagef(cmd *cobra.Command, format string, args ...any) error {
 	return &exitError{code: ExitError, err: fmt.Errorf(format, args...), help: cmd}
 }
 
-// unknown returns the error for a name that is not a command of group.
-func unknown(group *cobra.Command, code int, format string, args ...any) error {
-	return &exitError{code: code, err: fmt.Errorf(format, args...), list: group}
+// unknownCommandError returns the error for a name that is not a command of group.
+func unknownCommandError(group *cobra.Command, code int, format string, args ...any) error {
+	return &exitError{code: code, err: fmt.Errorf(format, args...), group: group}
 }
 
-// ErrNoMatch ends a command whose search had no results, for commands that report this by their
-// exit code: nothing is printed, exit code 2.
+// ErrNoMatch is returned by a command that signals an empty search result by its exit code. It prints nothing and exits
+// 2.
 var ErrNoMatch error = &exitError{code: ExitNoMatch}
 
-// ErrReported ends a command that has already written its error to standard error. Exit code 1.
+// ErrReported is returned by a command that has already written its error to stderr. It exits 1.
 var ErrReported error = &exitError{code: ExitError}
 
-// ErrUnhealthy ends a command that Consul does not have and that has reported an unhealthy object:
-// nothing more is printed, exit code 16.
+// ErrUnhealthy is returned by a ctl-only command that has reported an unhealthy object. It prints nothing more and
+// exits 16.
 var ErrUnhealthy error = &exitError{code: ExitUnhealthy}
 
-// Unknown ends a command that cannot give a verdict for these causes: exit code 3.
-func Unknown(causes string) error {
+// UnknownStateError returns the error of a command that cannot determine the state because of causes. It exits 3.
+func UnknownStateError(causes string) error {
 	return &exitError{code: ExitUnknown, err: errors.New("The state is unknown: " + causes + ".")} //nolint:staticcheck // a sentence for the operator
 }
 
-// ErrUnreachable ends a command that Consul does not have and that has reported an unreachable
-// agent: nothing more is printed, exit code 10.
+// ErrUnreachable is returned by a ctl-only command that has reported an unreachable agent. It prints nothing more and
+// exits 10.
 var ErrUnreachable error = &exitError{code: failure.Unavailable.ExitCode()}
 
-// ErrInterrupted ends a command that SIGINT stopped before it was complete: nothing is printed,
-// exit code 130.
+// ErrInterrupted is returned by a command that SIGINT stopped before it completed. It prints nothing and exits 130.
 var ErrInterrupted error = &exitError{code: ExitInterrupted}
 
-// ErrTerminated is the same for SIGTERM: exit code 143.
+// ErrTerminated is like ErrInterrupted for SIGTERM. It exits 143.
 var ErrTerminated error = &exitError{code: ExitTerminated}
 
-// ExitAs ends a command with code, for commands with exit codes of their own, such as plugins of
-// monitoring systems. If err is nil, nothing is printed.
-func ExitAs(code int, err error) error { return &exitError{code: code, err: err} }
+// ExitWithCode returns an error that exits with code, for commands with their own exit codes, such as monitoring
+// plugins. If err is nil, nothing is printed.
+func ExitWithCode(code int, err error) error { return &exitError{code: code, err: err} }
 
 // ExitCode returns the exit code for an error returned by a command, without detailed codes.
 func ExitCode(err error) int {
@@ -132,19 +131,19 @@ func ExitCode(err error) int {
 // comparisonKey marks commands whose exit code 1 means a difference.
 const comparisonKey = "ctl.exit.comparison"
 
-// ComparisonExit makes cmd exit 2 after errors that would otherwise exit 1, such as invalid flags, so that 1 always means
+// UseDiffExitCodes makes cmd exit 2 after errors that would otherwise exit 1, such as invalid flags, so that 1 always means
 // a difference, as with diff(1). For a difference, cmd returns ErrReported.
-func ComparisonExit(cmd *cobra.Command) {
-	DetailedExit(cmd)
+func UseDiffExitCodes(cmd *cobra.Command) {
+	UseDetailedExitCodes(cmd)
 	cmd.Annotations[comparisonKey] = "true"
 }
 
 // detailedKey marks commands whose exit codes are always detailed.
 const detailedKey = "ctl.exit.detailed"
 
-// DetailedExit makes cmd always use detailed exit codes. It is for commands that Consul does not
+// UseDetailedExitCodes makes cmd always use detailed exit codes. It is for commands that Consul does not
 // have, where no existing script expects exit code 1.
-func DetailedExit(cmd *cobra.Command) {
+func UseDetailedExitCodes(cmd *cobra.Command) {
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}
@@ -156,8 +155,8 @@ const (
 	exitCodesEnv  = "CTL_EXIT_CODES"
 )
 
-// detailed reports whether exit codes 10 to 16 may be used.
-func (f *Factory) detailed(cmd *cobra.Command) bool {
+// useDetailedExitCodes reports whether exit codes 10 to 16 may be used.
+func (f *Factory) useDetailedExitCodes(cmd *cobra.Command) bool {
 	if cmd != nil && cmd.Annotations[detailedKey] != "" {
 		return true
 	}

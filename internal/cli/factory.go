@@ -1,11 +1,10 @@
-// Package cli contains the common parts of all commands of ctl: their flags, the formats of output,
-// help and errors, confirmations, and the table of exit codes. Package agentconn connects them to an
-// agent. Each command has its own directory; package tree assembles them.
+// Package cli contains what all ctl commands share: flags, output formats, help, error reporting, confirmation prompts
+// and exit codes. Package agentconn connects them to an agent. Each command has its own package; package cmd assembles
+// them.
 //
-// Commands use only the public HTTP API, through the official Go client, so they work with any
-// agent that implements it. Rules: results are written to standard output and everything else to
-// standard error; a command never exits, prints an error or reads the environment itself, but
-// returns an error that Main handles; flags, texts and exit codes of Consul's commands are kept.
+// Commands use only the public HTTP API, through the official Go client, so they work with any agent that implements
+// it. Results go to stdout and everything else to stderr. A command never exits, prints an error or reads the
+// environment itself; it returns an error that Main handles. Consul's flags, messages and exit codes are preserved.
 package cli
 
 import (
@@ -20,31 +19,29 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Factory holds the dependencies of commands. It is filled once and not modified while a command
-// runs.
+// Factory holds the dependencies of commands. It is initialized once and not modified while a command runs.
 type Factory struct {
 	Streams *iostreams.Streams
 	// LookupEnv reads the environment.
 	LookupEnv func(name string) (string, bool)
 	Build     buildinfo.Info
-	// Program is the name or path by which the user started this program, for commands that are
-	// suggested to the user.
+	// Program is the name or path by which the binary was invoked, for use in suggested commands.
 	Program string
 	// Agent creates the agent command, the only one that starts server code. It is a dependency so
 	// that this tree does not import the agent; if it is nil, there is no such command.
 	Agent func(*Factory) *cobra.Command
-	// CompletionTime is the timeout for queries to the agent during a completion; zero means 300
+	// CompletionTimeout is the timeout for queries to the agent during a completion; zero means 300
 	// ms.
-	CompletionTime time.Duration
-	// Dial opens connections to agents that are not addressed by a socket path; nil uses the
-	// network. Tests with fake time use connections in memory.
+	CompletionTimeout time.Duration
+	// Dial opens connections to agents that are not addressed by a socket path; nil uses the network. Tests with a fake
+	// clock use in-memory connections.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	conn *Conn // connection of the running command, for error reports; nil if it has none
-	// connecting contains the connection flags, which all commands of a tree share, because only
-	// one of them runs. It is nil before the first command is created and after Root.
-	connecting *pflag.FlagSet
-	exitCodes  string // value of --exit-codes; empty if not given
+	// sharedConnFlags holds the connection flags, which all commands of a tree share because only one of them runs. It
+	// is nil before the first command is created and after Root.
+	sharedConnFlags *pflag.FlagSet
+	exitCodes       string // value of --exit-codes; empty if not given
 }
 
 // NewFactory returns the factory of this process, with its streams, environment and build

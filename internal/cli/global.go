@@ -13,44 +13,43 @@ import (
 // groupGlobal is the heading of the flags every command has.
 const groupGlobal = "Global Options"
 
-// choice is a flag that accepts one of a few words. set is called while flags are parsed, because
-// the value also applies to errors in later flags.
-type choice struct {
-	value string
-	words []string
-	set   func(string)
+// enumFlag is a flag that accepts one of a fixed set of values. onSet is called during flag parsing, because the value
+// also applies to errors in later flags.
+type enumFlag struct {
+	value   string
+	allowed []string
+	onSet   func(string)
 }
 
 // String implements pflag.Value.
-func (c *choice) String() string { return c.value }
+func (c *enumFlag) String() string { return c.value }
 
 // Type implements pflag.Value.
-func (c *choice) Type() string { return "string" }
+func (c *enumFlag) Type() string { return "string" }
 
 // Set implements pflag.Value.
-func (c *choice) Set(s string) error {
-	if !slices.Contains(c.words, s) {
-		return fmt.Errorf("must be one of: %s%s", strings.Join(c.words, ", "), suggest.Hint(s, c.words))
+func (c *enumFlag) Set(s string) error {
+	if !slices.Contains(c.allowed, s) {
+		return fmt.Errorf("must be one of: %s%s", strings.Join(c.allowed, ", "), suggest.Hint(s, c.allowed))
 	}
 	c.value = s
-	c.set(s)
+	c.onSet(s)
 	return nil
 }
 
-// globalFlags gives root the flags that all commands have.
-func (f *Factory) globalFlags(root *cobra.Command) {
+func (f *Factory) addGlobalFlags(root *cobra.Command) {
 	flags := root.PersistentFlags()
-	add := func(name, usage string, c *choice) {
+	add := func(name, usage string, c *enumFlag) {
 		flags.Var(c, name, usage)
 		flags.Lookup(name).Annotations = map[string][]string{groupKey: {groupGlobal}}
 		// Names are fixed; this fails only for a flag that does not exist.
-		_ = root.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(c.words, cobra.ShellCompDirectiveNoFileComp))
+		_ = root.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(c.allowed, cobra.ShellCompDirectiveNoFileComp))
 	}
-	add("color", "`WHEN` to use colour: auto, always or never", &choice{
-		value: "auto", words: []string{"auto", "always", "never"}, set: func(s string) { f.Streams.ColorMode = s },
+	add("color", "`WHEN` to use colour: auto, always or never", &enumFlag{
+		value: "auto", allowed: []string{"auto", "always", "never"}, onSet: func(s string) { f.Streams.ColorMode = s },
 	})
-	add(exitCodesFlag, "`KIND` of exit codes: consul (0, 1, 2) or detailed", &choice{
-		value: "consul", words: []string{"consul", "detailed"}, set: func(s string) { f.exitCodes = s },
+	add(exitCodesFlag, "`KIND` of exit codes: consul (0, 1, 2) or detailed", &enumFlag{
+		value: "consul", allowed: []string{"consul", "detailed"}, onSet: func(s string) { f.exitCodes = s },
 	})
 }
 

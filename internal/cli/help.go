@@ -21,9 +21,9 @@ func writeHelp(w io.Writer, cmd *cobra.Command) {
 	if about == "" {
 		about = cmd.Short + "."
 	}
-	fmt.Fprintln(w, wrap(about, helpWidth))
+	fmt.Fprintln(w, wrapText(about, helpWidth))
 	if cmd.HasExample() {
-		fmt.Fprintf(w, "\nExamples:\n%s\n", indent(cmd.Example))
+		fmt.Fprintf(w, "\nExamples:\n%s\n", indentLines(cmd.Example))
 	}
 	fmt.Fprintf(w, "\nUsage:\n  %s\n", UsageLine(cmd))
 	if cmd.HasAvailableSubCommands() {
@@ -99,9 +99,9 @@ func FlagGroups(cmd *cobra.Command) []FlagGroup {
 	return used
 }
 
-// wrap breaks the paragraphs of text, which are separated by empty lines, into lines of at most
+// wrapText breaks the paragraphs of text, which are separated by empty lines, into lines of at most
 // width characters, between words. An indented paragraph is a table and is not changed.
-func wrap(text string, width int) string {
+func wrapText(text string, width int) string {
 	var b strings.Builder
 	for i, paragraph := range strings.Split(strings.TrimSpace(text), "\n\n") {
 		if i > 0 {
@@ -130,7 +130,7 @@ func wrap(text string, width int) string {
 	return b.String()
 }
 
-func indent(text string) string {
+func indentLines(text string) string {
 	lines := strings.Split(strings.Trim(text, "\n"), "\n")
 	for i, l := range lines {
 		lines[i] = strings.TrimRight("  "+l, " ")

@@ -12,36 +12,34 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// form is an output format of a command.
-type form string
+type outputFormat string
 
 const (
-	formPretty       form = "pretty" // the text of Consul's command, if it has one
-	formTable        form = "table"
-	formWide         form = "wide" // the table with all columns
-	formJSON         form = "json"
-	formYAML         form = "yaml"
-	formJSONL        form = "jsonl" // one JSON object per line
-	formName         form = "name"  // the name of each row, one per line
-	formTemplate     form = "go-template"
-	formTemplateFile form = "go-template-file"
-	formJQ           form = "jq" // cannot be given: the result of --jq
+	formatPretty       outputFormat = "pretty" // the text of Consul's command, if it has one
+	formatTable        outputFormat = "table"
+	formatWide         outputFormat = "wide" // the table with all columns
+	formatJSON         outputFormat = "json"
+	formatYAML         outputFormat = "yaml"
+	formatJSONL        outputFormat = "jsonl" // one JSON object per line
+	formatName         outputFormat = "name"  // the name of each row, one per line
+	formatTemplate     outputFormat = "go-template"
+	formatTemplateFile outputFormat = "go-template-file"
+	formatJQ           outputFormat = "jq" // not selectable; implied by --jq
 )
 
-// forms lists all formats in the order of the help.
-func forms() []string {
+// formatNames lists all formats in the order of the help.
+func formatNames() []string {
 	return []string{"pretty", "table", "wide", "json", "yaml", "jsonl", "name", "go-template=TEMPLATE", "go-template-file=FILE"}
 }
 
 // formatFlag is the name of the flag; -o is the same.
 const formatFlag = "format"
 
-// Output holds the flags --format, short -o, and --jq of a command, and the destination of its
-// results. Every command with results has one. A View declares the rows, and Show, ShowDocument or
-// a Sink writes them.
+// Output holds a command's --format (-o) and --jq flags and the destination of its results. Every command with results
+// has one. A View declares the rows, and Show, ShowDocument or a Sink writes them.
 type Output struct {
 	f        *Factory
-	form     form
+	format   outputFormat
 	text     string // as given
 	template *template.Template
 	filter   *Filter
@@ -49,17 +47,17 @@ type Output struct {
 
 // Output adds the flags --format and --jq to cmd and returns the writer of its results.
 func (f *Factory) Output(cmd *cobra.Command) *Output {
-	o := &Output{f: f, form: formPretty, text: string(formPretty)}
+	o := &Output{f: f, format: formatPretty, text: string(formatPretty)}
 	cmd.Flags().VarP(o, formatFlag, "o", "output `FORMAT`: pretty, table, wide, json, yaml, jsonl, name or go-template=TEMPLATE")
 	// Names are fixed; this fails only for a flag that does not exist.
-	_ = cmd.RegisterFlagCompletionFunc(formatFlag, completeForms)
-	o.filter = f.Filter(cmd, o.fits)
+	_ = cmd.RegisterFlagCompletionFunc(formatFlag, completeFormats)
+	o.filter = f.Filter(cmd, o.checkJQConflict)
 	return o
 }
 
-func completeForms(_ *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func completeFormats(_ *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []cobra.Completion
-	for _, f := range forms() {
+	for _, f := range formatNames() {
 		name, _, argument := strings.Cut(f, "=")
 		if argument {
 			name += "="
@@ -79,25 +77,25 @@ func (o *Output) Type() string { return "string" }
 // before any request is sent.
 func (o *Output) Set(s string) error {
 	name, argument, given := strings.Cut(s, "=")
-	switch f := form(name); f {
-	case formTemplate, formTemplateFile:
+	switch f := outputFormat(name); f {
+	case formatTemplate, formatTemplateFile:
 		return o.setTemplate(f, argument, s)
-	case formPretty, formTable, formWide, formJSON, formYAML, formJSONL, formName:
+	case formatPretty, formatTable, formatWide, formatJSON, formatYAML, formatJSONL, formatName:
 		if !given {
-			o.form, o.text = f, s
-			return o.fits()
+			o.format, o.text = f, s
+			return o.checkJQConflict()
 		}
-	default: // not a format that can be given
+	default: // not a selectable format
 	}
-	return fmt.Errorf("must be one of: %s%s", strings.Join(forms(), ", "), suggest.Hint(name, forms()))
+	return fmt.Errorf("must be one of: %s%s", strings.Join(formatNames(), ", "), suggest.Hint(name, formatNames()))
 }
 
-func (o *Output) setTemplate(f form, argument, text string) error {
+func (o *Output) setTemplate(f outputFormat, argument, text string) error {
 	if argument == "" {
 		return fmt.Errorf("requires a template: -o %s=TEMPLATE", f)
 	}
 	source := argument
-	if f == formTemplateFile {
+	if f == formatTemplateFile {
 		data, err := os.ReadFile(argument)
 		if err != nil {
 			return fmt.Errorf("read template: %w", err)
@@ -108,52 +106,52 @@ func (o *Output) setTemplate(f form, argument, text string) error {
 	if err != nil {
 		return fmt.Errorf("parse template: %w", err)
 	}
-	o.form, o.text, o.template = formTemplate, text, t
-	return o.fits()
+	o.format, o.text, o.template = formatTemplate, text, t
+	return o.checkJQConflict()
 }
 
-// fits returns an error if -o and --jq conflict. It is called for either flag, in any order.
-func (o *Output) fits() error {
-	if !o.filter.On() || o.form == formPretty || o.form == formJSON || o.form == formJSONL {
+// checkJQConflict returns an error if -o and --jq conflict. It is called for either flag, in any order.
+func (o *Output) checkJQConflict() error {
+	if !o.filter.Enabled() || o.format == formatPretty || o.format == formatJSON || o.format == formatJSONL {
 		return nil
 	}
-	return fmt.Errorf("--%s filters JSON: it can be combined with -o json and -o jsonl, not with -o %s", jqFlag, o.form)
+	return fmt.Errorf("--%s filters JSON: it can be combined with -o json and -o jsonl, not with -o %s", jqFlag, o.format)
 }
 
-// shape returns the format of the results: the one given, or formJQ with --jq. With -o jsonl the
+// effectiveFormat returns the format of the results: the one given, or formatJQ with --jq. With -o jsonl the
 // expression is applied to each row separately.
-func (o *Output) shape() form {
-	if o.filter.On() && o.form != formJSONL {
-		return formJQ
+func (o *Output) effectiveFormat() outputFormat {
+	if o.filter.Enabled() && o.format != formatJSONL {
+		return formatJQ
 	}
-	return o.form
+	return o.format
 }
 
 // writeFiltered applies the expression of --jq to v and writes the results, indented if -o json was
 // given.
 func (o *Output) writeFiltered(w io.Writer, v any, indent string) error {
-	if o.form != formJSON {
+	if o.format != formatJSON {
 		indent = ""
 	}
 	return o.filter.Write(w, v, indent)
 }
 
-// JSON reports whether the output format is JSON. It is for commands whose output Show cannot
+// IsJSON reports whether the output format is JSON. It is for commands whose output Show cannot
 // write.
-func (o *Output) JSON() bool { return o.shape() == formJSON }
+func (o *Output) IsJSON() bool { return o.effectiveFormat() == formatJSON }
 
-// Pretty reports whether the output is the default text.
-func (o *Output) Pretty() bool { return o.shape() == formPretty }
+// IsPretty reports whether the output is the default text.
+func (o *Output) IsPretty() bool { return o.effectiveFormat() == formatPretty }
 
-// Text reports whether the output is for people: text or a table.
-func (o *Output) Text() bool {
-	f := o.shape()
-	return f == formPretty || f == formTable || f == formWide
+// IsText reports whether the output is human-readable: text or a table.
+func (o *Output) IsText() bool {
+	f := o.effectiveFormat()
+	return f == formatPretty || f == formatTable || f == formatWide
 }
 
-// machine reports whether the output is for a program, so that errors are JSON, too.
-func (o *Output) machine() bool {
-	return o.form == formJSON || o.form == formJSONL || o.form == formYAML
+// isMachineReadable reports whether the output is JSON or YAML, in which case errors are JSON too.
+func (o *Output) isMachineReadable() bool {
+	return o.format == formatJSON || o.format == formatJSONL || o.format == formatYAML
 }
 
 // Column is one column of a table.
@@ -162,8 +160,8 @@ type Column[T any] struct {
 	Wide  bool // only with -o wide
 	Value func(T) string
 	Tone  func(T) iostreams.Tone // nil for none
-	// Fit shortens the column on a terminal, so that rows fit into its width. The formats for programs,
-	// -o wide and pipes have the whole text. Only one column of a view may have it.
+	// Fit truncates the column on a terminal so that rows fit its width. Machine-readable formats, -o wide and pipes
+	// get the full text. At most one column of a view may set it.
 	Fit bool
 }
 
@@ -190,10 +188,10 @@ type View[T any] struct {
 // WriteJSON writes v with the indentation all commands use.
 func WriteJSON(w io.Writer, v any) error { return iostreams.WriteJSON(w, v, "    ") }
 
-// Count returns n with the noun for it, such as "1 node" or "3 nodes".
-func Count(n int, one, many string) string {
+// Pluralize returns n followed by singular or plural, such as "1 node" or "3 nodes".
+func Pluralize(n int, singular, plural string) string {
 	if n == 1 {
-		return "1 " + one
+		return "1 " + singular
 	}
-	return fmt.Sprintf("%d %s", n, many)
+	return fmt.Sprintf("%d %s", n, plural)
 }

@@ -23,7 +23,7 @@ type box struct {
 	Tags  []string
 }
 
-var boxes = cli.View[box]{
+var boxView = cli.View[box]{
 	Empty: "No boxes.",
 	Columns: []cli.Column[box]{
 		{Name: "Box", Value: func(b box) string { return b.Name }},
@@ -32,22 +32,22 @@ var boxes = cli.View[box]{
 	},
 }
 
-// showing returns a command that shows rows.
-func showing(rows []box) func(*cli.Factory) *cobra.Command {
+// newBoxesCommand returns the constructor of a command that shows rows.
+func newBoxesCommand(rows []box) func(*cli.Factory) *cobra.Command {
 	return func(f *cli.Factory) *cobra.Command {
 		var out *cli.Output
-		cmd := &cobra.Command{Use: "boxes", Short: "List boxes", RunE: func(*cobra.Command, []string) error { return cli.Show(out, boxes, rows) }}
+		cmd := &cobra.Command{Use: "boxes", Short: "List boxes", RunE: func(*cobra.Command, []string) error { return cli.Show(out, boxView, rows) }}
 		out = f.Output(cmd)
 		return cmd
 	}
 }
 
-var two = []box{
+var twoBoxes = []box{
 	{Name: "b1", Size: 18446744073709551615, Label: map[string]string{"a": "yes"}, Tags: []string{"x", "y"}},
 	{Name: "box-2", Tags: []string{}},
 }
 
-// TestFormats fixes the structure of every format, because programs parse them.
+// TestFormats pins the structure of every format, because scripts parse them.
 func TestFormats(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "t")
 	if err := os.WriteFile(file, []byte(`{{len .}} boxes`), 0o600); err != nil {
@@ -91,26 +91,26 @@ func TestFormats(t *testing.T) {
 		rows       []box
 		want       string
 	}{
-		{"no flag", "boxes", two, table},
-		{"pretty", "boxes -format pretty", two, table},
-		{"table", "boxes -o table", two, table},
-		{"glued", "boxes -otable", two, table},
-		{"wide has all columns", "boxes -owide", two, "Box    Tags  Label\nb1     x,y   yes\nbox-2\n"},
-		{"json", "boxes -o json", two, asJSON},
-		{"json with the long name and one dash", "boxes -format=json", two, asJSON},
-		{"jsonl", "boxes -o jsonl", two, `{"Name":"b1","Size":18446744073709551615,"Label":{"a":"yes"},"Tags":["x","y"]}` + "\n" + `{"Name":"box-2","Size":0,"Label":null,"Tags":[]}` + "\n"},
-		{"yaml", "boxes -oyaml", two, asYAML},
-		{"name is the first column", "boxes -o name", two, "b1\nbox-2\n"},
-		{"template over the names of the JSON", `boxes -o go-template={{range.}}{{.Name}}:{{.Size}}:{{.Tags|json}},{{end}}`, two, `b1:18446744073709551615:["x","y"],box-2:0:[],`},
-		{"template functions", `boxes -o go-template={{range.}}{{join"+".Tags|upper}};{{end}}`, two, "X+Y;;"},
-		{"template compares numbers", `boxes -o go-template={{range.}}{{if(eq.Size|0)}}{{.Name}}{{end}}{{end}}`, two, "box-2"},
-		{"template from a file", "boxes -o go-template-file=" + file, two, "2 boxes"},
-		{"filtered, text as it is", `boxes --jq .[].Name`, two, "b1\nbox-2\n"},
-		{"filtered, all else in a line", `boxes --jq .[0]`, two, `{"Label":{"a":"yes"},"Name":"b1","Size":18446744073709551615,"Tags":["x","y"]}` + "\n"},
-		{"filtered, indented as JSON is", `boxes -o json --jq .[0].Tags,.[0].Name`, two, "[\n    \"x\",\n    \"y\"\n]\nb1\n"},
-		{"filtered row by row", `boxes -o jsonl --jq .Name,.Tags`, two, "b1\n[\"x\",\"y\"]\nbox-2\n[]\n"},
-		{"filtered, the flags the other way round", `boxes -jq=.Size -o=jsonl`, two, "18446744073709551615\n0\n"},
-		{"filtered to nothing", `boxes --jq empty`, two, ""},
+		{"no flag", "boxes", twoBoxes, table},
+		{"pretty", "boxes -format pretty", twoBoxes, table},
+		{"table", "boxes -o table", twoBoxes, table},
+		{"glued", "boxes -otable", twoBoxes, table},
+		{"wide has all columns", "boxes -owide", twoBoxes, "Box    Tags  Label\nb1     x,y   yes\nbox-2\n"},
+		{"json", "boxes -o json", twoBoxes, asJSON},
+		{"json with the long name and one dash", "boxes -format=json", twoBoxes, asJSON},
+		{"jsonl", "boxes -o jsonl", twoBoxes, `{"Name":"b1","Size":18446744073709551615,"Label":{"a":"yes"},"Tags":["x","y"]}` + "\n" + `{"Name":"box-2","Size":0,"Label":null,"Tags":[]}` + "\n"},
+		{"yaml", "boxes -oyaml", twoBoxes, asYAML},
+		{"name is the first column", "boxes -o name", twoBoxes, "b1\nbox-2\n"},
+		{"template over the names of the JSON", `boxes -o go-template={{range.}}{{.Name}}:{{.Size}}:{{.Tags|json}},{{end}}`, twoBoxes, `b1:18446744073709551615:["x","y"],box-2:0:[],`},
+		{"template functions", `boxes -o go-template={{range.}}{{join"+".Tags|upper}};{{end}}`, twoBoxes, "X+Y;;"},
+		{"template compares numbers", `boxes -o go-template={{range.}}{{if(eq.Size|0)}}{{.Name}}{{end}}{{end}}`, twoBoxes, "box-2"},
+		{"template from a file", "boxes -o go-template-file=" + file, twoBoxes, "2 boxes"},
+		{"filtered, text as it is", `boxes --jq .[].Name`, twoBoxes, "b1\nbox-2\n"},
+		{"filtered, all else in a line", `boxes --jq .[0]`, twoBoxes, `{"Label":{"a":"yes"},"Name":"b1","Size":18446744073709551615,"Tags":["x","y"]}` + "\n"},
+		{"filtered, indented as JSON is", `boxes -o json --jq .[0].Tags,.[0].Name`, twoBoxes, "[\n    \"x\",\n    \"y\"\n]\nb1\n"},
+		{"filtered row by row", `boxes -o jsonl --jq .Name,.Tags`, twoBoxes, "b1\n[\"x\",\"y\"]\nbox-2\n[]\n"},
+		{"filtered, the flags the other way round", `boxes -jq=.Size -o=jsonl`, twoBoxes, "18446744073709551615\n0\n"},
+		{"filtered to nothing", `boxes --jq empty`, twoBoxes, ""},
 		{"nothing, filtered", "boxes --jq .,length", nil, "[]\n0\n"},
 		{"nothing, filtered row by row", "boxes -o jsonl --jq .", nil, ""},
 		{"nothing, pretty", "boxes", nil, "No boxes.\n"},
@@ -126,7 +126,7 @@ func TestFormats(t *testing.T) {
 			for i, a := range args {
 				args[i] = strings.NewReplacer("range.", "range .", `join"+".Tags`, `join "+" .Tags`, "(eq.Size|0)", "(eq .Size 0)", "len.", "len .").Replace(a)
 			}
-			got := clitest.Do(t, showing(c.rows), clitest.Run{Args: args})
+			got := clitest.Do(t, newBoxesCommand(c.rows), clitest.Run{Args: args})
 			if got.Code != 0 || got.Err != "" {
 				t.Fatalf("exit code %d, standard error %q", got.Code, got.Err)
 			}
@@ -138,7 +138,7 @@ func TestFormats(t *testing.T) {
 }
 
 func TestFormatErrors(t *testing.T) {
-	clitest.Check(t, showing(two), []clitest.Case{
+	clitest.Check(t, newBoxesCommand(twoBoxes), []clitest.Case{
 		{Name: "nearly right", Args: "boxes -o jsn", Code: 1, Err: `invalid argument "jsn" for "-o, --format" flag: must be one of: pretty, table, wide, json, yaml, jsonl, name, go-template=TEMPLATE, go-template-file=FILE; did you mean json?`},
 		{Name: "quite wrong", Args: "boxes -o protobuf", Code: 1, Err: `invalid argument "protobuf" for "-o, --format" flag: must be one of:`},
 		{Name: "template without text", Args: "boxes -o go-template", Code: 1, Err: `invalid argument "go-template" for "-o, --format" flag: requires a template: -o go-template=TEMPLATE`},
@@ -155,8 +155,8 @@ func TestFormatErrors(t *testing.T) {
 	})
 }
 
-// TestErrorsAreJSONWhereTheOutputIs checks the JSON object of errors, which programs parse.
-func TestErrorsAreJSONWhereTheOutputIs(t *testing.T) {
+// TestErrorsAreJSONWithStructuredOutput checks the JSON error object, which scripts parse.
+func TestErrorsAreJSONWithStructuredOutput(t *testing.T) {
 	failing := func(f *cli.Factory) *cobra.Command {
 		cmd := &cobra.Command{Use: "boxes", RunE: func(*cobra.Command, []string) error { return cli.Failf("Error! no boxes") }}
 		f.Output(cmd)
@@ -178,7 +178,7 @@ func TestErrorsAreJSONWhereTheOutputIs(t *testing.T) {
 // of YAML 1.1.
 func TestYAMLKeepsText(t *testing.T) {
 	texts := []string{"", "true", "no", "Yes", "on", "y", "null", "~", "123", "0x1f", "1e3", "1_000", "2001-01-01", "a: b", "- x", "# c", "line\nbreak", "tab\t", " pad ", "é", "'q'", `"q"`, "{x}", "12:30:00", "\x01"}
-	got := clitest.Do(t, showing([]box{{Name: "b", Tags: texts}}), clitest.Run{Args: []string{"boxes", "-oyaml"}})
+	got := clitest.Do(t, newBoxesCommand([]box{{Name: "b", Tags: texts}}), clitest.Run{Args: []string{"boxes", "-oyaml"}})
 	var back []struct {
 		Tags []string `yaml:"Tags"`
 	}
@@ -195,26 +195,25 @@ func TestYAMLKeepsText(t *testing.T) {
 	}
 }
 
-// TestLongTablesAreWrittenInPieces checks that the rows are all there and in
-// line with the header.
-func TestLongTablesAreWrittenInPieces(t *testing.T) {
+// TestLongTablesAreWrittenInChunks checks that all rows are present and aligned with the header.
+func TestLongTablesAreWrittenInChunks(t *testing.T) {
 	rows := make([]box, 25_000)
 	for i := range rows {
 		rows[i] = box{Name: "box", Tags: []string{"t"}}
 	}
-	got := clitest.Do(t, showing(rows), clitest.Run{Args: []string{"boxes"}})
+	got := clitest.Do(t, newBoxesCommand(rows), clitest.Run{Args: []string{"boxes"}})
 	if want := "Box  Tags\n" + strings.Repeat("box  t\n", len(rows)); got.Out != want {
 		t.Errorf("%d bytes, want %d", len(got.Out), len(want))
 	}
 }
 
-func TestTonesAreColourOnlyWhereWelcome(t *testing.T) {
+func TestTonesAreColoredOnlyWhenEnabled(t *testing.T) {
 	for _, c := range []struct{ name, force, want string }{
 		{"no terminal", "", "Box  Tags\nb    t\n"},
 		{"forced", "1", "Box  Tags\nb    \x1b[32mt\x1b[0m\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := clitest.Do(t, showing([]box{{Name: "b", Tags: []string{"t"}}}), clitest.Run{Args: []string{"boxes"}, Env: map[string]string{"CLICOLOR_FORCE": c.force}})
+			got := clitest.Do(t, newBoxesCommand([]box{{Name: "b", Tags: []string{"t"}}}), clitest.Run{Args: []string{"boxes"}, Env: map[string]string{"CLICOLOR_FORCE": c.force}})
 			if got.Out != c.want {
 				t.Errorf("got %q, want %q", got.Out, c.want)
 			}

@@ -30,10 +30,9 @@ func (f *Factory) pagerCommand() string {
 	return command
 }
 
-// page shows the output of write in the operator's pager if it does not fit on the terminal.
-// Otherwise, and if the pager fails, it is written directly. page holds the whole text in memory:
-// do not use it for streams.
-func (f *Factory) page(write func(io.Writer)) error {
+// writePaged shows the output of write in the user's pager if it does not fit on the terminal. Otherwise, or if the
+// pager fails, it writes the output directly. It buffers the whole text, so do not use it for streams.
+func (f *Factory) writePaged(write func(io.Writer)) error {
 	command := f.pagerCommand()
 	if command == "" {
 		write(f.Streams.Out)
@@ -55,7 +54,7 @@ func (f *Factory) page(write func(io.Writer)) error {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(text.Bytes()), f.Streams.Out.Raw(), f.Streams.Err.Raw()
 	cmd.Env = os.Environ()
 	if _, set := os.LookupEnv("LESS"); !set {
-		cmd.Env = append(cmd.Env, "LESS=FRX") // exit if the text fits, show colour, do not clear the screen
+		cmd.Env = append(cmd.Env, "LESS=FRX") // exit if the text fits, show color, do not clear the screen
 	}
 	if err := cmd.Run(); err != nil {
 		fmt.Fprintf(f.Streams.Err, "Note: the pager %q (%s or %s) failed: %v\n", command, pagerEnv, commonPagerEnv, err)

@@ -29,7 +29,7 @@ func TestPager(t *testing.T) {
 		{"results", []string{"demo", "say"}, map[string]string{"CTL_PAGER": mark, "LINES": "1"}, true, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := clitest.Do(t, demo, clitest.Run{Args: c.args, Env: c.env, Terminal: c.terminal})
+			got := clitest.Do(t, newDemoCommand, clitest.Run{Args: c.args, Env: c.env, Terminal: c.terminal})
 			if got.Code != 0 || got.Err != "" || got.Out == "" {
 				t.Fatalf("%+v", got)
 			}
@@ -40,7 +40,7 @@ func TestPager(t *testing.T) {
 			}
 		})
 	}
-	got := clitest.Do(t, demo, clitest.Run{Args: topic, Env: map[string]string{"CTL_PAGER": "exit 3", "LINES": "5"}, Terminal: true})
+	got := clitest.Do(t, newDemoCommand, clitest.Run{Args: topic, Env: map[string]string{"CTL_PAGER": "exit 3", "LINES": "5"}, Terminal: true})
 	if got.Code != 0 || got.Out == "" || got.Err != "Note: the pager \"exit 3\" (CTL_PAGER or PAGER) failed: exit status 3\n" {
 		t.Errorf("a pager that fails: %+v", got)
 	}

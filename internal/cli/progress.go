@@ -22,19 +22,19 @@ const (
 )
 
 const (
-	// barTime is the interval at which a bar is redrawn. barDelay is the time before a bar appears,
-	// so that short operations have none.
-	barTime  = 200 * time.Millisecond
-	barDelay = 600 * time.Millisecond
-	// reportTime is the interval between lines of JSON.
-	reportTime = time.Second
-	// rateTime is the period over which the rate is measured.
-	rateTime = 10 * time.Second
+	// barInterval is the interval at which a bar is redrawn. barDelay is the time before a bar appears, so that short
+	// operations have none.
+	barInterval = 200 * time.Millisecond
+	barDelay    = 600 * time.Millisecond
+	// reportInterval is the interval between lines of JSON.
+	reportInterval = time.Second
+	// rateWindow is the period over which the rate is measured.
+	rateWindow = 10 * time.Second
 	// barWidth is the width of the bar in characters.
 	barWidth = 20
 )
 
-// Progress is the flag --progress of a command that may take long.
+// Progress is the --progress flag of a long-running command.
 type Progress struct {
 	f    *Factory
 	mode string
@@ -44,7 +44,7 @@ type Progress struct {
 func (f *Factory) Progress(cmd *cobra.Command) *Progress {
 	p := &Progress{f: f}
 	words := []string{progressAuto, progressJSON, progressNone}
-	flag := &choice{value: progressAuto, words: words, set: func(s string) { p.mode = s }}
+	flag := &enumFlag{value: progressAuto, allowed: words, onSet: func(s string) { p.mode = s }}
 	cmd.Flags().Var(flag, progressFlag, "`HOW` to show progress on standard error: auto (a bar, on a terminal), json or none")
 	// Names are fixed; this fails only for a flag that does not exist.
 	_ = cmd.RegisterFlagCompletionFunc(progressFlag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
@@ -71,33 +71,32 @@ type Bar struct {
 	items, bytes atomic.Int64
 	line         *iostreams.StatusLine
 	start        time.Time
-	samples      []sample
+	samples      []progressSample
 	stop         chan struct{}
 	drawing      sync.WaitGroup
-	report       bool // as JSON
+	asJSON       bool
 }
 
-// sample is the progress at a point in time.
-type sample struct {
+// progressSample is the progress at a point in time.
+type progressSample struct {
 	at           time.Time
 	items, bytes int64
 }
 
-// Start begins to show the progress of w. End must be called on every path. Only one bar may be
-// active at a time.
+// Start starts showing the progress of w. Stop must be called on every path. Only one bar may be active at a time.
 func (p *Progress) Start(w Work) *Bar {
 	b := &Bar{work: w, start: time.Now(), stop: make(chan struct{})}
-	b.samples = []sample{{at: b.start}}
+	b.samples = []progressSample{{at: b.start}}
 	streams := p.f.Streams
-	every := barTime
+	interval := barInterval
 	switch {
 	case p.mode == progressJSON:
-		b.report, every = true, reportTime
+		b.asJSON, interval = true, reportInterval
 	case p.mode == progressNone, !streams.SupportsStatusLine(), w.Listed && streams.OutTerminal:
 		return b
 	}
 	b.line = streams.OpenStatusLine()
-	b.drawing.Go(func() { b.run(every) })
+	b.drawing.Go(func() { b.run(interval) })
 	return b
 }
 
@@ -110,22 +109,22 @@ func (b *Bar) Add(items, bytes int64) {
 	b.bytes.Add(bytes)
 }
 
-// End removes the bar. As JSON, it writes the final progress.
-func (b *Bar) End() {
+// Stop removes the bar. In JSON mode, it writes the final progress report.
+func (b *Bar) Stop() {
 	if b.line == nil {
 		return
 	}
 	close(b.stop)
 	b.drawing.Wait()
-	if b.report {
-		b.line.Print(b.json(true))
+	if b.asJSON {
+		b.line.Print(b.formatJSON(true))
 	}
 	b.line.Close()
 	b.line = nil
 }
 
-func (b *Bar) run(every time.Duration) {
-	tick := time.NewTicker(every)
+func (b *Bar) run(interval time.Duration) {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		select {
@@ -134,86 +133,85 @@ func (b *Bar) run(every time.Duration) {
 		case <-tick.C:
 		}
 		switch {
-		case b.report:
-			b.line.Print(b.json(false))
+		case b.asJSON:
+			b.line.Print(b.formatJSON(false))
 		case time.Since(b.start) >= barDelay:
-			s := b.state()
-			b.line.Draw(s.text(b.work, b.line.Width()))
+			s := b.currentState()
+			b.line.Draw(s.formatLine(b.work, b.line.Width()))
 		}
 	}
 }
 
-// state is the current progress and rate.
-type state struct {
+// progressState is the current progress and rate.
+type progressState struct {
 	items, bytes       int64
 	itemRate, byteRate float64 // per second
 	percent            int     // negative if unknown
-	elapsed, left      time.Duration
-	knowsLeft          bool
+	elapsed, remaining time.Duration
+	hasEstimate        bool
 }
 
-func (b *Bar) state() state {
-	now := sample{time.Now(), b.items.Load(), b.bytes.Load()}
+func (b *Bar) currentState() progressState {
+	now := progressSample{time.Now(), b.items.Load(), b.bytes.Load()}
 	b.samples = append(b.samples, now)
-	for len(b.samples) > 2 && now.at.Sub(b.samples[1].at) >= rateTime {
+	for len(b.samples) > 2 && now.at.Sub(b.samples[1].at) >= rateWindow {
 		b.samples = b.samples[1:]
 	}
-	return b.measure(b.samples[0], now)
+	return b.stateBetween(b.samples[0], now)
 }
 
-// measure returns the state at now, with the rates since the sample was.
-func (b *Bar) measure(was, now sample) state {
-	s := state{items: now.items, bytes: now.bytes, percent: -1, elapsed: now.at.Sub(b.start)}
-	if seconds := now.at.Sub(was.at).Seconds(); seconds > 0 {
-		s.itemRate = float64(now.items-was.items) / seconds
-		s.byteRate = float64(now.bytes-was.bytes) / seconds
+// stateBetween returns the state at now, with rates measured since prev.
+func (b *Bar) stateBetween(prev, now progressSample) progressState {
+	s := progressState{items: now.items, bytes: now.bytes, percent: -1, elapsed: now.at.Sub(b.start)}
+	if seconds := now.at.Sub(prev.at).Seconds(); seconds > 0 {
+		s.itemRate = float64(now.items-prev.items) / seconds
+		s.byteRate = float64(now.bytes-prev.bytes) / seconds
 	}
-	done, all, rate := float64(s.elapsed), float64(b.work.Time), float64(time.Second)
+	done, total, rate := float64(s.elapsed), float64(b.work.Time), float64(time.Second)
 	switch {
 	case b.work.Items > 0:
-		done, all, rate = float64(s.items), float64(b.work.Items), s.itemRate
+		done, total, rate = float64(s.items), float64(b.work.Items), s.itemRate
 	case b.work.Bytes > 0:
-		done, all, rate = float64(s.bytes), float64(b.work.Bytes), s.byteRate
+		done, total, rate = float64(s.bytes), float64(b.work.Bytes), s.byteRate
 	}
-	if all <= 0 {
+	if total <= 0 {
 		return s
 	}
-	done = min(done, all)
-	s.percent = int(100 * done / all)
+	done = min(done, total)
+	s.percent = int(100 * done / total)
 	if rate > 0 {
-		s.left, s.knowsLeft = time.Duration((all-done)/rate*float64(time.Second)), true
+		s.remaining, s.hasEstimate = time.Duration((total-done)/rate*float64(time.Second)), true
 	}
 	return s
 }
 
-// text returns the state as one line of at most width characters, without the bar if there is no
-// room.
-func (s state) text(w Work, width int) string {
+// formatLine returns the state as one line of at most width characters, omitting the bar if it does not fit.
+func (s progressState) formatLine(w Work, width int) string {
 	var parts []string
-	count := func(done, all int64, unit func(int64) string) {
-		if all > 0 {
-			parts = append(parts, unit(done)+" of "+unit(all))
+	count := func(done, total int64, unit func(int64) string) {
+		if total > 0 {
+			parts = append(parts, unit(done)+" of "+unit(total))
 		} else {
 			parts = append(parts, unit(done))
 		}
 	}
 	if w.Unit != "" {
-		count(s.items, w.Items, grouped)
+		count(s.items, w.Items, formatThousands)
 		parts[0] += " " + w.Unit
 	}
 	if s.bytes > 0 || w.Bytes > 0 {
-		count(s.bytes, w.Bytes, byteSize)
+		count(s.bytes, w.Bytes, formatBytes)
 	}
 	switch {
 	case w.Unit != "" && s.items > 0:
-		parts = append(parts, grouped(int64(s.itemRate))+"/s")
+		parts = append(parts, formatThousands(int64(s.itemRate))+"/s")
 	case s.bytes > 0:
-		parts = append(parts, byteSize(int64(s.byteRate))+"/s")
+		parts = append(parts, formatBytes(int64(s.byteRate))+"/s")
 	}
-	if s.knowsLeft {
-		parts = append(parts, round(s.left)+" left")
+	if s.hasEstimate {
+		parts = append(parts, formatSeconds(s.remaining)+" left")
 	} else {
-		parts = append(parts, round(s.elapsed))
+		parts = append(parts, formatSeconds(s.elapsed))
 	}
 	text := strings.Join(parts, ", ")
 	if s.percent < 0 {
@@ -227,7 +225,7 @@ func (s state) text(w Work, width int) string {
 	return bar
 }
 
-// progressReport is the JSON form of a state.
+// progressReport is the JSON form of a progressState.
 type progressReport struct {
 	What           string
 	Unit           string `json:",omitempty"`
@@ -243,19 +241,19 @@ type progressReport struct {
 	Ended          bool     // true in the last report
 }
 
-// json returns the state as a line of JSON. The last one has the average rates of the whole
+// formatJSON returns the state as a line of JSON. The last one has the average rates of the whole
 // operation.
-func (b *Bar) json(last bool) string {
-	s := b.state()
+func (b *Bar) formatJSON(last bool) string {
+	s := b.currentState()
 	if last {
-		s = b.measure(sample{at: b.start}, b.samples[len(b.samples)-1])
+		s = b.stateBetween(progressSample{at: b.start}, b.samples[len(b.samples)-1])
 	}
 	r := progressReport{What: b.work.What, Unit: b.work.Unit, Items: s.items, TotalItems: b.work.Items, Bytes: s.bytes, TotalBytes: b.work.Bytes,
 		ItemsPerSecond: s.itemRate, BytesPerSecond: s.byteRate, ElapsedSeconds: s.elapsed.Seconds(), Ended: last}
 	if s.percent >= 0 {
 		r.Percent = &s.percent
 	}
-	if left := s.left.Seconds(); s.knowsLeft && !last {
+	if left := s.remaining.Seconds(); s.hasEstimate && !last {
 		r.SecondsLeft = &left
 	}
 	data, err := json.Marshal(struct{ Progress progressReport }{r})
@@ -265,11 +263,11 @@ func (b *Bar) json(last bool) string {
 	return string(data)
 }
 
-// round formats a duration in whole seconds.
-func round(d time.Duration) string { return d.Round(time.Second).String() }
+// formatSeconds formats a duration in whole seconds.
+func formatSeconds(d time.Duration) string { return d.Round(time.Second).String() }
 
-// grouped formats n with separators between thousands.
-func grouped(n int64) string {
+// formatThousands formats n with separators between thousands.
+func formatThousands(n int64) string {
 	text := strconv.FormatInt(n, 10)
 	for i := len(text) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]
@@ -277,8 +275,8 @@ func grouped(n int64) string {
 	return text
 }
 
-// byteSize formats a number of bytes in a suitable unit.
-func byteSize(n int64) string {
+// formatBytes formats a number of bytes in a suitable unit.
+func formatBytes(n int64) string {
 	if n < 1<<10 {
 		return strconv.FormatInt(n, 10) + " B"
 	}

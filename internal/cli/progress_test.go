@@ -14,13 +14,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// working returns a command that runs do and shows the progress of w.
-func working(w cli.Work, do func(*cli.Factory, *cli.Bar)) func(*cli.Factory) *cobra.Command {
+// newWorkCommand returns the constructor of a command that runs do and shows the progress of w.
+func newWorkCommand(w cli.Work, do func(*cli.Factory, *cli.Bar)) func(*cli.Factory) *cobra.Command {
 	return func(f *cli.Factory) *cobra.Command {
 		var progress *cli.Progress
 		cmd := &cobra.Command{Use: "work", RunE: func(*cobra.Command, []string) error {
 			bar := progress.Start(w)
-			defer bar.End()
+			defer bar.Stop()
 			do(f, bar)
 			return nil
 		}}
@@ -29,8 +29,8 @@ func working(w cli.Work, do func(*cli.Factory, *cli.Bar)) func(*cli.Factory) *co
 	}
 }
 
-// steady adds the same amount every second.
-func steady(seconds int, items, bytes int64) func(*cli.Factory, *cli.Bar) {
+// steadyProgress adds the same amount every second.
+func steadyProgress(seconds int, items, bytes int64) func(*cli.Factory, *cli.Bar) {
 	return func(_ *cli.Factory, b *cli.Bar) {
 		for range seconds {
 			<-time.After(time.Second) // time of the synctest bubble
@@ -77,7 +77,7 @@ func TestBar(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				build := working(c.work, steady(c.seconds, c.items, c.bytes))
+				build := newWorkCommand(c.work, steadyProgress(c.seconds, c.items, c.bytes))
 				got := clitest.Do(t, build, clitest.Run{Args: []string{"work"}, Terminal: true, Env: map[string]string{"COLUMNS": c.columns}})
 				if got.Out != "" || got.Code != 0 {
 					t.Errorf("exit code %d, output %q", got.Code, got.Out)
@@ -93,7 +93,7 @@ func TestBar(t *testing.T) {
 	}
 }
 
-func TestWhereThereIsNoBar(t *testing.T) {
+func TestBarIsHidden(t *testing.T) {
 	work := cli.Work{What: "Reading", Unit: "keys"}
 	listed := cli.Work{What: "Reading", Unit: "keys", Listed: true}
 	for _, c := range []struct {
@@ -108,7 +108,7 @@ func TestWhereThereIsNoBar(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				if got := clitest.Do(t, working(c.work, steady(5, 1, 1)), c.run); got != (clitest.Result{}) {
+				if got := clitest.Do(t, newWorkCommand(c.work, steadyProgress(5, 1, 1)), c.run); got != (clitest.Result{}) {
 					t.Errorf("%+v", got)
 				}
 			})
@@ -118,7 +118,7 @@ func TestWhereThereIsNoBar(t *testing.T) {
 
 func TestProgressAsJSON(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		build := working(cli.Work{What: "Importing", Unit: "keys", Items: 8, Listed: true}, steady(2, 2, 100))
+		build := newWorkCommand(cli.Work{What: "Importing", Unit: "keys", Items: 8, Listed: true}, steadyProgress(2, 2, 100))
 		got := clitest.Do(t, build, clitest.Run{Args: []string{"work", "-progress=json"}})
 		var lines []map[string]map[string]any
 		for line := range strings.Lines(got.Err) {
@@ -148,7 +148,7 @@ func TestProgressAsJSON(t *testing.T) {
 func TestBarAndResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f *cli.Factory
-		build := working(cli.Work{What: "Importing"}, func(factory *cli.Factory, b *cli.Bar) {
+		build := newWorkCommand(cli.Work{What: "Importing"}, func(factory *cli.Factory, b *cli.Bar) {
 			f = factory
 			time.Sleep(time.Second)
 			if _, err := f.Streams.Out.Write([]byte("Imported: a\n")); err != nil {
@@ -164,8 +164,8 @@ func TestBarAndResults(t *testing.T) {
 	})
 }
 
-func TestWrongProgress(t *testing.T) {
-	got := clitest.Do(t, working(cli.Work{}, steady(0, 0, 0)), clitest.Run{Args: []string{"work", "-progress", "bars"}})
+func TestInvalidProgressFlag(t *testing.T) {
+	got := clitest.Do(t, newWorkCommand(cli.Work{}, steadyProgress(0, 0, 0)), clitest.Run{Args: []string{"work", "-progress", "bars"}})
 	if got.Code != 1 || !strings.HasPrefix(got.Err, `invalid argument "bars" for "--progress" flag: must be one of: auto, json, none`) {
 		t.Errorf("%+v", got)
 	}

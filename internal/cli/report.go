@@ -8,28 +8,28 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// report is an error as it is shown to the operator.
-type report struct {
+// errorReport is an error as it is shown to the operator.
+type errorReport struct {
 	Class       string // the failure kind
 	Message     string
-	Status      int    `json:",omitempty"` // of the agent's response
-	Address     string `json:",omitempty"` // of the agent
+	Status      int    `json:",omitempty"` // HTTP status of the agent's response
+	Address     string `json:",omitempty"` // agent address
 	AddressFrom string `json:",omitempty"` // source of the address
-	Context     string `json:",omitempty"` // in use
+	Context     string `json:",omitempty"` // context in use
 	Hint        string `json:",omitempty"` // suggestion for the next step
 }
 
-func (f *Factory) describe(err error) report {
-	known := f.conn.DescribeFailure(err)
-	return report{
-		Class: known.Kind.String(), Message: err.Error(), Status: known.Status,
-		Address: known.Address, AddressFrom: known.AddressFrom, Context: known.Context, Hint: known.Hint,
+func (f *Factory) newErrorReport(err error) errorReport {
+	info := f.conn.DescribeFailure(err)
+	return errorReport{
+		Class: info.Kind.String(), Message: err.Error(), Status: info.Status,
+		Address: info.Address, AddressFrom: info.AddressFrom, Context: info.Context, Hint: info.Hint,
 	}
 }
 
 // print writes the report as text. The message is alone on the first line, unchanged, so that
 // scripts that search for Consul's texts find them.
-func (r report) print(s *iostreams.Streams) {
+func (r errorReport) print(s *iostreams.Streams) {
 	tone := iostreams.Plain
 	if s.ColorErr() {
 		tone = iostreams.Bad
@@ -49,10 +49,10 @@ func (r report) print(s *iostreams.Streams) {
 	fmt.Fprintln(s.Err, r.Hint)
 }
 
-// Report writes an error to standard error. It is for commands that continue after an error; a
-// command that ends returns its error instead.
-func (f *Factory) Report(cmd *cobra.Command, err error) {
-	r := f.describe(err)
+// ReportError writes err to stderr. It is for commands that continue after an error; other commands return the error
+// instead.
+func (f *Factory) ReportError(cmd *cobra.Command, err error) {
+	r := f.newErrorReport(err)
 	if wantsJSON(cmd) {
 		// If standard error fails, there is no other place to report it.
 		_ = WriteJSON(f.Streams.Err, r)
@@ -61,16 +61,16 @@ func (f *Factory) Report(cmd *cobra.Command, err error) {
 	r.print(f.Streams)
 }
 
-// finish reports the error that cmd returned and returns its exit code.
-func (f *Factory) finish(cmd *cobra.Command, err error) int {
+// reportAndExitCode reports the error that cmd returned and returns its exit code.
+func (f *Factory) reportAndExitCode(cmd *cobra.Command, err error) int {
 	f.Streams.Out.Flush()
 	f.Streams.Err.Flush()
 	var e *exitError
-	special := errors.As(err, &e)
-	if err != nil && !(special && e.err == nil) {
-		f.Report(cmd, err)
+	isExitError := errors.As(err, &e)
+	if err != nil && !(isExitError && e.err == nil) {
+		f.ReportError(cmd, err)
 	}
-	if special && e.help != nil && !wantsJSON(cmd) {
+	if isExitError && e.help != nil && !wantsJSON(cmd) {
 		fmt.Fprintln(f.Streams.Err)
 		if e.help.HasSubCommands() {
 			writeHelp(f.Streams.Err, e.help)
@@ -78,8 +78,8 @@ func (f *Factory) finish(cmd *cobra.Command, err error) int {
 			fmt.Fprintf(f.Streams.Err, "Usage: %s\nRun `%s -h` for examples and options.\n", UsageLine(e.help), e.help.CommandPath())
 		}
 	}
-	if special && e.list != nil && !wantsJSON(cmd) {
-		fmt.Fprintf(f.Streams.Err, "\nRun `%s -h` to list the commands.\n", e.list.CommandPath())
+	if isExitError && e.group != nil && !wantsJSON(cmd) {
+		fmt.Fprintf(f.Streams.Err, "\nRun `%s -h` to list the commands.\n", e.group.CommandPath())
 	}
 	if f.conn.Incomplete() {
 		fmt.Fprintln(f.Streams.Err, "The result is incomplete: the token may not read everything. `ctl acl explain RESOURCE:ACCESS NAME` shows whether it has a right.")
@@ -87,21 +87,20 @@ func (f *Factory) finish(cmd *cobra.Command, err error) int {
 	if err == nil {
 		err = f.Streams.Out.Err()
 		if err != nil {
-			f.Report(cmd, fmt.Errorf("write to standard output: %w; the command completed, but its output is incomplete", err))
+			f.ReportError(cmd, fmt.Errorf("write to standard output: %w; the command completed, but its output is incomplete", err))
 		}
 	}
 	code := ExitCode(err)
-	if code == ExitError && f.detailed(cmd) && !special {
+	if code == ExitError && f.useDetailedExitCodes(cmd) && !isExitError {
 		code = f.conn.DescribeFailure(err).Kind.ExitCode()
 	}
 	if code == ExitError && cmd != nil && cmd.Annotations[comparisonKey] != "" && !errors.Is(err, ErrReported) {
-		return exitTrouble
+		return exitComparisonFailed
 	}
 	return code
 }
 
-// exitTrouble is the exit code of comparisons that failed.
-const exitTrouble = 2
+const exitComparisonFailed = 2
 
 func wantsJSON(cmd *cobra.Command) bool {
 	if cmd == nil {
@@ -112,5 +111,5 @@ func wantsJSON(cmd *cobra.Command) bool {
 		return false
 	}
 	o, ok := f.Value.(*Output)
-	return ok && o.machine()
+	return ok && o.isMachineReadable()
 }

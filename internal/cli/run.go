@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Group returns a command that only contains subcommands. examples, one per line, are shown in its
-// help. Called alone, it prints its help to standard error and exits 1, as Consul does. An unknown
-// name exits 1 too, with a short error that names the command probably meant.
+// Group returns a command that only contains subcommands. examples, one per line, are shown in its help. Run alone, it
+// prints its help to stderr and exits 1, as Consul does. An unknown subcommand also exits 1, with a short error that
+// suggests the likely one.
 func Group(name, short, examples string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     name + " COMMAND [options] [ARGS]",
@@ -26,7 +26,7 @@ func Group(name, short, examples string, commands ...*cobra.Command) *cobra.Comm
 			if len(args) == 0 {
 				return Usagef(cmd, "%s: a command is missing", cmd.CommandPath())
 			}
-			return unknown(cmd, ExitError, "unknown command %q for %q%s", args[0], cmd.CommandPath(), unknownCommand(cmd, args[0]))
+			return unknownCommandError(cmd, ExitError, "unknown command %q for %q%s", args[0], cmd.CommandPath(), unknownCommandHint(cmd, args[0]))
 		},
 	}
 	cmd.AddCommand(commands...)
@@ -48,29 +48,29 @@ func (f *Factory) Root(name, short, long string, version *cobra.Command, command
 	root.Long = long
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions.DisableDefaultCmd = true
-	f.globalFlags(root)
+	f.addGlobalFlags(root)
 	showVersion := root.Flags().BoolP("version", "v", false, "show the version and exit")
 	root.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case *showVersion:
 			return version.RunE(version, nil)
 		case len(args) == 0:
-			return &exitError{code: ExitUnknownCommand, err: errors.New("a command is missing" + f.invitation(cmd)), help: cmd}
+			return &exitError{code: ExitUnknownCommand, err: errors.New("a command is missing" + f.dashboardHint(cmd)), help: cmd}
 		default:
-			return unknown(cmd, ExitUnknownCommand, "unknown command %q%s", args[0], unknownCommand(cmd, args[0]))
+			return unknownCommandError(cmd, ExitUnknownCommand, "unknown command %q%s", args[0], unknownCommandHint(cmd, args[0]))
 		}
 	}
-	root.SetHelpCommand(f.helpCommand(root))
+	root.SetHelpCommand(f.newHelpCommand(root))
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
 		// Cobra ignores errors here; the stream keeps the first one.
-		_ = f.page(func(w io.Writer) { writeHelp(w, cmd) })
+		_ = f.writePaged(func(w io.Writer) { writeHelp(w, cmd) })
 	})
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 			return Usagef(cmd, "%w%s", err, suggestFlag(cmd, unknown))
 		}
 		if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-			if takes := valueOf(invalid.GetFlag()); takes != "" {
+			if takes := describeFlagValues(invalid.GetFlag()); takes != "" {
 				return Usagef(cmd, "invalid argument %q for \"--%s\" flag: it takes %s", invalid.GetValue(), invalid.GetFlag().Name, takes)
 			}
 		}
@@ -79,12 +79,12 @@ func (f *Factory) Root(name, short, long string, version *cobra.Command, command
 	root.SetIn(f.Streams.In)
 	root.SetOut(f.Streams.Out)
 	root.SetErr(f.Streams.Err)
-	f.connecting = nil // another tree has its own flags
+	f.sharedConnFlags = nil // another tree has its own flags
 	return root
 }
 
-// valueOf describes the values a flag accepts, or returns "" if the flag's own error does.
-func valueOf(flag *pflag.Flag) string {
+// describeFlagValues describes the values a flag accepts, or returns "" if the flag's own error does.
+func describeFlagValues(flag *pflag.Flag) string {
 	switch kind := flag.Value.Type(); {
 	case kind == "bool":
 		return "true or false"
@@ -100,8 +100,8 @@ func valueOf(flag *pflag.Flag) string {
 	return ""
 }
 
-// helpCommand returns `ctl help COMMAND`, the same as `ctl COMMAND -h`, and `ctl help TOPIC`.
-func (f *Factory) helpCommand(root *cobra.Command) *cobra.Command {
+// newHelpCommand returns `ctl help COMMAND`, the same as `ctl COMMAND -h`, and `ctl help TOPIC`.
+func (f *Factory) newHelpCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND...|TOPIC]",
 		Short: "Show the help of a command or a topic",
@@ -109,14 +109,14 @@ func (f *Factory) helpCommand(root *cobra.Command) *cobra.Command {
 			cmd := root
 			for i, name := range args {
 				parent := cmd
-				if t, ok := topic(name); ok && i == 0 {
-					return f.page(t.Write)
+				if t, ok := lookupTopic(name); ok && i == 0 {
+					return f.writePaged(t.Write)
 				}
 				if cmd = argv.FindSubcommand(parent, name); cmd == nil {
-					return unknown(parent, ExitUnknownCommand, "unknown command or topic %q%s", name, suggestHelp(parent, name))
+					return unknownCommandError(parent, ExitUnknownCommand, "unknown command or topic %q%s", name, suggestHelp(parent, name))
 				}
 			}
-			return f.page(func(w io.Writer) { writeHelp(w, cmd) })
+			return f.writePaged(func(w io.Writer) { writeHelp(w, cmd) })
 		},
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			return completeHelp(root, args), cobra.ShellCompDirectiveNoFileComp
@@ -144,21 +144,21 @@ func completeHelp(root *cobra.Command, args []string) []cobra.Completion {
 	return names
 }
 
-// invitation returns a suggestion to open the dashboard, for errors shown on a terminal. It is
+// dashboardHint returns a suggestion to open the dashboard, for errors shown on a terminal. It is
 // empty if this tree has no such command.
-func (f *Factory) invitation(root *cobra.Command) string {
+func (f *Factory) dashboardHint(root *cobra.Command) string {
 	if dash, _, err := root.Find([]string{"dashboard"}); err != nil || dash == root || !f.Streams.OutTerminal {
 		return ""
 	}
 	return ": `" + root.Name() + " dash` opens the dashboard"
 }
 
-// Run runs the command line args below root and returns the exit code. It prints errors. args does
-// not contain the program's name. It may be called once per tree.
+// Run executes the command line args with root, prints any error and returns the exit code. args excludes the binary
+// name. Run may be called only once per tree.
 func (f *Factory) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	argv.Prepare(root)
 	if argv.IsCompletion(args) {
-		return f.complete(ctx, root, args)
+		return f.runCompletion(ctx, root, args)
 	}
 	args = argv.MoveFlagsAfterCommand(root, argv.Rewrite(root, args))
 	if len(args) > 0 && (args[0] == "-v" || args[0] == "--version") {
@@ -166,33 +166,32 @@ func (f *Factory) Run(ctx context.Context, root *cobra.Command, args []string) i
 	}
 	if group, rest := argv.FindCommand(root, args); group.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
 		// An unknown command must be reported before cobra reports its flags as unknown.
-		return f.finish(group, group.RunE(group, rest))
+		return f.reportAndExitCode(group, group.RunE(group, rest))
 	}
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
-	return f.finish(cmd, err)
+	return f.reportAndExitCode(cmd, err)
 }
 
-// complete answers a completion request of a shell. Its standard error is only for debugging, and
-// its exit code is ignored.
-func (f *Factory) complete(ctx context.Context, root *cobra.Command, args []string) int {
+// runCompletion handles a shell's completion request. Its stderr is only for debugging, and its exit code is ignored.
+func (f *Factory) runCompletion(ctx context.Context, root *cobra.Command, args []string) int {
 	args, restore := argv.PrepareCompletion(root, args)
-	var answers bytes.Buffer
+	var completions bytes.Buffer
 	root.SetArgs(args)
-	root.SetOut(&answers)
+	root.SetOut(&completions)
 	root.SetErr(io.Discard)
 	if err := root.ExecuteContext(ctx); err != nil {
 		return ExitError
 	}
 	// The shell may have closed the pipe.
-	_, _ = f.Streams.Out.Write(plainDescriptions(restore(answers.Bytes())))
+	_, _ = f.Streams.Out.Write(stripDescriptionBackquotes(restore(completions.Bytes())))
 	return ExitOK
 }
 
-// plainDescriptions removes the backquotes around value names from the descriptions, which follow
+// stripDescriptionBackquotes removes the backquotes around value names from the descriptions, which follow
 // the tab of each line.
-func plainDescriptions(answers []byte) []byte {
-	lines := bytes.SplitAfter(answers, []byte("\n"))
+func stripDescriptionBackquotes(completions []byte) []byte {
+	lines := bytes.SplitAfter(completions, []byte("\n"))
 	for i, l := range lines {
 		if word, description, ok := bytes.Cut(l, []byte("\t")); ok {
 			lines[i] = slices.Concat(word, []byte("\t"), bytes.ReplaceAll(description, []byte("`"), nil))

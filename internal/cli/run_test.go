@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// demo is a group with a command that writes a key, one that returns a given error, and one that
-// only prints.
-func demo(f *cli.Factory) *cobra.Command {
+// newDemoCommand returns a group with a command that writes a key, one that returns a given error, and one that only
+// prints.
+func newDemoCommand(f *cli.Factory) *cobra.Command {
 	var conn *agentconn.Conn
 	put := &cobra.Command{Use: "put [options] KEY", Short: "Put", Example: "ctl demo put k", RunE: func(cmd *cobra.Command, args []string) error {
 		client, err := conn.Client()
@@ -50,7 +50,7 @@ func demo(f *cli.Factory) *cobra.Command {
 }
 
 func TestExitCodesAndStreams(t *testing.T) {
-	clitest.Check(t, demo, []clitest.Case{
+	clitest.Check(t, newDemoCommand, []clitest.Case{
 		{Name: "success", Args: "demo say", Out: "something\n"},
 		{Name: "no command at all", Args: "", Code: 127, Err: "a command is missing\n\nTest.\n"},
 		{Name: "unknown command", Args: "frob", Code: 127, Err: "unknown command \"frob\"\n\nRun `ctl -h` to list the commands.\n"},
@@ -125,7 +125,7 @@ HTTP API Options:
 func TestTopics(t *testing.T) {
 	for _, topic := range cli.Topics() {
 		t.Run(topic.Name, func(t *testing.T) {
-			got := clitest.Do(t, demo, clitest.Run{Args: []string{"help", topic.Name}})
+			got := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"help", topic.Name}})
 			if got.Code != 0 || got.Err != "" || len(got.Out) < 400 {
 				t.Errorf("exit code %d, error %q, %d bytes", got.Code, got.Err, len(got.Out))
 			}
@@ -134,12 +134,12 @@ func TestTopics(t *testing.T) {
 					t.Errorf("line of %d characters: %s", len(line)-1, line)
 				}
 			}
-			if listing := clitest.Do(t, demo, clitest.Run{Args: []string{"-h"}}); !strings.Contains(listing.Out, "\n  "+topic.Name+" ") {
+			if listing := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"-h"}}); !strings.Contains(listing.Out, "\n  "+topic.Name+" ") {
 				t.Error("help at the top does not name it")
 			}
 		})
 	}
-	environment := clitest.Do(t, demo, clitest.Run{Args: []string{"help", "environment"}}).Out
+	environment := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"help", "environment"}}).Out
 	for _, s := range agentconn.Settings() {
 		if !s.Hidden && !strings.Contains(environment, "CTL_"+s.Env) {
 			t.Errorf("CTL_%s is not among the variables", s.Env)
@@ -175,7 +175,7 @@ func TestExitCode(t *testing.T) {
 
 func TestFailedRequests(t *testing.T) {
 	put := "PUT /v1/kv/k"
-	clitest.Check(t, demo, []clitest.Case{
+	clitest.Check(t, newDemoCommand, []clitest.Case{
 		{
 			Name: "outcome unknown", Args: "demo put k", Code: 1,
 			Responses: map[string]clitest.Response{put: {Status: 503, Header: http.Header{"X-Ctl-Outcome": {"unknown"}}, Body: "leadership lost"}},
@@ -206,11 +206,11 @@ func TestFailedRequests(t *testing.T) {
 func TestHints(t *testing.T) {
 	closed := closedAddress(t)
 	for _, c := range []struct {
-		name   string
-		answer *clitest.Response
-		env    map[string]string
-		args   []string
-		want   []string
+		name     string
+		response *clitest.Response
+		env      map[string]string
+		args     []string
+		want     []string
 	}{
 		{"refused, default flag", nil, nil, []string{"-http-addr", closed},
 			[]string{"connection refused", "Agent address: http://" + closed + " (from --http-addr)", "Check that an agent is running there"}},
@@ -233,10 +233,10 @@ func TestHints(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			run := clitest.Run{Args: append([]string{"demo", "put"}, append(c.args, "k")...), Env: c.env}
-			if c.answer != nil {
-				run.Agent = clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/k": *c.answer})
+			if c.response != nil {
+				run.Agent = clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/k": *c.response})
 			}
-			got := clitest.Do(t, demo, run)
+			got := clitest.Do(t, newDemoCommand, run)
 			for _, w := range c.want {
 				if !strings.Contains(got.Err, w) {
 					t.Errorf("standard error lacks %q:\n%s", w, got.Err)
@@ -266,8 +266,8 @@ func closedAddress(t *testing.T) string {
 	return c.LocalAddr().String()
 }
 
-// TestAnswerLost distinguishes a write that was never sent from one whose response was lost.
-func TestAnswerLost(t *testing.T) {
+// TestResponseLost distinguishes a write that was never sent from one whose response was lost.
+func TestResponseLost(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -286,7 +286,7 @@ func TestAnswerLost(t *testing.T) {
 			c.Close()
 		}
 	}()
-	got := clitest.Do(t, demo, clitest.Run{Args: []string{"-http-addr", l.Addr().String(), "demo", "put", "k"}})
+	got := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"-http-addr", l.Addr().String(), "demo", "put", "k"}})
 	if got.Code != 1 || !strings.Contains(got.Err, "outcome unknown: the request was sent, but no response was received") ||
 		!strings.Contains(got.Err, "Read the data before you try again") {
 		t.Errorf("exit code %d, error\n%s", got.Code, got.Err)
@@ -295,7 +295,7 @@ func TestAnswerLost(t *testing.T) {
 
 func TestErrorsAsJSON(t *testing.T) {
 	agent := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/k": {Status: 403, Body: "Permission denied"}})
-	got := clitest.Do(t, demo, clitest.Run{Args: []string{"demo", "put", "-o", "json", "k"}, Agent: agent})
+	got := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"demo", "put", "-o", "json", "k"}, Agent: agent})
 	want := fmt.Sprintf(`{
     "Class": "permission-denied",
     "Message": "Error! Failed writing data: Unexpected response code: 403 (Permission denied)",
@@ -371,8 +371,8 @@ func TestHelpKeepsTables(t *testing.T) {
 	}
 }
 
-// TestErrorsOfFlagsNameTheirType gives flags of every type an invalid value.
-func TestErrorsOfFlagsNameTheirType(t *testing.T) {
+// TestFlagErrorsNameTheType gives flags of every type an invalid value.
+func TestFlagErrorsNameTheType(t *testing.T) {
 	newCommand := func(*cli.Factory) *cobra.Command {
 		cmd := &cobra.Command{Use: "x", RunE: func(*cobra.Command, []string) error { return nil }}
 		cmd.Flags().Int("int", 0, "")

@@ -16,20 +16,20 @@ const tableChunk = 10_000
 // and all rows for a template and for --jq without -o jsonl. Close must be called after the last
 // row; without it the output is incomplete.
 type Sink[T any] struct {
-	out   *Output
-	v     View[T]
-	form  form
-	w     *iostreams.Buffer
-	n     int // rows so far
-	table *iostreams.Table
-	kept  []any // for a template, and for --jq
+	out      *Output
+	v        View[T]
+	format   outputFormat
+	w        *iostreams.Buffer
+	n        int // rows so far
+	table    *iostreams.Table
+	buffered []any // for a template, and for --jq
 }
 
 // NewSink returns a Sink for the output format of o.
 func NewSink[T any](o *Output, v View[T]) *Sink[T] {
-	s := &Sink[T]{out: o, v: v, form: o.shape(), w: iostreams.NewBuffer(o.f.Streams.Out)}
-	if v.Document && s.form == formPretty {
-		s.form = formJSON
+	s := &Sink[T]{out: o, v: v, format: o.effectiveFormat(), w: iostreams.NewBuffer(o.f.Streams.Out)}
+	if v.Document && s.format == formatPretty {
+		s.format = formatJSON
 	}
 	return s
 }
@@ -37,25 +37,25 @@ func NewSink[T any](o *Output, v View[T]) *Sink[T] {
 // Add writes one row.
 func (s *Sink[T]) Add(row T) error {
 	switch {
-	case s.form.encodes():
+	case s.format.isStructured():
 		if s.v.JSON != nil {
 			return s.addValue(s.v.JSON(row))
 		}
 		return s.addValue(row)
-	case s.form == formName:
+	case s.format == formatName:
 		name := s.v.Name
 		if name == nil {
 			name = s.v.Columns[0].Value
 		}
 		return s.addName(name(row))
-	case s.form == formPretty && s.v.Line != nil:
+	case s.format == formatPretty && s.v.Line != nil:
 		s.v.Line(s.w, s.n, row)
 		s.n++
 		return nil
 	}
 	cells := make([]iostreams.Cell, 0, len(s.v.Columns))
 	for _, c := range s.v.Columns {
-		if c.Wide && s.form != formWide {
+		if c.Wide && s.format != formatWide {
 			continue
 		}
 		cell := iostreams.Cell{Text: c.Value(row)}
@@ -83,28 +83,28 @@ func Show[T any](o *Output, v View[T], rows []T) error {
 // HTTP API; text writes its pretty format, and may be nil if that is the table. The formats table,
 // name and jsonl use only rows.
 func ShowDocument[T any](o *Output, v View[T], document any, rows []T, text func(io.Writer) error) error {
-	if done, err := o.document(v.Indent, document, text); done {
+	if done, err := o.writeDocument(v.Indent, document, text); done {
 		return err
 	}
 	return Show(o, v, rows)
 }
 
-// document writes the formats that do not use rows, and reports whether the output format is one of
+// writeDocument writes the formats that do not use rows, and reports whether the output format is one of
 // them.
-func (o *Output) document(indent string, document any, text func(io.Writer) error) (done bool, err error) {
+func (o *Output) writeDocument(indent string, document any, text func(io.Writer) error) (done bool, err error) {
 	out := o.f.Streams.Out
-	switch f := o.shape(); {
-	case f == formJSON:
-		return true, iostreams.WriteJSON(out, document, indentOf(indent))
-	case f == formYAML:
+	switch f := o.effectiveFormat(); {
+	case f == formatJSON:
+		return true, iostreams.WriteJSON(out, document, indentOrDefault(indent))
+	case f == formatYAML:
 		return true, iostreams.WriteYAML(out, document)
-	case f == formTemplate:
+	case f == formatTemplate:
 		return true, executeTemplate(out, o.template, document)
-	case f == formJQ:
+	case f == formatJQ:
 		b := iostreams.NewBuffer(out)
-		err := o.writeFiltered(b, document, indentOf(indent))
+		err := o.writeFiltered(b, document, indentOrDefault(indent))
 		return true, cmp.Or(err, b.Flush())
-	case f == formPretty && text != nil:
+	case f == formatPretty && text != nil:
 		b := iostreams.NewBuffer(out)
 		if err := text(b); err != nil {
 			return true, err
@@ -118,7 +118,7 @@ func (o *Output) document(indent string, document any, text func(io.Writer) erro
 // contain a table. It does not flush w.
 func WriteTable[T any](w io.Writer, o *Output, v View[T], rows []T) error {
 	s := NewSink(o, v)
-	s.form, s.w = formTable, iostreams.NewBuffer(w)
+	s.format, s.w = formatTable, iostreams.NewBuffer(w)
 	for _, r := range rows {
 		if err := s.Add(r); err != nil {
 			return err
@@ -127,31 +127,31 @@ func WriteTable[T any](w io.Writer, o *Output, v View[T], rows []T) error {
 	return s.Close()
 }
 
-func indentOf(s string) string {
+func indentOrDefault(s string) string {
 	if s == "" {
 		return "    "
 	}
 	return s
 }
 
-// encodes reports whether format f writes each row as JSON.
-func (f form) encodes() bool {
-	return f == formJSON || f == formYAML || f == formJSONL || f == formTemplate || f == formJQ
+// isStructured reports whether format f writes each row as JSON.
+func (f outputFormat) isStructured() bool {
+	return f == formatJSON || f == formatYAML || f == formatJSONL || f == formatTemplate || f == formatJQ
 }
 
 // addValue writes one row in a format that encodes JSON.
 func (s *Sink[T]) addValue(v any) error {
 	defer func() { s.n++ }()
 	switch {
-	case s.form == formJSON:
+	case s.format == formatJSON:
 		return s.addJSON(v)
-	case s.form == formYAML:
+	case s.format == formatYAML:
 		return iostreams.WriteYAML(s.w, []any{v})
-	case s.form == formTemplate || s.form == formJQ:
-		s.kept = append(s.kept, v)
+	case s.format == formatTemplate || s.format == formatJQ:
+		s.buffered = append(s.buffered, v)
 		return nil
-	case s.out.filter.On():
-		return s.failed(s.out.writeFiltered(s.w, v, ""))
+	case s.out.filter.Enabled():
+		return s.flushOnError(s.out.writeFiltered(s.w, v, ""))
 	}
 	b, err := iostreams.MarshalJSON(v, "", "")
 	if err != nil {
@@ -162,7 +162,7 @@ func (s *Sink[T]) addValue(v any) error {
 }
 
 func (s *Sink[T]) addJSON(v any) error {
-	indent := indentOf(s.v.Indent)
+	indent := indentOrDefault(s.v.Indent)
 	b, err := iostreams.MarshalJSON(v, indent, indent)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
@@ -199,23 +199,23 @@ func (s *Sink[T]) addCells(cells []iostreams.Cell) error {
 func (s *Sink[T]) startTable() {
 	streams := s.out.f.Streams
 	s.table = &iostreams.Table{Color: streams.ColorOut()}
-	if streams.OutTerminal && s.form != formWide {
-		s.table.Width, s.table.Fit = streams.Width(), s.fit()
+	if streams.OutTerminal && s.format != formatWide {
+		s.table.Width, s.table.Fit = streams.Width(), s.fitColumnIndex()
 	}
-	if s.form == formPretty && s.v.NoHeader {
+	if s.format == formatPretty && s.v.NoHeader {
 		return
 	}
 	var names []string
 	for _, c := range s.v.Columns {
-		if !c.Wide || s.form == formWide {
+		if !c.Wide || s.format == formatWide {
 			names = append(names, c.Name)
 		}
 	}
 	s.table.AddRow(names...)
 }
 
-// fit returns the index of the column that is shortened on a terminal, or -1 if there is none.
-func (s *Sink[T]) fit() int {
+// fitColumnIndex returns the index of the column that is shortened on a terminal, or -1 if there is none.
+func (s *Sink[T]) fitColumnIndex() int {
 	shown := 0
 	for _, c := range s.v.Columns {
 		if c.Fit {
@@ -231,26 +231,26 @@ func (s *Sink[T]) fit() int {
 // Flush writes buffered output, for results that arrive slowly.
 func (s *Sink[T]) Flush() error { return s.w.Flush() }
 
-// Close writes buffered rows and ends the output.
+// Close writes buffered rows and completes the output.
 func (s *Sink[T]) Close() error {
 	var err error
 	switch {
-	case s.form == formJSON && s.n == 0:
+	case s.format == formatJSON && s.n == 0:
 		s.w.WriteString("[]\n")
-	case s.form == formJSON:
+	case s.format == formatJSON:
 		s.w.WriteString("\n]\n")
-	case s.form == formYAML && s.n == 0:
+	case s.format == formatYAML && s.n == 0:
 		s.w.WriteString("[]\n")
-	case s.form == formTemplate:
-		err = executeTemplate(s.w, s.out.template, nonNil(s.kept))
-	case s.form == formJQ:
-		err = s.failed(s.out.writeFiltered(s.w, nonNil(s.kept), indentOf(s.v.Indent)))
-	case s.n == 0 && (s.form == formTable || s.form == formWide):
+	case s.format == formatTemplate:
+		err = executeTemplate(s.w, s.out.template, nonNil(s.buffered))
+	case s.format == formatJQ:
+		err = s.flushOnError(s.out.writeFiltered(s.w, nonNil(s.buffered), indentOrDefault(s.v.Indent)))
+	case s.n == 0 && (s.format == formatTable || s.format == formatWide):
 		s.startTable() // an empty table still shows its header
 		err = s.table.Write(s.w)
 	case s.table != nil:
 		err = s.table.Write(s.w)
-	case s.form == formPretty && s.n == 0 && s.v.Empty != "":
+	case s.format == formatPretty && s.n == 0 && s.v.Empty != "":
 		fmt.Fprintln(s.w, s.v.Empty)
 	}
 	if err != nil {
@@ -259,9 +259,9 @@ func (s *Sink[T]) Close() error {
 	return s.w.Flush()
 }
 
-// failed returns err. If it is not nil, it first writes the results that precede the error: an
-// expression of --jq may fail at a later row.
-func (s *Sink[T]) failed(err error) error {
+// flushOnError returns err, first flushing the preceding results if it is not nil: a --jq expression may fail at a
+// later row.
+func (s *Sink[T]) flushOnError(err error) error {
 	if err != nil {
 		return cmp.Or(s.w.Flush(), err)
 	}

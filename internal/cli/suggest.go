@@ -8,22 +8,22 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// suggestCommand returns a sentence with the commands below parent that name probably means, or "":
-// those that list name in SuggestFor, because other programs call them so, and those with this very
-// name in a group below; without any, the commands of parent whose names are similar.
+// suggestCommand returns a "did you mean" sentence for name, or "". It suggests the commands under parent that list
+// name in SuggestFor, because other tools use that name, and nested commands with exactly that name; failing that,
+// parent's commands with similar names.
 func suggestCommand(parent *cobra.Command, name string) string {
-	meant := meantBy(parent, parent, name)
-	if len(meant) == 0 {
+	candidates := findIntendedCommands(parent, parent, name)
+	if len(candidates) == 0 {
 		for _, c := range parent.Commands() {
 			if c.IsAvailableCommand() && suggest.IsSimilar(name, c.Name()) {
-				meant = append(meant, c.CommandPath())
+				candidates = append(candidates, c.CommandPath())
 			}
 		}
 	}
-	return suggest.DidYouMean(meant)
+	return suggest.DidYouMean(candidates)
 }
 
-func meantBy(parent, group *cobra.Command, name string) []string {
+func findIntendedCommands(parent, group *cobra.Command, name string) []string {
 	var paths []string
 	for _, c := range group.Commands() {
 		if !c.IsAvailableCommand() {
@@ -32,14 +32,14 @@ func meantBy(parent, group *cobra.Command, name string) []string {
 		if group == parent && slices.Contains(c.SuggestFor, name) || c.Name() == name {
 			paths = append(paths, c.CommandPath())
 		}
-		paths = append(paths, meantBy(parent, c, name)...)
+		paths = append(paths, findIntendedCommands(parent, c, name)...)
 	}
 	return paths
 }
 
-// suggestHelp is suggestCommand that also considers help topics.
+// suggestHelp is like suggestCommand but also considers help topics.
 func suggestHelp(parent *cobra.Command, name string) string {
-	if text := unknownCommand(parent, name); text != "" || parent.HasParent() {
+	if text := unknownCommandHint(parent, name); text != "" || parent.HasParent() {
 		return text
 	}
 	var names []string

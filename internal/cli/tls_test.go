@@ -29,17 +29,17 @@ func TestTLS(t *testing.T) {
 		}
 		return path
 	}
-	authority := func() *certgen.CA {
+	newCA := func() *certgen.CA {
 		ca, err := certgen.NewCA(certgen.CAOptions{NotBefore: time.Now().Add(-100 * time.Hour), Validity: 1000 * time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return ca
 	}
-	ca, other := authority(), authority()
+	ca, other := newCA(), newCA()
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
-	pair := func(a *certgen.CA, name string, o certgen.Options) (tls.Certificate, string, string) {
+	issueCert := func(a *certgen.CA, name string, o certgen.Options) (tls.Certificate, string, string) {
 		o.Datacenter, o.Domain = "dc1", "consul"
 		if o.Validity == 0 {
 			o.Validity = time.Hour
@@ -68,13 +68,13 @@ func TestTLS(t *testing.T) {
 		return hostPort
 	}
 	caFile := write("ca.pem", ca.CertPEM)
-	good, _, _ := pair(ca, "server", certgen.Options{Role: certgen.Server})
-	old, _, _ := pair(ca, "old", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)})
-	foreign, _, _ := pair(other, "foreign", certgen.Options{Role: certgen.Server})
-	cliOnly, _, _ := pair(ca, "clionly", certgen.Options{Role: certgen.CLI, DNSNames: []string{"localhost"}})
-	_, mine, myKey := pair(ca, "mine", certgen.Options{Role: certgen.CLI})
-	_, theirs, theirKey := pair(other, "theirs", certgen.Options{Role: certgen.CLI})
-	_, late, lateKey := pair(ca, "late", certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
+	good, _, _ := issueCert(ca, "server", certgen.Options{Role: certgen.Server})
+	old, _, _ := issueCert(ca, "old", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)})
+	foreign, _, _ := issueCert(other, "foreign", certgen.Options{Role: certgen.Server})
+	cliOnly, _, _ := issueCert(ca, "clionly", certgen.Options{Role: certgen.CLI, DNSNames: []string{"localhost"}})
+	_, clientCert, clientKey := issueCert(ca, "mine", certgen.Options{Role: certgen.CLI})
+	_, foreignCert, foreignKey := issueCert(other, "theirs", certgen.Options{Role: certgen.CLI})
+	_, expiredCert, expiredKey := issueCert(ca, "late", certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
 	open, closed := serve(&good, tls.NoClientCert), serve(&good, tls.RequireAndVerifyClientCert)
 	plain := serve(nil, 0)
 	tests := []struct {
@@ -86,18 +86,18 @@ func TestTLS(t *testing.T) {
 	}{
 		{"the right authority", "https://" + open, []string{"-ca-file", caFile}, nil, nil},
 		{"the right authority by CTL_CACERT", "https://" + open, nil, map[string]string{"CTL_CACERT": caFile}, nil},
-		{"everything by CONSUL_*", closed, nil, map[string]string{"CONSUL_HTTP_SSL": "true", "CONSUL_CACERT": caFile, "CONSUL_CLIENT_CERT": mine, "CONSUL_CLIENT_KEY": myKey}, nil},
-		{"everything by flags", "https://" + closed, []string{"-ca-file", caFile, "-client-cert", mine, "-client-key", myKey, "-tls-server-name", "server.dc1.consul"}, nil, nil},
+		{"everything by CONSUL_*", closed, nil, map[string]string{"CONSUL_HTTP_SSL": "true", "CONSUL_CACERT": caFile, "CONSUL_CLIENT_CERT": clientCert, "CONSUL_CLIENT_KEY": clientKey}, nil},
+		{"everything by flags", "https://" + closed, []string{"-ca-file", caFile, "-client-cert", clientCert, "-client-key", clientKey, "-tls-server-name", "server.dc1.consul"}, nil, nil},
 		{"authority not named", "https://" + open, nil, nil, []string{"x509", "--ca-file or CTL_CACERT"}},
 		{"another authority", "https://" + serve(&foreign, 0), []string{"-ca-file", caFile}, nil, []string{"unknown authority", "not issued by an authority in " + caFile + " (from --ca-file)"}},
 		{"expired", "https://" + serve(&old, 0), []string{"-ca-file", caFile}, nil, []string{"expired", "check the clocks"}},
 		{"another name", "https://" + open, []string{"-ca-file", caFile, "-tls-server-name", "server.dc2.consul"}, nil, []string{"server.dc2.consul", "--tls-server-name"}},
 		{"not for a server", "https://" + serve(&cliOnly, 0), []string{"-ca-file", caFile, "-tls-server-name", "localhost"}, nil, []string{"x509", "--ca-file"}},
 		{"no certificate", "https://" + closed, []string{"-ca-file", caFile}, nil, []string{"certificate required", "--client-cert and --client-key"}},
-		{"certificate of another authority", "https://" + closed, []string{"-ca-file", caFile, "-client-cert", theirs, "-client-key", theirKey}, nil, []string{"certificate", "theirs.pem (from --client-cert)"}},
-		{"expired certificate", "https://" + closed, []string{"-ca-file", caFile}, map[string]string{"CTL_CLIENT_CERT": late, "CTL_CLIENT_KEY": lateKey}, []string{"expired", "late.pem (from CTL_CLIENT_CERT)"}},
-		{"key of another", "https://" + closed, []string{"-client-cert", mine, "-client-key", theirKey}, nil, []string{"does not match", "--client-key " + theirKey}},
-		{"certificate without key", "https://" + closed, []string{"-client-cert", mine}, nil, []string{"both client cert and client key", "--client-cert " + mine}},
+		{"certificate of another authority", "https://" + closed, []string{"-ca-file", caFile, "-client-cert", foreignCert, "-client-key", foreignKey}, nil, []string{"certificate", "theirs.pem (from --client-cert)"}},
+		{"expired certificate", "https://" + closed, []string{"-ca-file", caFile}, map[string]string{"CTL_CLIENT_CERT": expiredCert, "CTL_CLIENT_KEY": expiredKey}, []string{"expired", "late.pem (from CTL_CLIENT_CERT)"}},
+		{"key of another", "https://" + closed, []string{"-client-cert", clientCert, "-client-key", foreignKey}, nil, []string{"does not match", "--client-key " + foreignKey}},
+		{"certificate without key", "https://" + closed, []string{"-client-cert", clientCert}, nil, []string{"both client cert and client key", "--client-cert " + clientCert}},
 		{"no such file", "https://" + open, []string{"-ca-file", "gone.pem"}, nil, []string{"gone.pem", "no such file"}},
 		{"plain on TLS", "http://" + open, nil, nil, []string{"HTTPS", "use https:// in the address"}},
 		{"TLS on plain", "https://" + plain, nil, nil, []string{"uses HTTP on this port, not HTTPS"}},

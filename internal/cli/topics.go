@@ -23,12 +23,12 @@ func Topics() []Topic {
 	return []Topic{
 		{"environment", "Environment variables and their precedence", writeEnvironment},
 		{"exit-codes", "Meaning of exit codes", writeExitCodes},
-		{"formatting", "Formats of output: -o json, templates and others", func(w io.Writer) { io.WriteString(w, formatting) }},
-		{"coming-from-consul", "Differences and additions for users of Consul", func(w io.Writer) { io.WriteString(w, comingFromConsul) }},
+		{"formatting", "Formats of output: -o json, templates and others", func(w io.Writer) { io.WriteString(w, formattingTopic) }},
+		{"coming-from-consul", "Differences and additions for users of Consul", func(w io.Writer) { io.WriteString(w, comingFromConsulTopic) }},
 	}
 }
 
-func topic(name string) (Topic, bool) {
+func lookupTopic(name string) (Topic, bool) {
 	for _, t := range Topics() {
 		if t.Name == name {
 			return t, true
@@ -38,7 +38,7 @@ func topic(name string) (Topic, bool) {
 }
 
 func writeEnvironment(w io.Writer) {
-	fmt.Fprintln(w, wrap(`Variables that configure how commands reach an agent. Order of precedence: option, CTL_* variable, CONSUL_* variable, context in use, default. "ctl config explain" shows the source of each setting.
+	fmt.Fprintln(w, wrapText(`Variables that configure how commands reach an agent. Order of precedence: option, CTL_* variable, CONSUL_* variable, context in use, default. "ctl config explain" shows the source of each setting.
 
 An empty variable counts as not set. If several tokens have the same precedence, a file is used first, then a command. A context given with --context has the precedence of an option. If an option or a variable sets another address, the whole context in use is ignored.`, helpWidth))
 	fmt.Fprintln(w)
@@ -50,27 +50,27 @@ An empty variable counts as not set. If several tokens have the same precedence,
 		if !s.NoFlag {
 			usage += " (--" + s.Name + ")"
 		}
-		definition(w, strings.Join(s.Variables(), ", "), usage)
+		writeDefinition(w, strings.Join(s.Variables(), ", "), usage)
 	}
 	for _, v := range OtherVariables() {
-		definition(w, v.Name, v.Meaning)
+		writeDefinition(w, v.Name, v.Meaning)
 	}
 }
 
 func writeExitCodes(w io.Writer) {
-	fmt.Fprint(w, wrap(`Exit codes are those of Consul's commands. Codes marked "detailed" are used with --exit-codes detailed or CTL_EXIT_CODES=detailed, and always by commands that Consul does not have. Otherwise these failures exit 1.`, helpWidth)+"\n\n")
+	fmt.Fprint(w, wrapText(`Exit codes are those of Consul's commands. Codes marked "detailed" are used with --exit-codes detailed or CTL_EXIT_CODES=detailed, and always by commands that Consul does not have. Otherwise these failures exit 1.`, helpWidth)+"\n\n")
 	for _, c := range ExitCodes() {
-		text := wrap(strings.ReplaceAll(c.Meaning, "`", ""), helpWidth-7)
+		text := wrapText(strings.ReplaceAll(c.Meaning, "`", ""), helpWidth-7)
 		fmt.Fprintf(w, "  %3d  %s\n", c.Code, strings.ReplaceAll(text, "\n", "\n       "))
 	}
 }
 
-// definition writes a term and, indented below it, its meaning.
-func definition(w io.Writer, term, meaning string) {
-	fmt.Fprintf(w, "  %s\n      %s\n", term, strings.ReplaceAll(wrap(meaning, helpWidth-6), "\n", "\n      "))
+// writeDefinition writes a term and, indented below it, its meaning.
+func writeDefinition(w io.Writer, term, meaning string) {
+	fmt.Fprintf(w, "  %s\n      %s\n", term, strings.ReplaceAll(wrapText(meaning, helpWidth-6), "\n", "\n      "))
 }
 
-const formatting = `Commands that show something have -o FORMAT; -format and --format are the same.
+const formattingTopic = `Commands that show something have -o FORMAT; -format and --format are the same.
 
   pretty   the default: the text of Consul's command, the same on a terminal
            and in a pipe
@@ -114,7 +114,7 @@ then NO_COLOR, CLICOLOR_FORCE and CLICOLOR. No information is shown by colour
 alone.
 `
 
-const comingFromConsul = `Replace "consul" by "ctl": commands, options with one dash or two, CONSUL_*
+const comingFromConsulTopic = `Replace "consul" by "ctl": commands, options with one dash or two, CONSUL_*
 variables, texts and exit codes are the same. Beyond that:
 
   -o and -format     every listing as table, wide, json, yaml, jsonl, name or

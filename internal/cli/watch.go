@@ -24,20 +24,20 @@ const (
 	onceFlag    = "once"
 )
 
-// Intervals of a watch. A read that cannot block is repeated after pollTime. After a failure a
-// watch waits for retryTime, and doubles the interval each time up to maxRetryTime.
+// Watch intervals. A read that cannot block is repeated every pollInterval. After a failure, a watch backs off
+// exponentially from minRetryDelay to maxRetryDelay.
 const (
-	pollTime     = time.Second
-	retryTime    = 250 * time.Millisecond
-	maxRetryTime = 10 * time.Second
+	pollInterval  = time.Second
+	minRetryDelay = 250 * time.Millisecond
+	maxRetryDelay = 10 * time.Second
 )
 
-// Watch holds the flags --watch, --once and --timeout of a command that reads.
+// Watch holds the --watch, --once and --timeout flags of a read command.
 type Watch struct {
 	f       *Factory
 	out     *Output
 	conn    *Conn
-	on      bool
+	enabled bool
 	once    bool
 	timeout time.Duration
 }
@@ -45,14 +45,14 @@ type Watch struct {
 // Watch adds the flags to cmd. Read evaluates them.
 func (f *Factory) Watch(cmd *cobra.Command, out *Output, conn *Conn) *Watch {
 	w := &Watch{f: f, out: out, conn: conn}
-	cmd.Flags().BoolVar(&w.on, watchFlag, false, "keep running and show every change, until Ctrl-C")
+	cmd.Flags().BoolVar(&w.enabled, watchFlag, false, "keep running and show every change, until Ctrl-C")
 	cmd.Flags().BoolVar(&w.once, onceFlag, false, "with --watch, end after the first change")
 	cmd.Flags().DurationVar(&w.timeout, timeoutFlag, 0, "give up after this `TIME`; 0 is never")
 	return w
 }
 
-// On reports whether --watch was given.
-func (w *Watch) On() bool { return w.on }
+// Enabled reports whether --watch was given.
+func (w *Watch) Enabled() bool { return w.enabled }
 
 // Source performs one read of a watch. It must use q, which contains the index to wait for, and
 // return the response's metadata with the new index. If the metadata is nil or has no index, the
@@ -66,8 +66,8 @@ type Document[T any] struct {
 	Rows []T
 	// Text writes the pretty format; nil writes the rows.
 	Text func(io.Writer) error
-	// Head is the data beside the rows, in JSON; nil if there is none. A watch reports its changes
-	// like those of a row with an empty key.
+	// Head is the JSON data other than the rows; nil if there is none. A watch reports its changes like those of a row
+	// with an empty key.
 	Head any
 }
 
@@ -92,7 +92,7 @@ func Read[T any](ctx context.Context, w *Watch, v View[T], key func(T) string, s
 
 // ReadDocument is Read for documents.
 func ReadDocument[T any](ctx context.Context, w *Watch, v View[T], key func(T) string, source DocumentSource[T]) (Document[T], error) {
-	ctx, cancel, err := w.Bound(ctx)
+	ctx, cancel, err := w.WithTimeout(ctx)
 	if err != nil {
 		return Document[T]{}, err
 	}
@@ -100,21 +100,21 @@ func ReadDocument[T any](ctx context.Context, w *Watch, v View[T], key func(T) s
 	w.out.filter.context = func() context.Context { return ctx }
 	first, meta, err := source(w.conn.QueryOptions(ctx))
 	if err != nil {
-		return Document[T]{}, w.timedOut(ctx, err)
+		return Document[T]{}, w.wrapTimeout(ctx, err)
 	}
-	if !w.on {
-		return first, w.timedOut(ctx, first.show(w.out, v))
+	if !w.enabled {
+		return first, w.wrapTimeout(ctx, first.show(w.out, v))
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	s := &watching[T]{Watch: w, view: v, key: key, source: source, events: w.events()}
+	s := &watcher[T]{Watch: w, view: v, key: key, source: source, emitEvents: w.emitsEvents()}
 	return first, s.run(ctx, first, meta)
 }
 
-// events reports whether each changed row is written as a separate event. This is the format for
-// programs, unless --jq transforms the whole result.
-func (w *Watch) events() bool {
-	return w.out.form == formJSONL || !w.f.Streams.OutTerminal && w.out.shape() != formJQ
+// emitsEvents reports whether each changed row is written as a separate event. This is the machine-readable format,
+// unless --jq transforms the whole result.
+func (w *Watch) emitsEvents() bool {
+	return w.out.format == formatJSONL || !w.f.Streams.OutTerminal && w.out.effectiveFormat() != formatJQ
 }
 
 func (d Document[T]) show(o *Output, v View[T]) error {
@@ -124,69 +124,69 @@ func (d Document[T]) show(o *Output, v View[T]) error {
 	return ShowDocument(o, v, d.JSON, d.Rows, d.Text)
 }
 
-// Bound returns a context with the deadline of --timeout, for reads that do not use Read. cancel
+// WithTimeout returns a context with the deadline of --timeout, for reads that do not use Read. cancel
 // must be called. It fails if the flags are invalid.
-func (w *Watch) Bound(ctx context.Context) (bound context.Context, cancel context.CancelFunc, err error) {
+func (w *Watch) WithTimeout(ctx context.Context) (timeoutCtx context.Context, cancel context.CancelFunc, err error) {
 	switch {
-	case w.once && !w.on:
+	case w.once && !w.enabled:
 		return nil, nil, Failf("--once requires --watch")
 	case w.timeout < 0:
 		return nil, nil, Failf("--timeout %v is negative", w.timeout)
 	case w.timeout == 0:
 		return ctx, func() {}, nil
 	}
-	bound, cancel = context.WithTimeout(ctx, w.timeout)
-	return bound, cancel, nil
+	timeoutCtx, cancel = context.WithTimeout(ctx, w.timeout)
+	return timeoutCtx, cancel, nil
 }
 
-// timedOut returns a timeout error if err was caused by --timeout, and err otherwise.
-func (w *Watch) timedOut(ctx context.Context, err error) error {
+// wrapTimeout returns a timeout error if err was caused by --timeout, and err otherwise.
+func (w *Watch) wrapTimeout(ctx context.Context, err error) error {
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return Fail(failure.Timeout, "no response within %v (--%s): %w", w.timeout, timeoutFlag, err)
+		return FailKindf(failure.Timeout, "no response within %v (--%s): %w", w.timeout, timeoutFlag, err)
 	}
 	return err
 }
 
-// watching is a running watch.
-type watching[T any] struct {
+// watcher is a running watch.
+type watcher[T any] struct {
 	*Watch
-	view   View[T]
-	key    func(T) string
-	source DocumentSource[T]
-	events bool
-	shown  map[string]any
-	order  []string
+	view       View[T]
+	key        func(T) string
+	source     DocumentSource[T]
+	emitEvents bool
+	shown      map[string]any
+	order      []string
 }
 
-func (s *watching[T]) run(ctx context.Context, first Document[T], meta *api.QueryMeta) error {
-	if _, err := s.show(first, indexOf(meta)); err != nil {
-		return s.endOr(ctx, err)
+func (s *watcher[T]) run(ctx context.Context, first Document[T], meta *api.QueryMeta) error {
+	if _, err := s.showIfChanged(first, lastIndex(meta)); err != nil {
+		return s.exitReasonIfCanceled(ctx, err)
 	}
-	index, wait, failed := indexOf(meta), retryTime, false
+	index, wait, failed := lastIndex(meta), minRetryDelay, false
 	for {
-		if index == 0 && !failed && !backoff.Sleep(ctx, pollTime) {
-			return s.end(ctx)
+		if index == 0 && !failed && !backoff.Sleep(ctx, pollInterval) {
+			return s.exitReason(ctx)
 		}
 		q := s.conn.QueryOptions(ctx)
 		q.WaitIndex = index
-		now, meta, err := s.source(q)
+		current, meta, err := s.source(q)
 		switch {
 		case ctx.Err() != nil:
-			return s.end(ctx)
+			return s.exitReason(ctx)
 		case err != nil:
 			fmt.Fprintf(s.f.Streams.Err, "%v; trying again in %v\n", err, wait)
 			if !backoff.Sleep(ctx, wait) {
-				return s.end(ctx)
+				return s.exitReason(ctx)
 			}
-			index, failed, wait = 0, true, min(2*wait, maxRetryTime)
+			index, failed, wait = 0, true, min(2*wait, maxRetryDelay)
 			continue
 		}
-		failed, wait = false, retryTime
+		failed, wait = false, minRetryDelay
 		// A lower index means that the servers' state was reset, as by a restore.
-		index = indexOf(meta)
-		changed, err := s.show(now, index)
+		index = lastIndex(meta)
+		changed, err := s.showIfChanged(current, index)
 		if err != nil {
-			return s.endOr(ctx, err)
+			return s.exitReasonIfCanceled(ctx, err)
 		}
 		if changed && s.once {
 			return nil
@@ -194,57 +194,57 @@ func (s *watching[T]) run(ctx context.Context, first Document[T], meta *api.Quer
 	}
 }
 
-// end returns the error of a watch whose context ended. Ctrl-C is the normal end; --timeout is a
-// failure only if the command waited for a change.
-func (s *watching[T]) end(ctx context.Context) error {
+// exitReason returns the error for a watch whose context is done. Ctrl-C is the normal way to exit; --timeout is a
+// failure only if the command was waiting for a change.
+func (s *watcher[T]) exitReason(ctx context.Context) error {
 	if !errors.Is(context.Cause(ctx), context.DeadlineExceeded) && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return ErrInterrupted
 	}
 	if s.once {
-		return Fail(failure.Timeout, "Nothing changed within %v.", s.timeout)
+		return FailKindf(failure.Timeout, "Nothing changed within %v.", s.timeout)
 	}
 	return nil
 }
 
-// endOr returns err, or the result of end if the context ended.
-func (s *watching[T]) endOr(ctx context.Context, err error) error {
+// exitReasonIfCanceled returns exitReason if err is the context's error, and err otherwise.
+func (s *watcher[T]) exitReasonIfCanceled(ctx context.Context, err error) error {
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		return s.end(ctx)
+		return s.exitReason(ctx)
 	}
 	return err
 }
 
-func indexOf(meta *api.QueryMeta) uint64 {
+func lastIndex(meta *api.QueryMeta) uint64 {
 	if meta == nil {
 		return 0
 	}
 	return meta.LastIndex
 }
 
-// event is a change of a row, as JSON.
-type event struct {
+// rowEvent is the JSON form of a row change.
+type rowEvent struct {
 	Event string // current, added, changed or removed
 	Index uint64 `json:",omitempty"`
 	Key   string
 	Row   any // the row, or its last value if it was removed
 }
 
-// show writes d and reports whether it differs from the document shown before.
-func (s *watching[T]) show(d Document[T], index uint64) (changed bool, err error) {
+// showIfChanged writes d and reports whether it differs from the document shown before.
+func (s *watcher[T]) showIfChanged(d Document[T], index uint64) (changed bool, err error) {
 	first := s.shown == nil
-	now, order := make(map[string]any, len(d.Rows)+1), make([]string, 0, len(d.Rows)+1)
-	var events []event
+	current, order := make(map[string]any, len(d.Rows)+1), make([]string, 0, len(d.Rows)+1)
+	var events []rowEvent
 	add := func(k string, row any) {
-		was, known := s.shown[k]
+		prev, known := s.shown[k]
 		switch {
 		case first:
-			events = append(events, event{"current", index, k, row})
+			events = append(events, rowEvent{"current", index, k, row})
 		case !known:
-			events = append(events, event{"added", index, k, row})
-		case !reflect.DeepEqual(was, row):
-			events = append(events, event{"changed", index, k, row})
+			events = append(events, rowEvent{"added", index, k, row})
+		case !reflect.DeepEqual(prev, row):
+			events = append(events, rowEvent{"changed", index, k, row})
 		}
-		now[k] = row
+		current[k] = row
 		order = append(order, k)
 	}
 	if d.Head != nil {
@@ -258,24 +258,24 @@ func (s *watching[T]) show(d Document[T], index uint64) (changed bool, err error
 		}
 	}
 	for _, k := range s.order {
-		if _, ok := now[k]; !ok {
-			events = append(events, event{"removed", index, k, s.shown[k]})
+		if _, ok := current[k]; !ok {
+			events = append(events, rowEvent{"removed", index, k, s.shown[k]})
 		}
 	}
-	s.shown, s.order = now, order
+	s.shown, s.order = current, order
 	if len(events) == 0 && !first {
 		return false, nil
 	}
-	if s.events {
+	if s.emitEvents {
 		return true, s.out.writeEvents(events)
 	}
 	return true, s.repaint(d)
 }
 
-func (o *Output) writeEvents(events []event) error {
+func (o *Output) writeEvents(events []rowEvent) error {
 	w := o.f.Streams.Out
 	for _, e := range events {
-		if o.filter.On() {
+		if o.filter.Enabled() {
 			if err := o.writeFiltered(w, e, ""); err != nil {
 				return err
 			}
@@ -293,7 +293,7 @@ func (o *Output) writeEvents(events []event) error {
 }
 
 // repaint clears the screen, if the output is a terminal, and shows d with the time of the change.
-func (s *watching[T]) repaint(d Document[T]) error {
+func (s *watcher[T]) repaint(d Document[T]) error {
 	if !s.f.Streams.OutTerminal {
 		return d.show(s.out, s.view)
 	}

@@ -26,8 +26,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
-// watched is a command that watches keys.
-func watched(f *cli.Factory) *cobra.Command {
+// newKeysCommand returns a command that watches keys.
+func newKeysCommand(f *cli.Factory) *cobra.Command {
 	var conn *agentconn.Conn
 	var watch *cli.Watch
 	view := cli.View[*api.KVPair]{Columns: []cli.Column[*api.KVPair]{
@@ -55,18 +55,18 @@ type step struct {
 	keys          string // k=v k=v
 }
 
-// scripted returns one response after the other, and holds the request after the last one. It
-// records the requested indexes.
-type scripted struct {
-	mu    sync.Mutex
-	steps []step
-	asked []string
-	done  chan struct{} // closed when a request follows the last response
+// scriptedAgent returns its responses in order and blocks the request after the last one. It records the requested
+// indexes.
+type scriptedAgent struct {
+	mu       sync.Mutex
+	steps    []step
+	requests []string
+	done     chan struct{} // closed when a request follows the last response
 }
 
-func (s *scripted) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *scriptedAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
-	s.asked = append(s.asked, r.URL.Query().Get("index"))
+	s.requests = append(s.requests, r.URL.Query().Get("index"))
 	if len(s.steps) == 0 {
 		if s.done != nil {
 			close(s.done)
@@ -95,7 +95,7 @@ func (s *scripted) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func TestWatchShowsChanges(t *testing.T) {
 	t.Parallel()
-	agent := &scripted{done: make(chan struct{}), steps: []step{
+	agent := &scriptedAgent{done: make(chan struct{}), steps: []step{
 		{index: 10, keys: "a=1 b=1"},
 		{index: 12, keys: "a=2 b=1"},
 		{status: 500},
@@ -106,8 +106,8 @@ func TestWatchShowsChanges(t *testing.T) {
 	srv := httptest.NewServer(agent)
 	defer srv.Close()
 	done := agent.done
-	f, out, errOut := factory(srv.URL)
-	root := f.Root("ctl", "Test", "Test.", &cobra.Command{Use: "version", Run: func(*cobra.Command, []string) {}}, watched(f))
+	f, out, errOut := newTestFactory(srv.URL)
+	root := f.Root("ctl", "Test", "Test.", &cobra.Command{Use: "version", Run: func(*cobra.Command, []string) {}}, newKeysCommand(f))
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		<-done
@@ -132,12 +132,12 @@ func TestWatchShowsChanges(t *testing.T) {
 	}
 	agent.mu.Lock()
 	defer agent.mu.Unlock()
-	if d := cmp.Diff(agent.asked, []string{"", "10", "12", "", "15", "16", "4"}); d != "" {
+	if d := cmp.Diff(agent.requests, []string{"", "10", "12", "", "15", "16", "4"}); d != "" {
 		t.Errorf("indexes asked for (- got, + want):\n%s", d)
 	}
 }
 
-func TestWatchEnds(t *testing.T) {
+func TestWatchExits(t *testing.T) {
 	// The first call of Go's signal package starts a goroutine, which must not belong to a bubble.
 	_, stop := signal.NotifyContext(t.Context(), os.Interrupt)
 	stop()
@@ -174,14 +174,14 @@ func TestWatchEnds(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				got := clitest.Do(t, watched, clitest.Run{
+				got := clitest.Do(t, newKeysCommand, clitest.Run{
 					Args: strings.Fields(c.args), Env: map[string]string{"NO_COLOR": "1"}, Terminal: c.terminal,
-					Dial: clitest.ServeInMemory(t, &scripted{steps: c.steps}),
+					Dial: clitest.ServeInMemory(t, &scriptedAgent{steps: c.steps}),
 				})
 				if got.Code != c.code || !strings.HasPrefix(got.Err, c.err) || (c.err == "") != (got.Err == "") {
 					t.Errorf("exit code %d, error %q, want %d, %q", got.Code, got.Err, c.code, c.err)
 				}
-				if out := clock.ReplaceAllString(got.Out, "TIME"); out != c.out {
+				if out := clockPattern.ReplaceAllString(got.Out, "TIME"); out != c.out {
 					t.Errorf("output\n%q, want\n%q", out, c.out)
 				}
 			})
@@ -189,17 +189,17 @@ func TestWatchEnds(t *testing.T) {
 	}
 }
 
-// cancelling is a writer that cancels a context at the first write.
-type cancelling struct{ cancel context.CancelFunc }
+// cancelingWriter cancels a context on the first write.
+type cancelingWriter struct{ cancel context.CancelFunc }
 
-func (c cancelling) Write(p []byte) (int, error) {
+func (c cancelingWriter) Write(p []byte) (int, error) {
 	c.cancel()
 	return len(p), nil
 }
 
-// TestTheContextEndsAFilter runs an expression with endless results. It does not use fake time,
-// which stands still while a goroutine runs.
-func TestTheContextEndsAFilter(t *testing.T) {
+// TestContextCancelsFilter runs an expression with endless results. It does not use the fake clock, which stands still
+// while a goroutine runs.
+func TestContextCancelsFilter(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, args string
@@ -211,13 +211,13 @@ func TestTheContextEndsAFilter(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			srv := httptest.NewServer(&scripted{steps: []step{{index: 1, keys: "a=1"}}})
+			srv := httptest.NewServer(&scriptedAgent{steps: []step{{index: 1, keys: "a=1"}}})
 			defer srv.Close()
-			f, _, _ := factory(srv.URL)
+			f, _, _ := newTestFactory(srv.URL)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			f.Streams.Out = iostreams.NewWriter(cancelling{cancel})
-			root := f.Root("ctl", "Test", "Test.", &cobra.Command{Use: "version", Run: func(*cobra.Command, []string) {}}, watched(f))
+			f.Streams.Out = iostreams.NewWriter(cancelingWriter{cancel})
+			root := f.Root("ctl", "Test", "Test.", &cobra.Command{Use: "version", Run: func(*cobra.Command, []string) {}}, newKeysCommand(f))
 			if code := f.Run(ctx, root, strings.Fields(c.args)); code != c.code {
 				t.Errorf("exit code %d, want %d", code, c.code)
 			}
@@ -225,8 +225,8 @@ func TestTheContextEndsAFilter(t *testing.T) {
 	}
 }
 
-// counted is a command that watches keys and how many there are.
-func counted(f *cli.Factory) *cobra.Command {
+// newCountCommand returns a command that watches keys and their count.
+func newCountCommand(f *cli.Factory) *cobra.Command {
 	var conn *agentconn.Conn
 	var watch *cli.Watch
 	view := cli.View[string]{Columns: []cli.Column[string]{{Name: "Key", Value: func(k string) string { return k }}}}
@@ -256,7 +256,7 @@ func counted(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-func TestWatchOfADocument(t *testing.T) {
+func TestWatchDocument(t *testing.T) {
 	t.Parallel()
 	steps := []step{{index: 1, keys: "a=1"}, {index: 2, keys: "a=2"}, {index: 3, keys: "a=1 b=1"}}
 	for _, c := range []struct {
@@ -277,19 +277,19 @@ func TestWatchOfADocument(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			srv := httptest.NewServer(&scripted{steps: steps})
+			srv := httptest.NewServer(&scriptedAgent{steps: steps})
 			defer srv.Close()
-			got := clitest.Do(t, counted, clitest.Run{Args: strings.Fields(c.args), Env: map[string]string{"CTL_HTTP_ADDR": srv.URL}, Terminal: c.terminal})
-			if out := clock.ReplaceAllString(got.Out, "TIME"); out != c.out || got.Code != 0 || got.Err != "" {
+			got := clitest.Do(t, newCountCommand, clitest.Run{Args: strings.Fields(c.args), Env: map[string]string{"CTL_HTTP_ADDR": srv.URL}, Terminal: c.terminal})
+			if out := clockPattern.ReplaceAllString(got.Out, "TIME"); out != c.out || got.Code != 0 || got.Err != "" {
 				t.Errorf("%+v\nwant %q", got, c.out)
 			}
 		})
 	}
 }
 
-var clock = regexp.MustCompile(`\d\d:\d\d:\d\d`)
+var clockPattern = regexp.MustCompile(`\d\d:\d\d:\d\d`)
 
-func factory(address string) (f *cli.Factory, out, errOut *bytes.Buffer) {
+func newTestFactory(address string) (f *cli.Factory, out, errOut *bytes.Buffer) {
 	streams, out, errOut := iostreams.NewForTest("")
 	return &cli.Factory{Streams: streams, LookupEnv: func(name string) (string, bool) { return address, name == "CTL_HTTP_ADDR" }}, out, errOut
 }

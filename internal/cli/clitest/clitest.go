@@ -134,8 +134,8 @@ func DoContext(ctx context.Context, build func(*cli.Factory) *cobra.Command, run
 		Streams: streams,
 		Build:   run.Build,
 
-		CompletionTime: run.CompletionTimeout,
-		Dial:           run.Dial,
+		CompletionTimeout: run.CompletionTimeout,
+		Dial:              run.Dial,
 		LookupEnv: func(name string) (string, bool) {
 			v, ok := env[name]
 			return v, ok

@@ -81,7 +81,7 @@ func TestCommandList(t *testing.T) {
 		line := c.CommandPath()
 		switch {
 		case c.HasSubCommands():
-		case cli.Changes(c) || cli.ChangesFiles(c):
+		case cli.ChangesCluster(c) || cli.ChangesFiles(c):
 			line += ": changes"
 		case c.Flags().Lookup("format") != nil:
 			line += ": reads"
@@ -271,7 +271,7 @@ func TestEveryCommandIsReadOrChange(t *testing.T) {
 		name := strings.TrimPrefix(c.CommandPath(), "ctl ")
 		format := c.Flags().Lookup("format") != nil
 		dryRun, yes := c.Flags().Lookup("dry-run") != nil, c.Flags().Lookup("yes") != nil
-		if changes := cli.Changes(c) || cli.ChangesFiles(c); changes != dryRun || yes != cli.Changes(c) || (changes && !format) {
+		if changes := cli.ChangesCluster(c) || cli.ChangesFiles(c); changes != dryRun || yes != cli.ChangesCluster(c) || (changes && !format) {
 			t.Errorf("%s: changes something: %v, has --dry-run: %v, --yes: %v, --format: %v", name, changes, dryRun, yes, format)
 		}
 		if !format {
@@ -316,7 +316,7 @@ func TestReadsHaveWatch(t *testing.T) {
 	}
 	for _, c := range visibleCommands(newTree()) {
 		name := strings.TrimPrefix(c.CommandPath(), "ctl ")
-		if c.HasSubCommands() || c.Flags().Lookup("format") == nil || cli.Changes(c) || cli.ChangesFiles(c) {
+		if c.HasSubCommands() || c.Flags().Lookup("format") == nil || cli.ChangesCluster(c) || cli.ChangesFiles(c) {
 			continue
 		}
 		if has := c.Flags().Lookup("watch") != nil; has == (without[name] != "") {
@@ -371,7 +371,7 @@ func TestClusterNamesAreCompleted(t *testing.T) {
 		"members -status ": "alive\nleaving\nleft\nfailed\n:4\n",
 	} {
 		streams, out, _ := iostreams.NewForTest("")
-		f := &cli.Factory{Streams: streams, CompletionTime: time.Minute, LookupEnv: func(name string) (string, bool) {
+		f := &cli.Factory{Streams: streams, CompletionTimeout: time.Minute, LookupEnv: func(name string) (string, bool) {
 			return agent.URL, name == "CTL_HTTP_ADDR"
 		}}
 		Main(t.Context(), f, append([]string{"__completeNoDesc"}, strings.Split(typed, " ")...))

@@ -227,7 +227,7 @@ func (o *resourceType[T]) newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if _, err := o.deleteByID(client.ACL(), id, conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting the %s: %w", o.name, err)
 		}
-		return change.Made(id, "%s %q deleted successfully", strings.ToUpper(o.name[:1])+o.name[1:], id)
+		return change.Record(id, "%s %q deleted successfully", strings.ToUpper(o.name[:1])+o.name[1:], id)
 	}
 	change = f.Change(cmd, conn)
 	return cmd
@@ -341,7 +341,7 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 			return cli.Failf("The agent did not answer the question: %s", resp)
 		}
 		if results[0].AccessorID != q.AccessorID {
-			return cli.Fail(failure.Unsupported, "The servers explain only the token of the request: those of this version of ctl or newer know -accessor-id. Give the secret with -token.")
+			return cli.FailKindf(failure.Unsupported, "The servers explain only the token of the request: those of this version of ctl or newer know -accessor-id. Give the secret with -token.")
 		}
 		q = results[0]
 		view := cli.View[authzCheck]{Columns: []cli.Column[authzCheck]{
@@ -361,7 +361,7 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 			return nil
 		})
 		if err == nil && !q.Allow {
-			err = cli.ExitAs(1, nil)
+			err = cli.ExitWithCode(1, nil)
 		}
 		return err
 	}

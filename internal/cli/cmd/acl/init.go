@@ -193,7 +193,7 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 	if used != "" {
 		hint = ", which the context " + used + " uses from now on"
 	}
-	return i.change.Made(i.tokenFile, "The first token may do everything. Its secret is in %s%s.", i.tokenFile, hint)
+	return i.change.Record(i.tokenFile, "The first token may do everything. Its secret is in %s%s.", i.tokenFile, hint)
 }
 
 // tokenFileName returns the file name for a cluster's bootstrap token. The cluster ID comes from the agent, so it is
@@ -296,7 +296,7 @@ func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 			err = i.change.Printf("The agent %s was not reached at %s (%v). To give it its tokens, run ctl acl init on its machine, with the first token.", m.Name, agent.Address, err)
 		} else {
 			reached++
-			err = i.change.Made(m.Name, "The agent %s has its tokens.", m.Name)
+			err = i.change.Record(m.Name, "The agent %s has its tokens.", m.Name)
 		}
 		if err != nil {
 			return err
@@ -567,7 +567,7 @@ until now, it asks for confirmation. With -undo they are allowed and recorded ag
 				if len(unreached) > 0 {
 					what += ", not counting those of " + strings.Join(unreached, ", ")
 				}
-				i.change.Ask()
+				i.change.RequireConfirmation()
 			}
 		}
 		if ok, err := i.change.Begin("%s", what); !ok || err != nil {

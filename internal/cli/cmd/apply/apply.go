@@ -74,8 +74,8 @@ func (s *sourceOptions) planChanges(ctx context.Context, want []manifest.Documen
 		own, labeled := manifest.Subtract(own, want), slices.Concat(own, shared)
 		s.obsolete = manifest.Subtract(labeled, want)
 		if len(own) > 0 && len(s.obsolete) == len(labeled) && !s.pruneAll {
-			return nil, cli.Fail(failure.Invalid, "The files contain nothing that was applied with the label %s, so --prune would delete all of it: %s. "+
-				"Nothing was changed. Check the label and the files, or give --prune-all.", s.label, cli.Count(len(own), "object", "objects"))
+			return nil, cli.FailKindf(failure.Invalid, "The files contain nothing that was applied with the label %s, so --prune would delete all of it: %s. "+
+				"Nothing was changed. Check the label and the files, or give --prune-all.", s.label, cli.Pluralize(len(own), "object", "objects"))
 		}
 		read = slices.Concat(want, own)
 		for _, d := range manifest.Subtract(shared, want) {
@@ -130,9 +130,9 @@ ctl apply -print-schema > ctl.schema.json`,
 	cmd.Flags().BoolVar(&o.printSchema, "print-schema", false, "print the JSON Schema of documents, for editors, and exit")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
-	o.change.Brief(cmd)
+	o.change.LimitOutput(cmd)
 	o.progress = f.Progress(cmd)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -153,7 +153,7 @@ func (o *applyOptions) runApply(cmd *cobra.Command) error {
 	}
 	if len(changes) > 0 {
 		if slices.ContainsFunc(changes, func(c manifest.Change) bool { return c.Want == nil }) {
-			o.change.Ask()
+			o.change.RequireConfirmation()
 		}
 		if ok, err := o.change.Begin("%s", summarizeChanges(changes)); !ok {
 			return err
@@ -179,7 +179,7 @@ func (o *applyOptions) runApply(cmd *cobra.Command) error {
 		return o.change.Printf("Nothing to change: the files contain no documents")
 	}
 	if err == nil && len(changes) == 0 {
-		return o.change.Printf("Nothing to change: %s", cli.Count(len(want), "object is", "objects are")+" as the files describe")
+		return o.change.Printf("Nothing to change: %s", cli.Pluralize(len(want), "object is", "objects are")+" as the files describe")
 	}
 	return err
 }
@@ -198,7 +198,7 @@ type failedObjects struct{ unwritten, undeleted []manifest.Document }
 // applyChanges applies changes and returns the objects that failed, or nil if it had to stop early.
 func (o *applyOptions) applyChanges(cmd *cobra.Command, changes []manifest.Change) (*failedObjects, error) {
 	bar := o.progress.Start(cli.Work{What: "Applying", Unit: "objects", Items: int64(len(changes))})
-	defer bar.End()
+	defer bar.Stop()
 	var failures []error
 	var outputErr error
 	var failed failedObjects
@@ -221,7 +221,7 @@ func (o *applyOptions) applyChanges(cmd *cobra.Command, changes []manifest.Chang
 			return
 		}
 		done++
-		if err := o.change.Made(d.Kind+"/"+d.Name, "%s %s", pastTense[c.Verb()], d.Title()); err != nil {
+		if err := o.change.Record(d.Kind+"/"+d.Name, "%s %s", pastTense[c.Verb()], d.Title()); err != nil {
 			outputErr = err
 		}
 	})
@@ -233,7 +233,7 @@ func (o *applyOptions) applyChanges(cmd *cobra.Command, changes []manifest.Chang
 	}
 	last := len(failures) - 1
 	for _, err := range failures[:last] {
-		o.f.Report(cmd, err)
+		o.f.ReportError(cmd, err)
 	}
 	return &failed, failures[last]
 }
@@ -256,7 +256,7 @@ func summarizeChanges(changes []manifest.Change) string {
 	var parts []string
 	for _, verb := range []string{"create", "update", "delete"} {
 		if n := verbs[verb]; n > 0 {
-			parts = append(parts, verb+" "+cli.Count(n, "object", "objects"))
+			parts = append(parts, verb+" "+cli.Pluralize(n, "object", "objects"))
 		}
 	}
 	text := strings.Join(parts, ", ")

@@ -42,6 +42,6 @@ ctl diff -f cluster/ -o name`,
 	s.addFlags(cmd, "include what apply would delete with -prune")
 	out = f.Output(cmd)
 	s.conn = f.ConnectServer(cmd)
-	cli.ComparisonExit(cmd)
+	cli.UseDiffExitCodes(cmd)
 	return cmd
 }

@@ -67,7 +67,7 @@ ctl export service-defaults -o json`,
 	}
 	out = f.Output(cmd)
 	conn = f.ConnectServer(cmd)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 

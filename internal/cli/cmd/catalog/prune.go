@@ -50,7 +50,7 @@ ctl catalog prune -critical-for=72h -yes`,
 	cmd.Flags().DurationVar(&o.criticalFor, "critical-for", 0, "minimum time in state critical, such as `1h`")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
-	o.change.Ask()
+	o.change.RequireConfirmation()
 	return cmd
 }
 

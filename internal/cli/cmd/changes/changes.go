@@ -71,7 +71,7 @@ ctl changes -since 10m -o json`,
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	o.conn.CompleteFlag(cmd, "node", agentconn.NodeNames)
 	o.conn.CompleteFlag(cmd, "service", agentconn.ServiceNames)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -106,12 +106,12 @@ func (o *options) run(ctx context.Context) error {
 		}
 		history, meta, err := o.fetchHistory(since, q)
 		if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
-			return cli.Document[change]{}, nil, cli.Fail(failure.Unsupported, "The servers keep no history: only those of this version of ctl or newer do.")
+			return cli.Document[change]{}, nil, cli.FailKindf(failure.Unsupported, "The servers keep no history: only those of this version of ctl or newer do.")
 		}
 		if err != nil {
 			return cli.Document[change]{}, nil, cli.Failf("Error reading changes: %w", err)
 		}
-		if len(history.Changes) == 0 && !o.watch.On() { // a watch may wait for a new node
+		if len(history.Changes) == 0 && !o.watch.Enabled() { // a watch may wait for a new node
 			if err := o.checkFilterTargetsExist(q); err != nil {
 				return cli.Document[change]{}, nil, err
 			}

@@ -64,7 +64,7 @@ func (s *filterTarget) checkExists(names []string, meta *api.QueryMeta, q *api.Q
 		return nil
 	}
 	if near := suggest.Hint(s.name, names); near != "" {
-		return cli.Fail(failure.NotFound, "%s %q does not exist%s", s.kind, s.name, near)
+		return cli.FailKindf(failure.NotFound, "%s %q does not exist%s", s.kind, s.name, near)
 	}
-	return cli.Fail(failure.NotFound, "%s %q does not exist. `%s` lists all %ss.", s.kind, s.name, s.listCommand, strings.ToLower(s.kind))
+	return cli.FailKindf(failure.NotFound, "%s %q does not exist. `%s` lists all %ss.", s.kind, s.name, s.listCommand, strings.ToLower(s.kind))
 }

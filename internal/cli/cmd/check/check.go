@@ -106,7 +106,7 @@ ctl check -format prometheus > cluster.prom`,
 
 // usageError wraps a command line error so that the command exits with the unknown status.
 func usageError(cmd *cobra.Command, err error) error {
-	return cli.ExitAs(int(unknown), fmt.Errorf("%w. See `%s -h`", err, cmd.CommandPath()))
+	return cli.ExitWithCode(int(unknown), fmt.Errorf("%w. See `%s -h`", err, cmd.CommandPath()))
 }
 
 // serviceThresholds is the parsed value of --service.
@@ -151,7 +151,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	if !slices.Contains(outputFormats(), o.format) {
 		return usageError(cmd, fmt.Errorf("-format %q must be one of: %s", o.format, strings.Join(outputFormats(), ", ")))
 	}
-	if o.filter.On() && o.format != formatJSON && cmd.Flags().Changed("format") {
+	if o.filter.Enabled() && o.format != formatJSON && cmd.Flags().Changed("format") {
 		return usageError(cmd, fmt.Errorf("-jq filters JSON: it can be combined with -format json, not with -format %s", o.format))
 	}
 	if o.gapCritical < o.gapWarning {
@@ -167,7 +167,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	}
 	client, err := o.conn.Client()
 	if err != nil {
-		return cli.ExitAs(int(unknown), err)
+		return cli.ExitWithCode(int(unknown), err)
 	}
 	o.send = clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
@@ -178,12 +178,12 @@ func (o *options) run(cmd *cobra.Command) error {
 		overall = health.WorseLevel(overall, r.Status)
 	}
 	if err := o.printResults(overall, results); err != nil {
-		return cli.ExitAs(int(unknown), err)
+		return cli.ExitWithCode(int(unknown), err)
 	}
 	if overall == ok {
 		return nil
 	}
-	return cli.ExitAs(int(overall), nil)
+	return cli.ExitWithCode(int(overall), nil)
 }
 
 // runChecks runs all checks. Without a leader, it allows stale reads.

@@ -29,7 +29,7 @@ func (o *options) printResults(overall health.Level, results []result) error {
 		Checks []result
 	}{overall, int(overall), results}
 	switch {
-	case o.filter.On():
+	case o.filter.Enabled():
 		return o.filter.Write(o.f.Streams.Out, document, "")
 	case o.format == formatNagios:
 		writeNagios(&b, overall, results)

@@ -46,7 +46,7 @@ CONSUL_HTTP_ADDR=10.0.0.1:8500 ctl config explain -datacenter dc2
 ctl config explain -o json`,
 		Args: cli.NoArguments,
 		RunE: func(*cobra.Command, []string) error {
-			rows, err := f.Explain(conn)
+			rows, err := f.ExplainSettings(conn)
 			if err != nil {
 				return err
 			}

@@ -174,7 +174,7 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			if resp != "true" {
 				return cli.Failf("Config entry not updated: %s. Its index is not %d; ctl config read shows it", title, cas.index)
 			}
-			return change.Made(title, "Config entry written: %s", title)
+			return change.Record(title, "Config entry written: %s", title)
 		},
 	}
 	cas.addFlags(cmd, "`INDEX` for -cas; 0 only creates the entry")
@@ -354,7 +354,7 @@ ctl config delete -filename web.hcl`,
 			if !deleted {
 				return cli.Failf("Config entry not deleted: %s. Its index is not %d; ctl config read shows it", title, cas.index)
 			}
-			return change.Made(title, "Config entry deleted: %s", title)
+			return change.Record(title, "Config entry deleted: %s", title)
 		},
 	}
 	selected.addFlags(cmd)

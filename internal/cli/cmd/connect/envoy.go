@@ -175,7 +175,7 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 	case api.ServiceKindConnectProxy:
 		b.service = service.Proxy.DestinationServiceName
 	default:
-		return nil, cli.Fail(failure.Invalid, "%s is neither the sidecar proxy of a service nor a gateway", id)
+		return nil, cli.FailKindf(failure.Invalid, "%s is neither the sidecar proxy of a service nor a gateway", id)
 	}
 	switch {
 	case o.readyPort != 0:
@@ -270,7 +270,7 @@ func (o *envoyOptions) configureAgentConnection(b *bootstrapConfig, client *api.
 		}
 		port, encrypted := selectGRPCPort(self["xDS"], b.caPEM != "")
 		if port == 0 {
-			return cli.Fail(failure.Unsupported, "the agent does not configure proxies: set ports.grpc in its configuration, usually to 8502, and restart it")
+			return cli.FailKindf(failure.Unsupported, "the agent does not configure proxies: set ports.grpc in its configuration, usually to 8502, and restart it")
 		}
 		if encrypted && b.caPEM == "" && httpCAFile != "" {
 			text, err := os.ReadFile(httpCAFile)

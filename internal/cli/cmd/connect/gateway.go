@@ -132,7 +132,7 @@ func (g *gatewayOptions) checkAgentSupport(client *api.Client) error {
 		return cli.Failf("Error reading the version of the agent, on which -expose-servers depends: %w", err)
 	}
 	if self["Config"]["CtlVersion"] != nil {
-		return cli.Fail(failure.Unsupported, "-expose-servers: only servers of Consul connect to other datacenters through mesh gateways. "+
+		return cli.FailKindf(failure.Unsupported, "-expose-servers: only servers of Consul connect to other datacenters through mesh gateways. "+
 			"Let the servers of ctl reach each other directly, or make separate clusters and peer them")
 	}
 	return nil
@@ -164,7 +164,7 @@ func (g *gatewayOptions) findRegisteredID(client *api.Client) (string, error) {
 	slices.Sort(ids)
 	switch len(ids) {
 	case 0:
-		return "", cli.Fail(failure.NotFound, "No %s registered at this agent, or the token may not read it. To register one, use -register", gatewayKinds[g.kind])
+		return "", cli.FailKindf(failure.NotFound, "No %s registered at this agent, or the token may not read it. To register one, use -register", gatewayKinds[g.kind])
 	case 1:
 		return ids[0], nil
 	default:

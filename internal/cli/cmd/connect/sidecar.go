@@ -25,7 +25,7 @@ func findSidecarID(client *api.Client, service string) (string, error) {
 	slices.Sort(ids)
 	switch len(ids) {
 	case 0:
-		return "", cli.Fail(failure.NotFound, `No sidecar proxy registered for %s at this agent, or the token may not read it. Its registration needs "connect": {"sidecar_service": {}}`, service)
+		return "", cli.FailKindf(failure.NotFound, `No sidecar proxy registered for %s at this agent, or the token may not read it. Its registration needs "connect": {"sidecar_service": {}}`, service)
 	case 1:
 		return ids[0], nil
 	default:

@@ -331,7 +331,7 @@ func editContextsFile(f *cli.Factory, change *cli.Change, description, name stri
 	if err := file.Save(path); err != nil {
 		return err
 	}
-	return change.Made(name, "%s", message)
+	return change.Record(name, "%s", message)
 }
 
 // withFileChange adds the flags of commands that modify the contexts file to cmd, and makes run its action.
@@ -466,7 +466,7 @@ ctl context import prod -use`,
 }
 
 func contextFromEnv(f *cli.Factory, storeToken bool) (*contextfile.Context, error) {
-	env := f.Environment()
+	env := f.EnvSettings()
 	if len(env) == 0 {
 		return nil, cli.Failf("No variable CTL_* or CONSUL_* with connection settings is set.")
 	}

@@ -91,7 +91,7 @@ ctl context validate prod staging`,
 		},
 	}
 	out = f.Output(cmd)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 

@@ -106,7 +106,7 @@ ctl dash --print-schema > dashboard.schema.json`,
 	_ = cmd.RegisterFlagCompletionFunc("theme", cobra.FixedCompletions(ui.ThemeNames(), cobra.ShellCompDirectiveNoFileComp))
 	o.format = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -168,7 +168,7 @@ const (
 // selectDisplayMode picks the mode from the flags or, failing that, from the terminal.
 func (o *options) selectDisplayMode() displayMode {
 	switch {
-	case o.once || !o.format.Text() || !o.f.Streams.OutTerminal:
+	case o.once || !o.format.IsText() || !o.f.Streams.OutTerminal:
 		return modeOnce
 	case o.plain || o.getenv("CTL_ACCESSIBLE") != "" && o.getenv("CTL_ACCESSIBLE") != "0" || o.getenv("TERM") == "dumb":
 		return modePlain
@@ -235,7 +235,7 @@ func (o *options) printOnce(ctx context.Context, c tui.Config) error {
 		c.Looks.Plain = true
 	}
 	var err error
-	if o.format.Text() {
+	if o.format.IsText() {
 		width := o.f.Streams.Width()
 		if !o.f.Streams.OutTerminal && o.getenv("COLUMNS") == "" {
 			width = pipeWidth
@@ -256,7 +256,7 @@ func (o *options) printData(ctx context.Context, c tui.Config) error {
 	if err := tui.PrintOnce(ctx, c, &b, tui.AsJSON, 0); err != nil {
 		return err
 	}
-	if o.format.JSON() {
+	if o.format.IsJSON() {
 		_, err := o.f.Streams.Out.Write(b.Bytes())
 		return err
 	}
@@ -413,7 +413,7 @@ func (o *options) resolveTargetQuietly(name string) (*agentconn.Target, error) {
 	if t := o.targets[name]; t != nil {
 		return t, nil
 	}
-	t, err := o.f.TargetQuietly(name)
+	t, err := o.f.TargetNoPrompt(name)
 	if err != nil {
 		return nil, err // not cached: the file may be corrected meanwhile
 	}

@@ -186,7 +186,7 @@ func (o *options) run(ctx context.Context) error {
 	}
 	b.bar = o.progress.Start(cli.Work{What: "Capturing", Time: o.duration})
 	o.captureAll(ctx, b)
-	b.bar.End()
+	b.bar.Stop()
 	return o.saveBundle(b, target)
 }
 
@@ -450,7 +450,7 @@ func (o *options) archiveWithProgress(b *bundle, target string) error {
 		work.Bytes += f.Bytes
 	}
 	b.bar = o.progress.Start(work)
-	defer b.bar.End()
+	defer b.bar.Stop()
 	return b.writeArchive(target)
 }
 

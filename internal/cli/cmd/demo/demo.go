@@ -235,7 +235,7 @@ func (o *options) execUserCommand(ctx context.Context, command []string) error {
 	cmd.Env = append(os.Environ(), "CTL_HTTP_ADDR="+entryNode.httpURL())
 	err := cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		return cli.ExitAs(exit.ExitCode(), nil)
+		return cli.ExitWithCode(exit.ExitCode(), nil)
 	}
 	return err
 }

@@ -92,7 +92,7 @@ ctl doctor -o json`,
 	cmd.Flags().DurationVar(&o.timeout, "timeout", defaultTimeout, "wait no longer than this `TIME` for each answer of an agent")
 	o.out = f.Output(cmd)
 	o.conn = f.Connect(cmd)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -174,7 +174,7 @@ func (o *options) run(ctx context.Context) error {
 	case err != nil || r.Healthy:
 		return err
 	case r.Status == health.Unknown:
-		return cli.Unknown(strings.Join(r.Unknown, "; "))
+		return cli.UnknownStateError(strings.Join(r.Unknown, "; "))
 	default:
 		return cli.ErrUnhealthy
 	}
@@ -291,5 +291,5 @@ func allAgentsFailedError(views []*agentView) error {
 	for _, v := range views {
 		texts = append(texts, v.address+": "+v.err.Error())
 	}
-	return cli.Fail(failure.Unavailable, "None of the %d agents could be queried: %s", len(views), strings.Join(texts, "; "))
+	return cli.FailKindf(failure.Unavailable, "None of the %d agents could be queried: %s", len(views), strings.Join(texts, "; "))
 }

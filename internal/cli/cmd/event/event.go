@@ -41,7 +41,7 @@ ctl watch -type event -name deploy cat`,
 			if err != nil {
 				return cli.Failf("Error firing event: %w", err)
 			}
-			return change.Made(id, "Event ID: %s", id)
+			return change.Record(id, "Event ID: %s", id)
 		},
 	}
 	flags := cmd.Flags()

@@ -99,7 +99,7 @@ ctl health node n2`,
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -131,7 +131,7 @@ func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetc
 			gaps.ServicesHidden = filtered
 		}
 		if gaps.Any() && len(list) == 0 && q.WaitIndex == 0 && (err == nil || failure.Is(err, failure.NotFound)) {
-			return nil, nil, cli.Unknown(gaps.String()) // it may exist, and have checks
+			return nil, nil, cli.UnknownStateError(gaps.String()) // it may exist, and have checks
 		}
 		if err != nil {
 			return nil, nil, err
@@ -150,7 +150,7 @@ func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetc
 		if len(checks) > 0 && checks[0].state == api.HealthCritical {
 			seen = health.Critical
 		}
-		verdict = exitError(gaps.Verdict(seen), cli.Unknown(gaps.String()))
+		verdict = exitError(gaps.Verdict(seen), cli.UnknownStateError(gaps.String()))
 		return checks, meta, nil
 	})
 	return cmp.Or(err, verdict)
@@ -178,9 +178,9 @@ func fetchServiceChecks(client *api.Client, name string, q *api.QueryOptions) (a
 	case err != nil:
 		return nil, nil, cli.Failf("Error reading the health of service %q: %w", name, err)
 	case len(instances) == 0 && q.WaitIndex == 0 && q.Peer != "":
-		return nil, nil, cli.Fail(failure.NotFound, "The cluster %q exports no service %q. `ctl services list -peer %s` lists its services.", q.Peer, name, q.Peer)
+		return nil, nil, cli.FailKindf(failure.NotFound, "The cluster %q exports no service %q. `ctl services list -peer %s` lists its services.", q.Peer, name, q.Peer)
 	case len(instances) == 0 && q.WaitIndex == 0:
-		return nil, nil, cli.Fail(failure.NotFound, "Service %q does not exist. `ctl services list` lists all services.", name)
+		return nil, nil, cli.FailKindf(failure.NotFound, "Service %q does not exist. `ctl services list` lists all services.", name)
 	}
 	var checks api.HealthChecks
 	seen := map[string]bool{} // a node's checks occur once for each of its instances
@@ -201,7 +201,7 @@ func fetchNodeChecks(client *api.Client, name string, q *api.QueryOptions) (api.
 		// A node may have no checks: only the catalog shows whether it exists.
 		var node *api.CatalogNode
 		if node, _, err = client.Catalog().Node(name, q); err == nil && node == nil {
-			return nil, nil, cli.Fail(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", name)
+			return nil, nil, cli.FailKindf(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", name)
 		}
 	}
 	if err != nil {

@@ -58,7 +58,7 @@ func (o *options) runClusterSummary(ctx context.Context) error {
 		verdict = s.Status
 		return cli.Document[evaluatedCheck]{JSON: s, Head: s.withoutChecks(), Rows: s.NotPassing, Text: func(w io.Writer) error { return s.writeText(w, o.out) }}, meta, nil
 	})
-	return cmp.Or(err, exitError(verdict, cli.ExitAs(cli.ExitUnknown, nil)))
+	return cmp.Or(err, exitError(verdict, cli.ExitWithCode(cli.ExitUnknown, nil)))
 }
 
 // withoutChecks returns the summary without the checks, whose changes a watch reports separately.

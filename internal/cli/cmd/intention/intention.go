@@ -62,7 +62,7 @@ func formatAction(i *api.Intention) string {
 
 // readErrorf returns the error of a read-only command. It exits with 2, because check uses 1 for "denied".
 func readErrorf(format string, args ...any) error {
-	return cli.ExitAs(cli.ExitNoMatch, cli.Failf(format, args...))
+	return cli.ExitWithCode(cli.ExitNoMatch, cli.Failf(format, args...))
 }
 
 func newListCommand(f *cli.Factory) *cobra.Command {
@@ -186,7 +186,7 @@ as such. With -path, the command checks a request.`,
 		if err := showCheckResult(out, result, isHTTPRequest); err != nil || result.Allowed {
 			return err
 		}
-		return cli.ExitAs(cli.ExitError, nil)
+		return cli.ExitWithCode(cli.ExitError, nil)
 	}
 	return cmd
 }
@@ -334,7 +334,7 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if _, err := client.Connect().IntentionDeleteExact(i.SourceString(), i.DestinationString(), conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting the intention: %w", err)
 		}
-		return change.Made(intentionKey(i), "Intention deleted.")
+		return change.Record(intentionKey(i), "Intention deleted.")
 	}
 	change = f.Change(cmd, conn)
 	return cmd
@@ -396,7 +396,7 @@ func (c *createOptions) runCreate(cmd *cobra.Command, args []string) error {
 		if err := c.saveIntention(cmd, client.Connect(), i); err != nil {
 			return cli.Failf("Error creating intention %q: %w", i, err)
 		}
-		if err := c.change.Made(intentionKey(i), "Created: %s", i); err != nil {
+		if err := c.change.Record(intentionKey(i), "Created: %s", i); err != nil {
 			return err
 		}
 	}

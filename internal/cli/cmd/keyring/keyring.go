@@ -208,7 +208,7 @@ func (c *keyringOptions) runList(cmd *cobra.Command, out *cli.Output, primaryOnl
 	if err != nil {
 		return err
 	}
-	if out.Pretty() {
+	if out.IsPretty() {
 		if _, err := fmt.Fprintln(c.f.Streams.Out, "==> Gathering installed encryption keys..."); err != nil {
 			return err
 		}

@@ -62,7 +62,7 @@ ctl kv ls -l config`,
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -91,7 +91,7 @@ func (o *lsOptions) runLs(ctx context.Context, prefix string) error {
 			cli.Column[dirEntry]{Name: "Bytes", Value: func(c dirEntry) string { return strconv.Itoa(c.Bytes) }},
 			cli.Column[dirEntry]{Name: "ModifyIndex", Value: func(c dirEntry) string { return strconv.FormatUint(c.ModifyIndex, 10) }})
 	}
-	if !o.long && !o.watch.On() {
+	if !o.long && !o.watch.Enabled() {
 		return o.printDirEntries(ctx, prefix, view)
 	}
 	key := func(c dirEntry) string { return c.Key }
@@ -100,7 +100,7 @@ func (o *lsOptions) runLs(ctx context.Context, prefix string) error {
 		if err == nil && o.long {
 			list, err = o.fetchDirEntriesWithSizes(q.Context(), prefix)
 		}
-		if err == nil && len(list) == 0 && prefix != "" && !o.watch.On() {
+		if err == nil && len(list) == 0 && prefix != "" && !o.watch.Enabled() {
 			err = emptyPrefixError(prefix)
 		}
 		return list, meta, err
@@ -110,7 +110,7 @@ func (o *lsOptions) runLs(ctx context.Context, prefix string) error {
 
 // printDirEntries prints names as they arrive.
 func (o *lsOptions) printDirEntries(ctx context.Context, prefix string, view cli.View[dirEntry]) error {
-	ctx, cancel, err := o.watch.Bound(ctx)
+	ctx, cancel, err := o.watch.WithTimeout(ctx)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (o *lsOptions) printDirEntries(ctx context.Context, prefix string, view cli
 }
 
 func emptyPrefixError(prefix string) error {
-	return cli.Fail(failure.NotFound, "No keys exist below %s. `ctl kv get -keys %s` lists keys that begin with this prefix.",
+	return cli.FailKindf(failure.NotFound, "No keys exist below %s. `ctl kv get -keys %s` lists keys that begin with this prefix.",
 		prefix, strings.TrimSuffix(prefix, separator))
 }
 
@@ -154,7 +154,7 @@ func (o *lsOptions) fetchDirEntries(kv *api.KV, prefix string, q *api.QueryOptio
 // fetchDirEntriesWithSizes counts the keys and bytes of each entry under prefix. It keeps only one level in memory.
 func (o *lsOptions) fetchDirEntriesWithSizes(ctx context.Context, prefix string) ([]dirEntry, error) {
 	bar := o.progress.Start(cli.Work{What: "Reading", Unit: "keys"})
-	defer bar.End()
+	defer bar.Stop()
 	var list []dirEntry
 	err := streamEntries(ctx, o.conn, prefix, bar, func(e *entry) error {
 		name := strings.TrimPrefix(e.Key, prefix)
@@ -210,7 +210,7 @@ ctl kv tree config`,
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -250,7 +250,7 @@ func (o *treeOptions) runTree(ctx context.Context, prefix string) error {
 		if err != nil {
 			return cli.Document[*treeNode]{}, nil, cli.Failf("Error listing keys: %w", err)
 		}
-		if len(keys) == 0 && prefix != "" && !o.watch.On() {
+		if len(keys) == 0 && prefix != "" && !o.watch.Enabled() {
 			return cli.Document[*treeNode]{}, nil, emptyPrefixError(prefix)
 		}
 		return o.renderTree(prefix, buildKeyTree(prefix, keys)), meta, nil

@@ -68,10 +68,10 @@ func configureCopyCommand(f *cli.Factory, o *copyOptions, cmd *cobra.Command) *c
 	cmd.Flags().BoolVar(&o.force, "force", false, "overwrite keys that have another value")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
-	o.change.Brief(cmd)
+	o.change.LimitOutput(cmd)
 	o.progress = f.Progress(cmd)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 2)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -141,13 +141,13 @@ func (o *copyOptions) runCopy(cmd *cobra.Command, from, to string) error {
 	action := fmt.Sprintf("%s %d keys from %s to %s", verb, len(plan), from, to)
 	if overwritten > 0 {
 		action += fmt.Sprintf(", and overwrite %d of them", overwritten)
-		o.change.Ask()
+		o.change.RequireConfirmation()
 	}
 	if ok, err := o.change.Begin("%s", action); !ok {
 		return err
 	}
 	bar := o.progress.Start(cli.Work{What: progressLabel, Unit: "keys", Items: int64(len(plan))})
-	defer bar.End()
+	defer bar.Stop()
 	for i, s := range plan {
 		if err := o.applyStep(cmd.Context(), client.KV(), s); err != nil {
 			return fmt.Errorf("%w. Before that, %d of %d keys were processed; the %d after it were not changed. Run the same command again to continue",
@@ -183,7 +183,7 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 		if !o.recurse {
 			hint = childKeysHint(ctx, kv, from, "-recurse includes them.", o.conn.QueryOptions(ctx))
 		}
-		return nil, cli.Fail(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.describeSource(from), hint)
+		return nil, cli.FailKindf(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.describeSource(from), hint)
 	}
 	existing, err := o.readFromLeader(ctx, kv, to)
 	if err != nil {
@@ -220,9 +220,9 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 	}
 	switch {
 	case len(conflicting) > 0 && !o.force:
-		return nil, cli.Fail(failure.Conflict, "Already exists with another value: %s. Nothing was changed; -force overwrites.", abbreviateKeyList(conflicting))
+		return nil, cli.FailKindf(failure.Conflict, "Already exists with another value: %s. Nothing was changed; -force overwrites.", abbreviateKeyList(conflicting))
 	case len(locked) > 0 && !o.force:
-		return nil, cli.Fail(failure.Conflict, "Locked by a session, which would lose the lock: %s. Nothing was changed; -force moves it anyway.", abbreviateKeyList(locked))
+		return nil, cli.FailKindf(failure.Conflict, "Locked by a session, which would lose the lock: %s. Nothing was changed; -force moves it anyway.", abbreviateKeyList(locked))
 	}
 	return plan, nil
 }
@@ -274,7 +274,7 @@ func (o *copyOptions) applyStep(ctx context.Context, kv *api.KV, s *copyStep) er
 			return cli.Failf("Error writing key %s: %w", s.To, err)
 		}
 		if !ok {
-			return cli.Fail(failure.Conflict, "Key %s was changed in the meantime and not written", s.To)
+			return cli.FailKindf(failure.Conflict, "Key %s was changed in the meantime and not written", s.To)
 		}
 	}
 	if !o.move {
@@ -285,7 +285,7 @@ func (o *copyOptions) applyStep(ctx context.Context, kv *api.KV, s *copyStep) er
 		return cli.Failf("Error deleting key %s after copying it to %s: %w", s.From, s.To, err)
 	}
 	if !ok {
-		return cli.Fail(failure.Conflict, "Key %s was changed in the meantime and not deleted; its copy %s has the old value", s.From, s.To)
+		return cli.FailKindf(failure.Conflict, "Key %s was changed in the meantime and not deleted; its copy %s has the old value", s.From, s.To)
 	}
 	return nil
 }

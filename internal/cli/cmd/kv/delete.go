@@ -76,7 +76,7 @@ func (o *deleteOptions) runDelete(cmd *cobra.Command, args []string) error {
 		// The deletion is one request, so only the elapsed time can be shown.
 		bar := o.progress.Start(cli.Work{What: "Deleting"})
 		_, err := kv.DeleteTree(key, write)
-		bar.End()
+		bar.Stop()
 		if err != nil {
 			return cli.Failf("Error! Did not delete prefix %s: %w", key, err)
 		}
@@ -87,7 +87,7 @@ func (o *deleteOptions) runDelete(cmd *cobra.Command, args []string) error {
 			return cli.Failf("Error! Did not delete key %s: %w", key, err)
 		}
 		if !ok {
-			return cli.Fail(failure.Conflict, "Error! Did not delete key %s: CAS failed", key)
+			return cli.FailKindf(failure.Conflict, "Error! Did not delete key %s: CAS failed", key)
 		}
 	default:
 		if _, err := kv.Delete(key, write); err != nil {

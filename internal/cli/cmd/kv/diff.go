@@ -66,7 +66,7 @@ ctl kv diff -o jsonl config/ backup/`,
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "against-datacenter", agentconn.DatacenterNames)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 2)
-	cli.ComparisonExit(cmd)
+	cli.UseDiffExitCodes(cmd)
 	return cmd
 }
 
@@ -168,7 +168,7 @@ func (o *diffOptions) runDiff(ctx context.Context, prefix, otherPrefix string) e
 	otherConn := o.conn
 	if o.context != "" {
 		var err error
-		if otherConn, err = o.f.ConnTo(o.context); err != nil {
+		if otherConn, err = o.f.ConnToContext(o.context); err != nil {
 			return cli.Failf("-against-context %s: %w", o.context, err)
 		}
 	}
@@ -177,7 +177,7 @@ func (o *diffOptions) runDiff(ctx context.Context, prefix, otherPrefix string) e
 	}
 	bar := o.progress.Start(cli.Work{What: "Comparing", Unit: "keys"})
 	list, err := o.diffPrefixes(ctx, bar, prefix, otherConn, otherPrefix)
-	bar.End()
+	bar.Stop()
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ ctl kv edit -draft /tmp/ctl-edit-1/limit config/limit`,
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -221,7 +221,7 @@ func (o *editOptions) saveIfUnchanged(ctx context.Context, kv *api.KV, original 
 }
 
 func (o *editOptions) conflictError(key, path string) error {
-	return cli.Fail(failure.Conflict, "Key %s was changed in the meantime. Nothing was written; the draft is in %s. `ctl kv edit -draft %s %s` continues with it",
+	return cli.FailKindf(failure.Conflict, "Key %s was changed in the meantime. Nothing was written; the draft is in %s. `ctl kv edit -draft %s %s` continues with it",
 		key, path, path, key)
 }
 

@@ -76,7 +76,7 @@ func (o *getOptions) runGet(cmd *cobra.Command, args []string) error {
 	}
 	ctx := cmd.Context()
 	switch {
-	case o.atIndex != 0 && (o.keys || o.recurse || o.detailed || o.watch.On()):
+	case o.atIndex != 0 && (o.keys || o.recurse || o.detailed || o.watch.Enabled()):
 		return cli.Failf("Error! -at shows the value of one key; it cannot be used with -keys, -recurse, -detailed and -watch")
 	case o.atIndex != 0:
 		return o.printValueAtIndex(ctx, key)
@@ -110,7 +110,7 @@ func (o *getOptions) printKeyNames(ctx context.Context, prefix string) error {
 	if o.recurse {
 		separator = ""
 	}
-	if o.watch.On() {
+	if o.watch.Enabled() {
 		name := func(name string) string { return name }
 		_, err := cli.Read(ctx, o.watch, keyNameView, name, func(q *api.QueryOptions) ([]string, *api.QueryMeta, error) {
 			client, err := o.conn.Client()
@@ -125,7 +125,7 @@ func (o *getOptions) printKeyNames(ctx context.Context, prefix string) error {
 		})
 		return err
 	}
-	ctx, cancel, err := o.watch.Bound(ctx)
+	ctx, cancel, err := o.watch.WithTimeout(ctx)
 	if err != nil {
 		return err
 	}
@@ -156,19 +156,19 @@ func (o *getOptions) printEntriesWithPrefix(ctx context.Context, prefix string) 
 		}
 		o.writeDetails(w, e)
 	}
-	if o.watch.On() {
+	if o.watch.Enabled() {
 		_, err := cli.Read(ctx, o.watch, view, entryKey, func(q *api.QueryOptions) ([]*entry, *api.QueryMeta, error) {
 			return fetchEntries(o.conn, q, prefix, url.Values{"recurse": {""}})
 		})
 		return err
 	}
-	ctx, cancel, err := o.watch.Bound(ctx)
+	ctx, cancel, err := o.watch.WithTimeout(ctx)
 	if err != nil {
 		return err
 	}
 	defer cancel()
 	bar := o.progress.Start(cli.Work{What: "Reading", Unit: "keys", Listed: true})
-	defer bar.End()
+	defer bar.Stop()
 	sink := cli.NewSink(o.out, view)
 	if err := streamEntries(ctx, o.conn, prefix, bar, sink.Add); err != nil {
 		// Keys received before the error are shown. The JSON array is left unterminated, to show
@@ -189,10 +189,10 @@ func (o *getOptions) printSingleKey(ctx context.Context, kv *api.KV, key string)
 	}
 	_, err := cli.Read(ctx, o.watch, view, entryKey, func(q *api.QueryOptions) ([]*entry, *api.QueryMeta, error) {
 		entries, meta, err := fetchEntries(o.conn, q, key, url.Values{})
-		if err != nil || len(entries) > 0 || o.watch.On() { // a watch may wait for the key to be created
+		if err != nil || len(entries) > 0 || o.watch.Enabled() { // a watch may wait for the key to be created
 			return entries, meta, err
 		}
-		return nil, nil, cli.Fail(failure.NotFound, "Error! No key exists at: %s%s", key, childKeysHint(ctx, kv, key, "`ctl kv get -recurse PREFIX` reads them, `ctl kv ls PREFIX` lists them.", q))
+		return nil, nil, cli.FailKindf(failure.NotFound, "Error! No key exists at: %s%s", key, childKeysHint(ctx, kv, key, "`ctl kv get -recurse PREFIX` reads them, `ctl kv ls PREFIX` lists them.", q))
 	})
 	return err
 }

@@ -36,7 +36,7 @@ func fetchVersions(conn *cli.Conn, q *api.QueryOptions, key string, query url.Va
 	resp, err := conn.Get(q.Context(), "/v1/kv/"+key, query)
 	if err != nil {
 		if conn.DescribeFailure(err).Kind == failure.NotFound && query.Has("history") {
-			return nil, nil, cli.Fail(failure.NotFound, "Error! No version of %s is kept: the key has never existed, was purged, or kv_history_max is 0", key)
+			return nil, nil, cli.FailKindf(failure.NotFound, "Error! No version of %s is kept: the key has never existed, was purged, or kv_history_max is 0", key)
 		}
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
 	}
@@ -182,9 +182,9 @@ ctl kv rollback config/limit 4711`,
 			case err != nil:
 				return cli.Failf("Error! Failed writing data: %w", err)
 			case !done:
-				return cli.Fail(failure.Conflict, "Error! %s was changed meanwhile; nothing was written", key)
+				return cli.FailKindf(failure.Conflict, "Error! %s was changed meanwhile; nothing was written", key)
 			}
-			return change.Made(key, "Success! %s has the value of index %d again", key, target.ModifyIndex)
+			return change.Record(key, "Success! %s has the value of index %d again", key, target.ModifyIndex)
 		},
 	}
 	conn = f.ConnectServer(cmd)
@@ -222,7 +222,7 @@ ctl kv purge config/password`,
 			if err != nil {
 				return cli.Failf("Error! Did not delete the earlier versions of %s: %w", key, err)
 			}
-			return change.Made(key, "Success! Earlier versions of %s deleted: %s", key, n)
+			return change.Record(key, "Success! Earlier versions of %s deleted: %s", key, n)
 		},
 	}
 	conn = f.ConnectServer(cmd)
@@ -239,7 +239,7 @@ func selectRollbackVersion(versions []keyVersion, args []string) (*keyVersion, e
 				return &versions[i], nil
 			}
 		}
-		return nil, cli.Fail(failure.NotFound, "Error! There is no earlier version")
+		return nil, cli.FailKindf(failure.NotFound, "Error! There is no earlier version")
 	}
 	index, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil {
@@ -250,9 +250,9 @@ func selectRollbackVersion(versions []keyVersion, args []string) (*keyVersion, e
 			continue
 		}
 		if versions[i].Deleted {
-			return nil, cli.Fail(failure.NotFound, "Error! The key did not exist at index %d", index)
+			return nil, cli.FailKindf(failure.NotFound, "Error! The key did not exist at index %d", index)
 		}
 		return &versions[i], nil
 	}
-	return nil, cli.Fail(failure.NotFound, "Error! No version at index %d is kept; ctl kv history shows those that are", index)
+	return nil, cli.FailKindf(failure.NotFound, "Error! No version at index %d is kept; ctl kv history shows those that are", index)
 }

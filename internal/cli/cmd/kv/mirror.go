@@ -62,7 +62,7 @@ ctl kv mirror -from dc2 config/ dc2/config/`,
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "from", agentconn.DatacenterNames)
 	o.change = f.Change(cmd, o.conn)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -129,7 +129,7 @@ func (o *mirrorOptions) runMirror(ctx context.Context, spec kvmirror.Spec) error
 	action := fmt.Sprintf("write %d keys that begin with %s from those in %s", s.Written, spec.Target, spec.Datacenter)
 	if s.Deleted > 0 {
 		action += fmt.Sprintf(", and delete %d that do not exist there", s.Deleted)
-		o.change.Ask()
+		o.change.RequireConfirmation()
 	}
 	if ok, err := o.change.Begin("%s", action); !ok {
 		return err

@@ -142,7 +142,7 @@ func (o *putOptions) putWithTTL(ctx context.Context, entry *api.KVPair) error {
 	case err != nil:
 		return cli.Failf("Error! Failed writing data: %w", err)
 	case resp != "true":
-		return cli.Fail(failure.Conflict, "Error! Did not write to %s: CAS failed", entry.Key)
+		return cli.FailKindf(failure.Conflict, "Error! Did not write to %s: CAS failed", entry.Key)
 	}
 	return o.printSuccess("Success! Data written to: %s\n", entry.Key)
 }
@@ -153,9 +153,9 @@ func (o *putOptions) compareAndSet(kv *api.KV, entry *api.KVPair, write *api.Wri
 	case err != nil:
 		return cli.Failf("Error! Did not write to %s: %w", entry.Key, err)
 	case !ok && entry.ModifyIndex == 0:
-		return cli.Fail(failure.Conflict, "Error! Did not write to %s: CAS performed with index=0 and key already exists.", entry.Key)
+		return cli.FailKindf(failure.Conflict, "Error! Did not write to %s: CAS performed with index=0 and key already exists.", entry.Key)
 	case !ok:
-		return cli.Fail(failure.Conflict, "Error! Did not write to %s: CAS failed", entry.Key)
+		return cli.FailKindf(failure.Conflict, "Error! Did not write to %s: CAS failed", entry.Key)
 	}
 	return o.printSuccess("Success! Data written to: %s\n", entry.Key)
 }
@@ -167,7 +167,7 @@ func (o *putOptions) runLockOperation(do func(*api.KVPair, *api.WriteOptions) (b
 		return cli.Failf("Error! Failed writing data: %w", err)
 	}
 	if !ok {
-		return cli.Fail(failure.Conflict, "Error! Did not %s lock", verb)
+		return cli.FailKindf(failure.Conflict, "Error! Did not %s lock", verb)
 	}
 	return o.printSuccess("Success! Lock "+successText+": %s\n", entry.Key)
 }

@@ -43,7 +43,7 @@ ctl kv export config/ > config.json`,
 				return err
 			}
 			bar := progress.Start(cli.Work{What: "Exporting", Unit: "keys", Listed: true})
-			defer bar.End()
+			defer bar.Stop()
 			sink := cli.NewSink(out, exportView)
 			if err := streamEntries(cmd.Context(), conn, prefix, bar, func(e *entry) error {
 				return sink.Add(exportedEntry{e.Key, e.Flags, base64.StdEncoding.EncodeToString(e.Value)})
@@ -100,7 +100,7 @@ ctl kv import -prefix copy/ @keys.json`,
 	cmd.Flags().StringVar(&o.prefix, "prefix", "", "`PREFIX` to put before every key; a / between is added if missing")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
-	o.change.Brief(cmd)
+	o.change.LimitOutput(cmd)
 	o.progress = f.Progress(cmd)
 	return cmd
 }
@@ -132,7 +132,7 @@ func (o *importOptions) runImport(cmd *cobra.Command, args []string) error {
 		work.Bytes += int64(len(p.Value))
 	}
 	bar := o.progress.Start(work)
-	defer bar.End()
+	defer bar.Stop()
 	for i, p := range pairs {
 		if _, err := client.KV().Put(p, o.conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error! Failed writing data for key %s (%d of %d keys imported before it): %w", p.Key, i, len(pairs), err)

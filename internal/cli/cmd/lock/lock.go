@@ -149,9 +149,9 @@ func (o *lockOptions) runChildUnderLock(ctx context.Context, c contender, args [
 	case childErr == nil:
 		return nil
 	case o.childExitCode:
-		return cli.ExitAs(exitCodeChildFailed, cli.Failf("Error running handler: %w", childErr))
+		return cli.ExitWithCode(exitCodeChildFailed, cli.Failf("Error running handler: %w", childErr))
 	}
-	return cli.ExitAs(cli.ExitOK, cli.Failf("Error running handler: %w", childErr))
+	return cli.ExitWithCode(cli.ExitOK, cli.Failf("Error running handler: %w", childErr))
 }
 
 // runInBackground runs f in a goroutine. stop cancels its context and waits for it.

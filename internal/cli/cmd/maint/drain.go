@@ -75,7 +75,7 @@ ctl drain -undo n2`,
 	d.conn = f.ConnectServer(cmd)
 	d.change = f.Change(cmd, d.conn)
 	cmd.ValidArgsFunction = d.conn.Complete(agentconn.NodeNames, 1)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -104,9 +104,9 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 			return err
 		}
 		if before == nil {
-			return d.change.Made(name, "Node %s was not in maintenance.", name)
+			return d.change.Record(name, "Node %s was not in maintenance.", name)
 		}
-		return d.change.Made(name, "Node %s is no longer in maintenance.", name)
+		return d.change.Record(name, "Node %s is no longer in maintenance.", name)
 	}
 	found, lost, err := d.findAffectedServices(ctx, client, node)
 	if err != nil {
@@ -116,7 +116,7 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	if len(lost) > 0 {
 		effect = "no healthy instance would be left of " + strings.Join(lost, ", ")
 	}
-	d.change.Ask()
+	d.change.RequireConfirmation()
 	if ok, err := d.change.Begin("drain node %s (%s)", name, effect); !ok {
 		return err
 	}
@@ -143,13 +143,13 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	case err != nil:
 		return err
 	case after == nil:
-		return cli.Fail(failure.Conflict, "Node %s is no longer in maintenance: another operator has ended it.", name)
+		return cli.FailKindf(failure.Conflict, "Node %s is no longer in maintenance: another operator has ended it.", name)
 	case dnsErr != nil:
-		return d.change.Made(name, "Node %s is in maintenance: the catalog no longer returns its instances. DNS could not be checked: %v", name, dnsErr)
+		return d.change.Record(name, "Node %s is in maintenance: the catalog no longer returns its instances. DNS could not be checked: %v", name, dnsErr)
 	case remaining != "":
-		return cli.Fail(failure.Timeout, "Node %s is in maintenance, but after %v the DNS server of agent %s still returns its instance of %s.", name, d.timeout, queried.Node, remaining)
+		return cli.FailKindf(failure.Timeout, "Node %s is in maintenance, but after %v the DNS server of agent %s still returns its instance of %s.", name, d.timeout, queried.Node, remaining)
 	}
-	return d.change.Made(name, "Node %s is in maintenance: the catalog and DNS no longer return its instances.", name)
+	return d.change.Record(name, "Node %s is in maintenance: the catalog and DNS no longer return its instances.", name)
 }
 
 // disableViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by removing
@@ -157,7 +157,7 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 // from the catalog. check is nil if the mode is off; subject names the node or service in messages.
 func (d *drainOptions) disableViaCatalog(ctx context.Context, client *api.Client, node *api.Node, check *api.HealthCheck, subject string) error {
 	if check == nil {
-		return d.change.Made(node.Node, "%s was not in maintenance.", subject)
+		return d.change.Record(node.Node, "%s was not in maintenance.", subject)
 	}
 	if ok, err := d.change.Begin("remove the check %s of node %s from the catalog, because no agent runs there", check.CheckID, node.Node); !ok {
 		return err
@@ -166,7 +166,7 @@ func (d *drainOptions) disableViaCatalog(ctx context.Context, client *api.Client
 	if _, err := client.Catalog().Deregister(removal, d.conn.WriteOptions(ctx)); err != nil {
 		return cli.Failf("No agent runs on node %s, and the check %s cannot be removed from the catalog: %w", node.Node, check.CheckID, err)
 	}
-	return d.change.Made(node.Node, "%s is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.", subject)
+	return d.change.Record(node.Node, "%s is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.", subject)
 }
 
 // fetchMaintenanceCheck returns a node's maintenance check, or nil if it is not in maintenance mode.
@@ -193,7 +193,7 @@ func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *api.Client
 		return nil, nil, nil, cli.Failf("Error reading node %q: %w", nodeName, err)
 	}
 	if node == nil {
-		return nil, nil, nil, cli.Fail(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", nodeName)
+		return nil, nil, nil, cli.FailKindf(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", nodeName)
 	}
 	if queried, err = d.conn.AgentAt(ctx, ""); err != nil {
 		return nil, nil, nil, cli.Failf("Error reading the settings of the agent: %w", err)
@@ -206,11 +206,11 @@ func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *api.Client
 		case stopped != "" && d.undo:
 			return node, queried, nil, nil
 		case stopped != "":
-			return nil, nil, nil, cli.Fail(failure.Unavailable, "Only the node's own agent can start its maintenance mode, but %s. Nothing was changed.", stopped)
+			return nil, nil, nil, cli.FailKindf(failure.Unavailable, "Only the node's own agent can start its maintenance mode, but %s. Nothing was changed.", stopped)
 		}
 	}
 	if nodeAgent, err = d.conn.AgentForNode(ctx, queried, node.Node, d.addr); err != nil {
-		return nil, nil, nil, cli.ExitAs(failure.Unavailable.ExitCode(), cli.Failf("Only the node's own agent can change its maintenance mode, but %w. Nothing was changed.", err))
+		return nil, nil, nil, cli.ExitWithCode(failure.Unavailable.ExitCode(), cli.Failf("Only the node's own agent can change its maintenance mode, but %w. Nothing was changed.", err))
 	}
 	return node, queried, nodeAgent, nil
 }
@@ -241,7 +241,7 @@ func (d *drainOptions) setServiceMaintenance(ctx context.Context, nodeName, serv
 	if err := nodeAgent.SetMaintenance(ctx, service, !d.undo, d.reason); err != nil {
 		return cli.Failf("Error setting service maintenance: %w", err)
 	}
-	return d.change.Made(service, "Service maintenance is now %sd for %q on node %s", verb, service, node.Node.Node)
+	return d.change.Record(service, "Service maintenance is now %sd for %q on node %s", verb, service, node.Node.Node)
 }
 
 // pollInterval is how often to check whether a change has propagated.
@@ -251,7 +251,7 @@ const pollInterval = 100 * time.Millisecond
 func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *api.Client, nodeAgent *agentconn.Agent, nodeName string) error {
 	if err := nodeAgent.SetMaintenance(ctx, "", !d.undo, d.reason); err != nil {
 		if status, ok := errors.AsType[api.StatusError](err); ok && (status.Code == http.StatusConflict || status.Code == http.StatusServiceUnavailable) {
-			return cli.Fail(failure.Unavailable, "The agent of node %s did not confirm the change: %s.", nodeName, status.Body)
+			return cli.FailKindf(failure.Unavailable, "The agent of node %s did not confirm the change: %s.", nodeName, status.Body)
 		}
 		return cli.Failf("Error setting the maintenance of node %s: %w", nodeName, err)
 	}
@@ -264,7 +264,7 @@ func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *api.Clien
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return cli.Fail(failure.Timeout, "The maintenance of node %s was set at its agent, but after %v the catalog does not contain the change: another operator has reverted it, or the agent cannot reach a server (see its log).", nodeName, d.timeout)
+			return cli.FailKindf(failure.Timeout, "The maintenance of node %s was set at its agent, but after %v the catalog does not contain the change: another operator has reverted it, or the agent cannot reach a server (see its log).", nodeName, d.timeout)
 		}
 	}
 }

@@ -66,7 +66,7 @@ consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.progress = f.Progress(cmd)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -130,7 +130,7 @@ func (o *options) openSource() (manifest.Agent, error) {
 		return o.readSnapshot()
 	}
 	if file, _, err := o.f.Contexts(); err == nil && slices.Contains(file.Names(), o.from) && o.token+o.tokenFile+o.caFile == "" {
-		conn, err := o.f.ConnTo(o.from)
+		conn, err := o.f.ConnToContext(o.from)
 		if err != nil {
 			return nil, cli.Failf("-from: context %s: %w", o.from, err)
 		}
@@ -142,7 +142,7 @@ func (o *options) openSource() (manifest.Agent, error) {
 			settings[name] = value
 		}
 	}
-	conn, err := o.f.ConnAt(settings)
+	conn, err := o.f.ConnFromSettings(settings)
 	if err != nil {
 		return nil, cli.Failf("-from: %w", err)
 	}
@@ -196,7 +196,7 @@ func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
 	if o.change.DryRun() {
 		view.Line = newEventLineWriter(map[string]string{migrate.Create: "Would create", migrate.Update: "Would update", migrate.Delete: "Would delete"})
 	}
-	r := &eventReporter{sink: cli.NewSink(out, view), brief: out.Pretty() && !o.verbose, skipped: map[string]int{}}
+	r := &eventReporter{sink: cli.NewSink(out, view), brief: out.IsPretty() && !o.verbose, skipped: map[string]int{}}
 	m, err := migrate.New(ctx, migrate.Config{From: from, To: o.conn, Overwrite: o.overwrite, Report: r.addEvent})
 	if err != nil {
 		return cli.Failf("Error starting the migration: %w", err)
@@ -213,10 +213,10 @@ func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
 		}
 		return r.close()
 	}
-	description := "copy " + cli.Count(len(changes), "object", "objects")
+	description := "copy " + cli.Pluralize(len(changes), "object", "objects")
 	if n := countChanges(changes, m.Overwrites); n > 0 {
-		description += fmt.Sprintf(", which replaces %s here", cli.Count(n, "that differs", "that differ"))
-		o.change.Ask()
+		description += fmt.Sprintf(", which replaces %s here", cli.Pluralize(n, "that differs", "that differ"))
+		o.change.RequireConfirmation()
 	}
 	if ok, err := o.change.Begin("%s", description); !ok {
 		return err
@@ -224,7 +224,7 @@ func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
 	r.verb = "Copied"
 	r.bar = o.progress.Start(cli.Work{What: "Copying", Unit: "objects", Items: int64(len(changes))})
 	err = m.Copy(ctx)
-	r.bar.End()
+	r.bar.Stop()
 	r.bar = nil
 	if err != nil {
 		_ = r.writeSummary() // the error matters more than a closed output
@@ -246,7 +246,7 @@ func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
 		return err
 	}
 	return cli.Failf("%s refused by the new cluster; run the same command again after you have corrected the reason",
-		cli.Count(rejected, "object was", "objects were"))
+		cli.Pluralize(rejected, "object was", "objects were"))
 }
 
 func countChanges(changes []manifest.Change, match func(manifest.Change) bool) (n int) {
@@ -270,10 +270,10 @@ func (o *options) runFinish(ctx context.Context) error {
 		return cli.Failf("Error reading the new cluster: %w", err)
 	}
 	if len(names) > 0 {
-		o.change.Ask()
+		o.change.RequireConfirmation()
 		listed := names[:min(len(names), maxListedPerReason)]
 		description += fmt.Sprintf(", after which clients of the new cluster do not find the services of %s not moved (%s",
-			cli.Count(len(names), "node that has", "nodes that have"), strings.Join(listed, ", "))
+			cli.Pluralize(len(names), "node that has", "nodes that have"), strings.Join(listed, ", "))
 		if len(names) > len(listed) {
 			description += ", …"
 		}
@@ -286,7 +286,7 @@ func (o *options) runFinish(ctx context.Context) error {
 	if err != nil {
 		return cli.Failf("Error removing the copies of services: %w", err)
 	}
-	if err := o.change.Printf("Removed %s of the old cluster from the new one", cli.Count(n, "node", "nodes")); err != nil || o.from == "" {
+	if err := o.change.Printf("Removed %s of the old cluster from the new one", cli.Pluralize(n, "node", "nodes")); err != nil || o.from == "" {
 		return err
 	}
 	from, err := o.openSource()
@@ -296,7 +296,7 @@ func (o *options) runFinish(ctx context.Context) error {
 	if n, err = migrate.FinishOld(ctx, from); err != nil {
 		return cli.Failf("Error removing the copies of services from the old cluster: %w", err)
 	}
-	return o.change.Printf("Removed %s of the new cluster from the old one", cli.Count(n, "node", "nodes"))
+	return o.change.Printf("Removed %s of the new cluster from the old one", cli.Pluralize(n, "node", "nodes"))
 }
 
 var eventView = cli.View[migrate.Event]{

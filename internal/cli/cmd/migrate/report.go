@@ -77,7 +77,7 @@ func (r *eventReporter) writeSummary() error {
 		text = "Nothing to copy, but the objects above were left: the clusters differ in them"
 	}
 	if all > 0 {
-		text = fmt.Sprintf("%s %s: %s", r.verb, cli.Count(all, "object", "objects"), strings.Join(parts, ", "))
+		text = fmt.Sprintf("%s %s: %s", r.verb, cli.Pluralize(all, "object", "objects"), strings.Join(parts, ", "))
 	}
 	r.writeEvent(migrate.Event{Reason: text})
 	r.copied, r.skipped = nil, map[string]int{}

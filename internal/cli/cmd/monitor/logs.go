@@ -64,7 +64,7 @@ ctl logs -log-json s1 s2 | jq 'select(."@level" == "error")'`,
 	cmd.Flags().BoolVar(&l.json, "log-json", false, `show every line as a JSON object, with the node as "@node"`)
 	l.conn = f.Connect(cmd)
 	cmd.ValidArgsFunction = l.conn.Complete(agentconn.MemberNames, -1)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -86,7 +86,7 @@ func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 	for _, name := range names {
 		i := slices.IndexFunc(members, func(m *api.AgentMember) bool { return strings.EqualFold(m.Name, name) })
 		if i < 0 {
-			return cli.Fail(failure.NotFound, "Node %q does not exist. `ctl members` lists all nodes.", name)
+			return cli.FailKindf(failure.NotFound, "Node %q does not exist. `ctl members` lists all nodes.", name)
 		}
 		node := &api.Node{Node: members[i].Name, Address: members[i].Addr}
 		if !slices.ContainsFunc(nodes, func(n *api.Node) bool { return n.Node == node.Node }) {

@@ -184,7 +184,7 @@ func (o *initOptions) joinCluster(ctx context.Context, args []string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	return o.change.Made(i.hostName, "This machine is %s of the cluster.", i.hostName)
+	return o.change.Record(i.hostName, "This machine is %s of the cluster.", i.hostName)
 }
 
 // saveInvitationFiles writes the files of an invitation into a directory.
@@ -200,5 +200,5 @@ func (o *initOptions) saveInvitationFiles(ctx context.Context, i *invitation, di
 	if err := i.redeemInto(ctx, dir); err != nil {
 		return err
 	}
-	return o.change.Made(dir, "The files of %s are in %s. Install them as root: %s", i.hostName, dir, installScriptPath(dir))
+	return o.change.Record(dir, "The files of %s are in %s. Install them as root: %s", i.hostName, dir, installScriptPath(dir))
 }

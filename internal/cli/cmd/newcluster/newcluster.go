@@ -147,7 +147,7 @@ func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
 	if err := all.writeToEmptyDir(dir); err != nil {
 		return err
 	}
-	if err := o.change.Made(dir, "Created %s with the files of %s. The certificates are valid until %s.", dir, c, time.Now().Add(certValidity).Format(time.DateOnly)); err != nil {
+	if err := o.change.Record(dir, "Created %s with the files of %s. The certificates are valid until %s.", dir, c, time.Now().Add(certValidity).Format(time.DateOnly)); err != nil {
 		return err
 	}
 	fmt.Fprint(o.f.Streams.Err, formatNextSteps(dir, c))
@@ -260,7 +260,7 @@ func (o *initOptions) renewCertificates(dir string) error {
 		if err := hostFiles.replaceInDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
 			return err
 		}
-		if err := o.change.Made(m.Name, "%s has a new certificate.", m.Name); err != nil {
+		if err := o.change.Record(m.Name, "%s has a new certificate.", m.Name); err != nil {
 			return err
 		}
 	}
@@ -329,7 +329,7 @@ func (o *initOptions) addHosts(ctx context.Context, dir string) error {
 		if err != nil {
 			return err
 		}
-		err = o.change.Made(m.Name, `Created the files of %s. Install them by ssh:
+		err = o.change.Record(m.Name, `Created the files of %s. Install them by ssh:
   %s %s
 or run this on %s as root, within an hour:
   ctl init -join %s`, m.Name, installCommand(dir), m.Name, m.Name, invitation)
@@ -348,7 +348,7 @@ func (c *clusterSpec) String() string {
 			servers++
 		}
 	}
-	parts := []string{cli.Count(servers, "server", "servers"), cli.Count(len(c.Hosts)-servers, "client", "clients")}
+	parts := []string{cli.Pluralize(servers, "server", "servers"), cli.Pluralize(len(c.Hosts)-servers, "client", "clients")}
 	parts = slices.DeleteFunc(parts, func(p string) bool { return strings.HasPrefix(p, "0 ") })
 	return strings.Join(parts, " and ")
 }

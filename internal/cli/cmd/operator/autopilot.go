@@ -156,7 +156,7 @@ func (o *setConfigOptions) runSetConfig(cmd *cobra.Command) error {
 		return cli.Failf("Error setting Autopilot configuration: %w", err)
 	}
 	if !ok {
-		return cli.Fail(failure.Conflict, "Configuration could not be atomically updated, please try again")
+		return cli.FailKindf(failure.Conflict, "Configuration could not be atomically updated, please try again")
 	}
 	return o.change.Printf("Configuration updated!")
 }

@@ -37,7 +37,7 @@ ctl operator replication accept -datacenter dc2 -yes dc1`,
 			if err != nil {
 				return err
 			}
-			change.Ask()
+			change.RequireConfirmation()
 			if ok, err := change.Begin("replace the data replicated from %s with that of its current cluster", source); !ok {
 				return err
 			}

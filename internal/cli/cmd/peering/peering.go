@@ -161,7 +161,7 @@ ctl peering list shows the state ACTIVE.`,
 		if _, _, err := client.Peerings().Establish(cmd.Context(), request, conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error establishing peering for %s: %w", *name, err)
 		}
-		return change.Made(*name, "Successfully established peering connection with %s", *name)
+		return change.Record(*name, "Successfully established peering connection with %s", *name)
 	}
 	change = f.Change(cmd, conn)
 	return cmd
@@ -309,7 +309,7 @@ deleted there, too.`,
 		if _, err := client.Peerings().Delete(cmd.Context(), *name, conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting peering for %s: %w", *name, err)
 		}
-		return change.Made(*name, "Successfully submitted peering connection, %s, for deletion", *name)
+		return change.Record(*name, "Successfully submitted peering connection, %s, for deletion", *name)
 	}
 	change = f.Change(cmd, conn)
 	return cmd

@@ -56,7 +56,7 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 				return cli.Failf("Error writing config entry exported-services/default: %w", err)
 			}
 		}
-		if err := change.Made(*name, "Successfully exported service %q to cluster peers %q", *name, list); err != nil {
+		if err := change.Record(*name, "Successfully exported service %q to cluster peers %q", *name, list); err != nil {
 			return err
 		}
 		for _, missing := range missingNameWarnings(client, conn.QueryOptions(cmd.Context()), *name, *peers) {

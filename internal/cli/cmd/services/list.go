@@ -58,7 +58,7 @@ ctl services list -o name`,
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
 	o.watch = f.Watch(cmd, o.out, o.conn)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -249,7 +249,7 @@ ctl services show -watch -once -timeout 10m web`,
 	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.ServiceNames, 1)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -265,7 +265,7 @@ func (o *showOptions) runShow(ctx context.Context, name string) error {
 		switch {
 		case err != nil:
 			return nil, nil, cli.Failf("Error reading service %q: %w", name, err)
-		case len(list) == 0 && !o.watch.On():
+		case len(list) == 0 && !o.watch.Enabled():
 			return nil, nil, o.noInstancesError(name)
 		}
 		slices.SortFunc(list, func(a, b *api.ServiceEntry) int { return strings.Compare(key(a), key(b)) })
@@ -276,12 +276,12 @@ func (o *showOptions) runShow(ctx context.Context, name string) error {
 
 func (o *showOptions) noInstancesError(name string) error {
 	if o.peer != "" {
-		return cli.Fail(failure.NotFound, "The cluster %q exports no such instance of service %q. `ctl services list -peer %s` lists its services.", o.peer, name, o.peer)
+		return cli.FailKindf(failure.NotFound, "The cluster %q exports no such instance of service %q. `ctl services list -peer %s` lists its services.", o.peer, name, o.peer)
 	}
 	if o.tag != "" {
-		return cli.Fail(failure.NotFound, "Service %q has no instance with tag %q. `ctl services show %s` lists all instances.", name, o.tag, name)
+		return cli.FailKindf(failure.NotFound, "Service %q has no instance with tag %q. `ctl services show %s` lists all instances.", name, o.tag, name)
 	}
-	return cli.Fail(failure.NotFound, "Service %q does not exist. `ctl services list` lists all services.", name)
+	return cli.FailKindf(failure.NotFound, "Service %q does not exist. `ctl services list` lists all services.", name)
 }
 
 var instanceView = cli.View[*api.ServiceEntry]{

@@ -102,7 +102,7 @@ ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 			if _, err := client.Raw().Write("/v1/session/create", &s, &created, conn.WriteOptions(cmd.Context())); err != nil {
 				return cli.Failf("Error creating the session: %w", err)
 			}
-			return change.Made(created.ID, "%s", created.ID)
+			return change.Record(created.ID, "%s", created.ID)
 		},
 	}
 	flags := cmd.Flags()
@@ -147,7 +147,7 @@ the behavior delete, deleted. Their holders lose the lock without being asked.`,
 				if _, err := client.Session().Destroy(id, conn.WriteOptions(cmd.Context())); err != nil {
 					return cli.Failf("Error destroying session %s: %w", id, err)
 				}
-				if err := change.Made(id, "Destroyed session: %s", id); err != nil {
+				if err := change.Record(id, "Destroyed session: %s", id); err != nil {
 					return err
 				}
 			}
@@ -156,6 +156,6 @@ the behavior delete, deleted. Their holders lose the lock without being asked.`,
 	}
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
-	change.Ask()
+	change.RequireConfirmation()
 	return cmd
 }

@@ -56,7 +56,7 @@ func (s *uploadProgressReader) Read(b []byte) (int, error) {
 	s.bar.Add(0, int64(n))
 	if errors.Is(err, io.EOF) && !s.uploaded {
 		s.uploaded = true
-		s.bar.End()
+		s.bar.Stop()
 		s.bar = s.progress.Start(cli.Work{What: "Restoring"})
 	}
 	return n, err
@@ -66,7 +66,7 @@ func (s *uploadProgressReader) endProgress() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.uploaded = true
-	s.bar.End()
+	s.bar.Stop()
 }
 
 // verifyArchive reads a whole archive and returns its metadata.
@@ -122,7 +122,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			// The output is opened first, so that a pipe's reader sees EOF if the request fails.
 			err = writeOutput(f.Streams, name, func(out io.Writer) error {
 				bar := progress.Start(cli.Work{What: "Saving"})
-				defer bar.End()
+				defer bar.Stop()
 				state, _, err := client.Snapshot().Save(conn.QueryOptions(cmd.Context()))
 				if err != nil {
 					return cli.Failf("Error saving snapshot: %w", err)

@@ -126,7 +126,7 @@ func saveCertAndKey(change *cli.Change, certFile string, cert []byte, keyFile st
 		return errors.Join(err, os.Remove(certFile))
 	}
 	for _, name := range []string{certFile, keyFile} {
-		if err := change.Made(name, "==> Saved %s", name); err != nil {
+		if err := change.Record(name, "==> Saved %s", name); err != nil {
 			return err
 		}
 	}

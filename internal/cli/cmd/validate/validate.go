@@ -67,7 +67,7 @@ func (o *validateOptions) runValidate(cmd *cobra.Command, paths []string) error 
 		return cli.Usagef(cmd, "-config-format must be hcl or json, not %q", o.fileFormat)
 	}
 	warnings, err := validateFiles(paths, o.fileFormat)
-	if !o.out.Pretty() {
+	if !o.out.IsPretty() {
 		return o.printStructuredResult(warnings, err)
 	}
 	if !o.quiet || err != nil {

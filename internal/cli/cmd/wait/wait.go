@@ -85,7 +85,7 @@ ctl wait kv config/limit=10 && echo go`,
 	cmd.Flags().DurationVar(&o.timeout, "timeout", defaultTimeout, "give up after this `TIME`; 0 is never")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -175,7 +175,7 @@ func (o *waitOptions) waitForCondition(ctx context.Context, client *api.Client, 
 }
 
 func (o *waitOptions) timeoutError(c condition, state string) error {
-	return cli.Fail(failure.Timeout, "Condition not true after %v (-timeout): %s. Last state: %s", o.timeout, c, state)
+	return cli.FailKindf(failure.Timeout, "Condition not true after %v (-timeout): %s. Last state: %s", o.timeout, c, state)
 }
 
 // isPermanentError reports whether retrying cannot resolve err.

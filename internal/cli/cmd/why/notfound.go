@@ -60,5 +60,5 @@ func (o *whyOptions) serviceNotFoundError(ctx context.Context, client *api.Clien
 			text.WriteString(" D" + strings.TrimPrefix(near, "; d"))
 		}
 	}
-	return cli.Fail(failure.NotFound, "%s", text.String())
+	return cli.FailKindf(failure.NotFound, "%s", text.String())
 }

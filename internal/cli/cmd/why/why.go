@@ -82,7 +82,7 @@ ctl why --watch web`,
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.ServiceNames, 2)
-	cli.DetailedExit(cmd)
+	cli.UseDetailedExitCodes(cmd)
 	return cmd
 }
 
@@ -142,7 +142,7 @@ func (o *whyOptions) runWhyService(ctx context.Context, name string) error {
 		case err != nil:
 			return cli.Document[instanceReport]{}, nil, cli.Failf("Error reading the health of service %q: %w", name, err)
 		case len(entries) == 0 && first && gaps.Any():
-			return cli.Document[instanceReport]{}, nil, cli.Unknown(gaps.String())
+			return cli.Document[instanceReport]{}, nil, cli.UnknownStateError(gaps.String())
 		case len(entries) == 0 && first:
 			return cli.Document[instanceReport]{}, nil, o.serviceNotFoundError(ctx, client, agent, name)
 		}
@@ -173,7 +173,7 @@ func exitError(failed bool, gaps health.Gaps) error {
 	case failed:
 		return cli.ErrUnhealthy
 	case gaps.Verdict(health.OK) == health.Unknown:
-		return cli.Unknown(gaps.String())
+		return cli.UnknownStateError(gaps.String())
 	default:
 		return nil
 	}

@@ -26,22 +26,22 @@ func executeTemplate(w io.Writer, t *template.Template, v any) error {
 	if err := dec.Decode(&data); err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
-	if err := t.Execute(w, plainNumbers(data)); err != nil {
+	if err := t.Execute(w, convertJSONNumbers(data)); err != nil {
 		return fmt.Errorf("template: %w", err)
 	}
 	return nil
 }
 
-// plainNumbers converts the numbers in decoded JSON to types that templates can compare.
-func plainNumbers(v any) any {
+// convertJSONNumbers converts the numbers in decoded JSON to types that templates can compare.
+func convertJSONNumbers(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for k, e := range v {
-			v[k] = plainNumbers(e)
+			v[k] = convertJSONNumbers(e)
 		}
 	case []any:
 		for i, e := range v {
-			v[i] = plainNumbers(e)
+			v[i] = convertJSONNumbers(e)
 		}
 	case json.Number:
 		if n, err := strconv.ParseInt(v.String(), 10, 64); err == nil {
