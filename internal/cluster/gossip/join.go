@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/cluster/gossip/libtext"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip/serflog"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip/transport"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 
 	"github.com/ctl-sh/ctl/internal/cluster/gossip/keyring"
-	"github.com/ctl-sh/ctl/internal/cluster/gossip/libtext"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip/serflog"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip/transport"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/watchable"

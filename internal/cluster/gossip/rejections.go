@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/cluster/gossip/libtext"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip/serflog"
 )
 
 // Reasons why this agent could not read the messages of another one.
