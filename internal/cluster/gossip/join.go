@@ -98,7 +98,7 @@ func (j *joiner) joinTargets(ctx context.Context, targets []joinTarget, r joinRe
 			alive = j.aliveMemberAddrs()
 			continue
 		}
-		reason, err := libtext.ExplainJoinError(c.err)
+		reason, err := serflog.ExplainJoinError(c.err)
 		r.failures = append(r.failures, AddressError{
 			Addr:    c.String(),
 			Err:     err,

@@ -150,7 +150,7 @@ func (p *Pool) openSession() (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	logger := libtext.NewLogger(p.log, func(from, reason string) { p.rejections.record(from, reason, time.Now()) })
+	logger := serflog.NewLogger(p.log, func(from, reason string) { p.rejections.record(from, reason, time.Now()) })
 	t, err := transport.Open(transport.Config{
 		BindAddr:       p.cfg.BindAddr,
 		BindPort:       p.cfg.BindPort,

@@ -12,10 +12,10 @@ import (
 
 // Reasons why this agent could not read the messages of another one.
 const (
-	RejectedOtherKey    = libtext.OtherKey
-	RejectedNoLocalKey  = libtext.NoLocalKey
-	RejectedNoRemoteKey = libtext.NoRemoteKey
-	RejectedUnreadable  = libtext.Unreadable
+	RejectedOtherKey    = serflog.OtherKey
+	RejectedNoLocalKey  = serflog.NoLocalKey
+	RejectedNoRemoteKey = serflog.NoRemoteKey
+	RejectedUnreadable  = serflog.Unreadable
 )
 
 // Reasons why this agent and the one at an address did not join, although they could read each

@@ -1,4 +1,4 @@
-// Package libtext interprets Serf's and memberlist's error and log messages. The two libraries have no typed errors,
+// Package serflog interprets Serf's and memberlist's error and log messages. The two libraries have no typed errors,
 // and report rejected messages only in their log, so this package matches substrings.
 //
 //   - [NewLogger] forwards their log, with clearer and fewer lines, and reports rejected messages.
@@ -6,7 +6,7 @@
 //
 // A new version of a library may change a message. Package gossip's tests, which join agents with different keys, then
 // fail.
-package libtext
+package serflog
 
 import (
 	"context"

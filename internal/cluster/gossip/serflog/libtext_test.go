@@ -1,4 +1,4 @@
-package libtext
+package serflog
 
 import (
 	"context"
