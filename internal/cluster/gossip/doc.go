@@ -18,7 +18,7 @@
 //   - Only this package and its subpackages import serf and memberlist.
 //
 // The subpackages know nothing about members: transport carries the messages, keyring stores the encryption keys,
-// libtext interprets the two libraries' error and log messages, and memnet is an in-memory network for tests.
+// serflog interprets the two libraries' error and log messages, and memnet is an in-memory network for tests.
 //
 // The behavior matches the Serf and memberlist documentation and Consul's pages about gossip. File names, tags and
 // statistics are those of Consul agents.
