@@ -6,7 +6,6 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
-	"github.com/ctl-sh/ctl/internal/tui/dialogs"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
@@ -97,8 +96,8 @@ func (m *Model) executeCommandLine(line string) tea.Cmd {
 }
 
 // menuArguments returns the configured names that the command menu offers as arguments.
-func (m *Model) menuArguments() dialogs.MenuArguments {
-	n := dialogs.MenuArguments{Filters: savedFilters(m.c.Filters).completeName("", "")}
+func (m *Model) menuArguments() MenuArguments {
+	n := MenuArguments{Filters: savedFilters(m.c.Filters).completeName("", "")}
 	for _, c := range m.c.Commands {
 		n.Commands = append(n.Commands, c.Name)
 	}
@@ -121,7 +120,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 	case ui.Help:
 		env := m.pageEnv()
 		env.DeniedActions = m.permissions.DeniedActions(env, m.history.current.page)
-		return m.applyEffect(dialogs.HelpDialog(env, m.history.current.page))
+		return m.applyEffect(HelpDialog(env, m.history.current.page))
 	case ui.Search:
 		return m.applyEffect(m.search.Open(m.pageEnv, m.history.recentResults(m.showVisit)))
 	case ui.Find:
@@ -146,7 +145,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		}
 		return m.applyEffect(page.Effect{Open: p})
 	case ui.Token:
-		return m.applyEffect(dialogs.TokenDialog(m.pageEnv(), m.c.Session.Datacenter, ""))
+		return m.applyEffect(TokenDialog(m.pageEnv(), m.c.Session.Datacenter, ""))
 	case ui.Mouse:
 		m.mouse.enabled = !m.mouse.enabled
 		if m.mouse.enabled {

@@ -8,7 +8,6 @@ import (
 	tea "charm.land/bubbletea/v2"
 
 	"github.com/ctl-sh/ctl/internal/tui/page"
-	"github.com/ctl-sh/ctl/internal/tui/rights"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
@@ -17,7 +16,7 @@ import (
 func newDriverWithACLs(t *testing.T, s *source.State, path string, allowed func(source.Permission) bool) *driver {
 	d := newDriver(t, s, path)
 	d.feed.OnCheckPermission = allowed
-	d.permissions = rights.NewPermissionCache(d.feed) // newDriver does not run the command that queries permissions
+	d.permissions = NewPermissionCache(d.feed) // newDriver does not run the command that queries permissions
 	_, cmd := d.Update(nil)
 	d.runCmd(cmd)
 	return d

@@ -8,7 +8,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
-	"github.com/ctl-sh/ctl/internal/tui/summary"
 )
 
 // catalogReaders returns the reader of services, nodes and problems for agents without a change stream. One reader
@@ -24,7 +23,7 @@ func (m *Model) catalogReaders(a *poll.Agent, in source.Interest) []reader {
 // catalogResponses holds the responses from which the service and node lists are computed if the agent provides no
 // summaries. It is guarded by the watcher's lock.
 type catalogResponses struct {
-	summary.CatalogLists
+	CatalogLists
 	sections source.Section
 	received [5]bool
 	stale    bool

@@ -3,7 +3,6 @@ package model
 import (
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tui/failing"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
@@ -30,7 +29,7 @@ type Model struct {
 	recent    *eventsSection
 	gaps      *gapsSection
 
-	failing   *failing.FailingChecks
+	failing   *FailingChecks
 	histories map[string]*source.History // histories of checks, by checkKey
 	outage    *outageState               // nil while the agent is connected
 	undoLog   undolog.Log
@@ -45,7 +44,7 @@ type outageState struct {
 
 // New returns an empty model. now returns the time of changes.
 func New(now func() time.Time) *Model {
-	m := &Model{now: now, histories: map[string]*source.History{}, failing: failing.NewFailingChecks()}
+	m := &Model{now: now, histories: map[string]*source.History{}, failing: NewFailingChecks()}
 	m.sections = newSections(m)
 	var recorded []*undolog.Section
 	for _, s := range m.sections {

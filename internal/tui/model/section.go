@@ -5,10 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/tui/access"
-	"github.com/ctl-sh/ctl/internal/tui/datacenters"
-	"github.com/ctl-sh/ctl/internal/tui/mesh"
-	"github.com/ctl-sh/ctl/internal/tui/peerings"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
@@ -47,11 +43,11 @@ func newSections(m *Model) []section {
 		newKVLevelsSection(m),
 		newKeySection(m),
 		newSessionsSection(m),
-		newLoaderSection(m, &access.ACLLoader{}, source.SectionACL, func(s *source.State) *source.ACL { return &s.ACL }),
-		newLoaderSection(m, mesh.NewMeshLoader(), source.SectionMesh, func(s *source.State) *source.Mesh { return &s.Mesh }),
+		newLoaderSection(m, &ACLLoader{}, source.SectionACL, func(s *source.State) *source.ACL { return &s.ACL }),
+		newLoaderSection(m, NewMeshLoader(), source.SectionMesh, func(s *source.State) *source.Mesh { return &s.Mesh }),
 		newLogSection(m),
-		newLoaderSection(m, &datacenters.DatacenterLoader{}, source.SectionDatacenters, func(s *source.State) *source.Datacenters { return &s.Datacenters }),
-		newLoaderSection(m, &peerings.PeeringLoader{}, source.SectionPeerings, func(s *source.State) *source.Peerings { return &s.Peerings }),
+		newLoaderSection(m, &DatacenterLoader{}, source.SectionDatacenters, func(s *source.State) *source.Datacenters { return &s.Datacenters }),
+		newLoaderSection(m, &PeeringLoader{}, source.SectionPeerings, func(s *source.State) *source.Peerings { return &s.Peerings }),
 		newEventsSection(m),
 		newTrafficSection(m),
 		newGapsSection(m),

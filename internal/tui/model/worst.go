@@ -3,7 +3,6 @@ package model
 import (
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/tui/failing"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -17,21 +16,21 @@ func (m *Model) updateWorstChecks() {
 	nodes := false
 	for g := range f.Changed {
 		switch g.Kind {
-		case failing.GroupServiceChecks:
+		case GroupServiceChecks:
 			if r := m.services.rows.Get(g.Name); r != nil {
 				m.services.setWorst(r, f.WorstForService(r))
 			}
-		case failing.GroupAllNodeChecks:
+		case GroupAllNodeChecks:
 			if r := m.nodes.rows.Get(g.Name); r != nil {
 				m.nodes.setFailures(r, f.FailuresForNode(g.Name))
 			}
-		case failing.GroupOwnNodeChecks:
+		case GroupOwnNodeChecks:
 			nodes = true
 		}
 	}
 	if nodes {
 		for _, r := range m.services.rows.View() {
-			if r.FailingNode != "" && f.Changed[failing.CheckGroup{Kind: failing.GroupOwnNodeChecks, Name: r.FailingNode}] {
+			if r.FailingNode != "" && f.Changed[CheckGroup{Kind: GroupOwnNodeChecks, Name: r.FailingNode}] {
 				m.services.setWorst(r, f.WorstForService(r))
 			}
 		}
@@ -41,7 +40,7 @@ func (m *Model) updateWorstChecks() {
 
 // fillWorstChecks sets the worst checks in a historical state, whose rows may refer to newer checks.
 func fillWorstChecks(st *source.State) {
-	f := failing.NewFailingChecks()
+	f := NewFailingChecks()
 	for _, c := range st.Problems.Rows {
 		f.Replace(nil, c)
 	}

@@ -1,7 +1,4 @@
-// Package peerings reads the cluster peerings for the dashboard, and the instances of one imported service.
-//
-// Peerings are polled, because their state and services change without a new index.
-package peerings
+package model
 
 import (
 	"cmp"

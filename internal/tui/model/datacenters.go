@@ -1,6 +1,4 @@
-// Package datacenters reads the names and states of the known datacenters for the dashboard. They have no index, so
-// they are polled.
-package datacenters
+package model
 
 import (
 	"context"

@@ -1,5 +1,4 @@
-// Package failing tracks the worst failing check of each service and node as checks change.
-package failing
+package model
 
 import (
 	"github.com/ctl-sh/ctl/internal/tui/ordered"

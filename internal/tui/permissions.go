@@ -1,9 +1,4 @@
-// Package rights determines which actions the dashboard's token is not allowed to perform, so that they can be shown as
-// unavailable with the missing permission.
-//
-// Once the selection has settled, it queries the agent about the selected object, once per permission. Actions whose
-// permissions are unknown stay available, because the agent authorizes each request. See docs/reference/rights.md.
-package rights
+package tui
 
 import (
 	"context"

@@ -1,7 +1,4 @@
-// Package layout draws the screen around a page: the header with breadcrumbs, banners, the footer and dialogs.
-//
-// A [Scene] contains everything that is drawn. Positions from the last frame are kept for hit testing of clicks.
-package layout
+package tui
 
 import (
 	"cmp"

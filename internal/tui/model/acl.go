@@ -1,6 +1,4 @@
-// Package access reads ACL objects for the dashboard: its own token, and all tokens, roles and policies if that token
-// is allowed to list them.
-package access
+package model
 
 import (
 	"cmp"

@@ -1,8 +1,4 @@
-// Package mesh reads the service mesh's intentions and config entries for the dashboard.
-//
-// Agents without a service mesh reject requests for intentions but still have config entries, so the dashboard shows
-// whichever list it can read.
-package mesh
+package model
 
 import (
 	"cmp"

@@ -1,6 +1,4 @@
-// Package summary counts service instances and node checks by health status, for agents that do not provide the counts
-// themselves.
-package summary
+package model
 
 import (
 	"maps"
