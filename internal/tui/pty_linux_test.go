@@ -54,8 +54,8 @@ func startOnPTY(t *testing.T, feed source.Feed, start page.Page) (*ptyterm.Termi
 	go func() {
 		done <- Run(t.Context(), c, Terminal{In: pty.Slave, Out: pty.Slave, Env: []string{"TERM=xterm-256color", "LANG=C.UTF-8"}})
 	}()
-	if !pty.Await(enterScreen, waitTimeout) {
-		t.Fatalf("no full screen: %q", pty.Read())
+	if !pty.AwaitText(enterScreen, waitTimeout) {
+		t.Fatalf("no full screen: %q", pty.Output())
 	}
 	return pty, done
 }
@@ -74,10 +74,10 @@ func waitForExit(t *testing.T, done <-chan error) error {
 // assertTerminalRestored fails unless the terminal has its previous settings.
 func assertTerminalRestored(t *testing.T, pty *ptyterm.Terminal, before any) {
 	t.Helper()
-	if !pty.Await(leaveScreen, waitTimeout) {
-		t.Errorf("the screen was not given back: %q", tail(pty.Read()))
+	if !pty.AwaitText(leaveScreen, waitTimeout) {
+		t.Errorf("the screen was not given back: %q", tail(pty.Output()))
 	}
-	after, err := pty.Settings()
+	after, err := pty.Termios()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func defaultPTYSettings(t *testing.T) any {
 		t.Fatal(err)
 	}
 	defer pty.Close()
-	s, err := pty.Settings()
+	s, err := pty.Termios()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,10 +107,10 @@ func TestTerminalIsRestored(t *testing.T) {
 	before := defaultPTYSettings(t)
 	t.Run("after q", func(t *testing.T) {
 		pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.LiveState()), nil)
-		if !pty.Await("consul", waitTimeout) {
+		if !pty.AwaitText("consul", waitTimeout) {
 			t.Fatal("no services")
 		}
-		if err := pty.Type("q"); err != nil {
+		if err := pty.SendKeys("q"); err != nil {
 			t.Fatal(err)
 		}
 		if err := waitForExit(t, done); err != nil {
@@ -121,7 +121,7 @@ func TestTerminalIsRestored(t *testing.T) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
 		t.Run("after "+s.String(), func(t *testing.T) {
 			pty, done := startOnPTY(t, tuitest.NewFeed(tuitest.LiveState()), nil)
-			if !pty.Await("consul", waitTimeout) {
+			if !pty.AwaitText("consul", waitTimeout) {
 				t.Fatal("no services")
 			}
 			if err := syscall.Kill(os.Getpid(), s); err != nil {
@@ -181,8 +181,8 @@ func TestPanicsAreReported(t *testing.T) {
 			go func() {
 				done <- Run(t.Context(), c, Terminal{In: pty.Slave, Out: pty.Slave, Env: []string{"TERM=xterm-256color", "LANG=C.UTF-8"}})
 			}()
-			if !pty.Await("consul", waitTimeout) {
-				t.Fatalf("no services: %q", tail(pty.Read()))
+			if !pty.AwaitText("consul", waitTimeout) {
+				t.Fatalf("no services: %q", tail(pty.Output()))
 			}
 			switch in {
 			case "drawing":
@@ -201,7 +201,7 @@ func TestPanicsAreReported(t *testing.T) {
 				go func() { defer close(stopped); _ = src.Run(ctx) }()
 				defer func() { stop(); <-stopped }()
 			default:
-				if err := pty.Type("y"); err != nil {
+				if err := pty.SendKeys("y"); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -217,8 +217,8 @@ func TestPanicsAreReported(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if bytes.Contains(pty.Read(), []byte("Caught")) {
-				t.Errorf("the library had to catch something, too: %q", tail(pty.Read()))
+			if bytes.Contains(pty.Output(), []byte("Caught")) {
+				t.Errorf("the library had to catch something, too: %q", tail(pty.Output()))
 			}
 			for _, want := range []string{"ctl 1.2.3", "a fault, on purpose", "faulty"} {
 				if !bytes.Contains(report, []byte(want)) {
@@ -246,10 +246,10 @@ func (faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestFrozenTerminal(t *testing.T) {
 	feed := tuitest.NewFeed(stateForRound(0))
 	pty, done := startOnPTY(t, feed, nil)
-	if !pty.Await("round-0-", waitTimeout) {
-		t.Fatalf("no services: %q", tail(pty.Read()))
+	if !pty.AwaitText("round-0-", waitTimeout) {
+		t.Fatalf("no services: %q", tail(pty.Output()))
 	}
-	pty.Hold()
+	pty.PauseReading()
 	// Fill the kernel's terminal buffer.
 	for i := range 2000 {
 		feed.Set(stateForRound(i))
@@ -271,12 +271,12 @@ func TestFrozenTerminal(t *testing.T) {
 		t.Errorf("%d goroutines, %d before", n, goroutines)
 	}
 	feed.Set(stateForRound(777777))
-	pty.Forget()
-	pty.Release()
-	if !pty.Await("777777", waitTimeout) {
-		t.Errorf("after the terminal reads again it does not show what is: %q", tail(pty.Read()))
+	pty.ClearOutput()
+	pty.ResumeReading()
+	if !pty.AwaitText("777777", waitTimeout) {
+		t.Errorf("after the terminal reads again it does not show what is: %q", tail(pty.Output()))
 	}
-	if err := pty.Type("q"); err != nil {
+	if err := pty.SendKeys("q"); err != nil {
 		t.Fatal(err)
 	}
 	if err := waitForExit(t, done); err != nil {
@@ -288,10 +288,10 @@ func TestFrozenTerminal(t *testing.T) {
 func TestFrozenTerminalExitsOnSignal(t *testing.T) {
 	feed := tuitest.NewFeed(stateForRound(0))
 	pty, done := startOnPTY(t, feed, nil)
-	if !pty.Await("round-0-", waitTimeout) {
-		t.Fatalf("no services: %q", tail(pty.Read()))
+	if !pty.AwaitText("round-0-", waitTimeout) {
+		t.Fatalf("no services: %q", tail(pty.Output()))
 	}
-	pty.Hold()
+	pty.PauseReading()
 	for i := range 5000 {
 		feed.Set(stateForRound(i))
 		if i%100 == 0 {
@@ -321,23 +321,23 @@ func stateForRound(n int) *source.State {
 func TestFirstFrameIsImmediate(t *testing.T) {
 	feed := tuitest.NewFeed(tuitest.LoadingState())
 	pty, done := startOnPTY(t, feed, nil)
-	if !pty.Await("Waiting for the agent", waitTimeout) {
-		t.Errorf("got %q", tail(pty.Read()))
+	if !pty.AwaitText("Waiting for the agent", waitTimeout) {
+		t.Errorf("got %q", tail(pty.Output()))
 	}
 	feed.Set(tuitest.LiveState())
-	if !pty.Await("consul", waitTimeout) {
-		t.Errorf("got %q", tail(pty.Read()))
+	if !pty.AwaitText("consul", waitTimeout) {
+		t.Errorf("got %q", tail(pty.Output()))
 	}
 	if err := pty.Resize(40, 8); err != nil {
 		t.Fatal(err)
 	}
-	if err := pty.Type("q"); err != nil {
+	if err := pty.SendKeys("q"); err != nil {
 		t.Fatal(err)
 	}
 	if err := waitForExit(t, done); err != nil {
 		t.Error(err)
 	}
-	if bytes.Contains(pty.Read(), []byte("panic")) {
-		t.Errorf("got %q", tail(pty.Read()))
+	if bytes.Contains(pty.Output(), []byte("panic")) {
+		t.Errorf("got %q", tail(pty.Output()))
 	}
 }

@@ -98,7 +98,7 @@ func runWithCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, net: simulation.NewNetwork(1)}
 		c.fakeServer = c.startServer("10.0.0.1")
-		c.pool = rpc.NewPool(rpc.PoolConfig{Dial: c.net.Host(netip.MustParseAddr("10.0.0.5")).Dial})
+		c.pool = rpc.NewPool(rpc.PoolConfig{Dial: c.net.NewHost(netip.MustParseAddr("10.0.0.5")).Dial})
 		defer c.pool.Close()
 		test(t, c)
 	})
@@ -120,7 +120,7 @@ func (c *cluster) startServer(ip string) *fakeServer {
 	c.requireNoError(err)
 	s.mux, err = httpapi.NewMux(httpapi.Config{Routes: issuer.Routes(), Dispatcher: s})
 	c.requireNoError(err)
-	host := c.net.Host(netip.MustParseAddr(ip))
+	host := c.net.NewHost(netip.MustParseAddr(ip))
 	ln, err := host.Listen("tcp", ip+":8300")
 	c.requireNoError(err)
 	calls, err := rpc.NewServer(rpc.ServerConfig{Listener: ln}, issuer.RegisterRPC())

@@ -114,7 +114,7 @@ func withCluster(t *testing.T, test func(t *testing.T, c *cluster, agents map[st
 // startAgent starts an agent; joins is whether gossip admits it.
 func (c *cluster) startAgent(name, id string, host byte, allowed, joins bool) *agent {
 	a := &agent{name: name, addr: netip.AddrFrom4([4]byte{10, 0, 0, host})}
-	a.host = c.net.Host(a.addr)
+	a.host = c.net.NewHost(a.addr)
 	self := newMember(name, id, a.addr, allowed)
 	if joins {
 		c.setMember(self)
@@ -284,8 +284,8 @@ func TestServersThatFail(t *testing.T) {
 			for _, a := range agents {
 				if a.name != failing {
 					cut := func(l *schedule.Condition) { l.Cut = true }
-					c.net.Set(a.addr, agents[failing].addr, cut)
-					c.net.Set(agents[failing].addr, a.addr, cut)
+					c.net.UpdateLink(a.addr, agents[failing].addr, cut)
+					c.net.UpdateLink(agents[failing].addr, a.addr, cut)
 				}
 			}
 			time.Sleep(20 * time.Second)

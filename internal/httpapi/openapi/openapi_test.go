@@ -14,7 +14,7 @@ import (
 // also work with Consul.
 func TestConsulResponsesMatchSpec(t *testing.T) {
 	t.Parallel()
-	d, err := openapitest.Read("openapi.json")
+	d, err := openapitest.Load("openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestConsulResponsesMatchSpec(t *testing.T) {
 			t.Fatalf("testdata/consul.txt:%d: %v", i+1, err)
 		}
 		compared++
-		if err := d.Body(request[0], request[1], status, []byte(lines[i+1])); err != nil {
+		if err := d.ValidateResponseBody(request[0], request[1], status, []byte(lines[i+1])); err != nil {
 			t.Errorf("testdata/consul.txt:%d: %v", i+1, err)
 		}
 	}
@@ -46,7 +46,7 @@ func TestConsulResponsesMatchSpec(t *testing.T) {
 // TestConfigEntriesMatchSpec compares the document with configuration entries as Consul returns them.
 func TestConfigEntriesMatchSpec(t *testing.T) {
 	t.Parallel()
-	d, err := openapitest.Read("openapi.json")
+	d, err := openapitest.Load("openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func TestConfigEntriesMatchSpec(t *testing.T) {
 			continue
 		}
 		compared++
-		if err := d.Body(http.MethodGet, "/v1/config/kind/name", http.StatusOK, []byte(entry)); err != nil {
+		if err := d.ValidateResponseBody(http.MethodGet, "/v1/config/kind/name", http.StatusOK, []byte(entry)); err != nil {
 			t.Error(err)
 		}
 	}

@@ -1,9 +1,9 @@
-// Package agentproc runs real ctl agents as child processes, for tests and
-// measurements that need the whole program: sockets, files and signals.
+// Package agentproc runs real ctl agents as child processes, for tests and benchmarks that need real sockets, files and
+// signals.
 //
-// It uses only the program's command line, configuration file, signals and HTTP API. Rules
-// that keep it right: the output of an agent always goes to a file in its directory; the
-// caller of Start ends the process; of the caller's environment an agent gets only PATH.
+// It uses only ctl's command line, configuration file, signals and HTTP API. An agent's output always goes to a file in
+// its directory, the caller of Start must stop the process, and an agent inherits only PATH from the caller's
+// environment.
 package agentproc
 
 import (
@@ -27,10 +27,10 @@ import (
 
 // Spec describes one agent.
 type Spec struct {
-	Binary string // path of the ctl program
+	Binary string // path to the ctl binary
 	Dir    string // holds config/, data/ and agent.log; created by Start
 	Name   string // node name
-	Bind   string // address of Raft, RPC and gossip
+	Bind   string // address for Raft, RPC and gossip
 	Client string // address of the HTTP API; "" is Bind
 	Server bool
 	Expect int      // bootstrap_expect; 0 omits it
@@ -38,11 +38,11 @@ type Spec struct {
 	// Dev starts `ctl agent -dev` with no data directory; Server, Expect and
 	// Join are then ignored.
 	Dev bool
-	// Extra has further keys of the configuration file, which override the others.
+	// Extra holds additional settings, which override the others.
 	Extra map[string]any
-	Env   []string // further environment variables, NAME=value
-	// Args is the command line of another program than an agent, which gets no configuration
-	// file. It is nil for agents.
+	Env   []string // additional environment variables, NAME=value
+	// Args is the command line for a process other than an agent, which gets no configuration file. It is nil for
+	// agents.
 	Args []string
 	// Spawn starts the command, for example in another network namespace. If it is nil,
 	// Start uses (*exec.Cmd).Start.
@@ -54,7 +54,7 @@ func (s Spec) Config() ([]byte, error) {
 	conf := map[string]any{
 		"node_name":   s.Name,
 		"bind_addr":   s.Bind,
-		"client_addr": s.client(),
+		"client_addr": s.clientAddr(),
 		"log_level":   "INFO",
 	}
 	if !s.Dev {
@@ -71,9 +71,10 @@ func (s Spec) Config() ([]byte, error) {
 	return json.MarshalIndent(conf, "", "  ")
 }
 
-// auditPath returns the path of the audit log while agents are checked. An agent with settings of its own has the default.
+// auditPath returns the audit log path used while agent records are checked. An agent with custom audit settings uses
+// the default path.
 func (s Spec) auditPath() string {
-	if _, own := s.Extra["audit"]; own {
+	if _, custom := s.Extra["audit"]; custom {
 		return filepath.Join(s.Dir, "data", "audit", "audit.json")
 	}
 	return filepath.Join(s.Dir, "audit.json")
@@ -81,7 +82,7 @@ func (s Spec) auditPath() string {
 
 func (s Spec) logPath() string { return filepath.Join(s.Dir, "agent.log") }
 
-func (s Spec) client() string {
+func (s Spec) clientAddr() string {
 	if s.Client == "" {
 		return s.Bind
 	}
@@ -89,21 +90,21 @@ func (s Spec) client() string {
 }
 
 // HTTPAddr returns host:port of the agent's HTTP API.
-func (s Spec) HTTPAddr() string { return net.JoinHostPort(s.client(), "8500") }
+func (s Spec) HTTPAddr() string { return net.JoinHostPort(s.clientAddr(), "8500") }
 
 // Process is one run of an agent.
 type Process struct {
 	Spec    Spec
-	Started time.Time // the time just before the program was executed
+	Started time.Time // the time just before the binary was executed
 	cmd     *exec.Cmd
 	exited  chan struct{}
 
 	mu  sync.Mutex
-	err error // of Wait; set before exited is closed
+	err error // from Wait; set before exited is closed
 }
 
-// Start writes the configuration and executes the agent, without waiting until it serves. The
-// caller must end it with Kill or Stop. All runs in the same directory append to one log.
+// Start writes the configuration and starts the agent without waiting for it to serve. The caller must call Kill or
+// Stop. All runs in the same directory append to one log.
 func Start(s Spec) (*Process, error) {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return nil, err
@@ -112,7 +113,7 @@ func Start(s Spec) (*Process, error) {
 	var record *records.Agent
 	if args == nil {
 		var err error
-		if args, err = s.configure(); err != nil {
+		if args, err = s.writeConfig(); err != nil {
 			return nil, err
 		}
 		record = records.Begin(s.Name, records.Files{Log: s.logPath(), Audit: s.auditPath(), Data: filepath.Join(s.Dir, "data")})
@@ -135,7 +136,7 @@ func Start(s Spec) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Name, err)
 	}
-	go func() { // ends with the process, which Kill and Stop wait for
+	go func() { // returns when the process exits, which Kill and Stop wait for
 		err := cmd.Wait()
 		record.End(cmd.ProcessState.ExitCode() < 0)
 		p.mu.Lock()
@@ -146,8 +147,8 @@ func Start(s Spec) (*Process, error) {
 	return p, nil
 }
 
-// configure writes the configuration file and returns the command line of the agent.
-func (s Spec) configure() ([]string, error) {
+// writeConfig writes the configuration file and returns the agent's command line.
+func (s Spec) writeConfig() ([]string, error) {
 	written := s
 	if records.Enabled() {
 		written.Extra = records.Settings(s.auditPath())
@@ -170,13 +171,13 @@ func (s Spec) configure() ([]string, error) {
 	return []string{"agent", "-config-dir", confDir}, nil
 }
 
-// PID returns the process id.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Exited returns a channel that is closed when the process has ended.
+// Exited returns a channel that is closed when the process has exited.
 func (p *Process) Exited() <-chan struct{} { return p.exited }
 
-// Running reports whether the process has not ended.
+// Running reports whether the process is still running.
 func (p *Process) Running() bool {
 	select {
 	case <-p.exited:
@@ -186,22 +187,20 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Err returns the error of a process that has ended, and nil while it runs or for exit code 0.
+// Err returns the process's exit error. It is nil while the process runs and for exit code 0.
 func (p *Process) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.err
 }
 
-// Kill ends the process at once (SIGKILL) and waits for its end. It does nothing if the process
-// has ended.
+// Kill sends SIGKILL and waits for the process to exit. It does nothing if the process has already exited.
 func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // fails only if it has ended
+	_ = p.cmd.Process.Kill() // fails only if it has exited
 	<-p.exited
 }
 
-// Stop sends SIGTERM and waits for the end of the process. After grace it kills the process and
-// returns an error.
+// Stop sends SIGTERM and waits for the process to exit. After grace it kills the process and returns an error.
 func (p *Process) Stop(grace time.Duration) error {
 	if err := p.terminate(); err != nil {
 		p.Kill()
@@ -218,7 +217,7 @@ func (p *Process) Stop(grace time.Duration) error {
 	}
 }
 
-// LogPath returns the path of the file with the agent's output.
+// LogPath returns the path of the agent's log file.
 func (p *Process) LogPath() string { return p.Spec.logPath() }
 
 // LogTail returns about the last n bytes of the agent's output, for messages.
@@ -238,25 +237,25 @@ func (p *Process) LogTail(n int64) string {
 	return string(text)
 }
 
-// errNoClock is returned by StartWithClock where it does not work.
+// errNoClock is returned by StartWithClock on unsupported platforms.
 var errNoClock = errors.New("a program's clock can be shifted only on Linux on amd64")
 
-// ErrEnded is in the chain of Await's error if the agent has ended.
-var ErrEnded = errors.New("agent ended")
+// ErrExited is wrapped in Await's error if the agent has exited.
+var ErrExited = errors.New("agent ended")
 
-// Await calls try every interval until it reports true. It fails if the agent or ctx ends first.
-func (p *Process) Await(ctx context.Context, interval time.Duration, try func(context.Context) bool) error {
+// Await calls cond every interval until it returns true. It fails if the agent exits or ctx is done first.
+func (p *Process) Await(ctx context.Context, interval time.Duration, cond func(context.Context) bool) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		if try(ctx) {
+		if cond(ctx) {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("wait for %s: %w\n%s", p.Spec.Name, ctx.Err(), p.LogTail(2000))
 		case <-p.exited:
-			return fmt.Errorf("%w: %s: %w\n%s", ErrEnded, p.Spec.Name, p.Err(), p.LogTail(2000))
+			return fmt.Errorf("%w: %s: %w\n%s", ErrExited, p.Spec.Name, p.Err(), p.LogTail(2000))
 		case <-tick.C:
 		}
 	}

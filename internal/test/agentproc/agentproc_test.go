@@ -76,12 +76,11 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestProgramsAreShared checks that Build returns a program that another package has built with
-// the same tags and version.
-func TestProgramsAreShared(t *testing.T) {
+// TestBinariesAreShared checks that Build reuses a binary that another package built with the same tags and version.
+func TestBinariesAreShared(t *testing.T) {
 	shared, dir := t.TempDir(), t.TempDir()
-	t.Setenv(SharedPrograms, shared)
-	if err := os.WriteFile(sharedName(shared, "", ""), []byte("built before"), 0o755); err != nil {
+	t.Setenv(SharedBinariesEnv, shared)
+	if err := os.WriteFile(sharedBinaryPath(shared, "", ""), []byte("built before"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	bin, err := Build(t.Context(), filepath.Join(dir, "programs"), "")
@@ -91,7 +90,7 @@ func TestProgramsAreShared(t *testing.T) {
 	if text, err := os.ReadFile(bin); err != nil || string(text) != "built before" {
 		t.Errorf("%s holds %q, %v", bin, text, err)
 	}
-	if name := sharedName(shared, "", ""); name == sharedName(shared, "failpoint", "") || name == sharedName(shared, "", "1.2.3") {
+	if name := sharedBinaryPath(shared, "", ""); name == sharedBinaryPath(shared, "failpoint", "") || name == sharedBinaryPath(shared, "", "1.2.3") {
 		t.Error("programs of other tags or versions have the same name")
 	}
 }

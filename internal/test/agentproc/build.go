@@ -12,19 +12,18 @@ import (
 	"strings"
 )
 
-// SharedPrograms is the environment variable with the directory in which the packages of one
-// test run share the programs that they build. The sources must not change during the run. If
-// the variable is empty, each package builds its own.
-const SharedPrograms = "CTL_TEST_PROGRAMS"
+// SharedBinariesEnv is the environment variable that names the directory where the packages of one test run share the
+// binaries they build. The sources must not change during the run. If the variable is empty, each package builds its
+// own.
+const SharedBinariesEnv = "CTL_TEST_PROGRAMS"
 
-// Build compiles cmd/ctl of the module that contains the working directory into dir and returns
-// the path of the program. tags are build tags, separated by commas; releases have none. If
-// SharedPrograms has the program already, Build takes it from there.
+// Build compiles the current module's cmd/ctl into dir and returns the binary's path. tags are comma-separated build
+// tags; releases have none. Build reuses the binary from the SharedBinariesEnv directory if it is there.
 func Build(ctx context.Context, dir, tags string) (string, error) {
 	return buildInto(ctx, dir, tags, "")
 }
 
-// BuildVersion is Build without tags and with the version of a release.
+// BuildVersion is like Build without tags, but sets a release version.
 func BuildVersion(ctx context.Context, dir, version string) (string, error) {
 	return buildInto(ctx, dir, "", version)
 }
@@ -34,59 +33,57 @@ func buildInto(ctx context.Context, dir, tags, version string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	bin := filepath.Join(dir, programName())
-	shared := os.Getenv(SharedPrograms)
+	bin := filepath.Join(dir, binaryName())
+	shared := os.Getenv(SharedBinariesEnv)
 	if shared == "" {
-		return bin, compile(ctx, root, dir, tags, version)
+		return bin, runMakeBuild(ctx, root, dir, tags, version)
 	}
-	kept := sharedName(shared, tags, version)
-	if _, err := os.Stat(kept); err != nil {
-		if err := compile(ctx, root, dir, tags, version); err != nil {
+	sharedBin := sharedBinaryPath(shared, tags, version)
+	if _, err := os.Stat(sharedBin); err != nil {
+		if err := runMakeBuild(ctx, root, dir, tags, version); err != nil {
 			return "", err
 		}
-		return bin, put(bin, kept)
+		return bin, linkOrCopy(bin, sharedBin)
 	}
-	return bin, put(kept, bin)
+	return bin, linkOrCopy(sharedBin, bin)
 }
 
-// sharedName returns the path of a shared program with the given tags and version.
-func sharedName(dir, tags, version string) string {
+func sharedBinaryPath(dir, tags, version string) string {
 	return filepath.Join(dir, fmt.Sprintf("%x", sha256.Sum256([]byte(tags+"\x00"+version)))[:16])
 }
 
-func programName() string {
+func binaryName() string {
 	if os.PathSeparator == '\\' {
 		return "ctl.exe"
 	}
 	return "ctl"
 }
 
-// put links a program to a second path, or copies it if the file system allows no link. The copy
-// is complete before it gets its name, for other processes that look for it.
-func put(from, to string) error {
+// linkOrCopy hard-links a binary, or copies it if the file system does not support that. The copy is renamed into
+// place, so other processes never see a partial file.
+func linkOrCopy(from, to string) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}
 	if err := os.Link(from, to); err == nil || errors.Is(err, fs.ErrExist) {
 		return nil
 	}
-	program, err := os.ReadFile(from)
+	data, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
-	part := fmt.Sprintf("%s.%d", to, os.Getpid())
-	if err := os.WriteFile(part, program, 0o755); err != nil {
+	tmp := fmt.Sprintf("%s.%d", to, os.Getpid())
+	if err := os.WriteFile(tmp, data, 0o755); err != nil {
 		return err
 	}
-	return os.Rename(part, to)
+	return os.Rename(tmp, to)
 }
 
-// compile builds the program with `make build`, so that tests run the same program as users. An
-// empty version sets none.
-func compile(ctx context.Context, root, dir, tags, version string) error {
+// runMakeBuild builds with `make build`, so that tests run the same binary as users. An empty version sets none.
+func runMakeBuild(ctx context.Context, root, dir, tags, version string) error {
 	cmd := exec.CommandContext(ctx, "make", "build", "BIN="+dir, "TAGS="+tags, "VERSION="+version, "COMMIT=", "DATE=")
 	cmd.Dir = root
-	cmd.Env = append(os.Environ(), "MAKEFLAGS=") // without the options of the make that runs the tests
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=") // drop the flags of the parent make
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build ctl: %w\n%s", err, out)
 	}

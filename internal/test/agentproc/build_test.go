@@ -52,10 +52,9 @@ func TestReleasesAreBuiltByTheSameCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := words(released), words(string(made)); got != want {
+	if got, want := collapseSpaces(released), collapseSpaces(string(made)); got != want {
 		t.Errorf("goreleaser.yaml builds by\n%s\nand the Makefile by\n%s", got, want)
 	}
 }
 
-// words returns s with one space between its words.
-func words(s string) string { return strings.Join(strings.Fields(s), " ") }
+func collapseSpaces(s string) string { return strings.Join(strings.Fields(s), " ") }

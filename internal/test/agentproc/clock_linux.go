@@ -13,26 +13,24 @@ import (
 	"time"
 )
 
-// CanShiftClock reports whether StartWithClock supports this processor.
+// CanShiftClock reports whether StartWithClock supports this CPU architecture.
 const CanShiftClock = runtime.GOARCH == "amd64"
 
-// StartWithClock starts cmd as (*exec.Cmd).Start does, with a wall clock that is ahead of the
-// machine's by the offset, in whole seconds.
+// StartWithClock is like (*exec.Cmd).Start, but the process's wall clock is ahead of the host's by offset, in whole
+// seconds.
 //
-// The program needs no change. A Linux program reads its clocks by functions that the kernel maps
-// into the process, the vDSO. StartWithClock stops the new process at its first instruction and
-// replaces clock_gettime in its copy by code that calls the kernel, and adds the offset to
-// CLOCK_REALTIME but not to CLOCK_MONOTONIC. All dates of the program are then shifted, including
-// those in certificates and answers, as on a machine without a time service. Times that the
-// kernel writes, such as those of files, are not shifted. Programs that do not use the vDSO keep
-// the right clock; Go programs use it.
+// The binary needs no changes. A Linux process reads its clocks through the vDSO. StartWithClock stops the new process
+// at its first instruction and patches clock_gettime in its copy of the vDSO to make the system call and add the offset
+// to CLOCK_REALTIME, but not to CLOCK_MONOTONIC. All timestamps the process produces are then shifted, including those
+// in certificates and responses, as on a host without NTP. Timestamps written by the kernel, such as file times, are
+// not shifted. Binaries that do not use the vDSO keep the correct clock; Go binaries use it.
 //
 // Source: vdso(7), ptrace(2), proc(5).
 func StartWithClock(cmd *exec.Cmd, offset time.Duration) error {
 	if !CanShiftClock {
 		return errNoClock
 	}
-	runtime.LockOSThread() // only the thread that began to trace a process can control it
+	runtime.LockOSThread() // only the tracing thread can control the process
 	defer runtime.UnlockOSThread()
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -50,14 +48,14 @@ func StartWithClock(cmd *exec.Cmd, offset time.Duration) error {
 		err = syscall.PtraceDetach(pid)
 	}
 	if err != nil {
-		_ = cmd.Process.Kill() // fails only if the process has ended
+		_ = cmd.Process.Kill() // fails only if the process has exited
 		_ = cmd.Wait()
 		return fmt.Errorf("shift the clock of process %d: %w", pid, err)
 	}
 	return nil
 }
 
-// awaitStop waits until the new program is loaded and stopped.
+// awaitStop waits until the new binary is loaded and stopped.
 func awaitStop(pid int) error {
 	var status syscall.WaitStatus
 	for {
@@ -89,7 +87,7 @@ func shiftClock(pid int, offset time.Duration) error {
 	if n < 4096 {
 		return fmt.Errorf("read the vDSO: %w", err)
 	}
-	at, err := clockFunction(image[:n])
+	symOffset, err := findClockGettime(image[:n])
 	if err != nil {
 		return err
 	}
@@ -97,7 +95,7 @@ func shiftClock(pid int, offset time.Duration) error {
 	// jnz +7; add qword [rsi], offset; ret
 	code := []byte{0xb8, 228, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0, 0xc3}
 	binary.LittleEndian.PutUint32(code[14:], uint32(int32(offset/time.Second)))
-	if _, err := mem.WriteAt(code, int64(base+at)); err != nil {
+	if _, err := mem.WriteAt(code, int64(base+symOffset)); err != nil {
 		return fmt.Errorf("write to the vDSO: %w", err)
 	}
 	return nil
@@ -119,8 +117,8 @@ func vdsoBase(pid int) (uint64, error) {
 	return 0, errors.New("the kernel maps no vDSO")
 }
 
-// clockFunction returns the offset of clock_gettime in the vDSO's image.
-func clockFunction(image []byte) (uint64, error) {
+// findClockGettime returns the offset of clock_gettime in the vDSO image.
+func findClockGettime(image []byte) (uint64, error) {
 	f, err := elf.NewFile(bytes.NewReader(image))
 	if err != nil {
 		return 0, fmt.Errorf("parse the vDSO: %w", err)

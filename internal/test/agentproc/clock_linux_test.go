@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestMain is also the program with the shifted clock, which TestStartWithClock starts.
+// TestMain doubles as the child process with the shifted clock that TestStartWithClock starts.
 func TestMain(m *testing.M) {
 	if os.Getenv("AGENTPROC_TELL_TIME") != "" {
 		start := time.Now()

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// CanShiftClock reports whether StartWithClock works here.
+// CanShiftClock reports whether StartWithClock supports this platform.
 const CanShiftClock = false
 
-// StartWithClock starts a program with a shifted wall clock. It works only on Linux on amd64.
+// StartWithClock starts a process with a shifted wall clock. It works only on Linux on amd64.
 func StartWithClock(*exec.Cmd, time.Duration) error {
 	return errNoClock
 }

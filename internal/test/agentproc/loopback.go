@@ -14,17 +14,16 @@ const loopbackBlocks = 120 * 250
 // concurrent use.
 type Allocator struct{ next atomic.Int64 }
 
-// Loopback returns n addresses of 127.0.0.0/8 that no other call returns, not even in
-// another process, until this process ends. Agents on them can all use the standard
-// ports. Linux answers on the whole range; macOS and FreeBSD only on addresses added
-// to lo0, and there other processes may get the same addresses.
+// Loopback returns n addresses in 127.0.0.0/8 that no other call returns, even in another process, until this process
+// exits. Agents on them can all use the standard ports. Linux accepts the whole range; macOS and FreeBSD accept only
+// addresses added to lo0, and there other processes may get the same addresses.
 func (a *Allocator) Loopback(n int) []string {
 	var prefix [3]byte
 	for range loopbackBlocks {
-		// The process id makes it likely that the first block is free.
+		// The PID makes it likely that the first block is free.
 		block := (os.Getpid()*7 + int(a.next.Add(1))) % loopbackBlocks
 		prefix = [3]byte{127, byte(100 + block/250), byte(1 + block%250)}
-		if reserve([4]byte{prefix[0], prefix[1], prefix[2], 1}) {
+		if reserveBlock([4]byte{prefix[0], prefix[1], prefix[2], 1}) {
 			break
 		}
 	}
@@ -35,7 +34,7 @@ func (a *Allocator) Loopback(n int) []string {
 	return out
 }
 
-// CanListen reports whether this machine lets a process listen on the address.
+// CanListen returns an error unless a process can listen on host.
 func CanListen(host string) error {
 	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {

@@ -9,10 +9,9 @@ import (
 // the address.
 const reservePort = 8500
 
-// reserve binds a socket to the first address of a block, and reports false if another
-// process or allocator has done so. The socket is never closed, so that the kernel
-// ends the reservation with the process.
-func reserve(addr [4]byte) bool {
+// reserveBlock binds a socket to the first address of a block, and reports false if another process or allocator has
+// done so. The socket is never closed, so the kernel releases the reservation when the process exits.
+func reserveBlock(addr [4]byte) bool {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return true // the agents will report what is wrong

@@ -2,5 +2,5 @@
 
 package agentproc
 
-// reserve does nothing: only Linux has loopback addresses to choose from.
-func reserve([4]byte) bool { return true }
+// reserveBlock does nothing: only Linux has loopback addresses to choose from.
+func reserveBlock([4]byte) bool { return true }

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// Usage has the processor time and the memory of a process.
+// Usage is the CPU time and memory usage of a process.
 type Usage struct {
 	CPU time.Duration // user and system time, in steps of 10 ms
-	RSS int64         // resident bytes; 0 after its end
+	RSS int64         // resident bytes; 0 after exit
 }
 
 // ErrNoUsage is returned on systems without /proc.
@@ -33,9 +33,9 @@ func (p *Process) Usage() (Usage, error) {
 	return parseStat(stat, os.Getpagesize())
 }
 
-// OwnMemory returns the resident bytes of the process without the pages of files, such as its program, which the
-// system can take back. Source: proc(5), statm.
-func (p *Process) OwnMemory() (int64, error) {
+// PrivateRSS returns the process's resident bytes, excluding file-backed pages such as its binary, which the kernel can
+// reclaim. Source: proc(5), statm.
+func (p *Process) PrivateRSS() (int64, error) {
 	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.PID()))
 	if err != nil {
 		return 0, err

@@ -16,12 +16,12 @@ import (
 
 // page is one page of the documentation.
 type page struct {
-	path string // relative to the root of the module, with slashes
+	path string // relative to the module root, with slashes
 	text string
 }
 
-// pages returns all Markdown files of the source tree.
-func pages(t *testing.T) []page {
+// readPages returns all Markdown files in the source tree.
+func readPages(t *testing.T) []page {
 	t.Helper()
 	var all []page
 	err := filepath.WalkDir(root, func(p string, d fs.DirEntry, err error) error {
@@ -54,15 +54,15 @@ func pages(t *testing.T) []page {
 }
 
 var (
-	fence  = regexp.MustCompile("(?ms)^ *```.*?^ *```")
-	ticked = regexp.MustCompile("`[^`\n]*`")
-	link   = regexp.MustCompile(`\]\(([^)\s]+)\)|\b(?:src|srcset)="([^"]+)"`) // a link, or a picture in HTML
-	title  = regexp.MustCompile(`(?m)^#+ +(.+)$`)
+	fence      = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+	inlineCode = regexp.MustCompile("`[^`\n]*`")
+	link       = regexp.MustCompile(`\]\(([^)\s]+)\)|\b(?:src|srcset)="([^"]+)"`) // a link, or an HTML image
+	title      = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 )
 
-// links returns the targets of the page's links, without text in code that looks like a link.
-func (p page) links() []string {
-	prose := ticked.ReplaceAllString(fence.ReplaceAllString(p.text, ""), "")
+// linkTargets returns the targets of the page's links, without text in code that looks like a link.
+func (p page) linkTargets() []string {
+	prose := inlineCode.ReplaceAllString(fence.ReplaceAllString(p.text, ""), "")
 	var to []string
 	for _, m := range link.FindAllStringSubmatch(prose, -1) {
 		to = append(to, m[1]+m[2])
@@ -70,18 +70,18 @@ func (p page) links() []string {
 	return to
 }
 
-// anchors returns the anchors of the page's headings, which follow # in links.
-func (p page) anchors() []string {
+// headingAnchors returns the anchors of the page's headings, which follow # in links.
+func (p page) headingAnchors() []string {
 	var names []string
 	for _, m := range title.FindAllStringSubmatch(fence.ReplaceAllString(p.text, ""), -1) {
-		names = append(names, anchor(m[1]))
+		names = append(names, anchorForHeading(m[1]))
 	}
 	return names
 }
 
-// anchor returns the anchor that Markdown hosts derive from a heading: lower case, hyphens for
+// anchorForHeading returns the anchor that Markdown hosts derive from a heading: lower case, hyphens for
 // spaces, no other punctuation.
-func anchor(heading string) string {
+func anchorForHeading(heading string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == ' ':
@@ -93,17 +93,17 @@ func anchor(heading string) string {
 	}, heading)
 }
 
-// TestLinksLead checks every link within the documentation, including the heading.
-func TestLinksLead(t *testing.T) {
+// TestLinksResolve checks every link within the documentation, including the heading.
+func TestLinksResolve(t *testing.T) {
 	t.Parallel()
-	all := pages(t)
+	all := readPages(t)
 	byPath := map[string]page{}
 	for _, p := range all {
 		byPath[p.path] = p
 	}
-	followed := 0
+	checked := 0
 	for _, p := range all {
-		for _, to := range p.links() {
+		for _, to := range p.linkTargets() {
 			if strings.HasPrefix(to, "https://") || strings.HasPrefix(to, "mailto:") {
 				continue
 			}
@@ -114,14 +114,14 @@ func TestLinksLead(t *testing.T) {
 			}
 			if _, err := os.Stat(filepath.Join(root, filepath.FromSlash(target))); err != nil {
 				t.Errorf("%s links to %s: there is no %s", p.path, to, target)
-			} else if anchored && !slices.Contains(byPath[target].anchors(), heading) {
+			} else if anchored && !slices.Contains(byPath[target].headingAnchors(), heading) {
 				t.Errorf("%s links to %s: %s has no such heading", p.path, to, target)
 			}
-			followed++
+			checked++
 		}
 	}
-	if followed < 100 {
-		t.Errorf("only %d links found: are they still recognised?", followed)
+	if checked < 100 {
+		t.Errorf("only %d links found: are they still recognised?", checked)
 	}
 }
 
@@ -131,9 +131,9 @@ var (
 	quoted = regexp.MustCompile(`"[^"]*"|'[^']*'| #.*`)
 )
 
-// TestPictures checks the pictures of the documentation, which make docs draws: they are well-formed, small,
-// and show nothing of the machine on which they were drawn.
-func TestPictures(t *testing.T) {
+// TestScreenshots checks the screenshots that make docs generates: they are well-formed, small, and reveal nothing
+// about the host that generated them.
+func TestScreenshots(t *testing.T) {
 	t.Parallel()
 	const maxTotal = 1_500_000
 	files, err := filepath.Glob(filepath.Join(root, "docs/images/*.svg"))
@@ -162,8 +162,8 @@ func TestPictures(t *testing.T) {
 	}
 }
 
-// commands returns the lines of the page's blocks of commands, and those with a prompt.
-func (p page) commands() []string {
+// shellCommands returns the lines of the page's sh blocks, and lines with a prompt.
+func (p page) shellCommands() []string {
 	lines := prompt.FindAllString(p.text, -1)
 	for _, m := range shell.FindAllStringSubmatch(p.text, -1) {
 		lines = append(lines, strings.Split(strings.TrimSpace(m[1]), "\n")...)
@@ -177,8 +177,8 @@ func (p page) commands() []string {
 func TestCommandsWorkInZsh(t *testing.T) {
 	t.Parallel()
 	found := 0
-	for _, p := range pages(t) {
-		for _, line := range p.commands() {
+	for _, p := range readPages(t) {
+		for _, line := range p.shellCommands() {
 			found++
 			if strings.Contains(quoted.ReplaceAllString(line, ""), "?") {
 				t.Errorf("%s: %s: quote words that contain ?", p.path, line)
@@ -196,25 +196,25 @@ func TestCommandsWorkInZsh(t *testing.T) {
 func TestLinksAndAnchorsAreFound(t *testing.T) {
 	t.Parallel()
 	p := page{text: "# One `two`, three-four!\nsee [a](b.md#c) and [d](../e)\n`m[0](x)`\n```\n# no heading\n[no](link)\n```\n[f](#g)\n"}
-	if got, want := p.links(), []string{"b.md#c", "../e", "#g"}; !slices.Equal(got, want) {
+	if got, want := p.linkTargets(), []string{"b.md#c", "../e", "#g"}; !slices.Equal(got, want) {
 		t.Errorf("links %q, want %q", got, want)
 	}
-	if got, want := p.anchors(), []string{"one-two-three-four"}; !slices.Equal(got, want) {
+	if got, want := p.headingAnchors(), []string{"one-two-three-four"}; !slices.Equal(got, want) {
 		t.Errorf("anchors %q, want %q", got, want)
 	}
 }
 
-// TestPagesAreFound checks that every page can be reached from docs/README.md or from the README.md
+// TestPagesAreLinked checks that every page can be reached from docs/README.md or from the README.md
 // of its directory.
-func TestPagesAreFound(t *testing.T) {
+func TestPagesAreLinked(t *testing.T) {
 	t.Parallel()
-	all := pages(t)
+	all := readPages(t)
 	linked := map[string]bool{}
 	for _, p := range all {
 		if path.Base(p.path) != "README.md" {
 			continue
 		}
-		for _, to := range p.links() {
+		for _, to := range p.linkTargets() {
 			file, _, _ := strings.Cut(to, "#")
 			linked[path.Join(path.Dir(p.path), file)] = true
 		}
@@ -230,7 +230,7 @@ func TestPagesAreFound(t *testing.T) {
 func TestPagesNamedInCodeExist(t *testing.T) {
 	t.Parallel()
 	named := regexp.MustCompile(`\bdocs/[a-zA-Z0-9/_-]+\.md`)
-	_, all := sources(t)
+	_, all := parseSources(t)
 	for _, s := range all {
 		text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(s.path)))
 		if err != nil {
@@ -244,12 +244,12 @@ func TestPagesNamedInCodeExist(t *testing.T) {
 	}
 }
 
-// TestChangesAreFiled checks that files of changes have the format that a release expects: the
-// headings of a changelog, each followed by text.
-func TestChangesAreFiled(t *testing.T) {
+// TestChangelogFormat checks that changelog entries have the format a release expects: known headings, each followed by
+// text.
+func TestChangelogFormat(t *testing.T) {
 	t.Parallel()
 	known := []string{"### Added", "### Changed", "### Fixed", "### Removed", "### Security"}
-	for _, p := range pages(t) {
+	for _, p := range readPages(t) {
 		if !strings.HasPrefix(p.path, "docs/changelog/unreleased/") || path.Base(p.path) == "README.md" {
 			continue
 		}
@@ -293,8 +293,8 @@ func TestDependenciesAreExplained(t *testing.T) {
 		}
 		name := strings.TrimPrefix(version.ReplaceAllString(fields[0], ""), "github.com/")
 		explained := false
-		for part := name; strings.Contains(part, "/") && !explained; part = path.Dir(part) {
-			explained = strings.Contains(explanations, "`"+part+"`")
+		for prefix := name; strings.Contains(prefix, "/") && !explained; prefix = path.Dir(prefix) {
+			explained = strings.Contains(explanations, "`"+prefix+"`")
 		}
 		if !explained {
 			t.Errorf("docs/development/dependencies.md does not describe %s", name)
@@ -307,7 +307,7 @@ func TestDecisionsAreNumbered(t *testing.T) {
 	t.Parallel()
 	numbered := regexp.MustCompile(`^\d{4}-[a-z0-9-]+\.md$`)
 	by := map[string]string{}
-	for _, p := range pages(t) {
+	for _, p := range readPages(t) {
 		dir, name := path.Split(p.path)
 		if dir != "docs/decisions/" || name == "README.md" {
 			continue
@@ -326,7 +326,7 @@ func TestDecisionsAreNumbered(t *testing.T) {
 // TestShellScripts runs shellcheck on every script. Without shellcheck it is skipped, except in CI.
 func TestShellScripts(t *testing.T) {
 	t.Parallel()
-	program, err := exec.LookPath("shellcheck")
+	shellcheck, err := exec.LookPath("shellcheck")
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatal("shellcheck is not installed: scripts/test-deps.sh installs it")
 	} else if err != nil {
@@ -353,7 +353,7 @@ func TestShellScripts(t *testing.T) {
 			t.Errorf("%s: begin with the interpreter, and a line \"# usage: …\"", s)
 		}
 	}
-	cmd := exec.Command(program, scripts...)
+	cmd := exec.Command(shellcheck, scripts...)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("shellcheck: %v\n%s", err, out)

@@ -11,51 +11,50 @@ import (
 	"time"
 )
 
-// leastGuard is the minimum time that a test must wait for an event in real time, because the
-// machine may run ten other tests at the same time.
-const leastGuard = 30 * time.Second
+// minTimeout is the shortest real-time timeout a test may use, because the host may run ten other tests at the same
+// time.
+const minTimeout = 30 * time.Second
 
-// measuring lists the directories whose tests start real agents, one suite at a time, and poll
+// realTimeDirs lists the directories whose tests start real agents, one suite at a time, and poll
 // them.
-var measuring = []string{"internal/test/e2e/", "internal/test/compat/", "internal/test/chaos/"}
+var realTimeDirs = []string{"internal/test/e2e/", "internal/test/compat/", "internal/test/chaos/"}
 
-// TestNothingDependsOnSpeed finds tests outside synctest bubbles that fail on a slow machine,
-// because they wait for less than leastGuard or limit the duration of an operation. guards.txt
-// lists the exceptions as "file function -- reason".
+// TestNothingDependsOnSpeed finds tests outside synctest bubbles that fail on a slow host, because they use a timeout
+// below minTimeout or limit an operation's duration. guards.txt lists the exceptions as "file function -- reason".
 func TestNothingDependsOnSpeed(t *testing.T) {
 	t.Parallel()
 	const why = "a busy machine is slower: wait for at least %v, or use testing/synctest"
-	allowed := exceptions(t, "guards.txt")
-	eachPackageOfTests(t, func(files []*ast.File, name func(*ast.File) string, at func(token.Pos) token.Position) {
-		for _, top := range measuring {
+	allowed := readAllowlist(t, "guards.txt")
+	forEachTestPackage(t, func(files []*ast.File, name func(*ast.File) string, at func(token.Pos) token.Position) {
+		for _, top := range realTimeDirs {
 			if strings.HasPrefix(name(files[0]), top) {
 				return
 			}
 		}
-		for _, h := range hasty(files) {
-			if !allowed.has(name(h.file), h.fn) {
-				t.Errorf("%v: %s depends on speed: "+why, at(h.pos), h.fn.Name.Name, leastGuard)
+		for _, h := range findTimingAssumptions(files) {
+			if !allowed.allows(name(h.file), h.fn) {
+				t.Errorf("%v: %s depends on speed: "+why, at(h.pos), h.fn.Name.Name, minTimeout)
 			}
 		}
 	})
-	allowed.report(t, "depends on speed")
+	allowed.reportUnused(t, "depends on speed")
 }
 
-// hasty returns the places in a package's test files that depend on speed in real time.
-func hasty(files []*ast.File) []sleep {
-	b, durations := newBubbles(files), constants(files)
+// findTimingAssumptions returns the places in a package's test files that depend on speed in real time.
+func findTimingAssumptions(files []*ast.File) []callSite {
+	b, durations := newBubbles(files), collectConstants(files)
 	short := func(e ast.Expr) bool {
-		d, ok := durations.value(e)
-		return ok && d < leastGuard
+		d, ok := durations.evaluate(e)
+		return ok && d < minTimeout
 	}
-	var out []sleep
+	var out []callSite
 	b.eachFunc(func(f *ast.File, fn *ast.FuncDecl) {
 		taken := map[string]bool{} // variables that contain the duration of an operation
 		ast.Inspect(fn, func(n ast.Node) bool {
 			found := false
 			switch n := n.(type) {
 			case *ast.CallExpr:
-				found = guards(n, short)
+				found = setsShortTimeout(n, short)
 			case *ast.AssignStmt:
 				for i := range min(len(n.Lhs), len(n.Rhs)) {
 					if id, ok := n.Lhs[i].(*ast.Ident); ok && isSince(n.Rhs[i]) {
@@ -66,8 +65,8 @@ func hasty(files []*ast.File) []sleep {
 				id, ok := n.X.(*ast.Ident)
 				found = (n.Op == token.GTR || n.Op == token.GEQ) && (isSince(n.X) || ok && taken[id.Name])
 			}
-			if found && !b.covers(n) && !b.onlyInside(fn, nil) {
-				out = append(out, sleep{f, fn, n.Pos()})
+			if found && !b.inBubble(n) && !b.onlyUsedInBubbles(fn, nil) {
+				out = append(out, callSite{f, fn, n.Pos()})
 			}
 			return true
 		})
@@ -75,8 +74,7 @@ func hasty(files []*ast.File) []sleep {
 	return out
 }
 
-// guards reports whether call ends a wait after a short time.
-func guards(call *ast.CallExpr, short func(ast.Expr) bool) bool {
+func setsShortTimeout(call *ast.CallExpr, short func(ast.Expr) bool) bool {
 	sel, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok || len(call.Args) == 0 {
 		return false
@@ -108,10 +106,10 @@ func isSince(e ast.Expr) bool {
 	return ok && pkg.Name == "time" && sel.Sel.Name == "Since"
 }
 
-// durations contains the constants of a package's tests, as expressions.
+// durations maps the constants in a package's tests to their expressions.
 type durations map[string]ast.Expr
 
-func constants(files []*ast.File) durations {
+func collectConstants(files []*ast.File) durations {
 	all := durations{}
 	for _, f := range files {
 		ast.Inspect(f, func(n ast.Node) bool {
@@ -134,8 +132,8 @@ var units = map[string]time.Duration{
 	"Nanosecond": 1, "Microsecond": time.Microsecond, "Millisecond": time.Millisecond, "Second": time.Second, "Minute": time.Minute, "Hour": time.Hour,
 }
 
-// value returns the value of e, and false if it is not constant.
-func (d durations) value(e ast.Expr) (time.Duration, bool) {
+// evaluate returns the value of e, and false if it is not constant.
+func (d durations) evaluate(e ast.Expr) (time.Duration, bool) {
 	switch e := e.(type) {
 	case *ast.BasicLit:
 		n, err := strconv.ParseInt(e.Value, 0, 64)
@@ -148,10 +146,10 @@ func (d durations) value(e ast.Expr) (time.Duration, bool) {
 		if !ok {
 			return 0, false
 		}
-		return d.value(c)
+		return d.evaluate(c)
 	case *ast.BinaryExpr:
-		x, okX := d.value(e.X)
-		y, okY := d.value(e.Y)
+		x, okX := d.evaluate(e.X)
+		y, okY := d.evaluate(e.Y)
 		switch {
 		case !okX || !okY:
 		case e.Op == token.MUL:
@@ -165,7 +163,7 @@ func (d durations) value(e ast.Expr) (time.Duration, bool) {
 	return 0, false
 }
 
-func TestHasteIsFound(t *testing.T) {
+func TestTimingAssumptionsAreFound(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name, code string
@@ -189,17 +187,17 @@ func TestHasteIsFound(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := len(hasty([]*ast.File{f})); got != tt.want {
+			if got := len(findTimingAssumptions([]*ast.File{f})); got != tt.want {
 				t.Errorf("found %d places, want %d", got, tt.want)
 			}
 		})
 	}
 }
 
-// eachPackageOfTests calls yield with the test files of each package.
-func eachPackageOfTests(t *testing.T, yield func(files []*ast.File, name func(*ast.File) string, at func(token.Pos) token.Position)) {
+// forEachTestPackage calls yield with the test files of each package.
+func forEachTestPackage(t *testing.T, yield func(files []*ast.File, name func(*ast.File) string, at func(token.Pos) token.Position)) {
 	t.Helper()
-	fset, all := sources(t)
+	fset, all := parseSources(t)
 	byDir, names := map[string][]*ast.File{}, map[*ast.File]string{}
 	for _, s := range all {
 		if s.isTest() {
@@ -213,16 +211,16 @@ func eachPackageOfTests(t *testing.T, yield func(files []*ast.File, name func(*a
 	}
 }
 
-// permits are the exceptions of a file, and whether they are still needed.
-type permits struct {
+// allowlist holds the exceptions listed in a file and tracks which are still needed.
+type allowlist struct {
 	file string
 	used map[string]bool
 }
 
-// exceptions reads lines of the form "file function... -- reason".
-func exceptions(t *testing.T, file string) permits {
+// readAllowlist reads lines of the form "file function... -- reason".
+func readAllowlist(t *testing.T, file string) allowlist {
 	t.Helper()
-	p := permits{file, map[string]bool{}}
+	p := allowlist{file, map[string]bool{}}
 	for source, functions := range readList(t, file) {
 		for _, fn := range functions {
 			p.used[source+" "+fn] = false
@@ -231,7 +229,7 @@ func exceptions(t *testing.T, file string) permits {
 	return p
 }
 
-func (p permits) has(file string, fn *ast.FuncDecl) bool {
+func (p allowlist) allows(file string, fn *ast.FuncDecl) bool {
 	key := file + " " + fn.Name.Name
 	_, ok := p.used[key]
 	if ok {
@@ -240,12 +238,12 @@ func (p permits) has(file string, fn *ast.FuncDecl) bool {
 	return ok
 }
 
-// report fails for exceptions that are no longer needed.
-func (p permits) report(t *testing.T, does string) {
+// reportUnused fails the test for exceptions that are no longer needed.
+func (p allowlist) reportUnused(t *testing.T, problem string) {
 	t.Helper()
 	for key, used := range p.used {
 		if !used {
-			t.Errorf("%s allows %s, of which none %s: remove the entry", p.file, key, does)
+			t.Errorf("%s allows %s, of which none %s: remove the entry", p.file, key, problem)
 		}
 	}
 }

@@ -16,19 +16,19 @@ import (
 
 // source is one Go file of the module.
 type source struct {
-	path string // relative to the root of the module, with slashes
+	path string // relative to the module root, with slashes
 	file *ast.File
 }
 
 func (s source) isTest() bool { return strings.HasSuffix(s.path, "_test.go") }
 
-func (s source) generated() bool {
+func (s source) isGenerated() bool {
 	return strings.HasSuffix(s.path, "_gen.go") || strings.HasSuffix(s.path, "_gen_test.go")
 }
 
-// sources returns all Go files, whatever their build tags. They are parsed once and must not be
+// parseSources returns all Go files, whatever their build tags. They are parsed once and must not be
 // modified.
-func sources(t *testing.T) (*token.FileSet, []source) {
+func parseSources(t *testing.T) (*token.FileSet, []source) {
 	t.Helper()
 	p := parsed()
 	if p.err != nil {
@@ -68,9 +68,9 @@ var parsed = sync.OnceValue(func() (p tree) {
 	return p
 })
 
-// calls calls yield for each call of pkg.fn in node. It finds only packages that are imported under
+// forEachCall calls yield for each call of pkg.fn in node. It finds only packages that are imported under
 // their own name.
-func calls(node ast.Node, pkg string, yield func(call *ast.CallExpr, fn string)) {
+func forEachCall(node ast.Node, pkg string, yield func(call *ast.CallExpr, fn string)) {
 	ast.Inspect(node, func(n ast.Node) bool {
 		if call, ok := n.(*ast.CallExpr); ok {
 			if sel, ok := call.Fun.(*ast.SelectorExpr); ok {
@@ -85,7 +85,7 @@ func calls(node ast.Node, pkg string, yield func(call *ast.CallExpr, fn string))
 
 func TestNoInitFunctions(t *testing.T) {
 	t.Parallel()
-	_, all := sources(t)
+	_, all := parseSources(t)
 	for _, s := range all {
 		for _, d := range s.file.Decls {
 			if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == "init" {
@@ -95,18 +95,17 @@ func TestNoInitFunctions(t *testing.T) {
 	}
 }
 
-// TestRegularExpressionsWait finds regular expressions that would be compiled at every start of the
-// program.
-func TestRegularExpressionsWait(t *testing.T) {
+// TestRegexpsAreLazy finds regular expressions that would be compiled at every startup.
+func TestRegexpsAreLazy(t *testing.T) {
 	t.Parallel()
-	fset, all := sources(t)
+	fset, all := parseSources(t)
 	for _, s := range all {
 		if s.isTest() || s.file.Name.Name == "main" {
 			continue
 		}
 		for _, d := range s.file.Decls {
 			if d, ok := d.(*ast.GenDecl); ok {
-				calls(d, "regexp", func(call *ast.CallExpr, fn string) {
+				forEachCall(d, "regexp", func(call *ast.CallExpr, fn string) {
 					t.Errorf("%v: regexp.%s at package level runs at every start: use lazyregexp.New", fset.Position(call.Pos()), fn)
 				})
 			}
@@ -118,19 +117,19 @@ func TestRegularExpressionsWait(t *testing.T) {
 // the exceptions as "file function -- reason".
 func TestSleepsInTests(t *testing.T) {
 	t.Parallel()
-	allowed := exceptions(t, "sleeps.txt")
-	eachPackageOfTests(t, func(files []*ast.File, name func(*ast.File) string, at func(token.Pos) token.Position) {
-		for _, sl := range realSleeps(files) {
-			if !allowed.has(name(sl.file), sl.fn) {
+	allowed := readAllowlist(t, "sleeps.txt")
+	forEachTestPackage(t, func(files []*ast.File, name func(*ast.File) string, at func(token.Pos) token.Position) {
+		for _, sl := range findRealSleeps(files) {
+			if !allowed.allows(name(sl.file), sl.fn) {
 				t.Errorf("%v: %s sleeps: wait for a signal, or use testing/synctest", at(sl.pos), sl.fn.Name.Name)
 			}
 		}
 	})
-	allowed.report(t, "sleeps")
+	allowed.reportUnused(t, "sleeps")
 }
 
-// sleep is a call in a test.
-type sleep struct {
+// callSite is the position of a call in a test.
+type callSite struct {
 	file *ast.File
 	fn   *ast.FuncDecl
 	pos  token.Pos
@@ -139,19 +138,19 @@ type sleep struct {
 // bubbles determines which functions of a package's tests run under fake time.
 type bubbles struct {
 	files   []*ast.File
-	makers  []string // functions that open a bubble for their caller
+	openers []string // functions that open a bubble for their caller
 	regions []ast.Node
 }
 
-// realSleeps returns the calls of time.Sleep in a package's test files that run in real time: those
+// findRealSleeps returns the calls of time.Sleep in a package's test files that run in real time: those
 // outside the call that opens a bubble, in functions that are not only used inside bubbles.
-func realSleeps(files []*ast.File) []sleep {
+func findRealSleeps(files []*ast.File) []callSite {
 	b := newBubbles(files)
-	var out []sleep
+	var out []callSite
 	b.eachFunc(func(f *ast.File, fn *ast.FuncDecl) {
-		calls(fn, "time", func(call *ast.CallExpr, name string) {
-			if name == "Sleep" && !b.covers(call) && !b.onlyInside(fn, nil) {
-				out = append(out, sleep{f, fn, call.Pos()})
+		forEachCall(fn, "time", func(call *ast.CallExpr, name string) {
+			if name == "Sleep" && !b.inBubble(call) && !b.onlyUsedInBubbles(fn, nil) {
+				out = append(out, callSite{f, fn, call.Pos()})
 			}
 		})
 	})
@@ -161,15 +160,15 @@ func realSleeps(files []*ast.File) []sleep {
 func newBubbles(files []*ast.File) *bubbles {
 	b := &bubbles{files: files}
 	b.eachFunc(func(_ *ast.File, fn *ast.FuncDecl) {
-		calls(fn, "synctest", func(*ast.CallExpr, string) {
+		forEachCall(fn, "synctest", func(*ast.CallExpr, string) {
 			if !strings.HasPrefix(fn.Name.Name, "Test") {
-				b.makers = append(b.makers, fn.Name.Name)
+				b.openers = append(b.openers, fn.Name.Name)
 			}
 		})
 	})
 	for _, f := range files {
 		ast.Inspect(f, func(n ast.Node) bool {
-			if call, ok := n.(*ast.CallExpr); ok && b.opens(call) {
+			if call, ok := n.(*ast.CallExpr); ok && b.opensBubble(call) {
 				b.regions = append(b.regions, call)
 			}
 			return true
@@ -188,10 +187,10 @@ func (b *bubbles) eachFunc(yield func(*ast.File, *ast.FuncDecl)) {
 	}
 }
 
-func (b *bubbles) opens(call *ast.CallExpr) bool {
+func (b *bubbles) opensBubble(call *ast.CallExpr) bool {
 	switch fun := call.Fun.(type) {
 	case *ast.Ident:
-		return slices.Contains(b.makers, fun.Name)
+		return slices.Contains(b.openers, fun.Name)
 	case *ast.SelectorExpr:
 		id, ok := fun.X.(*ast.Ident)
 		return ok && id.Name == "synctest" && fun.Sel.Name == "Test"
@@ -199,13 +198,13 @@ func (b *bubbles) opens(call *ast.CallExpr) bool {
 	return false
 }
 
-func (b *bubbles) covers(n ast.Node) bool {
+func (b *bubbles) inBubble(n ast.Node) bool {
 	return slices.ContainsFunc(b.regions, func(r ast.Node) bool { return r.Pos() <= n.Pos() && n.End() <= r.End() })
 }
 
-// onlyInside reports whether fn is used, and only inside bubbles or other such functions. seen ends
-// the recursion.
-func (b *bubbles) onlyInside(fn *ast.FuncDecl, seen []*ast.FuncDecl) bool {
+// onlyUsedInBubbles reports whether fn is used, and only inside bubbles or other such functions. seen stops the
+// recursion.
+func (b *bubbles) onlyUsedInBubbles(fn *ast.FuncDecl, seen []*ast.FuncDecl) bool {
 	if slices.Contains(seen, fn) {
 		return true
 	}
@@ -218,7 +217,7 @@ func (b *bubbles) onlyInside(fn *ast.FuncDecl, seen []*ast.FuncDecl) bool {
 				return true
 			}
 			uses++
-			outside = outside || !b.covers(id) && !b.onlyInside(user, seen)
+			outside = outside || !b.inBubble(id) && !b.onlyUsedInBubbles(user, seen)
 			return true
 		})
 	})
@@ -250,45 +249,44 @@ func TestRealSleepsAreFound(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := len(realSleeps([]*ast.File{f})); got != tt.want {
+			if got := len(findRealSleeps([]*ast.File{f})); got != tt.want {
 				t.Errorf("found %d sleeps, want %d", got, tt.want)
 			}
 		})
 	}
 }
 
-// clocks are the functions that read the clock or start a timer, by package.
-var clocks = map[string][]string{
+// clockFuncs are the functions that read the clock or start a timer, by package.
+var clockFuncs = map[string][]string{
 	"time":    {"Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep"},
 	"context": {"WithTimeout", "WithTimeoutCause", "WithDeadline", "WithDeadlineCause"},
 }
 
-// TestRulesReadNoClock checks that the rules that every server applies do not read the clock, which
-// differs between servers. TestImportRule checks the same for random numbers.
-func TestRulesReadNoClock(t *testing.T) {
+// TestStateReadsNoClock checks that the replicated state machine does not read the clock, which differs between
+// servers. TestImportRule checks the same for random numbers.
+func TestStateReadsNoClock(t *testing.T) {
 	t.Parallel()
-	fset, all := sources(t)
+	fset, all := parseSources(t)
 	for _, s := range all {
 		// Package query only reads the state; it needs a clock to time out blocking queries.
 		if s.isTest() || topDir(s.path) != "state" || s.file.Name.Name == "query" {
 			continue
 		}
-		for _, use := range usesOfClocks(s.file) {
+		for _, use := range findClockUses(s.file) {
 			t.Errorf("%v: %s in replicated rules: decide it on the leader and store it in the command", fset.Position(use.Pos()), use.Sel.Name)
 		}
 	}
 }
 
-// usesOfClocks returns the places where a file refers to one of clocks, under any name of the
-// imported package.
-func usesOfClocks(f *ast.File) []*ast.SelectorExpr {
+// findClockUses returns a file's references to clockFuncs, under any import name.
+func findClockUses(f *ast.File) []*ast.SelectorExpr {
 	names := map[string][]string{}
 	for _, spec := range f.Imports {
 		path := strings.Trim(spec.Path.Value, `"`)
 		if spec.Name != nil {
-			names[spec.Name.Name] = clocks[path]
+			names[spec.Name.Name] = clockFuncs[path]
 		} else {
-			names[path] = clocks[path]
+			names[path] = clockFuncs[path]
 		}
 	}
 	var uses []*ast.SelectorExpr
@@ -303,7 +301,7 @@ func usesOfClocks(f *ast.File) []*ast.SelectorExpr {
 	return uses
 }
 
-func TestUsesOfClocksAreFound(t *testing.T) {
+func TestClockUsesAreFound(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name, code string
@@ -324,19 +322,19 @@ func TestUsesOfClocksAreFound(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := len(usesOfClocks(f)); got != tt.want {
+			if got := len(findClockUses(f)); got != tt.want {
 				t.Errorf("found %d uses in %q, want %d", got, tt.code, tt.want)
 			}
 		})
 	}
 }
 
-// TestBuildTagsAreSystems allows build tags only for operating systems and failpoints, because code
+// TestOnlyOSBuildTags allows build tags only for operating systems and failpoints, because code
 // that is not built by default is not tested by default.
-func TestBuildTagsAreSystems(t *testing.T) {
+func TestOnlyOSBuildTags(t *testing.T) {
 	t.Parallel()
 	known := []string{"linux", "darwin", "windows", "freebsd", "openbsd", "netbsd", "unix", "failpoint", "race"}
-	_, all := sources(t)
+	_, all := parseSources(t)
 	for _, s := range all {
 		for _, group := range s.file.Comments {
 			for _, c := range group.List {
@@ -359,12 +357,12 @@ func TestBuildTagsAreSystems(t *testing.T) {
 	}
 }
 
-// TestGeneratedFilesSaySo checks the names and the headers of generated files.
-func TestGeneratedFilesSaySo(t *testing.T) {
+// TestGeneratedFilesAreMarked checks the names and the headers of generated files.
+func TestGeneratedFilesAreMarked(t *testing.T) {
 	t.Parallel()
-	_, all := sources(t)
+	_, all := parseSources(t)
 	for _, s := range all {
-		if ast.IsGenerated(s.file) != s.generated() {
+		if ast.IsGenerated(s.file) != s.isGenerated() {
 			t.Errorf("%s: generated files are named *_gen.go and contain %q; others neither", s.path, "Code generated … DO NOT EDIT.")
 		}
 	}

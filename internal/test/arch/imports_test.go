@@ -83,7 +83,7 @@ type listedPackage struct {
 
 func listPackages(t *testing.T, goos string) (all []listedPackage) {
 	t.Helper()
-	sources(t) // makes the test cache depend on the files that go list reads
+	parseSources(t) // makes the test cache depend on the files that go list reads
 	cmd := exec.Command("go", "list", "-e", "-json=ImportPath,Doc,Imports,Deps", "./...")
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "GOOS="+goos, "GOARCH=amd64", "CGO_ENABLED=0")

@@ -13,28 +13,26 @@ import (
 	"testing"
 )
 
-// programs are the programs whose calls count: the released one, and the generator of the
-// configuration reference.
-var programs = []string{"./cmd/ctl", "./scripts/gen/config"}
+// mainPackages are the binaries whose calls count: ctl and the configuration reference generator.
+var mainPackages = []string{"./cmd/ctl", "./scripts/gen/config"}
 
-// TestEveryFunctionIsCalled finds functions that only tests call: for example, a safety check that
-// the program never makes is useless. uncalled.txt lists the exceptions as "file function... --
-// reason", and packages for tests as "directory * -- reason".
+// TestEveryFunctionIsCalled finds functions that only tests call: for example, a safety check that the binary never
+// runs is useless. uncalled.txt lists the exceptions as "file function... -- reason", and test-only packages as
+// "directory * -- reason".
 //
-// The linker omits functions that the program cannot reach. The deadcode command of x/tools was
-// considered, but it counts every exported method as called whose type is converted to an
-// interface, and takes half a minute of processor time.
+// The linker omits unreachable functions. The deadcode command of x/tools was considered, but it treats every exported
+// method as called if its type is converted to an interface, and takes half a minute of CPU time.
 func TestEveryFunctionIsCalled(t *testing.T) {
 	t.Parallel()
 	linked, packages := linkedFunctions(t)
-	allowed := exceptions(t, "uncalled.txt")
-	fset, all := sources(t)
+	allowed := readAllowlist(t, "uncalled.txt")
+	fset, all := parseSources(t)
 	for _, s := range all {
 		dir := filepath.ToSlash(filepath.Dir(s.path))
-		if s.isTest() || s.generated() || s.file.Name.Name == "main" || topDir(dir) == "test" || !builtForLinux(t, s.path) {
+		if s.isTest() || s.isGenerated() || s.file.Name.Name == "main" || topDir(dir) == "test" || !builtForLinux(t, s.path) {
 			continue
 		}
-		if !packages[dir] && allowed.has(dir, &ast.FuncDecl{Name: ast.NewIdent("*")}) {
+		if !packages[dir] && allowed.allows(dir, &ast.FuncDecl{Name: ast.NewIdent("*")}) {
 			continue
 		}
 		for _, d := range s.file.Decls {
@@ -42,12 +40,12 @@ func TestEveryFunctionIsCalled(t *testing.T) {
 			if !ok || len(fn.Body.List) == 0 || fn.Recv != nil && strings.Contains(fn.Doc.Text(), "implements ") {
 				continue // an interface may require methods that are never called
 			}
-			if !linked[dir+"."+symbol(fn)] && !allowed.has(filepath.ToSlash(s.path), fn) {
-				t.Errorf("%v: the program does not call %s: call it, or delete it with its tests", fset.Position(fn.Pos()), symbol(fn))
+			if !linked[dir+"."+linkerSymbol(fn)] && !allowed.allows(filepath.ToSlash(s.path), fn) {
+				t.Errorf("%v: the program does not call %s: call it, or delete it with its tests", fset.Position(fn.Pos()), linkerSymbol(fn))
 			}
 		}
 	}
-	allowed.report(t, "is uncalled")
+	allowed.reportUnused(t, "is uncalled")
 }
 
 var (
@@ -55,9 +53,8 @@ var (
 	typeArgument = regexp.MustCompile(`\[.*\]`)
 )
 
-// linkedFunctions returns the functions of this module that programs contain, as "internal/state/kv.Get",
-// and their packages. The names are those of stack traces. Without inlining, every called function
-// has one.
+// linkedFunctions returns this module's functions that are linked into mainPackages, as "internal/state/kv.Get", and
+// their packages. The names are those used in stack traces. Without inlining, every called function has one.
 func linkedFunctions(t *testing.T) (functions, packages map[string]bool) {
 	t.Helper()
 	dir := t.TempDir()
@@ -65,14 +62,14 @@ func linkedFunctions(t *testing.T) (functions, packages map[string]bool) {
 		"build", "-trimpath", "-ldflags", "-s -w", "-gcflags", modulePath + "...=-l",
 		"-overlay", templatesWithoutMethods(t, dir), "-o", dir + string(filepath.Separator),
 	}
-	cmd := exec.Command("go", append(args, programs...)...)
+	cmd := exec.Command("go", append(args, mainPackages...)...)
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "GOOS=linux", "GOARCH=amd64", "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go %s: %v\n%s", strings.Join(cmd.Args[1:], " "), err, out)
 	}
 	functions, packages = map[string]bool{}, map[string]bool{}
-	for _, p := range programs {
+	for _, p := range mainPackages {
 		b, err := os.ReadFile(filepath.Join(dir, path.Base(p)))
 		if err != nil {
 			t.Fatal(err)
@@ -123,9 +120,8 @@ func templatesWithoutMethods(t *testing.T, dir string) (overlay string) {
 	return overlay
 }
 
-// symbol returns the name of fn, without that of its package and type arguments, as the linker
-// writes it.
-func symbol(fn *ast.FuncDecl) string {
+// linkerSymbol returns the linker's name for fn, without the package and type arguments.
+func linkerSymbol(fn *ast.FuncDecl) string {
 	if fn.Recv == nil {
 		return fn.Name.Name
 	}
@@ -142,7 +138,7 @@ func symbol(fn *ast.FuncDecl) string {
 	return format[0] + receiver.(*ast.Ident).Name + format[1] + fn.Name.Name
 }
 
-// builtForLinux reports whether a file is part of the programs.
+// builtForLinux reports whether a file is included in the Linux build.
 func builtForLinux(t *testing.T, file string) bool {
 	t.Helper()
 	c := build.Default

@@ -178,7 +178,7 @@ func memory(ctx context.Context, c Config) ([]Measurement, error) {
 		if err != nil {
 			return err
 		}
-		own, err := p.OwnMemory()
+		own, err := p.PrivateRSS()
 		if err != nil {
 			return err
 		}

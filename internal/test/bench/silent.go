@@ -96,7 +96,7 @@ func firstWrite(ctx context.Context, c *chaos.Cluster, servers ...int) (time.Dur
 	defer next.Stop()
 	for n := 0; ; n++ {
 		writes.Go(func() {
-			a, err := c.Ask(ctx, servers[n%len(servers)], http.MethodPut, "/v1/kv/bench/silent", strconv.Itoa(n))
+			a, err := c.Request(ctx, servers[n%len(servers)], http.MethodPut, "/v1/kv/bench/silent", strconv.Itoa(n))
 			if err == nil && a.Status == http.StatusOK {
 				select {
 				case accepted <- time.Since(began):

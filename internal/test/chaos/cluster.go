@@ -17,9 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// Cluster runs servers and client agents on a fabric. The numbers of client agents follow
-// those of the servers. Only one goroutine may call methods that change agents; the others
-// are safe for concurrent use.
+// Cluster runs servers and client agents on a fabric. Client agents are numbered after the servers. Only one goroutine
+// may call methods that change agents; the others are safe for concurrent use.
 type Cluster struct {
 	fabric  Fabric
 	specs   []agentproc.Spec
@@ -27,17 +26,17 @@ type Cluster struct {
 
 	mu    sync.Mutex
 	procs []*agentproc.Process // nil before the first start
-	runs  []int                // number of starts of each
+	runs  []int                // start count of each agent
 }
 
 // ClusterConfig configures a Cluster.
 type ClusterConfig struct {
 	Binary  string
-	Dir     string // has a directory for each agent
+	Dir     string // contains a directory for each agent
 	Servers int
 	Clients int // client agents
 	Env     []string
-	Extra   map[string]any // further configuration keys of every agent
+	Extra   map[string]any // additional settings for every agent
 }
 
 // NewCluster returns a cluster whose agents are not started.
@@ -46,12 +45,12 @@ func NewCluster(c ClusterConfig, f Fabric) *Cluster {
 	cl := &Cluster{fabric: f, procs: make([]*agentproc.Process, n), runs: make([]int, n)}
 	var join []string
 	for i := range c.Servers {
-		join = append(join, f.Bind(i))
+		join = append(join, f.BindAddr(i))
 	}
 	for i := range n {
 		spec := agentproc.Spec{
 			Binary: c.Binary, Name: "server" + strconv.Itoa(i),
-			Bind: f.Bind(i), Client: f.Client(i), Server: true, Expect: c.Servers, Join: join,
+			Bind: f.BindAddr(i), Client: f.ClientAddr(i), Server: true, Expect: c.Servers, Join: join,
 			Extra: c.Extra, Env: c.Env,
 			Spawn: func(cmd *exec.Cmd) error { return f.Spawn(i, cmd) },
 		}
@@ -60,7 +59,7 @@ func NewCluster(c ClusterConfig, f Fabric) *Cluster {
 		}
 		spec.Dir = filepath.Join(c.Dir, spec.Name)
 		cl.specs = append(cl.specs, spec)
-		cl.clients = append(cl.clients, newHTTPClient(f.Dial(i)))
+		cl.clients = append(cl.clients, newHTTPClient(f.Dialer(i)))
 	}
 	return cl
 }
@@ -76,7 +75,7 @@ func newHTTPClient(dial func(context.Context, string, string) (net.Conn, error))
 // Len returns the number of agents.
 func (c *Cluster) Len() int { return len(c.specs) }
 
-// Start starts server i, which must not run.
+// Start starts server i, which must not be running.
 func (c *Cluster) Start(i int) error {
 	p, err := agentproc.Start(c.specs[i])
 	if err != nil {
@@ -89,8 +88,8 @@ func (c *Cluster) Start(i int) error {
 	return nil
 }
 
-// Run returns the number of starts of server i.
-func (c *Cluster) Run(i int) int {
+// StartCount returns how often server i has been started.
+func (c *Cluster) StartCount(i int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.runs[i]
@@ -103,7 +102,7 @@ func (c *Cluster) Process(i int) *agentproc.Process {
 	return c.procs[i]
 }
 
-// Kill kills the servers at the same moment and waits for their end.
+// Kill kills the servers simultaneously and waits for them to exit.
 func (c *Cluster) Kill(servers ...int) {
 	var wg sync.WaitGroup
 	for _, i := range servers {
@@ -114,7 +113,7 @@ func (c *Cluster) Kill(servers ...int) {
 	wg.Wait()
 }
 
-// CheckRunning returns an error that names a server which ended by itself.
+// CheckRunning returns an error that names a server that exited unexpectedly.
 func (c *Cluster) CheckRunning() error {
 	for i := range c.specs {
 		if p := c.Process(i); p != nil && !p.Running() {
@@ -132,20 +131,19 @@ func (c *Cluster) Close() {
 	}
 }
 
-// url returns the address of a path at server i.
-func (c *Cluster) url(i int, path string) string {
+func (c *Cluster) agentURL(i int, path string) string {
 	return "http://" + c.specs[i].HTTPAddr() + path
 }
 
-// Ask implements workload.Cluster.
-func (c *Cluster) Ask(ctx context.Context, i int, method, path, body string) (workload.Answer, error) {
-	return workload.Ask(ctx, c.clients[i], c.specs[i].HTTPAddr(), method, path, body)
+// Request implements workload.Cluster.
+func (c *Cluster) Request(ctx context.Context, i int, method, path, body string) (workload.Response, error) {
+	return workload.SendRequest(ctx, c.clients[i], c.specs[i].HTTPAddr(), method, path, body)
 }
 
-// ErrNoLeader is returned when no majority of the agents names the same leader.
+// ErrNoLeader is returned when no majority of the agents agrees on a leader.
 var ErrNoLeader = errors.New("no leader")
 
-// Leader returns the server that a majority of the agents names as the leader.
+// Leader returns the server that a majority of the agents reports as the leader.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -154,7 +152,7 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	var wg sync.WaitGroup
 	for i := range c.Len() {
 		wg.Go(func() {
-			a, err := c.Ask(ctx, i, http.MethodGet, "/v1/status/leader", "")
+			a, err := c.Request(ctx, i, http.MethodGet, "/v1/status/leader", "")
 			if err != nil || a.Status != http.StatusOK {
 				return
 			}
@@ -165,7 +163,7 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			for j := range c.Len() {
-				if c.fabric.Bind(j) == host {
+				if c.fabric.BindAddr(j) == host {
 					votes[j]++
 				}
 			}

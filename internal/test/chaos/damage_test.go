@@ -17,36 +17,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// shortLog makes a server take snapshots after few writes and keep a short log.
-func shortLog() map[string]any {
+// shortLogSettings makes a server take snapshots after few writes and keep a short log.
+func shortLogSettings() map[string]any {
 	return map[string]any{
 		"raft_snapshot_threshold": 150, "raft_snapshot_interval": "100ms", "raft_trailing_logs": 60,
 		"raft_logstore": map[string]any{"wal": map[string]any{"segment_size_mb": 1}},
 	}
 }
 
-const damagePrefix = "damage/"
+const corruptionPrefix = "damage/"
 
-// damageValue returns the value of the n-th write to a key. It contains both, so that a
+// verifiableValue returns the value of the n-th write to a key. It contains both, so that a
 // reader recognizes a value that was never written.
-func damageValue(key string, n int) string {
+func verifiableValue(key string, n int) string {
 	return fmt.Sprintf("%s=%d;%s", key, n, strings.Repeat("v", 100+n%50))
 }
 
-// wrongEntry returns an entry that was never written, if any.
-func wrongEntry(entries map[string]workload.Entry) (string, bool) {
+// findUnwrittenEntry returns an entry that was never written, if any.
+func findUnwrittenEntry(entries map[string]workload.Entry) (string, bool) {
 	for key, e := range entries {
 		var n int
 		rest, _ := strings.CutPrefix(e.Value, key+"=")
-		if _, err := fmt.Sscanf(rest, "%d;", &n); err != nil || e.Value != damageValue(key, n) {
+		if _, err := fmt.Sscanf(rest, "%d;", &n); err != nil || e.Value != verifiableValue(key, n) {
 			return fmt.Sprintf("%s is %q", key, e.Value), true
 		}
 	}
 	return "", false
 }
 
-// write writes keys numbered from..to through server i, several at a time.
-func (c *Cluster) write(t *testing.T, i, from, to int) {
+// writeKeys writes keys numbered from..to through server i, several at a time.
+func (c *Cluster) writeKeys(t *testing.T, i, from, to int) {
 	t.Helper()
 	const writers = 8
 	var wg sync.WaitGroup
@@ -54,8 +54,8 @@ func (c *Cluster) write(t *testing.T, i, from, to int) {
 		wg.Go(func() {
 			cl := workload.Client{Cluster: c, Server: i, Clock: func() time.Duration { return 0 }}
 			for n := from + w; n < to; n += writers {
-				key := fmt.Sprintf("%s%03d", damagePrefix, n%200)
-				if op := cl.Put(t.Context(), key, damageValue(key, n)); op.Outcome != workload.Done {
+				key := fmt.Sprintf("%s%03d", corruptionPrefix, n%200)
+				if op := cl.Put(t.Context(), key, verifiableValue(key, n)); op.Outcome != workload.Done {
 					t.Errorf("write %d: %+v", n, op)
 				}
 			}
@@ -64,25 +64,25 @@ func (c *Cluster) write(t *testing.T, i, from, to int) {
 	wg.Wait()
 }
 
-func (c *Cluster) entries(ctx context.Context, i int, query string) (map[string]workload.Entry, error) {
+func (c *Cluster) readEntries(ctx context.Context, i int, query string) (map[string]workload.Entry, error) {
 	cl := workload.Client{Cluster: c, Server: i, Clock: func() time.Duration { return 0 }}
-	got, _, err := cl.Read(ctx, damagePrefix, query)
+	got, _, err := cl.Read(ctx, corruptionPrefix, query)
 	return got, err
 }
 
 func pickFile(t *testing.T, r *rand.Rand, dir string, kind int) string {
 	t.Helper()
-	path, err := workload.RaftFile(r, filepath.Join(dir, "data"), kind)
+	path, err := workload.RandomRaftFile(r, filepath.Join(dir, "data"), kind)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
-// TestDamagedFiles repeatedly damages a file of a stopped server and restarts it. The server
-// must report the damage and copy its data from the others, unless no data was damaged, and
-// must never serve wrong data. Package consensus tests the same 300 times without a process.
-func TestDamagedFiles(t *testing.T) {
+// TestCorruptFiles repeatedly corrupts a file of a stopped server and restarts it. The server must report the
+// corruption and replicate its data from the others, unless no data was affected, and must never serve wrong data.
+// Package consensus tests the same 300 times without a process.
+func TestCorruptFiles(t *testing.T) {
 	const cases = 12
 	fabric := loopbackFabric(t)
 	dir := t.TempDir()
@@ -90,7 +90,7 @@ func TestDamagedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := NewCluster(ClusterConfig{Binary: binary, Dir: dir, Servers: 3, Extra: shortLog()}, fabric)
+	c := NewCluster(ClusterConfig{Binary: binary, Dir: dir, Servers: 3, Extra: shortLogSettings()}, fabric)
 	defer c.Close()
 	for i := range c.Len() {
 		if err := c.Start(i); err != nil {
@@ -98,15 +98,15 @@ func TestDamagedFiles(t *testing.T) {
 		}
 	}
 	leader := c.awaitLeader(t)
-	c.write(t, leader, 0, 800)
+	c.writeKeys(t, leader, 0, 800)
 	victim := (leader + 1) % c.Len()
 	r := rand.New(rand.NewPCG(1, 2))
 	detected, harmless := 0, 0
 	for n := range cases {
-		c.write(t, leader, 800+n*100, 900+n*100)
-		c.awaitSame(t, leader, victim) // it has written everything to its disk
+		c.writeKeys(t, leader, 800+n*100, 900+n*100)
+		c.awaitSameEntries(t, leader, victim) // it has written everything to its disk
 		c.Kill(victim)
-		damage, err := workload.Damage(r, pickFile(t, r, c.specs[victim].Dir, n))
+		corruption, err := workload.CorruptFile(r, pickFile(t, r, c.specs[victim].Dir, n))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,18 +114,18 @@ func TestDamagedFiles(t *testing.T) {
 		if err := c.Start(victim); err != nil {
 			t.Fatal(err)
 		}
-		c.awaitSame(t, leader, victim)
+		c.awaitSameEntries(t, leader, victim)
 		log := c.Process(victim).LogTail(1 << 20)
 		log = log[min(len(log), before):]
 		if strings.Contains(log, "panic:") || strings.Contains(log, "\ngoroutine ") {
-			t.Fatalf("%s: a panic\n%s", damage, log)
+			t.Fatalf("%s: a panic\n%s", corruption, log)
 		}
 		if strings.Contains(log, "damaged") {
 			detected++
 		} else {
 			harmless++
 		}
-		t.Logf("%s: detected: %t", damage, strings.Contains(log, "damaged"))
+		t.Logf("%s: detected: %t", corruption, strings.Contains(log, "damaged"))
 		if err := c.CheckRunning(); err != nil {
 			t.Fatal(err)
 		}
@@ -175,11 +175,11 @@ func (c *Cluster) awaitLeader(t *testing.T) int {
 	return leader
 }
 
-// awaitSame waits until stale reads at a server return the same entries as the leader. All
+// awaitSameEntries waits until stale reads at a server return the same entries as the leader. All
 // entries that they return before must have been written.
-func (c *Cluster) awaitSame(t *testing.T, leader, i int) {
+func (c *Cluster) awaitSameEntries(t *testing.T, leader, i int) {
 	t.Helper()
-	want, err := c.entries(t.Context(), leader, "recurse")
+	want, err := c.readEntries(t.Context(), leader, "recurse")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,11 +187,11 @@ func (c *Cluster) awaitSame(t *testing.T, leader, i int) {
 	defer cancel()
 	var got map[string]workload.Entry
 	err = c.Process(i).Await(ctx, 5*time.Millisecond, func(ctx context.Context) bool {
-		got, err = c.entries(ctx, i, "recurse&stale")
+		got, err = c.readEntries(ctx, i, "recurse&stale")
 		if err != nil {
 			return false // the server does not serve reads yet
 		}
-		if wrong, ok := wrongEntry(got); ok {
+		if wrong, ok := findUnwrittenEntry(got); ok {
 			t.Errorf("server%d returned an entry that was never written: %s", i, wrong)
 			return true
 		}
@@ -202,10 +202,9 @@ func (c *Cluster) awaitSame(t *testing.T, leader, i int) {
 	}
 }
 
-// TestDamagedServerAlone damages copies of a single server, which has no other server to
-// copy its data from. It must refuse to start with a message that names the damaged file and
-// the next steps, unless no data was damaged.
-func TestDamagedServerAlone(t *testing.T) {
+// TestCorruptSingleServer corrupts copies of a single server, which has no other server to recover its data from. It
+// must fail to start with a message that names the corrupt file and the next steps, unless no data was affected.
+func TestCorruptSingleServer(t *testing.T) {
 	const cases = 10
 	fabric := loopbackFabric(t)
 	dir := t.TempDir()
@@ -213,46 +212,45 @@ func TestDamagedServerAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := ClusterConfig{Binary: binary, Dir: filepath.Join(dir, "first"), Servers: 1, Extra: shortLog()}
-	first := NewCluster(config, fabric)
-	defer first.Close()
-	if err := first.Start(0); err != nil {
+	config := ClusterConfig{Binary: binary, Dir: filepath.Join(dir, "first"), Servers: 1, Extra: shortLogSettings()}
+	original := NewCluster(config, fabric)
+	defer original.Close()
+	if err := original.Start(0); err != nil {
 		t.Fatal(err)
 	}
-	first.awaitLeader(t)
-	first.write(t, 0, 0, 500)
-	first.awaitSnapshot(t, 0)
-	want, err := first.entries(t.Context(), 0, "recurse")
+	original.awaitLeader(t)
+	original.writeKeys(t, 0, 0, 500)
+	original.awaitSnapshot(t, 0)
+	want, err := original.readEntries(t.Context(), 0, "recurse")
 	if err != nil {
 		t.Fatal(err)
 	}
-	first.Close()
+	original.Close()
 	r := rand.New(rand.NewPCG(3, 4))
-	refused := 0
+	failed := 0
 	for n := range cases {
 		config.Dir = filepath.Join(dir, fmt.Sprint("copy", n))
 		c := NewCluster(config, fabric)
-		if err := os.CopyFS(c.specs[0].Dir, os.DirFS(first.specs[0].Dir)); err != nil {
+		if err := os.CopyFS(c.specs[0].Dir, os.DirFS(original.specs[0].Dir)); err != nil {
 			t.Fatal(err)
 		}
 		path := pickFile(t, r, c.specs[0].Dir, n)
-		damage, err := workload.Damage(r, path)
+		corruption, err := workload.CorruptFile(r, path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.refuses(t, damage, path, want) {
-			refused++
+		if c.failsToStart(t, corruption, path, want) {
+			failed++
 		}
 	}
-	t.Logf("%d of %d refused", refused, cases)
-	if refused == 0 {
+	t.Logf("%d of %d refused", failed, cases)
+	if failed == 0 {
 		t.Error("the damage does not reach the data")
 	}
 }
 
-// refuses starts the only server, checks its data or its message, and reports whether it
-// refused to start.
-func (c *Cluster) refuses(t *testing.T, damage, path string, want map[string]workload.Entry) bool {
+// failsToStart starts the only server, checks its data or its error message, and reports whether it failed to start.
+func (c *Cluster) failsToStart(t *testing.T, corruption, path string, want map[string]workload.Entry) bool {
 	t.Helper()
 	defer c.Close()
 	if err := os.Remove(filepath.Join(c.specs[0].Dir, "agent.log")); err != nil {
@@ -265,28 +263,28 @@ func (c *Cluster) refuses(t *testing.T, damage, path string, want map[string]wor
 	defer cancel()
 	p := c.Process(0)
 	err := p.Await(ctx, 5*time.Millisecond, func(ctx context.Context) bool {
-		got, err := c.entries(ctx, 0, "recurse")
+		got, err := c.readEntries(ctx, 0, "recurse")
 		if err == nil && !maps.Equal(got, want) {
-			t.Errorf("%s: serves %d entries of %d", damage, len(got), len(want))
+			t.Errorf("%s: serves %d entries of %d", corruption, len(got), len(want))
 		}
 		return err == nil
 	})
 	log := p.LogTail(1 << 20)
 	if strings.Contains(log, "panic:") || strings.Contains(log, "\ngoroutine ") {
-		t.Errorf("%s: a panic\n%s", damage, log)
+		t.Errorf("%s: a panic\n%s", corruption, log)
 	}
 	if err == nil {
-		t.Logf("%s: harmless", damage)
+		t.Logf("%s: harmless", corruption)
 		return false
 	}
-	if !errors.Is(err, agentproc.ErrEnded) || p.Err() == nil {
-		t.Fatalf("%s: %v", damage, err)
+	if !errors.Is(err, agentproc.ErrExited) || p.Err() == nil {
+		t.Fatalf("%s: %v", corruption, err)
 	}
 	last := log[strings.LastIndex(strings.TrimRight(log, "\n"), "\n")+1:]
-	t.Logf("%s: %s", damage, strings.TrimSpace(last))
-	for _, part := range []string{filepath.Base(path), "backup", "move", c.specs[0].Dir} {
-		if !strings.Contains(log, part) {
-			t.Errorf("%s: the message does not contain %q:\n%s", damage, part, log)
+	t.Logf("%s: %s", corruption, strings.TrimSpace(last))
+	for _, substr := range []string{filepath.Base(path), "backup", "move", c.specs[0].Dir} {
+		if !strings.Contains(log, substr) {
+			t.Errorf("%s: the message does not contain %q:\n%s", corruption, substr, log)
 		}
 	}
 	return true

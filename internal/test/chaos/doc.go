@@ -1,25 +1,20 @@
-// Package chaos runs three real ctl servers, injects faults while clients read and
-// write, and checks the answers against the promises of ctl.
+// Package chaos runs three real ctl servers, injects faults while clients read and write, and checks the responses
+// against ctl's invariants.
 //
-// It is for whole programs: processes, sockets, disks. Rules that need no process are
-// tested in their own packages, under fake time.
+// It tests the whole binary with real processes, sockets and disks. Logic that needs no process is tested in its own
+// package, under fake time.
 //
 // After each round with one fault it checks:
 //
-//   - the promises of package workload: linearizable operations, correct stale reads, no
-//     lost writes;
-//   - blocking queries return a changed value within WakeBound, and their index never
-//     decreases;
-//   - every server accepts writes within RecoverBound of the end of the fault;
-//   - every acknowledged write can be read when the round ends, and again when the run
-//     ends.
+//   - the invariants of package workload: linearizable operations, correct stale reads, no lost writes;
+//   - blocking queries return a changed value within WakeBound, and their index never decreases;
+//   - every server accepts writes within RecoverBound after the fault is undone;
+//   - every acknowledged write can be read after the round, and again after the run.
 //
-// PlaySchedule plays the schedules of package schedule, with operations and faults at
-// the same time. Package simulation plays the same schedules under fake time, and a
-// hundred times as many; this package has real disks, sockets and signals.
+// PlaySchedule plays the schedules of package schedule, with concurrent operations and faults. Package simulation plays
+// the same schedules under fake time, and a hundred times as many; this package has real disks, sockets and signals.
 //
-// Rules that keep it right: all randomness comes from one seed, which is printed with
-// the command that repeats the run (the faults repeat; the order in which processes run
-// does not); an error of the harness never counts as a pass; package failpoint injects
-// faults into the product that a run must find.
+// All randomness comes from one seed, which is printed with the command that reproduces the run (the faults repeat;
+// process scheduling does not). A harness error never counts as a pass. Package failpoint injects bugs into ctl that a
+// run must find.
 package chaos

@@ -25,21 +25,20 @@ var ErrNoIsolation = errors.New("this network cannot isolate a server: it takes 
 // netnsDir is where iproute2 keeps named namespaces. Source: ip-netns(8).
 const netnsDir = "/run/netns"
 
-// namespaces gives each server a network namespace, and connects them by a bridge in a
-// further namespace. The network of the machine stays unchanged. Clients connect from
-// inside the server's namespace, over its loopback interface, so that an isolated server
-// still answers them.
-type namespaces struct {
+// netnsFabric gives each server a network namespace, and connects them by a bridge in another namespace. The host's
+// network stays unchanged. Clients connect from inside the server's namespace, over its loopback interface, so that an
+// isolated server still responds to them.
+type netnsFabric struct {
 	prefix  string
 	n       int
-	network netip.Prefix // of the first addresses
+	network netip.Prefix // contains the initial addresses
 
 	mu       sync.Mutex
-	assigned map[int]netip.Addr // by Assign; invalid for a server without an address
+	assigned map[int]netip.Addr // set by AssignAddr; invalid for a server without an address
 }
 
-// NewFabric returns a fabric for n servers with network namespaces or, if the machine or
-// the user lacks something for them, with loopback addresses.
+// NewFabric returns a fabric for n servers with network namespaces or, if the host or the user's privileges do not
+// allow them, with loopback addresses.
 func NewFabric(n int) (Fabric, error) {
 	if os.Geteuid() != 0 {
 		return NewLoopback(n)
@@ -47,13 +46,13 @@ func NewFabric(n int) (Fabric, error) {
 	if _, err := exec.LookPath("ip"); err != nil {
 		return NewLoopback(n)
 	}
-	removeStale()
-	return newNamespaces(n, netip.MustParsePrefix("10.77.0.0/24"))
+	removeStaleNamespaces()
+	return newNetnsFabric(n, netip.MustParsePrefix("10.77.0.0/24"))
 }
 
-// newNamespaces returns a fabric whose servers have the first addresses of a network with 24 bits.
-func newNamespaces(n int, network netip.Prefix) (*namespaces, error) {
-	f := &namespaces{
+// newNetnsFabric returns a fabric whose servers have the first addresses of a /24 network.
+func newNetnsFabric(n int, network netip.Prefix) (*netnsFabric, error) {
+	f := &netnsFabric{
 		prefix: fmt.Sprintf("ctlchaos%d-%08x-", os.Getpid(), rand.Uint32()), // one process may have several fabrics
 		n:      n, network: network, assigned: map[int]netip.Addr{},
 	}
@@ -64,43 +63,43 @@ func newNamespaces(n int, network netip.Prefix) (*namespaces, error) {
 	return f, nil
 }
 
-func (f *namespaces) create() error {
-	hub := f.hub()
+func (f *netnsFabric) create() error {
+	hub := f.hubNamespace()
 	steps := [][]string{
 		{"netns", "add", hub},
 		{"-n", hub, "link", "add", "br0", "type", "bridge"},
 		{"-n", hub, "link", "set", "br0", "up"},
-		{"-n", hub, "link", "set", sink, "up"},
+		{"-n", hub, "link", "set", sinkInterface, "up"},
 	}
 	for i := range f.n {
-		ns, port := f.name(i), f.port(i)
+		ns, port := f.serverNamespace(i), f.bridgePort(i)
 		steps = append(steps,
 			[]string{"netns", "add", ns},
 			[]string{"-n", hub, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", ns},
 			[]string{"-n", hub, "link", "set", port, "master", "br0", "up"},
 			[]string{"-n", ns, "link", "set", "lo", "up"},
-			[]string{"-n", ns, "addr", "add", f.Bind(i) + "/16", "dev", "eth0"},
+			[]string{"-n", ns, "addr", "add", f.BindAddr(i) + "/16", "dev", "eth0"},
 			[]string{"-n", ns, "link", "set", "eth0", "up"},
 		)
 	}
 	for _, args := range steps {
-		if err := command("ip", args...); err != nil {
+		if err := runCommand("ip", args...); err != nil {
 			return fmt.Errorf("network namespaces: %w", err)
 		}
 	}
 	return nil
 }
 
-func (f *namespaces) hub() string         { return f.prefix + "hub" }
-func (f *namespaces) name(i int) string   { return f.prefix + strconv.Itoa(i) }
-func (f *namespaces) port(i int) string   { return "port" + strconv.Itoa(i) }
-func (f *namespaces) Client(int) string   { return "127.0.0.1" }
-func (f *namespaces) CanIsolate() bool    { return true }
-func (f *namespaces) Isolate(i int) error { return f.portState(i, "disabled") }
-func (f *namespaces) Heal(i int) error    { return f.portState(i, "forwarding") }
+func (f *netnsFabric) hubNamespace() string         { return f.prefix + "hub" }
+func (f *netnsFabric) serverNamespace(i int) string { return f.prefix + strconv.Itoa(i) }
+func (f *netnsFabric) bridgePort(i int) string      { return "port" + strconv.Itoa(i) }
+func (f *netnsFabric) ClientAddr(int) string        { return "127.0.0.1" }
+func (f *netnsFabric) CanIsolate() bool             { return true }
+func (f *netnsFabric) Isolate(i int) error          { return f.setPortState(i, "disabled") }
+func (f *netnsFabric) Heal(i int) error             { return f.setPortState(i, "forwarding") }
 
-// Bind returns the address that was assigned last, or the first one.
-func (f *namespaces) Bind(i int) string {
+// BindAddr returns the most recently assigned address, or the initial one.
+func (f *netnsFabric) BindAddr(i int) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if addr, ok := f.assigned[i]; ok {
@@ -111,9 +110,9 @@ func (f *namespaces) Bind(i int) string {
 	return netip.AddrFrom4(b).String()
 }
 
-// Assign also derives the hardware address from addr, so that the neighbour tables of
-// other servers stay valid when the address moves.
-func (f *namespaces) Assign(i int, addr netip.Addr) error {
+// AssignAddr also derives the MAC address from addr, so that other servers' neighbor tables stay valid when the address
+// moves.
+func (f *netnsFabric) AssignAddr(i int, addr netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.assigned[i] == addr {
@@ -129,7 +128,7 @@ func (f *namespaces) Assign(i int, addr netip.Addr) error {
 	}
 	// The kernel then announces the address, so that the bridge learns its port.
 	const notify = "/proc/sys/net/ipv4/conf/eth0/arp_notify"
-	if err := f.inside(i, func() error { return os.WriteFile(notify, []byte("1"), 0) }); err != nil {
+	if err := f.runInServerNamespace(i, func() error { return os.WriteFile(notify, []byte("1"), 0) }); err != nil {
 		return err
 	}
 	b := addr.As4()
@@ -140,67 +139,65 @@ func (f *namespaces) Assign(i int, addr netip.Addr) error {
 	return nil
 }
 
-// setAddresses sets the hardware address of a server and its network address; "" removes
-// the latter.
-func (f *namespaces) setAddresses(i int, hardware, addr string) error {
+// setAddresses sets a server's MAC and IP addresses; "" removes the IP address.
+func (f *netnsFabric) setAddresses(i int, hardware, addr string) error {
 	steps := [][]string{{"addr", "flush", "dev", "eth0"}}
 	if addr != "" {
 		steps = append(steps, []string{"addr", "add", addr, "dev", "eth0"})
 	}
 	for _, args := range append(steps, []string{"link", "set", "eth0", "address", hardware}) {
-		if err := command("ip", append([]string{"-n", f.name(i)}, args...)...); err != nil {
+		if err := runCommand("ip", append([]string{"-n", f.serverNamespace(i)}, args...)...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// portState sets the state of a bridge port. A disabled port drops all frames in both
+// setPortState sets the state of a bridge port. A disabled port drops all frames in both
 // directions, while the interfaces stay up.
-func (f *namespaces) portState(i int, state string) error {
+func (f *netnsFabric) setPortState(i int, state string) error {
 	number := map[string]string{"disabled": "0", "forwarding": "3"}[state] // Source: bridge(8)
-	return command("bridge", "-n", f.hub(), "link", "set", "dev", f.port(i), "state", number)
+	return runCommand("bridge", "-n", f.hubNamespace(), "link", "set", "dev", f.bridgePort(i), "state", number)
 }
 
-// sink is the interface that receives the packets that Cut drops: the hub's loopback, which
-// does not have their addresses and forwards nothing. Not every kernel has an action that
-// drops packets.
-const sink = "lo"
+// sinkInterface receives the packets that CutLink drops. It is the hub's loopback, which does not have their addresses
+// and forwards nothing. Not every kernel has a tc action that drops packets.
+const sinkInterface = "lo"
 
-// Cut adds filters to the bridge port of the sending server.
-func (f *namespaces) Cut(from, to, port int) error {
-	if err := command("tc", "-n", f.hub(), "qdisc", "replace", "dev", f.port(from), "clsact"); err != nil {
+// CutLink adds filters to the bridge port of the sending server.
+func (f *netnsFabric) CutLink(from, to, port int) error {
+	if err := runCommand("tc", "-n", f.hubNamespace(), "qdisc", "replace", "dev", f.bridgePort(from), "clsact"); err != nil {
 		return err
 	}
-	ends := [][]string{{"match", "ip", "sport", strconv.Itoa(port), "0xffff"}, {"match", "ip", "dport", strconv.Itoa(port), "0xffff"}}
+	portMatches := [][]string{{"match", "ip", "sport", strconv.Itoa(port), "0xffff"}, {"match", "ip", "dport", strconv.Itoa(port), "0xffff"}}
 	if port == 0 {
-		ends = [][]string{nil}
+		portMatches = [][]string{nil}
 	}
-	for _, end := range ends {
-		args := []string{"-n", f.hub(), "filter", "add", "dev", f.port(from), "ingress", "protocol", "ip", "u32", "match", "ip", "dst", f.Bind(to) + "/32"}
-		args = append(append(args, end...), "action", "mirred", "egress", "redirect", "dev", sink)
-		if err := command("tc", args...); err != nil {
+	for _, match := range portMatches {
+		args := []string{"-n", f.hubNamespace(), "filter", "add", "dev", f.bridgePort(from), "ingress", "protocol", "ip", "u32", "match", "ip", "dst", f.BindAddr(to) + "/32"}
+		args = append(append(args, match...), "action", "mirred", "egress", "redirect", "dev", sinkInterface)
+		if err := runCommand("tc", args...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Mend removes all filters of a server.
-func (f *namespaces) Mend(from int) error {
-	return command("tc", "-n", f.hub(), "qdisc", "del", "dev", f.port(from), "clsact")
+// RestoreLinks removes all filters of a server.
+func (f *netnsFabric) RestoreLinks(from int) error {
+	return runCommand("tc", "-n", f.hubNamespace(), "qdisc", "del", "dev", f.bridgePort(from), "clsact")
 }
 
-func (f *namespaces) Spawn(i int, cmd *exec.Cmd) error {
-	return f.inside(i, cmd.Start)
+func (f *netnsFabric) Spawn(i int, cmd *exec.Cmd) error {
+	return f.runInServerNamespace(i, cmd.Start)
 }
 
-func (f *namespaces) Dial(i int) func(context.Context, string, string) (net.Conn, error) {
+func (f *netnsFabric) Dialer(i int) func(context.Context, string, string) (net.Conn, error) {
 	// With one address and no fallback the dialer opens the socket in the calling
 	// goroutine, and so in the namespace of its thread.
 	dialer := &net.Dialer{FallbackDelay: -1}
 	return func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		insideErr := f.inside(i, func() error {
+		insideErr := f.runInServerNamespace(i, func() error {
 			conn, err = dialer.DialContext(ctx, network, address)
 			return nil
 		})
@@ -211,53 +208,55 @@ func (f *namespaces) Dial(i int) func(context.Context, string, string) (net.Conn
 	}
 }
 
-// inside calls do on a thread in the namespace of server i.
-func (f *namespaces) inside(i int, do func() error) error { return within(f.name(i), do) }
+// runInServerNamespace calls do on a thread in the namespace of server i.
+func (f *netnsFabric) runInServerNamespace(i int, do func() error) error {
+	return runInNamespace(f.serverNamespace(i), do)
+}
 
-// within calls do on a thread in a named namespace.
-func within(namespace string, do func() error) error {
+// runInNamespace calls do on a thread in a named namespace.
+func runInNamespace(namespace string, do func() error) error {
 	target, err := os.Open(filepath.Join(netnsDir, namespace))
 	if err != nil {
 		return err
 	}
 	defer target.Close()
 	runtime.LockOSThread()
-	own, err := os.Open(fmt.Sprintf("/proc/self/task/%d/ns/net", unix.Gettid()))
+	original, err := os.Open(fmt.Sprintf("/proc/self/task/%d/ns/net", unix.Gettid()))
 	if err != nil {
 		runtime.UnlockOSThread()
 		return err
 	}
-	defer own.Close()
+	defer original.Close()
 	if err := unix.Setns(int(target.Fd()), unix.CLONE_NEWNET); err != nil {
 		runtime.UnlockOSThread()
 		return fmt.Errorf("enter namespace %s: %w", namespace, err)
 	}
 	doErr := do()
-	if err := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); err != nil {
-		// The thread stays locked and ends with this goroutine.
+	if err := unix.Setns(int(original.Fd()), unix.CLONE_NEWNET); err != nil {
+		// The thread stays locked and exits with this goroutine.
 		return errors.Join(doErr, fmt.Errorf("leave namespace %s: %w", namespace, err))
 	}
 	runtime.UnlockOSThread()
 	return doErr
 }
 
-func (f *namespaces) Close() error {
-	names := []string{f.hub()}
+func (f *netnsFabric) Close() error {
+	names := []string{f.hubNamespace()}
 	for i := range f.n {
-		names = append(names, f.name(i))
+		names = append(names, f.serverNamespace(i))
 	}
 	var errs []error
 	for _, name := range names {
 		if _, err := os.Stat(filepath.Join(netnsDir, name)); err == nil {
-			errs = append(errs, command("ip", "netns", "del", name))
+			errs = append(errs, runCommand("ip", "netns", "del", name))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// removeStale removes the namespaces of earlier harnesses that were killed and could not
-// clean up, and kills the processes in them.
-func removeStale() {
+// removeStaleNamespaces removes the namespaces of harnesses that were killed before they could clean up, and kills the
+// processes in them.
+func removeStaleNamespaces() {
 	entries, err := os.ReadDir(netnsDir)
 	if err != nil {
 		return
@@ -273,10 +272,10 @@ func removeStale() {
 		if out, err := exec.Command("ip", "netns", "pids", e.Name()).Output(); err == nil {
 			for field := range strings.FieldsSeq(string(out)) {
 				if p, err := strconv.Atoi(field); err == nil {
-					_ = syscall.Kill(p, syscall.SIGKILL) // may have ended
+					_ = syscall.Kill(p, syscall.SIGKILL) // may have exited
 				}
 			}
 		}
-		_ = command("ip", "netns", "del", e.Name()) // another harness may be doing the same
+		_ = runCommand("ip", "netns", "del", e.Name()) // another harness may be doing the same
 	}
 }

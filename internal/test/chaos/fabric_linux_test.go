@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 )
 
-// waitFor returns how long to wait for a packet or connection that is expected or not.
-func waitFor(expected bool) time.Duration {
+// timeoutFor returns how long to wait for a packet or connection that is expected or not.
+func timeoutFor(expected bool) time.Duration {
 	if expected {
 		return 10 * time.Second
 	}
@@ -28,7 +28,7 @@ func TestIsolationCutsServersNotClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, ok := fabric.(*namespaces)
+	f, ok := fabric.(*netnsFabric)
 	if !ok {
 		t.Fatalf("fabric is %T: root, but no iproute2?", fabric)
 	}
@@ -38,7 +38,7 @@ func TestIsolationCutsServersNotClients(t *testing.T) {
 		}
 	}()
 	var l net.Listener
-	if err := f.inside(0, func() (err error) {
+	if err := f.runInServerNamespace(0, func() (err error) {
 		l, err = net.Listen("tcp", "0.0.0.0:8300")
 		return err
 	}); err != nil {
@@ -47,9 +47,9 @@ func TestIsolationCutsServersNotClients(t *testing.T) {
 	defer l.Close()
 
 	reach := func(from int, host string, expected bool) error {
-		ctx, cancel := context.WithTimeout(t.Context(), waitFor(expected))
+		ctx, cancel := context.WithTimeout(t.Context(), timeoutFor(expected))
 		defer cancel()
-		conn, err := f.Dial(from)(ctx, "tcp", net.JoinHostPort(host, "8300"))
+		conn, err := f.Dialer(from)(ctx, "tcp", net.JoinHostPort(host, "8300"))
 		if err == nil {
 			conn.Close()
 		}
@@ -68,16 +68,16 @@ func TestIsolationCutsServersNotClients(t *testing.T) {
 		if err := step.do(0); err != nil {
 			t.Fatalf("%s: %v", step.name, err)
 		}
-		if err := reach(1, f.Bind(0), step.reachable); (err == nil) != step.reachable {
+		if err := reach(1, f.BindAddr(0), step.reachable); (err == nil) != step.reachable {
 			t.Errorf("%s: server 1 to server 0: %v", step.name, err)
 		}
-		if err := reach(0, f.Client(0), true); err != nil {
+		if err := reach(0, f.ClientAddr(0), true); err != nil {
 			t.Errorf("%s: client to server 0: %v", step.name, err)
 		}
 	}
 }
 
-func TestCutIsOneWayAndOfOnePort(t *testing.T) {
+func TestCutIsOneWayAndPerPort(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("network namespaces take root")
 	}
@@ -85,7 +85,7 @@ func TestCutIsOneWayAndOfOnePort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := fabric.(*namespaces)
+	f := fabric.(*netnsFabric)
 	defer func() {
 		if err := f.Close(); err != nil {
 			t.Error(err)
@@ -93,8 +93,8 @@ func TestCutIsOneWayAndOfOnePort(t *testing.T) {
 	}()
 	socket := func(i, port int) *net.UDPConn {
 		var c net.PacketConn
-		if err := f.inside(i, func() (err error) {
-			c, err = net.ListenPacket("udp", fmt.Sprintf("%s:%d", f.Bind(i), port))
+		if err := f.runInServerNamespace(i, func() (err error) {
+			c, err = net.ListenPacket("udp", fmt.Sprintf("%s:%d", f.BindAddr(i), port))
 			return err
 		}); err != nil {
 			t.Fatal(err)
@@ -106,7 +106,7 @@ func TestCutIsOneWayAndOfOnePort(t *testing.T) {
 		if _, err := from.WriteTo([]byte("x"), to.LocalAddr()); err != nil {
 			t.Fatal(err)
 		}
-		if err := to.SetReadDeadline(time.Now().Add(waitFor(expected))); err != nil {
+		if err := to.SetReadDeadline(time.Now().Add(timeoutFor(expected))); err != nil {
 			t.Fatal(err)
 		}
 		_, _, err := to.ReadFrom(make([]byte, 1))
@@ -119,8 +119,8 @@ func TestCutIsOneWayAndOfOnePort(t *testing.T) {
 		open bool
 	}{
 		{"joined", func() error { return nil }, true},
-		{"cut", func() error { return f.Cut(0, 1, 8301) }, false},
-		{"mended", func() error { return f.Mend(0) }, true},
+		{"cut", func() error { return f.CutLink(0, 1, 8301) }, false},
+		{"mended", func() error { return f.RestoreLinks(0) }, true},
 	} {
 		if err := step.do(); err != nil {
 			t.Fatalf("%s: %v", step.name, err)
@@ -138,27 +138,27 @@ func TestCutIsOneWayAndOfOnePort(t *testing.T) {
 // old owner must reach the new one at once, and a link of the address stays cut.
 func TestAddressMoves(t *testing.T) {
 	fabric := isolatingFabric(t, 3)
-	f := fabric.(*namespaces)
+	f := fabric.(*netnsFabric)
 	addr, client := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
-	if err := f.Assign(2, client); err != nil {
+	if err := f.AssignAddr(2, client); err != nil {
 		t.Fatal(err)
 	}
 	w := &network{fabric: f, servers: 3, cut: map[schedule.Link]bool{}, filtered: map[int]bool{}}
 	reaches := func(expected bool) bool {
-		ctx, cancel := context.WithTimeout(t.Context(), waitFor(expected))
+		ctx, cancel := context.WithTimeout(t.Context(), timeoutFor(expected))
 		defer cancel()
-		conn, err := f.Dial(2)(ctx, "tcp", "10.0.0.1:8300")
+		conn, err := f.Dialer(2)(ctx, "tcp", "10.0.0.1:8300")
 		if err == nil {
 			conn.Close()
 		}
 		return err == nil
 	}
 	for owner := range 2 {
-		if err := w.assign(owner, addr); err != nil {
+		if err := w.assignAddr(owner, addr); err != nil {
 			t.Fatal(err)
 		}
 		var l net.Listener
-		if err := f.inside(owner, func() (err error) {
+		if err := f.runInServerNamespace(owner, func() (err error) {
 			l, err = net.Listen("tcp", "10.0.0.1:8300")
 			return err
 		}); err != nil {

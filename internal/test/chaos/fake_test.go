@@ -74,22 +74,22 @@ func fakeAgent(store string, args []string) error {
 	return http.Serve(l, proxy)
 }
 
-// fakeStore is a linearizable key/value store with the part of the HTTP API that the harness
-// uses, and with an injected fault.
+// fakeStore is a linearizable KV store with an injected fault. It serves the subset of the HTTP API that the harness
+// uses.
 type fakeStore struct {
 	leader string // the host that /v1/status/leader returns
 	fault  string
 
-	mu      sync.Mutex
-	index   uint64
-	rows    map[string]workload.Entry
-	tomb    uint64
-	changed chan struct{}
-	undo    []func()                  // of recent writes, newest last
-	before  map[string]workload.Entry // a state some writes ago
-	since   int
-	parked  int
-	boots   int
+	mu             sync.Mutex
+	index          uint64
+	rows           map[string]workload.Entry
+	tombstoneIndex uint64
+	changed        chan struct{}
+	undo           []func()                  // for recent writes, newest last
+	before         map[string]workload.Entry // a state some writes ago
+	since          int
+	blockedQueries int
+	boots          int
 }
 
 func newFakeStore(leader, fault string) *fakeStore {
@@ -100,7 +100,7 @@ func (s *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key, isKV := strings.CutPrefix(r.URL.Path, "/v1/kv/")
 	switch {
 	case r.URL.Path == "/boot":
-		s.boot()
+		s.handleServerStart()
 	case r.URL.Path == "/v1/status/leader":
 		fmt.Fprintf(w, "%q", net.JoinHostPort(s.leader, "8300"))
 	case !isKV:
@@ -116,8 +116,8 @@ func (s *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// boot handles the start of a server. With EarlyAck the newest writes are lost then.
-func (s *fakeStore) boot() {
+// handleServerStart discards the newest writes if the fault is EarlyAck.
+func (s *fakeStore) handleServerStart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.boots++
@@ -144,7 +144,7 @@ func (s *fakeStore) write(key, value string, r *http.Request) bool {
 	s.index++
 	if r.Method == http.MethodDelete {
 		delete(s.rows, key)
-		s.tomb = s.index
+		s.tombstoneIndex = s.index
 	} else {
 		s.rows[key] = workload.Entry{Value: value, Modify: s.index}
 	}
@@ -170,18 +170,18 @@ func (s *fakeStore) get(w http.ResponseWriter, r *http.Request, key string) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {
-		rows, now, changed := s.view(key, q, r.Header.Get("X-Server"))
+		rows, now, changed := s.readRows(key, q, r.Header.Get("X-Server"))
 		if now > index || index == 0 {
-			answerRows(w, rows, now)
+			writeRows(w, rows, now)
 			return
 		}
-		if s.fault == failpoint.LostWakeup && s.park()%3 == 0 {
+		if s.fault == failpoint.LostWakeup && s.countBlockedQuery()%3 == 0 {
 			changed = nil
 		}
 		select {
 		case <-changed:
 		case <-timer.C:
-			answerRows(w, rows, now)
+			writeRows(w, rows, now)
 			return
 		case <-r.Context().Done():
 			return
@@ -189,15 +189,15 @@ func (s *fakeStore) get(w http.ResponseWriter, r *http.Request, key string) {
 	}
 }
 
-func (s *fakeStore) park() int {
+func (s *fakeStore) countBlockedQuery() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.parked++
-	return s.parked
+	s.blockedQueries++
+	return s.blockedQueries
 }
 
-// view returns the requested rows, their index, and a channel that is closed at the next write.
-func (s *fakeStore) view(key string, q url.Values, server string) (map[string]workload.Entry, uint64, <-chan struct{}) {
+// readRows returns the requested rows, their index, and a channel that is closed at the next write.
+func (s *fakeStore) readRows(key string, q url.Values, server string) (map[string]workload.Entry, uint64, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	from := s.rows
@@ -213,14 +213,14 @@ func (s *fakeStore) view(key string, q url.Values, server string) (map[string]wo
 		}
 	}
 	if q.Has("recurse") {
-		index = max(index, s.tomb)
+		index = max(index, s.tombstoneIndex)
 	} else if index == 0 {
 		index = s.index
 	}
 	return out, max(index, 1), s.changed
 }
 
-func answerRows(w http.ResponseWriter, rows map[string]workload.Entry, index uint64) {
+func writeRows(w http.ResponseWriter, rows map[string]workload.Entry, index uint64) {
 	w.Header().Set("X-Consul-Index", strconv.FormatUint(index, 10))
 	if len(rows) == 0 {
 		w.WriteHeader(http.StatusNotFound)
@@ -234,5 +234,5 @@ func answerRows(w http.ResponseWriter, rows map[string]workload.Entry, index uin
 	for k, e := range rows {
 		out = append(out, row{k, base64.StdEncoding.EncodeToString([]byte(e.Value)), e.Modify})
 	}
-	_ = json.NewEncoder(w).Encode(out) // the client notices an incomplete answer
+	_ = json.NewEncoder(w).Encode(out) // the client notices an incomplete response
 }

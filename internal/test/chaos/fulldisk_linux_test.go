@@ -17,8 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// fill writes to a file until the disk is full.
-func fill(t *testing.T, path string) {
+// fillDisk writes to a file until the disk is full.
+func fillDisk(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -36,9 +36,9 @@ func fill(t *testing.T, path string) {
 	}
 }
 
-// TestFullDisk fills the disk of a single server while it begins a new log file. The server
-// must refuse writes with status 507 and answer reads, also after a restart, and accept writes
-// again without a restart when the disk has free space.
+// TestFullDisk fills the disk of a single server while it starts a new log file. The server must reject writes with
+// status 507 and serve reads, also after a restart, and accept writes again without a restart when the disk has free
+// space.
 func TestFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("mounting a disk needs root")
@@ -62,10 +62,10 @@ func TestFullDisk(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	ask := func(method, path, body string) (int, string) {
+	request := func(method, path, body string) (int, string) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		req, err := http.NewRequestWithContext(ctx, method, c.url(0, path), strings.NewReader(body))
+		req, err := http.NewRequestWithContext(ctx, method, c.agentURL(0, path), strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +74,7 @@ func TestFullDisk(t *testing.T) {
 			return 0, err.Error()
 		}
 		defer resp.Body.Close()
-		text, _ := io.ReadAll(resp.Body) // a part of the text is better than none
+		text, _ := io.ReadAll(resp.Body) // partial text is better than none
 		return resp.StatusCode, string(text)
 	}
 	start := func() {
@@ -85,7 +85,7 @@ func TestFullDisk(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		err := c.Process(0).Await(ctx, 10*time.Millisecond, func(context.Context) bool {
-			status, _ := ask(http.MethodGet, "/v1/kv/none", "")
+			status, _ := request(http.MethodGet, "/v1/kv/none", "")
 			return status == http.StatusNotFound // with a leader; without one the status is 500
 		})
 		if err != nil {
@@ -93,21 +93,21 @@ func TestFullDisk(t *testing.T) {
 		}
 	}
 	start()
-	if status, text := ask(http.MethodPut, "/v1/kv/kept", "x"); status != http.StatusOK {
+	if status, text := request(http.MethodPut, "/v1/kv/kept", "x"); status != http.StatusOK {
 		t.Fatalf("first write: %d %s", status, text)
 	}
-	fill(t, filepath.Join(data, "ballast"))
+	fillDisk(t, filepath.Join(data, "ballast"))
 
 	large := strings.Repeat("v", 500_000)
 	status, written := http.StatusOK, 0
 	for ; status == http.StatusOK && written < 500; written++ {
-		status, _ = ask(http.MethodPut, fmt.Sprint("/v1/kv/large/", written), large)
+		status, _ = request(http.MethodPut, fmt.Sprint("/v1/kv/large/", written), large)
 	}
-	if status, text := ask(http.MethodPut, "/v1/kv/refused", ""); status != http.StatusInsufficientStorage || !strings.Contains(text, "full since") {
+	if status, text := request(http.MethodPut, "/v1/kv/refused", ""); status != http.StatusInsufficientStorage || !strings.Contains(text, "full since") {
 		t.Errorf("a write to a full disk, after %d large ones: %d %s", written, status, text)
 	}
 	for range 2 {
-		if status, text := ask(http.MethodGet, "/v1/kv/kept?raw", ""); status != http.StatusOK || text != "x" {
+		if status, text := request(http.MethodGet, "/v1/kv/kept?raw", ""); status != http.StatusOK || text != "x" {
 			t.Errorf("a read on a full disk: %d %s", status, text)
 		}
 		if err := c.CheckRunning(); err != nil {
@@ -128,7 +128,7 @@ func TestFullDisk(t *testing.T) {
 	if err != nil {
 		t.Errorf("no write within 30s after the disk has free space: %v", err)
 	}
-	if status, text := ask(http.MethodGet, "/v1/kv/large/?keys", ""); status != http.StatusOK || strings.Count(text, "large/") < written-1 {
+	if status, text := request(http.MethodGet, "/v1/kv/large/?keys", ""); status != http.StatusOK || strings.Count(text, "large/") < written-1 {
 		t.Errorf("the server has %d of %d acknowledged keys", strings.Count(text, "large/"), written-1)
 	}
 }

@@ -21,8 +21,8 @@ func (w lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// loopbackFabric returns a fabric of loopback addresses. It skips the test if the machine has
-// only 127.0.0.1, as macOS does by default.
+// loopbackFabric returns a fabric of loopback addresses. It skips the test if the host has only 127.0.0.1, as macOS
+// does by default.
 func loopbackFabric(t *testing.T) Fabric {
 	t.Helper()
 	fabric, err := NewLoopback(3)
@@ -34,17 +34,16 @@ func loopbackFabric(t *testing.T) Fabric {
 	return fabric
 }
 
-// Bounds for runs that must pass. They are generous, because other programs may slow the
-// machine down.
+// Bounds for runs that must pass. They are generous, because other processes may slow the host down.
 const (
-	patientWake     = 10 * time.Second
-	patientRecovery = time.Minute
+	generousWakeBound    = 10 * time.Second
+	generousRecoverBound = time.Minute
 )
 
 func runFake(t *testing.T, fault string, change func(*Config)) Report {
 	t.Helper()
 	fabric := loopbackFabric(t)
-	store := httptest.NewServer(newFakeStore(fabric.Bind(0), fault))
+	store := httptest.NewServer(newFakeStore(fabric.BindAddr(0), fault))
 	defer store.CloseClientConnections()
 	binary, err := os.Executable()
 	if err != nil {
@@ -53,7 +52,7 @@ func runFake(t *testing.T, fault string, change func(*Config)) Report {
 	c := DefaultConfig()
 	c.Binary, c.Dir, c.Log = binary, t.TempDir(), lineWriter{t}
 	c.Seed, c.Duration = 3, time.Minute
-	c.Only = []Act{Kill, Pause}
+	c.Only = []FaultKind{Kill, Pause}
 	c.Env = []string{fakeEnv + "=" + store.URL}
 	c.WakeBound, c.RecoverBound = time.Second, 10*time.Second
 	change(&c)
@@ -65,7 +64,7 @@ func runFake(t *testing.T, fault string, change func(*Config)) Report {
 }
 
 func TestHarnessPassesAGoodCluster(t *testing.T) {
-	report := runFake(t, "", func(c *Config) { c.Kills, c.WakeBound, c.RecoverBound = 3, patientWake, patientRecovery })
+	report := runFake(t, "", func(c *Config) { c.Kills, c.WakeBound, c.RecoverBound = 3, generousWakeBound, generousRecoverBound })
 	for _, v := range report.Violations {
 		t.Error(v)
 	}
@@ -75,27 +74,27 @@ func TestHarnessPassesAGoodCluster(t *testing.T) {
 }
 
 func TestHarnessFindsInjectedFaults(t *testing.T) {
-	tests := []struct{ fault, promise string }{
-		{failpoint.StaleRead, workload.PromiseLinearizable},
-		{failpoint.EarlyAck, workload.PromiseAcknowledged},
-		{failpoint.LostWakeup, workload.PromiseWake},
+	tests := []struct{ fault, invariant string }{
+		{failpoint.StaleRead, workload.InvariantLinearizable},
+		{failpoint.EarlyAck, workload.InvariantAcknowledged},
+		{failpoint.LostWakeup, workload.InvariantWake},
 	}
 	for _, tt := range tests {
 		t.Run(tt.fault, func(t *testing.T) {
-			report := runFake(t, tt.fault, func(c *Config) { c.Only = []Act{Kill} })
-			mustFind(t, report, tt.promise)
+			report := runFake(t, tt.fault, func(c *Config) { c.Only = []FaultKind{Kill} })
+			mustFind(t, report, tt.invariant)
 		})
 	}
 }
 
-func mustFind(t *testing.T, r Report, promise string) {
+func mustFind(t *testing.T, r Report, invariant string) {
 	t.Helper()
-	if !slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return v.Promise == promise }) {
-		t.Errorf("violations in %d rounds = %v, want one of %q", r.Rounds, r.Violations, promise)
+	if !slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return v.Promise == invariant }) {
+		t.Errorf("violations in %d rounds = %v, want one of %q", r.Rounds, r.Violations, invariant)
 	}
 }
 
-func TestServerThatEndsIsAnError(t *testing.T) {
+func TestServerExitIsAnError(t *testing.T) {
 	c := DefaultConfig()
 	c.Binary, c.Dir, c.Kills = "/bin/false", t.TempDir(), 1
 	if _, err := Run(t.Context(), c, loopbackFabric(t)); err == nil {
@@ -124,8 +123,8 @@ func TestConfigValidate(t *testing.T) {
 	}
 }
 
-// realRun runs the real program, with isolation if the machine supports it.
-func realRun(t *testing.T, change func(*Config)) Report {
+// runReal runs the real binary, with isolation if the host supports it.
+func runReal(t *testing.T, change func(*Config)) Report {
 	t.Helper()
 	fabric, err := NewFabric(3)
 	if err != nil {
@@ -160,10 +159,10 @@ func realRun(t *testing.T, change func(*Config)) Report {
 
 // TestServersUnderFaults is a short run of `make chaos`.
 func TestServersUnderFaults(t *testing.T) {
-	report := realRun(t, func(c *Config) {
+	report := runReal(t, func(c *Config) {
 		c.Seed = uint64(time.Now().UnixNano()) % 1_000_000 // printed, so that the faults can be repeated
 		c.Duration = time.Minute
-		c.WakeBound, c.RecoverBound = patientWake, patientRecovery
+		c.WakeBound, c.RecoverBound = generousWakeBound, generousRecoverBound
 	})
 	for _, v := range report.Violations {
 		t.Error(v)

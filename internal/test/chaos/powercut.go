@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// PowerCuts configures CutPower.
-type PowerCuts struct {
+// PowerCutConfig configures RunPowerCuts.
+type PowerCutConfig struct {
 	Binary   string
-	Dir      string // of the disks and logs; fast if it is in memory
+	Dir      string // for the disks and logs; fast if it is in memory
 	Seed     uint64
 	Cuts     int
-	Controls int // preceding cuts of a program that is known to be correct
+	Controls int // preceding cuts of a control process that is known to be correct
 	Servers  int
 	Env      []string // for the servers
 	// RecoverBound is the time after a cut within which every server must accept writes.
 	RecoverBound time.Duration
-	Log          io.Writer // progress, a line a cut
+	Log          io.Writer // progress, one line per cut
 }
 
-// PowerCutReport is the result of CutPower.
+// PowerCutReport is the result of RunPowerCuts.
 type PowerCutReport struct {
 	Seed         uint64
 	Cuts, Whole  int // all cuts, and those of all servers at once
 	Acknowledged int
 	Lost         []string // acknowledged writes that are missing or replaced by older ones
-	ControlLost  int      // writes that the control program lost: a defect of the machine, not of a server
+	ControlLost  int      // writes that the control process lost: a defect of the host, not of a server
 	Recoveries   []time.Duration
 	Elapsed      time.Duration
 }

@@ -23,9 +23,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// Arguments of FS_IOC_SHUTDOWN of ext4. With "no log flush" the file system ends as by a
-// power cut: the next mount has only flushed data.
-// Source: include/uapi/linux/fs.h, fs/ext4/ext4.h.
+// Arguments of ext4's FS_IOC_SHUTDOWN. With "no log flush" the file system shuts down as in a power cut: the next mount
+// has only fsynced data. Source: include/uapi/linux/fs.h, fs/ext4/ext4.h.
 const (
 	ioctlShutdown  = 0x8004587d
 	noLogFlush     = 2
@@ -41,25 +40,24 @@ func newDisk(image, dir string) (disk, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return d, err
 	}
-	if err := command("truncate", "-s", cutDiskSize, image); err != nil {
+	if err := runCommand("truncate", "-s", cutDiskSize, image); err != nil {
 		return d, err
 	}
-	if err := command("mkfs.ext4", "-q", "-F", image); err != nil {
+	if err := runCommand("mkfs.ext4", "-q", "-F", image); err != nil {
 		return d, err
 	}
 	return d, d.mount()
 }
 
-func (d disk) mount() error   { return command("mount", "-o", "loop", d.image, d.dir) }
-func (d disk) unmount() error { return command("umount", d.dir) }
+func (d disk) mount() error   { return runCommand("mount", "-o", "loop", d.image, d.dir) }
+func (d disk) unmount() error { return runCommand("umount", d.dir) }
 
-// cut cuts the power of processes and of their disks at the same moment, waits for the end
-// of the processes, and mounts the disks again.
+// cutPowerAndRemount cuts the power of processes and their disks simultaneously, waits for the processes to exit, and
+// remounts the disks.
 //
-// It first stops the processes and lets running flushes end, whose success the processes
-// then cannot report. Otherwise a flush could succeed after the file system has ended, and
-// the method itself would lose writes.
-func cut(pids []int, disks []disk, wait func()) error {
+// It first stops the processes and lets in-flight fsyncs finish, whose success the processes then cannot report.
+// Otherwise an fsync could succeed after the file system has shut down, and the method itself would lose writes.
+func cutPowerAndRemount(pids []int, disks []disk, wait func()) error {
 	for _, pid := range pids {
 		if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 			return fmt.Errorf("stop process %d: %w", pid, err)
@@ -78,7 +76,7 @@ func cut(pids []int, disks []disk, wait func()) error {
 		}
 	}
 	for _, pid := range pids {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // fails only if the process has ended
+		_ = syscall.Kill(pid, syscall.SIGKILL) // fails only if the process has exited
 	}
 	wait()
 	for _, d := range disks {
@@ -92,18 +90,17 @@ func cut(pids []int, disks []disk, wait func()) error {
 	return nil
 }
 
-// CutPower runs each server on a disk of its own, cuts the power of one or all of them
-// repeatedly while clients write, and looks for lost writes after each cut. It needs root,
-// loop devices and mkfs.ext4.
-func CutPower(ctx context.Context, c PowerCuts, f Fabric) (PowerCutReport, error) {
+// RunPowerCuts runs each server on its own disk, repeatedly cuts the power of one or all of them while clients write,
+// and looks for lost writes after each cut. It needs root, loop devices and mkfs.ext4.
+func RunPowerCuts(ctx context.Context, c PowerCutConfig, f Fabric) (PowerCutReport, error) {
 	began := time.Now()
-	p := &powerCuts{PowerCuts: c, rand: rand.New(rand.NewPCG(c.Seed, 0)), acknowledged: map[string]int{}}
+	p := &powerCutRun{PowerCutConfig: c, rand: rand.New(rand.NewPCG(c.Seed, 0)), acknowledged: map[string]int{}}
 	p.report.Seed = c.Seed
 	done := make(chan error)
-	go func() { // ends with the run
-		err := ownMounts()
+	go func() { // exits when the run is over
+		err := unshareMounts()
 		if err == nil {
-			err = p.control()
+			err = p.runControl()
 		}
 		if err == nil {
 			err = p.run(ctx, f)
@@ -115,19 +112,18 @@ func CutPower(ctx context.Context, c PowerCuts, f Fabric) (PowerCutReport, error
 	return p.report, err
 }
 
-// ownMounts gives this goroutine and the processes that it starts a mount namespace, which
-// ends with them. Without it, another program that creates a namespace copies the mounts,
-// and keeps a disk mounted whose power was cut.
-func ownMounts() error {
-	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
+// unshareMounts gives this goroutine and its child processes a private mount namespace, which goes away with them.
+// Without it, another process that creates a namespace copies the mounts and keeps a disk mounted whose power was cut.
+func unshareMounts() error {
+	runtime.LockOSThread() // never unlocked: the thread exits with the goroutine
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("create a mount namespace: %w", err)
 	}
 	return unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "")
 }
 
-type powerCuts struct {
-	PowerCuts
+type powerCutRun struct {
+	PowerCutConfig
 	rand    *rand.Rand
 	cluster *Cluster
 	disks   []disk
@@ -137,9 +133,9 @@ type powerCuts struct {
 	acknowledged map[string]int // the newest acknowledged value of each key
 }
 
-// control cuts the power of a program that appends lines to a file and prints each line
-// after it has flushed it. If a printed line is lost, the method does not work here.
-func (p *powerCuts) control() (err error) {
+// runControl cuts the power of a script that appends lines to a file and prints each line after fsyncing it. If a
+// printed line is lost, the method does not work on this host.
+func (p *powerCutRun) runControl() (err error) {
 	if p.Controls == 0 {
 		return nil
 	}
@@ -154,8 +150,8 @@ func (p *powerCuts) control() (err error) {
 	}()
 	file, last := filepath.Join(d.dir, "lines"), 0
 	for range p.Controls {
-		const program = `n=$2; while :; do n=$((n+1)); echo $n >>"$1"; sync -d "$1"; echo $n; done`
-		cmd := exec.Command("bash", "-c", program, "control", file, strconv.Itoa(last))
+		const script = `n=$2; while :; do n=$((n+1)); echo $n >>"$1"; sync -d "$1"; echo $n; done`
+		cmd := exec.Command("bash", "-c", script, "control", file, strconv.Itoa(last))
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that a signal also reaches sync
 		output, err := cmd.StdoutPipe()
 		if err != nil {
@@ -164,16 +160,16 @@ func (p *powerCuts) control() (err error) {
 		if err := cmd.Start(); err != nil {
 			return err
 		}
-		flushed := make(chan int)
-		go func() { // ends with the program
+		synced := make(chan int)
+		go func() { // exits with the script
 			n := last
 			for lines := bufio.NewScanner(output); lines.Scan(); {
 				n, _ = strconv.Atoi(lines.Text())
 			}
-			flushed <- n
+			synced <- n
 		}()
 		time.Sleep(time.Duration(100+p.rand.IntN(100)) * time.Millisecond)
-		if err := cut([]int{-cmd.Process.Pid}, []disk{d}, func() { last = <-flushed; _ = cmd.Wait() }); err != nil {
+		if err := cutPowerAndRemount([]int{-cmd.Process.Pid}, []disk{d}, func() { last = <-synced; _ = cmd.Wait() }); err != nil {
 			return err
 		}
 		b, err := os.ReadFile(file)
@@ -188,7 +184,7 @@ func (p *powerCuts) control() (err error) {
 	return nil
 }
 
-func (p *powerCuts) run(ctx context.Context, f Fabric) (err error) {
+func (p *powerCutRun) run(ctx context.Context, f Fabric) (err error) {
 	p.cluster = NewCluster(ClusterConfig{
 		Binary: p.Binary, Dir: p.Dir, Servers: p.Servers, Env: p.Env,
 		// Short logs and frequent snapshots make a cut hit every state of the files.
@@ -216,7 +212,7 @@ func (p *powerCuts) run(ctx context.Context, f Fabric) (err error) {
 			return err
 		}
 	}
-	if err := p.serving(ctx); err != nil {
+	if err := p.awaitWritable(ctx); err != nil {
 		return err
 	}
 	for _, d := range p.disks {
@@ -225,27 +221,26 @@ func (p *powerCuts) run(ctx context.Context, f Fabric) (err error) {
 		}
 	}
 	for n := range p.Cuts {
-		if err := p.round(ctx, n); err != nil {
+		if err := p.runRound(ctx, n); err != nil {
 			return err
 		}
 	}
-	return p.verify(ctx, "")
+	return p.checkAcknowledged(ctx, "")
 }
 
-// round cuts the power while clients write, and looks for their acknowledged writes.
-func (p *powerCuts) round(ctx context.Context, n int) error {
+// runRound cuts the power while clients write, and looks for their acknowledged writes.
+func (p *powerCutRun) runRound(ctx context.Context, n int) error {
 	writing, stop := context.WithCancel(ctx)
 	var clients sync.WaitGroup
 	prefix := fmt.Sprintf("cut/%d/", n)
 	if n%2 == 0 {
-		// A single client that pauses between writes: no later write flushes its newest
-		// one.
+		// A single client that sleeps between writes, so that no later write fsyncs its newest one.
 		server := p.rand.IntN(p.Servers)
-		clients.Go(func() { p.write(writing, server, prefix+"alone", 20*time.Millisecond) })
+		clients.Go(func() { p.writeLoop(writing, server, prefix+"alone", 20*time.Millisecond) })
 	} else {
 		for i := range p.Servers {
 			for client := range 3 {
-				clients.Go(func() { p.write(writing, i, fmt.Sprintf("%s%d-%d", prefix, i, client), 0) })
+				clients.Go(func() { p.writeLoop(writing, i, fmt.Sprintf("%s%d-%d", prefix, i, client), 0) })
 			}
 		}
 	}
@@ -260,7 +255,7 @@ func (p *powerCuts) round(ctx context.Context, n int) error {
 	for _, i := range victims {
 		pids, disks = append(pids, p.cluster.Process(i).PID()), append(disks, p.disks[i])
 	}
-	err := cut(pids, disks, func() { p.cluster.Kill(victims...) })
+	err := cutPowerAndRemount(pids, disks, func() { p.cluster.Kill(victims...) })
 	stop()
 	clients.Wait()
 	if err != nil {
@@ -272,12 +267,12 @@ func (p *powerCuts) round(ctx context.Context, n int) error {
 			return err
 		}
 	}
-	if err := p.serving(ctx); err != nil {
+	if err := p.awaitWritable(ctx); err != nil {
 		return fmt.Errorf("cut %d of servers %v: %w", n+1, victims, err)
 	}
 	p.report.Cuts++
 	p.report.Recoveries = append(p.report.Recoveries, time.Since(began))
-	if err := p.verify(ctx, prefix); err != nil {
+	if err := p.checkAcknowledged(ctx, prefix); err != nil {
 		return err
 	}
 	fmt.Fprintf(p.Log, "cut %d of servers %v: %d writes acknowledged so far, %d lost, writes again after %v\n",
@@ -285,10 +280,10 @@ func (p *powerCuts) round(ctx context.Context, n int) error {
 	return nil
 }
 
-// write writes increasing numbers to a key until ctx ends, and takes a new key for every 20.
-func (p *powerCuts) write(ctx context.Context, server int, name string, pause time.Duration) {
+// writeLoop writes increasing numbers to a key until ctx is done, and switches to a new key every 20 writes.
+func (p *powerCutRun) writeLoop(ctx context.Context, server int, name string, delay time.Duration) {
 	for n := 1; ctx.Err() == nil; n++ {
-		backoff.Sleep(ctx, pause)
+		backoff.Sleep(ctx, delay)
 		key := fmt.Sprintf("%s-%d", name, n/20)
 		value := strconv.Itoa(n)
 		if n%7 == 0 {
@@ -305,8 +300,8 @@ func (p *powerCuts) write(ctx context.Context, server int, name string, pause ti
 	}
 }
 
-// serving waits until every server accepts writes.
-func (p *powerCuts) serving(ctx context.Context) error {
+// awaitWritable waits until every server accepts writes.
+func (p *powerCutRun) awaitWritable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.RecoverBound)
 	defer cancel()
 	for i := range p.Servers {
@@ -320,10 +315,10 @@ func (p *powerCuts) serving(ctx context.Context) error {
 	return nil
 }
 
-// verify compares the keys below a prefix at every server with the acknowledged writes.
-func (p *powerCuts) verify(ctx context.Context, prefix string) error {
+// checkAcknowledged compares the keys below a prefix at every server with the acknowledged writes.
+func (p *powerCutRun) checkAcknowledged(ctx context.Context, prefix string) error {
 	for i := range p.Servers {
-		found, err := p.read(ctx, i, prefix)
+		found, err := p.readCounters(ctx, i, prefix)
 		if err != nil {
 			return fmt.Errorf("read from server%d: %w", i, err)
 		}
@@ -336,9 +331,9 @@ func (p *powerCuts) verify(ctx context.Context, prefix string) error {
 	return nil
 }
 
-// read returns the numbers below a prefix, by a default read.
-func (p *powerCuts) read(ctx context.Context, server int, prefix string) (map[string]int, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.cluster.url(server, "/v1/kv/"+prefix+"?recurse"), nil)
+// readCounters returns the numbers below a prefix, by a default read.
+func (p *powerCutRun) readCounters(ctx context.Context, server int, prefix string) (map[string]int, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.cluster.agentURL(server, "/v1/kv/"+prefix+"?recurse"), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -351,7 +346,7 @@ func (p *powerCuts) read(ctx context.Context, server int, prefix string) (map[st
 		return map[string]int{}, nil
 	}
 	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(resp.Body) // a part of the text is better than none
+		text, _ := io.ReadAll(resp.Body) // partial text is better than none
 		return nil, fmt.Errorf("status %d: %s", resp.StatusCode, text)
 	}
 	var entries []struct {

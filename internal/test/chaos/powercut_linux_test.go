@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
-func cutPower(t *testing.T, tags string, change func(*PowerCuts)) (PowerCutReport, error) {
+func runPowerCutTest(t *testing.T, tags string, change func(*PowerCutConfig)) (PowerCutReport, error) {
 	t.Helper()
 	if _, err := os.Stat("/dev/loop-control"); (err != nil || os.Geteuid() != 0) && os.Getenv("CI") != "true" {
 		t.Skip("power cuts take root and loop devices")
@@ -24,12 +24,12 @@ func cutPower(t *testing.T, tags string, change func(*PowerCuts)) (PowerCutRepor
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := PowerCuts{
+	c := PowerCutConfig{
 		Binary: binary, Dir: dir, Seed: uint64(time.Now().UnixNano()) % 1_000_000, // printed
-		Cuts: 4, Controls: 5, Servers: 3, RecoverBound: patientRecovery, Log: lineWriter{t},
+		Cuts: 4, Controls: 5, Servers: 3, RecoverBound: generousRecoverBound, Log: lineWriter{t},
 	}
 	change(&c)
-	report, err := CutPower(t.Context(), c, loopbackFabric(t))
+	report, err := RunPowerCuts(t.Context(), c, loopbackFabric(t))
 	t.Log(report)
 	if report.ControlLost > 0 {
 		t.Errorf("the control program lost %d writes: this machine cannot test power cuts", report.ControlLost)
@@ -39,7 +39,7 @@ func cutPower(t *testing.T, tags string, change func(*PowerCuts)) (PowerCutRepor
 
 // TestPowerCuts is a short run of `go run ./internal/test/chaos/cmd -powercuts 200`.
 func TestPowerCuts(t *testing.T) {
-	report, err := cutPower(t, "", func(*PowerCuts) {})
+	report, err := runPowerCutTest(t, "", func(*PowerCutConfig) {})
 	if err != nil {
 		t.Error(err)
 	}
@@ -51,11 +51,10 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// TestPowerCutsFindEarlyAcknowledgements proves that power cuts find a server that
-// acknowledges a write before it has flushed it. The servers may also notice the loss
-// themselves; then they do not vote, and the cluster does not serve.
-func TestPowerCutsFindEarlyAcknowledgements(t *testing.T) {
-	report, err := cutPower(t, "failpoint", func(c *PowerCuts) {
+// TestPowerCutsFindEarlyAcks proves that power cuts find a server that acknowledges a write before fsyncing it. The
+// servers may also notice the loss themselves; then they do not vote, and the cluster does not serve.
+func TestPowerCutsFindEarlyAcks(t *testing.T) {
+	report, err := runPowerCutTest(t, "failpoint", func(c *PowerCutConfig) {
 		c.Controls, c.Cuts, c.Seed, c.RecoverBound = 0, 6, 1, 20*time.Second
 		c.Env = []string{"CTL_FAILPOINTS=" + failpoint.EarlyAck}
 	})

@@ -7,7 +7,7 @@ import (
 	"errors"
 )
 
-// CutPower works only on Linux.
-func CutPower(context.Context, PowerCuts, Fabric) (PowerCutReport, error) {
+// RunPowerCuts works only on Linux.
+func RunPowerCuts(context.Context, PowerCutConfig, Fabric) (PowerCutReport, error) {
 	return PowerCutReport{}, errors.ErrUnsupported
 }

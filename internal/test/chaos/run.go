@@ -21,16 +21,15 @@ type Config struct {
 	Binary string
 	Dir    string // for the servers' data and logs, and the evidence of violations
 	Seed   uint64
-	// The run ends after Kills rounds with a kill, or after Duration. If both are set,
-	// the first one ends it.
+	// The run stops after Kills rounds with a kill, or after Duration, whichever comes first.
 	Kills    int
 	Duration time.Duration
 	Servers  int
 	Workers  int           // clients at each server
-	Pace     time.Duration // mean pause between a client's operations
+	Pace     time.Duration // mean delay between a client's operations
 	Env      []string      // for the servers
 	Extra    map[string]any
-	Only     []Act // empty allows all acts that the fabric supports
+	Only     []FaultKind // empty allows all kinds that the fabric supports
 	// WakeBound is the time within which a watcher must see a change. RecoverBound is the
 	// time after a fault within which writes must work.
 	WakeBound    time.Duration
@@ -38,7 +37,7 @@ type Config struct {
 	CheckLimit   time.Duration // for checking the history of one key
 	// KeepGoing continues the run after a violation.
 	KeepGoing bool
-	Log       io.Writer // progress, a line a round
+	Log       io.Writer // progress, one line per round
 }
 
 // DefaultConfig returns a configuration with three servers and three clients at each.
@@ -50,7 +49,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Validate returns an error that names the first wrong value.
+// Validate returns an error that names the first invalid value.
 func (c Config) Validate() error {
 	switch {
 	case c.Binary == "" || c.Dir == "":
@@ -80,8 +79,8 @@ type Report struct {
 	Elapsed      time.Duration
 }
 
-// run is the state of one call of Run.
-type run struct {
+// runner is the state of one call of Run.
+type runner struct {
 	Config
 	cluster  *Cluster
 	fabric   Fabric
@@ -96,18 +95,17 @@ type run struct {
 	report Report
 }
 
-// Run runs a cluster on the fabric, injects faults and checks the promises. Broken promises
-// are in the report; an error means that the harness did not work. All servers have ended
-// when Run returns.
+// Run runs a cluster on the fabric, injects faults and checks the invariants. Violations are in the report; an error
+// means that the harness failed. All servers have exited when Run returns.
 func Run(ctx context.Context, c Config, f Fabric) (Report, error) {
 	if err := c.Validate(); err != nil {
 		return Report{}, err
 	}
-	var without []Act
+	var without []FaultKind
 	if !f.CanIsolate() {
 		without = append(without, Isolate)
 	}
-	r := &run{
+	r := &runner{
 		Config: c, fabric: f, start: time.Now(),
 		schedule: NewSchedule(c.Seed, c.Only, without...),
 		cluster:  NewCluster(ClusterConfig{Binary: c.Binary, Dir: c.Dir, Servers: c.Servers, Env: c.Env, Extra: c.Extra}, f),
@@ -122,30 +120,30 @@ func Run(ctx context.Context, c Config, f Fabric) (Report, error) {
 	return r.report, err
 }
 
-func (r *run) clock() time.Duration { return time.Since(r.start) }
+func (r *runner) elapsed() time.Duration { return time.Since(r.start) }
 
-func (r *run) violate(bad ...workload.Violation) {
+func (r *runner) addViolations(violations ...workload.Violation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, v := range bad {
+	for _, v := range violations {
 		fmt.Fprintf(r.Log, "VIOLATION %v\n", v)
 	}
-	r.report.Violations = append(r.report.Violations, bad...)
+	r.report.Violations = append(r.report.Violations, violations...)
 }
 
-func (r *run) violated() bool {
+func (r *runner) hasViolations() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.report.Violations) > 0
 }
 
-func (r *run) run(ctx context.Context) error {
+func (r *runner) run(ctx context.Context) error {
 	for i := range r.cluster.Len() {
 		if err := r.cluster.Start(i); err != nil {
 			return err
 		}
 	}
-	if _, bad := r.recover(ctx); bad != nil {
+	if _, bad := r.awaitRecovery(ctx); bad != nil {
 		return fmt.Errorf("the cluster did not form: %w", bad)
 	}
 	watching, stopWatching := context.WithCancel(ctx)
@@ -154,61 +152,61 @@ func (r *run) run(ctx context.Context) error {
 	for i := range r.cluster.Len() {
 		for _, mode := range []workload.Mode{workload.Default, workload.Stale} {
 			for _, key := range watchedKeys {
-				w := workload.NewWatcher(r.cluster, i, key, mode, func(v workload.Violation) { r.violate(v) })
+				w := workload.NewWatcher(r.cluster, i, key, mode, func(v workload.Violation) { r.addViolations(v) })
 				r.watchers = append(r.watchers, w)
 				wg.Go(func() { w.Run(watching) })
 			}
 		}
 	}
-	for number := 1; !r.done(ctx); number++ {
-		if err := r.round(ctx, number); err != nil {
+	for number := 1; !r.isDone(ctx); number++ {
+		if err := r.runRound(ctx, number); err != nil {
 			return err
 		}
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if r.violated() && !r.KeepGoing {
+	if r.hasViolations() && !r.KeepGoing {
 		return nil
 	}
-	return r.readLedger(ctx)
+	return r.checkLedger(ctx)
 }
 
 var watchedKeys = []string{"watched/a", "watched/b"}
 
-func (r *run) done(ctx context.Context) bool {
-	if ctx.Err() != nil || r.violated() && !r.KeepGoing {
+func (r *runner) isDone(ctx context.Context) bool {
+	if ctx.Err() != nil || r.hasViolations() && !r.KeepGoing {
 		return true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Kills > 0 && r.report.Kills >= r.Kills || r.Duration > 0 && r.clock() >= r.Duration
+	return r.Kills > 0 && r.report.Kills >= r.Kills || r.Duration > 0 && r.elapsed() >= r.Duration
 }
 
-// round injects one fault while clients read and write, waits for recovery, and checks the
+// runRound injects one fault while clients read and write, waits for recovery, and checks the
 // watchers and the clients' history.
-func (r *run) round(ctx context.Context, number int) error {
+func (r *runner) runRound(ctx context.Context, number int) error {
 	fault := r.schedule.Next()
 	rd := workload.NewRound(number, &r.ledger)
 	stop := rd.Start(ctx, workload.Load{
 		Cluster: r.cluster,
-		Clock:   r.clock,
+		Clock:   r.elapsed,
 		Workers: r.cluster.Len() * r.Workers,
 		Seed:    r.Seed,
 		Pace:    r.Pace,
 	})
 	defer stop()
 	backoff.Sleep(ctx, fault.Before)
-	hit, err := r.inject(ctx, fault, rd)
+	targets, err := r.injectFault(ctx, fault, rd)
 	if err != nil {
 		return fmt.Errorf("round %d, %v: %w", number, fault, err)
 	}
-	took, bad := r.recover(ctx)
-	if bad != nil {
+	took, recoverErr := r.awaitRecovery(ctx)
+	if recoverErr != nil {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		r.violate(workload.Violation{Promise: workload.PromiseRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, bad)})
+		r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, recoverErr)})
 	} else {
 		r.checkWatchers(ctx)
 	}
@@ -217,21 +215,21 @@ func (r *run) round(ctx context.Context, number int) error {
 		return ctx.Err()
 	}
 	if err := r.cluster.CheckRunning(); err != nil {
-		r.violate(workload.Violation{Promise: workload.PromiseRecover, Detail: err.Error()})
+		r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: err.Error()})
 	}
-	r.finish(ctx, rd)
-	r.count(rd, fault)
+	r.checkRound(ctx, rd)
+	r.countRound(rd, fault)
 	fmt.Fprintf(r.Log, "%7.1fs round %d: %v (servers %v), %d operations, served again after %v\n",
-		r.clock().Seconds(), number, fault, hit, len(rd.History.Ops()), took.Round(time.Millisecond))
+		r.elapsed().Seconds(), number, fault, targets, len(rd.History.Ops()), took.Round(time.Millisecond))
 	return nil
 }
 
-func (r *run) count(rd *workload.Round, fault Fault) {
+func (r *runner) countRound(rd *workload.Round, fault Fault) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.report.Rounds++
-	r.report.Faults[string(fault.Act)+" "+string(fault.Target)]++
-	if fault.Act == Kill {
+	r.report.Faults[string(fault.Kind)+" "+string(fault.Target)]++
+	if fault.Kind == Kill {
 		r.report.Kills++
 	}
 	for _, op := range rd.History.Ops() {
@@ -239,16 +237,16 @@ func (r *run) count(rd *workload.Round, fault Fault) {
 		switch op.Outcome {
 		case workload.Unknown:
 			r.report.Unknown++
-		case workload.Refused:
+		case workload.Rejected:
 			r.report.Refused++
 		default: // counted above
 		}
 	}
 }
 
-// finish reads the round's final state and checks its history and ledger.
-func (r *run) finish(ctx context.Context, rd *workload.Round) {
-	reader := &workload.Client{Cluster: r.cluster, ID: r.cluster.Len() * (r.Workers + 1), Clock: r.clock}
+// checkRound reads the round's final state and checks its history and ledger.
+func (r *runner) checkRound(ctx context.Context, rd *workload.Round) {
+	reader := &workload.Client{Cluster: r.cluster, ID: r.cluster.Len() * (r.Workers + 1), Clock: r.elapsed}
 	for i := range r.cluster.Len() {
 		reader.Server = i
 		if op, ok := reader.List(ctx, rd.Prefix(), workload.Default); ok {
@@ -256,25 +254,25 @@ func (r *run) finish(ctx context.Context, rd *workload.Round) {
 		}
 	}
 	ops := rd.History.Ops()
-	bad := workload.CheckObserved(ops)
-	bad = append(bad, workload.CheckLinearizable(ops, rd.Keys, r.CheckLimit, func(key string, html []byte) {
-		r.evidence(fmt.Sprintf("round-%d-%s.html", rd.Number, filepath.Base(key)), html)
+	violations := workload.CheckObserved(ops)
+	violations = append(violations, workload.CheckLinearizable(ops, rd.Keys, r.CheckLimit, func(key string, html []byte) {
+		r.saveEvidence(fmt.Sprintf("round-%d-%s.html", rd.Number, filepath.Base(key)), html)
 	})...)
 	if op, ok := reader.List(ctx, rd.LedgerPrefix(), workload.Default); ok {
-		bad = append(bad, r.ledger.Check(rd.Number, op.Listed)...)
+		violations = append(violations, r.ledger.Check(rd.Number, op.Listed)...)
 	}
-	if len(bad) == 0 {
+	if len(violations) == 0 {
 		return
 	}
-	r.violate(bad...)
+	r.addViolations(violations...)
 	if data, err := json.Marshal(ops); err == nil {
-		r.evidence(fmt.Sprintf("round-%d-history.json", rd.Number), data)
+		r.saveEvidence(fmt.Sprintf("round-%d-history.json", rd.Number), data)
 	}
 }
 
-// evidence stores a file beside the servers' data. An error is only logged: the violation
+// saveEvidence stores a file beside the servers' data. An error is only logged: the violation
 // itself is in the report.
-func (r *run) evidence(name string, data []byte) {
+func (r *runner) saveEvidence(name string, data []byte) {
 	path := filepath.Join(r.Dir, name)
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		fmt.Fprintf(r.Log, "store evidence: %v\n", err)
@@ -283,30 +281,30 @@ func (r *run) evidence(name string, data []byte) {
 	fmt.Fprintf(r.Log, "evidence: %s\n", path)
 }
 
-// readLedger reads all acknowledged writes of the whole run back, from each
+// checkLedger reads all acknowledged writes of the whole run back, from each
 // server in turn.
-func (r *run) readLedger(ctx context.Context) error {
+func (r *runner) checkLedger(ctx context.Context) error {
 	for number := 1; number <= r.report.Rounds; number++ {
-		reader := &workload.Client{Cluster: r.cluster, Server: number % r.cluster.Len(), Clock: r.clock}
+		reader := &workload.Client{Cluster: r.cluster, Server: number % r.cluster.Len(), Clock: r.elapsed}
 		op, ok := reader.List(ctx, workload.NewRound(number, nil).LedgerPrefix(), workload.Default)
 		if !ok {
 			return fmt.Errorf("read the acknowledged writes of round %d back from server %d: no answer", number, reader.Server)
 		}
-		r.violate(r.ledger.Check(number, op.Listed)...)
+		r.addViolations(r.ledger.Check(number, op.Listed)...)
 	}
 	return nil
 }
 
-// checkWatchers writes the watched keys without a fault and checks that all watchers see the
-// change within the bound. The pauses between the writes differ, so that some watchers have
-// just begun to wait and others have waited for some time.
-func (r *run) checkWatchers(ctx context.Context) {
+// checkWatchers writes the watched keys without a fault and checks that all watchers see the change within the bound.
+// The delays between the writes differ, so that some watchers have just begun to wait and others have waited for some
+// time.
+func (r *runner) checkWatchers(ctx context.Context) {
 	for _, between := range []time.Duration{0, 30 * time.Millisecond, 150 * time.Millisecond} {
 		backoff.Sleep(ctx, between)
 		for _, key := range watchedKeys {
 			r.writes++
 			value := fmt.Sprintf("watched.%d", r.writes)
-			writer := &workload.Client{Cluster: r.cluster, Server: r.writes % r.cluster.Len(), Clock: r.clock}
+			writer := &workload.Client{Cluster: r.cluster, Server: r.writes % r.cluster.Len(), Clock: r.elapsed}
 			if op := writer.Put(ctx, key, value); op.Outcome != workload.Done || !op.Swapped {
 				continue // there may still be an election
 			}
@@ -316,8 +314,8 @@ func (r *run) checkWatchers(ctx context.Context) {
 					watching = append(watching, w)
 				}
 			}
-			if bad := workload.AwaitAll(ctx, watching, value, r.WakeBound); len(bad) > 0 && ctx.Err() == nil {
-				r.violate(bad...)
+			if violations := workload.AwaitAll(ctx, watching, value, r.WakeBound); len(violations) > 0 && ctx.Err() == nil {
+				r.addViolations(violations...)
 				return
 			}
 			r.mu.Lock()
@@ -327,60 +325,60 @@ func (r *run) checkWatchers(ctx context.Context) {
 	}
 }
 
-// inject begins a fault, waits, ends it, and returns the affected servers.
-func (r *run) inject(ctx context.Context, f Fault, rd *workload.Round) ([]int, error) {
-	hit, err := r.targets(ctx, f)
+// injectFault starts a fault, waits, undoes it, and returns the affected servers.
+func (r *runner) injectFault(ctx context.Context, f Fault, rd *workload.Round) ([]int, error) {
+	targets, err := r.resolveTargets(ctx, f)
 	if err != nil {
 		return nil, err
 	}
-	switch f.Act {
+	switch f.Kind {
 	case Kill:
 		if f.AtAck {
-			rd.AtAck(ctx, r.cluster, r.clock, r.cluster.Len()*r.Workers+hit[0], func() { r.cluster.Kill(hit...) })
+			rd.RunAfterAck(ctx, r.cluster, r.elapsed, r.cluster.Len()*r.Workers+targets[0], func() { r.cluster.Kill(targets...) })
 		} else {
-			r.cluster.Kill(hit...)
+			r.cluster.Kill(targets...)
 		}
 		backoff.Sleep(ctx, f.Hold)
-		for _, i := range hit {
+		for _, i := range targets {
 			if err := r.cluster.Start(i); err != nil {
-				return hit, err
+				return targets, err
 			}
 		}
-		return hit, nil
+		return targets, nil
 	case Restart:
-		for _, i := range hit {
+		for _, i := range targets {
 			if err := r.cluster.Process(i).Stop(time.Minute); err != nil {
-				return hit, err
+				return targets, err
 			}
 			backoff.Sleep(ctx, f.Hold)
 			if err := r.cluster.Start(i); err != nil {
-				return hit, err
+				return targets, err
 			}
 		}
-		return hit, nil
+		return targets, nil
 	case Pause:
-		return hit, r.around(ctx, f, hit, func(i int) error { return r.cluster.Process(i).Pause() }, func(i int) error { return r.cluster.Process(i).Resume() })
+		return targets, r.holdFault(ctx, f, targets, func(i int) error { return r.cluster.Process(i).Pause() }, func(i int) error { return r.cluster.Process(i).Resume() })
 	case Isolate:
-		return hit, r.around(ctx, f, hit, r.fabric.Isolate, r.fabric.Heal)
+		return targets, r.holdFault(ctx, f, targets, r.fabric.Isolate, r.fabric.Heal)
 	case Transfer:
-		// The answer is ignored: the server may refuse the transfer.
-		_, _ = r.cluster.Ask(ctx, hit[0], http.MethodPut, "/v1/operator/raft/transfer-leader", "")
+		// The response is ignored: the server may reject the transfer.
+		_, _ = r.cluster.Request(ctx, targets[0], http.MethodPut, "/v1/operator/raft/transfer-leader", "")
 		backoff.Sleep(ctx, f.Hold)
-		return hit, nil
+		return targets, nil
 	}
-	return nil, fmt.Errorf("unknown act %q", f.Act)
+	return nil, fmt.Errorf("unknown act %q", f.Kind)
 }
 
-// around calls begin for the servers, waits for the duration of the fault, and calls end.
-func (r *run) around(ctx context.Context, f Fault, hit []int, begin, end func(int) error) error {
-	for _, i := range hit {
+// holdFault calls begin for the servers, waits for the duration of the fault, and calls end.
+func (r *runner) holdFault(ctx context.Context, f Fault, targets []int, begin, end func(int) error) error {
+	for _, i := range targets {
 		if err := begin(i); err != nil {
 			return err
 		}
-		defer func() { _ = end(i) }() // also ends the fault after an error; a second call is harmless
+		defer func() { _ = end(i) }() // also undoes the fault after an error; a second call is harmless
 	}
 	backoff.Sleep(ctx, f.Hold)
-	for _, i := range hit {
+	for _, i := range targets {
 		if err := end(i); err != nil {
 			return err
 		}
@@ -388,9 +386,9 @@ func (r *run) around(ctx context.Context, f Fault, hit []int, begin, end func(in
 	return nil
 }
 
-// targets returns the current servers of a fault's target. If there is no leader, because
-// the last fault has just ended, it waits for one.
-func (r *run) targets(ctx context.Context, f Fault) ([]int, error) {
+// resolveTargets returns the servers that currently match a fault's target. If the previous fault left no leader, it
+// waits for one.
+func (r *runner) resolveTargets(ctx context.Context, f Fault) ([]int, error) {
 	n := r.cluster.Len()
 	if f.Target == All {
 		all := make([]int, n)
@@ -419,19 +417,19 @@ func (r *run) targets(ctx context.Context, f Fault) ([]int, error) {
 	}
 }
 
-// recover waits until every server acknowledges a write and answers a default read, and
-// returns how long that took. It fails at once if a process has ended by itself.
-func (r *run) recover(ctx context.Context) (time.Duration, error) {
+// awaitRecovery waits until every server acknowledges a write and serves a default read, and returns how long that
+// took. It fails immediately if a process has exited unexpectedly.
+func (r *runner) awaitRecovery(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	deadline := began.Add(r.RecoverBound)
 	for i := range r.cluster.Len() {
-		prober := &workload.Client{Cluster: r.cluster, Server: i, Clock: r.clock}
+		prober := &workload.Client{Cluster: r.cluster, Server: i, Clock: r.elapsed}
 		for {
 			r.probes++
 			op := prober.Put(ctx, fmt.Sprintf("probe/%d", i), fmt.Sprintf("probe.%d", r.probes))
 			if op.Outcome == workload.Done && op.Swapped {
-				// A server that was down first applies the missing log entries. Until
-				// then its watchers may correctly answer late.
+				// A server that was down first applies the missing log entries. Until then its watchers may correctly
+				// return late.
 				if _, ok := prober.Get(ctx, op.Key, workload.Default); ok {
 					break
 				}

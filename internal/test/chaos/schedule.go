@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// Act is the kind of a fault.
-type Act string
+// FaultKind is the kind of a fault.
+type FaultKind string
 
-// The acts. All but Transfer are undone at the end of the fault.
+// The fault kinds. All but Transfer are undone at the end of the fault.
 const (
-	Kill     Act = "kill"     // SIGKILL; started again afterwards
-	Pause    Act = "pause"    // SIGSTOP, then SIGCONT
-	Isolate  Act = "isolate"  // no packets to and from other servers; clients still reach it
-	Restart  Act = "restart"  // SIGTERM; started again afterwards
-	Transfer Act = "transfer" // leadership transferred to another server by request
+	Kill     FaultKind = "kill"     // SIGKILL; started again afterwards
+	Pause    FaultKind = "pause"    // SIGSTOP, then SIGCONT
+	Isolate  FaultKind = "isolate"  // no packets to and from other servers; clients still reach it
+	Restart  FaultKind = "restart"  // SIGTERM; started again afterwards
+	Transfer FaultKind = "transfer" // leadership transferred to another server by request
 )
 
 // Target selects the servers of a fault by their role when the fault begins.
@@ -32,18 +32,18 @@ const (
 
 // Fault is one fault of a run.
 type Fault struct {
-	Act    Act
+	Kind   FaultKind
 	Target Target
-	Before time.Duration // load without a fault before it
+	Before time.Duration // duration of fault-free load before the fault
 	Hold   time.Duration // duration of the fault
 	Pick   int           // chooses the follower, counted from the leader
-	// AtAck begins the fault when a write is acknowledged while no other write runs that
-	// would flush it, too. At that moment a write that was acknowledged too early is lost.
+	// AtAck starts the fault when a write is acknowledged while no other write runs that would fsync it too. At that
+	// moment a write that was acknowledged too early is lost.
 	AtAck bool
 }
 
 func (f Fault) String() string {
-	s := fmt.Sprintf("%s %s for %v", f.Act, f.Target, f.Hold)
+	s := fmt.Sprintf("%s %s for %v", f.Kind, f.Target, f.Hold)
 	if f.AtAck {
 		s += " at an acknowledgement"
 	}
@@ -53,19 +53,18 @@ func (f Fault) String() string {
 // Schedule is an endless sequence of faults that depends only on the seed.
 type Schedule struct {
 	rand    *rand.Rand
-	weights []weighted
+	weights []weightedFault
 }
 
-type weighted struct {
+type weightedFault struct {
 	weight   int
-	act      Act
+	kind     FaultKind
 	target   Target
-	min, max time.Duration // of Hold
+	min, max time.Duration // range of Hold
 }
 
-// mix has the faults of runs by weight. Kills are the most frequent, because they test
-// durability.
-var mix = []weighted{
+// faultMix lists the faults by weight. Kills are the most frequent, because they test durability.
+var faultMix = []weightedFault{
 	{30, Kill, Leader, 20 * time.Millisecond, 1500 * time.Millisecond},
 	{10, Kill, Follower, 20 * time.Millisecond, 2 * time.Second},
 	{15, Kill, All, 20 * time.Millisecond, 500 * time.Millisecond},
@@ -79,12 +78,12 @@ var mix = []weighted{
 	{2, Transfer, Leader, 500 * time.Millisecond, time.Second},
 }
 
-// NewSchedule returns the sequence of the seed without the acts in without. If only is not
-// empty, it has no other acts.
-func NewSchedule(seed uint64, only []Act, without ...Act) *Schedule {
+// NewSchedule returns the seed's fault sequence, excluding the kinds in without. If only is not empty, the sequence is
+// limited to those kinds.
+func NewSchedule(seed uint64, only []FaultKind, without ...FaultKind) *Schedule {
 	s := &Schedule{rand: rand.New(rand.NewPCG(seed, 0))}
-	for _, w := range mix {
-		if slices.Contains(without, w.act) || len(only) > 0 && !slices.Contains(only, w.act) {
+	for _, w := range faultMix {
+		if slices.Contains(without, w.kind) || len(only) > 0 && !slices.Contains(only, w.kind) {
 			continue
 		}
 		s.weights = append(s.weights, w)
@@ -102,18 +101,18 @@ func (s *Schedule) Next() Fault {
 	for _, w := range s.weights {
 		if n -= w.weight; n < 0 {
 			return Fault{
-				Act: w.act, Target: w.target,
-				Before: 300*time.Millisecond + upTo(s.rand, 500*time.Millisecond),
-				Hold:   w.min + upTo(s.rand, w.max-w.min),
+				Kind: w.kind, Target: w.target,
+				Before: 300*time.Millisecond + randomDuration(s.rand, 500*time.Millisecond),
+				Hold:   w.min + randomDuration(s.rand, w.max-w.min),
 				Pick:   s.rand.IntN(1 << 16),
-				AtAck:  s.rand.IntN(2) == 0 && w.act == Kill,
+				AtAck:  s.rand.IntN(2) == 0 && w.kind == Kill,
 			}
 		}
 	}
 	panic("chaos: weights do not add up") // cannot happen: n < total
 }
 
-// upTo returns a random duration of at most n, in milliseconds.
-func upTo(r *rand.Rand, n time.Duration) time.Duration {
+// randomDuration returns a random duration of at most n, rounded to milliseconds.
+func randomDuration(r *rand.Rand, n time.Duration) time.Duration {
 	return time.Duration(r.Int64N(int64(n) + 1)).Round(time.Millisecond)
 }

@@ -24,21 +24,21 @@ func TestScheduleDependsOnSeedOnly(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for _, f := range first {
-		seen[string(f.Act)+" "+string(f.Target)] = true
+		seen[string(f.Kind)+" "+string(f.Target)] = true
 		if f.Hold <= 0 || f.Before <= 0 {
 			t.Errorf("%v: Hold = %v, Before = %v, want both above 0", f, f.Hold, f.Before)
 		}
 	}
-	if len(seen) != len(mix) {
-		t.Errorf("500 faults are of %d kinds, want all %d", len(seen), len(mix))
+	if len(seen) != len(faultMix) {
+		t.Errorf("500 faults are of %d kinds, want all %d", len(seen), len(faultMix))
 	}
 }
 
-func TestScheduleKeepsToItsActs(t *testing.T) {
+func TestScheduleUsesOnlyAllowedKinds(t *testing.T) {
 	t.Parallel()
-	s := NewSchedule(1, []Act{Kill, Isolate}, Isolate)
+	s := NewSchedule(1, []FaultKind{Kill, Isolate}, Isolate)
 	for range 200 {
-		if f := s.Next(); f.Act != Kill {
+		if f := s.Next(); f.Kind != Kill {
 			t.Fatalf("%v, want kills only", f)
 		}
 	}

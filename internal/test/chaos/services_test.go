@@ -28,17 +28,16 @@ const (
 	detection     = (members-1)*probeInterval + probeInterval + 6*suspicionMin
 	// reconnection is Serf's default interval for reconnecting to a failed member.
 	reconnection = 30 * time.Second
-	// settling is for the leader's write and its way to followers and views, on a machine
-	// that other programs may slow down. A view that misses the change and needs the next
-	// full comparison takes a minute.
+	// settling allows for the leader's write to reach followers and caches, on a host that other processes may slow
+	// down. A cache that misses the change and needs the next full comparison takes a minute.
 	settling = 10 * time.Second
 )
 
-// resolves returns an error unless DNS of agent i returns n instances of a service.
-func (c *Cluster) resolves(ctx context.Context, i int, service string, n int) error {
+// checkDNSInstances returns an error unless DNS of agent i returns n instances of a service.
+func (c *Cluster) checkDNSInstances(ctx context.Context, i int, service string, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	conn, err := c.fabric.Dial(i)(ctx, "udp", c.fabric.Client(i)+":8600")
+	conn, err := c.fabric.Dialer(i)(ctx, "udp", c.fabric.ClientAddr(i)+":8600")
 	if err != nil {
 		return err
 	}
@@ -56,15 +55,15 @@ func (c *Cluster) resolves(ctx context.Context, i int, service string, n int) er
 	return nil
 }
 
-// become waits until DNS of each agent returns n instances of a service, and returns the time
+// awaitDNSInstances waits until DNS of each agent returns n instances of a service, and returns the time
 // since from.
-func (c *Cluster) become(t *testing.T, from time.Time, bound time.Duration, agents []int, service string, n int) time.Duration {
+func (c *Cluster) awaitDNSInstances(t *testing.T, from time.Time, bound time.Duration, agents []int, service string, n int) time.Duration {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for _, i := range agents {
 		for {
-			err := c.resolves(t.Context(), i, service, n)
+			err := c.checkDNSInstances(t.Context(), i, service, n)
 			if err == nil {
 				break
 			}
@@ -77,13 +76,13 @@ func (c *Cluster) become(t *testing.T, from time.Time, bound time.Duration, agen
 	return time.Since(from)
 }
 
-// failed waits until server i lists a member as failed, and returns the time since from.
-func (c *Cluster) failed(t *testing.T, i int, member string, from time.Time) time.Duration {
+// awaitMemberFailed waits until server i lists a member as failed, and returns the time since from.
+func (c *Cluster) awaitMemberFailed(t *testing.T, i int, member string, from time.Time) time.Duration {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		a, err := c.Ask(t.Context(), i, http.MethodGet, "/v1/agent/members?filter="+url.QueryEscape(`Name == "`+member+`" and Status == 4`), "")
+		a, err := c.Request(t.Context(), i, http.MethodGet, "/v1/agent/members?filter="+url.QueryEscape(`Name == "`+member+`" and Status == 4`), "")
 		if took := time.Since(from); err == nil && strings.Contains(string(a.Body), member) {
 			return took
 		} else if took > detection {
@@ -93,8 +92,8 @@ func (c *Cluster) failed(t *testing.T, i int, member string, from time.Time) tim
 	}
 }
 
-// changes collects changes of data that must not change.
-type changes struct {
+// changeDetector collects changes of data that must not change.
+type changeDetector struct {
 	wg     sync.WaitGroup
 	cancel context.CancelFunc
 	mu     sync.Mutex
@@ -102,14 +101,14 @@ type changes struct {
 	seen   []string // descriptions of the changes
 }
 
-// watch follows a path at the agents with blocking queries. A different body is a change; a
-// different index is one only with wakes, for paths whose index covers no other data.
-func (w *changes) watch(ctx context.Context, c *Cluster, agents []int, path string, wakes bool) {
+// watch watches a path on the agents with blocking queries. A different body is a change; a different index is one only
+// with checkIndex, for paths whose index covers no other data.
+func (w *changeDetector) watch(ctx context.Context, c *Cluster, agents []int, path string, checkIndex bool) {
 	for _, i := range agents {
 		w.wg.Go(func() {
 			index, body := "", ""
 			for ctx.Err() == nil {
-				a, err := c.Ask(ctx, i, http.MethodGet, path+"&wait=5s&index="+index, "")
+				a, err := c.Request(ctx, i, http.MethodGet, path+"&wait=5s&index="+index, "")
 				if ctx.Err() != nil {
 					return
 				}
@@ -121,7 +120,7 @@ func (w *changes) watch(ctx context.Context, c *Cluster, agents []int, path stri
 					w.seen = append(w.seen, fmt.Sprintf("%s at %s: status %d: %s: %v", path, c.specs[i].Name, a.Status, a.Body, err))
 				case body != "" && string(a.Body) != body:
 					w.seen = append(w.seen, fmt.Sprintf("%s at %s: was %s and is %s", path, c.specs[i].Name, body, a.Body))
-				case body != "" && now != index && wakes:
+				case body != "" && now != index && checkIndex:
 					w.seen = append(w.seen, fmt.Sprintf("%s at %s: woken by index %s, was %s", path, c.specs[i].Name, now, index))
 				}
 				w.mu.Unlock()
@@ -131,8 +130,8 @@ func (w *changes) watch(ctx context.Context, c *Cluster, agents []int, path stri
 	}
 }
 
-// end stops watching and fails the test for each change.
-func (w *changes) end(t *testing.T) {
+// stopAndReport stops watching and fails the test for each change.
+func (w *changeDetector) stopAndReport(t *testing.T) {
 	t.Helper()
 	w.cancel()
 	w.wg.Wait()
@@ -145,10 +144,10 @@ func (w *changes) end(t *testing.T) {
 	t.Logf("%d reads, %d changes of other services and nodes", w.reads, len(w.seen))
 }
 
-// TestServicesFollowTheirAgent kills, restarts and isolates an agent. DNS must stop returning
+// TestServicesTrackAgentHealth kills, restarts and isolates an agent. DNS must stop returning
 // its services when gossip reports the failure, and return them again without a new
 // registration, while all other services stay unchanged.
-func TestServicesFollowTheirAgent(t *testing.T) {
+func TestServicesTrackAgentHealth(t *testing.T) {
 	t.Parallel() // it mostly waits
 	fabric := isolatingFabric(t, members)
 	dir := t.TempDir()
@@ -163,8 +162,8 @@ func TestServicesFollowTheirAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const victim, neighbour = 3, 4
-	others := []int{0, 1, 2, neighbour}
+	const victim, neighbor = 3, 4
+	others := []int{0, 1, 2, neighbor}
 	leader := c.awaitLeader(t)
 	for _, r := range []struct {
 		agent int
@@ -173,40 +172,40 @@ func TestServicesFollowTheirAgent(t *testing.T) {
 		{victim, `{"Name":"own","Port":80}`},
 		{victim, `{"Name":"told","Port":81,"Check":{"TTL":"1h","Status":"passing"}}`},
 		{victim, `{"Name":"shared","Port":82}`},
-		{neighbour, `{"Name":"shared","Port":82}`},
-		{neighbour, `{"Name":"other","Port":83,"Check":{"TTL":"1h","Status":"passing"}}`},
+		{neighbor, `{"Name":"shared","Port":82}`},
+		{neighbor, `{"Name":"other","Port":83,"Check":{"TTL":"1h","Status":"passing"}}`},
 		{0, `{"Name":"other","Port":83}`},
 	} {
-		if a, err := c.Ask(t.Context(), r.agent, http.MethodPut, "/v1/agent/service/register", r.body); err != nil || a.Status != http.StatusOK {
+		if a, err := c.Request(t.Context(), r.agent, http.MethodPut, "/v1/agent/service/register", r.body); err != nil || a.Status != http.StatusOK {
 			t.Fatalf("register %s: %d %s, %v", r.body, a.Status, a.Body, err)
 		}
 	}
 	all := func(from time.Time, bound time.Duration, there int) time.Duration {
 		t.Helper()
-		c.become(t, from, bound, others, "own", there)
-		c.become(t, from, bound, others, "told", there)
-		return c.become(t, from, bound, others, "shared", 1+there)
+		c.awaitDNSInstances(t, from, bound, others, "own", there)
+		c.awaitDNSInstances(t, from, bound, others, "told", there)
+		return c.awaitDNSInstances(t, from, bound, others, "shared", 1+there)
 	}
 	all(time.Now(), detection, 1)
-	c.become(t, time.Now(), detection, others, "other", 2)
+	c.awaitDNSInstances(t, time.Now(), detection, others, "other", 2)
 
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &changes{cancel: cancel}
+	w := &changeDetector{cancel: cancel}
 	defer cancel()
-	c.awaitQuiet(t, leader, 3*time.Second)
+	c.awaitLogIdle(t, leader, 3*time.Second)
 	w.watch(ctx, c, others, "/v1/health/service/other?x", true)
-	w.watch(ctx, c, []int{0, 1, 2}, "/v1/health/node/"+c.specs[neighbour].Name+"?x", true)
+	w.watch(ctx, c, []int{0, 1, 2}, "/v1/health/node/"+c.specs[neighbor].Name+"?x", true)
 	for i := range 3 {
-		w.watch(ctx, c, []int{0, neighbour}, "/v1/health/node/"+c.specs[i].Name+"?x", true)
+		w.watch(ctx, c, []int{0, neighbor}, "/v1/health/node/"+c.specs[i].Name+"?x", true)
 	}
 	own := url.QueryEscape(`Node != "` + c.specs[victim].Name + `"`)
-	w.watch(ctx, c, []int{0, neighbour}, "/v1/health/state/any?filter="+own, false)
-	w.watch(ctx, c, []int{0, neighbour}, "/v1/catalog/nodes?filter="+own, false)
-	w.watch(ctx, c, []int{0, neighbour}, "/v1/catalog/services?x", false)
+	w.watch(ctx, c, []int{0, neighbor}, "/v1/health/state/any?filter="+own, false)
+	w.watch(ctx, c, []int{0, neighbor}, "/v1/catalog/nodes?filter="+own, false)
+	w.watch(ctx, c, []int{0, neighbor}, "/v1/catalog/services?x", false)
 
 	vanishes := func(what string, from time.Time) {
 		t.Helper()
-		known := c.failed(t, leader, c.specs[victim].Name, from)
+		known := c.awaitMemberFailed(t, leader, c.specs[victim].Name, from)
 		took := all(from, detection+settling, 0)
 		t.Logf("%s: failed in gossip after %v, removed from DNS of all agents after %v; the bound is %v", what, known, took, detection+settling)
 		if took > known+settling {
@@ -234,9 +233,9 @@ func TestServicesFollowTheirAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("healed: returned by DNS of all agents after %v; the bound is %v", all(began, reconnection+restart, 1), reconnection+restart)
-	c.become(t, time.Now(), settling, append(others, victim), "other", 2)
+	c.awaitDNSInstances(t, time.Now(), settling, append(others, victim), "other", 2)
 
-	w.end(t)
+	w.stopAndReport(t)
 	if now := c.awaitLeader(t); now != leader {
 		t.Errorf("server%d leads, it was server%d", now, leader)
 	}
@@ -245,8 +244,8 @@ func TestServicesFollowTheirAgent(t *testing.T) {
 	}
 }
 
-// awaitQuiet waits until a server's Raft log has not grown for span.
-func (c *Cluster) awaitQuiet(t *testing.T, i int, span time.Duration) {
+// awaitLogIdle waits until a server's Raft log has not grown for span.
+func (c *Cluster) awaitLogIdle(t *testing.T, i int, span time.Duration) {
 	t.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -255,7 +254,7 @@ func (c *Cluster) awaitQuiet(t *testing.T, i int, span time.Duration) {
 		if time.Since(began) > time.Minute {
 			t.Fatalf("the log of server%d still grows, it is at %s", i, last)
 		}
-		a, err := c.Ask(t.Context(), i, http.MethodGet, "/v1/agent/self", "")
+		a, err := c.Request(t.Context(), i, http.MethodGet, "/v1/agent/self", "")
 		if err != nil || a.Status != http.StatusOK {
 			t.Fatalf("status %d, %v", a.Status, err)
 		}

@@ -23,9 +23,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// Drawn reports whether PlaySchedule supports a kind of operation or fault. It is an
-// argument for schedule.Draw.
-func Drawn(k schedule.Kind) bool {
+// Supports reports whether PlaySchedule supports a kind of operation or fault. It is the filter for generating
+// schedules.
+func Supports(k schedule.Kind) bool {
 	switch k {
 	case schedule.SlowLinks, schedule.LossyLinks, schedule.RefuseDials:
 		return false // not every kernel can delay or lose packets
@@ -48,35 +48,35 @@ type ScheduleConfig struct {
 	Binary string
 	Dir    string // for data, logs and the evidence of violations
 	Env    []string
-	Extra  map[string]any // further configuration keys of every server
+	Extra  map[string]any // additional settings for every server
 	Limits schedule.Limits
 
-	small bool // give each server a small disk, which can be filled
+	smallDisks bool // give each server a small disk, which can be filled
 }
 
-// DefaultLimits returns generous limits, because other programs may slow the machine down.
+// DefaultLimits returns generous limits, because other processes may slow the host down.
 func DefaultLimits() schedule.Limits {
 	return schedule.Limits{Calm: 12 * time.Second, Notice: 15 * time.Second, Answer: 5 * time.Second, Wake: 10 * time.Second}
 }
 
-// PlaySchedule plays a schedule with real servers on a fabric of [Hosts] servers, which
-// must be able to isolate. All programs have ended when it returns.
+// PlaySchedule plays a schedule with real servers on a fabric of [Hosts] servers, which must support isolation. All
+// processes have exited when it returns.
 func PlaySchedule(ctx context.Context, s schedule.Schedule, c ScheduleConfig, f Fabric) (schedule.Report, error) {
 	if !f.CanIsolate() {
 		return schedule.Report{}, ErrNoIsolation
 	}
-	if err := f.Assign(outsider, netip.AddrFrom4([4]byte{10, 0, 9, 9})); err != nil {
+	if err := f.AssignAddr(outsider, netip.AddrFrom4([4]byte{10, 0, 9, 9})); err != nil {
 		return schedule.Report{}, err
 	}
 	fills := func(st schedule.Step) bool { return st.Kind == schedule.FillDisk }
-	c.small = slices.ContainsFunc(s.Faults, fills) || fills(s.Last) // small disks are in memory
+	c.smallDisks = slices.ContainsFunc(s.Faults, fills) || fills(s.Last) // small disks are in memory
 	w := &network{fabric: f, servers: Hosts, cut: map[schedule.Link]bool{}, filtered: map[int]bool{}}
 	began := time.Now()
 	report := schedule.Play(ctx, s, schedule.Site{
-		Cluster: newAgents(c, c.Dir, w, 0),
+		Cluster: newProcessCluster(c, c.Dir, w, 0),
 		Network: w,
 		Other: func() (schedule.Cluster, error) {
-			return newAgents(c, filepath.Join(c.Dir, "other"), w, schedule.Slots), nil
+			return newProcessCluster(c, filepath.Join(c.Dir, "other"), w, schedule.Slots), nil
 		},
 		Dir:    c.Dir,
 		Limits: c.Limits,
@@ -89,7 +89,7 @@ func PlaySchedule(ctx context.Context, s schedule.Schedule, c ScheduleConfig, f 
 // between the servers of the fabric that have them.
 type network struct {
 	fabric  Fabric
-	servers int // of the fabric
+	servers int // in the fabric
 
 	mu       sync.Mutex
 	cut      map[schedule.Link]bool
@@ -102,13 +102,13 @@ func (w *network) Disturb(links []schedule.Link, change func(*schedule.Condition
 	if change(&c); c != (schedule.Condition{Cut: true}) {
 		return fmt.Errorf("links between processes can only be cut, not set to %+v", c)
 	}
-	return w.set(links, true)
+	return w.setCut(links, true)
 }
 
 // Restore implements schedule.Network.
-func (w *network) Restore(links []schedule.Link) error { return w.set(links, false) }
+func (w *network) Restore(links []schedule.Link) error { return w.setCut(links, false) }
 
-func (w *network) set(links []schedule.Link, cut bool) error {
+func (w *network) setCut(links []schedule.Link, cut bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range links {
@@ -118,7 +118,7 @@ func (w *network) set(links []schedule.Link, cut bool) error {
 			delete(w.cut, l)
 		}
 	}
-	return w.apply()
+	return w.applyCuts()
 }
 
 // Heal implements schedule.Network.
@@ -126,25 +126,25 @@ func (w *network) Heal() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	clear(w.cut)
-	return w.apply()
+	return w.applyCuts()
 }
 
-// assign moves an address to a server. Its links stay cut.
-func (w *network) assign(i int, addr netip.Addr) error {
+// assignAddr moves an address to a server. Its links stay cut.
+func (w *network) assignAddr(i int, addr netip.Addr) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return errors.Join(w.fabric.Assign(i, addr), w.apply())
+	return errors.Join(w.fabric.AssignAddr(i, addr), w.applyCuts())
 }
 
-// apply cuts the links in the fabric, between the servers that now have the addresses.
+// applyCuts cuts the links in the fabric, between the servers that now have the addresses.
 // w.mu must be held.
-func (w *network) apply() error {
+func (w *network) applyCuts() error {
 	server := map[string]int{}
 	for i := range w.servers {
-		server[w.fabric.Bind(i)] = i
+		server[w.fabric.BindAddr(i)] = i
 	}
 	for i := range w.filtered {
-		if err := w.fabric.Mend(i); err != nil {
+		if err := w.fabric.RestoreLinks(i); err != nil {
 			return err
 		}
 	}
@@ -155,7 +155,7 @@ func (w *network) apply() error {
 		if !sends || !receives {
 			continue
 		}
-		if err := w.fabric.Cut(from, to, 0); err != nil {
+		if err := w.fabric.CutLink(from, to, 0); err != nil {
 			return err
 		}
 		w.filtered[from] = true
@@ -165,96 +165,95 @@ func (w *network) apply() error {
 
 // Dial implements schedule.Network.
 func (w *network) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return w.fabric.Dial(outsider)(ctx, "tcp", addr)
+	return w.fabric.Dialer(outsider)(ctx, "tcp", addr)
 }
 
-// agents runs the servers of a schedule as processes. It implements
+// processCluster runs the servers of a schedule as processes. It implements
 // schedule.Cluster.
-type agents struct {
+type processCluster struct {
 	ScheduleConfig
 	dir     string
 	network *network
 	first   int // the fabric's number of slot 0
 	clients [schedule.Slots]*http.Client
 
-	mu       sync.Mutex
-	slots    [schedule.Slots]slot
-	machines int      // number of machines so far
-	mounts   []string // disks to be unmounted
+	mu     sync.Mutex
+	slots  [schedule.Slots]slot
+	hosts  int      // number of hosts so far
+	mounts []string // disks to be unmounted
 }
 
-// slot has the newest server in a slot and its process.
+// slot holds the newest server in a slot and its process.
 type slot struct {
-	server *schedule.Server
-	dir    string // of the machine
-	run    int    // number of agents started in this slot
-	proc   *agentproc.Process
-	runs   bool // neither killed nor stopped since it was started
+	server  *schedule.Server
+	dir     string // the host's directory
+	starts  int    // number of agents started in this slot
+	proc    *agentproc.Process
+	running bool // neither killed nor stopped since it was started
 }
 
-func newAgents(c ScheduleConfig, dir string, w *network, first int) *agents {
-	a := &agents{ScheduleConfig: c, dir: dir, network: w, first: first}
+func newProcessCluster(c ScheduleConfig, dir string, w *network, first int) *processCluster {
+	a := &processCluster{ScheduleConfig: c, dir: dir, network: w, first: first}
 	for i := range a.clients {
-		a.clients[i] = newHTTPClient(w.fabric.Dial(first + i))
+		a.clients[i] = newHTTPClient(w.fabric.Dialer(first + i))
 	}
 	return a
 }
 
-func (a *agents) slot(i int) slot {
+func (a *processCluster) slotAt(i int) slot {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.slots[i]
 }
 
-// machine returns the slot of a server, or an empty slot if another server is in it.
-func (a *agents) machine(s *schedule.Server) slot {
-	if m := a.slot(s.Slot); m.server == s {
+// slotOf returns the slot of a server, or an empty slot if another server is in it.
+func (a *processCluster) slotOf(s *schedule.Server) slot {
+	if m := a.slotAt(s.Slot); m.server == s {
 		return m
 	}
 	return slot{}
 }
 
-// prepare returns the slot of a server, and puts a new server with an empty disk into its
+// ensureSlot returns the slot of a server, and puts a new server with an empty disk into its
 // slot.
-func (a *agents) prepare(s *schedule.Server) (slot, error) {
-	if m := a.machine(s); m.server != nil {
+func (a *processCluster) ensureSlot(s *schedule.Server) (slot, error) {
+	if m := a.slotOf(s); m.server != nil {
 		return m, nil
 	}
 	a.mu.Lock()
-	a.machines++
+	a.hosts++
 	p := &a.slots[s.Slot]
-	*p = slot{server: s, run: p.run, dir: filepath.Join(a.dir, fmt.Sprintf("%d-%s", a.machines, s.Name))}
+	*p = slot{server: s, starts: p.starts, dir: filepath.Join(a.dir, fmt.Sprintf("%d-%s", a.hosts, s.Name))}
 	m := *p
 	a.mu.Unlock()
-	if err := os.MkdirAll(m.disk(), 0o700); err != nil || !a.small {
+	if err := os.MkdirAll(m.diskDir(), 0o700); err != nil || !a.smallDisks {
 		return m, err
 	}
-	if err := command("mount", "-t", "tmpfs", "-o", diskSize, "none", m.disk()); err != nil {
+	if err := runCommand("mount", "-t", "tmpfs", "-o", diskSize, "none", m.diskDir()); err != nil {
 		return m, err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mounts = append(a.mounts, m.disk())
+	a.mounts = append(a.mounts, m.diskDir())
 	return m, nil
 }
 
 // diskSize is enough for the data of a server and a copy of it.
 const diskSize = "size=64m"
 
-// disk returns the directory that is the machine's disk.
-func (m slot) disk() string { return filepath.Join(m.dir, "disk") }
+// diskDir returns the directory that serves as the host's disk.
+func (m slot) diskDir() string { return filepath.Join(m.dir, "disk") }
 
-// filler returns the file that fills the disk.
-func (m slot) filler() string { return filepath.Join(m.disk(), "filler") }
+func (m slot) fillerPath() string { return filepath.Join(m.diskDir(), "filler") }
 
 // Start implements schedule.Cluster.
-func (a *agents) Start(s *schedule.Server) error {
-	m, err := a.prepare(s)
+func (a *processCluster) Start(s *schedule.Server) error {
+	m, err := a.ensureSlot(s)
 	if err != nil {
 		return err
 	}
 	host := a.first + s.Slot
-	if err := a.network.assign(host, s.Addr); err != nil {
+	if err := a.network.assignAddr(host, s.Addr); err != nil {
 		return err
 	}
 	conf := schedule.Settings()
@@ -266,7 +265,7 @@ func (a *agents) Start(s *schedule.Server) error {
 	}
 	proc, err := agentproc.Start(agentproc.Spec{
 		Binary: a.Binary, Dir: m.dir, Name: s.Name, Env: a.Env, Extra: conf,
-		Bind: s.Addr.String(), Client: a.network.fabric.Client(host), Server: true, Expect: s.Expect, Join: join,
+		Bind: s.Addr.String(), Client: a.network.fabric.ClientAddr(host), Server: true, Expect: s.Expect, Join: join,
 		Spawn: func(cmd *exec.Cmd) error { return a.network.fabric.Spawn(host, cmd) },
 	})
 	if err != nil {
@@ -275,47 +274,47 @@ func (a *agents) Start(s *schedule.Server) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := &a.slots[s.Slot]
-	p.run++
-	p.proc, p.runs = proc, true
+	p.starts++
+	p.proc, p.running = proc, true
 	return nil
 }
 
-// end calls how for all running agents at the same time.
-func (a *agents) end(servers []*schedule.Server, how func(*agentproc.Process) error) error {
-	var ending sync.WaitGroup
+// stopAgents calls stop for all running agents concurrently.
+func (a *processCluster) stopAgents(servers []*schedule.Server, stop func(*agentproc.Process) error) error {
+	var wg sync.WaitGroup
 	errs := make([]error, len(servers))
 	for i, s := range servers {
-		m := a.machine(s)
-		if !m.runs {
+		m := a.slotOf(s)
+		if !m.running {
 			continue
 		}
-		ending.Go(func() {
-			errs[i] = how(m.proc)
+		wg.Go(func() {
+			errs[i] = stop(m.proc)
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			a.slots[s.Slot].runs = false
+			a.slots[s.Slot].running = false
 		})
 	}
-	ending.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 
 // Kill implements schedule.Cluster.
-func (a *agents) Kill(servers ...*schedule.Server) error {
-	return a.end(servers, func(p *agentproc.Process) error { p.Kill(); return nil })
+func (a *processCluster) Kill(servers ...*schedule.Server) error {
+	return a.stopAgents(servers, func(p *agentproc.Process) error { p.Kill(); return nil })
 }
 
 // Stop implements schedule.Cluster.
-func (a *agents) Stop(servers ...*schedule.Server) error {
-	return a.end(servers, func(p *agentproc.Process) error { return p.Stop(time.Minute) })
+func (a *processCluster) Stop(servers ...*schedule.Server) error {
+	return a.stopAgents(servers, func(p *agentproc.Process) error { return p.Stop(time.Minute) })
 }
 
 // Runs implements schedule.Cluster.
-func (a *agents) Runs(s *schedule.Server) bool { return a.machine(s).runs }
+func (a *processCluster) Runs(s *schedule.Server) bool { return a.slotOf(s).running }
 
 // Ended implements schedule.Cluster.
-func (a *agents) Ended(s *schedule.Server) error {
-	m := a.machine(s)
+func (a *processCluster) Ended(s *schedule.Server) error {
+	m := a.slotOf(s)
 	if m.proc == nil || m.proc.Running() {
 		return nil
 	}
@@ -323,27 +322,29 @@ func (a *agents) Ended(s *schedule.Server) error {
 }
 
 // Pause implements schedule.Cluster.
-func (a *agents) Pause(s *schedule.Server) error {
-	if m := a.machine(s); m.runs {
+func (a *processCluster) Pause(s *schedule.Server) error {
+	if m := a.slotOf(s); m.running {
 		return m.proc.Pause()
 	}
 	return nil
 }
 
 // Resume implements schedule.Cluster.
-func (a *agents) Resume(s *schedule.Server) error {
-	if m := a.machine(s); m.runs {
+func (a *processCluster) Resume(s *schedule.Server) error {
+	if m := a.slotOf(s); m.running {
 		return m.proc.Resume()
 	}
 	return nil
 }
 
 // Disk implements schedule.Cluster.
-func (a *agents) Disk(s *schedule.Server) string { return filepath.Join(a.machine(s).disk(), "data") }
+func (a *processCluster) Disk(s *schedule.Server) string {
+	return filepath.Join(a.slotOf(s).diskDir(), "data")
+}
 
 // Fill implements schedule.Filler.
-func (a *agents) Fill(s *schedule.Server, left int64) error {
-	f, err := os.Create(a.machine(s).filler())
+func (a *processCluster) Fill(s *schedule.Server, free int64) error {
+	f, err := os.Create(a.slotOf(s).fillerPath())
 	if err != nil {
 		return err
 	}
@@ -352,7 +353,7 @@ func (a *agents) Fill(s *schedule.Server, left int64) error {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("the disk of %s is not full after %d bytes: %w", s.Name, size, err)
 	}
-	return f.Truncate(max(0, size-left))
+	return f.Truncate(max(0, size-free))
 }
 
 // zeros is an endless reader of any bytes.
@@ -361,8 +362,8 @@ type zeros struct{}
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
 // Free implements schedule.Filler.
-func (a *agents) Free(s *schedule.Server) error {
-	if err := os.Remove(a.machine(s).filler()); !errors.Is(err, fs.ErrNotExist) {
+func (a *processCluster) Free(s *schedule.Server) error {
+	if err := os.Remove(a.slotOf(s).fillerPath()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil // the server was replaced, and the new one has another disk
@@ -370,15 +371,15 @@ func (a *agents) Free(s *schedule.Server) error {
 
 // Copy implements schedule.Cluster. It pauses the process, so that the copy is consistent,
 // as a snapshot of the file system is.
-func (a *agents) Copy(s *schedule.Server, to string) error {
+func (a *processCluster) Copy(s *schedule.Server, to string) error {
 	return errors.Join(a.Pause(s), os.CopyFS(to, os.DirFS(a.Disk(s))), a.Resume(s))
 }
 
 // Close implements schedule.Cluster.
-func (a *agents) Close() error {
+func (a *processCluster) Close() error {
 	var running []*schedule.Server
 	for i := range a.clients {
-		if m := a.slot(i); m.runs {
+		if m := a.slotAt(i); m.running {
 			running = append(running, m.server)
 		}
 		a.clients[i].CloseIdleConnections()
@@ -386,19 +387,19 @@ func (a *agents) Close() error {
 	errs := []error{a.Kill(running...)}
 	for _, disk := range a.mounts {
 		// The data may be evidence of a violation.
-		errs = append(errs, os.CopyFS(disk+"-kept", os.DirFS(disk)), command("umount", disk))
+		errs = append(errs, os.CopyFS(disk+"-kept", os.DirFS(disk)), runCommand("umount", disk))
 	}
 	return errors.Join(errs...)
 }
 
 // Len implements workload.Cluster.
-func (a *agents) Len() int { return schedule.Slots }
+func (a *processCluster) Len() int { return schedule.Slots }
 
-// Run implements workload.Cluster.
-func (a *agents) Run(i int) int { return a.slot(i).run }
+// StartCount implements workload.Cluster.
+func (a *processCluster) StartCount(i int) int { return a.slotAt(i).starts }
 
-// Ask implements workload.Cluster.
-func (a *agents) Ask(ctx context.Context, i int, method, path, body string) (workload.Answer, error) {
-	addr := net.JoinHostPort(a.network.fabric.Client(a.first+i), "8500")
-	return workload.Ask(ctx, a.clients[i], addr, method, path, body)
+// Request implements workload.Cluster.
+func (a *processCluster) Request(ctx context.Context, i int, method, path, body string) (workload.Response, error) {
+	addr := net.JoinHostPort(a.network.fabric.ClientAddr(a.first+i), "8500")
+	return workload.SendRequest(ctx, a.clients[i], addr, method, path, body)
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 )
 
-// TestSchedules is a short run of `make long schedules`: the same few schedules every time,
-// with short pauses.
+// TestSchedules is a short run of `make long schedules`: the same few schedules every time, with short delays.
 func TestSchedules(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -32,12 +31,12 @@ func TestSchedules(t *testing.T) {
 	for _, seed := range []uint64{1, 23, 45} {
 		fabric, c := isolatingFabric(t, Hosts), c
 		c.Dir = t.TempDir()
-		playing.Go(func() { play(t, seed, c, fabric) })
+		playing.Go(func() { playSeed(t, seed, c, fabric) })
 	}
 }
 
-func play(t *testing.T, seed uint64, c ScheduleConfig, f Fabric) {
-	s := schedule.Draw(seed, Drawn).Hasten(10)
+func playSeed(t *testing.T, seed uint64, c ScheduleConfig, f Fabric) {
+	s := schedule.Draw(seed, Supports).Hasten(10)
 	s.Pace = 20 * time.Millisecond
 	report, err := PlaySchedule(t.Context(), s, c, f)
 	if err != nil {

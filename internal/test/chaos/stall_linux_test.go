@@ -15,8 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// stallDisk makes every flush of a process hang until release. Unlike a stopped process, it
-// still uses its network.
+// stallDisk makes every fsync of a process hang until release. Unlike a stopped process, it still uses its network.
 func stallDisk(t *testing.T, pid int) (release func()) {
 	t.Helper()
 	strace, err := exec.LookPath("strace")
@@ -36,7 +35,7 @@ func stallDisk(t *testing.T, pid int) (release func()) {
 		t.Fatal(err)
 	}
 	release = func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // it detaches and ends
+		_ = cmd.Process.Signal(syscall.SIGTERM) // it detaches and exits
 		_ = cmd.Wait()
 	}
 	lines := bufio.NewScanner(output)
@@ -68,7 +67,7 @@ func TestStalledDisk(t *testing.T) {
 		}
 	}
 	old := c.awaitLeader(t)
-	c.write(t, old, 0, 50)
+	c.writeKeys(t, old, 0, 50)
 	survivors := []int{(old + 1) % 3, (old + 2) % 3}
 
 	release := stallDisk(t, c.Process(old).PID())
@@ -82,8 +81,7 @@ func TestStalledDisk(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, i := range survivors {
-		// A write that the stalled leader has accepted gets no answer: clients need a
-		// time-out.
+		// A write that the stalled leader has accepted gets no response: clients need a timeout.
 		err := c.Process(i).Await(ctx, 10*time.Millisecond, func(ctx context.Context) bool {
 			ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 			defer cancel()
@@ -100,18 +98,18 @@ func TestStalledDisk(t *testing.T) {
 	if now := c.awaitLeader(t); now == old {
 		t.Error("the stalled server leads")
 	}
-	c.write(t, survivors[0], 50, 100)
+	c.writeKeys(t, survivors[0], 50, 100)
 
 	release()
 	released = true
-	c.awaitSame(t, survivors[0], old)
+	c.awaitSameEntries(t, survivors[0], old)
 	err = c.Process(old).Await(ctx, 10*time.Millisecond, func(ctx context.Context) bool {
 		return c.Process(old).Put(ctx, c.clients[old], "back", "1")
 	})
 	if err != nil {
 		t.Error(err)
 	}
-	a, err := c.Ask(ctx, old, http.MethodGet, "/v1/kv/after/"+strconv.Itoa(survivors[0])+"?raw", "")
+	a, err := c.Request(ctx, old, http.MethodGet, "/v1/kv/after/"+strconv.Itoa(survivors[0])+"?raw", "")
 	if err != nil || string(a.Body) != "1" {
 		t.Errorf("read of a write during the stall at the old leader = %+v, %v, want 1", a, err)
 	}

@@ -12,8 +12,8 @@ type WAN interface {
 	// Cut drops the packets from one network to another until Heal. The other direction stays open, and so
 	// do connections within a datacenter.
 	Cut(from, to netip.Prefix)
-	// Heal ends all cuts.
+	// Heal undoes all cuts.
 	Heal()
-	// Close deletes all networks. The programs in them must have ended.
+	// Close deletes all networks. The processes in them must have exited.
 	Close() error
 }

@@ -16,23 +16,23 @@ import (
 // reads the frames for other datacenters from it and writes them to their tap devices after the delay.
 // Not every kernel can delay packets itself.
 type wan struct {
-	sites []*namespaces
+	sites []*netnsFabric
 	taps  []*os.File
 	delay time.Duration
 	links map[link]chan frame
 	done  sync.WaitGroup
 
 	mu   sync.RWMutex
-	cuts []dropped
+	cuts []dropRule
 }
 
 // link is a direction between two datacenters.
 type link struct{ from, to int }
 
-// dropped is a rule that drops the packets between two networks in one direction.
-type dropped struct{ from, to netip.Prefix }
+// dropRule is a rule that drops the packets between two networks in one direction.
+type dropRule struct{ from, to netip.Prefix }
 
-// frame is an Ethernet frame that arrives at a time.
+// frame is an Ethernet frame with its delivery time.
 type frame struct {
 	data []byte
 	due  time.Time
@@ -41,18 +41,17 @@ type frame struct {
 const (
 	// maxFrame is the size of the largest frame: the kernel splits larger packets for a tap device.
 	maxFrame = 2048
-	// queuedFrames bounds the frames that are on their way in one direction. More are dropped, as a full
-	// router does.
+	// queuedFrames bounds the frames in flight in one direction. Further frames are dropped, as by a congested router.
 	queuedFrames = 1 << 14
 )
 
-// NewWAN returns the networks of datacenters with the given number of servers each. delay is that of one
-// direction. It needs root and iproute2.
+// NewWAN returns the networks of datacenters with the given number of servers each. delay is the one-way latency. It
+// needs root and iproute2.
 func NewWAN(sites, servers int, delay time.Duration) (WAN, error) {
 	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
 		return nil, ErrNoIsolation
 	}
-	removeStale()
+	removeStaleNamespaces()
 	w := &wan{delay: delay, links: map[link]chan frame{}}
 	for i := range sites {
 		if err := w.addSite(servers, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 77, byte(i + 1), 0}), 24)); err != nil {
@@ -65,32 +64,32 @@ func NewWAN(sites, servers int, delay time.Duration) (WAN, error) {
 			if from != to {
 				queue := make(chan frame, queuedFrames)
 				w.links[link{from, to}] = queue
-				w.done.Go(func() { deliver(queue, w.taps[to]) })
+				w.done.Go(func() { deliverFrames(queue, w.taps[to]) })
 			}
 		}
 	}
 	for i := range sites {
-		w.done.Go(func() { w.read(i) })
+		w.done.Go(func() { w.readFrames(i) })
 	}
 	return w, nil
 }
 
 // addSite makes the network of a datacenter and connects its bridge to a tap device.
 func (w *wan) addSite(servers int, network netip.Prefix) error {
-	site, err := newNamespaces(servers, network)
+	site, err := newNetnsFabric(servers, network)
 	if err != nil {
 		return err
 	}
 	w.sites = append(w.sites, site)
 	var tap *os.File
-	if err := within(site.hub(), func() (err error) {
+	if err := runInNamespace(site.hubNamespace(), func() (err error) {
 		tap, err = openTap("wan0")
 		return err
 	}); err != nil {
 		return fmt.Errorf("tap device: %w", err)
 	}
 	w.taps = append(w.taps, tap)
-	return command("ip", "-n", site.hub(), "link", "set", "wan0", "master", "br0", "up")
+	return runCommand("ip", "-n", site.hubNamespace(), "link", "set", "wan0", "master", "br0", "up")
 }
 
 // openTap creates a tap device in the namespace of the calling thread. Closing the file deletes it.
@@ -110,8 +109,8 @@ func openTap(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// read queues the frames that a datacenter sends to others, until its tap device is closed.
-func (w *wan) read(site int) {
+// readFrames queues the frames that a datacenter sends to others, until its tap device is closed.
+func (w *wan) readFrames(site int) {
 	defer func() {
 		for l, queue := range w.links {
 			if l.from == site {
@@ -125,7 +124,7 @@ func (w *wan) read(site int) {
 		if err != nil {
 			return
 		}
-		from, to, ok := endsOf(buffer[:n])
+		from, to, ok := packetAddrs(buffer[:n])
 		if !ok || w.isCut(from, to) {
 			continue
 		}
@@ -141,17 +140,17 @@ func (w *wan) read(site int) {
 	}
 }
 
-// deliver writes each frame at its time.
-func deliver(queue <-chan frame, tap *os.File) {
+// deliverFrames writes each frame when it is due.
+func deliverFrames(queue <-chan frame, tap *os.File) {
 	for f := range queue {
 		time.Sleep(time.Until(f.due))
 		_, _ = tap.Write(f.data) // a lost packet
 	}
 }
 
-// endsOf returns the addresses of an IPv4 packet, or those in an ARP packet.
-func endsOf(data []byte) (from, to netip.Addr, ok bool) {
-	const header = 14 // of Ethernet
+// packetAddrs returns the source and destination addresses of an IPv4 or ARP packet.
+func packetAddrs(data []byte) (from, to netip.Addr, ok bool) {
+	const header = 14 // Ethernet header size
 	if len(data) < header+28 {
 		return from, to, false
 	}
@@ -184,7 +183,7 @@ func (w *wan) Network(i int) netip.Prefix { return w.sites[i].network }
 func (w *wan) Cut(from, to netip.Prefix) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cuts = append(w.cuts, dropped{from, to})
+	w.cuts = append(w.cuts, dropRule{from, to})
 }
 
 func (w *wan) Heal() {

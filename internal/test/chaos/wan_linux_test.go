@@ -28,21 +28,21 @@ func testWAN(t *testing.T, delay time.Duration) WAN {
 	return w
 }
 
-// TestWANDelaysAndCuts sends 1 MiB from one datacenter to the other, cuts one direction, and ends the cut.
+// TestWANDelaysAndCuts sends 1 MiB from one datacenter to the other, cuts one direction, and heals the cut.
 func TestWANDelaysAndCuts(t *testing.T) {
 	const delay = 20 * time.Millisecond
 	w := testWAN(t, delay)
-	a, b := w.Site(0).(*namespaces), w.Site(1).(*namespaces)
+	a, b := w.Site(0).(*netnsFabric), w.Site(1).(*netnsFabric)
 	var l net.Listener
-	if err := b.inside(0, func() (err error) {
-		l, err = net.Listen("tcp", net.JoinHostPort(b.Bind(0), "8300"))
+	if err := b.runInServerNamespace(0, func() (err error) {
+		l, err = net.Listen("tcp", net.JoinHostPort(b.BindAddr(0), "8300"))
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	received := make(chan int64, 1)
-	go func() { // ends with the listener
+	go func() { // exits when the listener is closed
 		for {
 			conn, err := l.Accept()
 			if err != nil {
@@ -54,9 +54,9 @@ func TestWANDelaysAndCuts(t *testing.T) {
 		}
 	}()
 	dial := func(expected bool) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), waitFor(expected))
+		ctx, cancel := context.WithTimeout(t.Context(), timeoutFor(expected))
 		defer cancel()
-		return a.Dial(0)(ctx, "tcp", l.Addr().String())
+		return a.Dialer(0)(ctx, "tcp", l.Addr().String())
 	}
 
 	began := time.Now()
@@ -74,10 +74,10 @@ func TestWANDelaysAndCuts(t *testing.T) {
 	if n := <-received; n != 1<<20 {
 		t.Errorf("received %d bytes, want 1 MiB", n)
 	}
-	for _, c := range []dropped{
+	for _, c := range []dropRule{
 		{w.Network(0), w.Network(1)},
 		{w.Network(1), w.Network(0)},
-		{netip.PrefixFrom(netip.MustParseAddr(a.Bind(0)), 32), w.Network(1)},
+		{netip.PrefixFrom(netip.MustParseAddr(a.BindAddr(0)), 32), w.Network(1)},
 	} {
 		w.Cut(c.from, c.to)
 		if conn, err := dial(false); err == nil {

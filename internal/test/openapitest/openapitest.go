@@ -1,7 +1,7 @@
-// Package openapitest compares requests and responses with the description of the HTTP API.
+// Package openapitest validates requests and responses against the OpenAPI spec of the HTTP API.
 //
-// It is stricter than the description: an object must not have members that the description lacks. Clients accept these,
-// because later versions may add some.
+// It is stricter than the spec: an object must not have properties that the spec lacks. Clients accept them, because
+// later versions may add some.
 package openapitest
 
 import (
@@ -23,27 +23,27 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// Description is a description of the HTTP API. It may be used concurrently.
-type Description struct {
+// Spec is the OpenAPI spec of the HTTP API. It is safe for concurrent use.
+type Spec struct {
 	root     map[string]any
-	paths    []path
+	paths    []pathItem
 	mu       sync.Mutex
 	compiler *jsonschema.Compiler
 	compiled map[string]*jsonschema.Schema // by location in the document
 }
 
-type path struct {
+type pathItem struct {
 	template string
 	// exact matches if no parameter contains a slash, and loose if the last one may.
 	exact, loose *regexp.Regexp
 	item         map[string]any
 }
 
-// location is the URL of the document in references.
-const location = "file:///openapi.json"
+// documentURL is the URL by which references identify the document.
+const documentURL = "file:///openapi.json"
 
-// Read reads a description from a file.
-func Read(file string) (*Description, error) {
+// Load reads a spec from a file.
+func Load(file string) (*Spec, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -52,10 +52,10 @@ func Read(file string) (*Description, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	closeObjects(document)
+	forbidAdditionalProperties(document)
 	root, _ := document.(map[string]any)
-	d := &Description{root: root, compiler: jsonschema.NewCompiler(), compiled: map[string]*jsonschema.Schema{}}
-	if err := d.compiler.AddResource(location, document); err != nil {
+	d := &Spec{root: root, compiler: jsonschema.NewCompiler(), compiled: map[string]*jsonschema.Schema{}}
+	if err := d.compiler.AddResource(documentURL, document); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	paths, _ := root["paths"].(map[string]any)
@@ -68,25 +68,24 @@ func Read(file string) (*Description, error) {
 		if !strings.HasSuffix(template, "}") {
 			loose = exact
 		}
-		d.paths = append(d.paths, path{template, exact, loose, item.(map[string]any)})
+		d.paths = append(d.paths, pathItem{template, exact, loose, item.(map[string]any)})
 	}
-	// A path without parameters has precedence, and then the one with the longest text.
-	slices.SortFunc(d.paths, func(a, b path) int {
+	// Paths without parameters take precedence, then longer templates.
+	slices.SortFunc(d.paths, func(a, b pathItem) int {
 		return cmp.Or(strings.Count(a.template, "{")-strings.Count(b.template, "{"), len(b.template)-len(a.template), strings.Compare(a.template, b.template))
 	})
 	return d, nil
 }
 
-// closeObjects forbids members that a schema lacks.
-func closeObjects(v any) {
+func forbidAdditionalProperties(v any) {
 	switch v := v.(type) {
 	case []any:
 		for _, x := range v {
-			closeObjects(x)
+			forbidAdditionalProperties(x)
 		}
 	case map[string]any:
 		for _, x := range v {
-			closeObjects(x)
+			forbidAdditionalProperties(x)
 		}
 		if _, ok := v["properties"].(map[string]any); ok && isObject(v["type"]) && v["additionalProperties"] == nil {
 			v["additionalProperties"] = false
@@ -99,33 +98,33 @@ func isObject(typ any) bool {
 	return typ == "object" || slices.Contains(list, any("object"))
 }
 
-// operation returns the description of a request, with its location.
-func (d *Description) operation(method, target string) (operation map[string]any, at string, err error) {
+// findOperation returns the operation that matches a request, and its JSON pointer.
+func (d *Spec) findOperation(method, target string) (operation map[string]any, pointer string, err error) {
 	requested, _, _ := strings.Cut(target, "?")
-	for _, pattern := range []func(path) *regexp.Regexp{func(p path) *regexp.Regexp { return p.exact }, func(p path) *regexp.Regexp { return p.loose }} {
+	for _, pattern := range []func(pathItem) *regexp.Regexp{func(p pathItem) *regexp.Regexp { return p.exact }, func(p pathItem) *regexp.Regexp { return p.loose }} {
 		for _, p := range d.paths {
 			if !pattern(p).MatchString(requested) {
 				continue
 			}
 			if operation, ok := p.item[strings.ToLower(method)].(map[string]any); ok {
-				return operation, join("/paths", p.template, strings.ToLower(method)), nil
+				return operation, joinPointer("/paths", p.template, strings.ToLower(method)), nil
 			}
 		}
 	}
 	return nil, "", fmt.Errorf("%s %s is not described", method, requested)
 }
 
-// join returns a JSON pointer for a URL.
-func join(parent string, names ...string) string {
+// joinPointer appends names to a JSON pointer, escaped for use in a URL.
+func joinPointer(parent string, names ...string) string {
 	for _, name := range names {
 		parent += "/" + url.PathEscape(strings.NewReplacer("~", "~0", "/", "~1").Replace(name))
 	}
 	return parent
 }
 
-// Request fails if the body of a request is not as described.
-func (d *Description) Request(method, target string, body []byte) error {
-	operation, at, err := d.operation(method, target)
+// ValidateRequest returns an error if a request body does not match the spec.
+func (d *Spec) ValidateRequest(method, target string, body []byte) error {
+	operation, pointer, err := d.findOperation(method, target)
 	if err != nil {
 		return err
 	}
@@ -140,15 +139,15 @@ func (d *Description) Request(method, target string, body []byte) error {
 	if content[jsonType] == nil && len(content) > 0 {
 		return nil
 	}
-	if err := d.validate(content, join(at, "requestBody", "content"), body); err != nil {
+	if err := d.validateJSON(content, joinPointer(pointer, "requestBody", "content"), body); err != nil {
 		return fmt.Errorf("%s %s: the body %.300s: %w", method, target, body, err)
 	}
 	return nil
 }
 
-// Response fails if a response is not as described.
-func (d *Description) Response(method, target string, status int, header http.Header, body []byte) error {
-	operation, _, err := d.operation(method, target)
+// ValidateResponse returns an error if a response does not match the spec.
+func (d *Spec) ValidateResponse(method, target string, status int, header http.Header, body []byte) error {
+	operation, _, err := d.findOperation(method, target)
 	if err != nil {
 		return err
 	}
@@ -174,7 +173,7 @@ func (d *Description) Response(method, target string, status int, header http.He
 	case len(body) == 0 && (content[jsonType] == nil || len(content) > 1 || described["x-may-be-empty"] == true):
 		return nil
 	case mediaType == jsonType || mediaType == "":
-		return d.Body(method, target, status, body)
+		return d.ValidateResponseBody(method, target, status, body)
 	case content[mediaType] == nil:
 		return fail("is %s, the description has %v", mediaType, slices.Sorted(maps.Keys(content)))
 	}
@@ -186,35 +185,35 @@ const (
 	indexHeader = "X-Consul-Index"
 )
 
-// Body fails if the JSON of a response is not as described.
-func (d *Description) Body(method, target string, status int, body []byte) error {
-	operation, at, err := d.operation(method, target)
+// ValidateResponseBody returns an error if a JSON response body does not match the spec.
+func (d *Spec) ValidateResponseBody(method, target string, status int, body []byte) error {
+	operation, pointer, err := d.findOperation(method, target)
 	if err != nil {
 		return err
 	}
 	described, _ := operation["responses"].(map[string]any)[strconv.Itoa(status)].(map[string]any)
 	content, _ := described["content"].(map[string]any)
-	if err := d.validate(content, join(at, "responses", strconv.Itoa(status), "content"), body); err != nil {
+	if err := d.validateJSON(content, joinPointer(pointer, "responses", strconv.Itoa(status), "content"), body); err != nil {
 		return fmt.Errorf("%s %s: the response with status %d: %.600s: %w", method, target, status, body, err)
 	}
 	return nil
 }
 
-// validate compares JSON with the schema of a body.
-func (d *Description) validate(content map[string]any, at string, body []byte) error {
+// validateJSON validates body against the JSON schema in content.
+func (d *Spec) validateJSON(content map[string]any, pointer string, body []byte) error {
 	if content[jsonType] == nil {
 		return errors.New("the description has no JSON")
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	at = join(at, jsonType, "schema")
-	schema := d.compiled[at]
+	pointer = joinPointer(pointer, jsonType, "schema")
+	schema := d.compiled[pointer]
 	if schema == nil {
 		var err error
-		if schema, err = d.compiler.Compile(location + "#" + at); err != nil {
+		if schema, err = d.compiler.Compile(documentURL + "#" + pointer); err != nil {
 			return err
 		}
-		d.compiled[at] = schema
+		d.compiled[pointer] = schema
 	}
 	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(body))
 	if err != nil {

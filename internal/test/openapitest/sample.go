@@ -8,22 +8,23 @@ import (
 	"strings"
 )
 
-// Sample is a request whose body has every described member.
+// Sample is a request whose body has every property in the spec.
 type Sample struct {
 	Method, Path string
 	Body         []byte
 }
 
-// Samples returns a request for each JSON type of a request's body. Its members are null, or objects and lists of such.
-func (d *Description) Samples() (all []Sample, err error) {
+// SampleRequests returns a request for each JSON request body type. Its properties are null, or objects and arrays of
+// nulls.
+func (d *Spec) SampleRequests() (all []Sample, err error) {
 	for _, p := range d.paths {
 		for _, method := range slices.Sorted(maps.Keys(p.item)) {
 			operation, _ := p.item[method].(map[string]any)
-			schema := inside(operation, "requestBody", "content", jsonType, "schema")
+			schema := lookupNested(operation, "requestBody", "content", jsonType, "schema")
 			if schema == nil {
 				continue
 			}
-			for _, v := range d.values(schema, nil) {
+			for _, v := range d.sampleValues(schema, nil) {
 				body, err := json.Marshal(v)
 				if err != nil {
 					return nil, fmt.Errorf("%s %s: %w", method, p.template, err)
@@ -35,8 +36,8 @@ func (d *Description) Samples() (all []Sample, err error) {
 	return all, nil
 }
 
-// inside returns a member of nested objects, or nil.
-func inside(v any, names ...string) any {
+// lookupNested returns the value at a path in nested objects, or nil.
+func lookupNested(v any, names ...string) any {
 	for _, name := range names {
 		object, _ := v.(map[string]any)
 		v = object[name]
@@ -44,20 +45,20 @@ func inside(v any, names ...string) any {
 	return v
 }
 
-// values returns values with all members of a schema: several if it has alternatives. It does not repeat the types in which
-// the value is.
-func (d *Description) values(schema any, within []string) []any {
+// sampleValues returns a value with all properties of a schema, one per alternative. It does not expand the types in
+// ancestors again.
+func (d *Spec) sampleValues(schema any, ancestors []string) []any {
 	s, _ := schema.(map[string]any)
 	if ref, ok := s["$ref"].(string); ok {
-		if slices.Contains(within, ref) {
+		if slices.Contains(ancestors, ref) {
 			return []any{nil}
 		}
-		return d.values(inside(d.root, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...), append(slices.Clone(within), ref))
+		return d.sampleValues(lookupNested(d.root, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...), append(slices.Clone(ancestors), ref))
 	}
 	if list, ok := s["oneOf"].([]any); ok {
 		var all []any
 		for _, one := range list {
-			all = append(all, d.values(one, within)...)
+			all = append(all, d.sampleValues(one, ancestors)...)
 		}
 		return all
 	}
@@ -65,7 +66,7 @@ func (d *Description) values(schema any, within []string) []any {
 		return []any{constant}
 	}
 	if items, ok := s["items"]; ok {
-		return []any{d.values(items, within)}
+		return []any{d.sampleValues(items, ancestors)}
 	}
 	properties, ok := s["properties"].(map[string]any)
 	if !ok {
@@ -73,7 +74,7 @@ func (d *Description) values(schema any, within []string) []any {
 	}
 	object := map[string]any{}
 	for name, p := range properties {
-		object[name] = d.values(p, within)[0]
+		object[name] = d.sampleValues(p, ancestors)[0]
 	}
 	return []any{object}
 }

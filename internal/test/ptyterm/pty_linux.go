@@ -1,7 +1,7 @@
-// Package ptyterm provides a pseudo terminal for tests and measurements, which can stop reading.
+// Package ptyterm provides a pseudo-terminal for tests and benchmarks that can stop reading on demand.
 //
-// It does not interpret its input; tests that need the content of the screen use tmux. It supports
-// only Linux: on other systems Open fails.
+// It does not interpret its input; tests that need the screen contents use tmux. It supports only Linux: on other
+// systems Open fails.
 package ptyterm
 
 import (
@@ -17,18 +17,18 @@ import (
 
 // Terminal is a pseudo terminal. Its methods may be called concurrently.
 type Terminal struct {
-	Master *os.File // side of the user
-	Slave  *os.File // side of the program
+	Master *os.File // the user's side
+	Slave  *os.File // the application's side
 
-	mu     sync.Mutex
-	data   []byte
-	total  int       // number of bytes read
-	bursts int       // number of reads with data
-	last   time.Time // time of the last read with data
-	more   chan struct{}
-	held   bool
-	cond   *sync.Cond
-	done   chan struct{}
+	mu        sync.Mutex
+	data      []byte
+	total     int       // number of bytes read
+	reads     int       // number of reads with data
+	lastRead  time.Time // time of the last read with data
+	dataReady chan struct{}
+	paused    bool
+	cond      *sync.Cond
+	done      chan struct{}
 }
 
 // Open returns a terminal with the given size and starts reading from it. The caller must close it.
@@ -37,19 +37,19 @@ func Open(columns, lines int) (*Terminal, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open a pseudo terminal: %w", err)
 	}
-	t := &Terminal{Master: master, more: make(chan struct{}, 1), done: make(chan struct{})}
+	t := &Terminal{Master: master, dataReady: make(chan struct{}, 1), done: make(chan struct{})}
 	t.cond = sync.NewCond(&t.mu)
-	if err := t.open(columns, lines); err != nil {
+	if err := t.openSlave(columns, lines); err != nil {
 		master.Close()
 		return nil, err
 	}
-	go t.read()
+	go t.readLoop()
 	return t, nil
 }
 
-// open unlocks and opens the slave. It uses the master's descriptor through SyscallConn, because Fd
+// openSlave unlocks and opens the slave. It uses the master's descriptor through SyscallConn, because Fd
 // would make it blocking, and Close would hang.
-func (t *Terminal) open(columns, lines int) error {
+func (t *Terminal) openSlave(columns, lines int) error {
 	raw, err := t.Master.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("open a pseudo terminal: %w", err)
@@ -88,15 +88,15 @@ func (t *Terminal) Resize(columns, lines int) error {
 	return inner
 }
 
-// maxKept is the maximum size of the data that is kept.
-const maxKept = 4 << 20
+// maxBuffered is the maximum number of output bytes retained.
+const maxBuffered = 4 << 20
 
-func (t *Terminal) read() {
+func (t *Terminal) readLoop() {
 	defer close(t.done)
 	buf := make([]byte, 64<<10)
 	for {
 		t.mu.Lock()
-		for t.held {
+		for t.paused {
 			t.cond.Wait()
 		}
 		t.mu.Unlock()
@@ -106,82 +106,81 @@ func (t *Terminal) read() {
 		}
 		t.mu.Lock()
 		t.data = append(t.data, buf[:n]...)
-		if len(t.data) > maxKept {
-			t.data = append([]byte(nil), t.data[len(t.data)-maxKept/2:]...)
+		if len(t.data) > maxBuffered {
+			t.data = append([]byte(nil), t.data[len(t.data)-maxBuffered/2:]...)
 		}
 		t.total += n
-		t.bursts++
-		t.last = time.Now()
+		t.reads++
+		t.lastRead = time.Now()
 		t.mu.Unlock()
 		select {
-		case t.more <- struct{}{}:
+		case t.dataReady <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// Hold stops reading until Release, like a frozen terminal.
-func (t *Terminal) Hold() {
+// PauseReading stops reading until ResumeReading, like a frozen terminal.
+func (t *Terminal) PauseReading() {
 	t.mu.Lock()
-	t.held = true
+	t.paused = true
 	t.mu.Unlock()
 }
 
-// Release continues reading.
-func (t *Terminal) Release() {
+// ResumeReading undoes PauseReading.
+func (t *Terminal) ResumeReading() {
 	t.mu.Lock()
-	t.held = false
+	t.paused = false
 	t.mu.Unlock()
 	t.cond.Broadcast()
 }
 
-// Read returns the data since the last Forget.
-func (t *Terminal) Read() []byte {
+// Output returns the output since the last ClearOutput.
+func (t *Terminal) Output() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return bytes.Clone(t.data)
 }
 
-// Forget discards the data.
-func (t *Terminal) Forget() {
+// ClearOutput discards the buffered output.
+func (t *Terminal) ClearOutput() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.data = nil
 }
 
-// Traffic returns the numbers of bytes and of reads with data since the start, and the time of the
-// last one.
-func (t *Terminal) Traffic() (total, bursts int, last time.Time) {
+// ReadStats returns the number of bytes read, the number of non-empty reads, and the time of the last one.
+func (t *Terminal) ReadStats() (total, reads int, last time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.total, t.bursts, t.last
+	return t.total, t.reads, t.lastRead
 }
 
-// Await waits for a text in the data since the last Forget. It returns false after a timeout.
-func (t *Terminal) Await(text string, patience time.Duration) bool {
-	late := time.After(patience)
+// AwaitText waits for text to appear in the output since the last ClearOutput. It returns false on timeout.
+func (t *Terminal) AwaitText(text string, timeout time.Duration) bool {
+	expired := time.After(timeout)
 	for {
-		if bytes.Contains(t.Read(), []byte(text)) {
+		if bytes.Contains(t.Output(), []byte(text)) {
 			return true
 		}
 		select {
-		case <-t.more:
+		case <-t.dataReady:
 		case <-t.done:
-			return bytes.Contains(t.Read(), []byte(text))
-		case <-late:
+			return bytes.Contains(t.Output(), []byte(text))
+		case <-expired:
 			return false
 		}
 	}
 }
 
-// Type sends keys, as the bytes that a terminal sends.
-func (t *Terminal) Type(keys string) error {
+// SendKeys writes keystrokes, given as the bytes that a terminal sends.
+func (t *Terminal) SendKeys(keys string) error {
 	_, err := t.Master.WriteString(keys)
 	return err
 }
 
-// Settings returns the terminal's settings, for comparison.
-func (t *Terminal) Settings() (unix.Termios, error) {
+// Termios returns the terminal's settings, for comparison.
+func (t *Terminal) Termios() (unix.Termios, error) {
 	s, err := unix.IoctlGetTermios(int(t.Slave.Fd()), unix.TCGETS)
 	if err != nil {
 		return unix.Termios{}, fmt.Errorf("read the settings of a pseudo terminal: %w", err)
@@ -191,7 +190,7 @@ func (t *Terminal) Settings() (unix.Termios, error) {
 
 // Close closes the terminal.
 func (t *Terminal) Close() {
-	t.Release()
+	t.ResumeReading()
 	t.Slave.Close()
 	t.Master.Close()
 	<-t.done

@@ -1,4 +1,4 @@
 //go:build !linux
 
-// Package ptyterm provides a pseudo terminal for tests and measurements. It supports only Linux.
+// Package ptyterm provides a pseudo-terminal for tests and benchmarks. It supports only Linux.
 package ptyterm

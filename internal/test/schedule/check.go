@@ -88,13 +88,13 @@ func (c *checker) checkHealed(end func() error) {
 	}
 	if !c.probe.await(healedBound, c.probe.serving) {
 		c.record.saveGoroutines()
-		c.record.violatef(workload.PromiseRecover, "%s", c.probe.describe())
+		c.record.violatef(workload.InvariantRecover, "%s", c.probe.describe())
 	} else if err := c.probe.settled(healedBound); err != nil {
 		c.record.violatef(promiseWhole, "%v", err)
 	}
 	for _, s := range c.cluster.servers() {
 		if c.cluster.hasEnded(s) {
-			c.record.violatef(workload.PromiseRecover, "%s ended by itself: %v", s.Name, c.cluster.Ended(s))
+			c.record.violatef(workload.InvariantRecover, "%s ended by itself: %v", s.Name, c.cluster.Ended(s))
 		}
 	}
 	c.checkWatchers()

@@ -50,7 +50,7 @@ func (c *clients) start(ctx context.Context, s Schedule) {
 
 // atAck calls act at the moment at which a write to the server is acknowledged.
 func (c *clients) atAck(ctx context.Context, s *Server, act func()) {
-	c.round.AtAck(ctx, c.cluster, c.record.clock, 50*Slots+s.Slot, act)
+	c.round.RunAfterAck(ctx, c.cluster, c.record.clock, 50*Slots+s.Slot, act)
 }
 
 // checkLedger reads all acknowledged writes back, from every server. The clients must

@@ -212,11 +212,11 @@ func (in *injector) damageFile(st Step) error {
 		if err := in.agents.kill(s); err != nil {
 			return err
 		}
-		path, err := workload.RaftFile(in.rand, in.cluster.Disk(s), st.Variant)
+		path, err := workload.RandomRaftFile(in.rand, in.cluster.Disk(s), st.Variant)
 		if err != nil {
 			return err
 		}
-		damage, err := workload.Damage(in.rand, path)
+		damage, err := workload.CorruptFile(in.rand, path)
 		in.record.logf("%s: %s", s.Name, damage)
 		return err
 	})

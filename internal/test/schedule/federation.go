@@ -283,22 +283,22 @@ func (f *federation) close() {
 func httpAddr(s *Server) string { return netip.AddrPortFrom(s.Addr, 8500).String() }
 
 // retry repeats a request of the operator until its status is one of want. After requestBound it aborts the schedule.
-func (f *federation) retry(s *Server, method, path, body string, want ...int) workload.Answer {
+func (f *federation) retry(s *Server, method, path, body string, want ...int) workload.Response {
 	for deadline := time.Now().Add(requestBound); !f.aborted; time.Sleep(poll) {
-		a, err := workload.Ask(f.ctx, f.operator, httpAddr(s), method, path, body)
+		a, err := workload.SendRequest(f.ctx, f.operator, httpAddr(s), method, path, body)
 		if err == nil && slices.Contains(want, a.Status) {
 			return a
 		}
 		if time.Now().After(deadline) {
-			f.violatef(workload.PromiseRecover, "%s: %s %s: status %d: %.300s: %v", s.Name, method, path, a.Status, a.Body, err)
+			f.violatef(workload.InvariantRecover, "%s: %s %s: status %d: %.300s: %v", s.Name, method, path, a.Status, a.Body, err)
 			f.aborted = true
 		}
 	}
-	return workload.Answer{}
+	return workload.Response{}
 }
 
 // must repeats a request until it succeeds. A read also succeeds if the object does not exist.
-func (f *federation) must(s *Server, method, path, body string) workload.Answer {
+func (f *federation) must(s *Server, method, path, body string) workload.Response {
 	if method == http.MethodGet {
 		return f.retry(s, method, path, body, http.StatusOK, http.StatusNotFound)
 	}
@@ -306,7 +306,7 @@ func (f *federation) must(s *Server, method, path, body string) workload.Answer 
 }
 
 // write sends a write with a formatted body, and adds it to the timeline.
-func (f *federation) write(s *Server, method, path, format string, args ...any) workload.Answer {
+func (f *federation) write(s *Server, method, path, format string, args ...any) workload.Response {
 	body := fmt.Sprintf(format, args...)
 	f.record.logf("  %s: %s %s %.200s", s.Name, method, path, body)
 	f.record.report.Writes++
@@ -318,7 +318,7 @@ func (f *federation) get(s *Server, path string, into any) {
 	f.decode(f.must(s, http.MethodGet, path, ""), into)
 }
 
-func (f *federation) decode(a workload.Answer, into any) {
+func (f *federation) decode(a workload.Response, into any) {
 	if a.Status == http.StatusOK {
 		f.harness(json.Unmarshal(a.Body, into))
 	}

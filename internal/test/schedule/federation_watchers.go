@@ -67,7 +67,7 @@ func (f *federation) read(s *Server, q query) string {
 }
 
 // result returns the compared part of a response.
-func (q query) result(a workload.Answer) string {
+func (q query) result(a workload.Response) string {
 	if a.Status == http.StatusNotFound {
 		return ""
 	}
@@ -101,7 +101,7 @@ func sortedList(items []string) string {
 }
 
 // indexOf returns the index of a response, or 0.
-func indexOf(a workload.Answer) uint64 {
+func indexOf(a workload.Response) uint64 {
 	index, _ := strconv.ParseUint(a.Header.Get("X-Consul-Index"), 10, 64)
 	return index
 }
@@ -218,9 +218,9 @@ func (w *watcher) update(result string, index uint64) {
 }
 
 // get sends a read that waits for an index above index, unless that is 0.
-func (w *watcher) get(ctx context.Context, path string, index uint64) (workload.Answer, error) {
+func (w *watcher) get(ctx context.Context, path string, index uint64) (workload.Response, error) {
 	path = withParameters(path, fmt.Sprint("wait=10m&index=", index))
-	a, err := workload.Ask(ctx, w.f.application, w.addr, http.MethodGet, path, "")
+	a, err := workload.SendRequest(ctx, w.f.application, w.addr, http.MethodGet, path, "")
 	if err == nil && (indexOf(a) == 0 || a.Status != http.StatusOK && a.Status != http.StatusNotFound) {
 		err = fmt.Errorf("status %d, index %d: %.200s", a.Status, indexOf(a), a.Body)
 	}

@@ -54,7 +54,7 @@ func (c *lockClients) start(ctx context.Context, p *prober) error {
 	}
 	const node = `{"Node":"` + workload.LockNode + `","Address":"192.0.2.1"}`
 	registered := p.await(healedBound, func() bool {
-		a, err := c.cluster.Ask(ctx, c.cluster.pick(0).Slot, http.MethodPut, "/v1/catalog/register", node)
+		a, err := c.cluster.Request(ctx, c.cluster.pick(0).Slot, http.MethodPut, "/v1/catalog/register", node)
 		return err == nil && a.Status == http.StatusOK
 	})
 	if !registered {
@@ -70,9 +70,9 @@ func (c *lockClients) check(ctx context.Context, slack time.Duration) {
 		return
 	}
 	for _, o := range c.cluster.outages() {
-		c.locks.Outage(o.from, o.until)
+		c.locks.RecordOutage(o.from, o.until)
 	}
-	c.record.countLocks(c.locks.HandOvers(), c.locks.Writes()) // before AwaitEnd locks every key
-	c.record.violate(c.locks.AwaitEnd(ctx, c.cluster.pick(0).Slot, slack)...)
+	c.record.countLocks(c.locks.CountHandovers(), c.locks.WriteCounts()) // before AwaitEnd locks every key
+	c.record.violate(c.locks.AwaitExpiry(ctx, c.cluster.pick(0).Slot, slack)...)
 	c.record.violate(c.locks.Check()...)
 }

@@ -34,10 +34,10 @@ func (p *prober) of(cluster *group) *prober {
 }
 
 // request sends a request without a body to a server.
-func (p *prober) request(s *Server, timeout time.Duration, method, path string) (workload.Answer, error) {
+func (p *prober) request(s *Server, timeout time.Duration, method, path string) (workload.Response, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, timeout)
 	defer cancel()
-	return p.cluster.Ask(ctx, s.Slot, method, path, "")
+	return p.cluster.Request(ctx, s.Slot, method, path, "")
 }
 
 // ask reads JSON from a server, and reports whether the request succeeded.

@@ -21,11 +21,11 @@ type threeVoters struct {
 	stored map[string]string
 }
 
-func (c *threeVoters) Runs(*Server) bool { return true }
-func (c *threeVoters) Run(int) int       { return 1 }
+func (c *threeVoters) Runs(*Server) bool  { return true }
+func (c *threeVoters) StartCount(int) int { return 1 }
 
-func (c *threeVoters) Ask(_ context.Context, i int, method, path, body string) (workload.Answer, error) {
-	a := workload.Answer{Status: http.StatusOK, Header: http.Header{"X-Consul-Index": {"1"}}}
+func (c *threeVoters) Request(_ context.Context, i int, method, path, body string) (workload.Response, error) {
+	a := workload.Response{Status: http.StatusOK, Header: http.Header{"X-Consul-Index": {"1"}}}
 	path, _, _ = strings.Cut(path, "?")
 	key, isKey := strings.CutPrefix(path, "/v1/kv/")
 	text := ""

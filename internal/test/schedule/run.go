@@ -132,11 +132,11 @@ func play(ctx context.Context, s Schedule, site Site) *run {
 	r := newRun(ctx, s, site)
 	defer r.close()
 	if err := r.operator.bootstrap(); err != nil {
-		r.record.violatef(workload.PromiseRecover, "%v", err)
+		r.record.violatef(workload.InvariantRecover, "%v", err)
 		return r
 	}
 	if err := r.locks.start(ctx, r.checker.probe); err != nil {
-		r.record.violatef(workload.PromiseRecover, "%v", err)
+		r.record.violatef(workload.InvariantRecover, "%v", err)
 		return r
 	}
 	defer r.locks.stop()

@@ -49,7 +49,7 @@ func (v *supervisor) start(s *Server) error {
 	}
 	v.record.logf("start %s at %v with %s", s.Name, s.Addr, filepath.Base(v.cluster.Disk(s)))
 	if err := v.cluster.Start(s); err != nil {
-		v.record.violatef(workload.PromiseRecover, "%s does not start: %v", s.Name, err)
+		v.record.violatef(workload.InvariantRecover, "%s does not start: %v", s.Name, err)
 		return err
 	}
 	return nil

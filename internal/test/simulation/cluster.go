@@ -37,7 +37,7 @@ type Cluster struct {
 	mu      sync.Mutex
 	slots   [schedule.Slots]slot
 	clients [schedule.Slots]client
-	ending  sync.WaitGroup // killed agents whose goroutines have not ended yet
+	agents  sync.WaitGroup // agent goroutines that have not exited yet
 }
 
 // client sends the requests to the server of one slot, from its own address.
@@ -46,17 +46,17 @@ type client struct {
 	addr netip.Addr
 }
 
-// slot has the newest server in a slot and the state of its agent.
+// slot holds the newest server in a slot and the state of its agent.
 type slot struct {
 	server *schedule.Server // nil before the first one
-	addr   netip.Addr       // of the last run
-	run    int              // number of agents started in this slot
+	addr   netip.Addr       // address of the last run
+	starts int              // number of agents started in this slot
 	disk   string           // data_dir of the current run
 	// host is nil when no agent runs.
-	host  *Host
-	stop  context.CancelFunc
-	ended chan struct{} // closed when Run of the agent has returned
-	err   error         // the error of Run; set before ended is closed
+	host   *Host
+	stop   context.CancelFunc
+	exited chan struct{} // closed when the agent's Run has returned
+	err    error         // returned by Run; set before exited is closed
 }
 
 // NewCluster returns a cluster without servers that keeps its files below dir.
@@ -68,7 +68,7 @@ func newCluster(dir, logLevel string, n *Network, addr func(slot int) netip.Addr
 	c := &Cluster{net: n, dir: dir, logLevel: logLevel}
 	for i := range c.clients {
 		c.clients[i] = client{addr: addr(i), Client: &http.Client{Transport: &http.Transport{
-			DialContext:         c.net.client(addr(i)),
+			DialContext:         c.net.clientDialer(addr(i)),
 			MaxIdleConnsPerHost: 16,
 			DisableCompression:  true,
 		}}}
@@ -81,8 +81,8 @@ func clientAddr(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 1, byt
 // otherClientAddr is the address of a client of the other cluster.
 func otherClientAddr(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 3, byte(n + 1)}) }
 
-// configure resolves the configuration of a server, as the agent's command does.
-func configure(s *schedule.Server, disk string) (*config.Runtime, error) {
+// resolveConfig resolves the configuration of a server, as the agent's command does.
+func resolveConfig(s *schedule.Server, disk string) (*config.Runtime, error) {
 	conf := schedule.Settings()
 	join := make([]string, len(s.Join))
 	for i, a := range s.Join {
@@ -105,29 +105,29 @@ func configure(s *schedule.Server, disk string) (*config.Runtime, error) {
 		return nil, err
 	}
 	rt, _, err := read.Resolve(config.Host{
-		Addresses: machine{s.Addr},
+		Addresses: hostInterfaces{s.Addr},
 		Hostname:  func() (string, error) { return s.Name, nil },
 		DataHome:  func() (string, error) { return "", errors.ErrUnsupported },
 	})
 	return rt, err
 }
 
-// machine returns the network interfaces of a server.
-type machine struct{ addr netip.Addr }
+// hostInterfaces fakes a server's network interfaces.
+type hostInterfaces struct{ addr netip.Addr }
 
 // Expand implements netutil.Host.
-func (machine) Expand(string) (string, error) { return "", errors.ErrUnsupported }
+func (hostInterfaces) Expand(string) (string, error) { return "", errors.ErrUnsupported }
 
 // PrivateIPv4 implements netutil.Host.
-func (m machine) PrivateIPv4() ([]netip.Addr, error) { return []netip.Addr{m.addr}, nil }
+func (m hostInterfaces) PrivateIPv4() ([]netip.Addr, error) { return []netip.Addr{m.addr}, nil }
 
 // PublicIPv6 implements netutil.Host.
-func (machine) PublicIPv6() ([]netip.Addr, error) { return nil, nil }
+func (hostInterfaces) PublicIPv6() ([]netip.Addr, error) { return nil, nil }
 
-var _ netutil.Host = machine{}
+var _ netutil.Host = hostInterfaces{}
 
-// machine returns the slot of a server, or an empty slot if another server is in it.
-func (c *Cluster) machine(s *schedule.Server) slot {
+// slotOf returns the slot of a server, or an empty slot if another server is in it.
+func (c *Cluster) slotOf(s *schedule.Server) slot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m := c.slots[s.Slot]; m.server == s {
@@ -136,25 +136,25 @@ func (c *Cluster) machine(s *schedule.Server) slot {
 	return slot{}
 }
 
-// diskOf returns the data directory of one run of a server.
-func (c *Cluster) diskOf(s *schedule.Server, run int) string {
+// dataDirForRun returns the data directory of one run of a server.
+func (c *Cluster) dataDirForRun(s *schedule.Server, run int) string {
 	return filepath.Join(c.dir, fmt.Sprintf("%d-%s-%d", s.Slot, s.Name, run))
 }
 
-// prepare returns the data directory of a server, and puts a new server into its slot.
-func (c *Cluster) prepare(s *schedule.Server) string {
+// ensureSlot returns the data directory of a server, and puts a new server into its slot.
+func (c *Cluster) ensureSlot(s *schedule.Server) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m := &c.slots[s.Slot]; m.server != s {
-		*m = slot{server: s, run: m.run, disk: c.diskOf(s, m.run+1)}
+		*m = slot{server: s, starts: m.starts, disk: c.dataDirForRun(s, m.starts+1)}
 	}
 	return c.slots[s.Slot].disk
 }
 
 // Start implements schedule.Cluster.
 func (c *Cluster) Start(s *schedule.Server) error {
-	disk := c.prepare(s)
-	rt, err := configure(s, disk)
+	disk := c.ensureSlot(s)
+	rt, err := resolveConfig(s, disk)
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (c *Cluster) Start(s *schedule.Server) error {
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
-	host := c.net.Host(s.Addr)
+	host := c.net.NewHost(s.Addr)
 	conf := agent.Config{Runtime: rt, Logs: logs, Network: host}
 	a, err := agent.New(conf)
 	if err != nil {
@@ -174,17 +174,17 @@ func (c *Cluster) Start(s *schedule.Server) error {
 		return errors.Join(err, logs.Close(), log.Close())
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	c.mu.Lock()
 	m := &c.slots[s.Slot]
-	m.run++
-	m.addr, m.host, m.stop, m.ended, m.err = s.Addr, host, cancel, ended, nil
+	m.starts++
+	m.addr, m.host, m.stop, m.exited, m.err = s.Addr, host, cancel, exited, nil
 	c.mu.Unlock()
-	c.ending.Go(func() {
+	c.agents.Go(func() {
 		err := runAgent(ctx, a, conf)
 		host.Kill()
 		c.mu.Lock()
-		if m.ended == ended {
+		if m.exited == exited {
 			m.err = err
 		}
 		killed := m.disk != disk
@@ -194,20 +194,20 @@ func (c *Cluster) Start(s *schedule.Server) error {
 		if killed {
 			_ = os.RemoveAll(disk) // the next run has a copy
 		}
-		close(ended)
+		close(exited)
 	})
 	return nil
 }
 
-// runAgent runs an agent, and starts it again when it asks for that, as the command does.
+// runAgent runs an agent, and restarts it when it requests that, as the command does.
 func runAgent(ctx context.Context, a *agent.Agent, conf agent.Config) error {
 	for {
 		err := a.Run(ctx)
-		again, ok := errors.AsType[*agent.RestartError](err)
+		restart, ok := errors.AsType[*agent.RestartError](err)
 		if !ok {
 			return err
 		}
-		conf.Join = again.Join
+		conf.Join = restart.Join
 		if a, err = agent.New(conf); err != nil {
 			return err
 		}
@@ -224,15 +224,15 @@ func (c *Cluster) Kill(servers ...*schedule.Server) error {
 	var errs []error
 	servers = slices.DeleteFunc(slices.Clone(servers), func(s *schedule.Server) bool { return !c.Runs(s) })
 	for _, s := range servers {
-		m := c.machine(s)
-		next := c.diskOf(s, m.run+1)
+		m := c.slotOf(s)
+		next := c.dataDirForRun(s, m.starts+1)
 		errs = append(errs, copyDisk(m.disk, next))
 		c.mu.Lock()
 		c.slots[s.Slot].disk = next
 		c.mu.Unlock()
 	}
 	for _, s := range servers {
-		m := c.machine(s)
+		m := c.slotOf(s)
 		m.host.Kill()
 		m.stop()
 		c.markStopped(s)
@@ -251,10 +251,10 @@ func (c *Cluster) markStopped(s *schedule.Server) {
 func (c *Cluster) Stop(servers ...*schedule.Server) error {
 	servers = slices.DeleteFunc(slices.Clone(servers), func(s *schedule.Server) bool { return !c.Runs(s) })
 	for _, s := range servers {
-		c.machine(s).stop()
+		c.slotOf(s).stop()
 	}
 	for _, s := range servers {
-		<-c.machine(s).ended
+		<-c.slotOf(s).exited
 		c.markStopped(s)
 	}
 	return nil
@@ -267,32 +267,32 @@ func (c *Cluster) Copy(s *schedule.Server, to string) error {
 }
 
 // Disk implements schedule.Cluster.
-func (c *Cluster) Disk(s *schedule.Server) string { return c.prepare(s) }
+func (c *Cluster) Disk(s *schedule.Server) string { return c.ensureSlot(s) }
 
 // Runs implements schedule.Cluster.
-func (c *Cluster) Runs(s *schedule.Server) bool { return c.machine(s).host != nil }
+func (c *Cluster) Runs(s *schedule.Server) bool { return c.slotOf(s).host != nil }
 
-// errEnded is returned by Ended for an agent whose Run returned nil.
-var errEnded = errors.New("no error")
+// errCleanExit is the exit error of an agent whose Run returned nil.
+var errCleanExit = errors.New("no error")
 
 // Ended implements schedule.Cluster.
 func (c *Cluster) Ended(s *schedule.Server) error {
-	if !closed(c.machine(s).ended) {
+	if !isClosed(c.slotOf(s).exited) {
 		return nil
 	}
-	return cmp.Or(c.machine(s).err, errEnded)
+	return cmp.Or(c.slotOf(s).err, errCleanExit)
 }
 
 // Pause implements schedule.Cluster. It delays all packets to and from the server.
 func (c *Cluster) Pause(s *schedule.Server) error {
-	return c.net.Disturb(c.links(s), func(c *schedule.Condition) { c.Held = true })
+	return c.net.Disturb(c.serverLinks(s), func(c *schedule.Condition) { c.Held = true })
 }
 
 // Resume implements schedule.Cluster.
-func (c *Cluster) Resume(s *schedule.Server) error { return c.net.Restore(c.links(s)) }
+func (c *Cluster) Resume(s *schedule.Server) error { return c.net.Restore(c.serverLinks(s)) }
 
-// links returns the links between a server and all other servers and clients.
-func (c *Cluster) links(s *schedule.Server) []schedule.Link {
+// serverLinks returns the links between a server and all other servers and clients.
+func (c *Cluster) serverLinks(s *schedule.Server) []schedule.Link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var links []schedule.Link
@@ -339,23 +339,23 @@ func copyFile(from, to string) error {
 	return errors.Join(err, f.Truncate(int64(len(data))), f.Close())
 }
 
-// Close kills all agents and waits until their goroutines have ended.
+// Close kills all agents and waits until their goroutines have exited.
 func (c *Cluster) Close() error {
 	err := c.net.Heal()
 	var running []*schedule.Server
 	for i := range schedule.Slots {
-		if m := c.slot(i); m.host != nil {
+		if m := c.slotAt(i); m.host != nil {
 			running = append(running, m.server)
 		}
 		c.clients[i].CloseIdleConnections()
 	}
 	err = errors.Join(err, c.Kill(running...))
-	c.ending.Wait()
-	time.Sleep(time.Minute) // goroutines of libraries end by themselves
+	c.agents.Wait()
+	time.Sleep(time.Minute) // library goroutines exit on their own
 	return err
 }
 
-func (c *Cluster) slot(i int) slot {
+func (c *Cluster) slotAt(i int) slot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.slots[i]
@@ -364,20 +364,19 @@ func (c *Cluster) slot(i int) slot {
 // Len implements workload.Cluster.
 func (c *Cluster) Len() int { return schedule.Slots }
 
-// Run implements workload.Cluster.
-func (c *Cluster) Run(i int) int { return c.slot(i).run }
+// StartCount implements workload.Cluster.
+func (c *Cluster) StartCount(i int) int { return c.slotAt(i).starts }
 
-// Ask implements workload.Cluster.
-func (c *Cluster) Ask(ctx context.Context, i int, method, path, body string) (workload.Answer, error) {
-	m := c.slot(i)
+// Request implements workload.Cluster.
+func (c *Cluster) Request(ctx context.Context, i int, method, path, body string) (workload.Response, error) {
+	m := c.slotAt(i)
 	if m.host == nil { // another server may have its address
-		return workload.Answer{}, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.EHOSTUNREACH}
+		return workload.Response{}, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.EHOSTUNREACH}
 	}
-	a, err := workload.Ask(ctx, c.clients[i].Client, netip.AddrPortFrom(m.addr, 8500).String(), method, path, body)
-	if err == nil && c.slot(i).host != m.host {
-		// The HTTP client repeats a read after a broken connection, and another server
-		// may have the address by then.
-		return workload.Answer{}, &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}
+	a, err := workload.SendRequest(ctx, c.clients[i].Client, netip.AddrPortFrom(m.addr, 8500).String(), method, path, body)
+	if err == nil && c.slotAt(i).host != m.host {
+		// The HTTP client retries a read after a broken connection, and another server may have the address by then.
+		return workload.Response{}, &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}
 	}
 	return a, err
 }

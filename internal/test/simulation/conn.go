@@ -14,7 +14,7 @@ import (
 type conn struct {
 	host          *Host
 	local, remote netip.AddrPort
-	in, out       *flow
+	in, out       *pipe
 	read, write   deadline
 	closed        chan struct{}
 	once          sync.Once
@@ -24,16 +24,16 @@ type conn struct {
 	resetOnce sync.Once
 }
 
-// connect returns both ends of a new stream from a to b.
-func connect(a, b *Host, from, to netip.AddrPort, there, back *link) (near, far *conn) {
-	x, y := newFlow(there), newFlow(back)
+// newConnPair returns both ends of a new stream from a to b.
+func newConnPair(a, b *Host, from, to netip.AddrPort, forward, reverse *link) (near, far *conn) {
+	x, y := newPipe(forward), newPipe(reverse)
 	near = &conn{host: a, local: from, remote: to, in: y, out: x, closed: make(chan struct{}), reset: make(chan struct{})}
 	far = &conn{host: b, local: to, remote: from, in: x, out: y, closed: make(chan struct{}), reset: make(chan struct{})}
 	return near, far
 }
 
-// flow carries bytes in one direction.
-type flow struct {
+// pipe carries bytes in one direction.
+type pipe struct {
 	link    *link
 	arrived chan struct{} // size 1: signals that there may be data to read
 	drained chan struct{} // size 1: signals that there may be room to write
@@ -44,27 +44,27 @@ type flow struct {
 	readerClosed bool
 }
 
-// chunk has the data of one write and the time at which it arrives.
+// chunk is the data of one write and its arrival time.
 type chunk struct {
 	at   time.Time
 	data []byte
 }
 
-func newFlow(l *link) *flow {
-	return &flow{link: l, arrived: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
+func newPipe(l *link) *pipe {
+	return &pipe{link: l, arrived: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
 }
 
-func notify(c chan struct{}) {
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default: // an earlier signal is still unread
 	}
 }
 
-// put appends a chunk. A chunk without data marks the end of the stream.
-func (f *flow) put(data []byte) {
-	now, _, _ := f.link.state()
-	delay, lost := f.link.sample(now)
+// enqueue appends a chunk. A chunk without data marks the end of the stream.
+func (f *pipe) enqueue(data []byte) {
+	now, _, _ := f.link.currentCondition()
+	delay, lost := f.link.sampleDelayAndLoss(now)
 	if lost {
 		delay += retransmission
 	}
@@ -76,13 +76,13 @@ func (f *flow) put(data []byte) {
 	}
 	f.chunks = append(f.chunks, chunk{at, data})
 	f.size += len(data)
-	notify(f.arrived)
+	trySignal(f.arrived)
 }
 
-// take reads the data that has arrived. Without any it returns how long to wait for the
+// readArrived reads the data that has arrived. Without any it returns how long to wait for the
 // next chunk, or a channel that is closed when the condition of the link changes.
-func (f *flow) take(p []byte) (n int, wait time.Duration, changed <-chan struct{}, err error) {
-	now, open, changed := f.link.state()
+func (f *pipe) readArrived(p []byte) (n int, wait time.Duration, changed <-chan struct{}, err error) {
+	now, open, changed := f.link.currentCondition()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.chunks) == 0 {
@@ -103,7 +103,7 @@ func (f *flow) take(p []byte) (n int, wait time.Duration, changed <-chan struct{
 		}
 		if len(c.data) == 0 {
 			if n == 0 {
-				return 0, 0, nil, io.EOF // the chunk stays, so that every later read ends, too
+				return 0, 0, nil, io.EOF // the chunk stays, so that every later read returns EOF too
 			}
 			break
 		}
@@ -116,7 +116,7 @@ func (f *flow) take(p []byte) (n int, wait time.Duration, changed <-chan struct{
 	}
 	f.size -= n
 	if n > 0 {
-		notify(f.drained)
+		trySignal(f.drained)
 	}
 	return n, wait, nil, nil
 }
@@ -124,23 +124,23 @@ func (f *flow) take(p []byte) (n int, wait time.Duration, changed <-chan struct{
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	for {
-		expired := c.read.wait()
+		expired := c.read.expiredChan()
 		select {
 		case <-c.closed:
-			return 0, c.fail("read", net.ErrClosed)
+			return 0, c.opError("read", net.ErrClosed)
 		case <-expired:
-			return 0, c.fail("read", os.ErrDeadlineExceeded)
+			return 0, c.opError("read", os.ErrDeadlineExceeded)
 		default:
 		}
 		if len(p) == 0 {
 			return 0, nil
 		}
-		n, wait, changed, err := c.in.take(p)
+		n, wait, changed, err := c.in.readArrived(p)
 		if n > 0 || err != nil {
 			return n, err
 		}
-		if closed(c.reset) {
-			return 0, c.fail("read", os.NewSyscallError("read", syscall.ECONNRESET))
+		if isClosed(c.reset) {
+			return 0, c.opError("read", os.NewSyscallError("read", syscall.ECONNRESET))
 		}
 		var timer *time.Timer
 		var due <-chan time.Time
@@ -165,25 +165,25 @@ func (c *conn) Read(p []byte) (int, error) {
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
 	for {
-		expired := c.write.wait()
+		expired := c.write.expiredChan()
 		select {
 		case <-c.closed:
-			return 0, c.fail("write", net.ErrClosed)
+			return 0, c.opError("write", net.ErrClosed)
 		case <-expired:
-			return 0, c.fail("write", os.ErrDeadlineExceeded)
+			return 0, c.opError("write", os.ErrDeadlineExceeded)
 		default:
 		}
-		now, _, _ := c.out.link.state()
+		now, _, _ := c.out.link.currentCondition()
 		c.out.mu.Lock()
 		closed, full := c.out.readerClosed && !now.Cut && !now.Held, c.out.size > streamBuffer
 		c.out.mu.Unlock()
 		switch {
 		case closed:
 			c.resetOnce.Do(func() { close(c.reset) })
-			return 0, c.fail("write", os.NewSyscallError("write", syscall.EPIPE))
+			return 0, c.opError("write", os.NewSyscallError("write", syscall.EPIPE))
 		case !full:
 			if len(p) > 0 {
-				c.out.put(append([]byte(nil), p...))
+				c.out.enqueue(append([]byte(nil), p...))
 			}
 			return len(p), nil
 		}
@@ -195,7 +195,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 }
 
-func (c *conn) fail(op string, err error) error {
+func (c *conn) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
@@ -203,14 +203,14 @@ func (c *conn) fail(op string, err error) error {
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		close(c.closed)
-		c.host.remove(c)
+		c.host.untrackConn(c)
 		c.read.set(time.Time{})
 		c.write.set(time.Time{})
 		c.in.mu.Lock()
 		c.in.readerClosed, c.in.chunks, c.in.size = true, nil, 0
 		c.in.mu.Unlock()
-		notify(c.in.drained)
-		c.out.put(nil)
+		trySignal(c.in.drained)
+		c.out.enqueue(nil)
 	})
 	return nil
 }
@@ -241,8 +241,8 @@ type deadline struct {
 	expired chan struct{}
 }
 
-// wait returns a channel that is closed at the deadline.
-func (d *deadline) wait() <-chan struct{} {
+// expiredChan returns a channel that is closed at the deadline.
+func (d *deadline) expiredChan() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.expired == nil {
@@ -256,7 +256,7 @@ func (d *deadline) set(t time.Time) {
 	defer d.mu.Unlock()
 	fired := d.timer != nil && !d.timer.Stop()
 	d.timer = nil
-	if d.expired == nil || fired || closed(d.expired) {
+	if d.expired == nil || fired || isClosed(d.expired) {
 		d.expired = make(chan struct{})
 	}
 	if t.IsZero() {
@@ -270,7 +270,7 @@ func (d *deadline) set(t time.Time) {
 	}
 }
 
-func closed(c chan struct{}) bool {
+func isClosed(c chan struct{}) bool {
 	select {
 	case <-c:
 		return true

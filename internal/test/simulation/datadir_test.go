@@ -25,21 +25,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// testdata/data-N.tar.gz is the data directory of a single server, and data-N.json has the
-// answers of that server before it stopped. Every later version must open the directory and
-// return the same answers. A release that stores new data adds a directory with
+// testdata/data-N.tar.gz is the data directory of a single server, and data-N.json holds that server's responses before
+// it stopped. Every later version must open the directory and return the same responses. A release that stores new data
+// adds a directory with
 //
 //	go test ./internal/test/simulation -run TestDataOfEarlierVersionsOpens -write
 //
-// The private key in the directory belongs to a certificate authority for this test only.
+// The private key in the directory belongs to a CA used only by this test.
 var writeData = flag.Bool("write", false, "add a data directory of this version to testdata, for later versions to open")
 
-// keeper is the server whose data directory is stored in testdata.
-var keeper = &schedule.Server{Name: "keeper", Addr: netip.MustParseAddr("10.0.0.1"), Expect: 1}
+// fixtureServer is the server whose data directory is stored in testdata.
+var fixtureServer = &schedule.Server{Name: "keeper", Addr: netip.MustParseAddr("10.0.0.1"), Expect: 1}
 
 func TestDataOfEarlierVersionsOpens(t *testing.T) {
 	if *writeData {
-		addData(t)
+		addFixture(t)
 	}
 	archives, err := filepath.Glob("testdata/data-*.tar.gz")
 	if err != nil || len(archives) == 0 {
@@ -48,30 +48,30 @@ func TestDataOfEarlierVersionsOpens(t *testing.T) {
 	for _, archive := range archives {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
 			t.Parallel()
-			text, err := os.ReadFile(answersOf(archive))
+			text, err := os.ReadFile(responsesPath(archive))
 			if err != nil {
 				t.Fatal(err)
 			}
-			var answers map[string]any
-			if err := decode(text, &answers); err != nil {
+			var responses map[string]any
+			if err := decodeJSON(text, &responses); err != nil {
 				t.Fatal(err)
 			}
 			c := NewCluster(t.TempDir(), *level, 1)
-			if err := unpack(archive, c.Disk(keeper)); err != nil {
+			if err := unpackArchive(archive, c.Disk(fixtureServer)); err != nil {
 				t.Fatal(err)
 			}
-			err = runKeeper(t, c, 24*time.Hour, func(ctx context.Context) error {
+			err = runFixtureServer(t, c, 24*time.Hour, func(ctx context.Context) error {
 				var lost []error
-				for _, path := range slices.Sorted(maps.Keys(answers)) {
-					now, err := answer(ctx, c, path)
+				for _, path := range slices.Sorted(maps.Keys(responses)) {
+					now, err := getJSON(ctx, c, path)
 					if err != nil {
 						return err
 					}
-					for _, difference := range missing("", answers[path], now) {
+					for _, difference := range diffJSON("", responses[path], now) {
 						lost = append(lost, fmt.Errorf("GET %s: %s", path, difference))
 					}
 				}
-				return errors.Join(errors.Join(lost...), signs(ctx, c))
+				return errors.Join(errors.Join(lost...), checkCanSignLeaf(ctx, c))
 			})
 			if err != nil {
 				t.Errorf("this version does not read the data of an earlier one, so that the servers of existing clusters would not start, or lose data: %v\n"+
@@ -81,37 +81,37 @@ func TestDataOfEarlierVersionsOpens(t *testing.T) {
 	}
 }
 
-// signs requests a certificate, to check the authority's key: no answer contains it.
-func signs(ctx context.Context, c *Cluster) error {
+// checkCanSignLeaf requests a certificate to check the CA's private key, which no response contains.
+func checkCanSignLeaf(ctx context.Context, c *Cluster) error {
 	var leaf struct{ CertPEM string }
-	body, err := ask(ctx, c, http.MethodGet, "/v1/agent/connect/ca/leaf/new", "")
+	body, err := requestOK(ctx, c, http.MethodGet, "/v1/agent/connect/ca/leaf/new", "")
 	if err != nil {
 		return err
 	}
-	if err := decode(body, &leaf); err != nil || leaf.CertPEM == "" {
+	if err := decodeJSON(body, &leaf); err != nil || leaf.CertPEM == "" {
 		return fmt.Errorf("a new certificate is %s: %w", body, err)
 	}
 	return nil
 }
 
-// addData stores a data directory with data of every kind, both in a snapshot and in the log
+// addFixture stores a data directory with data of every kind, both in a snapshot and in the log
 // after it.
-func addData(t *testing.T) {
+func addFixture(t *testing.T) {
 	t.Helper()
 	c := NewCluster(t.TempDir(), *level, 1)
-	answers := map[string]any{}
-	err := runKeeper(t, c, 0, func(ctx context.Context) error {
+	responses := map[string]any{}
+	err := runFixtureServer(t, c, 0, func(ctx context.Context) error {
 		if err := storeAll(ctx, c, "snapshot", `{"LeafCertTTL": "100h"}`); err != nil {
 			return err
 		}
 		backoff.Sleep(ctx, time.Hour) // the leader deletes expired data
 		for i := range 250 {
-			if _, err := ask(ctx, c, http.MethodPut, "/v1/kv/count", fmt.Sprint(i)); err != nil {
+			if _, err := requestOK(ctx, c, http.MethodPut, "/v1/kv/count", fmt.Sprint(i)); err != nil {
 				return err
 			}
 		}
 		backoff.Sleep(ctx, time.Minute)
-		if taken, err := filepath.Glob(filepath.Join(c.Disk(keeper), "raft", "snapshots", "*", "state.bin")); len(taken) == 0 {
+		if taken, err := filepath.Glob(filepath.Join(c.Disk(fixtureServer), "raft", "snapshots", "*", "state.bin")); len(taken) == 0 {
 			return fmt.Errorf("the server has taken no snapshot: %w", err)
 		}
 		// Another key size creates another root certificate.
@@ -119,12 +119,12 @@ func addData(t *testing.T) {
 			return err
 		}
 		backoff.Sleep(ctx, time.Minute) // the agent writes its services to the catalog
-		for _, path := range kept {
-			a, err := answer(ctx, c, path)
+		for _, path := range stablePaths {
+			a, err := getJSON(ctx, c, path)
 			if err != nil {
 				return err
 			}
-			answers[path] = a
+			responses[path] = a
 		}
 		return nil
 	})
@@ -138,20 +138,20 @@ func addData(t *testing.T) {
 			break
 		}
 	}
-	text, err := json.MarshalIndent(answers, "", " ")
+	text, err := json.MarshalIndent(responses, "", " ")
 	if err == nil {
-		err = errors.Join(os.MkdirAll("testdata", 0o755), pack(c.Disk(keeper), archive), os.WriteFile(answersOf(archive), append(text, '\n'), 0o644))
+		err = errors.Join(os.MkdirAll("testdata", 0o755), packArchive(c.Disk(fixtureServer), archive), os.WriteFile(responsesPath(archive), append(text, '\n'), 0o644))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%s is new: commit it with %s", archive, answersOf(archive))
+	t.Logf("%s is new: commit it with %s", archive, responsesPath(archive))
 }
 
-func answersOf(archive string) string { return strings.TrimSuffix(archive, ".tar.gz") + ".json" }
+func responsesPath(archive string) string { return strings.TrimSuffix(archive, ".tar.gz") + ".json" }
 
-// kept has the reads whose answers must never change. No answer has the program's version.
-var kept = []string{
+// stablePaths are the reads whose responses must never change. None of them includes the ctl version.
+var stablePaths = []string{
 	"/v1/kv/?recurse",
 	"/v1/catalog/services",
 	"/v1/catalog/node/far-snapshot",
@@ -171,7 +171,7 @@ var kept = []string{
 
 // storeAll writes data of every kind. Its names end with where, the place that will have it:
 // the snapshot or the log.
-func storeAll(ctx context.Context, c *Cluster, where, authority string) error {
+func storeAll(ctx context.Context, c *Cluster, where, caConfig string) error {
 	far := `{"Node": "far-` + where + `", "Address": "192.0.2.1"`
 	for _, r := range []struct{ method, path, body string }{
 		{"PUT", "/v1/kv/WHERE/set?flags=7", "a value"},
@@ -192,27 +192,27 @@ func storeAll(ctx context.Context, c *Cluster, where, authority string) error {
 		{"PUT", "/v1/agent/service/register", `{"Name": "near-WHERE", "Port": 80, "Check": {"CheckID": "near-WHERE", "TTL": "1000h"}}`},
 		{"PUT", "/v1/agent/check/pass/near-WHERE?note=well", ""},
 		{"PUT", "/v1/operator/autopilot/configuration", `{"CleanupDeadServers": false, "LastContactThreshold": "300ms", "MaxTrailingLogs": 300, "MinQuorum": 3, "ServerStabilizationTime": "11s"}`},
-		{"PUT", "/v1/connect/ca/configuration", `{"Provider": "consul", "Config": ` + authority + `}`},
+		{"PUT", "/v1/connect/ca/configuration", `{"Provider": "consul", "Config": ` + caConfig + `}`},
 		{"GET", "/v1/agent/connect/ca/leaf/WHERE", ""},
 	} {
-		if _, err := ask(ctx, c, r.method, strings.ReplaceAll(r.path, "WHERE", where), strings.ReplaceAll(r.body, "WHERE", where)); err != nil {
+		if _, err := requestOK(ctx, c, r.method, strings.ReplaceAll(r.path, "WHERE", where), strings.ReplaceAll(r.body, "WHERE", where)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// runKeeper starts the server at a time after the beginning of fake time, calls f, and stops
+// runFixtureServer starts the server at a time after the beginning of fake time, calls f, and stops
 // the server.
-func runKeeper(t *testing.T, c *Cluster, at time.Duration, f func(context.Context) error) (err error) {
+func runFixtureServer(t *testing.T, c *Cluster, at time.Duration, f func(context.Context) error) (err error) {
 	t.Helper()
-	bubble(t, func(ctx context.Context) {
+	runInBubble(t, func(ctx context.Context) {
 		backoff.Sleep(ctx, at)
-		if err = c.Start(keeper); err == nil {
+		if err = c.Start(fixtureServer); err == nil {
 			if err = awaitWrite(ctx, c); err == nil {
 				err = f(ctx)
 			}
-			err = errors.Join(err, c.Stop(keeper))
+			err = errors.Join(err, c.Stop(fixtureServer))
 		}
 		err = errors.Join(err, c.Close())
 	})
@@ -223,17 +223,17 @@ func runKeeper(t *testing.T, c *Cluster, at time.Duration, f func(context.Contex
 func awaitWrite(ctx context.Context, c *Cluster) error {
 	var err error
 	for range 60 {
-		if _, err = ask(ctx, c, http.MethodPut, "/v1/kv/started", ""); err == nil {
+		if _, err = requestOK(ctx, c, http.MethodPut, "/v1/kv/started", ""); err == nil {
 			return nil
 		}
 		backoff.Sleep(ctx, time.Second)
 	}
-	return fmt.Errorf("the server accepts no writes: %w", errors.Join(err, c.Ended(keeper)))
+	return fmt.Errorf("the server accepts no writes: %w", errors.Join(err, c.Ended(fixtureServer)))
 }
 
-// ask returns the body of an answer, and fails unless its status is 200.
-func ask(ctx context.Context, c *Cluster, method, path, body string) ([]byte, error) {
-	a, err := c.Ask(ctx, keeper.Slot, method, path, body)
+// requestOK returns the response body, or an error unless the status is 200.
+func requestOK(ctx context.Context, c *Cluster, method, path, body string) ([]byte, error) {
+	a, err := c.Request(ctx, fixtureServer.Slot, method, path, body)
 	if err == nil && a.Status != http.StatusOK {
 		err = fmt.Errorf("status %d: %s", a.Status, a.Body)
 	}
@@ -243,26 +243,25 @@ func ask(ctx context.Context, c *Cluster, method, path, body string) ([]byte, er
 	return a.Body, nil
 }
 
-// answer returns the decoded answer to a read.
-func answer(ctx context.Context, c *Cluster, path string) (any, error) {
-	body, err := ask(ctx, c, http.MethodGet, path, "")
+func getJSON(ctx context.Context, c *Cluster, path string) (any, error) {
+	body, err := requestOK(ctx, c, http.MethodGet, path, "")
 	if err != nil {
 		return nil, err
 	}
 	var a any
-	return a, decode(body, &a)
+	return a, decodeJSON(body, &a)
 }
 
-// decode decodes JSON and keeps all digits of numbers.
-func decode(text []byte, into any) error {
+// decodeJSON decodes JSON and keeps all digits of numbers.
+func decodeJSON(text []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	return d.Decode(into)
 }
 
-// missing lists the parts of want that got lacks or that differ. Additional members of objects
-// in got are allowed: later versions add some.
-func missing(path string, want, got any) []string {
+// diffJSON lists the values in want that are missing or different in got. Additional object properties in got are
+// allowed: later versions add some.
+func diffJSON(path string, want, got any) []string {
 	var all []string
 	switch want := want.(type) {
 	case map[string]any:
@@ -271,7 +270,7 @@ func missing(path string, want, got any) []string {
 			break
 		}
 		for _, name := range slices.Sorted(maps.Keys(want)) {
-			all = append(all, missing(path+"."+name, want[name], members[name])...)
+			all = append(all, diffJSON(path+"."+name, want[name], members[name])...)
 		}
 		return all
 	case []any:
@@ -280,7 +279,7 @@ func missing(path string, want, got any) []string {
 			break
 		}
 		for i := range want {
-			all = append(all, missing(fmt.Sprintf("%s[%d]", path, i), want[i], elements[i])...)
+			all = append(all, diffJSON(fmt.Sprintf("%s[%d]", path, i), want[i], elements[i])...)
 		}
 		return all
 	default:
@@ -291,7 +290,7 @@ func missing(path string, want, got any) []string {
 	return []string{fmt.Sprintf("%s is %v, and was %v", path, got, want)}
 }
 
-func TestMissing(t *testing.T) {
+func TestDiffJSON(t *testing.T) {
 	for _, tt := range []struct {
 		name, want, got string
 		differences     int
@@ -306,18 +305,18 @@ func TestMissing(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var want, got any
-			if err := errors.Join(decode([]byte(tt.want), &want), decode([]byte(tt.got), &got)); err != nil {
+			if err := errors.Join(decodeJSON([]byte(tt.want), &want), decodeJSON([]byte(tt.got), &got)); err != nil {
 				t.Fatal(err)
 			}
-			if all := missing("", want, got); len(all) != tt.differences {
+			if all := diffJSON("", want, got); len(all) != tt.differences {
 				t.Errorf("missing(%s, %s) = %q, want %d differences", tt.want, tt.got, all, tt.differences)
 			}
 		})
 	}
 }
 
-// pack writes the regular files of a directory to an archive.
-func pack(dir, archive string) error {
+// packArchive writes the regular files of a directory to an archive.
+func packArchive(dir, archive string) error {
 	var out bytes.Buffer
 	compressed, err := gzip.NewWriterLevel(&out, gzip.BestCompression)
 	if err != nil {
@@ -348,8 +347,8 @@ func pack(dir, archive string) error {
 	return os.WriteFile(archive, out.Bytes(), 0o644)
 }
 
-// unpack extracts an archive of pack into a directory.
-func unpack(archive, dir string) error {
+// unpackArchive extracts an archive written by packArchive into a directory.
+func unpackArchive(archive, dir string) error {
 	f, err := os.Open(archive)
 	if err != nil {
 		return err

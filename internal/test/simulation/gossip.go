@@ -52,12 +52,12 @@ func (h *Host) Gossip(c *gossip.Config) error {
 	if !h.onKill(func() { _ = t.Shutdown() }) {
 		return errDead
 	}
-	go t.accept()
+	go t.acceptLoop()
 	c.Transport = t
 	return nil
 }
 
-func (t *transport) accept() {
+func (t *transport) acceptLoop() {
 	for {
 		c, err := t.ln.Accept()
 		if err != nil {
@@ -80,12 +80,12 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	now := time.Now()
 	to, err := netip.ParseAddrPort(addr)
-	if err != nil || !t.host.alive() {
+	if err != nil || !t.host.isAlive() {
 		return now, err
 	}
-	l := t.host.net.link(t.addr.Addr(), to.Addr())
-	c, _, changed := l.state()
-	delay, lost := l.sample(c)
+	l := t.host.net.getOrCreateLink(t.addr.Addr(), to.Addr())
+	c, _, changed := l.currentCondition()
+	delay, lost := l.sampleDelayAndLoss(c)
 	if c.Cut || lost {
 		return now, nil
 	}
@@ -93,15 +93,15 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	if c.Held {
 		go func() {
 			<-changed // Heal changes it at the latest
-			t.deliver(to, p)
+			t.deliverPacket(to, p)
 		}()
 		return now, nil
 	}
-	time.AfterFunc(delay, func() { t.deliver(to, p) })
+	time.AfterFunc(delay, func() { t.deliverPacket(to, p) })
 	return now, nil
 }
 
-func (t *transport) deliver(to netip.AddrPort, p *memberlist.Packet) {
+func (t *transport) deliverPacket(to netip.AddrPort, p *memberlist.Packet) {
 	t.host.net.mu.Lock()
 	peer := t.host.net.gossip[to]
 	t.host.net.mu.Unlock()
@@ -156,9 +156,8 @@ func (t *transport) Shutdown() error {
 	return t.ln.Close()
 }
 
-// client returns the dialer of a host that only opens connections, as programs that use a
-// server do.
-func (n *Network) client(addr netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) {
-	h := n.Host(addr)
+// clientDialer returns the dialer of a host that only opens connections, like an application that uses a server.
+func (n *Network) clientDialer(addr netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) {
+	h := n.NewHost(addr)
 	return func(ctx context.Context, _, address string) (net.Conn, error) { return h.Dial(ctx, address) }
 }

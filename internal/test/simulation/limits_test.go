@@ -52,7 +52,7 @@ func TestBatchesAtTheLimits(t *testing.T) {
 		play func(*limitsRun) error
 	}{
 		{"expired keys", kv.TypeExpiry, maxBatchBytes, (*limitsRun).expireKeys},
-		{"lock-delays", kv.TypeExpireLockDelays, maxBatchBytes, (*limitsRun).endLockDelays},
+		{"lock-delays", kv.TypeExpireLockDelays, maxBatchBytes, (*limitsRun).expireLockDelays},
 		{"expired sessions", session.TypeInvalidate, maxBatchBytes, (*limitsRun).expireSessions},
 		{"expired tokens", acl.TypeDeleteTokens, maxBatchBytes, (*limitsRun).expireTokens},
 		{"coordinates", coordinate.TypeUpdate, maxBatchBytes, (*limitsRun).updateCoordinates},
@@ -62,12 +62,12 @@ func TestBatchesAtTheLimits(t *testing.T) {
 	} {
 		for seed := range uint64(2) {
 			t.Run(fmt.Sprintf("%s/seed=%d", c.name, seed), func(t *testing.T) {
-				r := &limitsRun{three: three{Cluster: NewCluster(t.TempDir(), *level, seed)}}
+				r := &limitsRun{testCluster: testCluster{Cluster: NewCluster(t.TempDir(), *level, seed)}}
 				if seed > 0 {
 					r.rand = rand.New(rand.NewPCG(seed, 0))
 				}
 				var err error
-				bubble(t, func(ctx context.Context) {
+				runInBubble(t, func(ctx context.Context) {
 					r.ctx = ctx
 					err = errors.Join(r.run(c.play), r.Close())
 				})
@@ -113,10 +113,10 @@ func entrySizes(t *testing.T, dataDir string, command uint8) (sizes []int) {
 
 // limitsRun is a single server that never truncates its log.
 type limitsRun struct {
-	three
+	testCluster
 	ctx  context.Context
 	rand *rand.Rand // nil puts all sizes at their limits
-	err  error      // of the first request that failed
+	err  error      // from the first failed request
 }
 
 const limitsToken = "11111111-1111-4111-8111-111111111111"
@@ -147,7 +147,7 @@ func (r *limitsRun) run(play func(*limitsRun) error) error {
 	if err := r.restartAfter(0); err != nil {
 		return err
 	}
-	_, err := r.await(r.ctx, 0, http.MethodGet, "/v1/kv/precious", "")
+	_, err := r.requestUntilOK(r.ctx, 0, http.MethodGet, "/v1/kv/precious", "")
 	return err
 }
 
@@ -160,7 +160,7 @@ func (r *limitsRun) restartAfter(down time.Duration) error {
 	if err := r.Start(r.servers[0]); err != nil {
 		return err
 	}
-	_, err := r.await(r.ctx, 0, http.MethodPut, "/v1/kv/ready", "x")
+	_, err := r.requestUntilOK(r.ctx, 0, http.MethodPut, "/v1/kv/ready", "x")
 	return err
 }
 
@@ -169,15 +169,15 @@ func (r *limitsRun) put(path, body string) []byte {
 	if r.err != nil {
 		return nil
 	}
-	a, err := r.Ask(r.ctx, 0, http.MethodPut, path, body)
+	a, err := r.Request(r.ctx, 0, http.MethodPut, path, body)
 	if err != nil || a.Status != http.StatusOK || strings.HasPrefix(string(a.Body), "false") {
 		r.err = fmt.Errorf("PUT %.50s: got status %d, %.300s, %v", path, a.Status, a.Body, err)
 	}
 	return a.Body
 }
 
-// text returns a string that starts with prefix and has at most limit bytes.
-func (r *limitsRun) text(prefix string, limit int) string {
+// padString returns a string that starts with prefix and has at most limit bytes.
+func (r *limitsRun) padString(prefix string, limit int) string {
 	n := limit - len(prefix)
 	if r.rand != nil && r.rand.IntN(2) == 0 {
 		n = r.rand.IntN(n + 1)
@@ -189,7 +189,7 @@ func (r *limitsRun) text(prefix string, limit int) string {
 func (r *limitsRun) awaitCount(path, text string, n int) error {
 	got := -1
 	for range 10 {
-		a, err := r.Ask(r.ctx, 0, http.MethodGet, path, "")
+		a, err := r.Request(r.ctx, 0, http.MethodGet, path, "")
 		if got = strings.Count(string(a.Body), text); err == nil && a.Status < http.StatusInternalServerError && got == n {
 			return nil
 		}
@@ -200,7 +200,7 @@ func (r *limitsRun) awaitCount(path, text string, n int) error {
 
 func (r *limitsRun) expireKeys() error {
 	for i := range 64 {
-		r.put("/v1/kv/"+r.text(fmt.Sprint("ttl/", i, "/"), maxKeyBytes)+"?ttl=1m", "x")
+		r.put("/v1/kv/"+r.padString(fmt.Sprint("ttl/", i, "/"), maxKeyBytes)+"?ttl=1m", "x")
 	}
 	return errors.Join(r.restartAfter(time.Minute), r.awaitCount("/v1/kv/ttl/?keys", "ttl/", 0))
 }
@@ -211,12 +211,12 @@ func (r *limitsRun) createSession(body string) string {
 	return created.ID
 }
 
-func (r *limitsRun) endLockDelays() error {
+func (r *limitsRun) expireLockDelays() error {
 	var keys []string
 	for i := range 64 {
-		keys = append(keys, r.text(fmt.Sprint("lock/", i, "/"), maxLockKeyBytes))
+		keys = append(keys, r.padString(fmt.Sprint("lock/", i, "/"), maxLockKeyBytes))
 	}
-	for range 2 { // the second session gets the locks only if all delays have ended
+	for range 2 { // the second session gets the locks only if all lock-delays have expired
 		id := r.createSession(`{"NodeChecks":[],"LockDelay":"5s"}`)
 		for _, key := range keys {
 			r.put("/v1/kv/"+key+"?acquire="+id, "x")
@@ -249,7 +249,7 @@ func (r *limitsRun) updateCoordinates() error {
 	const n = 400
 	var nodes []string
 	for i := range n {
-		nodes = append(nodes, r.text(fmt.Sprint("far", i, "-"), maxPlaceBytes))
+		nodes = append(nodes, r.padString(fmt.Sprint("far", i, "-"), maxPlaceBytes))
 		r.put("/v1/catalog/register", fmt.Sprintf(`{"Node":%q,"Address":"192.0.2.1"}`, nodes[i]))
 	}
 	for _, node := range nodes {
@@ -262,7 +262,7 @@ func (r *limitsRun) assignVirtualIPs() error {
 	for gateway := range 6 {
 		var services []string
 		for i := range 12 {
-			services = append(services, fmt.Sprintf(`{"Name":%q}`, r.text(fmt.Sprint("s", gateway, "-", i, "-"), maxKeyBytes)))
+			services = append(services, fmt.Sprintf(`{"Name":%q}`, r.padString(fmt.Sprint("s", gateway, "-", i, "-"), maxKeyBytes)))
 		}
 		// No address can be stored for the last name.
 		r.put("/v1/config", fmt.Sprintf(`{"Kind":"terminating-gateway","Name":"g%d","Services":[%s,{"Name":%q}]}`,
@@ -274,13 +274,13 @@ func (r *limitsRun) assignVirtualIPs() error {
 	return r.awaitCount("/v1/catalog/service/p", `"240.0.0.73"`, 1) // addresses are assigned in order
 }
 
-// restore saves a snapshot, deletes the keys below rows/ and restores the snapshot.
-func (r *limitsRun) restore(keys int) error {
-	saved, err := r.await(r.ctx, 0, http.MethodGet, "/v1/snapshot", "")
+// saveAndRestore saves a snapshot, deletes the keys below rows/ and restores the snapshot.
+func (r *limitsRun) saveAndRestore(keys int) error {
+	saved, err := r.requestUntilOK(r.ctx, 0, http.MethodGet, "/v1/snapshot", "")
 	if err != nil {
 		return err
 	}
-	if _, err := r.await(r.ctx, 0, http.MethodDelete, "/v1/kv/rows/?recurse", ""); err != nil {
+	if _, err := r.requestUntilOK(r.ctx, 0, http.MethodDelete, "/v1/kv/rows/?recurse", ""); err != nil {
 		return err
 	}
 	r.put("/v1/snapshot", saved)
@@ -290,16 +290,16 @@ func (r *limitsRun) restore(keys int) error {
 func (r *limitsRun) restoreRows() error {
 	const n = 12
 	for i := range n {
-		r.put("/v1/kv/"+r.text(fmt.Sprint("rows/", i, "/"), maxKeyBytes), r.text("", defaultValueBytes))
+		r.put("/v1/kv/"+r.padString(fmt.Sprint("rows/", i, "/"), maxKeyBytes), r.padString("", defaultValueBytes))
 	}
-	return r.restore(n)
+	return r.saveAndRestore(n)
 }
 
 // restoreHistory restores a key whose versions together are larger than any log entry.
 func (r *limitsRun) restoreHistory() error {
-	key := r.text("rows/", maxKeyBytes)
+	key := r.padString("rows/", maxKeyBytes)
 	for i, limit := range []int{20 << 20, 15 << 20, maxValueBytes} {
-		r.put("/v1/kv/"+key, r.text(fmt.Sprint(i), limit))
+		r.put("/v1/kv/"+key, r.padString(fmt.Sprint(i), limit))
 	}
-	return r.restore(1)
+	return r.saveAndRestore(1)
 }

@@ -16,20 +16,20 @@ import (
 )
 
 const (
-	usualDelay  = 200 * time.Microsecond
-	usualJitter = 300 * time.Microsecond
-	// retransmission is the time after which a stream sends a lost packet again.
+	defaultDelay  = 200 * time.Microsecond
+	defaultJitter = 300 * time.Microsecond
+	// retransmission is the time after which a stream resends a lost packet.
 	retransmission = 200 * time.Millisecond
 	// streamBuffer is the number of unread bytes after which writing to a stream blocks.
 	streamBuffer = 4 << 20
 	backlog      = 128
 )
 
-// usual is the condition of a link without a fault.
-var usual = schedule.Condition{Delay: usualDelay, Jitter: usualJitter}
+// defaultCondition is the condition of a link without a fault.
+var defaultCondition = schedule.Condition{Delay: defaultDelay, Jitter: defaultJitter}
 
-// Network is a network in memory for a testing/synctest bubble: it uses no sockets, and
-// all waiting is in fake time. NewNetwork returns one.
+// Network is an in-memory network for a testing/synctest bubble: it uses no sockets, and all waiting is in fake time.
+// Use NewNetwork to create one.
 type Network struct {
 	mu        sync.Mutex
 	rand      *rand.Rand
@@ -53,36 +53,36 @@ func NewNetwork(seed uint64) *Network {
 type link struct {
 	net *Network
 
-	mu      sync.Mutex
-	now     schedule.Condition
-	open    time.Time     // end of the last cut
-	changed chan struct{} // closed and replaced when now changes
+	mu         sync.Mutex
+	cond       schedule.Condition
+	reopenedAt time.Time     // end of the last cut
+	changed    chan struct{} // closed and replaced when cond changes
 }
 
-func (n *Network) link(from, to netip.Addr) *link {
+func (n *Network) getOrCreateLink(from, to netip.Addr) *link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	key := [2]netip.Addr{from, to}
 	l := n.links[key]
 	if l == nil {
-		l = &link{net: n, now: usual, changed: make(chan struct{})}
+		l = &link{net: n, cond: defaultCondition, changed: make(chan struct{})}
 		if from == to {
-			l.now = schedule.Condition{}
+			l.cond = schedule.Condition{}
 		}
 		n.links[key] = l
 	}
 	return l
 }
 
-// Set changes the condition of the link between two addresses.
-func (n *Network) Set(from, to netip.Addr, change func(*schedule.Condition)) {
-	l := n.link(from, to)
+// UpdateLink changes the condition of the link between two addresses.
+func (n *Network) UpdateLink(from, to netip.Addr, change func(*schedule.Condition)) {
+	l := n.getOrCreateLink(from, to)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	was := l.now
-	change(&l.now)
-	if (was.Cut || was.Held) && !l.now.Cut && !l.now.Held {
-		l.open = time.Now()
+	was := l.cond
+	change(&l.cond)
+	if (was.Cut || was.Held) && !l.cond.Cut && !l.cond.Held {
+		l.reopenedAt = time.Now()
 	}
 	close(l.changed)
 	l.changed = make(chan struct{})
@@ -91,17 +91,17 @@ func (n *Network) Set(from, to netip.Addr, change func(*schedule.Condition)) {
 // Disturb implements schedule.Network.
 func (n *Network) Disturb(links []schedule.Link, change func(*schedule.Condition)) error {
 	for _, w := range links {
-		n.Set(w.From, w.To, change)
+		n.UpdateLink(w.From, w.To, change)
 	}
 	return nil
 }
 
 // Restore implements schedule.Network.
 func (n *Network) Restore(links []schedule.Link) error {
-	return n.Disturb(links, func(c *schedule.Condition) { *c = usual })
+	return n.Disturb(links, func(c *schedule.Condition) { *c = defaultCondition })
 }
 
-// Heal restores the usual condition of all links.
+// Heal restores the default condition of all links.
 func (n *Network) Heal() error {
 	n.mu.Lock()
 	var links []schedule.Link
@@ -116,19 +116,19 @@ func (n *Network) Heal() error {
 
 // Dial implements schedule.Network.
 func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return n.Host(netip.AddrFrom4([4]byte{10, 0, 9, 9})).Dial(ctx, addr)
+	return n.NewHost(netip.AddrFrom4([4]byte{10, 0, 9, 9})).Dial(ctx, addr)
 }
 
-// state returns the current condition, the end of the last cut, and a channel that is
+// currentCondition returns the current condition, the end of the last cut, and a channel that is
 // closed when the condition changes.
-func (l *link) state() (now schedule.Condition, open time.Time, changed <-chan struct{}) {
+func (l *link) currentCondition() (cond schedule.Condition, reopenedAt time.Time, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.now, l.open, l.changed
+	return l.cond, l.reopenedAt, l.changed
 }
 
-// sample returns a random delay of a packet under the condition, and whether it is lost.
-func (l *link) sample(c schedule.Condition) (delay time.Duration, lost bool) {
+// sampleDelayAndLoss returns a random delay of a packet under the condition, and whether it is lost.
+func (l *link) sampleDelayAndLoss(c schedule.Condition) (delay time.Duration, lost bool) {
 	delay = c.Delay
 	if c.Jitter == 0 && c.Loss == 0 {
 		return delay, false
@@ -146,16 +146,15 @@ type Host struct {
 	net  *Network
 	addr netip.Addr
 
-	mu    sync.Mutex
-	dead  bool
-	port  uint16
-	conns map[*conn]struct{}
-	open  []func() // close the listeners
+	mu      sync.Mutex
+	dead    bool
+	port    uint16
+	conns   map[*conn]struct{}
+	closers []func() // close the listeners
 }
 
-// Host returns a new process at addr. Kill must have ended an earlier one with the same
-// address.
-func (n *Network) Host(addr netip.Addr) *Host {
+// NewHost returns a new process at addr. Any previous one with the same address must have been killed.
+func (n *Network) NewHost(addr netip.Addr) *Host {
 	return &Host{net: n, addr: addr, port: 32768, conns: map[*conn]struct{}{}}
 }
 
@@ -164,8 +163,8 @@ func (n *Network) Host(addr netip.Addr) *Host {
 func (h *Host) Kill() {
 	h.mu.Lock()
 	h.dead = true
-	conns, open := h.conns, h.open
-	h.conns, h.open = map[*conn]struct{}{}, nil
+	conns, open := h.conns, h.closers
+	h.conns, h.closers = map[*conn]struct{}{}, nil
 	h.mu.Unlock()
 	for _, end := range open {
 		end()
@@ -177,26 +176,25 @@ func (h *Host) Kill() {
 
 var errDead = errors.New("the process was killed")
 
-func (h *Host) alive() bool {
+func (h *Host) isAlive() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return !h.dead
 }
 
-// onKill registers end to be called by Kill. It reports false if the process was already
-// killed.
-func (h *Host) onKill(end func()) bool {
+// onKill registers closer to be called by Kill. It reports false if the process was already killed.
+func (h *Host) onKill(closer func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.dead {
-		h.open = append(h.open, end)
+		h.closers = append(h.closers, closer)
 	}
 	return !h.dead
 }
 
-// add registers a connection that Kill closes. It reports false if the process was
+// trackConn registers a connection that Kill closes. It reports false if the process was
 // already killed.
-func (h *Host) add(c *conn) bool {
+func (h *Host) trackConn(c *conn) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.dead {
@@ -205,7 +203,7 @@ func (h *Host) add(c *conn) bool {
 	return !h.dead
 }
 
-func (h *Host) remove(c *conn) {
+func (h *Host) untrackConn(c *conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.conns, c)
@@ -285,8 +283,8 @@ func (l *listener) Close() error {
 // Addr implements net.Listener.
 func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.addr) }
 
-// Dial implements agent.Network. An address without a listener refuses the connection.
-// While the link is cut, Dial waits until ctx ends.
+// Dial implements agent.Network. An address without a listener refuses the connection. While the link is cut, Dial
+// waits until ctx is done.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -295,12 +293,12 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	fail := func(err error) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: err}
 	}
-	if !h.alive() {
+	if !h.isAlive() {
 		return fail(errDead)
 	}
-	there, back := h.net.link(h.addr, to.Addr()), h.net.link(to.Addr(), h.addr)
-	for _, l := range []*link{there, back} {
-		refused, err := l.handshake(ctx)
+	forward, reverse := h.net.getOrCreateLink(h.addr, to.Addr()), h.net.getOrCreateLink(to.Addr(), h.addr)
+	for _, l := range []*link{forward, reverse} {
+		refused, err := l.awaitHandshakePacket(ctx)
 		switch {
 		case err != nil:
 			return fail(errors.Join(os.ErrDeadlineExceeded, err))
@@ -314,9 +312,9 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if l == nil {
 		return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}
-	own := netip.AddrPortFrom(h.addr, h.nextPort())
-	near, far := connect(h, l.host, own, to, there, back)
-	if !h.add(near) || !l.host.add(far) {
+	local := netip.AddrPortFrom(h.addr, h.nextPort())
+	near, far := newConnPair(h, l.host, local, to, forward, reverse)
+	if !h.trackConn(near) || !l.host.trackConn(far) {
 		_ = near.Close() // one of the two was killed
 		return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}
@@ -330,17 +328,17 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 }
 
-// handshake waits for the delay of one packet of a TCP handshake, and reports whether the
+// awaitHandshakePacket waits for the delay of one packet of a TCP handshake, and reports whether the
 // connection is refused.
-func (l *link) handshake(ctx context.Context) (refused bool, err error) {
+func (l *link) awaitHandshakePacket(ctx context.Context) (refused bool, err error) {
 	for {
-		now, _, changed := l.state()
+		now, _, changed := l.currentCondition()
 		if now.Refused {
 			return true, nil
 		}
 		var timer <-chan time.Time
 		if !now.Cut && !now.Held {
-			delay, lost := l.sample(now)
+			delay, lost := l.sampleDelayAndLoss(now)
 			if lost {
 				delay += time.Second // before the retransmission
 			}

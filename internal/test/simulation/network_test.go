@@ -15,11 +15,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 )
 
-// pair returns a network with two hosts and a stream between them.
-func pair(t *testing.T) (n *Network, a, b *Host, near, far net.Conn) {
+// newConnectedHosts returns a network with two hosts and a stream between them.
+func newConnectedHosts(t *testing.T) (n *Network, a, b *Host, near, far net.Conn) {
 	t.Helper()
 	n = NewNetwork(1)
-	a, b = n.Host(hostAddr(0)), n.Host(hostAddr(1))
+	a, b = n.NewHost(hostAddr(0)), n.NewHost(hostAddr(1))
 	ln, err := b.Listen("tcp", "10.0.0.2:8300")
 	if err != nil {
 		t.Fatal(err)
@@ -43,8 +43,8 @@ func readAll(t *testing.T, c net.Conn, want string) {
 
 func TestStreamsTakeTimeAndKeepOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _, _, near, far := pair(t)
-		n.Set(hostAddr(0), hostAddr(1), func(c *schedule.Condition) { c.Delay, c.Jitter = 50*time.Millisecond, 20*time.Millisecond })
+		n, _, _, near, far := newConnectedHosts(t)
+		n.UpdateLink(hostAddr(0), hostAddr(1), func(c *schedule.Condition) { c.Delay, c.Jitter = 50*time.Millisecond, 20*time.Millisecond })
 		began := time.Now()
 		for _, text := range []string{"one ", "two ", "three"} {
 			if _, err := near.Write([]byte(text)); err != nil {
@@ -58,10 +58,10 @@ func TestStreamsTakeTimeAndKeepOrder(t *testing.T) {
 	})
 }
 
-func TestCutHoldsStreamsUntilItEnds(t *testing.T) {
+func TestCutHoldsStreamsUntilHealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, a, _, near, far := pair(t)
-		n.Set(hostAddr(0), hostAddr(1), func(c *schedule.Condition) { c.Cut = true })
+		n, a, _, near, far := newConnectedHosts(t)
+		n.UpdateLink(hostAddr(0), hostAddr(1), func(c *schedule.Condition) { c.Cut = true })
 		if _, err := near.Write([]byte("late")); err != nil {
 			t.Fatal(err)
 		}
@@ -86,12 +86,12 @@ func TestCutHoldsStreamsUntilItEnds(t *testing.T) {
 	})
 }
 
-// TestFailedWriteAlsoEndsReads checks that a read fails at once after a failed write, even
+// TestFailedWriteAlsoFailsReads checks that a read fails at once after a failed write, even
 // if the end of the stream arrives only later.
-func TestFailedWriteAlsoEndsReads(t *testing.T) {
+func TestFailedWriteAlsoFailsReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _, _, near, far := pair(t)
-		n.Set(hostAddr(1), hostAddr(0), func(c *schedule.Condition) { c.Delay = time.Minute })
+		n, _, _, near, far := newConnectedHosts(t)
+		n.UpdateLink(hostAddr(1), hostAddr(0), func(c *schedule.Condition) { c.Delay = time.Minute })
 		if err := far.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestFailedWriteAlsoEndsReads(t *testing.T) {
 
 func TestKilledHostIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b, near, _ := pair(t)
+		_, a, b, near, _ := newConnectedHosts(t)
 		b.Kill()
 		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("read from a killed host: %v, want the end", err)

@@ -14,11 +14,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 )
 
-// Play plays a schedule with the servers' files in dir. It empties dir first, and removes
-// it afterwards unless a promise was broken. logLevel is the log level of the servers.
+// Play plays a schedule with the servers' files in dir. It empties dir first, and removes it afterward unless an
+// invariant was violated. logLevel is the servers' log level.
 func Play(t *testing.T, s schedule.Schedule, dir, logLevel string) schedule.Report {
-	return playIn(t, dir, func(ctx context.Context) func() schedule.Report {
-		return schedule.Play(ctx, s, site(s.Seed, dir, logLevel))
+	return playInDir(t, dir, func(ctx context.Context) func() schedule.Report {
+		return schedule.Play(ctx, s, newSite(s.Seed, dir, logLevel))
 	})
 }
 
@@ -28,7 +28,7 @@ var recoveryDate = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // PlayRecovery is like Play, for a schedule of restores and rebuilt clusters.
 func PlayRecovery(t *testing.T, s schedule.Recovery, dir, logLevel string) schedule.Report {
-	return playIn(t, dir, func(ctx context.Context) func() schedule.Report {
+	return playInDir(t, dir, func(ctx context.Context) func() schedule.Report {
 		time.Sleep(time.Until(recoveryDate))
 		network := NewNetwork(s.Seed)
 		report := schedule.PlayRecovery(ctx, s, schedule.RecoverySite{
@@ -40,14 +40,14 @@ func PlayRecovery(t *testing.T, s schedule.Recovery, dir, logLevel string) sched
 	})
 }
 
-// playIn calls play under fake time, and the function that it returns under real time.
-func playIn(t *testing.T, dir string, play func(context.Context) func() schedule.Report) schedule.Report {
+// playInDir calls play under fake time, and the function that it returns under real time.
+func playInDir(t *testing.T, dir string, play func(context.Context) func() schedule.Report) schedule.Report {
 	began := time.Now()
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	var check func() schedule.Report
-	leaked := bubble(t, func(ctx context.Context) { check = play(ctx) })
+	leaked := runInBubble(t, func(ctx context.Context) { check = play(ctx) })
 	report := check()
 	report.Leaked, report.Real = leaked, time.Since(began)
 	if len(report.Violations) == 0 {
@@ -56,8 +56,8 @@ func playIn(t *testing.T, dir string, play func(context.Context) func() schedule
 	return report
 }
 
-// site returns a site with a network in memory.
-func site(seed uint64, dir, logLevel string) schedule.Site {
+// newSite returns a site with an in-memory network.
+func newSite(seed uint64, dir, logLevel string) schedule.Site {
 	c := NewCluster(dir, logLevel, seed)
 	return schedule.Site{
 		Cluster: c,
@@ -71,9 +71,9 @@ func site(seed uint64, dir, logLevel string) schedule.Site {
 	}
 }
 
-// bubble runs f under fake time. It returns the message of synctest about goroutines that
-// never end: those of the Raft library can deadlock after a shutdown.
-func bubble(t *testing.T, f func(context.Context)) (leaked string) {
+// runInBubble runs f under fake time. It returns synctest's message about leaked goroutines: those of the Raft library
+// can deadlock after a shutdown.
+func runInBubble(t *testing.T, f func(context.Context)) (leaked string) {
 	defer func() {
 		if p := recover(); p != nil {
 			leaked = fmt.Sprint(p)
@@ -86,8 +86,8 @@ func bubble(t *testing.T, f func(context.Context)) (leaked string) {
 	return ""
 }
 
-// MemoryDir returns a directory that is kept in memory, or "" if the machine has none.
-func MemoryDir() string {
+// TmpfsDir returns a memory-backed directory, or "" if the host has none.
+func TmpfsDir() string {
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		return "/dev/shm"
 	}

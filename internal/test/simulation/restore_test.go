@@ -18,30 +18,30 @@ import (
 
 var restores = flag.Uint64("restores", 6, "how many restores during which the leader is killed")
 
-// restoring is a cluster whose snapshots are restored.
-type restoring struct {
-	three
+// restoreCluster is a cluster whose snapshots are restored.
+type restoreCluster struct {
+	testCluster
 	saved string // the archive
 }
 
-// wakeTime is the maximum time from a write until all readers that wait for it have it, including a pause of those
-// whose server was killed.
+// wakeTime is the maximum time from a write until all watchers have it, including the backoff of those whose server was
+// killed.
 const wakeTime = 5 * time.Second
 
 // largeValue is the size of the saved values. A restore writes an entry for about a MiB.
 const largeValue = 300 << 10
 
 // TestRestoreWhileTheLeaderIsKilled kills the leader at random times during a restore. The state must then be either
-// the old or the restored one, on all servers, and all readers that wait for a change must receive a later one at once.
+// the old or the restored one, on all servers, and all watchers must receive a later change immediately.
 func TestRestoreWhileTheLeaderIsKilled(t *testing.T) {
 	for seed := range *restores {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			c := &restoring{three: three{Cluster: NewCluster(t.TempDir(), *level, seed)}}
+			c := &restoreCluster{testCluster: testCluster{Cluster: NewCluster(t.TempDir(), *level, seed)}}
 			var outcome string
 			var err error
-			bubble(t, func(ctx context.Context) {
-				outcome, err = c.play(ctx, rand.New(rand.NewPCG(seed, 0)))
+			runInBubble(t, func(ctx context.Context) {
+				outcome, err = c.killLeaderDuringRestore(ctx, rand.New(rand.NewPCG(seed, 0)))
 				err = errors.Join(err, c.Close())
 			})
 			if err != nil {
@@ -52,8 +52,8 @@ func TestRestoreWhileTheLeaderIsKilled(t *testing.T) {
 	}
 }
 
-func (c *restoring) play(ctx context.Context, r *rand.Rand) (outcome string, err error) {
-	if err := c.begin(ctx); err != nil {
+func (c *restoreCluster) killLeaderDuringRestore(ctx context.Context, r *rand.Rand) (outcome string, err error) {
+	if err := c.setUp(ctx); err != nil {
 		return "", err
 	}
 	watched, stop := context.WithCancel(ctx)
@@ -61,49 +61,49 @@ func (c *restoring) play(ctx context.Context, r *rand.Rand) (outcome string, err
 	var readers sync.WaitGroup
 	lost := make(chan error, 12)
 	for i := range cap(lost) {
-		readers.Go(func() { lost <- c.follow(watched, i%len(c.servers)) })
+		readers.Go(func() { lost <- c.watchKey(watched, i%len(c.servers)) })
 	}
-	leader, err := c.leader(ctx)
+	leader, err := c.leaderSlot(ctx)
 	if err != nil {
 		return "", err
 	}
-	quiet := c.write(ctx)
-	defer quiet()
+	stopWriters := c.startWriters(ctx)
+	defer stopWriters()
 	through := r.IntN(len(c.servers)) // the client's server may be the leader
-	answered := make(chan string, 1)
+	responded := make(chan string, 1)
 	go func() { // awaited below
-		a, err := c.Ask(ctx, through, http.MethodPut, "/v1/snapshot", c.saved)
-		answered <- fmt.Sprint(a.Status, " ", string(a.Body), err)
+		a, err := c.Request(ctx, through, http.MethodPut, "/v1/snapshot", c.saved)
+		responded <- fmt.Sprint(a.Status, " ", string(a.Body), err)
 	}()
 	delay := time.Duration(r.Int64N(int64(12 * time.Millisecond)))
 	backoff.Sleep(ctx, delay)
 	if err := c.Kill(c.servers[leader]); err != nil {
 		return "", err
 	}
-	answer := <-answered
-	quiet()
-	restored, err := c.state(ctx, leader)
-	outcome = fmt.Sprintf("leader killed after %v: restored %v, answer %.200s", delay, restored, answer)
+	response := <-responded
+	stopWriters()
+	restored, err := c.isRestored(ctx, leader)
+	outcome = fmt.Sprintf("leader killed after %v: restored %v, answer %.200s", delay, restored, response)
 	if err != nil {
 		return outcome, err
 	}
-	if strings.HasPrefix(answer, "200 ") && !restored {
+	if strings.HasPrefix(response, "200 ") && !restored {
 		return outcome, errors.New("a restore was acknowledged and has no effect")
 	}
-	if strings.Contains(answer, "nothing was changed") && restored {
+	if strings.Contains(response, "nothing was changed") && restored {
 		return outcome, errors.New("a restore has an effect, and its error denies that")
 	}
-	// The next restore succeeds, and the killed server follows it.
+	// The next restore succeeds, and the killed server applies it too.
 	if err := c.Start(c.servers[leader]); err != nil {
 		return outcome, err
 	}
-	if _, err := c.await(ctx, through, http.MethodPut, "/v1/snapshot", c.saved); err != nil {
+	if _, err := c.requestUntilOK(ctx, through, http.MethodPut, "/v1/snapshot", c.saved); err != nil {
 		return outcome, err
 	}
-	if restored, err := c.state(ctx, -1); err != nil || !restored {
+	if restored, err := c.isRestored(ctx, -1); err != nil || !restored {
 		return outcome, fmt.Errorf("the second restore has no effect: %v", err)
 	}
-	if _, err := c.await(ctx, through, http.MethodPut, "/v1/kv/watched", "end"); err != nil {
+	if _, err := c.requestUntilOK(ctx, through, http.MethodPut, "/v1/kv/watched", "end"); err != nil {
 		return outcome, err
 	}
 	defer time.AfterFunc(wakeTime, stop).Stop()
@@ -114,40 +114,40 @@ func (c *restoring) play(ctx context.Context, r *rand.Rand) (outcome string, err
 	return outcome, err
 }
 
-// begin starts the servers, saves a state, and changes it.
-func (c *restoring) begin(ctx context.Context) error {
+// setUp starts the servers, saves a state, and changes it.
+func (c *restoreCluster) setUp(ctx context.Context) error {
 	if err := c.startAll(); err != nil {
 		return err
 	}
 	for i := range 16 {
-		if _, err := c.await(ctx, 0, http.MethodPut, fmt.Sprint("/v1/kv/large/", i), "saved"+strings.Repeat("x", largeValue)); err != nil {
+		if _, err := c.requestUntilOK(ctx, 0, http.MethodPut, fmt.Sprint("/v1/kv/large/", i), "saved"+strings.Repeat("x", largeValue)); err != nil {
 			return err
 		}
 	}
-	if _, err := c.await(ctx, 0, http.MethodPut, "/v1/kv/watched", "begin"); err != nil {
+	if _, err := c.requestUntilOK(ctx, 0, http.MethodPut, "/v1/kv/watched", "begin"); err != nil {
 		return err
 	}
-	saved, err := c.await(ctx, 0, http.MethodGet, "/v1/snapshot", "")
+	saved, err := c.requestUntilOK(ctx, 0, http.MethodGet, "/v1/snapshot", "")
 	if err != nil {
 		return err
 	}
 	c.saved = saved
 	for _, key := range []string{"large/0", "large/15", "large/late"} {
-		if _, err := c.await(ctx, 0, http.MethodPut, "/v1/kv/"+key, "late"); err != nil {
+		if _, err := c.requestUntilOK(ctx, 0, http.MethodPut, "/v1/kv/"+key, "late"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// write writes keys through all servers until the returned function is called.
-func (c *restoring) write(ctx context.Context) (stop func()) {
+// startWriters writes keys through all servers until the returned function is called.
+func (c *restoreCluster) startWriters(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var writers sync.WaitGroup
 	for i := range 2 * len(c.servers) {
 		writers.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				if _, err := c.Ask(ctx, i%len(c.servers), http.MethodPut, fmt.Sprint("/v1/kv/busy/", i), strconv.Itoa(n)); err != nil {
+				if _, err := c.Request(ctx, i%len(c.servers), http.MethodPut, fmt.Sprint("/v1/kv/busy/", i), strconv.Itoa(n)); err != nil {
 					backoff.Sleep(ctx, 100*time.Millisecond)
 				}
 			}
@@ -156,20 +156,20 @@ func (c *restoring) write(ctx context.Context) (stop func()) {
 	return func() { cancel(); writers.Wait() }
 }
 
-// state reports whether the state is the restored one. It fails if the state is a mixture, or if the servers other
+// isRestored reports whether the state is the restored one. It fails if the state is a mixture, or if the servers other
 // than except differ.
-func (c *restoring) state(ctx context.Context, except int) (restored bool, err error) {
+func (c *restoreCluster) isRestored(ctx context.Context, except int) (restored bool, err error) {
 	var first string
 	for i := range c.servers {
 		if i == except {
 			continue
 		}
-		keys, err := c.await(ctx, i, http.MethodGet, "/v1/kv/large/?keys", "")
+		keys, err := c.requestUntilOK(ctx, i, http.MethodGet, "/v1/kv/large/?keys", "")
 		if err != nil {
 			return false, err
 		}
 		for _, key := range []string{"large/0", "large/15"} {
-			value, err := c.await(ctx, i, http.MethodGet, "/v1/kv/"+key+"?raw", "")
+			value, err := c.requestUntilOK(ctx, i, http.MethodGet, "/v1/kv/"+key+"?raw", "")
 			if err != nil {
 				return false, err
 			}
@@ -189,12 +189,12 @@ func (c *restoring) state(ctx context.Context, except int) (restored bool, err e
 	return saved, nil
 }
 
-// follow reads the key "watched" with blocking queries at one server, until its value is "end". It fails if the index
+// watchKey reads the key "watched" with blocking queries at one server, until its value is "end". It fails if the index
 // decreases.
-func (c *restoring) follow(ctx context.Context, server int) error {
+func (c *restoreCluster) watchKey(ctx context.Context, server int) error {
 	var index uint64
 	for ctx.Err() == nil {
-		a, err := c.Ask(ctx, server, http.MethodGet, fmt.Sprint("/v1/kv/watched?raw&wait=10m&index=", index), "")
+		a, err := c.Request(ctx, server, http.MethodGet, fmt.Sprint("/v1/kv/watched?raw&wait=10m&index=", index), "")
 		if err != nil || a.Status != http.StatusOK {
 			backoff.Sleep(ctx, time.Second)
 			continue

@@ -25,15 +25,15 @@ func TestSilentLeader(t *testing.T) {
 		links schedule.Condition // between the servers
 		limit time.Duration
 	}{
-		{"near", usual, 1200 * time.Millisecond},
+		{"near", defaultCondition, 1200 * time.Millisecond},
 		{"40 ms apart, with lost packets", schedule.Condition{Delay: 40 * time.Millisecond, Jitter: 5 * time.Millisecond, Loss: 0.01}, 1800 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			cl := &three{Cluster: NewCluster(t.TempDir(), *level, 1)}
+			cl := &testCluster{Cluster: NewCluster(t.TempDir(), *level, 1)}
 			var err error
-			bubble(t, func(ctx context.Context) {
-				err = errors.Join(cl.silence(ctx, t, c.links, c.limit), cl.Close())
+			runInBubble(t, func(ctx context.Context) {
+				err = errors.Join(cl.checkFailovers(ctx, t, c.links, c.limit), cl.Close())
 			})
 			if err != nil {
 				t.Error(err)
@@ -42,7 +42,7 @@ func TestSilentLeader(t *testing.T) {
 	}
 }
 
-func (c *three) silence(ctx context.Context, t *testing.T, links schedule.Condition, limit time.Duration) error {
+func (c *testCluster) checkFailovers(ctx context.Context, t *testing.T, links schedule.Condition, limit time.Duration) error {
 	if err := c.startAll(); err != nil {
 		return err
 	}
@@ -59,31 +59,31 @@ func (c *three) silence(ctx context.Context, t *testing.T, links schedule.Condit
 			return err
 		}
 		for i := range c.servers {
-			if _, err := c.await(ctx, i, http.MethodPut, "/v1/kv/before", "x"); err != nil {
+			if _, err := c.requestUntilOK(ctx, i, http.MethodPut, "/v1/kv/before", "x"); err != nil {
 				return err
 			}
 		}
-		term, err := c.term(ctx)
+		term, err := c.currentTerm(ctx)
 		if err != nil {
 			return err
 		}
 		backoff.Sleep(ctx, 10*time.Second+time.Duration(r.Int64N(int64(time.Second))))
-		if now, err := c.term(ctx); err != nil || now != term {
+		if now, err := c.currentTerm(ctx); err != nil || now != term {
 			return fmt.Errorf("silence %d: the servers were in term %s and are in term %s, without a fault: %v", n, term, now, err)
 		}
-		leader, err := c.leader(ctx)
+		leader, err := c.leaderSlot(ctx)
 		if err != nil {
 			return err
 		}
 		if n%2 == 0 {
 			err = c.Pause(c.servers[leader])
 		} else {
-			err = c.net.Disturb(c.links(c.servers[leader]), func(l *schedule.Condition) { l.Cut = true })
+			err = c.net.Disturb(c.serverLinks(c.servers[leader]), func(l *schedule.Condition) { l.Cut = true })
 		}
 		if err != nil {
 			return err
 		}
-		took := c.firstWrite(ctx, (leader+1)%3, (leader+2)%3)
+		took := c.timeToFirstWrite(ctx, (leader+1)%3, (leader+2)%3)
 		worst = max(worst, took)
 		if took > limit && took <= limit+repeatedElection && splits > 0 {
 			splits--
@@ -96,7 +96,7 @@ func (c *three) silence(ctx context.Context, t *testing.T, links schedule.Condit
 }
 
 // setLinks sets the condition of all links between the servers, and restores the others.
-func (c *three) setLinks(to schedule.Condition) error {
+func (c *testCluster) setLinks(to schedule.Condition) error {
 	if err := c.net.Heal(); err != nil {
 		return err
 	}
@@ -111,8 +111,8 @@ func (c *three) setLinks(to schedule.Condition) error {
 	return c.net.Disturb(links, func(l *schedule.Condition) { *l = to })
 }
 
-// firstWrite sends a write to one of two servers every 10 ms, and returns the time until one is accepted.
-func (c *three) firstWrite(ctx context.Context, servers ...int) time.Duration {
+// timeToFirstWrite sends a write to one of two servers every 10 ms, and returns the time until one is accepted.
+func (c *testCluster) timeToFirstWrite(ctx context.Context, servers ...int) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	began := time.Now()
@@ -120,8 +120,8 @@ func (c *three) firstWrite(ctx context.Context, servers ...int) time.Duration {
 	next := time.NewTicker(10 * time.Millisecond)
 	defer next.Stop()
 	for n := 0; ; n++ {
-		go func() { // ends with ctx
-			if a, err := c.Ask(ctx, servers[n%len(servers)], http.MethodPut, "/v1/kv/after", "x"); err == nil && a.Status == http.StatusOK {
+		go func() { // exits when ctx is done
+			if a, err := c.Request(ctx, servers[n%len(servers)], http.MethodPut, "/v1/kv/after", "x"); err == nil && a.Status == http.StatusOK {
 				select {
 				case accepted <- struct{}{}:
 				default: // another one was accepted before
@@ -138,9 +138,9 @@ func (c *three) firstWrite(ctx context.Context, servers ...int) time.Duration {
 	}
 }
 
-// term returns the term of the first server.
-func (c *three) term(ctx context.Context) (string, error) {
-	body, err := c.await(ctx, 0, http.MethodGet, "/v1/agent/self", "")
+// currentTerm returns the term of the first server.
+func (c *testCluster) currentTerm(ctx context.Context) (string, error) {
+	body, err := c.requestUntilOK(ctx, 0, http.MethodGet, "/v1/agent/self", "")
 	if err != nil {
 		return "", err
 	}

@@ -15,8 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
-// The flags are for package simulation/cmd, which plays each schedule in a process of its
-// own.
+// The flags are for package simulation/cmd, which plays each schedule in a separate process.
 var (
 	seed    = flag.Uint64("seed", 1, "first seed")
 	count   = flag.Int("schedules", 6, "how many schedules")
@@ -24,21 +23,21 @@ var (
 	without = flag.String("without", "", "without these kinds")
 	result  = flag.String("report", "", "file for the report of the last schedule, as JSON")
 	keep    = flag.String("keep", "", "directory for the evidence of violations")
-	scratch = flag.String("scratch", MemoryDir(), "directory for the files of the servers")
+	scratch = flag.String("scratch", TmpfsDir(), "directory for the files of the servers")
 	level   = flag.String("log", "INFO", "log level of the servers")
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	// Otherwise each agent sets the pace of the collector by its own memory.
+	// Otherwise each agent tunes the GC based on its own memory usage.
 	if os.Getenv("GOGC") == "" {
 		os.Setenv("GOGC", "100")
 	}
 	os.Exit(m.Run())
 }
 
-// drawn reports whether the flags allow a kind and this package supports it.
-func drawn(k schedule.Kind) bool {
+// allowsKind reports whether the flags allow a kind and this package supports it.
+func allowsKind(k schedule.Kind) bool {
 	named := func(list string) bool { return slices.Contains(strings.Split(list, ","), string(k)) }
 	return k != schedule.FillDisk && (*only == "" || named(*only)) && !named(*without)
 }
@@ -51,7 +50,7 @@ func TestSchedules(t *testing.T) {
 	for n := range uint64(*count) {
 		t.Run(fmt.Sprint("seed=", *seed+n), func(t *testing.T) {
 			t.Parallel()
-			play(t, *seed+n, schedule.Draw(*seed+n, drawn), Play, "")
+			playAndReport(t, *seed+n, schedule.Draw(*seed+n, allowsKind), Play, "")
 		})
 	}
 }
@@ -61,13 +60,13 @@ func TestRecovery(t *testing.T) {
 	for n := range uint64(*count) {
 		t.Run(fmt.Sprint("seed=", *seed+n), func(t *testing.T) {
 			t.Parallel()
-			play(t, *seed+n, schedule.DrawRecovery(*seed+n, drawn), PlayRecovery, " -recovery")
+			playAndReport(t, *seed+n, schedule.DrawRecovery(*seed+n, allowsKind), PlayRecovery, " -recovery")
 		})
 	}
 }
 
-// play runs a schedule and reports its violations. option selects the type of schedule in simulation/cmd.
-func play[S fmt.Stringer](t *testing.T, seed uint64, s S, run func(*testing.T, S, string, string) schedule.Report, option string) {
+// playAndReport runs a schedule and reports its violations. option selects the type of schedule in simulation/cmd.
+func playAndReport[S fmt.Stringer](t *testing.T, seed uint64, s S, run func(*testing.T, S, string, string) schedule.Report, option string) {
 	root, err := os.MkdirTemp(*scratch, "ctl-simulation-") //nolint:usetesting // in memory
 	if err != nil {
 		t.Fatal(err)

@@ -11,14 +11,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// three is a cluster of three servers.
-type three struct {
+// testCluster is a cluster of three servers.
+type testCluster struct {
 	*Cluster
 	servers []*schedule.Server
 }
 
 // startAll starts the servers.
-func (c *three) startAll() error {
+func (c *testCluster) startAll() error {
 	for i := range 3 {
 		c.servers = append(c.servers, &schedule.Server{Slot: i, Name: fmt.Sprint("server", i), Addr: hostAddr(i), Expect: 3})
 	}
@@ -35,11 +35,11 @@ func (c *three) startAll() error {
 	return nil
 }
 
-// await repeats a request for up to two minutes, until its status is 200, and returns the body.
-func (c *three) await(ctx context.Context, server int, method, path, body string) (string, error) {
+// requestUntilOK repeats a request for up to two minutes, until its status is 200, and returns the body.
+func (c *testCluster) requestUntilOK(ctx context.Context, server int, method, path, body string) (string, error) {
 	var last error
 	for range 120 {
-		a, err := c.Ask(ctx, server, method, path, body)
+		a, err := c.Request(ctx, server, method, path, body)
 		if err == nil && a.Status == http.StatusOK {
 			return string(a.Body), nil
 		}
@@ -49,9 +49,9 @@ func (c *three) await(ctx context.Context, server int, method, path, body string
 	return "", last
 }
 
-// leader returns the slot of the leader.
-func (c *three) leader(ctx context.Context) (int, error) {
-	address, err := c.await(ctx, 0, http.MethodGet, "/v1/status/leader", "")
+// leaderSlot returns the slot of the leader.
+func (c *testCluster) leaderSlot(ctx context.Context) (int, error) {
+	address, err := c.requestUntilOK(ctx, 0, http.MethodGet, "/v1/status/leader", "")
 	for i, s := range c.servers {
 		if strings.Contains(address, s.Addr.String()+":") {
 			return i, err

@@ -22,40 +22,40 @@ const requestTimeout = 5 * time.Second
 type Cluster interface {
 	// Len returns the number of servers.
 	Len() int
-	// Run returns the number of starts of server i's process.
-	Run(i int) int
-	// Ask sends one HTTP request to server i and reads the whole answer. A
-	// request that was never sent fails with a *net.OpError whose Op is "dial".
-	Ask(ctx context.Context, i int, method, path, body string) (Answer, error)
+	// StartCount returns how often server i's process has been started.
+	StartCount(i int) int
+	// Request sends one HTTP request to server i and reads the whole response. A request that was never sent fails with
+	// a *net.OpError whose Op is "dial".
+	Request(ctx context.Context, i int, method, path, body string) (Response, error)
 }
 
-// Answer is a whole HTTP answer.
-type Answer struct {
+// Response is a fully read HTTP response.
+type Response struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Ask sends one HTTP request to an address, host:port, and reads the whole answer.
-func Ask(ctx context.Context, client *http.Client, addr, method, path, body string) (Answer, error) {
+// SendRequest sends one HTTP request to addr (host:port) and reads the whole response.
+func SendRequest(ctx context.Context, client *http.Client, addr, method, path, body string) (Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+path, strings.NewReader(body))
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
-	return Answer{Status: resp.StatusCode, Header: resp.Header, Body: data}, nil
+	return Response{Status: resp.StatusCode, Header: resp.Header, Body: data}, nil
 }
 
-// Client does operations at one server and returns them as Ops. Only one goroutine may use
-// it: its operations must follow each other.
+// Client runs operations against one server and returns them as Ops. Only one goroutine may use it, because its
+// operations must be sequential.
 type Client struct {
 	Cluster Cluster
 	ID      int                  // distinguishes clients in a history
@@ -63,14 +63,14 @@ type Client struct {
 	Clock   func() time.Duration // time since the run began
 }
 
-func (c *Client) begin(kind Kind, mode Mode, key string) Op {
+func (c *Client) newOp(kind Kind, mode Mode, key string) Op {
 	return Op{
 		Kind: kind, Mode: mode, Key: key, Client: c.ID, Server: c.Server,
-		Run: c.Cluster.Run(c.Server), Call: c.Clock(),
+		Run: c.Cluster.StartCount(c.Server), Call: c.Clock(),
 	}
 }
 
-func (m Mode) query() string {
+func (m Mode) queryParam() string {
 	if m == Default {
 		return ""
 	}
@@ -79,35 +79,35 @@ func (m Mode) query() string {
 
 // Get reads a key. ok is false if the read failed, or if the server was restarted meanwhile.
 func (c *Client) Get(ctx context.Context, key string, mode Mode) (op Op, ok bool) {
-	op = c.begin(Get, mode, key)
-	listed, index, err := c.Read(ctx, key, mode.query())
+	op = c.newOp(Get, mode, key)
+	listed, index, err := c.Read(ctx, key, mode.queryParam())
 	op.Return = c.Clock()
 	if err != nil {
 		return op, false
 	}
 	op.Got, op.Index = listed[key], index
-	return op, op.Run == c.Cluster.Run(c.Server)
+	return op, op.Run == c.Cluster.StartCount(c.Server)
 }
 
 // List reads all keys below prefix. ok is as in Get.
 func (c *Client) List(ctx context.Context, prefix string, mode Mode) (op Op, ok bool) {
-	op = c.begin(List, mode, prefix)
-	listed, index, err := c.Read(ctx, prefix, strings.Trim("recurse&"+mode.query(), "&"))
+	op = c.newOp(List, mode, prefix)
+	listed, index, err := c.Read(ctx, prefix, strings.Trim("recurse&"+mode.queryParam(), "&"))
 	op.Return = c.Clock()
 	op.Listed, op.Index = listed, index
-	return op, err == nil && op.Run == c.Cluster.Run(c.Server)
+	return op, err == nil && op.Run == c.Cluster.StartCount(c.Server)
 }
 
-// Read reads a key, or all keys below it if query contains "recurse", and returns the entries
-// and X-Consul-Index. query is that of the HTTP API.
+// Read reads a key, or all keys below it if query contains "recurse", and returns the entries and X-Consul-Index. query
+// is the URL query string.
 func (c *Client) Read(ctx context.Context, key, query string) (map[string]Entry, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	a, err := c.Cluster.Ask(ctx, c.Server, http.MethodGet, kvPath(key, query), "")
+	a, err := c.Cluster.Request(ctx, c.Server, http.MethodGet, kvPath(key, query), "")
 	if err != nil {
 		return nil, 0, err
 	}
-	return entriesOf(a)
+	return decodeEntries(a)
 }
 
 func kvPath(key, query string) string {
@@ -118,9 +118,9 @@ func kvPath(key, query string) string {
 	return p
 }
 
-// entriesOf decodes the answer to a KV read. Status 404 is an empty map, and every other
-// status except 200 an error.
-func entriesOf(a Answer) (map[string]Entry, uint64, error) {
+// decodeEntries decodes the response to a KV read. Status 404 is an empty map, and every other status except 200 is an
+// error.
+func decodeEntries(a Response) (map[string]Entry, uint64, error) {
 	if a.Status != http.StatusOK && a.Status != http.StatusNotFound {
 		return nil, 0, fmt.Errorf("status %d: %s", a.Status, a.Body)
 	}
@@ -152,40 +152,40 @@ func entriesOf(a Answer) (map[string]Entry, uint64, error) {
 
 // Put writes a key.
 func (c *Client) Put(ctx context.Context, key, value string) Op {
-	op := c.begin(Put, "", key)
+	op := c.newOp(Put, "", key)
 	op.Value = value
-	return c.write(ctx, op, http.MethodPut, kvPath(key, ""), value)
+	return c.sendWrite(ctx, op, http.MethodPut, kvPath(key, ""), value)
 }
 
-// CAS writes a key if its entry is still was.
-func (c *Client) CAS(ctx context.Context, key, value string, was Entry) Op {
-	op := c.begin(CAS, "", key)
-	op.Value, op.Expect = value, was.Value
-	return c.write(ctx, op, http.MethodPut, kvPath(key, "cas="+strconv.FormatUint(was.Modify, 10)), value)
+// CAS writes a key if its entry is still prev.
+func (c *Client) CAS(ctx context.Context, key, value string, prev Entry) Op {
+	op := c.newOp(CAS, "", key)
+	op.Value, op.Expect = value, prev.Value
+	return c.sendWrite(ctx, op, http.MethodPut, kvPath(key, "cas="+strconv.FormatUint(prev.Modify, 10)), value)
 }
 
 // Delete deletes a key.
 func (c *Client) Delete(ctx context.Context, key string) Op {
-	op := c.begin(Delete, "", key)
-	return c.write(ctx, op, http.MethodDelete, kvPath(key, ""), "")
+	op := c.newOp(Delete, "", key)
+	return c.sendWrite(ctx, op, http.MethodDelete, kvPath(key, ""), "")
 }
 
-func (c *Client) write(ctx context.Context, op Op, method, path, body string) Op {
+func (c *Client) sendWrite(ctx context.Context, op Op, method, path, body string) Op {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	a, err := c.Cluster.Ask(ctx, c.Server, method, path, body)
+	a, err := c.Cluster.Request(ctx, c.Server, method, path, body)
 	op.Return = c.Clock()
-	op.Outcome, op.Swapped = outcomeOf(a, err)
+	op.Outcome, op.Swapped = classifyWrite(a, err)
 	return op
 }
 
-// outcomeOf returns the outcome of a write by the documented contract of the HTTP API, and
-// whether the answer was true.
-func outcomeOf(a Answer, err error) (Outcome, bool) {
+// classifyWrite returns a write's outcome according to the HTTP API's documented contract, and whether the response was
+// true.
+func classifyWrite(a Response, err error) (Outcome, bool) {
 	if err != nil {
 		var op *net.OpError
 		if errors.As(err, &op) && op.Op == "dial" {
-			return Refused, false // the request was never sent
+			return Rejected, false // the request was never sent
 		}
 		return Unknown, false
 	}
@@ -196,10 +196,10 @@ func outcomeOf(a Answer, err error) (Outcome, bool) {
 	case a.Header.Get("X-Ctl-Outcome") != "":
 		return Unknown, false
 	case a.Status == http.StatusServiceUnavailable, a.Status == http.StatusTooManyRequests, a.Status == http.StatusInsufficientStorage:
-		return Refused, false
+		return Rejected, false
 	case a.Status == http.StatusInternalServerError &&
 		(strings.Contains(text, "No cluster leader") || strings.Contains(text, "No known Consul servers")):
-		return Refused, false
+		return Rejected, false
 	default:
 		return Unknown, false
 	}

@@ -30,21 +30,20 @@ const (
 	Stale      Mode = "stale"
 )
 
-// Outcome is the client's knowledge about the effect of an operation.
+// Outcome is what the client knows about an operation's effect.
 type Outcome uint8
 
 const (
-	// Done is an operation with an answer.
+	// Done is an operation that got a response.
 	Done Outcome = iota
-	// Refused is a write that was not applied: the server reported so, or it never received
+	// Rejected is a write that was not applied: the server reported so, or it never received
 	// the request. No read may return its value.
-	Refused
+	Rejected
 	// Unknown is a write that may have been applied, or may still be applied later.
 	Unknown
 )
 
-// Entry is the entry of one key in the answer to a read. The zero value is a missing key:
-// the harness writes no empty values.
+// Entry is one key's entry in a read response. The zero value is a missing key: the harness writes no empty values.
 type Entry struct {
 	Value  string `json:"value,omitempty"`
 	Modify uint64 `json:"modify,omitempty"`
@@ -56,13 +55,13 @@ type Op struct {
 	Mode    Mode    `json:"mode,omitempty"` // reads only
 	Client  int     `json:"client"`
 	Server  int     `json:"server"`
-	Run     int     `json:"run"` // run of the server's process that answered
+	Run     int     `json:"run"` // which run of the server process responded
 	Key     string  `json:"key"`
 	Value   string  `json:"value,omitempty"`  // Put, CAS: the new value
 	Expect  string  `json:"expect,omitempty"` // CAS: the expected old value; "" is a missing key
 	Outcome Outcome `json:"outcome"`
-	Swapped bool    `json:"swapped,omitempty"` // the answer was true
-	// Got has the result of a Get, Listed that of a List.
+	Swapped bool    `json:"swapped,omitempty"` // the response was true
+	// Got is the result of a Get, and Listed the result of a List.
 	Got    Entry            `json:"got,omitzero"`
 	Listed map[string]Entry `json:"listed,omitempty"`
 	Index  uint64           `json:"index,omitempty"` // X-Consul-Index of a read
@@ -107,9 +106,9 @@ func (h *History) Ops() []Op {
 	return h.ops
 }
 
-// Violation is a broken promise.
+// Violation is a violated invariant.
 type Violation struct {
-	Promise string // the text of the promise, a constant
+	Promise string // the invariant's text, a constant
 	Detail  string
 }
 

@@ -51,6 +51,6 @@ func (l *Ledger) Check(round int, stored map[string]Entry) []Violation {
 		return nil
 	}
 	slices.Sort(lost)
-	return []Violation{{PromiseAcknowledged, fmt.Sprintf("round %d: %d of %d acknowledged writes: %s",
+	return []Violation{{InvariantAcknowledged, fmt.Sprintf("round %d: %d of %d acknowledged writes: %s",
 		round, len(lost), len(l.rounds[round]), strings.Join(lost[:min(3, len(lost))], "; "))}}
 }

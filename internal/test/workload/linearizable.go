@@ -11,36 +11,36 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The promises, as the texts of Violation.Promise.
+// The invariants, as values of Violation.Promise.
 const (
-	PromiseLinearizable = "default and consistent operations are linearizable"
-	PromiseRefused      = "a write reported as not applied is never seen"
-	PromiseWritten      = "a read returns only written values"
-	PromiseOneIndex     = "one value has one modify index"
-	PromiseSnapshot     = "an answer is the whole state at its index"
-	PromiseMonotonic    = "a client never reads an older state from the same run of a server"
-	PromiseWake         = "a blocking query returns the changed value in time"
-	PromiseRecover      = "the cluster serves again in time"
-	PromiseAcknowledged = "an acknowledged write is never lost"
+	InvariantLinearizable = "default and consistent operations are linearizable"
+	InvariantRejected     = "a write reported as not applied is never seen"
+	InvariantWritten      = "a read returns only written values"
+	InvariantOneIndex     = "one value has one modify index"
+	InvariantSnapshot     = "an answer is the whole state at its index"
+	InvariantMonotonic    = "a client never reads an older state from the same run of a server"
+	InvariantWake         = "a blocking query returns the changed value in time"
+	InvariantRecover      = "the cluster serves again in time"
+	InvariantAcknowledged = "an acknowledged write is never lost"
 )
 
-// register is the model of one key, with the operations put, compare-and-swap, delete and
+// registerModel is the model of one key, with the operations put, compare-and-swap, delete and
 // read. Its state is the value, "" for a missing key.
 //
 // The model compares values instead of modify indexes. That is equivalent: the harness never
 // writes the same value twice, and CheckObserved checks that each value has one index.
-func register() porcupine.Model {
+func registerModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return "" },
 		Step: func(state, input, _ any) (bool, any) {
-			return step(state.(string), input.(Op))
+			return stepRegister(state.(string), input.(Op))
 		},
 		DescribeOperation: func(input, _ any) string { return input.(Op).String() },
 		DescribeState:     func(state any) string { return fmt.Sprintf("%q", state) },
 	}
 }
 
-func step(state string, op Op) (bool, string) {
+func stepRegister(state string, op Op) (bool, string) {
 	known := op.Outcome == Done
 	switch op.Kind {
 	case Put:
@@ -61,13 +61,13 @@ func step(state string, op Op) (bool, string) {
 	}
 }
 
-// byKey returns the linearizable operations of each key: writes that may have
+// linearizableOpsByKey returns the linearizable operations of each key: writes that may have
 // been applied, default and consistent reads, and lists as one read of each key.
-func byKey(ops []Op, keys []string) map[string][]Op {
+func linearizableOpsByKey(ops []Op, keys []string) map[string][]Op {
 	out := make(map[string][]Op, len(keys))
 	for _, op := range ops {
 		switch {
-		case op.Outcome == Refused, op.Mode == Stale:
+		case op.Outcome == Rejected, op.Mode == Stale:
 		case op.Kind == List:
 			for _, key := range keys {
 				read := op
@@ -81,42 +81,41 @@ func byKey(ops []Op, keys []string) map[string][]Op {
 	return out
 }
 
-// CheckLinearizable checks the operations on each of the keys with porcupine. If it cannot
-// decide a key within limit, that is a violation, too. For each violation it calls draw, if
-// not nil, with a picture of the key's history in HTML.
-func CheckLinearizable(ops []Op, keys []string, limit time.Duration, draw func(key string, html []byte)) []Violation {
-	var bad []Violation
-	model := register()
-	histories := byKey(ops, keys)
+// CheckLinearizable checks the operations on each key with porcupine. A key that cannot be decided within timeout also
+// counts as a violation. For each violation it calls visualize, if not nil, with an HTML rendering of the key's
+// history.
+func CheckLinearizable(ops []Op, keys []string, timeout time.Duration, visualize func(key string, html []byte)) []Violation {
+	var violations []Violation
+	model := registerModel()
+	histories := linearizableOpsByKey(ops, keys)
 	for _, key := range slices.Sorted(maps.Keys(histories)) {
-		if porcupine.CheckOperationsTimeout(model, operations(withoutUnseen(histories[key])), limit) == porcupine.Ok {
+		if porcupine.CheckOperationsTimeout(model, toPorcupineOps(dropUnobservedWrites(histories[key])), timeout) == porcupine.Ok {
 			continue
 		}
-		history := operations(histories[key])
-		result, info := porcupine.CheckOperationsVerbose(model, history, limit)
+		history := toPorcupineOps(histories[key])
+		result, info := porcupine.CheckOperationsVerbose(model, history, timeout)
 		if result == porcupine.Ok {
 			continue
 		}
 		detail := fmt.Sprintf("key %s: no order of its %d operations explains the answers", key, len(history))
 		if result == porcupine.Unknown {
-			detail = fmt.Sprintf("key %s: not decided within %v (%d operations)", key, limit, len(history))
+			detail = fmt.Sprintf("key %s: not decided within %v (%d operations)", key, timeout, len(history))
 		}
-		bad = append(bad, Violation{PromiseLinearizable, detail})
-		if draw != nil {
+		violations = append(violations, Violation{InvariantLinearizable, detail})
+		if visualize != nil {
 			var html strings.Builder
 			if err := porcupine.Visualize(model, info, &html); err == nil {
-				draw(key, []byte(html.String()))
+				visualize(key, []byte(html.String()))
 			}
 		}
 	}
-	return bad
+	return violations
 }
 
-// withoutUnseen returns ops without the writes of unknown outcome whose value no read has
-// returned. Each of them doubles the time of the check. If the result is linearizable, so is
-// ops: these writes may take effect after all other operations. The reverse is not true: such
-// a write may have made a compare-and-swap fail.
-func withoutUnseen(ops []Op) []Op {
+// dropUnobservedWrites returns ops without the writes of unknown outcome whose value no read returned. Each of them
+// doubles the checking time. If the result is linearizable, so is ops: these writes may take effect after all other
+// operations. The reverse is not true: such a write may have made a compare-and-swap fail.
+func dropUnobservedWrites(ops []Op) []Op {
 	seen := map[string]bool{}
 	for _, op := range ops {
 		seen[op.Got.Value] = true
@@ -129,9 +128,9 @@ func withoutUnseen(ops []Op) []Op {
 	})
 }
 
-// operations converts ops for porcupine. A write without a known outcome may take effect at
-// any time after its call, so that its return is after all other operations.
-func operations(ops []Op) []porcupine.Operation {
+// toPorcupineOps converts ops for porcupine. A write with an unknown outcome may take effect at any time after its
+// call, so it returns after all other operations.
+func toPorcupineOps(ops []Op) []porcupine.Operation {
 	out := make([]porcupine.Operation, len(ops))
 	for i, op := range ops {
 		ret := int64(op.Return)

@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// The promises of sessions and locks.
+// The session and lock invariants.
 const (
-	PromiseLockNumber   = "the number of a lock never repeats and never decreases"
-	PromiseOneHolder    = "a lock has one holder at a time"
-	PromiseOneWriter    = "a store that refuses the numbers of earlier locks has one writer at a time"
-	PromiseSessionLives = "a session lives for at least its TTL after each renewal"
-	PromiseSessionEnds  = "a session ends at most twice its TTL after its last renewal"
-	PromiseLockDelay    = "a key cannot be locked during the lock-delay"
-	PromiseLockFree     = "a key can be locked after its holder has ended"
+	InvariantLockIndex      = "the number of a lock never repeats and never decreases"
+	InvariantOneHolder      = "a lock has one holder at a time"
+	InvariantOneWriter      = "a store that refuses the numbers of earlier locks has one writer at a time"
+	InvariantSessionLives   = "a session lives for at least its TTL after each renewal"
+	InvariantSessionExpires = "a session ends at most twice its TTL after its last renewal"
+	InvariantLockDelay      = "a key cannot be locked during the lock-delay"
+	InvariantLockFree       = "a key can be locked after its holder has ended"
 )
 
-// sessionTTLs is the number of TTLs after which a session without a renewal has ended.
+// sessionTTLs is the number of TTLs after which an unrenewed session must have expired.
 const sessionTTLs = 2
 
-// lockSession is a session of a client. All times are those of the harness.
+// lockSession is a client's session. All times are on the harness clock.
 type lockSession struct {
 	id    string
 	ttl   time.Duration
@@ -34,8 +34,8 @@ type lockSession struct {
 	closed time.Duration
 	// unlocked is set if the client unlocked the key: then there is no lock-delay.
 	unlocked bool
-	// missing is the time of the first answer that the session does not exist, or 0.
-	missing time.Duration
+	// notFound is the time of the first response that the session does not exist, or 0.
+	notFound time.Duration
 }
 
 // outage is a time during which no server ran.
@@ -56,149 +56,146 @@ func (s *lockSession) livesUntil(outages []outage) time.Duration {
 	return until
 }
 
-// holding is one time during which a session holds a key.
-type holding struct {
-	number  uint64 // LockIndex
-	session *lockSession
-	// held is the time of the first answer with this holder: it held the key then or earlier.
-	held time.Duration
-	// still is the time just before the last request whose answer had this holder: it held the key
-	// then or later.
-	still time.Duration
+// lockHold is one period during which a session holds a key.
+type lockHold struct {
+	lockIndex uint64
+	session   *lockSession
+	// firstSeen is the time of the first response with this holder: it held the key then or earlier.
+	firstSeen time.Duration
+	// lastSeen is the time just before the last request whose response had this holder: it held the key then or later.
+	lastSeen time.Duration
 }
 
-// lockedKey is the clients' knowledge of a key.
+// lockedKey is what the clients know about a key.
 type lockedKey struct {
-	holdings []*holding // by number
-	// newest is the highest number that was seen, and at is the time of that answer.
-	newest uint64
-	at     time.Duration
-	// written is the lock whose writes the store outside the cluster accepted last.
-	written lockRow
+	holds []*lockHold // sorted by lock index
+	// newest is the highest lock index seen, and newestAt is the time of that response.
+	newest   uint64
+	newestAt time.Duration
+	// lastWriter is the lock whose write the external store accepted last.
+	lastWriter lockRow
 }
 
-// lockRecord records the clients' knowledge of sessions and locks. Safe for concurrent use.
+// lockRecord records what the clients know about sessions and locks. Safe for concurrent use.
 type lockRecord struct {
-	mu       sync.Mutex
-	sessions map[string]*lockSession
-	keys     map[string]*lockedKey
-	outages  []outage
-	writes   LockWrites
-	bad      []Violation
+	mu         sync.Mutex
+	sessions   map[string]*lockSession
+	keys       map[string]*lockedKey
+	outages    []outage
+	writes     LockWrites
+	violations []Violation
 }
 
-// LockWrites counts the writes to the store that refuses the numbers of earlier locks.
+// LockWrites counts the writes to the external store, which uses the lock index as a fencing token.
 type LockWrites struct{ Accepted, Refused int }
 
 func newLockRecord() *lockRecord {
 	return &lockRecord{sessions: map[string]*lockSession{}, keys: map[string]*lockedKey{}}
 }
 
-// key returns the record of a key. mu must be held.
-func (r *lockRecord) key(key string) *lockedKey {
+// keyState returns the record of a key. mu must be held.
+func (r *lockRecord) keyState(key string) *lockedKey {
 	if r.keys[key] == nil {
 		r.keys[key] = &lockedKey{}
 	}
 	return r.keys[key]
 }
 
-// Outage records that no server ran during some time.
-func (r *lockRecord) Outage(from, until time.Duration) {
+// RecordOutage records a period during which no server ran.
+func (r *lockRecord) RecordOutage(from, until time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.outages = append(r.outages, outage{from, until})
 }
 
-// created records a new session.
-func (r *lockRecord) created(s lockSession) {
+func (r *lockRecord) recordSession(s lockSession) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sessions[s.id] = &s
 }
 
-// renewed records that a request which was sent at call has renewed a session.
-func (r *lockRecord) renewed(id string, call time.Duration) {
+// recordRenewal records that a request sent at the given time renewed a session.
+func (r *lockRecord) recordRenewal(id string, sent time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.sessions[id].renewed = call
+	r.sessions[id].renewed = sent
 }
 
-// closed records that the client is about to end the lock of a session, by unlocking the key or by
-// destroying the session.
-func (r *lockRecord) closed(id string, now time.Duration, unlocked bool) {
+// recordRelease records that the client is about to release a session's lock, by unlocking the key or destroying the
+// session.
+func (r *lockRecord) recordRelease(id string, now time.Duration, unlocked bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sessions[id].closed, r.sessions[id].unlocked = now, unlocked
 }
 
-// missing records that a session does not exist.
-func (r *lockRecord) missing(id string, now time.Duration) {
+func (r *lockRecord) recordSessionNotFound(id string, now time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.sessions[id].missing = now
+	r.sessions[id].notFound = now
 }
 
-// seen records the answer to a read that was sent at call and answered at now.
-func (r *lockRecord) seen(row lockRow, call, now time.Duration) {
+// recordRead records the response to a read that started at sent and completed at now.
+func (r *lockRecord) recordRead(row lockRow, sent, now time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	k := r.key(row.Key)
-	if row.LockIndex < k.newest && k.at < call {
-		r.bad = append(r.bad, Violation{PromiseLockNumber,
-			fmt.Sprintf("%s has the number %d at %v, and had %d at %v", row.Key, row.LockIndex, now, k.newest, k.at)})
+	k := r.keyState(row.Key)
+	if row.LockIndex < k.newest && k.newestAt < sent {
+		r.violations = append(r.violations, Violation{InvariantLockIndex,
+			fmt.Sprintf("%s has the number %d at %v, and had %d at %v", row.Key, row.LockIndex, now, k.newest, k.newestAt)})
 	}
 	if row.LockIndex > k.newest {
-		k.newest, k.at = row.LockIndex, now
+		k.newest, k.newestAt = row.LockIndex, now
 	}
 	s := r.sessions[row.Session]
 	if s == nil {
 		return // not locked
 	}
-	i, known := slices.BinarySearchFunc(k.holdings, row.LockIndex, func(h *holding, n uint64) int { return cmp.Compare(h.number, n) })
+	i, known := slices.BinarySearchFunc(k.holds, row.LockIndex, func(h *lockHold, n uint64) int { return cmp.Compare(h.lockIndex, n) })
 	switch {
 	case !known:
-		k.holdings = slices.Insert(k.holdings, i, &holding{number: row.LockIndex, session: s, held: now, still: call})
-	case k.holdings[i].session != s:
-		r.bad = append(r.bad, Violation{PromiseLockNumber,
-			fmt.Sprintf("%s has the number %d with session %s, and had it with %s", row.Key, row.LockIndex, s.id, k.holdings[i].session.id)})
+		k.holds = slices.Insert(k.holds, i, &lockHold{lockIndex: row.LockIndex, session: s, firstSeen: now, lastSeen: sent})
+	case k.holds[i].session != s:
+		r.violations = append(r.violations, Violation{InvariantLockIndex,
+			fmt.Sprintf("%s has the number %d with session %s, and had it with %s", row.Key, row.LockIndex, s.id, k.holds[i].session.id)})
 	default:
-		k.holdings[i].held = min(k.holdings[i].held, now)
-		k.holdings[i].still = max(k.holdings[i].still, call)
+		k.holds[i].firstSeen = min(k.holds[i].firstSeen, now)
+		k.holds[i].lastSeen = max(k.holds[i].lastSeen, sent)
 	}
 }
 
-// write is a write of a client to the store outside the cluster, with the number of its lock.
-func (r *lockRecord) write(row lockRow) {
+// recordFencedWrite records a client's write to the external store, fenced by its lock index.
+func (r *lockRecord) recordFencedWrite(row lockRow) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	last := &r.key(row.Key).written
+	last := &r.keyState(row.Key).lastWriter
 	if row.LockIndex < last.LockIndex {
 		r.writes.Refused++
 		return
 	}
 	if row.LockIndex == last.LockIndex && row.Session != last.Session {
-		r.bad = append(r.bad, Violation{PromiseOneWriter,
+		r.violations = append(r.violations, Violation{InvariantOneWriter,
 			fmt.Sprintf("sessions %s and %s both write to %s with the number %d", last.Session, row.Session, row.Key, row.LockIndex)})
 	}
 	r.writes.Accepted++
 	*last = row
 }
 
-// Writes returns the number of writes to the store outside the cluster.
-func (r *lockRecord) Writes() LockWrites {
+// WriteCounts returns the number of writes to the external store.
+func (r *lockRecord) WriteCounts() LockWrites {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.writes
 }
 
-// HandOvers returns how often a client locked a key whose last holder had neither unlocked it nor
+// CountHandovers returns how often a client locked a key whose last holder had neither unlocked it nor
 // destroyed its session.
-func (r *lockRecord) HandOvers() (n int) {
+func (r *lockRecord) CountHandovers() (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, k := range r.keys {
-		for i := range k.holdings[:max(0, len(k.holdings)-1)] {
-			if k.holdings[i].session.closed == 0 {
+		for i := range k.holds[:max(0, len(k.holds)-1)] {
+			if k.holds[i].session.closed == 0 {
 				n++
 			}
 		}
@@ -206,45 +203,45 @@ func (r *lockRecord) HandOvers() (n int) {
 	return n
 }
 
-// Check compares all that the clients have seen with the promises.
+// Check checks all client observations against the invariants.
 func (r *lockRecord) Check() []Violation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	bad := slices.Clone(r.bad)
+	violations := slices.Clone(r.violations)
 	for _, s := range r.sessions {
-		if until := s.livesUntil(r.outages); s.missing > 0 && s.missing < until {
-			bad = append(bad, Violation{PromiseSessionLives,
-				fmt.Sprintf("session %s was missing at %v; it was renewed at %v and must live until %v", s.id, s.missing, s.renewed, until)})
+		if until := s.livesUntil(r.outages); s.notFound > 0 && s.notFound < until {
+			violations = append(violations, Violation{InvariantSessionLives,
+				fmt.Sprintf("session %s was missing at %v; it was renewed at %v and must live until %v", s.id, s.notFound, s.renewed, until)})
 		}
 	}
 	for key, k := range r.keys {
-		for i, next := range k.holdings {
-			for _, h := range k.holdings[:i] {
-				if v, broken := r.compare(h, next); broken {
+		for i, next := range k.holds {
+			for _, h := range k.holds[:i] {
+				if v, violated := r.checkOverlap(h, next); violated {
 					v.Detail = key + ": " + v.Detail
-					bad = append(bad, v)
+					violations = append(violations, v)
 				}
 			}
 		}
 	}
-	return bad
+	return violations
 }
 
-// compare checks that a lock began after the end of an earlier one. mu must be held.
-func (r *lockRecord) compare(h, next *holding) (Violation, bool) {
+// checkOverlap checks that next began after h and its lock-delay were over. mu must be held.
+func (r *lockRecord) checkOverlap(h, next *lockHold) (Violation, bool) {
 	s := h.session
 	if s == next.session {
 		return Violation{}, false
 	}
 	until := s.livesUntil(r.outages)
-	if next.held < until {
-		return Violation{PromiseOneHolder, fmt.Sprintf("session %s held lock %d at %v, while session %s with lock %d had to live until %v",
-			next.session.id, next.number, next.held, s.id, h.number, until)}, true
+	if next.firstSeen < until {
+		return Violation{InvariantOneHolder, fmt.Sprintf("session %s held lock %d at %v, while session %s with lock %d had to live until %v",
+			next.session.id, next.lockIndex, next.firstSeen, s.id, h.lockIndex, until)}, true
 	}
-	free := max(h.still, until) + s.delay
-	if !s.unlocked && next.held < free {
-		return Violation{PromiseLockDelay, fmt.Sprintf("session %s held lock %d at %v; after session %s with lock %d it was delayed until %v",
-			next.session.id, next.number, next.held, s.id, h.number, free)}, true
+	free := max(h.lastSeen, until) + s.delay
+	if !s.unlocked && next.firstSeen < free {
+		return Violation{InvariantLockDelay, fmt.Sprintf("session %s held lock %d at %v; after session %s with lock %d it was delayed until %v",
+			next.session.id, next.lockIndex, next.firstSeen, s.id, h.lockIndex, free)}, true
 	}
 	return Violation{}, false
 }

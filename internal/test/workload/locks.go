@@ -13,8 +13,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// LockNode is the node to which all sessions of Locks are bound. The caller registers it in the
-// catalog. It has no agent and no checks, so that a session ends only by its TTL or by request.
+// LockNode is the node to which all sessions of Locks are bound. The caller registers it in the catalog. It has no
+// agent and no checks, so a session is invalidated only by its TTL or by request.
 const LockNode = "lock-clients"
 
 // LockLoad configures Locks.
@@ -22,8 +22,8 @@ type LockLoad struct {
 	Cluster Cluster
 	Clock   func() time.Duration // time since the run began
 	Keys    int                  // number of locks
-	Clients int                  // number of clients that want the same lock
-	TTL     time.Duration        // of all sessions
+	Clients int                  // number of clients that compete for each lock
+	TTL     time.Duration        // for all sessions
 	// Delay is the longest lock-delay.
 	Delay time.Duration
 	Seed  uint64
@@ -31,18 +31,18 @@ type LockLoad struct {
 	Server func(r *rand.Rand) int
 }
 
-// Locks has keys that clients lock in turns. A holder renews its session and writes to a store
-// outside the cluster, which refuses the numbers of earlier locks. In the end the holder unlocks
-// the key, destroys its session, or stops renewing it: as a client that crashed, or as one that
-// was suspended and writes again when another client holds the lock.
+// Locks is a workload in which clients take turns locking keys. A holder renews its session and writes to an external
+// store, which rejects stale lock indexes. Eventually the holder unlocks the key, destroys its session, or stops
+// renewing it, either like a crashed client or like one that was suspended and writes again while another client holds
+// the lock.
 //
-// The checks use only the clock of the harness. NewLocks returns a Locks.
+// The checks use only the harness clock. Use NewLocks to create one.
 type Locks struct {
 	LockLoad
 	*lockRecord
 }
 
-// NewLocks returns locks without clients.
+// NewLocks returns a lock workload whose clients have not started.
 func NewLocks(l LockLoad) *Locks {
 	return &Locks{LockLoad: l, lockRecord: newLockRecord()}
 }
@@ -72,7 +72,7 @@ func (l *Locks) Start(ctx context.Context) (stop func()) {
 	})
 }
 
-// lockClient is one client that locks a key again and again.
+// lockClient is a client that repeatedly locks a key.
 type lockClient struct {
 	locks *Locks
 	key   string
@@ -80,99 +80,99 @@ type lockClient struct {
 	stop  <-chan struct{}
 }
 
-// pause waits for a third of the TTL, and reports whether the client continues.
-func (c *lockClient) pause(ctx context.Context) bool {
+// sleepUnlessStopped waits about a third of the TTL and reports whether the client should continue.
+func (c *lockClient) sleepUnlessStopped(ctx context.Context) bool {
 	third := c.locks.TTL / 3
 	return !backoff.SleepUntilSignal(ctx, c.stop, third/2+time.Duration(c.rand.Int64N(int64(third)))) && ctx.Err() == nil
 }
 
 func (c *lockClient) run(ctx context.Context) {
-	for c.pause(ctx) {
-		if s := c.create(ctx); s != "" {
-			c.compete(ctx, s)
+	for c.sleepUnlessStopped(ctx) {
+		if s := c.createSession(ctx); s != "" {
+			c.acquireAndHold(ctx, s)
 		}
 	}
 }
 
-// compete locks the key with a session, holds it for some time, and ends the lock.
-func (c *lockClient) compete(ctx context.Context, session string) {
+// acquireAndHold locks the key with a session, holds it for a while, and gives it up.
+func (c *lockClient) acquireAndHold(ctx context.Context, session string) {
 	turns := 1 + c.rand.IntN(6)
-	for c.pause(ctx) {
-		if !c.renew(ctx, session) {
+	for c.sleepUnlessStopped(ctx) {
+		if !c.renewSession(ctx, session) {
 			return
 		}
-		row, ok := c.read(ctx)
+		row, ok := c.readLock(ctx)
 		switch {
 		case !ok:
 		case row.Session == session:
-			c.locks.write(row)
+			c.locks.recordFencedWrite(row)
 			if turns--; turns == 0 {
-				c.end(ctx, row)
+				c.giveUpLock(ctx, row)
 				return
 			}
 		case row.Session == "":
-			_, _ = c.ask(ctx, http.MethodPut, kvPath(c.key, "acquire="+session), session)
-			c.read(ctx) // records the outcome
+			_, _ = c.request(ctx, http.MethodPut, kvPath(c.key, "acquire="+session), session)
+			c.readLock(ctx) // records the outcome
 		}
 	}
 }
 
-// end ends the lock of a session in one of several ways.
-func (c *lockClient) end(ctx context.Context, held lockRow) {
+// giveUpLock releases or abandons a session's lock in a random way.
+func (c *lockClient) giveUpLock(ctx context.Context, held lockRow) {
 	switch c.rand.IntN(8) {
 	case 0:
-		c.locks.closed(held.Session, c.locks.Clock(), true)
-		_, _ = c.ask(ctx, http.MethodPut, kvPath(c.key, "release="+held.Session), "") // after an error the session expires
+		c.locks.recordRelease(held.Session, c.locks.Clock(), true)
+		_, _ = c.request(ctx, http.MethodPut, kvPath(c.key, "release="+held.Session), "") // after an error the session expires
 	case 1:
-		c.locks.closed(held.Session, c.locks.Clock(), false)
-		_, _ = c.ask(ctx, http.MethodPut, "/v1/session/destroy/"+held.Session, "") // after an error it expires
+		c.locks.recordRelease(held.Session, c.locks.Clock(), false)
+		_, _ = c.request(ctx, http.MethodPut, "/v1/session/destroy/"+held.Session, "") // after an error it expires
 	case 2, 3, 4: // suspended
 		for range 30 {
-			if !c.pause(ctx) {
+			if !c.sleepUnlessStopped(ctx) {
 				return
 			}
-			if row, ok := c.read(ctx); ok && row.LockIndex > held.LockIndex {
+			if row, ok := c.readLock(ctx); ok && row.LockIndex > held.LockIndex {
 				break
 			}
 		}
-		c.locks.write(held)
+		c.locks.recordFencedWrite(held)
 	default: // crashed
 	}
 }
 
-// ask sends a request to any server. It ends early enough to repeat it before the session ends.
-func (c *lockClient) ask(ctx context.Context, method, path, body string) (a Answer, err error) {
+// request sends a request to any server. It times out early enough to retry before the session expires.
+func (c *lockClient) request(ctx context.Context, method, path, body string) (a Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(c.locks.TTL/2, requestTimeout))
 	defer cancel()
-	return c.locks.Cluster.Ask(ctx, c.locks.Server(c.rand), method, path, body)
+	return c.locks.Cluster.Request(ctx, c.locks.Server(c.rand), method, path, body)
 }
 
-// create creates a session and returns its id, or "" if it failed.
-func (c *lockClient) create(ctx context.Context) string {
+// createSession returns the new session's ID, or "" on failure.
+func (c *lockClient) createSession(ctx context.Context) string {
 	delay := c.locks.Delay * time.Duration(c.rand.IntN(3)) / 2
 	body := fmt.Sprintf(`{"Node":%q,"NodeChecks":[],"TTL":%q,"LockDelay":%q,"Behavior":%q}`,
 		LockNode, c.locks.TTL, delay, []string{"release", "release", "delete"}[c.rand.IntN(3)])
 	call := c.locks.Clock()
-	a, err := c.ask(ctx, http.MethodPut, "/v1/session/create", body)
+	a, err := c.request(ctx, http.MethodPut, "/v1/session/create", body)
 	var created struct{ ID string }
 	if err != nil || a.Status != http.StatusOK || json.Unmarshal(a.Body, &created) != nil {
 		return ""
 	}
-	c.locks.created(lockSession{id: created.ID, ttl: c.locks.TTL, delay: delay, renewed: call})
+	c.locks.recordSession(lockSession{id: created.ID, ttl: c.locks.TTL, delay: delay, renewed: call})
 	return created.ID
 }
 
-// renew renews a session, and reports whether the client may continue with it.
-func (c *lockClient) renew(ctx context.Context, session string) bool {
+// renewSession renews a session, and reports whether the client may continue with it.
+func (c *lockClient) renewSession(ctx context.Context, session string) bool {
 	call := c.locks.Clock()
-	a, err := c.ask(ctx, http.MethodPut, "/v1/session/renew/"+session, "")
+	a, err := c.request(ctx, http.MethodPut, "/v1/session/renew/"+session, "")
 	switch {
 	case err != nil:
 		return true
 	case a.Status == http.StatusOK:
-		c.locks.renewed(session, call)
+		c.locks.recordRenewal(session, call)
 	case a.Status == http.StatusNotFound:
-		c.locks.missing(session, c.locks.Clock())
+		c.locks.recordSessionNotFound(session, c.locks.Clock())
 		return false
 	}
 	return true
@@ -184,10 +184,10 @@ type lockRow struct {
 	LockIndex    uint64
 }
 
-// read reads the key. It is false without an answer; a missing key is an empty row.
-func (c *lockClient) read(ctx context.Context) (row lockRow, ok bool) {
+// readLock reads the key. ok is false without a response; a missing key is an empty row.
+func (c *lockClient) readLock(ctx context.Context) (row lockRow, ok bool) {
 	call := c.locks.Clock()
-	a, err := c.ask(ctx, http.MethodGet, kvPath(c.key, ""), "")
+	a, err := c.request(ctx, http.MethodGet, kvPath(c.key, ""), "")
 	if err != nil || a.Status != http.StatusOK && a.Status != http.StatusNotFound {
 		return row, false
 	}
@@ -197,20 +197,20 @@ func (c *lockClient) read(ctx context.Context) (row lockRow, ok bool) {
 	}
 	if len(rows) > 0 {
 		row = rows[0]
-		c.locks.seen(row, call, c.locks.Clock())
+		c.locks.recordRead(row, call, c.locks.Clock())
 	}
 	return row, true
 }
 
-// AwaitEnd waits until all sessions have ended and all keys can be locked again, and returns a
-// violation if that takes longer than permitted. The clients must have stopped, and the cluster
-// must have a leader. slack is the time that requests may take.
-func (l *Locks) AwaitEnd(ctx context.Context, server int, slack time.Duration) []Violation {
+// AwaitExpiry waits until all sessions have expired and all keys can be locked again, and returns a violation if that
+// takes too long. The clients must have stopped, and the cluster must have a leader. slack is the time that requests
+// may take.
+func (l *Locks) AwaitExpiry(ctx context.Context, server int, slack time.Duration) []Violation {
 	c := &lockClient{locks: l, rand: rand.New(rand.NewPCG(l.Seed, 0))}
-	ask := func(method, path, body string, into any) error {
+	request := func(method, path, body string, into any) error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		a, err := l.Cluster.Ask(ctx, server, method, path, body)
+		a, err := l.Cluster.Request(ctx, server, method, path, body)
 		if err == nil && a.Status != http.StatusOK {
 			err = fmt.Errorf("status %d: %s", a.Status, a.Body)
 		}
@@ -219,47 +219,47 @@ func (l *Locks) AwaitEnd(ctx context.Context, server int, slack time.Duration) [
 		}
 		return err
 	}
-	await := func(bound time.Duration, promise string, condition func() error) []Violation {
+	await := func(bound time.Duration, invariant string, condition func() error) []Violation {
 		for end := l.Clock() + bound; ; backoff.Sleep(ctx, l.TTL/10) {
 			err := condition()
 			if err == nil {
 				return nil
 			}
 			if l.Clock() > end || ctx.Err() != nil {
-				return []Violation{{promise, fmt.Sprintf("after %v: %v", bound, err)}}
+				return []Violation{{invariant, fmt.Sprintf("after %v: %v", bound, err)}}
 			}
 		}
 	}
-	bad := await(sessionTTLs*l.TTL+slack, PromiseSessionEnds, func() error {
+	violations := await(sessionTTLs*l.TTL+slack, InvariantSessionExpires, func() error {
 		var left []struct{ ID string }
-		if err := ask(http.MethodGet, "/v1/session/node/"+url.PathEscape(LockNode), "", &left); err != nil || len(left) == 0 {
+		if err := request(http.MethodGet, "/v1/session/node/"+url.PathEscape(LockNode), "", &left); err != nil || len(left) == 0 {
 			return err
 		}
 		return fmt.Errorf("%d sessions have not ended, such as %s", len(left), left[0].ID)
 	})
-	if bad != nil {
-		return bad
+	if violations != nil {
+		return violations
 	}
 	var last struct{ ID string }
-	if err := ask(http.MethodPut, "/v1/session/create", fmt.Sprintf(`{"Node":%q,"NodeChecks":[],"LockDelay":0}`, LockNode), &last); err != nil {
-		return []Violation{{PromiseLockFree, err.Error()}}
+	if err := request(http.MethodPut, "/v1/session/create", fmt.Sprintf(`{"Node":%q,"NodeChecks":[],"LockDelay":0}`, LockNode), &last); err != nil {
+		return []Violation{{InvariantLockFree, err.Error()}}
 	}
-	l.created(lockSession{id: last.ID, renewed: l.Clock()})
+	l.recordSession(lockSession{id: last.ID, renewed: l.Clock()})
 	for i := range l.Keys {
 		c.key = lockKey(i)
-		bad = append(bad, await(l.Delay+slack, PromiseLockFree, func() error {
+		violations = append(violations, await(l.Delay+slack, InvariantLockFree, func() error {
 			var locked bool
-			if err := ask(http.MethodPut, kvPath(c.key, "acquire="+last.ID), "last", &locked); err != nil || locked {
+			if err := request(http.MethodPut, kvPath(c.key, "acquire="+last.ID), "last", &locked); err != nil || locked {
 				return err
 			}
-			row, _ := c.read(ctx)
+			row, _ := c.readLock(ctx)
 			return fmt.Errorf("cannot be locked: %+v", row)
 		})...)
-		c.read(ctx)
+		c.readLock(ctx)
 	}
 	var done bool
-	if err := ask(http.MethodPut, "/v1/session/destroy/"+last.ID, "", &done); err != nil {
-		bad = append(bad, Violation{PromiseLockFree, err.Error()})
+	if err := request(http.MethodPut, "/v1/session/destroy/"+last.ID, "", &done); err != nil {
+		violations = append(violations, Violation{InvariantLockFree, err.Error()})
 	}
-	return bad
+	return violations
 }

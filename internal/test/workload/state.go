@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// tables has the paths that together return all rows of a server's state and their indexes.
-var tables = []string{
+// statePaths are the paths that together return all rows of a server's state and their indexes.
+var statePaths = []string{
 	"/v1/kv/?recurse&stale",
 	"/v1/session/list?stale",
 	"/v1/catalog/nodes?stale",
@@ -26,7 +26,7 @@ var tables = []string{
 func CompareStates(ctx context.Context, c Cluster, servers []int) string {
 	var first []string
 	for n, i := range servers {
-		rows, err := rowsOf(ctx, c, i)
+		rows, err := readStateRows(ctx, c, i)
 		if err != nil {
 			return fmt.Sprintf("server %d: %v", i, err)
 		}
@@ -34,19 +34,19 @@ func CompareStates(ctx context.Context, c Cluster, servers []int) string {
 			first = rows
 			continue
 		}
-		if d := difference(first, rows); d != "" {
+		if d := diffRows(first, rows); d != "" {
 			return fmt.Sprintf("server %d and server %d: %s", servers[0], i, d)
 		}
 	}
 	return ""
 }
 
-func rowsOf(ctx context.Context, c Cluster, i int) ([]string, error) {
+func readStateRows(ctx context.Context, c Cluster, i int) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	var rows []string
-	for _, path := range tables {
-		a, err := c.Ask(ctx, i, http.MethodGet, path, "")
+	for _, path := range statePaths {
+		a, err := c.Request(ctx, i, http.MethodGet, path, "")
 		if err != nil {
 			return nil, err
 		}
@@ -66,8 +66,8 @@ func rowsOf(ctx context.Context, c Cluster, i int) ([]string, error) {
 	return rows, nil
 }
 
-// difference describes the first few rows that only one of two sorted lists has, or returns "".
-func difference(a, b []string) string {
+// diffRows describes the first few rows that only one of two sorted lists has, or returns "".
+func diffRows(a, b []string) string {
 	var only []string
 	for len(a) > 0 || len(b) > 0 {
 		switch {

@@ -11,11 +11,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// watchWait is the maximum duration of a blocking query. It is much longer than the bound for
-// seeing a change, so that the end of a query cannot hide a lost wake-up.
+// watchWait is the wait time of blocking queries. It is much longer than the bound for seeing a change, so that a query
+// timeout cannot hide a lost wake-up.
 const watchWait = 30 * time.Second
 
-// Watcher follows one key at one server with blocking queries.
+// Watcher watches one key on one server with blocking queries.
 type Watcher struct {
 	cluster Cluster
 	server  int
@@ -41,17 +41,17 @@ func (w *Watcher) String() string {
 	return fmt.Sprintf("%s watcher of %s at server %d", w.mode, w.key, w.server)
 }
 
-// Run follows the key until ctx ends. After an error, which is expected while servers are
-// killed, it repeats the query. At a new run of the server it begins with index 0.
+// Run watches the key until ctx is done. It retries after errors, which are expected while servers are killed. After a
+// server restart it starts again from index 0.
 func (w *Watcher) Run(ctx context.Context) {
 	var index uint64
 	run := 0
 	for ctx.Err() == nil {
-		if now := w.cluster.Run(w.server); now != run {
+		if now := w.cluster.StartCount(w.server); now != run {
 			run, index = now, 0
 		}
-		got, next, err := w.poll(ctx, index)
-		if w.cluster.Run(w.server) != run {
+		got, next, err := w.blockingRead(ctx, index)
+		if w.cluster.StartCount(w.server) != run {
 			continue
 		}
 		if err != nil {
@@ -59,30 +59,30 @@ func (w *Watcher) Run(ctx context.Context) {
 			continue
 		}
 		if next < index {
-			w.report(Violation{PromiseMonotonic, fmt.Sprintf("%v: index %d after %d in run %d", w, next, index, run)})
+			w.report(Violation{InvariantMonotonic, fmt.Sprintf("%v: index %d after %d in run %d", w, next, index, run)})
 		}
 		index = next
-		w.see(got)
+		w.recordEntry(got)
 	}
 }
 
-func (w *Watcher) poll(ctx context.Context, index uint64) (Entry, uint64, error) {
+func (w *Watcher) blockingRead(ctx context.Context, index uint64) (Entry, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, watchWait+watchWait/16+requestTimeout)
 	defer cancel()
-	query := w.mode.query()
+	query := w.mode.queryParam()
 	if query != "" {
 		query += "&"
 	}
 	query += "index=" + strconv.FormatUint(index, 10) + "&wait=" + watchWait.String()
-	a, err := w.cluster.Ask(ctx, w.server, http.MethodGet, kvPath(w.key, query), "")
+	a, err := w.cluster.Request(ctx, w.server, http.MethodGet, kvPath(w.key, query), "")
 	if err != nil {
 		return Entry{}, 0, err
 	}
-	listed, next, err := entriesOf(a)
+	listed, next, err := decodeEntries(a)
 	return listed[w.key], next, err
 }
 
-func (w *Watcher) see(e Entry) {
+func (w *Watcher) recordEntry(e Entry) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if e == w.last {
@@ -93,8 +93,8 @@ func (w *Watcher) see(e Entry) {
 	w.changed = make(chan struct{})
 }
 
-// await waits until the watcher has seen value, and reports false if ctx ended first.
-func (w *Watcher) await(ctx context.Context, value string) bool {
+// awaitValue waits until the watcher has seen value, and reports false if ctx is done first.
+func (w *Watcher) awaitValue(ctx context.Context, value string) bool {
 	for {
 		w.mu.Lock()
 		seen, changed := w.last.Value == value, w.changed
@@ -115,11 +115,11 @@ func (w *Watcher) await(ctx context.Context, value string) bool {
 func AwaitAll(ctx context.Context, watchers []*Watcher, value string, bound time.Duration) []Violation {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	var bad []Violation
+	var violations []Violation
 	for _, w := range watchers {
-		if !w.await(ctx, value) {
-			bad = append(bad, Violation{PromiseWake, fmt.Sprintf("%v has not seen %q %v after its write", w, value, bound)})
+		if !w.awaitValue(ctx, value) {
+			violations = append(violations, Violation{InvariantWake, fmt.Sprintf("%v has not seen %q %v after its write", w, value, bound)})
 		}
 	}
-	return bad
+	return violations
 }

@@ -134,9 +134,9 @@ func (b *bench) ready() (*dash, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !d.Await("svc-00000", patience) {
+	if !d.AwaitText("svc-00000", patience) {
 		defer d.close()
-		return nil, fmt.Errorf("the services do not show: %q", last(d.Read()))
+		return nil, fmt.Errorf("the services do not show: %q", last(d.Output()))
 	}
 	d.quiet(300 * time.Millisecond)
 	return d, nil
@@ -148,7 +148,7 @@ func last(b []byte) []byte { return b[max(0, len(b)-300):] }
 // second.
 func (d *dash) quiet(span time.Duration) {
 	for {
-		_, _, at := d.Traffic()
+		_, _, at := d.ReadStats()
 		if rest := span - time.Since(at); rest > 0 {
 			time.Sleep(rest)
 			continue
@@ -166,18 +166,18 @@ func (b *bench) starting(context.Context) error {
 		if err != nil {
 			return err
 		}
-		shown := d.Await("Services", patience)
+		shown := d.AwaitText("Services", patience)
 		frames = append(frames, time.Since(d.began))
 		frame, err := usageOf(d.cmd.Process.Pid)
 		if err != nil {
 			return err
 		}
-		shown = d.Await("svc-00000", patience) && shown
+		shown = d.AwaitText("svc-00000", patience) && shown
 		rows = append(rows, time.Since(d.began))
 		row, err := usageOf(d.cmd.Process.Pid)
 		d.close()
 		if !shown {
-			return fmt.Errorf("the services do not show: %q", last(d.Read()))
+			return fmt.Errorf("the services do not show: %q", last(d.Output()))
 		}
 		if err != nil {
 			return err
@@ -230,13 +230,13 @@ func (b *bench) changesSeen(ctx context.Context, what string) error {
 	defer d.close()
 	var all []time.Duration
 	for i := range b.samples {
-		d.Forget()
+		d.ClearOutput()
 		began := time.Now()
 		if err := b.register(ctx, 3, token(i)); err != nil {
 			return err
 		}
-		if !d.Await(token(i), patience) {
-			return fmt.Errorf("a change does not show: %q", last(d.Read()))
+		if !d.AwaitText(token(i), patience) {
+			return fmt.Errorf("a change does not show: %q", last(d.Output()))
 		}
 		all = append(all, time.Since(began))
 		time.Sleep(25 * time.Millisecond)
@@ -255,7 +255,7 @@ func (b *bench) scrolling(ctx context.Context) error {
 	const keysPerSecond = 60
 	tick := time.NewTicker(time.Second / keysPerSecond)
 	defer tick.Stop()
-	_, before, _ := d.Traffic()
+	_, before, _ := d.ReadStats()
 	began := time.Now()
 	for time.Since(began) < b.span {
 		select {
@@ -263,15 +263,15 @@ func (b *bench) scrolling(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := d.Type("j"); err != nil {
+		if err := d.SendKeys("j"); err != nil {
 			return err
 		}
 	}
 	released := time.Now()
 	took := released.Sub(began)
-	_, after, _ := d.Traffic()
+	_, after, _ := d.ReadStats()
 	d.quiet(150 * time.Millisecond)
-	_, _, at := d.Traffic()
+	_, _, at := d.ReadStats()
 	report("held key, 60/s", fmt.Sprintf("%.0f frames/s, %d ms behind", float64(after-before)/took.Seconds(), max(0, at.Sub(released).Milliseconds())), "55 frames/s, no backlog")
 	return nil
 }
@@ -390,7 +390,7 @@ func (b *bench) frozen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.Hold()
+	d.PauseReading()
 	if _, err := pace(ctx, changesPerSecond, b.span, func(i int) error { return b.register(ctx, i%b.services, token(i)) }); err != nil {
 		return err
 	}
@@ -401,11 +401,11 @@ func (b *bench) frozen(ctx context.Context) error {
 	if err := b.register(ctx, 3, "zyzyzyzyzy"); err != nil {
 		return err
 	}
-	d.Forget()
+	d.ClearOutput()
 	began := time.Now()
-	d.Release()
-	if !d.Await("zyzyzyzyzy", patience) {
-		return fmt.Errorf("a terminal that reads again does not show what is: %q", last(d.Read()))
+	d.ResumeReading()
+	if !d.AwaitText("zyzyzyzyzy", patience) {
+		return fmt.Errorf("a terminal that reads again does not show what is: %q", last(d.Output()))
 	}
 	report("frozen terminal", fmt.Sprintf("%+d MB, %d ms to be right again", (after.rss-before.rss)>>20, time.Since(began).Milliseconds()), "no growth")
 	return nil

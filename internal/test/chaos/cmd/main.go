@@ -1,4 +1,4 @@
-// Command cmd runs three ctl servers under faults and checks the answers to clients.
+// Command cmd runs three ctl servers under faults and checks the responses to clients.
 //
 //	go run ./internal/test/chaos/cmd -cycles 200
 //	go run ./internal/test/chaos/cmd -duration 5m -seed 42 -only kill,isolate
@@ -6,11 +6,10 @@
 //	go run ./internal/test/chaos/cmd -schedules 100 -locks 50 -handovers 1000
 //	go run ./internal/test/chaos/cmd -powercuts 200 -dir /dev/shm/cuts
 //
-// With -schedules it plays random schedules of operations and faults, see package
-// schedule, each on a cluster of its own.
+// With -schedules it plays random schedules of operations and faults (see package schedule), each on its own cluster.
 //
-// It exits 0 if every promise held, 1 if one was broken, 2 if the harness did not work.
-// Package chaos lists the promises.
+// It exits 0 if every invariant held, 1 if one was violated, and 2 if the harness failed. Package chaos lists the
+// invariants.
 package main
 
 import (
@@ -47,13 +46,13 @@ type options struct {
 	only, failpoint string
 	noRoot, jsonOut bool
 
-	schedules, parallel, hasten int
-	locks, handOvers            int
-	without                     string
-	powerCuts                   int
+	schedules, parallel, speedup int
+	locks, handovers             int
+	without                      string
+	powerCuts                    int
 }
 
-func parse(args []string) (options, error) {
+func parseFlags(args []string) (options, error) {
 	o := options{conf: chaos.DefaultConfig()}
 	fs := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	fs.IntVar(&o.conf.Kills, "cycles", 0, "end after this number of rounds with a kill -9")
@@ -70,9 +69,9 @@ func parse(args []string) (options, error) {
 	fs.BoolVar(&o.jsonOut, "json", false, "print the report as JSON")
 	fs.IntVar(&o.schedules, "schedules", 0, "play this number of random schedules of operations and faults, instead of rounds with one fault")
 	fs.IntVar(&o.parallel, "parallel", 2, "with -schedules: number of schedules played at the same time")
-	fs.IntVar(&o.hasten, "hasten", 3, "with -schedules: divide all pauses and outages by this number")
+	fs.IntVar(&o.speedup, "hasten", 3, "with -schedules: divide all pauses and outages by this number")
 	fs.IntVar(&o.locks, "locks", 0, "with -schedules: number of keys that clients lock; 0 keeps the few of each schedule")
-	fs.IntVar(&o.handOvers, "handovers", 0, "with -schedules: end when this number of locks has passed from a client that stopped renewing to the next")
+	fs.IntVar(&o.handovers, "handovers", 0, "with -schedules: end when this number of locks has passed from a client that stopped renewing to the next")
 	fs.StringVar(&o.without, "without", "", "with -schedules: without these kinds of operations and faults, separated by commas; -only then takes kinds, too")
 	fs.IntVar(&o.powerCuts, "powercuts", 0, "cut the power of one or all servers this number of times, instead of other faults; needs root and loop devices")
 	if err := fs.Parse(args); err != nil {
@@ -90,16 +89,16 @@ func parse(args []string) (options, error) {
 	if o.conf.Seed == 0 {
 		o.conf.Seed = rand.Uint64N(1_000_000) + 1
 	}
-	for act := range strings.SplitSeq(o.only, ",") {
-		if act != "" {
-			o.conf.Only = append(o.conf.Only, chaos.Act(act))
+	for kind := range strings.SplitSeq(o.only, ",") {
+		if kind != "" {
+			o.conf.Only = append(o.conf.Only, chaos.FaultKind(kind))
 		}
 	}
 	return o, nil
 }
 
 func run(ctx context.Context, args []string) (int, error) {
-	o, err := parse(args)
+	o, err := parseFlags(args)
 	if err != nil {
 		return 2, err
 	}
@@ -124,10 +123,10 @@ func run(ctx context.Context, args []string) (int, error) {
 	}
 	if o.schedules > 0 {
 		clean, err := playSchedules(ctx, o)
-		return finish(o, temporary, clean, err)
+		return cleanUpAndExitCode(o, temporary, clean, err)
 	}
 	if o.powerCuts > 0 {
-		return cutPower(ctx, o, temporary)
+		return runPowerCuts(ctx, o, temporary)
 	}
 	fabric, err := newFabric(o.conf.Servers, o.noRoot)
 	if err != nil {
@@ -141,14 +140,14 @@ func run(ctx context.Context, args []string) (int, error) {
 		o.conf.Seed, o.conf.Seed, strings.Join(withoutSeed(args), " "))
 
 	report, err := chaos.Run(ctx, o.conf, fabric)
-	if printErr := print(report, o.jsonOut); printErr != nil {
+	if printErr := printReport(report, o.jsonOut); printErr != nil {
 		return 2, printErr
 	}
-	return finish(o, temporary, len(report.Violations) == 0, err)
+	return cleanUpAndExitCode(o, temporary, len(report.Violations) == 0, err)
 }
 
-// finish returns the exit code, and removes a temporary directory that has no evidence.
-func finish(o options, temporary, clean bool, err error) (int, error) {
+// cleanUpAndExitCode returns the exit code, and removes a temporary directory that has no evidence.
+func cleanUpAndExitCode(o options, temporary, clean bool, err error) (int, error) {
 	if temporary && clean && err == nil {
 		return 0, os.RemoveAll(o.dir)
 	}
@@ -185,7 +184,7 @@ func withoutSeed(args []string) []string {
 	return out
 }
 
-func print(r chaos.Report, asJSON bool) error {
+func printReport(r chaos.Report, asJSON bool) error {
 	if asJSON {
 		enc := json.NewEncoder(os.Stdout)
 		enc.SetIndent("", "  ")

@@ -9,17 +9,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/chaos"
 )
 
-// cutPower cuts the power of servers, and returns the exit code: 1 if a server lost an
+// runPowerCuts cuts the power of servers, and returns the exit code: 1 if a server lost an
 // acknowledged write. The disks are in the directory of the run, which is removed if it is
 // temporary and has no evidence.
-func cutPower(ctx context.Context, o options, temporary bool) (int, error) {
+func runPowerCuts(ctx context.Context, o options, temporary bool) (int, error) {
 	fabric, err := newFabric(o.conf.Servers, o.noRoot)
 	if err != nil {
 		return 2, err
 	}
 	defer func() { _ = fabric.Close() }() // the next harness removes the rest
 	fmt.Fprintf(os.Stderr, "seed %d; disks, data and logs: %s\n", o.conf.Seed, o.dir)
-	report, err := chaos.CutPower(ctx, chaos.PowerCuts{
+	report, err := chaos.RunPowerCuts(ctx, chaos.PowerCutConfig{
 		Binary: o.conf.Binary, Dir: o.dir, Seed: o.conf.Seed, Cuts: o.powerCuts, Controls: min(o.powerCuts, 20),
 		Servers: o.conf.Servers, Env: o.conf.Env, RecoverBound: time.Minute, Log: os.Stderr,
 	}, fabric)

@@ -16,17 +16,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 )
 
-// errFound ends a run whose injected fault was found.
+// errFound stops a run whose injected fault was found.
 var errFound = errors.New("found")
 
-// drawn reports whether the options allow a kind of operation or fault.
-func (o options) drawn(k schedule.Kind) bool {
+// allowsKind reports whether the options allow a kind of operation or fault.
+func (o options) allowsKind(k schedule.Kind) bool {
 	named := func(list string) bool { return slices.Contains(strings.Split(list, ","), string(k)) }
-	return chaos.Drawn(k) && (o.only == "" || named(o.only)) && !named(o.without)
+	return chaos.Supports(k) && (o.only == "" || named(o.only)) && !named(o.without)
 }
 
-// playSchedules plays random schedules, prints the total, and reports whether all promises
-// held. o.conf.Seed is the first seed; the next schedules use the next numbers.
+// playSchedules plays random schedules, prints the totals, and reports whether all invariants held. It uses consecutive
+// seeds starting at o.conf.Seed.
 func playSchedules(ctx context.Context, o options) (clean bool, err error) {
 	began := time.Now()
 	var total schedule.Total
@@ -34,7 +34,7 @@ func playSchedules(ctx context.Context, o options) (clean bool, err error) {
 	running.SetLimit(o.parallel)
 	for n := range uint64(o.schedules) {
 		running.Go(func() error {
-			if ctx.Err() != nil || o.handOvers > 0 && total.HandOvers() >= o.handOvers {
+			if ctx.Err() != nil || o.handovers > 0 && total.HandOvers() >= o.handovers {
 				return nil
 			}
 			r, err := playSchedule(ctx, o, o.conf.Seed+n)
@@ -52,16 +52,16 @@ func playSchedules(ctx context.Context, o options) (clean bool, err error) {
 		return false, err
 	}
 	total.Print(os.Stdout, time.Since(began))
-	broken := total.Broken()
-	for _, r := range broken {
-		fmt.Printf("repeat seed %d: go run ./internal/test/chaos/cmd %s\n", r.Seed, again(o, r.Seed))
+	failed := total.Broken()
+	for _, r := range failed {
+		fmt.Printf("repeat seed %d: go run ./internal/test/chaos/cmd %s\n", r.Seed, reproArgs(o, r.Seed))
 	}
-	return len(broken) == 0, nil
+	return len(failed) == 0, nil
 }
 
-// again returns the arguments that repeat the schedule of a seed.
-func again(o options, seed uint64) string {
-	args := fmt.Sprintf("-schedules 1 -seed %d -hasten %d", seed, o.hasten)
+// reproArgs returns the arguments that repeat the schedule of a seed.
+func reproArgs(o options, seed uint64) string {
+	args := fmt.Sprintf("-schedules 1 -seed %d -hasten %d", seed, o.speedup)
 	if o.locks > 0 {
 		args += fmt.Sprintf(" -locks %d", o.locks)
 	}
@@ -83,7 +83,7 @@ func playSchedule(ctx context.Context, o options, seed uint64) (schedule.Report,
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return schedule.Report{}, err
 	}
-	s := schedule.Draw(seed, o.drawn).Hasten(o.hasten)
+	s := schedule.Draw(seed, o.allowsKind).Hasten(o.speedup)
 	if o.locks > 0 {
 		s.Locks = o.locks
 	}

@@ -16,101 +16,101 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// The promises for state that belongs to the primary datacenter, which is the first one.
+// The invariants for state owned by the primary datacenter, which is the first one.
 const (
-	PromiseCopy    = "the copies in all datacenters become equal to the primary one in time"
-	PromiseWritten = "an acknowledged change of shared state is there"
-	PromiseOwnCopy = "a datacenter answers a change of shared state only when its own copy contains it"
+	InvariantReplicasConverge = "the copies in all datacenters become equal to the primary one in time"
+	InvariantWritten          = "an acknowledged change of shared state is there"
+	InvariantReadYourWrites   = "a datacenter answers a change of shared state only when its own copy contains it"
 )
 
-// management is the secret of the token for access control, and for copying.
-const management = "6d5b1a5e-5f0c-4a39-9a0e-8f8a4b1c7d21"
+// managementToken is the secret of the token used for ACL management and replication.
+const managementToken = "6d5b1a5e-5f0c-4a39-9a0e-8f8a4b1c7d21"
 
-// primarySettings are the settings by which the datacenters share state. Requests without a token have all
-// rights except those for access control.
+// primarySettings returns the settings that enable replication between the datacenters. Requests without a token have
+// all permissions except for ACLs.
 func primarySettings() map[string]any {
 	return map[string]any{
-		"primary_datacenter": name(0),
+		"primary_datacenter": dcName(0),
 		"acl": map[string]any{
 			"enabled": true, "default_policy": "allow", "enable_token_replication": true,
-			"tokens": map[string]any{"initial_management": management, "replication": management, "agent": management},
+			"tokens": map[string]any{"initial_management": managementToken, "replication": managementToken, "agent": managementToken},
 		},
 	}
 }
 
-// object is an object that datacenters share.
+// object is an object replicated between datacenters.
 type object struct {
-	kind, name string // kind is "policy", or that of a configuration entry
+	kind, name string // kind is "policy" or a config entry kind
 }
 
 const (
-	entries = "service-defaults"
-	policy  = "policy"
+	kindServiceDefaults = "service-defaults"
+	kindPolicy          = "policy"
 )
 
-// sharer changes shared state through the agents of one datacenter, one change after the other.
-type sharer struct {
-	to   reach // the sharer's own datacenter
-	rand *rand.Rand
-	seq  int
-	ids  map[object]string // of policies
-	// generation is part of the names of configuration entries. A change of unknown outcome may still take effect
-	// later, so that the object is not changed again.
+// replicatedWriter sequentially changes replicated state through the agents of one datacenter.
+type replicatedWriter struct {
+	router dcRouter // the writer's local datacenter
+	rand   *rand.Rand
+	seq    int
+	ids    map[object]string // policy IDs
+	// generation is included in config entry names. A change with an unknown outcome may still take effect later, so
+	// that object is not changed again.
 	generation [5]int
 
 	mu sync.Mutex
-	// possible has the values that an object may have now, where "" is a missing object. After an
-	// acknowledged change it is one.
+	// possible holds the values that an object may have now, where "" is a missing object. After an acknowledged change
+	// there is only one.
 	possible map[object][]string
 }
 
-func newSharer(to reach, seed uint64) *sharer {
-	return &sharer{to: to, rand: rand.New(rand.NewPCG(seed, uint64(to.dc))), ids: map[object]string{}, possible: map[object][]string{}}
+func newReplicatedWriter(router dcRouter, seed uint64) *replicatedWriter {
+	return &replicatedWriter{router: router, rand: rand.New(rand.NewPCG(seed, uint64(router.dc))), ids: map[object]string{}, possible: map[object][]string{}}
 }
 
-// ask sends a request to an agent of the sharer's datacenter, with the token for access control.
-func (s *sharer) ask(ctx context.Context, agent int, method, path, body string) (workload.Answer, error) {
+// request sends a request with the management token to an agent in the writer's datacenter.
+func (s *replicatedWriter) request(ctx context.Context, agent int, method, path, body string) (workload.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	return s.to.clusters[s.to.dc].Ask(ctx, agent, method, path+"?token="+management, body)
+	return s.router.clusters[s.router.dc].Request(ctx, agent, method, path+"?token="+managementToken, body)
 }
 
 // run changes objects until stop is closed.
-func (s *sharer) run(ctx context.Context, stop <-chan struct{}) {
+func (s *replicatedWriter) run(ctx context.Context, stop <-chan struct{}) {
 	for {
-		s.change(ctx, s.rand.IntN(s.to.clusters[0].Len()))
+		s.changeRandomObject(ctx, s.rand.IntN(s.router.clusters[0].Len()))
 		if backoff.SleepUntilSignal(ctx, stop, 200*time.Millisecond) || ctx.Err() != nil {
 			return
 		}
 	}
 }
 
-// change writes or deletes an object through an agent. It returns the object, its new value and whether the
+// changeRandomObject writes or deletes an object through an agent. It returns the object, its new value and whether the
 // change was acknowledged.
-func (s *sharer) change(ctx context.Context, agent int) (o object, value string, done bool) {
+func (s *replicatedWriter) changeRandomObject(ctx context.Context, agent int) (o object, value string, done bool) {
 	s.seq++
-	value = fmt.Sprintf("%s.%d", name(s.to.dc), s.seq)
+	value = fmt.Sprintf("%s.%d", dcName(s.router.dc), s.seq)
 	slot := s.rand.IntN(len(s.generation))
-	o = object{entries, fmt.Sprintf("%s-%d-%d", name(s.to.dc), slot, s.generation[slot])}
+	o = object{kindServiceDefaults, fmt.Sprintf("%s-%d-%d", dcName(s.router.dc), slot, s.generation[slot])}
 	method, path, body := http.MethodPut, "/v1/config", fmt.Sprintf(`{"Kind":%q,"Name":%q,"Meta":{"value":%q}}`, o.kind, o.name, value)
 	known := slices.Collect(maps.Keys(s.ids))
 	switch n := s.rand.IntN(10); {
 	case n < 2:
 		method, path, body, value = http.MethodDelete, "/v1/config/"+o.kind+"/"+o.name, "", ""
 	case n < 5:
-		o = object{policy, strings.ReplaceAll(value, ".", "-")}
+		o = object{kindPolicy, strings.ReplaceAll(value, ".", "-")}
 		path, body = "/v1/acl/policy", fmt.Sprintf(`{"Name":%q,"Description":%q}`, o.name, value)
 	case n < 7 && len(known) > 0:
 		o = known[s.rand.IntN(len(known))]
 		method, path, body, value = http.MethodDelete, "/v1/acl/policy/"+s.ids[o], "", ""
 		delete(s.ids, o)
 	}
-	a, err := s.ask(ctx, agent, method, path, body)
+	a, err := s.request(ctx, agent, method, path, body)
 	done = err == nil && a.Status == http.StatusOK
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !done {
-		if o.kind == entries {
+		if o.kind == kindServiceDefaults {
 			s.generation[slot]++
 		}
 		before := s.possible[o]
@@ -122,17 +122,17 @@ func (s *sharer) change(ctx context.Context, agent int) (o object, value string,
 	}
 	s.possible[o] = []string{value}
 	var created struct{ ID string }
-	if o.kind == policy && value != "" && json.Unmarshal(a.Body, &created) == nil {
+	if o.kind == kindPolicy && value != "" && json.Unmarshal(a.Body, &created) == nil {
 		s.ids[o] = created.ID
 	}
 	return o, value, true
 }
 
-// list returns the values of all shared objects, as an agent of a datacenter reads them there.
-func (s *sharer) list(ctx context.Context, agent int) (map[object]string, error) {
+// listObjects returns the values of all replicated objects, as an agent reads them in its datacenter.
+func (s *replicatedWriter) listObjects(ctx context.Context, agent int) (map[object]string, error) {
 	out := map[object]string{}
-	for kind, path := range map[string]string{entries: "/v1/config/" + entries, policy: "/v1/acl/policies"} {
-		a, err := s.ask(ctx, agent, http.MethodGet, path, "")
+	for kind, path := range map[string]string{kindServiceDefaults: "/v1/config/" + kindServiceDefaults, kindPolicy: "/v1/acl/policies"} {
+		a, err := s.request(ctx, agent, http.MethodGet, path, "")
 		if err != nil {
 			return nil, err
 		}
@@ -153,79 +153,79 @@ func (s *sharer) list(ctx context.Context, agent int) (map[object]string, error)
 	return out, nil
 }
 
-// checkOwn changes an object through each agent without a fault, and checks that the agent reads the new value
+// checkReadYourWrites changes an object through each agent without a fault, and checks that the agent reads the new value
 // at once.
-func (s *sharer) checkOwn(ctx context.Context) []workload.Violation {
-	for agent := range s.to.clusters[0].Len() {
-		o, value, done := s.change(ctx, agent)
+func (s *replicatedWriter) checkReadYourWrites(ctx context.Context) []workload.Violation {
+	for agent := range s.router.clusters[0].Len() {
+		o, value, done := s.changeRandomObject(ctx, agent)
 		if !done {
 			continue // an election, for example
 		}
-		got, err := s.list(ctx, agent)
+		got, err := s.listObjects(ctx, agent)
 		if err == nil && got[o] != value {
-			return []workload.Violation{{Promise: PromiseOwnCopy, Detail: fmt.Sprintf(
-				"%s, agent %d: %s %s is %q after the change to %q", name(s.to.dc), agent, o.kind, o.name, got[o], value)}}
+			return []workload.Violation{{Promise: InvariantReadYourWrites, Detail: fmt.Sprintf(
+				"%s, agent %d: %s %s is %q after the change to %q", dcName(s.router.dc), agent, o.kind, o.name, got[o], value)}}
 		}
 	}
 	return nil
 }
 
-// differences describes the objects of a primary datacenter whose values are not possible after the changes.
-func (s *sharer) differences(primary map[object]string) (bad []string) {
+// findUnexpectedValues describes the objects in the primary datacenter whose values the changes cannot explain.
+func (s *replicatedWriter) findUnexpectedValues(primary map[object]string) (diffs []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for o, possible := range s.possible {
 		if !slices.Contains(possible, primary[o]) {
-			bad = append(bad, fmt.Sprintf("%s %s is %q, not one of %q", o.kind, o.name, primary[o], possible))
+			diffs = append(diffs, fmt.Sprintf("%s %s is %q, not one of %q", o.kind, o.name, primary[o], possible))
 		}
 	}
-	return bad
+	return diffs
 }
 
-// checkCopies waits until all datacenters have the state of the primary one, and compares that with the
-// acknowledged changes. Then clients read their own changes. No sharer may run.
-func (r *run) checkCopies(ctx context.Context) {
+// checkReplication waits until all datacenters have the primary's state, and compares that with the acknowledged
+// changes. Then it checks that clients read their own writes. No writer may be running.
+func (r *runner) checkReplication(ctx context.Context) {
 	until := time.Now().Add(r.RecoverBound)
 	for {
-		err := r.compareCopies(ctx)
+		err := r.compareReplicas(ctx)
 		if err == nil || ctx.Err() != nil {
 			break
 		}
 		if time.Now().After(until) {
-			r.violate(workload.Violation{Promise: PromiseCopy, Detail: fmt.Sprintf("after %v: %v", r.RecoverBound, err)})
+			r.addViolations(workload.Violation{Promise: InvariantReplicasConverge, Detail: fmt.Sprintf("after %v: %v", r.RecoverBound, err)})
 			return
 		}
 		backoff.Sleep(ctx, 100*time.Millisecond)
 	}
-	primary, err := r.dcs[0].sharer.list(ctx, 0)
+	primary, err := r.dcs[0].writer.listObjects(ctx, 0)
 	if err != nil {
-		return // the copies were equal a moment ago
+		return // the replicas were equal a moment ago
 	}
 	for _, dc := range r.dcs {
-		for _, difference := range dc.sharer.differences(primary) {
-			r.violate(workload.Violation{Promise: PromiseWritten, Detail: difference})
+		for _, difference := range dc.writer.findUnexpectedValues(primary) {
+			r.addViolations(workload.Violation{Promise: InvariantWritten, Detail: difference})
 		}
-		// While a copy cannot be updated, changes are answered without it.
-		r.violate(dc.sharer.checkOwn(ctx)...)
+		// While a replica cannot be updated, changes are acknowledged without waiting for it.
+		r.addViolations(dc.writer.checkReadYourWrites(ctx)...)
 	}
 }
 
-// compareCopies returns an error that names a difference between the primary datacenter and another one.
-func (r *run) compareCopies(ctx context.Context) error {
-	primary, err := r.dcs[0].sharer.list(ctx, 0)
+// compareReplicas returns an error that names a difference between the primary datacenter and another one.
+func (r *runner) compareReplicas(ctx context.Context) error {
+	primary, err := r.dcs[0].writer.listObjects(ctx, 0)
 	if err != nil {
 		return err
 	}
 	for _, dc := range r.dcs[1:] {
 		for agent := range dc.cluster.Len() {
-			got, err := dc.sharer.list(ctx, agent)
+			got, err := dc.writer.listObjects(ctx, agent)
 			if err != nil {
 				return err
 			}
 			for _, objects := range []map[object]string{primary, got} {
 				for o := range objects {
 					if got[o] != primary[o] {
-						return fmt.Errorf("%s, agent %d: %s %s is %q, in %s %q", name(dc.reach.dc), agent, o.kind, o.name, got[o], name(0), primary[o])
+						return fmt.Errorf("%s, agent %d: %s %s is %q, in %s %q", dcName(dc.router.dc), agent, o.kind, o.name, got[o], dcName(0), primary[o])
 					}
 				}
 			}

@@ -7,54 +7,54 @@ import (
 	"time"
 )
 
-// Act is the kind of a fault.
-type Act string
+// FaultKind is the kind of a fault.
+type FaultKind string
 
-// The acts. All are undone at the end of the fault.
+// The fault kinds. All are undone at the end of the fault.
 const (
-	Cut     Act = "cut"     // no packets between a datacenter and the others
-	OneWay  Act = "one-way" // no packets from a datacenter to another one; the other direction stays open
-	Half    Act = "half"    // the leader and a follower of a datacenter are cut off from the others, but not from their own
-	Kill    Act = "kill"    // SIGKILL to the leader of a datacenter; started again afterwards
-	Pause   Act = "pause"   // SIGSTOP to a server of a datacenter, then SIGCONT
-	Restart Act = "restart" // SIGKILL to all servers of a datacenter; started again afterwards
+	Cut     FaultKind = "cut"     // no packets between a datacenter and the others
+	OneWay  FaultKind = "one-way" // no packets from a datacenter to another one; the other direction stays open
+	Half    FaultKind = "half"    // a datacenter's leader and one follower are cut off from the other datacenters only
+	Kill    FaultKind = "kill"    // SIGKILL to the leader of a datacenter; started again afterwards
+	Pause   FaultKind = "pause"   // SIGSTOP to a server of a datacenter, then SIGCONT
+	Restart FaultKind = "restart" // SIGKILL to all servers of a datacenter; started again afterwards
 )
 
-// Acts returns all acts in a fixed order.
-func Acts() []Act { return []Act{Cut, OneWay, Half, Kill, Pause, Restart} }
+// AllFaultKinds returns all fault kinds in a fixed order.
+func AllFaultKinds() []FaultKind { return []FaultKind{Cut, OneWay, Half, Kill, Pause, Restart} }
 
 // Fault is one fault of a run.
 type Fault struct {
-	Act    Act
-	At     int // the datacenter
-	To     int // OneWay: the datacenter that receives no packets from At
+	Kind   FaultKind
+	DC     int // the affected datacenter
+	To     int // OneWay: the datacenter that receives no packets from DC
 	Server int // Pause: the server
 	Before time.Duration
 	Hold   time.Duration
 }
 
 func (f Fault) String() string {
-	s := fmt.Sprintf("%s %s for %v", f.Act, name(f.At), f.Hold)
-	if f.Act == OneWay {
-		s = fmt.Sprintf("%s %s to %s for %v", f.Act, name(f.At), name(f.To), f.Hold)
+	s := fmt.Sprintf("%s %s for %v", f.Kind, dcName(f.DC), f.Hold)
+	if f.Kind == OneWay {
+		s = fmt.Sprintf("%s %s to %s for %v", f.Kind, dcName(f.DC), dcName(f.To), f.Hold)
 	}
 	return s
 }
 
-// concerns reports whether the fault disturbs requests within a datacenter.
-func (f Fault) concerns(dc int) bool {
-	return f.At == dc && (f.Act == Kill || f.Act == Pause || f.Act == Restart)
+// disruptsLocally reports whether the fault disturbs requests within a datacenter.
+func (f Fault) disruptsLocally(dc int) bool {
+	return f.DC == dc && (f.Kind == Kill || f.Kind == Pause || f.Kind == Restart)
 }
 
-// separates reports whether servers of a datacenter reach no server of another one during the fault.
-func (f Fault) separates(from, to int) bool {
-	switch f.Act {
+// partitions reports whether servers of a datacenter reach no server of another one during the fault.
+func (f Fault) partitions(from, to int) bool {
+	switch f.Kind {
 	case Cut, Restart:
-		return from != to && (f.At == from || f.At == to)
+		return from != to && (f.DC == from || f.DC == to)
 	case OneWay:
-		return f.At == from && f.To == to || f.At == to && f.To == from
+		return f.DC == from && f.To == to || f.DC == to && f.To == from
 	case Half:
-		return f.At == from && from != to
+		return f.DC == from && from != to
 	default:
 		return false
 	}
@@ -64,18 +64,18 @@ func (f Fault) separates(from, to int) bool {
 type schedule struct {
 	rand  *rand.Rand
 	conf  Config
-	order []Act // the acts of the next faults
+	order []FaultKind // the kinds of the next faults
 }
 
-// next returns the next fault. Each act occurs once before one occurs again.
+// next returns the next fault. Each kind occurs once before any repeats.
 func (s *schedule) next() Fault {
 	if len(s.order) == 0 {
-		s.order = slices.Clone(s.conf.Acts)
+		s.order = slices.Clone(s.conf.FaultKinds)
 		s.rand.Shuffle(len(s.order), func(i, j int) { s.order[i], s.order[j] = s.order[j], s.order[i] })
 	}
 	at := s.rand.IntN(s.conf.Datacenters)
 	f := Fault{
-		Act: s.order[0], At: at, To: (at + 1 + s.rand.IntN(s.conf.Datacenters-1)) % s.conf.Datacenters,
+		Kind: s.order[0], DC: at, To: (at + 1 + s.rand.IntN(s.conf.Datacenters-1)) % s.conf.Datacenters,
 		Server: s.rand.IntN(s.conf.Servers),
 		Before: 500 * time.Millisecond,
 		Hold:   s.conf.MinHold + time.Duration(s.rand.Int64N(int64(s.conf.MaxHold-s.conf.MinHold)+1)).Round(time.Millisecond),

@@ -9,36 +9,38 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-func name(dc int) string { return fmt.Sprintf("dc%d", dc+1) }
+func dcName(dc int) string { return fmt.Sprintf("dc%d", dc+1) }
 
-// reach is one datacenter, as clients at the agents of all datacenters reach it. It implements
-// workload.Cluster: the agents are numbered through all datacenters, servers before client agents.
-type reach struct {
-	clusters []*chaos.Cluster // of all datacenters
+// dcRouter routes requests to one datacenter through the agents of all datacenters. It implements workload.Cluster:
+// agents are numbered across all datacenters, servers before client agents.
+type dcRouter struct {
+	clusters []*chaos.Cluster // one per datacenter
 	dc       int
 }
 
-// agent returns the datacenter of an agent and its number there.
-func (r reach) agent(i int) (dc, number int) { return i / r.clusters[0].Len(), i % r.clusters[0].Len() }
-
-// Len implements workload.Cluster.
-func (r reach) Len() int { return len(r.clusters) * r.clusters[0].Len() }
-
-// Run implements workload.Cluster.
-func (r reach) Run(i int) int {
-	dc, number := r.agent(i)
-	return r.clusters[dc].Run(number)
+// locateAgent returns the datacenter of an agent and its number there.
+func (r dcRouter) locateAgent(i int) (dc, number int) {
+	return i / r.clusters[0].Len(), i % r.clusters[0].Len()
 }
 
-// Ask implements workload.Cluster.
-func (r reach) Ask(ctx context.Context, i int, method, path, body string) (workload.Answer, error) {
-	dc, number := r.agent(i)
+// Len implements workload.Cluster.
+func (r dcRouter) Len() int { return len(r.clusters) * r.clusters[0].Len() }
+
+// StartCount implements workload.Cluster.
+func (r dcRouter) StartCount(i int) int {
+	dc, number := r.locateAgent(i)
+	return r.clusters[dc].StartCount(number)
+}
+
+// Request implements workload.Cluster.
+func (r dcRouter) Request(ctx context.Context, i int, method, path, body string) (workload.Response, error) {
+	dc, number := r.locateAgent(i)
 	if dc != r.dc {
 		separator := "?"
 		if strings.Contains(path, "?") {
 			separator = "&"
 		}
-		path += separator + "dc=" + name(r.dc)
+		path += separator + "dc=" + dcName(r.dc)
 	}
-	return r.clusters[dc].Ask(ctx, number, method, path, body)
+	return r.clusters[dc].Request(ctx, number, method, path, body)
 }

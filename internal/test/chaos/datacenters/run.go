@@ -17,10 +17,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// The promises of this package, as the texts of workload.Violation.Promise.
+// This package's invariants, as values of workload.Violation.Promise.
 const (
-	PromiseOwn   = "a datacenter serves its own clients while others are away"
-	PromiseReach = "a datacenter with a reachable server is reached in time"
+	InvariantLocalAvailability = "a datacenter serves its own clients while others are away"
+	InvariantReachable         = "a datacenter with a reachable server is reached in time"
 )
 
 // Config configures a run. DefaultConfig returns the usual values.
@@ -28,44 +28,44 @@ type Config struct {
 	Binary string
 	Dir    string // for data and logs of the agents, and the evidence of violations
 	Seed   uint64
-	// The run ends after Rounds faults, or after Duration. If both are set, the first one ends it.
+	// The run stops after Rounds faults or after Duration, whichever comes first.
 	Rounds   int
 	Duration time.Duration
 	// Datacenters have Servers servers and a client agent each. Packets between them arrive after Delay.
 	Datacenters, Servers int
 	Delay                time.Duration
 	Workers              int           // clients of each datacenter's keys, at agents everywhere
-	Pace                 time.Duration // mean pause between a client's operations
-	Acts                 []Act
+	Pace                 time.Duration // mean delay between a client's operations
+	FaultKinds           []FaultKind
 	MinHold, MaxHold     time.Duration // duration of a fault
 	Env                  []string      // for the agents
-	// AnswerBound is the time within which a datacenter must answer during a fault that leaves it a
-	// reachable server. RecoverBound is that after a fault, for all agents and datacenters. WakeBound is the
-	// time within which a watcher must see a change without a fault.
-	AnswerBound, RecoverBound, WakeBound time.Duration
-	CheckLimit                           time.Duration // for checking the history of one key
-	Log                                  io.Writer     // progress, a line a round
+	// ResponseBound is the time within which a datacenter must respond during a fault that leaves it a reachable
+	// server. RecoverBound is the same after a fault, for all agents and datacenters. WakeBound is the time within
+	// which a watcher must see a change without a fault.
+	ResponseBound, RecoverBound, WakeBound time.Duration
+	CheckLimit                             time.Duration // for checking the history of one key
+	Log                                    io.Writer     // progress, one line per round
 }
 
 // DefaultConfig returns a configuration with two datacenters of three servers, 40 ms apart.
 func DefaultConfig() Config {
 	return Config{
 		Datacenters: 2, Servers: 3, Delay: 40 * time.Millisecond,
-		Workers: 10, Pace: 20 * time.Millisecond, Acts: Acts(),
+		Workers: 10, Pace: 20 * time.Millisecond, FaultKinds: AllFaultKinds(),
 		MinHold: time.Second, MaxHold: 20 * time.Second,
-		AnswerBound: 20 * time.Second, RecoverBound: time.Minute, WakeBound: 20 * time.Second, CheckLimit: time.Minute,
+		ResponseBound: 20 * time.Second, RecoverBound: time.Minute, WakeBound: 20 * time.Second, CheckLimit: time.Minute,
 		Log: io.Discard,
 	}
 }
 
-// Validate returns an error that names the first wrong value.
+// Validate returns an error that names the first invalid value.
 func (c Config) Validate() error {
 	switch {
 	case c.Binary == "" || c.Dir == "":
 		return errors.New("datacenters: no binary or no directory")
 	case c.Rounds <= 0 && c.Duration <= 0:
 		return errors.New("datacenters: neither a number of rounds nor a duration: the run would not end")
-	case c.Datacenters < 2 || c.Servers < 3 || c.Workers < 1 || len(c.Acts) == 0:
+	case c.Datacenters < 2 || c.Servers < 3 || c.Workers < 1 || len(c.FaultKinds) == 0:
 		return errors.New("datacenters: needs two datacenters with three servers each, a client and a kind of fault")
 	case c.MinHold > c.MaxHold:
 		return errors.New("datacenters: the shortest fault is longer than the longest one")
@@ -76,7 +76,7 @@ func (c Config) Validate() error {
 // Report is the result of a run.
 type Report struct {
 	Seed         uint64
-	Faults       map[Act]int
+	Faults       map[FaultKind]int
 	Operations   int
 	Acknowledged int // writes to keys that are written once, all of them read back
 	Wakeups      int // changes that the watchers in all datacenters saw in time
@@ -88,14 +88,14 @@ type Report struct {
 // datacenter is one datacenter of a run.
 type datacenter struct {
 	cluster  *chaos.Cluster
-	reach    reach
+	router   dcRouter
 	ledger   workload.Ledger
 	watchers []*workload.Watcher
-	sharer   *sharer
+	writer   *replicatedWriter
 }
 
-// run is the state of one call of Run.
-type run struct {
+// runner is the state of one call of Run.
+type runner struct {
 	Config
 	wan      chaos.WAN
 	dcs      []*datacenter
@@ -107,8 +107,8 @@ type run struct {
 	report Report
 }
 
-// Run runs datacenters, injects faults and checks the promises. Broken promises are in the report; an error
-// means that the harness did not work. All agents have ended when Run returns.
+// Run runs datacenters, injects faults and checks the invariants. Violations are in the report; an error means that the
+// harness failed. All agents have exited when Run returns.
 func Run(ctx context.Context, c Config) (report Report, err error) {
 	if err := c.Validate(); err != nil {
 		return Report{}, err
@@ -117,13 +117,13 @@ func Run(ctx context.Context, c Config) (report Report, err error) {
 	if err != nil {
 		return Report{}, err
 	}
-	r := &run{
+	r := &runner{
 		Config: c, wan: wan, start: time.Now(),
 		schedule: &schedule{rand: rand.New(rand.NewPCG(c.Seed, 0)), conf: c},
-		report:   Report{Seed: c.Seed, Faults: map[Act]int{}},
+		report:   Report{Seed: c.Seed, Faults: map[FaultKind]int{}},
 	}
 	defer func() { err = errors.Join(err, wan.Close()) }()
-	r.configure()
+	r.createClusters()
 	for _, dc := range r.dcs {
 		defer dc.cluster.Close()
 	}
@@ -137,16 +137,16 @@ func Run(ctx context.Context, c Config) (report Report, err error) {
 	return r.report, err
 }
 
-// configure creates the clusters. The servers of each datacenter join the first server of every other one.
-func (r *run) configure() {
+// createClusters creates the clusters. The servers of each datacenter join the first server of every other one.
+func (r *runner) createClusters() {
 	var clusters []*chaos.Cluster
 	for i := range r.Datacenters {
 		extra := primarySettings()
-		extra["datacenter"] = name(i)
+		extra["datacenter"] = dcName(i)
 		var join []string
 		for other := range r.Datacenters {
 			if other != i {
-				join = append(join, r.wan.Site(other).Bind(0))
+				join = append(join, r.wan.Site(other).BindAddr(0))
 			}
 		}
 		extra["retry_join_wan"] = join
@@ -155,27 +155,27 @@ func (r *run) configure() {
 			"probe_interval": "1s", "probe_timeout": "500ms", "gossip_interval": "200ms", "suspicion_mult": 3,
 		}
 		clusters = append(clusters, chaos.NewCluster(chaos.ClusterConfig{
-			Binary: r.Binary, Dir: filepath.Join(r.Dir, name(i)), Servers: r.Servers, Clients: 1, Env: r.Env, Extra: extra,
+			Binary: r.Binary, Dir: filepath.Join(r.Dir, dcName(i)), Servers: r.Servers, Clients: 1, Env: r.Env, Extra: extra,
 		}, r.wan.Site(i)))
 	}
 	for i, cluster := range clusters {
-		to := reach{clusters: clusters, dc: i}
-		r.dcs = append(r.dcs, &datacenter{cluster: cluster, reach: to, sharer: newSharer(to, r.Seed)})
+		router := dcRouter{clusters: clusters, dc: i}
+		r.dcs = append(r.dcs, &datacenter{cluster: cluster, router: router, writer: newReplicatedWriter(router, r.Seed)})
 	}
 }
 
-func (r *run) clock() time.Duration { return time.Since(r.start) }
+func (r *runner) elapsed() time.Duration { return time.Since(r.start) }
 
-func (r *run) violate(bad ...workload.Violation) {
+func (r *runner) addViolations(violations ...workload.Violation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, v := range bad[:min(3, len(bad))] {
+	for _, v := range violations[:min(3, len(violations))] {
 		fmt.Fprintf(r.Log, "VIOLATION %.500v\n", v)
 	}
-	r.report.Violations = append(r.report.Violations, bad...)
+	r.report.Violations = append(r.report.Violations, violations...)
 }
 
-func (r *run) done(ctx context.Context) bool {
+func (r *runner) isDone(ctx context.Context) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	rounds := 0
@@ -183,11 +183,11 @@ func (r *run) done(ctx context.Context) bool {
 		rounds += n
 	}
 	return ctx.Err() != nil || len(r.report.Violations) > 0 ||
-		r.Rounds > 0 && rounds >= r.Rounds || r.Duration > 0 && r.clock() >= r.Duration
+		r.Rounds > 0 && rounds >= r.Rounds || r.Duration > 0 && r.elapsed() >= r.Duration
 }
 
-// value returns a value that was not written before.
-func (r *run) value() string {
+// nextValue returns a value that was not written before.
+func (r *runner) nextValue() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.writes++
@@ -196,7 +196,7 @@ func (r *run) value() string {
 
 const watchedKey = "watched"
 
-func (r *run) run(ctx context.Context) error {
+func (r *runner) run(ctx context.Context) error {
 	for _, dc := range r.dcs {
 		for i := range dc.cluster.Len() {
 			if err := dc.cluster.Start(i); err != nil {
@@ -204,32 +204,32 @@ func (r *run) run(ctx context.Context) error {
 			}
 		}
 	}
-	if err := r.recover(ctx); err != nil {
+	if err := r.awaitRecovery(ctx); err != nil {
 		return fmt.Errorf("the datacenters did not form: %w", err)
 	}
 	watching, stopWatching := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer func() { stopWatching(); wg.Wait() }()
 	for _, dc := range r.dcs {
-		for i := range dc.reach.Len() {
-			w := workload.NewWatcher(dc.reach, i, watchedKey, workload.Default, func(v workload.Violation) { r.violate(v) })
+		for i := range dc.router.Len() {
+			w := workload.NewWatcher(dc.router, i, watchedKey, workload.Default, func(v workload.Violation) { r.addViolations(v) })
 			dc.watchers = append(dc.watchers, w)
 			wg.Go(func() { w.Run(watching) })
 		}
 	}
-	for number := 1; !r.done(ctx); number++ {
-		if err := r.round(ctx, number); err != nil {
+	for number := 1; !r.isDone(ctx); number++ {
+		if err := r.runRound(ctx, number); err != nil {
 			return fmt.Errorf("round %d: %w", number, err)
 		}
 	}
 	return ctx.Err()
 }
 
-// round injects one fault while clients read and write in all datacenters, waits for recovery, and checks the
+// runRound injects one fault while clients read and write in all datacenters, waits for recovery, and checks the
 // watchers and the clients' histories.
-func (r *run) round(ctx context.Context, number int) error {
+func (r *runner) runRound(ctx context.Context, number int) error {
 	fault := r.schedule.next()
-	fmt.Fprintf(r.Log, "%7.1fs round %d: %v\n", r.clock().Seconds(), number, fault)
+	fmt.Fprintf(r.Log, "%7.1fs round %d: %v\n", r.elapsed().Seconds(), number, fault)
 	var rounds []*workload.Round
 	var stops []func()
 	stop := func() {
@@ -239,51 +239,52 @@ func (r *run) round(ctx context.Context, number int) error {
 	}
 	defer stop()
 	for i, dc := range r.dcs {
-		// With numbers of its own, a datacenter has keys and values of its own: an answer of another one shows.
+		// Distinct round numbers give each datacenter distinct keys and values, so a response from the wrong one is
+		// detected.
 		rounds = append(rounds, workload.NewRound(number*len(r.dcs)+i, &dc.ledger))
 		stops = append(stops, rounds[i].Start(ctx, workload.Load{
-			Cluster: dc.reach, Clock: r.clock, Workers: r.Workers, Seed: r.Seed + uint64(i)<<32, Pace: r.Pace,
-			Server: func(_ int, rand *rand.Rand) int { return rand.IntN(dc.reach.Len()) },
+			Cluster: dc.router, Clock: r.elapsed, Workers: r.Workers, Seed: r.Seed + uint64(i)<<32, Pace: r.Pace,
+			Server: func(_ int, rand *rand.Rand) int { return rand.IntN(dc.router.Len()) },
 		}))
 	}
-	sharing := make(chan struct{})
-	var sharers sync.WaitGroup
-	endSharing := sync.OnceFunc(func() { close(sharing); sharers.Wait() })
-	stops = append(stops, endSharing)
+	stopWriters := make(chan struct{})
+	var writers sync.WaitGroup
+	finishWriters := sync.OnceFunc(func() { close(stopWriters); writers.Wait() })
+	stops = append(stops, finishWriters)
 	for _, dc := range r.dcs {
-		sharers.Go(func() { dc.sharer.run(ctx, sharing) })
+		writers.Go(func() { dc.writer.run(ctx, stopWriters) })
 	}
 	backoff.Sleep(ctx, fault.Before)
-	if err := r.inject(ctx, fault); err != nil {
+	if err := r.injectFault(ctx, fault); err != nil {
 		return fmt.Errorf("%v: %w", fault, err)
 	}
 	ended := time.Now()
-	if err := r.recover(ctx); err != nil && ctx.Err() == nil {
-		r.violate(workload.Violation{Promise: workload.PromiseRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, err)})
+	if err := r.awaitRecovery(ctx); err != nil && ctx.Err() == nil {
+		r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, err)})
 	} else if ctx.Err() == nil {
 		r.report.Recoveries = append(r.report.Recoveries, time.Since(ended))
 		r.checkWatchers(ctx)
-		endSharing()
-		r.checkCopies(ctx)
+		finishWriters()
+		r.checkReplication(ctx)
 	}
 	stop()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	r.report.Faults[fault.Act]++
+	r.report.Faults[fault.Kind]++
 	for i, dc := range r.dcs {
 		if err := dc.cluster.CheckRunning(); err != nil {
-			r.violate(workload.Violation{Promise: workload.PromiseRecover, Detail: err.Error()})
+			r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: err.Error()})
 		}
-		r.finish(ctx, dc, rounds[i])
+		r.checkRound(ctx, dc, rounds[i])
 	}
 	return nil
 }
 
-// finish reads the final state of a datacenter from everywhere, and checks the round's history and ledger.
-func (r *run) finish(ctx context.Context, dc *datacenter, rd *workload.Round) {
-	reader := &workload.Client{Cluster: dc.reach, ID: r.Workers, Clock: r.clock}
-	for i := range dc.reach.Len() {
+// checkRound reads the final state of a datacenter from everywhere, and checks the round's history and ledger.
+func (r *runner) checkRound(ctx context.Context, dc *datacenter, rd *workload.Round) {
+	reader := &workload.Client{Cluster: dc.router, ID: r.Workers, Clock: r.elapsed}
+	for i := range dc.router.Len() {
 		reader.Server = i
 		if op, ok := reader.List(ctx, rd.Prefix(), workload.Default); ok {
 			rd.History.Add(op)
@@ -291,35 +292,35 @@ func (r *run) finish(ctx context.Context, dc *datacenter, rd *workload.Round) {
 	}
 	ops := rd.History.Ops()
 	r.report.Operations += len(ops)
-	bad := workload.CheckObserved(dc.observed(ops))
-	bad = append(bad, workload.CheckLinearizable(ops, rd.Keys, r.CheckLimit, func(key string, html []byte) {
-		r.evidence(fmt.Sprintf("%s-round-%d-%s.html", name(dc.reach.dc), rd.Number, filepath.Base(key)), html)
+	violations := workload.CheckObserved(dc.opsForObservedCheck(ops))
+	violations = append(violations, workload.CheckLinearizable(ops, rd.Keys, r.CheckLimit, func(key string, html []byte) {
+		r.saveEvidence(fmt.Sprintf("%s-round-%d-%s.html", dcName(dc.router.dc), rd.Number, filepath.Base(key)), html)
 	})...)
 	op, ok := reader.List(ctx, rd.LedgerPrefix(), workload.Default)
 	if ok {
-		bad = append(bad, dc.ledger.Check(rd.Number, op.Listed)...)
+		violations = append(violations, dc.ledger.Check(rd.Number, op.Listed)...)
 	} else if ctx.Err() == nil {
-		bad = append(bad, workload.Violation{Promise: PromiseReach, Detail: "the acknowledged writes cannot be read"})
+		violations = append(violations, workload.Violation{Promise: InvariantReachable, Detail: "the acknowledged writes cannot be read"})
 	}
-	if len(bad) == 0 {
+	if len(violations) == 0 {
 		return
 	}
-	for i := range bad {
-		bad[i].Detail = name(dc.reach.dc) + ": " + bad[i].Detail
+	for i := range violations {
+		violations[i].Detail = dcName(dc.router.dc) + ": " + violations[i].Detail
 	}
-	r.violate(bad...)
+	r.addViolations(violations...)
 	if data, err := json.Marshal(ops); err == nil {
-		r.evidence(fmt.Sprintf("%s-round-%d-history.json", name(dc.reach.dc), rd.Number), data)
+		r.saveEvidence(fmt.Sprintf("%s-round-%d-history.json", dcName(dc.router.dc), rd.Number), data)
 	}
 }
 
-// observed returns the operations for workload.CheckObserved. Agents that forward stale reads may choose
-// another server each time, so that each such read counts as that of another server.
-func (dc *datacenter) observed(ops []workload.Op) []workload.Op {
+// opsForObservedCheck adapts ops for workload.CheckObserved. Agents that forward stale reads may choose a different
+// server each time, so each such read counts as coming from a different server.
+func (dc *datacenter) opsForObservedCheck(ops []workload.Op) []workload.Op {
 	out := make([]workload.Op, len(ops))
 	for i, op := range ops {
-		at, number := dc.reach.agent(op.Server)
-		if forwards := at != dc.reach.dc || number == dc.cluster.Len()-1; forwards && op.Mode == workload.Stale {
+		at, number := dc.router.locateAgent(op.Server)
+		if forwards := at != dc.router.dc || number == dc.cluster.Len()-1; forwards && op.Mode == workload.Stale {
 			op.Run = -1 - i
 		}
 		out[i] = op
@@ -327,9 +328,9 @@ func (dc *datacenter) observed(ops []workload.Op) []workload.Op {
 	return out
 }
 
-// evidence stores a file beside the agents' data. An error is only logged: the violation itself is in the
+// saveEvidence stores a file beside the agents' data. An error is only logged: the violation itself is in the
 // report.
-func (r *run) evidence(name string, data []byte) {
+func (r *runner) saveEvidence(name string, data []byte) {
 	path := filepath.Join(r.Dir, name)
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		fmt.Fprintf(r.Log, "store evidence: %v\n", err)
@@ -340,15 +341,15 @@ func (r *run) evidence(name string, data []byte) {
 
 // checkWatchers writes the watched key of each datacenter and checks that the watchers at all agents see the
 // change within the bound.
-func (r *run) checkWatchers(ctx context.Context) {
+func (r *runner) checkWatchers(ctx context.Context) {
 	for _, dc := range r.dcs {
-		value := r.value()
-		writer := &workload.Client{Cluster: dc.reach, Server: dc.reach.dc * dc.cluster.Len(), Clock: r.clock}
+		value := r.nextValue()
+		writer := &workload.Client{Cluster: dc.router, Server: dc.router.dc * dc.cluster.Len(), Clock: r.elapsed}
 		if op := writer.Put(ctx, watchedKey, value); op.Outcome != workload.Done || !op.Swapped {
 			continue // there may still be an election
 		}
-		if bad := workload.AwaitAll(ctx, dc.watchers, value, r.WakeBound); len(bad) > 0 && ctx.Err() == nil {
-			r.violate(bad...)
+		if violations := workload.AwaitAll(ctx, dc.watchers, value, r.WakeBound); len(violations) > 0 && ctx.Err() == nil {
+			r.addViolations(violations...)
 			return
 		}
 		r.report.Wakeups++

@@ -18,11 +18,11 @@ func TestDatacentersUnderFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := DefaultConfig()
-	c.Binary, c.Dir, c.Log = binary, dir, lines{t}
+	c.Binary, c.Dir, c.Log = binary, dir, logWriter{t}
 	c.Seed = uint64(time.Now().UnixNano()) % 1_000_000 // printed, so that the faults can be repeated
-	c.Rounds, c.Acts = 2, []Act{Cut, OneWay}
+	c.Rounds, c.FaultKinds = 2, []FaultKind{Cut, OneWay}
 	c.MinHold, c.MaxHold = time.Second, 2*time.Second
-	c.AnswerBound, c.RecoverBound, c.WakeBound = time.Minute, 2*time.Minute, time.Minute
+	c.ResponseBound, c.RecoverBound, c.WakeBound = time.Minute, 2*time.Minute, time.Minute
 	report, err := Run(t.Context(), c)
 	if errors.Is(err, chaos.ErrNoIsolation) && os.Getenv("CI") != "true" {
 		t.Skip(err)
@@ -38,10 +38,10 @@ func TestDatacentersUnderFaults(t *testing.T) {
 	}
 }
 
-// lines writes progress to the test's log.
-type lines struct{ t *testing.T }
+// logWriter writes progress to the test's log.
+type logWriter struct{ t *testing.T }
 
-func (w lines) Write(p []byte) (int, error) {
+func (w logWriter) Write(p []byte) (int, error) {
 	w.t.Logf("%s", p)
 	return len(p), nil
 }

@@ -19,8 +19,8 @@ import (
 
 var binary = flag.String("ctl", "", "`PATH` of the binary to test; by default it is built")
 
-// patience limits every wait. A session that is not destroyed frees its lock after 45 s.
-const patience = 90 * time.Second
+// waitTimeout limits every wait. A session that is not destroyed frees its lock after 45 s.
+const waitTimeout = 90 * time.Second
 
 type cluster struct {
 	*chaos.Cluster
@@ -59,39 +59,39 @@ func (c *cluster) awaitReady(t *testing.T) {
 	t.Helper()
 	for i := range c.Len() {
 		await(t, "a session on agent "+strconv.Itoa(i), func(ctx context.Context) bool {
-			a, err := c.Ask(ctx, i, http.MethodPut, "/v1/session/create", "")
+			a, err := c.Request(ctx, i, http.MethodPut, "/v1/session/create", "")
 			return err == nil && a.Status == http.StatusOK
 		})
 	}
 }
 
-// client returns the official client for an agent.
-func (c *cluster) client(t *testing.T, agent int) *api.Client {
+// newAPIClient returns the official client for an agent.
+func (c *cluster) newAPIClient(t *testing.T, agent int) *api.Client {
 	t.Helper()
-	transport := &http.Transport{DialContext: c.fabric.Dial(agent)}
+	transport := &http.Transport{DialContext: c.fabric.Dialer(agent)}
 	t.Cleanup(transport.CloseIdleConnections)
-	client, err := api.NewClient(&api.Config{Address: c.fabric.Client(agent) + ":8500", HttpClient: &http.Client{Transport: transport}})
+	client, err := api.NewClient(&api.Config{Address: c.fabric.ClientAddr(agent) + ":8500", HttpClient: &http.Client{Transport: transport}})
 	must(t, err)
 	return client
 }
 
-// contender is a running `ctl lock`. file is the record of its program, and the name of its session.
+// contender is a running `ctl lock`. file is where its child records timestamps, and is also its session name.
 type contender struct {
 	cmd  *exec.Cmd
 	file string
 }
 
-// contend starts `ctl lock` on an agent's host, with a program that has the given role.
-func (c *cluster) contend(t *testing.T, agent int, prefix string, limit int, role string) *contender {
+// startContender starts `ctl lock` on an agent's host, with a child that has the given role.
+func (c *cluster) startContender(t *testing.T, agent int, prefix string, limit int, role string) *contender {
 	t.Helper()
 	self, err := os.Executable()
 	must(t, err)
-	file := filepath.Join(t.TempDir(), "record") // its deletion ends the program
+	file := filepath.Join(t.TempDir(), "record") // deleting it makes the child exit
 	must(t, os.WriteFile(file, nil, 0o600))
 	log, err := os.Create(file + ".log")
 	must(t, err)
 	defer log.Close()
-	cmd := exec.Command(c.binary, "lock", "-http-addr", c.fabric.Client(agent)+":8500", "-name", file,
+	cmd := exec.Command(c.binary, "lock", "-http-addr", c.fabric.ClientAddr(agent)+":8500", "-name", file,
 		"-n", strconv.Itoa(limit), "-shell=false", prefix, self, role, file)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setsid: true}
 	must(t, c.fabric.Spawn(agent, cmd))
@@ -102,19 +102,19 @@ func (c *cluster) contend(t *testing.T, agent int, prefix string, limit int, rol
 	return &contender{cmd, file}
 }
 
-func (c *contender) log() string {
+func (c *contender) readLog() string {
 	text, _ := os.ReadFile(c.file + ".log") // only for messages
 	return string(text)
 }
 
-// awaitStart waits until the programs of all contenders have started.
+// awaitStart waits until the children of all contenders have started.
 func awaitStart(t *testing.T, contenders ...*contender) {
 	t.Helper()
-	end := time.Now().Add(patience)
+	end := time.Now().Add(waitTimeout)
 	for _, c := range contenders {
 		for readLifetime(t, c.file).first == 0 {
 			if time.Now().After(end) {
-				t.Errorf("%q did not get its lock within %v; output: %s", c.cmd.Args, patience, c.log())
+				t.Errorf("%q did not get its lock within %v; output: %s", c.cmd.Args, waitTimeout, c.readLog())
 				break
 			}
 			time.Sleep(recordInterval)
@@ -125,7 +125,7 @@ func awaitStart(t *testing.T, contenders ...*contender) {
 // await calls done until it returns true.
 func await(t *testing.T, what string, done func(context.Context) bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(recordInterval) {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(recordInterval) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		ok := done(ctx)
 		cancel()
@@ -133,7 +133,7 @@ func await(t *testing.T, what string, done func(context.Context) bool) {
 			return
 		}
 	}
-	t.Fatalf("waited %v for %s", patience, what)
+	t.Fatalf("waited %v for %s", waitTimeout, what)
 }
 
 func must(t *testing.T, err error) {

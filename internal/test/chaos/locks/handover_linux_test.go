@@ -15,14 +15,14 @@ import (
 
 var handovers = flag.Int("handovers", 0, "run rounds until `N` handovers, half of which wait for the session's TTL; 0 is one short round")
 
-// The client agents follow the three servers.
+// The client agents are numbered after the three servers.
 const stoppedClient, isolatedClient, healthyClient = 3, 4, 5
 
 // fault is what happens to the holders of a lock: to their agent, or to each of them.
 type fault struct {
-	name  string
-	agent int
-	hit   func(*contender) error // nil if the agent has the fault
+	name   string
+	agent  int
+	inject func(*contender) error // nil if the agent has the fault
 }
 
 // lock is a mutex or semaphore with as many waiters as holders.
@@ -33,19 +33,20 @@ type lock struct {
 	holders, waiters []*contender
 }
 
-// TestHandovers takes many locks from their holders at the same time, and checks that no program runs beside its successor.
+// TestHandovers takes many locks from their holders at the same time, and checks that no child overlaps with its
+// successor.
 func TestHandovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 3)
 	if !c.fabric.CanIsolate() {
 		t.Log("partitions need root and iproute2; agents are stopped instead")
 	}
-	total, closest := 0, patience
+	total, closest := 0, waitTimeout
 	for round := 0; !t.Failed() && (round == 0 || total < *handovers); round++ {
 		t.Run(fmt.Sprint("round", round), func(t *testing.T) {
 			for _, l := range c.playRound(t, round) {
 				total += len(l.waiters)
-				closest = min(closest, l.check(t))
+				closest = min(closest, l.checkOverlap(t))
 			}
 		})
 	}
@@ -74,21 +75,21 @@ func (c *cluster) playRound(t *testing.T, round int) []*lock {
 	})
 	var bystanders []*contender
 	for _, agent := range healthy {
-		bystanders = append(bystanders, c.contend(t, agent, fmt.Sprintf("%d/bystander%d", round, agent), 1+agent%2, recorder))
+		bystanders = append(bystanders, c.startContender(t, agent, fmt.Sprintf("%d/bystander%d", round, agent), 1+agent%2, recorder))
 	}
 	awaitStart(t, bystanders...)
-	client := c.client(t, healthy[0])
+	client := c.newAPIClient(t, healthy[0])
 	sessions := awaitSessions(t, client, locks)
 
-	c.disconnect(t, server, isolate)
-	c.disconnect(t, stoppedClient, false)
-	c.disconnect(t, isolatedClient, true)
+	c.disconnectAgent(t, server, isolate)
+	c.disconnectAgent(t, stoppedClient, false)
+	c.disconnectAgent(t, isolatedClient, true)
 	var waiters []*contender
 	for _, l := range locks {
 		waiters = append(waiters, l.waiters...)
 		for _, holder := range l.holders {
-			if l.fault.hit != nil {
-				must(t, l.fault.hit(holder))
+			if l.fault.inject != nil {
+				must(t, l.fault.inject(holder))
 			}
 			if l.destroy {
 				await(t, "a destroyed session", func(ctx context.Context) bool {
@@ -101,13 +102,13 @@ func (c *cluster) playRound(t *testing.T, round int) []*lock {
 	awaitStart(t, waiters...)
 
 	// The holders on healthy agents have kept their locks, and any overlap has had time to be recorded.
-	end := now() + 10*recordInterval
+	end := monotonicNow() + 10*recordInterval
 	for _, b := range bystanders {
 		await(t, "a record of a holder on a healthy agent", func(context.Context) bool {
-			return readLifetime(t, b.file).last > end || b.log() != ""
+			return readLifetime(t, b.file).last > end || b.readLog() != ""
 		})
-		if b.log() != "" {
-			t.Errorf("%q has lost its lock on a healthy agent: %s", b.cmd.Args, b.log())
+		if b.readLog() != "" {
+			t.Errorf("%q has lost its lock on a healthy agent: %s", b.cmd.Args, b.readLog())
 		}
 	}
 	return locks
@@ -126,7 +127,7 @@ func (c *cluster) startLocks(t *testing.T, round int, healthy []int, faults []fa
 				l.name = fmt.Sprintf("%d/%s/limit=%d-destroy=%t-%d", round, f.name, limit, l.destroy, v)
 				for n := range limit {
 					role := []string{recorder, parent}[(i+v+n)%2]
-					l.holders = append(l.holders, c.contend(t, f.agent, l.name, limit, role))
+					l.holders = append(l.holders, c.startContender(t, f.agent, l.name, limit, role))
 				}
 				locks = append(locks, l)
 			}
@@ -135,7 +136,7 @@ func (c *cluster) startLocks(t *testing.T, round int, healthy []int, faults []fa
 	for i, l := range locks {
 		awaitStart(t, l.holders...)
 		for n := range l.holders {
-			l.waiters = append(l.waiters, c.contend(t, healthy[(i+n)%len(healthy)], l.name, len(l.holders), recorder))
+			l.waiters = append(l.waiters, c.startContender(t, healthy[(i+n)%len(healthy)], l.name, len(l.holders), recorder))
 		}
 	}
 	return locks
@@ -156,8 +157,8 @@ func awaitSessions(t *testing.T, client *api.Client, locks []*lock) map[string]s
 	return ids
 }
 
-// disconnect isolates or stops an agent until the end of the test.
-func (c *cluster) disconnect(t *testing.T, agent int, isolate bool) {
+// disconnectAgent isolates or stops an agent until the end of the test.
+func (c *cluster) disconnectAgent(t *testing.T, agent int, isolate bool) {
 	if isolate && c.fabric.CanIsolate() {
 		must(t, c.fabric.Isolate(agent))
 		t.Cleanup(func() { must(t, c.fabric.Heal(agent)) })
@@ -167,20 +168,20 @@ func (c *cluster) disconnect(t *testing.T, agent int, isolate bool) {
 	t.Cleanup(func() { must(t, c.Process(agent).Resume()) })
 }
 
-// check reports an overlap, and returns the shortest time between the end of a holder and the start of the waiter that
+// checkOverlap reports an overlap, and returns the shortest time between the end of a holder and the start of the waiter that
 // needed its slot.
-func (l *lock) check(t *testing.T) time.Duration {
+func (l *lock) checkOverlap(t *testing.T) time.Duration {
 	var ends, starts []time.Duration
 	for i := range l.holders {
 		ends = append(ends, readLifetime(t, l.holders[i].file).last)
 		starts = append(starts, readLifetime(t, l.waiters[i].file).first)
 	}
 	if slices.Contains(starts, 0) {
-		return patience // awaitStart has reported it
+		return waitTimeout // awaitStart has reported it
 	}
 	slices.Sort(ends)
 	slices.Sort(starts)
-	closest := patience
+	closest := waitTimeout
 	for i := range ends {
 		closest = min(closest, starts[i]-ends[i])
 	}
@@ -190,11 +191,12 @@ func (l *lock) check(t *testing.T) time.Duration {
 	return closest
 }
 
-// TestOfficialClient passes a slot from `ctl lock` to the official client and back. The first program leaves a descendant.
+// TestOfficialClient passes a slot from `ctl lock` to the official client and back. The first child leaves a
+// descendant.
 func TestOfficialClient(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 0)
-	client := c.client(t, 0)
+	client := c.newAPIClient(t, 0)
 	for limit := 1; limit <= 2; limit++ {
 		prefix := fmt.Sprint("limit", limit)
 		var acquire func(<-chan struct{}) (<-chan struct{}, error)
@@ -207,19 +209,19 @@ func TestOfficialClient(t *testing.T) {
 			s, err := client.SemaphorePrefix(prefix, limit)
 			must(t, err)
 			acquire, release = s.Acquire, s.Release
-			awaitStart(t, c.contend(t, 0, prefix, limit, recorder)) // fills the other slot
+			awaitStart(t, c.startContender(t, 0, prefix, limit, recorder)) // fills the other slot
 		}
-		first := c.contend(t, 0, prefix, limit, parent)
+		first := c.startContender(t, 0, prefix, limit, parent)
 		awaitStart(t, first)
 		must(t, os.WriteFile(first.file+".exit", nil, 0o600))
 		_, err := acquire(t.Context().Done())
 		must(t, err)
-		acquired := now()
+		acquired := monotonicNow()
 
-		second := c.contend(t, 0, prefix, limit, recorder)
+		second := c.startContender(t, 0, prefix, limit, recorder)
 		awaitSessions(t, client, []*lock{{waiters: []*contender{second}}})
 		time.Sleep(10 * recordInterval) // for an overlap to show
-		released := now()
+		released := monotonicNow()
 		must(t, release())
 		awaitStart(t, second)
 		if last := readLifetime(t, first.file).last; last > acquired {

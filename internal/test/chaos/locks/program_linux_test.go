@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The test binary is also the program that `ctl lock` runs, with the arguments ROLE FILE. It ignores SIGTERM.
+// The test binary is also the child that `ctl lock` runs, with the arguments ROLE FILE. It ignores SIGTERM.
 const (
 	// recorder appends the time to FILE until the file is deleted.
 	recorder = "recorder"
@@ -43,25 +43,25 @@ func runProgram(role, file string) error {
 		if err := cmd.Start(); err != nil {
 			return err
 		}
-		for exists(file) && !exists(file+".exit") {
+		for fileExists(file) && !fileExists(file+".exit") {
 			time.Sleep(4 * recordInterval)
 		}
 		return nil
 	}
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0)
-	for ; err == nil && exists(file); time.Sleep(recordInterval) {
-		_, err = fmt.Fprintln(f, int64(now()))
+	for ; err == nil && fileExists(file); time.Sleep(recordInterval) {
+		_, err = fmt.Fprintln(f, int64(monotonicNow()))
 	}
 	return err
 }
 
-func exists(file string) bool {
+func fileExists(file string) bool {
 	_, err := os.Stat(file)
 	return err == nil
 }
 
-// now returns the time of the monotonic clock that all processes share.
-func now() time.Duration {
+// monotonicNow returns the time of the monotonic clock that all processes share.
+func monotonicNow() time.Duration {
 	var t unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // fails only for an unknown clock
 	return time.Duration(t.Nano())

@@ -55,11 +55,11 @@ func TestGeneratedClient(t *testing.T) {
 // with a member that it does not know.
 func TestDescribedMembersAreAccepted(t *testing.T) {
 	t.Parallel()
-	d, err := openapitest.Read("../../../httpapi/openapi/openapi.json")
+	d, err := openapitest.Load("../../../httpapi/openapi/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	samples, err := d.Samples()
+	samples, err := d.SampleRequests()
 	if err != nil {
 		t.Fatal(err)
 	}

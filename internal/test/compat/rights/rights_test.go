@@ -144,12 +144,12 @@ type agent struct {
 	session, query string
 	intention      string
 	secrets        map[string]string // by the rules of the token
-	described      *openapitest.Description
+	described      *openapitest.Spec
 }
 
 func newAgent(t *testing.T, address string) *agent {
 	t.Helper()
-	described, err := openapitest.Read("../../../httpapi/openapi/openapi.json")
+	described, err := openapitest.Load("../../../httpapi/openapi/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,9 +205,9 @@ func (a *agent) send(secret, method, path, body, search string, stream bool) ans
 // compareDescription fails the test if a request or its response is not as in the description of the API.
 func (a *agent) compareDescription(req *http.Request, sent []byte, resp *http.Response, received []byte) {
 	a.Helper()
-	err := a.described.Response(req.Method, req.URL.EscapedPath(), resp.StatusCode, resp.Header, received)
+	err := a.described.ValidateResponse(req.Method, req.URL.EscapedPath(), resp.StatusCode, resp.Header, received)
 	if resp.StatusCode == http.StatusOK {
-		err = errors.Join(err, a.described.Request(req.Method, req.URL.EscapedPath(), sent))
+		err = errors.Join(err, a.described.ValidateRequest(req.Method, req.URL.EscapedPath(), sent))
 	}
 	if err != nil {
 		a.Errorf("change internal/httpapi/openapi/api.txt: %v", err)

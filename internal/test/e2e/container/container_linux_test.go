@@ -208,7 +208,7 @@ func (s *site) get(on int, path string, into any) {
 }
 
 func (s *site) client(on int) *http.Client {
-	return &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: s.network.Dial(on), DisableKeepAlives: true}}
+	return &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: s.network.Dialer(on), DisableKeepAlives: true}}
 }
 
 var (
@@ -226,7 +226,7 @@ func TestPage(t *testing.T) {
 	words := []string{"/srv/ctl", filepath.Join(s.dir, "srv")}
 	for i, m := range machines {
 		if m.address != "" {
-			words = append(words, m.address, s.network.Bind(i))
+			words = append(words, m.address, s.network.BindAddr(i))
 		}
 	}
 	here := strings.NewReplacer(words...)
@@ -273,7 +273,7 @@ func TestPage(t *testing.T) {
 			t.Errorf("%s forwards DNS to %s, want the address in CONSUL_LOCAL_CONFIG", m.name, got)
 		}
 	}
-	dns, err := s.network.Dial(client)(t.Context(), "tcp", "127.0.0.1:53")
+	dns, err := s.network.Dialer(client)(t.Context(), "tcp", "127.0.0.1:53")
 	if err != nil {
 		t.Fatalf("the client does not serve DNS on port 53: %v", err)
 	}

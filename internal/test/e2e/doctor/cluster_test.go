@@ -107,9 +107,9 @@ func newNetworkCluster(t *testing.T, n int) *cluster {
 	}
 	w := &cluster{t: t, dir: fastDir(t), fabric: fabric, procs: map[int]*agentproc.Process{}}
 	for i, here := range addresses.Loopback(n) {
-		w.at = append(w.at, fabric.Bind(i))
+		w.at = append(w.at, fabric.BindAddr(i))
 		w.api = append(w.api, "http://"+here+":8500")
-		tunnel(t, here+":8500", fabric.Dial(i), fabric.Client(i)+":8500")
+		tunnel(t, here+":8500", fabric.Dialer(i), fabric.ClientAddr(i)+":8500")
 	}
 	t.Cleanup(w.close)
 	return w
@@ -201,7 +201,7 @@ func (w *cluster) client(i, n int) agentproc.Spec {
 	}
 	s.Dir = filepath.Join(w.dir, s.Name)
 	if w.fabric != nil {
-		s.Client = w.fabric.Client(i)
+		s.Client = w.fabric.ClientAddr(i)
 		s.Spawn = func(cmd *exec.Cmd) error { return w.fabric.Spawn(i, cmd) }
 		s.Extra["encrypt"] = key
 	}

@@ -49,7 +49,7 @@ func TestOneWayGossip(t *testing.T) {
 	t.Parallel()
 	w := newNetworkCluster(t, 3)
 	w.servers(3)
-	if err := w.fabric.Cut(0, 1, 8301); err != nil {
+	if err := w.fabric.CutLink(0, 1, 8301); err != nil {
 		t.Fatal(err)
 	}
 	w.finds(diagnosis{
@@ -58,7 +58,7 @@ func TestOneWayGossip(t *testing.T) {
 		fix:      []string{"Open the gossip port", "from s1 to s2"},
 		text:     []string{"  gossip: Gossip is blocked in one direction: packets from s1 do not reach s2, but the reverse direction works.\n"},
 	})
-	if err := w.fabric.Mend(0); err != nil {
+	if err := w.fabric.RestoreLinks(0); err != nil {
 		t.Fatal(err)
 	}
 	w.healthy()

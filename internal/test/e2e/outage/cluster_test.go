@@ -117,7 +117,7 @@ func (c *cluster) start(i int, name string, expect int, extra map[string]any) {
 	c.Helper()
 	var join []string
 	for j := range min(3, len(c.agents)) {
-		join = append(join, c.fabric.Bind(j))
+		join = append(join, c.fabric.BindAddr(j))
 	}
 	config := map[string]any{"encrypt": gossipKey}
 	maps.Copy(config, extra)
@@ -127,7 +127,7 @@ func (c *cluster) start(i int, name string, expect int, extra map[string]any) {
 	}
 	p, err := agentproc.Start(agentproc.Spec{
 		Binary: *program, Dir: filepath.Join(c.dir, fmt.Sprint(name, "-", i)), Name: name,
-		Bind: c.fabric.Bind(i), Client: c.fabric.Client(i), Server: expect > 0, Expect: expect, Join: join, Extra: config,
+		Bind: c.fabric.BindAddr(i), Client: c.fabric.ClientAddr(i), Server: expect > 0, Expect: expect, Join: join, Extra: config,
 		Spawn: spawn,
 	})
 	if err != nil {
@@ -147,7 +147,7 @@ type outcome struct {
 func (c *cluster) ctl(i int, args ...string) outcome {
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, *program, append(args, "-http-addr", "http://"+net.JoinHostPort(c.fabric.Client(i), "8500"))...)
+	cmd := exec.CommandContext(ctx, *program, append(args, "-http-addr", "http://"+net.JoinHostPort(c.fabric.ClientAddr(i), "8500"))...)
 	cmd.Env = []string{"HOME=" + c.dir, "PATH=" + os.Getenv("PATH"), "NO_COLOR=1", "COLUMNS=120"}
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

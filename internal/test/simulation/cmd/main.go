@@ -1,5 +1,5 @@
-// Command cmd plays random schedules, each in a process of its own, and prints how
-// often each kind of operation and fault ran and which seeds broke a promise.
+// Command cmd plays random schedules, each in a separate process, and prints how often each kind of operation and fault
+// ran and which seeds violated an invariant.
 //
 //	go run ./internal/test/simulation/cmd -schedules 900
 //	go run ./internal/test/simulation/cmd -recovery -schedules 500
@@ -34,12 +34,12 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	broken, err := run(ctx, os.Args[1:])
+	violated, err := run(ctx, os.Args[1:])
 	switch {
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "simulation:", err)
 		os.Exit(2)
-	case broken:
+	case violated:
 		os.Exit(1)
 	}
 }
@@ -52,30 +52,30 @@ type options struct {
 	only, without string
 	failpoint     string
 	dir           string
-	limit         time.Duration
-	promise       string
-	// program plays a schedule in a process of its own, with the servers' files in scratch.
-	program, scratch string
+	timeout       time.Duration
+	invariant     string
+	// binary plays a schedule in a separate process, with the servers' files in scratch.
+	binary, scratch string
 }
 
-// level is the log level of the servers. A single schedule is usually played to study its
+// logLevel is the log level of the servers. A single schedule is usually played to study its
 // logs.
-func (o options) level() string {
+func (o options) logLevel() string {
 	if o.schedules == 1 {
 		return "DEBUG"
 	}
 	return "INFO"
 }
 
-// test returns the pattern of the test that plays the schedules.
-func (o options) test() string {
+// testPattern returns the pattern of the test that plays the schedules.
+func (o options) testPattern() string {
 	if o.recovery {
 		return "^TestRecovery$"
 	}
 	return "^TestSchedules$"
 }
 
-func parse(args []string) (options, error) {
+func parseFlags(args []string) (options, error) {
 	var o options
 	fs := flag.NewFlagSet("simulation", flag.ContinueOnError)
 	fs.Uint64Var(&o.seed, "seed", 1, "first seed; the next schedules use the next numbers")
@@ -85,9 +85,9 @@ func parse(args []string) (options, error) {
 	fs.StringVar(&o.only, "only", "", "only these kinds of operations and faults, separated by commas")
 	fs.StringVar(&o.without, "without", "", "without these kinds of operations and faults, separated by commas")
 	fs.StringVar(&o.failpoint, "failpoint", "", "inject this fault into the servers (see internal/util/failpoint) and end when a promise is broken")
-	fs.StringVar(&o.promise, "promise", "", "with -failpoint: end only when a promise whose text contains this is broken")
+	fs.StringVar(&o.invariant, "promise", "", "with -failpoint: end only when a promise whose text contains this is broken")
 	fs.StringVar(&o.dir, "dir", "", "directory for the evidence of violations (default: temporary)")
-	fs.DurationVar(&o.limit, "limit", 3*time.Minute, "real time after which a schedule counts as hanging")
+	fs.DurationVar(&o.timeout, "limit", 3*time.Minute, "real time after which a schedule counts as hanging")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -97,8 +97,8 @@ func parse(args []string) (options, error) {
 	return o, nil
 }
 
-func run(ctx context.Context, args []string) (broken bool, err error) {
-	o, err := parse(args)
+func run(ctx context.Context, args []string) (violated bool, err error) {
+	o, err := parseFlags(args)
 	if err != nil {
 		return false, err
 	}
@@ -107,11 +107,11 @@ func run(ctx context.Context, args []string) (broken bool, err error) {
 			return false, err
 		}
 	}
-	if err := o.build(ctx); err != nil {
+	if err := o.buildTestBinary(ctx); err != nil {
 		return false, err
 	}
 	// A schedule that hangs is killed and cannot clean up.
-	if o.scratch, err = os.MkdirTemp(simulation.MemoryDir(), "ctl-simulations-"); err != nil {
+	if o.scratch, err = os.MkdirTemp(simulation.TmpfsDir(), "ctl-simulations-"); err != nil {
 		return false, err
 	}
 	defer os.RemoveAll(o.scratch)
@@ -119,17 +119,17 @@ func run(ctx context.Context, args []string) (broken bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if broken := total.Broken(); len(broken) > 0 {
-		again(o, broken[0].Seed)
+	if violated := total.Broken(); len(violated) > 0 {
+		printReproCommand(o, violated[0].Seed)
 		return true, nil
 	}
 	return false, nil
 }
 
-// build compiles the program that plays schedules into o.dir.
-func (o *options) build(ctx context.Context) error {
-	o.program = filepath.Join(o.dir, "simulation.test")
-	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", o.program)
+// buildTestBinary compiles the binary that plays schedules into o.dir.
+func (o *options) buildTestBinary(ctx context.Context) error {
+	o.binary = filepath.Join(o.dir, "simulation.test")
+	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", o.binary)
 	if o.failpoint != "" {
 		build.Args = append(build.Args, "-tags", "failpoint")
 	}
@@ -155,7 +155,7 @@ func playAll(ctx context.Context, o options) (*schedule.Total, error) {
 			if ctx.Err() != nil {
 				return nil
 			}
-			r, err := play(ctx, o, o.seed+uint64(n))
+			r, err := playSeed(ctx, o, o.seed+uint64(n))
 			if err != nil || ctx.Err() != nil {
 				return err
 			}
@@ -163,7 +163,7 @@ func playAll(ctx context.Context, o options) (*schedule.Total, error) {
 			if len(r.Violations) > 0 {
 				fmt.Printf("seed %d: %.300s\n", r.Seed, r.Violations[0].Error())
 			}
-			if o.failpoint != "" && slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return strings.Contains(v.Promise, o.promise) }) {
+			if o.failpoint != "" && slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return strings.Contains(v.Promise, o.invariant) }) {
 				return errFound
 			}
 			return nil
@@ -176,16 +176,16 @@ func playAll(ctx context.Context, o options) (*schedule.Total, error) {
 	return total, nil
 }
 
-// errFound ends a run whose injected fault was found.
+// errFound stops a run whose injected fault was found.
 var errFound = errors.New("found")
 
-// play plays one schedule. A process that crashes or hangs counts as a broken promise.
-func play(ctx context.Context, o options, seed uint64) (schedule.Report, error) {
+// playSeed plays one schedule. A process that crashes or hangs counts as a violation.
+func playSeed(ctx context.Context, o options, seed uint64) (schedule.Report, error) {
 	report := filepath.Join(o.dir, fmt.Sprintf("report-%d.json", seed))
-	ctx, cancel := context.WithTimeout(ctx, o.limit)
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, o.program, "-test.run", o.test(), "-seed", strconv.FormatUint(seed, 10), "-schedules=1",
-		"-only", o.only, "-without", o.without, "-keep", o.dir, "-report", report, "-log", o.level(), "-scratch", o.scratch)
+	cmd := exec.CommandContext(ctx, o.binary, "-test.run", o.testPattern(), "-seed", strconv.FormatUint(seed, 10), "-schedules=1",
+		"-only", o.only, "-without", o.without, "-keep", o.dir, "-report", report, "-log", o.logLevel(), "-scratch", o.scratch)
 	cmd.Env = append(os.Environ(), "CTL_FAILPOINTS="+o.failpoint, "GOGC=400", "GOMAXPROCS=2")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks of all goroutines
 	cmd.WaitDelay = 10 * time.Second
@@ -205,8 +205,8 @@ func play(ctx context.Context, o options, seed uint64) (schedule.Report, error) 
 	return r, os.WriteFile(path, out.Bytes(), 0o600)
 }
 
-// again prints the command that repeats the schedule of a seed.
-func again(o options, seed uint64) {
+// printReproCommand prints the command that repeats the schedule of a seed.
+func printReproCommand(o options, seed uint64) {
 	fmt.Printf("evidence: %s\nrepeat: go run ./internal/test/simulation/cmd -schedules 1 -seed %d", o.dir, seed)
 	if o.recovery {
 		fmt.Print(" -recovery")

@@ -13,12 +13,12 @@ import (
 // The first seed of each fault has found it before. Goroutines run in any order, so that
 // it may take some further seeds.
 func TestFindsInjectedFaults(t *testing.T) {
-	o := options{parallel: 2, schedules: 60, limit: 3 * time.Minute, failpoint: "any", dir: t.TempDir()}
-	if err := o.build(t.Context()); err != nil {
+	o := options{parallel: 2, schedules: 60, timeout: 3 * time.Minute, failpoint: "any", dir: t.TempDir()}
+	if err := o.buildTestBinary(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var err error
-	if o.scratch, err = os.MkdirTemp(simulation.MemoryDir(), "ctl-simulations-"); err != nil { //nolint:usetesting // in memory
+	if o.scratch, err = os.MkdirTemp(simulation.TmpfsDir(), "ctl-simulations-"); err != nil { //nolint:usetesting // in memory
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(o.scratch)

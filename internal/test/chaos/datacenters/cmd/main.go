@@ -1,12 +1,12 @@
-// Command cmd runs several datacenters of ctl agents under faults and checks the answers to clients.
+// Command cmd runs several datacenters of ctl agents under faults and checks the responses to clients.
 //
 //	go run ./internal/test/chaos/datacenters/cmd -runs 10
 //	go run ./internal/test/chaos/datacenters/cmd -runs 1 -seed 42 -datacenters 3 -only cut,one-way
 //	go run ./internal/test/chaos/datacenters/cmd -runs 1 -rounds 1 -only cut -min-hold 10m -hold 10m -pace 300ms
 //	go run ./internal/test/chaos/datacenters/cmd -failpoint all
 //
-// It needs root on Linux. It exits 0 if every promise held, 1 if one was broken, 2 if the harness did not
-// work. Package datacenters lists the promises.
+// It needs root on Linux. It exits 0 if every invariant held, 1 if one was violated, and 2 if the harness failed.
+// Package datacenters lists the invariants.
 package main
 
 import (
@@ -27,12 +27,12 @@ import (
 func main() {
 	ctx, stop := agentproc.SignalContext()
 	defer stop()
-	broken, err := run(ctx, os.Args[1:])
+	violated, err := run(ctx, os.Args[1:])
 	switch {
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "datacenters:", err)
 		os.Exit(2)
-	case broken:
+	case violated:
 		os.Exit(1)
 	}
 }
@@ -43,13 +43,13 @@ type options struct {
 	only, failpoint string
 }
 
-func parse(args []string) (options, error) {
+func parseFlags(args []string) (options, error) {
 	o := options{conf: datacenters.DefaultConfig()}
 	fs := flag.NewFlagSet("datacenters", flag.ContinueOnError)
 	fs.IntVar(&o.runs, "runs", 10, "number of runs, each with new datacenters and the next seed")
 	fs.Uint64Var(&o.conf.Seed, "seed", 0, "first seed; 0 draws one")
 	fs.IntVar(&o.conf.Datacenters, "datacenters", 0, "number of datacenters; 0 is 2 for even seeds and 3 for odd ones")
-	fs.IntVar(&o.conf.Rounds, "rounds", 2*len(datacenters.Acts()), "number of faults of each run")
+	fs.IntVar(&o.conf.Rounds, "rounds", 2*len(datacenters.AllFaultKinds()), "number of faults of each run")
 	fs.DurationVar(&o.conf.Delay, "delay", o.conf.Delay, "time that a packet needs from one datacenter to another")
 	fs.DurationVar(&o.conf.MaxHold, "hold", o.conf.MaxHold, "duration of the longest fault")
 	fs.DurationVar(&o.conf.MinHold, "min-hold", o.conf.MinHold, "duration of the shortest fault")
@@ -68,9 +68,9 @@ func parse(args []string) (options, error) {
 		o.conf.Seed = rand.Uint64N(1_000_000) + 1
 	}
 	if o.only != "" {
-		o.conf.Acts = nil
-		for act := range strings.SplitSeq(o.only, ",") {
-			o.conf.Acts = append(o.conf.Acts, datacenters.Act(act))
+		o.conf.FaultKinds = nil
+		for kind := range strings.SplitSeq(o.only, ",") {
+			o.conf.FaultKinds = append(o.conf.FaultKinds, datacenters.FaultKind(kind))
 		}
 	}
 	o.conf.MinHold = min(o.conf.MinHold, o.conf.MaxHold)
@@ -78,8 +78,8 @@ func parse(args []string) (options, error) {
 	return o, nil
 }
 
-func run(ctx context.Context, args []string) (broken bool, err error) {
-	o, err := parse(args)
+func run(ctx context.Context, args []string) (violated bool, err error) {
+	o, err := parseFlags(args)
 	if err != nil {
 		return false, err
 	}
@@ -88,40 +88,40 @@ func run(ctx context.Context, args []string) (broken bool, err error) {
 			return false, err
 		}
 	}
-	if err := build(ctx, &o); err != nil {
+	if err := buildBinary(ctx, &o); err != nil {
 		return false, err
 	}
 	if o.failpoint == "all" {
-		broken, err = findAll(ctx, o)
+		violated, err = checkAllFailpoints(ctx, o)
 	} else {
-		broken, err = runs(ctx, o)
+		violated, err = runSeeds(ctx, o)
 	}
-	if broken || err != nil {
-		return broken, err
+	if violated || err != nil {
+		return violated, err
 	}
 	return false, os.RemoveAll(o.conf.Dir)
 }
 
-// runs does the runs and ends after the first one that broke a promise.
-func runs(ctx context.Context, o options) (broken bool, err error) {
+// runSeeds runs consecutive seeds and stops after the first one that violates an invariant.
+func runSeeds(ctx context.Context, o options) (violated bool, err error) {
 	if o.failpoint != "" {
 		o.conf.Env = []string{"CTL_FAILPOINTS=" + o.failpoint}
 	}
 	for seed := o.conf.Seed; seed < o.conf.Seed+uint64(o.runs); seed++ {
-		if broken, err := one(ctx, o, seed); broken || err != nil {
-			return broken, err
+		if violated, err := runSeed(ctx, o, seed); violated || err != nil {
+			return violated, err
 		}
 	}
 	return false, nil
 }
 
-// findAll injects each fault between datacenters and reports whether the runs have missed one.
-func findAll(ctx context.Context, o options) (missed bool, err error) {
+// checkAllFailpoints injects each cross-datacenter failpoint and reports whether the runs missed one.
+func checkAllFailpoints(ctx context.Context, o options) (missed bool, err error) {
 	for _, name := range failpoint.CrossDatacenterNames() {
 		o := o
 		o.failpoint, o.conf.Dir = name, filepath.Join(o.conf.Dir, name)
 		began := time.Now()
-		found, err := runs(ctx, o)
+		found, err := runSeeds(ctx, o)
 		if err != nil {
 			return false, err
 		}
@@ -134,8 +134,8 @@ func findAll(ctx context.Context, o options) (missed bool, err error) {
 	return missed, nil
 }
 
-// build compiles the program, unless the options name one.
-func build(ctx context.Context, o *options) (err error) {
+// buildBinary compiles ctl, unless the options name a binary.
+func buildBinary(ctx context.Context, o *options) (err error) {
 	tags := ""
 	if o.failpoint != "" {
 		tags = "failpoint"
@@ -146,8 +146,8 @@ func build(ctx context.Context, o *options) (err error) {
 	return err
 }
 
-// one does the run of a seed and reports whether a promise was broken.
-func one(ctx context.Context, o options, seed uint64) (broken bool, err error) {
+// runSeed runs one seed and reports whether an invariant was violated.
+func runSeed(ctx context.Context, o options, seed uint64) (violated bool, err error) {
 	c := o.conf
 	c.Seed, c.Dir = seed, filepath.Join(c.Dir, fmt.Sprintf("seed-%d", seed))
 	if c.Datacenters == 0 {
