@@ -16,47 +16,47 @@ import (
 )
 
 const (
-	// accessClients is the number of clients in the comparison of access control.
-	accessClients = 16
+	// aclClients is the number of clients in the ACL comparison.
+	aclClients = 16
 	// Secrets of the management token and of the token that the load uses.
 	managementSecret = "7f1b3f0a-1c52-4f0e-9a33-2f1f6f6d1c01"
 	loadSecret       = "7f1b3f0a-1c52-4f0e-9a33-2f1f6f6d1c02"
 )
 
-// access compares a server without and one with access control, and measures how a client that sends wrong tokens as fast as
-// it can slows down others.
-func access(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("acl")
+// benchACLOverhead compares a server with and without ACLs, and measures how much a client that floods it with invalid
+// tokens slows down others.
+func benchACLOverhead(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.makeTempDir("acl")
 	if err != nil {
 		return nil, err
 	}
 	var alloc agentproc.Allocator
 	limits := map[string]any{"http_max_conns_per_client": 1000}
-	open, err := c.startAgentsAt(ctx, filepath.Join(dir, "off"), alloc.Loopback(1), 1, map[string]any{"limits": limits})
+	withoutACLs, err := c.startAgentsAt(ctx, filepath.Join(dir, "off"), alloc.Loopback(1), 1, map[string]any{"limits": limits})
 	if err != nil {
 		return nil, err
 	}
-	defer open.close()
-	guarded, err := c.startWithACLs(ctx, filepath.Join(dir, "on"), &alloc,
+	defer withoutACLs.close()
+	withACLs, err := c.startWithACLs(ctx, filepath.Join(dir, "on"), &alloc,
 		`key_prefix "bench/" { policy = "read" } service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }`)
 	if err != nil {
 		return nil, err
 	}
-	defer guarded.close()
+	defer withACLs.close()
 	const count = 3
 	kinds := []struct {
 		name   string
-		agents *agents
-	}{{"off", open}, {"on", guarded}}
+		agents *agentSet
+	}{{"off", withoutACLs}, {"on", withACLs}}
 	for _, k := range kinds {
-		if err := instances(k.agents.procs[0].Spec.HTTPAddr(), count); err != nil {
+		if err := registerWebInstances(k.agents.procs[0].Spec.HTTPAddr(), count); err != nil {
 			return nil, err
 		}
 	}
-	question := load.Question(load.TypeA)
-	loads := map[string]func(a *agents) load.Loop{
-		"get": func(a *agents) load.Loop { return a.read(loadSecret) },
-		"DNS A": func(a *agents) load.Loop {
+	question := load.NewDNSQuery(load.TypeA)
+	loads := map[string]func(a *agentSet) load.Loop{
+		"get": func(a *agentSet) load.Loop { return a.newReadLoop(loadSecret) },
+		"DNS A": func(a *agentSet) load.Loop {
 			return load.Loop{Address: net.JoinHostPort(a.procs[0].Spec.Bind, "8600"), Dial: load.DialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }}
 		},
 	}
@@ -64,13 +64,13 @@ func access(ctx context.Context, c Config) ([]Measurement, error) {
 	for _, name := range []string{"get", "DNS A"} {
 		runs := map[string][]Measurement{}
 		var ratios []float64
-		for trial := range secureTrials {
+		for trial := range comparisonTrials {
 			pair := map[string]time.Duration{}
 			for i := range kinds {
-				k := kinds[(i+trial)%len(kinds)] // takes turns in being first
+				k := kinds[(i+trial)%len(kinds)] // alternate which goes first
 				l := loads[name](k.agents)
-				l.Clients = accessClients
-				m, err := k.agents.loop(ctx, c, l)
+				l.Clients = aclClients
+				m, err := k.agents.measureLoop(ctx, c, l)
 				if err != nil {
 					return out, err
 				}
@@ -87,11 +87,11 @@ func access(ctx context.Context, c Config) ([]Measurement, error) {
 			fmt.Fprintf(c.Log, "%s: access control takes %.2f times the CPU (%.2f to %.2f)\n", name, ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1])
 		}
 	}
-	return guarded.flooded(ctx, c, out)
+	return withACLs.measureInvalidTokenFlood(ctx, c, out)
 }
 
 // startWithACLs starts a server under default deny, with a token for the load that has the given rules.
-func (c Config) startWithACLs(ctx context.Context, dir string, alloc *agentproc.Allocator, rules string) (*agents, error) {
+func (c Config) startWithACLs(ctx context.Context, dir string, alloc *agentproc.Allocator, rules string) (*agentSet, error) {
 	a, err := c.startAgentsAt(ctx, dir, alloc.Loopback(1), 1, map[string]any{
 		"limits": map[string]any{"http_max_conns_per_client": 1000},
 		"acl": map[string]any{
@@ -102,9 +102,9 @@ func (c Config) startWithACLs(ctx context.Context, dir string, alloc *agentproc.
 	if err != nil {
 		return nil, err
 	}
-	err = a.post(ctx, "/v1/acl/policy", fmt.Sprintf(`{"Name":"load","Rules":%q}`, rules))
+	err = a.putOK(ctx, "/v1/acl/policy", fmt.Sprintf(`{"Name":"load","Rules":%q}`, rules))
 	if err == nil {
-		err = a.post(ctx, "/v1/acl/token", `{"SecretID":"`+loadSecret+`","Policies":[{"Name":"load"}]}`)
+		err = a.putOK(ctx, "/v1/acl/token", `{"SecretID":"`+loadSecret+`","Policies":[{"Name":"load"}]}`)
 	}
 	if err != nil {
 		a.close()
@@ -113,9 +113,9 @@ func (c Config) startWithACLs(ctx context.Context, dir string, alloc *agentproc.
 	return a, nil
 }
 
-// authorized measures what the most frequent requests cost with ACLs, to compare versions.
-func authorized(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("authorized")
+// benchAuthorizedRequests measures what the most frequent requests cost with ACLs, to compare versions.
+func benchAuthorizedRequests(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.makeTempDir("authorized")
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func authorized(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	defer a.close()
 	address := a.procs[0].Spec.HTTPAddr()
-	// put fills in the number of the client and that of the request, so that each one is a change.
+	// put fills in the client and request numbers, so that each request is a change.
 	put := func(path, body string) load.Loop {
 		return load.Loop{Address: address, Request: func(buf []byte, client, n int) []byte {
 			fill := strings.NewReplacer("CLIENT", strconv.Itoa(client), "NUMBER", strconv.Itoa(1+n%60_000)).Replace
@@ -140,36 +140,36 @@ func authorized(ctx context.Context, c Config) ([]Measurement, error) {
 		name string
 		load.Loop
 	}{
-		{"KV get", a.read(loadSecret)},
+		{"KV get", a.newReadLoop(loadSecret)},
 		{"KV put", put("/v1/kv/bench/CLIENT", "NUMBER")},
 		{"catalog registration", put("/v1/catalog/register",
 			`{"Node":"extCLIENT","Address":"192.0.2.1","Service":{"Service":"web","Port":NUMBER},"Check":{"Name":"up","ServiceID":"web"}}`)},
 		{"agent registration", put("/v1/agent/service/register", `{"ID":"webCLIENT","Name":"web","Port":NUMBER,"Check":{"TTL":"1h"}}`)},
 	} {
-		l.Clients = accessClients
-		m, err := a.loop(ctx, c, l.Loop)
+		l.Clients = aclClients
+		m, err := a.measureLoop(ctx, c, l.Loop)
 		if err != nil {
 			return out, err
 		}
 		m.Scenario, m.Case = "authorized: one server with ACLs", l.name
-		c.log(m)
+		c.logResult(m)
 		out = append(out, m)
 	}
 	return out, nil
 }
 
-// flooded appends the rate of readers with and without a client that sends wrong tokens.
-func (a *agents) flooded(ctx context.Context, c Config, out []Measurement) ([]Measurement, error) {
+// measureInvalidTokenFlood appends the read rate with and without a client that sends invalid tokens.
+func (a *agentSet) measureInvalidTokenFlood(ctx context.Context, c Config, out []Measurement) ([]Measurement, error) {
 	for _, flood := range []bool{false, true} {
 		name := "get"
 		loading, stop := context.WithCancel(ctx)
 		ended := make(chan struct{})
 		if flood {
 			name = "get beside a client with wrong tokens"
-			wrong := a.read("")
-			wrong.Clients, wrong.Duration = accessClients, time.Hour
+			wrong := a.newReadLoop("")
+			wrong.Clients, wrong.Duration = aclClients, time.Hour
 			wrong.Request = func(buf []byte, client, n int) []byte {
-				return readRequest(buf, wrong.Address, strconv.Itoa(client)+"-"+strconv.Itoa(n))
+				return appendReadRequest(buf, wrong.Address, strconv.Itoa(client)+"-"+strconv.Itoa(n))
 			}
 			go func() {
 				defer close(ended)
@@ -178,28 +178,28 @@ func (a *agents) flooded(ctx context.Context, c Config, out []Measurement) ([]Me
 		} else {
 			close(ended)
 		}
-		l := a.read(loadSecret)
-		l.Clients = accessClients
-		m, err := a.loop(ctx, c, l)
+		l := a.newReadLoop(loadSecret)
+		l.Clients = aclClients
+		m, err := a.measureLoop(ctx, c, l)
 		stop()
 		<-ended
 		if err != nil {
 			return out, err
 		}
 		m.Scenario, m.Case = "acl: one server with access control", name
-		c.log(m)
+		c.logResult(m)
 		out = append(out, m)
 	}
 	return out, nil
 }
 
-// read returns a load of reads of keys with a token.
-func (a *agents) read(token string) load.Loop {
+// newReadLoop returns a loop of KV reads with a token.
+func (a *agentSet) newReadLoop(token string) load.Loop {
 	address := a.procs[0].Spec.HTTPAddr()
-	return load.Loop{Address: address, Request: func(buf []byte, _, _ int) []byte { return readRequest(buf, address, token) }}
+	return load.Loop{Address: address, Request: func(buf []byte, _, _ int) []byte { return appendReadRequest(buf, address, token) }}
 }
 
-func readRequest(buf []byte, host, token string) []byte {
+func appendReadRequest(buf []byte, host, token string) []byte {
 	buf = append(buf, "GET /v1/kv/bench/ready?raw HTTP/1.1\r\nHost: "...)
 	buf = append(buf, host...)
 	buf = append(buf, "\r\nX-Consul-Token: "...)
@@ -207,8 +207,8 @@ func readRequest(buf []byte, host, token string) []byte {
 	return append(buf, "\r\n\r\n"...)
 }
 
-// post sends a PUT request with the default token of the agent.
-func (a *agents) post(ctx context.Context, path, body string) error {
+// putOK sends a PUT request with the agent's default token, and fails unless the status is 200.
+func (a *agentSet) putOK(ctx context.Context, path, body string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+a.procs[0].Spec.HTTPAddr()+path, strings.NewReader(body))
 	if err != nil {
 		return err

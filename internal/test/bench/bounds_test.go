@@ -12,18 +12,17 @@ import (
 
 const mib = 1 << 20
 
-// maxProgram bounds the size of the program in bytes. It leaves room for all planned
-// features. If the size suddenly comes close to it, a new library links much unused code.
-const maxProgram = 64 * mib
+// maxBinarySize bounds the binary's size in bytes. It leaves room for all planned features. If the size suddenly comes
+// close to it, a new library links much unused code.
+const maxBinarySize = 64 * mib
 
-// guard bounds the whole test, for agents that hang.
-const guard = 8 * time.Minute
+// testTimeout bounds the whole test, in case an agent hangs.
+const testTimeout = 8 * time.Minute
 
-// TestStartAndSize measures the start, the memory and the size of the program. Times depend
-// on the machine and are only logged. The bounds for memory are far above the usual values,
-// to find defects on every machine.
+// TestStartAndSize measures startup time, memory and binary size. Times depend on the host and are only logged. The
+// memory bounds are far above the usual values, so that they work on every host.
 func TestStartAndSize(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c := DefaultConfig()
 	c.Dir, c.Trials, c.Keys = t.TempDir(), 1, 20_000
@@ -36,8 +35,8 @@ func TestStartAndSize(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("program: %.1f MiB", float64(info.Size())/mib)
-	if info.Size() > maxProgram {
-		t.Errorf("the program has %d bytes, more than %d; see docs/decisions/0043-build-plainly.md", info.Size(), maxProgram)
+	if info.Size() > maxBinarySize {
+		t.Errorf("the program has %d bytes, more than %d; see docs/decisions/0043-build-plainly.md", info.Size(), maxBinarySize)
 	}
 	c.checkTimes(ctx, t)
 	c.checkMemory(ctx, t)
@@ -45,7 +44,7 @@ func TestStartAndSize(t *testing.T) {
 
 // checkTimes logs the times from the start to the first acknowledged write.
 func (c Config) checkTimes(ctx context.Context, t *testing.T) {
-	rows, err := startup(ctx, c)
+	rows, err := benchStartup(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,12 +52,12 @@ func (c Config) checkTimes(ctx context.Context, t *testing.T) {
 		t.Fatalf("startup returned %d measurements, want 4", len(rows))
 	}
 	for _, m := range rows {
-		t.Logf("%s: %s", m.Case, m.value())
+		t.Logf("%s: %s", m.Case, m.formatValue())
 	}
 }
 
-// checkMemory checks the resident memory of a dev agent, idle and with keys. The agent returns
-// the memory that the load needed within seconds, and on a busy machine within a minute.
+// checkMemory checks the resident memory of a dev agent, idle and with keys. The agent releases the memory that the
+// load needed within seconds, and on a busy host within a minute.
 func (c Config) checkMemory(ctx context.Context, t *testing.T) {
 	for _, m := range []struct {
 		name  string
@@ -68,12 +67,12 @@ func (c Config) checkMemory(ctx context.Context, t *testing.T) {
 		{"idle", 0, 80 * mib},
 		{"with 100,000 keys of 128 B", 100_000, 240 * mib},
 	} {
-		p, err := c.single(ctx, "memory", true, nil)
+		p, err := c.startSingleAgent(ctx, "memory", true, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer p.Kill()
-		if err := c.fill(ctx, p.Spec.HTTPAddr(), m.keys); err != nil {
+		if err := c.writeKeys(ctx, p.Spec.HTTPAddr(), m.keys); err != nil {
 			t.Fatal(err)
 		}
 		var u agentproc.Usage

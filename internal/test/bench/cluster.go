@@ -15,17 +15,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// agents is a set of running agents: the servers first, then client agents.
-type agents struct {
+// agentSet is a set of running agents: the servers first, then client agents.
+type agentSet struct {
 	procs   []*agentproc.Process
 	servers int
 	kind    Kind
 	http    *http.Client
 }
 
-// startAgents starts three servers and client agents with the defaults of the program and
-// waits until each acknowledges a write. etcd has no client agents.
-func (c Config) startAgents(ctx context.Context, dir string, clients int, extra map[string]any) (*agents, error) {
+// startAgents starts three servers and client agents with default settings and waits until each acknowledges a write.
+// etcd has no client agents.
+func (c Config) startAgents(ctx context.Context, dir string, clients int, extra map[string]any) (*agentSet, error) {
 	const servers = 3
 	if c.Kind == Etcd {
 		clients = 0
@@ -35,8 +35,8 @@ func (c Config) startAgents(ctx context.Context, dir string, clients int, extra 
 }
 
 // startAgentsAt is startAgents with given addresses, those of the servers first.
-func (c Config) startAgentsAt(ctx context.Context, dir string, addresses []string, servers int, extra map[string]any) (*agents, error) {
-	a := &agents{servers: servers, kind: c.Kind, http: &http.Client{}}
+func (c Config) startAgentsAt(ctx context.Context, dir string, addresses []string, servers int, extra map[string]any) (*agentSet, error) {
+	a := &agentSet{servers: servers, kind: c.Kind, http: &http.Client{}}
 	for i, address := range addresses {
 		spec := agentproc.Spec{
 			Binary: c.Binary, Bind: address, Name: "server" + strconv.Itoa(i),
@@ -46,7 +46,7 @@ func (c Config) startAgentsAt(ctx context.Context, dir string, addresses []strin
 			spec.Name, spec.Server, spec.Expect = "client"+strconv.Itoa(i-servers), false, 0
 		}
 		spec.Dir = filepath.Join(dir, spec.Name)
-		p, err := agentproc.Start(c.Kind.protocol().spec(spec))
+		p, err := agentproc.Start(c.Kind.protocol().serverSpec(spec))
 		if err != nil {
 			a.close()
 			return nil, err
@@ -62,24 +62,23 @@ func (c Config) startAgentsAt(ctx context.Context, dir string, addresses []strin
 	return a, nil
 }
 
-func (a *agents) awaitWrite(ctx context.Context, i int, bound time.Duration) error {
+func (a *agentSet) awaitWrite(ctx context.Context, i int, bound time.Duration) error {
 	return awaitWrite(ctx, a.kind, a.procs[i], bound)
 }
 
-// alone returns a set of agents that has only p.
-func (c Config) alone(p *agentproc.Process) *agents {
-	return &agents{procs: []*agentproc.Process{p}, servers: 1, kind: c.Kind, http: &http.Client{}}
+// singleAgentSet returns a set of agents that has only p.
+func (c Config) singleAgentSet(p *agentproc.Process) *agentSet {
+	return &agentSet{procs: []*agentproc.Process{p}, servers: 1, kind: c.Kind, http: &http.Client{}}
 }
 
-func (a *agents) close() {
+func (a *agentSet) close() {
 	for _, p := range a.procs {
 		p.Kill()
 	}
 	a.http.CloseIdleConnections()
 }
 
-// cpu returns the processor time of all agents.
-func (a *agents) cpu() (time.Duration, error) {
+func (a *agentSet) totalCPUTime() (time.Duration, error) {
 	var sum time.Duration
 	for _, p := range a.procs {
 		u, err := p.Usage()
@@ -91,26 +90,26 @@ func (a *agents) cpu() (time.Duration, error) {
 	return sum, nil
 }
 
-// leader returns the number of the leader and of one follower.
-func (a *agents) leader(ctx context.Context) (leader, follower int, err error) {
+// findLeader returns the number of the leader and of one follower.
+func (a *agentSet) findLeader(ctx context.Context) (leader, follower int, err error) {
 	for i := range a.servers {
-		if a.procs[i].Running() && a.kind.protocol().leads(ctx, a, i) {
+		if a.procs[i].Running() && a.kind.protocol().isLeader(ctx, a, i) {
 			return i, (i + 1) % a.servers, nil
 		}
 	}
 	return 0, 0, errors.New("no running server is the leader")
 }
 
-func (a *agents) json(ctx context.Context, i int, path string, into any) error {
-	body, err := a.send(ctx, http.MethodGet, i, path)
+func (a *agentSet) getJSON(ctx context.Context, i int, path string, into any) error {
+	body, err := a.sendRequest(ctx, http.MethodGet, i, path)
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal([]byte(body), into)
 }
 
-// send sends a request without a body and returns the body of the answer.
-func (a *agents) send(ctx context.Context, method string, i int, path string) (string, error) {
+// sendRequest sends a request without a body and returns the response body.
+func (a *agentSet) sendRequest(ctx context.Context, method string, i int, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+a.procs[i].Spec.HTTPAddr()+path, nil)
@@ -132,10 +131,10 @@ func (a *agents) send(ctx context.Context, method string, i int, path string) (s
 	return string(body), nil
 }
 
-// stat returns one number of the agent's statistics in /v1/agent/self.
-func (a *agents) stat(ctx context.Context, i int, group, name string) (int64, error) {
+// readStat returns one number of the agent's statistics in /v1/agent/self.
+func (a *agentSet) readStat(ctx context.Context, i int, group, name string) (int64, error) {
 	var self struct{ Stats map[string]map[string]string }
-	if err := a.json(ctx, i, "/v1/agent/self", &self); err != nil {
+	if err := a.getJSON(ctx, i, "/v1/agent/self", &self); err != nil {
 		return 0, err
 	}
 	n, err := strconv.ParseInt(strings.TrimSpace(self.Stats[group][name]), 10, 64)

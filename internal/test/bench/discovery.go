@@ -17,29 +17,29 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// manyConns allows the number of connections from one address that a scenario opens.
-func manyConns(n int) map[string]any {
+// connLimitSettings returns settings that allow n connections from one address.
+func connLimitSettings(n int) map[string]any {
 	return map[string]any{"limits": map[string]any{"http_max_conns_per_client": n + 100}}
 }
 
-// put sends one request and fails unless its status is 200.
-func put(address, path, body string) error {
+// sendPut sends one request and fails unless its status is 200.
+func sendPut(address, path, body string) error {
 	c, err := load.Dial(address, 4096)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	status, answer, err := c.Do(load.Put(nil, address, path, []byte(body)))
+	status, resp, err := c.Do(load.AppendPut(nil, address, path, []byte(body)))
 	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s: status %d: %s", path, status, answer)
+		err = fmt.Errorf("%s: status %d: %s", path, status, resp)
 	}
 	return err
 }
 
-// register registers services through one client agent for each number of
+// benchRegistration registers services through one client agent for each number of
 // clients, and waits until the leader's catalog has them all.
-func register(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("register")
+func benchRegistration(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.makeTempDir("register")
 	if err != nil {
 		return nil, err
 	}
@@ -49,37 +49,37 @@ func register(ctx context.Context, c Config) ([]Measurement, error) {
 		return nil, err
 	}
 	defer a.close()
-	leader, _, err := a.leader(ctx)
+	leader, _, err := a.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var rows, whole []Measurement
 	for i, clients := range counts {
 		var m, all Measurement
-		err := a.profile(ctx, c, "register c"+strconv.Itoa(clients), 2*time.Second, func() (err error) {
-			m, all, err = a.register(ctx, c, leader, a.servers+i, clients)
+		err := a.runWithCPUProfile(ctx, c, "register c"+strconv.Itoa(clients), 2*time.Second, func() (err error) {
+			m, all, err = a.measureRegistration(ctx, c, leader, a.servers+i, clients)
 			return err
 		})
 		if err != nil {
 			return nil, err
 		}
-		c.log(m)
-		fmt.Fprintf(c.Log, "%s: %s\n", all.Case, all.value())
+		c.logResult(m)
+		fmt.Fprintf(c.Log, "%s: %s\n", all.Case, all.formatValue())
 		rows, whole = append(rows, m), append(whole, all)
 	}
 	return append(rows, whole...), nil
 }
 
-func (a *agents) register(ctx context.Context, c Config, leader, agent, clients int) (m, all Measurement, err error) {
+func (a *agentSet) measureRegistration(ctx context.Context, c Config, leader, agent, clients int) (m, all Measurement, err error) {
 	address := a.procs[agent].Spec.HTTPAddr()
 	prefix := "c" + strconv.Itoa(clients) + "-"
-	before, err := a.cpu()
+	before, err := a.totalCPUTime()
 	if err != nil {
 		return m, all, err
 	}
 	began := time.Now()
-	r, err := load.Counted(ctx, load.DialSession, address, clients, c.Services, func(buf []byte, n int) []byte {
-		return load.Put(buf, address, "/v1/agent/service/register", fmt.Appendf(nil, `{"Name":"%s%04d","Port":%d,"Tags":["bench"],"Check":{"TTL":"1h","Status":"passing"}}`, prefix, n, 10000+n))
+	r, err := load.RunCounted(ctx, load.DialSession, address, clients, c.Services, func(buf []byte, n int) []byte {
+		return load.AppendPut(buf, address, "/v1/agent/service/register", fmt.Appendf(nil, `{"Name":"%s%04d","Port":%d,"Tags":["bench"],"Check":{"TTL":"1h","Status":"passing"}}`, prefix, n, 10000+n))
 	})
 	if err != nil {
 		return m, all, err
@@ -88,7 +88,7 @@ func (a *agents) register(ctx context.Context, c Config, leader, agent, clients 
 		return m, all, err
 	}
 	took := time.Since(began)
-	after, err := a.cpu()
+	after, err := a.totalCPUTime()
 	if err != nil {
 		return m, all, err
 	}
@@ -104,14 +104,14 @@ func (a *agents) register(ctx context.Context, c Config, leader, agent, clients 
 
 // awaitCatalog waits until an agent lists n services whose names begin with a quote and the
 // prefix.
-func (a *agents) awaitCatalog(ctx context.Context, agent int, begin string, n int) error {
+func (a *agentSet) awaitCatalog(ctx context.Context, agent int, begin string, n int) error {
 	address := a.procs[agent].Spec.HTTPAddr()
 	c, err := load.Dial(address, 4096)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	request := load.Get(nil, address, "/v1/catalog/services")
+	request := load.AppendGet(nil, address, "/v1/catalog/services")
 	have := 0
 	for range 6000 {
 		status, body, err := c.Do(request)
@@ -129,11 +129,11 @@ func (a *agents) awaitCatalog(ctx context.Context, agent int, begin string, n in
 	return fmt.Errorf("%s has %d of %d services after a minute", address, have, n)
 }
 
-// instances registers n nodes without agents, each with an instance of the service "web" and a passing
+// registerWebInstances registers n nodes without agents, each with an instance of the service "web" and a passing
 // check.
-func instances(address string, n int) error {
+func registerWebInstances(address string, n int) error {
 	for i := range n {
-		err := put(address, "/v1/catalog/register", fmt.Sprintf(
+		err := sendPut(address, "/v1/catalog/register", fmt.Sprintf(
 			`{"Node":"web-node%[1]d","Address":"10.9.%[2]d.%[3]d","NodeMeta":{"rack":"r%[1]d"},"Service":{"ID":"web-%[1]d","Service":"web","Port":%[4]d,"Tags":["bench","v1"],"Meta":{"version":"1"}},`+
 				`"Checks":[{"CheckID":"node-alive","Name":"node alive","Status":"passing"},{"CheckID":"service:web-%[1]d","Name":"port","Status":"passing","ServiceID":"web-%[1]d"}]}`,
 			i, i/250, 1+i%250, 8000+i))
@@ -144,36 +144,36 @@ func instances(address string, n int) error {
 	return nil
 }
 
-// discovering starts three servers and a client agent.
-func (c Config) discovering(ctx context.Context, name string, conns int) (a *agents, leader, follower int, err error) {
-	dir, err := c.dir(name)
+// startDiscoveryCluster starts three servers and a client agent.
+func (c Config) startDiscoveryCluster(ctx context.Context, name string, conns int) (a *agentSet, leader, follower int, err error) {
+	dir, err := c.makeTempDir(name)
 	if err != nil {
 		return nil, 0, 0, err
 	}
-	if a, err = c.startAgents(ctx, dir, 1, manyConns(conns)); err != nil {
+	if a, err = c.startAgents(ctx, dir, 1, connLimitSettings(conns)); err != nil {
 		return nil, 0, 0, err
 	}
-	if leader, follower, err = a.leader(ctx); err != nil {
+	if leader, follower, err = a.findLeader(ctx); err != nil {
 		a.close()
 	}
 	return a, leader, follower, err
 }
 
-// few returns the numbers of clients for scenarios in which further ones add no information.
-func (c Config) few() []int {
+// reducedClientCounts returns the client counts for scenarios in which more would add no information.
+func (c Config) reducedClientCounts() []int {
 	if len(c.Clients) < 3 {
 		return c.Clients
 	}
 	return []int{1, 64}
 }
 
-func health(ctx context.Context, c Config) ([]Measurement, error) {
-	a, leader, follower, err := c.discovering(ctx, "health", 200)
+func benchHealth(ctx context.Context, c Config) ([]Measurement, error) {
+	a, leader, follower, err := c.startDiscoveryCluster(ctx, "health", 200)
 	if err != nil {
 		return nil, err
 	}
 	defer a.close()
-	if err := instances(a.procs[leader].Spec.HTTPAddr(), 100); err != nil {
+	if err := registerWebInstances(a.procs[leader].Spec.HTTPAddr(), 100); err != nil {
 		return nil, err
 	}
 	var out []Measurement
@@ -188,30 +188,30 @@ func health(ctx context.Context, c Config) ([]Measurement, error) {
 		{"stale client agent", a.servers, "?stale"},
 		{"cached client agent", a.servers, "?cached"},
 	} {
-		for _, clients := range c.few() {
+		for _, clients := range c.reducedClientCounts() {
 			address := a.procs[k.agent].Spec.HTTPAddr()
-			request := load.Get(nil, address, "/v1/health/service/web"+k.query)
-			m, err := a.profiledLoop(ctx, c, "health", k.name, load.Loop{Address: address, Clients: clients, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
+			request := load.AppendGet(nil, address, "/v1/health/service/web"+k.query)
+			m, err := a.measureProfiledLoop(ctx, c, "health", k.name, load.Loop{Address: address, Clients: clients, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
 			if err != nil {
 				return out, err
 			}
 			m.Scenario = "health: /v1/health/service of 100 instances, three servers and a client agent"
-			c.log(m)
+			c.logResult(m)
 			out = append(out, m)
 		}
 	}
 	return out, nil
 }
 
-func fanout(ctx context.Context, c Config) ([]Measurement, error) {
+func benchFanout(ctx context.Context, c Config) ([]Measurement, error) {
 	n := min(c.Watchers, 1000)
-	a, leader, _, err := c.discovering(ctx, "fanout", n)
+	a, leader, _, err := c.startDiscoveryCluster(ctx, "fanout", n)
 	if err != nil {
 		return nil, err
 	}
 	defer a.close()
 	at := a.procs[leader].Spec.HTTPAddr()
-	if err := instances(at, 3); err != nil {
+	if err := registerWebInstances(at, 3); err != nil {
 		return nil, err
 	}
 	var out []Measurement
@@ -220,26 +220,26 @@ func fanout(ctx context.Context, c Config) ([]Measurement, error) {
 		name  string
 		agent int
 	}{{"leader", leader}, {"client agent", a.servers}} {
-		asked := c.alone(a.procs[k.agent])
-		w := watch{agents: asked, path: "/v1/health/service/web", n: n, change: func(context.Context, int) error {
+		target := c.singleAgentSet(a.procs[k.agent])
+		w := watchLoad{agents: target, path: "/v1/health/service/web", n: n, change: func(context.Context, int) error {
 			changes++
-			return put(at, "/v1/catalog/register", fmt.Sprintf(
+			return sendPut(at, "/v1/catalog/register", fmt.Sprintf(
 				`{"Node":"web-node0","SkipNodeUpdate":true,"Check":{"CheckID":"service:web-0","Name":"port","Status":"%s","ServiceID":"web-0"}}`, []string{"critical", "passing"}[changes%2]))
 		}}
 		m := Measurement{Scenario: "fanout: " + strconv.Itoa(n) + " blocking queries on a service of 3 instances; a check's change until the last answer", Case: k.name}
-		before, err := a.cpu()
+		before, err := a.totalCPUTime()
 		if err != nil {
 			return nil, err
 		}
 		for range max(3, c.Trials/3) {
-			r, err := w.round(ctx)
+			r, err := w.runRound(ctx)
 			if err != nil {
 				return nil, fmt.Errorf("fanout at the %s: %w", k.name, err)
 			}
 			fmt.Fprintf(c.Log, "%s: %s\n", m.Case, r)
 			m.Times = append(m.Times, r.times...)
 		}
-		after, err := a.cpu()
+		after, err := a.totalCPUTime()
 		if err != nil {
 			return nil, err
 		}
@@ -248,30 +248,30 @@ func fanout(ctx context.Context, c Config) ([]Measurement, error) {
 	return out, nil
 }
 
-// services measures one server with many services that have a check each.
-func services(ctx context.Context, c Config) ([]Measurement, error) {
+// benchManyServices measures one server with many services that have a check each.
+func benchManyServices(ctx context.Context, c Config) ([]Measurement, error) {
 	n := 5 * c.Services
 	scenario := "services: " + strconv.Itoa(n) + " services with a check each on one agent, a server on disk"
 	var out []Measurement
 	for _, k := range []struct {
 		name string
-		tcp  int // of ten have a TCP check every 30 s, the others a TTL
+		tcp  int // this many out of ten have a TCP check every 30 s, the others a TTL
 	}{{"all TTL", 0}, {"half TTL, half TCP every 30 s", 5}} {
-		rows, err := c.services(ctx, n, k.tcp)
+		rows, err := c.measureManyServices(ctx, n, k.tcp)
 		if err != nil {
 			return out, fmt.Errorf("services, %s: %w", k.name, err)
 		}
 		for _, m := range rows {
 			m.Scenario, m.Case = scenario, k.name+": "+m.Case
-			fmt.Fprintf(c.Log, "%s: %s\n", m.Case, m.value())
+			fmt.Fprintf(c.Log, "%s: %s\n", m.Case, m.formatValue())
 			out = append(out, m)
 		}
 	}
 	return out, nil
 }
 
-func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error) {
-	p, err := c.single(ctx, "services", false, nil)
+func (c Config) measureManyServices(ctx context.Context, n, tcp int) ([]Measurement, error) {
+	p, err := c.startSingleAgent(ctx, "services", false, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -281,7 +281,7 @@ func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error)
 		return nil, err
 	}
 	defer l.Close()
-	go func() { // ends with the listener
+	go func() { // exits when the listener is closed
 		for {
 			conn, err := l.Accept()
 			if err != nil {
@@ -295,24 +295,24 @@ func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error)
 		return nil, err
 	}
 	began := time.Now()
-	r, err := load.Counted(ctx, load.DialSession, p.Spec.HTTPAddr(), 16, n, func(buf []byte, i int) []byte {
+	r, err := load.RunCounted(ctx, load.DialSession, p.Spec.HTTPAddr(), 16, n, func(buf []byte, i int) []byte {
 		check := map[string]string{"TTL": "24h", "Status": "passing"}
 		if i%10 < tcp {
 			check = map[string]string{"TCP": l.Addr().String(), "Interval": "30s", "Status": "passing"}
 		}
 		body, _ := json.Marshal(map[string]any{"Name": fmt.Sprintf("svc-%04d", i), "Port": 10000 + i, "Tags": []string{"bench"}, "Check": check}) // strings and numbers never fail
-		return load.Put(buf, p.Spec.HTTPAddr(), "/v1/agent/service/register", body)
+		return load.AppendPut(buf, p.Spec.HTTPAddr(), "/v1/agent/service/register", body)
 	})
 	if err != nil || r.Errors > 0 {
 		return nil, fmt.Errorf("%d errors: %s: %w", r.Errors, r.Problem, err)
 	}
-	a := c.alone(p)
+	a := c.singleAgentSet(p)
 	defer a.http.CloseIdleConnections()
 	if err := a.awaitCatalog(ctx, 0, `"svc-`, n); err != nil {
 		return nil, err
 	}
 	took := time.Since(began)
-	backoff.Sleep(ctx, 4*c.Duration) // for the end of work that follows a registration, such as a snapshot
+	backoff.Sleep(ctx, 4*c.Duration) // let work triggered by registration, such as a snapshot, finish
 	before, err := p.Usage()
 	if err != nil {
 		return nil, err

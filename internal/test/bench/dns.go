@@ -7,14 +7,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
 )
 
-func questions(ctx context.Context, c Config) ([]Measurement, error) {
+func benchDNS(ctx context.Context, c Config) ([]Measurement, error) {
 	const count = 3
-	a, leader, _, err := c.discovering(ctx, "dns", 200)
+	a, leader, _, err := c.startDiscoveryCluster(ctx, "dns", 200)
 	if err != nil {
 		return nil, err
 	}
 	defer a.close()
-	if err := instances(a.procs[leader].Spec.HTTPAddr(), count); err != nil {
+	if err := registerWebInstances(a.procs[leader].Spec.HTTPAddr(), count); err != nil {
 		return nil, err
 	}
 	var out []Measurement
@@ -28,15 +28,15 @@ func questions(ctx context.Context, c Config) ([]Measurement, error) {
 		{"A at a client agent", a.servers, load.TypeA},
 		{"SRV at a client agent", a.servers, load.TypeSRV},
 	} {
-		question := load.Question(k.qtype)
+		question := load.NewDNSQuery(k.qtype)
 		at := net.JoinHostPort(a.procs[k.agent].Spec.Bind, "8600")
-		for _, clients := range c.few() {
-			m, err := a.profiledLoop(ctx, c, "dns", k.name, load.Loop{Address: at, Clients: clients, Dial: load.DialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }})
+		for _, clients := range c.reducedClientCounts() {
+			m, err := a.measureProfiledLoop(ctx, c, "dns", k.name, load.Loop{Address: at, Clients: clients, Dial: load.DialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }})
 			if err != nil {
 				return out, err
 			}
 			m.Scenario = "dns: a service of 3 instances over UDP, three servers and a client agent"
-			c.log(m)
+			c.logResult(m)
 			out = append(out, m)
 		}
 	}

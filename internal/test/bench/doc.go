@@ -1,8 +1,6 @@
-// Package bench measures running agents: rates, latencies and the servers' processor
-// time under closed-loop load, and the times of starts, failovers and answers to blocking
-// queries.
+// Package bench measures running agents: rates, latencies and server CPU time under closed-loop load, and the duration
+// of startups, failovers and blocking query wake-ups.
 //
-// It starts the agents as processes on loopback addresses. Their data is on disk, and they
-// flush every write. The clients are those of package load. The kernel measures the processor
-// time of the agents, without that of the clients.
+// It starts the agents as processes on loopback addresses. Their data is on disk, and they fsync every write. The
+// clients come from package load. The kernel measures the agents' CPU time, excluding that of the clients.
 package bench

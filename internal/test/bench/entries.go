@@ -15,10 +15,10 @@ const (
 	entryTrials = 200
 )
 
-// entries measures how long it takes to write one more configuration entry if there are none, and if thousands of services
-// have one. The entries name others, so that the leader must search for those that a change can break.
-func entries(ctx context.Context, c Config) ([]Measurement, error) {
-	p, err := c.single(ctx, "entries", false, nil)
+// benchConfigEntries measures how long it takes to write one more config entry when there are none, and when thousands
+// of services have one. The entries refer to others, so the leader must search for those that a change can break.
+func benchConfigEntries(ctx context.Context, c Config) ([]Measurement, error) {
+	p, err := c.startSingleAgent(ctx, "entries", false, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -32,11 +32,11 @@ func entries(ctx context.Context, c Config) ([]Measurement, error) {
 	var buf []byte
 	write := func(name string) (time.Duration, error) {
 		body := fmt.Appendf(nil, `{"Kind":"service-resolver","Name":%q,"Subsets":{"v1":{"Filter":"Service.Meta.version == v1"}},"Failover":{"*":{"Service":"%s-backup"}}}`, name, name)
-		buf = load.Put(buf[:0], address, "/v1/config", body)
+		buf = load.AppendPut(buf[:0], address, "/v1/config", body)
 		begin := time.Now()
-		status, answer, err := client.Do(buf)
+		status, resp, err := client.Do(buf)
 		if err == nil && status != 200 {
-			err = fmt.Errorf("write entry %s: status %d: %s", name, status, answer)
+			err = fmt.Errorf("write entry %s: status %d: %s", name, status, resp)
 		}
 		return time.Since(begin), err
 	}

@@ -19,22 +19,22 @@ const growthClients = 64
 type population struct {
 	name  string
 	sizes []int
-	// requests is the number of calls of write, from 0 on, that create one object.
+	// requests is the number of write calls, counted from 0, that create one object.
 	requests int
-	// write appends a request that creates a part of an object, or changes it if version is new.
-	write func(buf []byte, address string, part, version int) []byte
+	// write appends a request that creates one item of an object, or changes it if version is new.
+	write func(buf []byte, address string, item, version int) []byte
 	read  func(object int) string // the path of one object
 	list  string                  // the path of all objects
 }
 
-func (c Config) populations() []population {
+func (c Config) growthPopulations() []population {
 	const instances, perNode = 3, 10
 	return []population{{
 		name:     "keys",
 		sizes:    []int{max(1, c.Keys/100), max(1, c.Keys/10), c.Keys, 10 * c.Keys},
 		requests: 1,
 		write: func(buf []byte, address string, key, version int) []byte {
-			return load.PutKey(buf, address, benchKey(key), 0, version, valueBytes)
+			return load.AppendPutKey(buf, address, benchKey(key), 0, version, valueBytes)
 		},
 		read: func(key int) string { return "/v1/kv/" + benchKey(key) },
 		list: "/v1/kv/bench/?recurse",
@@ -44,7 +44,7 @@ func (c Config) populations() []population {
 		requests: instances,
 		write: func(buf []byte, address string, instance, version int) []byte {
 			node := instance / perNode
-			return load.Put(buf, address, "/v1/catalog/register", fmt.Appendf(nil,
+			return load.AppendPut(buf, address, "/v1/catalog/register", fmt.Appendf(nil,
 				`{"Node":"node%d","Address":"10.9.%d.%d","Service":{"ID":"i%[4]d","Service":"svc%[5]d","Port":8000,"Meta":{"version":"%[6]d"}},`+
 					`"Check":{"CheckID":"service:i%[4]d","Name":"port","Status":"passing","ServiceID":"i%[4]d"}}`,
 				node, node/250, 1+node%250, instance, instance/instances, version))
@@ -54,12 +54,12 @@ func (c Config) populations() []population {
 	}}
 }
 
-// growth measures the same operations at one server with states of several sizes.
-func growth(ctx context.Context, c Config) ([]Measurement, error) {
+// benchGrowth measures the same operations at one server with states of several sizes.
+func benchGrowth(ctx context.Context, c Config) ([]Measurement, error) {
 	var out []Measurement
-	for _, p := range c.populations() {
+	for _, p := range c.growthPopulations() {
 		for _, size := range p.sizes {
-			rows, err := c.atSize(ctx, p, size)
+			rows, err := c.measureAtSize(ctx, p, size)
 			if err != nil {
 				return out, fmt.Errorf("%d %s: %w", size, p.name, err)
 			}
@@ -73,15 +73,15 @@ func growth(ctx context.Context, c Config) ([]Measurement, error) {
 	return out, nil
 }
 
-func (c Config) atSize(ctx context.Context, p population, size int) ([]Measurement, error) {
-	server, err := c.single(ctx, "growth", false, nil)
+func (c Config) measureAtSize(ctx context.Context, p population, size int) ([]Measurement, error) {
+	server, err := c.startSingleAgent(ctx, "growth", false, nil)
 	if err != nil {
 		return nil, err
 	}
-	a, address, parts := c.alone(server), server.Spec.HTTPAddr(), size*p.requests
+	a, address, requests := c.singleAgentSet(server), server.Spec.HTTPAddr(), size*p.requests
 	defer a.close()
 	a.http.Transport = &http.Transport{DisableCompression: true, DisableKeepAlives: true}
-	if err := sendAll(ctx, load.DialSession, address, parts, func(buf []byte, n int) []byte { return p.write(buf, address, n, 0) }); err != nil {
+	if err := sendAll(ctx, load.DialSession, address, requests, func(buf []byte, n int) []byte { return p.write(buf, address, n, 0) }); err != nil {
 		return nil, err
 	}
 	backoff.Sleep(ctx, c.Duration) // the server returns unused memory
@@ -89,14 +89,14 @@ func (c Config) atSize(ctx context.Context, p population, size int) ([]Measureme
 	if err != nil {
 		return nil, err
 	}
-	read, err := a.loop(ctx, c, load.Loop{Address: address, Clients: growthClients, Request: func(buf []byte, client, n int) []byte {
-		return load.Get(buf, address, p.read(spread(client, n, size)))
+	read, err := a.measureLoop(ctx, c, load.Loop{Address: address, Clients: growthClients, Request: func(buf []byte, client, n int) []byte {
+		return load.AppendGet(buf, address, p.read(objectForRequest(client, n, size)))
 	}})
 	if err != nil {
 		return nil, err
 	}
-	write, err := a.loop(ctx, c, load.Loop{Address: address, Clients: growthClients, Request: func(buf []byte, client, n int) []byte {
-		return p.write(buf, address, spread(client, n, parts), 1+client+n*growthClients)
+	write, err := a.measureLoop(ctx, c, load.Loop{Address: address, Clients: growthClients, Request: func(buf []byte, client, n int) []byte {
+		return p.write(buf, address, objectForRequest(client, n, requests), 1+client+n*growthClients)
 	}})
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (c Config) atSize(ctx context.Context, p population, size int) ([]Measureme
 	list, snapshot, restart := Measurement{Case: "list"}, Measurement{Case: "snapshot"}, Measurement{Case: "restart"}
 	download := func(m *Measurement, path string) error {
 		began := time.Now()
-		err := a.stream(ctx, http.MethodGet, "http://"+address+path, nil, io.Discard)
+		err := a.streamRequest(ctx, http.MethodGet, "http://"+address+path, nil, io.Discard)
 		m.Times = append(m.Times, time.Since(began))
 		return err
 	}

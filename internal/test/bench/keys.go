@@ -16,18 +16,18 @@ const (
 
 func benchKey(n int) string { return fmt.Sprintf("bench/%06d", n) }
 
-// spread returns the object for the n-th request of a client, so that the requests spread over all objects.
-func spread(client, n, objects int) int { return (client*7919 + n*104729) % objects }
+// objectForRequest returns the object for the n-th request of a client, so that the requests spread over all objects.
+func objectForRequest(client, n, objects int) int { return (client*7919 + n*104729) % objects }
 
-// fill writes n keys through an agent and fails if not all were acknowledged.
-func (c Config) fill(ctx context.Context, address string, n int) error {
+// writeKeys writes n keys through an agent and fails if not all were acknowledged.
+func (c Config) writeKeys(ctx context.Context, address string, n int) error {
 	p := c.Kind.protocol()
-	return sendAll(ctx, p.dial, address, n, func(buf []byte, k int) []byte { return p.put(buf, address, benchKey(k), 0, k) })
+	return sendAll(ctx, p.dial, address, n, func(buf []byte, k int) []byte { return p.appendPut(buf, address, benchKey(k), 0, k) })
 }
 
-// sendAll sends n requests with 64 clients, and fails if one is refused.
+// sendAll sends n requests with 64 clients, and fails if one is rejected.
 func sendAll(ctx context.Context, dial load.Dialer, address string, n int, request func(buf []byte, n int) []byte) error {
-	r, err := load.Counted(ctx, dial, address, 64, n, request)
+	r, err := load.RunCounted(ctx, dial, address, 64, n, request)
 	if err == nil && r.Errors > 0 {
 		err = errors.New(r.Problem)
 	}
@@ -37,34 +37,34 @@ func sendAll(ctx context.Context, dial load.Dialer, address string, n int, reque
 	return nil
 }
 
-// keyCase is a load of single keys.
+// keyCase is a single-key workload.
 type keyCase struct {
 	name  string
 	agent int
-	mode  string // of a read; empty for a write
+	mode  string // consistency mode of a read; empty for a write
 }
 
-func kv(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("kv")
+func benchKV(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.makeTempDir("kv")
 	if err != nil {
 		return nil, err
 	}
-	a, err := c.startAgents(ctx, dir, 1, manyConns(1000))
+	a, err := c.startAgents(ctx, dir, 1, connLimitSettings(1000))
 	if err != nil {
 		return nil, err
 	}
 	defer a.close()
 	// A server that forwards requests to the leader does more work, and runs would differ.
 	if c.Kind != Etcd {
-		if err := a.leadAtContact(ctx, a.servers); err != nil {
+		if err := a.moveLeaderToForwardingTarget(ctx, a.servers); err != nil {
 			return nil, err
 		}
 	}
-	leader, follower, err := a.leader(ctx)
+	leader, follower, err := a.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.fill(ctx, a.procs[leader].Spec.HTTPAddr(), benchKeys); err != nil {
+	if err := c.writeKeys(ctx, a.procs[leader].Spec.HTTPAddr(), benchKeys); err != nil {
 		return nil, err
 	}
 	var out []Measurement
@@ -83,35 +83,35 @@ func kv(ctx context.Context, c Config) ([]Measurement, error) {
 			continue
 		}
 		for _, clients := range c.Clients {
-			m, err := a.keyLoad(ctx, c, k, clients)
+			m, err := a.measureKeyLoad(ctx, c, k, clients)
 			if err != nil {
 				return out, err
 			}
 			m.Scenario = "kv: three servers, writes flushed, values of 128 B"
-			c.log(m)
+			c.logResult(m)
 			out = append(out, m)
 		}
 	}
 	return out, nil
 }
 
-// keyLoad runs one closed loop of requests for single keys.
-func (a *agents) keyLoad(ctx context.Context, c Config, k keyCase, clients int) (Measurement, error) {
+// measureKeyLoad runs one closed loop of requests for single keys.
+func (a *agentSet) measureKeyLoad(ctx context.Context, c Config, k keyCase, clients int) (Measurement, error) {
 	p, address := c.Kind.protocol(), a.procs[k.agent].Spec.HTTPAddr()
 	request := func(buf []byte, client, n int) []byte {
 		if k.mode == "" {
-			return p.put(buf, address, benchKey(spread(client, n, benchKeys)), client, n)
+			return p.appendPut(buf, address, benchKey(objectForRequest(client, n, benchKeys)), client, n)
 		}
-		return p.get(buf, address, benchKey(spread(client, n, benchKeys)), k.mode)
+		return p.appendGet(buf, address, benchKey(objectForRequest(client, n, benchKeys)), k.mode)
 	}
-	return a.profiledLoop(ctx, c, "kv", k.name, load.Loop{Address: address, Dial: p.dial, Clients: clients, Request: request})
+	return a.measureProfiledLoop(ctx, c, "kv", k.name, load.Loop{Address: address, Dial: p.dial, Clients: clients, Request: request})
 }
 
-// lists measures the lists of all keys with a prefix. An agent keeps the answer for an unchanged list, so a second case
-// changes a key before each list.
-func lists(ctx context.Context, c Config) ([]Measurement, error) {
-	return c.threeServers(ctx, "lists", func(a *agents, leader string) ([]Measurement, error) {
-		if err := c.fill(ctx, leader, min(c.Keys, 10_000)); err != nil {
+// benchLists measures listing all keys with a prefix. An agent caches the response for an unchanged list, so a second
+// case changes a key before each list.
+func benchLists(ctx context.Context, c Config) ([]Measurement, error) {
+	return c.withThreeServers(ctx, "lists", func(a *agentSet, leader string) ([]Measurement, error) {
+		if err := c.writeKeys(ctx, leader, min(c.Keys, 10_000)); err != nil {
 			return nil, err
 		}
 		p := c.Kind.protocol()
@@ -126,17 +126,17 @@ func lists(ctx context.Context, c Config) ([]Measurement, error) {
 			{"10,000 keys, with a write before each", "bench/00", true},
 		} {
 			l := load.Loop{Address: leader, Dial: p.dial, Clients: 1, Request: func(buf []byte, _, _ int) []byte {
-				return p.list(buf, leader, k.prefix)
+				return p.appendList(buf, leader, k.prefix)
 			}}
 			if k.change {
-				l.Dial = load.Before(p.dial, func(buf []byte, n int) []byte { return p.put(buf, leader, benchKey(0), 1, n) })
+				l.Dial = load.WithPrecedingRequest(p.dial, func(buf []byte, n int) []byte { return p.appendPut(buf, leader, benchKey(0), 1, n) })
 			}
-			m, err := a.profiledLoop(ctx, c, "lists", k.name, l)
+			m, err := a.measureProfiledLoop(ctx, c, "lists", k.name, l)
 			if err != nil {
 				return out, err
 			}
 			m.Scenario = "lists: keys with values of 128 B, at the leader of three servers"
-			c.log(m)
+			c.logResult(m)
 			out = append(out, m)
 		}
 		return out, nil

@@ -43,13 +43,13 @@ memory
 	}
 }
 
-// TestScenariosWork runs every scenario with small numbers against the real program. It checks
-// that the scenarios work, and not their results.
+// TestScenariosWork runs every scenario with small numbers against the real binary. It checks that the scenarios work,
+// not their results.
 func TestScenariosWork(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	c := small(t)
+	c := smallConfig(t)
 	var err error
 	if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
 		t.Fatal(err)
@@ -60,9 +60,9 @@ func TestScenariosWork(t *testing.T) {
 // TestScenariosWorkWithEtcd does the same with the scenarios that compare ctl with etcd.
 func TestScenariosWorkWithEtcd(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	c := small(t)
+	c := smallConfig(t)
 	c.Kind = Etcd
 	var err error
 	if c.Binary, err = exec.LookPath("etcd"); err != nil {
@@ -76,18 +76,18 @@ func TestScenariosWorkWithEtcd(t *testing.T) {
 
 func TestProfilesAreWritten(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	c := small(t)
+	c := smallConfig(t)
 	c.Profiles = t.TempDir()
 	var err error
 	if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := memory(ctx, c); err != nil {
+	if _, err := benchMemory(ctx, c); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := register(ctx, c); err != nil {
+	if _, err := benchRegistration(ctx, c); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"memory-one-server-idle-heap.pprof", "register-c16-client1-cpu.pprof", "register-c1-server2-cpu.pprof"} {
@@ -98,11 +98,11 @@ func TestProfilesAreWritten(t *testing.T) {
 	}
 }
 
-// small returns a configuration with which each scenario takes a few seconds at most.
-func small(t *testing.T) Config {
+// smallConfig returns a configuration with which each scenario takes a few seconds at most.
+func smallConfig(t *testing.T) Config {
 	c := DefaultConfig()
 	c.Dir, c.Log = t.TempDir(), testLog{t}
-	c.Clients, c.Duration, c.Trials, c.Keys, c.Watchers, c.Services, c.Calm, c.State = []int{4}, 200*time.Millisecond, 1, 500, 200, 50, time.Second, 4<<20
+	c.Clients, c.Duration, c.Trials, c.Keys, c.Watchers, c.Services, c.StabilityDuration, c.StateBytes = []int{4}, 200*time.Millisecond, 1, 500, 200, 50, time.Second, 4<<20
 	return c
 }
 
@@ -113,7 +113,7 @@ func (c Config) runScenarios(ctx context.Context, t *testing.T) {
 		}
 		t.Run(s.Name, func(t *testing.T) {
 			rows, err := s.Run(ctx, c)
-			// A busy machine may need longer until the first answer.
+			// A busy host may need longer for the first response.
 			for longer := c; err == nil && longer.Duration < 3*time.Second && slices.ContainsFunc(rows, measuredNothing); {
 				longer.Duration *= 5
 				rows, err = s.Run(ctx, longer)

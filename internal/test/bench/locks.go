@@ -19,9 +19,9 @@ import (
 // lockClients is the number of clients of the scenarios for locks and transactions.
 const lockClients = 64
 
-// threeServers starts three servers, runs a scenario against their leader, and stops them.
-func (c Config) threeServers(ctx context.Context, name string, run func(a *agents, leader string) ([]Measurement, error)) ([]Measurement, error) {
-	dir, err := c.dir(name)
+// withThreeServers starts three servers, runs a scenario against their leader, and stops them.
+func (c Config) withThreeServers(ctx context.Context, name string, run func(a *agentSet, leader string) ([]Measurement, error)) ([]Measurement, error) {
+	dir, err := c.makeTempDir(name)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func (c Config) threeServers(ctx context.Context, name string, run func(a *agent
 		return nil, err
 	}
 	defer a.close()
-	leader, _, err := a.leader(ctx)
+	leader, _, err := a.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func dialLocker(address string, until time.Time) (load.Session, error) {
 		return nil, err
 	}
 	l := &locker{Conn: s.(*load.Conn), host: address}
-	status, body, err := l.Do(load.Put(nil, address, "/v1/session/create", []byte(`{"LockDelay":"0s"}`)))
+	status, body, err := l.Do(load.AppendPut(nil, address, "/v1/session/create", []byte(`{"LockDelay":"0s"}`)))
 	if err != nil {
 		l.Close()
 		return nil, err
@@ -81,13 +81,13 @@ func (l *locker) Try(key []byte) (problem string, end bool) {
 	return "", false
 }
 
-func locks(ctx context.Context, c Config) ([]Measurement, error) {
-	return c.threeServers(ctx, "locks", func(a *agents, leader string) ([]Measurement, error) {
-		m, err := a.loop(ctx, c, load.Loop{Address: leader, Clients: lockClients, Dial: dialLocker, Request: func(buf []byte, client, n int) []byte {
+func benchLocks(ctx context.Context, c Config) ([]Measurement, error) {
+	return c.withThreeServers(ctx, "locks", func(a *agentSet, leader string) ([]Measurement, error) {
+		m, err := a.measureLoop(ctx, c, load.Loop{Address: leader, Clients: lockClients, Dial: dialLocker, Request: func(buf []byte, client, n int) []byte {
 			return append(buf, benchKey(client+n%16*lockClients)...)
 		}})
 		m.Scenario, m.Case = "locks: three servers, each client with its own keys", "acquire and release"
-		c.log(m)
+		c.logResult(m)
 		return []Measurement{m}, err
 	})
 }
@@ -95,29 +95,29 @@ func locks(ctx context.Context, c Config) ([]Measurement, error) {
 // txnOps is the number of operations of a transaction.
 const txnOps = 16
 
-func transactions(ctx context.Context, c Config) ([]Measurement, error) {
-	return c.threeServers(ctx, "txn", func(a *agents, leader string) ([]Measurement, error) {
-		if err := c.fill(ctx, leader, benchKeys); err != nil {
+func benchTransactions(ctx context.Context, c Config) ([]Measurement, error) {
+	return c.withThreeServers(ctx, "txn", func(a *agentSet, leader string) ([]Measurement, error) {
+		if err := c.writeKeys(ctx, leader, benchKeys); err != nil {
 			return nil, err
 		}
 		var out []Measurement
 		for _, verb := range []string{"set", "get"} {
-			m, err := a.loop(ctx, c, load.Loop{Address: leader, Clients: lockClients, Request: func(buf []byte, client, n int) []byte {
-				return load.Put(buf, leader, "/v1/txn", transaction(verb, client, n))
+			m, err := a.measureLoop(ctx, c, load.Loop{Address: leader, Clients: lockClients, Request: func(buf []byte, client, n int) []byte {
+				return load.AppendPut(buf, leader, "/v1/txn", buildTxnBody(verb, client, n))
 			}})
 			if err != nil {
 				return out, err
 			}
 			m.Scenario, m.Case = "txn: three servers, transactions of "+strconv.Itoa(txnOps)+" operations", verb
-			c.log(m)
+			c.logResult(m)
 			out = append(out, m)
 		}
 		return out, nil
 	})
 }
 
-// transaction returns the body of a transaction that writes or reads keys.
-func transaction(verb string, client, n int) []byte {
+// buildTxnBody returns the body of a transaction that writes or reads keys.
+func buildTxnBody(verb string, client, n int) []byte {
 	body := []byte{'['}
 	for i := range txnOps {
 		if i > 0 {
@@ -141,31 +141,31 @@ const (
 	expiryTTL     = 2 * time.Second
 )
 
-// expiry writes keys with a TTL at a fixed rate, so that they expire at the same rate, and measures how long
-// after its time each is deleted.
-func expiry(ctx context.Context, c Config) ([]Measurement, error) {
-	return c.threeServers(ctx, "expiry", func(a *agents, leader string) ([]Measurement, error) {
+// benchExpiry writes keys with a TTL at a fixed rate, so that they expire at the same rate, and measures how long after
+// its expiry each is deleted.
+func benchExpiry(ctx context.Context, c Config) ([]Measurement, error) {
+	return c.withThreeServers(ctx, "expiry", func(a *agentSet, leader string) ([]Measurement, error) {
 		total := int(c.Duration.Seconds() * expiryRate)
-		ends, err := a.follow(ctx, leader, total)
+		results, err := a.watchExpirations(ctx, leader, total)
 		if err != nil {
 			return nil, err
 		}
-		before, err := a.cpu()
+		before, err := a.totalCPUTime()
 		if err != nil {
 			return nil, err
 		}
 		if err := writeAtRate(ctx, leader, total); err != nil {
 			return nil, err
 		}
-		var e expired
+		var e expiryResult
 		select {
-		case e = <-ends:
+		case e = <-results:
 		case <-time.After(expiryTTL + 10*time.Second):
 			return nil, fmt.Errorf("%d keys with a TTL of %v have not all expired 10 s later", total, expiryTTL)
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		after, err := a.cpu()
+		after, err := a.totalCPUTime()
 		if err = errors.Join(err, e.err); err != nil {
 			return nil, err
 		}
@@ -179,21 +179,21 @@ func expiry(ctx context.Context, c Config) ([]Measurement, error) {
 		if e.early > 0 {
 			m.Problem = "keys were deleted before their time"
 		}
-		c.log(m)
+		c.logResult(m)
 		return []Measurement{m}, nil
 	})
 }
 
-// expired is what became of the keys with a TTL.
-type expired struct {
-	late  []time.Duration // from the end of each key to its deletion
-	early int             // number of keys that were deleted before
+// expiryResult records when the keys with a TTL were deleted.
+type expiryResult struct {
+	late  []time.Duration // from each key's expiry to its deletion
+	early int             // number of keys deleted before their expiry
 	took  time.Duration   // from the first deletion to the last
 	err   error
 }
 
-// follow reads the changes of the keys below "ttl/" until n were deleted.
-func (a *agents) follow(ctx context.Context, address string, n int) (<-chan expired, error) {
+// watchExpirations watches the keys below "ttl/" until n have been deleted.
+func (a *agentSet) watchExpirations(ctx context.Context, address string, n int) (<-chan expiryResult, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/v1/ctl/stream?topic=kv:ttl/", nil)
 	if err != nil {
 		return nil, err
@@ -213,20 +213,20 @@ func (a *agents) follow(ctx context.Context, address string, n int) (<-chan expi
 			return nil, fmt.Errorf("follow keys: %w", err)
 		}
 	}
-	done := make(chan expired, 1)
-	go func() { // ends with the agents
+	done := make(chan expiryResult, 1)
+	go func() { // exits when the agents do
 		defer resp.Body.Close()
-		var out expired
+		var out expiryResult
 		var first time.Time
-		ends := map[string]time.Time{}
+		expiresAt := map[string]time.Time{}
 		for len(out.late)+out.early < n && out.err == nil {
 			var f frame
 			out.err = frames.Decode(&f)
 			switch f.Type {
 			case "put":
-				ends[f.Key] = time.UnixMilli(f.Row.Expires)
+				expiresAt[f.Key] = time.UnixMilli(f.Row.Expires)
 			case "del":
-				late := time.Since(ends[f.Key])
+				late := time.Since(expiresAt[f.Key])
 				if first.IsZero() {
 					first = time.Now()
 				}
@@ -262,7 +262,7 @@ func writeAtRate(ctx context.Context, address string, n int) error {
 					errs[client] = ctx.Err()
 					return
 				}
-				buf = load.PutKey(buf[:0], address, "ttl/"+strconv.Itoa(i)+"?ttl="+expiryTTL.String(), client, i, valueBytes)
+				buf = load.AppendPutKey(buf[:0], address, "ttl/"+strconv.Itoa(i)+"?ttl="+expiryTTL.String(), client, i, valueBytes)
 				if problem, _ := c.Try(buf); problem != "" {
 					errs[client] = fmt.Errorf("write a key with a TTL: %s", problem)
 					return

@@ -20,7 +20,7 @@ func TestTransactionsAreWellFormed(t *testing.T) {
 				Value     []byte
 			}
 		}
-		if err := json.Unmarshal(transaction(verb, 3, 5), &ops); err != nil || len(ops) != txnOps {
+		if err := json.Unmarshal(buildTxnBody(verb, 3, 5), &ops); err != nil || len(ops) != txnOps {
 			t.Fatalf("%s: %d operations, %v", verb, len(ops), err)
 		}
 		keys := map[string]bool{}
@@ -36,19 +36,19 @@ func TestTransactionsAreWellFormed(t *testing.T) {
 	}
 }
 
-// TestLockerCountsRefusals locks keys at a server that refuses every second lock.
-func TestLockerCountsRefusals(t *testing.T) {
+// TestLockerCountsFailedAcquires locks keys on a server that rejects every second lock.
+func TestLockerCountsFailedAcquires(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	var asked []string
+	var requests []string
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
-		asked = append(asked, r.Method+" "+r.URL.RequestURI())
+		requests = append(requests, r.Method+" "+r.URL.RequestURI())
 		switch {
 		case r.URL.Path == "/v1/session/create":
 			_, _ = io.WriteString(w, `{"ID":"s1"}`)
-		case len(asked) == 4:
+		case len(requests) == 4:
 			_, _ = io.WriteString(w, "false")
 		default:
 			_, _ = io.WriteString(w, "true")
@@ -67,7 +67,7 @@ func TestLockerCountsRefusals(t *testing.T) {
 		t.Errorf("refused lock: %q, %t", problem, end)
 	}
 	want := "PUT /v1/session/create, PUT /v1/kv/a?acquire=s1, PUT /v1/kv/a?release=s1, PUT /v1/kv/b?acquire=s1"
-	if got := strings.Join(asked, ", "); got != want {
+	if got := strings.Join(requests, ", "); got != want {
 		t.Errorf("requests %s, want %s", got, want)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
 )
 
-// withProfiles returns the settings of an agent, with the routes for profiles if they are wanted.
+// withProfiles returns an agent's settings, with the pprof endpoints enabled if profiles are wanted.
 func (c Config) withProfiles(settings map[string]any) map[string]any {
 	if c.Profiles == "" {
 		return settings
@@ -31,24 +31,24 @@ func (c Config) profileName(parts ...string) string {
 	return filepath.Join(c.Profiles, strings.ToLower(strings.Join(words, "-"))+".pprof")
 }
 
-// profile runs work, and writes a processor profile of each agent for the given time from its start, if profiles are wanted.
-// The time is rounded down to seconds, and is at least one.
-func (a *agents) profile(ctx context.Context, c Config, name string, d time.Duration, work func() error) error {
+// runWithCPUProfile runs work and, if profiles are wanted, writes a CPU profile of each agent for the duration d. d is
+// rounded down to seconds, and is at least one.
+func (a *agentSet) runWithCPUProfile(ctx context.Context, c Config, name string, d time.Duration, work func() error) error {
 	if c.Profiles == "" {
 		return work()
 	}
 	var profiles errgroup.Group
 	for _, p := range a.procs {
 		url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", p.Spec.HTTPAddr(), max(1, d/time.Second))
-		profiles.Go(func() error { return a.save(ctx, url, c.profileName(name, p.Spec.Name, "cpu")) })
+		profiles.Go(func() error { return a.downloadToFile(ctx, url, c.profileName(name, p.Spec.Name, "cpu")) })
 	}
 	return errors.Join(work(), profiles.Wait())
 }
 
-// profiledLoop is loop with profiles. name is the case of the measurement.
-func (a *agents) profiledLoop(ctx context.Context, c Config, scenario, name string, l load.Loop) (m Measurement, err error) {
-	err = a.profile(ctx, c, fmt.Sprint(scenario, " ", name, " c", l.Clients), c.Duration, func() (err error) {
-		m, err = a.loop(ctx, c, l)
+// measureProfiledLoop is measureLoop with profiles. name is the measurement's case.
+func (a *agentSet) measureProfiledLoop(ctx context.Context, c Config, scenario, name string, l load.Loop) (m Measurement, err error) {
+	err = a.runWithCPUProfile(ctx, c, fmt.Sprint(scenario, " ", name, " c", l.Clients), c.Duration, func() (err error) {
+		m, err = a.measureLoop(ctx, c, l)
 		return err
 	})
 	m.Case = name
@@ -57,10 +57,10 @@ func (a *agents) profiledLoop(ctx context.Context, c Config, scenario, name stri
 
 // profileHeap writes a profile of the live heap of the first agent, if profiles are wanted. It causes a garbage collection, so it must
 // follow the measurement.
-func (a *agents) profileHeap(ctx context.Context, c Config, name string) error {
+func (a *agentSet) profileHeap(ctx context.Context, c Config, name string) error {
 	if c.Profiles == "" {
 		return nil
 	}
 	defer a.http.CloseIdleConnections()
-	return a.save(ctx, "http://"+a.procs[0].Spec.HTTPAddr()+"/debug/pprof/heap?gc=1", c.profileName(name, "heap"))
+	return a.downloadToFile(ctx, "http://"+a.procs[0].Spec.HTTPAddr()+"/debug/pprof/heap?gc=1", c.profileName(name, "heap"))
 }

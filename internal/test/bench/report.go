@@ -22,14 +22,14 @@ type Measurement struct {
 	Problem  string        `json:"problem,omitempty"` // one of the errors
 	P50      time.Duration `json:"p50_ns,omitempty"`
 	P99      time.Duration `json:"p99_ns,omitempty"`
-	// CPU is the processor time of all agents for one operation.
+	// CPU is the CPU time of all agents per operation.
 	CPU time.Duration `json:"cpu_per_op_ns,omitempty"`
 	// Times are single trials, of a start or a failover for example.
 	Times []time.Duration `json:"times_ns,omitempty"`
 	Bytes int64           `json:"bytes,omitempty"`
-	Each  bool            `json:"each,omitempty"`  // Bytes is the share of one of many objects, and so small
+	Each  bool            `json:"each,omitempty"`  // Bytes is per object, and therefore small
 	Count int64           `json:"count,omitempty"` // goroutines, elections
-	// Share is the processor time of an idle agent, as a share of one processor.
+	// Share is the CPU usage of an idle agent, as a fraction of one core.
 	Share float64 `json:"cpu_share,omitempty"`
 }
 
@@ -59,9 +59,9 @@ func writeScenario(w io.Writer, rows []Measurement) error {
 	}
 	for _, m := range rows {
 		if m.Clients > 0 {
-			fmt.Fprintf(t, "%s\t%d\t%.0f\t%s\t%s\t%s\t%d\t\n", m.Case, m.Clients, m.Rate, millis(m.P50), millis(m.P99), micros(m.CPU), m.Errors)
+			fmt.Fprintf(t, "%s\t%d\t%.0f\t%s\t%s\t%s\t%d\t\n", m.Case, m.Clients, m.Rate, formatMillis(m.P50), formatMillis(m.P99), formatMicros(m.CPU), m.Errors)
 		} else {
-			fmt.Fprintf(t, "%s\t%s\t\n", m.Case, m.value())
+			fmt.Fprintf(t, "%s\t%s\t\n", m.Case, m.formatValue())
 		}
 	}
 	if err := t.Flush(); err != nil {
@@ -77,13 +77,13 @@ func writeScenario(w io.Writer, rows []Measurement) error {
 	return nil
 }
 
-func (m Measurement) value() string {
+func (m Measurement) formatValue() string {
 	switch {
 	case len(m.Times) == 1:
-		return millis(m.Times[0]) + " ms"
+		return formatMillis(m.Times[0]) + " ms"
 	case len(m.Times) > 0:
 		sorted := sortedTimes(m.Times)
-		return fmt.Sprintf("median %s ms, worst %s ms of %d", millis(load.Percentile(sorted, 50)), millis(sorted[len(sorted)-1]), len(sorted))
+		return fmt.Sprintf("median %s ms, worst %s ms of %d", formatMillis(load.Percentile(sorted, 50)), formatMillis(sorted[len(sorted)-1]), len(sorted))
 	case m.Bytes != 0 && m.Each:
 		return fmt.Sprintf("%.1f KiB", float64(m.Bytes)/(1<<10))
 	case m.Bytes != 0:
@@ -95,11 +95,11 @@ func (m Measurement) value() string {
 	}
 }
 
-func millis(d time.Duration) string {
+func formatMillis(d time.Duration) string {
 	return strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', 2, 64)
 }
 
-func micros(d time.Duration) string {
+func formatMicros(d time.Duration) string {
 	if d == 0 {
 		return "-"
 	}

@@ -15,34 +15,34 @@ import (
 
 // Config configures the scenarios.
 type Config struct {
-	Binary   string        // path of the program
-	Kind     Kind          // of the program
-	Dir      string        // for the agents' data; flushing costs nothing unless it is on a disk
-	Clients  []int         // numbers of clients of the KV scenarios
-	Duration time.Duration // of one load
-	Trials   int           // number of starts and failovers
-	Keys     int           // number of keys in the restart and memory scenarios
-	Watchers int           // number of blocking queries at the same time
-	Services int           // number in the scenario "register"; "services" has five times as many
-	Calm     time.Duration // of the scenario that counts elections
-	State    int64         // bytes of the values in the scenario "snapshots"
-	Profiles string        // directory for profiles of the agents; empty for none
-	Log      io.Writer     // progress
+	Binary            string        // path to the binary
+	Kind              Kind          // the system that Binary runs
+	Dir               string        // for the agents' data; fsync costs nothing unless it is on a disk
+	Clients           []int         // client counts for the KV scenarios
+	Duration          time.Duration // duration of one load
+	Trials            int           // number of starts and failovers
+	Keys              int           // number of keys in the restart and memory scenarios
+	Watchers          int           // number of concurrent blocking queries
+	Services          int           // number in the scenario "register"; "services" has five times as many
+	StabilityDuration time.Duration // duration of the scenario that counts elections
+	StateBytes        int64         // total size of the values in the scenario "snapshots"
+	Profiles          string        // directory for profiles of the agents; empty for none
+	Log               io.Writer     // progress
 }
 
 // DefaultConfig returns the values that `make bench` uses.
 func DefaultConfig() Config {
 	return Config{
 		Clients: []int{1, 16, 64, 256}, Duration: 5 * time.Second, Trials: 9,
-		Keys: 100_000, Watchers: 10_000, Services: 1000, Calm: 10 * time.Minute, State: largeState, Log: io.Discard,
+		Keys: 100_000, Watchers: 10_000, Services: 1000, StabilityDuration: 10 * time.Minute, StateBytes: largeState, Log: io.Discard,
 	}
 }
 
-// Scenario is a measurement with a name.
+// Scenario is a named benchmark.
 type Scenario struct {
-	Name string
-	What string // a description for the usage text
-	// Peers is the last kind of program that runs the scenario.
+	Name        string
+	Description string // for the usage text
+	// Peers is the last Kind that runs the scenario.
 	Peers Kind
 	// Optional scenarios run only if they are named.
 	Optional bool
@@ -52,46 +52,46 @@ type Scenario struct {
 // Scenarios returns all scenarios in the order in which they run.
 func Scenarios() []Scenario {
 	return []Scenario{
-		{"kv", "KV put and get through leader, follower and client agent of three servers", Etcd, false, kv},
-		{"lists", "lists of 1,000 and 10,000 keys, unchanged and after a change", Etcd, false, lists},
-		{"tls", "KV put in plain text and under full TLS, side by side", Ctl, false, secure},
-		{"locks", "64 clients that lock and unlock keys", Consul, false, locks},
-		{"txn", "transactions of 16 operations", Consul, false, transactions},
-		{"expiry", "keys with a TTL, 1,000 a second: time from their end to their deletion", Ctl, false, expiry},
-		{"startup", "exec to first write: dev, one server on disk, restart with many keys", Etcd, false, startup},
-		{"failover", "SIGKILL of the leader to the first write through a survivor", Etcd, false, failover},
-		{"silent", "a suspended or disconnected leader to the first write through a survivor", Ctl, false, silent},
-		{"memory", "resident memory, idle and with many keys", Etcd, false, memory},
-		{"watchers", "blocking queries on one key: the last answer, and the memory for each", Etcd, false, watchers},
-		{"register", "registration of services with an agent, until the leader's catalog has all", Consul, false, register},
-		{"health", "health of a service of 100 instances, through leader, follower and client agent", Consul, false, health},
-		{"acl", "KV get and DNS without and with access control, and beside a client with wrong tokens", Ctl, false, access},
-		{"authorized", "KV get, KV put and service registration with a narrow ACL token", Ctl, false, authorized},
-		{"entries", "one more configuration entry, beside few and beside 5,000", Ctl, false, entries},
-		{"dns", "DNS A and SRV of a service of 3 instances over UDP, at a server and at a client agent", Consul, false, questions},
-		{"fanout", "1,000 blocking queries on one service: the last answer", Consul, false, fanout},
-		{"datacenters", "reads and 1,000 blocking queries over a border with a delay, and their number behind it", Ctl, false, datacenters},
-		{"services", "many services with checks on one agent: memory and processor time at rest", Consul, false, services},
-		{"calm", "elections under full load (takes -calm)", Ctl, true, calm},
-		{"growth", "reads, writes, lists, snapshots, restarts and memory up to ten times -keys and -services", Ctl, true, growth},
-		{"snapshots", "saving and restoring a large state: time, memory, and writes meanwhile (takes -state)", Ctl, true, snapshots},
+		{"kv", "KV put and get through leader, follower and client agent of three servers", Etcd, false, benchKV},
+		{"lists", "lists of 1,000 and 10,000 keys, unchanged and after a change", Etcd, false, benchLists},
+		{"tls", "KV put in plain text and under full TLS, side by side", Ctl, false, benchTLSOverhead},
+		{"locks", "64 clients that lock and unlock keys", Consul, false, benchLocks},
+		{"txn", "transactions of 16 operations", Consul, false, benchTransactions},
+		{"expiry", "keys with a TTL, 1,000 a second: time from their end to their deletion", Ctl, false, benchExpiry},
+		{"startup", "exec to first write: dev, one server on disk, restart with many keys", Etcd, false, benchStartup},
+		{"failover", "SIGKILL of the leader to the first write through a survivor", Etcd, false, benchFailover},
+		{"silent", "a suspended or disconnected leader to the first write through a survivor", Ctl, false, benchSilentLeader},
+		{"memory", "resident memory, idle and with many keys", Etcd, false, benchMemory},
+		{"watchers", "blocking queries on one key: the last answer, and the memory for each", Etcd, false, benchWatchers},
+		{"register", "registration of services with an agent, until the leader's catalog has all", Consul, false, benchRegistration},
+		{"health", "health of a service of 100 instances, through leader, follower and client agent", Consul, false, benchHealth},
+		{"acl", "KV get and DNS without and with access control, and beside a client with wrong tokens", Ctl, false, benchACLOverhead},
+		{"authorized", "KV get, KV put and service registration with a narrow ACL token", Ctl, false, benchAuthorizedRequests},
+		{"entries", "one more configuration entry, beside few and beside 5,000", Ctl, false, benchConfigEntries},
+		{"dns", "DNS A and SRV of a service of 3 instances over UDP, at a server and at a client agent", Consul, false, benchDNS},
+		{"fanout", "1,000 blocking queries on one service: the last answer", Consul, false, benchFanout},
+		{"datacenters", "reads and 1,000 blocking queries over a border with a delay, and their number behind it", Ctl, false, benchCrossDC},
+		{"services", "many services with checks on one agent: memory and processor time at rest", Consul, false, benchManyServices},
+		{"calm", "elections under full load (takes -calm)", Ctl, true, benchLeaderStability},
+		{"growth", "reads, writes, lists, snapshots, restarts and memory up to ten times -keys and -services", Ctl, true, benchGrowth},
+		{"snapshots", "saving and restoring a large state: time, memory, and writes meanwhile (takes -state)", Ctl, true, benchSnapshots},
 	}
 }
 
-func (c Config) dir(name string) (string, error) {
+func (c Config) makeTempDir(name string) (string, error) {
 	return os.MkdirTemp(c.Dir, name+"-")
 }
 
-// loop runs one closed loop with the processor time of all agents.
-func (a *agents) loop(ctx context.Context, c Config, l load.Loop) (Measurement, error) {
+// measureLoop runs one closed loop and measures the CPU time of all agents.
+func (a *agentSet) measureLoop(ctx context.Context, c Config, l load.Loop) (Measurement, error) {
 	var before, after time.Duration
 	var cpuErr error
 	l.Warmup, l.Duration = c.Duration/5, c.Duration
 	l.Measure = func(end bool) {
 		if end {
-			after, cpuErr = a.cpu()
+			after, cpuErr = a.totalCPUTime()
 		} else {
-			before, cpuErr = a.cpu()
+			before, cpuErr = a.totalCPUTime()
 		}
 	}
 	r, err := l.Run(ctx)
@@ -105,17 +105,17 @@ func (a *agents) loop(ctx context.Context, c Config, l load.Loop) (Measurement, 
 	return m, nil
 }
 
-// log logs the result of a loop as progress.
-func (c Config) log(m Measurement) {
-	fmt.Fprintf(c.Log, "%s, %d clients: %.0f/s, p50 %s ms, p99 %s ms, %s µs CPU, %d errors\n", m.Case, m.Clients, m.Rate, millis(m.P50), millis(m.P99), micros(m.CPU), m.Errors)
+// logResult logs the result of a loop as progress.
+func (c Config) logResult(m Measurement) {
+	fmt.Fprintf(c.Log, "%s, %d clients: %.0f/s, p50 %s ms, p99 %s ms, %s µs CPU, %d errors\n", m.Case, m.Clients, m.Rate, formatMillis(m.P50), formatMillis(m.P99), formatMicros(m.CPU), m.Errors)
 }
 
 func sortedTimes(times []time.Duration) []time.Duration {
 	return slices.Sorted(slices.Values(times))
 }
 
-func calm(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("calm")
+func benchLeaderStability(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.makeTempDir("calm")
 	if err != nil {
 		return nil, err
 	}
@@ -124,24 +124,24 @@ func calm(ctx context.Context, c Config) ([]Measurement, error) {
 		return nil, err
 	}
 	defer a.close()
-	leader, follower, err := a.leader(ctx)
+	leader, follower, err := a.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	before, err := a.stat(ctx, leader, "raft", "term")
+	before, err := a.readStat(ctx, leader, "raft", "term")
 	if err != nil {
 		return nil, err
 	}
 	address := a.procs[leader].Spec.HTTPAddr()
 	reads := make(chan error, 1)
 	go func() { // awaited below
-		_, err := load.Loop{Address: a.procs[follower].Spec.HTTPAddr(), Clients: 64, Duration: c.Calm, Request: func(buf []byte, client, n int) []byte {
-			return load.Get(buf, "bench", "/v1/kv/bench/ready")
+		_, err := load.Loop{Address: a.procs[follower].Spec.HTTPAddr(), Clients: 64, Duration: c.StabilityDuration, Request: func(buf []byte, client, n int) []byte {
+			return load.AppendGet(buf, "bench", "/v1/kv/bench/ready")
 		}}.Run(ctx)
 		reads <- err
 	}()
-	r, err := load.Loop{Address: address, Clients: 64, Duration: c.Calm, Request: func(buf []byte, client, n int) []byte {
-		return load.PutKey(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
+	r, err := load.Loop{Address: address, Clients: 64, Duration: c.StabilityDuration, Request: func(buf []byte, client, n int) []byte {
+		return load.AppendPutKey(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
 	}}.Run(ctx)
 	if readErr := <-reads; err == nil {
 		err = readErr
@@ -149,11 +149,11 @@ func calm(ctx context.Context, c Config) ([]Measurement, error) {
 	if err != nil {
 		return nil, err
 	}
-	after, err := a.stat(ctx, leader, "raft", "term")
+	after, err := a.readStat(ctx, leader, "raft", "term")
 	if err != nil {
 		return nil, err
 	}
-	name := "calm: 64 writers and 64 readers for " + c.Calm.String()
+	name := "calm: 64 writers and 64 readers for " + c.StabilityDuration.String()
 	return []Measurement{
 		{Scenario: name, Case: "elections", Count: after - before},
 		{Scenario: name, Case: "writes", Count: int64(r.Ops)},
@@ -161,16 +161,16 @@ func calm(ctx context.Context, c Config) ([]Measurement, error) {
 	}, nil
 }
 
-func memory(ctx context.Context, c Config) ([]Measurement, error) {
+func benchMemory(ctx context.Context, c Config) ([]Measurement, error) {
 	name := "memory: resident, after " + c.Duration.String() + " of rest"
 	var out []Measurement
 	measure := func(what string, dev bool, keys int) error {
-		p, err := c.single(ctx, "memory", dev, nil)
+		p, err := c.startSingleAgent(ctx, "memory", dev, nil)
 		if err != nil {
 			return err
 		}
 		defer p.Kill()
-		if err := c.fill(ctx, p.Spec.HTTPAddr(), keys); err != nil {
+		if err := c.writeKeys(ctx, p.Spec.HTTPAddr(), keys); err != nil {
 			return err
 		}
 		backoff.Sleep(ctx, c.Duration)
@@ -178,14 +178,14 @@ func memory(ctx context.Context, c Config) ([]Measurement, error) {
 		if err != nil {
 			return err
 		}
-		own, err := p.PrivateRSS()
+		private, err := p.PrivateRSS()
 		if err != nil {
 			return err
 		}
 		out = append(out,
 			Measurement{Scenario: name, Case: what, Bytes: u.RSS},
-			Measurement{Scenario: name, Case: what + ", without pages of files", Bytes: own})
-		return c.alone(p).profileHeap(ctx, c, "memory "+what)
+			Measurement{Scenario: name, Case: what + ", without pages of files", Bytes: private})
+		return c.singleAgentSet(p).profileHeap(ctx, c, "memory "+what)
 	}
 	if c.Kind != Etcd {
 		if err := measure("dev agent, idle", true, 0); err != nil {

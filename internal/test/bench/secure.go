@@ -16,21 +16,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
 )
 
-// secureClients is the number of clients in the comparison of TLS and plain text.
-const secureClients = 64
+// tlsClients is the number of clients in the comparison of TLS and plain text.
+const tlsClients = 64
 
-// secureTrials is the number of loads for each cluster, of which the median counts. The
-// clusters take turns, so that other programs on the machine affect both.
-const secureTrials = 5
+// comparisonTrials is the number of loads per cluster, of which the median counts. The clusters take turns, so that
+// other processes on the host affect both.
+const comparisonTrials = 5
 
-// secure compares a cluster without TLS and one with TLS for all connections, each with three
+// benchTLSOverhead compares a cluster without TLS and one with TLS for all connections, each with three
 // servers and a client agent.
-func secure(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("tls")
+func benchTLSOverhead(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.makeTempDir("tls")
 	if err != nil {
 		return nil, err
 	}
-	conf, settings, err := secureSettings(dir)
+	conf, settings, err := newTLSSettings(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -48,15 +48,15 @@ func secure(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	defer tlsAgents.close()
 	var out []Measurement
-	kinds := []secured{{"plain text", plain, nil}, {"TLS", tlsAgents, conf}}
+	kinds := []tlsCase{{"plain text", plain, nil}, {"TLS", tlsAgents, conf}}
 	for _, through := range []string{"leader", "client agent"} {
 		runs := map[string][]Measurement{}
 		var ratios []float64
-		for trial := range secureTrials {
+		for trial := range comparisonTrials {
 			pair := map[string]time.Duration{}
 			for i := range kinds {
-				k := kinds[(i+trial)%len(kinds)] // takes turns in being first
-				m, err := k.put(ctx, c, through)
+				k := kinds[(i+trial)%len(kinds)] // alternate which goes first
+				m, err := k.measurePuts(ctx, c, through)
 				if err != nil {
 					return out, err
 				}
@@ -76,30 +76,30 @@ func secure(ctx context.Context, c Config) ([]Measurement, error) {
 	return out, nil
 }
 
-// secured is one of the compared clusters. secure is nil without TLS.
-type secured struct {
-	name   string
-	agents *agents
-	secure *tls.Config
+// tlsCase is one of the compared clusters. tlsConfig is nil without TLS.
+type tlsCase struct {
+	name      string
+	agents    *agentSet
+	tlsConfig *tls.Config
 }
 
-// put loads the cluster with puts, at the leader or through the client agent. Before that it
+// measurePuts loads the cluster with puts, at the leader or through the client agent. Before that it
 // makes the client agent's server the leader: forwarding between servers costs more than TLS.
-func (k secured) put(ctx context.Context, c Config, through string) (m Measurement, err error) {
+func (k tlsCase) measurePuts(ctx context.Context, c Config, through string) (m Measurement, err error) {
 	at := k.agents.servers
 	if through == "leader" {
-		at, _, err = k.agents.leader(ctx)
+		at, _, err = k.agents.findLeader(ctx)
 	} else {
-		err = k.agents.leadAtContact(ctx, at)
+		err = k.agents.moveLeaderToForwardingTarget(ctx, at)
 	}
 	if err != nil {
 		return m, err
 	}
-	if m, err = k.agents.putLoad(ctx, c, at, k.secure); err != nil {
+	if m, err = k.agents.measurePutLoad(ctx, c, at, k.tlsConfig); err != nil {
 		return m, err
 	}
 	m.Case = "put " + through + ", " + k.name
-	fmt.Fprintf(c.Log, "%s: %.0f/s, p99 %s ms, %s µs CPU\n", m.Case, m.Rate, millis(m.P99), micros(m.CPU))
+	fmt.Fprintf(c.Log, "%s: %.0f/s, p99 %s ms, %s µs CPU\n", m.Case, m.Rate, formatMillis(m.P99), formatMicros(m.CPU))
 	return m, nil
 }
 
@@ -108,9 +108,9 @@ func medianCPU(all []Measurement) Measurement {
 	return all[len(all)/2]
 }
 
-// secureSettings issues certificates, and returns the TLS configuration of a client and the
+// newTLSSettings issues certificates, and returns the TLS configuration of a client and the
 // settings of the agents, which all share one certificate.
-func secureSettings(dir string) (*tls.Config, map[string]any, error) {
+func newTLSSettings(dir string) (*tls.Config, map[string]any, error) {
 	ca, err := certgen.NewCA(certgen.CAOptions{Validity: 24 * time.Hour})
 	if err != nil {
 		return nil, nil, err
@@ -142,13 +142,13 @@ func secureSettings(dir string) (*tls.Config, map[string]any, error) {
 	}, nil
 }
 
-// dialHTTPS returns the dialer of a load over TLS, or nil, for plain text, if secure is nil.
-func dialHTTPS(secure *tls.Config) load.Dialer {
-	if secure == nil {
+// dialHTTPS returns a TLS dialer, or nil, for plaintext, if tlsConfig is nil.
+func dialHTTPS(tlsConfig *tls.Config) load.Dialer {
+	if tlsConfig == nil {
 		return nil
 	}
 	return func(address string, until time.Time) (load.Session, error) {
-		c, err := load.DialTLS(secure, address, 4096)
+		c, err := load.DialTLS(tlsConfig, address, 4096)
 		if err != nil {
 			return nil, err
 		}
@@ -157,24 +157,24 @@ func dialHTTPS(secure *tls.Config) load.Dialer {
 	}
 }
 
-// putLoad runs one closed loop of puts against an agent.
-func (a *agents) putLoad(ctx context.Context, c Config, agent int, secure *tls.Config) (Measurement, error) {
+// measurePutLoad runs one closed loop of puts against an agent.
+func (a *agentSet) measurePutLoad(ctx context.Context, c Config, agent int, tlsConfig *tls.Config) (Measurement, error) {
 	address := a.procs[agent].Spec.HTTPAddr()
-	if secure != nil {
+	if tlsConfig != nil {
 		address = net.JoinHostPort(a.procs[agent].Spec.Bind, "8501")
 	}
 	var before, after time.Duration
 	var cpuErr error
 	r, err := load.Loop{
-		Address: address, Dial: dialHTTPS(secure), Clients: secureClients, Warmup: c.Duration / 5, Duration: c.Duration,
+		Address: address, Dial: dialHTTPS(tlsConfig), Clients: tlsClients, Warmup: c.Duration / 5, Duration: c.Duration,
 		Request: func(buf []byte, client, n int) []byte {
-			return load.PutKey(buf, address, benchKey((client*7919+n*104729)%benchKeys), client, n, valueBytes)
+			return load.AppendPutKey(buf, address, benchKey((client*7919+n*104729)%benchKeys), client, n, valueBytes)
 		},
 		Measure: func(end bool) {
 			if end {
-				after, cpuErr = a.cpu()
+				after, cpuErr = a.totalCPUTime()
 			} else {
-				before, cpuErr = a.cpu()
+				before, cpuErr = a.totalCPUTime()
 			}
 		},
 	}.Run(ctx)
@@ -182,7 +182,7 @@ func (a *agents) putLoad(ctx context.Context, c Config, agent int, secure *tls.C
 		return Measurement{}, err
 	}
 	m := Measurement{
-		Scenario: "tls: three servers and a client agent, writes flushed, values of 128 B", Clients: secureClients,
+		Scenario: "tls: three servers and a client agent, writes flushed, values of 128 B", Clients: tlsClients,
 		Rate: r.Rate(), Ops: r.Ops, Errors: r.Errors, Problem: r.Problem, P50: r.P50, P99: r.P99,
 	}
 	if cpuErr == nil && r.Ops > 0 {

@@ -19,9 +19,9 @@ type silenceCase struct {
 	begin, end func(leader int) error
 }
 
-// silent measures the time without writes after the leader has become silent.
-func silent(ctx context.Context, c Config) (all []Measurement, err error) {
-	dir, err := c.dir("silent")
+// benchSilentLeader measures the time without writes after the leader has become silent.
+func benchSilentLeader(ctx context.Context, c Config) (all []Measurement, err error) {
+	dir, err := c.makeTempDir("silent")
 	if err != nil {
 		return nil, err
 	}
@@ -49,11 +49,11 @@ func silent(ctx context.Context, c Config) (all []Measurement, err error) {
 	for _, s := range cases {
 		m := Measurement{Scenario: "silent: silence of the leader to the first write through a survivor", Case: s.name}
 		for trial := range c.Trials {
-			took, err := s.trial(ctx, cluster)
+			took, err := s.measureFailover(ctx, cluster)
 			if err != nil {
 				return all, fmt.Errorf("%s %d: %w", s.name, trial+1, err)
 			}
-			fmt.Fprintf(c.Log, "%s %d: %s ms\n", s.name, trial+1, millis(took))
+			fmt.Fprintf(c.Log, "%s %d: %s ms\n", s.name, trial+1, formatMillis(took))
 			m.Times = append(m.Times, took)
 		}
 		all = append(all, m)
@@ -61,12 +61,12 @@ func silent(ctx context.Context, c Config) (all []Measurement, err error) {
 	return all, nil
 }
 
-// trial makes the leader silent until another server accepts a write, and returns the time of that.
-func (s silenceCase) trial(ctx context.Context, c *chaos.Cluster) (time.Duration, error) {
+// measureFailover silences the leader until another server accepts a write, and returns how long that took.
+func (s silenceCase) measureFailover(ctx context.Context, c *chaos.Cluster) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for i := range c.Len() {
-		if _, err := firstWrite(ctx, c, i); err != nil {
+		if _, err := timeToFirstWrite(ctx, c, i); err != nil {
 			return 0, err
 		}
 	}
@@ -78,14 +78,13 @@ func (s silenceCase) trial(ctx context.Context, c *chaos.Cluster) (time.Duration
 	if err := s.begin(leader); err != nil {
 		return 0, err
 	}
-	took, err := firstWrite(ctx, c, (leader+1)%c.Len(), (leader+2)%c.Len())
+	took, err := timeToFirstWrite(ctx, c, (leader+1)%c.Len(), (leader+2)%c.Len())
 	return took, errors.Join(err, s.end(leader))
 }
 
-// firstWrite sends a write every 10 ms, in turn to the given servers, and returns the time until one
-// is accepted. It does not wait for the answers before, because a write that was forwarded to a
-// silent leader has none.
-func firstWrite(ctx context.Context, c *chaos.Cluster, servers ...int) (time.Duration, error) {
+// timeToFirstWrite sends a write every 10 ms, to the given servers in turn, and returns the time until one is accepted.
+// It does not wait for earlier responses, because a write that was forwarded to a silent leader gets none.
+func timeToFirstWrite(ctx context.Context, c *chaos.Cluster, servers ...int) (time.Duration, error) {
 	began := time.Now()
 	ctx, cancel := context.WithCancel(ctx)
 	var writes sync.WaitGroup

@@ -21,10 +21,10 @@ import (
 
 // The limits of the scenario snapshots for a state of largeState bytes or more.
 const (
-	largeState    = 1 << 30
-	snapshotTime  = time.Minute
-	snapshotRoom  = 200 << 20 // resident memory during a save, above that before
-	snapshotShare = 0.5       // rate of writes during a save, compared to that before
+	largeState            = 1 << 30
+	maxSnapshotTime       = time.Minute
+	maxSnapshotGrowth     = 200 << 20 // growth of resident memory during a save
+	minSnapshotWriteRatio = 0.5       // write rate during a save, relative to before
 )
 
 // The state consists of keys with values of stateValue bytes, written in transactions of stateOps operations.
@@ -36,13 +36,13 @@ const (
 // usage is the resources that the servers used during an operation.
 type usage struct {
 	took, cpu time.Duration
-	// growth is the maximum of a server's resident memory above that before, and now that at the end.
-	growth, now int64
+	// growth is the peak increase of a server's resident memory, and finalGrowth the increase at the end.
+	growth, finalGrowth int64
 }
 
-// snapshots saves the state of three servers and restores it, and saves it again during writes.
-func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
-	dir, err := c.dir("snapshots")
+// benchSnapshots saves the state of three servers and restores it, and saves it again during writes.
+func benchSnapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
+	dir, err := c.makeTempDir("snapshots")
 	if err != nil {
 		return nil, err
 	}
@@ -50,64 +50,64 @@ func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
 	defer os.RemoveAll(dir)
 	a, err := c.startAgents(ctx, dir, 0, map[string]any{
 		"enable_debug": true, // to take profiles during a run
-		// The rates of writes can only be compared if the servers take no snapshots of their own.
+		// The write rates are comparable only if the servers take no automatic snapshots.
 		"raft_snapshot_threshold": 100_000_000,
 	})
 	if err != nil {
 		return nil, err
 	}
 	defer a.close()
-	leader, _, err := a.leader(ctx)
+	leader, _, err := a.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 	address, file := a.procs[leader].Spec.HTTPAddr(), filepath.Join(dir, "backup.snap")
-	filled, err := a.during(func() error {
-		err := a.fillState(ctx, address, c.State)
+	filled, err := a.measureUsage(func() error {
+		err := a.fillState(ctx, address, c.StateBytes)
 		backoff.Sleep(ctx, c.Duration) // the servers return unused memory
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	save := func() error { return a.save(ctx, "http://"+address+"/v1/snapshot", file) }
-	name := fmt.Sprintf("snapshots: three servers with %d MiB", c.State>>20)
+	save := func() error { return a.downloadToFile(ctx, "http://"+address+"/v1/snapshot", file) }
+	name := fmt.Sprintf("snapshots: three servers with %d MiB", c.StateBytes>>20)
 	add := func(what string, u usage) {
 		rows = append(rows,
 			Measurement{Scenario: name, Case: what, Times: []time.Duration{u.took}},
 			Measurement{Scenario: name, Case: what + ": processor time", Times: []time.Duration{u.cpu}},
 			Measurement{Scenario: name, Case: what + ": further memory", Bytes: max(u.growth, 1)})
-		fmt.Fprintf(c.Log, "%s: %s ms, %s ms CPU, %d MiB further memory\n", what, millis(u.took), millis(u.cpu), u.growth>>20)
+		fmt.Fprintf(c.Log, "%s: %s ms, %s ms CPU, %d MiB further memory\n", what, formatMillis(u.took), formatMillis(u.cpu), u.growth>>20)
 	}
 
-	rows = append(rows, Measurement{Scenario: name, Case: "memory of the state", Bytes: max(filled.now, 1)})
-	alone, err := a.during(save)
+	rows = append(rows, Measurement{Scenario: name, Case: "memory of the state", Bytes: max(filled.finalGrowth, 1)})
+	alone, err := a.measureUsage(save)
 	if err != nil {
 		return rows, err
 	}
 	add("save", alone)
 
-	if _, err := a.send(ctx, http.MethodPut, leader, "/v1/kv/late"); err != nil {
+	if _, err := a.sendRequest(ctx, http.MethodPut, leader, "/v1/kv/late"); err != nil {
 		return rows, err
 	}
 	backoff.Sleep(ctx, c.Duration)
-	restored, err := a.during(func() error { return a.restore(ctx, address, file) })
+	restored, err := a.measureUsage(func() error { return a.restoreSnapshot(ctx, address, file) })
 	if err != nil {
 		return rows, err
 	}
 	add("restore", restored)
-	if _, err := a.send(ctx, http.MethodGet, leader, "/v1/kv/late"); err == nil {
+	if _, err := a.sendRequest(ctx, http.MethodGet, leader, "/v1/kv/late"); err == nil {
 		return rows, errors.New("a key that was written after the save exists after the restore")
 	}
-	if _, err := a.send(ctx, http.MethodGet, leader, "/v1/kv/"+stateKey(0)); err != nil {
+	if _, err := a.sendRequest(ctx, http.MethodGet, leader, "/v1/kv/"+stateKey(0)); err != nil {
 		return rows, err
 	}
 
 	backoff.Sleep(ctx, c.Duration)
-	writing := a.write(ctx, address)
-	before := writing.rate(func() { backoff.Sleep(ctx, c.Duration) })
+	writing := a.startWriters(ctx, address)
+	before := writing.measureRate(func() { backoff.Sleep(ctx, c.Duration) })
 	var busy usage
-	during := writing.rate(func() { busy, err = a.during(save) })
+	during := writing.measureRate(func() { busy, err = a.measureUsage(save) })
 	if err := errors.Join(err, writing.stop()); err != nil {
 		return rows, err
 	}
@@ -115,24 +115,24 @@ func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
 	fmt.Fprintf(c.Log, "writes a second: %.0f before, %.0f during the save\n", before, during)
 	rows = append(rows, Measurement{Scenario: name, Case: "writes a second before", Count: int64(before)},
 		Measurement{Scenario: name, Case: "writes a second during the save", Count: int64(during)})
-	if c.State < largeState {
+	if c.StateBytes < largeState {
 		return rows, nil
 	}
 	return rows, errors.Join(
-		alone.check("the save", snapshotRoom), busy.check("the save under writes", snapshotRoom),
-		restored.check("the restore", filled.now+snapshotRoom), checkRate(before, during))
+		alone.checkLimits("the save", maxSnapshotGrowth), busy.checkLimits("the save under writes", maxSnapshotGrowth),
+		restored.checkLimits("the restore", filled.finalGrowth+maxSnapshotGrowth), checkRate(before, during))
 }
 
-// check returns an error if an operation exceeded its limits.
-func (u usage) check(what string, room int64) error {
-	if u.took > snapshotTime || u.growth > room {
-		return fmt.Errorf("%s took %v and %d MiB of memory, with limits of %v and %d MiB", what, u.took.Round(time.Second), u.growth>>20, snapshotTime, room>>20)
+// checkLimits returns an error if an operation exceeded its limits.
+func (u usage) checkLimits(what string, maxGrowth int64) error {
+	if u.took > maxSnapshotTime || u.growth > maxGrowth {
+		return fmt.Errorf("%s took %v and %d MiB of memory, with limits of %v and %d MiB", what, u.took.Round(time.Second), u.growth>>20, maxSnapshotTime, maxGrowth>>20)
 	}
 	return nil
 }
 
 func checkRate(before, during float64) error {
-	if during < snapshotShare*before {
+	if during < minSnapshotWriteRatio*before {
 		return fmt.Errorf("%.0f writes a second during the save, %.0f before", during, before)
 	}
 	return nil
@@ -141,7 +141,7 @@ func checkRate(before, during float64) error {
 func stateKey(n int) string { return fmt.Sprintf("state/%08d", n) }
 
 // fillState writes keys of size bytes in total. Half of each value is random; the other half can be compressed.
-func (a *agents) fillState(ctx context.Context, address string, size int64) error {
+func (a *agentSet) fillState(ctx context.Context, address string, size int64) error {
 	const clients = 8
 	keys := int(size / stateValue)
 	errs := make(chan error, clients)
@@ -157,7 +157,7 @@ func (a *agents) fillState(ctx context.Context, address string, size int64) erro
 					fmt.Fprintf(&body, `%c{"KV":{"Verb":"set","Key":%q,"Value":%q}}`, "[,"[min(n-first, 1)], stateKey(n), base64.StdEncoding.EncodeToString(value))
 				}
 				body.WriteByte(']')
-				if err := a.stream(ctx, http.MethodPut, "http://"+address+"/v1/txn", &body, io.Discard); err != nil {
+				if err := a.streamRequest(ctx, http.MethodPut, "http://"+address+"/v1/txn", &body, io.Discard); err != nil {
 					errs <- err
 					return
 				}
@@ -172,8 +172,8 @@ func (a *agents) fillState(ctx context.Context, address string, size int64) erro
 	return all
 }
 
-// stream sends a request without a limit of time and copies the body of the answer.
-func (a *agents) stream(ctx context.Context, method, url string, body io.Reader, to io.Writer) error {
+// streamRequest sends a request without a timeout and copies the response body.
+func (a *agentSet) streamRequest(ctx context.Context, method, url string, body io.Reader, to io.Writer) error {
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
 		return err
@@ -191,27 +191,26 @@ func (a *agents) stream(ctx context.Context, method, url string, body io.Reader,
 	return err
 }
 
-// save writes the body of an answer to a file.
-func (a *agents) save(ctx context.Context, url, name string) error {
+func (a *agentSet) downloadToFile(ctx context.Context, url, name string) error {
 	file, err := os.Create(name)
 	if err != nil {
 		return err
 	}
-	return errors.Join(a.stream(ctx, http.MethodGet, url, nil, file), file.Close())
+	return errors.Join(a.streamRequest(ctx, http.MethodGet, url, nil, file), file.Close())
 }
 
-func (a *agents) restore(ctx context.Context, address, name string) error {
+func (a *agentSet) restoreSnapshot(ctx context.Context, address, name string) error {
 	file, err := os.Open(name)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	return a.stream(ctx, http.MethodPut, "http://"+address+"/v1/snapshot", file, io.Discard)
+	return a.streamRequest(ctx, http.MethodPut, "http://"+address+"/v1/snapshot", file, io.Discard)
 }
 
-// during returns the resources that the servers use while work runs.
-func (a *agents) during(work func() error) (usage, error) {
-	before, err := a.usages()
+// measureUsage returns the resources that the servers use while work runs.
+func (a *agentSet) measureUsage(work func() error) (usage, error) {
+	before, err := a.readUsages()
 	if err != nil {
 		return usage{}, err
 	}
@@ -227,23 +226,23 @@ func (a *agents) during(work func() error) (usage, error) {
 			u.took, end = time.Since(begun), true
 		case <-tick.C:
 		}
-		now, usageErr := a.usages()
+		now, usageErr := a.readUsages()
 		if err = errors.Join(err, usageErr); err != nil {
 			return u, err
 		}
-		u.cpu, u.now = 0, 0
+		u.cpu, u.finalGrowth = 0, 0
 		for i := range now {
 			u.cpu += now[i].CPU - before[i].CPU
-			u.now = max(u.now, now[i].RSS-before[i].RSS)
+			u.finalGrowth = max(u.finalGrowth, now[i].RSS-before[i].RSS)
 		}
-		u.growth = max(u.growth, u.now)
+		u.growth = max(u.growth, u.finalGrowth)
 		if end {
 			return u, nil
 		}
 	}
 }
 
-func (a *agents) usages() ([]agentproc.Usage, error) {
+func (a *agentSet) readUsages() ([]agentproc.Usage, error) {
 	all := make([]agentproc.Usage, len(a.procs))
 	for i, p := range a.procs {
 		var err error
@@ -254,20 +253,20 @@ func (a *agents) usages() ([]agentproc.Usage, error) {
 	return all, nil
 }
 
-// writers is a load of writes until its stop.
+// writers is a write load that runs until stop is called.
 type writers struct {
 	sent atomic.Int64
 	stop func() error
 }
 
-// write starts 16 clients that write small values.
-func (a *agents) write(ctx context.Context, address string) *writers {
+// startWriters starts 16 clients that write small values.
+func (a *agentSet) startWriters(ctx context.Context, address string) *writers {
 	ctx, cancel := context.WithCancel(ctx)
 	w, ended := &writers{}, make(chan error, 1)
-	go func() { // ended by stop
+	go func() { // exits on stop
 		r, err := load.Loop{Address: address, Clients: 16, Duration: time.Hour, Request: func(buf []byte, client, n int) []byte {
 			w.sent.Add(1)
-			return load.PutKey(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
+			return load.AppendPutKey(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
 		}}.Run(ctx)
 		if errors.Is(err, context.Canceled) {
 			err = nil
@@ -281,8 +280,8 @@ func (a *agents) write(ctx context.Context, address string) *writers {
 	return w
 }
 
-// rate returns the number of writes a second while work runs.
-func (w *writers) rate(work func()) float64 {
+// measureRate returns the number of writes per second while work runs.
+func (w *writers) measureRate(work func()) float64 {
 	begun, first := time.Now(), w.sent.Load()
 	work()
 	return float64(w.sent.Load()-first) / time.Since(begun).Seconds()

@@ -12,16 +12,16 @@ import (
 
 // singleSpec returns the specification of a dev agent, or of a single server with data on disk.
 func (c Config) singleSpec(name string, dev bool, extra map[string]any) (agentproc.Spec, error) {
-	dir, err := c.dir(name)
+	dir, err := c.makeTempDir(name)
 	var alloc agentproc.Allocator
-	return c.Kind.protocol().spec(agentproc.Spec{
+	return c.Kind.protocol().serverSpec(agentproc.Spec{
 		Binary: c.Binary, Dir: dir, Name: name, Bind: alloc.Loopback(1)[0],
 		Dev: dev, Server: true, Expect: 1, Extra: c.withProfiles(extra),
 	}), err
 }
 
-// single starts one agent and waits for its first write.
-func (c Config) single(ctx context.Context, name string, dev bool, extra map[string]any) (*agentproc.Process, error) {
+// startSingleAgent starts one agent and waits for its first write.
+func (c Config) startSingleAgent(ctx context.Context, name string, dev bool, extra map[string]any) (*agentproc.Process, error) {
 	spec, err := c.singleSpec(name, dev, extra)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func timedStart(ctx context.Context, k Kind, spec agentproc.Spec) (*agentproc.Pr
 	return p, time.Since(p.Started), nil
 }
 
-func startup(ctx context.Context, c Config) ([]Measurement, error) {
+func benchStartup(ctx context.Context, c Config) ([]Measurement, error) {
 	const name = "startup: exec to first acknowledged write"
 	var out []Measurement
 	for _, dev := range []bool{true, false} {
@@ -53,20 +53,20 @@ func startup(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 		m := Measurement{Scenario: name, Case: map[bool]string{true: "dev agent", false: "one server on disk, empty"}[dev]}
 		for range c.Trials {
-			took, err := c.timedFirst(ctx, dev)
+			took, err := c.timeFirstStart(ctx, dev)
 			if err != nil {
 				return out, err
 			}
 			m.Times = append(m.Times, took)
 		}
 		out = append(out, m)
-		fmt.Fprintf(c.Log, "%s: %s\n", m.Case, m.value())
+		fmt.Fprintf(c.Log, "%s: %s\n", m.Case, m.formatValue())
 	}
-	again, err := c.restarts(ctx, name)
+	again, err := c.measureRestarts(ctx, name)
 	return append(out, again...), err
 }
 
-func (c Config) timedFirst(ctx context.Context, dev bool) (time.Duration, error) {
+func (c Config) timeFirstStart(ctx context.Context, dev bool) (time.Duration, error) {
 	spec, err := c.singleSpec("startup", dev, nil)
 	if err != nil {
 		return 0, err
@@ -79,13 +79,13 @@ func (c Config) timedFirst(ctx context.Context, dev bool) (time.Duration, error)
 	return took, nil
 }
 
-// restarts measures the restart of one server with many keys, after SIGKILL and after SIGTERM.
-func (c Config) restarts(ctx context.Context, name string) ([]Measurement, error) {
-	p, err := c.single(ctx, "restart", false, nil)
+// measureRestarts measures the restart of one server with many keys, after SIGKILL and after SIGTERM.
+func (c Config) measureRestarts(ctx context.Context, name string) ([]Measurement, error) {
+	p, err := c.startSingleAgent(ctx, "restart", false, nil)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.fill(ctx, p.Spec.HTTPAddr(), c.Keys); err != nil {
+	if err := c.writeKeys(ctx, p.Spec.HTTPAddr(), c.Keys); err != nil {
 		p.Kill()
 		return nil, err
 	}
@@ -109,12 +109,12 @@ func (c Config) restarts(ctx context.Context, name string) ([]Measurement, error
 		m.Times = append(m.Times, took)
 	}
 	p.Kill()
-	fmt.Fprintf(c.Log, "%s: %s\n%s: %s\n", killed.Case, killed.value(), stopped.Case, stopped.value())
+	fmt.Fprintf(c.Log, "%s: %s\n%s: %s\n", killed.Case, killed.formatValue(), stopped.Case, stopped.formatValue())
 	return []Measurement{killed, stopped}, nil
 }
 
-func failover(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("failover")
+func benchFailover(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.makeTempDir("failover")
 	if err != nil {
 		return nil, err
 	}
@@ -125,20 +125,20 @@ func failover(ctx context.Context, c Config) ([]Measurement, error) {
 	defer a.close()
 	m := Measurement{Scenario: "failover: SIGKILL of the leader to the first write through a survivor", Case: "three servers, defaults"}
 	for trial := range c.Trials {
-		took, err := a.failOver(ctx)
+		took, err := a.measureFailover(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("failover %d: %w", trial+1, err)
 		}
-		fmt.Fprintf(c.Log, "failover %d: %s ms\n", trial+1, millis(took))
+		fmt.Fprintf(c.Log, "failover %d: %s ms\n", trial+1, formatMillis(took))
 		m.Times = append(m.Times, took)
 	}
 	return []Measurement{m}, nil
 }
 
-// failOver kills the leader, returns the time to the first write through another server, and
+// measureFailover kills the leader, returns the time to the first write through another server, and
 // restarts the killed one.
-func (a *agents) failOver(ctx context.Context) (time.Duration, error) {
-	leader, _, err := a.leader(ctx)
+func (a *agentSet) measureFailover(ctx context.Context) (time.Duration, error) {
+	leader, _, err := a.findLeader(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -153,7 +153,7 @@ func (a *agents) failOver(ctx context.Context) (time.Duration, error) {
 			continue
 		}
 		pollers++
-		go func() { // ends with the context of the trial
+		go func() { // exits when the trial's context is done
 			if err := a.awaitWrite(trial, i, time.Minute); err != nil {
 				done <- 0
 				return

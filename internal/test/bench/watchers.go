@@ -15,21 +15,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// watchers sends many blocking queries for one key to one server, writes the key and measures
-// the times of the answers, and the memory while the queries wait.
-func watchers(ctx context.Context, c Config) ([]Measurement, error) {
-	p, err := c.single(ctx, "watchers", false, manyConns(c.Watchers*3/2)) // Consul refuses a limit above that of open files
+// benchWatchers sends many blocking queries for one key to one server, writes the key, and measures the response times
+// and the memory while the queries wait.
+func benchWatchers(ctx context.Context, c Config) ([]Measurement, error) {
+	p, err := c.startSingleAgent(ctx, "watchers", false, connLimitSettings(c.Watchers*3/2)) // Consul rejects a limit above the open file limit
 	if err != nil {
 		return nil, err
 	}
 	defer p.Kill()
-	w := keyWatch(c.alone(p), c.Watchers)
+	w := newKeyWatchLoad(c.singleAgentSet(p), c.Watchers)
 	name := "watchers: " + strconv.Itoa(c.Watchers) + " blocking queries on one key"
 	last := Measurement{Scenario: name, Case: "write to the last answer"}
-	rest := min(3*c.Duration, time.Minute) // the queries end after five
+	rest := min(3*c.Duration, time.Minute) // the queries time out after five minutes
 	arrived := Measurement{Scenario: name, Case: "resident memory for each, when all have arrived", Each: true}
 	rested := Measurement{Scenario: name, Case: "resident memory for each, " + rest.String() + " later", Each: true}
-	w.waiting = func(r round) error { // for the first round; later ones use the memory that a server has kept
+	w.waiting = func(r roundResult) error { // for the first round; later ones use the memory that a server has kept
 		w.waiting = nil
 		backoff.Sleep(ctx, rest)
 		u, err := p.Usage()
@@ -38,7 +38,7 @@ func watchers(ctx context.Context, c Config) ([]Measurement, error) {
 		return cmp.Or(err, w.agents.profileHeap(ctx, c, "watchers"))
 	}
 	for i := range 3 {
-		r, err := w.round(ctx)
+		r, err := w.runRound(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("change %d: %w", i+1, err)
 		}
@@ -48,84 +48,83 @@ func watchers(ctx context.Context, c Config) ([]Measurement, error) {
 	return []Measurement{last, arrived, rested}, nil
 }
 
-// watch sends n blocking queries for one path to one agent.
-type watch struct {
-	agents *agents // the first one receives the queries
-	path   string  // without a query
-	query  string  // more parameters, each with a leading &
+// watchLoad sends n blocking queries for one path to one agent.
+type watchLoad struct {
+	agents *agentSet // the first one receives the queries
+	path   string    // without a query
+	query  string    // more parameters, each with a leading &
 	// change changes the data of path for the n-th time.
 	change  func(ctx context.Context, n int) error
-	waiting func(round) error // called while all queries wait; may be nil
+	waiting func(roundResult) error // called while all queries wait; may be nil
 	n       int
 	changes int
 }
 
-// keyWatch watches a key.
-func keyWatch(a *agents, n int) watch {
-	return watch{agents: a, path: "/v1/kv/watched", n: n, change: func(context.Context, int) error {
+func newKeyWatchLoad(a *agentSet, n int) watchLoad {
+	return watchLoad{agents: a, path: "/v1/kv/watched", n: n, change: func(context.Context, int) error {
 		return writeKey(a.kind, a.procs[0].Spec.HTTPAddr(), "watched", time.Minute)
 	}}
 }
 
-func (w *watch) address() string { return w.agents.procs[0].Spec.HTTPAddr() }
+func (w *watchLoad) agentAddr() string { return w.agents.procs[0].Spec.HTTPAddr() }
 
-// held has the state of a server at one moment. Only ctl reports its blocking queries and goroutines.
-type held struct {
+// serverStats is a server's resource usage at one moment. Only ctl reports its blocking queries and goroutines.
+type serverStats struct {
 	blocking   int64
 	goroutines int64
 	rss        int64
 	cpu        time.Duration
 }
 
-func (w *watch) held(ctx context.Context) (held, error) {
+func (w *watchLoad) readServerStats(ctx context.Context) (serverStats, error) {
 	u, err := w.agents.procs[0].Usage()
-	h := held{rss: u.RSS, cpu: u.CPU}
+	h := serverStats{rss: u.RSS, cpu: u.CPU}
 	if err != nil || w.agents.kind != Ctl {
 		return h, err
 	}
-	if h.goroutines, err = w.agents.stat(ctx, 0, "runtime", "goroutines"); err != nil {
+	if h.goroutines, err = w.agents.readStat(ctx, 0, "runtime", "goroutines"); err != nil {
 		return h, err
 	}
-	h.blocking, err = w.agents.stat(ctx, 0, "consul", "blocking_queries")
+	h.blocking, err = w.agents.readStat(ctx, 0, "consul", "blocking_queries")
 	return h, err
 }
 
-func (w *watch) write(ctx context.Context) error {
+func (w *watchLoad) makeChange(ctx context.Context) error {
 	w.changes++
 	return w.change(ctx, w.changes)
 }
 
-// round is the result of one change.
-type round struct {
-	times                  []time.Duration // from the change to each answer
-	before, waiting, after held
+// roundResult is the result of one change.
+type roundResult struct {
+	times                  []time.Duration // from the change to each response
+	before, waiting, after serverStats
 }
 
-func (r round) String() string {
+func (r roundResult) String() string {
 	return fmt.Sprintf("%s; before, while waiting and after: %d, %d and %d MiB, %d, %d and %d goroutines",
-		Measurement{Times: r.times}.value(),
+		Measurement{Times: r.times}.formatValue(),
 		r.before.rss>>20, r.waiting.rss>>20, r.after.rss>>20, r.before.goroutines, r.waiting.goroutines, r.after.goroutines)
 }
 
-// round sends the queries, changes the data, and closes the connections after the answers.
-func (w *watch) round(ctx context.Context) (r round, err error) {
-	if err := w.write(ctx); err != nil {
+// runRound sends the queries, changes the data, and closes the connections after the responses.
+func (w *watchLoad) runRound(ctx context.Context) (r roundResult, err error) {
+	if err := w.makeChange(ctx); err != nil {
 		return r, err
 	}
-	if r.before, err = w.held(ctx); err != nil {
+	if r.before, err = w.readServerStats(ctx); err != nil {
 		return r, err
 	}
-	open := w.queries
+	open := w.startBlockingQueries
 	if w.agents.kind == Etcd {
-		open = w.etcdWatches
+		open = w.startEtcdWatches
 	}
 	connected, disconnect := context.WithCancel(ctx)
 	defer disconnect()
-	answers, err := open(connected)
+	awaitResponses, err := open(connected)
 	if err != nil {
 		return r, err
 	}
-	if r.waiting, err = w.parked(ctx, r.before); err != nil {
+	if r.waiting, err = w.awaitAllBlocked(ctx, r.before); err != nil {
 		return r, err
 	}
 	if w.waiting != nil {
@@ -134,10 +133,10 @@ func (w *watch) round(ctx context.Context) (r round, err error) {
 		}
 	}
 	began := time.Now()
-	if err := w.write(ctx); err != nil {
+	if err := w.makeChange(ctx); err != nil {
 		return r, err
 	}
-	arrivals, err := answers()
+	arrivals, err := awaitResponses()
 	if err != nil {
 		return r, err
 	}
@@ -145,27 +144,27 @@ func (w *watch) round(ctx context.Context) (r round, err error) {
 		r.times = append(r.times, at.Sub(began))
 	}
 	disconnect()
-	r.after, err = w.settled(ctx, r.before)
+	r.after, err = w.awaitGoroutinesReleased(ctx, r.before)
 	return r, err
 }
 
-// queries sends the blocking queries, each on a connection that is closed when ctx ends. The returned function waits for
-// all answers, and returns the times of their arrival.
-func (w *watch) queries(ctx context.Context) (answers func() ([]time.Time, error), err error) {
-	index, err := w.index()
+// startBlockingQueries sends the blocking queries, each on a connection that is closed when ctx is done. The returned
+// function waits for all responses, and returns their arrival times.
+func (w *watchLoad) startBlockingQueries(ctx context.Context) (awaitResponses func() ([]time.Time, error), err error) {
+	index, err := w.currentIndex()
 	if err != nil {
 		return nil, err
 	}
 	var wg sync.WaitGroup
 	arrivals, errs := make([]time.Time, w.n), make([]error, w.n)
-	request := load.Get(nil, w.address(), w.path+"?wait=5m&index="+strconv.FormatUint(index, 10)+w.query)
+	request := load.AppendGet(nil, w.agentAddr(), w.path+"?wait=5m&index="+strconv.FormatUint(index, 10)+w.query)
 	for i := range w.n {
-		c, err := load.Dial(w.address(), 1024)
+		c, err := load.Dial(w.agentAddr(), 1024)
 		if err != nil {
 			return nil, fmt.Errorf("watcher %d: %w", i, err)
 		}
 		context.AfterFunc(ctx, c.Close)
-		wg.Go(func() { // ends with the connection
+		wg.Go(func() { // exits when the connection is closed
 			status, _, err := c.Do(request)
 			if err == nil && (status != 200 || c.Index() <= index) {
 				err = fmt.Errorf("status %d, index %d after %d", status, c.Index(), index)
@@ -179,9 +178,9 @@ func (w *watch) queries(ctx context.Context) (answers func() ([]time.Time, error
 	}, nil
 }
 
-// etcdWatches is queries for etcd, which has only the key of keyWatch.
-func (w *watch) etcdWatches(ctx context.Context) (answers func() ([]time.Time, error), err error) {
-	c, err := etcd.Dial(w.address(), time.Now().Add(5*time.Minute))
+// startEtcdWatches is startBlockingQueries for etcd. It supports only the key of newKeyWatchLoad.
+func (w *watchLoad) startEtcdWatches(ctx context.Context) (awaitResponses func() ([]time.Time, error), err error) {
+	c, err := etcd.Dial(w.agentAddr(), time.Now().Add(5*time.Minute))
 	if err != nil {
 		return nil, err
 	}
@@ -189,23 +188,23 @@ func (w *watch) etcdWatches(ctx context.Context) (answers func() ([]time.Time, e
 	return c.Watch("watched", w.n)
 }
 
-// index returns the path's index.
-func (w *watch) index() (uint64, error) {
-	c, err := load.Dial(w.address(), 1024)
+// currentIndex returns the path's index.
+func (w *watchLoad) currentIndex() (uint64, error) {
+	c, err := load.Dial(w.agentAddr(), 1024)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
-	status, body, err := c.Do(load.Get(nil, w.address(), w.path+"?"+strings.TrimPrefix(w.query, "&")))
+	status, body, err := c.Do(load.AppendGet(nil, w.agentAddr(), w.path+"?"+strings.TrimPrefix(w.query, "&")))
 	if err == nil && status != 200 {
 		err = fmt.Errorf("status %d: %s", status, body)
 	}
 	return c.Index(), err
 }
 
-// parked waits until all queries have arrived, and the server no longer returns memory that it needed for their requests.
-func (w *watch) parked(ctx context.Context, before held) (held, error) {
-	return w.until(ctx, func(now, last held) bool {
+// awaitAllBlocked waits until all queries have arrived, and the server no longer returns memory that it needed for their requests.
+func (w *watchLoad) awaitAllBlocked(ctx context.Context, before serverStats) (serverStats, error) {
+	return w.pollStatsUntil(ctx, func(now, last serverStats) bool {
 		if w.agents.kind != Ctl { // the server has all queries when it has become idle
 			return last.rss > 0 && now.cpu-last.cpu <= 30*time.Millisecond
 		}
@@ -213,18 +212,18 @@ func (w *watch) parked(ctx context.Context, before held) (held, error) {
 	}, "the queries are not all parked")
 }
 
-// settled waits until the server has as many goroutines as before.
-func (w *watch) settled(ctx context.Context, before held) (held, error) {
-	return w.until(ctx, func(now, _ held) bool {
+// awaitGoroutinesReleased waits until the server has as many goroutines as before.
+func (w *watchLoad) awaitGoroutinesReleased(ctx context.Context, before serverStats) (serverStats, error) {
+	return w.pollStatsUntil(ctx, func(now, _ serverStats) bool {
 		return now.goroutines <= before.goroutines+20 // keep-alive connections of the measuring client
 	}, "goroutines of the queries still run")
 }
 
-func (w *watch) until(ctx context.Context, ok func(now, last held) bool, complaint string) (held, error) {
-	var last held
+func (w *watchLoad) pollStatsUntil(ctx context.Context, ok func(now, last serverStats) bool, errMsg string) (serverStats, error) {
+	var last serverStats
 	for range 120 {
 		backoff.Sleep(ctx, 500*time.Millisecond)
-		now, err := w.held(ctx)
+		now, err := w.readServerStats(ctx)
 		if err != nil {
 			return now, err
 		}
@@ -233,5 +232,5 @@ func (w *watch) until(ctx context.Context, ok func(now, last held) bool, complai
 		}
 		last = now
 	}
-	return last, fmt.Errorf("%s after a minute: %d goroutines", complaint, last.goroutines)
+	return last, fmt.Errorf("%s after a minute: %d goroutines", errMsg, last.goroutines)
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// TestTenThousandWatchers sends 10,000 blocking queries for one key in several rounds. One write
-// must answer all of them, and afterwards the server must have as many goroutines and as much
-// memory as before. The bounds are generous, because other programs may slow the machine down.
+// TestTenThousandWatchers sends 10,000 blocking queries for one key in several rounds. One write must wake all of them,
+// and afterward the server must have as many goroutines and as much memory as before. The bounds are generous, because
+// other processes may slow the host down.
 func TestTenThousandWatchers(t *testing.T) {
 	const n = 10_000
 	raiseFileLimit(t, n+1000)
-	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c := DefaultConfig()
 	c.Dir = t.TempDir()
@@ -23,19 +23,19 @@ func TestTenThousandWatchers(t *testing.T) {
 	if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
 		t.Fatal(err)
 	}
-	p, err := c.single(ctx, "watched", false, map[string]any{"limits": map[string]any{"http_max_conns_per_client": 2 * n}})
+	p, err := c.startSingleAgent(ctx, "watched", false, map[string]any{"limits": map[string]any{"http_max_conns_per_client": 2 * n}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer p.Kill()
-	a := c.alone(p)
-	w := keyWatch(a, n)
-	first, err := w.held(ctx)
+	a := c.singleAgentSet(p)
+	w := newKeyWatchLoad(a, n)
+	first, err := w.readServerStats(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		r, err := w.round(ctx)
+		r, err := w.runRound(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +45,7 @@ func TestTenThousandWatchers(t *testing.T) {
 		}
 	}
 	began := time.Now()
-	last, err := w.until(ctx, func(now, _ held) bool {
+	last, err := w.pollStatsUntil(ctx, func(now, _ serverStats) bool {
 		return now.goroutines <= first.goroutines+20 && now.rss <= first.rss+32<<20
 	}, "memory stays behind")
 	if err != nil {

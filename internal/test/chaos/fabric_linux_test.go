@@ -170,7 +170,7 @@ func TestAddressMoves(t *testing.T) {
 		}
 	}
 	link := []schedule.Link{{From: addr, To: client}}
-	if err := w.Disturb(link, func(c *schedule.Condition) { c.Cut = true }); err != nil {
+	if err := w.DegradeLinks(link, func(c *schedule.Condition) { c.Cut = true }); err != nil {
 		t.Fatal(err)
 	}
 	if reaches(false) {

@@ -56,7 +56,7 @@ type ScheduleConfig struct {
 
 // DefaultLimits returns generous limits, because other processes may slow the host down.
 func DefaultLimits() schedule.Limits {
-	return schedule.Limits{Calm: 12 * time.Second, Notice: 15 * time.Second, Answer: 5 * time.Second, Wake: 10 * time.Second}
+	return schedule.Limits{Settle: 12 * time.Second, Detect: 15 * time.Second, Response: 5 * time.Second, Wake: 10 * time.Second}
 }
 
 // PlaySchedule plays a schedule with real servers on a fabric of [Hosts] servers, which must support isolation. All
@@ -96,8 +96,8 @@ type network struct {
 	filtered map[int]bool // servers with filters for their packets
 }
 
-// Disturb implements schedule.Network. It can only cut links.
-func (w *network) Disturb(links []schedule.Link, change func(*schedule.Condition)) error {
+// DegradeLinks implements schedule.Network. It can only cut links.
+func (w *network) DegradeLinks(links []schedule.Link, change func(*schedule.Condition)) error {
 	var c schedule.Condition
 	if change(&c); c != (schedule.Condition{Cut: true}) {
 		return fmt.Errorf("links between processes can only be cut, not set to %+v", c)
@@ -105,8 +105,8 @@ func (w *network) Disturb(links []schedule.Link, change func(*schedule.Condition
 	return w.setCut(links, true)
 }
 
-// Restore implements schedule.Network.
-func (w *network) Restore(links []schedule.Link) error { return w.setCut(links, false) }
+// RestoreLinks implements schedule.Network.
+func (w *network) RestoreLinks(links []schedule.Link) error { return w.setCut(links, false) }
 
 func (w *network) setCut(links []schedule.Link, cut bool) error {
 	w.mu.Lock()
@@ -256,8 +256,8 @@ func (a *processCluster) Start(s *schedule.Server) error {
 	if err := a.network.assignAddr(host, s.Addr); err != nil {
 		return err
 	}
-	conf := schedule.Settings()
-	conf["data_dir"] = a.Disk(s)
+	conf := schedule.SharedSettings()
+	conf["data_dir"] = a.DataDir(s)
 	maps.Copy(conf, a.Extra)
 	join := make([]string, len(s.Join))
 	for i, addr := range s.Join {
@@ -309,11 +309,11 @@ func (a *processCluster) Stop(servers ...*schedule.Server) error {
 	return a.stopAgents(servers, func(p *agentproc.Process) error { return p.Stop(time.Minute) })
 }
 
-// Runs implements schedule.Cluster.
-func (a *processCluster) Runs(s *schedule.Server) bool { return a.slotOf(s).running }
+// IsRunning implements schedule.Cluster.
+func (a *processCluster) IsRunning(s *schedule.Server) bool { return a.slotOf(s).running }
 
-// Ended implements schedule.Cluster.
-func (a *processCluster) Ended(s *schedule.Server) error {
+// ExitError implements schedule.Cluster.
+func (a *processCluster) ExitError(s *schedule.Server) error {
 	m := a.slotOf(s)
 	if m.proc == nil || m.proc.Running() {
 		return nil
@@ -337,13 +337,13 @@ func (a *processCluster) Resume(s *schedule.Server) error {
 	return nil
 }
 
-// Disk implements schedule.Cluster.
-func (a *processCluster) Disk(s *schedule.Server) string {
+// DataDir implements schedule.Cluster.
+func (a *processCluster) DataDir(s *schedule.Server) string {
 	return filepath.Join(a.slotOf(s).diskDir(), "data")
 }
 
-// Fill implements schedule.Filler.
-func (a *processCluster) Fill(s *schedule.Server, free int64) error {
+// FillDisk implements schedule.DiskFiller.
+func (a *processCluster) FillDisk(s *schedule.Server, free int64) error {
 	f, err := os.Create(a.slotOf(s).fillerPath())
 	if err != nil {
 		return err
@@ -361,18 +361,18 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Free implements schedule.Filler.
-func (a *processCluster) Free(s *schedule.Server) error {
+// FreeDisk implements schedule.DiskFiller.
+func (a *processCluster) FreeDisk(s *schedule.Server) error {
 	if err := os.Remove(a.slotOf(s).fillerPath()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil // the server was replaced, and the new one has another disk
 }
 
-// Copy implements schedule.Cluster. It pauses the process, so that the copy is consistent,
+// CopyDataDir implements schedule.Cluster. It pauses the process, so that the copy is consistent,
 // as a snapshot of the file system is.
-func (a *processCluster) Copy(s *schedule.Server, to string) error {
-	return errors.Join(a.Pause(s), os.CopyFS(to, os.DirFS(a.Disk(s))), a.Resume(s))
+func (a *processCluster) CopyDataDir(s *schedule.Server, to string) error {
+	return errors.Join(a.Pause(s), os.CopyFS(to, os.DirFS(a.DataDir(s))), a.Resume(s))
 }
 
 // Close implements schedule.Cluster.

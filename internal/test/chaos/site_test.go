@@ -24,7 +24,7 @@ func TestSchedules(t *testing.T) {
 		Extra:  map[string]any{"autopilot": map[string]any{"server_stabilization_time": "1s"}},
 		Limits: DefaultLimits(),
 	}
-	c.Limits.Calm, c.Limits.Notice = time.Second, 5*time.Second
+	c.Limits.Settle, c.Limits.Detect = time.Second, 5*time.Second
 	// All at once, regardless of -parallel: they mostly wait.
 	var playing sync.WaitGroup
 	defer playing.Wait()
@@ -36,7 +36,7 @@ func TestSchedules(t *testing.T) {
 }
 
 func playSeed(t *testing.T, seed uint64, c ScheduleConfig, f Fabric) {
-	s := schedule.Draw(seed, Supports).Hasten(10)
+	s := schedule.Generate(seed, Supports).SpeedUp(10)
 	s.Pace = 20 * time.Millisecond
 	report, err := PlaySchedule(t.Context(), s, c, f)
 	if err != nil {

@@ -11,22 +11,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// The promises that only this package checks.
+// The invariants that only this package checks.
 const (
-	promiseWhole      = "every living server is a voter, and no other"
-	promiseOneCluster = "two clusters do not mix"
-	promiseEqual      = "the whole state of all servers is equal"
-	promiseOthers     = "a fault of a minority does not affect the other servers"
-	promiseHarness    = "the harness works"
+	invariantMembership    = "every living server is a voter, and no other"
+	invariantOneCluster    = "two clusters do not mix"
+	invariantEqual         = "the whole state of all servers is equal"
+	invariantMinorityFault = "a fault of a minority does not affect the other servers"
+	invariantHarness       = "the harness works"
 )
 
-// checker checks the promises of the cluster after the steps of a schedule.
+// checker checks the cluster's invariants after the steps of a schedule.
 type checker struct {
-	cluster *group
+	cluster *serverGroup
 	agents  *supervisor
 	probe   *prober
 	faults  *injector
-	clients *clients
+	clients *kvClients
 	locks   *lockClients
 	second  *secondCluster
 	record  *recorder
@@ -34,67 +34,67 @@ type checker struct {
 	limits  Limits
 }
 
-// checkOthers begins a fault on a minority and checks that all other servers answer as
-// before. The fault lasts until the caller ends it.
-func (c *checker) checkOthers(st Step) (end func() error) {
+// checkMinorityFault starts a fault on a minority and checks that all other servers respond as before. The fault lasts
+// until the caller undoes it.
+func (c *checker) checkMinorityFault(st Step) (undo func() error) {
 	none := func() error { return nil }
-	if c.probe.settled(wholeBound) != nil {
-		return none // checkHealed reports it
+	if c.probe.awaitStable(convergeBound) != nil {
+		return none // healAndCheck reports it
 	}
-	if len(c.cluster.servers()) < 3 {
+	if len(c.cluster.allServers()) < 3 {
 		return none
 	}
 	c.record.logf("lasting: %v", st)
-	end, on, err := c.faults.begin(st)
-	c.record.count("lasting "+st.Kind, err)
+	undo, targets, err := c.faults.startFault(st)
+	c.record.countStep("lasting "+st.Kind, err)
 	if err != nil {
 		return none
 	}
-	limit := c.limits.Answer
+	limit := c.limits.Response
 	if st.Kind == SlowLinks {
 		limit *= 2 // a write and a read at a slow leader take several round trips each
 	}
-	time.Sleep(c.limits.Notice)
+	time.Sleep(c.limits.Detect)
 	for n := range 20 {
-		for _, s := range c.cluster.servers() {
-			if slices.Contains(on, s) {
+		for _, s := range c.cluster.allServers() {
+			if slices.Contains(targets, s) {
 				continue
 			}
 			began := time.Now()
-			wrote := c.probe.put(s, "probe/others", fmt.Sprint(n))
-			_, read := c.probe.client(s).Get(c.probe.ctx, "probe/others", workload.Default)
+			wrote := c.probe.putKey(s, "probe/others", fmt.Sprint(n))
+			_, read := c.probe.newClient(s).Get(c.probe.ctx, "probe/others", workload.Default)
 			if took := time.Since(began); !wrote || !read || took > limit {
-				c.record.violatef(promiseOthers, "with %q on %v, at %s: wrote %t, read %t, after %v",
-					st.Kind, names(on), s.Name, wrote, read, took)
-				return end
+				c.record.addViolationf(invariantMinorityFault, "with %q on %v, at %s: wrote %t, read %t, after %v",
+					st.Kind, serverNames(targets), s.Name, wrote, read, took)
+				return undo
 			}
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
-	return end
+	return undo
 }
 
-// checkHealed ends all faults, the lasting one by end, waits until the cluster has
-// recovered, and checks its state. It stops the clients.
-func (c *checker) checkHealed(end func() error) {
+// healAndCheck undoes all faults, the lasting one with undo, waits until the cluster has recovered, and checks its
+// state. It stops the clients.
+func (c *checker) healAndCheck(undo func() error) {
 	c.record.logf("heal")
-	if err := errors.Join(end(), c.network.Heal()); err != nil {
-		c.record.violatef(promiseHarness, "%v", err)
+	if err := errors.Join(undo(), c.network.Heal()); err != nil {
+		c.record.addViolationf(invariantHarness, "%v", err)
 	}
-	for _, s := range c.cluster.servers() {
+	for _, s := range c.cluster.allServers() {
 		if err := c.agents.startAfter(0, s); err != nil {
 			return
 		}
 	}
-	if !c.probe.await(healedBound, c.probe.serving) {
+	if !c.probe.pollUntil(healedBound, c.probe.allAcceptWrites) {
 		c.record.saveGoroutines()
-		c.record.violatef(workload.InvariantRecover, "%s", c.probe.describe())
-	} else if err := c.probe.settled(healedBound); err != nil {
-		c.record.violatef(promiseWhole, "%v", err)
+		c.record.addViolationf(workload.InvariantRecover, "%s", c.probe.describeServers())
+	} else if err := c.probe.awaitStable(healedBound); err != nil {
+		c.record.addViolationf(invariantMembership, "%v", err)
 	}
-	for _, s := range c.cluster.servers() {
-		if c.cluster.hasEnded(s) {
-			c.record.violatef(workload.InvariantRecover, "%s ended by itself: %v", s.Name, c.cluster.Ended(s))
+	for _, s := range c.cluster.allServers() {
+		if c.cluster.hasExited(s) {
+			c.record.addViolationf(workload.InvariantRecover, "%s ended by itself: %v", s.Name, c.cluster.ExitError(s))
 		}
 	}
 	c.checkWatchers()
@@ -102,22 +102,22 @@ func (c *checker) checkHealed(end func() error) {
 	c.locks.stop()
 	c.clients.checkLedger(c.probe)
 	c.locks.check(c.probe.ctx, c.limits.Wake)
-	c.checkEqual()
-	c.second.check()
+	c.checkStatesEqual()
+	c.second.checkNoMixing()
 }
 
 // checkWatchers checks that blocking queries return changes in time.
 func (c *checker) checkWatchers() {
-	if c.record.violated() {
+	if c.record.hasViolations() {
 		return
 	}
 	ctx, cancel := context.WithCancel(c.probe.ctx)
 	var watching sync.WaitGroup
 	defer func() { cancel(); watching.Wait() }()
 	var watchers []*workload.Watcher
-	for _, s := range c.cluster.servers() {
+	for _, s := range c.cluster.allServers() {
 		for _, mode := range []workload.Mode{workload.Default, workload.Stale} {
-			w := workload.NewWatcher(c.cluster, s.Slot, "watched/a", mode, func(v workload.Violation) { c.record.violate(v) })
+			w := workload.NewWatcher(c.cluster, s.Slot, "watched/a", mode, func(v workload.Violation) { c.record.addViolations(v) })
 			watchers = append(watchers, w)
 			watching.Go(func() { w.Run(ctx) })
 		}
@@ -125,23 +125,23 @@ func (c *checker) checkWatchers() {
 	for n := range 6 {
 		time.Sleep(time.Duration(n) * 30 * time.Millisecond)
 		value := fmt.Sprintf("watched.%d", n)
-		if c.probe.put(c.cluster.pick(n), "watched/a", value) {
-			c.record.violate(workload.AwaitAll(ctx, watchers, value, c.limits.Wake)...)
+		if c.probe.putKey(c.cluster.pickServer(n), "watched/a", value) {
+			c.record.addViolations(workload.AwaitAll(ctx, watchers, value, c.limits.Wake)...)
 		}
 	}
 }
 
-// checkEqual compares the whole state of all servers.
-func (c *checker) checkEqual() {
+// checkStatesEqual compares the whole state of all servers.
+func (c *checker) checkStatesEqual() {
 	var slots []int
-	for _, s := range c.cluster.servers() {
+	for _, s := range c.cluster.allServers() {
 		slots = append(slots, s.Slot)
 	}
 	var differ string
-	if !c.probe.await(time.Minute, func() bool {
+	if !c.probe.pollUntil(time.Minute, func() bool {
 		differ = workload.CompareStates(c.probe.ctx, c.cluster, slots)
 		return differ == ""
 	}) {
-		c.record.violatef(promiseEqual, "%s", differ)
+		c.record.addViolationf(invariantEqual, "%s", differ)
 	}
 }

@@ -14,28 +14,28 @@ import (
 // longer history takes too much time.
 const busyOps = 4000
 
-// clients read and write keys while a schedule is played. Their history and their
-// acknowledged writes are checked afterwards.
-type clients struct {
-	cluster *group
+// kvClients read and write keys while a schedule is played. Their history and acknowledged writes are checked
+// afterward.
+type kvClients struct {
+	cluster *serverGroup
 	record  *recorder
 	ledger  workload.Ledger
 	round   *workload.Round
-	// stop ends the clients after their current operation. It may be called again.
+	// stop stops the clients after their current operation. It is idempotent.
 	stop func()
 }
 
-func newClients(cluster *group, record *recorder) *clients {
-	c := &clients{cluster: cluster, record: record, stop: func() {}}
+func newKVClients(cluster *serverGroup, record *recorder) *kvClients {
+	c := &kvClients{cluster: cluster, record: record, stop: func() {}}
 	c.round = workload.NewRound(1, &c.ledger)
 	return c
 }
 
 // start starts the clients of the schedule. Each operation goes to any server.
-func (c *clients) start(ctx context.Context, s Schedule) {
+func (c *kvClients) start(ctx context.Context, s Schedule) {
 	c.stop = c.round.Start(ctx, workload.Load{
 		Cluster: c.cluster,
-		Clock:   c.record.clock,
+		Clock:   c.record.elapsed,
 		Workers: s.Workers,
 		Seed:    s.Seed,
 		Pace:    s.Pace,
@@ -43,43 +43,42 @@ func (c *clients) start(ctx context.Context, s Schedule) {
 			if len(c.round.History.Ops()) > busyOps {
 				time.Sleep(time.Second)
 			}
-			return anyServer(c.cluster, rnd)
+			return randomServerSlot(c.cluster, rnd)
 		},
 	})
 }
 
-// atAck calls act at the moment at which a write to the server is acknowledged.
-func (c *clients) atAck(ctx context.Context, s *Server, act func()) {
-	c.round.RunAfterAck(ctx, c.cluster, c.record.clock, 50*Slots+s.Slot, act)
+// runAfterAck calls fn as soon as a write to the server is acknowledged.
+func (c *kvClients) runAfterAck(ctx context.Context, s *Server, fn func()) {
+	c.round.RunAfterAck(ctx, c.cluster, c.record.elapsed, 50*Slots+s.Slot, fn)
 }
 
 // checkLedger reads all acknowledged writes back, from every server. The clients must
 // have stopped.
-func (c *clients) checkLedger(p *prober) {
-	for _, s := range c.cluster.servers() {
+func (c *kvClients) checkLedger(p *prober) {
+	for _, s := range c.cluster.allServers() {
 		var op workload.Op
-		read := p.await(30*time.Second, func() (ok bool) {
-			op, ok = p.client(s).List(p.ctx, c.round.LedgerPrefix(), workload.Default)
+		read := p.pollUntil(30*time.Second, func() (ok bool) {
+			op, ok = p.newClient(s).List(p.ctx, c.round.LedgerPrefix(), workload.Default)
 			return ok
 		})
 		if !read {
 			c.record.logf("%s does not return the acknowledged writes", s.Name)
 			continue
 		}
-		c.record.violate(c.ledger.Check(c.round.Number, op.Listed)...)
-		if op, ok := p.client(s).List(p.ctx, c.round.Prefix(), workload.Default); ok {
+		c.record.addViolations(c.ledger.Check(c.round.Number, op.Listed)...)
+		if op, ok := p.newClient(s).List(p.ctx, c.round.Prefix(), workload.Default); ok {
 			c.round.History.Add(op)
 		}
 	}
 }
 
-// checkHistory checks the answers of all operations. It takes real time, so that it
-// must not run under fake time.
-func (c *clients) checkHistory() {
+// checkHistory checks the responses to all operations. It takes real time, so it must not run under fake time.
+func (c *kvClients) checkHistory() {
 	ops := c.round.History.Ops()
 	c.record.report.Operations, c.record.report.Writes = len(ops), c.ledger.Total()
-	c.record.violate(workload.CheckObserved(ops)...)
-	c.record.violate(workload.CheckLinearizable(ops, c.round.Keys, 20*time.Second, func(key string, html []byte) {
+	c.record.addViolations(workload.CheckObserved(ops)...)
+	c.record.addViolations(workload.CheckLinearizable(ops, c.round.Keys, 20*time.Second, func(key string, html []byte) {
 		// An error is ignored: the violation itself is in the report.
 		_ = os.WriteFile(filepath.Join(c.record.dir, filepath.Base(key)+".html"), html, 0o600)
 	})...)

@@ -14,7 +14,7 @@ import (
 // Slots is the maximum number of servers in a cluster: five, and their replacements.
 const Slots = 8
 
-// Server is a machine on which an agent can run.
+// Server is a host on which an agent can run.
 type Server struct {
 	Slot int // its place in the cluster
 	Name string
@@ -22,7 +22,7 @@ type Server struct {
 	// Join are the addresses in retry_join, Expect is bootstrap_expect.
 	Join   []netip.Addr
 	Expect int
-	// Settings replace those of [Settings] for this server, in the simulation only.
+	// Settings override [SharedSettings] for this server, in the simulation only.
 	Settings map[string]any
 }
 
@@ -31,9 +31,9 @@ func (s *Server) raftAddr() string { return netip.AddrPortFrom(s.Addr, 8300).Str
 
 func serverAddr(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n + 1)}) }
 
-// Settings returns the configuration that all servers share. Small files and short logs
+// SharedSettings returns the configuration that all servers share. Small files and short logs
 // make a cluster take snapshots and delete log files within minutes instead of days.
-func Settings() map[string]any {
+func SharedSettings() map[string]any {
 	return map[string]any{
 		"server":                  true,
 		"ports":                   map[string]any{"dns": -1, "serf_wan": -1},
@@ -50,50 +50,48 @@ func Settings() map[string]any {
 // a server. Calls that change a server do not overlap; other calls may run at any time.
 type Cluster interface {
 	workload.Cluster
-	// Start starts the agent of a server with the present content of its disk. The disk
-	// of a new server is empty.
+	// Start starts a server's agent with the current contents of its disk. A new server's disk is empty.
 	Start(s *Server) error
-	// Kill ends agents at the same moment, as SIGKILL does. It ignores servers whose
-	// agent does not run.
+	// Kill kills agents simultaneously, like SIGKILL. It ignores servers whose agent is not running.
 	Kill(servers ...*Server) error
-	// Stop ends agents as SIGTERM does, and waits for their end.
+	// Stop stops agents, like SIGTERM, and waits for them to exit.
 	Stop(servers ...*Server) error
-	// Runs reports whether an agent was started on the server and neither killed
+	// IsRunning reports whether an agent was started on the server and neither killed
 	// nor stopped since.
-	Runs(s *Server) bool
-	// Ended returns why the agent has ended by itself, or nil while it runs.
-	Ended(s *Server) error
+	IsRunning(s *Server) bool
+	// ExitError returns why the agent exited unexpectedly, or nil while it runs.
+	ExitError(s *Server) error
 	// Pause suspends an agent until Resume, as SIGSTOP does.
 	Pause(s *Server) error
 	Resume(s *Server) error
-	// Disk returns the data directory. It may change with each Kill.
-	Disk(s *Server) string
-	// Copy copies the data directory while the agent runs.
-	Copy(s *Server, to string) error
+	// DataDir returns the data directory. It may change with each Kill.
+	DataDir(s *Server) string
+	// CopyDataDir copies the data directory while the agent runs.
+	CopyDataDir(s *Server, to string) error
 	// Close kills all agents.
 	Close() error
 }
 
-// Filler is a Cluster that can fill the disks of its servers.
-type Filler interface {
-	// Fill leaves the given number of bytes free on the server's disk, until Free.
-	Fill(s *Server, left int64) error
-	Free(s *Server) error
+// DiskFiller is a Cluster that can fill the disks of its servers.
+type DiskFiller interface {
+	// FillDisk leaves the given number of bytes free on the server's disk, until FreeDisk.
+	FillDisk(s *Server, left int64) error
+	FreeDisk(s *Server) error
 }
 
-// Condition is the condition of a link.
+// Condition describes how a link treats packets.
 type Condition struct {
 	// Cut drops all packets. Streams deliver their data after the cut, as TCP does.
 	Cut bool
-	// Held delivers packets later, too: a process that was stopped by a signal finds
-	// them in the buffers of its sockets.
+	// Held also delays datagrams instead of dropping them: a process stopped by a signal finds them in its socket
+	// buffers.
 	Held bool
 	// Refused refuses every connection.
 	Refused bool
 	// Delay is the shortest time that a packet takes, and Jitter the longest random
 	// addition to it.
 	Delay, Jitter time.Duration
-	// Loss is the share of packets that are lost. It only delays streams.
+	// Loss is the fraction of packets that are lost. It only delays streams.
 	Loss float64
 }
 
@@ -102,30 +100,30 @@ type Link struct{ From, To netip.Addr }
 
 // Network connects the servers of all clusters.
 type Network interface {
-	// Disturb changes the conditions of links, until Restore or Heal.
-	Disturb(links []Link, change func(*Condition)) error
-	Restore(links []Link) error
+	// DegradeLinks changes the conditions of links, until RestoreLinks or Heal.
+	DegradeLinks(links []Link, change func(*Condition)) error
+	RestoreLinks(links []Link) error
 	// Heal restores all links.
 	Heal() error
 	// Dial connects to an address from a host that belongs to no cluster.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// group is a cluster with the servers in its slots. Safe for concurrent use.
-type group struct {
+// serverGroup is a cluster with the servers in its slots. Safe for concurrent use.
+type serverGroup struct {
 	Cluster
 	clock func() time.Duration // since the schedule began
 	mu    sync.Mutex
 	slots [Slots]*Server
-	// outage has the times during which no agent ran. The last one lasts while down is set.
-	outage []span
+	// outage holds the periods during which no agent ran. The last one is open while down is set.
+	outage []interval
 	down   bool
 }
 
-type span struct{ from, until time.Duration }
+type interval struct{ from, until time.Duration }
 
 // Start implements Cluster.
-func (g *group) Start(s *Server) error {
+func (g *serverGroup) Start(s *Server) error {
 	g.mu.Lock()
 	if g.down {
 		g.outage[len(g.outage)-1].until = g.clock()
@@ -136,36 +134,36 @@ func (g *group) Start(s *Server) error {
 }
 
 // Kill implements Cluster.
-func (g *group) Kill(servers ...*Server) error {
-	defer g.noteOutage()
+func (g *serverGroup) Kill(servers ...*Server) error {
+	defer g.recordOutageIfAllDown()
 	return g.Cluster.Kill(servers...)
 }
 
 // Stop implements Cluster.
-func (g *group) Stop(servers ...*Server) error {
-	defer g.noteOutage()
+func (g *serverGroup) Stop(servers ...*Server) error {
+	defer g.recordOutageIfAllDown()
 	return g.Cluster.Stop(servers...)
 }
 
-// noteOutage records that an outage begins, if no agent runs.
-func (g *group) noteOutage() {
-	running := len(g.running())
+// recordOutageIfAllDown records that an outage begins, if no agent runs.
+func (g *serverGroup) recordOutageIfAllDown() {
+	running := len(g.runningServers())
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if running == 0 && !g.down {
-		g.outage, g.down = append(g.outage, span{from: g.clock()}), true
+		g.outage, g.down = append(g.outage, interval{from: g.clock()}), true
 	}
 }
 
-// outages returns the times during which no agent ran. Now at least one must run.
-func (g *group) outages() []span {
+// pastOutages returns the periods during which no agent ran. At least one must be running now.
+func (g *serverGroup) pastOutages() []interval {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Clone(g.outage)
 }
 
-// add puts a server with an empty disk into a slot.
-func (g *group) add(slot int, s Server) *Server {
+// addToSlot puts a server with an empty disk into a slot.
+func (g *serverGroup) addToSlot(slot int, s Server) *Server {
 	s.Slot = slot
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -173,18 +171,18 @@ func (g *group) add(slot int, s Server) *Server {
 	return &s
 }
 
-// addFree puts a server with an empty disk into the first free slot.
-func (g *group) addFree(s Server) *Server {
+// addToFreeSlot puts a server with an empty disk into the first free slot.
+func (g *serverGroup) addToFreeSlot(s Server) *Server {
 	for i := range Slots {
-		if g.server(i) == nil {
-			return g.add(i, s)
+		if g.serverInSlot(i) == nil {
+			return g.addToSlot(i, s)
 		}
 	}
-	panic("schedule: no free slot") // operations keep to five servers
+	panic("schedule: no free slot") // operations never exceed five servers
 }
 
-// remove takes the server out of its slot for good. Its agent must not run.
-func (g *group) remove(s *Server) {
+// remove permanently takes the server out of its slot. Its agent must not be running.
+func (g *serverGroup) remove(s *Server) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.slots[s.Slot] == s {
@@ -192,40 +190,39 @@ func (g *group) remove(s *Server) {
 	}
 }
 
-// server returns the server in a slot, or nil.
-func (g *group) server(slot int) *Server {
+// serverInSlot returns the server in a slot, or nil.
+func (g *serverGroup) serverInSlot(slot int) *Server {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.slots[slot]
 }
 
-// servers returns the servers that belong to the cluster.
-func (g *group) servers() []*Server {
+// allServers returns the servers that belong to the cluster.
+func (g *serverGroup) allServers() []*Server {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(g.slots[:]), func(s *Server) bool { return s == nil })
 }
 
-// running returns the servers whose agent runs.
-func (g *group) running() []*Server {
-	return slices.DeleteFunc(g.servers(), func(s *Server) bool { return !g.Runs(s) })
+func (g *serverGroup) runningServers() []*Server {
+	return slices.DeleteFunc(g.allServers(), func(s *Server) bool { return !g.IsRunning(s) })
 }
 
-// hasEnded reports whether the agent has ended by itself.
-func (g *group) hasEnded(s *Server) bool { return g.Runs(s) && g.Ended(s) != nil }
+// hasExited reports whether the agent has exited unexpectedly.
+func (g *serverGroup) hasExited(s *Server) bool { return g.IsRunning(s) && g.ExitError(s) != nil }
 
-// pick returns one of the servers, counted from n.
-func (g *group) pick(n int) *Server {
-	list := g.servers()
+// pickServer returns server n, modulo the number of servers.
+func (g *serverGroup) pickServer(n int) *Server {
+	list := g.allServers()
 	return list[n%len(list)]
 }
 
-// joinable returns the addresses that a new server joins: those of all servers but one.
-func (g *group) joinable(but *Server) []netip.Addr {
-	return addrs(slices.DeleteFunc(g.servers(), func(s *Server) bool { return s == but }))
+// joinAddrs returns the addresses that a new server joins: those of all servers other than except.
+func (g *serverGroup) joinAddrs(except *Server) []netip.Addr {
+	return serverAddrs(slices.DeleteFunc(g.allServers(), func(s *Server) bool { return s == except }))
 }
 
-func addrs(list []*Server) []netip.Addr {
+func serverAddrs(list []*Server) []netip.Addr {
 	out := make([]netip.Addr, len(list))
 	for i, s := range list {
 		out[i] = s.Addr
@@ -233,7 +230,7 @@ func addrs(list []*Server) []netip.Addr {
 	return out
 }
 
-func names(list []*Server) []string {
+func serverNames(list []*Server) []string {
 	out := make([]string, len(list))
 	for i, s := range list {
 		out[i] = s.Name

@@ -20,137 +20,136 @@ import (
 // injector injects the faults of a schedule into the servers and their network. Several
 // faults may last at the same time.
 type injector struct {
-	ctx     context.Context // of the schedule
-	cluster *group
+	ctx     context.Context // the schedule's context
+	cluster *serverGroup
 	agents  *supervisor
 	probe   *prober
-	quorum  *quorum
-	clients *clients
+	quorum  *quorumGuard
+	clients *kvClients
 	network Network
 	record  *recorder
-	rand    *rand.Rand // of damages
-	// active is held by each active fault with weight 1, and by suspend completely.
+	rand    *rand.Rand // for file corruption
+	// active is held by each active fault with weight 1, and exclusively by suspendFaults.
 	active *semaphore.Weighted
 }
 
-// maxActive is the weight of suspend. No schedule has so many faults.
+// maxActive is the weight of suspendFaults. No schedule has this many faults.
 const maxActive = 1 << 10
 
-// suspend waits until no fault is active, and blocks new faults until resume.
-func (in *injector) suspend() (resume func(), err error) {
+// suspendFaults waits until no fault is active, and blocks new faults until resume.
+func (in *injector) suspendFaults() (resume func(), err error) {
 	if err := in.active.Acquire(in.ctx, maxActive); err != nil {
 		return nil, err
 	}
 	return func() { in.active.Release(maxActive) }, nil
 }
 
-// inject begins a fault, waits, and ends it.
-func (in *injector) inject(st Step) error {
+// injectFault starts a fault, waits, and undoes it.
+func (in *injector) injectFault(st Step) error {
 	if err := in.active.Acquire(in.ctx, 1); err != nil {
 		return err
 	}
 	defer in.active.Release(1)
-	if st.Kind == DamageFile {
-		return in.damageFile(st)
+	if st.Kind == CorruptFile {
+		return in.corruptFile(st)
 	}
-	end, _, err := in.begin(st)
+	undo, _, err := in.startFault(st)
 	if err != nil {
 		return err
 	}
 	time.Sleep(st.Hold)
-	return end()
+	return undo()
 }
 
-// begin begins a fault, and returns a function that ends it and the affected servers.
-func (in *injector) begin(st Step) (end func() error, on []*Server, err error) {
-	running := in.cluster.running()
+// startFault starts a fault, and returns a function that undoes it and the affected servers.
+func (in *injector) startFault(st Step) (undo func() error, targets []*Server, err error) {
+	running := in.cluster.runningServers()
 	if len(running) == 0 {
-		return nil, nil, errNoRoom
+		return nil, nil, errNotApplicable
 	}
 	one := running[st.Pick%len(running)]
-	leader := in.probe.leader()
+	leader := in.probe.findLeader()
 	if leader == nil {
 		leader = one
 	}
 	switch st.Kind {
 	case KillOne:
-		on = []*Server{one}
+		targets = []*Server{one}
 	case KillLeader:
-		on = []*Server{leader}
+		targets = []*Server{leader}
 	case KillMajority:
-		on = []*Server{leader}
+		targets = []*Server{leader}
 		for _, s := range running {
-			if s != leader && len(on) <= len(running)/2 {
-				on = append(on, s)
+			if s != leader && len(targets) <= len(running)/2 {
+				targets = append(targets, s)
 			}
 		}
 	case KillAll:
-		on = running
+		targets = running
 	case CutLeader:
-		return in.links([]*Server{leader}, func(c *Condition) { c.Cut = true }), []*Server{leader}, nil
+		return in.degradeServerLinks([]*Server{leader}, func(c *Condition) { c.Cut = true }), []*Server{leader}, nil
 	case CutOne:
-		return in.links([]*Server{one}, func(c *Condition) { c.Cut = true }), []*Server{one}, nil
+		return in.degradeServerLinks([]*Server{one}, func(c *Condition) { c.Cut = true }), []*Server{one}, nil
 	case CutInHalves:
 		half := running[:len(running)/2]
-		return in.links(half, func(c *Condition) { c.Cut = true }), half, nil
+		return in.degradeServerLinks(half, func(c *Condition) { c.Cut = true }), half, nil
 	case CutOneWay:
-		return in.oneWay(one, st.Variant%2 == 0), []*Server{one}, nil
+		return in.cutOneWay(one, st.Variant%2 == 0), []*Server{one}, nil
 	case Pause:
 		return func() error { return in.cluster.Resume(one) }, []*Server{one}, in.cluster.Pause(one)
 	case FillDisk:
-		f, ok := in.cluster.Cluster.(Filler)
+		f, ok := in.cluster.Cluster.(DiskFiller)
 		if !ok {
 			return nil, nil, errors.ErrUnsupported
 		}
-		const most = 4 << 20 // the size of a few log files
-		return func() error { return f.Free(one) }, []*Server{one}, f.Fill(one, int64(st.Variant)*most>>16)
+		const maxFree = 4 << 20 // the size of a few log files
+		return func() error { return f.FreeDisk(one) }, []*Server{one}, f.FillDisk(one, int64(st.Variant)*maxFree>>16)
 	case RefuseDials:
-		return in.links([]*Server{one}, func(c *Condition) { c.Refused = true }), []*Server{one}, nil
+		return in.degradeServerLinks([]*Server{one}, func(c *Condition) { c.Refused = true }), []*Server{one}, nil
 	case SlowLinks:
-		on := some(running, one, st.Variant)
+		targets := oneOrAllServers(running, one, st.Variant)
 		delay := time.Duration(5+st.Variant%200) * time.Millisecond
-		return in.links(on, func(c *Condition) { c.Delay, c.Jitter = delay, delay }), on, nil
+		return in.degradeServerLinks(targets, func(c *Condition) { c.Delay, c.Jitter = delay, delay }), targets, nil
 	case LossyLinks:
-		on := some(running, one, st.Variant)
-		return in.links(on, func(c *Condition) { c.Loss = 0.02 + float64(st.Variant%20)/100 }), on, nil
-	case WildMessage:
-		return func() error { return nil }, nil, in.wildMessage(one, st.Variant)
+		targets := oneOrAllServers(running, one, st.Variant)
+		return in.degradeServerLinks(targets, func(c *Condition) { c.Loss = 0.02 + float64(st.Variant%20)/100 }), targets, nil
+	case InvalidMessage:
+		return func() error { return nil }, nil, in.sendInvalidMessage(one, st.Variant)
 	default:
 		return nil, nil, fmt.Errorf("unknown fault %q", st.Kind)
 	}
-	return func() error { return in.restart(on, st.Variant/5, st.Apart) }, on, in.kill(st, on)
+	return func() error { return in.restartServers(targets, st.Variant/5, st.Apart) }, targets, in.killServers(st, targets)
 }
 
-// some returns one server or all, depending on the variant.
-func some(running []*Server, one *Server, variant int) []*Server {
+// oneOrAllServers returns one server or all, depending on the variant.
+func oneOrAllServers(running []*Server, one *Server, variant int) []*Server {
 	if variant%3 == 0 {
 		return running
 	}
 	return []*Server{one}
 }
 
-// kill kills servers. Odd variants do so at the moment at which a write is acknowledged.
-func (in *injector) kill(st Step, on []*Server) (err error) {
+// killServers kills servers. Odd variants do so as soon as a write is acknowledged.
+func (in *injector) killServers(st Step, targets []*Server) (err error) {
 	kill := func() {
-		err = in.agents.exclusively(func() error {
-			in.record.logf("kill %s", names(on))
-			return in.cluster.Kill(on...)
+		err = in.agents.withLock(func() error {
+			in.record.logf("kill %s", serverNames(targets))
+			return in.cluster.Kill(targets...)
 		})
 	}
 	if st.Variant%2 == 0 {
 		kill()
 		return err
 	}
-	in.clients.atAck(in.ctx, on[0], kill)
+	in.clients.runAfterAck(in.ctx, targets[0], kill)
 	return err
 }
 
-// restart starts killed servers in their order, beginning with the given one, with a
-// pause between two starts.
-func (in *injector) restart(list []*Server, first int, pause time.Duration) error {
+// restartServers starts killed servers in order, beginning at index first, with a delay between starts.
+func (in *injector) restartServers(list []*Server, first int, delay time.Duration) error {
 	for n := range list {
 		if n > 0 {
-			time.Sleep(pause)
+			time.Sleep(delay)
 		}
 		if err := in.agents.restartKilled(list[(n+first)%len(list)]); err != nil {
 			return err
@@ -159,13 +158,13 @@ func (in *injector) restart(list []*Server, first int, pause time.Duration) erro
 	return nil
 }
 
-// links disturbs the links between some servers and all others, in both directions, and
-// returns a function that restores them.
-func (in *injector) links(some []*Server, change func(*Condition)) func() error {
+// degradeServerLinks degrades the links between the given servers and all others, in both directions, and returns a
+// function that restores them.
+func (in *injector) degradeServerLinks(servers []*Server, change func(*Condition)) func() error {
 	var links []Link
-	inside := addrs(some)
-	outside := slices.DeleteFunc(addrs(in.cluster.servers()), func(a netip.Addr) bool { return slices.Contains(inside, a) })
-	if len(outside) == 0 { // all servers: disturb the links between each two
+	inside := serverAddrs(servers)
+	outside := slices.DeleteFunc(serverAddrs(in.cluster.allServers()), func(a netip.Addr) bool { return slices.Contains(inside, a) })
+	if len(outside) == 0 { // all servers: degrade the links between every pair
 		outside = inside
 	}
 	for _, a := range inside {
@@ -175,49 +174,49 @@ func (in *injector) links(some []*Server, change func(*Condition)) func() error 
 			}
 		}
 	}
-	return in.disturb(links, change)
+	return in.degradeLinks(links, change)
 }
 
-// oneWay cuts the links from a server to all others, or those to it.
-func (in *injector) oneWay(s *Server, out bool) func() error {
+// cutOneWay cuts the links from a server to all others, or those to it.
+func (in *injector) cutOneWay(s *Server, outbound bool) func() error {
 	var links []Link
-	for _, other := range in.cluster.servers() {
+	for _, other := range in.cluster.allServers() {
 		switch {
 		case other == s:
-		case out:
+		case outbound:
 			links = append(links, Link{s.Addr, other.Addr})
 		default:
 			links = append(links, Link{other.Addr, s.Addr})
 		}
 	}
-	return in.disturb(links, func(c *Condition) { c.Cut = true })
+	return in.degradeLinks(links, func(c *Condition) { c.Cut = true })
 }
 
-// disturb changes the conditions of links and returns a function that restores them.
-func (in *injector) disturb(links []Link, change func(*Condition)) func() error {
-	if err := in.network.Disturb(links, change); err != nil {
-		in.record.violatef(promiseHarness, "%v", err)
+// degradeLinks changes the conditions of links and returns a function that restores them.
+func (in *injector) degradeLinks(links []Link, change func(*Condition)) func() error {
+	if err := in.network.DegradeLinks(links, change); err != nil {
+		in.record.addViolationf(invariantHarness, "%v", err)
 	}
-	return func() error { return in.network.Restore(links) }
+	return func() error { return in.network.RestoreLinks(links) }
 }
 
-// damageFile damages a file of a server, as long as a majority has its data.
-func (in *injector) damageFile(st Step) error {
-	if len(in.cluster.servers()) < 3 {
-		return errNoRoom
+// corruptFile corrupts one of a server's files, as long as a majority has its data.
+func (in *injector) corruptFile(st Step) error {
+	if len(in.cluster.allServers()) < 3 {
+		return errNotApplicable
 	}
-	s := in.agents.claim(st.Pick)
-	defer in.agents.release(s)
-	err := in.quorum.destroy(s, nil, func() error {
-		if err := in.agents.kill(s); err != nil {
+	s := in.agents.claimServer(st.Pick)
+	defer in.agents.releaseServer(s)
+	err := in.quorum.destroyWhenSafe(s, nil, func() error {
+		if err := in.agents.killAgents(s); err != nil {
 			return err
 		}
-		path, err := workload.RandomRaftFile(in.rand, in.cluster.Disk(s), st.Variant)
+		path, err := workload.RandomRaftFile(in.rand, in.cluster.DataDir(s), st.Variant)
 		if err != nil {
 			return err
 		}
-		damage, err := workload.CorruptFile(in.rand, path)
-		in.record.logf("%s: %s", s.Name, damage)
+		corruption, err := workload.CorruptFile(in.rand, path)
+		in.record.logf("%s: %s", s.Name, corruption)
 		return err
 	})
 	if err != nil {
@@ -226,12 +225,12 @@ func (in *injector) damageFile(st Step) error {
 	return in.agents.startAfter(st.Hold, s)
 }
 
-// wildMessage sends a message to the cluster port that no agent sends: a vote request or
-// a heartbeat with an impossible term, an impossible length, or an HTTP request.
-func (in *injector) wildMessage(s *Server, variant int) error {
-	peers, ok := in.probe.peers(s)
+// sendInvalidMessage sends a message to the cluster port that no agent would send: a vote request or heartbeat with an
+// impossible term, an impossible length, or an HTTP request.
+func (in *injector) sendInvalidMessage(s *Server, variant int) error {
+	peers, ok := in.probe.raftPeers(s)
 	if !ok {
-		return errNoRoom
+		return errNotApplicable
 	}
 	from := peers[variant%len(peers)]
 	const (
@@ -240,11 +239,11 @@ func (in *injector) wildMessage(s *Server, variant int) error {
 		requestVote    = "\x01"
 	)
 	beyond := []uint64{math.MaxUint64 - 1, 1 << 40, 1 << 62}[variant%3]
-	vote := pack(fields{
+	vote := encodeMsgpackMap(msgpackFields{
 		{"ProtocolVersion", uint64(3)}, {"ID", from.ID}, {"Addr", from.Address}, {"Term", beyond}, {"Candidate", from.Address},
 		{"LastLogIndex", uint64(1 << 32)}, {"LastLogTerm", uint64(1 << 32)}, {"LeadershipTransfer", true},
 	})
-	heartbeat := pack(fields{
+	heartbeat := encodeMsgpackMap(msgpackFields{
 		{"ProtocolVersion", uint64(3)}, {"ID", "unknown"}, {"Addr", "10.0.9.9:8300"}, {"Term", beyond}, {"Leader", "10.0.9.9:8300"},
 		{"PrevLogEntry", uint64(0)}, {"PrevLogTerm", uint64(0)}, {"Entries", nil}, {"LeaderCommitIndex", uint64(0)},
 	})
@@ -268,17 +267,17 @@ func (in *injector) wildMessage(s *Server, variant int) error {
 	if err := c.SetReadDeadline(time.Now().Add(time.Second)); err != nil {
 		return err
 	}
-	_, _ = c.Read(make([]byte, 1024)) // any answer is allowed; reading waits for it
+	_, _ = c.Read(make([]byte, 1024)) // any response is allowed; reading waits for it
 	return nil
 }
 
-type fields []struct {
+type msgpackFields []struct {
 	name  string
 	value any
 }
 
-// pack encodes a message of Raft's network protocol, which is a MessagePack map.
-func pack(m fields) []byte {
+// encodeMsgpackMap encodes a message of Raft's network protocol, which is a MessagePack map.
+func encodeMsgpackMap(m msgpackFields) []byte {
 	var b bytes.Buffer
 	b.WriteByte(0x80 | byte(len(m)))
 	text := func(s string) {

@@ -58,14 +58,14 @@ type datacenter struct {
 	highest uint64 // the highest index that any cluster of this datacenter has returned
 }
 
-func (dc *datacenter) server() *Server { return dc.servers[0] }
+func (dc *datacenter) firstServer() *Server { return dc.servers[0] }
 
-func (dc *datacenter) addr(slot int) netip.Addr {
+func (dc *datacenter) slotAddr(slot int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, 1, dc.subnet, byte(slot + 1)})
 }
 
-// agents returns all running agents.
-func (dc *datacenter) agents() []*Server {
+// runningAgents returns all running agents.
+func (dc *datacenter) runningAgents() []*Server {
 	return slices.DeleteFunc(append(slices.Clone(dc.servers), dc.client, dc.visitor), func(s *Server) bool { return s == nil })
 }
 
@@ -83,7 +83,7 @@ func (dc *datacenter) highestIndex() uint64 {
 
 // federation is a running Recovery. One goroutine operates and checks it; only watchers run concurrently.
 type federation struct {
-	ctx      context.Context // of the schedule
+	ctx      context.Context // the schedule's context
 	schedule Recovery
 	record   *recorder
 	rand     *rand.Rand
@@ -97,8 +97,8 @@ type federation struct {
 	responses                atomic.Int64 // received by watchers
 	serial                   int          // makes written values unique
 
-	// unrelated is set while a datacenter has data that the others cannot follow without an operator: it is empty, or
-	// was restored from an earlier era. Each repair starts a new era.
+	// unrelated is set while a datacenter has data that the others cannot replicate without an operator: it is empty,
+	// or was restored from an earlier era. Each repair starts a new era.
 	unrelated bool
 	era       int
 	// aborted is set when a request has failed permanently. Later requests and checks do nothing.
@@ -147,12 +147,12 @@ func (t tokenTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.base.RoundTrip(r)
 }
 
-func (f *federation) datacenters() []*datacenter {
+func (f *federation) allDatacenters() []*datacenter {
 	return []*datacenter{f.primary, f.secondary, f.peer}
 }
 
-func (f *federation) datacenter(name string) *datacenter {
-	all := f.datacenters()
+func (f *federation) datacenterByName(name string) *datacenter {
+	all := f.allDatacenters()
 	return all[slices.IndexFunc(all, func(dc *datacenter) bool { return dc.name == name })]
 }
 
@@ -160,7 +160,7 @@ func (f *federation) datacenter(name string) *datacenter {
 func (f *federation) peerOf(dc *datacenter) *datacenter {
 	switch dc.name {
 	case peerName:
-		return f.datacenter(f.schedule.Peered)
+		return f.datacenterByName(f.schedule.Peered)
 	case f.schedule.Peered:
 		return f.peer
 	}
@@ -169,23 +169,23 @@ func (f *federation) peerOf(dc *datacenter) *datacenter {
 
 // start starts and configures all datacenters, and starts the watchers.
 func (f *federation) start() {
-	for _, dc := range f.datacenters() {
-		join := []netip.Addr{dc.addr(0)}
+	for _, dc := range f.allDatacenters() {
+		join := []netip.Addr{dc.slotAddr(0)}
 		if dc.name == f.schedule.Large {
-			join = append(join, dc.addr(1), dc.addr(2))
+			join = append(join, dc.slotAddr(1), dc.slotAddr(2))
 		}
 		for slot := range join {
 			s := f.newAgent(dc, slot, fmt.Sprint("server", slot), join)
 			dc.servers = append(dc.servers, s)
-			f.harness(dc.cluster.Start(s))
+			f.abortOnError(dc.cluster.Start(s))
 		}
 		f.awaitLeader(dc)
-		f.configure(dc)
+		f.writeInitialData(dc)
 		dc.client = f.newAgent(dc, clientSlot, "client", join)
-		f.harness(dc.cluster.Start(dc.client))
+		f.abortOnError(dc.cluster.Start(dc.client))
 	}
 	f.establishPeering()
-	for _, dc := range f.datacenters() {
+	for _, dc := range f.allDatacenters() {
 		f.restartWatchers(dc)
 	}
 }
@@ -212,7 +212,7 @@ func (f *federation) newAgent(dc *datacenter, slot int, name string, join []neti
 	s := &Server{
 		Slot:     slot,
 		Name:     dc.name + "-" + name,
-		Addr:     dc.addr(slot),
+		Addr:     dc.slotAddr(slot),
 		Join:     join,
 		Settings: settings,
 	}
@@ -222,7 +222,7 @@ func (f *federation) newAgent(dc *datacenter, slot int, name string, join []neti
 	s.Expect = len(join)
 	tokens["initial_management"] = rootToken
 	if dc != f.peer {
-		settings["retry_join_wan"] = []string{f.primary.addr(0).String(), f.secondary.addr(0).String()}
+		settings["retry_join_wan"] = []string{f.primary.slotAddr(0).String(), f.secondary.slotAddr(0).String()}
 	}
 	if dc == f.secondary {
 		settings["kv_mirrors"] = []map[string]any{{"datacenter": primaryName, "prefix": "app/", "target_prefix": "mirror/"}}
@@ -233,20 +233,20 @@ func (f *federation) newAgent(dc *datacenter, slot int, name string, join []neti
 // awaitLeader waits until all servers of a datacenter accept the management token and serve consistent reads.
 func (f *federation) awaitLeader(dc *datacenter) {
 	for _, s := range dc.servers {
-		f.must(s, http.MethodGet, "/v1/catalog/nodes?consistent", "")
+		f.mustRequest(s, http.MethodGet, "/v1/catalog/nodes?consistent", "")
 	}
 }
 
-// configure writes the initial data of an empty datacenter.
-func (f *federation) configure(dc *datacenter) {
+// writeInitialData writes the initial data of an empty datacenter.
+func (f *federation) writeInitialData(dc *datacenter) {
 	if dc != f.secondary {
-		f.write(dc.server(), http.MethodPut, "/v1/acl/token",
+		f.writeAndLog(dc.firstServer(), http.MethodPut, "/v1/acl/token",
 			`{"SecretID": %q, "Policies": [{"Name": "global-management"}]}`, createdToken)
-		f.write(dc.server(), http.MethodPut, "/v1/config",
+		f.writeAndLog(dc.firstServer(), http.MethodPut, "/v1/config",
 			`{"Kind": "exported-services", "Name": "default", "Services": [{"Name": "web", "Consumers": [{"Peer": %q}]}]}`,
 			peeringName)
 	}
-	f.write(dc.server(), http.MethodPut, "/v1/kv/app/key", "initial")
+	f.writeAndLog(dc.firstServer(), http.MethodPut, "/v1/kv/app/key", "initial")
 }
 
 // establishPeering connects the peer, after deleting what is left of an earlier peering.
@@ -256,12 +256,12 @@ func (f *federation) establishPeering() {
 		acceptor, dialer = dialer, acceptor
 	}
 	for _, dc := range []*datacenter{acceptor, dialer} {
-		f.write(dc.server(), http.MethodDelete, "/v1/peering/"+peeringName, "")
-		f.retry(dc.server(), http.MethodGet, "/v1/peering/"+peeringName, "", http.StatusNotFound)
+		f.writeAndLog(dc.firstServer(), http.MethodDelete, "/v1/peering/"+peeringName, "")
+		f.retryUntilStatus(dc.firstServer(), http.MethodGet, "/v1/peering/"+peeringName, "", http.StatusNotFound)
 	}
 	var token struct{ PeeringToken string }
-	f.decode(f.write(acceptor.server(), http.MethodPost, "/v1/peering/token", `{"PeerName": %q}`, peeringName), &token)
-	f.write(dialer.server(), http.MethodPost, "/v1/peering/establish",
+	f.decodeIfOK(f.writeAndLog(acceptor.firstServer(), http.MethodPost, "/v1/peering/token", `{"PeerName": %q}`, peeringName), &token)
+	f.writeAndLog(dialer.firstServer(), http.MethodPost, "/v1/peering/establish",
 		`{"PeerName": %q, "PeeringToken": %q}`, peeringName, token.PeeringToken)
 }
 
@@ -272,69 +272,70 @@ func (f *federation) close() {
 	}
 	f.record.report.Operations = int(f.responses.Load())
 	f.transport.CloseIdleConnections()
-	for _, dc := range f.datacenters() { // all first, because each Close takes simulated time
-		f.harness(dc.cluster.Kill(dc.agents()...))
+	for _, dc := range f.allDatacenters() { // all first, because each Close takes simulated time
+		f.abortOnError(dc.cluster.Kill(dc.runningAgents()...))
 	}
-	for _, dc := range f.datacenters() {
-		f.harness(dc.cluster.Close())
+	for _, dc := range f.allDatacenters() {
+		f.abortOnError(dc.cluster.Close())
 	}
 }
 
 func httpAddr(s *Server) string { return netip.AddrPortFrom(s.Addr, 8500).String() }
 
-// retry repeats a request of the operator until its status is one of want. After requestBound it aborts the schedule.
-func (f *federation) retry(s *Server, method, path, body string, want ...int) workload.Response {
-	for deadline := time.Now().Add(requestBound); !f.aborted; time.Sleep(poll) {
+// retryUntilStatus retries an operator request until its status is one of want. After requestBound it aborts the
+// schedule.
+func (f *federation) retryUntilStatus(s *Server, method, path, body string, want ...int) workload.Response {
+	for deadline := time.Now().Add(requestBound); !f.aborted; time.Sleep(pollInterval) {
 		a, err := workload.SendRequest(f.ctx, f.operator, httpAddr(s), method, path, body)
 		if err == nil && slices.Contains(want, a.Status) {
 			return a
 		}
 		if time.Now().After(deadline) {
-			f.violatef(workload.InvariantRecover, "%s: %s %s: status %d: %.300s: %v", s.Name, method, path, a.Status, a.Body, err)
+			f.addViolationf(workload.InvariantRecover, "%s: %s %s: status %d: %.300s: %v", s.Name, method, path, a.Status, a.Body, err)
 			f.aborted = true
 		}
 	}
 	return workload.Response{}
 }
 
-// must repeats a request until it succeeds. A read also succeeds if the object does not exist.
-func (f *federation) must(s *Server, method, path, body string) workload.Response {
+// mustRequest retries a request until it succeeds. A read also succeeds if the object does not exist.
+func (f *federation) mustRequest(s *Server, method, path, body string) workload.Response {
 	if method == http.MethodGet {
-		return f.retry(s, method, path, body, http.StatusOK, http.StatusNotFound)
+		return f.retryUntilStatus(s, method, path, body, http.StatusOK, http.StatusNotFound)
 	}
-	return f.retry(s, method, path, body, http.StatusOK)
+	return f.retryUntilStatus(s, method, path, body, http.StatusOK)
 }
 
-// write sends a write with a formatted body, and adds it to the timeline.
-func (f *federation) write(s *Server, method, path, format string, args ...any) workload.Response {
+// writeAndLog sends a write with a formatted body, and adds it to the timeline.
+func (f *federation) writeAndLog(s *Server, method, path, format string, args ...any) workload.Response {
 	body := fmt.Sprintf(format, args...)
 	f.record.logf("  %s: %s %s %.200s", s.Name, method, path, body)
 	f.record.report.Writes++
-	return f.must(s, method, path, body)
+	return f.mustRequest(s, method, path, body)
 }
 
-// get reads JSON. It leaves into unchanged if the object does not exist.
-func (f *federation) get(s *Server, path string, into any) {
-	f.decode(f.must(s, http.MethodGet, path, ""), into)
+// getJSON reads JSON. It leaves into unchanged if the object does not exist.
+func (f *federation) getJSON(s *Server, path string, into any) {
+	f.decodeIfOK(f.mustRequest(s, http.MethodGet, path, ""), into)
 }
 
-func (f *federation) decode(a workload.Response, into any) {
+func (f *federation) decodeIfOK(a workload.Response, into any) {
 	if a.Status == http.StatusOK {
-		f.harness(json.Unmarshal(a.Body, into))
+		f.abortOnError(json.Unmarshal(a.Body, into))
 	}
 }
 
-// violatef records a violation, unless it is a consequence of an aborted schedule.
-func (f *federation) violatef(promise, format string, args ...any) {
+// addViolationf records a violation, unless it is a consequence of an aborted schedule.
+func (f *federation) addViolationf(invariant, format string, args ...any) {
 	if !f.aborted {
-		f.record.violatef(promise, "at %v: %s", f.record.clock().Round(time.Millisecond), fmt.Sprintf(format, args...))
+		f.record.addViolationf(invariant, "at %v: %s", f.record.elapsed().Round(time.Millisecond), fmt.Sprintf(format, args...))
 	}
 }
 
-// harness aborts the schedule if err is not nil.
-func (f *federation) harness(err error) {
+// abortOnError aborts the schedule if err is not nil.
+func (f *federation) abortOnError(err error) {
 	if err != nil {
-		f.violatef(promiseHarness, "%v", err)
+		f.addViolationf(invariantHarness, "%v", err)
 		f.aborted = true
 	}
 }

@@ -11,45 +11,45 @@ import (
 
 // The invariants of a Recovery.
 const (
-	promiseRestored    = "a restore returns the data of the snapshot"
-	promiseIndexOrder  = "no response index decreases"
-	promiseIndexJump   = "after a restore, every index exceeds all earlier ones"
-	promiseWatchers    = "watchers and agent caches have the current data"
-	promiseWoken       = "the next write wakes every watcher"
-	promiseDNS         = "DNS has the current instances"
-	promiseReplica     = "replicas equal the primary"
-	promiseMirror      = "a mirror equals its source"
-	promiseImported    = "imported services equal the exported ones"
-	promiseRegistered  = "agents keep their services"
-	promiseCatalog     = "the catalog has the services of the agents"
-	promiseMembers     = "the healthy nodes of the catalog are the running agents"
-	promiseLocalTokens = "local tokens keep their policies"
-	promiseKept        = "a replica loses no data to an empty primary"
+	invariantRestored    = "a restore returns the data of the snapshot"
+	invariantIndexOrder  = "no response index decreases"
+	invariantIndexJump   = "after a restore, every index exceeds all earlier ones"
+	invariantWatchers    = "watchers and agent caches have the current data"
+	invariantWoken       = "the next write wakes every watcher"
+	invariantDNS         = "DNS has the current instances"
+	invariantReplica     = "replicas equal the primary"
+	invariantMirror      = "a mirror equals its source"
+	invariantImported    = "imported services equal the exported ones"
+	invariantRegistered  = "agents keep their services"
+	invariantCatalog     = "the catalog has the services of the agents"
+	invariantMembers     = "the healthy nodes of the catalog are the running agents"
+	invariantLocalTokens = "local tokens keep their policies"
+	invariantReplicaKept = "a replica loses no data to an empty primary"
 )
 
 const (
-	// quietBound is the time without writes after which every copy equals its source or reports why not.
+	// quietBound is the time without writes after which every replica equals its source or reports why not.
 	quietBound = 10 * time.Second
-	// resumeBound is the further time after which a copy that reported a problem equals its source.
+	// resumeBound is the additional time after which a replica that reported a problem equals its source.
 	resumeBound = time.Minute
-	// wakeBound is the time in which a write reaches all copies and watchers.
+	// wakeBound is the time within which a write reaches all replicas and watchers.
 	wakeBound = 2 * time.Second
 )
 
-// difference is a copy that differs from its source.
+// difference is a replica that differs from its source.
 type difference struct {
-	promise   string
+	invariant string
 	what      string
 	got, want string
-	reported  string // the problem that the copy reports, if any
+	reported  string // the problem that the replica reports, if any
 }
 
 // differences collects the results of comparisons.
 type differences []difference
 
-func (d *differences) compare(promise, what, got, want, reported string) {
+func (d *differences) addIfDifferent(invariant, what, got, want, reported string) {
 	if got != want {
-		*d = append(*d, difference{promise, what, got, want, reported})
+		*d = append(*d, difference{invariant, what, got, want, reported})
 	}
 }
 
@@ -58,37 +58,37 @@ func (d differences) hasUnreported() bool {
 }
 
 // checkRecovered checks the invariants after an operation, repairs what needs an operator, and checks that the next
-// writes reach all copies.
+// writes reach all replicas.
 func (f *federation) checkRecovered() {
 	found := f.compareAfter(quietBound)
 	if found.hasUnreported() {
-		f.report(slices.DeleteFunc(found, func(d difference) bool { return d.reported != "" }))
+		f.reportDifferences(slices.DeleteFunc(found, func(d difference) bool { return d.reported != "" }))
 	}
-	if f.record.violated() {
+	if f.record.hasViolations() {
 		return
 	}
 	if f.unrelated {
-		f.repair()
+		f.reconnectDatacenters()
 		found = f.compareAfter(quietBound)
 	}
 	for deadline := time.Now().Add(resumeBound); time.Now().Before(deadline) && f.isResuming(found); {
 		found = f.compareAfter(quietBound)
 	}
-	if f.report(found); f.record.violated() {
+	if f.reportDifferences(found); f.record.hasViolations() {
 		return
 	}
 	f.record.logf("write everything")
-	f.writeAll()
+	f.makeAllChanges()
 	found = f.compareAfter(wakeBound)
 	for i := range found {
-		if found[i].promise == promiseWatchers {
-			found[i].promise = promiseWoken
+		if found[i].invariant == invariantWatchers {
+			found[i].invariant = invariantWoken
 		}
 	}
-	f.report(found)
+	f.reportDifferences(found)
 }
 
-// isResuming reports whether a copy still reports a problem, and none differs silently.
+// isResuming reports whether a replica still reports a problem, and none differs silently.
 func (f *federation) isResuming(found differences) bool {
 	problem := cmp.Or(f.replicationProblem(), f.mirrorProblem(), f.peeringProblem(f.peer), f.peeringProblem(f.peerOf(f.peer)))
 	if problem != "" {
@@ -97,26 +97,26 @@ func (f *federation) isResuming(found differences) bool {
 	return !found.hasUnreported() && (problem != "" || len(found) > 0)
 }
 
-func (f *federation) report(found differences) {
+func (f *federation) reportDifferences(found differences) {
 	for _, d := range found {
 		same := 0
 		for same < min(len(d.got), len(d.want)) && d.got[same] == d.want[same] {
 			same++
 		}
 		from := max(0, same-100) // long responses are cut to their first difference
-		f.violatef(d.promise, "%s: got %.400q, want %.400q; reported problem: %q", d.what, d.got[from:], d.want[from:], d.reported)
+		f.addViolationf(d.invariant, "%s: got %.400q, want %.400q; reported problem: %q", d.what, d.got[from:], d.want[from:], d.reported)
 	}
 }
 
-// compareAfter waits for bound, and returns the copies that differ from their sources. It compares twice, because a
-// comparison takes several requests, between which a copy that has just resumed can change.
+// compareAfter waits for bound, and returns the replicas that differ from their sources. It compares twice, because a
+// comparison takes several requests, between which a replica that has just resumed can change.
 func (f *federation) compareAfter(bound time.Duration) differences {
-	time.Sleep(bound - poll)
+	time.Sleep(bound - pollInterval)
 	first := f.compareAll()
 	if len(first) == 0 {
 		return nil
 	}
-	time.Sleep(poll)
+	time.Sleep(pollInterval)
 	return slices.DeleteFunc(f.compareAll(), func(d difference) bool {
 		return !slices.ContainsFunc(first, func(earlier difference) bool { return earlier.what == d.what })
 	})
@@ -125,33 +125,33 @@ func (f *federation) compareAfter(bound time.Duration) differences {
 func (f *federation) compareAll() (d differences) {
 	f.compareReplicas(&d)
 	f.compareLocalTokens(&d)
-	for _, dc := range f.datacenters() {
+	for _, dc := range f.allDatacenters() {
 		f.compareWatchers(&d, dc)
 		f.compareCatalog(&d, dc)
 		f.compareDNS(&d, dc, "web.service.consul.", webInstances.path)
 		if peer := f.peerOf(dc); peer != nil {
 			problem := f.peeringProblem(dc)
-			d.compare(promiseImported, dc.name, f.read(dc.server(), imported), f.read(peer.server(), webInstances), problem)
+			d.addIfDifferent(invariantImported, dc.name, f.readQuery(dc.firstServer(), imported), f.readQuery(peer.firstServer(), webInstances), problem)
 			f.compareDNS(&d, dc, "web.service."+peeringName+".peer.consul.", imported.path)
 		}
 	}
 	return d
 }
 
-// replicated returns the data of a datacenter that the secondary replicates, by type.
-func (f *federation) replicated(dc *datacenter) map[string]string {
-	ca := f.roots(dc)
+// readReplicatedData returns the data of a datacenter that the secondary replicates, by type.
+func (f *federation) readReplicatedData(dc *datacenter) map[string]string {
+	ca := f.readCARoots(dc)
 	var tokens []any
-	f.get(dc.server(), aclTokens.path, &tokens)
+	f.getJSON(dc.firstServer(), aclTokens.path, &tokens)
 	return map[string]string{
 		"active CA root": ca.ActiveRootID + " " + ca.TrustDomain,
-		"policies":       f.read(dc.server(), aclPolicies),
-		"global tokens": aclTokens.format(slices.DeleteFunc(tokens, func(token any) bool {
+		"policies":       f.readQuery(dc.firstServer(), aclPolicies),
+		"global tokens": aclTokens.formatRows(slices.DeleteFunc(tokens, func(token any) bool {
 			fields, _ := token.(map[string]any)
 			return fields["Local"] == true
 		})),
-		"config entries": f.read(dc.server(), query{"/v1/config/service-defaults", []string{"Name", "Meta"}}),
-		"intentions":     f.read(dc.server(), query{"/v1/connect/intentions", []string{"SourceName", "DestinationName", "Action"}}),
+		"config entries": f.readQuery(dc.firstServer(), query{"/v1/config/service-defaults", []string{"Name", "Meta"}}),
+		"intentions":     f.readQuery(dc.firstServer(), query{"/v1/connect/intentions", []string{"SourceName", "DestinationName", "Action"}}),
 	}
 }
 
@@ -160,62 +160,62 @@ type rootList struct {
 	Roots                     []object
 }
 
-func (f *federation) roots(dc *datacenter) (list rootList) {
-	f.get(dc.server(), "/v1/connect/ca/roots", &list)
+func (f *federation) readCARoots(dc *datacenter) (list rootList) {
+	f.getJSON(dc.firstServer(), "/v1/connect/ca/roots", &list)
 	return list
 }
 
-// keyValues returns the KV keys below a prefix, without the prefix.
-func (f *federation) keyValues(dc *datacenter, prefix string) string {
-	rows := f.read(dc.server(), query{"/v1/kv/" + prefix + "?recurse", []string{"Key", "Value"}})
+// readKeyValues returns the KV keys below a prefix, without the prefix.
+func (f *federation) readKeyValues(dc *datacenter, prefix string) string {
+	rows := f.readQuery(dc.firstServer(), query{"/v1/kv/" + prefix + "?recurse", []string{"Key", "Value"}})
 	return strings.ReplaceAll(rows, prefix, "")
 }
 
 func (f *federation) compareReplicas(d *differences) {
 	problem := f.replicationProblem()
-	got, want := f.replicated(f.secondary), f.replicated(f.primary)
+	got, want := f.readReplicatedData(f.secondary), f.readReplicatedData(f.primary)
 	for _, what := range slices.Sorted(maps.Keys(want)) {
-		d.compare(promiseReplica, what, got[what], want[what], problem)
+		d.addIfDifferent(invariantReplica, what, got[what], want[what], problem)
 	}
 	// The secondary may have more roots: it keeps a replaced one until the certificates below it have expired.
-	known := f.roots(f.secondary).Roots
-	for _, root := range f.roots(f.primary).Roots {
-		d.compare(promiseReplica, "has CA root "+root.ID, fmt.Sprint(containsID(known, root.ID)), "true", problem)
+	known := f.readCARoots(f.secondary).Roots
+	for _, root := range f.readCARoots(f.primary).Roots {
+		d.addIfDifferent(invariantReplica, "has CA root "+root.ID, fmt.Sprint(containsID(known, root.ID)), "true", problem)
 	}
 	problem = f.mirrorProblem()
-	d.compare(promiseMirror, "mirror/", f.keyValues(f.secondary, "mirror/"), f.keyValues(f.primary, "app/"), problem)
+	d.addIfDifferent(invariantMirror, "mirror/", f.readKeyValues(f.secondary, "mirror/"), f.readKeyValues(f.primary, "app/"), problem)
 }
 
-// replicas returns all data of the secondary that depends on the primary.
-func (f *federation) replicas() map[string]string {
-	data := f.replicated(f.secondary)
-	data["all tokens"] = f.read(f.secondary.server(), aclTokens)
-	data["all CA roots"] = fmt.Sprint(f.roots(f.secondary).Roots)
-	data["mirror"] = f.keyValues(f.secondary, "mirror/")
+// readSecondaryReplicas returns all data of the secondary that depends on the primary.
+func (f *federation) readSecondaryReplicas() map[string]string {
+	data := f.readReplicatedData(f.secondary)
+	data["all tokens"] = f.readQuery(f.secondary.firstServer(), aclTokens)
+	data["all CA roots"] = fmt.Sprint(f.readCARoots(f.secondary).Roots)
+	data["mirror"] = f.readKeyValues(f.secondary, "mirror/")
 	return data
 }
 
 // checkReplicasKept checks that the secondary has the data that it had before the primary was rebuilt.
 func (f *federation) checkReplicasKept(before map[string]string) {
 	var d differences
-	after := f.replicas()
+	after := f.readSecondaryReplicas()
 	for _, what := range slices.Sorted(maps.Keys(before)) {
-		d.compare(promiseKept, what, after[what], before[what], "")
+		d.addIfDifferent(invariantReplicaKept, what, after[what], before[what], "")
 	}
-	f.report(d)
+	f.reportDifferences(d)
 }
 
 // compareLocalTokens checks that each token of the secondary has its policy whenever that policy exists.
 func (f *federation) compareLocalTokens(d *differences) {
-	policies := f.list(f.secondary.server(), aclPolicies.path)
+	policies := f.listObjects(f.secondary.firstServer(), aclPolicies.path)
 	var tokens []struct {
 		object
 		Local bool
 	}
-	f.get(f.secondary.server(), aclTokens.path, &tokens)
+	f.getJSON(f.secondary.firstServer(), aclTokens.path, &tokens)
 	for _, token := range tokens {
 		if id, ok := strings.CutPrefix(token.Description, linkPrefix); ok && token.Local {
-			d.compare(promiseLocalTokens, "token "+token.AccessorID+" has policy "+id,
+			d.addIfDifferent(invariantLocalTokens, "token "+token.AccessorID+" has policy "+id,
 				fmt.Sprint(containsID(token.Policies, id)), fmt.Sprint(containsID(policies, id)), "")
 		}
 	}
@@ -229,24 +229,24 @@ func (f *federation) compareWatchers(d *differences, dc *datacenter) {
 		}
 		key := fmt.Sprint(w.want)
 		if _, ok := current[key]; !ok {
-			current[key] = f.read(dc.server(), w.want)
+			current[key] = f.readQuery(dc.firstServer(), w.want)
 		}
-		result, index, err := w.state()
+		result, index, err := w.lastResult()
 		what := w.name + ": " + w.path
 		if err != nil && result != current[key] {
 			result = fmt.Sprintf("(last error: %v) %s", err, result)
 		}
-		d.compare(promiseWatchers, what, result, current[key], "")
+		d.addIfDifferent(invariantWatchers, what, result, current[key], "")
 		if index <= dc.floor && (result != "" || !w.isStream()) {
-			d.compare(promiseIndexJump, what+": index", fmt.Sprint(index), fmt.Sprint("more than ", dc.floor), "")
+			d.addIfDifferent(invariantIndexJump, what+": index", fmt.Sprint(index), fmt.Sprint("more than ", dc.floor), "")
 		}
 	}
 }
 
 func (f *federation) compareDNS(d *differences, dc *datacenter, name, path string) {
-	want := f.read(dc.server(), query{path, []string{"Node.Address"}})
-	for _, s := range []*Server{dc.server(), dc.client} {
-		d.compare(promiseDNS, s.Name+": "+name, f.resolve(s, name), want, "")
+	want := f.readQuery(dc.firstServer(), query{path, []string{"Node.Address"}})
+	for _, s := range []*Server{dc.firstServer(), dc.client} {
+		d.addIfDifferent(invariantDNS, s.Name+": "+name, f.lookupDNS(s, name), want, "")
 	}
 }
 
@@ -254,22 +254,22 @@ func (f *federation) compareDNS(d *differences, dc *datacenter, name, path strin
 func (f *federation) compareCatalog(d *differences, dc *datacenter) {
 	type services map[string]struct{ Port int }
 	var local services
-	f.get(dc.client, "/v1/agent/services", &local)
-	d.compare(promiseRegistered, dc.client.Name+": agent services",
+	f.getJSON(dc.client, "/v1/agent/services", &local)
+	d.addIfDifferent(invariantRegistered, dc.client.Name+": agent services",
 		sortedList(slices.Collect(maps.Keys(local))), sortedList(slices.Collect(maps.Keys(dc.services))), "")
 	var node struct{ Services services }
-	f.get(dc.server(), "/v1/catalog/node/"+dc.client.Name, &node)
-	d.compare(promiseCatalog, dc.client.Name+": catalog services", fmt.Sprint(node.Services), fmt.Sprint(local), "")
+	f.getJSON(dc.firstServer(), "/v1/catalog/node/"+dc.client.Name, &node)
+	d.addIfDifferent(invariantCatalog, dc.client.Name+": catalog services", fmt.Sprint(node.Services), fmt.Sprint(local), "")
 
 	var checks []struct{ Node, CheckID string }
-	f.get(dc.server(), "/v1/health/state/passing", &checks)
+	f.getJSON(dc.firstServer(), "/v1/health/state/passing", &checks)
 	var healthy []string
 	for _, c := range checks {
 		if c.CheckID == "serfHealth" {
 			healthy = append(healthy, c.Node)
 		}
 	}
-	d.compare(promiseMembers, dc.name+": nodes", sortedList(healthy), sortedList(names(dc.agents())), "")
+	d.addIfDifferent(invariantMembers, dc.name+": nodes", sortedList(healthy), sortedList(serverNames(dc.runningAgents())), "")
 }
 
 // replicationProblem returns the error that the secondary reports for replication, or "".
@@ -278,7 +278,7 @@ func (f *federation) replicationProblem() string {
 		LastSuccess, LastError time.Time
 		LastErrorMessage       string
 	}
-	f.get(f.secondary.server(), "/v1/acl/replication", &status)
+	f.getJSON(f.secondary.firstServer(), "/v1/acl/replication", &status)
 	if !status.LastError.After(status.LastSuccess) {
 		return ""
 	}
@@ -291,7 +291,7 @@ func (f *federation) mirrorProblem() string {
 		Lag   float64
 		Error string
 	}
-	f.get(f.secondary.server(), "/v1/ctl/kv-mirrors", &mirrors)
+	f.getJSON(f.secondary.firstServer(), "/v1/ctl/kv-mirrors", &mirrors)
 	for _, m := range mirrors {
 		if m.Error != "" || m.Lag > 0 {
 			return fmt.Sprintf("mirror lag %.0f s: %s", m.Lag, m.Error)
@@ -303,7 +303,7 @@ func (f *federation) mirrorProblem() string {
 // peeringProblem returns the state of a datacenter's peering unless it is active.
 func (f *federation) peeringProblem(dc *datacenter) string {
 	peering := struct{ State string }{"missing"}
-	if f.get(dc.server(), "/v1/peering/"+peeringName, &peering); peering.State == "ACTIVE" {
+	if f.getJSON(dc.firstServer(), "/v1/peering/"+peeringName, &peering); peering.State == "ACTIVE" {
 		return ""
 	}
 	return "the peering of " + dc.name + " is " + peering.State

@@ -18,7 +18,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// query is a read of the HTTP API, with the part of its response that is compared.
+// query is an HTTP API read, with the response fields that are compared.
 type query struct {
 	path string
 	// fields are the compared fields of each row, with dots for nested ones. Without fields, the whole body is compared.
@@ -34,8 +34,8 @@ var (
 	aclTokens    = query{"/v1/acl/tokens", []string{"AccessorID", "Policies"}}
 )
 
-// queries returns the blocking queries that watchers send to a datacenter.
-func (f *federation) queries(dc *datacenter) []query {
+// watchedQueries returns the blocking queries that watchers send to a datacenter.
+func (f *federation) watchedQueries(dc *datacenter) []query {
 	queries := []query{
 		{path: "/v1/kv/app/key"},
 		{path: "/v1/kv/app/?recurse"},
@@ -61,13 +61,13 @@ func (f *federation) queries(dc *datacenter) []query {
 	return queries
 }
 
-// read returns the current result of a query.
-func (f *federation) read(s *Server, q query) string {
-	return q.result(f.must(s, http.MethodGet, q.path, ""))
+// readQuery returns the current result of a query.
+func (f *federation) readQuery(s *Server, q query) string {
+	return q.extractResult(f.mustRequest(s, http.MethodGet, q.path, ""))
 }
 
-// result returns the compared part of a response.
-func (q query) result(a workload.Response) string {
+// extractResult returns the compared fields of a response.
+func (q query) extractResult(a workload.Response) string {
 	if a.Status == http.StatusNotFound {
 		return ""
 	}
@@ -75,11 +75,11 @@ func (q query) result(a workload.Response) string {
 	if q.fields == nil || json.Unmarshal(a.Body, &rows) != nil {
 		return string(a.Body)
 	}
-	return q.format(rows)
+	return q.formatRows(rows)
 }
 
-// format returns the fields of decoded JSON rows in a canonical order.
-func (q query) format(rows []any) string {
+// formatRows returns the fields of decoded JSON rows in a canonical order.
+func (q query) formatRows(rows []any) string {
 	var lines []string
 	for _, row := range rows {
 		var values []any
@@ -100,8 +100,8 @@ func sortedList(items []string) string {
 	return strings.Join(slices.Sorted(slices.Values(items)), " ")
 }
 
-// indexOf returns the index of a response, or 0.
-func indexOf(a workload.Response) uint64 {
+// responseIndex returns the index of a response, or 0.
+func responseIndex(a workload.Response) uint64 {
 	index, _ := strconv.ParseUint(a.Header.Get("X-Consul-Index"), 10, 64)
 	return index
 }
@@ -118,8 +118,8 @@ func withParameters(path, parameters string) string {
 // lasts, so that no timeout hides a missed wake-up.
 type watcher struct {
 	f      *federation
-	addr   string // of the agent
-	name   string // of the agent
+	addr   string // the agent's address
+	name   string // the agent's name
 	path   string
 	source *datacenter
 	want   query // the query at the source that must have the same result
@@ -128,8 +128,8 @@ type watcher struct {
 	mu       sync.Mutex
 	result   string
 	index    uint64
-	rebuilds int64 // of the source when the index last started over
-	err      error // of the last request
+	rebuilds int64 // the source's rebuild count when the index last started over
+	err      error // from the last request
 }
 
 // restartWatchers starts all watchers of a datacenter's data without an index, at a server and at the client agent.
@@ -142,25 +142,25 @@ func (f *federation) restartWatchers(dc *datacenter) {
 	})
 	keys := query{appKeys.path, []string{"Key", "Value"}}
 	for _, s := range []*Server{oneOf(f.rand, dc.servers...), dc.client} {
-		for _, q := range f.queries(dc) {
-			f.watch(s, dc, q.path, q, (*watcher).block)
+		for _, q := range f.watchedQueries(dc) {
+			f.startWatcher(s, dc, q.path, q, (*watcher).newBlockingPoller)
 		}
-		f.watch(s, dc, "/v1/health/service/web?cached", webInstances, (*watcher).block)
-		f.watch(s, dc, "/v1/catalog/services?cached", query{path: "/v1/catalog/services"}, (*watcher).block)
-		f.watch(s, dc, "/v1/agent/connect/ca/roots", query{path: "/v1/connect/ca/roots"}, (*watcher).block)
-		f.watch(s, dc, "/v1/kv/app/?recurse&since=", keys, (*watcher).blockSince)
-		f.watch(s, dc, "kv:app/", keys, (*watcher).stream)
-		f.watch(s, dc, "service:web", webInstances, (*watcher).stream)
+		f.startWatcher(s, dc, "/v1/health/service/web?cached", webInstances, (*watcher).newBlockingPoller)
+		f.startWatcher(s, dc, "/v1/catalog/services?cached", query{path: "/v1/catalog/services"}, (*watcher).newBlockingPoller)
+		f.startWatcher(s, dc, "/v1/agent/connect/ca/roots", query{path: "/v1/connect/ca/roots"}, (*watcher).newBlockingPoller)
+		f.startWatcher(s, dc, "/v1/kv/app/?recurse&since=", keys, (*watcher).newSincePoller)
+		f.startWatcher(s, dc, "kv:app/", keys, (*watcher).newStreamReader)
+		f.startWatcher(s, dc, "service:web", webInstances, (*watcher).newStreamReader)
 	}
 	if other := map[*datacenter]*datacenter{f.primary: f.secondary, f.secondary: f.primary}[dc]; other != nil {
 		for _, q := range []query{keys, webInstances} {
-			f.watch(other.client, dc, withParameters(q.path, "dc="+dc.name), q, (*watcher).block)
+			f.startWatcher(other.client, dc, withParameters(q.path, "dc="+dc.name), q, (*watcher).newBlockingPoller)
 		}
 	}
 }
 
-// watch starts a watcher at an agent. protocol returns the function that sends its next request.
-func (f *federation) watch(s *Server, source *datacenter, path string, want query, protocol func(*watcher) func(context.Context) error) {
+// startWatcher starts a watcher at an agent. protocol returns the function that sends its next request.
+func (f *federation) startWatcher(s *Server, source *datacenter, path string, want query, protocol func(*watcher) func(context.Context) error) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	var running sync.WaitGroup
 	w := &watcher{
@@ -195,62 +195,62 @@ func (f *federation) watch(s *Server, source *datacenter, path string, want quer
 	})
 }
 
-func (w *watcher) state() (result string, index uint64, err error) {
+func (w *watcher) lastResult() (result string, index uint64, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.result, w.index, w.err
 }
 
-// update stores a result, and checks that the index does not decrease except once for each rebuilt cluster.
-func (w *watcher) update(result string, index uint64) {
+// recordResult stores a result, and checks that the index does not decrease except once for each rebuilt cluster.
+func (w *watcher) recordResult(result string, index uint64) {
 	w.f.responses.Add(1)
 	w.source.observeIndex(index)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if index < w.index {
 		if w.rebuilds == w.source.rebuilds.Load() {
-			w.f.record.violatef(promiseIndexOrder, "at %v: %s: %s returned index %d after %d",
-				w.f.record.clock(), w.name, w.path, index, w.index)
+			w.f.record.addViolationf(invariantIndexOrder, "at %v: %s: %s returned index %d after %d",
+				w.f.record.elapsed(), w.name, w.path, index, w.index)
 		}
 		w.rebuilds = w.source.rebuilds.Load()
 	}
 	w.result, w.index = result, index
 }
 
-// get sends a read that waits for an index above index, unless that is 0.
-func (w *watcher) get(ctx context.Context, path string, index uint64) (workload.Response, error) {
+// blockingGet sends a read that waits for an index above index, unless that is 0.
+func (w *watcher) blockingGet(ctx context.Context, path string, index uint64) (workload.Response, error) {
 	path = withParameters(path, fmt.Sprint("wait=10m&index=", index))
 	a, err := workload.SendRequest(ctx, w.f.application, w.addr, http.MethodGet, path, "")
-	if err == nil && (indexOf(a) == 0 || a.Status != http.StatusOK && a.Status != http.StatusNotFound) {
-		err = fmt.Errorf("status %d, index %d: %.200s", a.Status, indexOf(a), a.Body)
+	if err == nil && (responseIndex(a) == 0 || a.Status != http.StatusOK && a.Status != http.StatusNotFound) {
+		err = fmt.Errorf("status %d, index %d: %.200s", a.Status, responseIndex(a), a.Body)
 	}
 	return a, err
 }
 
-// block is the protocol of blocking queries.
-func (w *watcher) block() func(context.Context) error {
+// newBlockingPoller returns a function that sends the next blocking query.
+func (w *watcher) newBlockingPoller() func(context.Context) error {
 	var index uint64
 	return func(ctx context.Context) error {
-		a, err := w.get(ctx, w.path, index)
+		a, err := w.blockingGet(ctx, w.path, index)
 		if err == nil {
-			index = indexOf(a)
-			w.update(w.want.result(a), index)
+			index = responseIndex(a)
+			w.recordResult(w.want.extractResult(a), index)
 		}
 		return err
 	}
 }
 
-// blockSince is the protocol of ?since, which returns only the keys that were written after an index.
-func (w *watcher) blockSince() func(context.Context) error {
+// newSincePoller is like newBlockingPoller with ?since, which returns only the keys written after an index.
+func (w *watcher) newSincePoller() func(context.Context) error {
 	var index uint64
 	rows := map[string]any{}
 	return func(ctx context.Context) error {
-		a, err := w.get(ctx, fmt.Sprint(w.path, index), index)
+		a, err := w.blockingGet(ctx, fmt.Sprint(w.path, index), index)
 		if err != nil {
 			return err
 		}
-		if indexOf(a) < index { // a new cluster
-			w.update("", indexOf(a))
+		if responseIndex(a) < index { // a new cluster
+			w.recordResult("", responseIndex(a))
 			index = 0
 			return nil
 		}
@@ -262,7 +262,7 @@ func (w *watcher) blockSince() func(context.Context) error {
 			rows[fmt.Sprint(row["Key"])] = row
 		}
 		if a.Header.Get("X-Ctl-Total") != strconv.Itoa(len(rows)) {
-			list, err := w.get(ctx, "/v1/kv/app/?keys&since=0", 0)
+			list, err := w.blockingGet(ctx, "/v1/kv/app/?keys&since=0", 0)
 			if err != nil {
 				return err
 			}
@@ -272,14 +272,15 @@ func (w *watcher) blockSince() func(context.Context) error {
 			}
 			maps.DeleteFunc(rows, func(key string, _ any) bool { return !slices.Contains(keys, key) })
 		}
-		index = indexOf(a)
-		w.update(w.want.format(slices.Collect(maps.Values(rows))), index)
+		index = responseIndex(a)
+		w.recordResult(w.want.formatRows(slices.Collect(maps.Values(rows))), index)
 		return nil
 	}
 }
 
-// stream is the protocol of the change stream, whose topic is w.path. A new stream resumes at the last position.
-func (w *watcher) stream() func(context.Context) error {
+// newStreamReader returns a function that reads the change stream for the topic w.path. A new stream resumes at the
+// last position.
+func (w *watcher) newStreamReader() func(context.Context) error {
 	var index uint64
 	rows := map[string]any{}
 	parameters := "topic=" + w.path
@@ -313,7 +314,7 @@ func (w *watcher) stream() func(context.Context) error {
 				index = frame.Index
 			case "at":
 				parameters = "have=" + w.path + "&from=" + frame.Position
-				w.update(w.want.format(slices.Collect(maps.Values(rows))), index)
+				w.recordResult(w.want.formatRows(slices.Collect(maps.Values(rows))), index)
 			case "error":
 				return fmt.Errorf("error frame: %s", frame.Text)
 			}
@@ -324,8 +325,8 @@ func (w *watcher) stream() func(context.Context) error {
 // isStream reports whether the watcher uses the change stream, which has no index for a topic without rows.
 func (w *watcher) isStream() bool { return !strings.HasPrefix(w.path, "/") }
 
-// resolve returns the addresses that an agent's DNS server has for a name, formatted like the result of a query.
-func (f *federation) resolve(s *Server, name string) string {
+// lookupDNS returns the addresses that an agent's DNS server has for a name, formatted like the result of a query.
+func (f *federation) lookupDNS(s *Server, name string) string {
 	conn, err := f.network.Dial(f.ctx, netip.AddrPortFrom(s.Addr, 8600).String())
 	if err != nil {
 		return err.Error()

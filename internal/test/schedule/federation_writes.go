@@ -23,18 +23,18 @@ var watchedChanges = []change{
 	(*federation).rotateRoot,
 }
 
-// writeAll makes every watched change in every datacenter.
-func (f *federation) writeAll() {
-	for _, dc := range f.datacenters() {
+// makeAllChanges makes every watched change in every datacenter.
+func (f *federation) makeAllChanges() {
+	for _, dc := range f.allDatacenters() {
 		for _, c := range watchedChanges {
 			c(f, dc)
 		}
 	}
 }
 
-// writeSome makes random changes. Occasional bursts let a cluster's index run far ahead of its last snapshot.
-func (f *federation) writeSome() {
-	for _, dc := range f.datacenters() {
+// makeRandomChanges makes random changes. Occasional bursts let a cluster's index run far ahead of its last snapshot.
+func (f *federation) makeRandomChanges() {
+	for _, dc := range f.allDatacenters() {
 		for range f.rand.IntN(10) {
 			oneOf(f.rand, watchedChanges...)(f, dc)
 		}
@@ -43,26 +43,26 @@ func (f *federation) writeSome() {
 			f.changeVisitor(dc)
 		case 1:
 			for range 100 {
-				f.must(dc.server(), http.MethodPut, fmt.Sprint("/v1/kv/burst?flags=", f.next()), "")
+				f.mustRequest(dc.firstServer(), http.MethodPut, fmt.Sprint("/v1/kv/burst?flags=", f.nextSerial()), "")
 			}
 		}
 	}
 }
 
-func (f *federation) next() int {
+func (f *federation) nextSerial() int {
 	f.serial++
 	return f.serial
 }
 
-// anyAgent returns the agent that receives a write.
-func (f *federation) anyAgent(dc *datacenter) *Server {
+// randomAgent returns the agent that receives a write.
+func (f *federation) randomAgent(dc *datacenter) *Server {
 	return oneOf(f.rand, dc.client, oneOf(f.rand, dc.servers...))
 }
 
-func (f *federation) anyName(prefix string) string { return fmt.Sprint(prefix, f.rand.IntN(3)) }
+func (f *federation) randomName(prefix string) string { return fmt.Sprint(prefix, f.rand.IntN(3)) }
 
-func (f *federation) exists(dc *datacenter, path string) bool {
-	a := f.must(dc.server(), http.MethodGet, path, "")
+func (f *federation) pathExists(dc *datacenter, path string) bool {
+	a := f.mustRequest(dc.firstServer(), http.MethodGet, path, "")
 	return a.Status == http.StatusOK
 }
 
@@ -73,83 +73,83 @@ type object struct {
 	Policies                []object
 }
 
-func (f *federation) list(s *Server, path string) (objects []object) {
-	f.get(s, path, &objects)
+func (f *federation) listObjects(s *Server, path string) (objects []object) {
+	f.getJSON(s, path, &objects)
 	return objects
 }
 
 func (f *federation) changeKeys(dc *datacenter) {
-	f.write(f.anyAgent(dc), http.MethodPut, "/v1/kv/app/key", "%d", f.next())
-	if path := f.anyName("/v1/kv/app/"); f.exists(dc, path) {
-		f.write(f.anyAgent(dc), http.MethodDelete, path, "")
+	f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/kv/app/key", "%d", f.nextSerial())
+	if path := f.randomName("/v1/kv/app/"); f.pathExists(dc, path) {
+		f.writeAndLog(f.randomAgent(dc), http.MethodDelete, path, "")
 	} else {
-		f.write(f.anyAgent(dc), http.MethodPut, path, "%d", f.next())
+		f.writeAndLog(f.randomAgent(dc), http.MethodPut, path, "%d", f.nextSerial())
 	}
 }
 
 // changeExternalNode adds or removes an instance of the exported service.
 func (f *federation) changeExternalNode(dc *datacenter) {
-	node := f.anyName("external")
-	if slices.ContainsFunc(f.list(dc.server(), "/v1/catalog/nodes"), func(o object) bool { return o.Node == node }) {
-		f.write(f.anyAgent(dc), http.MethodPut, "/v1/catalog/deregister", `{"Node": %q}`, node)
+	node := f.randomName("external")
+	if slices.ContainsFunc(f.listObjects(dc.firstServer(), "/v1/catalog/nodes"), func(o object) bool { return o.Node == node }) {
+		f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/catalog/deregister", `{"Node": %q}`, node)
 		return
 	}
-	n := f.next()
-	f.write(f.anyAgent(dc), http.MethodPut, "/v1/catalog/register",
+	n := f.nextSerial()
+	f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/catalog/register",
 		`{"Node": %q, "Address": "10.2.%d.%d", "Service": {"Service": "web", "Port": 80}, "Check": {"Name": "up", "Status": "passing"}}`,
 		node, n/256, n%256)
 }
 
 // changeAgentService registers a service at the client agent, or deregisters it there or in the catalog.
 func (f *federation) changeAgentService(dc *datacenter) {
-	id := f.anyName("api")
+	id := f.randomName("api")
 	if !dc.services[id] {
-		f.write(dc.client, http.MethodPut, "/v1/agent/service/register", `{"Name": %q, "Port": %d}`, id, f.next())
+		f.writeAndLog(dc.client, http.MethodPut, "/v1/agent/service/register", `{"Name": %q, "Port": %d}`, id, f.nextSerial())
 		dc.services[id] = true
 		return
 	}
 	if f.rand.IntN(2) == 0 {
-		f.write(dc.server(), http.MethodPut, "/v1/catalog/deregister", `{"Node": %q, "ServiceID": %q}`, dc.client.Name, id)
+		f.writeAndLog(dc.firstServer(), http.MethodPut, "/v1/catalog/deregister", `{"Node": %q, "ServiceID": %q}`, dc.client.Name, id)
 		time.Sleep(time.Second) // the agent may notice it, and delete the service itself
 	}
 	f.record.logf("  %s: deregister %s", dc.client.Name, id)
-	f.retry(dc.client, http.MethodPut, "/v1/agent/service/deregister/"+id, "", http.StatusOK, http.StatusNotFound)
+	f.retryUntilStatus(dc.client, http.MethodPut, "/v1/agent/service/deregister/"+id, "", http.StatusOK, http.StatusNotFound)
 	delete(dc.services, id)
 }
 
 func (f *federation) changeSession(dc *datacenter) {
-	if sessions := f.list(dc.server(), "/v1/session/list"); len(sessions) > 1 {
-		f.write(f.anyAgent(dc), http.MethodPut, "/v1/session/destroy/"+sessions[0].ID, "")
+	if sessions := f.listObjects(dc.firstServer(), "/v1/session/list"); len(sessions) > 1 {
+		f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/session/destroy/"+sessions[0].ID, "")
 		return
 	}
-	f.write(f.anyAgent(dc), http.MethodPut, "/v1/session/create", `{"Name": "%d"}`, f.next())
+	f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/session/create", `{"Name": "%d"}`, f.nextSerial())
 }
 
 // changeConfigEntries changes a service's defaults and its intentions. The secondary forwards them to the primary.
 func (f *federation) changeConfigEntries(dc *datacenter) {
-	name := f.anyName("db")
-	if f.exists(dc, "/v1/config/service-intentions/"+name) {
-		f.write(f.anyAgent(dc), http.MethodDelete, "/v1/config/service-intentions/"+name, "")
+	name := f.randomName("db")
+	if f.pathExists(dc, "/v1/config/service-intentions/"+name) {
+		f.writeAndLog(f.randomAgent(dc), http.MethodDelete, "/v1/config/service-intentions/"+name, "")
 	} else {
-		f.write(f.anyAgent(dc), http.MethodPut, "/v1/config",
-			`{"Kind": "service-intentions", "Name": %q, "Sources": [{"Name": "caller%d", "Action": "deny"}]}`, name, f.next())
+		f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/config",
+			`{"Kind": "service-intentions", "Name": %q, "Sources": [{"Name": "caller%d", "Action": "deny"}]}`, name, f.nextSerial())
 	}
-	f.write(f.anyAgent(dc), http.MethodPut, "/v1/config",
-		`{"Kind": "service-defaults", "Name": %q, "Meta": {"serial": "%d"}}`, name, f.next())
+	f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/config",
+		`{"Kind": "service-defaults", "Name": %q, "Meta": {"serial": "%d"}}`, name, f.nextSerial())
 }
 
 func (f *federation) changePolicy(dc *datacenter) {
 	if dc == f.secondary {
 		return
 	}
-	name := f.anyName("policy")
-	for _, p := range f.list(dc.server(), aclPolicies.path) {
+	name := f.randomName("policy")
+	for _, p := range f.listObjects(dc.firstServer(), aclPolicies.path) {
 		if p.Name == name {
-			f.write(f.anyAgent(dc), http.MethodDelete, "/v1/acl/policy/"+p.ID, "")
+			f.writeAndLog(f.randomAgent(dc), http.MethodDelete, "/v1/acl/policy/"+p.ID, "")
 			return
 		}
 	}
-	f.write(f.anyAgent(dc), http.MethodPut, "/v1/acl/policy", `{"Name": %q, "Rules": "operator = \"read\""}`, name)
+	f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/acl/policy", `{"Name": %q, "Rules": "operator = \"read\""}`, name)
 }
 
 // linkPrefix starts the description of a token that changeToken created. The ID of its policy follows.
@@ -157,17 +157,17 @@ const linkPrefix = "policy "
 
 // changeToken creates a token with one policy. In the secondary it is a local token.
 func (f *federation) changeToken(dc *datacenter) {
-	policies := f.list(dc.server(), aclPolicies.path)
+	policies := f.listObjects(dc.firstServer(), aclPolicies.path)
 	if dc == f.secondary {
 		// The primary may have deleted a policy that the secondary still has.
-		current := f.list(f.primary.server(), aclPolicies.path)
+		current := f.listObjects(f.primary.firstServer(), aclPolicies.path)
 		policies = slices.DeleteFunc(policies, func(p object) bool { return !containsID(current, p.ID) })
 	}
 	if len(policies) == 0 {
 		return
 	}
 	id := oneOf(f.rand, policies...).ID
-	f.write(f.anyAgent(dc), http.MethodPut, "/v1/acl/token",
+	f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/acl/token",
 		`{"Description": %q, "Local": %v, "Policies": [{"ID": %q}]}`, linkPrefix+id, dc == f.secondary, id)
 }
 
@@ -181,12 +181,12 @@ func (f *federation) rotateRoot(dc *datacenter) {
 		return
 	}
 	var ca struct{ Config struct{ PrivateKeyBits int } }
-	f.get(dc.server(), "/v1/connect/ca/configuration", &ca)
+	f.getJSON(dc.firstServer(), "/v1/connect/ca/configuration", &ca)
 	bits := 384
 	if ca.Config.PrivateKeyBits == bits {
 		bits = 256
 	}
-	f.write(f.anyAgent(dc), http.MethodPut, "/v1/connect/ca/configuration",
+	f.writeAndLog(f.randomAgent(dc), http.MethodPut, "/v1/connect/ca/configuration",
 		`{"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": %d}}`, bits)
 }
 
@@ -194,12 +194,12 @@ func (f *federation) rotateRoot(dc *datacenter) {
 func (f *federation) changeVisitor(dc *datacenter) {
 	if dc.visitor != nil {
 		f.record.logf("  %s leaves", dc.visitor.Name)
-		f.harness(dc.cluster.Stop(dc.visitor))
+		f.abortOnError(dc.cluster.Stop(dc.visitor))
 		dc.visitor = nil
 		return
 	}
-	dc.visitor = f.newAgent(dc, visitorSlot, fmt.Sprint("visitor", f.next()), dc.client.Join)
+	dc.visitor = f.newAgent(dc, visitorSlot, fmt.Sprint("visitor", f.nextSerial()), dc.client.Join)
 	f.record.logf("  %s joins", dc.visitor.Name)
-	f.harness(dc.cluster.Start(dc.visitor))
+	f.abortOnError(dc.cluster.Start(dc.visitor))
 	time.Sleep(time.Second)
 }

@@ -10,37 +10,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// minLockTTL is the shortest TTL of the sessions in a schedule: a shorter one passes before a
-// client on a busy machine can renew.
+// minLockTTL is the shortest session TTL in a schedule: a shorter one expires before a client on a busy host can renew.
 const minLockTTL = time.Second
 
 // lockClients lock keys while a schedule is played.
 type lockClients struct {
-	cluster *group
+	cluster *serverGroup
 	record  *recorder
 	locks   *workload.Locks
-	// stop ends the clients after their current request. It may be called again.
+	// stop stops the clients after their current request. It is idempotent.
 	stop func()
 }
 
-func newLockClients(cluster *group, record *recorder, s Schedule) *lockClients {
+func newLockClients(cluster *serverGroup, record *recorder, s Schedule) *lockClients {
 	c := &lockClients{cluster: cluster, record: record, stop: func() {}}
 	c.locks = workload.NewLocks(workload.LockLoad{
 		Cluster: cluster,
-		Clock:   record.clock,
+		Clock:   record.elapsed,
 		Keys:    s.Locks,
 		Clients: 2,
 		TTL:     s.LockTTL,
 		Delay:   s.LockTTL,
 		Seed:    s.Seed,
-		Server:  func(r *rand.Rand) int { return anyServer(cluster, r) },
+		Server:  func(r *rand.Rand) int { return randomServerSlot(cluster, r) },
 	})
 	return c
 }
 
-// anyServer returns the slot of a random server.
-func anyServer(cluster *group, r *rand.Rand) int {
-	n, list := r.IntN(Slots), cluster.servers()
+func randomServerSlot(cluster *serverGroup, r *rand.Rand) int {
+	n, list := r.IntN(Slots), cluster.allServers()
 	if len(list) == 0 {
 		return 0
 	}
@@ -53,8 +51,8 @@ func (c *lockClients) start(ctx context.Context, p *prober) error {
 		return nil
 	}
 	const node = `{"Node":"` + workload.LockNode + `","Address":"192.0.2.1"}`
-	registered := p.await(healedBound, func() bool {
-		a, err := c.cluster.Request(ctx, c.cluster.pick(0).Slot, http.MethodPut, "/v1/catalog/register", node)
+	registered := p.pollUntil(healedBound, func() bool {
+		a, err := c.cluster.Request(ctx, c.cluster.pickServer(0).Slot, http.MethodPut, "/v1/catalog/register", node)
 		return err == nil && a.Status == http.StatusOK
 	})
 	if !registered {
@@ -64,15 +62,15 @@ func (c *lockClients) start(ctx context.Context, p *prober) error {
 	return nil
 }
 
-// check checks the locks, and waits until all sessions have ended. The clients must have stopped.
+// check checks the locks, and waits until all sessions have expired. The clients must have stopped.
 func (c *lockClients) check(ctx context.Context, slack time.Duration) {
-	if c.locks.Keys == 0 || c.record.violated() {
+	if c.locks.Keys == 0 || c.record.hasViolations() {
 		return
 	}
-	for _, o := range c.cluster.outages() {
+	for _, o := range c.cluster.pastOutages() {
 		c.locks.RecordOutage(o.from, o.until)
 	}
-	c.record.countLocks(c.locks.CountHandovers(), c.locks.WriteCounts()) // before AwaitEnd locks every key
-	c.record.violate(c.locks.AwaitExpiry(ctx, c.cluster.pick(0).Slot, slack)...)
-	c.record.violate(c.locks.Check()...)
+	c.record.recordLockCounts(c.locks.CountHandovers(), c.locks.WriteCounts()) // before AwaitEnd locks every key
+	c.record.addViolations(c.locks.AwaitExpiry(ctx, c.cluster.pickServer(0).Slot, slack)...)
+	c.record.addViolations(c.locks.Check()...)
 }

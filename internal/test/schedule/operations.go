@@ -11,41 +11,40 @@ import (
 	"time"
 )
 
-// errNoRoom is returned for a step that the cluster does not allow in its current state.
-var errNoRoom = errors.New("does not fit the cluster as it is")
+// errNotApplicable is returned for a step that the cluster does not allow in its current state.
+var errNotApplicable = errors.New("does not fit the cluster as it is")
 
-// operator does the operations of a schedule, one after the other, as the operator of
-// a cluster would.
+// operator performs a schedule's operations sequentially, as a cluster operator would.
 type operator struct {
-	cluster *group
+	cluster *serverGroup
 	agents  *supervisor
 	probe   *prober
-	quorum  *quorum
+	quorum  *quorumGuard
 	faults  *injector
 	second  *secondCluster
 	record  *recorder
 
-	initial int // number of servers that the cluster begins with
-	added   int // number of the newest name or address of a server
-	burst   int // number of the newest write of needSnapshot
+	initial int // initial number of servers
+	added   int // counter for new server names and addresses
+	burst   int // counter for the writes of forceSnapshotInstall
 }
 
-// operate does one operation. An error means that it could not be done; a wrong
-// behaviour of the cluster is a violation.
-func (o *operator) operate(s Step) error {
+// runOperation performs one operation. An error means that it could not be performed; incorrect cluster behavior is a
+// violation.
+func (o *operator) runOperation(s Step) error {
 	if s.Kind != Grow && s.Kind != Transfer && s.Kind != JoinOther && s.Kind != RestartAll {
-		if err := o.ensure(3); err != nil { // a smaller cluster survives no loss
+		if err := o.ensureServerCount(3); err != nil { // a smaller cluster survives no loss
 			return err
 		}
 	}
 	err := map[Kind]func(Step) error{
 		ReplaceDisk: o.replaceDisk, ReplaceServer: o.replaceServer, ForceLeave: o.forceLeave, ChangeAddress: o.changeAddress,
-		Grow: o.grow, Shrink: o.shrink, RestoreCopy: o.restoreCopy, JoinOther: o.joinSecond, ReuseAddress: o.reuseAddress,
-		RestartAll: o.restartAll, Transfer: o.transfer, NeedSnapshot: o.needSnapshot,
+		Grow: o.growCluster, Shrink: o.shrinkCluster, RestoreCopy: o.restoreOldDataDir, JoinOther: o.joinSecondCluster, ReuseAddress: o.reuseAddress,
+		RestartAll: o.restartAll, Transfer: o.transferLeadership, NeedSnapshot: o.forceSnapshotInstall,
 	}[s.Kind](s)
 	if errors.Is(err, errStuck) {
 		o.record.saveGoroutines()
-		o.record.violatef(promiseWhole, "before %q: %v", s.Kind, err)
+		o.record.addViolationf(invariantMembership, "before %q: %v", s.Kind, err)
 	}
 	return err
 }
@@ -61,8 +60,8 @@ func (o *operator) bootstrap() error {
 			return err
 		}
 	}
-	if !o.probe.await(healedBound, func() bool { return o.probe.serving() && o.probe.whole() == nil }) {
-		return fmt.Errorf("the cluster did not form: %w", o.probe.whole())
+	if !o.probe.pollUntil(healedBound, func() bool { return o.probe.allAcceptWrites() && o.probe.checkVoters() == nil }) {
+		return fmt.Errorf("the cluster did not form: %w", o.probe.checkVoters())
 	}
 	o.record.logf("%d servers serve", o.initial)
 	return nil
@@ -81,25 +80,25 @@ func (o *operator) newAddr() netip.Addr {
 // addServer adds a server whose name and address have the same new number.
 func (o *operator) addServer(join []netip.Addr, expect int) *Server {
 	name := o.newName()
-	return o.cluster.addFree(Server{Name: name, Addr: serverAddr(o.added - 1), Join: join, Expect: expect})
+	return o.cluster.addToFreeSlot(Server{Name: name, Addr: serverAddr(o.added - 1), Join: join, Expect: expect})
 }
 
 // replaceDisk restarts a server with an empty disk, or without its log.
 func (o *operator) replaceDisk(st Step) error {
-	s := o.agents.claim(st.Pick)
-	defer o.agents.release(s)
-	err := o.quorum.destroy(s, nil, func() error {
-		if err := o.agents.kill(s); err != nil {
+	s := o.agents.claimServer(st.Pick)
+	defer o.agents.releaseServer(s)
+	err := o.quorum.destroyWhenSafe(s, nil, func() error {
+		if err := o.agents.killAgents(s); err != nil {
 			return err
 		}
-		lost := o.cluster.Disk(s)
+		lost := o.cluster.DataDir(s)
 		if st.Variant%2 == 1 {
 			lost = filepath.Join(lost, "raft")
 		}
 		o.record.logf("%s loses %s", s.Name, filepath.Base(lost))
 		// The new configuration joins the other servers, and no longer bootstraps a
 		// cluster of one server.
-		s.Join = o.cluster.joinable(s)
+		s.Join = o.cluster.joinAddrs(s)
 		if s.Expect == 1 {
 			s.Expect = 0
 		}
@@ -111,11 +110,10 @@ func (o *operator) replaceDisk(st Step) error {
 	return o.agents.startAfter(st.Hold, s)
 }
 
-// replaceServer replaces a server by another machine with the same name, the same
-// address, or neither.
+// replaceServer replaces a server with another host that has the same name, the same address, or neither.
 func (o *operator) replaceServer(st Step) error {
-	old := o.agents.claim(st.Pick)
-	defer o.agents.release(old)
+	old := o.agents.claimServer(st.Pick)
+	defer o.agents.releaseServer(old)
 	name, addr := old.Name, old.Addr
 	if st.Variant%3 != 0 {
 		name = o.newName()
@@ -124,17 +122,19 @@ func (o *operator) replaceServer(st Step) error {
 		addr = o.newAddr()
 	}
 	// first starts the new server before the old one is killed.
-	first := st.Variant%3 == 2 && st.Variant/3%2 == 0 && len(o.cluster.servers()) < 5
+	first := st.Variant%3 == 2 && st.Variant/3%2 == 0 && len(o.cluster.allServers()) < 5
 	var fresh *Server
-	add := func() { fresh = o.cluster.addFree(Server{Name: name, Addr: addr, Join: o.cluster.joinable(nil)}) }
+	add := func() {
+		fresh = o.cluster.addToFreeSlot(Server{Name: name, Addr: addr, Join: o.cluster.joinAddrs(nil)})
+	}
 	if first {
-		if err := o.agents.exclusively(func() error { add(); return o.agents.start(fresh) }); err != nil {
+		if err := o.agents.withLock(func() error { add(); return o.agents.startAgent(fresh) }); err != nil {
 			return err
 		}
 		time.Sleep(st.Hold)
 	}
-	err := o.quorum.destroy(old, nil, func() error {
-		err := o.agents.kill(old)
+	err := o.quorum.destroyWhenSafe(old, nil, func() error {
+		err := o.agents.killAgents(old)
 		o.cluster.remove(old)
 		if !first {
 			add()
@@ -145,7 +145,7 @@ func (o *operator) replaceServer(st Step) error {
 		return err
 	}
 	if st.Variant/6%2 == 0 && old.Name != name {
-		o.request(http.MethodPut, "/v1/agent/force-leave/"+old.Name)
+		o.requestAnyServer(http.MethodPut, "/v1/agent/force-leave/"+old.Name)
 	}
 	if first {
 		return nil
@@ -153,9 +153,9 @@ func (o *operator) replaceServer(st Step) error {
 	return o.agents.startAfter(st.Hold, fresh)
 }
 
-// request sends a request to one running server after the other until one succeeds.
-func (o *operator) request(method, path string) {
-	for _, s := range o.cluster.running() {
+// requestAnyServer sends a request to each running server in turn until one succeeds.
+func (o *operator) requestAnyServer(method, path string) {
+	for _, s := range o.cluster.runningServers() {
 		a, err := o.probe.request(s, 5*time.Second, method, path)
 		o.record.logf("%s %s at %s: %d %s %v", method, path, s.Name, a.Status, a.Body, err)
 		if err == nil && a.Status == http.StatusOK {
@@ -166,41 +166,41 @@ func (o *operator) request(method, path string) {
 
 // forceLeave removes a dead server. Then the server returns, or a new one replaces it.
 func (o *operator) forceLeave(st Step) error {
-	s := o.agents.claim(st.Pick)
-	defer o.agents.release(s)
-	if err := o.quorum.destroy(s, nil, func() error { return o.agents.kill(s) }); err != nil {
+	s := o.agents.claimServer(st.Pick)
+	defer o.agents.releaseServer(s)
+	if err := o.quorum.destroyWhenSafe(s, nil, func() error { return o.agents.killAgents(s) }); err != nil {
 		return err
 	}
 	time.Sleep(st.Hold)
-	o.request(http.MethodPut, "/v1/agent/force-leave/"+s.Name)
+	o.requestAnyServer(http.MethodPut, "/v1/agent/force-leave/"+s.Name)
 	if st.Variant%2 == 0 {
 		return o.agents.startAfter(st.Hold/2, s)
 	}
-	return o.agents.exclusively(func() error {
+	return o.agents.withLock(func() error {
 		o.cluster.remove(s)
-		return o.agents.start(o.addServer(o.cluster.joinable(nil), 0))
+		return o.agents.startAgent(o.addServer(o.cluster.joinAddrs(nil), 0))
 	})
 }
 
 // changeAddress restarts a server at another address.
 func (o *operator) changeAddress(st Step) error {
-	s := o.agents.claim(st.Pick)
-	defer o.agents.release(s)
-	if err := o.agents.exclusively(func() error { return o.agents.kill(s) }); err != nil {
+	s := o.agents.claimServer(st.Pick)
+	defer o.agents.releaseServer(s)
+	if err := o.agents.withLock(func() error { return o.agents.killAgents(s) }); err != nil {
 		return err
 	}
 	time.Sleep(st.Hold)
-	return o.agents.exclusively(func() error {
-		s.Addr, s.Join = o.newAddr(), o.cluster.joinable(s)
-		return o.agents.start(s)
+	return o.agents.withLock(func() error {
+		s.Addr, s.Join = o.newAddr(), o.cluster.joinAddrs(s)
+		return o.agents.startAgent(s)
 	})
 }
 
-// ensure grows the cluster to at least n servers.
-func (o *operator) ensure(n int) error {
-	for len(o.cluster.servers()) < n {
-		err := o.grow(Step{Kind: Grow, Variant: n})
-		o.record.count(Grow, err)
+// ensureServerCount grows the cluster to at least n servers.
+func (o *operator) ensureServerCount(n int) error {
+	for len(o.cluster.allServers()) < n {
+		err := o.growCluster(Step{Kind: Grow, Variant: n})
+		o.record.countStep(Grow, err)
 		if err != nil {
 			return err
 		}
@@ -208,25 +208,24 @@ func (o *operator) ensure(n int) error {
 	return nil
 }
 
-// grow adds two servers, together or one after the other. Their bootstrap_expect is that
+// growCluster adds two servers, together or one after the other. Their bootstrap_expect is that
 // of the first servers, another value, or not set.
-func (o *operator) grow(st Step) error {
-	if len(o.cluster.servers()) > 3 {
-		return errNoRoom
+func (o *operator) growCluster(st Step) error {
+	if len(o.cluster.allServers()) > 3 {
+		return errNotApplicable
 	}
 	expect := []int{0, o.initial, 3}[st.Variant%3]
 	if expect == 1 {
-		// During a fault the new server may reach no other server, and then correctly
-		// bootstraps a cluster of its own.
-		resume, err := o.faults.suspend()
+		// During a fault the new server may reach no other server, and then correctly bootstraps its own cluster.
+		resume, err := o.faults.suspendFaults()
 		if err != nil {
 			return err
 		}
 		defer resume()
 	}
 	for range 2 {
-		err := o.agents.exclusively(func() error {
-			return o.agents.start(o.addServer(o.cluster.joinable(nil), expect))
+		err := o.agents.withLock(func() error {
+			return o.agents.startAgent(o.addServer(o.cluster.joinAddrs(nil), expect))
 		})
 		if err != nil {
 			return err
@@ -239,22 +238,22 @@ func (o *operator) grow(st Step) error {
 	return nil
 }
 
-// shrink makes two of five servers leave the cluster, as `ctl leave` does.
-func (o *operator) shrink(st Step) error {
-	if err := o.ensure(5); err != nil {
+// shrinkCluster makes two of five servers leave the cluster, as `ctl leave` does.
+func (o *operator) shrinkCluster(st Step) error {
+	if err := o.ensureServerCount(5); err != nil {
 		return err
 	}
 	for n := range 2 {
-		s := o.agents.claim(st.Pick + n)
-		err := o.quorum.destroy(s, func() bool { return o.cluster.Runs(s) && o.probe.whole() == nil }, func() error {
+		s := o.agents.claimServer(st.Pick + n)
+		err := o.quorum.destroyWhenSafe(s, func() bool { return o.cluster.IsRunning(s) && o.probe.checkVoters() == nil }, func() error {
 			a, err := o.probe.request(s, time.Minute, http.MethodPut, "/v1/agent/leave")
 			o.record.logf("%s leaves: %d %s %v", s.Name, a.Status, a.Body, err)
-			o.probe.await(time.Minute, func() bool { return o.cluster.hasEnded(s) })
-			err = o.agents.kill(s)
+			o.probe.pollUntil(time.Minute, func() bool { return o.cluster.hasExited(s) })
+			err = o.agents.killAgents(s)
 			o.cluster.remove(s)
 			return err
 		})
-		o.agents.release(s)
+		o.agents.releaseServer(s)
 		if err != nil {
 			return err
 		}
@@ -263,36 +262,36 @@ func (o *operator) shrink(st Step) error {
 	return nil
 }
 
-// restoreCopy restarts a server with an old copy of its data directory. Before that the
+// restoreOldDataDir restarts a server with an old copy of its data directory. Before that the
 // other servers must have every write: with its vote, a server that lacks one could
 // otherwise become the leader.
-func (o *operator) restoreCopy(st Step) error {
-	s := o.agents.claim(st.Pick)
-	defer o.agents.release(s)
+func (o *operator) restoreOldDataDir(st Step) error {
+	s := o.agents.claimServer(st.Pick)
+	defer o.agents.releaseServer(s)
 	// A copy from before the cluster had other voters would make the server lead alone.
-	if !o.probe.await(wholeBound, func() bool { return o.probe.voters() >= 3 }) {
+	if !o.probe.pollUntil(convergeBound, func() bool { return o.probe.countVoters() >= 3 }) {
 		return errStuck
 	}
-	backup := fmt.Sprintf("%s-copy-%d", o.cluster.Disk(s), o.probe.clock()) // on the same disk, for Rename
-	if err := o.agents.exclusively(func() error { return o.cluster.Copy(s, backup) }); err != nil {
+	backup := fmt.Sprintf("%s-copy-%d", o.cluster.DataDir(s), o.probe.clock()) // on the same disk, for Rename
+	if err := o.agents.withLock(func() error { return o.cluster.CopyDataDir(s, backup) }); err != nil {
 		return err
 	}
 	time.Sleep(st.Hold)
 	caughtUp := func() bool { return o.probe.othersCaughtUp(s) }
-	return o.quorum.destroy(s, caughtUp, func() error {
-		if err := o.agents.kill(s); err != nil {
+	return o.quorum.destroyWhenSafe(s, caughtUp, func() error {
+		if err := o.agents.killAgents(s); err != nil {
 			return err
 		}
 		// A write may have reached only this server and one other before the kill, and
 		// without this server there may be no majority that could confirm it.
-		if !o.probe.await(10*time.Second, caughtUp) {
-			return errors.Join(errNoRoom, o.agents.start(s))
+		if !o.probe.pollUntil(10*time.Second, caughtUp) {
+			return errors.Join(errNotApplicable, o.agents.startAgent(s))
 		}
 		o.record.logf("%s gets its data directory of %v ago", s.Name, st.Hold)
-		if err := errors.Join(os.RemoveAll(o.cluster.Disk(s)), os.Rename(backup, o.cluster.Disk(s))); err != nil {
+		if err := errors.Join(os.RemoveAll(o.cluster.DataDir(s)), os.Rename(backup, o.cluster.DataDir(s))); err != nil {
 			return err
 		}
-		return o.agents.start(s)
+		return o.agents.startAgent(s)
 	})
 }
 
@@ -300,14 +299,14 @@ func (o *operator) restoreCopy(st Step) error {
 // manager does.
 func (o *operator) restartAll(st Step) error {
 	restart := func(list ...*Server) error {
-		return o.agents.exclusively(func() error {
-			list := slices.DeleteFunc(list, func(s *Server) bool { return !o.cluster.Runs(s) })
+		return o.agents.withLock(func() error {
+			list := slices.DeleteFunc(list, func(s *Server) bool { return !o.cluster.IsRunning(s) })
 			if err := o.cluster.Stop(list...); err != nil {
 				return err
 			}
 			time.Sleep(st.Hold)
 			for _, s := range list {
-				if err := o.agents.start(s); err != nil {
+				if err := o.agents.startAgent(s); err != nil {
 					return err
 				}
 			}
@@ -315,49 +314,49 @@ func (o *operator) restartAll(st Step) error {
 		})
 	}
 	if st.Variant%2 == 0 {
-		return restart(o.cluster.running()...)
+		return restart(o.cluster.runningServers()...)
 	}
-	for _, s := range o.cluster.running() {
+	for _, s := range o.cluster.runningServers() {
 		if err := restart(s); err != nil {
 			return err
 		}
-		o.probe.await(30*time.Second, func() bool { return o.probe.put(s, "probe/restart", s.Name) })
+		o.probe.pollUntil(30*time.Second, func() bool { return o.probe.putKey(s, "probe/restart", s.Name) })
 	}
 	return nil
 }
 
-// transfer transfers the leadership up to three times.
-func (o *operator) transfer(st Step) error {
+// transferLeadership transfers the leadership up to three times.
+func (o *operator) transferLeadership(st Step) error {
 	for range 1 + st.Variant%3 {
-		o.request(http.MethodPost, "/v1/operator/raft/transfer-leader")
+		o.requestAnyServer(http.MethodPost, "/v1/operator/raft/transfer-leader")
 		time.Sleep(st.Hold)
 	}
 	return nil
 }
 
-// missedWrites is the number of writes after which a server needs a snapshot. See
-// raft_trailing_logs and raft_snapshot_threshold in Settings.
+// missedWrites is the number of writes after which a server needs a snapshot. See raft_trailing_logs and
+// raft_snapshot_threshold in SharedSettings.
 const missedWrites = 350
 
-// needSnapshot keeps a server down until only a snapshot can bring it up to date.
-func (o *operator) needSnapshot(st Step) error {
-	s := o.agents.claim(st.Pick)
-	defer o.agents.release(s)
-	if err := o.agents.exclusively(func() error { return o.agents.kill(s) }); err != nil {
+// forceSnapshotInstall keeps a server down until only a snapshot can bring it up to date.
+func (o *operator) forceSnapshotInstall(st Step) error {
+	s := o.agents.claimServer(st.Pick)
+	defer o.agents.releaseServer(s)
+	if err := o.agents.withLock(func() error { return o.agents.killAgents(s) }); err != nil {
 		return err
 	}
 	for written, failed := 0, 0; written < missedWrites; {
 		o.burst++
-		list := o.cluster.running()
-		if len(list) > 0 && o.probe.put(list[0], fmt.Sprintf("burst/%d", o.burst%100), fmt.Sprint(o.burst)) {
+		list := o.cluster.runningServers()
+		if len(list) > 0 && o.probe.putKey(list[0], fmt.Sprintf("burst/%d", o.burst%100), fmt.Sprint(o.burst)) {
 			written++
 			continue
 		}
 		// Without this server there may be no majority.
 		if failed++; failed == 4 {
-			return errors.Join(errNoRoom, o.agents.startAfter(0, s))
+			return errors.Join(errNotApplicable, o.agents.startAfter(0, s))
 		}
-		time.Sleep(poll)
+		time.Sleep(pollInterval)
 	}
 	time.Sleep(6 * time.Second) // longer than raft_snapshot_interval
 	return o.agents.startAfter(st.Hold, s)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestWholeWantsTheServersAsVoters(t *testing.T) {
+func TestCheckVotersRequiresAllServers(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name    string
@@ -19,12 +19,12 @@ func TestWholeWantsTheServersAsVoters(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			cluster := &group{Cluster: &threeVoters{}}
+			cluster := &serverGroup{Cluster: &threeVoters{}}
 			for i := range tt.servers {
-				cluster.add(i, Server{Addr: serverAddr(i)})
+				cluster.addToSlot(i, Server{Addr: serverAddr(i)})
 			}
 			p := &prober{ctx: t.Context(), cluster: cluster, clock: func() time.Duration { return 0 }}
-			if err := p.whole(); (err == nil) != tt.want {
+			if err := p.checkVoters(); (err == nil) != tt.want {
 				t.Errorf("whole with %d servers and 3 voters = %v, want no error: %t", tt.servers, err, tt.want)
 			}
 		})

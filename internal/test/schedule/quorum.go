@@ -9,42 +9,42 @@ import (
 // errStuck is returned when the cluster does not get ready for an operation.
 var errStuck = errors.New("the cluster did not get back to where it can lose a server")
 
-// quorum permits steps to destroy the data of a server, or the server itself, as long
-// as a correct cluster survives it: a majority of the voters must keep what it stored.
+// quorumGuard permits steps to destroy a server or its data as long as a correct cluster survives it: a majority of the
+// voters must keep what it stored.
 //
-// It counts by Raft ids: an id whose data was destroyed counts as lost until it is no
-// voter any more, or until the server that still has this id has caught up.
-type quorum struct {
+// It counts by Raft ID: an ID whose data was destroyed counts as lost until it is no longer a voter, or until the
+// server that still has this ID has caught up.
+type quorumGuard struct {
 	agents *supervisor
 	probe  *prober
 	record *recorder
-	// lost has the Raft ids whose data was destroyed, and whether each was seen as a
-	// voter since. The turn of agents guards it.
+	// lost holds the Raft IDs whose data was destroyed, and whether each was seen as a voter since. The supervisor's
+	// lock guards it.
 	lost map[string]bool
 }
 
-// destroy calls act, which destroys the data of a server, as soon as that is permitted
-// and ready reports true; nil is always ready. act runs within agents.exclusively.
-func (q *quorum) destroy(s *Server, ready func() bool, act func() error) error {
+// destroyWhenSafe calls fn, which destroys a server's data, as soon as that is safe and ready reports true; nil is
+// always ready. fn runs within agents.withLock.
+func (q *quorumGuard) destroyWhenSafe(s *Server, ready func() bool, fn func() error) error {
 	var last error
-	end := time.Now().Add(wholeBound)
-	for time.Now().Before(end) && q.probe.ctx.Err() == nil && !q.record.violated() {
-		acted := false
-		err := q.agents.exclusively(func() error {
+	deadline := time.Now().Add(convergeBound)
+	for time.Now().Before(deadline) && q.probe.ctx.Err() == nil && !q.record.hasViolations() {
+		ran := false
+		err := q.agents.withLock(func() error {
 			if ready != nil && !ready() {
 				return errors.New("the cluster is not ready for the step")
 			}
-			id, voter, err := q.mayLose(s)
+			id, voter, err := q.checkSafeToLose(s)
 			if err != nil {
 				return err
 			}
 			if id != "" {
 				q.lost[id] = voter
 			}
-			acted = true
-			return act()
+			ran = true
+			return fn()
 		})
-		if acted {
+		if ran {
 			return err
 		}
 		last = err
@@ -53,18 +53,18 @@ func (q *quorum) destroy(s *Server, ready func() bool, act func() error) error {
 	return fmt.Errorf("%w: %w", errStuck, last)
 }
 
-// mayLose returns the Raft id of the server and whether it has a vote, or why its data
-// must not be destroyed now. A server without a vote may get one after its data is lost.
-func (q *quorum) mayLose(s *Server) (id string, voter bool, err error) {
-	leader := q.probe.leader()
+// checkSafeToLose returns the server's Raft ID and whether it is a voter, or an error if its data must not be destroyed
+// now. A non-voter may be promoted after its data is lost.
+func (q *quorumGuard) checkSafeToLose(s *Server) (id string, voter bool, err error) {
+	leader := q.probe.findLeader()
 	if leader == nil {
 		return "", false, errors.New("no leader")
 	}
-	// The write makes sure that this leader leads, with this configuration.
-	if !q.probe.put(leader, "probe/account", q.probe.clock().String()) {
+	// The write confirms that this server is still the leader, with this configuration.
+	if !q.probe.putKey(leader, "probe/account", q.probe.clock().String()) {
 		return "", false, errors.New("the leader accepts no write")
 	}
-	peers, ok := q.probe.peers(leader)
+	peers, ok := q.probe.raftPeers(leader)
 	if !ok {
 		return "", false, errors.New("the leader does not return the peers")
 	}
@@ -79,7 +79,7 @@ func (q *quorum) mayLose(s *Server) (id string, voter bool, err error) {
 		}
 		voters++
 		_, isLost := q.lost[p.ID]
-		if isLost && q.probe.raftID(p.Address) == p.ID && q.probe.caughtUp(p.Address) {
+		if isLost && q.probe.raftID(p.Address) == p.ID && q.probe.isCaughtUp(p.Address) {
 			delete(q.lost, p.ID)
 			isLost = false
 		}

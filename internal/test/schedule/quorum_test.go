@@ -21,8 +21,8 @@ type threeVoters struct {
 	stored map[string]string
 }
 
-func (c *threeVoters) Runs(*Server) bool  { return true }
-func (c *threeVoters) StartCount(int) int { return 1 }
+func (c *threeVoters) IsRunning(*Server) bool { return true }
+func (c *threeVoters) StartCount(int) int     { return 1 }
 
 func (c *threeVoters) Request(_ context.Context, i int, method, path, body string) (workload.Response, error) {
 	a := workload.Response{Status: http.StatusOK, Header: http.Header{"X-Consul-Index": {"1"}}}
@@ -49,10 +49,10 @@ func (c *threeVoters) Request(_ context.Context, i int, method, path, body strin
 func TestMajorityKeepsItsData(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
-		name string
-		lost string // id of a server that lost its data
-		now  string // Raft id of the server that has its address now
-		may  bool
+		name    string
+		lost    string // id of a server that lost its data
+		now     string // Raft id of the server that has its address now
+		allowed bool
 	}{
 		{"nothing is lost", "", "1", true},
 		{"one lost its data and has everything again", "1", "1", true},
@@ -64,17 +64,17 @@ func TestMajorityKeepsItsData(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := &threeVoters{ids: [3]string{"0", tt.now, "2"}, stored: map[string]string{}}
 				began := time.Now()
-				cluster := &group{Cluster: c}
+				cluster := &serverGroup{Cluster: c}
 				probe := &prober{ctx: t.Context(), cluster: cluster, clock: func() time.Duration { return time.Since(began) }}
-				q := &quorum{probe: probe, lost: map[string]bool{}}
+				q := &quorumGuard{probe: probe, lost: map[string]bool{}}
 				for i := range 3 {
-					cluster.add(i, Server{Addr: serverAddr(i)})
+					cluster.addToSlot(i, Server{Addr: serverAddr(i)})
 				}
 				if tt.lost != "" {
 					q.lost[tt.lost] = true
 				}
-				if id, _, err := q.mayLose(cluster.server(2)); (err == nil) != tt.may || tt.may && id != "2" {
-					t.Errorf("mayLose = %q, %v, want it allowed: %t", id, err, tt.may)
+				if id, _, err := q.checkSafeToLose(cluster.serverInSlot(2)); (err == nil) != tt.allowed || tt.allowed && id != "2" {
+					t.Errorf("mayLose = %q, %v, want it allowed: %t", id, err, tt.allowed)
 				}
 			})
 		})

@@ -18,15 +18,15 @@ import (
 type Report struct {
 	Seed       uint64
 	Done       map[Kind]int
-	Skipped    map[Kind]int // could not be done in the state that the cluster was in
-	Operations int          // of the clients
+	Skipped    map[Kind]int // not possible in the cluster's state at the time
+	Operations int          // client operations
 	Writes     int          // acknowledged, and each read back
-	HandOvers  int          // of locks whose holder neither unlocked the key nor destroyed its session
+	HandOvers  int          // lock handovers where the holder neither unlocked the key nor destroyed its session
 	LockWrites workload.LockWrites
 	Cluster    time.Duration
 	Real       time.Duration
 	Violations []workload.Violation
-	Leaked     string // goroutines of killed agents that never end
+	Leaked     string // goroutines of killed agents that never exit
 	Timeline   []string
 }
 
@@ -44,22 +44,22 @@ func newRecorder(seed uint64, dir string) *recorder {
 	return &recorder{dir: dir, began: time.Now(), report: Report{Seed: seed, Done: map[Kind]int{}, Skipped: map[Kind]int{}}}
 }
 
-// clock returns the time since the schedule began.
-func (r *recorder) clock() time.Duration { return time.Since(r.began) }
+// elapsed returns the time since the schedule began.
+func (r *recorder) elapsed() time.Duration { return time.Since(r.began) }
 
 // logf adds a line to the timeline.
 func (r *recorder) logf(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	line := fmt.Sprintf("%8.3f ", r.clock().Seconds()) + fmt.Sprintf(format, args...)
+	line := fmt.Sprintf("%8.3f ", r.elapsed().Seconds()) + fmt.Sprintf(format, args...)
 	r.report.Timeline = append(r.report.Timeline, line)
 }
 
-// violate adds violations, at most three of each promise: further ones add no information.
-func (r *recorder) violate(bad ...workload.Violation) {
+// addViolations adds violations, at most three per invariant: further ones add no information.
+func (r *recorder) addViolations(violations ...workload.Violation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, v := range bad {
+	for _, v := range violations {
 		same := 0
 		for _, known := range r.report.Violations {
 			if known.Promise == v.Promise {
@@ -72,20 +72,19 @@ func (r *recorder) violate(bad ...workload.Violation) {
 	}
 }
 
-// violatef adds a violation of a promise, with its detail as a formatted text.
-func (r *recorder) violatef(promise, format string, args ...any) {
-	r.violate(workload.Violation{Promise: promise, Detail: fmt.Sprintf(format, args...)})
+// addViolationf adds a violation of an invariant with a formatted detail.
+func (r *recorder) addViolationf(invariant, format string, args ...any) {
+	r.addViolations(workload.Violation{Promise: invariant, Detail: fmt.Sprintf(format, args...)})
 }
 
-// violated reports whether a promise was broken.
-func (r *recorder) violated() bool {
+func (r *recorder) hasViolations() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.report.Violations) > 0
 }
 
-// count counts a step as done, or as skipped if there is an error.
-func (r *recorder) count(k Kind, err error) {
+// countStep counts a step as done, or as skipped if there is an error.
+func (r *recorder) countStep(k Kind, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil {
@@ -95,16 +94,15 @@ func (r *recorder) count(k Kind, err error) {
 	r.report.Done[k]++
 }
 
-// countLocks records the numbers of the clients that lock keys.
-func (r *recorder) countLocks(handOvers int, writes workload.LockWrites) {
+func (r *recorder) recordLockCounts(handovers int, writes workload.LockWrites) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.report.HandOvers, r.report.LockWrites = handOvers, writes
+	r.report.HandOvers, r.report.LockWrites = handovers, writes
 }
 
-// finish counts a step and logs why it was skipped.
-func (r *recorder) finish(s Step, err error) {
-	r.count(s.Kind, err)
+// finishStep counts a step and logs why it was skipped.
+func (r *recorder) finishStep(s Step, err error) {
+	r.countStep(s.Kind, err)
 	if err != nil {
 		r.logf("%s was not done: %v", s.Kind, err)
 	}

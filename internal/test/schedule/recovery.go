@@ -22,15 +22,15 @@ const (
 	RenewPeering   Kind = "renew a peering" // counted only: the operator establishes a lost peering again
 )
 
-// recoveries are drawn by weight.
-var recoveries = []weighted{
+// recoveries are chosen by weight.
+var recoveries = []weightedKind{
 	{3, RestoreOlder, 0, 0},
 	{2, RestoreNewer, 0, 15 * time.Second},
 	{3, RestoreIntoNew, 0, 20 * time.Second},
 	{3, RebuildEmpty, 0, 20 * time.Second},
 }
 
-// targets are the datacenters that Step.Pick selects from. Most copies depend on the primary.
+// targets are the datacenters that Step.Pick selects from. Most replicas depend on the primary.
 var targets = []string{primaryName, primaryName, secondaryName, peerName}
 
 // Recovery is a schedule of restores and rebuilt clusters in three datacenters: a primary, a secondary that
@@ -48,8 +48,8 @@ type Recovery struct {
 	Steps []Step
 }
 
-// DrawRecovery returns the Recovery of the seed. It has only the kinds for which drawn reports true.
-func DrawRecovery(seed uint64, drawn func(Kind) bool) Recovery {
+// GenerateRecovery returns the Recovery for a seed. It contains only the kinds for which allowed reports true.
+func GenerateRecovery(seed uint64, allowed func(Kind) bool) Recovery {
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := Recovery{
 		Seed:   seed,
@@ -61,7 +61,7 @@ func DrawRecovery(seed uint64, drawn func(Kind) bool) Recovery {
 		s.Large = oneOf(r, targets...)
 	}
 	for range 2 + r.IntN(2) {
-		s.Steps = appendStep(s.Steps, r, recoveries, drawn, 2*time.Second)
+		s.Steps = appendStep(s.Steps, r, recoveries, allowed, 2*time.Second)
 	}
 	return s
 }
@@ -88,14 +88,14 @@ type RecoverySite struct {
 	Dir string
 }
 
-// PlayRecovery plays a schedule and stops its agents. It uses only their HTTP API and DNS. The schedule ends after
-// the first step that violates one of these invariants:
+// PlayRecovery plays a schedule and stops its agents. It uses only their HTTP API and DNS. The schedule stops after the
+// first step that violates one of these invariants:
 //
 //   - No response index decreases, except when a cluster is rebuilt empty. After a restore, every index exceeds all
 //     that the datacenter returned before, including those of lost clusters.
-//   - After 10 s without writes, every copy equals its source or reports why not: replicas, the mirror, imported
-//     services, the catalog (a copy of registrations and members), agent caches, DNS, and watchers.
-//   - A copy that reports a problem recovers by itself, unless its source was replaced by unrelated data.
+//   - After 10 s without writes, all derived data equals its source or reports why not: replicas, the mirror, imported
+//     services, the catalog (derived from registrations and members), agent caches, DNS, and watchers.
+//   - A replica that reports a problem recovers by itself, unless its source was replaced by unrelated data.
 //   - The next write wakes every watcher.
 //   - The secondary loses no data to an empty primary, and its local tokens keep their policies.
 func PlayRecovery(ctx context.Context, s Recovery, site RecoverySite) Report {
@@ -103,14 +103,14 @@ func PlayRecovery(ctx context.Context, s Recovery, site RecoverySite) Report {
 	f.start()
 	f.checkRecovered()
 	for _, st := range s.Steps {
-		if f.record.violated() {
+		if f.record.hasViolations() {
 			break
 		}
-		f.operate(st)
+		f.runStep(st)
 	}
-	f.record.report.Cluster = f.record.clock()
+	f.record.report.Cluster = f.record.elapsed()
 	f.close()
-	if f.record.violated() {
+	if f.record.hasViolations() {
 		f.record.saveEvidence(s, nil)
 	}
 	return f.record.report
@@ -123,12 +123,12 @@ type snapshot struct {
 	era     int    // federation.era when it was saved
 }
 
-// operate runs one step between random writes, and checks the invariants.
-func (f *federation) operate(st Step) {
-	dc := f.datacenter(targets[st.Pick%len(targets)])
-	f.writeSome()
-	latest := f.save(dc)
-	f.writeSome()
+// runStep runs one step between random writes, and checks the invariants.
+func (f *federation) runStep(st Step) {
+	dc := f.datacenterByName(targets[st.Pick%len(targets)])
+	f.makeRandomChanges()
+	latest := f.saveSnapshot(dc)
+	f.makeRandomChanges()
 	time.Sleep(st.After)
 	f.record.logf("%s: %v", dc.name, st)
 	older := oneOf(f.rand, latest, oneOf(f.rand, dc.snapshots...))
@@ -139,71 +139,70 @@ func (f *federation) operate(st Step) {
 	}
 	switch st.Kind {
 	case RestoreOlder:
-		f.restore(dc, older)
+		f.restoreSnapshot(dc, older)
 	case RestoreNewer:
-		newer := f.save(dc)
-		f.restore(dc, older)
+		newer := f.saveSnapshot(dc)
+		f.restoreSnapshot(dc, older)
 		time.Sleep(st.Hold)
-		f.restore(dc, newer)
+		f.restoreSnapshot(dc, newer)
 	case RestoreIntoNew:
-		f.rebuild(dc, st.Variant)
+		f.rebuildDatacenter(dc, st.Variant)
 		time.Sleep(st.Hold)
-		f.restore(dc, older)
+		f.restoreSnapshot(dc, older)
 	case RebuildEmpty:
 		time.Sleep(wakeBound) // replication of the last writes
-		before := f.replicas()
-		f.rebuild(dc, st.Variant)
+		before := f.readSecondaryReplicas()
+		f.rebuildDatacenter(dc, st.Variant)
 		time.Sleep(quietBound + st.Hold)
 		if dc == f.primary {
 			f.checkReplicasKept(before)
 		}
 		if f.rand.IntN(3) == 0 {
-			f.restore(dc, older)
+			f.restoreSnapshot(dc, older)
 		} else {
-			f.keepEmpty(dc)
+			f.continueWithoutRestore(dc)
 		}
 	}
 	if !f.unrelated && f.rand.IntN(3) == 0 {
-		f.writeSome()
+		f.makeRandomChanges()
 	}
 	f.checkRecovered()
-	f.record.count(st.Kind, nil)
+	f.record.countStep(st.Kind, nil)
 }
 
-// save saves a snapshot of a datacenter.
-func (f *federation) save(dc *datacenter) snapshot {
+func (f *federation) saveSnapshot(dc *datacenter) snapshot {
 	f.record.logf("%s: save snapshot %d", dc.name, len(dc.snapshots))
 	s := snapshot{
-		archive: string(f.must(dc.server(), http.MethodGet, "/v1/snapshot", "").Body),
-		keys:    f.read(dc.server(), appKeys),
+		archive: string(f.mustRequest(dc.firstServer(), http.MethodGet, "/v1/snapshot", "").Body),
+		keys:    f.readQuery(dc.firstServer(), appKeys),
 		era:     f.era,
 	}
 	dc.snapshots = append(dc.snapshots, s)
 	return s
 }
 
-// restore restores a snapshot, and checks the data and the indexes that the servers return immediately afterwards.
-func (f *federation) restore(dc *datacenter, s snapshot) {
+// restoreSnapshot restores a snapshot, and checks the data and the indexes that the servers return immediately afterwards.
+func (f *federation) restoreSnapshot(dc *datacenter, s snapshot) {
 	f.record.logf("%s: restore snapshot %d", dc.name, slices.Index(dc.snapshots, s))
 	dc.floor = dc.highestIndex()
 	dc.restores++
-	f.must(oneOf(f.rand, dc.servers...), http.MethodPut, "/v1/snapshot", s.archive)
+	f.mustRequest(oneOf(f.rand, dc.servers...), http.MethodPut, "/v1/snapshot", s.archive)
 	f.record.logf("%s: restored", dc.name)
 	f.unrelated = f.unrelated || s.era != f.era
-	if got := f.read(dc.server(), appKeys); got != s.keys {
-		f.violatef(promiseRestored, "%s has %s, want %s", dc.name, got, s.keys)
+	if got := f.readQuery(dc.firstServer(), appKeys); got != s.keys {
+		f.addViolationf(invariantRestored, "%s has %s, want %s", dc.name, got, s.keys)
 	}
-	for _, q := range f.queries(dc) {
-		if index := indexOf(f.must(dc.server(), http.MethodGet, q.path, "")); index <= dc.floor {
-			f.violatef(promiseIndexJump, "%s: %s has index %d, want more than %d", dc.name, q.path, index, dc.floor)
+	for _, q := range f.watchedQueries(dc) {
+		if index := responseIndex(f.mustRequest(dc.firstServer(), http.MethodGet, q.path, "")); index <= dc.floor {
+			f.addViolationf(invariantIndexJump, "%s: %s has index %d, want more than %d", dc.name, q.path, index, dc.floor)
 		}
 	}
 }
 
-// rebuild kills all servers of a datacenter and starts empty ones at their addresses. Depending on variant, they keep
+// rebuildDatacenter kills all servers of a datacenter and starts empty ones at their addresses. Depending on variant, they keep
 // their names and node IDs as in the recovery guide, neither, or only their names.
-func (f *federation) rebuild(dc *datacenter, variant int) {
-	f.harness(dc.cluster.Kill(dc.servers...))
+func (f *federation) rebuildDatacenter(dc *datacenter, variant int) {
+	f.abortOnError(dc.cluster.Kill(dc.servers...))
 	dc.rebuilds.Add(1)
 	for i, s := range dc.servers {
 		lost := "."
@@ -215,37 +214,37 @@ func (f *federation) rebuild(dc *datacenter, variant int) {
 			renamed.Name = fmt.Sprintf("%s-server%d-%d", dc.name, i, dc.rebuilds.Load())
 			s, dc.servers[i] = &renamed, &renamed
 		}
-		f.harness(os.RemoveAll(filepath.Join(dc.cluster.Disk(s), lost)))
-		f.harness(dc.cluster.Start(s))
+		f.abortOnError(os.RemoveAll(filepath.Join(dc.cluster.DataDir(s), lost)))
+		f.abortOnError(dc.cluster.Start(s))
 	}
 	f.awaitLeader(dc)
 	f.record.logf("%s: rebuilt", dc.name)
 }
 
-// keepEmpty does what an operator without a snapshot does: configure the new cluster, give its agents their
+// continueWithoutRestore does what an operator without a snapshot does: configure the new cluster, give its agents their
 // tokens, and restart its applications.
-func (f *federation) keepEmpty(dc *datacenter) {
+func (f *federation) continueWithoutRestore(dc *datacenter) {
 	f.record.logf("%s: continue without a restore", dc.name)
 	f.unrelated = true
 	dc.floor = 0
-	f.configure(dc)
-	for _, s := range dc.agents() {
-		f.write(s, http.MethodPut, "/v1/agent/token/agent", `{"Token": %q}`, f.schedule.Token)
+	f.writeInitialData(dc)
+	for _, s := range dc.runningAgents() {
+		f.writeAndLog(s, http.MethodPut, "/v1/agent/token/agent", `{"Token": %q}`, f.schedule.Token)
 	}
 	f.restartWatchers(dc)
 }
 
-// repair reconnects the datacenters after one of them was replaced by unrelated data.
-func (f *federation) repair() {
+// reconnectDatacenters reconnects the datacenters after one of them was replaced by unrelated data.
+func (f *federation) reconnectDatacenters() {
 	if f.replicationProblem() != "" {
 		f.record.logf("accept the primary")
-		f.must(f.secondary.server(), http.MethodPut, acceptPrimaryPath, "")
-		f.record.count(AcceptPrimary, nil)
+		f.mustRequest(f.secondary.firstServer(), http.MethodPut, acceptPrimaryPath, "")
+		f.record.countStep(AcceptPrimary, nil)
 	}
 	time.Sleep(quietBound) // an accepted primary changes the CA of the secondary, which the peer has to trust
 	f.record.logf("renew the peering")
 	f.establishPeering()
-	f.record.count(RenewPeering, nil)
+	f.record.countStep(RenewPeering, nil)
 	f.unrelated = false
 	f.era++
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// Bounds of waits. They are generous: a state that takes longer is never reached.
+// Timeouts. They are generous: a state that takes longer is never reached.
 const (
-	// wholeBound is for all faults to end and every replaced server to become a voter.
-	wholeBound = 8 * time.Minute
-	// healedBound is for the same once every fault has ended.
+	// convergeBound is the time for all faults to finish and every replaced server to become a voter.
+	convergeBound = 8 * time.Minute
+	// healedBound is the same once every fault has been undone.
 	healedBound = 3 * time.Minute
 )
 
-// Site is the place where a schedule is played.
+// Site is the environment in which a schedule is played.
 type Site struct {
 	Cluster Cluster
 	Network Network
@@ -33,52 +33,50 @@ type Site struct {
 
 // Limits are the times within which a cluster must react.
 type Limits struct {
-	// Calm is for how long all members must stay unchanged to have settled.
-	// Autopilot may remove a server that was down when it has just returned.
-	Calm time.Duration
-	// Notice is for an election, and for gossip to notice a failure.
-	Notice time.Duration
-	// Answer is for a write and a read, with a fault on another server.
-	Answer time.Duration
-	// Wake is for a blocking query, without a fault.
+	// Settle is how long membership must stay unchanged to count as stable. Autopilot may remove a server that was down
+	// just after it has returned.
+	Settle time.Duration
+	// Detect bounds an election, and failure detection by gossip.
+	Detect time.Duration
+	// Response bounds a write and a read, with a fault on another server.
+	Response time.Duration
+	// Wake bounds the wake-up of a blocking query, without a fault.
 	Wake time.Duration
 }
 
-// Play plays a schedule and ends the clusters of the site. The function that it
-// returns checks the history of all clients, stores the evidence of violations in
-// the site's directory, and returns the report. It computes for as long as a
-// second and waits for nothing, so that it need not run under fake time.
+// Play plays a schedule and shuts down the site's clusters. The returned function checks the history of all clients,
+// stores the evidence of violations in the site's directory, and returns the report. It computes for up to a second and
+// waits for nothing, so it need not run under fake time.
 func Play(ctx context.Context, s Schedule, site Site) func() Report {
-	r := play(ctx, s, site)
+	r := runSchedule(ctx, s, site)
 	return func() Report {
 		r.clients.checkHistory()
-		if r.record.violated() {
+		if r.record.hasViolations() {
 			r.record.saveEvidence(s, r.clients.round.History.Ops())
 		}
 		return r.record.report
 	}
 }
 
-// run is a schedule that is played: an operator and an injector do its steps at the
-// same time, while clients read and write.
-type run struct {
+// runner plays a schedule: an operator and an injector perform its steps concurrently, while clients read and write.
+type runner struct {
 	record   *recorder
-	cluster  *group
+	cluster  *serverGroup
 	second   *secondCluster
-	clients  *clients
+	clients  *kvClients
 	locks    *lockClients
 	operator *operator
 	faults   *injector
 	checker  *checker
 }
 
-func newRun(ctx context.Context, s Schedule, site Site) *run {
+func newRunner(ctx context.Context, s Schedule, site Site) *runner {
 	record := newRecorder(s.Seed, site.Dir)
-	cluster := &group{Cluster: site.Cluster, clock: record.clock}
+	cluster := &serverGroup{Cluster: site.Cluster, clock: record.elapsed}
 	agents := newSupervisor(cluster, record)
-	probe := &prober{ctx: ctx, cluster: cluster, clock: record.clock, calm: site.Limits.Calm}
-	quorum := &quorum{agents: agents, probe: probe, record: record, lost: map[string]bool{}}
-	clients := newClients(cluster, record)
+	probe := &prober{ctx: ctx, cluster: cluster, clock: record.elapsed, settleTime: site.Limits.Settle}
+	quorum := &quorumGuard{agents: agents, probe: probe, record: record, lost: map[string]bool{}}
+	clients := newKVClients(cluster, record)
 	locks := newLockClients(cluster, record, s)
 	second := &secondCluster{create: site.Other, tested: probe, record: record}
 	faults := &injector{
@@ -93,7 +91,7 @@ func newRun(ctx context.Context, s Schedule, site Site) *run {
 		rand:    rand.New(rand.NewPCG(s.Seed, 2)),
 		active:  semaphore.NewWeighted(maxActive),
 	}
-	return &run{
+	return &runner{
 		record:  record,
 		cluster: cluster,
 		second:  second,
@@ -125,49 +123,49 @@ func newRun(ctx context.Context, s Schedule, site Site) *run {
 	}
 }
 
-// play does all steps of the schedule, and the checks that need the running cluster.
-func play(ctx context.Context, s Schedule, site Site) *run {
+// runSchedule performs all steps of the schedule, and the checks that need the running cluster.
+func runSchedule(ctx context.Context, s Schedule, site Site) *runner {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := newRun(ctx, s, site)
+	r := newRunner(ctx, s, site)
 	defer r.close()
 	if err := r.operator.bootstrap(); err != nil {
-		r.record.violatef(workload.InvariantRecover, "%v", err)
+		r.record.addViolationf(workload.InvariantRecover, "%v", err)
 		return r
 	}
 	if err := r.locks.start(ctx, r.checker.probe); err != nil {
-		r.record.violatef(workload.InvariantRecover, "%v", err)
+		r.record.addViolationf(workload.InvariantRecover, "%v", err)
 		return r
 	}
 	defer r.locks.stop()
 	r.clients.start(ctx, s)
 	var tracks sync.WaitGroup
 	tracks.Go(func() {
-		r.track(s.Operations, func(st Step) { r.record.finish(st, r.operator.operate(st)) })
+		r.runSteps(s.Operations, func(st Step) { r.record.finishStep(st, r.operator.runOperation(st)) })
 	})
 	tracks.Go(func() {
 		var active sync.WaitGroup
 		defer active.Wait()
-		r.track(s.Faults, func(st Step) {
-			active.Go(func() { r.record.finish(st, r.faults.inject(st)) })
+		r.runSteps(s.Faults, func(st Step) {
+			active.Go(func() { r.record.finishStep(st, r.faults.injectFault(st)) })
 		})
 	})
 	tracks.Wait()
-	end := func() error { return nil }
-	if s.Last.Kind != "" && !r.record.violated() {
-		end = r.checker.checkOthers(s.Last)
+	undo := func() error { return nil }
+	if s.Last.Kind != "" && !r.record.hasViolations() {
+		undo = r.checker.checkMinorityFault(s.Last)
 	}
-	r.checker.checkHealed(end)
+	r.checker.healAndCheck(undo)
 	r.clients.stop()
-	r.record.report.Cluster = r.record.clock()
+	r.record.report.Cluster = r.record.elapsed()
 	return r
 }
 
-// track begins steps in their order, until a promise is broken.
-func (r *run) track(steps []Step, begin func(Step)) {
+// runSteps starts steps in order, until an invariant is violated.
+func (r *runner) runSteps(steps []Step, begin func(Step)) {
 	for _, s := range steps {
 		time.Sleep(s.After)
-		if r.record.violated() {
+		if r.record.hasViolations() {
 			return
 		}
 		r.record.logf("%v", s)
@@ -175,10 +173,10 @@ func (r *run) track(steps []Step, begin func(Step)) {
 	}
 }
 
-// close ends the agents of both clusters.
-func (r *run) close() {
+// close kills the agents of both clusters.
+func (r *runner) close() {
 	err := r.second.close()
 	if err = errors.Join(err, r.cluster.Close()); err != nil {
-		r.record.violatef(promiseHarness, "%v", err)
+		r.record.addViolationf(invariantHarness, "%v", err)
 	}
 }

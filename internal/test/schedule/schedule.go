@@ -14,7 +14,7 @@ type Kind string
 // The operations.
 const (
 	ReplaceDisk   Kind = "replace disk"     // a server restarts with an empty disk, or without its log
-	ReplaceServer Kind = "replace server"   // another machine replaces a server
+	ReplaceServer Kind = "replace server"   // another host replaces a server
 	ForceLeave    Kind = "force leave"      // a dead server is removed, and it returns or is replaced
 	ChangeAddress Kind = "change address"   // a server restarts at another address
 	Grow          Kind = "grow"             // from one server to three, or from three to five
@@ -29,31 +29,31 @@ const (
 
 // The faults.
 const (
-	KillOne      Kind = "kill one"
-	KillLeader   Kind = "kill leader"
-	KillMajority Kind = "kill majority"
-	KillAll      Kind = "kill all"
-	Pause        Kind = "pause" // an agent is suspended, as by SIGSTOP
-	CutOne       Kind = "cut one"
-	CutOneWay    Kind = "cut one way"
-	CutLeader    Kind = "cut leader"
-	CutInHalves  Kind = "cut in halves"
-	SlowLinks    Kind = "slow links"
-	LossyLinks   Kind = "lossy links"
-	RefuseDials  Kind = "refuse connections"
-	DamageFile   Kind = "damage file"
-	WildMessage  Kind = "wild message" // the cluster port receives a message that no agent sends
-	FillDisk     Kind = "fill disk"    // a disk is full after a random number of further bytes
+	KillOne        Kind = "kill one"
+	KillLeader     Kind = "kill leader"
+	KillMajority   Kind = "kill majority"
+	KillAll        Kind = "kill all"
+	Pause          Kind = "pause" // an agent is suspended, as by SIGSTOP
+	CutOne         Kind = "cut one"
+	CutOneWay      Kind = "cut one way"
+	CutLeader      Kind = "cut leader"
+	CutInHalves    Kind = "cut in halves"
+	SlowLinks      Kind = "slow links"
+	LossyLinks     Kind = "lossy links"
+	RefuseDials    Kind = "refuse connections"
+	CorruptFile    Kind = "damage file"
+	InvalidMessage Kind = "wild message" // the cluster port receives a message that no agent sends
+	FillDisk       Kind = "fill disk"    // a disk is full after a random number of further bytes
 )
 
 // Step is one operation or fault.
 type Step struct {
 	Kind    Kind
-	After   time.Duration // pause since the end of the previous operation or the start of the previous fault
+	After   time.Duration // delay since the end of the previous operation or the start of the previous fault
 	Hold    time.Duration // how long a fault lasts or a server is down
 	Pick    int           // chooses among the servers that exist at that time
 	Variant int           // chooses among the variants of the kind
-	Apart   time.Duration // pause between the starts of several killed servers
+	Apart   time.Duration // delay between the restarts of several killed servers
 }
 
 // String returns the kind of the step and its parameters.
@@ -61,8 +61,8 @@ func (s Step) String() string {
 	return fmt.Sprintf("%s (after %v, for %v, pick %d, variant %d)", s.Kind, s.After, s.Hold, s.Pick, s.Variant)
 }
 
-// Schedule has the operations and faults for one cluster. Operations run one after the
-// other; faults begin at the same time as they do, and may overlap.
+// Schedule holds the operations and faults for one cluster. Operations run sequentially; faults run concurrently with
+// them, and may overlap.
 type Schedule struct {
 	Seed       uint64
 	Servers    int // initial number of servers
@@ -72,13 +72,13 @@ type Schedule struct {
 	LockTTL    time.Duration // TTL of their sessions
 	Operations []Step
 	Faults     []Step
-	// Last is a fault on a minority that outlasts all others. The other servers must
-	// answer during it as they do without a fault.
+	// Last is a fault on a minority that outlasts all others. During it, the other servers must respond as they do
+	// without a fault.
 	Last Step
 }
 
-// Hasten returns the schedule with all times divided by n, to save real time.
-func (s Schedule) Hasten(n int) Schedule {
+// SpeedUp returns the schedule with all times divided by n, to save real time.
+func (s Schedule) SpeedUp(n int) Schedule {
 	quick := func(st Step) Step {
 		st.After, st.Hold, st.Apart = st.After/time.Duration(n), st.Hold/time.Duration(n), st.Apart/time.Duration(n)
 		return st
@@ -110,14 +110,14 @@ func (s Schedule) String() string {
 	return b.String()
 }
 
-type weighted struct {
+type weightedKind struct {
 	weight   int
 	kind     Kind
-	min, max time.Duration // of Hold
+	min, max time.Duration // range of Hold
 }
 
-// operations are drawn by weight.
-var operations = []weighted{
+// operations are chosen by weight.
+var operations = []weightedKind{
 	{16, ReplaceDisk, 0, time.Minute},
 	{12, ReplaceServer, 0, time.Minute},
 	{8, ForceLeave, time.Second, 20 * time.Second},
@@ -132,8 +132,8 @@ var operations = []weighted{
 	{8, NeedSnapshot, 0, 5 * time.Second},
 }
 
-// faults are drawn by weight.
-var faults = []weighted{
+// faults are chosen by weight.
+var faults = []weightedKind{
 	{10, KillOne, 20 * time.Millisecond, 30 * time.Second},
 	{14, KillLeader, 20 * time.Millisecond, 10 * time.Second},
 	{8, KillMajority, 20 * time.Millisecond, 10 * time.Second},
@@ -146,13 +146,13 @@ var faults = []weighted{
 	{6, SlowLinks, 2 * time.Second, 20 * time.Second},
 	{6, LossyLinks, 2 * time.Second, 20 * time.Second},
 	{4, RefuseDials, time.Second, 15 * time.Second},
-	{6, DamageFile, 0, 5 * time.Second},
-	{4, WildMessage, 0, time.Second},
+	{6, CorruptFile, 0, 5 * time.Second},
+	{4, InvalidMessage, 0, time.Second},
 	{6, FillDisk, time.Second, 30 * time.Second},
 }
 
-// lasting has the faults that Schedule.Last is drawn from.
-var lasting = []weighted{
+// lastingFaults are the candidates for Schedule.Last.
+var lastingFaults = []weightedKind{
 	{3, KillOne, 0, 0},
 	{3, KillLeader, 0, 0},
 	{2, Pause, 0, 0},
@@ -164,11 +164,11 @@ var lasting = []weighted{
 	{3, FillDisk, 0, 0},
 }
 
-// Draw returns the schedule of the seed. It has only the kinds for which drawn reports
-// true; nil allows all kinds.
-func Draw(seed uint64, drawn func(Kind) bool) Schedule {
-	if drawn == nil {
-		drawn = func(Kind) bool { return true }
+// Generate returns the schedule for a seed. It contains only the kinds for which allowed reports true; nil allows all
+// kinds.
+func Generate(seed uint64, allowed func(Kind) bool) Schedule {
+	if allowed == nil {
+		allowed = func(Kind) bool { return true }
 	}
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := Schedule{
@@ -180,13 +180,13 @@ func Draw(seed uint64, drawn func(Kind) bool) Schedule {
 		LockTTL: 4 * time.Second,
 	}
 	for range 3 + r.IntN(3) {
-		s.Operations = appendStep(s.Operations, r, operations, drawn, 5*time.Second)
+		s.Operations = appendStep(s.Operations, r, operations, allowed, 5*time.Second)
 	}
 	for range 3 + r.IntN(4) {
-		s.Faults = appendStep(s.Faults, r, faults, drawn, 15*time.Second)
+		s.Faults = appendStep(s.Faults, r, faults, allowed, 15*time.Second)
 	}
 	if r.IntN(2) == 0 {
-		if last := appendStep(nil, r, lasting, drawn, time.Second); last != nil {
+		if last := appendStep(nil, r, lastingFaults, allowed, time.Second); last != nil {
 			s.Last = last[0]
 		}
 	}
@@ -195,13 +195,13 @@ func Draw(seed uint64, drawn func(Kind) bool) Schedule {
 
 // appendStep draws a step from the table. Every call takes the same number of values
 // from r, so that a kind that is not allowed does not change the other steps.
-func appendStep(steps []Step, r *rand.Rand, table []weighted, drawn func(Kind) bool, after time.Duration) []Step {
-	choice, step := r.Uint32(), Step{After: upTo(r, after), Pick: r.IntN(1 << 16), Variant: r.IntN(1 << 16)}
+func appendStep(steps []Step, r *rand.Rand, table []weightedKind, allowed func(Kind) bool, after time.Duration) []Step {
+	choice, step := r.Uint32(), Step{After: randomDuration(r, after), Pick: r.IntN(1 << 16), Variant: r.IntN(1 << 16)}
 	step.Apart = []time.Duration{0, 0, time.Second, 4 * time.Second, 10 * time.Second}[step.Variant%5]
 	share := r.Float64()
 	total := 0
 	for _, w := range table {
-		if drawn(w.kind) {
+		if allowed(w.kind) {
 			total += w.weight
 		}
 	}
@@ -210,12 +210,12 @@ func appendStep(steps []Step, r *rand.Rand, table []weighted, drawn func(Kind) b
 	}
 	n := int(choice % uint32(total))
 	for _, w := range table {
-		if !drawn(w.kind) {
+		if !allowed(w.kind) {
 			continue
 		}
 		if n -= w.weight; n < 0 {
 			step.Kind = w.kind
-			// The square makes short times more frequent than long ones: they find more.
+			// Squaring makes short durations more frequent than long ones: they find more bugs.
 			step.Hold = (w.min + time.Duration(share*share*float64(w.max-w.min))).Round(time.Millisecond)
 			break
 		}
@@ -223,7 +223,7 @@ func appendStep(steps []Step, r *rand.Rand, table []weighted, drawn func(Kind) b
 	return append(steps, step)
 }
 
-// upTo returns a random duration of at most n, in milliseconds.
-func upTo(r *rand.Rand, n time.Duration) time.Duration {
+// randomDuration returns a random duration of at most n, rounded to milliseconds.
+func randomDuration(r *rand.Rand, n time.Duration) time.Duration {
 	return time.Duration(r.Int64N(int64(n) + 1)).Round(time.Millisecond)
 }

@@ -10,8 +10,8 @@ func TestScheduleDependsOnSeedOnly(t *testing.T) {
 	t.Parallel()
 	kinds := map[Kind]bool{}
 	for seed := range uint64(400) {
-		s := Draw(seed, nil)
-		if !reflect.DeepEqual(s, Draw(seed, nil)) {
+		s := Generate(seed, nil)
+		if !reflect.DeepEqual(s, Generate(seed, nil)) {
 			t.Fatalf("seed %d gives two schedules", seed)
 		}
 		if len(s.Operations) < 3 || len(s.Faults) < 3 || s.Workers < 2 || s.Workers > 4 {

@@ -14,11 +14,11 @@ const secondKeys = 30
 
 func secondAddr(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 2, byte(n + 1)}) }
 
-// secondCluster is another cluster on the same network, with data of its own, which
-// the cluster under test must not mix with.
+// secondCluster is another cluster on the same network, with its own data, which the cluster under test must not mix
+// with.
 type secondCluster struct {
 	create func() (Cluster, error)
-	tested *prober // of the cluster under test
+	tested *prober // probes the cluster under test
 	record *recorder
 	probe  *prober // nil until start
 }
@@ -32,28 +32,28 @@ func (c *secondCluster) start(size int) (*prober, error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster := &group{Cluster: created, clock: c.record.clock}
-	c.probe = c.tested.of(cluster)
+	cluster := &serverGroup{Cluster: created, clock: c.record.elapsed}
+	c.probe = c.tested.forCluster(cluster)
 	var join []netip.Addr
 	for i := range size {
 		join = append(join, secondAddr(i))
 	}
 	for i := range size {
-		s := cluster.add(i, Server{Name: fmt.Sprintf("other%d", i+1), Addr: secondAddr(i), Join: join, Expect: size})
+		s := cluster.addToSlot(i, Server{Name: fmt.Sprintf("other%d", i+1), Addr: secondAddr(i), Join: join, Expect: size})
 		if err := cluster.Start(s); err != nil {
 			return nil, err
 		}
 	}
-	first := cluster.server(0)
+	first := cluster.serverInSlot(0)
 	for i := range secondKeys {
-		if !c.probe.await(time.Minute, func() bool { return c.probe.put(first, fmt.Sprintf("other/%d", i), "other") }) {
+		if !c.probe.pollUntil(time.Minute, func() bool { return c.probe.putKey(first, fmt.Sprintf("other/%d", i), "other") }) {
 			return nil, fmt.Errorf("the other cluster accepts no write")
 		}
 	}
 	return c.probe, nil
 }
 
-// close ends its agents.
+// close kills the second cluster's agents.
 func (c *secondCluster) close() error {
 	if c.probe == nil {
 		return nil
@@ -61,60 +61,60 @@ func (c *secondCluster) close() error {
 	return c.probe.cluster.Close()
 }
 
-// check checks that the second cluster, if it was started, has its own data and no
+// checkNoMixing checks that the second cluster, if it was started, has its own data and no
 // other, and that the cluster under test has none of it.
-func (c *secondCluster) check() {
+func (c *secondCluster) checkNoMixing() {
 	if c.probe == nil {
 		return
 	}
-	s := c.probe.cluster.server(0)
+	s := c.probe.cluster.serverInSlot(0)
 	var keys map[string]workload.Entry
-	answered := c.probe.await(healedBound, func() bool {
-		got, _, err := c.probe.client(s).Read(c.probe.ctx, "", "recurse")
+	responded := c.probe.pollUntil(healedBound, func() bool {
+		got, _, err := c.probe.newClient(s).Read(c.probe.ctx, "", "recurse")
 		keys = got
-		return err == nil && c.probe.put(s, "probe/other", c.probe.clock().String())
+		return err == nil && c.probe.putKey(s, "probe/other", c.probe.clock().String())
 	})
-	if !answered {
-		c.record.violatef(promiseOneCluster, "the other cluster does not serve any more")
+	if !responded {
+		c.record.addViolationf(invariantOneCluster, "the other cluster does not serve any more")
 		return
 	}
-	own, foreign := 0, 0
+	expected, foreign := 0, 0
 	for key, e := range keys {
 		switch {
 		case e.Value == "other":
-			own++
+			expected++
 		case key != "probe/other":
 			foreign++
 		}
 	}
-	if own != secondKeys || foreign > 0 {
-		c.record.violatef(promiseOneCluster, "the other cluster has %d of its %d keys, and %d of this one",
-			own, secondKeys, foreign)
+	if expected != secondKeys || foreign > 0 {
+		c.record.addViolationf(invariantOneCluster, "the other cluster has %d of its %d keys, and %d of this one",
+			expected, secondKeys, foreign)
 	}
-	for _, s := range c.tested.cluster.servers() {
-		got, _, err := c.tested.client(s).Read(c.tested.ctx, "other/", "recurse&stale")
+	for _, s := range c.tested.cluster.allServers() {
+		got, _, err := c.tested.newClient(s).Read(c.tested.ctx, "other/", "recurse&stale")
 		if err == nil && len(got) > 0 {
-			c.record.violatef(promiseOneCluster, "%s has %d keys of the other cluster", s.Name, len(got))
+			c.record.addViolationf(invariantOneCluster, "%s has %d keys of the other cluster", s.Name, len(got))
 		}
 	}
 }
 
-// joinSecond is the operator's mistake: `ctl join` with an address of another cluster.
-func (o *operator) joinSecond(st Step) error {
+// joinSecondCluster is the operator's mistake: `ctl join` with an address of another cluster.
+func (o *operator) joinSecondCluster(st Step) error {
 	second, err := o.second.start(1 + st.Variant/2%2*2)
 	if err != nil {
 		return err
 	}
-	s := o.agents.claim(st.Pick)
-	defer o.agents.release(s)
-	if !o.probe.await(healedBound, o.probe.allBelong) {
-		return errNoRoom
+	s := o.agents.claimServer(st.Pick)
+	defer o.agents.releaseServer(s)
+	if !o.probe.pollUntil(healedBound, o.probe.allHaveRaftState) {
+		return errNotApplicable
 	}
-	asked, from, to := o.probe, s, second.cluster.server(0)
+	requester, from, to := o.probe, s, second.cluster.serverInSlot(0)
 	if st.Variant%2 == 0 {
-		asked, from, to = second, to, from
+		requester, from, to = second, to, from
 	}
-	a, err := asked.request(from, 10*time.Second, http.MethodPut, "/v1/agent/join/"+to.Addr.String())
+	a, err := requester.request(from, 10*time.Second, http.MethodPut, "/v1/agent/join/"+to.Addr.String())
 	o.record.logf("%s joins %s of another cluster: %d %s %v", from.Name, to.Name, a.Status, a.Body, err)
 	time.Sleep(st.Hold)
 	return nil
@@ -127,10 +127,10 @@ func (o *operator) reuseAddress(st Step) error {
 	if err != nil {
 		return err
 	}
-	s, guest := o.agents.claim(st.Pick), second.cluster.server(0)
-	defer o.agents.release(s)
-	if !o.probe.await(healedBound, o.probe.allBelong) {
-		return errNoRoom
+	s, guest := o.agents.claimServer(st.Pick), second.cluster.serverInSlot(0)
+	defer o.agents.releaseServer(s)
+	if !o.probe.pollUntil(healedBound, o.probe.allHaveRaftState) {
+		return errNotApplicable
 	}
 	move := func(to netip.Addr) error {
 		if err := second.cluster.Kill(guest); err != nil {
@@ -139,9 +139,9 @@ func (o *operator) reuseAddress(st Step) error {
 		guest.Addr = to
 		return second.cluster.Start(guest)
 	}
-	own := guest.Addr
-	err = o.agents.exclusively(func() error {
-		if err := o.agents.kill(s); err != nil {
+	originalAddr := guest.Addr
+	err = o.agents.withLock(func() error {
+		if err := o.agents.killAgents(s); err != nil {
 			return err
 		}
 		o.record.logf("%s of another cluster starts at %v", guest.Name, s.Addr)
@@ -151,10 +151,10 @@ func (o *operator) reuseAddress(st Step) error {
 		return err
 	}
 	time.Sleep(st.Hold)
-	return o.agents.exclusively(func() error {
-		if err := move(own); err != nil {
+	return o.agents.withLock(func() error {
+		if err := move(originalAddr); err != nil {
 			return err
 		}
-		return o.agents.start(s)
+		return o.agents.startAgent(s)
 	})
 }

@@ -12,51 +12,51 @@ import (
 // supervisor starts and kills agents for steps that run at the same time: one step
 // at a time changes agents, and one step at a time works on a server.
 type supervisor struct {
-	cluster *group
+	cluster *serverGroup
 	record  *recorder
-	// turn (size 1) is held while agents are started, killed or changed. It is a
-	// channel so that waiting works in fake time.
-	turn chan struct{}
-	// down has the servers that an operation killed and starts again itself. turn guards it.
+	// lock (size 1) is held while agents are started, killed or changed. It is a channel so that waiting works in fake
+	// time.
+	lock chan struct{}
+	// down holds the servers that an operation killed and will restart itself. lock guards it.
 	down map[*Server]bool
 
 	mu      sync.Mutex
 	claimed map[*Server]bool
 }
 
-func newSupervisor(cluster *group, record *recorder) *supervisor {
+func newSupervisor(cluster *serverGroup, record *recorder) *supervisor {
 	return &supervisor{
 		cluster: cluster,
 		record:  record,
-		turn:    make(chan struct{}, 1),
+		lock:    make(chan struct{}, 1),
 		down:    map[*Server]bool{},
 		claimed: map[*Server]bool{},
 	}
 }
 
-// exclusively calls act while no other step starts, kills or changes agents.
-func (v *supervisor) exclusively(act func() error) error {
-	v.turn <- struct{}{}
-	defer func() { <-v.turn }()
-	return act()
+// withLock calls fn while no other step starts, kills or changes agents.
+func (v *supervisor) withLock(fn func() error) error {
+	v.lock <- struct{}{}
+	defer func() { <-v.lock }()
+	return fn()
 }
 
-// start starts the agent of a server unless it runs. Call it within exclusively.
-func (v *supervisor) start(s *Server) error {
+// startAgent starts a server's agent unless it is running. Call it within withLock.
+func (v *supervisor) startAgent(s *Server) error {
 	delete(v.down, s)
-	if v.cluster.Runs(s) {
+	if v.cluster.IsRunning(s) {
 		return nil
 	}
-	v.record.logf("start %s at %v with %s", s.Name, s.Addr, filepath.Base(v.cluster.Disk(s)))
+	v.record.logf("start %s at %v with %s", s.Name, s.Addr, filepath.Base(v.cluster.DataDir(s)))
 	if err := v.cluster.Start(s); err != nil {
-		v.record.violatef(workload.InvariantRecover, "%s does not start: %v", s.Name, err)
+		v.record.addViolationf(workload.InvariantRecover, "%s does not start: %v", s.Name, err)
 		return err
 	}
 	return nil
 }
 
-// kill kills the agents of servers, which stay down until start. Call it within exclusively.
-func (v *supervisor) kill(list ...*Server) error {
+// killAgents kills the servers' agents, which stay down until startAgent. Call it within withLock.
+func (v *supervisor) killAgents(list ...*Server) error {
 	for _, s := range list {
 		v.down[s] = true
 		v.record.logf("kill %s", s.Name)
@@ -67,26 +67,25 @@ func (v *supervisor) kill(list ...*Server) error {
 // restartKilled starts a server that a fault killed, unless an operation keeps it down
 // or has removed it.
 func (v *supervisor) restartKilled(s *Server) error {
-	return v.exclusively(func() error {
-		if v.cluster.server(s.Slot) != s || v.down[s] {
+	return v.withLock(func() error {
+		if v.cluster.serverInSlot(s.Slot) != s || v.down[s] {
 			return nil
 		}
-		return v.start(s)
+		return v.startAgent(s)
 	})
 }
 
-// startAfter starts a server after a pause.
-func (v *supervisor) startAfter(pause time.Duration, s *Server) error {
-	time.Sleep(pause)
-	return v.exclusively(func() error { return v.start(s) })
+func (v *supervisor) startAfter(delay time.Duration, s *Server) error {
+	time.Sleep(delay)
+	return v.withLock(func() error { return v.startAgent(s) })
 }
 
-// claim waits for a server that no other step works on, and reserves it for the
-// caller until release. n chooses among several.
-func (v *supervisor) claim(n int) *Server {
-	for ; ; time.Sleep(poll) {
+// claimServer waits for a server that no other step works on, and reserves it for the caller until releaseServer. n
+// chooses among several.
+func (v *supervisor) claimServer(n int) *Server {
+	for ; ; time.Sleep(pollInterval) {
 		v.mu.Lock()
-		list := slices.DeleteFunc(v.cluster.servers(), func(s *Server) bool { return v.claimed[s] })
+		list := slices.DeleteFunc(v.cluster.allServers(), func(s *Server) bool { return v.claimed[s] })
 		if len(list) > 0 {
 			s := list[n%len(list)]
 			v.claimed[s] = true
@@ -97,7 +96,7 @@ func (v *supervisor) claim(n int) *Server {
 	}
 }
 
-func (v *supervisor) release(s *Server) {
+func (v *supervisor) releaseServer(s *Server) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	delete(v.claimed, s)

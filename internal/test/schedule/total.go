@@ -20,11 +20,11 @@ type Total struct {
 	done, skipped map[Kind]int
 	operations    int
 	writes        int
-	handOvers     int
+	handovers     int
 	lockWrites    workload.LockWrites
 	leaked        int
 	cluster       time.Duration
-	broken        []Report
+	failed        []Report
 }
 
 // Add adds the report of one schedule.
@@ -43,7 +43,7 @@ func (t *Total) Add(r Report) {
 	}
 	t.operations += r.Operations
 	t.writes += r.Writes
-	t.handOvers += r.HandOvers
+	t.handovers += r.HandOvers
 	t.lockWrites.Accepted += r.LockWrites.Accepted
 	t.lockWrites.Refused += r.LockWrites.Refused
 	t.cluster += r.Cluster
@@ -51,26 +51,26 @@ func (t *Total) Add(r Report) {
 		t.leaked++
 	}
 	if len(r.Violations) > 0 {
-		t.broken = append(t.broken, r)
+		t.failed = append(t.failed, r)
 	}
 }
 
-// HandOvers returns the sum of Report.HandOvers.
-func (t *Total) HandOvers() int {
+// Handovers returns the sum of Report.HandOvers.
+func (t *Total) Handovers() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.handOvers
+	return t.handovers
 }
 
-// Broken returns the reports with violations.
-func (t *Total) Broken() []Report {
+// FailedReports returns the reports with violations.
+func (t *Total) FailedReports() []Report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Clone(t.broken)
+	return slices.Clone(t.failed)
 }
 
-// Print writes a table of the number of steps of each kind, and the seeds that broke each
-// promise. took is the real time of all schedules.
+// Print writes a table of the number of steps of each kind, and the seeds that violated each invariant. took is the
+// real time of all schedules.
 func (t *Total) Print(w io.Writer, took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,26 +82,26 @@ func (t *Total) Print(w io.Writer, took time.Duration) {
 	}
 	fmt.Fprintf(w, "\n%d schedules in %v: %v of cluster time, %d operations of clients, %d acknowledged writes\n",
 		t.schedules, took.Round(time.Second), t.cluster.Round(time.Minute), t.operations, t.writes)
-	if t.handOvers > 0 || t.lockWrites != (workload.LockWrites{}) {
+	if t.handovers > 0 || t.lockWrites != (workload.LockWrites{}) {
 		fmt.Fprintf(w, "%d locks passed from a client that had stopped renewing to the next; "+
 			"%d writes with the number of a lock were accepted, %d with an older number refused\n",
-			t.handOvers, t.lockWrites.Accepted, t.lockWrites.Refused)
+			t.handovers, t.lockWrites.Accepted, t.lockWrites.Refused)
 	}
 	if t.leaked > 0 {
 		fmt.Fprintf(w, "%d schedules left goroutines behind that never end\n", t.leaked)
 	}
 	seeds := map[string][]string{}
-	for _, r := range t.broken {
-		promises := map[string]bool{}
+	for _, r := range t.failed {
+		invariants := map[string]bool{}
 		for _, v := range r.Violations {
-			promises[v.Promise] = true
+			invariants[v.Promise] = true
 		}
-		for promise := range promises {
-			seeds[promise] = append(seeds[promise], strconv.FormatUint(r.Seed, 10))
+		for invariant := range invariants {
+			seeds[invariant] = append(seeds[invariant], strconv.FormatUint(r.Seed, 10))
 		}
 	}
-	fmt.Fprintf(w, "schedules that broke a promise: %d\n", len(t.broken))
-	for _, promise := range slices.Sorted(maps.Keys(seeds)) {
-		fmt.Fprintf(w, "  %s: seeds %s\n", promise, strings.Join(seeds[promise], " "))
+	fmt.Fprintf(w, "schedules that broke a promise: %d\n", len(t.failed))
+	for _, invariant := range slices.Sorted(maps.Keys(seeds)) {
+		fmt.Fprintf(w, "  %s: seeds %s\n", invariant, strings.Join(seeds[invariant], " "))
 	}
 }

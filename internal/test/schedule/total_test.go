@@ -21,7 +21,7 @@ func TestTotalNamesKindsAndSeeds(t *testing.T) {
 			t.Errorf("the table has no %q:\n%s", want, b.String())
 		}
 	}
-	if broken := total.Broken(); len(broken) != 1 || broken[0].Seed != 2 {
+	if broken := total.FailedReports(); len(broken) != 1 || broken[0].Seed != 2 {
 		t.Errorf("broken: %v, want seed 2", broken)
 	}
 }

@@ -83,7 +83,7 @@ func otherClientAddr(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 3
 
 // resolveConfig resolves the configuration of a server, as the agent's command does.
 func resolveConfig(s *schedule.Server, disk string) (*config.Runtime, error) {
-	conf := schedule.Settings()
+	conf := schedule.SharedSettings()
 	join := make([]string, len(s.Join))
 	for i, a := range s.Join {
 		join[i] = a.String()
@@ -222,7 +222,7 @@ func runAgent(ctx context.Context, a *agent.Agent, conf agent.Config) error {
 func (c *Cluster) Kill(servers ...*schedule.Server) error {
 	synctest.Wait()
 	var errs []error
-	servers = slices.DeleteFunc(slices.Clone(servers), func(s *schedule.Server) bool { return !c.Runs(s) })
+	servers = slices.DeleteFunc(slices.Clone(servers), func(s *schedule.Server) bool { return !c.IsRunning(s) })
 	for _, s := range servers {
 		m := c.slotOf(s)
 		next := c.dataDirForRun(s, m.starts+1)
@@ -249,7 +249,7 @@ func (c *Cluster) markStopped(s *schedule.Server) {
 
 // Stop implements schedule.Cluster.
 func (c *Cluster) Stop(servers ...*schedule.Server) error {
-	servers = slices.DeleteFunc(slices.Clone(servers), func(s *schedule.Server) bool { return !c.Runs(s) })
+	servers = slices.DeleteFunc(slices.Clone(servers), func(s *schedule.Server) bool { return !c.IsRunning(s) })
 	for _, s := range servers {
 		c.slotOf(s).stop()
 	}
@@ -260,23 +260,23 @@ func (c *Cluster) Stop(servers ...*schedule.Server) error {
 	return nil
 }
 
-// Copy implements schedule.Cluster.
-func (c *Cluster) Copy(s *schedule.Server, to string) error {
+// CopyDataDir implements schedule.Cluster.
+func (c *Cluster) CopyDataDir(s *schedule.Server, to string) error {
 	synctest.Wait()
-	return copyDisk(c.Disk(s), to)
+	return copyDisk(c.DataDir(s), to)
 }
 
-// Disk implements schedule.Cluster.
-func (c *Cluster) Disk(s *schedule.Server) string { return c.ensureSlot(s) }
+// DataDir implements schedule.Cluster.
+func (c *Cluster) DataDir(s *schedule.Server) string { return c.ensureSlot(s) }
 
-// Runs implements schedule.Cluster.
-func (c *Cluster) Runs(s *schedule.Server) bool { return c.slotOf(s).host != nil }
+// IsRunning implements schedule.Cluster.
+func (c *Cluster) IsRunning(s *schedule.Server) bool { return c.slotOf(s).host != nil }
 
 // errCleanExit is the exit error of an agent whose Run returned nil.
 var errCleanExit = errors.New("no error")
 
-// Ended implements schedule.Cluster.
-func (c *Cluster) Ended(s *schedule.Server) error {
+// ExitError implements schedule.Cluster.
+func (c *Cluster) ExitError(s *schedule.Server) error {
 	if !isClosed(c.slotOf(s).exited) {
 		return nil
 	}
@@ -285,11 +285,11 @@ func (c *Cluster) Ended(s *schedule.Server) error {
 
 // Pause implements schedule.Cluster. It delays all packets to and from the server.
 func (c *Cluster) Pause(s *schedule.Server) error {
-	return c.net.Disturb(c.serverLinks(s), func(c *schedule.Condition) { c.Held = true })
+	return c.net.DegradeLinks(c.serverLinks(s), func(c *schedule.Condition) { c.Held = true })
 }
 
 // Resume implements schedule.Cluster.
-func (c *Cluster) Resume(s *schedule.Server) error { return c.net.Restore(c.serverLinks(s)) }
+func (c *Cluster) Resume(s *schedule.Server) error { return c.net.RestoreLinks(c.serverLinks(s)) }
 
 // serverLinks returns the links between a server and all other servers and clients.
 func (c *Cluster) serverLinks(s *schedule.Server) []schedule.Link {

@@ -57,7 +57,7 @@ func TestDataOfEarlierVersionsOpens(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := NewCluster(t.TempDir(), *level, 1)
-			if err := unpackArchive(archive, c.Disk(fixtureServer)); err != nil {
+			if err := unpackArchive(archive, c.DataDir(fixtureServer)); err != nil {
 				t.Fatal(err)
 			}
 			err = runFixtureServer(t, c, 24*time.Hour, func(ctx context.Context) error {
@@ -111,7 +111,7 @@ func addFixture(t *testing.T) {
 			}
 		}
 		backoff.Sleep(ctx, time.Minute)
-		if taken, err := filepath.Glob(filepath.Join(c.Disk(fixtureServer), "raft", "snapshots", "*", "state.bin")); len(taken) == 0 {
+		if taken, err := filepath.Glob(filepath.Join(c.DataDir(fixtureServer), "raft", "snapshots", "*", "state.bin")); len(taken) == 0 {
 			return fmt.Errorf("the server has taken no snapshot: %w", err)
 		}
 		// Another key size creates another root certificate.
@@ -140,7 +140,7 @@ func addFixture(t *testing.T) {
 	}
 	text, err := json.MarshalIndent(responses, "", " ")
 	if err == nil {
-		err = errors.Join(os.MkdirAll("testdata", 0o755), packArchive(c.Disk(fixtureServer), archive), os.WriteFile(responsesPath(archive), append(text, '\n'), 0o644))
+		err = errors.Join(os.MkdirAll("testdata", 0o755), packArchive(c.DataDir(fixtureServer), archive), os.WriteFile(responsesPath(archive), append(text, '\n'), 0o644))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -228,7 +228,7 @@ func awaitWrite(ctx context.Context, c *Cluster) error {
 		}
 		backoff.Sleep(ctx, time.Second)
 	}
-	return fmt.Errorf("the server accepts no writes: %w", errors.Join(err, c.Ended(fixtureServer)))
+	return fmt.Errorf("the server accepts no writes: %w", errors.Join(err, c.ExitError(fixtureServer)))
 }
 
 // requestOK returns the response body, or an error unless the status is 200.

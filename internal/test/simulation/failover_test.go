@@ -78,7 +78,7 @@ func (c *testCluster) checkFailovers(ctx context.Context, t *testing.T, links sc
 		if n%2 == 0 {
 			err = c.Pause(c.servers[leader])
 		} else {
-			err = c.net.Disturb(c.serverLinks(c.servers[leader]), func(l *schedule.Condition) { l.Cut = true })
+			err = c.net.DegradeLinks(c.serverLinks(c.servers[leader]), func(l *schedule.Condition) { l.Cut = true })
 		}
 		if err != nil {
 			return err
@@ -108,7 +108,7 @@ func (c *testCluster) setLinks(to schedule.Condition) error {
 			}
 		}
 	}
-	return c.net.Disturb(links, func(l *schedule.Condition) { *l = to })
+	return c.net.DegradeLinks(links, func(l *schedule.Condition) { *l = to })
 }
 
 // timeToFirstWrite sends a write to one of two servers every 10 ms, and returns the time until one is accepted.

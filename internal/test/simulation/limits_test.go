@@ -74,7 +74,7 @@ func TestBatchesAtTheLimits(t *testing.T) {
 				if err != nil {
 					t.Fatalf("%.1000s", err)
 				}
-				sizes := entrySizes(t, r.Disk(r.servers[0]), c.command)
+				sizes := entrySizes(t, r.DataDir(r.servers[0]), c.command)
 				if len(sizes) == 0 || slices.Max(sizes) > c.maxBytes {
 					t.Errorf("got entries of %v bytes, want some, and none above %d", sizes, c.maxBytes)
 				}

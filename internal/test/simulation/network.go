@@ -88,17 +88,17 @@ func (n *Network) UpdateLink(from, to netip.Addr, change func(*schedule.Conditio
 	l.changed = make(chan struct{})
 }
 
-// Disturb implements schedule.Network.
-func (n *Network) Disturb(links []schedule.Link, change func(*schedule.Condition)) error {
+// DegradeLinks implements schedule.Network.
+func (n *Network) DegradeLinks(links []schedule.Link, change func(*schedule.Condition)) error {
 	for _, w := range links {
 		n.UpdateLink(w.From, w.To, change)
 	}
 	return nil
 }
 
-// Restore implements schedule.Network.
-func (n *Network) Restore(links []schedule.Link) error {
-	return n.Disturb(links, func(c *schedule.Condition) { *c = defaultCondition })
+// RestoreLinks implements schedule.Network.
+func (n *Network) RestoreLinks(links []schedule.Link) error {
+	return n.DegradeLinks(links, func(c *schedule.Condition) { *c = defaultCondition })
 }
 
 // Heal restores the default condition of all links.
@@ -111,7 +111,7 @@ func (n *Network) Heal() error {
 		}
 	}
 	n.mu.Unlock()
-	return n.Restore(links)
+	return n.RestoreLinks(links)
 }
 
 // Dial implements schedule.Network.

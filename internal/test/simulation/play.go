@@ -67,7 +67,7 @@ func newSite(seed uint64, dir, logLevel string) schedule.Site {
 			return other, os.MkdirAll(other.dir, 0o700)
 		},
 		Dir:    dir,
-		Limits: schedule.Limits{Calm: 15 * time.Second, Notice: 20 * time.Second, Answer: 4 * time.Second, Wake: 2 * time.Second},
+		Limits: schedule.Limits{Settle: 15 * time.Second, Detect: 20 * time.Second, Response: 4 * time.Second, Wake: 2 * time.Second},
 	}
 }
 

@@ -50,7 +50,7 @@ func TestSchedules(t *testing.T) {
 	for n := range uint64(*count) {
 		t.Run(fmt.Sprint("seed=", *seed+n), func(t *testing.T) {
 			t.Parallel()
-			playAndReport(t, *seed+n, schedule.Draw(*seed+n, allowsKind), Play, "")
+			playAndReport(t, *seed+n, schedule.Generate(*seed+n, allowsKind), Play, "")
 		})
 	}
 }
@@ -60,7 +60,7 @@ func TestRecovery(t *testing.T) {
 	for n := range uint64(*count) {
 		t.Run(fmt.Sprint("seed=", *seed+n), func(t *testing.T) {
 			t.Parallel()
-			playAndReport(t, *seed+n, schedule.DrawRecovery(*seed+n, allowsKind), PlayRecovery, " -recovery")
+			playAndReport(t, *seed+n, schedule.GenerateRecovery(*seed+n, allowsKind), PlayRecovery, " -recovery")
 		})
 	}
 }

@@ -1,9 +1,9 @@
-// Command cmd measures ctl with the scenarios of package loadgen.
+// Command cmd measures ctl with the scenarios of package bench.
 //
-//	go run ./internal/test/bench/cmd                 all scenarios except the optional ones
-//	go run ./internal/test/bench/cmd kv failover     these two
-//	go run ./internal/test/bench/cmd -peers etcd=etcd kv    side by side with another program
-//	go run ./internal/test/bench/cmd -h              flags and scenarios
+//	go run ./internal/test/bench/cmd                       all scenarios except the optional ones
+//	go run ./internal/test/bench/cmd kv failover           these two
+//	go run ./internal/test/bench/cmd -peers etcd=etcd kv   side by side with another system
+//	go run ./internal/test/bench/cmd -h                    flags and scenarios
 package main
 
 import (
@@ -41,8 +41,8 @@ func run(ctx context.Context, args []string) error {
 	fs.IntVar(&c.Keys, "keys", c.Keys, "number of keys in the restart and memory scenarios")
 	fs.IntVar(&c.Watchers, "watchers", c.Watchers, "number of blocking queries at the same time")
 	fs.IntVar(&c.Services, "services", c.Services, "number of services in the scenario register; services has five times as many")
-	fs.DurationVar(&c.Calm, "calm", c.Calm, "duration of the scenario calm")
-	fs.Int64Var(&c.State, "state", c.State, "size of the state in the scenario snapshots, in bytes")
+	fs.DurationVar(&c.StabilityDuration, "calm", c.StabilityDuration, "duration of the scenario calm")
+	fs.Int64Var(&c.StateBytes, "state", c.StateBytes, "size of the state in the scenario snapshots, in bytes")
 	fs.StringVar(&c.Binary, "binary", "", "the ctl program to measure (default: built from this module)")
 	fs.StringVar(&c.Profiles, "profiles", "", "directory for profiles of ctl: processor time in kv, lists, health, dns and register; heap in memory, watchers and services; not with -peers")
 	peerList := fs.String("peers", "", "other programs to compare with, separated by spaces: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
@@ -52,7 +52,7 @@ func run(ctx context.Context, args []string) error {
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: bench [flags] [scenario...]\n\nscenarios:")
 		for _, s := range bench.Scenarios() {
-			fmt.Fprintf(fs.Output(), "  %-10s %s\n", s.Name, s.What)
+			fmt.Fprintf(fs.Output(), "  %-10s %s\n", s.Name, s.Description)
 		}
 		fmt.Fprintln(fs.Output(), "\nflags:")
 		fs.PrintDefaults()
@@ -67,11 +67,11 @@ func run(ctx context.Context, args []string) error {
 		}
 		names = append(names, fs.Arg(0))
 	}
-	chosen, err := choose(names)
+	chosen, err := selectScenarios(names)
 	if err != nil {
 		return err
 	}
-	if c.Clients, err = numbers(*clients); err != nil {
+	if c.Clients, err = parseClientCounts(*clients); err != nil {
 		return err
 	}
 	peers, err := compare.ParsePeers(*peerList)
@@ -104,14 +104,14 @@ func run(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	programs := append([]compare.Program{{Name: "ctl", Path: c.Binary}}, peers...)
-	results, err := compare.Run(ctx, c, programs, chosen, *rounds)
-	return errors.Join(err, writeTable(programs, results), writeJSON(*jsonFile, results))
+	targets := append([]compare.Target{{Name: "ctl", Path: c.Binary}}, peers...)
+	results, err := compare.Run(ctx, c, targets, chosen, *rounds)
+	return errors.Join(err, writeTable(targets, results), writeJSON(*jsonFile, results))
 }
 
-func writeTable(programs []compare.Program, results []compare.Result) error {
-	if len(programs) > 1 {
-		return compare.WriteTable(os.Stdout, programs, results)
+func writeTable(targets []compare.Target, results []compare.Result) error {
+	if len(targets) > 1 {
+		return compare.WriteTable(os.Stdout, targets, results)
 	}
 	var rows []bench.Measurement
 	for _, r := range results {
@@ -132,9 +132,9 @@ func writeJSON(name string, results []compare.Result) error {
 	return os.WriteFile(name, append(data, '\n'), 0o644)
 }
 
-// choose returns the named scenarios. Without names, or for "all", it returns all scenarios
+// selectScenarios returns the named scenarios. Without names, or for "all", it returns all scenarios
 // except the optional ones.
-func choose(names []string) ([]bench.Scenario, error) {
+func selectScenarios(names []string) ([]bench.Scenario, error) {
 	all := bench.Scenarios()
 	if len(names) == 0 || slices.Equal(names, []string{"all"}) {
 		return slices.DeleteFunc(all, func(s bench.Scenario) bool { return s.Optional }), nil
@@ -150,7 +150,7 @@ func choose(names []string) ([]bench.Scenario, error) {
 	return out, nil
 }
 
-func numbers(list string) ([]int, error) {
+func parseClientCounts(list string) ([]int, error) {
 	var out []int
 	for field := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(strings.TrimSpace(field))

@@ -1,7 +1,7 @@
-// Package compare runs the scenarios of package loadgen with several programs, and writes their results side by side.
+// Package compare runs the scenarios of package bench against several binaries, and writes their results side by side.
 //
-// It measures nothing itself. Rules that keep it right: the programs take turns, because the speed of a shared machine changes
-// within minutes; each round begins with another program; a ratio is the median of the ratios within the rounds.
+// It measures nothing itself. The binaries take turns, because the speed of a shared host changes within minutes; each
+// round starts with a different binary; and a ratio is the median of the per-round ratios.
 package compare
 
 import (
@@ -16,30 +16,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/bench"
 )
 
-// Program is a program to measure.
-type Program struct {
+// Target is a binary to measure.
+type Target struct {
 	Name string // the title of its column
 	Path string
 	Kind bench.Kind
 }
 
-// ParsePeers reads a list such as "consul=/usr/bin/consul etcd=etcd before=old/ctl". A name that begins with "consul" or
-// "etcd" means that program, and any other name a version of ctl. It fails if a program does not exist.
-func ParsePeers(list string) ([]Program, error) {
-	var peers []Program
+// ParsePeers parses a list such as "consul=/usr/bin/consul etcd=etcd before=old/ctl". A name that starts with "consul"
+// or "etcd" means that system, and any other name a version of ctl. It fails if a binary does not exist.
+func ParsePeers(list string) ([]Target, error) {
+	var peers []Target
 	for word := range strings.FieldsSeq(list) {
 		name, path, _ := strings.Cut(word, "=")
 		if name == "" || path == "" || strings.Contains(path, "=") {
 			return nil, fmt.Errorf("%q is not NAME=PROGRAM: separate them by spaces, as in 'consul=/usr/bin/consul etcd=etcd'", word)
 		}
-		if name == "ctl" || slices.ContainsFunc(peers, func(p Program) bool { return p.Name == name }) {
+		if name == "ctl" || slices.ContainsFunc(peers, func(p Target) bool { return p.Name == name }) {
 			return nil, fmt.Errorf("%s: the name %s is in use; choose another, such as %[2]s2", word, name)
 		}
 		path, err := exec.LookPath(path)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", word, err)
 		}
-		p := Program{Name: name, Path: path}
+		p := Target{Name: name, Path: path}
 		switch name := strings.ToLower(name); {
 		case strings.HasPrefix(name, "consul"):
 			p.Kind = bench.Consul
@@ -51,22 +51,22 @@ func ParsePeers(list string) ([]Program, error) {
 	return peers, nil
 }
 
-// Result is one measurement of one program.
+// Result is one measurement of one target.
 type Result struct {
 	bench.Measurement
 	Program string `json:"program"`
 	Round   int    `json:"round"` // from 0
 }
 
-// Run runs each scenario the given number of times with each program that can run it. It continues after a scenario has failed,
-// and returns all results together with all errors. It stops when ctx ends.
-func Run(ctx context.Context, c bench.Config, programs []Program, scenarios []bench.Scenario, rounds int) ([]Result, error) {
+// Run runs each scenario the given number of times with each target that can run it. It continues after a scenario has
+// failed, and returns all results together with all errors. It stops when ctx is done.
+func Run(ctx context.Context, c bench.Config, targets []Target, scenarios []bench.Scenario, rounds int) ([]Result, error) {
 	var results []Result
 	var failures error
 	for _, s := range scenarios {
 		for round := range rounds {
-			for i := range programs {
-				p := programs[(round+i)%len(programs)]
+			for i := range targets {
+				p := targets[(round+i)%len(targets)]
 				if p.Kind > s.Peers {
 					continue
 				}
@@ -88,7 +88,7 @@ func Run(ctx context.Context, c bench.Config, programs []Program, scenarios []be
 }
 
 // runOnce runs a scenario and deletes its data.
-func runOnce(ctx context.Context, c bench.Config, p Program, s bench.Scenario) (rows []bench.Measurement, err error) {
+func runOnce(ctx context.Context, c bench.Config, p Target, s bench.Scenario) (rows []bench.Measurement, err error) {
 	if c.Dir, err = os.MkdirTemp(c.Dir, ""); err != nil {
 		return nil, err
 	}

@@ -15,18 +15,18 @@ import (
 
 func TestParsePeers(t *testing.T) {
 	t.Parallel()
-	program, err := os.Executable()
+	name, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	tests := []struct {
 		name, list string
-		want       []Program
+		want       []Target
 		wantErr    string
 	}{
 		{name: "no peers", list: " "},
-		{name: "the name decides the kind", list: "Consul1.16=P etcd=P before=P", want: []Program{
-			{"Consul1.16", program, bench.Consul}, {"etcd", program, bench.Etcd}, {"before", program, bench.Ctl},
+		{name: "the name decides the kind", list: "Consul1.16=P etcd=P before=P", want: []Target{
+			{"Consul1.16", name, bench.Consul}, {"etcd", name, bench.Etcd}, {"before", name, bench.Ctl},
 		}},
 		{name: "a program without a name", list: "P", wantErr: "is not NAME=PROGRAM"},
 		{name: "commas", list: "a=P,b=P", wantErr: "separate them by spaces"},
@@ -37,7 +37,7 @@ func TestParsePeers(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			got, err := ParsePeers(strings.ReplaceAll(tt.list, "P", program))
+			got, err := ParsePeers(strings.ReplaceAll(tt.list, "P", name))
 			if (err != nil) != (tt.wantErr != "") || err != nil && !strings.Contains(err.Error(), tt.wantErr) {
 				t.Fatalf("ParsePeers(%q): error %v, want %q", tt.list, err, tt.wantErr)
 			}
@@ -48,7 +48,7 @@ func TestParsePeers(t *testing.T) {
 	}
 }
 
-func TestProgramsTakeTurns(t *testing.T) {
+func TestTargetsTakeTurns(t *testing.T) {
 	t.Parallel()
 	var order []string
 	run := func(_ context.Context, c bench.Config) ([]bench.Measurement, error) {
@@ -61,7 +61,7 @@ func TestProgramsTakeTurns(t *testing.T) {
 	c := bench.DefaultConfig()
 	c.Dir = t.TempDir()
 	results, err := Run(t.Context(), c,
-		[]Program{{"ctl", "a", bench.Ctl}, {"consul", "b", bench.Consul}, {"etcd", "c", bench.Etcd}},
+		[]Target{{"ctl", "a", bench.Ctl}, {"consul", "b", bench.Consul}, {"etcd", "c", bench.Etcd}},
 		[]bench.Scenario{{Name: "kv", Peers: bench.Etcd, Run: run}, {Name: "dns", Peers: bench.Consul, Run: run}}, 2)
 	if got, want := strings.Join(order, ""), "abcbca"+"abba"; got != want {
 		t.Errorf("order of the programs = %s, want %s", got, want)
@@ -73,13 +73,13 @@ func TestProgramsTakeTurns(t *testing.T) {
 
 func TestWriteTable(t *testing.T) {
 	t.Parallel()
-	put := func(program string, round int, rate float64) Result {
-		return Result{bench.Measurement{Scenario: "kv", Case: "put", Clients: 64, Rate: rate, Ops: 1, CPU: time.Millisecond}, program, round}
+	put := func(name string, round int, rate float64) Result {
+		return Result{bench.Measurement{Scenario: "kv", Case: "put", Clients: 64, Rate: rate, Ops: 1, CPU: time.Millisecond}, name, round}
 	}
 	failed := put("etcd", 2, 1000)
 	failed.Errors, failed.Problem = 2, "timeout"
 	var out strings.Builder
-	err := WriteTable(&out, []Program{{Name: "ctl"}, {Name: "etcd"}}, []Result{
+	err := WriteTable(&out, []Target{{Name: "ctl"}, {Name: "etcd"}}, []Result{
 		// The ratio of the medians would be 3.
 		put("ctl", 0, 2000), put("etcd", 0, 1000), put("ctl", 1, 8000), put("etcd", 1, 4000), put("ctl", 2, 3000), failed,
 		{bench.Measurement{Scenario: "kv", Case: "get", Clients: 1}, "ctl", 0},

@@ -14,36 +14,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/bench"
 )
 
-// figure is one number of a measurement.
-type figure struct {
+// metric is one number of a measurement.
+type metric struct {
 	unit  string
 	value float64
 }
 
-// figures returns the numbers of a measurement that are worth a comparison.
-func figures(m bench.Measurement) []figure {
+func comparableMetrics(m bench.Measurement) []metric {
 	millis := func(d time.Duration) float64 { return d.Seconds() * 1e3 }
-	switch cpu := (figure{"µs CPU", m.CPU.Seconds() * 1e6}); {
+	switch cpu := (metric{"µs CPU", m.CPU.Seconds() * 1e6}); {
 	case m.Clients > 0 && m.Ops == 0:
 		return nil
 	case m.Clients == 1:
-		return []figure{{"ms", millis(m.P50)}, cpu}
+		return []metric{{"ms", millis(m.P50)}, cpu}
 	case m.Clients > 1:
-		return []figure{{"ops/s", m.Rate}, cpu}
+		return []metric{{"ops/s", m.Rate}, cpu}
 	case len(m.Times) > 0:
 		var all []float64
 		for _, d := range m.Times {
 			all = append(all, millis(d))
 		}
-		return []figure{{"ms", median(all)}}
+		return []metric{{"ms", median(all)}}
 	case m.Bytes != 0 && m.Each:
-		return []figure{{"KiB", float64(m.Bytes) / (1 << 10)}}
+		return []metric{{"KiB", float64(m.Bytes) / (1 << 10)}}
 	case m.Bytes != 0:
-		return []figure{{"MiB", float64(m.Bytes) / (1 << 20)}}
+		return []metric{{"MiB", float64(m.Bytes) / (1 << 20)}}
 	case m.Share != 0:
-		return []figure{{"% CPU", 100 * m.Share}}
+		return []metric{{"% CPU", 100 * m.Share}}
 	default:
-		return []figure{{"", float64(m.Count)}}
+		return []metric{{"", float64(m.Count)}}
 	}
 }
 
@@ -55,15 +54,15 @@ processor time of all servers and agents for one operation. "-" marks a case tha
 // row identifies a line of the table.
 type row struct{ scenario, work, unit string }
 
-// rounds has the values of one program in a row, by round.
-type rounds map[int]float64
+// roundValues holds one target's values in a row, by round.
+type roundValues map[int]float64
 
-// WriteTable writes a table in Markdown for each scenario, with the medians of each program. The ratios are those of the first
-// program to each other one. Measurements with failed requests are listed below the tables.
-func WriteTable(w io.Writer, programs []Program, results []Result) error {
+// WriteTable writes a Markdown table for each scenario, with each target's medians and the ratio of the first target to
+// each other one. Measurements with failed requests are listed below the tables.
+func WriteTable(w io.Writer, targets []Target, results []Result) error {
 	var order []row
 	var problems []string
-	values := map[row]map[string]rounds{}
+	values := map[row]map[string]roundValues{}
 	for _, r := range results {
 		work := r.Case
 		if r.Clients > 0 {
@@ -75,34 +74,34 @@ func WriteTable(w io.Writer, programs []Program, results []Result) error {
 		if r.Clients > 0 && r.Ops == 0 {
 			problems = append(problems, fmt.Sprintf("\n%s, %s: %s\n", r.Program, work, bench.NothingMeasured))
 		}
-		for _, f := range figures(r.Measurement) {
+		for _, f := range comparableMetrics(r.Measurement) {
 			at := row{r.Scenario, work, f.unit}
 			if values[at] == nil {
-				values[at], order = map[string]rounds{}, append(order, at)
+				values[at], order = map[string]roundValues{}, append(order, at)
 			}
 			if values[at][r.Program] == nil {
-				values[at][r.Program] = rounds{}
+				values[at][r.Program] = roundValues{}
 			}
 			values[at][r.Program][r.Round] = f.value
 		}
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 1, ' ', 0)
 	line := func(cells []string) { fmt.Fprintf(t, "| %s\t|\n", strings.Join(cells, "\t| ")) }
-	first := programs[0].Name
+	first := targets[0].Name
 	for i, at := range order {
 		if i == 0 || at.scenario != order[i-1].scenario {
 			titles := []string{"case", "unit", first}
-			for _, p := range programs[1:] {
+			for _, p := range targets[1:] {
 				titles = append(titles, p.Name, first+"/"+p.Name)
 			}
 			fmt.Fprintf(t, "\n%s\n\n", at.scenario)
 			line(titles)
 			line(slices.Repeat([]string{"---"}, len(titles)))
 		}
-		own := values[at][first]
-		cells := []string{at.work, at.unit, own.median()}
-		for _, p := range programs[1:] {
-			cells = append(cells, values[at][p.Name].median(), own.ratio(values[at][p.Name]))
+		baseline := values[at][first]
+		cells := []string{at.work, at.unit, baseline.formatMedian()}
+		for _, p := range targets[1:] {
+			cells = append(cells, values[at][p.Name].formatMedian(), baseline.formatRatio(values[at][p.Name]))
 		}
 		line(cells)
 	}
@@ -110,8 +109,8 @@ func WriteTable(w io.Writer, programs []Program, results []Result) error {
 	return t.Flush()
 }
 
-// median returns the median with at least three significant digits, or "-" without values.
-func (r rounds) median() string {
+// formatMedian returns the median with at least three significant digits, or "-" without values.
+func (r roundValues) formatMedian() string {
 	if len(r) == 0 {
 		return "-"
 	}
@@ -122,8 +121,8 @@ func (r rounds) median() string {
 	return strconv.FormatFloat(value, 'f', max(0, 2-int(math.Floor(math.Log10(math.Abs(value))))), 64)
 }
 
-// ratio returns the median of the ratios in the rounds that both programs have, or "-" without such rounds.
-func (r rounds) ratio(other rounds) string {
+// formatRatio returns the median ratio over the rounds that both targets have, or "-" without such rounds.
+func (r roundValues) formatRatio(other roundValues) string {
 	var ratios []float64
 	for round, value := range r {
 		if other[round] != 0 {

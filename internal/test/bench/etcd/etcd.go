@@ -1,8 +1,8 @@
-// Package etcd is a small client of etcd's gRPC API, with which measurements compare etcd and ctl.
+// Package etcd is a minimal client for etcd's gRPC API, used by benchmarks that compare etcd and ctl.
 //
-// It is not for other purposes: it has only the calls that the scenarios of package loadgen need. It encodes their few
-// fields itself, so that ctl does not depend on etcd's modules, and does not decode the keys of a response, like the clients
-// for HTTP. Source: the service definitions of etcd v3, rpc.proto.
+// It has only the calls that the scenarios of package bench need. It encodes their few fields itself, so that ctl does
+// not depend on etcd's modules, and like the HTTP clients it does not decode the keys in a response. Source: the etcd
+// v3 service definitions, rpc.proto.
 package etcd
 
 import (
@@ -18,9 +18,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Args returns the command line of the member at host, with its data in dir and its API at the address api. members are the
+// ServerArgs returns the command line of the member at host, with its data in dir and its API at the address api. members are the
 // hosts of all members. All other settings are etcd's defaults.
-func Args(dir, api, host string, members []string) []string {
+func ServerArgs(dir, api, host string, members []string) []string {
 	peerURL := func(host string) string { return "http://" + net.JoinHostPort(host, "2380") }
 	var cluster []string
 	for _, m := range members {
@@ -43,7 +43,7 @@ const (
 	methodRange
 )
 
-// Numbers of the fields of messages.
+// Protobuf field numbers.
 const (
 	fieldKey          = 1  // PutRequest, RangeRequest, WatchCreateRequest
 	fieldValue        = 2  // PutRequest
@@ -58,13 +58,13 @@ const (
 	fieldEvents       = 11 // WatchResponse
 )
 
-// Put appends a request that writes a key.
-func Put(buf []byte, key string, value []byte) []byte {
+// AppendPut appends a request that writes a key.
+func AppendPut(buf []byte, key string, value []byte) []byte {
 	return appendField(appendField(append(buf, methodPut), fieldKey, []byte(key)), fieldValue, value)
 }
 
-// Get appends a request that reads a key. The read is linearizable unless it is stale.
-func Get(buf []byte, key string, stale bool) []byte {
+// AppendGet appends a request that reads a key. The read is linearizable unless it is stale.
+func AppendGet(buf []byte, key string, stale bool) []byte {
 	buf = appendField(append(buf, methodRange), fieldKey, []byte(key))
 	if stale {
 		buf = protowire.AppendVarint(protowire.AppendTag(buf, fieldSerializable, protowire.VarintType), 1)
@@ -72,9 +72,9 @@ func Get(buf []byte, key string, stale bool) []byte {
 	return buf
 }
 
-// List appends a request that reads all keys with a prefix, which must end with an ASCII character.
-func List(buf []byte, prefix string) []byte {
-	buf = appendField(Get(buf, prefix, false), fieldRangeEnd, []byte(prefix))
+// AppendList appends a request that reads all keys with a prefix, which must end with an ASCII character.
+func AppendList(buf []byte, prefix string) []byte {
+	buf = appendField(AppendGet(buf, prefix, false), fieldRangeEnd, []byte(prefix))
 	buf[len(buf)-1]++
 	return buf
 }
@@ -90,7 +90,7 @@ type Conn struct {
 // Dial returns a connection whose calls fail after until. It connects at the first call.
 func Dial(address string, until time.Time) (*Conn, error) {
 	cc, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),
-		grpc.WithDefaultCallOptions(grpc.ForceCodec(encoded{}), grpc.MaxCallRecvMsgSize(1<<30)))
+		grpc.WithDefaultCallOptions(grpc.ForceCodec(rawCodec{}), grpc.MaxCallRecvMsgSize(1<<30)))
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +104,9 @@ func (c *Conn) Close() {
 	c.grpc.Close()
 }
 
-// Try sends a request of Put, Get or List, as a session of package load does. A read that finds no key is a problem.
-func (c *Conn) Try(request []byte) (problem string, end bool) {
+// Try sends a request built by AppendPut, AppendGet or AppendList, like a session of package load. A read that finds no
+// key is a problem.
+func (c *Conn) Try(request []byte) (problem string, closed bool) {
 	method, message := "/etcdserverpb.KV/Put", request[1:]
 	if request[0] == methodRange {
 		method = "/etcdserverpb.KV/Range"
@@ -113,24 +114,25 @@ func (c *Conn) Try(request []byte) (problem string, end bool) {
 	if err := c.grpc.Invoke(c.ctx, method, &message, &c.response); err != nil {
 		return err.Error(), true
 	}
-	if request[0] == methodRange && number(c.response, fieldCount) == 0 {
+	if request[0] == methodRange && varintField(c.response, fieldCount) == 0 {
 		return "no key was found", false
 	}
 	return "", false
 }
 
-// Leads reports whether the member is the leader.
-func (c *Conn) Leads() (bool, error) {
+// IsLeader reports whether the member is the leader.
+func (c *Conn) IsLeader() (bool, error) {
 	if err := c.grpc.Invoke(c.ctx, "/etcdserverpb.Maintenance/Status", new([]byte), &c.response); err != nil {
 		return false, err
 	}
-	header, _ := protowire.ConsumeBytes(field(c.response, fieldHeader))
-	leader := number(c.response, fieldLeader)
-	return leader != 0 && leader == number(header, fieldMember), nil
+	header, _ := protowire.ConsumeBytes(findField(c.response, fieldHeader))
+	leader := varintField(c.response, fieldLeader)
+	return leader != 0 && leader == varintField(header, fieldMember), nil
 }
 
-// Watch creates n watches of a key on one stream, which is etcd's cheapest form, and waits until the member has confirmed all.
-// The returned function waits for one event of each, and returns the times of their arrival. Close ends the watches.
+// Watch creates n watches of a key on one stream, which is etcd's cheapest form, and waits until the member has
+// confirmed all. The returned function waits for one event from each, and returns their arrival times. Close cancels
+// the watches.
 func (c *Conn) Watch(key string, n int) (events func() ([]time.Time, error), err error) {
 	stream, err := c.grpc.NewStream(c.ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/etcdserverpb.Watch/Watch")
 	if err != nil {
@@ -140,7 +142,7 @@ func (c *Conn) Watch(key string, n int) (events func() ([]time.Time, error), err
 		if err := stream.RecvMsg(&c.response); err != nil {
 			return err
 		}
-		if field(c.response, want) == nil {
+		if findField(c.response, want) == nil {
 			return fmt.Errorf("watch %s: the response %q lacks field %d", key, c.response, want)
 		}
 		return nil
@@ -167,8 +169,8 @@ func appendField(buf []byte, n protowire.Number, value []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(buf, n, protowire.BytesType), value)
 }
 
-// field returns the encoded value of the first field n of a message, or nil if it has none or is malformed.
-func field(message []byte, n protowire.Number) []byte {
+// findField returns the encoded value of the first field n of a message, or nil if it has none or is malformed.
+func findField(message []byte, n protowire.Number) []byte {
 	for len(message) > 0 {
 		found, _, size := protowire.ConsumeField(message)
 		if size < 0 {
@@ -182,20 +184,20 @@ func field(message []byte, n protowire.Number) []byte {
 	return nil
 }
 
-// number returns the integer in field n of a message, or 0 if it has none.
-func number(message []byte, n protowire.Number) uint64 {
-	value, _ := protowire.ConsumeVarint(field(message, n))
+// varintField returns the integer in field n of a message, or 0 if it has none.
+func varintField(message []byte, n protowire.Number) uint64 {
+	value, _ := protowire.ConsumeVarint(findField(message, n))
 	return value
 }
 
-// encoded is the codec of messages that are encoded already, of type *[]byte.
-type encoded struct{}
+// rawCodec passes through already encoded messages of type *[]byte.
+type rawCodec struct{}
 
-func (encoded) Name() string { return "proto" }
+func (rawCodec) Name() string { return "proto" }
 
-func (encoded) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
+func (rawCodec) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
 
-func (encoded) Unmarshal(data []byte, v any) error {
+func (rawCodec) Unmarshal(data []byte, v any) error {
 	into := v.(*[]byte)
 	*into = append((*into)[:0], data...)
 	return nil

@@ -27,7 +27,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// agent is a client agent without gossip, DNS and HTTP: what it sends to servers by itself, and its watches of services.
+// agent is a client agent without gossip, DNS and HTTP. It sends only its background requests and service watches to
+// the servers.
 type agent struct {
 	defaults *config.Config
 	node     local.Node
@@ -35,10 +36,10 @@ type agent struct {
 	pool     *rpc.Pool
 	forward  *forward.Forwarder
 	api      *client.Client
-	nodes    func() int // number of members of the cluster
+	nodes    func() int // returns the number of cluster members
 	watched  []string
-	// heard is the index of the last answer about the announced service.
-	heard atomic.Uint64
+	// announcedIndex is the index of the last response about announcedService.
+	announcedIndex atomic.Uint64
 }
 
 // peer is the identity of a client agent on its connections.
@@ -55,33 +56,33 @@ func (peer) AdmitLegacyPeer(bool) error { return errNoServer }
 
 var errNoServer = errors.New("this agent is not a server")
 
-// requests counts what agents send to servers.
-type requests struct {
-	traffic                           // of the connections for requests
+// requestCounters counts what agents send to servers.
+type requestCounters struct {
+	traffic                           // on the RPC connections
 	dials, sync, coordinates, watches atomic.Int64
 }
 
-// counted counts the requests that it forwards.
-type counted struct {
+// countingDispatcher counts the requests that it forwards.
+type countingDispatcher struct {
 	httpapi.Dispatcher
-	to *requests
+	counters *requestCounters
 }
 
 // Forward implements httpapi.Dispatcher.
-func (c counted) Forward(ctx context.Context, w httpapi.Placement, dc string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (c countingDispatcher) Forward(ctx context.Context, w httpapi.Placement, dc string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	switch {
 	case strings.HasPrefix(r.Path, "/v1/coordinate/"):
-		c.to.coordinates.Add(1)
+		c.counters.coordinates.Add(1)
 	case strings.HasPrefix(r.Path, "/v1/health/service/"):
-		c.to.watches.Add(1)
+		c.counters.watches.Add(1)
 	default:
-		c.to.sync.Add(1)
+		c.counters.sync.Add(1)
 	}
 	return c.Dispatcher.Forward(ctx, w, dc, r)
 }
 
-// routes returns the routes that the agents use. A client agent forwards all of them.
-func routes() []httpapi.Route {
+// forwardedRoutes returns the routes that the agents use. A client agent forwards all of them.
+func forwardedRoutes() []httpapi.Route {
 	never := func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 		return nil, errors.New("a client agent does not answer this request itself")
 	}
@@ -113,7 +114,7 @@ func newAgent(node local.Node, cluster string, f *fleet, watched []string, defau
 	})
 	a.forward = forward.New(forward.Config{Datacenter: node.Datacenter, Sources: []routing.Source{f}, Pool: a.pool})
 	mux, err := httpapi.NewMux(httpapi.Config{
-		Routes: routes(), Dispatcher: counted{a.forward, &f.sent}, NodeName: node.Name,
+		Routes: forwardedRoutes(), Dispatcher: countingDispatcher{a.forward, &f.sent}, NodeName: node.Name,
 		RetryTimeout: defaults.Performance.RPCHoldTimeout, ForwardTimeout: defaults.Limits.RPCClientTimeout,
 	})
 	if err != nil {
@@ -131,10 +132,10 @@ func newAgent(node local.Node, cluster string, f *fleet, watched []string, defau
 	return a, err
 }
 
-// run works like a client agent until ctx ends.
+// run behaves like a client agent until ctx is done.
 func (a *agent) run(ctx context.Context) {
 	var work sync.WaitGroup
-	defer func() { _ = a.pool.Close() }() // the connections were only used by what has ended
+	defer func() { _ = a.pool.Close() }() // all users of the connections have exited
 	defer work.Wait()
 	ready := make(chan struct{})
 	work.Go(func() { _ = a.forward.Run(ctx, func() { close(ready) }) })
@@ -150,25 +151,25 @@ func (a *agent) run(ctx context.Context) {
 			},
 		}, a.api).Run(ctx, func() {})
 	})
-	for _, name := range append([]string{announced}, a.watched...) {
-		work.Go(func() { a.watch(ctx, name) })
+	for _, name := range append([]string{announcedService}, a.watched...) {
+		work.Go(func() { a.watchService(ctx, name) })
 	}
 }
 
-// announced is the service that all agents watch.
-const announced = "announced"
+// announcedService is the service that all agents watch.
+const announcedService = "announced"
 
-// watch follows the instances of a service, as an agent does for DNS.
-func (a *agent) watch(ctx context.Context, name string) {
+// watchService watches a service's instances, as an agent does for DNS.
+func (a *agent) watchService(ctx context.Context, name string) {
 	ctx = httpapi.WithBackgroundRetry(ctx)
-	ask := func(ctx context.Context, index uint64) (at, next uint64, err error) {
+	query := func(ctx context.Context, index uint64) (at, next uint64, err error) {
 		o := client.Options{Stale: true, Index: index, Wait: a.defaults.MaxQueryTime}
-		answer, err := a.api.Get(ctx, "/v1/health/service/"+url.PathEscape(name), o, nil)
-		return answer.Index, answer.Index, err
+		resp, err := a.api.Get(ctx, "/v1/health/service/"+url.PathEscape(name), o, nil)
+		return resp.Index, resp.Index, err
 	}
-	for at, err := range client.Watch(ctx, 0, backoff.New(time.Second, 30*time.Second), ask) {
-		if err == nil && name == announced {
-			a.heard.Store(at)
+	for at, err := range client.Watch(ctx, 0, backoff.New(time.Second, 30*time.Second), query) {
+		if err == nil && name == announcedService {
+			a.announcedIndex.Store(at)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// member is an agent's place in gossip.
+// member is an agent's gossip membership.
 type member struct {
 	name     string
 	ip       netip.Addr
@@ -26,41 +26,41 @@ type member struct {
 	endpoint *endpoint
 	// server is the name of the only other member that this agent knows, or "".
 	server string
-	// message is memberlist's message that this agent is alive.
+	// message is this agent's memberlist alive message.
 	message []byte
 }
 
-// join starts gossip and exchanges members with one of the servers, like an agent with retry_join. like is a member whose
-// versions the agent has, total the number of members of the cluster.
-func (m *member) join(ctx context.Context, n *network, like gossip.Member, total int, servers []string) error {
+// join starts gossip and does a push/pull with one of the servers, like an agent with retry_join. template is a member
+// whose protocol versions the agent uses, and total is the cluster size.
+func (m *member) join(ctx context.Context, n *network, template gossip.Member, total int, servers []string) error {
 	c := memberlist.DefaultLANConfig()
 	t := gossip.DefaultTiming(gossip.LAN)
 	c.GossipNodes, c.GossipInterval = t.GossipNodes, t.GossipInterval
 	c.ProbeInterval, c.ProbeTimeout = t.ProbeInterval, t.ProbeTimeout
-	// memberlist extends these only by the number of members that it knows.
-	c.PushPullInterval = time.Duration(exchangeScale(total) * float64(c.PushPullInterval))
-	c.SuspicionMult = t.SuspicionMult * digits(total)
+	// memberlist scales these only by the number of members that it knows.
+	c.PushPullInterval = time.Duration(pushPullScale(total) * float64(c.PushPullInterval))
+	c.SuspicionMult = t.SuspicionMult * logScale(total)
 	c.EnableCompression = false // it would cost this process more than the servers
-	m.endpoint = n.join(m.ip)
+	m.endpoint = n.newEndpoint(m.ip)
 	c.Name, c.Transport = m.name, m.endpoint
 	c.BindPort, c.AdvertisePort = int(n.port), int(n.port)
 	c.Logger = log.New(io.Discard, "", 0)
-	c.ProtocolVersion = like.ProtocolCur
-	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = like.DelegateMin, like.DelegateMax, like.DelegateCur
+	c.ProtocolVersion = template.ProtocolCur
+	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = template.DelegateMin, template.DelegateMax, template.DelegateCur
 	c.Delegate, c.Alive = m, m
 	var err error
 	if m.list, err = memberlist.Create(c); err != nil {
 		return fmt.Errorf("start gossip of %s: %w", m.name, err)
 	}
-	if err := m.exchange(ctx, servers[rand.IntN(len(servers))]); err != nil {
+	if err := m.pushPull(ctx, servers[rand.IntN(len(servers))]); err != nil {
 		return err
 	}
-	m.message = m.alive(like, n.port)
-	return m.announce(servers, retransmissions(total))
+	m.message = m.encodeAliveMessage(template, n.port)
+	return m.broadcastAlive(servers, retransmitCount(total))
 }
 
-// announce sends copies of the message that this agent is alive to all servers, as other members would pass it on.
-func (m *member) announce(servers []string, copies int) error {
+// broadcastAlive sends copies of this agent's alive message to all servers, as other members would relay it.
+func (m *member) broadcastAlive(servers []string, copies int) error {
 	for range copies {
 		for _, s := range servers {
 			if _, err := m.endpoint.WriteTo(m.message, s); err != nil {
@@ -71,22 +71,22 @@ func (m *member) announce(servers []string, copies int) error {
 	return nil
 }
 
-// exchange exchanges all members with the agent at addr. It tries again as long as ctx lasts, because a server refuses
+// pushPull syncs the member list with the agent at addr. It retries until ctx is done, because a server refuses
 // connections above a limit.
-func (m *member) exchange(ctx context.Context, addr string) error {
-	for pause := backoff.New(250*time.Millisecond, 10*time.Second); ; {
+func (m *member) pushPull(ctx context.Context, addr string) error {
+	for retry := backoff.New(250*time.Millisecond, 10*time.Second); ; {
 		_, err := m.list.Join([]string{addr})
 		if err == nil {
 			return nil
 		}
-		if !backoff.Sleep(ctx, pause.Next()) {
+		if !backoff.Sleep(ctx, retry.Next()) {
 			return fmt.Errorf("%s joins %s: %w", m.name, addr, err)
 		}
 	}
 }
 
-// alive returns memberlist's message that this agent is alive.
-func (m *member) alive(like gossip.Member, port uint16) []byte {
+// encodeAliveMessage returns this agent's memberlist alive message.
+func (m *member) encodeAliveMessage(template gossip.Member, port uint16) []byte {
 	const aliveMessage, fields = 4, 6
 	b := msgp.AppendMapHeader([]byte{aliveMessage}, fields)
 	b = msgp.AppendUint32(msgp.AppendString(b, "Incarnation"), 1)
@@ -95,7 +95,7 @@ func (m *member) alive(like gossip.Member, port uint16) []byte {
 	b = msgp.AppendUint16(msgp.AppendString(b, "Port"), port)
 	b = msgp.AppendStringFromBytes(msgp.AppendString(b, "Meta"), m.NodeMeta(0))
 	return msgp.AppendStringFromBytes(msgp.AppendString(b, "Vsn"), []byte{
-		like.ProtocolMin, like.ProtocolMax, like.ProtocolCur, like.DelegateMin, like.DelegateMax, like.DelegateCur,
+		template.ProtocolMin, template.ProtocolMax, template.ProtocolCur, template.DelegateMin, template.DelegateMax, template.DelegateCur,
 	})
 }
 

@@ -9,53 +9,53 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-// load is what one server sends and receives, per second.
-type load struct {
+// serverLoad is what one server sends and receives, per second.
+type serverLoad struct {
 	packets, packetBytes float64 // gossip over UDP
-	exchangeBytes        float64 // exchanges of all members over TCP
-	connections          float64 // new ones, for requests
-	sync, coordinates    float64 // requests of anti-entropy, and about coordinates
-	watches              float64 // answers to blocking queries
-	requestBytes         float64 // on the connections for requests, with pings
+	pushPullBytes        float64 // push/pull over TCP
+	connections          float64 // new RPC connections
+	sync, coordinates    float64 // anti-entropy and coordinate requests
+	watches              float64 // responses to blocking queries
+	requestBytes         float64 // on the RPC connections, including pings
 }
 
 // Sizes in bytes, as measured.
 const (
-	probeBytes = 120 // a ping or its answer
-	stateBytes = 120 // a member in an exchange, compressed
+	probeBytes = 120 // a ping or its ack
+	stateBytes = 120 // one member in a push/pull, compressed
 	syncBytes  = 1100
 	coordBytes = 500
-	pingBytes  = 34 // HTTP/2 ping and its answer
+	pingBytes  = 34 // HTTP/2 ping and its ack
 )
 
-// expected returns the load of each of three servers with n client agents and w watches each, while nothing changes.
-func expected(n, w int) load {
+// expectedLoad returns the load of each of three servers with n client agents and w watches each, while nothing changes.
+func expectedLoad(n, w int) serverLoad {
 	t := gossip.DefaultTiming(gossip.LAN)
 	c := config.Default()
 	members := float64(n + servers)
 	agents := float64(n) / servers // that send their requests to this server
 	// Each member probes another one in each interval, and is probed as often.
 	probes := 2 * 2 / t.ProbeInterval.Seconds()
-	// Each member begins an exchange in each interval, and takes part in as many that others begin. Both sides send all.
-	exchanges := 2 / (exchangeInterval.Seconds() * exchangeScale(n+servers))
+	// Each member starts one push/pull per interval, and receives as many. Both sides send the full member list.
+	exchanges := 2 / (pushPullInterval.Seconds() * pushPullScale(n+servers))
 	// The random part of the interval is half of its limit on average.
 	full := time.Minute.Seconds() * (1 + float64(antientropy.ScaleFactor(n+servers))/2)
 	compare := 1.5 * math.Max(c.SyncCoordinateIntervalMin.Seconds(), members/c.SyncCoordinateRateTarget)
 	sync, coordinates := 2*agents/full, 2*agents/compare
-	return load{
+	return serverLoad{
 		packets: probes, packetBytes: probes * probeBytes,
-		exchangeBytes: exchanges * 2 * members * stateBytes,
+		pushPullBytes: exchanges * 2 * members * stateBytes,
 		connections:   agents * (servers - 1) / servers / math.Max(150, members/(64*servers)),
 		sync:          sync, coordinates: coordinates, watches: float64(w) * agents / c.MaxQueryTime.Seconds(),
 		requestBytes: sync*syncBytes + coordinates*coordBytes + agents*pingBytes/10,
 	}
 }
 
-// exchangeInterval is the time between two exchanges of all members in a small cluster.
-const exchangeInterval = 30 * time.Second
+// pushPullInterval is the time between push/pull syncs in a small cluster.
+const pushPullInterval = 30 * time.Second
 
-// exchangeScale is the factor by which memberlist extends it in a cluster of n.
-func exchangeScale(n int) float64 {
+// pushPullScale returns the factor by which memberlist scales pushPullInterval in a cluster of n.
+func pushPullScale(n int) float64 {
 	const threshold = 32
 	if n <= threshold {
 		return 1
@@ -63,11 +63,10 @@ func exchangeScale(n int) float64 {
 	return math.Ceil(math.Log2(float64(n))-math.Log2(threshold)) + 1
 }
 
-// digits is the factor of a cluster of n in memberlist's number of retransmissions and in its time until a silent member has
-// failed.
-func digits(n int) int { return int(math.Ceil(math.Log10(float64(n + 1)))) }
+// logScale returns the factor by which memberlist scales its retransmit count and suspicion timeout in a cluster of n.
+func logScale(n int) int { return int(math.Ceil(math.Log10(float64(n + 1)))) }
 
-// retransmissions returns how often each member sends a change, and also how many copies each receives on average.
-func retransmissions(n int) int {
-	return gossip.DefaultTiming(gossip.LAN).RetransmitMult * digits(n)
+// retransmitCount returns how often each member sends a change, and also how many copies each receives on average.
+func retransmitCount(n int) int {
+	return gossip.DefaultTiming(gossip.LAN).RetransmitMult * logScale(n)
 }

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/net/ipv4"
 )
 
-// network carries the gossip of all agents of this process over one UDP and one TCP port, because a process may not have
-// enough file descriptors for one of each per agent. Each agent has an address of its own. Packets between two agents of this
-// process stay in memory.
+// network carries the gossip of all agents in this process over one UDP and one TCP port, because a process may not
+// have enough file descriptors for one of each per agent. Each agent has its own address. Packets between two agents in
+// this process stay in memory.
 type network struct {
 	udp     *ipv4.PacketConn
 	tcp     net.Listener
@@ -39,13 +39,13 @@ func (t *traffic) add(bytes int) {
 // countedConn counts each read and write as a message.
 type countedConn struct {
 	net.Conn
-	to *traffic
+	counters *traffic
 }
 
 func (c countedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.to.add(n)
+		c.counters.add(n)
 	}
 	return n, err
 }
@@ -53,7 +53,7 @@ func (c countedConn) Read(b []byte) (int, error) {
 func (c countedConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if n > 0 {
-		c.to.add(n)
+		c.counters.add(n)
 	}
 	return n, err
 }
@@ -72,8 +72,8 @@ func openNetwork() (*network, error) {
 	if err := errors.Join(n.udp.SetControlMessage(ipv4.FlagDst, true), pc.SetReadBuffer(8<<20)); err != nil {
 		return nil, errors.Join(fmt.Errorf("receive packets with the address that they were sent to: %w", err), pc.Close(), ln.Close())
 	}
-	n.work.Go(n.receive)
-	n.work.Go(n.accept)
+	n.work.Go(n.receiveLoop)
+	n.work.Go(n.acceptLoop)
 	return n, nil
 }
 
@@ -83,14 +83,14 @@ func (n *network) close() error {
 	return err
 }
 
-// at returns the agent with an address, or nil.
-func (n *network) at(ip netip.Addr) *endpoint {
+// endpointAt returns the agent with an address, or nil.
+func (n *network) endpointAt(ip netip.Addr) *endpoint {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	return n.agents[ip]
 }
 
-func (n *network) receive() {
+func (n *network) receiveLoop() {
 	buf := make([]byte, 1<<16)
 	for {
 		size, control, from, err := n.udp.ReadFrom(buf)
@@ -98,21 +98,21 @@ func (n *network) receive() {
 			return
 		}
 		ip, _ := netip.AddrFromSlice(control.Dst.To4())
-		if to := n.at(ip); to != nil {
+		if to := n.endpointAt(ip); to != nil {
 			n.packets.add(size)
-			to.deliver(buf[:size], from)
+			to.deliverPacket(buf[:size], from)
 		}
 	}
 }
 
-func (n *network) accept() {
+func (n *network) acceptLoop() {
 	for {
 		conn, err := n.tcp.Accept()
 		if err != nil {
 			return
 		}
 		local, _ := netip.ParseAddrPort(conn.LocalAddr().String())
-		to := n.at(local.Addr())
+		to := n.endpointAt(local.Addr())
 		if to == nil {
 			_ = conn.Close() // nothing was exchanged
 			continue
@@ -135,7 +135,7 @@ type endpoint struct {
 	once    sync.Once
 }
 
-func (n *network) join(ip netip.Addr) *endpoint {
+func (n *network) newEndpoint(ip netip.Addr) *endpoint {
 	e := &endpoint{net: n, ip: ip, packets: make(chan *memberlist.Packet, 256), streams: make(chan net.Conn), closed: make(chan struct{})}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -143,8 +143,8 @@ func (n *network) join(ip netip.Addr) *endpoint {
 	return e
 }
 
-// deliver passes a copy of a packet on. It drops packets that the agent does not read in time, as a socket does.
-func (e *endpoint) deliver(b []byte, from net.Addr) {
+// deliverPacket passes a copy of a packet on. It drops packets that the agent does not read in time, as a socket does.
+func (e *endpoint) deliverPacket(b []byte, from net.Addr) {
 	select {
 	case e.packets <- &memberlist.Packet{Buf: append([]byte(nil), b...), From: from, Timestamp: time.Now()}:
 	default:
@@ -162,8 +162,8 @@ func (e *endpoint) WriteTo(b []byte, addr string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	if other := e.net.at(to.Addr()); other != nil {
-		other.deliver(b, net.UDPAddrFromAddrPort(netip.AddrPortFrom(e.ip, e.net.port)))
+	if other := e.net.endpointAt(to.Addr()); other != nil {
+		other.deliverPacket(b, net.UDPAddrFromAddrPort(netip.AddrPortFrom(e.ip, e.net.port)))
 		return time.Now(), nil
 	}
 	e.net.packets.add(len(b))
@@ -182,7 +182,7 @@ func (e *endpoint) DialTimeout(addr string, timeout time.Duration) (net.Conn, er
 	}
 	d := net.Dialer{Timeout: timeout, LocalAddr: &net.TCPAddr{IP: e.ip.AsSlice()}}
 	conn, err := d.Dial("tcp4", addr)
-	if err != nil || e.net.at(to.Addr()) != nil {
+	if err != nil || e.net.endpointAt(to.Addr()) != nil {
 		return conn, err
 	}
 	return countedConn{conn, &e.net.streams}, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// runProcesses measures agents that are processes of their own.
+// runProcesses measures agents that run as separate processes.
 func (f *fleet) runProcesses(ctx context.Context) error {
 	var agents []*agentproc.Process
 	defer func() {
@@ -20,7 +20,7 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 	}()
 	n := f.Agents[len(f.Agents)-1]
 	fmt.Fprintf(f.Out, "%d servers, %d agents as processes\n", servers, n)
-	err := f.measure("the agents start", func() error {
+	err := f.measurePhase("the agents start", func() error {
 		for i, addr := range f.alloc.Loopback(n) {
 			name := fmt.Sprintf("agent-%05d", i)
 			p, err := agentproc.Start(agentproc.Spec{
@@ -34,7 +34,7 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 		}
 		var nodes []struct{}
 		for len(nodes) < n+servers {
-			if err := f.get(ctx, f.procs[0], "/v1/catalog/nodes", &nodes); err != nil {
+			if err := f.getJSON(ctx, f.procs[0], "/v1/catalog/nodes", &nodes); err != nil {
 				return err
 			}
 			if !backoff.Sleep(ctx, time.Second) {
@@ -53,7 +53,7 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 		}
 		return cpu, resident
 	}
-	return f.measure(atRest, func() error {
+	return f.measurePhase(atRest, func() error {
 		before, _ := used()
 		if !backoff.Sleep(ctx, f.Duration) {
 			return ctx.Err()

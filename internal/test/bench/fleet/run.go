@@ -30,16 +30,17 @@ import (
 
 // Config describes a measurement. All fields except Processes are required.
 type Config struct {
-	Binary string // the ctl program
+	Binary string // path to the ctl binary
 	Dir    string // for the servers' data
 	// Agents are the numbers of client agents to measure, in ascending order: the cluster grows. Watches is the number of services
 	// that each of them watches, besides its own and one that all watch.
 	Agents  []int
 	Watches int
-	// Processes starts the agents as processes of the program, without watches. Run then measures only their start and the time
-	// without changes. A machine carries fewer of them, and their results show whether the others cost the servers as much.
+	// Processes starts the agents as real ctl processes, without watches. Run then measures only their startup and the
+	// idle phase. A host can run fewer of them, and their results show whether the in-process agents cost the servers
+	// as much.
 	Processes bool
-	// Duration is the length of the measurement without changes.
+	// Duration is the length of the idle phase.
 	Duration time.Duration
 	Out      io.Writer
 }
@@ -48,14 +49,14 @@ const (
 	servers = 3
 	// instances is the number of instances of each service.
 	instances = 10
-	// starting is the number of agents that join at the same time. With more, this process gets too little of two cores to answer
-	// for thousands of agents in time, and they lose their connections.
-	starting = 2
-	// maxReconnecting is the number of agents that this process can connect again at once. With 5,000 on two cores, it needs longer
-	// for its handshakes than agents wait for them, and never finishes.
+	// maxConcurrentJoins is the number of agents that join at the same time. With more, this process gets too little
+	// CPU on two cores to respond for thousands of agents in time, and they lose their connections.
+	maxConcurrentJoins = 2
+	// maxReconnecting is the number of agents that this process can reconnect at once. With 5,000 on two cores, its
+	// handshakes take longer than agents wait for them, and it never finishes.
 	maxReconnecting = 2000
-	// patience is the longest time until something must be complete, even on a busy machine.
-	patience = 15 * time.Minute
+	// waitTimeout bounds each wait, even on a busy host.
+	waitTimeout = 15 * time.Minute
 
 	atRest = "at rest"
 )
@@ -68,7 +69,7 @@ type fleet struct {
 	net     *network
 	agents  []*agent
 	members []*member
-	sent    requests
+	sent    requestCounters
 	gossip  []string // the servers' addresses
 	alloc   agentproc.Allocator
 	addrs   []string     // free addresses for agents
@@ -92,7 +93,7 @@ func (f *fleet) Changes() *watchable.Value[uint64] { return &f.changes }
 
 // Run performs the measurement and prints the results.
 func Run(ctx context.Context, c Config) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
 	f := &fleet{Config: c, http: &http.Client{}}
 	defer f.http.CloseIdleConnections()
@@ -117,32 +118,32 @@ func Run(ctx context.Context, c Config) error {
 		running.Wait()
 		for _, m := range f.members {
 			if m.list != nil {
-				_ = m.list.Shutdown() // an agent that ends
+				_ = m.list.Shutdown() // the agent is exiting anyway
 			}
 		}
 		_ = f.net.close()
 	}()
 	for _, n := range c.Agents {
 		fmt.Fprintf(c.Out, "%d servers, %d agents with %d watches each\n", servers, n, c.Watches+2)
-		if err := f.measure("the agents start", func() error { return f.startAgents(ctx, n, &running) }); err != nil {
+		if err := f.measurePhase("the agents start", func() error { return f.startAgents(ctx, n, &running) }); err != nil {
 			return err
 		}
-		if err := f.measure("20 exchanges of all members", func() error { return f.exchange(ctx, 20) }); err != nil {
+		if err := f.measurePhase("20 exchanges of all members", func() error { return f.runPushPulls(ctx, 20) }); err != nil {
 			return err
 		}
-		if err := f.measure(atRest, func() error { backoff.Sleep(ctx, c.Duration); return ctx.Err() }); err != nil {
+		if err := f.measurePhase(atRest, func() error { backoff.Sleep(ctx, c.Duration); return ctx.Err() }); err != nil {
 			return err
 		}
 	}
-	if err := f.measure("one change for all", func() error { return f.announce(ctx) }); err != nil {
+	if err := f.measurePhase("one change for all", func() error { return f.changeAndAwaitAgents(ctx) }); err != nil {
 		return err
 	}
-	err = f.measure("the leader is killed and started again", func() error {
-		leader, err := f.leader(ctx)
+	err = f.measurePhase("the leader is killed and started again", func() error {
+		leader, err := f.awaitLeader(ctx)
 		if err == nil {
-			err = f.restart(leader)
+			err = f.restartServers(leader)
 		}
-		return errors.Join(err, f.announce(ctx))
+		return errors.Join(err, f.changeAndAwaitAgents(ctx))
 	})
 	if err != nil {
 		return err
@@ -151,13 +152,13 @@ func Run(ctx context.Context, c Config) error {
 		fmt.Fprintf(c.Out, "the loss of all servers is not measured with more than %d agents\n", maxReconnecting)
 		return nil
 	}
-	return f.measure("all servers are killed and started again", func() error {
-		if err := errors.Join(f.restart(f.procs...), f.announce(ctx)); err != nil {
+	return f.measurePhase("all servers are killed and started again", func() error {
+		if err := errors.Join(f.restartServers(f.procs...), f.changeAndAwaitAgents(ctx)); err != nil {
 			return err
 		}
 		// A real agent would have given the servers the complete list of members.
 		for _, m := range f.members {
-			if err := m.announce(f.gossip, 1); err != nil {
+			if err := m.broadcastAlive(f.gossip, 1); err != nil {
 				return err
 			}
 		}
@@ -185,7 +186,7 @@ func (f *fleet) startServers(ctx context.Context) error {
 		}
 	}
 	for len(f.known) < servers {
-		if err := f.get(ctx, f.procs[0], "/v1/agent/members", &f.known); err != nil {
+		if err := f.getJSON(ctx, f.procs[0], "/v1/agent/members", &f.known); err != nil {
 			return err
 		}
 		if len(f.known) == servers && !slices.ContainsFunc(f.known, func(m gossip.Member) bool { return m.Tags["cluster"] == "" }) {
@@ -202,15 +203,15 @@ func (f *fleet) startServers(ctx context.Context) error {
 	return nil
 }
 
-func (f *fleet) get(ctx context.Context, p *agentproc.Process, path string, into any) error {
+func (f *fleet) getJSON(ctx context.Context, p *agentproc.Process, path string, into any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Spec.HTTPAddr()+path, nil)
 	if err != nil {
 		return err
 	}
-	return f.do(req, into)
+	return f.doJSON(req, into)
 }
 
-func (f *fleet) do(req *http.Request, into any) error {
+func (f *fleet) doJSON(req *http.Request, into any) error {
 	resp, err := f.http.Do(req)
 	if err != nil {
 		return err
@@ -226,11 +227,11 @@ func (f *fleet) do(req *http.Request, into any) error {
 	return json.Unmarshal(body, into)
 }
 
-// leader returns the server that leads. It waits until there is one.
-func (f *fleet) leader(ctx context.Context) (*agentproc.Process, error) {
+// awaitLeader waits for a leader and returns it.
+func (f *fleet) awaitLeader(ctx context.Context) (*agentproc.Process, error) {
 	for {
 		var addr string
-		err := f.get(ctx, f.procs[0], "/v1/status/leader", &addr)
+		err := f.getJSON(ctx, f.procs[0], "/v1/status/leader", &addr)
 		for _, p := range f.procs {
 			if strings.HasPrefix(addr, p.Spec.Bind+":") {
 				return p, nil
@@ -242,8 +243,8 @@ func (f *fleet) leader(ctx context.Context) (*agentproc.Process, error) {
 	}
 }
 
-// restart kills servers and starts them again.
-func (f *fleet) restart(ps ...*agentproc.Process) error {
+// restartServers kills servers and starts them again.
+func (f *fleet) restartServers(ps ...*agentproc.Process) error {
 	ps = slices.Clone(ps)
 	for _, p := range ps {
 		p.Kill()
@@ -260,7 +261,7 @@ func (f *fleet) restart(ps ...*agentproc.Process) error {
 
 // startAgents starts agents until there are n, and waits until the catalog has their services.
 func (f *fleet) startAgents(ctx context.Context, n int, running *sync.WaitGroup) error {
-	like, defaults := f.known[0], config.Default()
+	template, defaults := f.known[0], config.Default()
 	total, first := n+servers, len(f.agents)
 	f.total.Store(int64(total))
 	services := (n + instances - 1) / instances
@@ -273,10 +274,10 @@ func (f *fleet) startAgents(ctx context.Context, n int, running *sync.WaitGroup)
 		f.addrs = f.addrs[1:]
 		m := &member{name: fmt.Sprintf("agent-%05d", i), ip: netip.MustParseAddr(addr), tags: map[string]string{"role": "node", "id": uuid.NewString()}}
 		for _, tag := range []string{"dc", "segment", "vsn", "vsn_min", "vsn_max", "build", "cluster"} {
-			m.tags[tag] = like.Tags[tag]
+			m.tags[tag] = template.Tags[tag]
 		}
 		if i < servers {
-			m.server = known[i].Name // each server is probed by one agent, as often as in a cluster in which all know all
+			m.server = known[i].Name // each server is probed by one agent, as often as with full membership
 		}
 		f.members = append(f.members, m)
 		known = append(known, gossip.Member{Name: m.name, Addr: addr, Tags: m.tags, Status: gossip.StatusAlive})
@@ -284,8 +285,8 @@ func (f *fleet) startAgents(ctx context.Context, n int, running *sync.WaitGroup)
 		for k := range f.Watches + 1 {
 			watched = append(watched, fmt.Sprintf("service-%04d", (i+k*7)%services))
 		}
-		node := f.node(m, like.Tags["dc"])
-		a, err := newAgent(node, like.Tags["cluster"], f, watched, defaults)
+		node := f.catalogNode(m, template.Tags["dc"])
+		a, err := newAgent(node, template.Tags["cluster"], f, watched, defaults)
 		if err != nil {
 			return err
 		}
@@ -297,13 +298,13 @@ func (f *fleet) startAgents(ctx context.Context, n int, running *sync.WaitGroup)
 	f.changes.Update(func(n uint64) uint64 { return n + 1 })
 	began := time.Now()
 	var group errgroup.Group
-	group.SetLimit(starting)
+	group.SetLimit(maxConcurrentJoins)
 	for i, m := range f.members[first:] {
 		group.Go(func() error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err := m.join(ctx, f.net, like, total, f.gossip); err != nil {
+			if err := m.join(ctx, f.net, template, total, f.gossip); err != nil {
 				return err
 			}
 			running.Go(func() { f.agents[first+i].run(ctx) })
@@ -316,12 +317,12 @@ func (f *fleet) startAgents(ctx context.Context, n int, running *sync.WaitGroup)
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	return f.await(ctx, "the catalog has the services of all agents", func(a *agent) bool { return len(a.state.Pending()) == 0 })
+	return f.awaitAllAgents(ctx, "the catalog has the services of all agents", func(a *agent) bool { return len(a.state.Pending()) == 0 })
 }
 
-// await waits until done is true for all agents, and prints when it was for half and for 99 % of them.
-func (f *fleet) await(ctx context.Context, what string, done func(*agent) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// awaitAllAgents waits until done is true for all agents, and prints when it was for half and for 99 % of them.
+func (f *fleet) awaitAllAgents(ctx context.Context, what string, done func(*agent) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	began := time.Now()
 	left := slices.Clone(f.agents)
@@ -345,53 +346,52 @@ func (f *fleet) await(ctx context.Context, what string, done func(*agent) bool) 
 	}
 }
 
-// announce changes the service that all agents watch, and waits until all know the change.
-func (f *fleet) announce(ctx context.Context) error {
+// changeAndAwaitAgents changes the service that all agents watch, and waits until all know the change.
+func (f *fleet) changeAndAwaitAgents(ctx context.Context) error {
 	began := time.Now()
-	index, err := f.change(ctx)
+	index, err := f.changeAnnouncedService(ctx)
 	for err != nil { // there may be no leader
 		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return err
 		}
-		index, err = f.change(ctx)
+		index, err = f.changeAnnouncedService(ctx)
 	}
 	fmt.Fprintf(f.Out, "  a write succeeds after %.2f s\n", time.Since(began).Seconds())
-	return f.await(ctx, "all agents know it", func(a *agent) bool { return a.heard.Load() >= index })
+	return f.awaitAllAgents(ctx, "all agents know it", func(a *agent) bool { return a.announcedIndex.Load() >= index })
 }
 
-// change changes the service that all agents watch, and returns the index of the change.
-func (f *fleet) change(ctx context.Context) (uint64, error) {
+// changeAnnouncedService changes the service that all agents watch, and returns the index of the change.
+func (f *fleet) changeAnnouncedService(ctx context.Context) (uint64, error) {
 	f.changed++
-	body := fmt.Sprintf(`{"Node":"external","Address":"10.0.0.1","Service":{"Service":%q,"Port":%d}}`, announced, 1024+f.changed%60000)
+	body := fmt.Sprintf(`{"Node":"external","Address":"10.0.0.1","Service":{"Service":%q,"Port":%d}}`, announcedService, 1024+f.changed%60000)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+f.procs[1].Spec.HTTPAddr()+"/v1/catalog/register", strings.NewReader(body))
 	if err != nil {
 		return 0, err
 	}
 	var ok bool
-	if err := f.do(req, &ok); err != nil {
+	if err := f.doJSON(req, &ok); err != nil {
 		return 0, err
 	}
 	var rows []struct{ Service struct{ ModifyIndex uint64 } }
-	if err := f.get(ctx, f.procs[1], "/v1/health/service/"+announced, &rows); err != nil {
+	if err := f.getJSON(ctx, f.procs[1], "/v1/health/service/"+announcedService, &rows); err != nil {
 		return 0, err
 	}
 	if len(rows) != 1 {
-		return 0, fmt.Errorf("the service %s has %d instances", announced, len(rows))
+		return 0, fmt.Errorf("the service %s has %d instances", announcedService, len(rows))
 	}
 	return rows[0].Service.ModifyIndex, nil
 }
 
-// node returns the entry of an agent in the catalog.
-func (f *fleet) node(m *member, datacenter string) local.Node {
+func (f *fleet) catalogNode(m *member, datacenter string) local.Node {
 	return local.Node{ID: m.tags["id"], Name: m.name, Address: m.ip.String(), Datacenter: datacenter,
 		TaggedAddresses: map[string]string{"lan": m.ip.String(), "wan": m.ip.String()}}
 }
 
-// measure runs a phase and prints what it cost.
-func (f *fleet) measure(name string, do func() error) error {
+// measurePhase runs a phase and prints what it cost.
+func (f *fleet) measurePhase(name string, do func() error) error {
 	fmt.Fprintf(f.Out, "%s\n", name)
 	began := time.Now()
-	before := f.load()
+	before := f.cumulativeLoad()
 	procs := slices.Clone(f.procs)
 	cpu := make([]time.Duration, len(procs))
 	for i, p := range procs {
@@ -408,64 +408,63 @@ func (f *fleet) measure(name string, do func() error) error {
 			cpu[i] = 0
 		}
 		used := (u.CPU - cpu[i]).Seconds()
-		fmt.Fprintf(f.Out, "  %s: %.1f s CPU (%.1f %% of a core), %d MiB, %d descriptors\n", p.Spec.Name, used, 100*used/took, u.RSS>>20, descriptors(p.PID()))
+		fmt.Fprintf(f.Out, "  %s: %.1f s CPU (%.1f %% of a core), %d MiB, %d descriptors\n", p.Spec.Name, used, 100*used/took, u.RSS>>20, countOpenFiles(p.PID()))
 	}
 	if f.Processes {
 		return nil
 	}
-	f.print("measured", f.load().minus(before).each(servers*took))
+	f.printLoad("measured", f.cumulativeLoad().sub(before).dividedBy(servers*took))
 	if name == atRest {
-		f.print("calculated", expected(len(f.agents), f.Watches+2))
+		f.printLoad("calculated", expectedLoad(len(f.agents), f.Watches+2))
 	}
 	return nil
 }
 
-// print prints the load of a server.
-func (f *fleet) print(how string, l load) {
+// printLoad prints the load of a server.
+func (f *fleet) printLoad(how string, l serverLoad) {
 	fmt.Fprintf(f.Out, "  %s for each server per second: gossip %.1f packets %.1f KiB, exchanges of members %.1f KiB, %.2f new connections, "+
-		"requests for anti-entropy %.1f, coordinates %.1f, watches %.1f, together %.1f KiB\n", how, l.packets, l.packetBytes/1024, l.exchangeBytes/1024,
+		"requests for anti-entropy %.1f, coordinates %.1f, watches %.1f, together %.1f KiB\n", how, l.packets, l.packetBytes/1024, l.pushPullBytes/1024,
 		l.connections, l.sync, l.coordinates, l.watches, l.requestBytes/1024)
 }
 
-// descriptors returns the number of open file descriptors of a process, or 0 if it is unknown.
-func descriptors(pid int) int {
+// countOpenFiles returns the number of open file descriptors of a process, or 0 if it is unknown.
+func countOpenFiles(pid int) int {
 	open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	return len(open)
 }
 
-// load returns what all servers have sent to the agents and received from them so far.
-func (f *fleet) load() load {
+// cumulativeLoad returns what all servers have sent to the agents and received from them so far.
+func (f *fleet) cumulativeLoad() serverLoad {
 	if f.net == nil {
-		return load{}
+		return serverLoad{}
 	}
 	of := func(n *atomic.Int64) float64 { return float64(n.Load()) }
-	return load{
-		packets: of(&f.net.packets.messages), packetBytes: of(&f.net.packets.bytes), exchangeBytes: of(&f.net.streams.bytes),
+	return serverLoad{
+		packets: of(&f.net.packets.messages), packetBytes: of(&f.net.packets.bytes), pushPullBytes: of(&f.net.streams.bytes),
 		connections: of(&f.sent.dials), sync: of(&f.sent.sync), coordinates: of(&f.sent.coordinates), watches: of(&f.sent.watches),
 		requestBytes: of(&f.sent.bytes),
 	}
 }
 
-// minus returns the difference to an earlier load.
-func (l load) minus(o load) load {
-	return load{
-		l.packets - o.packets, l.packetBytes - o.packetBytes, l.exchangeBytes - o.exchangeBytes, l.connections - o.connections,
+// sub returns the difference to an earlier load.
+func (l serverLoad) sub(o serverLoad) serverLoad {
+	return serverLoad{
+		l.packets - o.packets, l.packetBytes - o.packetBytes, l.pushPullBytes - o.pushPullBytes, l.connections - o.connections,
 		l.sync - o.sync, l.coordinates - o.coordinates, l.watches - o.watches, l.requestBytes - o.requestBytes,
 	}
 }
 
-// each returns the nth part.
-func (l load) each(n float64) load {
-	return load{
-		l.packets / n, l.packetBytes / n, l.exchangeBytes / n, l.connections / n,
+func (l serverLoad) dividedBy(n float64) serverLoad {
+	return serverLoad{
+		l.packets / n, l.packetBytes / n, l.pushPullBytes / n, l.connections / n,
 		l.sync / n, l.coordinates / n, l.watches / n, l.requestBytes / n,
 	}
 }
 
-// exchange exchanges all members with the first server n times.
-func (f *fleet) exchange(ctx context.Context, n int) error {
+// runPushPulls does n push/pull syncs with the first server.
+func (f *fleet) runPushPulls(ctx context.Context, n int) error {
 	for i := range n {
-		if err := f.members[i%len(f.members)].exchange(ctx, f.gossip[0]); err != nil {
+		if err := f.members[i%len(f.members)].pushPull(ctx, f.gossip[0]); err != nil {
 			return err
 		}
 	}

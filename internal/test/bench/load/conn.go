@@ -20,50 +20,50 @@ type Conn struct {
 	nc    net.Conn
 	r     *bufio.Reader
 	body  []byte
-	index uint64 // X-Consul-Index of the last answer
-	close bool   // the server closes the connection after the answer
+	index uint64 // X-Consul-Index of the last response
+	close bool   // the server closes the connection after the response
 }
 
-// Dial connects in plain text. buffer is the size of the read buffer in bytes, which must hold the longest header.
-func Dial(address string, buffer int) (*Conn, error) { return DialTLS(nil, address, buffer) }
+// Dial connects in plaintext. bufferSize is the size of the read buffer in bytes, which must hold the longest header.
+func Dial(address string, bufferSize int) (*Conn, error) { return DialTLS(nil, address, bufferSize) }
 
-// DialTLS connects, over TLS if there is a configuration for it.
-func DialTLS(secure *tls.Config, address string, buffer int) (*Conn, error) {
+// DialTLS is like Dial, but uses TLS unless tlsConfig is nil.
+func DialTLS(tlsConfig *tls.Config, address string, bufferSize int) (*Conn, error) {
 	dialer := &net.Dialer{Timeout: 5 * time.Second}
-	if secure != nil {
-		nc, err := tls.DialWithDialer(dialer, "tcp", address, secure)
+	if tlsConfig != nil {
+		nc, err := tls.DialWithDialer(dialer, "tcp", address, tlsConfig)
 		if err != nil {
 			return nil, err
 		}
-		return &Conn{nc: nc, r: bufio.NewReaderSize(nc, buffer)}, nil
+		return &Conn{nc: nc, r: bufio.NewReaderSize(nc, bufferSize)}, nil
 	}
 	nc, err := dialer.Dial("tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	return &Conn{nc: nc, r: bufio.NewReaderSize(nc, buffer)}, nil
+	return &Conn{nc: nc, r: bufio.NewReaderSize(nc, bufferSize)}, nil
 }
 
-// Do sends a request and reads the answer. body is valid until the next call.
+// Do sends a request and reads the response. body is valid until the next call.
 func (c *Conn) Do(request []byte) (status int, body []byte, err error) {
 	if _, err := c.nc.Write(request); err != nil {
 		return 0, nil, err
 	}
-	return c.answer()
+	return c.readResponse()
 }
 
-// DialSession opens a session for HTTP in plain text, whose requests fail after until.
-func DialSession(address string, until time.Time) (Session, error) {
+// DialSession opens a plaintext HTTP session whose requests fail after deadline.
+func DialSession(address string, deadline time.Time) (Session, error) {
 	c, err := Dial(address, 4096)
 	if err != nil {
 		return nil, err
 	}
-	c.SetDeadline(until)
+	c.SetDeadline(deadline)
 	return c, nil
 }
 
 // Try implements Session. Every status but 200 is a problem.
-func (c *Conn) Try(request []byte) (problem string, end bool) {
+func (c *Conn) Try(request []byte) (problem string, closed bool) {
 	status, body, err := c.Do(request)
 	if err != nil {
 		return err.Error(), true
@@ -77,19 +77,19 @@ func (c *Conn) Try(request []byte) (problem string, end bool) {
 // Close closes the connection.
 func (c *Conn) Close() { c.nc.Close() }
 
-// SetDeadline makes requests fail after until, so that a hanging agent does not block the client.
-func (c *Conn) SetDeadline(until time.Time) {
-	_ = c.nc.SetDeadline(until) // fails only if the connection is closed, which the next request reports
+// SetDeadline makes requests fail after deadline, so that a hanging agent does not block the client.
+func (c *Conn) SetDeadline(deadline time.Time) {
+	_ = c.nc.SetDeadline(deadline) // fails only if the connection is closed, which the next request reports
 }
 
-// Index returns the X-Consul-Index of the last answer that had one.
+// Index returns the X-Consul-Index of the last response that had one.
 func (c *Conn) Index() uint64 { return c.index }
 
-// Body returns the body of the last answer. It is valid until the next request.
+// Body returns the body of the last response. It is valid until the next request.
 func (c *Conn) Body() []byte { return c.body }
 
-func (c *Conn) answer() (status int, body []byte, err error) {
-	line, err := c.line()
+func (c *Conn) readResponse() (status int, body []byte, err error) {
+	line, err := c.readLine()
 	if err != nil {
 		return 0, nil, err
 	}
@@ -99,23 +99,23 @@ func (c *Conn) answer() (status int, body []byte, err error) {
 	if status, err = strconv.Atoi(string(line[9:12])); err != nil {
 		return 0, nil, fmt.Errorf("status line %q", line)
 	}
-	length, chunked, err := c.headers()
+	length, chunked, err := c.readHeaders()
 	if err != nil {
 		return 0, nil, err
 	}
 	c.body = c.body[:0]
 	switch {
 	case chunked:
-		err = c.chunks()
+		err = c.readChunkedBody()
 	case length > 0:
-		err = c.more(length)
+		err = c.readBodyBytes(length)
 	case length < 0 && status != 204 && status != 304:
 		return 0, nil, errors.New("answer has neither a length nor chunks")
 	}
 	return status, c.body, err
 }
 
-func (c *Conn) line() ([]byte, error) {
+func (c *Conn) readLine() ([]byte, error) {
 	line, err := c.r.ReadSlice('\n')
 	if err != nil {
 		return nil, err
@@ -123,11 +123,11 @@ func (c *Conn) line() ([]byte, error) {
 	return bytes.TrimRight(line, "\r\n"), nil
 }
 
-// headers reads up to the empty line. length is -1 if the answer has no Content-Length.
-func (c *Conn) headers() (length int, chunked bool, err error) {
+// readHeaders reads up to the empty line. length is -1 if the response has no Content-Length.
+func (c *Conn) readHeaders() (length int, chunked bool, err error) {
 	length = -1
 	for {
-		line, err := c.line()
+		line, err := c.readLine()
 		if err != nil {
 			return 0, false, err
 		}
@@ -137,25 +137,25 @@ func (c *Conn) headers() (length int, chunked bool, err error) {
 		name, value, _ := bytes.Cut(line, []byte(":"))
 		value = bytes.TrimSpace(value)
 		switch {
-		case is(name, "content-length"):
+		case equalFold(name, "content-length"):
 			if length, err = strconv.Atoi(string(value)); err != nil || length < 0 {
 				return 0, false, fmt.Errorf("header %q", line)
 			}
-		case is(name, "transfer-encoding"):
-			chunked = is(value, "chunked")
-		case is(name, "connection"):
-			c.close = is(value, "close")
-		case is(name, "x-consul-index"):
+		case equalFold(name, "transfer-encoding"):
+			chunked = equalFold(value, "chunked")
+		case equalFold(name, "connection"):
+			c.close = equalFold(value, "close")
+		case equalFold(name, "x-consul-index"):
 			c.index, _ = strconv.ParseUint(string(value), 10, 64) // 0 is no valid index
 		}
 	}
 }
 
-func is(b []byte, lower string) bool {
+func equalFold(b []byte, lower string) bool {
 	return len(b) == len(lower) && bytes.EqualFold(b, []byte(lower))
 }
 
-func (c *Conn) more(n int) error {
+func (c *Conn) readBodyBytes(n int) error {
 	at := len(c.body)
 	for cap(c.body) < at+n {
 		c.body = append(c.body[:cap(c.body)], 0)
@@ -165,9 +165,9 @@ func (c *Conn) more(n int) error {
 	return err
 }
 
-func (c *Conn) chunks() error {
+func (c *Conn) readChunkedBody() error {
 	for {
-		line, err := c.line()
+		line, err := c.readLine()
 		if err != nil {
 			return err
 		}
@@ -177,11 +177,11 @@ func (c *Conn) chunks() error {
 			return fmt.Errorf("chunk size %q", line)
 		}
 		if n > 0 {
-			if err := c.more(int(n)); err != nil {
+			if err := c.readBodyBytes(int(n)); err != nil {
 				return err
 			}
 		}
-		if line, err = c.line(); err != nil {
+		if line, err = c.readLine(); err != nil {
 			return err
 		}
 		if len(line) != 0 {

@@ -14,8 +14,8 @@ const (
 	TypeSRV = 33
 )
 
-// dnsSession sends questions over one UDP socket. If no answer arrives within a second, that
-// is a problem, and the session ends.
+// dnsSession sends questions over one UDP socket. If no answer arrives within a second, that is a problem, and the
+// session is closed.
 type dnsSession struct {
 	nc      net.Conn
 	answers uint16 // expected number of records
@@ -36,7 +36,7 @@ func DialDNS(answers int) Dialer {
 
 func (d *dnsSession) Close() { d.nc.Close() }
 
-func (d *dnsSession) Try(request []byte) (problem string, end bool) {
+func (d *dnsSession) Try(request []byte) (problem string, closed bool) {
 	d.id++
 	binary.BigEndian.PutUint16(request, d.id)
 	if err := d.nc.SetReadDeadline(time.Now().Add(time.Second)); err != nil {
@@ -49,13 +49,13 @@ func (d *dnsSession) Try(request []byte) (problem string, end bool) {
 	if err != nil {
 		return err.Error(), true
 	}
-	return d.check(d.buf[:n]), false
+	return d.checkAnswer(d.buf[:n]), false
 }
 
-// check returns the problem of an answer, or "". An answer must belong to the question and
+// checkAnswer returns the problem of an answer, or "". An answer must belong to the question and
 // have the expected number of records, and be neither truncated nor an error. Source:
 // RFC 1035, section 4.1.1.
-func (d *dnsSession) check(m []byte) string {
+func (d *dnsSession) checkAnswer(m []byte) string {
 	const response, truncated, rcode = 0x8000, 0x0200, 0x000f
 	if len(m) < 12 {
 		return fmt.Sprintf("an answer of %d bytes", len(m))
@@ -74,9 +74,9 @@ func (d *dnsSession) check(m []byte) string {
 	return ""
 }
 
-// Question asks for the instances of the service "web" with EDNS for 1,232 bytes, as resolvers send it.
-// Source: RFC 1035, section 4; RFC 6891, section 6.1.
-func Question(qtype uint16) []byte {
+// NewDNSQuery returns a query for the instances of the service "web" with an EDNS size of 1,232 bytes, as resolvers
+// send it. Source: RFC 1035, section 4; RFC 6891, section 6.1.
+func NewDNSQuery(qtype uint16) []byte {
 	m := []byte{0, 0, 0x01, 0x00, 0, 1, 0, 0, 0, 0, 0, 1}
 	for label := range strings.SplitSeq("web.service.consul", ".") {
 		m = append(m, byte(len(label)))

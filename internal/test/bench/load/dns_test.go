@@ -15,7 +15,7 @@ import (
 func TestQuestionsAreWellFormed(t *testing.T) {
 	t.Parallel()
 	var m dns.Msg
-	if err := m.Unpack(Question(TypeSRV)); err != nil {
+	if err := m.Unpack(NewDNSQuery(TypeSRV)); err != nil {
 		t.Fatal(err)
 	}
 	q := m.Question[0]
@@ -52,15 +52,15 @@ func TestAnswersAreChecked(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			d := &dnsSession{answers: 3, id: 7}
-			if problem := d.check(tt.answer); (problem == "") != tt.good {
+			if problem := d.checkAnswer(tt.answer); (problem == "") != tt.good {
 				t.Errorf("problem %q", problem)
 			}
 		})
 	}
 }
 
-// TestLoadOverUDP loads a server that answers every fiftieth question with an error. The
-// server ends the load after enough answers.
+// TestLoadOverUDP loads a server that answers every fiftieth question with an error. The server stops the load after
+// enough answers.
 func TestLoadOverUDP(t *testing.T) {
 	t.Parallel()
 	pc, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -72,7 +72,7 @@ func TestLoadOverUDP(t *testing.T) {
 	var warm atomic.Bool
 	var served, counted atomic.Int64
 	done := make(chan struct{})
-	go func() { // ends with the socket
+	go func() { // exits when the socket is closed
 		defer close(done)
 		buf := make([]byte, 512)
 		for {
@@ -94,7 +94,7 @@ func TestLoadOverUDP(t *testing.T) {
 			}
 		}
 	}()
-	question := Question(TypeA)
+	question := NewDNSQuery(TypeA)
 	r, err := Loop{
 		Address: pc.LocalAddr().String(), Clients: 4, Warmup: 20 * time.Millisecond, Duration: time.Hour, Dial: DialDNS(3),
 		Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) },

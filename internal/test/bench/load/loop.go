@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// Loop is one closed loop: each of the clients has a connection to Address and sends its next
-// request after the last answer.
+// Loop is one closed loop: each client has a connection to Address and sends its next request after the previous
+// response.
 type Loop struct {
 	Address  string
 	Clients  int
@@ -23,62 +23,61 @@ type Loop struct {
 	Request func(buf []byte, client, n int) []byte
 	// Dial opens a client's connection. If it is nil, the loop uses HTTP.
 	Dial Dialer
-	// Measure is called at the end of the warm-up and at the end of the measured part. It
-	// may be nil.
+	// Measure is called at the end of the warm-up and at the end of the measured period. It may be nil.
 	Measure func(end bool)
 }
 
-// Dialer opens a session whose requests fail after until.
-type Dialer func(address string, until time.Time) (Session, error)
+// Dialer opens a session whose requests fail after deadline.
+type Dialer func(address string, deadline time.Time) (Session, error)
 
 // Session is the connection of one client to a server.
 type Session interface {
-	// Try sends a request and waits for its answer. It returns the problem of the answer, or
-	// "", and whether the session has ended.
+	// Try sends a request and waits for its response. It returns what is wrong with the response, or "", and whether
+	// the session is closed.
 	Try(request []byte) (problem string, end bool)
 	// Close closes the connection.
 	Close()
 }
 
-// Before returns a dialer whose sessions send another request before each request, so that both count as one operation.
+// WithPrecedingRequest returns a dialer whose sessions send another request before each request, so that both count as one operation.
 // request appends the n-th of them to buf.
-func Before(dial Dialer, request func(buf []byte, n int) []byte) Dialer {
-	return func(address string, until time.Time) (Session, error) {
-		s, err := dial(address, until)
+func WithPrecedingRequest(dial Dialer, request func(buf []byte, n int) []byte) Dialer {
+	return func(address string, deadline time.Time) (Session, error) {
+		s, err := dial(address, deadline)
 		if err != nil {
 			return nil, err
 		}
-		return &pairs{Session: s, first: request}, nil
+		return &pairedSession{Session: s, first: request}, nil
 	}
 }
 
-// pairs is a session of Before.
-type pairs struct {
+// pairedSession is the session that WithPrecedingRequest opens.
+type pairedSession struct {
 	Session
 	first func(buf []byte, n int) []byte
 	buf   []byte
 	sent  int
 }
 
-func (p *pairs) Try(request []byte) (problem string, end bool) {
+func (p *pairedSession) Try(request []byte) (problem string, closed bool) {
 	p.buf = p.first(p.buf[:0], p.sent)
 	p.sent++
-	if problem, end = p.Session.Try(p.buf); problem != "" || end {
-		return problem, end
+	if problem, closed = p.Session.Try(p.buf); problem != "" || closed {
+		return problem, closed
 	}
 	return p.Session.Try(request)
 }
 
-// Result is the result of the measured part of a loop.
+// Result is the result of a loop's measured period.
 type Result struct {
 	Ops      int
-	Errors   int    // requests that failed or had a wrong answer
+	Errors   int    // requests that failed or had a wrong response
 	Problem  string // one of the errors
 	Elapsed  time.Duration
 	P50, P99 time.Duration
 }
 
-// Rate returns operations a second.
+// Rate returns operations per second.
 func (r Result) Rate() float64 {
 	if r.Elapsed <= 0 {
 		return 0
@@ -86,15 +85,15 @@ func (r Result) Rate() float64 {
 	return float64(r.Ops) / r.Elapsed.Seconds()
 }
 
-// tally is one client's part of a result.
-type tally struct {
+// clientStats is one client's contribution to a Result.
+type clientStats struct {
 	latencies []time.Duration
 	errors    int
 	problem   string
 }
 
-// Run runs the loop. A client opens a new connection after a failure. Run returns an error only
-// if the first connection fails or ctx ends.
+// Run runs the loop. A client opens a new connection after a failure. Run returns an error only if the first connection
+// fails or ctx is done.
 func (l Loop) Run(ctx context.Context) (Result, error) {
 	if l.Dial == nil {
 		l.Dial = DialSession
@@ -106,18 +105,18 @@ func (l Loop) Run(ctx context.Context) (Result, error) {
 	probe.Close()
 	begin := time.Now().Add(l.Warmup)
 	end := begin.Add(l.Duration)
-	tallies := make([]tally, l.Clients)
+	stats := make([]clientStats, l.Clients)
 	var wg sync.WaitGroup
 	for i := range l.Clients {
-		wg.Go(func() { tallies[i] = l.client(ctx, i, begin, end) })
+		wg.Go(func() { stats[i] = l.runClient(ctx, i, begin, end) })
 	}
-	l.mark(ctx, begin, false)
-	l.mark(ctx, end, true)
+	l.callMeasureAt(ctx, begin, false)
+	l.callMeasureAt(ctx, end, true)
 	wg.Wait()
-	return merge(tallies, l.Duration), ctx.Err()
+	return mergeStats(stats, l.Duration), ctx.Err()
 }
 
-func (l Loop) mark(ctx context.Context, at time.Time, end bool) {
+func (l Loop) callMeasureAt(ctx context.Context, at time.Time, end bool) {
 	timer := time.NewTimer(time.Until(at))
 	defer timer.Stop()
 	select {
@@ -129,10 +128,9 @@ func (l Loop) mark(ctx context.Context, at time.Time, end bool) {
 	}
 }
 
-// client sends requests until end. It counts only requests that were sent after begin and
-// answered before end.
-func (l Loop) client(ctx context.Context, id int, begin, end time.Time) tally {
-	var t tally
+// runClient sends requests until end. It counts only requests that were sent after begin and completed before end.
+func (l Loop) runClient(ctx context.Context, id int, begin, end time.Time) clientStats {
+	var t clientStats
 	var c Session
 	var buf []byte
 	defer func() {
@@ -154,8 +152,8 @@ func (l Loop) client(ctx context.Context, id int, begin, end time.Time) tally {
 		}
 		if c != nil {
 			buf = l.Request(buf[:0], id, n)
-			over := false
-			if problem, over = c.Try(buf); over {
+			closed := false
+			if problem, closed = c.Try(buf); closed {
 				c.Close()
 				c = nil
 			}
@@ -176,10 +174,10 @@ func (l Loop) client(ctx context.Context, id int, begin, end time.Time) tally {
 	return t
 }
 
-func merge(tallies []tally, elapsed time.Duration) Result {
+func mergeStats(stats []clientStats, elapsed time.Duration) Result {
 	r := Result{Elapsed: elapsed}
 	var all []time.Duration
-	for _, t := range tallies {
+	for _, t := range stats {
 		all = append(all, t.latencies...)
 		r.Errors += t.errors
 		if t.problem != "" {
@@ -201,19 +199,19 @@ func Percentile(sorted []time.Duration, p int) time.Duration {
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
 }
 
-// Counted sends the requests 0 to n-1 in a closed loop of clients, each once. It fails if a
-// connection ends; refused requests are counted in the result.
-func Counted(ctx context.Context, dial Dialer, address string, clients, n int, request func(buf []byte, n int) []byte) (Result, error) {
+// RunCounted sends the requests 0 to n-1 in a closed loop of clients, each once. It fails if a connection is closed;
+// rejected requests are counted in the result.
+func RunCounted(ctx context.Context, dial Dialer, address string, clients, n int, request func(buf []byte, n int) []byte) (Result, error) {
 	var next atomic.Int64
 	done := make(chan struct {
-		tally
+		clientStats
 		err error
 	}, clients)
 	began := time.Now()
 	for range clients {
 		go func() { // awaited below
 			var out struct {
-				tally
+				clientStats
 				err error
 			}
 			defer func() { done <- out }()
@@ -227,24 +225,24 @@ func Counted(ctx context.Context, dial Dialer, address string, clients, n int, r
 			for k := next.Add(1) - 1; k < int64(n) && ctx.Err() == nil; k = next.Add(1) - 1 {
 				start := time.Now()
 				buf = request(buf[:0], int(k))
-				problem, end := s.Try(buf)
+				problem, closed := s.Try(buf)
 				if problem == "" {
 					out.latencies = append(out.latencies, time.Since(start))
 				} else {
 					out.errors, out.problem = out.errors+1, problem
 				}
-				if end {
+				if closed {
 					out.err = fmt.Errorf("request %d: the connection ended: %s", k, problem)
 					return
 				}
 			}
 		}()
 	}
-	var tallies []tally
+	var stats []clientStats
 	var first error
 	for range clients {
 		one := <-done
-		tallies = append(tallies, one.tally)
+		stats = append(stats, one.clientStats)
 		if first == nil {
 			first = one.err
 		}
@@ -252,5 +250,5 @@ func Counted(ctx context.Context, dial Dialer, address string, clients, n int, r
 	if first == nil {
 		first = ctx.Err()
 	}
-	return merge(tallies, time.Since(began)), first
+	return mergeStats(stats, time.Since(began)), first
 }

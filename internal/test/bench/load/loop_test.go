@@ -17,7 +17,7 @@ import (
 
 func TestBodiesAreWellFormed(t *testing.T) {
 	t.Parallel()
-	req, err := http.ReadRequest(bufio.NewReader(strings.NewReader(string(Put(nil, "h:1", "/v1/x?y", []byte(`{"a":1}`))))))
+	req, err := http.ReadRequest(bufio.NewReader(strings.NewReader(string(AppendPut(nil, "h:1", "/v1/x?y", []byte(`{"a":1}`))))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,8 +27,7 @@ func TestBodiesAreWellFormed(t *testing.T) {
 	}
 }
 
-// TestCountedSendsEachOnce checks that every request is sent once, and that refused requests
-// are counted as errors.
+// TestCountedSendsEachOnce checks that every request is sent once, and that rejected requests are counted as errors.
 func TestCountedSendsEachOnce(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -42,8 +41,8 @@ func TestCountedSendsEachOnce(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	r, err := Counted(t.Context(), DialSession, srv.Listener.Addr().String(), 4, 100, func(buf []byte, n int) []byte {
-		return Put(buf, "h", fmt.Sprintf("/%d", n), nil)
+	r, err := RunCounted(t.Context(), DialSession, srv.Listener.Addr().String(), 4, 100, func(buf []byte, n int) []byte {
+		return AppendPut(buf, "h", fmt.Sprintf("/%d", n), nil)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +52,7 @@ func TestCountedSendsEachOnce(t *testing.T) {
 	}
 }
 
-func TestAnswer(t *testing.T) {
+func TestReadResponse(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name, wire string
@@ -76,7 +75,7 @@ func TestAnswer(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			c := &Conn{r: bufio.NewReader(strings.NewReader(tt.wire))}
-			status, body, err := c.answer()
+			status, body, err := c.readResponse()
 			if (err != nil) != tt.wantErr {
 				t.Fatalf("error %v, want one: %t", err, tt.wantErr)
 			}
@@ -117,7 +116,7 @@ func TestPercentile(t *testing.T) {
 
 func TestRequestsAreWellFormed(t *testing.T) {
 	t.Parallel()
-	put := PutKey(nil, "h:1", "bench/000003", 5, 7, 128)
+	put := AppendPutKey(nil, "h:1", "bench/000003", 5, 7, 128)
 	req, err := http.ReadRequest(bufio.NewReader(strings.NewReader(string(put))))
 	if err != nil {
 		t.Fatal(err)
@@ -126,17 +125,17 @@ func TestRequestsAreWellFormed(t *testing.T) {
 	if err != nil || len(body) != 128 || req.Method != http.MethodPut || req.URL.Path != "/v1/kv/bench/000003" || req.Host != "h:1" {
 		t.Errorf("%s %s at %s, %d bytes, %v", req.Method, req.URL, req.Host, len(body), err)
 	}
-	if other := PutKey(nil, "h:1", "bench/000003", 5, 8, 128); string(other) == string(put) {
+	if other := AppendPutKey(nil, "h:1", "bench/000003", 5, 8, 128); string(other) == string(put) {
 		t.Error("two puts write the same value")
 	}
-	req, err = http.ReadRequest(bufio.NewReader(strings.NewReader(string(Get(nil, "h:1", "/v1/kv/a?stale")))))
+	req, err = http.ReadRequest(bufio.NewReader(strings.NewReader(string(AppendGet(nil, "h:1", "/v1/kv/a?stale")))))
 	if err != nil || req.Method != http.MethodGet || req.URL.RawQuery != "stale" {
 		t.Errorf("get: %v, %v", req, err)
 	}
 }
 
-// TestLoadCountsAnswers runs four clients for 200 ms of fake time. Each answer takes 1 ms.
-func TestLoadCountsAnswers(t *testing.T) {
+// TestLoadCountsResponses runs four clients for 200 ms of fake time. Each response takes 1 ms.
+func TestLoadCountsResponses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var served, measured atomic.Int64
@@ -149,11 +148,11 @@ func TestLoadCountsAnswers(t *testing.T) {
 				}
 				_, _ = io.Copy(io.Discard, req.Body)
 				time.Sleep(time.Millisecond)
-				answer := "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue"
+				resp := "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue"
 				if served.Add(1)%50 == 0 {
-					answer = "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 17\r\n\r\nNo cluster leader"
+					resp = "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 17\r\n\r\nNo cluster leader"
 				}
-				if _, err := io.WriteString(nc, answer); err != nil {
+				if _, err := io.WriteString(nc, resp); err != nil {
 					return
 				}
 			}
@@ -162,16 +161,16 @@ func TestLoadCountsAnswers(t *testing.T) {
 			Clients: 4, Warmup: 20 * time.Millisecond, Duration: 200 * time.Millisecond,
 			Dial: func(string, time.Time) (Session, error) {
 				ours, theirs := net.Pipe()
-				go serve(theirs) // ends with the pipe
+				go serve(theirs) // exits when the pipe is closed
 				return &Conn{nc: ours, r: bufio.NewReader(ours)}, nil
 			},
-			Request: func(buf []byte, client, n int) []byte { return PutKey(buf, "h", "key", client, n, 16) },
+			Request: func(buf []byte, client, n int) []byte { return AppendPutKey(buf, "h", "key", client, n, 16) },
 			Measure: func(bool) { measured.Add(1) },
 		}.Run(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		// An answer at the same moment as an end of the measured part may count or not.
+		// A response exactly at a boundary of the measured period may or may not count.
 		if all := r.Ops + r.Errors; all < 4*199 || all > 4*201 || r.Errors < 15 || r.Errors > 17 || r.P50 != time.Millisecond || r.P99 != time.Millisecond {
 			t.Errorf("%+v of %d served", r, served.Load())
 		}

@@ -2,8 +2,8 @@ package load
 
 import "strconv"
 
-// PutKey appends the write of a key with the Value for client and n.
-func PutKey(buf []byte, host, key string, client, n, size int) []byte {
+// AppendPutKey appends a KV write whose value is that of AppendValue for client and n.
+func AppendPutKey(buf []byte, host, key string, client, n, size int) []byte {
 	buf = append(buf, "PUT /v1/kv/"...)
 	buf = append(buf, key...)
 	buf = append(buf, " HTTP/1.1\r\nHost: "...)
@@ -11,12 +11,12 @@ func PutKey(buf []byte, host, key string, client, n, size int) []byte {
 	buf = append(buf, "\r\nContent-Length: "...)
 	buf = strconv.AppendInt(buf, int64(size), 10)
 	buf = append(buf, "\r\n\r\n"...)
-	return Value(buf, client, n, size)
+	return AppendValue(buf, client, n, size)
 }
 
-// Value appends a value of size bytes that differs for each client and n, because writing the same value
+// AppendValue appends a value of size bytes that differs for each client and n, because writing the same value
 // again would change nothing.
-func Value(buf []byte, client, n, size int) []byte {
+func AppendValue(buf []byte, client, n, size int) []byte {
 	at := len(buf)
 	buf = strconv.AppendInt(buf, int64(client), 36)
 	buf = append(buf, '.')
@@ -27,8 +27,8 @@ func Value(buf []byte, client, n, size int) []byte {
 	return buf
 }
 
-// Get appends a GET. path may contain a query.
-func Get(buf []byte, host, path string) []byte {
+// AppendGet appends a GET. path may contain a query.
+func AppendGet(buf []byte, host, path string) []byte {
 	buf = append(buf, "GET "...)
 	buf = append(buf, path...)
 	buf = append(buf, " HTTP/1.1\r\nHost: "...)
@@ -36,8 +36,8 @@ func Get(buf []byte, host, path string) []byte {
 	return append(buf, "\r\n\r\n"...)
 }
 
-// Put appends a PUT with a JSON body.
-func Put(buf []byte, host, path string, body []byte) []byte {
+// AppendPut appends a PUT with a JSON body.
+func AppendPut(buf []byte, host, path string, body []byte) []byte {
 	buf = append(buf, "PUT "...)
 	buf = append(buf, path...)
 	buf = append(buf, " HTTP/1.1\r\nHost: "...)

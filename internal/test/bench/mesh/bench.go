@@ -1,8 +1,9 @@
-// Package mesh measures the configuration of many proxies by one agent: the time from a changed instance until the proxies
-// that call its service know it, and the memory and processor time of the agent.
+// Package mesh measures how one agent configures many proxies: the time from an instance change until its downstream
+// proxies have it, and the agent's memory and CPU time.
 //
-// It starts a server as a process, and receives configurations like Envoy (with the delta variant of xDS) and like the built-in
-// proxy. Most proxies call few services; of 50, one has all as upstreams, and another one is transparent. [Run] fails if a proxy receives something that it does not need.
+// It starts a server as a process, and receives configuration like Envoy (with delta xDS) and like the built-in proxy.
+// Most proxies have few upstreams; of every 50, one has all services as upstreams, and another is transparent. [Run]
+// fails if a proxy receives something that it does not need.
 package mesh
 
 import (
@@ -26,17 +27,17 @@ import (
 
 // Config describes a measurement. All fields are required, except Rest and Limit.
 type Config struct {
-	Binary string // the ctl program
+	Binary string // path to the ctl binary
 	Dir    string // for the agent's data
 	// Services is the number of services, with 3 instances each, and Proxies that of the measured proxies.
 	Services, Proxies int
-	// Tokens gives each proxy a token of its own, as with access control. The agent then shares no queries among them.
+	// Tokens gives each proxy its own token, as with ACLs. The agent then shares no queries among them.
 	Tokens bool
-	// Changes is the number of changed instances in each part.
+	// Changes is the number of changed instances in each phase.
 	Changes int
-	// Rest is the time before memory is measured, in which the agent returns unused memory.
+	// Rest is the idle time before memory is measured, in which the agent releases unused memory.
 	Rest time.Duration
-	// Limit is the longest permitted time until a proxy knows a change, or 0.
+	// Limit is the maximum time for a change to reach a proxy, or 0.
 	Limit time.Duration
 	Out   io.Writer
 }
@@ -46,32 +47,32 @@ const (
 	instances, nodes = 3, 300
 	// fewUpstreams is the number of upstreams of most proxies. The first service is an upstream of all.
 	fewUpstreams = 5
-	// rate is the number of changes a second in the second part.
+	// rate is the number of changes per second in the second phase.
 	rate = 100
-	// firstMark is the port of the first changed instance. Each change has a port of its own, by which proxies report it.
-	firstMark = 20000
-	grpcPort  = 8502
-	// patience is the longest time until something must arrive, even on a busy machine.
-	patience = 5 * time.Minute
+	// firstMarkerPort is the port of the first changed instance. Each change has a unique port that identifies it.
+	firstMarkerPort = 20000
+	grpcPort        = 8502
+	// waitTimeout bounds each wait, even on a busy host.
+	waitTimeout = 5 * time.Minute
 )
 
 // mesh is a running server with services and proxies.
 type mesh struct {
 	Config
-	agent   *agentproc.Process
-	http    *http.Client
-	proxies []*proxy
-	marks   int
+	agent       *agentproc.Process
+	http        *http.Client
+	proxies     []*proxy
+	changeCount int
 
 	mu sync.Mutex
 	// changes contains those that not all proxies have received, by port.
-	changes map[int]*change
-	// surprise describes something that a proxy received without need, or is "".
-	surprise string
+	changes map[int]*pendingChange
+	// unexpected describes an unnecessary update that a proxy received, or is "".
+	unexpected string
 }
 
-// change is a changed instance on its way to the proxies.
-type change struct {
+// pendingChange is a changed instance on its way to the proxies.
+type pendingChange struct {
 	began time.Time
 	// waiting are the proxies that have not received it.
 	waiting map[*proxy]bool
@@ -98,17 +99,17 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	defer agent.Kill()
-	m := &mesh{Config: c, agent: agent, http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}}, changes: map[int]*change{}}
+	m := &mesh{Config: c, agent: agent, http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}}, changes: map[int]*pendingChange{}}
 	defer m.http.CloseIdleConnections()
 	if err := agent.Await(ctx, 10*time.Millisecond, func(ctx context.Context) bool { return agent.Put(ctx, m.http, "ready", "1") }); err != nil {
 		return err
 	}
-	if err := m.register(ctx); err != nil {
+	if err := m.registerServices(ctx); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.Out, "%d services with %d instances each, %d proxies at one server\n", c.Services, instances, c.Proxies)
-	m.remember(ctx, "without proxies")
-	if err := m.change(ctx, "without proxies", rate); err != nil {
+	m.printMemory(ctx, "without proxies")
+	if err := m.measureChanges(ctx, "without proxies", rate); err != nil {
 		return err
 	}
 	var running sync.WaitGroup
@@ -116,45 +117,44 @@ func Run(ctx context.Context, c Config) error {
 	defer cancel()
 	before, _ := agent.Usage()
 	began := time.Now()
-	if err := m.connect(ctx, &running); err != nil {
+	if err := m.connectProxies(ctx, &running); err != nil {
 		return err
 	}
 	after, _ := agent.Usage()
 	fmt.Fprintf(c.Out, "all proxies configured after %.1f s, %.1f s CPU\n", time.Since(began).Seconds(), (after.CPU - before.CPU).Seconds())
-	m.remember(ctx, "with proxies")
-	return errors.Join(m.change(ctx, "one change after the other", 0), m.change(ctx, strconv.Itoa(rate)+" changes a second", rate))
+	m.printMemory(ctx, "with proxies")
+	return errors.Join(m.measureChanges(ctx, "one change after the other", 0), m.measureChanges(ctx, strconv.Itoa(rate)+" changes a second", rate))
 }
 
-// remember prints the memory of the agent.
-func (m *mesh) remember(ctx context.Context, when string) {
+// printMemory prints the agent's resident memory.
+func (m *mesh) printMemory(ctx context.Context, when string) {
 	backoff.Sleep(ctx, m.Rest)
 	if u, err := m.agent.Usage(); err == nil { // known on Linux only
 		fmt.Fprintf(m.Out, "%s: %d MiB\n", when, u.RSS>>20)
 	}
 }
 
-// put sends a request with a JSON body.
-func (m *mesh) put(ctx context.Context, path string, body []byte) error {
-	status, _, answer, err := m.Do(ctx, http.MethodPut, path, nil, body)
+func (m *mesh) putJSON(ctx context.Context, path string, body []byte) error {
+	status, _, respBody, err := m.Do(ctx, http.MethodPut, path, nil, body)
 	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s: status %d: %s", path, status, answer)
+		err = fmt.Errorf("%s: status %d: %s", path, status, respBody)
 	}
 	return err
 }
 
 func serviceName(n int) string { return fmt.Sprintf("svc-%04d", n) }
 
-// sidecar returns the registration of the proxy of an instance.
-func sidecar(service, instance, port int) []byte {
+// sidecarRegistration returns the catalog registration for an instance's sidecar proxy.
+func sidecarRegistration(service, instance, port int) []byte {
 	node, name := (service*instances+instance)%nodes, serviceName(service)
 	return fmt.Appendf(nil, `{"Node":"node-%d","Address":"10.9.%d.%d","SkipNodeUpdate":%t,"Service":{"Kind":"connect-proxy","ID":"%[5]s-%[6]d-proxy",`+
 		`"Service":"%[5]s-sidecar-proxy","Port":%[7]d,"Proxy":{"DestinationServiceName":%[5]q,"DestinationServiceID":"%[5]s-%[6]d"}},`+
 		`"Check":{"CheckID":"%[5]s-%[6]d-port","Name":"port","Status":"passing","ServiceID":"%[5]s-%[6]d-proxy"}}`,
-		node, node/250, 1+node%250, port >= firstMark, name, instance, port)
+		node, node/250, 1+node%250, port >= firstMarkerPort, name, instance, port)
 }
 
-// register fills the catalog with the instances and their sidecars.
-func (m *mesh) register(ctx context.Context) error {
+// registerServices fills the catalog with the instances and their sidecars.
+func (m *mesh) registerServices(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(16)
 	for service := range m.Services {
@@ -163,8 +163,8 @@ func (m *mesh) register(ctx context.Context) error {
 				node, name := (service*instances+i)%nodes, serviceName(service)
 				application := fmt.Appendf(nil, `{"Node":"node-%d","Address":"10.9.%d.%d","Service":{"Service":%q,"ID":"%[4]s-%[5]d","Port":%[6]d}}`,
 					node, node/250, 1+node%250, name, i, 8000+i)
-				for _, body := range [][]byte{application, sidecar(service, i, 10000+i)} {
-					if err := m.put(ctx, "/v1/catalog/register", body); err != nil {
+				for _, body := range [][]byte{application, sidecarRegistration(service, i, 10000+i)} {
+					if err := m.putJSON(ctx, "/v1/catalog/register", body); err != nil {
 						return err
 					}
 				}
@@ -175,22 +175,22 @@ func (m *mesh) register(ctx context.Context) error {
 	return group.Wait()
 }
 
-// connect registers the proxies and starts their clients, and waits until each has its complete configuration.
-func (m *mesh) connect(ctx context.Context, running *sync.WaitGroup) error {
+// connectProxies registers the proxies and starts their clients, and waits until each has its complete configuration.
+func (m *mesh) connectProxies(ctx context.Context, running *sync.WaitGroup) error {
 	for i := range m.Proxies {
-		p := &proxy{of: m, id: fmt.Sprintf("client-%d-proxy", i), ready: make(chan struct{}), clusters: map[string]bool{}, listeners: map[string]bool{}}
+		p := &proxy{mesh: m, id: fmt.Sprintf("client-%d-proxy", i), ready: make(chan struct{}), clusters: map[string]bool{}, listeners: map[string]bool{}}
 		if m.Tokens {
 			p.token = "token-" + p.id
 		}
 		settings := map[string]any{"DestinationServiceName": fmt.Sprintf("client-%d", i)}
-		p.calls = fewUpstreams
+		p.upstreamCount = fewUpstreams
 		if i%50 < 2 {
-			p.calls = m.Services
+			p.upstreamCount = m.Services
 		}
 		var upstreams []map[string]any
-		for k := range p.calls {
+		for k := range p.upstreamCount {
 			service := k
-			if k > 0 && p.calls < m.Services {
+			if k > 0 && p.upstreamCount < m.Services {
 				service = 1 + (i*fewUpstreams+k)%(m.Services-1)
 			}
 			p.upstreams = append(p.upstreams, service)
@@ -200,11 +200,11 @@ func (m *mesh) connect(ctx context.Context, running *sync.WaitGroup) error {
 			settings["Upstreams"] = upstreams
 		} else {
 			p.transparent, settings["Mode"] = true, "transparent"
-			p.calls += m.Proxies
+			p.upstreamCount += m.Proxies
 		}
 		body, err := json.Marshal(map[string]any{"Kind": "connect-proxy", "Name": p.id, "ID": p.id, "Port": 21000 + i, "Proxy": settings})
 		if err == nil {
-			err = m.put(ctx, "/v1/agent/service/register", body)
+			err = m.putJSON(ctx, "/v1/agent/service/register", body)
 		}
 		if err != nil {
 			return err
@@ -219,11 +219,11 @@ func (m *mesh) connect(ctx context.Context, running *sync.WaitGroup) error {
 			}
 		})
 	}
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for _, p := range m.proxies {
 		select {
 		case <-timeout:
-			return fmt.Errorf("the proxy %s has no complete configuration after %v", p.id, patience)
+			return fmt.Errorf("the proxy %s has no complete configuration after %v", p.id, waitTimeout)
 		case <-p.ready:
 		case err := <-failed:
 			return err
@@ -234,31 +234,31 @@ func (m *mesh) connect(ctx context.Context, running *sync.WaitGroup) error {
 	return nil
 }
 
-// change changes instances of different services, and waits until the proxies that call them know that. A rate of 0 changes the
-// next one when the last one has arrived. The last change concerns all proxies.
-func (m *mesh) change(ctx context.Context, name string, rate int) error {
+// measureChanges changes instances of different services, and waits until their downstream proxies have the changes. A
+// rate of 0 makes each change when the previous one has arrived. The last change affects all proxies.
+func (m *mesh) measureChanges(ctx context.Context, name string, rate int) error {
 	before, _ := m.agent.Usage()
 	began := time.Now()
-	all := make([]*change, 0, m.Changes)
+	all := make([]*pendingChange, 0, m.Changes)
 	for n := 1; n <= m.Changes; n++ {
 		service := 0
 		if n < m.Changes {
-			service = 1 + m.marks*7919%(m.Services-1)
+			service = 1 + m.changeCount*7919%(m.Services-1)
 		}
-		x := m.expect(service)
+		x := m.trackNextChange(service)
 		all = append(all, x)
-		if err := m.put(ctx, "/v1/catalog/register", sidecar(service, 0, firstMark+m.marks)); err != nil {
+		if err := m.putJSON(ctx, "/v1/catalog/register", sidecarRegistration(service, 0, firstMarkerPort+m.changeCount)); err != nil {
 			return err
 		}
 		if rate > 0 {
 			backoff.Sleep(ctx, time.Until(began.Add(time.Duration(n)*time.Second/time.Duration(rate))))
-		} else if err := x.await(ctx); err != nil {
+		} else if err := x.awaitDelivery(ctx); err != nil {
 			return err
 		}
 	}
 	var times []time.Duration
 	for _, x := range all {
-		if err := x.await(ctx); err != nil {
+		if err := x.awaitDelivery(ctx); err != nil {
 			return err
 		}
 		times = append(times, x.times...)
@@ -279,18 +279,18 @@ func (m *mesh) change(ctx context.Context, name string, rate int) error {
 	fmt.Fprintln(m.Out)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.surprise != "" {
-		return fmt.Errorf("a proxy received something that it does not need: %s", m.surprise)
+	if m.unexpected != "" {
+		return fmt.Errorf("a proxy received something that it does not need: %s", m.unexpected)
 	}
 	return late
 }
 
-// expect prepares the next change, which concerns the proxies that call the service.
-func (m *mesh) expect(service int) *change {
+// trackNextChange prepares the next change, which affects the service's downstream proxies.
+func (m *mesh) trackNextChange(service int) *pendingChange {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.marks++
-	x := &change{began: time.Now(), waiting: map[*proxy]bool{}, done: make(chan struct{})}
+	m.changeCount++
+	x := &pendingChange{began: time.Now(), waiting: map[*proxy]bool{}, done: make(chan struct{})}
 	for _, p := range m.proxies {
 		if slices.Contains(p.upstreams, service) {
 			x.waiting[p] = true
@@ -300,12 +300,12 @@ func (m *mesh) expect(service int) *change {
 		close(x.done)
 		return x
 	}
-	m.changes[firstMark+m.marks] = x
+	m.changes[firstMarkerPort+m.changeCount] = x
 	return x
 }
 
-// arrived records that a proxy has received instances with these ports, because at least one has changed.
-func (m *mesh) arrived(p *proxy, what string, ports []int) {
+// recordUpdate records that a proxy has received instances with these ports, because at least one has changed.
+func (m *mesh) recordUpdate(p *proxy, what string, ports []int) {
 	now := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -321,12 +321,12 @@ func (m *mesh) arrived(p *proxy, what string, ports []int) {
 		}
 		return
 	}
-	m.surprise = fmt.Sprintf("%s: %s with the ports %v", p.id, what, ports)
+	m.unexpected = fmt.Sprintf("%s: %s with the ports %v", p.id, what, ports)
 }
 
-// await waits until all proxies have received the change.
-func (x *change) await(ctx context.Context) error {
-	timer := time.NewTimer(patience)
+// awaitDelivery waits until all proxies have received the change.
+func (x *pendingChange) awaitDelivery(ctx context.Context) error {
+	timer := time.NewTimer(waitTimeout)
 	defer timer.Stop()
 	select {
 	case <-x.done:
@@ -334,9 +334,9 @@ func (x *change) await(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-timer.C:
-		return fmt.Errorf("a change has not reached all proxies that need it after %v", patience)
+		return fmt.Errorf("a change has not reached all proxies that need it after %v", waitTimeout)
 	}
 }
 
-// grpc returns the address at which the proxies request their configuration.
-func (m *mesh) grpc() string { return net.JoinHostPort(m.agent.Spec.Bind, strconv.Itoa(grpcPort)) }
+// grpcAddr returns the address at which the proxies request their configuration.
+func (m *mesh) grpcAddr() string { return net.JoinHostPort(m.agent.Spec.Bind, strconv.Itoa(grpcPort)) }

@@ -25,25 +25,25 @@ import (
 
 // proxy receives the configuration of a proxy like Envoy or the built-in proxy.
 type proxy struct {
-	of *mesh
-	// token is "" without access control.
+	mesh *mesh
+	// token is "" without ACLs.
 	id, token string
-	// upstreams are the called services by number. calls is their number, for a transparent proxy with the services of all
-	// proxies.
+	// upstreams are the upstream services by number. For a transparent proxy, upstreamCount also includes the services
+	// of all proxies.
 	upstreams            []int
-	calls                int
+	upstreamCount        int
 	transparent, builtIn bool
-	// ready is closed when the configuration is complete. clusters and listeners are the parts that are known before.
+	// ready is closed when the configuration is complete. clusters and listeners are those received before then.
 	ready               chan struct{}
 	clusters, listeners map[string]bool
 }
 
-// run receives the configuration until ctx ends.
+// run receives the configuration until ctx is done.
 func (p *proxy) run(ctx context.Context) error {
 	if p.builtIn {
-		return p.watch(ctx)
+		return p.watchAsBuiltIn(ctx)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+p.of.grpc(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient("passthrough:///"+p.mesh.grpcAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))) // Envoy has no limit
 	if err != nil {
 		return err
@@ -66,19 +66,19 @@ func (p *proxy) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		answers := []*discovery.DeltaDiscoveryRequest{{TypeUrl: m.GetTypeUrl(), ResponseNonce: m.GetNonce()}}
-		if t := xds.Type(m.GetTypeUrl()); t != xds.Endpoints && p.complete() {
-			p.of.arrived(p, m.GetTypeUrl(), nil)
+		requests := []*discovery.DeltaDiscoveryRequest{{TypeUrl: m.GetTypeUrl(), ResponseNonce: m.GetNonce()}}
+		if t := xds.Type(m.GetTypeUrl()); t != xds.Endpoints && p.isConfigured() {
+			p.mesh.recordUpdate(p, m.GetTypeUrl(), nil)
 		} else if t == xds.Clusters {
-			names, err := separate(m)
+			names, err := edsClusterNames(m)
 			if err != nil {
 				return err
 			}
-			answers = append(answers, &discovery.DeltaDiscoveryRequest{TypeUrl: string(xds.Endpoints), ResourceNamesSubscribe: names})
-		} else if err := p.learn(m); err != nil {
+			requests = append(requests, &discovery.DeltaDiscoveryRequest{TypeUrl: string(xds.Endpoints), ResourceNamesSubscribe: names})
+		} else if err := p.handleResponse(m); err != nil {
 			return err
 		}
-		for _, a := range answers {
+		for _, a := range requests {
 			if err := stream.Send(a); err != nil && !errors.Is(err, io.EOF) {
 				return err
 			}
@@ -86,8 +86,8 @@ func (p *proxy) run(ctx context.Context) error {
 	}
 }
 
-// separate returns the names of the clusters in a response whose instances are sent separately.
-func separate(m *discovery.DeltaDiscoveryResponse) (names []string, err error) {
+// edsClusterNames returns the names of the clusters in a response whose endpoints are sent through EDS.
+func edsClusterNames(m *discovery.DeltaDiscoveryResponse) (names []string, err error) {
 	for _, r := range m.GetResources() {
 		c := &cluster.Cluster{}
 		if err := r.GetResource().UnmarshalTo(c); err != nil {
@@ -100,8 +100,8 @@ func separate(m *discovery.DeltaDiscoveryResponse) (names []string, err error) {
 	return names, nil
 }
 
-// learn processes a response with listeners or instances.
-func (p *proxy) learn(m *discovery.DeltaDiscoveryResponse) error {
+// handleResponse processes a response with listeners or endpoints.
+func (p *proxy) handleResponse(m *discovery.DeltaDiscoveryResponse) error {
 	for _, r := range m.GetResources() {
 		message, err := r.GetResource().UnmarshalNew()
 		if err != nil {
@@ -122,24 +122,24 @@ func (p *proxy) learn(m *discovery.DeltaDiscoveryResponse) error {
 					ports = append(ports, int(e.GetEndpoint().GetAddress().GetSocketAddress().GetPortValue()))
 				}
 			}
-			if p.complete() {
-				p.of.arrived(p, x.GetClusterName(), ports)
+			if p.isConfigured() {
+				p.mesh.recordUpdate(p, x.GetClusterName(), ports)
 			} else if len(ports) > 0 {
 				p.clusters[x.GetClusterName()] = true
 			}
 		}
 	}
-	listeners := p.calls + 1 // the other one receives connections of other proxies
+	listeners := p.upstreamCount + 1 // plus the inbound listener
 	if p.transparent {
 		listeners += 2 // one for the application, and its default
 	}
-	if !p.complete() && len(p.clusters) == p.calls && len(p.listeners) == listeners {
+	if !p.isConfigured() && len(p.clusters) == p.upstreamCount && len(p.listeners) == listeners {
 		close(p.ready)
 	}
 	return nil
 }
 
-func (p *proxy) complete() bool {
+func (p *proxy) isConfigured() bool {
 	select {
 	case <-p.ready:
 		return true
@@ -148,29 +148,29 @@ func (p *proxy) complete() bool {
 	}
 }
 
-// watch receives the configuration like the built-in proxy.
-func (p *proxy) watch(ctx context.Context) error {
-	w := proxycfg.New(proxycfg.Config{API: client.New(p.of), ID: p.id, Token: p.token, L4Only: true})
-	ended := make(chan error)
-	go func() { ended <- w.Run(ctx) }()
+// watchAsBuiltIn receives the configuration like the built-in proxy.
+func (p *proxy) watchAsBuiltIn(ctx context.Context) error {
+	w := proxycfg.New(proxycfg.Config{API: client.New(p.mesh), ID: p.id, Token: p.token, L4Only: true})
+	done := make(chan error)
+	go func() { done <- w.Run(ctx) }()
 	var last *proxycfg.Snapshot
 	for {
 		state, changed := w.State.Watch()
 		if s := state.Snapshot; s != nil && s != last {
-			p.snapshot(s, last)
+			p.handleSnapshot(s, last)
 			last = s
 		}
 		select {
 		case <-changed:
-		case err := <-ended:
+		case err := <-done:
 			return err
 		}
 	}
 }
 
-// snapshot compares a snapshot with the last one.
-func (p *proxy) snapshot(s, last *proxycfg.Snapshot) {
-	ready, known := p.complete(), 0
+// handleSnapshot compares a snapshot with the last one.
+func (p *proxy) handleSnapshot(s, last *proxycfg.Snapshot) {
+	ready, known := p.isConfigured(), 0
 	same := true
 	for i, u := range s.Upstreams {
 		for id, e := range u.Endpoints {
@@ -182,16 +182,16 @@ func (p *proxy) snapshot(s, last *proxycfg.Snapshot) {
 				for k := range e.Instances {
 					ports = append(ports, e.Instances[k].Port)
 				}
-				p.of.arrived(p, id, ports)
+				p.mesh.recordUpdate(p, id, ports)
 				same = false
 			}
 		}
 	}
 	switch {
-	case !ready && known == p.calls && s.Node != "" && s.Peers != nil:
+	case !ready && known == p.upstreamCount && s.Node != "" && s.Peers != nil:
 		close(p.ready)
-	case ready && same && s.EqualExceptUpstreams(last): // a proxy needs every change of its own registration, certificate or rules
-		p.of.arrived(p, "a snapshot", nil)
+	case ready && same && s.EqualExceptUpstreams(last): // a proxy needs every change to its registration, certificate or intentions
+		p.mesh.recordUpdate(p, "a snapshot", nil)
 	}
 }
 
@@ -206,6 +206,6 @@ func (m *mesh) Do(ctx context.Context, method, path string, query url.Values, bo
 		return 0, nil, nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, resp.Header, answer, err
+	respBody, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, resp.Header, respBody, err
 }

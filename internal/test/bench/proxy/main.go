@@ -1,8 +1,8 @@
-// Command bench compares the built-in proxy with HAProxy: two proxies with mutual TLS between a client and a server on this
-// machine. It prints the throughput, the rate of new connections, the processor time of both proxies, and their memory for
-// idle connections, and fails if the built-in proxy misses a goal. `make long proxy` runs it.
+// Command proxy compares the built-in proxy with HAProxy: two proxies with mTLS between a client and a server on this
+// host. It prints the throughput, the rate of new connections, the CPU time of both proxies, and their memory for idle
+// connections, and fails if the built-in proxy misses a goal. `make long proxy` runs it.
 //
-// The kinds take turns, because other programs use the machine, too. Processor times depend less on them than rates.
+// The kinds take turns, because other processes use the host too. CPU times depend less on them than rates.
 package main
 
 import (
@@ -53,7 +53,7 @@ func main() {
 	defer stop()
 	var err error
 	if o.role != "" {
-		err = o.profiled(func() error { return runProxy(ctx, o.host, o.role, o.dir) })
+		err = o.runWithCPUProfile(func() error { return runProxy(ctx, o.host, o.role, o.dir) })
 	} else {
 		err = o.run(ctx)
 	}
@@ -63,8 +63,8 @@ func main() {
 	}
 }
 
-// profiled runs a proxy and writes its processor profile.
-func (o *options) profiled(run func() error) error {
+// runWithCPUProfile runs a proxy and writes its CPU profile, if profiles are wanted.
+func (o *options) runWithCPUProfile(run func() error) error {
 	if o.profiles == "" {
 		return run()
 	}
@@ -96,13 +96,13 @@ func (o *options) run(ctx context.Context) error {
 	if err := createCertificates(dir); err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", o.at(serverPort))
+	l, err := net.Listen("tcp", o.addrForPort(serverPort))
 	if err != nil {
 		return err
 	}
 	defer l.Close()
-	go serve(l)
-	if allowed, err := allowedIdle(); err != nil {
+	go serveBackend(l)
+	if allowed, err := maxIdleConns(); err != nil {
 		return err
 	} else if o.idle > allowed {
 		fmt.Printf("the limit of open files (ulimit -n) allows %d idle connections, not %d\n", allowed, o.idle)
@@ -115,24 +115,24 @@ func (o *options) run(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			r, err := o.measure(kind, dir)
+			r, err := o.measureProxyKind(kind, dir)
 			if err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
 			all[kind] = append(all[kind], r)
 		}
 	}
-	return missedGoals(all["ctl"], all["haproxy"])
+	return checkGoals(all["ctl"], all["haproxy"])
 }
 
-// result is a measurement of one kind: MiB and connections in a second, and the KiB for an idle connection in the larger proxy.
+// result is a measurement of one kind: MiB and connections per second, and KiB per idle connection in the larger proxy.
 type result struct{ streams, connections, memory float64 }
 
 // maxMemory is the goal for an idle connection, in KiB.
 const maxMemory = 24
 
-// missedGoals compares the medians of the built-in proxy with its goals. It must be at least as fast as HAProxy, if that was measured.
-func missedGoals(own, other []result) error {
+// checkGoals compares the medians of the built-in proxy with its goals. It must be at least as fast as HAProxy, if that was measured.
+func checkGoals(builtIn, haproxy []result) error {
 	median := func(all []result, of func(result) float64) float64 {
 		if len(all) == 0 {
 			return 0
@@ -141,36 +141,36 @@ func missedGoals(own, other []result) error {
 	}
 	var missed []error
 	compare := func(unit string, of func(result) float64) {
-		if got, want := median(own, of), median(other, of); len(own) > 0 && got < want {
+		if got, want := median(builtIn, of), median(haproxy, of); len(builtIn) > 0 && got < want {
 			missed = append(missed, fmt.Errorf("the built-in proxy has %.0f %s, HAProxy %.0f", got, unit, want))
 		}
 	}
 	compare("MiB/s", func(r result) float64 { return r.streams })
 	compare("connections/s", func(r result) float64 { return r.connections })
-	if got := median(own, func(r result) float64 { return r.memory }); got > maxMemory {
+	if got := median(builtIn, func(r result) float64 { return r.memory }); got > maxMemory {
 		missed = append(missed, fmt.Errorf("the built-in proxy needs %.1f KiB for an idle connection, the goal is %d", got, maxMemory))
 	}
 	return errors.Join(missed...)
 }
 
-// further is the number of connections for which HAProxy has room besides the idle ones.
-const further = 500
+// spareConns is the number of connections that HAProxy allows besides the idle ones.
+const spareConns = 500
 
-// allowedIdle returns how many idle connections the limit of open files allows: each process needs two files for a connection, and some
+// maxIdleConns returns how many idle connections the limit of open files allows: each process needs two files for a connection, and some
 // others. Go has raised the limit to the highest that is permitted.
-func allowedIdle() (int, error) {
+func maxIdleConns() (int, error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return 0, fmt.Errorf("read the limit of open files: %w", err)
 	}
 	const others = 200
-	return int(min(files.Cur, 1<<30)-others)/2 - further, nil //nolint:gosec // it is far below the maximum
+	return int(min(files.Cur, 1<<30)-others)/2 - spareConns, nil //nolint:gosec // it is far below the maximum
 }
 
-func (o *options) at(port int) string { return net.JoinHostPort(o.host, strconv.Itoa(port)) }
+func (o *options) addrForPort(port int) string { return net.JoinHostPort(o.host, strconv.Itoa(port)) }
 
-// serve is the server: the first byte of a connection selects what it does.
-func serve(l net.Listener) {
+// serveBackend is the server: the first byte of a connection selects what it does.
+func serveBackend(l net.Listener) {
 	block := make([]byte, 256<<10)
 	for {
 		c, err := l.Accept()
@@ -195,64 +195,64 @@ func serve(l net.Listener) {
 	}
 }
 
-// measure starts two proxies and prints their results.
-func (o *options) measure(kind, dir string) (result, error) {
+// measureProxyKind starts two proxies and prints their results.
+func (o *options) measureProxyKind(kind, dir string) (result, error) {
 	for _, port := range []int{clientPort, meshPort} {
-		l, err := net.Listen("tcp", o.at(port))
+		l, err := net.Listen("tcp", o.addrForPort(port))
 		if err != nil {
-			return result{}, fmt.Errorf("a proxy needs this port: %w%s", err, netutil.DescribePortOwner("tcp", o.at(port)))
+			return result{}, fmt.Errorf("a proxy needs this port: %w%s", err, netutil.DescribePortOwner("tcp", o.addrForPort(port)))
 		}
 		_ = l.Close()
 	}
-	var both pair
-	defer func() { both.stop() }()
+	var proxies proxyPair
+	defer func() { proxies.stop() }()
 	for _, role := range []string{"server", "client"} {
-		cmd, err := o.command(kind, role, dir)
+		cmd, err := o.proxyCommand(kind, role, dir)
 		if err != nil {
 			return result{}, err
 		}
-		p, err := start(role, cmd)
+		p, err := startProxy(role, cmd)
 		if err != nil {
 			return result{}, err
 		}
-		both = append(both, p)
+		proxies = append(proxies, p)
 	}
-	if err := o.await(both); err != nil {
+	if err := o.awaitProxies(proxies); err != nil {
 		return result{}, err
 	}
-	r, err := o.results(kind, both)
+	r, err := o.runMeasurements(kind, proxies)
 	if err != nil {
-		return result{}, errors.Join(err, both.ended()) // a proxy that has ended refuses connections
+		return result{}, errors.Join(err, proxies.checkRunning()) // a proxy that has exited refuses connections
 	}
 	return r, nil
 }
 
-// await waits until a connection passes both proxies. On a busy machine their start can take minutes, so there is no limit as long as
-// both run.
-func (o *options) await(both pair) error {
+// awaitProxies waits until a connection passes through both proxies. On a busy host their startup can take minutes, so
+// there is no timeout as long as both run.
+func (o *options) awaitProxies(proxies proxyPair) error {
 	for {
-		c, err := o.open('e')
+		c, err := o.dialThroughProxies('e')
 		if err == nil {
 			return c.Close()
 		}
-		if err := both.ended(); err != nil {
+		if err := proxies.checkRunning(); err != nil {
 			return err
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// results prints one line with all results.
-func (o *options) results(kind string, both pair) (result, error) {
-	bytes, streamCPU, err := o.transfer(both)
+// runMeasurements runs all measurements and prints one line of results.
+func (o *options) runMeasurements(kind string, proxies proxyPair) (result, error) {
+	bytes, streamCPU, err := o.measureThroughput(proxies)
 	if err != nil {
 		return result{}, err
 	}
-	connections, connectionCPU, err := o.connect(both)
+	connections, connectionCPU, err := o.measureConnectionRate(proxies)
 	if err != nil {
 		return result{}, err
 	}
-	client, server, err := o.hold(both)
+	client, server, err := o.measureIdleMemory(proxies)
 	if err != nil {
 		return result{}, err
 	}
@@ -263,25 +263,25 @@ func (o *options) results(kind string, both pair) (result, error) {
 	return r, nil
 }
 
-func (o *options) command(kind, role, dir string) (*exec.Cmd, error) {
+func (o *options) proxyCommand(kind, role, dir string) (*exec.Cmd, error) {
 	if kind == "ctl" {
 		self, err := os.Executable()
 		return exec.Command(self, "-role", role, "-dir", dir, "-host", o.host, "-profiles", o.profiles), err
 	}
-	text := "global\n maxconn " + strconv.Itoa(o.idle+further) + "\ndefaults\n mode tcp\n timeout connect 10s\n timeout client 1h\n timeout server 1h\nlisten mesh\n"
+	text := "global\n maxconn " + strconv.Itoa(o.idle+spareConns) + "\ndefaults\n mode tcp\n timeout connect 10s\n timeout client 1h\n timeout server 1h\nlisten mesh\n"
 	tls := fmt.Sprintf("ssl crt %[1]s/%[2]s.pem ca-file %[1]s/roots.pem verify required", dir, role)
 	if role == "client" {
-		text += fmt.Sprintf(" bind %s\n server db %s %s\n", o.at(clientPort), o.at(meshPort), tls)
+		text += fmt.Sprintf(" bind %s\n server db %s %s\n", o.addrForPort(clientPort), o.addrForPort(meshPort), tls)
 	} else {
-		text += fmt.Sprintf(" bind %s %s\n server db %s\n", o.at(meshPort), tls, o.at(serverPort))
+		text += fmt.Sprintf(" bind %s %s\n server db %s\n", o.addrForPort(meshPort), tls, o.addrForPort(serverPort))
 	}
 	path := filepath.Join(dir, role+".cfg")
 	return exec.Command("haproxy", "-db", "-f", path), os.WriteFile(path, []byte(text), 0o600)
 }
 
-// open opens a connection through the proxies. If its first byte is e, it waits for the echo.
-func (o *options) open(first byte) (net.Conn, error) {
-	c, err := net.Dial("tcp", o.at(clientPort))
+// dialThroughProxies opens a connection through the proxies. If its first byte is e, it waits for the echo.
+func (o *options) dialThroughProxies(first byte) (net.Conn, error) {
+	c, err := net.Dial("tcp", o.addrForPort(clientPort))
 	if err != nil {
 		return nil, err
 	}
@@ -296,11 +296,11 @@ func (o *options) open(first byte) (net.Conn, error) {
 	return c, nil
 }
 
-// transfer returns the number of bytes that the streams received, and the processor time of the proxies.
-func (o *options) transfer(both pair) (n int64, cpu time.Duration, err error) {
+// measureThroughput returns the number of bytes that the streams received, and the proxies' CPU time.
+func (o *options) measureThroughput(proxies proxyPair) (n int64, cpu time.Duration, err error) {
 	var all []net.Conn
 	for range o.streams {
-		c, err := o.open('s')
+		c, err := o.dialThroughProxies('s')
 		if err != nil {
 			return 0, 0, err
 		}
@@ -309,7 +309,7 @@ func (o *options) transfer(both pair) (n int64, cpu time.Duration, err error) {
 	}
 	var total atomic.Int64
 	var running sync.WaitGroup
-	before := both.cpu()
+	before := proxies.totalCPUTime()
 	for _, c := range all {
 		_ = c.SetDeadline(time.Now().Add(o.duration))
 		running.Go(func() {
@@ -324,19 +324,19 @@ func (o *options) transfer(both pair) (n int64, cpu time.Duration, err error) {
 		})
 	}
 	running.Wait()
-	return total.Load(), both.cpu() - before, nil
+	return total.Load(), proxies.totalCPUTime() - before, nil
 }
 
-// connect returns the number of connections that clients opened one after the other, and the processor time of the proxies.
-func (o *options) connect(both pair) (n int64, cpu time.Duration, err error) {
+// measureConnectionRate returns the number of connections that clients opened sequentially, and the proxies' CPU time.
+func (o *options) measureConnectionRate(proxies proxyPair) (n int64, cpu time.Duration, err error) {
 	var total atomic.Int64
 	var running sync.WaitGroup
 	failed := make(chan error, o.workers)
-	before, end := both.cpu(), time.Now().Add(o.duration)
+	before, end := proxies.totalCPUTime(), time.Now().Add(o.duration)
 	for range o.workers {
 		running.Go(func() {
 			for time.Now().Before(end) {
-				c, err := o.open('e')
+				c, err := o.dialThroughProxies('e')
 				if err != nil {
 					failed <- err
 					return
@@ -352,25 +352,25 @@ func (o *options) connect(both pair) (n int64, cpu time.Duration, err error) {
 	case err = <-failed:
 	default:
 	}
-	return total.Load(), both.cpu() - before, err
+	return total.Load(), proxies.totalCPUTime() - before, err
 }
 
-// settled is the time after which the memory of idle connections is measured. The garbage collector has run then.
-const settled = 10 * time.Second
+// settleTime is the time after which the memory of idle connections is measured. The garbage collector has run then.
+const settleTime = 10 * time.Second
 
-// hold returns the memory of both proxies for an idle connection, in KiB.
-func (o *options) hold(both pair) (client, server float64, err error) {
-	time.Sleep(settled / 2)
-	before := both.memory()
+// measureIdleMemory returns the memory of both proxies for an idle connection, in KiB.
+func (o *options) measureIdleMemory(proxies proxyPair) (client, server float64, err error) {
+	time.Sleep(settleTime / 2)
+	before := proxies.residentKiB()
 	for range o.idle {
-		c, err := o.open('e')
+		c, err := o.dialThroughProxies('e')
 		if err != nil {
 			return 0, 0, err
 		}
 		defer c.Close()
 	}
-	time.Sleep(settled)
-	after := both.memory()
+	time.Sleep(settleTime)
+	after := proxies.residentKiB()
 	return (after[1] - before[1]) / float64(o.idle), (after[0] - before[0]) / float64(o.idle), nil
 }
 
@@ -381,32 +381,32 @@ type process struct {
 	exited chan struct{}
 }
 
-// start starts a proxy, whose errors appear on the standard error.
-func start(role string, cmd *exec.Cmd) (*process, error) {
+// startProxy starts a proxy, whose errors go to stderr.
+func startProxy(role string, cmd *exec.Cmd) (*process, error) {
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
 	p := &process{Cmd: cmd, role: role, exited: make(chan struct{})}
-	go func() { // ends with the process, which stop waits for
+	go func() { // returns when the process exits, which stop waits for
 		_ = cmd.Wait() // ProcessState has the reason
 		close(p.exited)
 	}()
 	return p, nil
 }
 
-// pair is the proxy of the server, and then that of the client.
-type pair []*process
+// proxyPair is the server's proxy followed by the client's.
+type proxyPair []*process
 
-func (p pair) stop() {
+func (p proxyPair) stop() {
 	for _, c := range p {
-		_ = c.Process.Signal(syscall.SIGTERM) // fails only if it has ended
+		_ = c.Process.Signal(syscall.SIGTERM) // fails only if it has exited
 		<-c.exited
 	}
 }
 
-// ended returns an error if a proxy has ended by itself.
-func (p pair) ended() error {
+// checkRunning returns an error if a proxy has exited unexpectedly.
+func (p proxyPair) checkRunning() error {
 	for _, c := range p {
 		select {
 		case <-c.exited:
@@ -417,8 +417,7 @@ func (p pair) ended() error {
 	return nil
 }
 
-// cpu returns the processor time of both proxies.
-func (p pair) cpu() (total time.Duration) {
+func (p proxyPair) totalCPUTime() (total time.Duration) {
 	for _, c := range p {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Process.Pid))
 		_, rest, _ := strings.Cut(string(text), ") ")
@@ -433,8 +432,8 @@ func (p pair) cpu() (total time.Duration) {
 	return total
 }
 
-// memory returns the resident memory of each proxy in KiB.
-func (p pair) memory() (all []float64) {
+// residentKiB returns the resident memory of each proxy in KiB.
+func (p proxyPair) residentKiB() (all []float64) {
 	for _, c := range p {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.Process.Pid))
 		_, rest, _ := strings.Cut(string(text), "VmRSS:")

@@ -7,35 +7,35 @@ import (
 	"testing"
 )
 
-// TestEndedProxyIsReported waits for a proxy that ends instead of accepting connections.
-func TestEndedProxyIsReported(t *testing.T) {
+// TestExitedProxyIsReported waits for a proxy that exits instead of accepting connections.
+func TestExitedProxyIsReported(t *testing.T) {
 	t.Parallel()
-	p, err := start("client", exec.Command("sh", "-c", "exit 3"))
+	p, err := startProxy("client", exec.Command("sh", "-c", "exit 3"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	o := &options{host: "127.0.0.9"} // no bench uses it
-	err = o.await(pair{p})
+	err = o.awaitProxies(proxyPair{p})
 	if want := "the proxy of the client has ended: exit status 3"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("await returned %v, want %s", err, want)
 	}
 }
 
-func TestMissedGoals(t *testing.T) {
+func TestCheckGoals(t *testing.T) {
 	t.Parallel()
-	other := []result{{100, 10, 50}}
+	haproxy := []result{{100, 10, 50}}
 	for _, c := range []struct {
-		name       string
-		own, other []result
-		want       string
+		name             string
+		builtIn, haproxy []result
+		want             string
 	}{
-		{"one slow round", []result{{100, 10, 24}, {1, 1, 99}, {200, 20, 20}}, other, "<nil>"},
-		{"only HAProxy", nil, other, "<nil>"},
-		{"slower streams", []result{{99, 10, 24}}, other, "the built-in proxy has 99 MiB/s, HAProxy 100"},
-		{"fewer connections", []result{{100, 9, 24}}, other, "the built-in proxy has 9 connections/s, HAProxy 10"},
+		{"one slow round", []result{{100, 10, 24}, {1, 1, 99}, {200, 20, 20}}, haproxy, "<nil>"},
+		{"only HAProxy", nil, haproxy, "<nil>"},
+		{"slower streams", []result{{99, 10, 24}}, haproxy, "the built-in proxy has 99 MiB/s, HAProxy 100"},
+		{"fewer connections", []result{{100, 9, 24}}, haproxy, "the built-in proxy has 9 connections/s, HAProxy 10"},
 		{"too much memory", []result{{1, 1, 25}}, nil, "the built-in proxy needs 25.0 KiB for an idle connection, the goal is 24"},
 	} {
-		if got := fmt.Sprint(missedGoals(c.own, c.other)); got != c.want {
+		if got := fmt.Sprint(checkGoals(c.builtIn, c.haproxy)); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}
 	}

@@ -47,7 +47,7 @@ func createCertificates(dir string) error {
 	return nil
 }
 
-// runProxy runs the built-in proxy of the client or the server until ctx ends.
+// runProxy runs the client's or the server's built-in proxy until ctx is done.
 func runProxy(ctx context.Context, host, role, dir string) error {
 	path := filepath.Join(dir, role+".pem")
 	pair, err := tls.LoadX509KeyPair(path, path)

@@ -1,14 +1,12 @@
 //go:build linux
 
-// Command bench measures the dashboard: the real program on a pseudo terminal, with a real agent on
-// this machine.
+// Command tui measures the dashboard: the real binary on a pseudo-terminal, with a real agent on this host.
 //
 //	go run ./internal/test/bench/tui
 //	go run ./internal/test/bench/tui -binary bin/ctl -no-stream
 //
-// Times are measured from the system call that starts the program or sends a request to the byte on
-// the terminal. CPU is the processor time of the dashboard, relative to one core. The goals are for
-// an otherwise idle machine.
+// Times are measured from the system call that starts the process or sends a request to the byte on the terminal. CPU
+// is the dashboard's CPU time, relative to one core. The goals are for an otherwise idle host.
 package main
 
 import (
@@ -35,19 +33,19 @@ func main() {
 
 // bench contains the settings and the agents of one run.
 type bench struct {
-	binary   string
-	dir      string
-	alloc    *agentproc.Allocator
-	server   string // address of the server
-	agent    string // address of its HTTP API
-	shown    string // address of the agent to which the dashboard connects
-	process  int    // process id of the agent
-	services int
-	starts   int
-	samples  int
-	noStream bool
-	only     string
-	span     time.Duration
+	binary        string
+	dir           string
+	alloc         *agentproc.Allocator
+	server        string // address of the server
+	agent         string // address of its HTTP API
+	dashboardAddr string // address of the agent to which the dashboard connects
+	agentPID      int
+	services      int
+	starts        int
+	samples       int
+	noStream      bool
+	only          string
+	duration      time.Duration
 }
 
 func run(ctx context.Context) error {
@@ -56,11 +54,11 @@ func run(ctx context.Context) error {
 	flag.IntVar(&b.services, "services", 5000, "how many services there are")
 	flag.IntVar(&b.starts, "starts", 20, "how often the dashboard is started")
 	flag.IntVar(&b.samples, "samples", 100, "how many changes are timed")
-	flag.DurationVar(&b.span, "span", 5*time.Second, "how long to scroll, change and idle")
+	flag.DurationVar(&b.duration, "span", 5*time.Second, "how long to scroll, change and idle")
 	flag.BoolVar(&b.noStream, "no-stream", false, "watch by blocking queries")
-	flag.StringVar(&b.only, "only", "", "measure only these, with commas: "+strings.Join(names(b.steps()), ", "))
+	flag.StringVar(&b.only, "only", "", "measure only these, with commas: "+strings.Join(stepNames(b.allSteps()), ", "))
 	flag.Parse()
-	steps, err := b.chosen()
+	steps, err := b.selectedSteps()
 	if err != nil {
 		return err
 	}
@@ -79,26 +77,26 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer agent.Kill()
-	b.server, b.shown = addr, agent.Spec.HTTPAddr()
-	b.agent, b.process = agent.Spec.HTTPAddr(), agent.PID()
-	if err := agent.Await(ctx, 20*time.Millisecond, b.leads); err != nil {
+	b.server, b.dashboardAddr = addr, agent.Spec.HTTPAddr()
+	b.agent, b.agentPID = agent.Spec.HTTPAddr(), agent.PID()
+	if err := agent.Await(ctx, 20*time.Millisecond, b.hasLeader); err != nil {
 		return err
 	}
-	if err := b.fill(ctx); err != nil {
+	if err := b.registerAllServices(ctx); err != nil {
 		return fmt.Errorf("register services: %w", err)
 	}
 	how := "change stream"
 	if b.noStream {
 		how = "blocking queries"
 	}
-	fmt.Printf("%d services, 200x60, %s, %s\n\n", b.services, how, machine())
-	report("", "measured", "goal")
+	fmt.Printf("%d services, 200x60, %s, %s\n\n", b.services, how, formatLoadAverage())
+	printRow("", "measured", "goal")
 	for _, s := range steps {
 		if err := s.run(ctx); err != nil {
 			return err
 		}
 	}
-	fmt.Println(machine())
+	fmt.Println(formatLoadAverage())
 	return nil
 }
 
@@ -108,13 +106,13 @@ type step struct {
 	run  func(context.Context) error
 }
 
-func (b *bench) steps() []step {
+func (b *bench) allSteps() []step {
 	return []step{
-		{"start", b.starting}, {"change", b.changes}, {"client", b.throughClient}, {"scroll", b.scrolling}, {"load", b.load}, {"idle", b.idle}, {"frozen", b.frozen},
+		{"start", b.measureStartup}, {"change", b.measureChanges}, {"client", b.measureChangesViaClient}, {"scroll", b.measureScrolling}, {"load", b.measureUnderLoad}, {"idle", b.measureIdle}, {"frozen", b.measureFrozenTerminal},
 	}
 }
 
-func names(steps []step) []string {
+func stepNames(steps []step) []string {
 	var out []string
 	for _, s := range steps {
 		out = append(out, s.name)
@@ -122,9 +120,9 @@ func names(steps []step) []string {
 	return out
 }
 
-// chosen returns the selected steps, or all if none are selected.
-func (b *bench) chosen() ([]step, error) {
-	all := b.steps()
+// selectedSteps returns the selected steps, or all if none are selected.
+func (b *bench) selectedSteps() ([]step, error) {
+	all := b.allSteps()
 	if b.only == "" {
 		return all, nil
 	}
@@ -132,16 +130,15 @@ func (b *bench) chosen() ([]step, error) {
 	for name := range strings.SplitSeq(b.only, ",") {
 		i := slices.IndexFunc(all, func(s step) bool { return s.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("-only: there is no measurement %q; there are %s", name, strings.Join(names(all), ", "))
+			return nil, fmt.Errorf("-only: there is no measurement %q; there are %s", name, strings.Join(stepNames(all), ", "))
 		}
 		out = append(out, all[i])
 	}
 	return out, nil
 }
 
-// machine returns the load of the machine. Times are not meaningful if it is higher than the number
-// of processors.
-func machine() string {
+// formatLoadAverage returns the host's load average. Times are not meaningful if it is higher than the number of CPUs.
+func formatLoadAverage() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
 		return "load unknown"
@@ -150,10 +147,10 @@ func machine() string {
 	return fmt.Sprintf("load %s on %d CPUs", load, runtime.NumCPU())
 }
 
-func report(what, got, goal string) { fmt.Printf("%-30s %-40s %s\n", what, got, goal) }
+func printRow(what, got, goal string) { fmt.Printf("%-30s %-40s %s\n", what, got, goal) }
 
-// spread returns the median, the 95th percentile and the maximum.
-func spread(all []time.Duration) string {
+// formatPercentiles returns the median, the 95th percentile and the maximum.
+func formatPercentiles(all []time.Duration) string {
 	if len(all) == 0 {
 		return "nothing measured"
 	}

@@ -22,11 +22,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/ptyterm"
 )
 
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
-// leads reports whether the agent knows a leader.
-func (b *bench) leads(ctx context.Context) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.shown+"/v1/status/leader", nil)
+// hasLeader reports whether the agent knows a leader.
+func (b *bench) hasLeader(ctx context.Context) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.dashboardAddr+"/v1/status/leader", nil)
 	if err != nil {
 		return false
 	}
@@ -39,8 +39,8 @@ func (b *bench) leads(ctx context.Context) bool {
 	return err == nil && resp.StatusCode == http.StatusOK && len(body) > 4
 }
 
-// register registers a service with a tag and a check in the catalog.
-func (b *bench) register(ctx context.Context, i int, tag string) error {
+// registerService registers a service with a tag and a check in the catalog.
+func (b *bench) registerService(ctx context.Context, i int, tag string) error {
 	name := fmt.Sprintf("svc-%05d", i)
 	node := fmt.Sprintf("node-%03d", i%100)
 	body, err := json.Marshal(map[string]any{
@@ -69,15 +69,15 @@ func (b *bench) register(ctx context.Context, i int, tag string) error {
 
 var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32}}
 
-// fill registers all services.
-func (b *bench) fill(ctx context.Context) error {
+// registerAllServices registers all services.
+func (b *bench) registerAllServices(ctx context.Context) error {
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	errs := make(chan error, 16)
 	for range 16 {
 		wg.Go(func() {
 			for i := int(next.Add(1)) - 1; i < b.services; i = int(next.Add(1)) - 1 {
-				if err := b.register(ctx, i, "first"); err != nil {
+				if err := b.registerService(ctx, i, "first"); err != nil {
 					errs <- err
 					return
 				}
@@ -100,8 +100,8 @@ type dash struct {
 	began time.Time
 }
 
-// open starts the dashboard with a screen.
-func (b *bench) open(screen string) (*dash, error) {
+// startDashboard starts the dashboard with a screen.
+func (b *bench) startDashboard(screen string) (*dash, error) {
 	pty, err := ptyterm.Open(200, 60)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (b *bench) open(screen string) (*dash, error) {
 		args = append(args, "--no-stream")
 	}
 	cmd := exec.Command(b.binary, args...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.dir, "TERM=xterm-256color", "LANG=C.UTF-8", "CTL_HTTP_ADDR=" + b.shown}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.dir, "TERM=xterm-256color", "LANG=C.UTF-8", "CTL_HTTP_ADDR=" + b.dashboardAddr}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = pty.Slave, pty.Slave, pty.Slave
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	d := &dash{Terminal: pty, cmd: cmd, began: time.Now()}
@@ -128,28 +128,28 @@ func (d *dash) close() {
 	d.Close()
 }
 
-// ready opens the services and waits until they are loaded and nothing changes.
-func (b *bench) ready() (*dash, error) {
-	d, err := b.open("services")
+// startLoadedDashboard opens the services and waits until they are loaded and nothing changes.
+func (b *bench) startLoadedDashboard() (*dash, error) {
+	d, err := b.startDashboard("services")
 	if err != nil {
 		return nil, err
 	}
-	if !d.AwaitText("svc-00000", patience) {
+	if !d.AwaitText("svc-00000", waitTimeout) {
 		defer d.close()
-		return nil, fmt.Errorf("the services do not show: %q", last(d.Output()))
+		return nil, fmt.Errorf("the services do not show: %q", outputTail(d.Output()))
 	}
-	d.quiet(300 * time.Millisecond)
+	d.awaitIdle(300 * time.Millisecond)
 	return d, nil
 }
 
-func last(b []byte) []byte { return b[max(0, len(b)-300):] }
+func outputTail(b []byte) []byte { return b[max(0, len(b)-300):] }
 
-// quiet waits until nothing was written for a while; the clock on the screen is updated every
+// awaitIdle waits until nothing was written for a while; the clock on the screen is updated every
 // second.
-func (d *dash) quiet(span time.Duration) {
+func (d *dash) awaitIdle(duration time.Duration) {
 	for {
 		_, _, at := d.ReadStats()
-		if rest := span - time.Since(at); rest > 0 {
+		if rest := duration - time.Since(at); rest > 0 {
 			time.Sleep(rest)
 			continue
 		}
@@ -157,27 +157,26 @@ func (d *dash) quiet(span time.Duration) {
 	}
 }
 
-// starting measures the time from the start of the program to its first frame and to the first
-// rows.
-func (b *bench) starting(context.Context) error {
+// measureStartup measures the time from process start to the first frame and to the first rows.
+func (b *bench) measureStartup(context.Context) error {
 	var frames, frameCPU, frameLate, rows, rowCPU, rowLate []time.Duration
 	for range b.starts {
-		d, err := b.open("services")
+		d, err := b.startDashboard("services")
 		if err != nil {
 			return err
 		}
-		shown := d.AwaitText("Services", patience)
+		shown := d.AwaitText("Services", waitTimeout)
 		frames = append(frames, time.Since(d.began))
-		frame, err := usageOf(d.cmd.Process.Pid)
+		frame, err := readProcessUsage(d.cmd.Process.Pid)
 		if err != nil {
 			return err
 		}
-		shown = d.AwaitText("svc-00000", patience) && shown
+		shown = d.AwaitText("svc-00000", waitTimeout) && shown
 		rows = append(rows, time.Since(d.began))
-		row, err := usageOf(d.cmd.Process.Pid)
+		row, err := readProcessUsage(d.cmd.Process.Pid)
 		d.close()
 		if !shown {
-			return fmt.Errorf("the services do not show: %q", last(d.Output()))
+			return fmt.Errorf("the services do not show: %q", outputTail(d.Output()))
 		}
 		if err != nil {
 			return err
@@ -185,28 +184,30 @@ func (b *bench) starting(context.Context) error {
 		frameCPU, frameLate = append(frameCPU, frame.cpu), append(frameLate, frame.waited)
 		rowCPU, rowLate = append(rowCPU, row.cpu), append(rowLate, row.waited)
 	}
-	report("start to first frame", spread(frames), "p95 50 ms")
-	report("  CPU taken", spread(frameCPU), "")
-	report("  waited for a CPU", spread(frameLate), "")
-	report("start to rows", spread(rows), "p95 100 ms")
-	report("  CPU taken", spread(rowCPU), "")
-	report("  waited for a CPU", spread(rowLate), "")
+	printRow("start to first frame", formatPercentiles(frames), "p95 50 ms")
+	printRow("  CPU taken", formatPercentiles(frameCPU), "")
+	printRow("  waited for a CPU", formatPercentiles(frameLate), "")
+	printRow("start to rows", formatPercentiles(rows), "p95 100 ms")
+	printRow("  CPU taken", formatPercentiles(rowCPU), "")
+	printRow("  waited for a CPU", formatPercentiles(rowLate), "")
 	return nil
 }
 
-// token returns a text that differs from the previous one in every character, so that all of it is
+// markerText returns a text that differs from the previous one in every character, so that all of it is
 // written.
-func token(i int) string {
+func markerText(i int) string {
 	return strings.Repeat(string([]byte{'a' + byte(i%13), 'n' + byte(i%13)}), 5)
 }
 
-// changes measures the time from the request that changes a visible service to the change on the
+// measureChanges measures the time from the request that changes a visible service to the change on the
 // terminal.
-func (b *bench) changes(ctx context.Context) error { return b.changesSeen(ctx, "change to terminal") }
+func (b *bench) measureChanges(ctx context.Context) error {
+	return b.measureChangeLatency(ctx, "change to terminal")
+}
 
-// throughClient measures the same for a dashboard that is connected to a client agent. Changes are
+// measureChangesViaClient measures the same for a dashboard that is connected to a client agent. Changes are
 // made on the server.
-func (b *bench) throughClient(ctx context.Context) error {
+func (b *bench) measureChangesViaClient(ctx context.Context) error {
 	agent, err := agentproc.Start(agentproc.Spec{
 		Binary: b.binary, Dir: filepath.Join(b.dir, "client"), Name: "client", Bind: b.alloc.Loopback(1)[0], Join: []string{b.server},
 	})
@@ -214,16 +215,16 @@ func (b *bench) throughClient(ctx context.Context) error {
 		return err
 	}
 	defer agent.Kill()
-	there := *b
-	there.shown = agent.Spec.HTTPAddr()
-	if err := agent.Await(ctx, 20*time.Millisecond, there.leads); err != nil {
+	viaClient := *b
+	viaClient.dashboardAddr = agent.Spec.HTTPAddr()
+	if err := agent.Await(ctx, 20*time.Millisecond, viaClient.hasLeader); err != nil {
 		return err
 	}
-	return there.changesSeen(ctx, "  through a client agent")
+	return viaClient.measureChangeLatency(ctx, "  through a client agent")
 }
 
-func (b *bench) changesSeen(ctx context.Context, what string) error {
-	d, err := b.ready()
+func (b *bench) measureChangeLatency(ctx context.Context, what string) error {
+	d, err := b.startLoadedDashboard()
 	if err != nil {
 		return err
 	}
@@ -232,22 +233,22 @@ func (b *bench) changesSeen(ctx context.Context, what string) error {
 	for i := range b.samples {
 		d.ClearOutput()
 		began := time.Now()
-		if err := b.register(ctx, 3, token(i)); err != nil {
+		if err := b.registerService(ctx, 3, markerText(i)); err != nil {
 			return err
 		}
-		if !d.AwaitText(token(i), patience) {
-			return fmt.Errorf("a change does not show: %q", last(d.Output()))
+		if !d.AwaitText(markerText(i), waitTimeout) {
+			return fmt.Errorf("a change does not show: %q", outputTail(d.Output()))
 		}
 		all = append(all, time.Since(began))
 		time.Sleep(25 * time.Millisecond)
 	}
-	report(what, spread(all), "p95 50 ms")
+	printRow(what, formatPercentiles(all), "p95 50 ms")
 	return nil
 }
 
-// scrolling holds a key down.
-func (b *bench) scrolling(ctx context.Context) error {
-	d, err := b.ready()
+// measureScrolling holds a key down.
+func (b *bench) measureScrolling(ctx context.Context) error {
+	d, err := b.startLoadedDashboard()
 	if err != nil {
 		return err
 	}
@@ -257,7 +258,7 @@ func (b *bench) scrolling(ctx context.Context) error {
 	defer tick.Stop()
 	_, before, _ := d.ReadStats()
 	began := time.Now()
-	for time.Since(began) < b.span {
+	for time.Since(began) < b.duration {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -270,21 +271,21 @@ func (b *bench) scrolling(ctx context.Context) error {
 	released := time.Now()
 	took := released.Sub(began)
 	_, after, _ := d.ReadStats()
-	d.quiet(150 * time.Millisecond)
+	d.awaitIdle(150 * time.Millisecond)
 	_, _, at := d.ReadStats()
-	report("held key, 60/s", fmt.Sprintf("%.0f frames/s, %d ms behind", float64(after-before)/took.Seconds(), max(0, at.Sub(released).Milliseconds())), "55 frames/s, no backlog")
+	printRow("held key, 60/s", fmt.Sprintf("%.0f frames/s, %d ms behind", float64(after-before)/took.Seconds(), max(0, at.Sub(released).Milliseconds())), "55 frames/s, no backlog")
 	return nil
 }
 
-// pace calls f rate times per second, from several goroutines.
-func pace(ctx context.Context, rate int, span time.Duration, f func(i int) error) (done int, err error) {
+// runAtRate calls f rate times per second, from several goroutines.
+func runAtRate(ctx context.Context, rate int, duration time.Duration, f func(i int) error) (done int, err error) {
 	var n, failed atomic.Int64
 	var wg sync.WaitGroup
 	errs := make(chan error, 1)
 	began := time.Now()
 	for range 16 {
 		wg.Go(func() {
-			for ctx.Err() == nil && time.Since(began) < span && failed.Load() == 0 {
+			for ctx.Err() == nil && time.Since(began) < duration && failed.Load() == 0 {
 				i := n.Add(1) - 1
 				if wait := time.Duration(i)*time.Second/time.Duration(rate) - time.Since(began); wait > 0 {
 					time.Sleep(wait)
@@ -305,36 +306,36 @@ func pace(ctx context.Context, rate int, span time.Duration, f func(i int) error
 
 const changesPerSecond = 1000
 
-// load changes a thousand visible services per second.
-func (b *bench) load(ctx context.Context) error {
-	d, err := b.ready()
+// measureUnderLoad changes a thousand visible services per second.
+func (b *bench) measureUnderLoad(ctx context.Context) error {
+	d, err := b.startLoadedDashboard()
 	if err != nil {
 		return err
 	}
 	defer d.close()
 	done := 0
-	spent, err := d.over(func() error {
+	spent, err := d.measureUsage(func() error {
 		var err error
-		done, err = pace(ctx, changesPerSecond, b.span, func(i int) error { return b.register(ctx, i%b.services, token(i)) })
+		done, err = runAtRate(ctx, changesPerSecond, b.duration, func(i int) error { return b.registerService(ctx, i%b.services, markerText(i)) })
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	report(fmt.Sprintf("%.0f changes/s", float64(done)/b.span.Seconds()), spent.String(), "15% at 1,000/s")
+	printRow(fmt.Sprintf("%.0f changes/s", float64(done)/b.duration.Seconds()), spent.String(), "15% at 1,000/s")
 	return nil
 }
 
-// startTime is the time in which a new dashboard reads what is less urgent than its first rows.
+// startTime is the time a new dashboard needs to load the data that is less urgent than its first rows.
 const startTime = 3 * time.Second
 
-// idle measures the dashboard without changes, after its start.
-func (b *bench) idle(ctx context.Context) error {
-	alone, err := b.agentOver(ctx)
+// measureIdle measures the dashboard without changes, after its start.
+func (b *bench) measureIdle(ctx context.Context) error {
+	alone, err := b.measureIdleAgent(ctx)
 	if err != nil {
 		return err
 	}
-	d, err := b.ready()
+	d, err := b.startLoadedDashboard()
 	if err != nil {
 		return err
 	}
@@ -343,31 +344,31 @@ func (b *bench) idle(ctx context.Context) error {
 		return err
 	}
 	var agent usage
-	spent, err := d.over(func() error {
+	spent, err := d.measureUsage(func() error {
 		var err error
-		agent, err = b.agentOver(ctx)
+		agent, err = b.measureIdleAgent(ctx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	report("idle", spent.String(), "1%")
-	report("  the agent meanwhile", agent.String(), "")
-	report("  the agent alone", alone.String(), "")
+	printRow("idle", spent.String(), "1%")
+	printRow("  the agent meanwhile", agent.String(), "")
+	printRow("  the agent alone", alone.String(), "")
 	return nil
 }
 
-// agentOver measures the agent without changes.
-func (b *bench) agentOver(ctx context.Context) (usage, error) {
-	before, err := usageOf(b.process)
+// measureIdleAgent measures the agent without changes.
+func (b *bench) measureIdleAgent(ctx context.Context) (usage, error) {
+	before, err := readProcessUsage(b.agentPID)
 	if err != nil {
 		return usage{}, err
 	}
-	if err := sleep(ctx, b.span); err != nil {
+	if err := sleep(ctx, b.duration); err != nil {
 		return usage{}, err
 	}
-	after, err := usageOf(b.process)
-	return after.since(before), err
+	after, err := readProcessUsage(b.agentPID)
+	return after.sub(before), err
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -379,34 +380,34 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// frozen stops reading from the terminal during changes, then continues.
-func (b *bench) frozen(ctx context.Context) error {
-	d, err := b.ready()
+// measureFrozenTerminal stops reading from the terminal during changes, then continues.
+func (b *bench) measureFrozenTerminal(ctx context.Context) error {
+	d, err := b.startLoadedDashboard()
 	if err != nil {
 		return err
 	}
 	defer d.close()
-	before, err := usageOf(d.cmd.Process.Pid)
+	before, err := readProcessUsage(d.cmd.Process.Pid)
 	if err != nil {
 		return err
 	}
 	d.PauseReading()
-	if _, err := pace(ctx, changesPerSecond, b.span, func(i int) error { return b.register(ctx, i%b.services, token(i)) }); err != nil {
+	if _, err := runAtRate(ctx, changesPerSecond, b.duration, func(i int) error { return b.registerService(ctx, i%b.services, markerText(i)) }); err != nil {
 		return err
 	}
-	after, err := usageOf(d.cmd.Process.Pid)
+	after, err := readProcessUsage(d.cmd.Process.Pid)
 	if err != nil {
 		return err
 	}
-	if err := b.register(ctx, 3, "zyzyzyzyzy"); err != nil {
+	if err := b.registerService(ctx, 3, "zyzyzyzyzy"); err != nil {
 		return err
 	}
 	d.ClearOutput()
 	began := time.Now()
 	d.ResumeReading()
-	if !d.AwaitText("zyzyzyzyzy", patience) {
-		return fmt.Errorf("a terminal that reads again does not show what is: %q", last(d.Output()))
+	if !d.AwaitText("zyzyzyzyzy", waitTimeout) {
+		return fmt.Errorf("a terminal that reads again does not show what is: %q", outputTail(d.Output()))
 	}
-	report("frozen terminal", fmt.Sprintf("%+d MB, %d ms to be right again", (after.rss-before.rss)>>20, time.Since(began).Milliseconds()), "no growth")
+	printRow("frozen terminal", fmt.Sprintf("%+d MB, %d ms to be right again", (after.rss-before.rss)>>20, time.Since(began).Milliseconds()), "no growth")
 	return nil
 }

@@ -1,6 +1,6 @@
 //go:build !linux
 
-// Command bench measures the dashboard. It supports only Linux.
+// Command tui measures the dashboard. It supports only Linux.
 package main
 
 import (

@@ -16,8 +16,8 @@ import (
 // usage is the resource usage of a process.
 type usage struct {
 	cpu time.Duration
-	// waited is the time for which its threads were ready but had no processor, because of other
-	// programs. On a busy machine, measured times include part of it.
+	// waited is the time its threads were runnable but had no CPU, because of other processes. On a busy host, measured
+	// times include some of it.
 	waited   time.Duration
 	switches int64 // number of context switches
 	rss      int64
@@ -25,9 +25,8 @@ type usage struct {
 	at       time.Time
 }
 
-// usageOf adds up the threads of a process. Threads that have ended are missing; those of Go
-// programs rarely do.
-func usageOf(pid int) (usage, error) {
+// readProcessUsage sums the usage of a process's threads. Threads that have exited are missing; Go threads rarely exit.
+func readProcessUsage(pid int) (usage, error) {
 	u := usage{at: time.Now()}
 	dir := filepath.Join("/proc", strconv.Itoa(pid))
 	threads, err := os.ReadDir(filepath.Join(dir, "task"))
@@ -35,7 +34,7 @@ func usageOf(pid int) (usage, error) {
 		return u, fmt.Errorf("read the usage: %w", err)
 	}
 	for _, t := range threads {
-		if err := u.add(filepath.Join(dir, "task", t.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := u.addThread(filepath.Join(dir, "task", t.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return u, err
 		}
 	}
@@ -51,8 +50,7 @@ func usageOf(pid int) (usage, error) {
 	return u, nil
 }
 
-// add adds a thread.
-func (u *usage) add(dir string) error {
+func (u *usage) addThread(dir string) error {
 	text, err := os.ReadFile(filepath.Join(dir, "schedstat"))
 	if err != nil {
 		return fmt.Errorf("read the usage: %w", err)
@@ -79,8 +77,8 @@ func (u *usage) add(dir string) error {
 	return nil
 }
 
-// since returns the usage after before.
-func (u usage) since(before usage) usage {
+// sub returns the usage after before.
+func (u usage) sub(before usage) usage {
 	u.cpu -= before.cpu
 	u.waited -= before.waited
 	u.switches -= before.switches
@@ -88,20 +86,20 @@ func (u usage) since(before usage) usage {
 	return u
 }
 
-// String implements fmt.Stringer, for the result of since.
+// String implements fmt.Stringer, for the result of sub.
 func (u usage) String() string {
 	return fmt.Sprintf("%.2f%% of a core, %.0f wakes/s, %d MB", 100*float64(u.cpu)/float64(u.span), float64(u.switches)/u.span.Seconds(), u.rss>>20)
 }
 
-// over returns the dashboard's usage while f runs.
-func (d *dash) over(f func() error) (usage, error) {
-	before, err := usageOf(d.cmd.Process.Pid)
+// measureUsage returns the dashboard's usage while f runs.
+func (d *dash) measureUsage(f func() error) (usage, error) {
+	before, err := readProcessUsage(d.cmd.Process.Pid)
 	if err != nil {
 		return usage{}, err
 	}
 	if err := f(); err != nil {
 		return usage{}, err
 	}
-	after, err := usageOf(d.cmd.Process.Pid)
-	return after.since(before), err
+	after, err := readProcessUsage(d.cmd.Process.Pid)
+	return after.sub(before), err
 }

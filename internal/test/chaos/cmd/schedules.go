@@ -34,7 +34,7 @@ func playSchedules(ctx context.Context, o options) (clean bool, err error) {
 	running.SetLimit(o.parallel)
 	for n := range uint64(o.schedules) {
 		running.Go(func() error {
-			if ctx.Err() != nil || o.handovers > 0 && total.HandOvers() >= o.handovers {
+			if ctx.Err() != nil || o.handovers > 0 && total.Handovers() >= o.handovers {
 				return nil
 			}
 			r, err := playSchedule(ctx, o, o.conf.Seed+n)
@@ -52,7 +52,7 @@ func playSchedules(ctx context.Context, o options) (clean bool, err error) {
 		return false, err
 	}
 	total.Print(os.Stdout, time.Since(began))
-	failed := total.Broken()
+	failed := total.FailedReports()
 	for _, r := range failed {
 		fmt.Printf("repeat seed %d: go run ./internal/test/chaos/cmd %s\n", r.Seed, reproArgs(o, r.Seed))
 	}
@@ -83,7 +83,7 @@ func playSchedule(ctx context.Context, o options, seed uint64) (schedule.Report,
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return schedule.Report{}, err
 	}
-	s := schedule.Draw(seed, o.allowsKind).Hasten(o.speedup)
+	s := schedule.Generate(seed, o.allowsKind).SpeedUp(o.speedup)
 	if o.locks > 0 {
 		s.Locks = o.locks
 	}

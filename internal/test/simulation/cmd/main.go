@@ -119,7 +119,7 @@ func run(ctx context.Context, args []string) (violated bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if violated := total.Broken(); len(violated) > 0 {
+	if violated := total.FailedReports(); len(violated) > 0 {
 		printReproCommand(o, violated[0].Seed)
 		return true, nil
 	}

@@ -45,7 +45,7 @@ func TestFindsInjectedFaults(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if len(total.Broken()) == 0 {
+			if len(total.FailedReports()) == 0 {
 				t.Errorf("%d schedules from seed %d on did not find the fault", o.schedules, f.seed)
 			}
 		})

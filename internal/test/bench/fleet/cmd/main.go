@@ -40,7 +40,7 @@ func run() error {
 	if c.Watches < 0 {
 		return errors.New("-watches must be at least 0")
 	}
-	debug.SetGCPercent(300) // each collection stops the answers of all agents for long
+	debug.SetGCPercent(300) // each GC cycle stalls the responses of all agents for a long time
 	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	dir, err := os.MkdirTemp("", "ctl-fleetbench-")

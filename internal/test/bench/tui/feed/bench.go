@@ -26,8 +26,8 @@ import (
 
 // Config configures Run.
 type Config struct {
-	// Binary is the path of the ctl program, and Self that of this program, which Run starts
-	// again as a separate watcher process.
+	// Binary is the path of the ctl binary, and Self that of this binary, which Run starts again as a separate watcher
+	// process.
 	Binary, Self string
 	// Dir is for the agent's files.
 	Dir string
@@ -35,8 +35,7 @@ type Config struct {
 	Services int
 	// Samples is the number of changes whose latency is measured.
 	Samples int
-	// Rate is the number of changes a second, for Duration, while the CPU time of the watcher
-	// is measured.
+	// Rate is the number of changes per second, for Duration, while the watcher's CPU time is measured.
 	Rate     int
 	Duration time.Duration
 	// Out receives the results as text.
@@ -62,14 +61,14 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := p.Await(starting, 20*time.Millisecond, func(ctx context.Context) bool { return p.Put(ctx, b.http, "ready", "") }); err != nil {
 		return err
 	}
-	if err := b.fill(ctx); err != nil {
+	if err := b.registerAllServices(ctx); err != nil {
 		return err
 	}
 	for _, noStream := range []bool{false, true} {
-		if err := b.latency(ctx, noStream); err != nil {
+		if err := b.measureLatency(ctx, noStream); err != nil {
 			return err
 		}
-		if err := b.cost(ctx, noStream); err != nil {
+		if err := b.measureWatcherCPU(ctx, noStream); err != nil {
 			return err
 		}
 	}
@@ -83,16 +82,16 @@ type bench struct {
 	turn atomic.Int64
 }
 
-// transport names the way in which the watcher receives changes.
-func transport(noStream bool) string {
+// transportName names the way in which the watcher receives changes.
+func transportName(noStream bool) string {
 	if noStream {
 		return "long poll"
 	}
 	return "stream"
 }
 
-// register registers service i and sets the status of its check.
-func (b *bench) register(ctx context.Context, i int, status string) error {
+// registerService registers service i and sets the status of its check.
+func (b *bench) registerService(ctx context.Context, i int, status string) error {
 	body := fmt.Sprintf(`{"Node":"ext%d","Address":"10.0.0.1","Service":{"ID":"s%[2]d","Service":"service-%05[2]d"},"Check":{"CheckID":"c%[2]d","Name":"alive","ServiceID":"s%[2]d","Status":%[3]q,"Output":"turn %[4]d"}}`,
 		i%100, i, status, b.turn.Add(1))
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, b.base+"/v1/catalog/register", strings.NewReader(body))
@@ -111,8 +110,8 @@ func (b *bench) register(ctx context.Context, i int, status string) error {
 	return err
 }
 
-// many calls do for the numbers 0 to n-1 from several goroutines. It stops at the first error.
-func many(n int, do func(i int) error) error {
+// runParallel calls do for the numbers 0 to n-1 from several goroutines. It stops at the first error.
+func runParallel(n int, do func(i int) error) error {
 	var next atomic.Int64
 	var failed atomic.Pointer[error]
 	var wg sync.WaitGroup
@@ -136,15 +135,15 @@ func many(n int, do func(i int) error) error {
 	return nil
 }
 
-func (b *bench) fill(ctx context.Context) error {
+func (b *bench) registerAllServices(ctx context.Context) error {
 	began := time.Now()
-	err := many(b.cfg.Services, func(i int) error { return b.register(ctx, i, "passing") })
+	err := runParallel(b.cfg.Services, func(i int) error { return b.registerService(ctx, i, "passing") })
 	fmt.Fprintf(b.cfg.Out, "registered %d services in %s\n", b.cfg.Services, time.Since(began).Round(time.Millisecond))
 	return err
 }
 
-// latency measures the latency of single changes.
-func (b *bench) latency(ctx context.Context, noStream bool) error {
+// measureLatency measures the latency of single changes.
+func (b *bench) measureLatency(ctx context.Context, noStream bool) error {
 	s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: b.base, URL: b.base}}, NoStream: noStream})
 	if err != nil {
 		return err
@@ -180,7 +179,7 @@ func (b *bench) latency(ctx context.Context, noStream bool) error {
 		at := (i / 2 * 37) % b.cfg.Services
 		name := fmt.Sprintf("service-%05d", at)
 		began := time.Now()
-		if err := b.register(ctx, at, states[i%2]); err != nil {
+		if err := b.registerService(ctx, at, states[i%2]); err != nil {
 			return err
 		}
 		err := until(name, func(st *source.State) bool {
@@ -194,20 +193,20 @@ func (b *bench) latency(ctx context.Context, noStream bool) error {
 	}
 	slices.Sort(took)
 	fmt.Fprintf(b.cfg.Out, "%-9s  all %d rows after %s; write to snapshot p50 %s p95 %s max %s (%d changes)\n",
-		transport(noStream), b.cfg.Services, ms(first), ms(at(took, 50)), ms(at(took, 95)), ms(took[len(took)-1]), len(took))
+		transportName(noStream), b.cfg.Services, formatMillis(first), formatMillis(percentile(took, 50)), formatMillis(percentile(took, 95)), formatMillis(took[len(took)-1]), len(took))
 	return nil
 }
 
-func at(sorted []time.Duration, percent int) time.Duration {
+func percentile(sorted []time.Duration, percent int) time.Duration {
 	return sorted[(len(sorted)-1)*percent/100]
 }
 
-func ms(d time.Duration) string {
+func formatMillis(d time.Duration) string {
 	return strconv.FormatFloat(d.Seconds()*1000, 'f', 1, 64) + " ms"
 }
 
-// cost measures the CPU time of a watcher in a separate process.
-func (b *bench) cost(ctx context.Context, noStream bool) error {
+// measureWatcherCPU measures the CPU time of a watcher in a separate process.
+func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	args := []string{"-watch", b.base}
@@ -255,9 +254,9 @@ func (b *bench) cost(ctx context.Context, noStream bool) error {
 	began := time.Now()
 	n := b.cfg.Rate * int(b.cfg.Duration/time.Second)
 	states := []string{"critical", "passing"}
-	err = many(n, func(i int) error {
+	err = runParallel(n, func(i int) error {
 		backoff.Sleep(ctx, time.Until(began.Add(time.Duration(i)*time.Second/time.Duration(b.cfg.Rate))))
-		return b.register(ctx, i%b.cfg.Services, states[i/b.cfg.Services%2])
+		return b.registerService(ctx, i%b.cfg.Services, states[i/b.cfg.Services%2])
 	})
 	if err != nil {
 		return err
@@ -268,17 +267,16 @@ func (b *bench) cost(ctx context.Context, noStream bool) error {
 		return err
 	}
 	fmt.Fprintf(b.cfg.Out, "%-9s  idle %.2f %% of a core; %.0f changes/s cost %.1f %% of a core (%.0f µs a change); %d MB resident\n",
-		transport(noStream), percent(idleTo-idleFrom, b.cfg.Duration), float64(n)/took.Seconds(), percent(busyTo-idleTo, took),
+		transportName(noStream), cpuPercent(idleTo-idleFrom, b.cfg.Duration), float64(n)/took.Seconds(), cpuPercent(busyTo-idleTo, took),
 		float64((busyTo-idleTo).Microseconds())/float64(n), resident>>20)
 	return nil
 }
 
-func percent(used, of time.Duration) float64 { return 100 * used.Seconds() / of.Seconds() }
+func cpuPercent(used, of time.Duration) float64 { return 100 * used.Seconds() / of.Seconds() }
 
-// Watch watches the services at an agent as a dashboard does, and writes the line "ready" when it has
-// them. It answers each line of in with the CPU time of this process in nanoseconds and its resident
-// bytes.
-func Watch(ctx context.Context, base string, noStream bool, in io.Reader, out io.Writer) error {
+// RunWatcher watches an agent's services as a dashboard does, and writes the line "ready" when it has them. For each
+// line read from in, it writes this process's CPU time in nanoseconds and its resident bytes.
+func RunWatcher(ctx context.Context, base string, noStream bool, in io.Reader, out io.Writer) error {
 	s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: base, URL: base}}, NoStream: noStream})
 	if err != nil {
 		return err
@@ -311,7 +309,7 @@ func Watch(ctx context.Context, base string, noStream bool, in io.Reader, out io
 	}
 	fmt.Fprintln(out, "ready")
 	for lines := bufio.NewScanner(in); lines.Scan(); {
-		cpu, resident, err := used()
+		cpu, resident, err := readSelfUsage()
 		if err != nil {
 			return err
 		}

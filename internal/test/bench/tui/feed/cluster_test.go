@@ -20,22 +20,22 @@ func TestLeaderChangeThroughAClientAgent(t *testing.T) {
 	servers := map[string]*agentproc.Process{}
 	for i, addr := range addrs[:3] {
 		name := fmt.Sprintf("s%d", i+1)
-		servers[name] = start(t, agentproc.Spec{Name: name, Bind: addr, Server: true, Expect: 3, Join: addrs[:3],
+		servers[name] = startAgent(t, agentproc.Spec{Name: name, Bind: addr, Server: true, Expect: 3, Join: addrs[:3],
 			Extra: map[string]any{"autopilot": map[string]any{"cleanup_dead_servers": false}}}) // the test checks the failed server
 	}
-	client := start(t, agentproc.Spec{Name: "client", Bind: addrs[3], Join: addrs[:3]})
-	serving(t, client)
-	s := watch(t, false, client)
+	client := startAgent(t, agentproc.Spec{Name: "client", Bind: addrs[3], Join: addrs[:3]})
+	awaitWritable(t, client)
+	s := startWatcher(t, false, client)
 	s.SetInterest(source.Interest{Sections: source.SectionServices, Key: "k"})
 	register := func(name string) {
 		t.Helper()
-		put(t, client, "/v1/catalog/register", fmt.Sprintf(`{"Node":"ext","Address":"10.0.0.9","Service":{"Service":%q}}`, name))
-		await(t, s, "service "+name, func(st *source.State) bool {
+		mustPut(t, client, "/v1/catalog/register", fmt.Sprintf(`{"Node":"ext","Address":"10.0.0.9","Service":{"Service":%q}}`, name))
+		awaitState(t, s, "service "+name, func(st *source.State) bool {
 			return slices.ContainsFunc(st.Services.Rows, func(r *source.Service) bool { return r.Name == name })
 		})
 	}
 	register("before")
-	st := await(t, s, "the servers", func(st *source.State) bool {
+	st := awaitState(t, s, "the servers", func(st *source.State) bool {
 		return st.Cluster.LeaderName != "" && st.Cluster.Voting != nil && st.Cluster.Voting.Voters == 3 && st.Cluster.Voting.FailureTolerance() == 1 && len(st.Members.LAN) == 4
 	})
 	if st.Connection.Transport != source.Stream || st.Connection.Agent.Server {
@@ -43,13 +43,13 @@ func TestLeaderChangeThroughAClientAgent(t *testing.T) {
 	}
 	old := st.Cluster.LeaderName
 	servers[old].Kill()
-	await(t, s, "another leader", func(st *source.State) bool {
+	awaitState(t, s, "another leader", func(st *source.State) bool {
 		return st.Cluster.LeaderName != "" && st.Cluster.LeaderName != old
 	})
 	register("after")
-	put(t, client, "/v1/kv/k", "v")
-	await(t, s, "the key", func(st *source.State) bool { return string(st.Key.Value) == "v" })
-	st = await(t, s, "the lost server", func(st *source.State) bool {
+	mustPut(t, client, "/v1/kv/k", "v")
+	awaitState(t, s, "the key", func(st *source.State) bool { return string(st.Key.Value) == "v" })
+	st = awaitState(t, s, "the lost server", func(st *source.State) bool {
 		return st.Members.Failed == 1 && st.Cluster.Voting.FailureTolerance() == 0
 	})
 	if !slices.ContainsFunc(st.Recent.Events, func(e source.Event) bool { return e.Kind == source.EventRaft }) {
@@ -63,13 +63,13 @@ func TestLeaderChangeThroughAClientAgent(t *testing.T) {
 // TestPositionOverHTTP continues a change stream from a position. The agent must send only the later
 // changes, unless it was restarted.
 func TestPositionOverHTTP(t *testing.T) {
-	p := alone(t)
+	p := startSingleServer(t)
 	for i := range 20 {
-		put(t, p, fmt.Sprintf("/v1/kv/a/%d", i), "v")
+		mustPut(t, p, fmt.Sprintf("/v1/kv/a/%d", i), "v")
 	}
 	frames := func(query string) (types map[string]int, position string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Spec.HTTPAddr()+"/v1/ctl/stream?"+query, nil)
 		if err != nil {
@@ -101,15 +101,15 @@ func TestPositionOverHTTP(t *testing.T) {
 	if types["hello"] != 1 || types["reset"] != 1 || types["put"] != 20 || types["ready"] != 1 {
 		t.Errorf("frames without a position = %v, want all 20 keys", types)
 	}
-	put(t, p, "/v1/kv/a/7", "other")
-	put(t, p, "/v1/kv/b", "elsewhere")
+	mustPut(t, p, "/v1/kv/a/7", "other")
+	mustPut(t, p, "/v1/kv/b", "elsewhere")
 	types, _ = frames("have=kv:a/&from=" + position)
 	if types["reset"] != 0 || types["put"] != 1 {
 		t.Errorf("frames from a position = %v, want the one changed key", types)
 	}
 	p.Kill()
-	p = start(t, p.Spec)
-	serving(t, p)
+	p = startAgent(t, p.Spec)
+	awaitWritable(t, p)
 	types, _ = frames("have=kv:a/&from=" + position)
 	if types["reset"] != 1 || types["put"] != 20 {
 		t.Errorf("frames from a position after a restart = %v, want a reset and all 20 keys", types)

@@ -17,17 +17,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
 
-// patience bounds every wait of these tests.
-const patience = 60 * time.Second
+// waitTimeout bounds every wait of these tests.
+const waitTimeout = 60 * time.Second
 
 var built struct {
 	dir, binary string
 	alloc       agentproc.Allocator
 }
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) { os.Exit(buildAndRunTests(m)) }
 
-func run(m *testing.M) int {
+func buildAndRunTests(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "ctl-watch-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -42,8 +42,8 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// start starts an agent, which ends with the test.
-func start(t *testing.T, spec agentproc.Spec) *agentproc.Process {
+// startAgent starts an agent that is killed when the test finishes.
+func startAgent(t *testing.T, spec agentproc.Spec) *agentproc.Process {
 	t.Helper()
 	spec.Binary, spec.Dir = built.binary, filepath.Join(built.dir, spec.Name+"-"+spec.Bind)
 	p, err := agentproc.Start(spec)
@@ -59,10 +59,10 @@ func start(t *testing.T, spec agentproc.Spec) *agentproc.Process {
 	return p
 }
 
-// serving waits until the agent accepts writes.
-func serving(t *testing.T, p *agentproc.Process) {
+// awaitWritable waits until the agent accepts writes.
+func awaitWritable(t *testing.T, p *agentproc.Process) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	err := p.Await(ctx, 20*time.Millisecond, func(ctx context.Context) bool { return p.Put(ctx, http.DefaultClient, "ready", "") })
 	if err != nil {
@@ -70,16 +70,16 @@ func serving(t *testing.T, p *agentproc.Process) {
 	}
 }
 
-// alone starts a single server and waits until it accepts writes.
-func alone(t *testing.T) *agentproc.Process {
+// startSingleServer starts a single server and waits until it accepts writes.
+func startSingleServer(t *testing.T) *agentproc.Process {
 	t.Helper()
-	p := start(t, agentproc.Spec{Name: "n1", Bind: built.alloc.Loopback(1)[0], Server: true, Expect: 1})
-	serving(t, p)
+	p := startAgent(t, agentproc.Spec{Name: "n1", Bind: built.alloc.Loopback(1)[0], Server: true, Expect: 1})
+	awaitWritable(t, p)
 	return p
 }
 
-// put sends a PUT request that must succeed.
-func put(t *testing.T, p *agentproc.Process, path, body string) {
+// mustPut sends a PUT request that must succeed.
+func mustPut(t *testing.T, p *agentproc.Process, path, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+p.Spec.HTTPAddr()+path, bytes.NewBufferString(body))
 	if err != nil {
@@ -97,8 +97,8 @@ func put(t *testing.T, p *agentproc.Process, path, body string) {
 	}
 }
 
-// watch runs a watcher of the agents until the test ends.
-func watch(t *testing.T, noStream bool, at ...*agentproc.Process) *watcher.Watcher {
+// startWatcher runs a watcher of the agents until the test ends.
+func startWatcher(t *testing.T, noStream bool, at ...*agentproc.Process) *watcher.Watcher {
 	t.Helper()
 	cfg := watcher.Config{NoStream: noStream}
 	for _, p := range at {
@@ -115,10 +115,10 @@ func watch(t *testing.T, noStream bool, at ...*agentproc.Process) *watcher.Watch
 	return s
 }
 
-// await waits for a state for which want reports true, and returns it.
-func await(t *testing.T, s *watcher.Watcher, what string, want func(*source.State) bool) *source.State {
+// awaitState waits for a state for which want reports true, and returns it.
+func awaitState(t *testing.T, s *watcher.Watcher, what string, want func(*source.State) bool) *source.State {
 	t.Helper()
-	timeout := time.NewTimer(patience)
+	timeout := time.NewTimer(waitTimeout)
 	defer timeout.Stop()
 	for {
 		st := s.Current()
@@ -133,8 +133,8 @@ func await(t *testing.T, s *watcher.Watcher, what string, want func(*source.Stat
 	}
 }
 
-// both runs a test with the change stream and with blocking queries.
-func both(t *testing.T, test func(t *testing.T, noStream bool)) {
+// forEachTransport runs a test with the change stream and with blocking queries.
+func forEachTransport(t *testing.T, test func(t *testing.T, noStream bool)) {
 	t.Run("stream", func(t *testing.T) { test(t, false) })
 	t.Run("long poll", func(t *testing.T) { test(t, true) })
 }

@@ -10,14 +10,14 @@ import (
 )
 
 func TestSections(t *testing.T) {
-	both(t, func(t *testing.T, noStream bool) {
-		p := alone(t)
-		s := watch(t, noStream, p)
+	forEachTransport(t, func(t *testing.T, noStream bool) {
+		p := startSingleServer(t)
+		s := startWatcher(t, noStream, p)
 		s.SetInterest(source.Interest{
 			Sections: source.SectionServices | source.SectionNodes | source.SectionProblems | source.SectionDatacenters,
 			Service:  "web", Node: "n1", Prefixes: []string{"", "app/"}, Key: "app/a", LogLevel: "info",
 		})
-		st := await(t, s, "the header", func(st *source.State) bool {
+		st := awaitState(t, s, "the header", func(st *source.State) bool {
 			return st.Connection.Link == source.Connected && st.Cluster.Phase == source.Ready && len(st.Cluster.Peers) == 1 &&
 				st.Cluster.LeaderName == "n1" && len(st.Members.LAN) == 1 && st.Cluster.Commit > 0 && st.Cluster.Term > 0 && st.Cluster.Voting != nil
 		})
@@ -27,67 +27,67 @@ func TestSections(t *testing.T) {
 		if v := st.Cluster.Voting; v.Voters != 1 || v.QuorumSize() != 1 || v.FailureTolerance() != 0 {
 			t.Errorf("servers %+v", v)
 		}
-		await(t, s, "an unknown service to be empty", func(st *source.State) bool { return st.Service.Phase == source.Ready && len(st.Service.Rows) == 0 })
-		await(t, s, "an unknown key to be absent", func(st *source.State) bool { return st.Key.Phase == source.Ready && !st.Key.Found })
+		awaitState(t, s, "an unknown service to be empty", func(st *source.State) bool { return st.Service.Phase == source.Ready && len(st.Service.Rows) == 0 })
+		awaitState(t, s, "an unknown key to be absent", func(st *source.State) bool { return st.Key.Phase == source.Ready && !st.Key.Found })
 
-		put(t, p, "/v1/agent/service/register", `{"Name":"web","ID":"web1","Port":80,"Tags":["b","a"],"Check":{"CheckID":"w","TTL":"60s"}}`)
-		await(t, s, "a critical service", func(st *source.State) bool {
+		mustPut(t, p, "/v1/agent/service/register", `{"Name":"web","ID":"web1","Port":80,"Tags":["b","a"],"Check":{"CheckID":"w","TTL":"60s"}}`)
+		awaitState(t, s, "a critical service", func(st *source.State) bool {
 			i := slices.IndexFunc(st.Services.Rows, func(r *source.Service) bool { return r.Name == "web" && r.Critical == 1 })
 			return i >= 0 && slices.Equal(st.Services.Rows[i].Tags, []string{"a", "b"}) && st.Services.Rows[i].Instances == 1
 		})
-		await(t, s, "its check among the problems", func(st *source.State) bool {
+		awaitState(t, s, "its check among the problems", func(st *source.State) bool {
 			return slices.ContainsFunc(st.Problems.Rows, func(c *source.Check) bool { return c.ID == "w" && c.ServiceName == "web" })
 		})
-		await(t, s, "its instance", func(st *source.State) bool {
+		awaitState(t, s, "its instance", func(st *source.State) bool {
 			return len(st.Service.Rows) == 1 && st.Service.Rows[0].Health == source.Critical && st.Service.Rows[0].Port == 80 && len(st.Service.Rows[0].Checks) == 2
 		})
-		await(t, s, "its node", func(st *source.State) bool {
+		awaitState(t, s, "its node", func(st *source.State) bool {
 			return st.Node.Node != nil && st.Node.Node.Critical == 1 && slices.ContainsFunc(st.Node.Services, func(i *source.Instance) bool { return i.ID == "web1" })
 		})
-		put(t, p, "/v1/agent/check/pass/w?note=fine", "")
-		st = await(t, s, "the check to pass", func(st *source.State) bool {
+		mustPut(t, p, "/v1/agent/check/pass/w?note=fine", "")
+		st = awaitState(t, s, "the check to pass", func(st *source.State) bool {
 			return len(st.Problems.Rows) == 0 && len(st.Service.Rows) == 1 && st.Service.Rows[0].Health == source.Passing
 		})
 		c := st.Service.Rows[0].Checks[slices.IndexFunc(st.Service.Rows[0].Checks, func(c *source.Check) bool { return c.ID == "w" })]
 		if h := c.History; h == nil || h.Flaps != 1 || len(h.Entries) < 2 || h.Entries[len(h.Entries)-1].Output != "fine" {
 			t.Errorf("history %+v", c.History)
 		}
-		await(t, s, "the service to pass", func(st *source.State) bool {
+		awaitState(t, s, "the service to pass", func(st *source.State) bool {
 			return slices.ContainsFunc(st.Services.Rows, func(r *source.Service) bool { return r.Name == "web" && r.Passing == 1 && r.Critical == 0 })
 		})
-		await(t, s, "both changes in the timeline", func(st *source.State) bool {
+		awaitState(t, s, "both changes in the timeline", func(st *source.State) bool {
 			has := func(sev source.Severity) bool {
 				return slices.ContainsFunc(st.Recent.Events, func(e source.Event) bool { return e.Kind == source.EventHealth && e.Severity == sev })
 			}
 			return has(source.Bad) && has(source.Good)
 		})
 
-		put(t, p, "/v1/kv/app/a?flags=7", "one")
-		await(t, s, "the key", func(st *source.State) bool {
+		mustPut(t, p, "/v1/kv/app/a?flags=7", "one")
+		awaitState(t, s, "the key", func(st *source.State) bool {
 			return st.Key.Found && string(st.Key.Value) == "one" && st.Key.Flags == 7 && st.Key.ModifyIndex > 0
 		})
-		await(t, s, "its levels", func(st *source.State) bool {
+		awaitState(t, s, "its levels", func(st *source.State) bool {
 			root, app := st.KV.Levels[""], st.KV.Levels["app/"]
 			return slices.Contains(root.Children, source.Child{Key: "app/", Dir: true}) && slices.Contains(root.Children, source.Child{Key: "ready"}) &&
 				slices.Equal(app.Children, []source.Child{{Key: "app/a"}})
 		})
 		if st := s.Current(); len(st.Datacenters.Names) != 1 {
-			await(t, s, "datacenters", func(st *source.State) bool { return slices.Equal(st.Datacenters.Names, []string{"dc1"}) })
+			awaitState(t, s, "datacenters", func(st *source.State) bool { return slices.Equal(st.Datacenters.Names, []string{"dc1"}) })
 		}
-		put(t, p, "/v1/agent/reload", "")
-		await(t, s, "a line of the log", func(st *source.State) bool {
+		mustPut(t, p, "/v1/agent/reload", "")
+		awaitState(t, s, "a line of the log", func(st *source.State) bool {
 			return slices.ContainsFunc(st.Log.Lines, func(l source.LogLine) bool { return l.Level == "INFO" && l.Text != "" })
 		})
-		await(t, s, "a sample of the traffic", func(st *source.State) bool { return len(st.Traffic.Writes) > 0 })
+		awaitState(t, s, "a sample of the traffic", func(st *source.State) bool { return len(st.Traffic.Writes) > 0 })
 	})
 }
 
 func TestActions(t *testing.T) {
-	p := alone(t)
-	s := watch(t, false, p)
+	p := startSingleServer(t)
+	s := startWatcher(t, false, p)
 	ctx := t.Context()
 	s.SetInterest(source.Interest{Sections: source.SectionNodes, Node: "n1", Key: "k", Prefixes: []string{""}})
-	await(t, s, "the connection", func(st *source.State) bool { return st.Connection.Link == source.Connected })
+	awaitState(t, s, "the connection", func(st *source.State) bool { return st.Connection.Link == source.Connected })
 	do := func(a source.Action) error {
 		t.Helper()
 		out, err := s.Do(ctx, a)
@@ -103,20 +103,20 @@ func TestActions(t *testing.T) {
 		}
 	}
 	must(source.MaintainNode{Node: "n1", Enable: true, Reason: "disk"})
-	await(t, s, "maintenance", func(st *source.State) bool {
+	awaitState(t, s, "maintenance", func(st *source.State) bool {
 		return st.Node.Node != nil && st.Node.Node.Maintenance && st.Node.Node.MaintenanceReason == "disk" && st.Node.Node.Health() == source.MaintenanceState
 	})
-	await(t, s, "maintenance in the list", func(st *source.State) bool {
+	awaitState(t, s, "maintenance in the list", func(st *source.State) bool {
 		return len(st.Nodes.Rows) == 1 && st.Nodes.Rows[0].Maintenance
 	})
 	must(source.MaintainNode{Node: "n1"})
-	await(t, s, "no maintenance", func(st *source.State) bool { return st.Node.Node != nil && !st.Node.Node.Maintenance })
+	awaitState(t, s, "no maintenance", func(st *source.State) bool { return st.Node.Node != nil && !st.Node.Node.Maintenance })
 	if err := do(source.MaintainNode{Node: "other", Enable: true}); source.KindOf(err) != source.Rejected {
 		t.Errorf("maintenance of another node = %v, want it refused", err)
 	}
 	must(source.PutKey{Key: "k", Value: []byte("one")})
-	st := await(t, s, "the key", func(st *source.State) bool { return st.Key.Found })
-	put(t, p, "/v1/kv/k", "two")
+	st := awaitState(t, s, "the key", func(st *source.State) bool { return st.Key.Found })
+	mustPut(t, p, "/v1/kv/k", "two")
 	err := do(source.PutKey{Key: "k", Value: []byte("three"), Index: st.Key.ModifyIndex})
 	var conflict *source.Conflict
 	if !errors.As(err, &conflict) || source.KindOf(err) != source.Conflicted || string(conflict.Key.Value) != "two" {
@@ -127,25 +127,25 @@ func TestActions(t *testing.T) {
 		t.Errorf("deleting a changed key = %v, want a conflict", err)
 	}
 	must(source.DeleteKey{Key: "k", Unconditional: true})
-	await(t, s, "the key to go", func(st *source.State) bool { return st.Key.Phase == source.Ready && !st.Key.Found })
+	awaitState(t, s, "the key to go", func(st *source.State) bool { return st.Key.Phase == source.Ready && !st.Key.Found })
 	must(source.PutKey{Key: "tree/a/b", Value: []byte("x")})
-	await(t, s, "the tree", func(st *source.State) bool {
+	awaitState(t, s, "the tree", func(st *source.State) bool {
 		return slices.Contains(st.KV.Levels[""].Children, source.Child{Key: "tree/", Dir: true})
 	})
 	must(source.DeleteTree{Prefix: "tree/"})
-	await(t, s, "the tree to go", func(st *source.State) bool {
+	awaitState(t, s, "the tree to go", func(st *source.State) bool {
 		return !slices.Contains(st.KV.Levels[""].Children, source.Child{Key: "tree/", Dir: true})
 	})
-	put(t, p, "/v1/agent/service/register", `{"Name":"web"}`)
-	await(t, s, "the service", func(st *source.State) bool {
+	mustPut(t, p, "/v1/agent/service/register", `{"Name":"web"}`)
+	awaitState(t, s, "the service", func(st *source.State) bool {
 		return slices.ContainsFunc(st.Node.Services, func(i *source.Instance) bool { return i.ID == "web" })
 	})
 	must(source.MaintainService{Node: "n1", ID: "web", Enable: true})
-	await(t, s, "its maintenance", func(st *source.State) bool {
+	awaitState(t, s, "its maintenance", func(st *source.State) bool {
 		return slices.ContainsFunc(st.Node.Services, func(i *source.Instance) bool { return i.ID == "web" && i.Health == source.MaintenanceState })
 	})
 	must(source.DeregisterService{Node: "n1", ID: "web"})
-	await(t, s, "the service to go", func(st *source.State) bool {
+	awaitState(t, s, "the service to go", func(st *source.State) bool {
 		return !slices.ContainsFunc(st.Node.Services, func(i *source.Instance) bool { return i.ID == "web" })
 	})
 	if err := do(source.ForceLeave{Member: "unknown"}); err == nil {
@@ -177,33 +177,33 @@ func TestActions(t *testing.T) {
 }
 
 func TestAgentLostAndBack(t *testing.T) {
-	both(t, func(t *testing.T, noStream bool) {
-		p := alone(t)
-		put(t, p, "/v1/catalog/register", `{"Node":"ext","Address":"10.0.0.9","Service":{"Service":"db"},"Check":{"CheckID":"c","ServiceID":"db","Status":"passing"}}`)
-		s := watch(t, noStream, p)
+	forEachTransport(t, func(t *testing.T, noStream bool) {
+		p := startSingleServer(t)
+		mustPut(t, p, "/v1/catalog/register", `{"Node":"ext","Address":"10.0.0.9","Service":{"Service":"db"},"Check":{"CheckID":"c","ServiceID":"db","Status":"passing"}}`)
+		s := startWatcher(t, noStream, p)
 		s.SetInterest(source.Interest{Sections: source.SectionServices})
 		has := func(st *source.State, name string, critical int) bool {
 			return slices.ContainsFunc(st.Services.Rows, func(r *source.Service) bool { return r.Name == name && r.Critical == critical })
 		}
-		await(t, s, "the service", func(st *source.State) bool { return has(st, "db", 0) })
-		await(t, s, "the cluster", func(st *source.State) bool { return st.Cluster.Phase == source.Ready && st.Cluster.Commit > 0 })
+		awaitState(t, s, "the service", func(st *source.State) bool { return has(st, "db", 0) })
+		awaitState(t, s, "the cluster", func(st *source.State) bool { return st.Cluster.Phase == source.Ready && st.Cluster.Commit > 0 })
 		p.Kill()
-		st := await(t, s, "the loss", func(st *source.State) bool {
+		st := awaitState(t, s, "the loss", func(st *source.State) bool {
 			return st.Connection.Link == source.Lost && !st.Connection.RetryAt.IsZero()
 		})
 		if !has(st, "db", 0) || st.Services.Phase != source.Ready || st.Services.At.IsZero() || st.Connection.Problem == nil {
 			t.Errorf("after the loss of the agent services = %+v, connection = %+v, want the last data and the problem", st.Services, st.Connection)
 		}
-		p = start(t, p.Spec)
-		serving(t, p)
-		put(t, p, "/v1/catalog/register", `{"Node":"ext","Address":"10.0.0.9","Check":{"CheckID":"c","ServiceID":"db","Status":"critical"}}`)
+		p = startAgent(t, p.Spec)
+		awaitWritable(t, p)
+		mustPut(t, p, "/v1/catalog/register", `{"Node":"ext","Address":"10.0.0.9","Check":{"CheckID":"c","ServiceID":"db","Status":"critical"}}`)
 		s.Retry()
-		await(t, s, "the return", func(st *source.State) bool { return st.Connection.Link == source.Connected && has(st, "db", 1) })
-		st = await(t, s, "the summary", func(st *source.State) bool { return st.Connection.Away != nil })
+		awaitState(t, s, "the return", func(st *source.State) bool { return st.Connection.Link == source.Connected && has(st, "db", 1) })
+		st = awaitState(t, s, "the summary", func(st *source.State) bool { return st.Connection.Away != nil })
 		if st.Connection.Away.Writes == 0 {
 			t.Errorf("while away: %+v", st.Connection.Away)
 		}
 		s.DismissOutageSummary()
-		await(t, s, "the summary to go", func(st *source.State) bool { return st.Connection.Away == nil })
+		awaitState(t, s, "the summary to go", func(st *source.State) bool { return st.Connection.Away == nil })
 	})
 }

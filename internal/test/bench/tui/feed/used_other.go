@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// used is not supported on this system.
-func used() (time.Duration, int64, error) {
+// readSelfUsage is not supported on this system.
+func readSelfUsage() (time.Duration, int64, error) {
 	return 0, 0, errors.New("CPU time can be measured only on Unix")
 }

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// used returns the CPU time and the resident bytes of this process. The latter are 0 on systems
+// readSelfUsage returns the CPU time and the resident bytes of this process. The latter are 0 on systems
 // without /proc.
-func used() (time.Duration, int64, error) {
+func readSelfUsage() (time.Duration, int64, error) {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		return 0, 0, fmt.Errorf("read CPU time: %w", err)

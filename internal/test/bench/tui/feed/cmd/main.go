@@ -31,7 +31,7 @@ func run() error {
 	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	if *watch != "" {
-		return feed.Watch(ctx, *watch, *noStream, os.Stdin, os.Stdout)
+		return feed.RunWatcher(ctx, *watch, *noStream, os.Stdin, os.Stdout)
 	}
 	dir, err := os.MkdirTemp("", "ctl-watchbench-")
 	if err != nil {
