@@ -46,7 +46,7 @@ func (c Config) startAgentsAt(ctx context.Context, dir string, addresses []strin
 			spec.Name, spec.Server, spec.Expect = "client"+strconv.Itoa(i-servers), false, 0
 		}
 		spec.Dir = filepath.Join(dir, spec.Name)
-		p, err := agentproc.Start(c.Kind.protocol().serverSpec(spec))
+		p, err := agentproc.Start(c.Kind.newProtocol().serverSpec(spec))
 		if err != nil {
 			a.close()
 			return nil, err
@@ -93,7 +93,7 @@ func (a *agentSet) totalCPUTime() (time.Duration, error) {
 // findLeader returns the number of the leader and of one follower.
 func (a *agentSet) findLeader(ctx context.Context) (leader, follower int, err error) {
 	for i := range a.servers {
-		if a.procs[i].Running() && a.kind.protocol().isLeader(ctx, a, i) {
+		if a.procs[i].Running() && a.kind.newProtocol().isLeader(ctx, a, i) {
 			return i, (i + 1) % a.servers, nil
 		}
 	}

@@ -21,7 +21,7 @@ func objectForRequest(client, n, objects int) int { return (client*7919 + n*1047
 
 // writeKeys writes n keys through an agent and fails if not all were acknowledged.
 func (c Config) writeKeys(ctx context.Context, address string, n int) error {
-	p := c.Kind.protocol()
+	p := c.Kind.newProtocol()
 	return sendAll(ctx, p.dial, address, n, func(buf []byte, k int) []byte { return p.appendPut(buf, address, benchKey(k), 0, k) })
 }
 
@@ -97,7 +97,7 @@ func benchKV(ctx context.Context, c Config) ([]Measurement, error) {
 
 // measureKeyLoad runs one closed loop of requests for single keys.
 func (a *agentSet) measureKeyLoad(ctx context.Context, c Config, k keyCase, clients int) (Measurement, error) {
-	p, address := c.Kind.protocol(), a.procs[k.agent].Spec.HTTPAddr()
+	p, address := c.Kind.newProtocol(), a.procs[k.agent].Spec.HTTPAddr()
 	request := func(buf []byte, client, n int) []byte {
 		if k.mode == "" {
 			return p.appendPut(buf, address, benchKey(objectForRequest(client, n, benchKeys)), client, n)
@@ -114,7 +114,7 @@ func benchLists(ctx context.Context, c Config) ([]Measurement, error) {
 		if err := c.writeKeys(ctx, leader, min(c.Keys, 10_000)); err != nil {
 			return nil, err
 		}
-		p := c.Kind.protocol()
+		p := c.Kind.newProtocol()
 		var out []Measurement
 		for _, k := range []struct {
 			name, prefix string

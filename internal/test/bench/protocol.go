@@ -42,7 +42,7 @@ type protocol interface {
 	writeRetryTimeout() time.Duration
 }
 
-func (k Kind) protocol() protocol {
+func (k Kind) newProtocol() protocol {
 	if k == Etcd {
 		return etcdProtocol{}
 	}
@@ -132,13 +132,13 @@ func awaitWrite(ctx context.Context, k Kind, p *agentproc.Process, bound time.Du
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	return p.Await(ctx, time.Millisecond, func(context.Context) bool {
-		return writeKey(k, p.Spec.HTTPAddr(), "bench/ready", k.protocol().writeRetryTimeout()) == nil
+		return writeKey(k, p.Spec.HTTPAddr(), "bench/ready", k.newProtocol().writeRetryTimeout()) == nil
 	})
 }
 
 // writeKey writes a new value to a key, on a new connection.
 func writeKey(k Kind, address, key string, bound time.Duration) error {
-	p := k.protocol()
+	p := k.newProtocol()
 	s, err := p.dial(address, time.Now().Add(bound))
 	if err != nil {
 		return err

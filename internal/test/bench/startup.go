@@ -14,7 +14,7 @@ import (
 func (c Config) singleSpec(name string, dev bool, extra map[string]any) (agentproc.Spec, error) {
 	dir, err := c.makeTempDir(name)
 	var alloc agentproc.Allocator
-	return c.Kind.protocol().serverSpec(agentproc.Spec{
+	return c.Kind.newProtocol().serverSpec(agentproc.Spec{
 		Binary: c.Binary, Dir: dir, Name: name, Bind: alloc.Loopback(1)[0],
 		Dev: dev, Server: true, Expect: 1, Extra: c.withProfiles(extra),
 	}), err

@@ -39,7 +39,7 @@ func (o *operator) runOperation(s Step) error {
 	}
 	err := map[Kind]func(Step) error{
 		ReplaceDisk: o.replaceDisk, ReplaceServer: o.replaceServer, ForceLeave: o.forceLeave, ChangeAddress: o.changeAddress,
-		Grow: o.growCluster, Shrink: o.shrinkCluster, RestoreCopy: o.restoreOldDataDir, JoinOther: o.joinSecondCluster, ReuseAddress: o.reuseAddress,
+		Grow: o.growCluster, Shrink: o.shrinkCluster, RestoreOldDataDir: o.restoreOldDataDir, JoinOther: o.joinSecondCluster, ReuseAddress: o.reuseAddress,
 		RestartAll: o.restartAll, Transfer: o.transferLeadership, NeedSnapshot: o.forceSnapshotInstall,
 	}[s.Kind](s)
 	if errors.Is(err, errStuck) {

@@ -13,18 +13,18 @@ type Kind string
 
 // The operations.
 const (
-	ReplaceDisk   Kind = "replace disk"     // a server restarts with an empty disk, or without its log
-	ReplaceServer Kind = "replace server"   // another host replaces a server
-	ForceLeave    Kind = "force leave"      // a dead server is removed, and it returns or is replaced
-	ChangeAddress Kind = "change address"   // a server restarts at another address
-	Grow          Kind = "grow"             // from one server to three, or from three to five
-	Shrink        Kind = "shrink"           // two servers leave a cluster of five, one after the other
-	RestoreCopy   Kind = "restore old copy" // a server restarts with an old copy of its data directory
-	JoinOther     Kind = "join other cluster"
-	ReuseAddress  Kind = "address of other cluster" // a server of another cluster is started at the address of a dead one
-	RestartAll    Kind = "restart all"
-	Transfer      Kind = "transfer leadership"
-	NeedSnapshot  Kind = "need snapshot" // a server is down until only a snapshot can bring it up to date
+	ReplaceDisk       Kind = "replace disk"     // a server restarts with an empty disk, or without its log
+	ReplaceServer     Kind = "replace server"   // another host replaces a server
+	ForceLeave        Kind = "force leave"      // a dead server is removed, and it returns or is replaced
+	ChangeAddress     Kind = "change address"   // a server restarts at another address
+	Grow              Kind = "grow"             // from one server to three, or from three to five
+	Shrink            Kind = "shrink"           // two servers leave a cluster of five, one after the other
+	RestoreOldDataDir Kind = "restore old copy" // a server restarts with an old copy of its data directory
+	JoinOther         Kind = "join other cluster"
+	ReuseAddress      Kind = "address of other cluster" // a server of another cluster is started at the address of a dead one
+	RestartAll        Kind = "restart all"
+	Transfer          Kind = "transfer leadership"
+	NeedSnapshot      Kind = "need snapshot" // a server is down until only a snapshot can bring it up to date
 )
 
 // The faults.
@@ -124,7 +124,7 @@ var operations = []weightedKind{
 	{8, ChangeAddress, 0, 20 * time.Second},
 	{10, Grow, 0, 5 * time.Second},
 	{8, Shrink, 0, 5 * time.Second},
-	{8, RestoreCopy, time.Second, 30 * time.Second},
+	{8, RestoreOldDataDir, time.Second, 30 * time.Second},
 	{8, JoinOther, 5 * time.Second, 30 * time.Second},
 	{6, ReuseAddress, 5 * time.Second, 30 * time.Second},
 	{6, RestartAll, 0, 3 * time.Second},

@@ -123,19 +123,19 @@ func (w writeIndex) checkSnapshots(ops []Op, seen map[string][]Entry) []Violatio
 // operations are sequential, so Call gives their order. After a restart a server may correctly return an older state to
 // stale reads.
 func checkMonotonic(ops []Op) []Violation {
-	type view struct {
+	type readerKey struct {
 		client, server, run int
 		key                 string
 	}
 	ops = slices.Clone(ops)
 	slices.SortStableFunc(ops, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
-	last := map[view]Op{}
+	last := map[readerKey]Op{}
 	var violations []Violation
 	for _, op := range ops {
 		if op.Kind != Get && op.Kind != List {
 			continue
 		}
-		v := view{op.Client, op.Server, op.Run, op.Key}
+		v := readerKey{op.Client, op.Server, op.Run, op.Key}
 		if before, ok := last[v]; ok && op.Index < before.Index {
 			violations = append(violations, Violation{InvariantMonotonic, fmt.Sprintf("%v after %v", op, before)})
 		}

@@ -446,7 +446,7 @@ func (f *fleet) cumulativeLoad() serverLoad {
 	}
 }
 
-// sub returns the difference to an earlier load.
+// sub returns the difference between l and o.
 func (l serverLoad) sub(o serverLoad) serverLoad {
 	return serverLoad{
 		l.packets - o.packets, l.packetBytes - o.packetBytes, l.pushPullBytes - o.pushPullBytes, l.connections - o.connections,
