@@ -9,13 +9,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// CommandMenu is the dialog for typed commands. It keeps a history of entered commands. The zero value is ready to use.
-type CommandMenu struct {
+// commandMenu is the dialog for typed commands. It keeps a history of entered commands. The zero value is ready to use.
+type commandMenu struct {
 	history []string // newest last
 }
 
-// MenuArguments are the configured names that the command menu offers as arguments.
-type MenuArguments struct {
+// menuArguments are the configured names that the command menu offers as arguments.
+type menuArguments struct {
 	Commands []string // custom commands, for run
 	Filters  []string // saved filters, for filter
 }
@@ -28,7 +28,7 @@ type menuCommand struct {
 }
 
 // menuCommands returns the commands that the model executes.
-func menuCommands(env *page.Env, n MenuArguments) []menuCommand {
+func menuCommands(env *page.Env, n menuArguments) []menuCommand {
 	var contexts []string
 	for _, c := range env.Contexts {
 		contexts = append(contexts, c.Name)
@@ -49,7 +49,7 @@ func menuCommands(env *page.Env, n MenuArguments) []menuCommand {
 }
 
 // Open returns an effect that opens the menu.
-func (m *CommandMenu) Open(env *page.Env, n MenuArguments) page.Effect {
+func (m *commandMenu) Open(env *page.Env, n menuArguments) page.Effect {
 	commands := menuCommands(env, n)
 	menu := ui.NewPicker(ui.Picker{
 		Heading:       "Command",
@@ -72,7 +72,7 @@ func (m *CommandMenu) Open(env *page.Env, n MenuArguments) page.Effect {
 }
 
 // matchingItems returns the commands and pages that match text, best first. Their IDs are command lines.
-func (m *CommandMenu) matchingItems(env *page.Env, commands []menuCommand, text string) []*ui.Item {
+func (m *commandMenu) matchingItems(env *page.Env, commands []menuCommand, text string) []*ui.Item {
 	if word, partial, argument := strings.Cut(text, " "); argument {
 		return argumentItems(commands, word, partial)
 	}
@@ -125,7 +125,7 @@ func commandLineItem(text string) *ui.Item { return &ui.Item{ID: text, Name: tex
 const maxRecentItems = 5
 
 // recentItems returns the most recently entered commands, newest first.
-func (m *CommandMenu) recentItems() []*ui.Item {
+func (m *commandMenu) recentItems() []*ui.Item {
 	var out []*ui.Item
 	for _, text := range slices.Backward(m.history) {
 		if len(out) < maxRecentItems {

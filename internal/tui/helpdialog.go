@@ -7,9 +7,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// HelpDialog returns an effect that lists the shortcuts: the page's first, then all others. Enter executes the selected
+// helpDialog returns an effect that lists the shortcuts: the page's first, then all others. Enter executes the selected
 // action.
-func HelpDialog(env *page.Env, p page.Page) page.Effect {
+func helpDialog(env *page.Env, p page.Page) page.Effect {
 	foot := "type to search, enter does it, esc closes"
 	if env.ReadOnlyReason != "" {
 		foot = "without changes: " + env.ReadOnlyReason

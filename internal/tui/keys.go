@@ -96,8 +96,8 @@ func (m *Model) executeCommandLine(line string) tea.Cmd {
 }
 
 // menuArguments returns the configured names that the command menu offers as arguments.
-func (m *Model) menuArguments() MenuArguments {
-	n := MenuArguments{Filters: savedFilters(m.c.Filters).completeName("", "")}
+func (m *Model) menuArguments() menuArguments {
+	n := menuArguments{Filters: savedFilters(m.c.Filters).completeName("", "")}
 	for _, c := range m.c.Commands {
 		n.Commands = append(n.Commands, c.Name)
 	}
@@ -120,7 +120,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 	case ui.Help:
 		env := m.pageEnv()
 		env.DeniedActions = m.permissions.DeniedActions(env, m.history.current.page)
-		return m.applyEffect(HelpDialog(env, m.history.current.page))
+		return m.applyEffect(helpDialog(env, m.history.current.page))
 	case ui.Search:
 		return m.applyEffect(m.search.Open(m.pageEnv, m.history.recentResults(m.showVisit)))
 	case ui.Find:
@@ -145,7 +145,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		}
 		return m.applyEffect(page.Effect{Open: p})
 	case ui.Token:
-		return m.applyEffect(TokenDialog(m.pageEnv(), m.c.Session.Datacenter, ""))
+		return m.applyEffect(tokenDialog(m.pageEnv(), m.c.Session.Datacenter, ""))
 	case ui.Mouse:
 		m.mouse.enabled = !m.mouse.enabled
 		if m.mouse.enabled {

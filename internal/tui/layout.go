@@ -24,8 +24,8 @@ const (
 	maxHeaderWidth = 160
 )
 
-// Scene is the content of a screen.
-type Scene struct {
+// scene is the content of a screen.
+type scene struct {
 	// Env is the page's environment, for the point in time that it shows.
 	Env *page.Env
 	// State is the current state, and Now the current time.
@@ -52,10 +52,10 @@ type Scene struct {
 	Dialog ui.Dialog
 }
 
-func (sc *Scene) currentPage() page.Page { return sc.Path[len(sc.Path)-1] }
+func (sc *scene) currentPage() page.Page { return sc.Path[len(sc.Path)-1] }
 
-// ScreenRenderer draws scenes and records the positions of their elements.
-type ScreenRenderer struct {
+// screenRenderer draws scenes and records the positions of their elements.
+type screenRenderer struct {
 	// Theme contains the colors and symbols.
 	Theme *ui.Theme
 	faded *ui.Theme // page theme while disconnected
@@ -71,21 +71,21 @@ type ScreenRenderer struct {
 // breadcrumb is the position of a page's name in the header, with its index in the path.
 type breadcrumb struct{ x, w, page int }
 
-// NewScreenRenderer returns a ScreenRenderer with the given looks.
-func NewScreenRenderer(l ui.ThemeOptions) *ScreenRenderer {
-	s := &ScreenRenderer{}
+// newScreenRenderer returns a screenRenderer with the given looks.
+func newScreenRenderer(l ui.ThemeOptions) *screenRenderer {
+	s := &screenRenderer{}
 	s.SetLooks(l)
 	return s
 }
 
 // SetLooks changes the looks.
-func (s *ScreenRenderer) SetLooks(l ui.ThemeOptions) {
+func (s *screenRenderer) SetLooks(l ui.ThemeOptions) {
 	s.Theme = ui.NewTheme(l)
 	s.faded = s.Theme.Faded()
 }
 
 // Draw draws the screen: height lines of at most width cells, and the cursor, or nil.
-func (s *ScreenRenderer) Draw(sc *Scene, width, height int) ([]string, *tea.Cursor) {
+func (s *screenRenderer) Draw(sc *scene, width, height int) ([]string, *tea.Cursor) {
 	s.height = height
 	if width <= 0 || height <= 0 {
 		return nil, nil
@@ -112,19 +112,19 @@ func (s *ScreenRenderer) Draw(sc *Scene, width, height int) ([]string, *tea.Curs
 
 // DrawStatic draws the page with its header and banners for non-interactive output: without the footer, and with at
 // most height lines. In wide output, the header's elements stay together.
-func (s *ScreenRenderer) DrawStatic(sc *Scene, width, height int) []string {
+func (s *screenRenderer) DrawStatic(sc *scene, width, height int) []string {
 	return append(s.drawHeaderAndBanners(sc, min(width, maxHeaderWidth), height), sc.currentPage().View(sc.Env, width, height)...)
 }
 
-func (s *ScreenRenderer) drawHeaderAndBanners(sc *Scene, width, height int) []string {
+func (s *screenRenderer) drawHeaderAndBanners(sc *scene, width, height int) []string {
 	return append(s.drawHeader(sc, width, height), s.drawBanners(sc, width, height)...)
 }
 
-// HitTarget is the screen element at a position.
-type HitTarget struct {
+// hitTarget is the screen element at a position.
+type hitTarget struct {
 	// Action is the action of a footer hint, or ui.NoAction.
 	Action ui.Action
-	// Crumb is the index of a page in Scene.Path, or -1.
+	// Crumb is the index of a page in scene.Path, or -1.
 	Crumb int
 	// InPage means that the position is in the page; X and Y are relative to it.
 	InPage bool
@@ -132,8 +132,8 @@ type HitTarget struct {
 }
 
 // HitTest returns the element at column x of line y.
-func (s *ScreenRenderer) HitTest(x, y int) HitTarget {
-	hit := HitTarget{Crumb: -1}
+func (s *screenRenderer) HitTest(x, y int) hitTarget {
+	hit := hitTarget{Crumb: -1}
 	crumbLine := 1
 	if s.height < tallHeaderMinHeight {
 		crumbLine = 0
@@ -159,10 +159,10 @@ func (s *ScreenRenderer) HitTest(x, y int) HitTarget {
 }
 
 // DialogPosition converts a screen position to a position in the dialog's content.
-func (s *ScreenRenderer) DialogPosition(x, y int) (dx, dy int) { return x - s.dialogX, y - s.dialogY }
+func (s *screenRenderer) DialogPosition(x, y int) (dx, dy int) { return x - s.dialogX, y - s.dialogY }
 
 // overlayDialog draws the dialog over the screen.
-func (s *ScreenRenderer) overlayDialog(d ui.Dialog, lines []string, width, height int) ([]string, *tea.Cursor) {
+func (s *screenRenderer) overlayDialog(d ui.Dialog, lines []string, width, height int) ([]string, *tea.Cursor) {
 	boxWidth := min(width, 76)
 	if _, list := d.(*ui.Picker); list {
 		if boxWidth = min(width, 100); width-boxWidth < 8 {
@@ -192,7 +192,7 @@ func connectionLevel(l source.Link) ui.Level {
 }
 
 // drawHeader draws the cluster's name and status, and the breadcrumbs.
-func (s *ScreenRenderer) drawHeader(sc *Scene, width, height int) []string {
+func (s *screenRenderer) drawHeader(sc *scene, width, height int) []string {
 	crumbs := s.drawBreadcrumbs(sc, width, height)
 	if height < tallHeaderMinHeight {
 		return []string{crumbs}
@@ -222,7 +222,7 @@ func (s *ScreenRenderer) drawHeader(sc *Scene, width, height int) []string {
 }
 
 // appendClusterStatus appends as much of the cluster's status as fits, and the agent on the right.
-func (s *ScreenRenderer) appendClusterStatus(b *lineBuilder, sc *Scene) {
+func (s *screenRenderer) appendClusterStatus(b *lineBuilder, sc *scene) {
 	th, conn := s.Theme, &sc.State.Connection
 	notes := page.ClusterSummary(sc.State, sc.Now)
 	if l := connectionLevel(conn.Link); l != ui.Passing || len(notes) == 0 {
@@ -279,7 +279,7 @@ func (s *lineBuilder) add(style ui.Style, text string) {
 func (s *lineBuilder) String() string { return s.b.String() }
 
 // drawBreadcrumbs draws the page's path and, on the right, the position in its list.
-func (s *ScreenRenderer) drawBreadcrumbs(sc *Scene, width, height int) string {
+func (s *screenRenderer) drawBreadcrumbs(sc *scene, width, height int) string {
 	th := s.Theme
 	g, _, _ := sc.currentPage().Grid()
 	right := formatGridPosition(g)
@@ -348,7 +348,7 @@ func formatGridPosition(g ui.Grid) string {
 }
 
 // drawBanners draws warnings about the whole dashboard, such as a lost connection.
-func (s *ScreenRenderer) drawBanners(sc *Scene, width, height int) []string {
+func (s *screenRenderer) drawBanners(sc *scene, width, height int) []string {
 	var out []string
 	add := func(style ui.Style, text string) {
 		out = append(out, style.Render(ui.Pad(ui.Sanitize(" "+text), width, s.Theme.Glyphs.Ellipsis)))
@@ -382,7 +382,7 @@ func (s *ScreenRenderer) drawBanners(sc *Scene, width, height int) []string {
 }
 
 // formatRetryStatus describes the next reconnection attempt.
-func (s *ScreenRenderer) formatRetryStatus(sc *Scene) string {
+func (s *screenRenderer) formatRetryStatus(sc *scene) string {
 	conn, sep := &sc.State.Connection, " "+s.Theme.Glyphs.Dot+" "
 	text := sep + "trying now"
 	if !conn.RetryAt.IsZero() {
@@ -402,7 +402,7 @@ func (s *ScreenRenderer) formatRetryStatus(sc *Scene) string {
 }
 
 // formatRaftPeers lists the possible leaders and when they were last known to be alive.
-func (s *ScreenRenderer) formatRaftPeers(state *source.State) string {
+func (s *screenRenderer) formatRaftPeers(state *source.State) string {
 	var parts []string
 	for _, p := range state.Cluster.Peers {
 		text := cmp.Or(p.Name, p.ID)
@@ -450,7 +450,7 @@ func formatMissedChanges(a *source.OutageSummary) string {
 }
 
 // drawFooter draws the last line: the filter that is being typed, a notice, or hints.
-func (s *ScreenRenderer) drawFooter(sc *Scene, width, y int) (string, *tea.Cursor) {
+func (s *screenRenderer) drawFooter(sc *scene, width, y int) (string, *tea.Cursor) {
 	th := s.Theme
 	s.hints = nil
 	if sc.FilterInput != nil {
@@ -475,7 +475,7 @@ func (s *ScreenRenderer) drawFooter(sc *Scene, width, y int) (string, *tea.Curso
 }
 
 // missingSelectionNotice returns a message if the selected object does not exist, or "".
-func missingSelectionNotice(sc *Scene) string {
+func missingSelectionNotice(sc *scene) string {
 	g, _, _ := sc.currentPage().Grid()
 	id := ui.Sanitize(g.DeletedSelection())
 	switch {
@@ -488,7 +488,7 @@ func missingSelectionNotice(sc *Scene) string {
 }
 
 // footerHints returns the page's hints and the global ones, without unavailable actions.
-func footerHints(sc *Scene) []ui.Hint {
+func footerHints(sc *scene) []ui.Hint {
 	var out []ui.Hint
 	for _, h := range sc.currentPage().Hints(sc.Env) {
 		if _, h.Denied = sc.Env.DeniedActions[h.Action]; h.Denied {
@@ -502,7 +502,7 @@ func footerHints(sc *Scene) []ui.Hint {
 }
 
 // playbackBannerText returns the banner that shows the time of the historical state.
-func (s *ScreenRenderer) playbackBannerText(sc *Scene, short bool) string {
+func (s *screenRenderer) playbackBannerText(sc *scene, short bool) string {
 	dot, key := " "+s.Theme.Glyphs.Dot+" ", sc.Env.Keys.Key
 	at := sc.Historical.AsOf
 	text := "state of " + at.Format("15:04:05") + ", " + format.Age(sc.Now.Sub(at)) + " ago"

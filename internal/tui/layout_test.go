@@ -23,11 +23,11 @@ func TestHitTest(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, size := range [][2]int{{80, 24}, {80, 10}} {
-		s := NewScreenRenderer(ui.ThemeOptions{})
+		s := newScreenRenderer(ui.ThemeOptions{})
 		env := &page.Env{State: tuitest.LiveState(), Theme: s.Theme, Keys: ui.DefaultKeys(), Now: tuitest.Now()}
 		web.Update(env)
 		width, height := size[0], size[1]
-		lines, _ := s.Draw(&Scene{Env: env, State: env.State, Now: env.Now, Path: []page.Page{services, web}}, width, height)
+		lines, _ := s.Draw(&scene{Env: env, State: env.State, Now: env.Now, Path: []page.Page{services, web}}, width, height)
 		find := func(text string) (x, y int) {
 			for y, l := range lines {
 				if before, _, ok := strings.Cut(ansi.Strip(l), text); ok {

@@ -25,15 +25,15 @@ type Model struct {
 	history       history
 	prompt        filterPrompt
 	modal         modalDialog
-	search        SearchDialog
-	menu          CommandMenu
+	search        searchDialog
+	menu          commandMenu
 	editor        editor
 	commands      commandRunner
 	surveys       contextSurveyor
 	mouse         mouseState
 	details       page.DetailsSize
 	detailWatcher detailWatcher
-	permissions   *PermissionCache
+	permissions   *permissionCache
 
 	tokenPrompted bool // the operator was prompted for a token in this session
 
@@ -46,7 +46,7 @@ type Model struct {
 	versions      [4]uint64 // versions of the page's data
 	headerVersion uint64    // sum of the versions of the header's data
 
-	screen        *ScreenRenderer
+	screen        *screenRenderer
 	width, height int
 	dirty         bool // the content of the screen has changed since it was drawn
 	lastView      tea.View
@@ -85,9 +85,9 @@ func New(c Config) *Model {
 		c.Now = time.Now
 	}
 	m := &Model{c: c, mouse: mouseState{enabled: !c.NoMouse}, editor: editor{command: c.Editor, draftDir: c.DraftDir}, dirty: true}
-	m.cluster, m.permissions = newClusterView(&m.c), NewPermissionCache(c.Session.Feed)
+	m.cluster, m.permissions = newClusterView(&m.c), newPermissionCache(c.Session.Feed)
 	m.surveys.commands = &m.commands.Group
-	m.screen = NewScreenRenderer(m.c.looksWithAccent())
+	m.screen = newScreenRenderer(m.c.looksWithAccent())
 	m.showVisit(&pageVisit{page: c.Start})
 	return m
 }
@@ -189,7 +189,7 @@ func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 		return m.handleActionsDone(msg)
 	case dnsResponseMsg:
 		return m.applyEffect(msg.reply(msg.response, msg.err))
-	case SearchResultMsg:
+	case searchResultMsg:
 		m.search.HandleResult(msg)
 	case searchDoneMsg:
 		cmd := m.applyEffect(msg.then())
@@ -209,10 +209,10 @@ func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 	case selectionSettledMsg:
 		m.dirty = dirty
 		return m.detailWatcher.handleSettled(msg)
-	case PermissionsDueMsg:
+	case permissionsDueMsg:
 		m.dirty = dirty
 		return m.permissions.StartQuery(msg, m.pageEnv(), m.history.current.page)
-	case PermissionsResultMsg:
+	case permissionsResultMsg:
 		m.permissions.StoreResult(msg, m.c.Now())
 	case surveyResultMsg:
 		m.dirty = dirty
@@ -282,12 +282,12 @@ func sameInterest(a, b source.Interest) bool {
 
 // maybePromptForToken prompts for a token, once per session, if the agent requires one.
 func (m *Model) maybePromptForToken() tea.Cmd {
-	reason := TokenPromptReason(&m.cluster.state.Connection)
+	reason := tokenPromptReason(&m.cluster.state.Connection)
 	if reason == "" || m.tokenPrompted || m.isInputCaptured() || m.c.Connect == nil {
 		return nil
 	}
 	m.tokenPrompted = true
-	return m.applyEffect(TokenDialog(m.pageEnv(), m.c.Session.Datacenter, reason))
+	return m.applyEffect(tokenDialog(m.pageEnv(), m.c.Session.Datacenter, reason))
 }
 
 // showVisit shows a page and adds it to the history.
@@ -444,7 +444,7 @@ func (m *Model) handleSessionSwitched(msg sessionSwitchedMsg) tea.Cmd {
 	m.cluster = newClusterView(&m.c)
 	m.updateTheme()
 	m.lastCommand, m.editor.unsavedDraft = "", ""
-	m.permissions, m.tokenPrompted = NewPermissionCache(m.c.Session.Feed), false
+	m.permissions, m.tokenPrompted = newPermissionCache(m.c.Session.Feed), false
 	// Show the same screen in the other cluster, but not the objects that were open.
 	name, _, _ := strings.Cut(m.history.current.page.Path(), "/")
 	if msg.to.Path != "" {
@@ -494,10 +494,10 @@ func (m *Model) drawScreen() (tea.View, []string) {
 }
 
 // buildScene returns the content of the screen.
-func (m *Model) buildScene() *Scene {
+func (m *Model) buildScene() *scene {
 	c, env := &m.cluster, m.pageEnv()
 	env.DeniedActions = m.permissions.DeniedActions(env, m.history.current.page)
-	return &Scene{
+	return &scene{
 		Env:             env,
 		State:           c.state,
 		Now:             m.c.Now(),

@@ -14,11 +14,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// PermissionCache caches the known permissions of a token. It is not safe for concurrent use.
-type PermissionCache struct {
+// permissionCache determines which actions the dashboard's token is not allowed to perform, so that they can be shown
+// as unavailable with the missing permission. It is not safe for concurrent use.
+//
+// Once the selection has settled, it queries the agent about the selected object, once per permission. Actions whose
+// permissions are unknown stay available, because the agent authorizes each request. See docs/reference/rights.md.
+type permissionCache struct {
 	feed    source.Feed
 	entries map[source.Permission]permissionEntry
-	waiting bool // a PermissionsDueMsg or a PermissionsResultMsg is pending
+	waiting bool // a permissionsDueMsg or a permissionsResultMsg is pending
 }
 
 // permissionEntry is the agent's decision about a permission.
@@ -27,9 +31,9 @@ type permissionEntry struct {
 	checkedAt time.Time
 }
 
-// NewPermissionCache returns an empty cache for the token that feed uses.
-func NewPermissionCache(feed source.Feed) *PermissionCache {
-	return &PermissionCache{feed: feed, entries: map[source.Permission]permissionEntry{}}
+// newPermissionCache returns an empty cache for the token that feed uses.
+func newPermissionCache(feed source.Feed) *permissionCache {
+	return &permissionCache{feed: feed, entries: map[source.Permission]permissionEntry{}}
 }
 
 const (
@@ -44,11 +48,11 @@ const (
 )
 
 type (
-	// PermissionsDueMsg is sent permissionDebounce after an object was selected.
-	PermissionsDueMsg struct{ cache *PermissionCache }
-	// PermissionsResultMsg contains the agent's response to a permission query.
-	PermissionsResultMsg struct {
-		cache       *PermissionCache
+	// permissionsDueMsg is sent permissionDebounce after an object was selected.
+	permissionsDueMsg struct{ cache *permissionCache }
+	// permissionsResultMsg contains the agent's response to a permission query.
+	permissionsResultMsg struct {
+		cache       *permissionCache
 		permissions []source.Permission
 		allowed     []bool
 	}
@@ -56,16 +60,16 @@ type (
 
 // ScheduleQuery returns a command that starts the debounce timer if the selected object has uncached permissions, or
 // nil.
-func (r *PermissionCache) ScheduleQuery(env *page.Env, p page.Page) tea.Cmd {
+func (r *permissionCache) ScheduleQuery(env *page.Env, p page.Page) tea.Cmd {
 	if r.waiting || len(r.uncachedPermissions(env, p)) == 0 {
 		return nil
 	}
 	r.waiting = true
-	return tea.Tick(permissionDebounce, func(time.Time) tea.Msg { return PermissionsDueMsg{r} })
+	return tea.Tick(permissionDebounce, func(time.Time) tea.Msg { return permissionsDueMsg{r} })
 }
 
 // StartQuery returns a command that queries the permissions for the currently selected object.
-func (r *PermissionCache) StartQuery(msg PermissionsDueMsg, env *page.Env, p page.Page) tea.Cmd {
+func (r *permissionCache) StartQuery(msg permissionsDueMsg, env *page.Env, p page.Page) tea.Cmd {
 	if msg.cache != r {
 		return nil // from a previous session
 	}
@@ -80,12 +84,12 @@ func (r *PermissionCache) StartQuery(msg PermissionsDueMsg, env *page.Env, p pag
 		if err != nil {
 			allowed = slices.Repeat([]bool{true}, len(all))
 		}
-		return PermissionsResultMsg{r, all, allowed}
+		return permissionsResultMsg{r, all, allowed}
 	}
 }
 
 // StoreResult caches the agent's response.
-func (r *PermissionCache) StoreResult(msg PermissionsResultMsg, now time.Time) {
+func (r *permissionCache) StoreResult(msg permissionsResultMsg, now time.Time) {
 	if msg.cache != r {
 		return
 	}
@@ -100,7 +104,7 @@ func (r *PermissionCache) StoreResult(msg PermissionsResultMsg, now time.Time) {
 
 // DeniedActions returns the actions that the token is not allowed to perform on the selected object, with the missing
 // permissions.
-func (r *PermissionCache) DeniedActions(env *page.Env, p page.Page) map[ui.Action]source.Permission {
+func (r *permissionCache) DeniedActions(env *page.Env, p page.Page) map[ui.Action]source.Permission {
 	out := requiredPermissions(env, p)
 	for a, required := range out {
 		if v, ok := r.entries[required]; !ok || v.allowed {
@@ -111,7 +115,7 @@ func (r *PermissionCache) DeniedActions(env *page.Env, p page.Page) map[ui.Actio
 }
 
 // uncachedPermissions returns the required permissions that are not cached or have expired.
-func (r *PermissionCache) uncachedPermissions(env *page.Env, p page.Page) []source.Permission {
+func (r *permissionCache) uncachedPermissions(env *page.Env, p page.Page) []source.Permission {
 	var out []source.Permission
 	for _, required := range requiredPermissions(env, p) {
 		if v, ok := r.entries[required]; (!ok || env.Now.Sub(v.checkedAt) > permissionTTL) && !slices.Contains(out, required) {

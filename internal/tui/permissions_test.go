@@ -16,7 +16,7 @@ import (
 func newDriverWithACLs(t *testing.T, s *source.State, path string, allowed func(source.Permission) bool) *driver {
 	d := newDriver(t, s, path)
 	d.feed.OnCheckPermission = allowed
-	d.permissions = NewPermissionCache(d.feed) // newDriver does not run the command that queries permissions
+	d.permissions = newPermissionCache(d.feed) // newDriver does not run the command that queries permissions
 	_, cmd := d.Update(nil)
 	d.runCmd(cmd)
 	return d

@@ -17,9 +17,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// SearchDialog is the global search. Objects that the dashboard has loaded are found immediately; the servers are
+// searchDialog is the global search. Objects that the dashboard has loaded are found immediately; the servers are
 // queried for the others in the background. The zero value is closed. It is not safe for concurrent use.
-type SearchDialog struct {
+type searchDialog struct {
 	picker       *ui.Picker // nil while it is closed
 	env          func() *page.Env
 	recent       []*pages.Result
@@ -41,8 +41,8 @@ const (
 	maxSearchDialogResults = 100
 )
 
-// SearchResultMsg contains the objects that the servers have found. The model passes it to HandleResult.
-type SearchResultMsg struct {
+// searchResultMsg contains the objects that the servers have found. The model passes it to HandleResult.
+type searchResultMsg struct {
 	picker *ui.Picker
 	found  *search.ServerResults
 	err    error
@@ -50,9 +50,9 @@ type SearchResultMsg struct {
 
 // Open returns an effect that opens the dialog. env returns the current environment. recent are the results that are
 // offered before any text is typed.
-func (s *SearchDialog) Open(env func() *page.Env, recent []*pages.Result) page.Effect {
+func (s *searchDialog) Open(env func() *page.Env, recent []*pages.Result) page.Effect {
 	s.cancelQuery()
-	*s = SearchDialog{env: env, recent: recent[:min(maxRecentItems, len(recent))], found: &search.ServerResults{}, seenVersions: searchedVersions(env().State)}
+	*s = searchDialog{env: env, recent: recent[:min(maxRecentItems, len(recent))], found: &search.ServerResults{}, seenVersions: searchedVersions(env().State)}
 	s.picker = ui.NewPicker(ui.Picker{
 		Heading:   "Search everywhere",
 		EmptyText: "Nothing matches.",
@@ -69,7 +69,7 @@ func (s *SearchDialog) Open(env func() *page.Env, recent []*pages.Result) page.E
 }
 
 // resultItems returns the results for text.
-func (s *SearchDialog) resultItems(text string) []*ui.Item {
+func (s *searchDialog) resultItems(text string) []*ui.Item {
 	all, total := pages.Search(s.env(), text, s.found, maxSearchDialogResults)
 	if s.picker != nil {
 		s.picker.Status = ""
@@ -94,7 +94,7 @@ func searchedVersions(s *source.State) [4]uint64 {
 }
 
 // Interest returns the sections that must be read while the dialog is open.
-func (s *SearchDialog) Interest() source.Section {
+func (s *searchDialog) Interest() source.Section {
 	if s.picker == nil {
 		return 0
 	}
@@ -104,7 +104,7 @@ func (s *SearchDialog) Interest() source.Section {
 // Sync is called after each message, with the open dialog or nil. It refreshes the results when the state has changed,
 // and queries the servers when the text has changed. It cancels the query when the text changes or the dialog is
 // closed.
-func (s *SearchDialog) Sync(openDialog ui.Dialog, feed source.Feed) tea.Cmd {
+func (s *searchDialog) Sync(openDialog ui.Dialog, feed source.Feed) tea.Cmd {
 	switch {
 	case s.picker == nil:
 		return nil
@@ -135,12 +135,12 @@ func (s *SearchDialog) Sync(openDialog ui.Dialog, feed source.Feed) tea.Cmd {
 			return nil
 		}
 		found, err := search.QueryServers(ctx, feed, text)
-		return SearchResultMsg{picker, found, err}
+		return searchResultMsg{picker, found, err}
 	}
 }
 
 // cancelQuery cancels the query in flight.
-func (s *SearchDialog) cancelQuery() {
+func (s *searchDialog) cancelQuery() {
 	if s.cancel != nil {
 		s.cancel()
 	}
@@ -148,7 +148,7 @@ func (s *SearchDialog) cancelQuery() {
 }
 
 // HandleResult shows the objects that the servers have found, unless the text has changed.
-func (s *SearchDialog) HandleResult(msg SearchResultMsg) {
+func (s *searchDialog) HandleResult(msg searchResultMsg) {
 	if msg.picker != s.picker || msg.found.Text != s.pendingQuery {
 		return
 	}

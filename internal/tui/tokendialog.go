@@ -8,9 +8,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// TokenDialog returns an effect that prompts for a token's secret and reconnects to the same datacenter with it. reason
+// tokenDialog returns an effect that prompts for a token's secret and reconnects to the same datacenter with it. reason
 // explains the prompt, or is "".
-func TokenDialog(env *page.Env, datacenter, reason string) page.Effect {
+func tokenDialog(env *page.Env, datacenter, reason string) page.Effect {
 	prompt := &ui.InputDialog{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(reason + " The token is used until the dashboard ends, and is not stored."),
 		Validate: func(text string) string {
 			if strings.TrimSpace(text) == "" {
@@ -28,9 +28,9 @@ func TokenDialog(env *page.Env, datacenter, reason string) page.Effect {
 	}}
 }
 
-// TokenPromptReason returns why the operator must be prompted for a token: the agent has denied a request without one,
+// tokenPromptReason returns why the operator must be prompted for a token: the agent has denied a request without one,
 // or does not know the entered one. It returns "" if no prompt is needed.
-func TokenPromptReason(c *source.Connection) string {
+func tokenPromptReason(c *source.Connection) string {
 	switch p := c.Unauthorized; {
 	case p == nil:
 		return ""

@@ -13,8 +13,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// ACLLoader loads and stores the ACL objects. All methods except Readers are called under the poll.Agent's lock.
-type ACLLoader struct {
+// aclLoader loads the dashboard's own token, and all tokens, roles and policies if that token is allowed to list them.
+// All methods except Readers are called under the poll.Agent's lock.
+type aclLoader struct {
 	status poll.StatusReporter
 
 	lists         [3][]*source.ACLObject // indexed like aclLists; nil until read
@@ -32,13 +33,13 @@ var aclLists = [...]struct{ kind, path string }{
 }
 
 // SetReporter sets where read results are reported.
-func (s *ACLLoader) SetReporter(st poll.StatusReporter) { s.status = st }
+func (s *aclLoader) SetReporter(st poll.StatusReporter) { s.status = st }
 
 // SetInterest selects the object whose rules are visible.
-func (s *ACLLoader) SetInterest(in source.Interest) { s.rulesPath = in.ACL }
+func (s *aclLoader) SetInterest(in source.Interest) { s.rulesPath = in.ACL }
 
 // Readers returns the read loops by name. Each runs until its context is canceled.
-func (s *ACLLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
+func (s *aclLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
 	all := map[string]func(context.Context){api.SelfTokenPath: func(ctx context.Context) {
 		poll.Watch(ctx, a, api.SelfTokenPath, nil, poll.MinWatchInterval, func(p *source.Problem) { s.setSelfToken(p, nil) }, func(t api.ACLObject, _ bool) {
 			if t.AccessorID == "" {
@@ -70,7 +71,7 @@ func (s *ACLLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(c
 }
 
 // pollRules polls the rules of an ACL object.
-func (s *ACLLoader) pollRules(ctx context.Context, a *poll.Agent, objectPath string) {
+func (s *aclLoader) pollRules(ctx context.Context, a *poll.Agent, objectPath string) {
 	for {
 		policies, err := a.ReadACLRules(ctx, objectPath)
 		read := func(p *source.Problem) {
@@ -93,7 +94,7 @@ func (s *ACLLoader) pollRules(ctx context.Context, a *poll.Agent, objectPath str
 }
 
 // setSelfToken records the dashboard's own token, or the failure to read it.
-func (s *ACLLoader) setSelfToken(p *source.Problem, token *source.ACLObject) {
+func (s *aclLoader) setSelfToken(p *source.Problem, token *source.ACLObject) {
 	if s.selfTokenRead && reflect.DeepEqual(token, s.selfToken) {
 		return
 	}
@@ -106,7 +107,7 @@ func (s *ACLLoader) setSelfToken(p *source.Problem, token *source.ACLObject) {
 }
 
 // handleListError records a failed list request. It is called again for every retry that fails.
-func (s *ACLLoader) handleListError(p *source.Problem) {
+func (s *aclLoader) handleListError(p *source.Problem) {
 	switch {
 	case p.IsUnknownPath():
 		s.status.Fail(p)
@@ -125,7 +126,7 @@ func (s *ACLLoader) handleListError(p *source.Problem) {
 }
 
 // updateStatus marks the section ready once everything the token is allowed to read has been read.
-func (s *ACLLoader) updateStatus(stale bool) {
+func (s *aclLoader) updateStatus(stale bool) {
 	complete := !slices.ContainsFunc(s.lists[:], func(l []*source.ACLObject) bool { return l == nil })
 	switch {
 	case !s.selfTokenRead: // wait for the next response
@@ -137,7 +138,7 @@ func (s *ACLLoader) updateStatus(stale bool) {
 }
 
 // State returns the ACL objects for display.
-func (s *ACLLoader) State(st source.Status) source.ACL {
+func (s *aclLoader) State(st source.Status) source.ACL {
 	out := source.ACL{Status: st, Off: s.disabled, Rules: s.rules}
 	if s.selfToken != nil {
 		out.Own = s.selfToken.ID

@@ -23,7 +23,7 @@ func (m *Model) catalogReaders(a *poll.Agent, in source.Interest) []reader {
 // catalogResponses holds the responses from which the service and node lists are computed if the agent provides no
 // summaries. It is guarded by the watcher's lock.
 type catalogResponses struct {
-	CatalogLists
+	catalogLists
 	sections source.Section
 	received [5]bool
 	stale    bool

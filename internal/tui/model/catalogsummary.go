@@ -9,8 +9,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// CatalogLists holds the responses from which the rows are computed.
-type CatalogLists struct {
+// catalogLists holds the responses from which instances and node checks are counted by health status, for agents that
+// do not provide the counts themselves.
+type catalogLists struct {
 	Names map[string][]string // services with their tags
 	Nodes []*api.Node
 	// All holds every check and is polled. Critical and Warning hold the checks with those statuses and are more
@@ -19,7 +20,7 @@ type CatalogLists struct {
 }
 
 // FailingCheckRows returns the failing checks.
-func (c *CatalogLists) FailingCheckRows() []*source.Check {
+func (c *catalogLists) FailingCheckRows() []*source.Check {
 	var out []*source.Check
 	for _, l := range [][]*api.Check{c.Critical, c.Warning} {
 		for _, j := range l {
@@ -30,7 +31,7 @@ func (c *CatalogLists) FailingCheckRows() []*source.Check {
 }
 
 // forEachCheckStatus calls visit with each check's current status: the one in Critical or Warning, otherwise passing.
-func (c *CatalogLists) forEachCheckStatus(visit func(j *api.Check, status string)) {
+func (c *catalogLists) forEachCheckStatus(visit func(j *api.Check, status string)) {
 	failing := make(map[[2]string]string, len(c.Critical)+len(c.Warning))
 	for _, l := range [][]*api.Check{c.Warning, c.Critical} {
 		for _, j := range l {
@@ -59,7 +60,7 @@ func (c *CatalogLists) forEachCheckStatus(visit func(j *api.Check, status string
 const maintenanceRank = -1
 
 // ServiceRows returns the services with their instance counts by status.
-func (c *CatalogLists) ServiceRows() []*source.Service {
+func (c *catalogLists) ServiceRows() []*source.Service {
 	type instance struct{ service, node, id string }
 	worst, nodes := map[instance]int{}, map[string]int{}
 	c.forEachCheckStatus(func(j *api.Check, status string) {
@@ -113,7 +114,7 @@ func (c *CatalogLists) ServiceRows() []*source.Service {
 }
 
 // NodeRows returns the nodes with their check counts by status.
-func (c *CatalogLists) NodeRows() []*source.Node {
+func (c *catalogLists) NodeRows() []*source.Node {
 	rows := make(map[string]*source.Node, len(c.Nodes))
 	for _, j := range c.Nodes {
 		n := j.ToRow()

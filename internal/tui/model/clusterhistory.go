@@ -11,8 +11,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// ClusterHistory is a cluster's history up to the time the dashboard began to watch it.
-type ClusterHistory struct {
+// clusterHistory is a cluster's history up to the time the dashboard began to watch it, from the records that the
+// servers keep. It covers changes to health, instances, members and servers; everything else, such as KV keys, is
+// unknown for that period. Its times are those of the local clock.
+type clusterHistory struct {
 	// Begin is the start of the history.
 	Begin   time.Time
 	changes []api.Change // oldest first
@@ -24,15 +26,15 @@ type ClusterHistory struct {
 // maxIgnoredClockSkew is below the resolution of the times on screen.
 const maxIgnoredClockSkew = 500 * time.Millisecond
 
-// NewClusterHistory returns the history up to until, after which the dashboard watched the cluster itself. received is
+// newClusterHistory returns the history up to until, after which the dashboard watched the cluster itself. received is
 // the local time of the server's response.
-func NewClusterHistory(resp *api.ChangesResponse, received, until time.Time) *ClusterHistory {
+func newClusterHistory(resp *api.ChangesResponse, received, until time.Time) *clusterHistory {
 	skew := resp.Now.Sub(received)
 	if resp.Now.IsZero() || skew.Abs() < maxIgnoredClockSkew {
 		skew = 0
 	}
 	local := func(t time.Time) time.Time { return t.Add(-skew).In(until.Location()) }
-	h := &ClusterHistory{Begin: local(resp.Begin), changes: resp.Changes, checks: map[string]*source.History{}}
+	h := &clusterHistory{Begin: local(resp.Begin), changes: resp.Changes, checks: map[string]*source.History{}}
 	for i := range h.changes {
 		h.changes[i].Time = local(h.changes[i].Time)
 	}
@@ -61,7 +63,7 @@ func toSerfHealthChange(c api.Change) api.Change {
 	return c
 }
 
-func (h *ClusterHistory) buildCheckHistories() {
+func (h *clusterHistory) buildCheckHistories() {
 	h.priorHistories = make([]*source.History, len(h.changes))
 	for i, c := range h.changes {
 		if c.Kind == api.MemberChange {
@@ -96,7 +98,7 @@ func (h *ClusterHistory) buildCheckHistories() {
 }
 
 // ForEachCheckHistory calls visit with the history of each check that has changed.
-func (h *ClusterHistory) ForEachCheckHistory(visit func(key string, history *source.History)) {
+func (h *clusterHistory) ForEachCheckHistory(visit func(key string, history *source.History)) {
 	for key, history := range h.checks {
 		if len(history.Entries) > 0 {
 			visit(key, history)
@@ -106,17 +108,17 @@ func (h *ClusterHistory) ForEachCheckHistory(visit func(key string, history *sou
 
 // LeaderSince returns when node became the leader. If the history has no such change, it returns Begin and exact is
 // false.
-func (h *ClusterHistory) LeaderSince(node string) (since time.Time, exact bool) {
+func (h *clusterHistory) LeaderSince(node string) (since time.Time, exact bool) {
 	return h.lastChangeTime(len(h.changes), api.LeaderChange, node)
 }
 
 // MemberStateSince returns when a member's state last changed; if the history has no such change, exact is false.
-func (h *ClusterHistory) MemberStateSince(name string) (since time.Time, exact bool) {
+func (h *clusterHistory) MemberStateSince(name string) (since time.Time, exact bool) {
 	return h.lastChangeTime(len(h.changes), api.MemberChange, name)
 }
 
 // lastChangeTime returns the time of node's last change of the given kind before change i.
-func (h *ClusterHistory) lastChangeTime(i int, kind, node string) (at time.Time, exact bool) {
+func (h *clusterHistory) lastChangeTime(i int, kind, node string) (at time.Time, exact bool) {
 	for _, c := range slices.Backward(h.changes[:i]) {
 		if c.Kind == kind && c.Node == node && c.After != "" {
 			return c.Time, true
@@ -126,7 +128,7 @@ func (h *ClusterHistory) lastChangeTime(i int, kind, node string) (at time.Time,
 }
 
 // EventsSince returns at most limit events after since, oldest first.
-func (h *ClusterHistory) EventsSince(since time.Time, limit int) []source.Event {
+func (h *clusterHistory) EventsSince(since time.Time, limit int) []source.Event {
 	var all []source.Event
 	for i := len(h.changes) - 1; i >= 0 && len(all) < limit && h.changes[i].Time.After(since); i-- {
 		if e := h.eventForChange(i); e.Text != "" {
@@ -141,7 +143,7 @@ func (h *ClusterHistory) EventsSince(since time.Time, limit int) []source.Event 
 const minLeaderlessDuration = time.Second
 
 // eventForChange returns the event for change i. Its Text is empty if the change is not worth showing.
-func (h *ClusterHistory) eventForChange(i int) source.Event {
+func (h *clusterHistory) eventForChange(i int) source.Event {
 	c := &h.changes[i]
 	e := source.Event{At: c.Time, Kind: source.EventRaft, Severity: source.Info, Object: c.Node}
 	switch c.Kind {
@@ -187,7 +189,7 @@ func (h *ClusterHistory) eventForChange(i int) source.Event {
 }
 
 // isInitialStatusChange reports whether change i enters or leaves the status that a new check has before its first run.
-func (h *ClusterHistory) isInitialStatusChange(i int) bool {
+func (h *clusterHistory) isInitialStatusChange(i int) bool {
 	c, was := &h.changes[i], h.priorHistories[i]
 	if c.Before == "" {
 		return c.After == source.Critical && c.Reason == ""
@@ -197,7 +199,7 @@ func (h *ClusterHistory) isInitialStatusChange(i int) bool {
 
 // checkBeforeChange returns the check of change i as it was before the change, with the given status. later is a more
 // recent row with more details, or nil.
-func (h *ClusterHistory) checkBeforeChange(i int, later *source.Check, status string) *source.Check {
+func (h *clusterHistory) checkBeforeChange(i int, later *source.Check, status string) *source.Check {
 	c := h.changes[i]
 	if c.Kind == api.MemberChange {
 		c = toSerfHealthChange(c)
@@ -220,8 +222,8 @@ func (h *ClusterHistory) checkBeforeChange(i int, later *source.Check, status st
 	return row
 }
 
-// MergeCheckHistories merges a check's observed history, which may be nil, with the recorded entries after since.
-func MergeCheckHistories(observed, recorded *source.History, since time.Time) *source.History {
+// mergeCheckHistories merges a check's observed history, which may be nil, with the recorded entries after since.
+func mergeCheckHistories(observed, recorded *source.History, since time.Time) *source.History {
 	if observed == nil {
 		return recorded
 	}

@@ -96,7 +96,7 @@ func formatStateLines(st *source.State) (lines []string) {
 }
 
 // rewindState undoes the steps after the given time.
-func rewindState(st *source.State, steps []HistoryStep, at time.Time) *source.State {
+func rewindState(st *source.State, steps []historyStep, at time.Time) *source.State {
 	services, nodes, checks := map[string]*source.Service{}, map[string]*source.Node{}, map[string]*source.Check{}
 	for _, r := range st.Services.Rows {
 		services[r.Name] = r
@@ -170,7 +170,7 @@ func TestDerivedStatesMatchActualStates(t *testing.T) {
 			states = append(states, formatStateLines(c.currentState()))
 		}
 		last := c.currentState()
-		h := NewClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: c.changes}, time.Time{}, at(1000))
+		h := newClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: c.changes}, time.Time{}, at(1000))
 		instances := func() map[string]map[string]string {
 			all := map[string]map[string]string{}
 			for _, n := range h.ChangedNodes(10) {
@@ -212,7 +212,7 @@ func TestDerivedRaftConfiguration(t *testing.T) {
 		{Name: "s4", ID: "id-4", Voter: true, Serf: "alive"},
 	}}
 	now.Members.LAN = []*source.Member{{Name: "s1", State: "failed"}, {Name: "s2", State: "alive"}, {Name: "s4", State: "alive"}}
-	h := NewClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: []api.Change{
+	h := newClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: []api.Change{
 		changeAtMinute(1, api.LeaderChange, "s1", "", "", "leader", ""),
 		changeAtMinute(5, api.MemberChange, "s1", "", "alive", "failed", ""),
 		changeAtMinute(6, api.LeaderChange, "s1", "", "leader", "", ""),
@@ -281,7 +281,7 @@ func TestEventsFromHistory(t *testing.T) {
 		c.Time = c.Time.Add(hour)
 		resp.Changes = append(resp.Changes, c)
 	}
-	h := NewClusterHistory(resp, historyStart.Add(30*time.Minute), historyStart.Add(30*time.Minute))
+	h := newClusterHistory(resp, historyStart.Add(30*time.Minute), historyStart.Add(30*time.Minute))
 	var got []string
 	for _, e := range h.EventsSince(time.Time{}, 100) {
 		got = append(got, fmt.Sprintf("%d %s %s %s: %s", int(e.At.Sub(historyStart)/time.Minute), e.Kind, e.Severity, e.Object, e.Text))
@@ -327,7 +327,7 @@ func TestMergeCheckHistories(t *testing.T) {
 		{"critical since before the history", []source.HistoryEntry{newEntry(9, "critical", ""), newEntry(10, "critical", "x")}, nil, false, 9, false, 2},
 		{"a change that both recorded", []source.HistoryEntry{newEntry(0, "passing", ""), newEntry(5, "critical", "x")}, []source.HistoryEntry{newEntry(5, "critical", "")}, false, 5, true, 2},
 	} {
-		h := MergeCheckHistories(&source.History{Entries: c.observed}, &source.History{Entries: c.recorded, Complete: c.complete}, time.Time{})
+		h := mergeCheckHistories(&source.History{Entries: c.observed}, &source.History{Entries: c.recorded, Complete: c.complete}, time.Time{})
 		since, exact := (&source.Check{Status: "critical", History: h}).StatusSince()
 		if !since.Equal(at(c.since)) || exact != c.exact || len(h.Entries) != c.entries || h.Entries[len(h.Entries)-1].Output != c.observed[len(c.observed)-1].Output {
 			t.Errorf("%s: since minute %v, %v: %+v", c.name, since.Sub(historyStart).Minutes(), exact, h.Entries)

@@ -11,21 +11,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// DatacenterLoader loads and stores the datacenters. All methods except Readers are called under the poll.Agent's lock.
-type DatacenterLoader struct {
+// datacenterLoader loads the names and states of the datacenters. They have no index, so they are polled. All methods
+// except Readers are called under the poll.Agent's lock.
+type datacenterLoader struct {
 	status poll.StatusReporter
 	names  []string
 	states map[string]*source.Datacenter // nil until read
 }
 
 // SetReporter sets where read results are reported.
-func (l *DatacenterLoader) SetReporter(st poll.StatusReporter) { l.status = st }
+func (l *datacenterLoader) SetReporter(st poll.StatusReporter) { l.status = st }
 
 // SetInterest does nothing: all datacenters are always read.
-func (l *DatacenterLoader) SetInterest(source.Interest) {}
+func (l *datacenterLoader) SetInterest(source.Interest) {}
 
 // Readers returns the loop that polls the datacenters until its context is canceled.
-func (l *DatacenterLoader) Readers(a *poll.Agent, _ source.Interest) map[string]func(context.Context) {
+func (l *datacenterLoader) Readers(a *poll.Agent, _ source.Interest) map[string]func(context.Context) {
 	return map[string]func(context.Context){"datacenters": func(ctx context.Context) {
 		for {
 			var names []string
@@ -59,7 +60,7 @@ func readDatacenterStates(ctx context.Context, a *poll.Agent) map[string]*source
 	return states
 }
 
-func (l *DatacenterLoader) set(names []string, states map[string]*source.Datacenter) {
+func (l *datacenterLoader) set(names []string, states map[string]*source.Datacenter) {
 	if !l.status.IsCurrent() || !slices.Equal(l.names, names) || !reflect.DeepEqual(l.states, states) {
 		l.names, l.states = names, states
 		l.status.Ready(false)
@@ -67,6 +68,6 @@ func (l *DatacenterLoader) set(names []string, states map[string]*source.Datacen
 }
 
 // State returns the datacenters for display.
-func (l *DatacenterLoader) State(st source.Status) source.Datacenters {
+func (l *datacenterLoader) State(st source.Status) source.Datacenters {
 	return source.Datacenters{Status: st, Names: l.names, States: l.states, Complete: l.states != nil}
 }

@@ -5,50 +5,50 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// FailingChecks holds the failing checks of each service and node, worst first, excluding maintenance checks. It is not
+// failingChecks holds the failing checks of each service and node, worst first, excluding maintenance checks. It is not
 // safe for concurrent use.
-type FailingChecks struct {
-	groups map[CheckGroup]*ordered.Ranking[source.Check]
-	// Changed holds the groups whose worst check has changed, and the GroupAllNodeChecks groups with any change. The
+type failingChecks struct {
+	groups map[checkGroup]*ordered.Ranking[source.Check]
+	// Changed holds the groups whose worst check has changed, and the groupAllNodeChecks groups with any change. The
 	// caller clears it.
-	Changed map[CheckGroup]bool
+	Changed map[checkGroup]bool
 }
 
-// CheckGroup identifies the checks of a service or node.
-type CheckGroup struct {
-	Kind CheckGroupKind
+// checkGroup identifies the checks of a service or node.
+type checkGroup struct {
+	Kind checkGroupKind
 	Name string
 }
 
-// CheckGroupKind is the kind of a CheckGroup.
-type CheckGroupKind uint8
+// checkGroupKind is the kind of a checkGroup.
+type checkGroupKind uint8
 
 // The kinds of groups.
 const (
-	GroupServiceChecks CheckGroupKind = iota // the checks of a service's instances
-	GroupAllNodeChecks                       // all checks on a node
-	GroupOwnNodeChecks                       // node-level checks only
+	groupServiceChecks checkGroupKind = iota // the checks of a service's instances
+	groupAllNodeChecks                       // all checks on a node
+	groupOwnNodeChecks                       // node-level checks only
 )
 
-// NewFailingChecks returns an empty set.
-func NewFailingChecks() *FailingChecks {
-	return &FailingChecks{groups: map[CheckGroup]*ordered.Ranking[source.Check]{}, Changed: map[CheckGroup]bool{}}
+// newFailingChecks returns an empty set.
+func newFailingChecks() *failingChecks {
+	return &failingChecks{groups: map[checkGroup]*ordered.Ranking[source.Check]{}, Changed: map[checkGroup]bool{}}
 }
 
 // groupsForCheck returns the groups that a check belongs to. Maintenance checks belong to none.
-func groupsForCheck(c *source.Check) []CheckGroup {
+func groupsForCheck(c *source.Check) []checkGroup {
 	switch {
 	case c == nil || c.Status == source.MaintenanceState || c.Status == source.Passing:
 		return nil
 	case c.ServiceID == "":
-		return []CheckGroup{{GroupOwnNodeChecks, c.Node}, {GroupAllNodeChecks, c.Node}}
+		return []checkGroup{{groupOwnNodeChecks, c.Node}, {groupAllNodeChecks, c.Node}}
 	default:
-		return []CheckGroup{{GroupServiceChecks, c.ServiceName}, {GroupAllNodeChecks, c.Node}}
+		return []checkGroup{{groupServiceChecks, c.ServiceName}, {groupAllNodeChecks, c.Node}}
 	}
 }
 
 // Replace removes old and adds cur; either may be nil.
-func (f *FailingChecks) Replace(old, cur *source.Check) {
+func (f *failingChecks) Replace(old, cur *source.Check) {
 	for _, g := range groupsForCheck(old) {
 		f.updateGroup(g, old, nil)
 	}
@@ -57,7 +57,7 @@ func (f *FailingChecks) Replace(old, cur *source.Check) {
 	}
 }
 
-func (f *FailingChecks) updateGroup(g CheckGroup, old, cur *source.Check) {
+func (f *failingChecks) updateGroup(g checkGroup, old, cur *source.Check) {
 	before := f.WorstInGroup(g)
 	rows := f.groups[g]
 	if rows == nil {
@@ -69,13 +69,13 @@ func (f *FailingChecks) updateGroup(g CheckGroup, old, cur *source.Check) {
 	if after == nil {
 		delete(f.groups, g)
 	}
-	if after != before || g.Kind == GroupAllNodeChecks { // any check may change the number of failing services
+	if after != before || g.Kind == groupAllNodeChecks { // any check may change the number of failing services
 		f.Changed[g] = true
 	}
 }
 
 // WorstInGroup returns the worst check of a group, or nil if none fails.
-func (f *FailingChecks) WorstInGroup(g CheckGroup) *source.Check {
+func (f *failingChecks) WorstInGroup(g checkGroup) *source.Check {
 	if rows := f.groups[g]; rows != nil {
 		return rows.First()
 	}
@@ -83,20 +83,20 @@ func (f *FailingChecks) WorstInGroup(g CheckGroup) *source.Check {
 }
 
 // FailuresForNode returns the failures on a node.
-func (f *FailingChecks) FailuresForNode(name string) source.NodeFailures {
-	if rows := f.groups[CheckGroup{GroupAllNodeChecks, name}]; rows != nil {
+func (f *failingChecks) FailuresForNode(name string) source.NodeFailures {
+	if rows := f.groups[checkGroup{groupAllNodeChecks, name}]; rows != nil {
 		return source.SummarizeNodeFailures(rows.View())
 	}
 	return source.NodeFailures{}
 }
 
 // WorstForService returns the worst check among a service's instances, or nil.
-func (f *FailingChecks) WorstForService(r *source.Service) *source.Check {
-	worst := f.WorstInGroup(CheckGroup{GroupServiceChecks, r.Name})
+func (f *failingChecks) WorstForService(r *source.Service) *source.Check {
+	worst := f.WorstInGroup(checkGroup{groupServiceChecks, r.Name})
 	if r.FailingNode == "" {
 		return worst
 	}
-	return worseOfChecks(worst, f.WorstInGroup(CheckGroup{GroupOwnNodeChecks, r.FailingNode}))
+	return worseOfChecks(worst, f.WorstInGroup(checkGroup{groupOwnNodeChecks, r.FailingNode}))
 }
 
 // worseOfChecks returns the worse of two checks; either may be nil.

@@ -58,7 +58,7 @@ func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bo
 		k := source.KindOf(err)
 		return k == source.Missing || k == source.Denied || k == source.Rejected
 	}
-	h := NewClusterHistory(&resp, a.Now().Add(-meta.ReadTime-meta.Latency/2), until)
+	h := newClusterHistory(&resp, a.Now().Add(-meta.ReadTime-meta.Latency/2), until)
 	var recording *undolog.Recording
 	a.Update(func() {
 		s.addHistory(h, since, until)
@@ -102,7 +102,7 @@ const maxDerivedRows = 4000
 
 // deriveRecording returns a recording of the period before state. It does not need the lock, and takes ownership of
 // state.
-func (s *eventsSection) deriveRecording(h *ClusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
+func (s *eventsSection) deriveRecording(h *clusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
 	if c := &state.Cluster; c.LeaderName != "" && !c.Elected {
 		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)
 	}
@@ -152,10 +152,10 @@ func (s *eventsSection) deriveRecording(h *ClusterHistory, state *source.State, 
 
 // addHistory merges the events and check statuses between since and until into the observed ones, and replaces
 // observation times with the actual times of the changes.
-func (s *eventsSection) addHistory(h *ClusterHistory, since, until time.Time) {
+func (s *eventsSection) addHistory(h *clusterHistory, since, until time.Time) {
 	s.mergeHistoricalEvents(h.EventsSince(since, source.MaxEvents), since)
 	h.ForEachCheckHistory(func(key string, recorded *source.History) {
-		s.histories[key] = MergeCheckHistories(s.histories[key], recorded, since)
+		s.histories[key] = mergeCheckHistories(s.histories[key], recorded, since)
 	})
 	if since.IsZero() {
 		for key, observed := range s.histories {

@@ -11,9 +11,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// MeshLoader loads and stores intentions and config entries. All methods except Readers are called under the
+// meshLoader loads intentions and config entries. Agents without a service mesh reject requests for intentions but
+// still have config entries, so it provides whichever list it can read. All methods except Readers are called under the
 // poll.Agent's lock.
-type MeshLoader struct {
+type meshLoader struct {
 	status        poll.StatusReporter
 	lists         [len(meshListPaths)]meshList
 	defaultAction string        // action for traffic that matches no intention, or ""
@@ -28,7 +29,7 @@ type meshList struct {
 	failed *source.Problem      // the last read failed
 }
 
-// Indexes into MeshLoader.lists. The config entry list contains entries of all kinds.
+// Indexes into meshLoader.lists. The config entry list contains entries of all kinds.
 const (
 	intentionList = iota
 	configEntryList
@@ -36,14 +37,14 @@ const (
 
 var meshListPaths = [...]string{"/v1/connect/intentions", "/v1/config/"}
 
-// NewMeshLoader returns an empty loader.
-func NewMeshLoader() *MeshLoader { return &MeshLoader{changed: make(chan struct{}, 1)} }
+// newMeshLoader returns an empty loader.
+func newMeshLoader() *meshLoader { return &meshLoader{changed: make(chan struct{}, 1)} }
 
 // SetReporter sets where read results are reported.
-func (s *MeshLoader) SetReporter(st poll.StatusReporter) { s.status = st }
+func (s *meshLoader) SetReporter(st poll.StatusReporter) { s.status = st }
 
 // SetInterest selects the service whose topology is visible. The lists are always read in full.
-func (s *MeshLoader) SetInterest(in source.Interest) {
+func (s *meshLoader) SetInterest(in source.Interest) {
 	if s.topology.Of != in.Topology {
 		s.topology = source.Topology{Of: in.Topology, Status: source.Status{Phase: source.Loading}}
 		s.status.Changed()
@@ -51,7 +52,7 @@ func (s *MeshLoader) SetInterest(in source.Interest) {
 }
 
 // Readers returns the read loops by name. Each runs until its context is canceled.
-func (s *MeshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
+func (s *meshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
 	all := map[string]func(context.Context){"default of intentions": func(ctx context.Context) { s.pollDefaultAction(ctx, a) }}
 	if in.Topology != "" {
 		all["calls of "+in.Topology] = func(ctx context.Context) { s.watchTopology(ctx, a, in.Topology) }
@@ -73,7 +74,7 @@ func (s *MeshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(
 
 // pollDefaultAction reads the action for traffic that matches no intention. It does so when intentions change, because
 // a wildcard intention overrides the default, and periodically, because agents do not report configuration changes.
-func (s *MeshLoader) pollDefaultAction(ctx context.Context, a *poll.Agent) {
+func (s *meshLoader) pollDefaultAction(ctx context.Context, a *poll.Agent) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	wildcardQuery := url.Values{"source": {source.AllServices}, "destination": {source.AllServices}}
@@ -99,7 +100,7 @@ func (s *MeshLoader) pollDefaultAction(ctx context.Context, a *poll.Agent) {
 	}
 }
 
-func (s *MeshLoader) setDefaultAction(result string) {
+func (s *meshLoader) setDefaultAction(result string) {
 	switch {
 	case !s.defaultRead:
 		s.defaultAction, s.defaultRead = result, true
@@ -111,7 +112,7 @@ func (s *MeshLoader) setDefaultAction(result string) {
 }
 
 // handleListError records a failed list request. It is called again for every retry that fails.
-func (s *MeshLoader) handleListError(i int, p *source.Problem) {
+func (s *meshLoader) handleListError(i int, p *source.Problem) {
 	if p.IsUnknownPath() {
 		s.status.Fail(p)
 		return
@@ -125,7 +126,7 @@ func (s *MeshLoader) handleListError(i int, p *source.Problem) {
 }
 
 // missingListError returns the error of a list that has never been read, provided the other list was read.
-func (s *MeshLoader) missingListError() *source.Problem {
+func (s *meshLoader) missingListError() *source.Problem {
 	for i, l := range s.lists {
 		if other := s.lists[1-i]; l.rows == nil && l.failed != nil && other.rows != nil && other.failed == nil {
 			return l.failed
@@ -135,7 +136,7 @@ func (s *MeshLoader) missingListError() *source.Problem {
 }
 
 // updateStatus updates the status once every request has completed.
-func (s *MeshLoader) updateStatus(stale bool) {
+func (s *meshLoader) updateStatus(stale bool) {
 	first, second := s.lists[0], s.lists[1]
 	switch failed := cmp.Or(first.failed, second.failed); {
 	case !s.defaultRead, first.rows == nil && first.failed == nil, second.rows == nil && second.failed == nil:
@@ -147,7 +148,7 @@ func (s *MeshLoader) updateStatus(stale bool) {
 }
 
 // State returns the objects for display.
-func (s *MeshLoader) State(st source.Status) source.Mesh {
+func (s *meshLoader) State(st source.Status) source.Mesh {
 	out := source.Mesh{Status: st, Intentions: s.lists[intentionList].rows, Default: s.defaultAction, Missing: s.missingListError(), Topology: s.topology}
 	out.Rows = slices.Concat(out.Intentions, s.lists[configEntryList].rows)
 	slices.SortStableFunc(out.Rows, func(a, b *source.MeshObject) int { return cmp.Compare(meshDisplayRank(a), meshDisplayRank(b)) })

@@ -29,7 +29,7 @@ type Model struct {
 	recent    *eventsSection
 	gaps      *gapsSection
 
-	failing   *FailingChecks
+	failing   *failingChecks
 	histories map[string]*source.History // histories of checks, by checkKey
 	outage    *outageState               // nil while the agent is connected
 	undoLog   undolog.Log
@@ -44,7 +44,7 @@ type outageState struct {
 
 // New returns an empty model. now returns the time of changes.
 func New(now func() time.Time) *Model {
-	m := &Model{now: now, histories: map[string]*source.History{}, failing: NewFailingChecks()}
+	m := &Model{now: now, histories: map[string]*source.History{}, failing: newFailingChecks()}
 	m.sections = newSections(m)
 	var recorded []*undolog.Section
 	for _, s := range m.sections {

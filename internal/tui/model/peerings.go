@@ -14,18 +14,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// PeeringLoader loads and stores the peerings. All methods except Readers are called under the poll.Agent's lock.
-type PeeringLoader struct {
+// peeringLoader loads the peerings, and the instances of one imported service. Peerings are polled, because their state
+// and services change without a new index. All methods except Readers are called under the poll.Agent's lock.
+type peeringLoader struct {
 	status  poll.StatusReporter
 	rows    []*source.Peering
 	service source.ImportedService
 }
 
 // SetReporter sets where read results are reported.
-func (l *PeeringLoader) SetReporter(st poll.StatusReporter) { l.status = st }
+func (l *peeringLoader) SetReporter(st poll.StatusReporter) { l.status = st }
 
 // SetInterest selects the imported service whose instances are visible.
-func (l *PeeringLoader) SetInterest(in source.Interest) {
+func (l *peeringLoader) SetInterest(in source.Interest) {
 	if l.service.Of != in.Imported {
 		l.service = source.ImportedService{Of: in.Imported, Status: source.Status{Phase: source.Loading}}
 		l.status.Changed()
@@ -34,7 +35,7 @@ func (l *PeeringLoader) SetInterest(in source.Interest) {
 
 // Readers returns the read loops for the peerings and the visible service, by name. Each runs until its context is
 // canceled.
-func (l *PeeringLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
+func (l *peeringLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
 	all := map[string]func(context.Context){"peerings": func(ctx context.Context) { l.pollPeerings(ctx, a) }}
 	if in.Imported != "" {
 		all["imported service "+in.Imported] = func(ctx context.Context) { l.watchImportedService(ctx, a, in.Imported) }
@@ -63,7 +64,7 @@ func (j *peeringJSON) toRow() *source.Peering {
 	}
 }
 
-func (l *PeeringLoader) pollPeerings(ctx context.Context, a *poll.Agent) {
+func (l *peeringLoader) pollPeerings(ctx context.Context, a *poll.Agent) {
 	for {
 		var all []*peeringJSON
 		_, err := a.Get(ctx, "/v1/peerings", nil, &all)
@@ -83,7 +84,7 @@ func (l *PeeringLoader) pollPeerings(ctx context.Context, a *poll.Agent) {
 	}
 }
 
-func (l *PeeringLoader) set(rows []*source.Peering) {
+func (l *peeringLoader) set(rows []*source.Peering) {
 	if !l.status.IsCurrent() || !reflect.DeepEqual(l.rows, rows) {
 		l.rows = rows
 		l.status.Ready(false)
@@ -91,7 +92,7 @@ func (l *PeeringLoader) set(rows []*source.Peering) {
 }
 
 // watchImportedService watches the instances of an imported service.
-func (l *PeeringLoader) watchImportedService(ctx context.Context, a *poll.Agent, peerService string) {
+func (l *peeringLoader) watchImportedService(ctx context.Context, a *poll.Agent, peerService string) {
 	peer, service, _ := strings.Cut(peerService, "/")
 	update := func(change func(*source.ImportedService)) {
 		if l.service.Of == peerService {
@@ -116,6 +117,6 @@ func (l *PeeringLoader) watchImportedService(ctx context.Context, a *poll.Agent,
 }
 
 // State returns the peerings for display.
-func (l *PeeringLoader) State(st source.Status) source.Peerings {
+func (l *peeringLoader) State(st source.Status) source.Peerings {
 	return source.Peerings{Status: st, Rows: l.rows, Service: l.service}
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// HistoryStep replaces one row of a State. Old and New are the row before and after the change; nil means that it did
+// historyStep replaces one row of a State. Old and New are the row before and after the change; nil means that it did
 // not exist. Rows are of type *source.Service, *source.Node, *source.Check, *source.Member or *source.Cluster.
-type HistoryStep struct {
+type historyStep struct {
 	At       time.Time
 	Old, New any
 }
 
 // ChangedNodes returns up to limit nodes whose node-level checks have changed, most recent first.
-// [ClusterHistory.DeriveSteps] needs the instances on them.
-func (h *ClusterHistory) ChangedNodes(limit int) []string {
+// [clusterHistory.DeriveSteps] needs the instances on them.
+func (h *clusterHistory) ChangedNodes(limit int) []string {
 	var names []string
 	for _, c := range slices.Backward(h.changes) {
 		isNodeLevel := c.Kind == api.HealthChange && c.ServiceID == "" || c.Kind == api.MemberChange
@@ -32,7 +32,7 @@ func (h *ClusterHistory) ChangedNodes(limit int) []string {
 // DeriveSteps returns the steps that lead to state, oldest first, and the time of the earliest state that can be
 // derived. instances holds the service name of each instance on the ChangedNodes, by node and ID; it is modified. The
 // result has at most about limit steps.
-func (h *ClusterHistory) DeriveSteps(state *source.State, instances map[string]map[string]string, limit int) (steps []HistoryStep, since time.Time) {
+func (h *clusterHistory) DeriveSteps(state *source.State, instances map[string]map[string]string, limit int) (steps []historyStep, since time.Time) {
 	r := &historyRewinder{
 		history: h, instances: instances, failing: map[checkTarget]map[string]string{}, cluster: &state.Cluster,
 		services: indexRowsByKey(state.Services.Rows, func(r *source.Service) string { return r.Name }),
@@ -71,8 +71,8 @@ type checkTarget struct{ node, id string }
 
 // historyRewinder undoes changes, newest first. Its rows are the state before the last undone change.
 type historyRewinder struct {
-	history   *ClusterHistory
-	steps     []HistoryStep // newest first
+	history   *clusterHistory
+	steps     []historyStep // newest first
 	services  map[string]*source.Service
 	nodes     map[string]*source.Node
 	checks    map[string]*source.Check // non-passing checks
@@ -128,7 +128,7 @@ func (r *historyRewinder) undoChange(i int, c *api.Change) {
 // rewindRow sets rows[key] to old, or deletes it if old is nil, and records the step.
 func rewindRow[R any](r *historyRewinder, at time.Time, rows map[string]*R, key string, old *R) {
 	cur := rows[key]
-	step := HistoryStep{At: at} // a nil pointer in an interface is not nil
+	step := historyStep{At: at} // a nil pointer in an interface is not nil
 	if cur != nil {
 		step.New = cur
 	}
@@ -302,7 +302,7 @@ func (r *historyRewinder) replaceCluster(at time.Time, change func(was *source.C
 		was.Peers[i] = &prev
 	}
 	change(&was)
-	r.steps = append(r.steps, HistoryStep{At: at, Old: &was, New: r.cluster})
+	r.steps = append(r.steps, historyStep{At: at, Old: &was, New: r.cluster})
 	r.cluster = &was
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // watchTopology watches a service's upstreams and downstreams.
-func (s *MeshLoader) watchTopology(ctx context.Context, a *poll.Agent, service string) {
+func (s *meshLoader) watchTopology(ctx context.Context, a *poll.Agent, service string) {
 	update := func(change func(*source.Topology)) {
 		if s.topology.Of == service {
 			change(&s.topology)

@@ -16,21 +16,21 @@ func (m *Model) updateWorstChecks() {
 	nodes := false
 	for g := range f.Changed {
 		switch g.Kind {
-		case GroupServiceChecks:
+		case groupServiceChecks:
 			if r := m.services.rows.Get(g.Name); r != nil {
 				m.services.setWorst(r, f.WorstForService(r))
 			}
-		case GroupAllNodeChecks:
+		case groupAllNodeChecks:
 			if r := m.nodes.rows.Get(g.Name); r != nil {
 				m.nodes.setFailures(r, f.FailuresForNode(g.Name))
 			}
-		case GroupOwnNodeChecks:
+		case groupOwnNodeChecks:
 			nodes = true
 		}
 	}
 	if nodes {
 		for _, r := range m.services.rows.View() {
-			if r.FailingNode != "" && f.Changed[CheckGroup{Kind: GroupOwnNodeChecks, Name: r.FailingNode}] {
+			if r.FailingNode != "" && f.Changed[checkGroup{Kind: groupOwnNodeChecks, Name: r.FailingNode}] {
 				m.services.setWorst(r, f.WorstForService(r))
 			}
 		}
@@ -40,7 +40,7 @@ func (m *Model) updateWorstChecks() {
 
 // fillWorstChecks sets the worst checks in a historical state, whose rows may refer to newer checks.
 func fillWorstChecks(st *source.State) {
-	f := NewFailingChecks()
+	f := newFailingChecks()
 	for _, c := range st.Problems.Rows {
 		f.Replace(nil, c)
 	}
