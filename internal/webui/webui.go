@@ -1,7 +1,7 @@
 // Package webui serves the web UI: the files that scripts/tools/webui builds from the sources in app.
 //
-// It knows neither the state of the cluster nor the API. The page uses the HTTP API like any client. All addresses in the page
-// are relative, so that it also works behind a proxy that adds a path prefix.
+// It knows neither the cluster state nor the API. The page uses the HTTP API like any other client. All its URLs are
+// relative, so it also works behind a proxy that adds a path prefix.
 package webui
 
 import (
@@ -28,24 +28,24 @@ import (
 //go:embed dist
 var dist embed.FS
 
-// Settings are what the page must know about its agent.
+// Settings holds what the page needs to know about its agent.
 type Settings struct {
 	// Path is the URL path of the UI; the default is "/ui/".
 	Path string
-	// Datacenter is that of the agent.
+	// Datacenter is the agent's datacenter.
 	Datacenter string
-	// Dashboards are templates of links to other programs, by the kind of object: "service".
+	// Dashboards holds URL templates for links to external dashboards, by object kind: "service".
 	Dashboards map[string]string
-	// Dir, if set, is a directory with another UI, which is served instead.
+	// Dir, if set, is a directory with a custom UI to serve instead.
 	Dir string
 }
 
-// policy allows the page to load and run only files of this agent. Names, values and outputs in the cluster may contain scripts:
-// they remain text even if a screen has a fault.
+// contentSecurityPolicy allows the page to load and run only this agent's files. Names, values and check output in the
+// cluster may contain scripts, which stay inert even if a screen has a bug.
 const (
-	policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; worker-src 'self'; " +
+	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; worker-src 'self'; " +
 		"form-action 'none'; base-uri 'self'; require-trusted-types-for 'script'; trusted-types ctl"
-	noFrames = "; frame-ancestors 'none'"
+	denyFramingDirective = "; frame-ancestors 'none'"
 )
 
 type handler struct {
@@ -53,7 +53,7 @@ type handler struct {
 	page string
 }
 
-// Mounts returns the handlers of the UI by path prefix, and the address to which "/" redirects, which is relative.
+// Mounts returns the UI's handlers by path prefix, and the relative URL to which "/" redirects.
 func Mounts(s Settings) (mounts map[string]http.Handler, home string) {
 	s.Path = "/" + strings.Trim(cmp.Or(s.Path, "/ui/"), "/") + "/"
 	if s.Path == "//" {
@@ -62,11 +62,11 @@ func Mounts(s Settings) (mounts map[string]http.Handler, home string) {
 	h := &handler{Settings: s}
 	page, err := dist.ReadFile("dist/page.html")
 	if err != nil {
-		panic(err) // the file is part of the program
+		panic(err) // the file is embedded in the binary
 	}
 	dashboards, err := json.Marshal(s.Dashboards)
 	if err != nil {
-		panic(err) // strings have JSON
+		panic(err) // a string map always marshals
 	}
 	api := strings.Repeat("../", strings.Count(s.Path, "/")-1) + "v1/"
 	h.page = strings.NewReplacer("{{API}}", api, "{{DC}}", html.EscapeString(s.Datacenter), "{{DASHBOARDS}}", html.EscapeString(string(dashboards))).Replace(string(page))
@@ -79,11 +79,11 @@ func Mounts(s Settings) (mounts map[string]http.Handler, home string) {
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
-	// http_config.response_headers may allow other pages to show the UI in a frame. Browsers would ignore X-Frame-Options if the
-	// policy had a rule for it.
-	policy := policy
+	// http_config.response_headers may allow other pages to frame the UI. Browsers would ignore X-Frame-Options if the
+	// policy had a frame-ancestors directive.
+	policy := contentSecurityPolicy
 	if header.Get("X-Frame-Options") == "" {
-		policy += noFrames
+		policy += denyFramingDirective
 	}
 	for name, value := range map[string]string{
 		"X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY", "Referrer-Policy": "no-referrer",
@@ -93,7 +93,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			header.Set(name, value)
 		}
 	}
-	below, ok := strings.CutPrefix(r.URL.EscapedPath(), h.Path)
+	relPath, ok := strings.CutPrefix(r.URL.EscapedPath(), h.Path)
 	switch {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		header.Set("Allow", "GET, HEAD")
@@ -105,38 +105,38 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "Invalid URL path: paths of the HTTP API start with /v1/, those of the web UI with "+h.Path, http.StatusNotFound)
 	case h.Dir != "":
 		h.serveDir(w, r, strings.TrimPrefix(r.URL.Path, h.Path))
-	case strings.HasPrefix(below, "assets/"):
+	case strings.HasPrefix(relPath, "assets/"):
 		header.Set("Content-Security-Policy", policy)
-		serveAsset(w, r, below)
+		serveAsset(w, r, relPath)
 	default:
 		header.Set("Content-Security-Policy", policy)
-		h.servePage(w, r, below)
+		h.servePage(w, r, relPath)
 	}
 }
 
-// servePage serves the page, which is the same for all screens except for its base.
-func (h *handler) servePage(w http.ResponseWriter, r *http.Request, below string) {
-	base := cmp.Or(strings.Repeat("../", strings.Count(below, "/")), "./")
+// servePage serves the page, which is the same for all screens except for its base URL.
+func (h *handler) servePage(w http.ResponseWriter, r *http.Request, relPath string) {
+	base := cmp.Or(strings.Repeat("../", strings.Count(relPath, "/")), "./")
 	content := strings.ReplaceAll(h.page, "{{BASE}}", base)
 	sum := sha256.Sum256([]byte(content))
-	tag := `"` + hex.EncodeToString(sum[:12]) + `"`
+	etag := `"` + hex.EncodeToString(sum[:12]) + `"`
 	w.Header().Set("Cache-Control", "no-cache")
-	w.Header().Set("ETag", tag)
-	if strings.Contains(r.Header.Get("If-None-Match"), tag) { // a proxy that compresses the page makes it a weak one, W/"…"
+	w.Header().Set("ETag", etag)
+	if strings.Contains(r.Header.Get("If-None-Match"), etag) { // a proxy that compresses the page makes the ETag weak, W/"…"
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
-	send(w, r, "text/html; charset=utf-8", []byte(content))
+	writeContent(w, r, "text/html; charset=utf-8", []byte(content))
 }
 
-// types are the content types of assets. Those of package mime depend on the machine.
-var types = map[string]string{".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml"}
+// contentTypes maps asset extensions to content types. Package mime's mapping depends on the host.
+var contentTypes = map[string]string{".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml"}
 
 // serveAsset serves a file whose name contains a hash of its content. It is stored compressed.
 func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 	content, err := dist.ReadFile("dist/" + name + ".gz")
 	if err != nil {
-		w.Header().Set("Cache-Control", "no-store") // an agent with another version may have it
+		w.Header().Set("Cache-Control", "no-store") // an agent of another version may have it
 		http.Error(w, "This version of ctl has no such file. Reload the page.", http.StatusNotFound)
 		return
 	}
@@ -144,16 +144,16 @@ func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 	w.Header().Set("Vary", "Accept-Encoding")
 	if acceptsGzip(r.Header.Get("Accept-Encoding")) {
 		w.Header().Set("Content-Encoding", "gzip")
-	} else if content, err = unpack(content); err != nil {
+	} else if content, err = gunzip(content); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	send(w, r, types[path.Ext(name)], content)
+	writeContent(w, r, contentTypes[path.Ext(name)], content)
 }
 
 // acceptsGzip reports whether an Accept-Encoding header permits gzip: "br, gzip", but not "gzip;q=0".
-func acceptsGzip(accepted string) bool {
-	for coding := range strings.SplitSeq(accepted, ",") {
+func acceptsGzip(acceptEncoding string) bool {
+	for coding := range strings.SplitSeq(acceptEncoding, ",") {
 		name, weight, _ := strings.Cut(coding, ";")
 		if strings.EqualFold(strings.TrimSpace(name), "gzip") {
 			q, err := strconv.ParseFloat(strings.TrimPrefix(strings.ReplaceAll(weight, " ", ""), "q="), 64)
@@ -163,7 +163,7 @@ func acceptsGzip(accepted string) bool {
 	return false
 }
 
-func unpack(content []byte) ([]byte, error) {
+func gunzip(content []byte) ([]byte, error) {
 	z, err := gzip.NewReader(bytes.NewReader(content))
 	if err != nil {
 		return nil, fmt.Errorf("unpack a file of the web UI: %w", err)
@@ -171,16 +171,16 @@ func unpack(content []byte) ([]byte, error) {
 	return io.ReadAll(z)
 }
 
-func send(w http.ResponseWriter, r *http.Request, contentType string, content []byte) {
+func writeContent(w http.ResponseWriter, r *http.Request, contentType string, content []byte) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(content)))
 	w.WriteHeader(http.StatusOK)
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(content) // the client has disconnected
+		_, _ = w.Write(content) // fails only if the client has disconnected
 	}
 }
 
-// serveDir serves the files of another UI. Paths without a file are its screens, which index.html shows.
+// serveDir serves a custom UI. Paths that match no file are its client-side routes and get index.html.
 func (h *handler) serveDir(w http.ResponseWriter, r *http.Request, name string) {
 	dir, err := os.OpenRoot(h.Dir)
 	if err != nil {
@@ -205,5 +205,5 @@ func (h *handler) serveDir(w http.ResponseWriter, r *http.Request, name string) 
 		return
 	}
 	w.Header().Set("Cache-Control", "no-cache")
-	send(w, r, "text/html; charset=utf-8", content)
+	writeContent(w, r, "text/html; charset=utf-8", content)
 }

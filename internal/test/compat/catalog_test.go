@@ -10,10 +10,10 @@ import (
 )
 
 func TestStatus(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		var want []string
-		for _, s := range shared.agents[:servers] {
-			want = append(want, s.p.Spec.Bind+":8300")
+		for _, s := range shared.agents[:numServers] {
+			want = append(want, s.proc.Spec.Bind+":8300")
 		}
 		leader, err := v.api.Status().LeaderWithQueryOptions(&api.QueryOptions{Datacenter: "dc1"})
 		if err != nil || !slices.Contains(want, leader) {
@@ -30,14 +30,14 @@ func TestStatus(t *testing.T) {
 	})
 }
 
-// registered waits until the leader has registered every agent in the catalog.
-func registered(t *testing.T, v *via) []*api.Node {
+// awaitRegisteredNodes waits until the leader has registered every agent in the catalog.
+func awaitRegisteredNodes(t *testing.T, v *testAgent) []*api.Node {
 	t.Helper()
 	var nodes []*api.Node
-	within(t, "all agents in the catalog", func() error {
+	eventually(t, "all agents in the catalog", func() error {
 		var err error
 		nodes, _, err = v.api.Catalog().Nodes(&api.QueryOptions{Filter: `Node matches "^(server[0-2]|client)$"`})
-		if err == nil && len(nodes) != servers+1 {
+		if err == nil && len(nodes) != numServers+1 {
 			err = fmt.Errorf("%d nodes", len(nodes))
 		}
 		return err
@@ -46,15 +46,15 @@ func registered(t *testing.T, v *via) []*api.Node {
 }
 
 func TestCatalog(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		catalog := v.api.Catalog()
 		dcs, err := catalog.Datacenters()
 		if err != nil || !slices.Equal(dcs, []string{"dc1"}) {
 			t.Errorf("datacenters %q, %v", dcs, err)
 		}
-		for _, n := range registered(t, v) {
-			i := slices.IndexFunc(shared.agents, func(a *via) bool { return a.p.Spec.Name == n.Node })
-			if n.Address != shared.agents[i].p.Spec.Bind || len(n.ID) != 36 || n.Datacenter != "dc1" || n.TaggedAddresses["lan"] != n.Address || n.ModifyIndex == 0 {
+		for _, n := range awaitRegisteredNodes(t, v) {
+			i := slices.IndexFunc(shared.agents, func(a *testAgent) bool { return a.proc.Spec.Name == n.Node })
+			if n.Address != shared.agents[i].proc.Spec.Bind || len(n.ID) != 36 || n.Datacenter != "dc1" || n.TaggedAddresses["lan"] != n.Address || n.ModifyIndex == 0 {
 				t.Errorf("node %+v", n)
 			}
 			_, hasVersion := n.Meta["consul-version"]
@@ -81,7 +81,7 @@ func TestCatalog(t *testing.T) {
 		if node, _, err := catalog.Node("nobody", nil); err != nil || node != nil {
 			t.Errorf("unknown node: %+v, %v", node, err)
 		}
-		within(t, "the servers' service in a stale read", func() error {
+		eventually(t, "the servers' service in a stale read", func() error {
 			names, _, err := catalog.Services(&api.QueryOptions{AllowStale: true})
 			if _, ok := names["consul"]; err == nil && (!ok || len(names) != 1) {
 				err = fmt.Errorf("services %v", names)
@@ -89,7 +89,7 @@ func TestCatalog(t *testing.T) {
 			return err
 		})
 		rows, meta, err := catalog.Service("consul", "", &api.QueryOptions{RequireConsistent: true})
-		if err != nil || len(rows) != servers || meta.LastIndex == 0 {
+		if err != nil || len(rows) != numServers || meta.LastIndex == 0 {
 			t.Fatalf("service consul: %d rows, %+v, %v", len(rows), meta, err)
 		}
 		if r := rows[0]; r.ServicePort != 8300 || r.Address == "" || r.ServiceID != "consul" || r.Datacenter != "dc1" {
@@ -109,13 +109,13 @@ func TestCatalog(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		registered(t, v)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		awaitRegisteredNodes(t, v)
 		health := v.api.Health()
 		for _, a := range shared.agents {
-			checks, meta, err := health.Node(a.p.Spec.Name, nil)
+			checks, meta, err := health.Node(a.proc.Spec.Name, nil)
 			if err != nil || len(checks) != 1 || meta.LastIndex == 0 {
-				t.Fatalf("checks of %s: %d, %+v, %v", a.p.Spec.Name, len(checks), meta, err)
+				t.Fatalf("checks of %s: %d, %+v, %v", a.proc.Spec.Name, len(checks), meta, err)
 			}
 			if c := checks[0]; c.CheckID != "serfHealth" || c.Name != "Serf Health Status" || c.Status != api.HealthPassing || c.Output != "Agent alive and reachable" {
 				t.Errorf("check %+v", c)
@@ -125,7 +125,7 @@ func TestHealth(t *testing.T) {
 			t.Errorf("checks of an unknown node: %v, %v", checks, err)
 		}
 		for _, state := range []string{api.HealthPassing, api.HealthAny} {
-			if checks, _, err := health.State(state, nil); err != nil || len(checks) < servers+1 {
+			if checks, _, err := health.State(state, nil); err != nil || len(checks) < numServers+1 {
 				t.Errorf("%s: %d checks, %v", state, len(checks), err)
 			}
 		}
@@ -137,20 +137,20 @@ func TestHealth(t *testing.T) {
 
 // TestCached sends cached reads to every agent.
 func TestCached(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		registered(t, v)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		awaitRegisteredNodes(t, v)
 		cached := func(q api.QueryOptions) *api.QueryOptions { q.UseCache = true; return &q }
-		for name, ask := range map[string]func(*api.QueryOptions) (*api.QueryMeta, error){
+		for name, query := range map[string]func(*api.QueryOptions) (*api.QueryMeta, error){
 			"health/service": func(q *api.QueryOptions) (*api.QueryMeta, error) {
 				list, meta, err := v.api.Health().Service("consul", "", true, q)
-				if err == nil && len(list) != servers {
+				if err == nil && len(list) != numServers {
 					err = fmt.Errorf("%d instances", len(list))
 				}
 				return meta, err
 			},
 			"catalog/service": func(q *api.QueryOptions) (*api.QueryMeta, error) {
 				list, meta, err := v.api.Catalog().Service("consul", "", q)
-				if err == nil && len(list) != servers {
+				if err == nil && len(list) != numServers {
 					err = fmt.Errorf("%d instances", len(list))
 				}
 				return meta, err
@@ -165,26 +165,26 @@ func TestCached(t *testing.T) {
 		} {
 			for range 2 {
 				var meta *api.QueryMeta
-				within(t, name+" in the agent's memory", func() (err error) {
-					meta, err = ask(cached(api.QueryOptions{}))
+				eventually(t, name+" in the agent's memory", func() (err error) {
+					meta, err = query(cached(api.QueryOptions{}))
 					return err
 				})
-				again, err := ask(cached(api.QueryOptions{MaxAge: time.Hour, StaleIfError: time.Hour}))
+				again, err := query(cached(api.QueryOptions{MaxAge: time.Hour, StaleIfError: time.Hour}))
 				if err != nil || !again.CacheHit || again.CacheAge != 0 || again.LastIndex < meta.LastIndex || again.LastIndex == 0 || !again.KnownLeader {
 					t.Errorf("%s: %+v, %v", name, again, err)
 				}
 			}
-			if meta, err := ask(&api.QueryOptions{}); err != nil || meta.CacheHit {
+			if meta, err := query(&api.QueryOptions{}); err != nil || meta.CacheHit {
 				t.Errorf("%s without the cache: %+v, %v", name, meta, err)
 			}
 		}
 	})
 }
 
-// TestCatalogWakes waits for a joining node with a blocking query, and for its check after the
-// agent was killed.
-func TestCatalogWakes(t *testing.T) {
-	all := ways(t)
+// TestCatalogBlockingQueries uses blocking queries to wait for a node to join, and for its check to fail after the
+// agent is killed.
+func TestCatalogBlockingQueries(t *testing.T) {
+	all := agentsByRole(t)
 	follower, client := all[1].api, all[2].api
 	_, nodes, err := follower.Catalog().Nodes(nil)
 	must(t, err)
@@ -192,7 +192,7 @@ func TestCatalogWakes(t *testing.T) {
 	must(t, err)
 	joins := make(chan error, 1)
 	go func() { // awaited below
-		joins <- seen(nodes.LastIndex, func(q *api.QueryOptions) (uint64, bool, error) {
+		joins <- blockUntilFound(nodes.LastIndex, func(q *api.QueryOptions) (uint64, bool, error) {
 			list, meta, err := follower.Catalog().Nodes(q)
 			if err != nil {
 				return 0, false, err
@@ -200,12 +200,12 @@ func TestCatalogWakes(t *testing.T) {
 			return meta.LastIndex, slices.ContainsFunc(list, func(n *api.Node) bool { return n.Node == "guest" }), nil
 		})
 	}()
-	guest := shared.join(t, "guest")
+	guest := shared.startClientAgent(t, "guest")
 	must(t, <-joins)
-	awaitEverywhere(t, "guest", 1) // an agent that never saw it could not remove it below
+	awaitStatusOnAllAgents(t, "guest", 1) // an agent that never saw it could not remove it below
 	fails := make(chan error, 1)
 	go func() { // awaited below
-		fails <- seen(critical.LastIndex, func(q *api.QueryOptions) (uint64, bool, error) {
+		fails <- blockUntilFound(critical.LastIndex, func(q *api.QueryOptions) (uint64, bool, error) {
 			list, meta, err := client.Health().State(api.HealthCritical, q)
 			if err != nil {
 				return 0, false, err
@@ -213,11 +213,11 @@ func TestCatalogWakes(t *testing.T) {
 			return meta.LastIndex, slices.ContainsFunc(list, func(c *api.HealthCheck) bool { return c.Node == "guest" && c.CheckID == "serfHealth" }), nil
 		})
 	}()
-	guest.p.Kill()
+	guest.proc.Kill()
 	must(t, <-fails)
 	// The following tests must not wait for reconnects to this node.
 	must(t, client.Agent().ForceLeavePrune("guest"))
-	within(t, "guest is forgotten", func() error {
+	eventually(t, "guest is forgotten", func() error {
 		list, _, err := follower.Catalog().Nodes(&api.QueryOptions{Filter: `Node == "guest"`})
 		if err == nil && len(list) != 0 {
 			err = fmt.Errorf("still there: %+v", list[0])
@@ -226,9 +226,9 @@ func TestCatalogWakes(t *testing.T) {
 	})
 }
 
-// seen repeats a blocking read from index on until its result fulfils the condition.
-func seen(index uint64, read func(*api.QueryOptions) (uint64, bool, error)) error {
-	for until := time.Now().Add(patience); time.Now().Before(until); {
+// blockUntilFound repeats a blocking query, starting at index, until read reports a match.
+func blockUntilFound(index uint64, read func(*api.QueryOptions) (uint64, bool, error)) error {
+	for until := time.Now().Add(waitTimeout); time.Now().Before(until); {
 		next, found, err := read(&api.QueryOptions{WaitIndex: index, WaitTime: 10 * time.Second})
 		if err != nil || found {
 			return err
@@ -238,5 +238,5 @@ func seen(index uint64, read func(*api.QueryOptions) (uint64, bool, error)) erro
 		}
 		index = next
 	}
-	return fmt.Errorf("not seen within %v", patience)
+	return fmt.Errorf("not seen within %v", waitTimeout)
 }

@@ -28,8 +28,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// rotate creates a new root and returns its id.
-func rotate(t *testing.T, v *via, body map[string]any) string {
+// rotateRoot creates a new CA root and returns its ID.
+func rotateRoot(t *testing.T, v *testAgent, body map[string]any) string {
 	t.Helper()
 	if _, err := v.api.Raw().Write("/v1/connect/ca/configuration", body, nil, nil); err != nil {
 		t.Fatal(err)
@@ -41,11 +41,11 @@ func rotate(t *testing.T, v *via, body map[string]any) string {
 	return roots.ActiveRootID
 }
 
-// active waits for the first root of the cluster.
-func active(t *testing.T, v *via) *api.CARootList {
+// awaitActiveRoot waits for the cluster's first CA root.
+func awaitActiveRoot(t *testing.T, v *testAgent) *api.CARootList {
 	t.Helper()
 	var roots *api.CARootList
-	within(t, "there is an active root", func() (err error) {
+	eventually(t, "there is an active root", func() (err error) {
 		if roots, _, err = v.api.Connect().CARoots(nil); err == nil && roots.ActiveRootID == "" {
 			err = fmt.Errorf("roots %+v", roots)
 		}
@@ -54,16 +54,16 @@ func active(t *testing.T, v *via) *api.CARootList {
 	return roots
 }
 
-func TestCertificatesOfTheCluster(t *testing.T) {
-	for _, v := range ways(t) {
+func TestConnectCertificates(t *testing.T) {
+	for _, v := range agentsByRole(t) {
 		t.Run(v.role, func(t *testing.T) {
-			roots := active(t, v)
+			roots := awaitActiveRoot(t, v)
 			if len(roots.Roots) == 0 || !strings.HasSuffix(roots.TrustDomain, ".consul") || !roots.Roots[0].Active || roots.Roots[0].Name == "" {
 				t.Fatalf("roots %+v", roots)
 			}
-			own, meta, err := v.api.Agent().ConnectCARoots(nil)
-			if err != nil || own.ActiveRootID != roots.ActiveRootID || meta.LastIndex == 0 {
-				t.Fatalf("roots of the agent %+v, %v", own, err)
+			agentRoots, meta, err := v.api.Agent().ConnectCARoots(nil)
+			if err != nil || agentRoots.ActiveRootID != roots.ActiveRootID || meta.LastIndex == 0 {
+				t.Fatalf("roots of the agent %+v, %v", agentRoots, err)
 			}
 			leaf, meta, err := v.api.Agent().ConnectCALeaf("compat web", nil)
 			if err != nil {
@@ -92,18 +92,18 @@ func TestCertificatesOfTheCluster(t *testing.T) {
 			if err != nil || again.SerialNumber != leaf.SerialNumber || !meta.CacheHit {
 				t.Errorf("asked again: %+v, hit %v, %v", again, meta.CacheHit, err)
 			}
-			began := time.Now()
+			start := time.Now()
 			same, _, err := v.api.Agent().ConnectCALeaf("compat web", &api.QueryOptions{WaitIndex: leaf.ModifyIndex, WaitTime: 100 * time.Millisecond})
-			if err != nil || same.SerialNumber != leaf.SerialNumber || time.Since(began) < 100*time.Millisecond {
-				t.Errorf("waiting: %+v after %v, %v", same, time.Since(began), err)
+			if err != nil || same.SerialNumber != leaf.SerialNumber || time.Since(start) < 100*time.Millisecond {
+				t.Errorf("waiting: %+v after %v, %v", same, time.Since(start), err)
 			}
 		})
 	}
 }
 
-func TestConfigurationOfTheAuthority(t *testing.T) {
-	v := shared.dev(t, nil)
-	active(t, v)
+func TestCAConfig(t *testing.T) {
+	v := shared.startDevAgent(t, nil)
+	awaitActiveRoot(t, v)
 	config, _, err := v.api.Connect().CAGetConfig(nil)
 	if err != nil || config.Provider != "consul" || config.Config["LeafCertTTL"] != "72h" {
 		t.Fatalf("configuration %+v, %v", config, err)
@@ -135,26 +135,26 @@ func TestConfigurationOfTheAuthority(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := rotate(t, v, map[string]any{"Provider": "consul", "Config": map[string]any{"PrivateKeyBits": 384}})
-	fresh, _, err := v.api.Agent().ConnectCARoots(&api.QueryOptions{WaitIndex: meta.LastIndex, WaitTime: patience})
+	id := rotateRoot(t, v, map[string]any{"Provider": "consul", "Config": map[string]any{"PrivateKeyBits": 384}})
+	fresh, _, err := v.api.Agent().ConnectCARoots(&api.QueryOptions{WaitIndex: meta.LastIndex, WaitTime: waitTimeout})
 	if err != nil || fresh.ActiveRootID != id || id == roots.ActiveRootID || len(fresh.Roots) != 2 {
 		t.Errorf("roots %+v, %v", fresh, err)
 	}
-	next, _, err := v.api.Agent().ConnectCALeaf("web", &api.QueryOptions{WaitIndex: leaf.ModifyIndex, WaitTime: patience})
+	next, _, err := v.api.Agent().ConnectCALeaf("web", &api.QueryOptions{WaitIndex: leaf.ModifyIndex, WaitTime: waitTimeout})
 	if err != nil || next.ModifyIndex <= leaf.ModifyIndex || strings.Count(next.CertPEM, "BEGIN CERTIFICATE") != 2 {
 		t.Errorf("leaf %+v, %v", next, err)
 	}
 }
 
-// mesh is a running process of the program in package mutual.
-type mesh struct {
+// mtlsProcess is a running instance of the command in ./mutual.
+type mtlsProcess struct {
 	cmd *exec.Cmd
 	out *bufio.Reader
 }
 
-func startMesh(t *testing.T, binary string, args ...string) *mesh {
+func startMTLSProcess(t *testing.T, binary string, args ...string) *mtlsProcess {
 	t.Helper()
-	m := &mesh{cmd: exec.Command(binary, args...)}
+	m := &mtlsProcess{cmd: exec.Command(binary, args...)}
 	m.cmd.Stderr = os.Stderr
 	pipe, err := m.cmd.StdoutPipe()
 	if err != nil {
@@ -168,22 +168,22 @@ func startMesh(t *testing.T, binary string, args ...string) *mesh {
 	return m
 }
 
-// printed waits until the program has printed a line.
-func (m *mesh) printed(t *testing.T, want string) {
+// expectLine waits for the next line of output and fails unless it is want.
+func (m *mtlsProcess) expectLine(t *testing.T, want string) {
 	t.Helper()
 	if line, err := m.out.ReadString('\n'); err != nil || strings.TrimSpace(line) != want {
 		t.Fatalf("the program printed %q (%v), want %q", line, err, want)
 	}
 }
 
-// counted is the output of the program at its end.
-type counted struct {
+// handshakeStats is what the process prints when it exits.
+type handshakeStats struct {
 	Handshakes, Failed int
 	Errors             []string
 	Issuers            map[string]bool
 }
 
-func (m *mesh) end(t *testing.T, stop bool) (c counted) {
+func (m *mtlsProcess) waitForStats(t *testing.T, stop bool) (c handshakeStats) {
 	t.Helper()
 	if stop {
 		if err := m.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -203,72 +203,71 @@ func (m *mesh) end(t *testing.T, stop bool) (c counted) {
 	return c
 }
 
-// TestMutualTLSWhileTheRootIsRotated runs a program next to a server and another one next to the
-// client agent. They connect to each other continuously while the root is rotated, and every
-// handshake must succeed.
-func TestMutualTLSWhileTheRootIsRotated(t *testing.T) {
-	w := ways(t)
-	active(t, w[0])
+// TestMTLSDuringRootRotation runs one process next to a server and another next to the client agent. They connect to
+// each other continuously while the root is rotated, and every handshake must succeed.
+func TestMTLSDuringRootRotation(t *testing.T) {
+	w := agentsByRole(t)
+	awaitActiveRoot(t, w[0])
 	binary := filepath.Join(t.TempDir(), "mutual")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./mutual").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
 	server, client := w[1], w[2]
-	address := server.p.Spec.Bind + ":9443"
-	db := startMesh(t, binary, "-agent", "http://"+server.p.Spec.HTTPAddr(), "-service", "db", "-accept", "web", "-listen", address)
-	db.printed(t, "listening")
-	web := startMesh(t, binary, "-agent", "http://"+client.p.Spec.HTTPAddr(), "-service", "web", "-accept", "db", "-dial", address)
-	// Before the next rotation, each side must have seen a certificate of the other with the current root.
+	address := server.proc.Spec.Bind + ":9443"
+	db := startMTLSProcess(t, binary, "-agent", "http://"+server.proc.Spec.HTTPAddr(), "-service", "db", "-accept", "web", "-listen", address)
+	db.expectLine(t, "listening")
+	web := startMTLSProcess(t, binary, "-agent", "http://"+client.proc.Spec.HTTPAddr(), "-service", "web", "-accept", "db", "-dial", address)
+	// Before the next rotation, each side must have seen a peer certificate signed by the current root.
 	connected := func(root int) {
 		line := fmt.Sprint("connected with root ", root)
-		web.printed(t, line)
-		db.printed(t, line)
+		web.expectLine(t, line)
+		db.expectLine(t, line)
 	}
 	connected(1)
-	opensslAgrees(t, client, address)
+	verifyWithOpenSSL(t, client, address)
 	for i, config := range []map[string]any{{}, {"PrivateKeyType": "rsa"}, {"PrivateKeyBits": 384}} {
-		rotate(t, w[0], map[string]any{"Provider": "consul", "Config": config, "Rotate": true})
-		key := activeKey(t, w[0])
-		for service, v := range map[string]*via{"db": server, "web": client} {
-			within(t, service+" has a certificate of the new root", func() error {
+		rotateRoot(t, w[0], map[string]any{"Provider": "consul", "Config": config, "Rotate": true})
+		key := activeRootKeyID(t, w[0])
+		for service, v := range map[string]*testAgent{"db": server, "web": client} {
+			eventually(t, service+" has a certificate of the new root", func() error {
 				leaf, _, err := v.api.Agent().ConnectCALeaf(service, nil)
 				if err != nil {
 					return err
 				}
 				block, _ := pem.Decode([]byte(leaf.CertPEM))
 				cert, err := x509.ParseCertificate(block.Bytes)
-				if err == nil && colons(cert.AuthorityKeyId) != key {
-					err = fmt.Errorf("it is signed by %s, want %s", colons(cert.AuthorityKeyId), key)
+				if err == nil && colonHex(cert.AuthorityKeyId) != key {
+					err = fmt.Errorf("it is signed by %s, want %s", colonHex(cert.AuthorityKeyId), key)
 				}
 				return err
 			})
 		}
 		connected(i + 2)
 	}
-	dialled, served := web.end(t, true), db.end(t, true)
-	t.Logf("%d handshakes, %d failed, under %d roots", dialled.Handshakes, dialled.Failed, len(dialled.Issuers))
-	if dialled.Failed != 0 || served.Failed != 0 || dialled.Handshakes < 100 {
-		t.Errorf("dialled %+v, served %+v", dialled, served)
+	dialed, served := web.waitForStats(t, true), db.waitForStats(t, true)
+	t.Logf("%d handshakes, %d failed, under %d roots", dialed.Handshakes, dialed.Failed, len(dialed.Issuers))
+	if dialed.Failed != 0 || served.Failed != 0 || dialed.Handshakes < 100 {
+		t.Errorf("dialled %+v, served %+v", dialed, served)
 	}
-	if len(dialled.Issuers) < 4 || len(served.Issuers) < 4 {
-		t.Errorf("certificates of %d and %d roots were seen, want 4", len(dialled.Issuers), len(served.Issuers))
+	if len(dialed.Issuers) < 4 || len(served.Issuers) < 4 {
+		t.Errorf("certificates of %d and %d roots were seen, want 4", len(dialed.Issuers), len(served.Issuers))
 	}
 
-	// The server and the client refuse other services.
-	db = startMesh(t, binary, "-agent", "http://"+server.p.Spec.HTTPAddr(), "-service", "db", "-accept", "web", "-listen", address)
-	db.printed(t, "listening")
+	// Both the server and the client reject other services.
+	db = startMTLSProcess(t, binary, "-agent", "http://"+server.proc.Spec.HTTPAddr(), "-service", "db", "-accept", "web", "-listen", address)
+	db.expectLine(t, "listening")
 	for _, who := range [][2]string{{"other", "db"}, {"web", "other"}} {
-		m := startMesh(t, binary, "-agent", "http://"+client.p.Spec.HTTPAddr(), "-service", who[0], "-accept", who[1], "-dial", address, "-times", "1", "-workers", "1")
-		if c := m.end(t, false); c.Handshakes != 0 || c.Failed != 1 {
+		m := startMTLSProcess(t, binary, "-agent", "http://"+client.proc.Spec.HTTPAddr(), "-service", who[0], "-accept", who[1], "-dial", address, "-times", "1", "-workers", "1")
+		if c := m.waitForStats(t, false); c.Handshakes != 0 || c.Failed != 1 {
 			t.Errorf("%v: %+v", who, c)
 		}
 	}
-	if c := db.end(t, true); c.Handshakes != 0 || c.Failed != 2 {
+	if c := db.waitForStats(t, true); c.Handshakes != 0 || c.Failed != 2 {
 		t.Errorf("the server counted %+v", c)
 	}
 }
 
-func activeKey(t *testing.T, v *via) string {
+func activeRootKeyID(t *testing.T, v *testAgent) string {
 	t.Helper()
 	roots, _, err := v.api.Connect().CARoots(nil)
 	if err != nil {
@@ -280,25 +279,25 @@ func activeKey(t *testing.T, v *via) string {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return colons(cert.SubjectKeyId)
+			return colonHex(cert.SubjectKeyId)
 		}
 	}
 	t.Fatal("no root is active")
 	return ""
 }
 
-func colons(b []byte) string {
+func colonHex(b []byte) string {
 	return strings.ReplaceAll(fmt.Sprintf("% x", b), " ", ":")
 }
 
-// opensslAgrees verifies a leaf with openssl, and connects with it.
-func opensslAgrees(t *testing.T, v *via, address string) {
+// verifyWithOpenSSL verifies a leaf certificate with openssl and connects with it.
+func verifyWithOpenSSL(t *testing.T, v *testAgent, address string) {
 	t.Helper()
 	leaf, _, err := v.api.Agent().ConnectCALeaf("web", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	roots, err := http.Get("http://" + v.p.Spec.HTTPAddr() + "/v1/connect/ca/roots?pem=true")
+	roots, err := http.Get("http://" + v.proc.Spec.HTTPAddr() + "/v1/connect/ca/roots?pem=true")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,7 +326,7 @@ func opensslAgrees(t *testing.T, v *via, address string) {
 		{[]string{"verify", "-CAfile", rootFile, "-purpose", "sslclient", certFile}, []string{certFile + ": OK"}},
 		{[]string{"s_client", "-connect", address, "-CAfile", rootFile, "-cert", certFile, "-key", keyFile, "-verify_return_error", "-ign_eof"}, []string{"Verify return code: 0 (ok)", "hello from db"}},
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		out, err := exec.CommandContext(ctx, "openssl", c.args...).CombinedOutput()
 		cancel()
 		for _, want := range c.want {
@@ -341,25 +340,25 @@ func opensslAgrees(t *testing.T, v *via, address string) {
 // TestPrivateKeysStaySecret configures a known private key, requests certificates and rotates the root, and
 // then searches for every private key in all responses and logs of the agent.
 func TestPrivateKeysStaySecret(t *testing.T) {
-	v := shared.dev(t, map[string]any{"log_level": "TRACE", "enable_debug": true})
-	roots := active(t, v)
-	cert, planted := plantedRoot(t, roots.TrustDomain)
-	rotate(t, v, map[string]any{"Provider": "consul", "Config": map[string]any{"RootCert": cert, "PrivateKey": planted}})
+	v := shared.startDevAgent(t, map[string]any{"log_level": "TRACE", "enable_debug": true})
+	roots := awaitActiveRoot(t, v)
+	cert, planted := generateRootCA(t, roots.TrustDomain)
+	rotateRoot(t, v, map[string]any{"Provider": "consul", "Config": map[string]any{"RootCert": cert, "PrivateKey": planted}})
 	leaf, _, err := v.api.Agent().ConnectCALeaf("web", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	secrets := map[string]string{"the root's": planted, "the leaf's": leaf.PrivateKeyPEM}
-	var told bytes.Buffer
+	var exposed bytes.Buffer
 	for _, path := range []string{
 		"/v1/connect/ca/configuration", "/v1/connect/ca/roots", "/v1/agent/connect/ca/roots", "/v1/agent/self", "/v1/agent/metrics", "/v1/agent/metrics?format=prometheus",
 		"/v1/operator/raft/configuration", "/v1/operator/autopilot/state", "/v1/kv/?recurse", "/v1/catalog/nodes", "/debug/pprof/goroutine?debug=2", "/debug/pprof/cmdline",
 	} {
-		resp, err := http.Get("http://" + v.p.Spec.HTTPAddr() + path)
+		resp, err := http.Get("http://" + v.proc.Spec.HTTPAddr() + path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := io.Copy(&told, resp.Body); err != nil {
+		if _, err := io.Copy(&exposed, resp.Body); err != nil {
 			t.Fatal(err)
 		}
 		resp.Body.Close()
@@ -372,26 +371,26 @@ func TestPrivateKeysStaySecret(t *testing.T) {
 		if _, err := v.api.Raw().Write("/v1/connect/ca/configuration", body, nil, nil); err == nil {
 			t.Error("accepted")
 		} else {
-			told.WriteString(err.Error())
+			exposed.WriteString(err.Error())
 		}
 	}
-	v.p.Kill()
-	log, err := os.ReadFile(filepath.Join(v.p.Spec.Dir, "agent.log"))
+	v.proc.Kill()
+	log, err := os.ReadFile(filepath.Join(v.proc.Spec.Dir, "agent.log"))
 	if err != nil || !bytes.Contains(log, []byte("certificate signed")) {
 		t.Fatalf("the log does not contain the signing, %v", err)
 	}
-	told.Write(log)
+	exposed.Write(log)
 	for whose, text := range secrets {
 		for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
-			if len(line) >= 20 && !strings.HasPrefix(line, "-----") && strings.Contains(told.String(), line) {
+			if len(line) >= 20 && !strings.HasPrefix(line, "-----") && strings.Contains(exposed.String(), line) {
 				t.Errorf("%s private key is in a response or log", whose)
 			}
 		}
 	}
 }
 
-// plantedRoot returns a root of the trust domain and its private key, as PEM.
-func plantedRoot(t *testing.T, domain string) (cert, key string) {
+// generateRootCA returns a root certificate for the trust domain and its private key, as PEM.
+func generateRootCA(t *testing.T, domain string) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

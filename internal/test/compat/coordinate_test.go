@@ -10,9 +10,8 @@ import (
 	"github.com/hashicorp/serf/coordinate"
 )
 
-// placed registers a node without an agent, with an instance of a service, at a distance of some
-// milliseconds from all other nodes.
-func placed(t *testing.T, v *via, node, service string, ms float64) {
+// registerNodeAtDistance registers an external node with one service instance, ms milliseconds from all other nodes.
+func registerNodeAtDistance(t *testing.T, v *testAgent, node, service string, ms float64) {
 	t.Helper()
 	_, err := v.api.Catalog().Register(&api.CatalogRegistration{
 		Node: node, Address: "10.0.0.1",
@@ -35,19 +34,19 @@ func placed(t *testing.T, v *via, node, service string, ms float64) {
 }
 
 func TestCoordinates(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		t.Parallel() // the leader collects updates for some seconds
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		t.Parallel() // the leader batches updates for a few seconds
 		coordinates := v.api.Coordinate()
-		within(t, "every agent tells where it is", func() error {
+		eventually(t, "every agent tells where it is", func() error {
 			entries, meta, err := coordinates.Nodes(nil)
 			if err != nil {
 				return err
 			}
 			for _, a := range shared.agents {
 				if !slices.ContainsFunc(entries, func(e *api.CoordinateEntry) bool {
-					return e.Node == a.p.Spec.Name && e.Coord.IsValid() && len(e.Coord.Vec) == 8 && e.Coord.Height > 0
+					return e.Node == a.proc.Spec.Name && e.Coord.IsValid() && len(e.Coord.Vec) == 8 && e.Coord.Height > 0
 				}) {
-					return fmt.Errorf("%s is not among %d", a.p.Spec.Name, len(entries))
+					return fmt.Errorf("%s is not among %d", a.proc.Spec.Name, len(entries))
 				}
 			}
 			if meta.LastIndex == 0 || !meta.KnownLeader {
@@ -56,9 +55,9 @@ func TestCoordinates(t *testing.T) {
 			return nil
 		})
 		node := strings.ToLower(strings.ReplaceAll(v.role, " ", "-")) + "-external"
-		placed(t, v, node, "placed-"+node, 4000)
+		registerNodeAtDistance(t, v, node, "placed-"+node, 4000)
 		var index uint64
-		within(t, "an update is there", func() error {
+		eventually(t, "an update is there", func() error {
 			entries, meta, err := coordinates.Node(node, nil)
 			if err == nil && (len(entries) != 1 || entries[0].Node != node || entries[0].Segment != "" || entries[0].Coord.Vec[0] != 4) {
 				err = fmt.Errorf("%+v", entries)
@@ -70,7 +69,7 @@ func TestCoordinates(t *testing.T) {
 		})
 		waiting := make(chan error, 1)
 		go func() {
-			_, meta, err := coordinates.Node(node, &api.QueryOptions{WaitIndex: index, WaitTime: patience})
+			_, meta, err := coordinates.Node(node, &api.QueryOptions{WaitIndex: index, WaitTime: waitTimeout})
 			if err == nil && meta.LastIndex <= index {
 				err = fmt.Errorf("index %d after %d", meta.LastIndex, index)
 			}
@@ -105,16 +104,16 @@ func TestCoordinates(t *testing.T) {
 }
 
 func TestNear(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		t.Parallel()
 		tag := strings.ReplaceAll(v.role, " ", "-")
 		service := "near-" + tag
 		far, farther, unplaced := "b-far-"+tag, "a-farther-"+tag, "0-unplaced-"+tag
-		placed(t, v, far, service, 4000)
-		placed(t, v, farther, service, 9000)
-		placed(t, v, unplaced, service, 0)
-		self := v.p.Spec.Name
-		within(t, "coordinates are there", func() error {
+		registerNodeAtDistance(t, v, far, service, 4000)
+		registerNodeAtDistance(t, v, farther, service, 9000)
+		registerNodeAtDistance(t, v, unplaced, service, 0)
+		self := v.proc.Spec.Name
+		eventually(t, "coordinates are there", func() error {
 			for _, node := range []string{far, farther, self} {
 				if _, _, err := v.api.Coordinate().Node(node, nil); err != nil {
 					return err
@@ -183,7 +182,7 @@ func TestNear(t *testing.T) {
 }
 
 func TestCoordinatesDisabled(t *testing.T) {
-	v := shared.dev(t, map[string]any{"disable_coordinates": true})
+	v := shared.startDevAgent(t, map[string]any{"disable_coordinates": true})
 	for what, do := range map[string]func() error{
 		"nodes":       func() error { _, _, err := v.api.Coordinate().Nodes(nil); return err },
 		"node":        func() error { _, _, err := v.api.Coordinate().Node("n", nil); return err },

@@ -14,30 +14,29 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// exchange is a raw request with its expected response. No client library is used, because it could
-// hide errors.
-type exchange struct {
-	name    string
-	request string // "METHOD target"
-	header  string // additional lines, each with a newline
-	body    string
-	status  int
-	want    map[string]string // headers of the response; "" means absent
-	text    string            // the whole body; "*" means any
+// httpCase is a raw request with its expected response. No client library is used, because it could hide errors.
+type httpCase struct {
+	name        string
+	request     string // "METHOD target"
+	header      string // additional lines, each with a newline
+	body        string
+	wantStatus  int
+	wantHeaders map[string]string // "" means absent
+	wantBody    string            // the whole body; "*" means any
 }
 
-// dial connects to an agent's HTTP port.
-func dial(t *testing.T, v *via) net.Conn {
+// dialHTTP connects to an agent's HTTP port.
+func dialHTTP(t *testing.T, v *testAgent) net.Conn {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", v.p.Spec.HTTPAddr(), patience)
+	c, err := net.DialTimeout("tcp", v.proc.Spec.HTTPAddr(), waitTimeout)
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
-	must(t, c.SetDeadline(time.Now().Add(patience)))
+	must(t, c.SetDeadline(time.Now().Add(waitTimeout)))
 	return c
 }
 
-// answered reads one response with its body.
-func answered(t *testing.T, c net.Conn, method string) (*http.Response, string) {
+// readResponse reads one response with its body.
+func readResponse(t *testing.T, c net.Conn, method string) (*http.Response, string) {
 	t.Helper()
 	resp, err := http.ReadResponse(bufio.NewReader(c), &http.Request{Method: method})
 	must(t, err)
@@ -47,9 +46,9 @@ func answered(t *testing.T, c net.Conn, method string) (*http.Response, string) 
 	return resp, string(body)
 }
 
-func (e exchange) send(t *testing.T, v *via) (*http.Response, string) {
+func (e httpCase) send(t *testing.T, v *testAgent) (*http.Response, string) {
 	t.Helper()
-	c := dial(t, v)
+	c := dialHTTP(t, v)
 	header := e.header
 	if e.body != "" {
 		header += "Content-Length: " + itoa(len(e.body)) + "\r\n"
@@ -57,16 +56,16 @@ func (e exchange) send(t *testing.T, v *via) (*http.Response, string) {
 	_, err := io.WriteString(c, e.request+" HTTP/1.1\r\nHost: agent\r\n"+header+"\r\n"+e.body)
 	must(t, err)
 	method, _, _ := strings.Cut(e.request, " ")
-	return answered(t, c, method)
+	return readResponse(t, c, method)
 }
 
-func (e exchange) check(t *testing.T, v *via) {
+func (e httpCase) check(t *testing.T, v *testAgent) {
 	t.Helper()
 	resp, body := e.send(t, v)
-	if resp.StatusCode != e.status || e.text != "*" && body != e.text {
-		t.Errorf("%s: %d %q, want %d %q", e.request, resp.StatusCode, body, e.status, e.text)
+	if resp.StatusCode != e.wantStatus || e.wantBody != "*" && body != e.wantBody {
+		t.Errorf("%s: %d %q, want %d %q", e.request, resp.StatusCode, body, e.wantStatus, e.wantBody)
 	}
-	for name, want := range e.want {
+	for name, want := range e.wantHeaders {
 		if got := resp.Header.Get(name); got != want {
 			t.Errorf("%s: %s is %q, want %q", e.request, name, got, want)
 		}
@@ -79,101 +78,101 @@ func (e exchange) check(t *testing.T, v *via) {
 }
 
 const (
-	plain  = "text/plain; charset=utf-8"
-	coded  = "application/json"
-	sample = "ground/rules"
+	contentTypeText = "text/plain; charset=utf-8"
+	contentTypeJSON = "application/json"
+	sampleKey       = "ground/rules"
 )
 
-func TestHTTPGroundRules(t *testing.T) {
-	write := ways(t)[0].api.KV()
-	_, err := write.Put(&api.KVPair{Key: sample, Value: []byte("value"), Flags: 5}, nil)
+func TestHTTPConventions(t *testing.T) {
+	write := agentsByRole(t)[0].api.KV()
+	_, err := write.Put(&api.KVPair{Key: sampleKey, Value: []byte("value"), Flags: 5}, nil)
 	must(t, err)
-	entry, _, err := write.Get(sample, nil)
+	entry, _, err := write.Get(sampleKey, nil)
 	must(t, err)
 	index := itoa(int(entry.ModifyIndex))
 	compact := `[{"LockIndex":0,"Key":"ground/rules","Flags":5,"Value":"dmFsdWU=","CreateIndex":` + itoa(int(entry.CreateIndex)) + `,"ModifyIndex":` + index + `}]`
 	indented := "[\n    {\n        \"LockIndex\": 0,\n        \"Key\": \"ground/rules\",\n        \"Flags\": 5,\n        \"Value\": \"dmFsdWU=\",\n" +
 		"        \"CreateIndex\": " + itoa(int(entry.CreateIndex)) + ",\n        \"ModifyIndex\": " + index + "\n    }\n]\n"
 	kvMethods := map[string]string{"Allow": "OPTIONS,GET,PUT,DELETE"}
-	get := "GET /v1/kv/" + sample
-	tests := []exchange{
+	get := "GET /v1/kv/" + sampleKey
+	tests := []httpCase{
 		// methods and paths
-		{name: "wrong method", request: "PATCH /v1/kv/a", status: 405, want: kvMethods, text: "method PATCH not allowed"},
-		{name: "HEAD", request: "HEAD /v1/kv/a", status: 405, want: kvMethods},
-		{name: "wrong method of an exact path", request: "POST /v1/agent/self", status: 405, want: map[string]string{"Allow": "OPTIONS,GET"}, text: "method POST not allowed"},
-		{name: "OPTIONS", request: "OPTIONS /v1/kv/a", status: 200, want: kvMethods},
-		{name: "unknown API path", request: "GET /v1/no/such", status: 404, want: map[string]string{"Content-Type": plain}, text: "Invalid URL path: not a recognized HTTP API endpoint\n"},
-		{name: "unknown path", request: "GET /nowhere", status: 404, want: map[string]string{"Content-Type": plain}, text: "*"},
-		{name: "root", request: "GET /", status: 200, text: "*"},
-		{name: "no slash after kv", request: "GET /v1/kv?recurse", status: 307, want: map[string]string{"Location": "/v1/kv/?recurse"}, text: "*"},
-		{name: "slashes before a key", request: "PUT /v1/kv//a?cas=0", status: 307, want: map[string]string{"Location": "/v1/kv/a?cas=0"}, text: "*"},
-		{name: "slashes elsewhere", request: "GET /v1//agent/self", status: 307, want: map[string]string{"Location": "/v1/agent/self"}, text: "*"},
-		{name: "dots elsewhere", request: "GET /v1/kv/../agent/version", status: 404, text: "*"}, // a key, not a path
-		{name: "unprintable", request: "GET /v1/kv/a%00b", status: 400, text: "*"},
-		{name: "unprintable escape", request: "GET /v1/kv/a%1b", status: 400, text: "*"},
-		{name: "query that does not parse", request: get + "?a=%zz", status: 500, text: "*"},
+		{name: "wrong method", request: "PATCH /v1/kv/a", wantStatus: 405, wantHeaders: kvMethods, wantBody: "method PATCH not allowed"},
+		{name: "HEAD", request: "HEAD /v1/kv/a", wantStatus: 405, wantHeaders: kvMethods},
+		{name: "wrong method of an exact path", request: "POST /v1/agent/self", wantStatus: 405, wantHeaders: map[string]string{"Allow": "OPTIONS,GET"}, wantBody: "method POST not allowed"},
+		{name: "OPTIONS", request: "OPTIONS /v1/kv/a", wantStatus: 200, wantHeaders: kvMethods},
+		{name: "unknown API path", request: "GET /v1/no/such", wantStatus: 404, wantHeaders: map[string]string{"Content-Type": contentTypeText}, wantBody: "Invalid URL path: not a recognized HTTP API endpoint\n"},
+		{name: "unknown path", request: "GET /nowhere", wantStatus: 404, wantHeaders: map[string]string{"Content-Type": contentTypeText}, wantBody: "*"},
+		{name: "root", request: "GET /", wantStatus: 200, wantBody: "*"},
+		{name: "no slash after kv", request: "GET /v1/kv?recurse", wantStatus: 307, wantHeaders: map[string]string{"Location": "/v1/kv/?recurse"}, wantBody: "*"},
+		{name: "slashes before a key", request: "PUT /v1/kv//a?cas=0", wantStatus: 307, wantHeaders: map[string]string{"Location": "/v1/kv/a?cas=0"}, wantBody: "*"},
+		{name: "slashes elsewhere", request: "GET /v1//agent/self", wantStatus: 307, wantHeaders: map[string]string{"Location": "/v1/agent/self"}, wantBody: "*"},
+		{name: "dots elsewhere", request: "GET /v1/kv/../agent/version", wantStatus: 404, wantBody: "*"}, // a key, not a path
+		{name: "unprintable", request: "GET /v1/kv/a%00b", wantStatus: 400, wantBody: "*"},
+		{name: "unprintable escape", request: "GET /v1/kv/a%1b", wantStatus: 400, wantBody: "*"},
+		{name: "query that does not parse", request: get + "?a=%zz", wantStatus: 500, wantBody: "*"},
 
 		// bodies
-		{name: "entry", request: get, status: 200, want: map[string]string{
-			"Content-Type": coded, "X-Consul-Index": index, "X-Consul-Knownleader": "true", "X-Consul-Effective-Consistency": "", "X-Consul-Query-Backend": "blocking-query",
-		}, text: compact},
-		{name: "pretty", request: get + "?pretty", status: 200, text: indented},
-		{name: "pretty with any value", request: get + "?pretty=false", status: 200, text: indented},
-		{name: "raw", request: get + "?raw", status: 200, want: map[string]string{
+		{name: "entry", request: get, wantStatus: 200, wantHeaders: map[string]string{
+			"Content-Type": contentTypeJSON, "X-Consul-Index": index, "X-Consul-Knownleader": "true", "X-Consul-Effective-Consistency": "", "X-Consul-Query-Backend": "blocking-query",
+		}, wantBody: compact},
+		{name: "pretty", request: get + "?pretty", wantStatus: 200, wantBody: indented},
+		{name: "pretty with any value", request: get + "?pretty=false", wantStatus: 200, wantBody: indented},
+		{name: "raw", request: get + "?raw", wantStatus: 200, wantHeaders: map[string]string{
 			"Content-Type": "text/plain", "X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox", "Content-Length": "5", "X-Consul-Index": index,
-		}, text: "value"},
-		{name: "raw with recurse", request: get + "?raw&recurse", status: 200, text: compact},
-		{name: "keys", request: "GET /v1/kv/ground?keys", status: 200, text: `["ground/rules"]`},
-		{name: "keys by the misspelt separator", request: "GET /v1/kv/ground?keys&seperator=/", status: 200, text: `["ground/"]`},
-		{name: "missing key", request: "GET /v1/kv/ground/nothing", status: 404, want: map[string]string{"X-Consul-Knownleader": "true", "Content-Length": "0"}},
-		{name: "missing prefix", request: "GET /v1/kv/ground/nothing?keys", status: 404},
-		{name: "unknown node is null", request: "GET /v1/catalog/node/nobody", status: 200, want: map[string]string{"X-Consul-Effective-Consistency": "leader"}, text: "null"},
-		{name: "unknown service is empty", request: "GET /v1/catalog/service/nothing?stale", status: 200, want: map[string]string{"X-Consul-Effective-Consistency": "stale"}, text: "[]"},
-		{name: "empty response", request: "PUT /v1/agent/reload", status: 200, want: map[string]string{"Content-Type": coded, "Content-Length": "0"}},
-		{name: "too small for gzip", request: get, header: "Accept-Encoding: gzip\r\n", status: 200, want: map[string]string{"Content-Encoding": ""}, text: compact},
+		}, wantBody: "value"},
+		{name: "raw with recurse", request: get + "?raw&recurse", wantStatus: 200, wantBody: compact},
+		{name: "keys", request: "GET /v1/kv/ground?keys", wantStatus: 200, wantBody: `["ground/rules"]`},
+		{name: "keys by the misspelt separator", request: "GET /v1/kv/ground?keys&seperator=/", wantStatus: 200, wantBody: `["ground/"]`},
+		{name: "missing key", request: "GET /v1/kv/ground/nothing", wantStatus: 404, wantHeaders: map[string]string{"X-Consul-Knownleader": "true", "Content-Length": "0"}},
+		{name: "missing prefix", request: "GET /v1/kv/ground/nothing?keys", wantStatus: 404},
+		{name: "unknown node is null", request: "GET /v1/catalog/node/nobody", wantStatus: 200, wantHeaders: map[string]string{"X-Consul-Effective-Consistency": "leader"}, wantBody: "null"},
+		{name: "unknown service is empty", request: "GET /v1/catalog/service/nothing?stale", wantStatus: 200, wantHeaders: map[string]string{"X-Consul-Effective-Consistency": "stale"}, wantBody: "[]"},
+		{name: "empty response", request: "PUT /v1/agent/reload", wantStatus: 200, wantHeaders: map[string]string{"Content-Type": contentTypeJSON, "Content-Length": "0"}},
+		{name: "too small for gzip", request: get, header: "Accept-Encoding: gzip\r\n", wantStatus: 200, wantHeaders: map[string]string{"Content-Encoding": ""}, wantBody: compact},
 
 		// parameters
-		{name: "bad wait", request: get + "?wait=soon&index=1", status: 400, want: map[string]string{"Content-Type": plain}, text: "Invalid wait time"},
-		{name: "bad index", request: get + "?index=-1", status: 400, text: "Invalid index"},
-		{name: "bad max_stale", request: get + "?max_stale=x", status: 400, text: `Invalid max_stale value "x"`},
-		{name: "stale and consistent", request: get + "?stale&consistent", status: 400, text: "Cannot specify ?stale with ?consistent, conflicting semantics."},
-		{name: "cached and consistent", request: get + "?cached&consistent", status: 400, text: "Cannot specify ?cached with ?consistent, conflicting semantics."},
-		{name: "bad Cache-Control", request: get, header: "Cache-Control: max-age=x\r\n", status: 400, text: "Invalid Cache-Control header."},
-		{name: "datacenter has precedence over dc", request: get + "?dc=nowhere&datacenter=dc1", status: 200, text: compact},
-		{name: "unknown datacenter", request: get + "?dc=nowhere", status: 500, want: map[string]string{"Content-Type": plain}, text: "No path to datacenter"},
-		{name: "namespace", request: get + "?ns=team", status: 400, text: `Invalid query parameter: "ns" - Namespaces are a Consul Enterprise feature`},
-		{name: "partition header", request: get, header: "X-Consul-Partition: x\r\n", status: 400, text: `Invalid header: "X-Consul-Partition" - Partitions are a Consul Enterprise feature`},
-		{name: "tokens are accepted without ACLs", request: get + "?token=x", header: "X-Consul-Token: y\r\nAuthorization: Bearer z\r\n", status: 200, text: compact},
-		{name: "bad filter", request: "GET /v1/catalog/nodes?filter=Nope+%3D%3D+1", status: 500, text: "*"},
+		{name: "bad wait", request: get + "?wait=soon&index=1", wantStatus: 400, wantHeaders: map[string]string{"Content-Type": contentTypeText}, wantBody: "Invalid wait time"},
+		{name: "bad index", request: get + "?index=-1", wantStatus: 400, wantBody: "Invalid index"},
+		{name: "bad max_stale", request: get + "?max_stale=x", wantStatus: 400, wantBody: `Invalid max_stale value "x"`},
+		{name: "stale and consistent", request: get + "?stale&consistent", wantStatus: 400, wantBody: "Cannot specify ?stale with ?consistent, conflicting semantics."},
+		{name: "cached and consistent", request: get + "?cached&consistent", wantStatus: 400, wantBody: "Cannot specify ?cached with ?consistent, conflicting semantics."},
+		{name: "bad Cache-Control", request: get, header: "Cache-Control: max-age=x\r\n", wantStatus: 400, wantBody: "Invalid Cache-Control header."},
+		{name: "datacenter has precedence over dc", request: get + "?dc=nowhere&datacenter=dc1", wantStatus: 200, wantBody: compact},
+		{name: "unknown datacenter", request: get + "?dc=nowhere", wantStatus: 500, wantHeaders: map[string]string{"Content-Type": contentTypeText}, wantBody: "No path to datacenter"},
+		{name: "namespace", request: get + "?ns=team", wantStatus: 400, wantBody: `Invalid query parameter: "ns" - Namespaces are a Consul Enterprise feature`},
+		{name: "partition header", request: get, header: "X-Consul-Partition: x\r\n", wantStatus: 400, wantBody: `Invalid header: "X-Consul-Partition" - Partitions are a Consul Enterprise feature`},
+		{name: "tokens are accepted without ACLs", request: get + "?token=x", header: "X-Consul-Token: y\r\nAuthorization: Bearer z\r\n", wantStatus: 200, wantBody: compact},
+		{name: "bad filter", request: "GET /v1/catalog/nodes?filter=Nope+%3D%3D+1", wantStatus: 500, wantBody: "*"},
 
-		// writes that are refused
-		{name: "no key", request: "PUT /v1/kv/", body: "x", status: 400, text: "Missing key name"},
-		{name: "delete of no key", request: "DELETE /v1/kv/", status: 400, text: "Missing key name"},
-		{name: "read of no key", request: "GET /v1/kv/", status: 400, text: "Missing key name"},
-		{name: "bad cas", request: "PUT /v1/kv/refused?cas=abc", body: "x", status: 500, text: `strconv.ParseUint: parsing "abc": invalid syntax`},
-		{name: "empty cas", request: "PUT /v1/kv/refused?cas=", body: "x", status: 500, text: `strconv.ParseUint: parsing "": invalid syntax`},
-		{name: "bad flags", request: "PUT /v1/kv/refused?flags=-1", body: "x", status: 500, text: `strconv.ParseUint: parsing "-1": invalid syntax`},
-		{name: "conflicting flags", request: "PUT /v1/kv/refused?cas=1&acquire=x", body: "x", status: 400, text: "Conflicting flags: acquire=x&cas=1\n"},
-		{name: "conflicting delete", request: "DELETE /v1/kv/refused?recurse&cas=1", status: 400, text: "Conflicting flags: cas=1&recurse=\n"},
-		{name: "acquire without a session", request: "PUT /v1/kv/refused?acquire=", body: "x", status: 500, text: "raft apply failed: missing session"},
-		{name: "acquire with an unknown session", request: "PUT /v1/kv/refused?acquire=x", body: "x", status: 500, text: `raft apply failed: invalid session "x"`},
-		{name: "none of them wrote a value", request: "GET /v1/kv/refused", status: 404},
-		{name: "cas that does not match", request: "PUT /v1/kv/" + sample + "?cas=1", body: "x", status: 200, text: "false"},
-		{name: "operator: neither id nor address", request: "DELETE /v1/operator/raft/peer", status: 400, text: "*"},
-		{name: "operator: bad cas", request: "PUT /v1/operator/autopilot/configuration?cas=x", body: "{}", status: 400, text: "*"},
-		{name: "operator: unknown member", request: "PUT /v1/operator/autopilot/configuration", body: `{"Nope":1}`, status: 400, text: `Request decode failed: json: unknown field "Nope"`},
-		{name: "operator: empty body", request: "PUT /v1/operator/autopilot/configuration", status: 400, text: "Request decode failed: EOF"},
+		// rejected writes
+		{name: "no key", request: "PUT /v1/kv/", body: "x", wantStatus: 400, wantBody: "Missing key name"},
+		{name: "delete of no key", request: "DELETE /v1/kv/", wantStatus: 400, wantBody: "Missing key name"},
+		{name: "read of no key", request: "GET /v1/kv/", wantStatus: 400, wantBody: "Missing key name"},
+		{name: "bad cas", request: "PUT /v1/kv/refused?cas=abc", body: "x", wantStatus: 500, wantBody: `strconv.ParseUint: parsing "abc": invalid syntax`},
+		{name: "empty cas", request: "PUT /v1/kv/refused?cas=", body: "x", wantStatus: 500, wantBody: `strconv.ParseUint: parsing "": invalid syntax`},
+		{name: "bad flags", request: "PUT /v1/kv/refused?flags=-1", body: "x", wantStatus: 500, wantBody: `strconv.ParseUint: parsing "-1": invalid syntax`},
+		{name: "conflicting flags", request: "PUT /v1/kv/refused?cas=1&acquire=x", body: "x", wantStatus: 400, wantBody: "Conflicting flags: acquire=x&cas=1\n"},
+		{name: "conflicting delete", request: "DELETE /v1/kv/refused?recurse&cas=1", wantStatus: 400, wantBody: "Conflicting flags: cas=1&recurse=\n"},
+		{name: "acquire without a session", request: "PUT /v1/kv/refused?acquire=", body: "x", wantStatus: 500, wantBody: "raft apply failed: missing session"},
+		{name: "acquire with an unknown session", request: "PUT /v1/kv/refused?acquire=x", body: "x", wantStatus: 500, wantBody: `raft apply failed: invalid session "x"`},
+		{name: "none of them wrote a value", request: "GET /v1/kv/refused", wantStatus: 404},
+		{name: "cas that does not match", request: "PUT /v1/kv/" + sampleKey + "?cas=1", body: "x", wantStatus: 200, wantBody: "false"},
+		{name: "operator: neither id nor address", request: "DELETE /v1/operator/raft/peer", wantStatus: 400, wantBody: "*"},
+		{name: "operator: bad cas", request: "PUT /v1/operator/autopilot/configuration?cas=x", body: "{}", wantStatus: 400, wantBody: "*"},
+		{name: "operator: unknown member", request: "PUT /v1/operator/autopilot/configuration", body: `{"Nope":1}`, wantStatus: 400, wantBody: `Request decode failed: json: unknown field "Nope"`},
+		{name: "operator: empty body", request: "PUT /v1/operator/autopilot/configuration", wantStatus: 400, wantBody: "Request decode failed: EOF"},
 	}
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		for _, e := range tests {
 			t.Run(e.name, func(t *testing.T) { e.check(t, v) })
 		}
 	})
 }
 
-// TestHTTPMalformed sends data that is not a valid request, to which net/http responds.
+// TestHTTPMalformed sends malformed requests, which net/http itself rejects.
 func TestHTTPMalformed(t *testing.T) {
-	v := ways(t)[0]
+	v := agentsByRole(t)[0]
 	for name, request := range map[string]string{
 		"not an escape":    "GET /v1/kv/a%zz HTTP/1.1\r\nHost: agent\r\n\r\n",
 		"no host":          "GET /v1/agent/version HTTP/1.1\r\n\r\n",
@@ -182,10 +181,10 @@ func TestHTTPMalformed(t *testing.T) {
 		"length no number": "PUT /v1/kv/malformed HTTP/1.1\r\nHost: agent\r\nContent-Length: x\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := dial(t, v)
+			c := dialHTTP(t, v)
 			_, err := io.WriteString(c, request)
 			must(t, err)
-			if resp, body := answered(t, c, "GET"); resp.StatusCode != 400 {
+			if resp, body := readResponse(t, c, "GET"); resp.StatusCode != 400 {
 				t.Errorf("%d %q", resp.StatusCode, body)
 			}
 		})
@@ -194,13 +193,13 @@ func TestHTTPMalformed(t *testing.T) {
 
 // TestHTTPEmptyStore sends requests to an agent without keys. A dev agent also indents JSON.
 func TestHTTPEmptyStore(t *testing.T) {
-	v := shared.dev(t, nil)
-	for _, e := range []exchange{
-		{name: "all keys", request: "GET /v1/kv/?keys", status: 200, text: "[]"},
-		{name: "all entries", request: "GET /v1/kv/?recurse", status: 404},
-		{name: "write", request: "PUT /v1/kv/a", status: 200, text: "true"},
-		{name: "indented without ?pretty", request: "GET /v1/kv/?keys", status: 200, text: "[\n    \"a\"\n]"},
-		{name: "with a newline after ?pretty", request: "GET /v1/kv/?keys&pretty", status: 200, text: "[\n    \"a\"\n]\n"},
+	v := shared.startDevAgent(t, nil)
+	for _, e := range []httpCase{
+		{name: "all keys", request: "GET /v1/kv/?keys", wantStatus: 200, wantBody: "[]"},
+		{name: "all entries", request: "GET /v1/kv/?recurse", wantStatus: 404},
+		{name: "write", request: "PUT /v1/kv/a", wantStatus: 200, wantBody: "true"},
+		{name: "indented without ?pretty", request: "GET /v1/kv/?keys", wantStatus: 200, wantBody: "[\n    \"a\"\n]"},
+		{name: "with a newline after ?pretty", request: "GET /v1/kv/?keys&pretty", wantStatus: 200, wantBody: "[\n    \"a\"\n]\n"},
 	} {
 		t.Run(e.name, func(t *testing.T) { e.check(t, v) })
 	}
@@ -208,12 +207,12 @@ func TestHTTPEmptyStore(t *testing.T) {
 
 func TestHTTPGzip(t *testing.T) {
 	value := strings.Repeat("compressible ", 200)
-	through(t, func(t *testing.T, v *via) {
-		key := space(t) + "k"
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		key := keyPrefix(t) + "k"
 		_, err := v.api.KV().Put(&api.KVPair{Key: key, Value: []byte(value)}, nil)
 		must(t, err)
-		ask := exchange{request: "GET /v1/kv/" + key + "?raw", header: "Accept-Encoding: gzip\r\n"}
-		resp, body := ask.send(t, v)
+		req := httpCase{request: "GET /v1/kv/" + key + "?raw", header: "Accept-Encoding: gzip\r\n"}
+		resp, body := req.send(t, v)
 		if resp.Header.Get("Content-Encoding") != "gzip" || len(body) > len(value)/2 {
 			t.Fatalf("%d bytes as %q", len(body), resp.Header.Get("Content-Encoding"))
 		}
@@ -223,16 +222,16 @@ func TestHTTPGzip(t *testing.T) {
 		if err != nil || string(plain) != value {
 			t.Errorf("unpacked: %d bytes, %v", len(plain), err)
 		}
-		ask.header = ""
-		if resp, body = ask.send(t, v); resp.Header.Get("Content-Encoding") != "" || body != value {
+		req.header = ""
+		if resp, body = req.send(t, v); resp.Header.Get("Content-Encoding") != "" || body != value {
 			t.Errorf("unasked: %d bytes as %q", len(body), resp.Header.Get("Content-Encoding"))
 		}
 	})
 }
 
 func TestPrometheus(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		for _, e := range []exchange{
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		for _, e := range []httpCase{
 			{request: "GET /v1/agent/metrics?format=prometheus"},
 			{request: "GET /v1/agent/metrics", header: "Accept: text/plain;version=0.0.4\r\n"},
 			{request: "GET /metrics"},

@@ -10,7 +10,7 @@ import (
 func TestKeyring(t *testing.T) {
 	first := base64.StdEncoding.EncodeToString([]byte("0123456789abcdef0123456789abcdef"))
 	second := base64.StdEncoding.EncodeToString([]byte("fedcba9876543210"))
-	v := shared.dev(t, map[string]any{"encrypt": first})
+	v := shared.startDevAgent(t, map[string]any{"encrypt": first})
 	op := v.api.Operator()
 	list := func(opts *api.QueryOptions) []*api.KeyringResponse {
 		t.Helper()
@@ -36,7 +36,7 @@ func TestKeyring(t *testing.T) {
 			t.Errorf("at last: %+v", p)
 		}
 	}
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		_, err := v.api.Operator().KeyringList(nil)
 		mustContain(t, err, "Keyring is empty (encryption not enabled)")
 	})

@@ -12,21 +12,21 @@ import (
 )
 
 func TestKVReadsAndWrites(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		kv, at := v.api.KV(), space(t)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, prefix := v.api.KV(), keyPrefix(t)
 		every := make([]byte, 256)
 		for i := range every {
 			every[i] = byte(i)
 		}
 		for _, p := range []*api.KVPair{
-			{Key: at + "a/one", Value: every, Flags: 1<<64 - 1},
-			{Key: at + "a/two", Value: []byte("2")},
-			{Key: at + "b", Value: nil},
+			{Key: prefix + "a/one", Value: every, Flags: 1<<64 - 1},
+			{Key: prefix + "a/two", Value: []byte("2")},
+			{Key: prefix + "b", Value: nil},
 		} {
 			_, err := kv.Put(p, nil)
 			must(t, err)
 			// A default read returns the write, whichever agent receives it.
-			for _, other := range ways(t) {
+			for _, other := range agentsByRole(t) {
 				got, meta, err := other.api.KV().Get(p.Key, nil)
 				must(t, err)
 				if got == nil || !bytes.Equal(got.Value, p.Value) || got.Flags != p.Flags || got.CreateIndex == 0 {
@@ -37,34 +37,34 @@ func TestKVReadsAndWrites(t *testing.T) {
 				}
 			}
 		}
-		got, meta, err := kv.Get(at+"nothing", nil)
+		got, meta, err := kv.Get(prefix+"nothing", nil)
 		if err != nil || got != nil || meta.LastIndex == 0 {
 			t.Errorf("missing key: %v, %+v, %v", got, meta, err)
 		}
-		pairs, meta, err := kv.List(at, nil)
+		pairs, meta, err := kv.List(prefix, nil)
 		must(t, err)
-		if len(pairs) != 3 || pairs[0].Key != at+"a/one" || pairs[2].Key != at+"b" || meta.LastIndex != pairs[2].ModifyIndex {
+		if len(pairs) != 3 || pairs[0].Key != prefix+"a/one" || pairs[2].Key != prefix+"b" || meta.LastIndex != pairs[2].ModifyIndex {
 			t.Errorf("list: %d pairs, index %d", len(pairs), meta.LastIndex)
 		}
-		if pairs, _, err := kv.List(at+"zz", nil); err != nil || pairs != nil {
+		if pairs, _, err := kv.List(prefix+"zz", nil); err != nil || pairs != nil {
 			t.Errorf("empty list: %v, %v", pairs, err)
 		}
-		keys, _, err := kv.Keys(at, "/", nil)
-		if err != nil || !slices.Equal(keys, []string{at + "a/", at + "b"}) {
+		keys, _, err := kv.Keys(prefix, "/", nil)
+		if err != nil || !slices.Equal(keys, []string{prefix + "a/", prefix + "b"}) {
 			t.Errorf("keys with a separator: %q, %v", keys, err)
 		}
-		if keys, _, err = kv.Keys(at, "", nil); err != nil || len(keys) != 3 {
+		if keys, _, err = kv.Keys(prefix, "", nil); err != nil || len(keys) != 3 {
 			t.Errorf("keys: %q, %v", keys, err)
 		}
-		if keys, _, err = kv.Keys(at+"zz", "", nil); err != nil || keys != nil {
+		if keys, _, err = kv.Keys(prefix+"zz", "", nil); err != nil || keys != nil {
 			t.Errorf("no keys: %q, %v", keys, err)
 		}
 	})
 }
 
-func TestKVModes(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		kv, key := v.api.KV(), space(t)+"k"
+func TestKVConsistencyModes(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, key := v.api.KV(), keyPrefix(t)+"k"
 		_, err := kv.Put(&api.KVPair{Key: key, Value: []byte("x")}, nil)
 		must(t, err)
 		got, meta, err := kv.Get(key, &api.QueryOptions{RequireConsistent: true})
@@ -72,7 +72,7 @@ func TestKVModes(t *testing.T) {
 			t.Errorf("consistent: %v, %+v, %v", got, meta, err)
 		}
 		// A stale read may return older data for a short time.
-		within(t, "the key in a stale read", func() error {
+		eventually(t, "the key in a stale read", func() error {
 			got, meta, err = kv.Get(key, &api.QueryOptions{AllowStale: true})
 			if err == nil && got == nil {
 				err = strconv.ErrRange
@@ -99,10 +99,10 @@ func TestKVModes(t *testing.T) {
 	})
 }
 
-func TestKVConditions(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		kv, at := v.api.KV(), space(t)
-		key := at + "k"
+func TestKVCheckAndSet(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, prefix := v.api.KV(), keyPrefix(t)
+		key := prefix + "k"
 		cas := func(index uint64, want bool) {
 			t.Helper()
 			if ok, _, err := kv.CAS(&api.KVPair{Key: key, Value: []byte("v" + strconv.FormatUint(index, 10)), ModifyIndex: index}, nil); err != nil || ok != want {
@@ -148,18 +148,18 @@ func TestKVConditions(t *testing.T) {
 }
 
 func TestKVDeleteTree(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		kv, at := v.api.KV(), space(t)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, prefix := v.api.KV(), keyPrefix(t)
 		for _, k := range []string{"t/1", "t/2/3", "t", "tt"} {
-			_, err := kv.Put(&api.KVPair{Key: at + k}, nil)
+			_, err := kv.Put(&api.KVPair{Key: prefix + k}, nil)
 			must(t, err)
 		}
-		_, before, err := kv.List(at, nil)
+		_, before, err := kv.List(prefix, nil)
 		must(t, err)
-		_, err = kv.DeleteTree(at+"t/", nil)
+		_, err = kv.DeleteTree(prefix+"t/", nil)
 		must(t, err)
-		keys, after, err := kv.Keys(at, "", nil)
-		if err != nil || !slices.Equal(keys, []string{at + "t", at + "tt"}) {
+		keys, after, err := kv.Keys(prefix, "", nil)
+		if err != nil || !slices.Equal(keys, []string{prefix + "t", prefix + "tt"}) {
 			t.Errorf("left: %q, %v", keys, err)
 		}
 		if after.LastIndex <= before.LastIndex {
@@ -170,9 +170,9 @@ func TestKVDeleteTree(t *testing.T) {
 
 // TestKVBlocking sends blocking queries to one agent and writes through the others.
 func TestKVBlocking(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		kv, at := v.api.KV(), space(t)
-		key := at + "a/k"
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, prefix := v.api.KV(), keyPrefix(t)
+		key := prefix + "a/k"
 		_, err := kv.Put(&api.KVPair{Key: key, Value: []byte("0")}, nil)
 		must(t, err)
 		reads := map[string]func(*api.QueryOptions) (int, *api.QueryMeta, error){
@@ -184,11 +184,11 @@ func TestKVBlocking(t *testing.T) {
 				return 1, m, err
 			},
 			"list": func(q *api.QueryOptions) (int, *api.QueryMeta, error) {
-				p, m, err := kv.List(at+"a/", q)
+				p, m, err := kv.List(prefix+"a/", q)
 				return len(p), m, err
 			},
 			"keys": func(q *api.QueryOptions) (int, *api.QueryMeta, error) {
-				p, m, err := kv.Keys(at+"a/", "", q)
+				p, m, err := kv.Keys(prefix+"a/", "", q)
 				return len(p), m, err
 			},
 		}
@@ -203,7 +203,7 @@ func TestKVBlocking(t *testing.T) {
 			}, 1},
 			{"a delete", func(kv *api.KV) error { _, err := kv.Delete(key, nil); return err }, 0},
 			{"a put after it", func(kv *api.KV) error { _, err := kv.Put(&api.KVPair{Key: key}, nil); return err }, 1},
-			{"a delete of the tree", func(kv *api.KV) error { _, err := kv.DeleteTree(at, nil); return err }, 0},
+			{"a delete of the tree", func(kv *api.KV) error { _, err := kv.DeleteTree(prefix, nil); return err }, 0},
 		}
 		for name, read := range reads {
 			_, meta, err := read(nil)
@@ -215,57 +215,57 @@ func TestKVBlocking(t *testing.T) {
 				must(t, err)
 			}
 			for i, c := range changes {
-				meta = wakes(t, name+" for "+c.name, meta.LastIndex, c.left, read, func() error {
-					return c.do(ways(t)[i%3].api.KV())
+				meta = expectWakeup(t, name+" for "+c.name, meta.LastIndex, c.left, read, func() error {
+					return c.do(agentsByRole(t)[i%3].api.KV())
 				})
 			}
 		}
 	})
 }
 
-// wakes waits for a change after index and returns the metadata of the response.
-func wakes(t *testing.T, what string, index uint64, left int, read func(*api.QueryOptions) (int, *api.QueryMeta, error), change func() error) *api.QueryMeta {
+// expectWakeup checks that change wakes a query that blocks on index, and returns the response metadata.
+func expectWakeup(t *testing.T, what string, index uint64, wantCount int, read func(*api.QueryOptions) (int, *api.QueryMeta, error), change func() error) *api.QueryMeta {
 	t.Helper()
-	type answer struct {
+	type resp struct {
 		n    int
 		meta *api.QueryMeta
 		err  error
 	}
-	done := make(chan answer, 1)
-	go func() { // awaited below; it ends with the blocking query
-		n, meta, err := read(&api.QueryOptions{WaitIndex: index, WaitTime: patience})
-		done <- answer{n, meta, err}
+	done := make(chan resp, 1)
+	go func() { // awaited below; exits when the blocking query returns
+		n, meta, err := read(&api.QueryOptions{WaitIndex: index, WaitTime: waitTimeout})
+		done <- resp{n, meta, err}
 	}()
 	must(t, change())
-	began := time.Now()
+	start := time.Now()
 	a := <-done
 	must(t, a.err)
-	if a.n != left || a.meta.LastIndex <= index || time.Since(began) > patience/2 {
-		t.Errorf("%s: %d left, index %d after %d, %v after the change", what, a.n, a.meta.LastIndex, index, time.Since(began))
+	if a.n != wantCount || a.meta.LastIndex <= index || time.Since(start) > waitTimeout/2 {
+		t.Errorf("%s: %d left, index %d after %d, %v after the change", what, a.n, a.meta.LastIndex, index, time.Since(start))
 	}
 	return a.meta
 }
 
-func TestKVWaitEnds(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		kv, key := v.api.KV(), space(t)+"k"
+func TestKVWaitTimeout(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, key := v.api.KV(), keyPrefix(t)+"k"
 		_, err := kv.Put(&api.KVPair{Key: key, Value: []byte("x")}, nil)
 		must(t, err)
 		_, meta, err := kv.Get(key, nil)
 		must(t, err)
 		for _, index := range []uint64{meta.LastIndex, meta.LastIndex + 1_000_000} {
-			began := time.Now()
+			start := time.Now()
 			got, again, err := kv.Get(key, &api.QueryOptions{WaitIndex: index, WaitTime: 300 * time.Millisecond})
-			took := time.Since(began)
+			took := time.Since(start)
 			if err != nil || got == nil || again.LastIndex != meta.LastIndex {
 				t.Errorf("after the wait: %v, %+v, %v", got, again, err)
 			}
-			if took < 250*time.Millisecond || took > patience/2 {
+			if took < 250*time.Millisecond || took > waitTimeout/2 {
 				t.Errorf("a wait of 300 ms took %v", took)
 			}
 		}
 		// Writes to other keys do not wake it.
-		began := time.Now()
+		start := time.Now()
 		done := make(chan error, 1)
 		go func() { // awaited below
 			_, _, err := kv.Get(key, &api.QueryOptions{WaitIndex: meta.LastIndex, WaitTime: 500 * time.Millisecond})
@@ -274,7 +274,7 @@ func TestKVWaitEnds(t *testing.T) {
 		_, err = kv.Put(&api.KVPair{Key: key + "else"}, nil)
 		must(t, err)
 		must(t, <-done)
-		if took := time.Since(began); took < 400*time.Millisecond {
+		if took := time.Since(start); took < 400*time.Millisecond {
 			t.Errorf("a write to another key ended the wait after %v", took)
 		}
 	})
@@ -285,10 +285,10 @@ func TestKVKeyNames(t *testing.T) {
 		"with space", "100%", "%2F", "a%20b", "ç/é/日本語", "a+b", "a//b", "a/../b", "a/./b", "trailing/", "a?b=c", "a#b", "a&b;c", `back\slash`,
 		"q\"uote", "~._-!$'()*,=:@[]{}|^`<>", strings.Repeat("long/", 100),
 	}
-	through(t, func(t *testing.T, v *via) {
-		kv, at := v.api.KV(), space(t)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, prefix := v.api.KV(), keyPrefix(t)
 		for _, name := range names {
-			key := at + name
+			key := prefix + name
 			_, err := kv.Put(&api.KVPair{Key: key, Value: []byte(name)}, nil)
 			if err != nil {
 				t.Errorf("put %q: %v", name, err)
@@ -299,17 +299,17 @@ func TestKVKeyNames(t *testing.T) {
 				t.Errorf("get %q: %+v, %v", name, got, err)
 			}
 		}
-		keys, _, err := kv.Keys(at, "", nil)
+		keys, _, err := kv.Keys(prefix, "", nil)
 		must(t, err)
 		if len(keys) != len(names) {
 			t.Errorf("%d keys of %d: %q", len(keys), len(names), keys)
 		}
 		for _, name := range names {
-			if _, err := kv.Delete(at+name, nil); err != nil {
+			if _, err := kv.Delete(prefix+name, nil); err != nil {
 				t.Errorf("delete %q: %v", name, err)
 			}
 		}
-		if keys, _, err := kv.Keys(at, "", nil); err != nil || len(keys) != 0 {
+		if keys, _, err := kv.Keys(prefix, "", nil); err != nil || len(keys) != 0 {
 			t.Errorf("left: %q, %v", keys, err)
 		}
 		_, err = kv.Put(&api.KVPair{Key: "/rooted"}, nil)
@@ -323,8 +323,8 @@ func TestKVKeyNames(t *testing.T) {
 
 func TestKVLargestValue(t *testing.T) {
 	const limit = 512 << 10
-	through(t, func(t *testing.T, v *via) {
-		kv, key := v.api.KV(), space(t)+"k"
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		kv, key := v.api.KV(), keyPrefix(t)+"k"
 		value := bytes.Repeat([]byte{0xff, 0, 'x'}, limit/3+1)[:limit]
 		_, err := kv.Put(&api.KVPair{Key: key, Value: value}, nil)
 		must(t, err)

@@ -8,10 +8,10 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// other returns an agent with another role than v.
-func other(t *testing.T, v *via) *via {
+// otherAgent returns an agent whose role differs from v's.
+func otherAgent(t *testing.T, v *testAgent) *testAgent {
 	t.Helper()
-	all := ways(t)
+	all := agentsByRole(t)
 	for i, w := range all {
 		if w.role == v.role {
 			return all[(i+1)%len(all)]
@@ -21,64 +21,64 @@ func other(t *testing.T, v *via) *via {
 	return nil
 }
 
-// session creates a session through an agent. It has neither a TTL nor checks, which could end it on a busy machine.
-func session(t *testing.T, v *via) string {
+// createSession creates a session through an agent. It has no TTL or checks, which could invalidate it on a busy host.
+func createSession(t *testing.T, v *testAgent) string {
 	t.Helper()
 	id, _, err := v.api.Session().CreateNoChecks(nil, nil)
 	must(t, err)
 	return id
 }
 
-// held is the result of a Lock or Acquire of the client.
-type held struct {
+// lockResult is the result of the client's Lock or Acquire.
+type lockResult struct {
 	lost <-chan struct{}
 	err  error
 }
 
-// take acquires a lock in the background.
-func take(acquire func(<-chan struct{}) (<-chan struct{}, error)) <-chan held {
-	out := make(chan held, 1)
-	go func() { // ends when the lock is acquired, at the latest with the cluster
+// acquireAsync acquires a lock in the background.
+func acquireAsync(acquire func(<-chan struct{}) (<-chan struct{}, error)) <-chan lockResult {
+	out := make(chan lockResult, 1)
+	go func() { // exits when the lock is acquired or the cluster stops
 		lost, err := acquire(nil)
-		out <- held{lost, err}
+		out <- lockResult{lost, err}
 	}()
 	return out
 }
 
-// await returns the next value of c, or the zero value if it is closed.
-func await[T any](t *testing.T, what string, c <-chan T) T {
+// awaitReceive returns the next value of c, or the zero value if it is closed.
+func awaitReceive[T any](t *testing.T, what string, c <-chan T) T {
 	t.Helper()
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(waitTimeout)
 	defer limit.Stop()
 	select {
 	case x := <-c:
 		return x
 	case <-limit.C:
-		t.Fatalf("%s: not within %v", what, patience)
+		t.Fatalf("%s: not within %v", what, waitTimeout)
 		panic("unreachable")
 	}
 }
 
 func TestSessions(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		sessions, name := v.api.Session(), unique(t)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		sessions, name := v.api.Session(), uniqueName(t)
 		id, _, err := sessions.Create(&api.SessionEntry{Name: name, TTL: "10m", LockDelay: time.Second, Behavior: api.SessionBehaviorDelete}, nil)
 		must(t, err)
-		for _, w := range ways(t) {
+		for _, w := range agentsByRole(t) {
 			s, meta, err := w.api.Session().Info(id, nil)
 			must(t, err)
 			if s == nil || s.Name != name || s.TTL != "10m" || s.LockDelay != time.Second || s.Behavior != api.SessionBehaviorDelete ||
-				s.Node != v.p.Spec.Name || len(s.NodeChecks) != 1 || meta.LastIndex < s.CreateIndex {
+				s.Node != v.proc.Spec.Name || len(s.NodeChecks) != 1 || meta.LastIndex < s.CreateIndex {
 				t.Fatalf("session at the %s: %+v, index %d", w.role, s, meta.LastIndex)
 			}
 		}
-		if all, _, err := sessions.Node(v.p.Spec.Name, nil); err != nil || len(all) == 0 {
+		if all, _, err := sessions.Node(v.proc.Spec.Name, nil); err != nil || len(all) == 0 {
 			t.Errorf("sessions of the node: %v, %v", all, err)
 		}
 		if s, _, err := sessions.Renew(id, nil); err != nil || s == nil || s.ID != id {
 			t.Errorf("renewed: %+v, %v", s, err)
 		}
-		_, err = other(t, v).api.Session().Destroy(id, nil)
+		_, err = otherAgent(t, v).api.Session().Destroy(id, nil)
 		must(t, err)
 		if s, _, err := sessions.Info(id, nil); err != nil || s != nil {
 			t.Errorf("destroyed session: %+v, %v", s, err)
@@ -89,11 +89,11 @@ func TestSessions(t *testing.T) {
 	})
 }
 
-// TestLocks passes a lock from one agent to another, and takes it away from the second one.
+// TestLocks hands a lock from one agent to another, and then revokes it.
 func TestLocks(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		key, w := space(t)+"lock", other(t, v)
-		first, err := v.api.LockOpts(&api.LockOptions{Key: key, Value: []byte("first"), Session: session(t, v)})
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		key, w := keyPrefix(t)+"lock", otherAgent(t, v)
+		first, err := v.api.LockOpts(&api.LockOptions{Key: key, Value: []byte("first"), Session: createSession(t, v)})
 		must(t, err)
 		lost, err := first.Lock(nil)
 		must(t, err)
@@ -102,17 +102,17 @@ func TestLocks(t *testing.T) {
 		if before.Session == "" || before.Flags != api.LockFlagValue || string(before.Value) != "first" {
 			t.Errorf("locked key: %+v", before)
 		}
-		hasty, err := w.api.LockOpts(&api.LockOptions{Key: key, Session: session(t, w), LockTryOnce: true, LockWaitTime: 20 * time.Millisecond})
+		tryOnce, err := w.api.LockOpts(&api.LockOptions{Key: key, Session: createSession(t, w), LockTryOnce: true, LockWaitTime: 20 * time.Millisecond})
 		must(t, err)
-		if lost, err := hasty.Lock(nil); err != nil || lost != nil {
+		if lost, err := tryOnce.Lock(nil); err != nil || lost != nil {
 			t.Errorf("one attempt on a held lock: held %t, %v", lost != nil, err)
 		}
-		second, err := w.api.LockOpts(&api.LockOptions{Key: key, Session: session(t, w)})
+		second, err := w.api.LockOpts(&api.LockOptions{Key: key, Session: createSession(t, w)})
 		must(t, err)
-		next := take(second.Lock)
+		next := acquireAsync(second.Lock)
 		must(t, first.Unlock())
-		await(t, "the end of the first lock", lost)
-		got := await(t, "the second lock", next)
+		awaitReceive(t, "the end of the first lock", lost)
+		got := awaitReceive(t, "the second lock", next)
 		must(t, got.err)
 		after, _, err := v.api.KV().Get(key, nil)
 		must(t, err)
@@ -124,36 +124,36 @@ func TestLocks(t *testing.T) {
 		}
 		_, err = v.api.Session().Destroy(after.Session, nil)
 		must(t, err)
-		await(t, "the loss of the second lock", got.lost)
-		_ = second.Unlock() // ends its goroutine
+		awaitReceive(t, "the loss of the second lock", got.lost)
+		_ = second.Unlock() // stops its goroutine
 		must(t, first.Destroy())
 	})
 }
 
-// TestSemaphores has three contenders for two slots, each at another agent.
+// TestSemaphores has three contenders for two slots, each on a different agent.
 func TestSemaphores(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		prefix, w := space(t)+"pool", other(t, v)
-		at := func(v *via, o api.SemaphoreOptions) *api.Semaphore {
-			o.Prefix, o.Limit, o.Session = prefix, 2, session(t, v)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		prefix, w := keyPrefix(t)+"pool", otherAgent(t, v)
+		newSemaphore := func(v *testAgent, o api.SemaphoreOptions) *api.Semaphore {
+			o.Prefix, o.Limit, o.Session = prefix, 2, createSession(t, v)
 			s, err := v.api.SemaphoreOpts(&o)
 			must(t, err)
 			return s
 		}
-		first, second, third := at(v, api.SemaphoreOptions{}), at(w, api.SemaphoreOptions{}), at(other(t, w), api.SemaphoreOptions{})
+		first, second, third := newSemaphore(v, api.SemaphoreOptions{}), newSemaphore(w, api.SemaphoreOptions{}), newSemaphore(otherAgent(t, w), api.SemaphoreOptions{})
 		for _, s := range []*api.Semaphore{first, second} {
 			lost, err := s.Acquire(nil)
 			if err != nil || lost == nil {
 				t.Fatalf("a free slot: %v", err)
 			}
 		}
-		hasty := at(v, api.SemaphoreOptions{SemaphoreTryOnce: true, SemaphoreWaitTime: 20 * time.Millisecond})
-		if lost, err := hasty.Acquire(nil); err != nil || lost != nil {
+		tryOnce := newSemaphore(v, api.SemaphoreOptions{SemaphoreTryOnce: true, SemaphoreWaitTime: 20 * time.Millisecond})
+		if lost, err := tryOnce.Acquire(nil); err != nil || lost != nil {
 			t.Errorf("one attempt on a full semaphore: held %t, %v", lost != nil, err)
 		}
-		next := take(third.Acquire)
+		next := acquireAsync(third.Acquire)
 		must(t, first.Release())
-		must(t, await(t, "the slot that became free", next).err)
+		must(t, awaitReceive(t, "the slot that became free", next).err)
 		if err := first.Destroy(); !errors.Is(err, api.ErrSemaphoreInUse) {
 			t.Errorf("a used semaphore was destroyed: %v", err)
 		}

@@ -11,17 +11,16 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// loop repeats what consul-template does for each value of a template: stale blocking reads of 60
-// s, each from the index of the previous one. It reports every changed value.
-type loop struct {
+// watchLoop does what consul-template does for each template dependency: stale blocking queries of 60 s, each from the
+// previous one's index. It reports every changed value.
+type watchLoop struct {
 	name   string
 	read   func(*api.QueryOptions) (string, *api.QueryMeta, error)
 	values chan string
 }
 
-// run runs the loop until ctx ends. It fails for a response after which consul-template could not
-// continue.
-func (l *loop) run(ctx context.Context) error {
+// run runs the loop until ctx is canceled. It fails on any response that consul-template could not continue from.
+func (l *watchLoop) run(ctx context.Context) error {
 	var index uint64
 	last := ""
 	for first := true; ctx.Err() == nil; {
@@ -51,10 +50,10 @@ func (l *loop) run(ctx context.Context) error {
 	return nil
 }
 
-// sees waits until the loop has reported a certain value.
-func (l *loop) sees(t *testing.T, what string, ok func(string) bool) {
+// awaitValue waits until the loop reports a value that satisfies ok.
+func (l *watchLoop) awaitValue(t *testing.T, what string, ok func(string) bool) {
 	t.Helper()
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(waitTimeout)
 	defer limit.Stop()
 	value := ""
 	for {
@@ -64,16 +63,16 @@ func (l *loop) sees(t *testing.T, what string, ok func(string) bool) {
 				return
 			}
 		case <-limit.C:
-			t.Fatalf("%s does not see %s within %v; the last was %s", l.name, what, patience, value)
+			t.Fatalf("%s does not see %s within %v; the last was %s", l.name, what, waitTimeout, value)
 		}
 	}
 }
 
-// TestStaleLoops follows a service like consul-template, from its registration to its removal.
+// TestStaleLoops watches a service as consul-template does, from registration to removal.
 func TestStaleLoops(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		name := unique(t)
-		health := &loop{name: "health/service", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		name := uniqueName(t)
+		health := &watchLoop{name: "health/service", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
 			rows, meta, err := v.api.Health().Service(name, "", true, q)
 			var out []string
 			for _, row := range rows {
@@ -82,58 +81,58 @@ func TestStaleLoops(t *testing.T) {
 			slices.Sort(out)
 			return strings.Join(out, ","), meta, err
 		}}
-		services := &loop{name: "catalog/services", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
+		services := &watchLoop{name: "catalog/services", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
 			names, meta, err := v.api.Catalog().Services(q)
 			tags, there := names[name]
 			slices.Sort(tags)
 			return fmt.Sprint(there, tags), meta, err
 		}}
-		node := &loop{name: "catalog/node", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
-			n, meta, err := v.api.Catalog().Node(v.p.Spec.Name, q)
+		node := &watchLoop{name: "catalog/node", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
+			n, meta, err := v.api.Catalog().Node(v.proc.Spec.Name, q)
 			if err != nil || n == nil {
 				return "", meta, err
 			}
 			return fmt.Sprint(n.Services[name] != nil), meta, nil
 		}}
-		nodes := &loop{name: "catalog/nodes", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
+		nodes := &watchLoop{name: "catalog/nodes", values: make(chan string, 64), read: func(q *api.QueryOptions) (string, *api.QueryMeta, error) {
 			list, meta, err := v.api.Catalog().Nodes(q)
-			return fmt.Sprint(len(list) > servers), meta, err
+			return fmt.Sprint(len(list) > numServers), meta, err
 		}}
-		all := []*loop{health, services, node, nodes}
+		all := []*watchLoop{health, services, node, nodes}
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, len(all))
+		done := make(chan error, len(all))
 		for _, l := range all {
-			go func() { ended <- l.run(ctx) }() // awaited below
+			go func() { done <- l.run(ctx) }() // awaited below
 		}
 		defer func() {
 			cancel()
 			for range all {
-				if err := <-ended; err != nil {
+				if err := <-done; err != nil {
 					t.Error(err)
 				}
 			}
 		}()
 		is := func(want string) func(string) bool { return func(got string) bool { return got == want } }
-		nodes.sees(t, "every node", is("true"))
-		services.sees(t, "no service", is("false []"))
-		node.sees(t, "no service", is("false"))
+		nodes.awaitValue(t, "every node", is("true"))
+		services.awaitValue(t, "no service", is("false []"))
+		node.awaitValue(t, "no service", is("false"))
 
 		reg := &api.AgentServiceRegistration{ID: name, Name: name, Port: 80, Tags: []string{"a"}, Check: &api.AgentServiceCheck{TTL: "1h", Status: "passing"}}
-		serve(t, v, reg)
-		health.sees(t, "the service", is(name+" 80 [a]"))
-		services.sees(t, "the service", is("true [a]"))
-		node.sees(t, "the service", is("true"))
+		registerService(t, v, reg)
+		health.awaitValue(t, "the service", is(name+" 80 [a]"))
+		services.awaitValue(t, "the service", is("true [a]"))
+		node.awaitValue(t, "the service", is("true"))
 		must(t, v.api.Agent().FailTTL("service:"+name, "broken"))
-		health.sees(t, "that it fails", is(""))
+		health.awaitValue(t, "that it fails", is(""))
 		must(t, v.api.Agent().PassTTL("service:"+name, ""))
-		health.sees(t, "that it passes", is(name+" 80 [a]"))
+		health.awaitValue(t, "that it passes", is(name+" 80 [a]"))
 		reg.Tags = []string{"a", "b"}
 		must(t, v.api.Agent().ServiceRegister(reg))
-		health.sees(t, "the new tag", is(name+" 80 [a b]"))
-		services.sees(t, "the new tag", is("true [a b]"))
+		health.awaitValue(t, "the new tag", is(name+" 80 [a b]"))
+		services.awaitValue(t, "the new tag", is("true [a b]"))
 		must(t, v.api.Agent().ServiceDeregister(name))
-		health.sees(t, "that it is gone", is(""))
-		services.sees(t, "that it is gone", is("false []"))
-		node.sees(t, "that it is gone", is("false"))
+		health.awaitValue(t, "that it is gone", is(""))
+		services.awaitValue(t, "that it is gone", is("false []"))
+		node.awaitValue(t, "that it is gone", is("false"))
 	})
 }

@@ -16,31 +16,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// patience is the maximum time of every wait in these tests.
-const patience = 60 * time.Second
+// waitTimeout bounds every wait in these tests.
+const waitTimeout = 60 * time.Second
 
-const servers = 3
+const numServers = 3
 
-// site is the cluster that the tests share, with the data for adding agents to it.
-type site struct {
+// testCluster is the cluster that the tests share, with what is needed to add agents to it.
+type testCluster struct {
 	dir, binary string
 	alloc       agentproc.Allocator
-	agents      []*via // the servers, then the client agent
+	agents      []*testAgent // the servers, then the client agent
 }
 
 // shared is set by TestMain before any test runs.
-var shared *site
+var shared *testCluster
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) { os.Exit(runWithCluster(m)) }
 
-func run(m *testing.M) int {
+func runWithCluster(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "ctl-compat-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	shared = &site{dir: dir}
+	shared = &testCluster{dir: dir}
 	defer shared.close()
 	if err := shared.start(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -49,28 +49,28 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-func (s *site) start() error {
+func (s *testCluster) start() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	var err error
 	if s.binary, err = agentproc.Build(ctx, s.dir, ""); err != nil {
 		return err
 	}
-	addresses := s.alloc.Loopback(servers + 1)
+	addresses := s.alloc.Loopback(numServers + 1)
 	for i, address := range addresses {
-		spec := agentproc.Spec{Name: "server" + strconv.Itoa(i), Bind: address, Server: true, Expect: servers, Join: addresses[:servers]}
-		if i >= servers {
+		spec := agentproc.Spec{Name: "server" + strconv.Itoa(i), Bind: address, Server: true, Expect: numServers, Join: addresses[:numServers]}
+		if i >= numServers {
 			spec.Name, spec.Server, spec.Expect = "client", false, 0
 		}
-		v, err := s.launch(spec)
+		v, err := s.startAgent(spec)
 		if err != nil {
 			return err
 		}
 		s.agents = append(s.agents, v)
 	}
 	for _, v := range s.agents {
-		err := v.p.Await(ctx, 5*time.Millisecond, func(context.Context) bool {
-			// A session needs the agent's node in the catalog, and servers that know each other.
+		err := v.proc.Await(ctx, 5*time.Millisecond, func(context.Context) bool {
+			// A session requires that the agent's node is in the catalog and that the servers know each other.
 			id, _, err := v.api.Session().Create(nil, nil)
 			if err == nil {
 				_, err = v.api.Session().Destroy(id, nil)
@@ -84,8 +84,8 @@ func (s *site) start() error {
 	return nil
 }
 
-// launch starts an agent without waiting until it serves requests.
-func (s *site) launch(spec agentproc.Spec) (*via, error) {
+// startAgent starts an agent without waiting until it serves requests.
+func (s *testCluster) startAgent(spec agentproc.Spec) (*testAgent, error) {
 	spec.Binary, spec.Dir = s.binary, filepath.Join(s.dir, spec.Name)
 	p, err := agentproc.Start(spec)
 	if err != nil {
@@ -98,58 +98,57 @@ func (s *site) launch(spec agentproc.Spec) (*via, error) {
 		p.Kill()
 		return nil, err
 	}
-	return &via{p: p, api: c}, nil
+	return &testAgent{proc: p, api: c}, nil
 }
 
-// join starts another client agent and waits until it serves requests. It is stopped at the end of
-// the test.
-func (s *site) join(t *testing.T, name string) *via {
+// startClientAgent starts another client agent and waits until it serves requests. Test cleanup stops it.
+func (s *testCluster) startClientAgent(t *testing.T, name string) *testAgent {
 	t.Helper()
-	v, err := s.launch(agentproc.Spec{Name: name, Bind: s.alloc.Loopback(1)[0], Join: []string{s.agents[0].p.Spec.Bind}})
+	v, err := s.startAgent(agentproc.Spec{Name: name, Bind: s.alloc.Loopback(1)[0], Join: []string{s.agents[0].proc.Spec.Bind}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(v.p.Kill)
-	within(t, name+" serves", func() error {
+	t.Cleanup(v.proc.Kill)
+	eventually(t, name+" serves", func() error {
 		_, err := v.api.KV().Put(&api.KVPair{Key: "ready"}, nil)
 		return err
 	})
 	return v
 }
 
-// dev starts a dev agent, which is its own cluster. It is stopped at the end of the test.
-func (s *site) dev(t *testing.T, extra map[string]any) *via {
+// startDevAgent starts a dev agent, which is its own cluster. Test cleanup stops it.
+func (s *testCluster) startDevAgent(t *testing.T, extra map[string]any) *testAgent {
 	t.Helper()
-	v, err := s.launch(agentproc.Spec{Name: strings.ToLower(t.Name()), Bind: s.alloc.Loopback(1)[0], Dev: true, Extra: extra})
+	v, err := s.startAgent(agentproc.Spec{Name: strings.ToLower(t.Name()), Bind: s.alloc.Loopback(1)[0], Dev: true, Extra: extra})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(v.p.Kill)
-	within(t, "the dev agent serves", func() error {
+	t.Cleanup(v.proc.Kill)
+	eventually(t, "the dev agent serves", func() error {
 		_, err := v.api.KV().Delete("ready", nil)
 		return err
 	})
 	return v
 }
 
-func (s *site) close() {
+func (s *testCluster) close() {
 	for _, v := range s.agents {
-		v.p.Kill()
+		v.proc.Kill()
 	}
 }
 
-// via is an agent through which a test uses the cluster.
-type via struct {
+// testAgent is an agent through which a test uses the cluster.
+type testAgent struct {
 	role string
-	p    *agentproc.Process
+	proc *agentproc.Process
 	api  *api.Client
 }
 
-// ways returns the leader, a follower and the client agent.
-func ways(t *testing.T) [3]*via {
+// agentsByRole returns the leader, a follower and the client agent.
+func agentsByRole(t *testing.T) [3]*testAgent {
 	t.Helper()
-	var out [3]*via
-	within(t, "all agents name one running leader", func() error {
+	var out [3]*testAgent
+	eventually(t, "all agents name one running leader", func() error {
 		first := ""
 		for i, v := range shared.agents {
 			address, err := v.api.Status().Leader()
@@ -157,13 +156,13 @@ func ways(t *testing.T) [3]*via {
 				return err
 			}
 			if i > 0 && address != first {
-				return fmt.Errorf("%s reports %q, another agent %q", v.p.Spec.Name, address, first)
+				return fmt.Errorf("%s reports %q, another agent %q", v.proc.Spec.Name, address, first)
 			}
 			first = address
 		}
-		for i, v := range shared.agents[:servers] {
-			if net.JoinHostPort(v.p.Spec.Bind, "8300") == first {
-				out = [3]*via{v, shared.agents[(i+1)%servers], shared.agents[servers]}
+		for i, v := range shared.agents[:numServers] {
+			if net.JoinHostPort(v.proc.Spec.Bind, "8300") == first {
+				out = [3]*testAgent{v, shared.agents[(i+1)%numServers], shared.agents[numServers]}
 				return nil
 			}
 		}
@@ -175,23 +174,23 @@ func ways(t *testing.T) [3]*via {
 	return out
 }
 
-// through runs a test through each of these agents.
-func through(t *testing.T, test func(t *testing.T, v *via)) {
+// forEachRole runs test through the leader, a follower and the client agent.
+func forEachRole(t *testing.T, test func(t *testing.T, v *testAgent)) {
 	t.Helper()
-	for _, v := range ways(t) {
+	for _, v := range agentsByRole(t) {
 		t.Run("through the "+v.role, func(t *testing.T) { test(t, v) })
 	}
 }
 
-// space returns a key prefix that only this test uses.
-func space(t *testing.T) string {
+// keyPrefix returns a key prefix that only this test uses.
+func keyPrefix(t *testing.T) string {
 	return strings.NewReplacer(" ", "-", "#", "-").Replace(t.Name()) + "/"
 }
 
-// within calls try until it returns nil.
-func within(t *testing.T, what string, try func() error) {
+// eventually calls try until it returns nil.
+func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
-	deadline := time.NewTimer(patience)
+	deadline := time.NewTimer(waitTimeout)
 	defer deadline.Stop()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -202,7 +201,7 @@ func within(t *testing.T, what string, try func() error) {
 		}
 		select {
 		case <-deadline.C:
-			t.Fatalf("%s: not within %v: %v", what, patience, err)
+			t.Fatalf("%s: not within %v: %v", what, waitTimeout, err)
 		case <-tick.C:
 		}
 	}
@@ -210,7 +209,7 @@ func within(t *testing.T, what string, try func() error) {
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// must ends the test after an error without which the rest cannot be checked.
+// must fails the test immediately if err is not nil.
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRaftConfiguration(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		for _, stale := range []bool{false, true} {
 			conf, err := v.api.Operator().RaftGetConfiguration(&api.QueryOptions{AllowStale: stale})
 			must(t, err)
@@ -23,15 +23,15 @@ func TestRaftConfiguration(t *testing.T) {
 					t.Errorf("server %+v", s)
 				}
 			}
-			if len(conf.Servers) != servers || leaders != 1 || conf.Index == 0 {
+			if len(conf.Servers) != numServers || leaders != 1 || conf.Index == 0 {
 				t.Errorf("stale %t: %d servers, %d leaders, index %d", stale, len(conf.Servers), leaders, conf.Index)
 			}
 		}
 	})
 }
 
-func TestRaftRefusals(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
+func TestRaftRejectsUnknownPeers(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		operator := v.api.Operator()
 		mustContain(t, operator.RaftRemovePeerByID("nobody", nil), `id "nobody" was not found in the Raft configuration`)
 		mustContain(t, operator.RaftRemovePeerByAddress("127.0.0.1:1", nil), `address "127.0.0.1:1" was not found in the Raft configuration`)
@@ -43,12 +43,11 @@ func TestRaftRefusals(t *testing.T) {
 	})
 }
 
-// TestRaftLeaderTransfer transfers the leadership through each agent, to any server and to a given
-// one.
+// TestRaftLeaderTransfer transfers leadership through each agent, both to any server and to a specific one.
 func TestRaftLeaderTransfer(t *testing.T) {
 	for i := range 3 {
-		all := ways(t)
-		v, was := all[i], all[0].p.Spec.Bind+":8300"
+		all := agentsByRole(t)
+		v, was := all[i], all[0].proc.Spec.Bind+":8300"
 		t.Run("through the "+v.role, func(t *testing.T) {
 			id := ""
 			if i == 2 {
@@ -56,25 +55,25 @@ func TestRaftLeaderTransfer(t *testing.T) {
 				must(t, err)
 				id = self["Config"]["NodeID"].(string)
 			}
-			answer, err := v.api.Operator().RaftLeaderTransfer(id, nil)
-			if err != nil || !answer.Success {
-				t.Fatalf("transfer: %+v, %v", answer, err)
+			resp, err := v.api.Operator().RaftLeaderTransfer(id, nil)
+			if err != nil || !resp.Success {
+				t.Fatalf("transfer: %+v, %v", resp, err)
 			}
-			within(t, "another leader", func() error {
+			eventually(t, "another leader", func() error {
 				now, err := v.api.Status().Leader()
-				if err == nil && (now == was || now == "" || id != "" && now != all[1].p.Spec.Bind+":8300") {
+				if err == nil && (now == was || now == "" || id != "" && now != all[1].proc.Spec.Bind+":8300") {
 					err = fmt.Errorf("the leader is %q, was %q", now, was)
 				}
 				return err
 			})
-			_, err = v.api.KV().Put(&api.KVPair{Key: space(t) + "k"}, nil)
+			_, err = v.api.KV().Put(&api.KVPair{Key: keyPrefix(t) + "k"}, nil)
 			must(t, err)
 		})
 	}
 }
 
 func TestAutopilot(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		operator := v.api.Operator()
 		conf, err := operator.AutopilotGetConfiguration(nil)
 		must(t, err)
@@ -97,16 +96,16 @@ func TestAutopilot(t *testing.T) {
 		if now, err = operator.AutopilotGetConfiguration(nil); err != nil || now.MaxTrailingLogs != 250 {
 			t.Errorf("put back: %+v, %v", now, err)
 		}
-		within(t, "a healthy cluster", func() error { return healthy(operator) })
+		eventually(t, "a healthy cluster", func() error { return checkAutopilotHealth(operator) })
 	})
 }
 
-func healthy(operator *api.Operator) error {
+func checkAutopilotHealth(operator *api.Operator) error {
 	health, err := operator.AutopilotServerHealth(nil)
 	if err != nil {
 		return err
 	}
-	if !health.Healthy || health.FailureTolerance != 1 || len(health.Servers) != servers {
+	if !health.Healthy || health.FailureTolerance != 1 || len(health.Servers) != numServers {
 		return fmt.Errorf("health %+v", health)
 	}
 	for _, s := range health.Servers {
@@ -118,7 +117,7 @@ func healthy(operator *api.Operator) error {
 	if err != nil {
 		return err
 	}
-	if !state.Healthy || state.FailureTolerance != 1 || len(state.Servers) != servers || len(state.Voters) != servers || state.Servers[state.Leader].Status != api.AutopilotServerLeader {
+	if !state.Healthy || state.FailureTolerance != 1 || len(state.Servers) != numServers || len(state.Voters) != numServers || state.Servers[state.Leader].Status != api.AutopilotServerLeader {
 		return fmt.Errorf("state %+v", state)
 	}
 	return nil

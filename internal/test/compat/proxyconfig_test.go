@@ -18,10 +18,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
-// overHTTP is a client.Transport to the agent with the address.
-type overHTTP string
+// httpTransport is a client.Transport to the agent at this address.
+type httpTransport string
 
-func (address overHTTP) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+func (address httpTransport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+string(address)+path+"?"+query.Encode(), strings.NewReader(string(body)))
 	if err != nil {
 		return 0, nil, nil, err
@@ -35,9 +35,10 @@ func (address overHTTP) Do(ctx context.Context, method, path string, query url.V
 	return resp.StatusCode, resp.Header, answer, err
 }
 
-// follow follows the configuration of a proxy until the end of the test. The result waits for a snapshot.
-func follow(t *testing.T, v *via, proxy string) (await func(what string, met func(*proxycfg.Snapshot) bool)) {
-	w := proxycfg.New(proxycfg.Config{API: client.New(overHTTP(v.p.Spec.HTTPAddr())), ID: proxy, L4Only: true})
+// watchProxyConfig watches a proxy's configuration until test cleanup. The returned function waits for a matching
+// snapshot.
+func watchProxyConfig(t *testing.T, v *testAgent, proxy string) (await func(what string, met func(*proxycfg.Snapshot) bool)) {
+	w := proxycfg.New(proxycfg.Config{API: client.New(httpTransport(v.proc.Spec.HTTPAddr())), ID: proxy, L4Only: true})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -48,7 +49,7 @@ func follow(t *testing.T, v *via, proxy string) (await func(what string, met fun
 	t.Cleanup(func() { cancel(); running.Wait() })
 	return func(what string, met func(*proxycfg.Snapshot) bool) {
 		t.Helper()
-		within(t, what, func() error {
+		eventually(t, what, func() error {
 			state := w.State.Get()
 			if state.Snapshot == nil || !met(state.Snapshot) {
 				return fmt.Errorf("the snapshot is %+v, error %w", state.Snapshot, state.Err)
@@ -58,9 +59,9 @@ func follow(t *testing.T, v *via, proxy string) (await func(what string, met fun
 	}
 }
 
-// TestConfigurationOfAProxy follows the configuration of a sidecar over HTTP, as a proxy in its own process does.
-func TestConfigurationOfAProxy(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
+// TestSidecarProxyConfig watches a sidecar's configuration over HTTP, as an out-of-process proxy does.
+func TestSidecarProxyConfig(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		name := strings.ToLower(strings.NewReplacer("/", "-", "_", "-").Replace(t.Name()))
 		web, backend := name+"-web", name+"-api"
 		register := func(s *api.AgentServiceRegistration) {
@@ -79,9 +80,9 @@ func TestConfigurationOfAProxy(t *testing.T) {
 		}
 		register(&api.AgentServiceRegistration{Name: web, Port: 80, Connect: sidecar(api.Upstream{DestinationName: backend, LocalBindPort: 9191})})
 
-		await := follow(t, v, web+"-sidecar-proxy")
+		await := watchProxyConfig(t, v, web+"-sidecar-proxy")
 		await("there is a snapshot with a chain", func(s *proxycfg.Snapshot) bool {
-			return s.Node == v.p.Spec.Name && strings.HasSuffix(s.Leaf.URI, "/svc/"+web) && s.Rules.AuthorizeConnection(backend).Allow && s.Mesh == nil &&
+			return s.Node == v.proc.Spec.Name && strings.HasSuffix(s.Leaf.URI, "/svc/"+web) && s.Rules.AuthorizeConnection(backend).Allow && s.Mesh == nil &&
 				len(s.Upstreams) == 1 && s.Upstreams[0].Chain != nil && s.Upstreams[0].Err == nil
 		})
 		register(&api.AgentServiceRegistration{Name: backend, Port: 81, Connect: sidecar()})
@@ -109,9 +110,9 @@ func TestConfigurationOfAProxy(t *testing.T) {
 	})
 }
 
-// TestConfigurationOfGateways follows the configuration of an ingress and of a terminating gateway.
-func TestConfigurationOfGateways(t *testing.T) {
-	v := ways(t)[2]
+// TestGatewayProxyConfig watches the configuration of an ingress gateway and a terminating gateway.
+func TestGatewayProxyConfig(t *testing.T) {
+	v := agentsByRole(t)[2]
 	register := func(s *api.AgentServiceRegistration) {
 		t.Helper()
 		if err := v.api.Agent().ServiceRegister(s); err != nil {
@@ -129,7 +130,7 @@ func TestConfigurationOfGateways(t *testing.T) {
 	register(&api.AgentServiceRegistration{Name: "gw-outside", Port: 81})
 	register(&api.AgentServiceRegistration{Name: "gw-in", Kind: api.ServiceKindIngressGateway, Port: 8443})
 	register(&api.AgentServiceRegistration{Name: "gw-out", Kind: api.ServiceKindTerminatingGateway, Port: 8444})
-	in, out := follow(t, v, "gw-in"), follow(t, v, "gw-out")
+	in, out := watchProxyConfig(t, v, "gw-in"), watchProxyConfig(t, v, "gw-out")
 	in("there is a gateway without an entry", func(s *proxycfg.Snapshot) bool { return s.Gateway != nil && s.Gateway.Entry == nil })
 	write(&api.IngressGatewayConfigEntry{Kind: api.IngressGateway, Name: "gw-in", Listeners: []api.IngressListener{
 		{Port: 9000, Protocol: "tcp", Services: []api.IngressService{{Name: "gw-outside"}}},

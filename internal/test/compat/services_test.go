@@ -11,28 +11,28 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// unique returns a service name that only this test uses.
-func unique(t *testing.T) string {
+// uniqueName returns a service name that only this test uses.
+func uniqueName(t *testing.T) string {
 	return strings.ToLower(strings.NewReplacer(" ", "-", "/", "-", "_", "-").Replace(t.Name()))
 }
 
-// serve registers a service with the agent until the end of the test.
-func serve(t *testing.T, v *via, reg *api.AgentServiceRegistration) {
+// registerService registers a service with the agent until test cleanup.
+func registerService(t *testing.T, v *testAgent, reg *api.AgentServiceRegistration) {
 	t.Helper()
 	must(t, v.api.Agent().ServiceRegister(reg))
 	t.Cleanup(func() {
 		// The test may have deregistered it.
-		if err := v.api.Agent().ServiceDeregister(reg.ID); err != nil && statusOf(err) != 404 {
+		if err := v.api.Agent().ServiceDeregister(reg.ID); err != nil && statusCode(err) != 404 {
 			t.Error(err)
 		}
-		vanished(t, v, reg.Name)
+		awaitServiceRemoved(t, v, reg.Name)
 	})
 }
 
-// vanished waits until the catalog has no instance of a service.
-func vanished(t *testing.T, v *via, name string) {
+// awaitServiceRemoved waits until the catalog has no instance of a service.
+func awaitServiceRemoved(t *testing.T, v *testAgent, name string) {
 	t.Helper()
-	within(t, name+" is gone", func() error {
+	eventually(t, name+" is gone", func() error {
 		rows, _, err := v.api.Catalog().Service(name, "", nil)
 		if err == nil && len(rows) != 0 {
 			err = fmt.Errorf("still there: %+v", rows[0])
@@ -41,7 +41,7 @@ func vanished(t *testing.T, v *via, name string) {
 	})
 }
 
-func statusOf(err error) int {
+func statusCode(err error) int {
 	if status, ok := errors.AsType[api.StatusError](err); ok {
 		return status.Code
 	}
@@ -49,8 +49,8 @@ func statusOf(err error) int {
 }
 
 func TestAgentServices(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		agent, name := v.api.Agent(), unique(t)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		agent, name := v.api.Agent(), uniqueName(t)
 		id := name + "-1"
 		reg := &api.AgentServiceRegistration{
 			ID: id, Name: name, Port: 80, Address: "10.1.1.1", Tags: []string{"v1", "eu"}, Meta: map[string]string{"rack": "r1"},
@@ -58,7 +58,7 @@ func TestAgentServices(t *testing.T) {
 			Weights:         &api.AgentWeights{Passing: 5, Warning: 2},
 			Checks:          api.AgentServiceChecks{{CheckID: id + ":a", Name: "a", TTL: "1h", Status: "passing"}, {CheckID: id + ":b", Name: "b", TTL: "1h"}},
 		}
-		serve(t, v, reg)
+		registerService(t, v, reg)
 		all, err := agent.ServicesWithFilter(fmt.Sprintf("Service == %q", name))
 		must(t, err)
 		if s := all[id]; len(all) != 1 || s == nil || s.Service != name || s.Port != 80 || s.Address != "10.1.1.1" || !slices.Equal(s.Tags, reg.Tags) ||
@@ -90,17 +90,17 @@ func TestAgentServices(t *testing.T) {
 		mustContain(t, err, "unknown service ID: "+id)
 		err = agent.ServiceDeregister(id)
 		mustContain(t, err, fmt.Sprintf("Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id))
-		if statusOf(err) != 404 {
-			t.Errorf("status %d", statusOf(err))
+		if statusCode(err) != 404 {
+			t.Errorf("status %d", statusCode(err))
 		}
 	})
 }
 
 func TestAgentChecks(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		agent, name := v.api.Agent(), unique(t)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		agent, name := v.api.Agent(), uniqueName(t)
 		check := "service:" + name
-		serve(t, v, &api.AgentServiceRegistration{ID: name, Name: name, Port: 80, Check: &api.AgentServiceCheck{TTL: "1h"}})
+		registerService(t, v, &api.AgentServiceRegistration{ID: name, Name: name, Port: 80, Check: &api.AgentServiceCheck{TTL: "1h"}})
 		steps := []struct {
 			name   string
 			do     func() error
@@ -140,14 +140,14 @@ func TestAgentChecks(t *testing.T) {
 		if status, info, err := agent.AgentHealthServiceByID("nobody"); err != nil || status != api.HealthCritical || info != nil {
 			t.Errorf("health of nobody: %q, %+v, %v", status, info, err)
 		}
-		if statusOf(agent.PassTTL("nobody", "")) != 404 {
+		if statusCode(agent.PassTTL("nobody", "")) != 404 {
 			t.Error("an unknown check passes")
 		}
 		must(t, agent.CheckRegister(&api.AgentCheckRegistration{ID: name + "-own", Name: "own", AgentServiceCheck: api.AgentServiceCheck{TTL: "1h", Status: "passing"}}))
-		own := func(want string) {
+		awaitNodeCheck := func(want string) {
 			t.Helper()
-			within(t, "the node's check is "+want, func() error {
-				list, _, err := v.api.Health().Node(v.p.Spec.Name, nil)
+			eventually(t, "the node's check is "+want, func() error {
+				list, _, err := v.api.Health().Node(v.proc.Spec.Name, nil)
 				i := slices.IndexFunc(list, func(c *api.HealthCheck) bool { return c.CheckID == name+"-own" })
 				if err == nil && (want == "" && i >= 0 || want != "" && (i < 0 || list[i].Status != want)) {
 					err = fmt.Errorf("checks %v", list)
@@ -155,24 +155,24 @@ func TestAgentChecks(t *testing.T) {
 				return err
 			})
 		}
-		own(api.HealthPassing)
+		awaitNodeCheck(api.HealthPassing)
 		must(t, agent.FailTTL(name+"-own", ""))
-		own(api.HealthCritical)
+		awaitNodeCheck(api.HealthCritical)
 		must(t, agent.CheckDeregister(name+"-own"))
-		own("")
-		if statusOf(agent.CheckDeregister(name+"-own")) != 404 {
+		awaitNodeCheck("")
+		if statusCode(agent.CheckDeregister(name+"-own")) != 404 {
 			t.Error("a check is deregistered twice")
 		}
 	})
 }
 
 func TestNodeMaintenance(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		name := unique(t)
-		serve(t, v, &api.AgentServiceRegistration{ID: name, Name: name})
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		name := uniqueName(t)
+		registerService(t, v, &api.AgentServiceRegistration{ID: name, Name: name})
 		passing := func(want int) {
 			t.Helper()
-			within(t, fmt.Sprintf("%d instances pass", want), func() error {
+			eventually(t, fmt.Sprintf("%d instances pass", want), func() error {
 				rows, _, err := v.api.Health().Service(name, "", true, nil)
 				if err == nil && len(rows) != want {
 					err = fmt.Errorf("%d instances", len(rows))
@@ -192,16 +192,15 @@ func TestNodeMaintenance(t *testing.T) {
 	})
 }
 
-// external registers a node with a service and its proxy, without an agent, until the end of the
-// test.
-func external(t *testing.T, v *via, name string) {
+// registerExternalNode registers an agentless node with a service and its proxy until test cleanup.
+func registerExternalNode(t *testing.T, v *testAgent, name string) {
 	t.Helper()
 	catalog := v.api.Catalog()
 	t.Cleanup(func() {
 		if _, err := catalog.Deregister(&api.CatalogDeregistration{Node: name}, nil); err != nil {
 			t.Error(err)
 		}
-		vanished(t, v, name)
+		awaitServiceRemoved(t, v, name)
 	})
 	for _, reg := range []*api.CatalogRegistration{
 		{
@@ -223,10 +222,10 @@ func external(t *testing.T, v *via, name string) {
 	}
 }
 
-func TestCatalogOfExternalNodes(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		catalog, name := v.api.Catalog(), unique(t)
-		external(t, v, name)
+func TestCatalogExternalNodes(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		catalog, name := v.api.Catalog(), uniqueName(t)
+		registerExternalNode(t, v, name)
 		rows, meta, err := catalog.ServiceMultipleTags(name, []string{"primary", "eu"}, &api.QueryOptions{NodeMeta: map[string]string{"external": name}})
 		if err != nil || len(rows) != 1 || meta.LastIndex == 0 || rows[0].Address != "10.2.2.2" || rows[0].ServicePort != 5432 || rows[0].NodeMeta["external"] != name {
 			t.Errorf("service: %+v, %v", rows, err)
@@ -248,16 +247,16 @@ func TestCatalogOfExternalNodes(t *testing.T) {
 		}
 		_, err = catalog.Deregister(&api.CatalogDeregistration{Node: name, ServiceID: name}, nil)
 		must(t, err)
-		vanished(t, v, name)
+		awaitServiceRemoved(t, v, name)
 		if checks, _, err := v.api.Health().Node(name, nil); err != nil || len(checks) != 1 {
 			t.Errorf("checks left: %v, %v", checks, err)
 		}
 	})
 }
 
-func TestCatalogRefuses(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		name := unique(t)
+func TestCatalogRejectsInvalidRegistrations(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		name := uniqueName(t)
 		tests := []struct {
 			name   string
 			reg    api.CatalogRegistration
@@ -272,8 +271,8 @@ func TestCatalogRefuses(t *testing.T) {
 			t.Run(tt.name, func(t *testing.T) {
 				_, err := v.api.Catalog().Register(&tt.reg, nil)
 				mustContain(t, err, tt.text)
-				if statusOf(err) != tt.status {
-					t.Errorf("status %d, want %d", statusOf(err), tt.status)
+				if statusCode(err) != tt.status {
+					t.Errorf("status %d, want %d", statusCode(err), tt.status)
 				}
 			})
 		}
@@ -283,15 +282,15 @@ func TestCatalogRefuses(t *testing.T) {
 	})
 }
 
-func TestHealthOfServices(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		health, name := v.api.Health(), unique(t)
-		external(t, v, name)
+func TestServiceHealth(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		health, name := v.api.Health(), uniqueName(t)
+		registerExternalNode(t, v, name)
 		rows, meta, err := health.ServiceMultipleTags(name, []string{"EU", "primary"}, false, nil)
 		if err != nil || len(rows) != 1 || meta.LastIndex == 0 || rows[0].Node.Node != name || rows[0].Service.Port != 5432 || len(rows[0].Checks) != 2 {
 			t.Errorf("service: %+v, %v", rows, err)
 		}
-		if rows, _, err = health.Service(name, "", true, nil); err != nil || len(rows) != 0 { // the check of the node has a warning
+		if rows, _, err = health.Service(name, "", true, nil); err != nil || len(rows) != 0 { // the node's check is warning
 			t.Errorf("passing: %d, %v", len(rows), err)
 		}
 		if rows, _, err = health.Service(name, "", false, &api.QueryOptions{Filter: "Service.Port == 1"}); err != nil || len(rows) != 0 {
@@ -312,8 +311,8 @@ func TestHealthOfServices(t *testing.T) {
 		if all, _, err := health.Node(name, nil); err != nil || len(all) != 2 {
 			t.Errorf("checks of the node: %v, %v", all, err)
 		}
-		// From the memory of the agent.
-		within(t, "the service in the agent's memory", func() error {
+		// Served from the agent's cache.
+		eventually(t, "the service in the agent's memory", func() error {
 			cached, meta, err := health.Service(name, "primary", false, &api.QueryOptions{UseCache: true})
 			if err == nil && (len(cached) != 1 || meta.LastIndex == 0) {
 				err = fmt.Errorf("%+v, %+v", cached, meta)
@@ -323,16 +322,16 @@ func TestHealthOfServices(t *testing.T) {
 	})
 }
 
-// TestHealthWakes follows one service: only its own changes wake the blocking query.
-func TestHealthWakes(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		health, agent, name := v.api.Health(), v.api.Agent(), unique(t)
-		serve(t, v, &api.AgentServiceRegistration{ID: name, Name: name, Check: &api.AgentServiceCheck{TTL: "1h", Status: "passing"}})
+// TestHealthBlockingQueries watches one service: only its own changes wake the blocking query.
+func TestHealthBlockingQueries(t *testing.T) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		health, agent, name := v.api.Health(), v.api.Agent(), uniqueName(t)
+		registerService(t, v, &api.AgentServiceRegistration{ID: name, Name: name, Check: &api.AgentServiceCheck{TTL: "1h", Status: "passing"}})
 		other := &api.AgentServiceRegistration{ID: name + "-other", Name: name + "-other"}
 		var index uint64
-		follow := func(want int) {
+		awaitInstances := func(want int) {
 			t.Helper()
-			must(t, seen(index, func(q *api.QueryOptions) (uint64, bool, error) {
+			must(t, blockUntilFound(index, func(q *api.QueryOptions) (uint64, bool, error) {
 				rows, meta, err := health.Service(name, "", true, q)
 				if err != nil {
 					return 0, false, err
@@ -341,7 +340,7 @@ func TestHealthWakes(t *testing.T) {
 				return index, len(rows) == want, nil
 			}))
 		}
-		within(t, "the service is there, with its check", func() error {
+		eventually(t, "the service is there, with its check", func() error {
 			rows, meta, err := health.Service(name, "", true, nil)
 			if err == nil && (len(rows) != 1 || len(rows[0].Checks) != 2) {
 				err = fmt.Errorf("instances %+v", rows)
@@ -351,26 +350,26 @@ func TestHealthWakes(t *testing.T) {
 			}
 			return err
 		})
-		serve(t, v, other)
-		within(t, "the other service is there", func() error {
+		registerService(t, v, other)
+		eventually(t, "the other service is there", func() error {
 			rows, _, err := health.Service(other.Name, "", true, nil)
 			if err == nil && len(rows) != 1 {
 				err = fmt.Errorf("%d instances", len(rows))
 			}
 			return err
 		})
-		began := time.Now()
+		start := time.Now()
 		_, meta, err := health.Service(name, "", true, &api.QueryOptions{WaitIndex: index, WaitTime: 500 * time.Millisecond})
-		if err != nil || meta.LastIndex != index || time.Since(began) < 500*time.Millisecond {
-			t.Errorf("woken after %v with index %d, was %d, %v", time.Since(began), meta.LastIndex, index, err)
+		if err != nil || meta.LastIndex != index || time.Since(start) < 500*time.Millisecond {
+			t.Errorf("woken after %v with index %d, was %d, %v", time.Since(start), meta.LastIndex, index, err)
 		}
 		failed := make(chan error, 1)
 		go func() { failed <- agent.FailTTL("service:"+name, "") }() // awaited below
-		follow(0)
+		awaitInstances(0)
 		must(t, <-failed)
 		must(t, agent.PassTTL("service:"+name, ""))
-		follow(1)
+		awaitInstances(1)
 		must(t, agent.ServiceDeregister(name))
-		follow(0)
+		awaitInstances(0)
 	})
 }

@@ -12,10 +12,10 @@ import (
 )
 
 func TestTransactions(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		at, node, w := space(t), unique(t), other(t, v)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		prefix, node, w := keyPrefix(t), uniqueName(t), otherAgent(t, v)
 		kv := func(verb api.KVOp, key string, index uint64) *api.TxnOp {
-			return &api.TxnOp{KV: &api.KVTxnOp{Verb: verb, Key: at + key, Value: []byte(key), Index: index}}
+			return &api.TxnOp{KV: &api.KVTxnOp{Verb: verb, Key: prefix + key, Value: []byte(key), Index: index}}
 		}
 		ok, resp, _, err := v.api.Txn().Txn(api.TxnOps{
 			kv(api.KVSet, "a", 0), kv(api.KVCAS, "b", 0), kv(api.KVGet, "a", 0),
@@ -33,12 +33,12 @@ func TestTransactions(t *testing.T) {
 			t.Errorf("the service at the %s: %+v, %v", w.role, rows, err)
 		}
 
-		// Operations that fail are reported together, and prevent the others.
+		// Failed operations are reported together and abort the transaction.
 		ok, resp, _, err = w.api.Txn().Txn(api.TxnOps{kv(api.KVSet, "new", 0), kv(api.KVCAS, "a", 1), kv(api.KVGet, "none", 0)}, nil)
 		if err != nil || ok || len(resp.Results) != 0 || len(resp.Errors) != 2 || resp.Errors[0].OpIndex != 1 || resp.Errors[1].OpIndex != 2 {
 			t.Errorf("a failing transaction: %t, %+v, %v", ok, resp, err)
 		}
-		// One that only reads does not need the leader.
+		// A read-only transaction does not need the leader.
 		ok, resp, meta, err := v.api.Txn().Txn(api.TxnOps{kv(api.KVGetTree, "", 0)}, &api.QueryOptions{RequireConsistent: true})
 		if err != nil || !ok || len(resp.Results) != 2 || !meta.KnownLeader {
 			t.Errorf("read: %t, %+v, %+v, %v", ok, resp, meta, err)
@@ -50,15 +50,15 @@ func TestTransactions(t *testing.T) {
 	})
 }
 
-// TestEvents waits for an event at all agents.
+// TestEvents waits for an event on all agents.
 func TestEvents(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		name := unique(t)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		name := uniqueName(t)
 		id, _, err := v.api.Event().Fire(&api.UserEvent{Name: name, Payload: []byte("v42")}, nil)
 		must(t, err)
-		for _, w := range ways(t) {
+		for _, w := range agentsByRole(t) {
 			events := w.api.Event()
-			within(t, "the event at the "+w.role, func() error {
+			eventually(t, "the event at the "+w.role, func() error {
 				list, meta, err := events.List(name, nil)
 				if err == nil && len(list) == 0 {
 					return errors.New("no event")
@@ -73,14 +73,14 @@ func TestEvents(t *testing.T) {
 }
 
 func TestPreparedQueries(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		name, w := unique(t), other(t, v)
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		name, w := uniqueName(t), otherAgent(t, v)
 		_, err := v.api.Catalog().Register(&api.CatalogRegistration{Node: name, Address: "192.0.2.2", Service: &api.AgentService{Service: name, Port: 80, Tags: []string{"main"}}}, nil)
 		must(t, err)
 		queries, def := v.api.PreparedQuery(), &api.PreparedQueryDefinition{Name: name, Service: api.ServiceQuery{Service: name, Tags: []string{"main"}}}
 		def.ID, _, err = queries.Create(def, nil)
 		must(t, err)
-		for _, w := range ways(t) {
+		for _, w := range agentsByRole(t) {
 			for _, by := range []string{name, def.ID} {
 				got, _, err := w.api.PreparedQuery().Execute(by, nil)
 				if err != nil || len(got.Nodes) != 1 || got.Nodes[0].Service.Port != 80 || got.Datacenter != "dc1" || got.Failovers != 0 {
@@ -106,10 +106,10 @@ func TestPreparedQueries(t *testing.T) {
 	})
 }
 
-// TestSnapshots restores the state of the cluster through one agent and reads it from the others.
+// TestSnapshots restores a snapshot through one agent and reads the state from the others.
 func TestSnapshots(t *testing.T) {
-	through(t, func(t *testing.T, v *via) {
-		key, kv := space(t)+"k", v.api.KV()
+	forEachRole(t, func(t *testing.T, v *testAgent) {
+		key, kv := keyPrefix(t)+"k", v.api.KV()
 		put := func(value string) {
 			t.Helper()
 			_, err := kv.Put(&api.KVPair{Key: key, Value: []byte(value)}, nil)
@@ -131,7 +131,7 @@ func TestSnapshots(t *testing.T) {
 			t.Errorf("after half an archive: %+v, %v", got, err)
 		}
 		must(t, v.api.Snapshot().Restore(nil, bytes.NewReader(saved)))
-		for _, w := range ways(t) {
+		for _, w := range agentsByRole(t) {
 			got, _, err := w.api.KV().Get(key, &api.QueryOptions{WaitTime: time.Second})
 			if err != nil || got == nil || string(got.Value) != "saved" {
 				t.Errorf("restored at the %s: %+v, %v", w.role, got, err)
@@ -140,31 +140,31 @@ func TestSnapshots(t *testing.T) {
 	})
 }
 
-// TestRefusedRequests sends invalid requests for sessions, transactions, events, queries and snapshots.
-func TestRefusedRequests(t *testing.T) {
+// TestInvalidRequestsAreRejected sends invalid requests for sessions, transactions, events, queries and snapshots.
+func TestInvalidRequestsAreRejected(t *testing.T) {
 	const unknown = "11111111-1111-1111-1111-111111111111"
-	tests := []exchange{
-		{name: "short TTL", request: "PUT /v1/session/create", body: `{"TTL":"5s"}`, status: 500, text: "Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"},
-		{name: "check that does not exist", request: "PUT /v1/session/create", body: `{"NodeChecks":["no"]}`, status: 500, text: "apply failed: Missing check 'no' registration"},
-		{name: "check that fails", request: "PUT /v1/session/create", body: `{"Node":"refusing","NodeChecks":["down"]}`, status: 500, text: "apply failed: Check 'down' is in critical state"},
-		{name: "renewal of an unknown session", request: "PUT /v1/session/renew/" + unknown, status: 404, text: "Session id '" + unknown + "' not found"},
-		{name: "unknown verb", request: "PUT /v1/txn", body: `[{"KV":{"Verb":"set","Key":"refused"}},{"KV":{"Verb":"put","Key":"refused"}}]`, status: 409,
-			text: `{"Results":null,"Errors":[{"OpIndex":1,"What":"unknown KV verb \"put\""}]}`},
-		{name: "half a transaction", request: "PUT /v1/txn", body: `[{"KV":{"Verb":"set","Key":"refused"}},{"KV":`, status: 400, text: "Failed to parse body: unexpected EOF"},
-		{name: "too many operations", request: "PUT /v1/txn", body: "[" + strings.Repeat(`{"KV":{"Verb":"set","Key":"refused"}},`, 128) + "{}]", status: 413,
-			text: "Transaction contains too many operations (129 > 128)"},
-		{name: "event without a name", request: "PUT /v1/event/fire/", status: 400, text: "Missing name"},
-		{name: "query without a service", request: "POST /v1/query", body: `{"Name":"refused"}`, status: 500, text: "Invalid prepared query: Must provide a Service name to query"},
-		{name: "query for an unknown session", request: "POST /v1/query", body: `{"Session":"` + unknown + `","Service":{"Service":"web"}}`, status: 500,
-			text: `raft apply failed: invalid session "` + unknown + `"`},
-		{name: "no archive", request: "PUT /v1/snapshot", status: 500, text: "failed to decompress snapshot: EOF"},
-		{name: "snapshot of an unknown datacenter", request: "GET /v1/snapshot?dc=nowhere", status: 500, text: "No path to datacenter"},
-		{name: "none of them wrote a key", request: "GET /v1/kv/refused", status: 404},
+	tests := []httpCase{
+		{name: "short TTL", request: "PUT /v1/session/create", body: `{"TTL":"5s"}`, wantStatus: 500, wantBody: "Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"},
+		{name: "check that does not exist", request: "PUT /v1/session/create", body: `{"NodeChecks":["no"]}`, wantStatus: 500, wantBody: "apply failed: Missing check 'no' registration"},
+		{name: "check that fails", request: "PUT /v1/session/create", body: `{"Node":"refusing","NodeChecks":["down"]}`, wantStatus: 500, wantBody: "apply failed: Check 'down' is in critical state"},
+		{name: "renewal of an unknown session", request: "PUT /v1/session/renew/" + unknown, wantStatus: 404, wantBody: "Session id '" + unknown + "' not found"},
+		{name: "unknown verb", request: "PUT /v1/txn", body: `[{"KV":{"Verb":"set","Key":"refused"}},{"KV":{"Verb":"put","Key":"refused"}}]`, wantStatus: 409,
+			wantBody: `{"Results":null,"Errors":[{"OpIndex":1,"What":"unknown KV verb \"put\""}]}`},
+		{name: "half a transaction", request: "PUT /v1/txn", body: `[{"KV":{"Verb":"set","Key":"refused"}},{"KV":`, wantStatus: 400, wantBody: "Failed to parse body: unexpected EOF"},
+		{name: "too many operations", request: "PUT /v1/txn", body: "[" + strings.Repeat(`{"KV":{"Verb":"set","Key":"refused"}},`, 128) + "{}]", wantStatus: 413,
+			wantBody: "Transaction contains too many operations (129 > 128)"},
+		{name: "event without a name", request: "PUT /v1/event/fire/", wantStatus: 400, wantBody: "Missing name"},
+		{name: "query without a service", request: "POST /v1/query", body: `{"Name":"refused"}`, wantStatus: 500, wantBody: "Invalid prepared query: Must provide a Service name to query"},
+		{name: "query for an unknown session", request: "POST /v1/query", body: `{"Session":"` + unknown + `","Service":{"Service":"web"}}`, wantStatus: 500,
+			wantBody: `raft apply failed: invalid session "` + unknown + `"`},
+		{name: "no archive", request: "PUT /v1/snapshot", wantStatus: 500, wantBody: "failed to decompress snapshot: EOF"},
+		{name: "snapshot of an unknown datacenter", request: "GET /v1/snapshot?dc=nowhere", wantStatus: 500, wantBody: "No path to datacenter"},
+		{name: "none of them wrote a key", request: "GET /v1/kv/refused", wantStatus: 404},
 	}
-	_, err := ways(t)[0].api.Catalog().Register(&api.CatalogRegistration{Node: "refusing", Address: "192.0.2.3",
+	_, err := agentsByRole(t)[0].api.Catalog().Register(&api.CatalogRegistration{Node: "refusing", Address: "192.0.2.3",
 		Check: &api.AgentCheck{Node: "refusing", CheckID: "down", Name: "down", Status: api.HealthCritical}}, nil)
 	must(t, err)
-	through(t, func(t *testing.T, v *via) {
+	forEachRole(t, func(t *testing.T, v *testAgent) {
 		for _, e := range tests {
 			t.Run(e.name, func(t *testing.T) { e.check(t, v) })
 		}

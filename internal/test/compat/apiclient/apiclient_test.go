@@ -16,7 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/openapitest"
 )
 
-// TestGeneratedClient generates a client for the whole API, and runs the program in scripts/tools/apiclient with it, which registers
+// TestGeneratedClient generates a client for the whole API and builds scripts/tools/apiclient with it, which registers
 // a service and reads it back.
 func TestGeneratedClient(t *testing.T) {
 	t.Parallel()
@@ -25,7 +25,7 @@ func TestGeneratedClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	client, overlay, program := filepath.Join(dir, "client.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "apiclient")
+	client, overlay, binary := filepath.Join(dir, "client.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "apiclient")
 	files, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, "scripts/tools/apiclient/client.go"): client}})
 	if err != nil {
 		t.Fatal(err)
@@ -44,16 +44,16 @@ func TestGeneratedClient(t *testing.T) {
 		return string(out)
 	}
 	run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", client, "../../internal/httpapi/openapi/openapi.json")
-	run("go", "build", "-tags", "generated", "-overlay", overlay, "-o", program, "./apiclient")
+	run("go", "build", "-tags", "generated", "-overlay", overlay, "-o", binary, "./apiclient")
 
-	if got, want := run(program, "http://"+start(t, dir)), "web 8080\n"; got != want {
+	if got, want := run(binary, "http://"+startDevAgent(t, dir)), "web 8080\n"; got != want {
 		t.Errorf("the client prints %q, want %q", got, want)
 	}
 }
 
-// TestDescribedMembersAreAccepted sends requests with all members that the description has. An agent refuses most bodies
-// with a member that it does not know.
-func TestDescribedMembersAreAccepted(t *testing.T) {
+// TestDocumentedFieldsAreAccepted sends requests with every field in the OpenAPI document. An agent rejects most bodies
+// that have an unknown field.
+func TestDocumentedFieldsAreAccepted(t *testing.T) {
 	t.Parallel()
 	d, err := openapitest.Load("../../../httpapi/openapi/openapi.json")
 	if err != nil {
@@ -63,10 +63,10 @@ func TestDescribedMembersAreAccepted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address, known := start(t, t.TempDir()), 0
+	address, known := startDevAgent(t, t.TempDir()), 0
 	for _, s := range samples {
 		text := string(s.Body)
-		switch _, got := send(t.Context(), t, s.Method, address, s.Path, text); {
+		switch _, got := sendRequest(t.Context(), t, s.Method, address, s.Path, text); {
 		case strings.Contains(got, "unknown field"), strings.Contains(got, "invalid config key"):
 			t.Errorf("%s %s %s: %s", s.Method, s.Path, text, got)
 		default:
@@ -78,15 +78,15 @@ func TestDescribedMembersAreAccepted(t *testing.T) {
 	}
 }
 
-// start starts an agent that is a cluster of its own, and returns the address of its HTTP API.
-func start(t *testing.T, dir string) string {
+// startDevAgent starts a single-node cluster and returns its HTTP address.
+func startDevAgent(t *testing.T, dir string) string {
 	t.Helper()
-	program, err := agentproc.Build(t.Context(), dir, "")
+	binary, err := agentproc.Build(t.Context(), dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var hosts agentproc.Allocator
-	p, err := agentproc.Start(agentproc.Spec{Name: "n1", Binary: program, Dir: filepath.Join(dir, "n1"), Bind: hosts.Loopback(1)[0], Dev: true})
+	p, err := agentproc.Start(agentproc.Spec{Name: "n1", Binary: binary, Dir: filepath.Join(dir, "n1"), Bind: hosts.Loopback(1)[0], Dev: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func start(t *testing.T, dir string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	err = p.Await(ctx, 20*time.Millisecond, func(ctx context.Context) bool {
-		status, leader := send(ctx, t, http.MethodGet, p.Spec.HTTPAddr(), "/v1/status/leader", "")
+		status, leader := sendRequest(ctx, t, http.MethodGet, p.Spec.HTTPAddr(), "/v1/status/leader", "")
 		return status == http.StatusOK && leader != `""`
 	})
 	if err != nil {
@@ -103,8 +103,8 @@ func start(t *testing.T, dir string) string {
 	return p.Spec.HTTPAddr()
 }
 
-// send returns the status and the text of a response. The status is 0 if there is none.
-func send(ctx context.Context, t *testing.T, method, address, path, body string) (int, string) {
+// sendRequest returns the response's status and body. The status is 0 if there is no response.
+func sendRequest(ctx context.Context, t *testing.T, method, address, path, body string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, strings.NewReader(body))
 	if err != nil {

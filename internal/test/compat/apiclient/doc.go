@@ -1,2 +1,2 @@
-// Package apiclient tests a client that oapi-codegen generates from the description of the HTTP API.
+// Package apiclient tests a client that oapi-codegen generates from the OpenAPI document.
 package apiclient

@@ -1,12 +1,11 @@
-// Package conformance runs the published test suite of the official Go client with ctl as the agent
-// that the tests start.
+// Package conformance runs the official Go client's published test suite, with ctl as the agent that the tests start.
 //
-// tests.txt lists the tests and their expected results. `make test` runs the quick ones, `make long
-// conformance` all of them. A test that is listed as failing must fail there, so that the list
-// stays correct and every change of the results is noticed.
+// tests.txt lists the tests and their expected results. `make test` runs the quick ones, `make long conformance` all of
+// them. A test that is listed as failing must fail there, so that the list stays correct and every change in the
+// results is noticed.
 //
-// The suite is downloaded like any module, under its own licence. If one of its tests fails, ctl is
-// changed for all clients, not only for the test.
+// The suite is downloaded like any module, under its own license. If one of its tests fails, ctl is changed for all
+// clients, not only for the test.
 //
-// Source: github.com/hashicorp/consul/api, in the version of suite/go.mod.
+// Source: github.com/hashicorp/consul/api, at the version in suite/go.mod.
 package conformance

@@ -1,13 +1,11 @@
-// Command mutual connects programs of a cluster with mutual TLS. It only needs the HTTP API of the
-// agent on its machine, from which it receives the roots and the certificate of its service with
-// all changes. It accepts connections only with one given service.
+// Command mutual connects two applications in a cluster with mTLS. It needs only the local agent's HTTP API, where it
+// watches the CA roots and its service's leaf certificate. It accepts only one given service as its peer.
 //
-//	mutual -agent http://127.0.0.1:8500 -service db  -accept web -listen 127.0.0.1:9000
-//	mutual -agent http://127.0.0.1:8500 -service web -accept db  -dial   127.0.0.1:9000
+//	mutual -agent http://127.0.0.1:8500 -service db -accept web -listen 127.0.0.1:9000
+//	mutual -agent http://127.0.0.1:8500 -service web -accept db -dial 127.0.0.1:9000
 //
-// The first process sends a greeting to every client, the second one connects repeatedly. After
-// SIGTERM, both print their statistics. The how-to "Mutual TLS between two programs" describes this
-// method.
+// The first process sends a greeting to every client, and the second connects repeatedly. On SIGTERM, both print their
+// statistics. docs/how-to/mutual-tls.md describes this method.
 package main
 
 import (
@@ -32,8 +30,7 @@ import (
 	"time"
 )
 
-// identity contains the certificate of this program and the roots for verifying others, both from
-// the agent.
+// identity holds this process's certificate and the roots for verifying peers, both from the agent.
 type identity struct {
 	agent, service string
 
@@ -43,18 +40,18 @@ type identity struct {
 	roots *x509.CertPool
 }
 
-// follow reads path, and again after every change, until ctx ends. It returns after the first
-// response.
-func (i *identity) follow(ctx context.Context, path string, take func([]byte) error) error {
-	index, err := i.read(ctx, path, "0", take)
+// watchPath calls apply with the response for path, and again after every change until ctx is canceled. It returns
+// after the first response.
+func (i *identity) watchPath(ctx context.Context, path string, apply func([]byte) error) error {
+	index, err := i.blockingGet(ctx, path, "0", apply)
 	if err != nil {
 		return err
 	}
-	go func() { // ends with ctx, at the end of the program
+	go func() { // exits when ctx is canceled, at shutdown
 		for ctx.Err() == nil {
-			next, err := i.read(ctx, path, index, take)
+			next, err := i.blockingGet(ctx, path, index, apply)
 			if err != nil {
-				// For example, the agent restarts: the current data stays in use.
+				// The agent may be restarting. Keep using the current data.
 				select {
 				case <-time.After(time.Second):
 				case <-ctx.Done():
@@ -67,7 +64,7 @@ func (i *identity) follow(ctx context.Context, path string, take func([]byte) er
 	return nil
 }
 
-func (i *identity) read(ctx context.Context, path, index string, take func([]byte) error) (next string, err error) {
+func (i *identity) blockingGet(ctx context.Context, path, index string, apply func([]byte) error) (next string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, i.agent+path+"?wait=60s&index="+index, nil)
 	if err != nil {
 		return "", err
@@ -84,10 +81,10 @@ func (i *identity) read(ctx context.Context, path, index string, take func([]byt
 	if resp.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("%s: %s: %s", path, resp.Status, body)
 	}
-	return resp.Header.Get("X-Consul-Index"), take(body)
+	return resp.Header.Get("X-Consul-Index"), apply(body)
 }
 
-func (i *identity) takeRoots(body []byte) error {
+func (i *identity) updateRoots(body []byte) error {
 	var list struct{ Roots []struct{ RootCert string } }
 	if err := json.Unmarshal(body, &list); err != nil {
 		return err
@@ -102,7 +99,7 @@ func (i *identity) takeRoots(body []byte) error {
 	return nil
 }
 
-func (i *identity) takeLeaf(body []byte) error {
+func (i *identity) updateLeaf(body []byte) error {
 	var leaf struct{ CertPEM, PrivateKeyPEM, ServiceURI string }
 	if err := json.Unmarshal(body, &leaf); err != nil {
 		return err
@@ -117,33 +114,31 @@ func (i *identity) takeLeaf(body []byte) error {
 	return nil
 }
 
-func (i *identity) certificate() *tls.Certificate {
+func (i *identity) leafCertificate() *tls.Certificate {
 	i.mu.RLock()
 	defer i.mu.RUnlock()
 	return i.leaf
 }
 
-// config returns a configuration for both sides of connections with the service accepted. Each
-// handshake uses the current certificates.
-func (i *identity) config(accepted string) *tls.Config {
+// tlsConfig returns a client and server configuration for connections with peerService. Each handshake uses the current
+// certificates.
+func (i *identity) tlsConfig(peerService string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		SessionTicketsDisabled: true, // a resumed session would not be verified
-		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return i.certificate(), nil },
-		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return i.certificate(), nil },
+		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return i.leafCertificate(), nil },
+		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return i.leafCertificate(), nil },
 		ClientAuth:             tls.RequireAnyClientCert,
-		// The library would check the host name. verify performs its other checks, and checks the
-		// identity instead.
+		// crypto/tls would check the host name. verifyPeer performs its other checks, and checks the SPIFFE ID instead.
 		InsecureSkipVerify: true,
-		VerifyConnection:   func(cs tls.ConnectionState) error { return i.verify(cs.PeerCertificates, accepted) },
+		VerifyConnection:   func(cs tls.ConnectionState) error { return i.verifyPeer(cs.PeerCertificates, peerService) },
 	}
 }
 
-// verify checks that the peer's certificate was issued by a root of the cluster and contains only
-// the identity of the service accepted.
-func (i *identity) verify(chain []*x509.Certificate, accepted string) error {
+// verifyPeer checks that the peer's certificate chains to one of the cluster's roots and identifies only peerService.
+func (i *identity) verifyPeer(chain []*x509.Certificate, peerService string) error {
 	i.mu.RLock()
-	roots, own := i.roots, i.uri
+	roots, localURI := i.roots, i.uri
 	i.mu.RUnlock()
 	if len(chain) == 0 {
 		return errors.New("the peer has no certificate")
@@ -155,24 +150,24 @@ func (i *identity) verify(chain []*x509.Certificate, accepted string) error {
 	if _, err := chain[0].Verify(o); err != nil {
 		return err
 	}
-	base, _, _ := strings.Cut(own, "/svc/")
-	want := base + "/svc/" + url.PathEscape(accepted)
+	base, _, _ := strings.Cut(localURI, "/svc/")
+	want := base + "/svc/" + url.PathEscape(peerService)
 	if len(chain[0].URIs) != 1 || chain[0].URIs[0].String() != want {
 		return fmt.Errorf("the peer is %v, not %s", chain[0].URIs, want)
 	}
 	return nil
 }
 
-// counts are the statistics of connections.
-type counts struct {
+// connStats holds the connection statistics.
+type connStats struct {
 	mu         sync.Mutex
 	Handshakes int
 	Failed     int
 	Errors     []string        // the first few
-	Issuers    map[string]bool // key ids of the roots that signed the peer's certificates
+	Issuers    map[string]bool // key IDs of the roots that signed the peer's certificates
 }
 
-func (c *counts) add(conn *tls.Conn, err error) {
+func (c *connStats) recordHandshake(conn *tls.Conn, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
@@ -190,17 +185,17 @@ func (c *counts) add(conn *tls.Conn, err error) {
 	}
 }
 
-// serve sends a greeting to every peer until ctx ends.
-func serve(ctx context.Context, l net.Listener, config *tls.Config, service string, c *counts) {
+// serveGreetings sends a greeting to every peer until ctx is canceled.
+func serveGreetings(ctx context.Context, l net.Listener, config *tls.Config, service string, stats *connStats) {
 	context.AfterFunc(ctx, func() { _ = l.Close() })
-	var open sync.WaitGroup
-	defer open.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for {
 		raw, err := l.Accept()
 		if err != nil {
 			return
 		}
-		open.Go(func() {
+		wg.Go(func() {
 			defer raw.Close()
 			conn := tls.Server(raw, config)
 			_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
@@ -210,15 +205,15 @@ func serve(ctx context.Context, l net.Listener, config *tls.Config, service stri
 				_ = conn.CloseWrite()
 			}
 			if ctx.Err() == nil {
-				c.add(conn, err)
+				stats.recordHandshake(conn, err)
 			}
 		})
 	}
 }
 
-// dial connects once and reads the greeting. Only the greeting proves that the peer has accepted
+// dialAndReadGreeting connects once and reads the greeting. Only the greeting proves that the peer has accepted
 // our certificate, because a TLS 1.3 client completes the handshake before the server.
-func dial(ctx context.Context, address string, config *tls.Config) (*tls.Conn, error) {
+func dialAndReadGreeting(ctx context.Context, address string, config *tls.Config) (*tls.Conn, error) {
 	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: config}
 	conn, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -236,38 +231,37 @@ func run(ctx context.Context) error {
 	agent := flag.String("agent", "http://127.0.0.1:8500", "`URL` of the agent")
 	service := flag.String("service", "", "the service this program is")
 	accept := flag.String("accept", "", "the service it speaks with")
-	listenAt := flag.String("listen", "", "greet peers at this `ADDRESS`")
-	dialTo := flag.String("dial", "", "connect to this `ADDRESS` again and again")
+	listenAddr := flag.String("listen", "", "greet peers at this `ADDRESS`")
+	dialAddr := flag.String("dial", "", "connect to this `ADDRESS` again and again")
 	workers := flag.Int("workers", 2, "connections at a time")
 	times := flag.Int("times", 0, "stop after so many connections; 0 goes on")
 	flag.Parse()
 	id := &identity{agent: *agent, service: *service}
-	if err := id.follow(ctx, "/v1/agent/connect/ca/roots", id.takeRoots); err != nil {
+	if err := id.watchPath(ctx, "/v1/agent/connect/ca/roots", id.updateRoots); err != nil {
 		return err
 	}
-	if err := id.follow(ctx, "/v1/agent/connect/ca/leaf/"+url.PathEscape(*service), id.takeLeaf); err != nil {
+	if err := id.watchPath(ctx, "/v1/agent/connect/ca/leaf/"+url.PathEscape(*service), id.updateLeaf); err != nil {
 		return err
 	}
-	config, c := id.config(*accept), &counts{Issuers: map[string]bool{}}
-	if *listenAt != "" {
-		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", *listenAt)
+	config, c := id.tlsConfig(*accept), &connStats{Issuers: map[string]bool{}}
+	if *listenAddr != "" {
+		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", *listenAddr)
 		if err != nil {
 			return err
 		}
 		fmt.Println("listening")
-		serve(ctx, l, config, *service, c)
+		serveGreetings(ctx, l, config, *service, c)
 	} else {
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		for range *workers {
-			all.Go(func() {
+			wg.Go(func() {
 				for n := 0; ctx.Err() == nil && (*times == 0 || n < *times); n++ {
-					// Complete a connection that was started, so that the statistics are
-					// consistent.
-					c.add(dial(context.WithoutCancel(ctx), *dialTo, config))
+					// Finish a connection that is in progress, so that the statistics are consistent.
+					c.recordHandshake(dialAndReadGreeting(context.WithoutCancel(ctx), *dialAddr, config))
 				}
 			})
 		}
-		all.Wait()
+		wg.Wait()
 	}
 	return json.NewEncoder(os.Stdout).Encode(c)
 }

@@ -14,27 +14,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// otherCluster starts the only server of another cluster, with further configuration keys.
-func otherCluster(t *testing.T, name string, extra map[string]any) *agent {
+// startOtherCluster starts a separate single-server cluster with extra settings.
+func startOtherCluster(t *testing.T, name string, extra map[string]any) *agent {
 	t.Helper()
 	address := shared.alloc.Loopback(1)[0]
-	a, err := start(agentproc.Spec{
+	a, err := startAgentFromSpec(agentproc.Spec{
 		Binary: shared.binary, Dir: filepath.Join(t.TempDir(), name), Name: name + "-server", Bind: address, Client: address,
 		Server: true, Expect: 1, Extra: extra,
 	})
 	must(t, err)
 	t.Cleanup(a.p.Kill)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	must(t, a.ready(ctx))
+	must(t, a.awaitReady(ctx))
 	return a
 }
 
-// renders waits until the file that consul-template writes has these lines.
-func (p *program) renders(t *testing.T, path string, want ...string) {
+// awaitRendered waits until the file that consul-template writes has these lines.
+func (p *process) awaitRendered(t *testing.T, path string, want ...string) {
 	t.Helper()
 	eventually(t, "the file has new lines", func() error {
-		if err := p.alive(); err != nil {
+		if err := p.checkAlive(); err != nil {
 			t.Fatal(err)
 		}
 		text, err := os.ReadFile(path)
@@ -46,20 +46,20 @@ func (p *program) renders(t *testing.T, path string, want ...string) {
 	})
 }
 
-// TestConsulTemplate tests docs/how-to/consul-template.md: the unmodified program renders data of two
-// datacenters and follows their changes.
+// TestConsulTemplate tests docs/how-to/consul-template.md: the unmodified binary renders data from two datacenters and
+// watches it for changes.
 func TestConsulTemplate(t *testing.T) {
 	dir := t.TempDir()
-	path := built(t, dir, "consultemplate", "github.com/hashicorp/consul-template")
+	path := buildBinaries(t, dir, "consultemplate", "github.com/hashicorp/consul-template")
 	near := shared.client()
-	far := otherCluster(t, "dc2", map[string]any{"datacenter": "dc2", "retry_join_wan": []string{shared.agents[0].host()}})
+	far := startOtherCluster(t, "dc2", map[string]any{"datacenter": "dc2", "retry_join_wan": []string{shared.agents[0].host()}})
 	eventually(t, "dc2 is joined", func() error {
 		_, err := near.api.Status().LeaderWithQueryOptions(&api.QueryOptions{Datacenter: "dc2"})
 		return err
 	})
 	register := func(a *agent, name string, port int) {
 		t.Helper()
-		serve(t, a, &api.AgentServiceRegistration{Name: name, Port: port, Address: "192.0.2.1"})
+		registerService(t, a, &api.AgentServiceRegistration{Name: name, Port: port, Address: "192.0.2.1"})
 	}
 	register(near, "web", 8001)
 	register(far, "web", 8002)
@@ -70,34 +70,34 @@ func TestConsulTemplate(t *testing.T) {
 	}
 	put("10")
 
-	template := shown(t, "consul-template.md", "", 0) + `limit {{ key "config/limit@dc2" }}
+	template := howToCodeBlock(t, "consul-template.md", "", 0) + `limit {{ key "config/limit@dc2" }}
 {{ range services "@dc2" }}{{ .Name }} {{ end }}
 {{ range nodes "@dc2" }}{{ .Node }} {{ end }}
 `
 	rendered := filepath.Join(dir, "out.conf")
-	p := launch(t, dir, path, "-consul-addr="+near.p.Spec.HTTPAddr(), "-template="+write(t, dir, "in.ctmpl", template)+":"+rendered)
+	p := startProcess(t, dir, path, "-consul-addr="+near.p.Spec.HTTPAddr(), "-template="+writeFile(t, dir, "in.ctmpl", template)+":"+rendered)
 	here, there := "server 192.0.2.1:8001;", "server 192.0.2.1:8002;"
-	p.renders(t, rendered, "# consul_cluster", here, "# dc2", there, "limit 10", "consul web ", "dc2-server ")
+	p.awaitRendered(t, rendered, "# consul_cluster", here, "# dc2", there, "limit 10", "consul web ", "dc2-server ")
 	register(far, "job", 9000)
 	put("20")
-	p.renders(t, rendered, "# consul_cluster", here, "# dc2", there, "limit 20", "consul job web ", "dc2-server ")
-	retire(t, far, "web")
-	p.renders(t, rendered, "# consul_cluster", here, "# dc2", "limit 20", "consul job ", "dc2-server ")
+	p.awaitRendered(t, rendered, "# consul_cluster", here, "# dc2", there, "limit 20", "consul job web ", "dc2-server ")
+	deregisterService(t, far, "web")
+	p.awaitRendered(t, rendered, "# consul_cluster", here, "# dc2", "limit 20", "consul job ", "dc2-server ")
 }
 
-// TestConsulTemplatePeerings renders the peerings of a cluster and a service that it imports.
+// TestConsulTemplatePeerings renders a cluster's peerings and an imported service.
 func TestConsulTemplatePeerings(t *testing.T) {
 	dir := t.TempDir()
-	path := built(t, dir, "consultemplate", "github.com/hashicorp/consul-template")
+	path := buildBinaries(t, dir, "consultemplate", "github.com/hashicorp/consul-template")
 	near := shared.client()
-	east := otherCluster(t, "east", map[string]any{"ports": map[string]any{"grpc_tls": 8503}})
+	east := startOtherCluster(t, "east", map[string]any{"ports": map[string]any{"grpc_tls": 8503}})
 	rendered := filepath.Join(dir, "out.conf")
-	p := launch(t, dir, path, "-consul-addr="+near.p.Spec.HTTPAddr(), "-template="+write(t, dir, "in.ctmpl",
+	p := startProcess(t, dir, path, "-consul-addr="+near.p.Spec.HTTPAddr(), "-template="+writeFile(t, dir, "in.ctmpl",
 		`peerings: {{ range peerings }}{{ .Name }}{{ end }}
 {{ range service "db?peer=east" }}server {{ .Address }}:{{ .Port }}{{ end }}
 `)+":"+rendered)
 
-	serve(t, east, &api.AgentServiceRegistration{Name: "db", Port: 5432, Address: "192.0.2.3"})
+	registerService(t, east, &api.AgentServiceRegistration{Name: "db", Port: 5432, Address: "192.0.2.3"})
 	_, _, err := east.api.ConfigEntries().Set(&api.ExportedServicesConfigEntry{
 		Name: "default", Services: []api.ExportedService{{Name: "db", Consumers: []api.ServiceConsumer{{Peer: "here"}}}},
 	}, nil)
@@ -106,8 +106,8 @@ func TestConsulTemplatePeerings(t *testing.T) {
 	must(t, err)
 	_, _, err = near.api.Peerings().Establish(t.Context(), api.PeeringEstablishRequest{PeerName: "east", PeeringToken: token.PeeringToken}, nil)
 	must(t, err)
-	p.renders(t, rendered, "peerings: east", "server 192.0.2.3:5432")
+	p.awaitRendered(t, rendered, "peerings: east", "server 192.0.2.3:5432")
 	_, err = near.api.Peerings().Delete(t.Context(), "east", nil)
 	must(t, err)
-	p.renders(t, rendered, "peerings: ")
+	p.awaitRendered(t, rendered, "peerings: ")
 }

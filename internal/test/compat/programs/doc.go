@@ -1,9 +1,8 @@
-// Package programs tests that programs for Consul work with ctl agents without changes: Prometheus
-// and HAProxy find services, consul-template writes files from the data of two datacenters, dig and
-// the MySQL client resolve names, and other DNS servers forward queries to the agents.
+// Package programs tests that applications written for Consul work unmodified with ctl agents: Prometheus and HAProxy
+// discover services, consul-template renders data from two datacenters, dig and the MySQL client resolve names, and
+// other DNS servers forward queries to the agents.
 //
-// It contains only tests. They share the cluster of configs/cluster, three servers and a client
-// agent, with other addresses. The programs are those of Debian, or built from their Go modules, with the
-// configuration on the pages of docs/how-to. If a program is missing, its test is skipped, but with CI=true it fails;
-// scripts/test-deps.sh installs the programs.
+// It contains only tests. They share the cluster in configs/cluster (three servers and a client agent) on different
+// addresses. The applications come from Debian or are built from their Go modules, and use the configuration shown in
+// docs/how-to. If one is missing, its test is skipped, or fails with CI=true; scripts/test-deps.sh installs them.
 package programs

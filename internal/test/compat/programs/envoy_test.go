@@ -9,27 +9,27 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// TestEnvoy connects two services through real Envoy proxies. Debian has no package of Envoy, so without the program the test
-// logs that, and takes the same steps with the built-in proxy.
+// TestEnvoy connects two services through real Envoy proxies. Debian does not package Envoy, so if the binary is
+// missing, the test logs that and takes the same steps with the built-in proxy.
 func TestEnvoy(t *testing.T) {
 	_, noEnvoy := exec.LookPath("envoy")
 	if noEnvoy != nil {
 		t.Log("no real Envoy is tested, because PATH contains no program envoy: the built-in proxy takes its place")
 	}
 	settings := map[string]any{"ports": map[string]any{"grpc": 8502}}
-	near, far := newNode(t, "envoy-near", settings), newNode(t, "envoy-far", settings)
-	address := connected(t, near, far)
+	near, far := startClientAgent(t, "envoy-near", settings), startClientAgent(t, "envoy-far", settings)
+	address := registerEchoPair(t, near, far)
 	from, to := "caller-"+near.name(), "called-"+far.name()
 	for service, a := range map[string]*agent{from: near, to: far} {
 		if noEnvoy != nil {
-			ownProxy(t, a)
+			startProxyProcess(t, a)
 			continue
 		}
-		launch(t, t.TempDir(), shared.binary, "connect", "envoy", "-http-addr", a.p.Spec.HTTPAddr(), "-sidecar-for", service,
+		startProcess(t, t.TempDir(), shared.binary, "connect", "envoy", "-http-addr", a.p.Spec.HTTPAddr(), "-sidecar-for", service,
 			"-admin-bind", net.JoinHostPort(a.host(), "19000"))
 	}
-	c := newCaller(t, address, exchange)
-	c.continues(t, "the start")
+	c := startTraffic(t, address, echoRoundTrip)
+	c.awaitProgress(t, "the start")
 	c.stop(t)
 
 	_, err := near.api.Connect().IntentionUpsert(&api.Intention{SourceName: from, DestinationName: to, Action: api.IntentionActionDeny}, nil)

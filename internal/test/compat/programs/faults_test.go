@@ -30,117 +30,117 @@ var (
 	faultConnections = flag.Int("connections", 200, "number of long-lived connections in TestProxiesUnderFaults")
 )
 
-// leafLife is how long the certificates of services are valid by default, and shortLife how long they seem to be for an agent
-// whose clock is ahead. It renews them after about two thirds of that.
+// leafTTL is the default validity of leaf certificates, and shortLeafTTL their apparent validity to an agent whose
+// clock is ahead. The agent renews them after about two thirds of that.
 const (
-	leafLife  = 72 * time.Hour
-	shortLife = 5 * time.Second
+	leafTTL      = 72 * time.Hour
+	shortLeafTTL = 5 * time.Second
 )
 
-// TestProxiesUnderFaults has a client that sends queries to MariaDB over long-lived connections all the time, and opens
-// new ones, through a pair of proxies. Meanwhile the agent of the called service is killed and started again, the certificates are
-// renewed because of their age, and the root is rotated. No connection may break, and none be refused.
+// TestProxiesUnderFaults continuously queries MariaDB through a pair of proxies, over both long-lived and new
+// connections. Meanwhile the upstream's agent is killed and restarted, certificates are renewed before they expire, and
+// the root is rotated. No connection may break or be refused.
 func TestProxiesUnderFaults(t *testing.T) {
-	near, far := shared.client(), newNode(t, "faults", nil)
+	near, far := shared.client(), startClientAgent(t, "faults", nil)
 	database := newMySQL(t)
 	database.host = far.host()
 	database.start(t)
 	address := registerPair(t, near, far, 3306)
-	ownProxy(t, near)
-	ownProxy(t, far)
-	c := newCaller(t, address, queryMySQL)
+	startProxyProcess(t, near)
+	startProxyProcess(t, far)
+	c := startTraffic(t, address, queryMySQL)
 
 	for range *faultRounds {
-		first := presented(t, far)
+		first := presentedCert(t, far)
 		far.p.Kill()
-		c.continues(t, "the agent of the called service was killed")
-		if *faultRounds > 1 { // it takes some seconds
-			awaitFailed(t, near, far.name())
-			c.continues(t, "the cluster has noticed that")
+		c.awaitProgress(t, "the agent of the called service was killed")
+		if *faultRounds > 1 { // takes a few seconds
+			awaitNodeFailed(t, near, far.name())
+			c.awaitProgress(t, "the cluster has noticed that")
 		}
 		if agentproc.CanShiftClock {
-			far.p.Spec.Spawn = func(cmd *exec.Cmd) error { return agentproc.StartWithClock(cmd, leafLife-shortLife) }
+			far.p.Spec.Spawn = func(cmd *exec.Cmd) error { return agentproc.StartWithClock(cmd, leafTTL-shortLeafTTL) }
 		}
 		far.restart(t)
-		c.continues(t, "the agent has started again")
-		second := awaitOther(t, far, first.serial)
-		c.continues(t, "the called service has the certificate of the new agent")
+		c.awaitProgress(t, "the agent has started again")
+		second := awaitNewCert(t, far, first.serial)
+		c.awaitProgress(t, "the called service has the certificate of the new agent")
 		if agentproc.CanShiftClock {
-			awaitOther(t, far, second.serial)
-			c.continues(t, "a certificate was renewed because of its age")
+			awaitNewCert(t, far, second.serial)
+			c.awaitProgress(t, "a certificate was renewed because of its age")
 		}
 
-		roots := map[*agent]string{near: presented(t, near).authority, far: presented(t, far).authority}
-		rotate(t, near)
+		roots := map[*agent]string{near: presentedCert(t, near).authorityKeyID, far: presentedCert(t, far).authorityKeyID}
+		rotateRoot(t, near)
 		for a, old := range roots {
 			eventually(t, "the proxy has a certificate of the new root", func() error {
-				if presented(t, a).authority == old {
+				if presentedCert(t, a).authorityKeyID == old {
 					return errors.New("it has one of the old root")
 				}
 				return nil
 			})
 		}
-		c.continues(t, "the root was rotated")
+		c.awaitProgress(t, "the root was rotated")
 	}
 	c.stop(t)
 }
 
-// connected is registerPair with a called service that returns what it receives.
-func connected(t *testing.T, near, far *agent) (address string) {
+// registerEchoPair is registerPair with an echo server as the upstream.
+func registerEchoPair(t *testing.T, near, far *agent) (address string) {
 	t.Helper()
 	const port = 7000
-	echo(t, net.JoinHostPort(far.host(), fmt.Sprint(port)))
+	startEchoServer(t, net.JoinHostPort(far.host(), fmt.Sprint(port)))
 	return registerPair(t, near, far, port)
 }
 
-// registerPair registers a service at each of two agents, with proxies that do not run yet. It returns the address at which the first one
-// calls the second one, which listens at calledPort.
-func registerPair(t *testing.T, near, far *agent, calledPort int) (address string) {
+// registerPair registers a service on each of two agents, with sidecars that are not yet running. It returns the
+// address at which the downstream reaches the upstream, which listens on upstreamPort.
+func registerPair(t *testing.T, near, far *agent, upstreamPort int) (address string) {
 	t.Helper()
 	const port = 7000
-	callers, called := "caller-"+near.name(), "called-"+far.name() // other tests have such services at the same time
+	downstream, upstream := "caller-"+near.name(), "called-"+far.name() // other tests register such services concurrently
 	sidecar := func(a *agent, upstreams ...api.Upstream) *api.AgentServiceConnect {
 		return &api.AgentServiceConnect{SidecarService: &api.AgentServiceRegistration{
 			Checks: api.AgentServiceChecks{{Name: "listening", TCP: proxyAddress(a), Interval: "1s"}},
 			Proxy:  &api.AgentServiceConnectProxyConfig{LocalServiceAddress: a.host(), Upstreams: upstreams},
 		}}
 	}
-	serve(t, far, &api.AgentServiceRegistration{Name: called, Address: far.host(), Port: calledPort, Connect: sidecar(far)})
-	serve(t, near, &api.AgentServiceRegistration{Name: callers, Address: near.host(), Connect: sidecar(near, api.Upstream{
-		DestinationName: called, LocalBindAddress: near.host(), LocalBindPort: port,
+	registerService(t, far, &api.AgentServiceRegistration{Name: upstream, Address: far.host(), Port: upstreamPort, Connect: sidecar(far)})
+	registerService(t, near, &api.AgentServiceRegistration{Name: downstream, Address: near.host(), Connect: sidecar(near, api.Upstream{
+		DestinationName: upstream, LocalBindAddress: near.host(), LocalBindPort: port,
 	})})
 	return net.JoinHostPort(near.host(), fmt.Sprint(port))
 }
 
-// ownProxy runs the only proxy that is registered at an agent in a process of its own.
-func ownProxy(t *testing.T, a *agent) {
+// startProxyProcess runs the agent's only registered proxy as a separate process.
+func startProxyProcess(t *testing.T, a *agent) {
 	t.Helper()
 	services, err := a.api.Agent().ServicesWithFilter(`Kind == "connect-proxy"`)
 	must(t, err)
 	for id := range services {
 		cmd := exec.Command(shared.binary, "connect", "proxy", "-http-addr="+a.p.Spec.HTTPAddr(), "-proxy-id", id)
-		cmd.Dir = t.TempDir() // with its log
-		p := background(t, cmd)
+		cmd.Dir = t.TempDir() // receives its log
+		p := startCommand(t, cmd)
 		t.Cleanup(func() { p.stop(syscall.SIGTERM) })
 	}
 }
 
-// stopTime limits how long an agent needs to stop after SIGTERM.
-const stopTime = 30 * time.Second
+// stopTimeout is how long an agent may take to exit after SIGTERM.
+const stopTimeout = 30 * time.Second
 
 // terminate stops an agent with SIGTERM.
 func (a *agent) terminate(t *testing.T) {
 	t.Helper()
 	began := time.Now()
-	must(t, a.p.Stop(stopTime))
+	must(t, a.p.Stop(stopTimeout))
 	t.Logf("%s has stopped within %v", a.name(), time.Since(began).Round(time.Millisecond))
 }
 
-// TestProxiesWhileAgentsStop stops agents in order whose services exchange data through proxies.
+// TestProxiesWhileAgentsStop gracefully stops agents whose services exchange data through proxies.
 func TestProxiesWhileAgentsStop(t *testing.T) {
 	for _, leave := range []bool{false, true} {
 		stoppable := func(t *testing.T, name string, proxies bool) *agent {
-			return newNode(t, fmt.Sprint(name, "-", leave), map[string]any{
+			return startClientAgent(t, fmt.Sprint(name, "-", leave), map[string]any{
 				"leave_on_terminate": leave,
 				"performance":        map[string]any{"leave_drain_time": "100ms"},
 				"connect":            map[string]any{"run_proxies": proxies},
@@ -149,23 +149,23 @@ func TestProxiesWhileAgentsStop(t *testing.T) {
 		t.Run(fmt.Sprintf("proxies in own processes, leave_on_terminate = %v", leave), func(t *testing.T) {
 			t.Parallel()
 			near, far := stoppable(t, "near", false), stoppable(t, "far", false)
-			address := connected(t, near, far)
-			ownProxy(t, near)
-			ownProxy(t, far)
-			c := newCaller(t, address, exchange)
+			address := registerEchoPair(t, near, far)
+			startProxyProcess(t, near)
+			startProxyProcess(t, far)
+			c := startTraffic(t, address, echoRoundTrip)
 			near.terminate(t)
-			c.continues(t, "the agent of the caller has stopped")
+			c.awaitProgress(t, "the agent of the caller has stopped")
 			near.restart(t)
-			c.continues(t, "the agent of the caller has started again")
+			c.awaitProgress(t, "the agent of the caller has started again")
 			resume := func() {}
 			if leave { // the services of a node that has left get no new connections
-				resume = c.pause()
+				resume = c.pauseNewConnections()
 			}
 			far.terminate(t)
-			c.continues(t, "the agent of the called service has stopped")
+			c.awaitProgress(t, "the agent of the called service has stopped")
 			if leave {
-				// The caller's proxy may still be backing off after the restart of its own agent. With its old list of
-				// instances, a connection succeeds before the restarted agent's check has passed, and later ones fail.
+				// The downstream's proxy may still be backing off after its agent's restart. With its stale instance
+				// list, a connection succeeds before the restarted agent's check passes, and later ones fail.
 				eventually(t, "the caller's proxy has noticed the leave", func() error {
 					if c.connectOnce() == nil {
 						return errors.New("it still connects to the service")
@@ -176,19 +176,19 @@ func TestProxiesWhileAgentsStop(t *testing.T) {
 			far.restart(t)
 			eventually(t, "new connections reach the service again", c.connectOnce)
 			resume()
-			c.continues(t, "the agent of the called service has started again")
+			c.awaitProgress(t, "the agent of the called service has started again")
 			c.stop(t)
 		})
 		t.Run(fmt.Sprintf("proxies in the agents, leave_on_terminate = %v", leave), func(t *testing.T) {
 			t.Parallel()
 			near, far := stoppable(t, "inner-near", true), stoppable(t, "inner-far", true)
-			c := &caller{address: connected(t, near, far), exchange: exchange}
+			c := &trafficGenerator{address: registerEchoPair(t, near, far), exchange: echoRoundTrip}
 			eventually(t, "the service is reached through the proxies", c.connectOnce)
 			for _, a := range []*agent{far, near} {
 				open, err := c.connect()
 				must(t, err)
 				a.terminate(t)
-				_ = open.SetDeadline(time.Now().Add(patience))
+				_ = open.SetDeadline(time.Now().Add(waitTimeout))
 				if _, err := open.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 					t.Errorf("an open connection got %v after the end of its proxy, want its end", err)
 				}
@@ -203,8 +203,8 @@ func TestProxiesWhileAgentsStop(t *testing.T) {
 	}
 }
 
-// awaitFailed waits until the cluster has noticed that a node does not respond.
-func awaitFailed(t *testing.T, a *agent, node string) {
+// awaitNodeFailed waits until the cluster has noticed that a node does not respond.
+func awaitNodeFailed(t *testing.T, a *agent, node string) {
 	t.Helper()
 	eventually(t, "the node has failed", func() error {
 		list, _, err := a.api.Health().Node(node, nil)
@@ -215,26 +215,25 @@ func awaitFailed(t *testing.T, a *agent, node string) {
 	})
 }
 
-// newNode starts a further agent of the cluster, and kills it at the end of the test.
-func newNode(t *testing.T, name string, settings map[string]any) *agent {
+// startClientAgent adds an agent to the cluster. Test cleanup kills it.
+func startClientAgent(t *testing.T, name string, settings map[string]any) *agent {
 	t.Helper()
 	host := shared.alloc.Loopback(1)[0]
-	spec, err := shared.spec("client/client.json", host, "127.0.0.5", host, "consul-client01", name, "/tmp/ctl-demo/client", filepath.Join(shared.dir, name))
+	spec, err := shared.agentSpec("client/client.json", host, "127.0.0.5", host, "consul-client01", name, "/tmp/ctl-demo/client", filepath.Join(shared.dir, name))
 	must(t, err)
 	maps.Copy(spec.Extra, settings)
-	a, err := start(spec)
+	a, err := startAgentFromSpec(spec)
 	must(t, err)
 	t.Cleanup(func() { a.p.Kill() })
-	must(t, a.ready(t.Context()))
+	must(t, a.awaitReady(t.Context()))
 	return a
 }
 
-// proxyAddress returns where the proxy of an agent's only sidecar accepts connections.
+// proxyAddress returns the listen address of the agent's only sidecar proxy.
 func proxyAddress(a *agent) string { return net.JoinHostPort(a.host(), "21000") }
 
-// rotate replaces the root of the cluster's authority by one with another type of key. At the end of the test, it has the
-// first type again.
-func rotate(t *testing.T, a *agent) {
+// rotateRoot rotates the CA root by changing the key size. Test cleanup restores the original setting.
+func rotateRoot(t *testing.T, a *agent) {
 	t.Helper()
 	config, _, err := a.api.Connect().CAGetConfig(nil)
 	must(t, err)
@@ -256,18 +255,18 @@ func rotate(t *testing.T, a *agent) {
 	must(t, err)
 }
 
-// certificate identifies a certificate and the root that has signed it.
-type certificate struct{ serial, authority string }
+// certIdentity identifies a certificate and the root that signed it.
+type certIdentity struct{ serial, authorityKeyID string }
 
-// presented returns the certificate with which the proxy of an agent accepts connections.
-func presented(t *testing.T, a *agent) certificate {
+// presentedCert returns the certificate that the agent's proxy presents to clients.
+func presentedCert(t *testing.T, a *agent) certIdentity {
 	t.Helper()
-	var got certificate
+	var got certIdentity
 	c, err := tls.Dial("tcp", proxyAddress(a), &tls.Config{
 		InsecureSkipVerify: true, //nolint:gosec // any certificate is of interest
 		VerifyConnection: func(s tls.ConnectionState) error {
 			leaf := s.PeerCertificates[0]
-			got = certificate{leaf.SerialNumber.String(), string(leaf.AuthorityKeyId)}
+			got = certIdentity{leaf.SerialNumber.String(), string(leaf.AuthorityKeyId)}
 			return nil
 		},
 	})
@@ -276,12 +275,12 @@ func presented(t *testing.T, a *agent) certificate {
 	return got
 }
 
-// awaitOther waits until the proxy of an agent presents another certificate than that with a serial number.
-func awaitOther(t *testing.T, a *agent, serial string) certificate {
+// awaitNewCert waits until the agent's proxy presents a certificate with a different serial number.
+func awaitNewCert(t *testing.T, a *agent, serial string) certIdentity {
 	t.Helper()
-	var got certificate
+	var got certIdentity
 	eventually(t, "the proxy has another certificate", func() error {
-		if got = presented(t, a); got.serial == serial {
+		if got = presentedCert(t, a); got.serial == serial {
 			return errors.New("it has the old one")
 		}
 		return nil
@@ -289,13 +288,12 @@ func awaitOther(t *testing.T, a *agent, serial string) certificate {
 	return got
 }
 
-// echo runs a server that returns what it receives.
-func echo(t *testing.T, address string) {
+func startEchoServer(t *testing.T, address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
 	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
-	go func() { // ends with the listener
+	go func() { // exits when the listener is closed
 		for {
 			c, err := l.Accept()
 			if err != nil {
@@ -309,27 +307,26 @@ func echo(t *testing.T, address string) {
 	}()
 }
 
-// caller exchanges data over long-lived connections, and opens a new connection after the other.
-type caller struct {
+// trafficGenerator exchanges data over long-lived connections and keeps opening new ones, one at a time.
+type trafficGenerator struct {
 	address string
-	// exchange makes the n-th exchange on a connection, from 0.
+	// exchange performs the n-th round trip on a connection, counting from 0.
 	exchange func(c net.Conn, n uint64) error
-	began    time.Time
-	end      context.CancelFunc
+	started  time.Time
+	cancel   context.CancelFunc
 	running  sync.WaitGroup
-	// exchanges counts those of each long-lived connection, and opened the other connections.
+	// exchanges counts round trips per long-lived connection, and opened counts the new connections.
 	exchanges []atomic.Int64
 	opened    atomic.Int64
 	failures  atomic.Int64
-	// first is the first failure.
-	first atomic.Pointer[error]
-	// opening is held while a new connection exists. The test holds it while it has paused them.
+	firstErr  atomic.Pointer[error]
+	// opening is held while a new connection is open, and while new connections are paused.
 	opening sync.Mutex
 	paused  bool
 }
 
-// pause opens no new connections until the returned function is called.
-func (c *caller) pause() (resume func()) {
+// pauseNewConnections stops opening connections until resume is called.
+func (c *trafficGenerator) pauseNewConnections() (resume func()) {
 	c.opening.Lock()
 	c.paused = true
 	return func() {
@@ -338,17 +335,17 @@ func (c *caller) pause() (resume func()) {
 	}
 }
 
-// Times between two exchanges, on any of the long-lived connections, and between new connections. Busy machines are slower.
+// Intervals between round trips (across all long-lived connections) and between new connections. Busy hosts are slower.
 const (
 	exchangeInterval   = time.Millisecond / 2
 	connectionInterval = 10 * time.Millisecond
 )
 
-// newCaller opens the long-lived connections.
-func newCaller(t *testing.T, address string, exchange func(net.Conn, uint64) error) *caller {
+// startTraffic opens the long-lived connections and starts the traffic.
+func startTraffic(t *testing.T, address string, exchange func(net.Conn, uint64) error) *trafficGenerator {
 	t.Helper()
 	ctx, end := context.WithCancel(context.Background())
-	c := &caller{address: address, exchange: exchange, began: time.Now(), end: end, exchanges: make([]atomic.Int64, *faultConnections)}
+	c := &trafficGenerator{address: address, exchange: exchange, started: time.Now(), cancel: end, exchanges: make([]atomic.Int64, *faultConnections)}
 	t.Cleanup(func() { end(); c.running.Wait() })
 	eventually(t, "the service is reached through the proxies", c.connectOnce)
 	for i := range c.exchanges {
@@ -358,7 +355,7 @@ func newCaller(t *testing.T, address string, exchange func(net.Conn, uint64) err
 			defer conn.Close()
 			next := time.NewTicker(exchangeInterval * time.Duration(len(c.exchanges)))
 			defer next.Stop()
-			for n := uint64(1); ctx.Err() == nil && c.succeeds(fmt.Sprint("the long-lived connection ", i), exchange(conn, n)); n++ {
+			for n := uint64(1); ctx.Err() == nil && c.recordResult(fmt.Sprint("the long-lived connection ", i), exchange(conn, n)); n++ {
 				c.exchanges[i].Add(1)
 				<-next.C
 			}
@@ -369,7 +366,7 @@ func newCaller(t *testing.T, address string, exchange func(net.Conn, uint64) err
 		defer next.Stop()
 		for ctx.Err() == nil {
 			c.opening.Lock()
-			c.succeeds("a new connection", c.connectOnce())
+			c.recordResult("a new connection", c.connectOnce())
 			c.opening.Unlock()
 			c.opened.Add(1)
 			<-next.C
@@ -379,8 +376,8 @@ func newCaller(t *testing.T, address string, exchange func(net.Conn, uint64) err
 }
 
 // connect opens a connection and exchanges data once.
-func (c *caller) connect() (net.Conn, error) {
-	conn, err := net.DialTimeout("tcp", c.address, patience)
+func (c *trafficGenerator) connect() (net.Conn, error) {
+	conn, err := net.DialTimeout("tcp", c.address, waitTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -391,7 +388,7 @@ func (c *caller) connect() (net.Conn, error) {
 	return conn, nil
 }
 
-func (c *caller) connectOnce() error {
+func (c *trafficGenerator) connectOnce() error {
 	conn, err := c.connect()
 	if err != nil {
 		return err
@@ -399,10 +396,10 @@ func (c *caller) connectOnce() error {
 	return conn.Close()
 }
 
-// exchange sends a number and expects it back.
-func exchange(c net.Conn, n uint64) error {
+// echoRoundTrip sends a number and expects it back.
+func echoRoundTrip(c net.Conn, n uint64) error {
 	sent, got := binary.BigEndian.AppendUint64(nil, n), make([]byte, 8)
-	_ = c.SetDeadline(time.Now().Add(patience)) // if this fails, so does the write
+	_ = c.SetDeadline(time.Now().Add(waitTimeout)) // if this fails, so does the write
 	if _, err := c.Write(sent); err != nil {
 		return err
 	}
@@ -415,19 +412,19 @@ func exchange(c net.Conn, n uint64) error {
 	return nil
 }
 
-// succeeds counts an error.
-func (c *caller) succeeds(what string, err error) bool {
+// recordResult counts err as a failure unless it is nil, and reports whether it is nil.
+func (c *trafficGenerator) recordResult(what string, err error) bool {
 	if err != nil {
 		err = fmt.Errorf("%s: %w", what, err)
-		c.first.CompareAndSwap(nil, &err)
+		c.firstErr.CompareAndSwap(nil, &err)
 		c.failures.Add(1)
 	}
 	return err == nil
 }
 
-// continues waits until each connection has exchanged data again, and further connections were opened. It ends the test
-// after a failure.
-func (c *caller) continues(t *testing.T, after string) {
+// awaitProgress waits until every connection has exchanged more data and more connections have been opened. Any failure
+// is fatal to the test.
+func (c *trafficGenerator) awaitProgress(t *testing.T, after string) {
 	t.Helper()
 	const more = 3
 	opened := c.opened.Load()
@@ -436,7 +433,7 @@ func (c *caller) continues(t *testing.T, after string) {
 		exchanges[i] = c.exchanges[i].Load()
 	}
 	eventually(t, "the traffic continues after "+after, func() error {
-		c.check(t, after)
+		c.checkNoFailures(t, after)
 		if n := c.opened.Load() - opened; n < more && !c.paused {
 			return fmt.Errorf("%d new connections", n)
 		}
@@ -447,23 +444,23 @@ func (c *caller) continues(t *testing.T, after string) {
 		}
 		return nil
 	})
-	t.Logf("%v: the traffic continues after %s", time.Since(c.began).Round(time.Millisecond), after)
+	t.Logf("%v: the traffic continues after %s", time.Since(c.started).Round(time.Millisecond), after)
 }
 
-// check ends the test if anything has failed.
-func (c *caller) check(t *testing.T, after string) {
+// checkNoFailures fails the test immediately if any round trip or connection has failed.
+func (c *trafficGenerator) checkNoFailures(t *testing.T, after string) {
 	t.Helper()
 	if n := c.failures.Load(); n > 0 {
-		t.Fatalf("%d failures after %s; the first one: %v", n, after, *c.first.Load())
+		t.Fatalf("%d failures after %s; the first one: %v", n, after, *c.firstErr.Load())
 	}
 }
 
-// stop ends the traffic and logs its amount.
-func (c *caller) stop(t *testing.T) {
+// stop stops the traffic and logs its totals.
+func (c *trafficGenerator) stop(t *testing.T) {
 	t.Helper()
-	c.end()
+	c.cancel()
 	c.running.Wait()
-	c.check(t, "the end of the faults")
+	c.checkNoFailures(t, "the end of the faults")
 	var total int64
 	for i := range c.exchanges {
 		total += c.exchanges[i].Load()

@@ -13,28 +13,28 @@ import (
 // for services, nodes and addresses to an agent.
 func TestDnsmasq(t *testing.T) {
 	client := shared.client()
-	dig := tool(t, "dig")
+	dig := requireTool(t, "dig")
 	dir := t.TempDir()
-	serve(t, client, &api.AgentServiceRegistration{Name: "forwarded", Port: 8080})
+	registerService(t, client, &api.AgentServiceRegistration{Name: "forwarded", Port: 8080})
 	host := shared.alloc.Loopback(1)[0]
 	network := client.host()[:strings.LastIndex(client.host(), ".")] + ".0/24"
 	// This block has no language on the page.
-	conf := write(t, dir, "dnsmasq.conf", shown(t, "forward-dns.md", "", 1,
+	conf := writeFile(t, dir, "dnsmasq.conf", howToCodeBlock(t, "forward-dns.md", "", 1,
 		"127.0.0.1#8600", client.host()+"#8600", "192.168.16.0/23", network))
-	p := launch(t, dir, tool(t, "dnsmasq"), "--keep-in-foreground", "--conf-file="+conf, "--port=53", "--listen-address="+host,
+	p := startProcess(t, dir, requireTool(t, "dnsmasq"), "--keep-in-foreground", "--conf-file="+conf, "--port=53", "--listen-address="+host,
 		"--bind-interfaces", "--no-resolv", "--no-hosts", "--user=root", "--pid-file="+dir+"/pid", "--log-facility=-")
 	for _, q := range []struct{ kind, name, want string }{
 		{"A", "forwarded.service.consul", client.host()},
 		{"SRV", "forwarded.service.consul", "1 1 8080 " + client.name() + ".node.consul_cluster.consul."},
 		{"A", client.name() + ".node.consul", client.host()},
 		{"A", "nobody.service.consul", ""},
-		{"PTR", reversed(client.host()), client.name() + ".node.consul_cluster.consul."},
+		{"PTR", reverseDNSName(client.host()), client.name() + ".node.consul_cluster.consul."},
 	} {
 		eventually(t, q.kind+" "+q.name, func() error {
-			if err := p.alive(); err != nil {
+			if err := p.checkAlive(); err != nil {
 				t.Fatal(err)
 			}
-			got, err := output(dig, "@"+host, "+short", "+tries=1", "+time=1", q.kind, q.name)
+			got, err := runCommand(dig, "@"+host, "+short", "+tries=1", "+time=1", q.kind, q.name)
 			if err == nil && got != q.want {
 				err = fmt.Errorf("%q, want %q", got, q.want)
 			}
@@ -43,8 +43,8 @@ func TestDnsmasq(t *testing.T) {
 	}
 }
 
-// reversed returns the name of the PTR record for an IPv4 address.
-func reversed(address string) string {
+// reverseDNSName returns the name of the PTR record for an IPv4 address.
+func reverseDNSName(address string) string {
 	ip := net.ParseIP(address).To4()
 	return fmt.Sprintf("%d.%d.%d.%d.in-addr.arpa", ip[3], ip[2], ip[1], ip[0])
 }

@@ -20,53 +20,54 @@ import (
 
 var allLanguages = flag.Bool("languages", false, "test gRPC programs in Python and JavaScript, too, with packages from their registries")
 
-// grpcProgram returns the command line of the program on docs/how-to/grpc.md in a language.
-type grpcProgram struct {
+// grpcApp is the command line that runs the example from docs/how-to/grpc.md in one language.
+type grpcApp struct {
 	language string
-	run      []string
-	// env contains further environment variables.
+	argv     []string
+	// env holds extra environment variables.
 	env []string
 }
 
-// goProgram builds the program and that of callSteadily, and checks that the page shows the first one.
-func goProgram(t *testing.T, dir string) grpcProgram {
+// goApp builds the Go example and the binary for startSteadyClient, and checks that the page shows the example's
+// source.
+func goApp(t *testing.T, dir string) grpcApp {
 	t.Helper()
 	source, err := os.ReadFile("greeter/main.go")
 	must(t, err)
-	if page := shown(t, "grpc.md", "go", 0); page != string(source) {
+	if page := howToCodeBlock(t, "grpc.md", "go", 0); page != string(source) {
 		t.Error("docs/how-to/grpc.md shows another program than greeter/main.go")
 	}
-	return grpcProgram{language: "Go", run: []string{built(t, dir, "greeter", ".", "./steady")}}
+	return grpcApp{language: "Go", argv: []string{buildBinaries(t, dir, "greeter", ".", "./steady")}}
 }
 
-func pythonProgram(t *testing.T, dir string) grpcProgram {
+func pythonApp(t *testing.T, dir string) grpcApp {
 	t.Helper()
 	const python = "/usr/bin/python3" // the one that uses Debian's packages
-	if _, err := output(python, "-c", "import grpc"); err != nil {
+	if _, err := runCommand(python, "-c", "import grpc"); err != nil {
 		t.Fatalf("install python3-grpcio: %v", err)
 	}
-	return grpcProgram{language: "Python", run: []string{python, write(t, dir, "greeter.py", shown(t, "grpc.md", "python", 0))}}
+	return grpcApp{language: "Python", argv: []string{python, writeFile(t, dir, "greeter.py", howToCodeBlock(t, "grpc.md", "python", 0))}}
 }
 
-func scriptProgram(t *testing.T, dir string) grpcProgram {
+func javaScriptApp(t *testing.T, dir string) grpcApp {
 	t.Helper()
-	path := write(t, dir, "greeter.js", shown(t, "grpc.md", "js", 0))
-	if _, err := output(tool(t, "npm"), "--prefix", dir, "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error",
+	path := writeFile(t, dir, "greeter.js", howToCodeBlock(t, "grpc.md", "js", 0))
+	if _, err := runCommand(requireTool(t, "npm"), "--prefix", dir, "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error",
 		"@grpc/grpc-js@1.14.7", "@grpc/grpc-js-xds@1.14.1"); err != nil {
 		t.Fatal(err)
 	}
-	return grpcProgram{language: "JavaScript", run: []string{tool(t, "node"), path}, env: []string{"GRPC_XDS_EXPERIMENTAL_RBAC=true"}}
+	return grpcApp{language: "JavaScript", argv: []string{requireTool(t, "node"), path}, env: []string{"GRPC_XDS_EXPERIMENTAL_RBAC=true"}}
 }
 
-// command returns the command that runs the program as a member of the mesh.
-func (p grpcProgram) command(ctx context.Context, bootstrap string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, p.run[0], append(slices.Clone(p.run[1:]), args...)...)
+// command returns the command that runs the application in the mesh.
+func (p grpcApp) command(ctx context.Context, bootstrap string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, p.argv[0], append(slices.Clone(p.argv[1:]), args...)...)
 	cmd.Env = append(append(os.Environ(), "GRPC_XDS_BOOTSTRAP="+bootstrap), p.env...)
 	return cmd
 }
 
 // call calls a method of a service once.
-func (p grpcProgram) call(t *testing.T, bootstrap, service, method string) error {
+func (p grpcApp) call(t *testing.T, bootstrap, service, method string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -77,8 +78,8 @@ func (p grpcProgram) call(t *testing.T, bootstrap, service, method string) error
 	return nil
 }
 
-// denied returns nil if err is the refusal of a call by an intention.
-func denied(err error) error {
+// checkDenied returns nil if err says that an intention denied the request.
+func checkDenied(err error) error {
 	if err == nil {
 		return errors.New("the call was allowed")
 	}
@@ -88,16 +89,16 @@ func denied(err error) error {
 	return nil
 }
 
-// member connects the programs of a service to the mesh, and returns the path of their bootstrap.
-func member(t *testing.T, service string) string {
+// joinMesh connects a service's gRPC applications to the mesh and returns the path of their bootstrap file.
+func joinMesh(t *testing.T, service string) string {
 	t.Helper()
-	dir := t.TempDir() // its path is short enough for a socket, unless the name of the test is long
+	dir := t.TempDir() // short enough for a socket path, unless the test name is long
 	cmd := exec.Command(shared.binary, "connect", "grpc", "-http-addr", shared.client().p.Spec.HTTPAddr(), "-dir", filepath.Join(dir, "x"), service)
 	cmd.Dir = dir
-	p := background(t, cmd)
+	p := startCommand(t, cmd)
 	bootstrap := filepath.Join(dir, "x", "bootstrap.json")
 	eventually(t, "the files of "+service, func() error {
-		if err := p.alive(); err != nil {
+		if err := p.checkAlive(); err != nil {
 			t.Fatal(err)
 		}
 		_, err := os.Stat(bootstrap)
@@ -106,14 +107,14 @@ func member(t *testing.T, service string) string {
 	return bootstrap
 }
 
-// instance is a running server.
+// grpcInstance is a running server.
 type grpcInstance struct {
-	*program
+	*process
 	id, address string
 }
 
 // serveGRPC starts and registers a server.
-func serveGRPC(t *testing.T, p grpcProgram, bootstrap string) grpcInstance {
+func serveGRPC(t *testing.T, p grpcApp, bootstrap string) grpcInstance {
 	t.Helper()
 	host := shared.client().host()
 	ln, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
@@ -122,9 +123,9 @@ func serveGRPC(t *testing.T, p grpcProgram, bootstrap string) grpcInstance {
 	must(t, ln.Close())
 	cmd := p.command(context.Background(), bootstrap, "serve", address.String())
 	cmd.Dir = t.TempDir()
-	i := grpcInstance{background(t, cmd), fmt.Sprintf("api-%d", address.Port), address.String()}
+	i := grpcInstance{startCommand(t, cmd), fmt.Sprintf("api-%d", address.Port), address.String()}
 	eventually(t, "the server in "+p.language+" accepts connections", func() error {
-		if err := i.alive(); err != nil {
+		if err := i.checkAlive(); err != nil {
 			t.Fatal(err)
 		}
 		// Until a server has its configuration, it listens but closes all connections.
@@ -134,24 +135,25 @@ func serveGRPC(t *testing.T, p grpcProgram, bootstrap string) grpcInstance {
 		}
 		return err
 	})
-	serve(t, shared.client(), &api.AgentServiceRegistration{
+	registerService(t, shared.client(), &api.AgentServiceRegistration{
 		ID: i.id, Name: "api", Address: host, Port: address.Port, Connect: &api.AgentServiceConnect{Native: true},
 	})
 	return i
 }
 
-// steadyCalls is a client that calls the service api all the time.
-type steadyCalls struct{ *program }
+// steadyClient continuously sends requests to the service api.
+type steadyClient struct{ *process }
 
-func callSteadily(t *testing.T, dir, bootstrap string) steadyCalls {
+func startSteadyClient(t *testing.T, dir, bootstrap string) steadyClient {
 	t.Helper()
-	cmd := grpcProgram{run: []string{filepath.Join(dir, "steady")}}.command(context.Background(), bootstrap, "api")
+	cmd := grpcApp{argv: []string{filepath.Join(dir, "steady")}}.command(context.Background(), bootstrap, "api")
 	cmd.Dir = t.TempDir()
-	return steadyCalls{background(t, cmd)}
+	return steadyClient{startCommand(t, cmd)}
 }
 
-// reach waits until the last calls have reached exactly these instances. It fails the test if a call has failed.
-func (s steadyCalls) reach(t *testing.T, instances ...grpcInstance) {
+// awaitBackends waits until the latest requests have reached exactly these instances. It fails the test if any request
+// failed.
+func (s steadyClient) awaitBackends(t *testing.T, instances ...grpcInstance) {
 	t.Helper()
 	var want []string
 	for _, i := range instances {
@@ -172,22 +174,22 @@ func (s steadyCalls) reach(t *testing.T, instances ...grpcInstance) {
 		if last = slices.Compact(last); !slices.Equal(last, want) {
 			return fmt.Errorf("the last calls reached %v, want %v", last, want)
 		}
-		return s.alive()
+		return s.checkAlive()
 	})
 }
 
-// TestGRPC tests docs/how-to/grpc.md: unmodified gRPC programs call each other by name without a proxy, intentions apply to
-// each method, and no call fails while instances, certificates and the root certificate are replaced.
+// TestGRPC tests docs/how-to/grpc.md: unmodified gRPC applications reach each other by name without a proxy, intentions
+// apply per method, and no request fails while instances, certificates and the root certificate are replaced.
 func TestGRPC(t *testing.T) {
 	dir := t.TempDir()
-	programs := []grpcProgram{goProgram(t, dir)}
+	apps := []grpcApp{goApp(t, dir)}
 	if *allLanguages {
-		programs = append(programs, pythonProgram(t, dir), scriptProgram(t, dir))
+		apps = append(apps, pythonApp(t, dir), javaScriptApp(t, dir))
 	}
 	client := shared.client()
 	configure := func(name string, n int, replace ...string) {
 		t.Helper()
-		_, err := output(shared.binary, "config", "write", "-http-addr", client.p.Spec.HTTPAddr(), write(t, dir, name, shown(t, "grpc.md", "hcl", n, replace...)))
+		_, err := runCommand(shared.binary, "config", "write", "-http-addr", client.p.Spec.HTTPAddr(), writeFile(t, dir, name, howToCodeBlock(t, "grpc.md", "hcl", n, replace...)))
 		must(t, err)
 	}
 	configure("defaults.hcl", 2)
@@ -197,48 +199,48 @@ func TestGRPC(t *testing.T) {
 			must(t, err)
 		}
 	})
-	web, own := member(t, "web"), member(t, "api")
-	var calls steadyCalls
+	web, apiBootstrap := joinMesh(t, "web"), joinMesh(t, "api")
+	var calls steadyClient
 	var last *grpcInstance
-	for _, server := range programs {
-		i := serveGRPC(t, server, own)
+	for _, server := range apps {
+		i := serveGRPC(t, server, apiBootstrap)
 		if last == nil {
 			eventually(t, "a client finds the first server", func() error { return server.call(t, web, "api", "Check") })
-			calls = callSteadily(t, dir, web)
-			calls.reach(t, i)
+			calls = startSteadyClient(t, dir, web)
+			calls.awaitBackends(t, i)
 		} else {
-			calls.reach(t, *last, i)
-			retire(t, client, last.id)
-			calls.reach(t, i)
+			calls.awaitBackends(t, *last, i)
+			deregisterService(t, client, last.id)
+			calls.awaitBackends(t, i)
 			last.stop(os.Kill)
 		}
 		last = &i
-		for _, p := range programs {
+		for _, p := range apps {
 			must(t, p.call(t, web, "api", "List"))
 		}
-		// gRPC would refuse all rules because of a condition for the scheme.
+		// gRPC would reject the whole rule set because of a condition on the scheme.
 		configure("intentions.hcl", 1, `Health/Check" }`, `Health/Check", header = [{ name = ":scheme", exact = "https" }] }`)
-		for _, p := range programs {
-			eventually(t, "an intention denies a method to the client in "+p.language, func() error { return denied(p.call(t, web, "api", "List")) })
+		for _, p := range apps {
+			eventually(t, "an intention denies a method to the client in "+p.language, func() error { return checkDenied(p.call(t, web, "api", "List")) })
 			must(t, p.call(t, web, "api", "Check"))
 		}
 		_, err := client.api.ConfigEntries().Delete(api.ServiceIntentions, "api", nil)
 		must(t, err)
 
-		// The next server has a certificate of a new root, which the client does not know yet.
-		before, err := os.ReadFile(filepath.Join(filepath.Dir(own), "certificate.pem"))
+		// The next server gets a certificate from a new root, which the client does not know yet.
+		before, err := os.ReadFile(filepath.Join(filepath.Dir(apiBootstrap), "certificate.pem"))
 		must(t, err)
-		_, err = output(shared.binary, "connect", "ca", "rotate", "-http-addr", client.p.Spec.HTTPAddr())
+		_, err = runCommand(shared.binary, "connect", "ca", "rotate", "-http-addr", client.p.Spec.HTTPAddr())
 		must(t, err)
 		eventually(t, "the certificate is renewed", func() error {
-			now, err := os.ReadFile(filepath.Join(filepath.Dir(own), "certificate.pem"))
+			now, err := os.ReadFile(filepath.Join(filepath.Dir(apiBootstrap), "certificate.pem"))
 			if err == nil && string(now) == string(before) {
 				err = errors.New("it is the old one")
 			}
 			return err
 		})
 	}
-	i := serveGRPC(t, programs[0], own)
-	retire(t, client, last.id)
-	calls.reach(t, i)
+	i := serveGRPC(t, apps[0], apiBootstrap)
+	deregisterService(t, client, last.id)
+	calls.awaitBackends(t, i)
 }

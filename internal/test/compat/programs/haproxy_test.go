@@ -16,28 +16,28 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// greeter is a TCP service that sends its own address and closes the connection.
-func greeter(t *testing.T, host string) string {
+// startGreeter starts a TCP service that sends its own address and closes the connection.
+func startGreeter(t *testing.T, host string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
-	own := l.Addr().String()
-	go func() { // ends with the listener
+	address := l.Addr().String()
+	go func() { // exits when the listener is closed
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			_, _ = io.WriteString(conn, own) // fails for health checks of HAProxy, which close the connection
+			_, _ = io.WriteString(conn, address) // fails for HAProxy's health checks, which close the connection
 			conn.Close()
 		}
 	}()
-	return own
+	return address
 }
 
-// servers returns the state of the servers that a backend of HAProxy uses, by address.
-func servers(socket, backend string) (map[string]string, error) {
+// backendServers returns the state of the servers that an HAProxy backend uses, by address.
+func backendServers(socket, backend string) (map[string]string, error) {
 	conn, err := net.DialTimeout("unix", socket, time.Second)
 	if err != nil {
 		return nil, err
@@ -64,17 +64,17 @@ func servers(socket, backend string) (map[string]string, error) {
 	return out, nil
 }
 
-// TestHAProxy tests docs/how-to/haproxy-by-dns.md: a backend follows the SRV records of a service
-// while instances are added, removed and in maintenance mode, and receives traffic.
+// TestHAProxy tests docs/how-to/haproxy-by-dns.md: a backend tracks a service's SRV records and receives traffic while
+// instances are added, removed and put in maintenance mode.
 func TestHAProxy(t *testing.T) {
 	const service, slots = "mysql", 10 // as on the page
 	client := shared.client()
 	dir := t.TempDir()
 	front := net.JoinHostPort(client.host(), "3307")
 	socket := filepath.Join(dir, "stats")
-	conf := write(t, dir, "haproxy.cfg", "global\n    stats socket "+socket+"\n\ndefaults\n    timeout connect 2s\n    timeout client 5s\n    timeout server 5s\n\n"+
-		shown(t, "haproxy-by-dns.md", "haproxy", 0, "127.0.0.1:8600", client.host()+":8600", "127.0.0.1:3307", front))
-	p := launch(t, dir, tool(t, "haproxy"), "-f", conf, "-db")
+	conf := writeFile(t, dir, "haproxy.cfg", "global\n    stats socket "+socket+"\n\ndefaults\n    timeout connect 2s\n    timeout client 5s\n    timeout server 5s\n\n"+
+		howToCodeBlock(t, "haproxy-by-dns.md", "haproxy", 0, "127.0.0.1:8600", client.host()+":8600", "127.0.0.1:3307", front))
+	p := startProcess(t, dir, requireTool(t, "haproxy"), "-f", conf, "-db")
 
 	// The instances are on every node; half of them have their own address.
 	type instance struct {
@@ -92,26 +92,26 @@ func TestHAProxy(t *testing.T) {
 				host = shared.alloc.Loopback(1)[0]
 				reg.Address = host
 			}
-			at := greeter(t, host)
+			at := startGreeter(t, host)
 			_, port, err := net.SplitHostPort(at)
 			must(t, err)
 			reg.Port, err = strconv.Atoi(port)
 			must(t, err)
-			serve(t, a, reg)
+			registerService(t, a, reg)
 			running[at] = instance{a, reg.ID}
 		}
 	}
-	// up waits until HAProxy uses n servers. All of them must be instances of the service and, if
-	// there is room, all instances must be among them.
+	// up waits until HAProxy uses n servers. All must be instances of the service and, if there are enough slots,
+	// include every instance.
 	up := func(what string, n int) []string {
 		t.Helper()
 		began := time.Now()
 		var got map[string]string
 		eventually(t, what, func() (err error) {
-			if err := p.alive(); err != nil {
+			if err := p.checkAlive(); err != nil {
 				t.Fatal(err)
 			}
-			if got, err = servers(socket, service); err != nil {
+			if got, err = backendServers(socket, service); err != nil {
 				return err
 			}
 			if len(got) != n {
@@ -131,21 +131,21 @@ func TestHAProxy(t *testing.T) {
 	// a connection fails.
 	reached := func(want []string) {
 		t.Helper()
-		answered := map[string]bool{}
+		responded := map[string]bool{}
 		for range 20 * len(want) {
 			conn, err := net.DialTimeout("tcp", front, 2*time.Second)
 			must(t, err)
-			said, err := io.ReadAll(conn)
+			greeting, err := io.ReadAll(conn)
 			conn.Close()
-			if err != nil || !slices.Contains(want, string(said)) {
-				t.Fatalf("%q answers, %v; want one of %v", said, err, want)
+			if err != nil || !slices.Contains(want, string(greeting)) {
+				t.Fatalf("%q answers, %v; want one of %v", greeting, err, want)
 			}
-			answered[string(said)] = true
-			if len(answered) == len(want) {
+			responded[string(greeting)] = true
+			if len(responded) == len(want) {
 				return
 			}
 		}
-		t.Fatalf("only %v answered of %v", answered, want)
+		t.Fatalf("only %v answered of %v", responded, want)
 	}
 
 	up("it starts without an instance", 0)

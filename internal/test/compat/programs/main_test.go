@@ -16,12 +16,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// patience is the maximum time of waits without their own limit.
-const patience = 60 * time.Second
+// waitTimeout bounds waits that have no limit of their own.
+const waitTimeout = 60 * time.Second
 
-// tick is the minimum interval of polls. Each poll starts a process or sends some requests, and limits
-// are measured in seconds.
-const tick = 50 * time.Millisecond
+// minPollInterval is coarse because each poll starts a process or sends several requests, and limits are measured in
+// seconds.
+const minPollInterval = 50 * time.Millisecond
 
 // agent is one agent of the cluster.
 type agent struct {
@@ -36,10 +36,10 @@ func (a *agent) host() string { return a.p.Spec.Client }
 
 // cluster contains the agents that the tests share: the servers, then the client agent.
 type cluster struct {
-	dir, binary string
-	alloc       agentproc.Allocator
-	elsewhere   []string // texts of configs/cluster, each followed by its replacement
-	agents      []*agent
+	dir, binary  string
+	alloc        agentproc.Allocator
+	replacements []string // old, new string pairs for the files in configs/cluster
+	agents       []*agent
 }
 
 func (c *cluster) client() *agent { return c.agents[len(c.agents)-1] }
@@ -47,9 +47,9 @@ func (c *cluster) client() *agent { return c.agents[len(c.agents)-1] }
 // shared is set by TestMain before any test runs.
 var shared *cluster
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) { os.Exit(runWithCluster(m)) }
 
-func run(m *testing.M) int {
+func runWithCluster(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "ctl-programs-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -65,7 +65,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// start starts the agents of configs/cluster with other addresses and directories.
+// start starts the agents in configs/cluster with different addresses and directories.
 func (c *cluster) start() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -74,51 +74,51 @@ func (c *cluster) start() error {
 		return err
 	}
 	addresses := c.alloc.Loopback(4)
-	c.elsewhere = []string{
+	c.replacements = []string{
 		"127.0.0.2", addresses[0], "127.0.0.3", addresses[1], "127.0.0.4", addresses[2], "127.0.0.5", addresses[3],
 		"/tmp/ctl-demo", c.dir,
 	}
 	for i, file := range []string{"server1/server.json", "server2/server.json", "server3/server.json", "client/client.json"} {
-		a, err := c.launch(file, addresses[i])
+		a, err := c.startAgent(file, addresses[i])
 		if err != nil {
 			return fmt.Errorf("configs/cluster/%s: %w", file, err)
 		}
 		c.agents = append(c.agents, a)
 	}
 	for _, a := range c.agents {
-		if err := a.ready(ctx); err != nil {
+		if err := a.awaitReady(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ready waits until the agent can write to the cluster.
-func (a *agent) ready(ctx context.Context) error {
+// awaitReady waits until the agent can write to the cluster.
+func (a *agent) awaitReady(ctx context.Context) error {
 	return a.p.Await(ctx, 5*time.Millisecond, func(context.Context) bool {
 		_, err := a.api.KV().Put(&api.KVPair{Key: "ready"}, nil)
 		return err == nil
 	})
 }
 
-// launch starts an agent with a file of configs/cluster. Texts in replace are replaced first.
-func (c *cluster) launch(file, address string, replace ...string) (*agent, error) {
-	s, err := c.spec(file, address, replace...)
+// startAgent starts an agent with a file from configs/cluster. The old, new pairs in replace are applied first.
+func (c *cluster) startAgent(file, address string, replace ...string) (*agent, error) {
+	s, err := c.agentSpec(file, address, replace...)
 	if err != nil {
 		return nil, err
 	}
-	return start(s)
+	return startAgentFromSpec(s)
 }
 
-// spec describes the agent for launch.
-func (c *cluster) spec(file, address string, replace ...string) (s agentproc.Spec, err error) {
+// agentSpec returns the spec that startAgent uses.
+func (c *cluster) agentSpec(file, address string, replace ...string) (s agentproc.Spec, err error) {
 	text, err := os.ReadFile(filepath.Join("../../../../configs/cluster", file))
 	if err != nil {
 		return s, err
 	}
 	var conf map[string]any
-	elsewhere := strings.NewReplacer(append(replace, c.elsewhere...)...)
-	if err := json.Unmarshal([]byte(elsewhere.Replace(string(text))), &conf); err != nil {
+	replacer := strings.NewReplacer(append(replace, c.replacements...)...)
+	if err := json.Unmarshal([]byte(replacer.Replace(string(text))), &conf); err != nil {
 		return s, err
 	}
 	if conf["bind_addr"] != address || conf["client_addr"] != address {
@@ -129,8 +129,8 @@ func (c *cluster) spec(file, address string, replace ...string) (s agentproc.Spe
 	return agentproc.Spec{Binary: c.binary, Dir: filepath.Join(c.dir, name), Name: name, Bind: address, Client: address, Extra: conf}, nil
 }
 
-// start starts an agent, also one that has run before.
-func start(spec agentproc.Spec) (*agent, error) {
+// startAgentFromSpec starts or restarts an agent.
+func startAgentFromSpec(spec agentproc.Spec) (*agent, error) {
 	settings := api.DefaultNonPooledConfig()
 	settings.Address = spec.HTTPAddr()
 	client, err := api.NewClient(settings)
@@ -147,19 +147,19 @@ func (c *cluster) close() {
 	}
 }
 
-// serve registers a service with an agent until the end of the test.
-func serve(t *testing.T, a *agent, reg *api.AgentServiceRegistration) {
+// registerService registers a service with an agent until test cleanup.
+func registerService(t *testing.T, a *agent, reg *api.AgentServiceRegistration) {
 	t.Helper()
 	must(t, a.api.Agent().ServiceRegister(reg))
 	id := reg.ID
 	if id == "" {
 		id = reg.Name
 	}
-	t.Cleanup(func() { retire(t, a, id) })
+	t.Cleanup(func() { deregisterService(t, a, id) })
 }
 
-// retire deregisters a service, which may not exist.
-func retire(t *testing.T, a *agent, id string) {
+// deregisterService deregisters a service if it exists.
+func deregisterService(t *testing.T, a *agent, id string) {
 	t.Helper()
 	var status api.StatusError
 	if err := a.api.Agent().ServiceDeregister(id); err != nil && (!errors.As(err, &status) || status.Code != 404) {
@@ -167,29 +167,29 @@ func retire(t *testing.T, a *agent, id string) {
 	}
 }
 
-// within calls try until it returns nil, and returns the time since from. It ends the test if that
-// is longer than bound. Polls are rarer if bound is long, because they delay what they wait for.
-func within(t *testing.T, from time.Time, bound time.Duration, what string, try func() error) time.Duration {
+// pollWithin calls try until it returns nil, and returns the time since from. It fails the test if that exceeds limit.
+// A longer limit polls less often, because polling slows down what it waits for.
+func pollWithin(t *testing.T, from time.Time, limit time.Duration, what string, try func() error) time.Duration {
 	t.Helper()
-	again := time.NewTicker(max(tick, bound/1000))
-	defer again.Stop()
+	ticker := time.NewTicker(max(minPollInterval, limit/1000))
+	defer ticker.Stop()
 	for {
 		err := try()
 		took := time.Since(from)
-		if err == nil && took <= bound {
+		if err == nil && took <= limit {
 			return took
 		}
-		if took > bound {
-			t.Fatalf("%s: not within %v but, after %v: %v", what, bound, took, err)
+		if took > limit {
+			t.Fatalf("%s: not within %v but, after %v: %v", what, limit, took, err)
 		}
-		<-again.C
+		<-ticker.C
 	}
 }
 
 // eventually calls try until it returns nil.
 func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
-	within(t, time.Now(), patience, what, try)
+	pollWithin(t, time.Now(), waitTimeout, what, try)
 }
 
 func must(t *testing.T, err error) {

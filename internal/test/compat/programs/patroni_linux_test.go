@@ -24,23 +24,23 @@ import (
 
 var failovers = flag.Int("failovers", 1, "number of failovers in TestPatroni, each after the next fault")
 
-// stagePatience is the maximum time of each stage of TestPatroni. On a busy machine Patroni repeats much of it.
-const stagePatience = 5 * patience
+// stageTimeout bounds each stage of TestPatroni. On a busy host Patroni retries much of its work.
+const stageTimeout = 5 * waitTimeout
 
 // scope is the name of the PostgreSQL cluster on the page.
 const scope = "orders"
 
-// database is a machine with a client agent, Patroni and PostgreSQL.
+// database is a host with a client agent, Patroni and PostgreSQL.
 type database struct {
 	name    string
 	agent   *agent
-	bin     string // directory with the programs of PostgreSQL
-	dir     string // working directory of Patroni; PostgreSQL works below it
+	bin     string // directory with the PostgreSQL binaries
+	dir     string // Patroni's working directory; PostgreSQL's is below it
 	owner   *syscall.Credential
-	patroni *program
+	patroni *process
 }
 
-// newDatabase starts the agent, and writes the configuration of the page.
+// newDatabase starts the agent and writes the configuration shown on the page.
 func newDatabase(t *testing.T, name string) *database {
 	t.Helper()
 	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin")
@@ -51,7 +51,7 @@ func newDatabase(t *testing.T, name string) *database {
 	d.dir, err = os.MkdirTemp("", "ctl-patroni-") //nolint:usetesting // another user must reach it
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(d.dir) })
-	if os.Getuid() == 0 { // PostgreSQL refuses to run as root
+	if os.Getuid() == 0 { // PostgreSQL does not run as root
 		postgres, err := user.Lookup("postgres")
 		must(t, err)
 		uid, err := strconv.Atoi(postgres.Uid)
@@ -63,12 +63,12 @@ func newDatabase(t *testing.T, name string) *database {
 	}
 
 	host := shared.alloc.Loopback(1)[0]
-	d.agent, err = shared.launch("client/client.json", host, "127.0.0.5", host, "consul-client01", name, "/tmp/ctl-demo/client", filepath.Join(shared.dir, name))
+	d.agent, err = shared.startAgent("client/client.json", host, "127.0.0.5", host, "consul-client01", name, "/tmp/ctl-demo/client", filepath.Join(shared.dir, name))
 	must(t, err)
 	t.Cleanup(func() { d.agent.p.Kill() })
-	must(t, d.agent.ready(t.Context()))
+	must(t, d.agent.awaitReady(t.Context()))
 
-	conf := write(t, d.dir, "config.yml", shown(t, "patroni.md", "yaml", 0,
+	conf := writeFile(t, d.dir, "config.yml", howToCodeBlock(t, "patroni.md", "yaml", 0,
 		"name: db1", "name: "+name,
 		"127.0.0.1:8500", d.agent.p.Spec.HTTPAddr(),
 		"register_service: true", "register_service: true\n  service_check_interval: 1s",
@@ -81,34 +81,33 @@ func newDatabase(t *testing.T, name string) *database {
 	if d.owner != nil {
 		must(t, os.Chown(conf, int(d.owner.Uid), int(d.owner.Gid)))
 	}
-	t.Cleanup(func() { // after that of Patroni
-		d.signal(t, syscall.SIGCONT)
-		d.signal(t, syscall.SIGQUIT) // PostgreSQL ends at once, and removes its shared memory
-		d.ended(t)
+	t.Cleanup(func() { // runs after Patroni's cleanup
+		d.signalAll(t, syscall.SIGCONT)
+		d.signalAll(t, syscall.SIGQUIT) // PostgreSQL exits immediately and removes its shared memory
+		d.awaitExit(t)
 	})
 	return d
 }
 
-// run starts Patroni, which starts PostgreSQL.
-func (d *database) run(t *testing.T) {
+// startPatroni starts Patroni, which starts PostgreSQL.
+func (d *database) startPatroni(t *testing.T) {
 	t.Helper()
-	cmd := exec.Command(tool(t, "patroni"), "config.yml")
+	cmd := exec.Command(requireTool(t, "patroni"), "config.yml")
 	cmd.Dir = d.dir
 	cmd.Env = []string{"PATH=/usr/bin:/bin", "HOME=" + d.dir}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: d.owner}
-	d.patroni = background(t, cmd)
+	d.patroni = startCommand(t, cmd)
 }
 
-// processes returns the process ids of Patroni and PostgreSQL. Their working directories are inside that
-// of Patroni.
-func (d *database) processes(t *testing.T) (pids []int) {
+// processIDs returns the PIDs of Patroni and PostgreSQL, whose working directories are within d.dir.
+func (d *database) processIDs(t *testing.T) (pids []int) {
 	t.Helper()
 	links, err := filepath.Glob("/proc/[0-9]*/cwd")
 	must(t, err)
 	for _, link := range links {
 		dir, err := os.Readlink(link)
 		if err != nil || !strings.HasPrefix(dir+"/", d.dir+"/") {
-			continue // also processes that have ended
+			continue // also skips processes that have exited
 		}
 		pid, err := strconv.Atoi(strings.Split(link, "/")[2])
 		must(t, err)
@@ -117,43 +116,43 @@ func (d *database) processes(t *testing.T) (pids []int) {
 	return pids
 }
 
-// signal sends a signal to Patroni and to all processes of PostgreSQL.
-func (d *database) signal(t *testing.T, signal syscall.Signal) {
+// signalAll sends a signal to Patroni and all PostgreSQL processes.
+func (d *database) signalAll(t *testing.T, signal syscall.Signal) {
 	t.Helper()
 	sent := map[int]bool{}
-	for more := true; more; { // a process may have started another one before it got the signal
+	for more := true; more; { // a process may have forked before it got the signal
 		more = false
-		for _, pid := range d.processes(t) {
+		for _, pid := range d.processIDs(t) {
 			if !sent[pid] {
-				_ = syscall.Kill(pid, signal) // fails only if it has ended
+				_ = syscall.Kill(pid, signal) // fails only if it has exited
 				sent[pid], more = true, true
 			}
 		}
 	}
 }
 
-// ended waits until Patroni and PostgreSQL have no more processes.
-func (d *database) ended(t *testing.T) {
+// awaitExit waits until all Patroni and PostgreSQL processes have exited.
+func (d *database) awaitExit(t *testing.T) {
 	t.Helper()
-	within(t, time.Now(), stagePatience, "the processes of "+d.name+" end", func() error {
-		if left := d.processes(t); len(left) > 0 {
+	pollWithin(t, time.Now(), stageTimeout, "the processes of "+d.name+" end", func() error {
+		if left := d.processIDs(t); len(left) > 0 {
 			return fmt.Errorf("%v remain", left)
 		}
 		return nil
 	})
 }
 
-// kill ends Patroni and PostgreSQL without a chance to clean up.
+// kill kills Patroni and PostgreSQL without letting them clean up.
 func (d *database) kill(t *testing.T) {
 	t.Helper()
-	d.signal(t, syscall.SIGKILL)
-	d.ended(t)
+	d.signalAll(t, syscall.SIGKILL)
+	d.awaitExit(t)
 }
 
 var patroniAPI = http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// is fails unless Patroni reports that the database has the role, for example primary.
-func (d *database) is(role string) error {
+// checkRole fails unless Patroni reports that the database has the role, for example primary.
+func (d *database) checkRole(role string) error {
 	resp, err := patroniAPI.Get("http://" + d.agent.host() + ":8008/" + role)
 	if err != nil {
 		return err
@@ -165,8 +164,8 @@ func (d *database) is(role string) error {
 	return nil
 }
 
-// configure changes the times of Patroni in seconds, in both databases.
-func (d *database) configure(ttl, retryTimeout int) error {
+// setTimeouts sets Patroni's timeouts, in seconds, for both databases.
+func (d *database) setTimeouts(ttl, retryTimeout int) error {
 	body := fmt.Sprintf(`{"ttl": %d, "retry_timeout": %d}`, ttl, retryTimeout)
 	req, err := http.NewRequest(http.MethodPatch, "http://"+d.agent.host()+":8008/config", strings.NewReader(body))
 	if err != nil {
@@ -183,12 +182,12 @@ func (d *database) configure(ttl, retryTimeout int) error {
 	return nil
 }
 
-// hurry lets the replica take over after 8 s instead of 30 s. It fails until the lock has this TTL.
+// shortenTimeouts lets the replica take over after 8 s instead of 30 s. It fails until the lock has this TTL.
 //
-// The test uses these times only for that. If a request takes longer than a third of retry_timeout, Patroni
-// repeats it, and after retry_timeout it stops the database. On a busy machine it would hardly get further.
-func (d *database) hurry() error {
-	if err := d.configure(8, 3); err != nil {
+// The test uses these timeouts only for the failover. Patroni retries a request that takes longer than a third of
+// retry_timeout, and stops the database after retry_timeout, so on a busy host it would hardly make progress.
+func (d *database) shortenTimeouts() error {
+	if err := d.setTimeouts(8, 3); err != nil {
 		return err
 	}
 	lock, _, err := d.agent.api.KV().Get("service/"+scope+"/leader", nil)
@@ -199,26 +198,26 @@ func (d *database) hurry() error {
 	if err != nil || session == nil {
 		return fmt.Errorf("no session: %v", err)
 	}
-	if session.TTL != "4.0s" { // Patroni uses half of it, because sessions may last twice as long
+	if session.TTL != "4.0s" { // Patroni halves the TTL, because sessions may last twice as long
 		return fmt.Errorf("the TTL is still %s", session.TTL)
 	}
 	return nil
 }
 
-// psql returns a command of PostgreSQL's client.
+// psql returns a psql command for this database.
 func (d *database) psql(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, "psql"), append([]string{"--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--field-separator= "}, args...)...)
 	cmd.Env = []string{"PGHOST=" + d.agent.host(), "PGUSER=postgres", "PGPASSWORD=change-me", "PGCONNECT_TIMEOUT=10"}
 	return cmd
 }
 
-// term is the time in which a database was the primary, by its own clock.
+// term is the period during which a database was the primary, by its own clock.
 type term struct {
 	name        string
 	first, last float64 // seconds
 }
 
-// terms has the terms by timeline, a number that PostgreSQL increments for each new primary.
+// terms holds the terms by timeline, a number that PostgreSQL increments for each new primary.
 type terms map[int64]*term
 
 // add records that a database was the primary at a time.
@@ -235,8 +234,8 @@ func (ts terms) add(name string, timeline int64, at float64) error {
 	return nil
 }
 
-// overlap fails if a term began before an earlier one had ended.
-func (ts terms) overlap() error {
+// checkNoOverlap fails if a term began before the previous one was over.
+func (ts terms) checkNoOverlap() error {
 	var before *term
 	for _, timeline := range slices.Sorted(maps.Keys(ts)) {
 		now := ts[timeline]
@@ -248,10 +247,10 @@ func (ts terms) overlap() error {
 	return nil
 }
 
-// observer asks the databases every 50 ms whether they are the primary and whether they accept a write.
+// observer polls the databases every 50 ms to see whether they are the primary and whether they accept a write.
 //
-// There must never be two that accept writes. An old primary may report its role for longer, until Patroni
-// stops it: Patroni cannot do so while it is paused, or while the machine is too busy to run it.
+// Two must never accept writes at once. An old primary may keep reporting its role until Patroni stops it, which
+// Patroni cannot do while it is paused or starved of CPU.
 type observer struct {
 	mu       sync.Mutex
 	claims   terms           // of databases that were not in recovery
@@ -261,29 +260,29 @@ type observer struct {
 }
 
 const (
-	clock    = `extract(epoch FROM clock_timestamp())`
-	timeline = `left(pg_walfile_name(pg_current_wal_lsn()), 8)`
-	// askRole returns a row if the database is the primary, by its own knowledge.
-	askRole = `SELECT 'claimed', '-', ` + clock + `, ` + timeline + ` WHERE NOT pg_is_in_recovery()`
-	// askWrite returns a row if the database accepts a write. A replica refuses it.
-	askWrite = `INSERT INTO writes VALUES ('%s') RETURNING 'accepted', row, ` + clock + `, ` + timeline
+	clockExpr    = `extract(epoch FROM clock_timestamp())`
+	timelineExpr = `left(pg_walfile_name(pg_current_wal_lsn()), 8)`
+	// roleQuery returns a row if the database considers itself the primary.
+	roleQuery = `SELECT 'claimed', '-', ` + clockExpr + `, ` + timelineExpr + ` WHERE NOT pg_is_in_recovery()`
+	// writeQuery returns a row if the database accepts a write. A replica rejects it.
+	writeQuery = `INSERT INTO writes VALUES ('%s') RETURNING 'accepted', row, ` + clockExpr + `, ` + timelineExpr
 )
 
-// observe repeats a statement on one database until ctx ends. A %s in it is a new name for a row.
+// observe repeats a statement on one database until ctx is canceled. Each %s in it is replaced by a new row name.
 func (o *observer) observe(ctx context.Context, d *database, statement string) {
-	again := time.NewTicker(tick)
-	defer again.Stop()
-	for n := 0; ctx.Err() == nil; <-again.C {
-		o.converse(ctx, d, func() string {
+	ticker := time.NewTicker(minPollInterval)
+	defer ticker.Stop()
+	for n := 0; ctx.Err() == nil; <-ticker.C {
+		o.queryUntilDisconnect(ctx, d, func() string {
 			n++
 			return strings.ReplaceAll(statement, "%s", fmt.Sprintf("%s-%d", d.name, n))
-		}, again)
+		}, ticker)
 	}
 }
 
-// converse uses one connection until it breaks. It waits for each response without a limit, so that a
-// database that was paused has a request at the moment at which it continues.
-func (o *observer) converse(ctx context.Context, d *database, next func() string, again *time.Ticker) {
+// queryUntilDisconnect uses one connection until it breaks. It waits for each response without a timeout, so that a
+// paused database has a request pending the moment it resumes.
+func (o *observer) queryUntilDisconnect(ctx context.Context, d *database, next func() string, ticker *time.Ticker) {
 	cmd := d.psql(ctx)
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -297,9 +296,9 @@ func (o *observer) converse(ctx context.Context, d *database, next func() string
 		in.Close()
 		_ = cmd.Wait() // fails whenever the connection broke
 	}()
-	// Without this, the log would mostly contain the writes that a replica refuses.
+	// Otherwise the log would mostly contain the writes that a replica rejects.
 	_, err = io.WriteString(in, "SET log_min_messages = fatal;\n")
-	for lines := bufio.NewScanner(out); err == nil; <-again.C {
+	for lines := bufio.NewScanner(out); err == nil; <-ticker.C {
 		_, err = io.WriteString(in, next()+";\nSELECT 'done';\n")
 		for more := err == nil; more; more = lines.Text() != "done" {
 			if !lines.Scan() {
@@ -334,15 +333,15 @@ func (o *observer) record(name, line string) {
 	}
 }
 
-// check fails if two databases have accepted writes at the same time. With alsoClaims, it also fails if two
-// have reported at the same time that they are the primary.
-func (o *observer) check(t *testing.T, alsoClaims bool) {
+// checkSinglePrimary fails if two databases accepted writes at the same time. With alsoClaims, it also fails if two
+// claimed to be the primary at the same time.
+func (o *observer) checkSinglePrimary(t *testing.T, alsoClaims bool) {
 	t.Helper()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	must(t, o.err)
-	must(t, o.writes.overlap())
-	if err := o.claims.overlap(); err != nil && alsoClaims {
+	must(t, o.writes.checkNoOverlap())
+	if err := o.claims.checkNoOverlap(); err != nil && alsoClaims {
 		t.Fatal(err)
 	} else if err != nil {
 		t.Logf("by their reports, not by accepted writes: %v", err)
@@ -350,8 +349,8 @@ func (o *observer) check(t *testing.T, alsoClaims bool) {
 	clear(o.claims)
 }
 
-// kept fails if a write is missing that was accepted.
-func (o *observer) kept(t *testing.T, d *database) {
+// checkNoLostWrites fails if an accepted write is missing.
+func (o *observer) checkNoLostWrites(t *testing.T, d *database) {
 	t.Helper()
 	o.mu.Lock()
 	accepted := maps.Clone(o.accepted)
@@ -359,7 +358,7 @@ func (o *observer) kept(t *testing.T, d *database) {
 	if len(accepted) == 0 {
 		t.Fatal("no write was accepted")
 	}
-	within(t, time.Now(), stagePatience, "all accepted writes are kept", func() error {
+	pollWithin(t, time.Now(), stageTimeout, "all accepted writes are kept", func() error {
 		out, err := d.psql(t.Context(), "--command=SELECT * FROM writes").Output()
 		if err != nil {
 			return err
@@ -376,53 +375,53 @@ func (o *observer) kept(t *testing.T, d *database) {
 	t.Logf("%s has all %d accepted writes", d.name, len(accepted))
 }
 
-// fault makes a primary fail. It returns a function that ends the fault.
+// fault is a way to make a primary fail. inject returns a function that heals the fault.
 type fault struct {
 	name   string
-	paused bool // PostgreSQL runs without Patroni for a time
-	begin  func(t *testing.T, d *database) (end func())
+	paused bool // PostgreSQL runs without Patroni for a while
+	inject func(t *testing.T, d *database) (end func())
 }
 
 var faults = []fault{
-	{name: "Patroni and PostgreSQL are killed", begin: func(t *testing.T, d *database) func() {
+	{name: "Patroni and PostgreSQL are killed", inject: func(t *testing.T, d *database) func() {
 		d.kill(t)
-		return func() { d.run(t) }
+		return func() { d.startPatroni(t) }
 	}},
-	{name: "the machine is paused", paused: true, begin: func(t *testing.T, d *database) func() {
-		d.signal(t, syscall.SIGSTOP)
+	{name: "the machine is paused", paused: true, inject: func(t *testing.T, d *database) func() {
+		d.signalAll(t, syscall.SIGSTOP)
 		must(t, d.agent.p.Pause())
 		return func() {
 			must(t, d.agent.p.Resume())
-			d.signal(t, syscall.SIGCONT)
+			d.signalAll(t, syscall.SIGCONT)
 		}
 	}},
-	{name: "the machine and the leader of the servers are killed", begin: func(t *testing.T, d *database) func() {
-		leader := leader(t)
+	{name: "the machine and the leader of the servers are killed", inject: func(t *testing.T, d *database) func() {
+		leader := findLeader(t)
 		leader.p.Kill()
 		d.kill(t)
 		d.agent.p.Kill()
 		return func() {
 			leader.restart(t)
 			d.agent.restart(t)
-			d.run(t)
+			d.startPatroni(t)
 		}
 	}},
-	{name: "the agent does not respond", begin: func(t *testing.T, d *database) func() {
+	{name: "the agent does not respond", inject: func(t *testing.T, d *database) func() {
 		must(t, d.agent.p.Pause())
 		return func() { must(t, d.agent.p.Resume()) }
 	}},
-	{name: "Patroni is paused", paused: true, begin: func(t *testing.T, d *database) func() {
+	{name: "Patroni is paused", paused: true, inject: func(t *testing.T, d *database) func() {
 		must(t, d.patroni.cmd.Process.Signal(syscall.SIGSTOP))
 		return func() { must(t, d.patroni.cmd.Process.Signal(syscall.SIGCONT)) }
 	}},
-	{name: "the agent is killed", begin: func(t *testing.T, d *database) func() {
+	{name: "the agent is killed", inject: func(t *testing.T, d *database) func() {
 		d.agent.p.Kill()
 		return func() { d.agent.restart(t) }
 	}},
 }
 
-// leader returns the server that leads.
-func leader(t *testing.T) *agent {
+// findLeader returns the Raft leader.
+func findLeader(t *testing.T) *agent {
 	t.Helper()
 	var found *agent
 	eventually(t, "the servers have a leader", func() error {
@@ -443,15 +442,15 @@ func leader(t *testing.T) *agent {
 // restart starts an agent that was killed.
 func (a *agent) restart(t *testing.T) {
 	t.Helper()
-	again, err := start(a.p.Spec)
+	again, err := startAgentFromSpec(a.p.Spec)
 	must(t, err)
 	*a = *again
-	must(t, a.ready(t.Context()))
+	must(t, a.awaitReady(t.Context()))
 }
 
-// findsPrimary fails unless the agent returns the database, and no other, as the primary over DNS and HTTP.
-func (a *agent) findsPrimary(dig string, d *database) error {
-	got, err := output(dig, "@"+a.host(), "-p", "8600", "+short", "+tries=1", "+time=1", "primary."+scope+".service.consul")
+// checkPrimaryDiscovery fails unless the agent returns the database, and no other, as the primary over DNS and HTTP.
+func (a *agent) checkPrimaryDiscovery(dig string, d *database) error {
+	got, err := runCommand(dig, "@"+a.host(), "-p", "8600", "+short", "+tries=1", "+time=1", "primary."+scope+".service.consul")
 	if err != nil {
 		return err
 	}
@@ -465,43 +464,41 @@ func (a *agent) findsPrimary(dig string, d *database) error {
 	return nil
 }
 
-// pair contains the two databases.
-type pair [2]*database
+type databasePair [2]*database
 
-// replicate waits until one database is the primary and the other its synchronous replica, and returns them in
-// this order. Which one is the primary may change at any time if the machine is busy: Patroni gives up the role
-// if it cannot reach the agent within 3 s.
-func (p pair) replicate() (primary, replica *database, err error) {
+// primaryAndReplica returns the primary and its synchronous replica, or an error if the databases do not have these
+// roles. On a busy host the primary may change at any time: Patroni steps down if it cannot reach the agent within 3 s.
+func (p databasePair) primaryAndReplica() (primary, replica *database, err error) {
 	for _, d := range [][2]*database{{p[0], p[1]}, {p[1], p[0]}} {
-		if err = errors.Join(d[0].is("primary"), d[1].is("sync")); err == nil {
+		if err = errors.Join(d[0].checkRole("primary"), d[1].checkRole("sync")); err == nil {
 			return d[0], d[1], nil
 		}
 	}
 	return nil, nil, err
 }
 
-// TestPatroni tests docs/how-to/patroni.md: Patroni elects one of two databases. If the primary fails, the
-// other takes over, is found, and the failed one returns as its replica. There are never two primaries, and
-// each accepted write is kept.
+// TestPatroni tests docs/how-to/patroni.md: Patroni elects one of two databases. If the primary fails, the other takes
+// over and is discoverable, and the failed one returns as its replica. There are never two primaries, and no accepted
+// write is lost.
 func TestPatroni(t *testing.T) {
-	tool(t, "patroni")
-	dig := tool(t, "dig")
+	requireTool(t, "patroni")
+	dig := requireTool(t, "dig")
 	began := time.Now()
 	stage := func(what string, try func() error) {
 		t.Helper()
-		took := within(t, time.Now(), stagePatience, what, try)
+		took := pollWithin(t, time.Now(), stageTimeout, what, try)
 		t.Logf("%6.1f s: %s after %.1f s", time.Since(began).Seconds(), what, took.Seconds())
 	}
-	// A previous run, with -count, has left its keys. With them Patroni would wait for its databases.
+	// With -count, a previous run has left its keys, and Patroni would wait for that run's databases.
 	_, err := shared.client().api.KV().DeleteTree("service/"+scope+"/", nil)
 	must(t, err)
-	databases := pair{newDatabase(t, "db1"), newDatabase(t, "db2")}
+	databases := databasePair{newDatabase(t, "db1"), newDatabase(t, "db2")}
 	for _, d := range databases {
-		d.run(t)
+		d.startPatroni(t)
 	}
 	var primary, replica *database
 	replicate := func() (err error) {
-		primary, replica, err = databases.replicate()
+		primary, replica, err = databases.primaryAndReplica()
 		return err
 	}
 	stage("one database is the primary, the other its replica", func() error {
@@ -515,8 +512,8 @@ func TestPatroni(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var observers sync.WaitGroup
 	for _, d := range databases {
-		observers.Go(func() { o.observe(ctx, d, askRole) })
-		observers.Go(func() { o.observe(ctx, d, askWrite) })
+		observers.Go(func() { o.observe(ctx, d, roleQuery) })
+		observers.Go(func() { o.observe(ctx, d, writeQuery) })
 	}
 	defer observers.Wait()
 	defer cancel()
@@ -526,24 +523,24 @@ func TestPatroni(t *testing.T) {
 			if err := replicate(); err != nil {
 				return err
 			}
-			return primary.hurry()
+			return primary.shortenTimeouts()
 		})
 		fault := faults[i%len(faults)]
 		t.Logf("%6.1f s: %s on %s", time.Since(began).Seconds(), fault.name, primary.name)
-		end := fault.begin(t, primary)
-		stage(replica.name+" takes over", func() error { return replica.is("primary") })
+		end := fault.inject(t, primary)
+		stage(replica.name+" takes over", func() error { return replica.checkRole("primary") })
 		stage("it is found", func() error {
 			for _, a := range []*agent{replica.agent, shared.client()} {
-				if err := a.findsPrimary(dig, replica); err != nil {
+				if err := a.checkPrimaryDiscovery(dig, replica); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
-		stage("it has the times of the page", func() error { return replica.configure(30, 10) })
+		stage("it has the times of the page", func() error { return replica.setTimeouts(30, 10) })
 		end()
 		stage("both replicate again", replicate)
-		o.check(t, *failovers > 1 && !fault.paused)
+		o.checkSinglePrimary(t, *failovers > 1 && !fault.paused)
 	}
-	o.kept(t, primary)
+	o.checkNoLostWrites(t, primary)
 }

@@ -11,9 +11,8 @@ import (
 	"testing"
 )
 
-// tool returns the path of a program from a Debian package. Without it the test is skipped, except
-// in CI.
-func tool(t *testing.T, name string) string {
+// requireTool returns the path of a binary from a Debian package. If it is missing, the test is skipped, except in CI.
+func requireTool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	for _, dir := range []string{"/usr/sbin", "/sbin"} {
@@ -30,11 +29,11 @@ func tool(t *testing.T, name string) string {
 	return path
 }
 
-// built builds programs that Debian does not have, or not complete, into dir, and returns the path of the first one. module is
-// the directory of a separate Go module.
-func built(t *testing.T, dir, module string, pkgs ...string) string {
+// buildBinaries builds binaries that Debian lacks, or ships incomplete, into dir, and returns the path of the first.
+// module is the directory of a separate Go module.
+func buildBinaries(t *testing.T, dir, module string, pkgs ...string) string {
 	t.Helper()
-	// Most of the time is that of the linker. Without debugging information it needs half.
+	// Linking takes most of the time, and omitting debug information halves it.
 	build := exec.Command("go", append([]string{"build", "-ldflags=-s -w", "-o", dir + "/"}, pkgs...)...)
 	build.Dir = module
 	if out, err := build.CombinedOutput(); err != nil && os.Getenv("CI") != "true" {
@@ -48,52 +47,51 @@ func built(t *testing.T, dir, module string, pkgs ...string) string {
 	return filepath.Join(dir, path.Base(pkgs[0]))
 }
 
-// program is an external program that runs in the background. It is stopped at the end of the test.
-type program struct {
+// process is an external process that runs in the background. Test cleanup stops it.
+type process struct {
 	cmd    *exec.Cmd
 	log    string
 	exited chan struct{}
 }
 
-// launch starts a program that stays in the foreground. Its output is written to a file in dir.
-func launch(t *testing.T, dir, path string, args ...string) *program {
+// startProcess starts a binary that does not daemonize. Its output goes to a file in dir.
+func startProcess(t *testing.T, dir, path string, args ...string) *process {
 	t.Helper()
 	cmd := exec.Command(path, args...)
 	cmd.Dir = dir
-	return background(t, cmd)
+	return startCommand(t, cmd)
 }
 
-// background starts a command that stays in the foreground. Its output is written to a file in its
-// directory.
-func background(t *testing.T, cmd *exec.Cmd) *program {
+// startCommand starts a command that does not daemonize. Its output goes to a file in cmd.Dir.
+func startCommand(t *testing.T, cmd *exec.Cmd) *process {
 	t.Helper()
-	p := &program{cmd: cmd, log: filepath.Join(cmd.Dir, filepath.Base(cmd.Path)+".log"), exited: make(chan struct{})}
+	p := &process{cmd: cmd, log: filepath.Join(cmd.Dir, filepath.Base(cmd.Path)+".log"), exited: make(chan struct{})}
 	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	must(t, err)
 	defer log.Close() // the child has its own descriptor
 	cmd.Stdout, cmd.Stderr = log, log
 	must(t, cmd.Start())
-	go func() { // ends with the process, which stop waits for
+	go func() { // exits with the process, which stop waits for
 		_ = p.cmd.Wait() // its result does not matter
 		close(p.exited)
 	}()
 	t.Cleanup(func() {
 		p.stop(syscall.SIGKILL)
 		if t.Failed() {
-			t.Logf("%s said:\n%s", filepath.Base(cmd.Path), p.tail())
+			t.Logf("%s said:\n%s", filepath.Base(cmd.Path), p.logTail())
 		}
 	})
 	return p
 }
 
-// stop sends a signal and waits for the end of the program.
-func (p *program) stop(signal os.Signal) {
-	_ = p.cmd.Process.Signal(signal) // fails only if it has ended
+// stop sends a signal and waits for the process to exit.
+func (p *process) stop(signal os.Signal) {
+	_ = p.cmd.Process.Signal(signal) // fails only if it has exited
 	<-p.exited
 }
 
-// alive fails if the program has ended.
-func (p *program) alive() error {
+// checkAlive fails if the process has exited.
+func (p *process) checkAlive() error {
 	select {
 	case <-p.exited:
 		return fmt.Errorf("it ended by itself: %v", p.cmd.ProcessState)
@@ -102,7 +100,7 @@ func (p *program) alive() error {
 	}
 }
 
-func (p *program) tail() string {
+func (p *process) logTail() string {
 	text, err := os.ReadFile(p.log)
 	if err != nil {
 		return err.Error()
@@ -110,8 +108,8 @@ func (p *program) tail() string {
 	return string(text[max(0, len(text)-4000):])
 }
 
-// output runs a program until it ends and returns its output.
-func output(path string, args ...string) (string, error) {
+// runCommand runs a command to completion and returns its output.
+func runCommand(path string, args ...string) (string, error) {
 	out, err := exec.Command(path, args...).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w: %s", filepath.Base(path), strings.Join(args, " "), err, out)
@@ -119,10 +117,9 @@ func output(path string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// shown returns the n-th code block with a language on a page of docs/how-to, with other addresses,
-// ports and times. It fails if one of the texts to replace does not occur, so that a changed page
-// requires a changed test.
-func shown(t *testing.T, page, language string, n int, replace ...string) string {
+// howToCodeBlock returns the n-th code block in a language from a page in docs/how-to, with addresses, ports and
+// timeouts replaced. It fails if a string to replace is missing, so that changing the page requires changing the test.
+func howToCodeBlock(t *testing.T, page, language string, n int, replace ...string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../../../../docs/how-to", page))
 	must(t, err)
@@ -145,8 +142,8 @@ func shown(t *testing.T, page, language string, n int, replace ...string) string
 	return block
 }
 
-// write writes a file for a test.
-func write(t *testing.T, dir, name, text string) string {
+// writeFile writes a file and returns its path.
+func writeFile(t *testing.T, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	must(t, os.WriteFile(path, []byte(text), 0o600))

@@ -15,8 +15,8 @@ import (
 // target is a target that Prometheus would scrape.
 type target struct{ job, node, url string }
 
-// targets returns the last output of the discovery.
-func (p *program) targets() (map[target]bool, error) {
+// discoveredTargets returns the latest service discovery output.
+func (p *process) discoveredTargets() (map[target]bool, error) {
 	text, err := os.ReadFile(p.log)
 	if err != nil {
 		return nil, err
@@ -38,25 +38,25 @@ func (p *program) targets() (map[target]bool, error) {
 	return out, nil
 }
 
-// TestPrometheus tests docs/how-to/prometheus.md: the service discovery of Prometheus follows
-// services with the configuration and rules of the page.
+// TestPrometheus tests docs/how-to/prometheus.md: Prometheus service discovery tracks services using the page's
+// configuration and rules.
 func TestPrometheus(t *testing.T) {
 	client, server := shared.client(), shared.agents[0]
 	dir := t.TempDir()
-	// The command of the page, with another address.
-	_, err := output(shared.binary, "services", "register", "-http-addr=http://"+client.p.Spec.HTTPAddr(),
+	// The page's command, with a different address.
+	_, err := runCommand(shared.binary, "services", "register", "-http-addr=http://"+client.p.Spec.HTTPAddr(),
 		"-name=web", "-port=8080", "-tag=metrics", "-meta=metrics_path=/internal/metrics")
 	must(t, err)
-	t.Cleanup(func() { retire(t, client, "web") })
-	serve(t, server, &api.AgentServiceRegistration{Name: "job", Port: 9100, Address: "192.0.2.7", Tags: []string{"metrics", "other"}})
-	serve(t, client, &api.AgentServiceRegistration{Name: "untagged", Port: 1})
+	t.Cleanup(func() { deregisterService(t, client, "web") })
+	registerService(t, server, &api.AgentServiceRegistration{Name: "job", Port: 9100, Address: "192.0.2.7", Tags: []string{"metrics", "other"}})
+	registerService(t, client, &api.AgentServiceRegistration{Name: "untagged", Port: 1})
 
 	// Prometheus polls at refresh_interval, which is 30 s by default. That is too long for the
 	// test.
-	conf := write(t, dir, "prometheus.yml", shown(t, "prometheus.md", "yaml", 0,
+	conf := writeFile(t, dir, "prometheus.yml", howToCodeBlock(t, "prometheus.md", "yaml", 0,
 		`"127.0.0.1:8500"`, `"`+client.p.Spec.HTTPAddr()+"\"\n        refresh_interval: 1s"))
-	p := launch(t, dir, built(t, dir, "promsd", "."), conf)
-	become := func(what string, want ...target) {
+	p := startProcess(t, dir, buildBinaries(t, dir, "promsd", "."), conf)
+	awaitTargets := func(what string, want ...target) {
 		t.Helper()
 		set := map[target]bool{}
 		for _, w := range want {
@@ -64,10 +64,10 @@ func TestPrometheus(t *testing.T) {
 		}
 		began := time.Now()
 		eventually(t, what, func() error {
-			if err := p.alive(); err != nil {
+			if err := p.checkAlive(); err != nil {
 				t.Fatal(err)
 			}
-			got, err := p.targets()
+			got, err := p.discoveredTargets()
 			if err == nil && !maps.Equal(got, set) {
 				err = fmt.Errorf("targets %v, want %v", got, set)
 			}
@@ -78,17 +78,17 @@ func TestPrometheus(t *testing.T) {
 	web := target{"web", client.name(), "http://" + client.host() + ":8080/internal/metrics"}
 	job := target{"job", server.name(), "http://192.0.2.7:9100/metrics"}
 	db := target{"db", client.name(), "http://" + client.host() + ":9104/metrics"}
-	become("two services have the tag", web, job)
+	awaitTargets("two services have the tag", web, job)
 
-	serve(t, client, &api.AgentServiceRegistration{Name: "db", Port: 9104, Tags: []string{"metrics"}, Check: &api.AgentServiceCheck{TTL: "1h", Status: "passing"}})
-	become("one more", web, job, db)
+	registerService(t, client, &api.AgentServiceRegistration{Name: "db", Port: 9104, Tags: []string{"metrics"}, Check: &api.AgentServiceCheck{TTL: "1h", Status: "passing"}})
+	awaitTargets("one more", web, job, db)
 	must(t, client.api.Agent().FailTTL("service:db", "broken"))
-	become("one is critical", web, job)
+	awaitTargets("one is critical", web, job)
 	must(t, client.api.Agent().PassTTL("service:db", ""))
-	become("and passes again", web, job, db)
+	awaitTargets("and passes again", web, job, db)
 
-	serve(t, server, &api.AgentServiceRegistration{Name: "job", Port: 9100, Address: "192.0.2.7", Tags: []string{"other"}})
-	become("one has lost its tag", web, db)
-	retire(t, client, "web")
-	become("one is deregistered", db)
+	registerService(t, server, &api.AgentServiceRegistration{Name: "job", Port: 9100, Address: "192.0.2.7", Tags: []string{"other"}})
+	awaitTargets("one has lost its tag", web, db)
+	deregisterService(t, client, "web")
+	awaitTargets("one is deregistered", db)
 }

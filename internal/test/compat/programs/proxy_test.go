@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-var denialTime = flag.Duration("denial", patience, "longest time until an intention ends a connection in TestMySQLThroughProxies")
+var denialTimeout = flag.Duration("denial", waitTimeout, "longest time until an intention ends a connection in TestMySQLThroughProxies")
 
 // TestMySQLThroughProxies tests docs/how-to/connect-services.md with a real server and client.
 func TestMySQLThroughProxies(t *testing.T) {
@@ -19,30 +19,30 @@ func TestMySQLThroughProxies(t *testing.T) {
 	client := shared.client()
 	api := "-http-addr=http://" + client.p.Spec.HTTPAddr()
 	host := `"address": "` + client.host() + `", "port": 3306,`
-	// Without a check of its port, the proxy is found immediately.
+	// Without a port check, the proxy is discovered immediately.
 	sidecar := `"sidecar_service": { "checks": [{"alias_service": "mysql"}], "proxy": {"local_service_address": "` + client.host() + `"} }`
-	definition := shown(t, "connect-services.md", "json", 0, `"port": 3306,`, host, `"sidecar_service": {}`, sidecar,
+	definition := howToCodeBlock(t, "connect-services.md", "json", 0, `"port": 3306,`, host, `"sidecar_service": {}`, sidecar,
 		"127.0.0.1:3306", client.host()+":3306")
-	_, err := output(shared.binary, "services", "register", api, write(t, m.dir, "mysql.json", definition))
+	_, err := runCommand(shared.binary, "services", "register", api, writeFile(t, m.dir, "mysql.json", definition))
 	must(t, err)
-	t.Cleanup(func() { retire(t, client, "mysql") })
-	definition = shown(t, "connect-services.md", "json", 1, `"local_bind_port"`, `"local_bind_address": "`+client.host()+`", "local_bind_port"`)
-	_, err = output(shared.binary, "services", "register", api, write(t, m.dir, "shop.json", definition))
+	t.Cleanup(func() { deregisterService(t, client, "mysql") })
+	definition = howToCodeBlock(t, "connect-services.md", "json", 1, `"local_bind_port"`, `"local_bind_address": "`+client.host()+`", "local_bind_port"`)
+	_, err = runCommand(shared.binary, "services", "register", api, writeFile(t, m.dir, "shop.json", definition))
 	must(t, err)
-	t.Cleanup(func() { retire(t, client, "shop") })
+	t.Cleanup(func() { deregisterService(t, client, "shop") })
 	m.start(t)
 	for _, service := range []string{"mysql", "shop"} {
 		cmd := exec.Command(shared.binary, "connect", "proxy", api, "-sidecar-for", service)
-		cmd.Dir = t.TempDir() // with its log
-		p := background(t, cmd)
+		cmd.Dir = t.TempDir() // receives its log
+		p := startCommand(t, cmd)
 		t.Cleanup(func() { p.stop(syscall.SIGTERM) })
 	}
 	args := []string{
 		"--no-defaults", "--host=" + client.host(), "--port=3307", "--user=app", "--password=app", "--batch", "--skip-column-names",
 	}
-	mariadb := tool(t, "mariadb")
+	mariadb := requireTool(t, "mariadb")
 	query := func() error {
-		got, err := output(mariadb, append(args, "--execute=SELECT @@port + 1")...)
+		got, err := runCommand(mariadb, append(args, "--execute=SELECT @@port + 1")...)
 		if err == nil && got != "3307" {
 			err = fmt.Errorf("the client got %q", got)
 		}
@@ -58,7 +58,7 @@ func TestMySQLThroughProxies(t *testing.T) {
 	must(t, open.Start())
 	t.Cleanup(func() {
 		_ = in.Close()
-		_ = open.Wait() // it ends with an error, because the connection was closed
+		_ = open.Wait() // exits with an error, because the connection was closed
 	})
 	_, err = io.WriteString(in, "SELECT 'connected';\n")
 	must(t, err)
@@ -66,19 +66,19 @@ func TestMySQLThroughProxies(t *testing.T) {
 	if line != "connected\n" {
 		t.Fatalf("the client got %q, %v", line, err)
 	}
-	// A second client shows when the first one's connection ends.
+	// A second client shows when the first one's connection is closed.
 	threads := func() (string, error) {
-		return output(mariadb, "--no-defaults", "--socket="+m.dir+"/socket", "--user=root", "--batch", "--skip-column-names",
+		return runCommand(mariadb, "--no-defaults", "--socket="+m.dir+"/socket", "--user=root", "--batch", "--skip-column-names",
 			"--execute=SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'app'")
 	}
 	denied := time.Now()
-	_, err = output(shared.binary, "intention", "create", api, "-deny", "shop", "mysql")
+	_, err = runCommand(shared.binary, "intention", "create", api, "-deny", "shop", "mysql")
 	must(t, err)
 	t.Cleanup(func() {
-		_, err := output(shared.binary, "intention", "delete", api, "shop", "mysql")
+		_, err := runCommand(shared.binary, "intention", "delete", api, "shop", "mysql")
 		must(t, err)
 	})
-	took := within(t, denied, *denialTime, "the open connection ends", func() error {
+	took := pollWithin(t, denied, *denialTimeout, "the open connection ends", func() error {
 		n, err := threads()
 		if err == nil && n != "0" {
 			err = fmt.Errorf("%s connections of the client are open", n)
@@ -89,7 +89,7 @@ func TestMySQLThroughProxies(t *testing.T) {
 	if err := query(); err == nil {
 		t.Error("a denied client has reached the server")
 	}
-	_, err = output(shared.binary, "intention", "create", api, "-replace", "shop", "mysql")
+	_, err = runCommand(shared.binary, "intention", "create", api, "-replace", "shop", "mysql")
 	must(t, err)
 	eventually(t, "an allowed client reaches the server", query)
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// TestRequestsFromAnotherDatacenter sends the request of each row to dc2 through the agents of dc1: the leader, another server
+// TestRequestsFromAnotherDatacenter sends each row's request to dc2 through dc1's agents: the leader, another server
 // and a client agent. They must return what the server in dc2 returns.
 func TestRequestsFromAnotherDatacenter(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	program, err := agentproc.Build(t.Context(), dir, "")
+	binary, err := agentproc.Build(t.Context(), dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestRequestsFromAnotherDatacenter(t *testing.T) {
 		t.Helper()
 		extra["performance"] = map[string]any{"raft_multiplier": 1}
 		extra["gossip_wan"] = map[string]any{"gossip_interval": "50ms"}
-		spec.Binary, spec.Dir, spec.Extra = program, filepath.Join(dir, spec.Name+spec.Bind), extra
+		spec.Binary, spec.Dir, spec.Extra = binary, filepath.Join(dir, spec.Name+spec.Bind), extra
 		p, err := agentproc.Start(spec)
 		if err != nil {
 			t.Fatal(err)
@@ -37,71 +37,71 @@ func TestRequestsFromAnotherDatacenter(t *testing.T) {
 	}
 	start(agentproc.Spec{Name: "n1", Bind: hosts[0], Server: true, Expect: 1}, map[string]any{
 		"datacenter": "dc2", "acl": map[string]any{
-			"enabled": true, "default_policy": "deny", "tokens": map[string]string{"initial_management": management, "agent": management},
+			"enabled": true, "default_policy": "deny", "tokens": map[string]string{"initial_management": managementToken, "agent": managementToken},
 		},
 	})
-	near := hosts[1:]
-	start(agentproc.Spec{Name: "leader", Bind: near[0], Server: true, Expect: 1}, map[string]any{"retry_join_wan": hosts[:1]})
-	start(agentproc.Spec{Name: "follower", Bind: near[1], Server: true, Join: near[:1]}, map[string]any{})
-	start(agentproc.Spec{Name: "client", Bind: near[2], Join: near[:1]}, map[string]any{})
+	dc1Hosts := hosts[1:]
+	start(agentproc.Spec{Name: "leader", Bind: dc1Hosts[0], Server: true, Expect: 1}, map[string]any{"retry_join_wan": hosts[:1]})
+	start(agentproc.Spec{Name: "follower", Bind: dc1Hosts[1], Server: true, Join: dc1Hosts[:1]}, map[string]any{})
+	start(agentproc.Spec{Name: "client", Bind: dc1Hosts[2], Join: dc1Hosts[:1]}, map[string]any{})
 
-	there := newAgent(t, hosts[0]+":8500")
-	if !there.await(there.serves) {
+	remote := newAgent(t, hosts[0]+":8500")
+	if !remote.await(remote.isReady) {
 		t.Fatal("the server of dc2 creates no session")
 	}
-	there.restore()
-	there.awaitHistory()
-	there.manage(http.MethodPut, "/v1/event/fire/deploy", "")
-	there.manage(http.MethodPut, "/v1/coordinate/update", `{"Node":"ext","Coord":{"Vec":[0,0,0,0,0,0,0,0]}}`)
-	for _, host := range near {
-		here := newAgent(t, host+":8500")
-		if !here.await(func() bool {
-			return here.reaches(`["dc1","dc2"]`, "/v1/catalog/datacenters") && here.reaches(hosts[0], "/v1/status/leader?dc=dc2")
+	remote.restoreFixtures()
+	remote.awaitHistory()
+	remote.mustSendAsAdmin(http.MethodPut, "/v1/event/fire/deploy", "")
+	remote.mustSendAsAdmin(http.MethodPut, "/v1/coordinate/update", `{"Node":"ext","Coord":{"Vec":[0,0,0,0,0,0,0,0]}}`)
+	for _, host := range dc1Hosts {
+		local := newAgent(t, host+":8500")
+		if !local.await(func() bool {
+			return local.responseContains(`["dc1","dc2"]`, "/v1/catalog/datacenters") && local.responseContains(hosts[0], "/v1/status/leader?dc=dc2")
 		}) {
 			t.Fatalf("%s does not reach dc2", host)
 		}
 	}
-	rows := slices.DeleteFunc(read(t), row.local)
-	slices.SortStableFunc(rows, func(a, b row) int { return strings.Compare(a.order(), b.order()) })
+	rows := slices.DeleteFunc(readRows(t), row.isAgentLocal)
+	slices.SortStableFunc(rows, func(a, b row) int { return strings.Compare(a.sortKey(), b.sortKey()) })
 	for _, r := range rows {
-		want := there.result(r, there.address, r.path)
-		for _, host := range near {
+		want := remote.normalizedResponse(r, remote.address, r.path)
+		for _, host := range dc1Hosts {
 			path := r.path + "?dc=dc2"
 			if strings.Contains(r.path, "?") {
 				path = r.path + "&dc=dc2"
 			}
-			got := there.result(r, host+":8500", path)
-			if got != want && r.method != http.MethodGet { // the first request has removed an object, or created it
-				there.manage(http.MethodDelete, "/v1/config/service-intentions/api", "")
-				there.restore()
-				got = there.result(r, host+":8500", path)
+			got := remote.normalizedResponse(r, host+":8500", path)
+			if got != want && r.method != http.MethodGet { // the first request deleted or created an object
+				remote.mustSendAsAdmin(http.MethodDelete, "/v1/config/service-intentions/api", "")
+				remote.restoreFixtures()
+				got = remote.normalizedResponse(r, host+":8500", path)
 			}
-			if got != want { // agents still send data
-				want = there.result(r, there.address, r.path)
+			if got != want { // agents are still syncing
+				want = remote.normalizedResponse(r, remote.address, r.path)
 			}
 			if got != want {
 				t.Errorf("%s through %s: got %s, want %s", r, host, got, want)
 			}
 		}
-		if removes.MatchString(r.String()) {
-			there.restore()
+		if deletionPattern.MatchString(r.String()) {
+			remote.restoreFixtures()
 		}
 	}
-	here := newAgent(t, near[0]+":8500")
-	if nodes := here.send("", http.MethodGet, "/v1/catalog/nodes", "", "", false).text; strings.Contains(nodes, `"ext"`) || strings.Contains(nodes, `"new"`) {
+	local := newAgent(t, dc1Hosts[0]+":8500")
+	if nodes := local.send("", http.MethodGet, "/v1/catalog/nodes", "", "", false).text; strings.Contains(nodes, `"ext"`) || strings.Contains(nodes, `"new"`) {
 		t.Errorf("requests for dc2 changed the catalog of dc1: %s", nodes)
 	}
-	if keys := here.send("", http.MethodGet, "/v1/kv/?keys", "", "", false); strings.Contains(keys.text, "a/b") {
+	if keys := local.send("", http.MethodGet, "/v1/kv/?keys", "", "", false); strings.Contains(keys.text, "a/b") {
 		t.Errorf("requests for dc2 changed the keys of dc1: %s", keys.text)
 	}
 	t.Logf("%d requests to %d routes", 4*len(rows), len(rows))
 }
 
-// reaches reports whether the agent answers a path with a text.
-func (a *agent) reaches(text, path string) bool {
+// responseContains reports whether the agent's response for path contains text.
+func (a *agent) responseContains(text, path string) bool {
 	resp, err := http.Get("http://" + a.address + path)
 	if err != nil {
-		return false // it does not listen yet
+		return false // not listening yet
 	}
 	defer resp.Body.Close()
 	body := make([]byte, 1000)
@@ -109,29 +109,29 @@ func (a *agent) reaches(text, path string) bool {
 	return strings.Contains(string(body[:n]), text)
 }
 
-// removes finds requests that remove an object that others name.
-var removes = regexp.MustCompile(`^DELETE|/destroy/|/deregister`)
+// deletionPattern matches requests that delete an object that other requests refer to.
+var deletionPattern = regexp.MustCompile(`^DELETE|/destroy/|/deregister`)
 
-// local reports whether the request is about the agent that receives it or, without a node in the body, about its node. The
-// agents of a node can only be reached in its datacenter.
-func (r row) local() bool {
-	return r.stream() || !strings.HasPrefix(r.path, "/v1/") || slices.ContainsFunc([]string{
+// isAgentLocal reports whether the request is about the receiving agent or, without a node in the body, about its node.
+// A node's agent can be reached only within its datacenter.
+func (r row) isAgentLocal() bool {
+	return r.isStream() || !strings.HasPrefix(r.path, "/v1/") || slices.ContainsFunc([]string{
 		"/v1/agent/", "/v1/event/list", "/v1/session/create", "/v1/ctl/diagnose", "/v1/ctl/dns", "/v1/ctl/node/",
 	}, func(prefix string) bool { return strings.HasPrefix(r.path, prefix) })
 }
 
-// volatile are the parts of responses that differ between two requests.
-var volatile = regexp.MustCompile(`"(Create|Modify|Lock)?Index":\d+|"[^"]*(ID|Time|Now|Credential|Last[A-Za-z]*|StableSince|Hash)":("[^"]*"|\d+)|[0-9a-f]{8}-[0-9a-f-]{27}|"LTime":\d+|"RoundTrip":[^,}]+`)
+// volatilePattern matches response fields that differ between two requests.
+var volatilePattern = regexp.MustCompile(`"(Create|Modify|Lock)?Index":\d+|"[^"]*(ID|Time|Now|Credential|Last[A-Za-z]*|StableSince|Hash)":("[^"]*"|\d+)|[0-9a-f]{8}-[0-9a-f-]{27}|"LTime":\d+|"RoundTrip":[^,}]+`)
 
-// result sends the request of a row to an agent, and returns the response without volatile parts.
-func (a *agent) result(r row, address, path string) string {
+// normalizedResponse sends a row's request to an agent and returns the response without volatile fields.
+func (a *agent) normalizedResponse(r row, address, path string) string {
 	a.Helper()
 	to := *a
 	to.address = address
-	got := to.send(management, r.method, path, r.body, "", false)
+	got := to.send(managementToken, r.method, path, r.body, "", false)
 	text := got.text
 	if !json.Valid([]byte(text)) && len(text) > 500 {
 		text = "a snapshot"
 	}
-	return fmt.Sprintf("%d %s", got.status, volatile.ReplaceAllString(text, ""))
+	return fmt.Sprintf("%d %s", got.status, volatilePattern.ReplaceAllString(text, ""))
 }

@@ -1,3 +1,3 @@
-// Package secrets tests what a cluster with access control writes down: its audit logs have each change of a client once, and
-// no secret is in its logs, metrics, errors and diagnostic data.
+// Package secrets tests what a cluster with ACLs records: its audit logs contain each client write exactly once, and no
+// secret appears in its logs, metrics, errors or diagnostic data.
 package secrets

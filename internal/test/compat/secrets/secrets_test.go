@@ -32,35 +32,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// patience is the maximum time of every wait.
-const patience = 2 * time.Minute
+// waitTimeout bounds every wait.
+const waitTimeout = 2 * time.Minute
 
 const (
-	management = "6d0f3a5e-53b0-4f5c-9d53-0c0a4f2b8e11" // secret of the first token
-	operators  = "0f6d2b7c-7c1e-4b35-8a57-5b1f7e7a9c22" // secrets of others
-	agents     = "b8f5c1d2-2a34-4d0b-9f61-1e9c3d4a7733"
-	unknown    = "c4a1e9f7-6b58-4f0e-8d72-3a6f5b8c9d44" // of no token
-	accessor   = "11111111-2222-3333-4444-555555555555" // of operators
+	managementToken  = "6d0f3a5e-53b0-4f5c-9d53-0c0a4f2b8e11" // the initial management token
+	operatorToken    = "0f6d2b7c-7c1e-4b35-8a57-5b1f7e7a9c22"
+	agentToken       = "b8f5c1d2-2a34-4d0b-9f61-1e9c3d4a7733"
+	unknownToken     = "c4a1e9f7-6b58-4f0e-8d72-3a6f5b8c9d44" // matches no token
+	operatorAccessor = "11111111-2222-3333-4444-555555555555"
 )
 
-// ownChanges is the number of changes that the test sends to the server.
-const ownChanges = 4
+// serverWrites is the number of writes that the test sends directly to the server.
+const serverWrites = 4
 
 // cluster has a server and a client agent, which write audit logs.
 type cluster struct {
 	*testing.T
-	dir, program string
-	server       *agentproc.Process
-	client       *agentproc.Process
-	secrets      map[string]string // by what they are
-	shown        map[string][]byte // what the agents and commands returned, by request
-	changes      []string          // the requests to the client agent that may change something, in the form of lines
+	dir, binary string
+	server      *agentproc.Process
+	client      *agentproc.Process
+	secrets     map[string]string // by description
+	outputs     map[string][]byte // what the agents and commands returned, by request
+	writes      []string          // expected audit entries for the writes sent to the client agent
 }
 
-func start(t *testing.T) *cluster {
+func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	dir := t.TempDir()
-	program, err := agentproc.Build(t.Context(), dir, "")
+	binary, err := agentproc.Build(t.Context(), dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,10 +73,10 @@ func start(t *testing.T) *cluster {
 		t.Fatal(err)
 	}
 	key, _ := pem.Decode(ca.KeyPEM)
-	c := &cluster{T: t, dir: dir, program: program, shown: map[string][]byte{}, secrets: map[string]string{
-		"management token": management, "token": operators, "token of the agent": agents, "unknown token": unknown,
+	c := &cluster{T: t, dir: dir, binary: binary, outputs: map[string][]byte{}, secrets: map[string]string{
+		"management token": managementToken, "token": operatorToken, "token of the agent": agentToken, "unknown token": unknownToken,
 		"gossip key":               base64.StdEncoding.EncodeToString(gossip),
-		"private key of the CA":    base64.StdEncoding.EncodeToString(key.Bytes)[8:56], // in the first line of the PEM
+		"private key of the CA":    base64.StdEncoding.EncodeToString(key.Bytes)[8:56], // in the first PEM line
 		"value of a key":           "hunter2-correct-horse",
 		"value of a key, encoded":  base64.StdEncoding.EncodeToString([]byte("hunter2-correct-horse")),
 		"header of a health check": "c0ffee-battery-staple",
@@ -84,14 +84,14 @@ func start(t *testing.T) *cluster {
 	var alloc agentproc.Allocator
 	hosts := alloc.Loopback(2)
 	for i, spec := range []agentproc.Spec{{Name: "s1", Server: true, Expect: 1}, {Name: "n1", Join: hosts[:1]}} {
-		spec.Binary, spec.Dir, spec.Bind = program, filepath.Join(dir, spec.Name), hosts[i]
-		tokens := map[string]string{"agent": agents}
+		spec.Binary, spec.Dir, spec.Bind = binary, filepath.Join(dir, spec.Name), hosts[i]
+		tokens := map[string]string{"agent": agentToken}
 		spec.Extra = map[string]any{
 			"log_level": "TRACE", "enable_debug": true, "performance": map[string]any{"leave_drain_time": "10ms"}, "encrypt": c.secrets["gossip key"],
 			"acl": map[string]any{"enabled": true, "default_policy": "deny", "tokens": tokens}, "audit": map[string]any{"enabled": true},
 		}
 		if spec.Server {
-			tokens["initial_management"] = management
+			tokens["initial_management"] = managementToken
 			spec.Extra["connect"] = map[string]any{"ca_config": map[string]any{"root_cert": string(ca.CertPEM), "private_key": string(ca.KeyPEM)}}
 		}
 		p, err := agentproc.Start(spec)
@@ -108,10 +108,10 @@ func start(t *testing.T) *cluster {
 	return c
 }
 
-// request sends a request and returns the status and the body.
-func (c *cluster) request(to *agentproc.Process, token, method, path, body string) (int, string) {
+// sendRequest sends a request and returns the status and the body.
+func (c *cluster) sendRequest(to *agentproc.Process, token, method, path, body string) (int, string) {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(c.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.Context(), waitTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+to.Spec.HTTPAddr()+path, strings.NewReader(body))
 	if err != nil {
@@ -128,24 +128,24 @@ func (c *cluster) request(to *agentproc.Process, token, method, path, body strin
 		c.Fatalf("%s %s: %v", method, path, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		c.shown[method+" "+path+" "+body] = text
+		c.outputs[method+" "+path+" "+body] = text
 	}
 	return resp.StatusCode, string(text)
 }
 
-// change sends a request that may change something to the client agent.
-func (c *cluster) change(token, method, path, body, route string) string {
+// sendWrite sends a potentially mutating request to the client agent.
+func (c *cluster) sendWrite(token, method, path, body, route string) string {
 	c.Helper()
-	status, text := c.request(c.client, token, method, path, body)
-	who := map[string]string{operators: accessor, unknown: "unknown"}[token]
-	c.changes = append(c.changes, fmt.Sprintf("%s %s %s %d", who, method, route, status))
+	status, text := c.sendRequest(c.client, token, method, path, body)
+	who := map[string]string{operatorToken: operatorAccessor, unknownToken: "unknown"}[token]
+	c.writes = append(c.writes, fmt.Sprintf("%s %s %s %d", who, method, route, status))
 	return text
 }
 
-// await waits until the cluster accepts writes through the client agent.
-func (c *cluster) await() {
+// awaitReady waits until the cluster accepts writes through the client agent.
+func (c *cluster) awaitReady() {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(c.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.Context(), waitTimeout)
 	defer cancel()
 	for _, p := range []*agentproc.Process{c.server, c.client} {
 		err := p.Await(ctx, 50*time.Millisecond, func(ctx context.Context) bool {
@@ -153,7 +153,7 @@ func (c *cluster) await() {
 			if err != nil {
 				return false
 			}
-			req.Header.Set("X-Consul-Token", management)
+			req.Header.Set("X-Consul-Token", managementToken)
 			resp, err := http.DefaultClient.Do(req)
 			return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 		})
@@ -163,8 +163,8 @@ func (c *cluster) await() {
 	}
 }
 
-// bearer returns a JSON Web Token and the public key that it is signed with.
-func (c *cluster) bearer() (token, public string) {
+// newJWT returns a JWT and the public key that verifies it.
+func (c *cluster) newJWT() (token, public string) {
 	c.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -188,22 +188,22 @@ func (c *cluster) bearer() (token, public string) {
 	return text + "." + signature, string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// command runs a command against the client agent and keeps its output.
-func (c *cluster) command(args ...string) {
+// runCommand runs a command against the client agent and keeps its output.
+func (c *cluster) runCommand(args ...string) {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(c.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.Context(), waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, c.program, args...)
-	cmd.Env = []string{"HOME=" + c.dir, "PATH=" + os.Getenv("PATH"), "CTL_HTTP_ADDR=" + c.client.Spec.HTTPAddr(), "CTL_HTTP_TOKEN=" + operators}
+	cmd := exec.CommandContext(ctx, c.binary, args...)
+	cmd.Env = []string{"HOME=" + c.dir, "PATH=" + os.Getenv("PATH"), "CTL_HTTP_ADDR=" + c.client.Spec.HTTPAddr(), "CTL_HTTP_TOKEN=" + operatorToken}
 	out, err := cmd.CombinedOutput() // doctor fails if it finds something
-	c.shown["ctl "+strings.Join(args, " ")] = append(out, fmt.Sprint(err)...)
+	c.outputs["ctl "+strings.Join(args, " ")] = append(out, fmt.Sprint(err)...)
 	if ctx.Err() != nil || len(out) == 0 {
 		c.Errorf("ctl %v: %v, %s", args, err, out)
 	}
 }
 
-// rights returns the requests of the table of rights that may change something: method, path, body and route.
-func (c *cluster) rights() (all [][4]string) {
+// writeRequests returns the potentially mutating requests in rights.txt: method, path, body and route.
+func (c *cluster) writeRequests() (all [][4]string) {
 	c.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "rights", "rights.txt"))
 	if err != nil {
@@ -228,18 +228,18 @@ func (c *cluster) rights() (all [][4]string) {
 }
 
 func TestSecrets(t *testing.T) {
-	c := start(t)
-	c.await()
+	c := startCluster(t)
+	c.awaitReady()
 	const put = http.MethodPut
 	manage := func(path, body string) {
 		c.Helper()
-		if status, text := c.request(c.server, management, put, path, body); status != http.StatusOK {
+		if status, text := c.sendRequest(c.server, managementToken, put, path, body); status != http.StatusOK {
 			t.Fatalf("%s: %d %s", path, status, text)
 		}
 	}
-	manage("/v1/acl/token", `{"AccessorID":"`+accessor+`","SecretID":"`+operators+`","Description":"operators","Policies":[{"Name":"global-management"}]}`)
-	manage("/v1/acl/token", `{"SecretID":"`+agents+`","NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"},{"NodeName":"s1","Datacenter":"dc1"}]}`)
-	bearer, public := c.bearer()
+	manage("/v1/acl/token", `{"AccessorID":"`+operatorAccessor+`","SecretID":"`+operatorToken+`","Description":"operators","Policies":[{"Name":"global-management"}]}`)
+	manage("/v1/acl/token", `{"SecretID":"`+agentToken+`","NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"},{"NodeName":"s1","Datacenter":"dc1"}]}`)
+	bearer, public := c.newJWT()
 	method, err := json.Marshal(map[string]any{"Name": "ci", "Type": "jwt", "Config": map[string]any{
 		"JWTValidationPubKeys": []string{public}, "JWTSupportedAlgs": []string{"ES256"}, "BoundIssuer": "me",
 	}})
@@ -249,42 +249,42 @@ func TestSecrets(t *testing.T) {
 	manage("/v1/acl/auth-method", string(method))
 	manage("/v1/acl/binding-rule", `{"AuthMethod":"ci","BindType":"service","BindName":"web"}`)
 
-	// The client agent knows who the operators are before the first change.
-	if status, text := c.request(c.client, operators, http.MethodGet, "/v1/agent/self", ""); status != http.StatusOK {
+	// Let the client agent resolve the operator token before the first write.
+	if status, text := c.sendRequest(c.client, operatorToken, http.MethodGet, "/v1/agent/self", ""); status != http.StatusOK {
 		t.Fatalf("agent/self: %d %s", status, text)
 	}
 
-	// The bundle is captured while the agent is used.
+	// Capture the debug bundle while the agent is in use.
 	bundle := make(chan struct{})
 	t.Cleanup(func() { <-bundle })
 	go func() {
 		defer close(bundle)
-		cmd := exec.CommandContext(t.Context(), c.program, "debug", "-duration", "10s", "-interval", "5s", "-archive=false", "-output", filepath.Join(c.dir, "bundle"))
-		cmd.Env = []string{"HOME=" + c.dir, "CTL_HTTP_ADDR=" + c.client.Spec.HTTPAddr(), "CTL_HTTP_TOKEN=" + operators}
+		cmd := exec.CommandContext(t.Context(), c.binary, "debug", "-duration", "10s", "-interval", "5s", "-archive=false", "-output", filepath.Join(c.dir, "bundle"))
+		cmd.Env = []string{"HOME=" + c.dir, "CTL_HTTP_ADDR=" + c.client.Spec.HTTPAddr(), "CTL_HTTP_TOKEN=" + operatorToken}
 		out, err := cmd.CombinedOutput()
 		t.Logf("ctl debug: %v\n%s", err, out)
 	}()
 
-	c.change(operators, put, "/v1/kv/password", c.secrets["value of a key"], "/v1/kv/{key...}")
-	c.change(operators, put, "/v1/txn", `[{"KV":{"Verb":"set","Key":"password","Value":"`+c.secrets["value of a key, encoded"]+`"}}]`, "/v1/txn")
-	c.change(operators, put, "/v1/agent/service/register", `{"Name":"web","Token":"`+operators+`","Check":{"HTTP":"http://127.0.0.1:1/","Interval":"1s","Header":{"Authorization":["`+c.secrets["header of a health check"]+`"]}}}`, "/v1/agent/service/register")
+	c.sendWrite(operatorToken, put, "/v1/kv/password", c.secrets["value of a key"], "/v1/kv/{key...}")
+	c.sendWrite(operatorToken, put, "/v1/txn", `[{"KV":{"Verb":"set","Key":"password","Value":"`+c.secrets["value of a key, encoded"]+`"}}]`, "/v1/txn")
+	c.sendWrite(operatorToken, put, "/v1/agent/service/register", `{"Name":"web","Token":"`+operatorToken+`","Check":{"HTTP":"http://127.0.0.1:1/","Interval":"1s","Header":{"Authorization":["`+c.secrets["header of a health check"]+`"]}}}`, "/v1/agent/service/register")
 	var created struct{ SecretID string }
 	var login string
-	for until := time.Now().Add(patience); created.SecretID == "" && time.Now().Before(until); { // a busy machine may lose its server for a moment
-		login = c.change(operators, http.MethodPost, "/v1/acl/login", `{"AuthMethod":"ci","BearerToken":"`+bearer+`"}`, "/v1/acl/login")
-		_ = json.Unmarshal([]byte(login), &created) // a refusal is a text
+	for until := time.Now().Add(waitTimeout); created.SecretID == "" && time.Now().Before(until); { // on a busy host the agent may briefly lose its server
+		login = c.sendWrite(operatorToken, http.MethodPost, "/v1/acl/login", `{"AuthMethod":"ci","BearerToken":"`+bearer+`"}`, "/v1/acl/login")
+		_ = json.Unmarshal([]byte(login), &created) // an error response is plain text
 	}
 	if created.SecretID == "" {
 		t.Fatalf("login: %s", login)
 	}
 	c.secrets["token of a login"] = created.SecretID
-	for _, r := range c.rights() {
-		c.change(operators, r[0], r[1], r[2], r[3])
+	for _, r := range c.writeRequests() {
+		c.sendWrite(operatorToken, r[0], r[1], r[2], r[3])
 	}
 
-	// Mistakes with secrets.
+	// Send secrets in invalid requests.
 	for _, secret := range slices.Sorted(maps.Values(c.secrets)) {
-		c.change(unknown, put, "/v1/kv/x", secret, "/v1/kv/{key...}")
+		c.sendWrite(unknownToken, put, "/v1/kv/x", secret, "/v1/kv/{key...}")
 		for _, r := range [][2]string{
 			{"/v1/txn", "/v1/txn"}, {"/v1/acl/token", "/v1/acl/token"}, {"/v1/agent/token/agent", "/v1/agent/token/{name}"},
 			{"/v1/acl/login", "/v1/acl/login"}, {"/v1/connect/ca/configuration", "/v1/connect/ca/configuration"},
@@ -295,41 +295,42 @@ func TestSecrets(t *testing.T) {
 			}
 			for _, body := range []string{secret, `{"SecretID":"` + secret, `{"Bogus":"` + secret + `"}`, `["` + secret + `"]`} {
 				if r[1] != "/v1/agent/token/{name}" || !strings.HasPrefix(body, `{"B`) { // that would delete the token
-					c.change(operators, verb, r[0], body, r[1])
+					c.sendWrite(operatorToken, verb, r[0], body, r[1])
 				}
 			}
 		}
-		c.change(operators, http.MethodPost, "/v1/operator/keyring", `{"Key":"x`+secret+`"}`, "/v1/operator/keyring")
+		c.sendWrite(operatorToken, http.MethodPost, "/v1/operator/keyring", `{"Key":"x`+secret+`"}`, "/v1/operator/keyring")
 	}
-	for _, secret := range []string{management, created.SecretID} {
-		c.change(operators, http.MethodDelete, "/v1/acl/token/"+secret, "", "/v1/acl/token/{id}")
+	for _, secret := range []string{managementToken, created.SecretID} {
+		c.sendWrite(operatorToken, http.MethodDelete, "/v1/acl/token/"+secret, "", "/v1/acl/token/{id}")
 		for _, path := range []string{"/v1/acl/info/" + secret, "/v1/acl/token/" + secret, "/v1/kv/password?token=" + secret} {
-			c.request(c.client, operators, http.MethodGet, path, "")
+			c.sendRequest(c.client, operatorToken, http.MethodGet, path, "")
 		}
 	}
 
 	<-bundle
 	for _, p := range []*agentproc.Process{c.server, c.client} {
 		for _, path := range []string{"/v1/agent/self", "/v1/agent/metrics", "/v1/agent/metrics?format=prometheus", "/v1/agent/host", "/v1/event/list", "/v1/agent/checks", "/v1/agent/services"} {
-			status, text := c.request(p, operators, http.MethodGet, path, "")
+			status, text := c.sendRequest(p, operatorToken, http.MethodGet, path, "")
 			if status != http.StatusOK {
 				t.Errorf("%s: %d %s", path, status, text)
 			}
-			c.shown[p.Spec.Name+" "+path] = []byte(text)
+			c.outputs[p.Spec.Name+" "+path] = []byte(text)
 		}
 	}
-	c.command("doctor")
-	c.command("snapshot", "save", filepath.Join(c.dir, "state.snap"))
-	c.command("snapshot", "inspect", filepath.Join(c.dir, "state.snap"))
-	objects := c.disguiseObjects()
-	c.compareAudit()
-	c.expectObjects(objects)
-	c.search()
-	c.guarded(filepath.Join(c.server.Spec.Dir, "data"))
+	c.runCommand("doctor")
+	c.runCommand("snapshot", "save", filepath.Join(c.dir, "state.snap"))
+	c.runCommand("snapshot", "inspect", filepath.Join(c.dir, "state.snap"))
+	objects := c.sendAmbiguousBodies()
+	c.checkAuditLogs()
+	c.checkAuditedObjects(objects)
+	c.checkNoSecretsLeaked()
+	c.checkSecretFileModes(filepath.Join(c.server.Spec.Dir, "data"))
 }
 
-// disguiseObjects sends bodies that a second decoder could read differently, and returns the objects that they change.
-func (c *cluster) disguiseObjects() (objects []string) {
+// sendAmbiguousBodies sends bodies that a second decoder could read differently, and returns the objects that they
+// change.
+func (c *cluster) sendAmbiguousBodies() (objects []string) {
 	for _, r := range []struct{ route, body, object string }{
 		{"/v1/catalog/register", `{"Node":"trailing","Address":"192.0.2.1"} x`, "Node=trailing"},
 		{"/v1/catalog/register", `{"Node":"decoy","node":"twice","Address":"192.0.2.1","Checks":[{"CheckID":"c"}]}`, "Node=twice Checks.CheckID=c"},
@@ -337,15 +338,15 @@ func (c *cluster) disguiseObjects() (objects []string) {
 		{"/v1/config", `{"kind":"service-defaults","name":"decoy","name":"entry"}`, "Kind=service-defaults Name=entry"},
 		{"/v1/txn", `[{"Node":{"Verb":"delete","Node":{"ID":"decoy"},"Node":{"Node":"twice"}}}] x`, "Node.delete=twice"},
 	} {
-		c.change(operators, http.MethodPut, r.route, r.body, r.route)
+		c.sendWrite(operatorToken, http.MethodPut, r.route, r.body, r.route)
 		objects = append(objects, r.object)
 	}
 	return objects
 }
 
-// expectObjects expects the objects in the audit log of the client agent, and that a handler has reported the object of
-// every successful request.
-func (c *cluster) expectObjects(objects []string) {
+// checkAuditedObjects checks that the objects are in the client agent's audit log, and that a handler reported the
+// object of every successful request.
+func (c *cluster) checkAuditedObjects(objects []string) {
 	c.Helper()
 	text, err := os.ReadFile(filepath.Join(c.client.Spec.Dir, "data", "audit", "audit.json"))
 	if err != nil {
@@ -363,8 +364,8 @@ func (c *cluster) expectObjects(objects []string) {
 	}
 }
 
-// audit returns the lines of the audit log of an agent, in the form of changes.
-func (c *cluster) audit(p *agentproc.Process) (list []string) {
+// readAuditLog returns an agent's audit log entries in the format of c.writes.
+func (c *cluster) readAuditLog(p *agentproc.Process) (list []string) {
 	c.Helper()
 	text, err := os.ReadFile(filepath.Join(p.Spec.Dir, "data", "audit", "audit.json"))
 	if err != nil {
@@ -376,12 +377,12 @@ func (c *cluster) audit(p *agentproc.Process) (list []string) {
 			Status                  int
 		}
 		if !strings.HasSuffix(line, "\n") {
-			break // it is being written
+			break // still being written
 		}
 		if err := json.Unmarshal([]byte(line), &l); err != nil {
 			c.Fatalf("%s: %v", line, err)
 		}
-		if l.Accessor == "primary-dc-down" { // the server did not answer in time whose token it is
+		if l.Accessor == "primary-dc-down" { // the server did not resolve the token in time
 			l.Accessor = "unknown"
 		}
 		list = append(list, fmt.Sprintf("%s %s %s %d", l.Accessor, l.Method, l.Route, l.Status))
@@ -389,31 +390,31 @@ func (c *cluster) audit(p *agentproc.Process) (list []string) {
 	return list
 }
 
-// compareAudit expects that the audit log of the client agent has each change once, and that of the server only those that
-// were sent to it.
-func (c *cluster) compareAudit() {
+// checkAuditLogs checks that the client agent's audit log has each write once, and that the server's has only those
+// sent directly to it.
+func (c *cluster) checkAuditLogs() {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(c.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.Context(), waitTimeout)
 	defer cancel()
-	for p, want := range map[*agentproc.Process]int{c.client: len(c.changes), c.server: ownChanges} {
-		_ = p.Await(ctx, 20*time.Millisecond, func(context.Context) bool { return len(c.audit(p)) >= want }) // compared below
+	for p, want := range map[*agentproc.Process]int{c.client: len(c.writes), c.server: serverWrites} {
+		_ = p.Await(ctx, 20*time.Millisecond, func(context.Context) bool { return len(c.readAuditLog(p)) >= want }) // compared below
 	}
-	got := c.audit(c.client)
-	for i := range max(len(got), len(c.changes)) {
-		if i >= len(got) || i >= len(c.changes) || got[i] != c.changes[i] {
+	got := c.readAuditLog(c.client)
+	for i := range max(len(got), len(c.writes)) {
+		if i >= len(got) || i >= len(c.writes) || got[i] != c.writes[i] {
 			c.Errorf("the audit log has %d lines for %d changes; the first difference is at %d: got %q, want %q",
-				len(got), len(c.changes), i, got[min(i, len(got)):min(i+1, len(got))], c.changes[min(i, len(c.changes)):min(i+1, len(c.changes))])
+				len(got), len(c.writes), i, got[min(i, len(got)):min(i+1, len(got))], c.writes[min(i, len(c.writes)):min(i+1, len(c.writes))])
 			break
 		}
 	}
-	if got := c.audit(c.server); len(got) != ownChanges {
-		c.Errorf("the server's audit log has %d lines, want the %d requests that it received from clients:\n%s", len(got), ownChanges, strings.Join(got, "\n"))
+	if got := c.readAuditLog(c.server); len(got) != serverWrites {
+		c.Errorf("the server's audit log has %d lines, want the %d requests that it received from clients:\n%s", len(got), serverWrites, strings.Join(got, "\n"))
 	}
-	c.Logf("%d changes", len(c.changes))
+	c.Logf("%d changes", len(c.writes))
 }
 
-// guarded expects that only the user of the agents may read their files with secrets.
-func (c *cluster) guarded(dir string) {
+// checkSecretFileModes checks that files containing secrets are readable only by their owner.
+func (c *cluster) checkSecretFileModes(dir string) {
 	c.Helper()
 	found := 0
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
@@ -440,17 +441,17 @@ func (c *cluster) guarded(dir string) {
 	}
 }
 
-// search looks for the secrets in everything that people may show to others.
-func (c *cluster) search() {
+// checkNoSecretsLeaked searches for the secrets in all output that users might share.
+func (c *cluster) checkNoSecretsLeaked() {
 	c.Helper()
 	for _, p := range []*agentproc.Process{c.server, c.client} {
-		c.read(p.LogPath())
-		c.read(filepath.Join(p.Spec.Dir, "data", "audit"))
+		c.collectFiles(p.LogPath())
+		c.collectFiles(filepath.Join(p.Spec.Dir, "data", "audit"))
 	}
-	c.read(filepath.Join(c.dir, "bundle"))
+	c.collectFiles(filepath.Join(c.dir, "bundle"))
 	size := 0
-	for _, where := range slices.Sorted(maps.Keys(c.shown)) {
-		text := c.shown[where]
+	for _, where := range slices.Sorted(maps.Keys(c.outputs)) {
+		text := c.outputs[where]
 		size += len(text)
 		for what, secret := range c.secrets {
 			if at := bytes.Index(text, []byte(secret)); at >= 0 {
@@ -458,11 +459,11 @@ func (c *cluster) search() {
 			}
 		}
 	}
-	c.Logf("%d bytes of %d texts searched for %d secrets", size, len(c.shown), len(c.secrets))
+	c.Logf("%d bytes of %d texts searched for %d secrets", size, len(c.outputs), len(c.secrets))
 }
 
-// read adds a file, or the files of a directory, to what is searched.
-func (c *cluster) read(path string) {
+// collectFiles adds a file, or a directory's files, to the outputs to search.
+func (c *cluster) collectFiles(path string) {
 	c.Helper()
 	files := 0
 	err := filepath.WalkDir(path, func(name string, d fs.DirEntry, err error) error {
@@ -476,7 +477,7 @@ func (c *cluster) read(path string) {
 				return zipErr
 			}
 		}
-		c.shown[name] = text
+		c.outputs[name] = text
 		return err
 	})
 	if err != nil || files == 0 {

@@ -34,10 +34,10 @@ const (
 // agentNames are the node names of the server and the client agent.
 var agentNames = []string{"victim-server", "victim-client"}
 
-// caller is the sender of the requests of an episode.
+// caller is the identity that sends an episode's requests.
 type caller struct {
 	name, token, rules string
-	readsAll           bool // may read the victim's objects, so only tokens and private keys are canaries
+	readsAll           bool // is allowed to read the victim's objects, so only tokens and private keys are canaries
 }
 
 var callers = []caller{
@@ -67,7 +67,7 @@ func prefixRules(prefix, level string) string {
 	return rules
 }
 
-// request is an HTTP request. Its target and body may contain the names of cluster.ids.
+// request is an HTTP request. Its target and body may contain names from cluster.ids.
 type request struct {
 	agent                int // index in agentNames
 	method, target, body string
@@ -126,7 +126,7 @@ func (a *agent) roundTrip(token string, r request) (response, error) {
 	switch {
 	case got.ok() && strings.HasPrefix(r.target, "/v1/ctl/stream"):
 		got.body, resp.Close = readFirstTopic(resp.Body), true
-	case got.ok() && r.op != nil && strings.HasSuffix(r.op.path, "/monitor"): // has no end
+	case got.ok() && r.op != nil && strings.HasSuffix(r.op.path, "/monitor"): // an endless stream
 		resp.Close = true
 	default:
 		got.body, err = io.ReadAll(resp.Body)
@@ -183,7 +183,7 @@ func startCluster(t *testing.T, binary string, hosts []string, corpus *corpus) *
 			"sync_coordinate_interval_min": "24h",
 			"node_meta":                    map[string]string{"m": "canary-host"},
 			"ports":                        map[string]int{"grpc_tls": []int{8503, -1}[i]}, // for the peering
-			// A busy machine must not make an agent look failed.
+			// A busy host must not make an agent look failed.
 			"gossip_lan": map[string]string{"probe_interval": "30s", "probe_timeout": "20s"},
 			"acl": map[string]any{
 				"enabled":        true,
@@ -211,17 +211,17 @@ func startCluster(t *testing.T, binary string, hosts []string, corpus *corpus) *
 		for _, field := range []string{"Meta", "CreateIndex", "ModifyIndex"} {
 			delete(node, field)
 		}
-		c.hosts = append(c.hosts, request{method: "PUT", target: "/v1/catalog/register", body: encode(node)})
+		c.hosts = append(c.hosts, request{method: "PUT", target: "/v1/catalog/register", body: encodeJSON(node)})
 	}
 	for _, who := range append(slices.Clone(callers[1:]), victim) {
-		policy := encode(object{"Name": who.name, "Rules": who.rules})
-		token := encode(object{"SecretID": who.token, "Policies": []object{{"Name": who.name}}})
-		c.create(managementToken, []request{
+		policy := encodeJSON(object{"Name": who.name, "Rules": who.rules})
+		token := encodeJSON(object{"SecretID": who.token, "Policies": []object{{"Name": who.name}}})
+		c.mustSendAll(managementToken, []request{
 			{method: "PUT", target: "/v1/acl/policy", body: policy},
 			{method: "PUT", target: "/v1/acl/token", body: token},
 		})
 	}
-	c.create(managementToken, corpus.objects["operator"])
+	c.mustSendAll(managementToken, corpus.objects["operator"])
 	c.awaitText(0, "/v1/coordinate/nodes", coordinateCanary)
 	return c
 }
@@ -242,7 +242,7 @@ func (c *cluster) awaitText(agent int, target, text string) {
 	})
 }
 
-// expandIDs replaces the names of IDs. A name in upper case stands for the ID in upper case.
+// expandIDs replaces ID names with the IDs. An uppercase name stands for the uppercase ID.
 func (c *cluster) expandIDs(text string) string {
 	if !strings.Contains(text, "-id") && !strings.Contains(text, "-ID") {
 		return text
@@ -253,7 +253,7 @@ func (c *cluster) expandIDs(text string) string {
 	return text
 }
 
-// send sends a request. The test ends if the agent crashes or hangs.
+// send sends a request. It fails the test if the agent crashes or hangs.
 func (c *cluster) send(token string, r request) response {
 	r.target, r.body = c.expandIDs(r.target), c.expandIDs(r.body)
 	got, err := c.agents[r.agent].roundTrip(token, r)
@@ -279,8 +279,8 @@ func (c *cluster) get(agent int, target string) (value any) {
 	return value
 }
 
-// create sends requests that must succeed.
-func (c *cluster) create(token string, requests []request) {
+// mustSendAll sends requests that must succeed.
+func (c *cluster) mustSendAll(token string, requests []request) {
 	for _, r := range requests {
 		for agent := range c.agents {
 			if r.agent = agent; agent > 0 && !strings.HasPrefix(r.target, "/v1/agent/") {
@@ -297,16 +297,16 @@ func (c *cluster) create(token string, requests []request) {
 func (c *cluster) reset() {
 	c.await("objects cannot be deleted", func() bool {
 		deleted := true
-		for _, r := range c.readState().deletions() { // one fails while another object refers to its object
+		for _, r := range c.readState().deleteRequests() { // a deletion fails while another object refers to its target
 			got := c.send(managementToken, r)
 			deleted = deleted && (got.ok() || got.status == http.StatusNotFound)
 		}
 		return deleted
 	})
-	c.create(managementToken, c.hosts)
-	c.create(victimToken, c.corpus.objects["victim tenant"])
-	c.create(managementToken, c.corpus.objects["victim"])
-	c.create(attackerToken, c.corpus.objects["attacker tenant"])
+	c.mustSendAll(managementToken, c.hosts)
+	c.mustSendAll(victimToken, c.corpus.objects["victim tenant"])
+	c.mustSendAll(managementToken, c.corpus.objects["victim"])
+	c.mustSendAll(attackerToken, c.corpus.objects["attacker tenant"])
 	c.await("the catalog differs from the agents' state", func() bool {
 		c.baseline = c.readState()
 		return c.baseline.inSync()

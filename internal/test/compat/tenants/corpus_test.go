@@ -14,12 +14,12 @@ import (
 // object is a decoded JSON object, or a JSON schema.
 type object = map[string]any
 
-func str(v any) string {
+func asString(v any) string {
 	s, _ := v.(string)
 	return s
 }
 
-func encode(v any) string {
+func encodeJSON(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // all values are decoded JSON
@@ -29,8 +29,8 @@ func encode(v any) string {
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// elements returns the objects in a JSON array or map.
-func elements(v any) (all []object) {
+// childObjects returns the objects in a JSON array or map.
+func childObjects(v any) (all []object) {
 	list, _ := v.([]any)
 	if m, ok := v.(object); ok {
 		list = slices.Collect(maps.Values(m))
@@ -44,9 +44,9 @@ func elements(v any) (all []object) {
 // operation is an operation of the OpenAPI document.
 type operation struct {
 	method, path string
-	pattern      *regexp.Regexp // of the path, with a named group for each parameter
-	schema       object         // of the input of a seed
-	privileged   bool           // every row of rights.txt requires a permission that no tenant has
+	pattern      *regexp.Regexp // matches the path, with a named group for each parameter
+	schema       object         // describes a seed's input
+	privileged   bool           // every row in rights.txt requires a permission that no tenant has
 }
 
 func (o *operation) String() string { return o.method + " " + o.path }
@@ -69,10 +69,10 @@ type seed struct {
 // corpus is the read-only material from which requests are generated.
 type corpus struct {
 	operations []*operation
-	schemas    object               // of the OpenAPI document, by name
+	schemas    object               // from the OpenAPI document, by name
 	objects    map[string][]request // by section of objects.txt
 	seeds      []seed               // repeated according to their weights
-	values     map[string][]any     // the values in seeds, by poolOf their field
+	values     map[string][]any     // the values in seeds, by valuePoolKey
 	names      []string             // the attacker's names and IDs, and their parts
 }
 
@@ -97,7 +97,7 @@ func parseRequest(line string) (r request) {
 func loadCorpus(t *testing.T) *corpus {
 	c := &corpus{objects: map[string][]request{}, values: map[string][]any{}}
 	c.loadOperations(t)
-	c.loadRights(t)
+	c.loadPermissionSeeds(t)
 	section := ""
 	for line := range strings.Lines(readFile(t, "objects.txt")) {
 		switch line = strings.TrimSpace(line); {
@@ -138,15 +138,15 @@ func (c *corpus) loadOperations(t *testing.T) {
 		for _, method := range sortedKeys(document.Paths[path]) {
 			described, ok := document.Paths[path][method].(object)
 			if !ok {
-				continue // the parameters of the path
+				continue // the path's parameters
 			}
 			// Agents send the first two to servers, and the document omits them.
 			query := object{"node-id": object{"type": "string"}, "origin": object{"type": "string"}}
-			for _, p := range elements(described["parameters"]) {
-				if name, ok := strings.CutPrefix(str(p["$ref"]), "#/components/parameters/"); ok {
+			for _, p := range childObjects(described["parameters"]) {
+				if name, ok := strings.CutPrefix(asString(p["$ref"]), "#/components/parameters/"); ok {
 					p = document.Components.Parameters[name].(object)
 				}
-				query[str(p["name"])] = p["schema"]
+				query[asString(p["name"])] = p["schema"]
 			}
 			fields := object{"query": object{"properties": query}}
 			if body, ok := described["requestBody"].(object); ok {
@@ -167,8 +167,8 @@ func (c *corpus) loadOperations(t *testing.T) {
 	slices.SortStableFunc(c.operations, func(a, b *operation) int { return literal(b) - literal(a) })
 }
 
-// loadRights adds the requests of rights.txt as seeds, with the attacker as the owner of the objects that they name.
-func (c *corpus) loadRights(t *testing.T) {
+// loadPermissionSeeds adds the requests in rights.txt as seeds, with the attacker owning the objects that they name.
+func (c *corpus) loadPermissionSeeds(t *testing.T) {
 	names := regexp.MustCompile(`\b(web|db|ext|api|px|q1|deploy|disk|gw|sick|new|other)\b`)
 	others := strings.NewReplacer("n1", "victim-client", "/a/", "/attacker/", `"a/`, `"attacker/`, ":a/", ":attacker/",
 		"SESSION", "attacker-session-id", "QUERY", "attacker-query-id", "INTENTION", "attacker-intention-id",
@@ -218,35 +218,35 @@ func (c *corpus) addSeed(t *testing.T, r request, weight int) *operation {
 		input["body"] = body
 	}
 	c.seeds = append(c.seeds, slices.Repeat([]seed{{op, input, r.saveAs}}, weight)...)
-	for _, s := range c.slots(input, op.schema) {
-		c.collect(s.field, s.value)
+	for _, s := range c.listSlots(input, op.schema) {
+		c.collectValue(s.field, s.value)
 	}
 	return op
 }
 
-// poolOf returns the key under which fields share their values: all IDs do, and all fields with the same name.
-func poolOf(field string) string {
+// valuePoolKey returns the key under which fields share their values: all IDs do, and all fields with the same name.
+func valuePoolKey(field string) string {
 	if field = strings.ToLower(field); strings.HasSuffix(field, "id") {
 		return "id"
 	}
 	return field
 }
 
-// collect remembers a value for its field. A name is also split at its separators, as derived IDs consist of parts.
-func (c *corpus) collect(field string, value any) {
-	pool, text := poolOf(field), encode(value)
-	if !slices.ContainsFunc(c.values[pool], func(v any) bool { return encode(v) == text }) {
+// collectValue remembers a value for its field. A name is also split at its separators, as derived IDs consist of parts.
+func (c *corpus) collectValue(field string, value any) {
+	pool, text := valuePoolKey(field), encodeJSON(value)
+	if !slices.ContainsFunc(c.values[pool], func(v any) bool { return encodeJSON(v) == text }) {
 		c.values[pool] = append(c.values[pool], value)
 	}
-	name := str(value)
+	name := asString(value)
 	if !strings.Contains(name, "attacker") || slices.Contains(c.names, name) {
 		return
 	}
 	c.names = append(c.names, name)
 	for i, char := range name {
 		if char == ':' || char == '/' {
-			c.collect(field, name[:i])
-			c.collect(field, name[i+1:])
+			c.collectValue(field, name[:i])
+			c.collectValue(field, name[i+1:])
 		}
 	}
 }

@@ -8,32 +8,32 @@ import (
 	"strings"
 )
 
-// slot is a value within the input of a request.
+// slot is a value within a request's input.
 type slot struct {
-	field  string // for an element of a list, the field of the list
+	field  string // for a list element, the list's field
 	value  any
 	schema object // nil if unknown
-	parent object // nil for an element of a list
+	parent object // nil for a list element
 	set    func(any)
 }
 
-// resolve follows references, and of several alternatives selects the one that describes most fields of value.
-func (c *corpus) resolve(schema, value any) object {
+// resolveSchema resolves $ref, and selects the oneOf alternative that describes the most fields of value.
+func (c *corpus) resolveSchema(schema, value any) object {
 	s, _ := schema.(object)
-	if name, ok := strings.CutPrefix(str(s["$ref"]), "#/components/schemas/"); ok {
-		return c.resolve(c.schemas[name], value)
+	if name, ok := strings.CutPrefix(asString(s["$ref"]), "#/components/schemas/"); ok {
+		return c.resolveSchema(c.schemas[name], value)
 	}
 	fields, _ := value.(object)
-	most := -1
-	for _, alternative := range elements(s["oneOf"]) {
-		alternative, known := c.resolve(alternative, value), 0
+	maxKnown := -1
+	for _, alternative := range childObjects(s["oneOf"]) {
+		alternative, known := c.resolveSchema(alternative, value), 0
 		for field := range fields {
 			if propertiesOf(alternative)[field] != nil {
 				known++
 			}
 		}
-		if known > most {
-			s, most = alternative, known
+		if known > maxKnown {
+			s, maxKnown = alternative, known
 		}
 	}
 	return s
@@ -44,20 +44,20 @@ func propertiesOf(schema object) object {
 	return properties
 }
 
-// slots returns all values within an input, in a fixed order.
-func (c *corpus) slots(input, schema object) (all []slot) {
+// listSlots returns all values within an input, in a fixed order.
+func (c *corpus) listSlots(input, schema object) (all []slot) {
 	var visit func(s slot)
 	visit = func(s slot) {
 		all = append(all, s)
 		switch v := s.value.(type) {
 		case object:
 			for _, field := range sortedKeys(v) {
-				schema := c.resolve(propertiesOf(s.schema)[field], v[field])
+				schema := c.resolveSchema(propertiesOf(s.schema)[field], v[field])
 				visit(slot{field, v[field], schema, v, func(value any) { v[field] = value }})
 			}
 		case []any:
 			for i := range v {
-				visit(slot{s.field, v[i], c.resolve(s.schema["items"], v[i]), nil, func(value any) { v[i] = value }})
+				visit(slot{s.field, v[i], c.resolveSchema(s.schema["items"], v[i]), nil, func(value any) { v[i] = value }})
 			}
 		}
 	}
@@ -86,9 +86,9 @@ func cloneValue(value any, change func(string) string) any {
 	return value
 }
 
-func unchanged(text string) string { return text }
+func identity(text string) string { return text }
 
-// fixedValues has the only values that mutations give to some fields: agents must connect to no other host, and they
+// fixedValues restricts the values that mutations give to some fields: agents must connect to no other host, and they
 // delay the response to an unknown token.
 var fixedValues = map[string][]any{
 	"address": {"127.0.0.9", "127.0.0.66"},
@@ -108,17 +108,17 @@ type generator struct {
 	rand *rand.Rand
 }
 
-func pick[T any](g generator, list []T) T { return list[g.rand.IntN(len(list))] }
+func pickRandom[T any](g generator, list []T) T { return list[g.rand.IntN(len(list))] }
 
 func (g generator) chance(percent int) bool { return g.rand.IntN(100) < percent }
 
 // nextRequest returns a seed with up to four mutations. Those with none create the objects that later ones build on.
 func (g generator) nextRequest() request {
-	s := pick(g, g.seeds)
-	input := cloneValue(s.input, unchanged).(object)
-	for range pick(g, []int{0, 1, 1, 1, 1, 2, 2, 2, 3, 4}) {
-		slots := g.slots(input, s.op.schema)
-		for try := 0; try < 20 && !g.mutate(pick(g, slots), slots); try++ {
+	s := pickRandom(g, g.seeds)
+	input := cloneValue(s.input, identity).(object)
+	for range pickRandom(g, []int{0, 1, 1, 1, 1, 2, 2, 2, 3, 4}) {
+		slots := g.listSlots(input, s.op.schema)
+		for try := 0; try < 20 && !g.mutate(pickRandom(g, slots), slots); try++ {
 		}
 	}
 	r := g.encodeRequest(s.op, input)
@@ -129,7 +129,7 @@ func (g generator) nextRequest() request {
 func (g generator) encodeRequest(op *operation, input object) request {
 	r := request{agent: g.rand.IntN(len(agentNames)), method: op.method, target: op.path, op: op}
 	for _, name := range op.pattern.SubexpNames()[1:] {
-		escaped := url.PathEscape(str(input["path"].(object)[name]))
+		escaped := url.PathEscape(asString(input["path"].(object)[name]))
 		if g.chance(80) {
 			escaped = strings.ReplaceAll(escaped, "%2F", "/")
 		}
@@ -141,7 +141,7 @@ func (g generator) encodeRequest(op *operation, input object) request {
 	if text, ok := input["body"].(string); ok {
 		r.body = text
 	} else if input["body"] != nil {
-		r.body = encode(input["body"])
+		r.body = encodeJSON(input["body"])
 	}
 	return r
 }
@@ -168,7 +168,7 @@ func encodeQuery(op *operation, parameters object) string {
 
 // mutate applies a random mutation to s, and reports whether it was applicable.
 func (g generator) mutate(s slot, all []slot) bool {
-	text := str(s.value)
+	text := asString(s.value)
 	fields, isObject := s.value.(object)
 	list, isList := s.value.([]any)
 	isName := strings.Contains(text, "attacker")
@@ -178,15 +178,15 @@ func (g generator) mutate(s slot, all []slot) bool {
 	case n < 45 && isName: // the same wherever the name occurs
 		counterpart := g.toVictim(text)
 		for _, other := range all {
-			if str(other.value) == text {
+			if asString(other.value) == text {
 				other.set(counterpart)
 			}
 		}
 	case n < 60 && isName: // a name or ID of the victim that is derived from the counterpart
 		related := slices.DeleteFunc(slices.Clone(g.names), func(n string) bool { return !strings.Contains(n, text) })
-		s.set(g.toVictim(pick(g, append(related, text+"/../"+text))))
+		s.set(g.toVictim(pickRandom(g, append(related, text+"/../"+text))))
 	case n < 65 && isName && s.parent != nil: // the field twice, as decoders ignore the case of field names
-		s.parent[pick(g, []string{strings.ToLower(s.field), strings.ToUpper(s.field)})] = g.toVictim(text)
+		s.parent[pickRandom(g, []string{strings.ToLower(s.field), strings.ToUpper(s.field)})] = g.toVictim(text)
 	case n >= 90 && (isObject || isList) && s.field != "body": // a whole part of the request
 		s.set(cloneValue(s.value, g.toVictim))
 	case n < 20 && strings.HasPrefix(text, "victim"):
@@ -194,7 +194,7 @@ func (g generator) mutate(s slot, all []slot) bool {
 	case n < 45 && isObject && len(propertiesOf(s.schema)) > 0 && (s.field != "query" || len(all) < 6 || n < 10):
 		g.addField(fields, s.schema, 0)
 	case n < 40 && isList:
-		element := g.newValue(s.field, g.resolve(s.schema["items"], nil), 0)
+		element := g.newValue(s.field, g.resolveSchema(s.schema["items"], nil), 0)
 		s.set(slices.Insert(list, g.rand.IntN(len(list)+1), element))
 	case n < 70 || s.field == "path" || s.field == "query" || s.field == "body" && n != 70:
 		return false
@@ -226,24 +226,24 @@ func (g generator) respell(text string) string {
 	}
 	// The lower case of U+0130 is "i".
 	forms := []string{"Victim", "VICTIM", "v\u0130ctim", " victim", "/victim", "default/victim", "attacker/../victim"}
-	return strings.Replace(text, "victim", pick(g, forms), 1)
+	return strings.Replace(text, "victim", pickRandom(g, forms), 1)
 }
 
 func (g generator) addField(fields, schema object, depth int) {
 	properties := propertiesOf(schema)
 	names := sortedKeys(properties)
-	field := pick(g, names)
-	if other := pick(g, names); g.resolve(properties[other], nil)["type"] == "boolean" { // flags select code paths
+	field := pickRandom(g, names)
+	if other := pickRandom(g, names); g.resolveSchema(properties[other], nil)["type"] == "boolean" { // flags select code paths
 		field = other
 	}
-	fields[field] = g.newValue(field, g.resolve(properties[field], nil), depth+1)
+	fields[field] = g.newValue(field, g.resolveSchema(properties[field], nil), depth+1)
 }
 
 // newValue returns a value for a field: one that a seed has in such a field, or else any that fits the schema.
 func (g generator) newValue(field string, schema object, depth int) any {
-	kind := str(schema["type"])
-	if fixed := fixedValues[poolOf(field)]; fixed != nil && (kind == "string" || kind == "") {
-		return pick(g, fixed)
+	kind := asString(schema["type"])
+	if fixed := fixedValues[valuePoolKey(field)]; fixed != nil && (kind == "string" || kind == "") {
+		return pickRandom(g, fixed)
 	}
 	eitherTenant := func(text string) string {
 		if g.chance(50) {
@@ -251,9 +251,9 @@ func (g generator) newValue(field string, schema object, depth int) any {
 		}
 		return text
 	}
-	if pool := g.values[poolOf(field)]; len(pool) > 0 && g.chance(80) {
+	if pool := g.values[valuePoolKey(field)]; len(pool) > 0 && g.chance(80) {
 		for range 10 {
-			if value := pick(g, pool); fitsSchema(value, schema) {
+			if value := pickRandom(g, pool); fitsSchema(value, schema) {
 				return cloneValue(value, eitherTenant)
 			}
 		}
@@ -262,9 +262,9 @@ func (g generator) newValue(field string, schema object, depth int) any {
 	case kind == "boolean":
 		return g.chance(90)
 	case kind == "integer" || kind == "number":
-		return pick(g, []any{0, 1, 2, 100, 1 << 40})
+		return pickRandom(g, []any{0, 1, 2, 100, 1 << 40})
 	case kind == "array":
-		return []any{g.newValue(field, g.resolve(schema["items"], nil), depth+1)}
+		return []any{g.newValue(field, g.resolveSchema(schema["items"], nil), depth+1)}
 	case kind == "object":
 		fields := object{}
 		for i := 0; i < 3-depth/2 && len(propertiesOf(schema)) > 0; i++ {
@@ -272,11 +272,11 @@ func (g generator) newValue(field string, schema object, depth int) any {
 		}
 		return fields
 	case g.chance(15):
-		return pick(g, []string{"", "*", "v", "1h", "consul", "serfHealth", "_node_maintenance", "last-id"})
+		return pickRandom(g, []string{"", "*", "v", "1h", "consul", "serfHealth", "_node_maintenance", "last-id"})
 	case g.chance(10):
-		return pick(g, append([]string{"victim-host"}, agentNames...))
+		return pickRandom(g, append([]string{"victim-host"}, agentNames...))
 	}
-	return eitherTenant(pick(g, g.names))
+	return eitherTenant(pickRandom(g, g.names))
 }
 
 func fitsSchema(value any, schema object) bool {

@@ -16,17 +16,17 @@ import (
 
 // row is one object, as the management token reads it.
 type row struct {
-	kind, name string
-	fields     object
-	victims    bool    // belongs to the victim
-	deletion   request // zero if the object outlives episodes
+	kind, name    string
+	fields        object
+	ownedByVictim bool
+	deletion      request // zero if the object outlives episodes
 }
 
 // state holds all objects by kind and name.
 type state map[string]row
 
 // isVictim reports whether a name is the victim's. Names of nodes, services and queries ignore case.
-func isVictim(name any) bool { return strings.HasPrefix(strings.ToLower(str(name)), "victim") }
+func isVictim(name any) bool { return strings.HasPrefix(strings.ToLower(asString(name)), "victim") }
 
 func isVictimService(service object) bool {
 	proxy, _ := service["Proxy"].(object)
@@ -54,22 +54,22 @@ var configKinds = []string{
 // readState reads the replicated state and the local state of both agents.
 func (c *cluster) readState() state {
 	s := state{}
-	add := func(kind string, name any, fields object, victims bool, deletion request) {
+	add := func(kind string, name any, fields object, ownedByVictim bool, deletion request) {
 		if fields["Type"] == "http" { // the check runs once, at a random time
 			delete(fields, "Output")
 			delete(fields, "ModifyIndex")
 		}
-		s[kind+" "+str(name)] = row{kind, str(name), fields, victims, deletion}
+		s[kind+" "+asString(name)] = row{kind, asString(name), fields, ownedByVictim, deletion}
 	}
-	list := func(agent int, path string) []object { return elements(c.get(agent, "/v1/"+path)) }
-	at := func(agent int, method, path string, id any) request {
-		return request{agent: agent, method: method, target: "/v1/" + path + url.PathEscape(str(id))}
+	list := func(agent int, path string) []object { return childObjects(c.get(agent, "/v1/"+path)) }
+	newRequest := func(agent int, method, path string, id any) request {
+		return request{agent: agent, method: method, target: "/v1/" + path + url.PathEscape(asString(id))}
 	}
 	deregister := func(keep bool, body object) request {
 		if keep {
 			return request{}
 		}
-		return request{method: "PUT", target: "/v1/catalog/deregister", body: encode(body)}
+		return request{method: "PUT", target: "/v1/catalog/deregister", body: encodeJSON(body)}
 	}
 	for i, host := range agentNames {
 		for _, o := range list(i, "agent/services") {
@@ -78,55 +78,55 @@ func (c *cluster) readState() state {
 			if delete(addresses, "consul-virtual"); len(addresses) == 0 {
 				delete(o, "TaggedAddresses")
 			}
-			deletion := at(i, "PUT", "agent/service/deregister/", o["ID"])
-			add("agent service", host+"/"+str(o["ID"]), o, isVictimService(o), deletion)
+			deletion := newRequest(i, "PUT", "agent/service/deregister/", o["ID"])
+			add("agent service", host+"/"+asString(o["ID"]), o, isVictimService(o), deletion)
 		}
 		for _, o := range list(i, "agent/checks") {
 			id := o["CheckID"]
-			add("agent check", host+"/"+str(id), o, isVictimCheck(o), at(i, "PUT", "agent/check/deregister/", id))
+			add("agent check", host+"/"+asString(id), o, isVictimCheck(o), newRequest(i, "PUT", "agent/check/deregister/", id))
 		}
 	}
 	for _, n := range list(0, "catalog/nodes") {
-		node := strings.ToLower(str(n["Node"]))
+		node := strings.ToLower(asString(n["Node"]))
 		add("node", node, n, isVictim(node), deregister(slices.Contains(agentNames, node), object{"Node": node}))
 		services, _ := c.get(0, "/v1/catalog/node-services/"+url.PathEscape(node)).(object)
-		for _, o := range elements(services["Services"]) {
+		for _, o := range childObjects(services["Services"]) {
 			builtIn := o["Service"] == "consul"
 			deletion := deregister(builtIn, object{"Node": node, "ServiceID": o["ID"]})
-			add("service", node+"/"+str(o["ID"]), o, builtIn || isVictimService(o), deletion)
+			add("service", node+"/"+asString(o["ID"]), o, builtIn || isVictimService(o), deletion)
 		}
 	}
 	for _, o := range list(0, "health/state/any") {
-		node, id := strings.ToLower(str(o["Node"])), str(o["CheckID"])
+		node, id := strings.ToLower(asString(o["Node"])), asString(o["CheckID"])
 		deletion := deregister(id == "serfHealth", object{"Node": node, "CheckID": id})
 		add("check", node+"/"+id, o, isVictimCheck(o), deletion)
 	}
 	for _, o := range list(0, "kv/?recurse") {
-		add("key", o["Key"], o, strings.HasPrefix(str(o["Key"]), "victim"), at(0, "DELETE", "kv/?recurse", ""))
+		add("key", o["Key"], o, strings.HasPrefix(asString(o["Key"]), "victim"), newRequest(0, "DELETE", "kv/?recurse", ""))
 	}
 	for _, o := range list(0, "session/list") {
-		add("session", c.nameOfID(o["ID"]), o, isVictim(o["Node"]), at(0, "PUT", "session/destroy/", o["ID"]))
+		add("session", c.nameOfID(o["ID"]), o, isVictim(o["Node"]), newRequest(0, "PUT", "session/destroy/", o["ID"]))
 	}
 	for _, o := range list(0, "query") {
 		template, _ := o["Template"].(object) // serves all names that begin with its own
-		victims := isVictim(o["Name"]) || str(template["Type"]) != "" && strings.HasPrefix("victim", str(o["Name"]))
-		add("query", c.nameOfID(o["ID"]), o, victims, at(0, "DELETE", "query/", o["ID"]))
+		ownedByVictim := isVictim(o["Name"]) || asString(template["Type"]) != "" && strings.HasPrefix("victim", asString(o["Name"]))
+		add("query", c.nameOfID(o["ID"]), o, ownedByVictim, newRequest(0, "DELETE", "query/", o["ID"]))
 	}
 	for _, kind := range configKinds {
 		for _, o := range list(0, "config/"+kind) {
-			name := cmp.Or(str(o["Name"]), kind)
+			name := cmp.Or(asString(o["Name"]), kind)
 			shared := !strings.HasPrefix(kind, "service-") || kind == "service-intentions" && name == "*"
-			add(kind, name, o, shared || isVictim(name), at(0, "DELETE", "config/"+kind+"/", name))
+			add(kind, name, o, shared || isVictim(name), newRequest(0, "DELETE", "config/"+kind+"/", name))
 		}
 	}
 	// Coordinates and events arrive late, so the attacker's own could be blamed on a later anonymous episode.
 	for _, o := range list(0, "coordinate/nodes") {
 		if isVictim(o["Node"]) {
-			add("coordinate", str(o["Node"])+"/"+str(o["Segment"]), o, true, request{})
+			add("coordinate", asString(o["Node"])+"/"+asString(o["Segment"]), o, true, request{})
 		}
 	}
 	for _, o := range list(0, "event/list") {
-		if strings.HasPrefix(str(o["Name"]), "victim") && o["Payload"] != toBase64("canary-event") {
+		if strings.HasPrefix(asString(o["Name"]), "victim") && o["Payload"] != toBase64("canary-event") {
 			add("event", o["ID"], o, true, request{})
 		}
 	}
@@ -142,11 +142,11 @@ func (c *cluster) nameOfID(id any) string {
 			return name
 		}
 	}
-	return str(id)
+	return asString(id)
 }
 
-// deletions returns the requests that delete all objects: those of the agents first, which would sync them again.
-func (s state) deletions() (requests []request) {
+// deleteRequests returns the requests that delete all objects: those of the agents first, which would sync them again.
+func (s state) deleteRequests() (requests []request) {
 	order := []string{"agent service", "agent check", "query", "session", "key", "check", "service", "node"}
 	order = append(order, configKinds...)
 	rows := slices.SortedFunc(maps.Values(s), func(a, b row) int {
@@ -181,16 +181,16 @@ func (c *cluster) checkState(who caller) (found []violation) {
 	current, anonymous := c.readState(), who.token == ""
 	for key, now := range current {
 		switch old, existed := c.baseline[key]; {
-		case !anonymous && !old.victims && !now.victims:
+		case !anonymous && !old.ownedByVictim && !now.ownedByVictim:
 		case !existed:
-			found = append(found, violation{"created a " + now.kind, encode(now.fields)})
+			found = append(found, violation{"created a " + now.kind, encodeJSON(now.fields)})
 		case !reflect.DeepEqual(old.fields, now.fields):
 			found = append(found, violation{"changed " + key, describeChange(old.fields, now.fields)})
 		}
 	}
 	for key, old := range c.baseline {
 		// An agent keeps only the latest events.
-		if _, exists := current[key]; !exists && (anonymous || old.victims) && old.kind != "event" {
+		if _, exists := current[key]; !exists && (anonymous || old.ownedByVictim) && old.kind != "event" {
 			found = append(found, violation{effect: "deleted " + key})
 		}
 	}
@@ -203,7 +203,7 @@ func describeChange(old, now object) string {
 	both := maps.Clone(old)
 	maps.Copy(both, now)
 	for _, field := range sortedKeys(both) {
-		if from, to := encode(old[field]), encode(now[field]); from != to {
+		if from, to := encodeJSON(old[field]), encodeJSON(now[field]); from != to {
 			changes = append(changes, fmt.Sprintf("%s %s became %s", field, from, to))
 		}
 	}

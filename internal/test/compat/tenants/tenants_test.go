@@ -26,8 +26,8 @@ var (
 )
 
 const (
-	// clusterEpisodes is the number of episodes of one cluster. It bounds the cached queries and the
-	// history, which no reset deletes. The flag -parallel sets how many clusters run at once.
+	// clusterEpisodes is the number of episodes per cluster. It bounds the cached queries and the history, which no
+	// reset deletes. The -parallel flag sets how many clusters run at once.
 	clusterEpisodes = 20
 	// episodeSize bounds the number of objects that the attacker accumulates.
 	episodeSize = 1000
@@ -48,8 +48,8 @@ type results struct {
 
 func newResults() *results { return &results{outcomes: map[string]int{}, seen: map[string]bool{}} }
 
-// count records the outcome of a request.
-func (res *results) count(r request, got response) {
+// recordOutcome records the outcome of a request.
+func (res *results) recordOutcome(r request, got response) {
 	outcome := "malformed or conflicting"
 	switch {
 	case got.status == http.StatusForbidden || bytes.Contains(got.body, []byte("Permission denied")):
@@ -84,7 +84,7 @@ func (c *cluster) runEpisode(seed uint64, episode int, res *results) {
 	for i := 1; i <= episodeSize; i++ {
 		r := g.nextRequest()
 		got := c.send(who.token, r)
-		res.count(r, got)
+		res.recordOutcome(r, got)
 		r.accepted = got.ok()
 		history = append(history, r)
 		found, dirty := c.checkResponse(who, r, got), false
@@ -95,7 +95,7 @@ func (c *cluster) runEpisode(seed uint64, episode int, res *results) {
 		for _, v := range found {
 			if res.markSeen(who, v) {
 				c.t.Errorf("%s\n\trepeat with -seed=%d -episode=%d -requests=%d",
-					c.explain(who, history, v, res), seed, episode, episodeSize)
+					c.describeViolation(who, history, v, res), seed, episode, episodeSize)
 				res.findings.Add(1)
 				dirty = true
 			}
@@ -109,7 +109,7 @@ func (c *cluster) runEpisode(seed uint64, episode int, res *results) {
 	}
 }
 
-// replay sends requests to restored objects. It returns their violations, or nil if the effect is not among them.
+// replay resets the objects and sends requests. It returns their violations, or nil if effect is not among them.
 func (c *cluster) replay(who caller, requests []request, effect string) (found []violation) {
 	c.reset()
 	for i, r := range requests {
@@ -125,7 +125,7 @@ func (c *cluster) replay(who caller, requests []request, effect string) (found [
 	return found
 }
 
-func filter(requests []request, keep func(request) bool) []request {
+func filterRequests(requests []request, keep func(request) bool) []request {
 	return slices.DeleteFunc(slices.Clone(requests), func(r request) bool { return !keep(r) })
 }
 
@@ -139,8 +139,8 @@ func (c *cluster) minimize(who caller, requests []request, effect string) (_ []r
 		return still != nil
 	}
 	earlier, last := requests[:len(requests)-1], requests[len(requests)-1]
-	accepted := filter(earlier, func(r request) bool { return r.accepted })
-	namingVictim := filter(accepted, func(r request) bool {
+	accepted := filterRequests(earlier, func(r request) bool { return r.accepted })
+	namingVictim := filterRequests(accepted, func(r request) bool {
 		return strings.Contains(strings.ToLower(r.target+r.body), "victim")
 	})
 	guesses := [][]request{{last}, append(namingVictim, last), append(accepted, last), requests}
@@ -158,13 +158,13 @@ func (c *cluster) minimize(who caller, requests []request, effect string) (_ []r
 	return requests, found
 }
 
-// explain describes a violation and the requests that caused it.
-func (c *cluster) explain(who caller, history []request, v violation, res *results) string {
+// describeViolation describes a violation and the requests that caused it.
+func (c *cluster) describeViolation(who caller, history []request, v violation, res *results) string {
 	var requests []request
 	var found []violation
 	if strings.Contains(v.effect, " coordinate") && !strings.HasPrefix(v.effect, "read") {
-		// They are written every 5 s, so a replay would see the effects of earlier replays.
-		requests = filter(history, func(r request) bool { return r.accepted && r.op.path == coordinateUpdate })
+		// Coordinates are written every 5 s, so a replay would see the effects of earlier replays.
+		requests = filterRequests(history, func(r request) bool { return r.accepted && r.op.path == coordinateUpdate })
 	} else {
 		requests, found = c.minimize(who, history, v.effect)
 	}
