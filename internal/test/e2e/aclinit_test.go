@@ -19,12 +19,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// requester sends requests with its token all the time, as the programs of a running cluster do.
+// requester continuously sends requests with its token, as the applications in a running cluster do.
 type requester struct {
 	name   string
 	secret string
 	grants []string // arguments of `ctl acl token create`
-	// request is one request; n is its number.
+	// request sends the n-th request.
 	request func(ctx context.Context, n int) error
 	sent    atomic.Int64
 }
@@ -48,17 +48,17 @@ func (p *requester) send(ctx context.Context, method, url, body string) error {
 	return err
 }
 
-// TestAccessControlIsIntroducedWithoutInterruption takes a running cluster from open to default-deny, while a service, a
-// watcher, a DNS client and a collector of metrics work.
+// TestAccessControlIsIntroducedWithoutInterruption takes a running cluster from no ACLs to default deny while a
+// service, a watcher, a DNS client and a metrics scraper keep working.
 func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 	c := startAgents(t, func(*secureCluster, int) map[string]any { return nil })
 	hosts := make([]string, len(c.procs))
 	for i, p := range c.procs {
 		hosts[i] = "http://" + p.Spec.HTTPAddr()
-		c.await(i)
+		c.awaitReady(i)
 	}
 	ctl := func(token string, args ...string) (string, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, c.procs[0].Spec.Binary, args...)
 		cmd.Env = []string{"HOME=" + c.dir, "CTL_HTTP_ADDR=" + hosts[0], "CTL_HTTP_TOKEN_FILE=" + token}
@@ -71,11 +71,11 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		return (&net.Dialer{}).DialContext(ctx, "udp", net.JoinHostPort(c.procs[3].Spec.Bind, "8600"))
 	}}
 	var (
-		service   = &requester{name: "a service", secret: "11111111-0000-4000-8000-000000000001", grants: []string{"-service-identity", "web"}}
-		watcher   = &requester{name: "a watcher", secret: "11111111-0000-4000-8000-000000000002", grants: []string{"-policy-name", "config"}}
-		collector = &requester{name: "a collector of metrics", secret: "11111111-0000-4000-8000-000000000003", grants: []string{"-policy-name", "metrics"}}
-		dns       = &requester{name: "a DNS client"}
-		programs  = []*requester{service, watcher, collector, dns}
+		service    = &requester{name: "a service", secret: "11111111-0000-4000-8000-000000000001", grants: []string{"-service-identity", "web"}}
+		watcher    = &requester{name: "a watcher", secret: "11111111-0000-4000-8000-000000000002", grants: []string{"-policy-name", "config"}}
+		scraper    = &requester{name: "a collector of metrics", secret: "11111111-0000-4000-8000-000000000003", grants: []string{"-policy-name", "metrics"}}
+		dns        = &requester{name: "a DNS client"}
+		requesters = []*requester{service, watcher, scraper, dns}
 	)
 	service.request = func(ctx context.Context, n int) error {
 		if n%2 == 0 { // a new instance
@@ -89,8 +89,8 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		}
 		return watcher.send(ctx, http.MethodGet, hosts[n%4]+"/v1/kv/config/?recurse&wait=100ms&index=1", "")
 	}
-	collector.request = func(ctx context.Context, n int) error {
-		return collector.send(ctx, http.MethodGet, hosts[n%4]+"/v1/agent/metrics?format=prometheus", "")
+	scraper.request = func(ctx context.Context, n int) error {
+		return scraper.send(ctx, http.MethodGet, hosts[n%4]+"/v1/agent/metrics?format=prometheus", "")
 	}
 	dns.request = func(ctx context.Context, _ int) error {
 		_, err := resolver.LookupHost(ctx, "web.service.consul.")
@@ -111,7 +111,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range programs {
+	for _, p := range requesters {
 		running.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				if err := p.request(t.Context(), n); err != nil {
@@ -122,9 +122,9 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 			}
 		})
 	}
-	// more waits until each program has sent further requests.
-	more := func() {
-		for _, p := range programs {
+	// awaitProgress waits until each requester has sent more requests.
+	awaitProgress := func() {
+		for _, p := range requesters {
 			until := p.sent.Load() + 20
 			err := c.procs[0].Await(ctx, 20*time.Millisecond, func(context.Context) bool { return p.sent.Load() >= until || t.Failed() })
 			if err != nil {
@@ -152,7 +152,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		}
 	}
 
-	more()
+	awaitProgress()
 	wantState("disabled")
 	before := filepath.Join(c.dir, "before.snap")
 	run("snapshot", "save", before)
@@ -160,18 +160,18 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 	if n := strings.Count(out, "has its tokens"); n != 4 {
 		t.Errorf("%d agents got their tokens, want 4:\n%s", n, out)
 	}
-	more()
+	awaitProgress()
 	if out := run("acl", "refused"); !strings.Contains(out, "key:write") {
 		t.Errorf("what would be refused lacks the writes of the watcher, which has no token yet:\n%s", out)
 	}
 	run("acl", "policy", "create", "-name=config", `-rules=key_prefix "config/" { policy = "write" }`)
 	run("acl", "policy", "create", "-name=metrics", `-rules=agent_prefix "" { policy = "read" }`)
-	for _, p := range programs {
+	for _, p := range requesters {
 		if p.grants != nil {
 			run(append([]string{"acl", "token", "create", "-secret=" + p.secret}, p.grants...)...)
 		}
 	}
-	more()
+	awaitProgress()
 	wantState("permissive")
 	run("acl", "enforce", "--yes")
 	for _, host := range hosts {
@@ -182,20 +182,20 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 			t.Fatalf("%s refuses nothing", host)
 		}
 	}
-	more()
+	awaitProgress()
 	wantState("enabled")
 
-	// After a restart, an agent enforces the rights, and has its tokens.
+	// After a restart, an agent enforces ACLs and still has its tokens.
 	p := c.procs[3]
 	stop()
 	running.Wait()
-	if err := p.Stop(patience); err != nil {
+	if err := p.Stop(waitTimeout); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.restart(3); err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range programs {
+	for _, p := range requesters {
 		err := c.procs[3].Await(t.Context(), 20*time.Millisecond, func(ctx context.Context) bool { return p.request(ctx, 3) == nil })
 		if err != nil {
 			t.Fatalf("%s after the restart of its agent: %v", p.name, err)
@@ -205,7 +205,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		t.Error("a restarted agent answers requests without a token")
 	}
 
-	// A snapshot from before contains no tokens. The stored secret becomes that of the first token again.
+	// A snapshot from before ACLs contains no tokens. The stored secret becomes the initial management token again.
 	err = c.procs[0].Await(t.Context(), 100*time.Millisecond, func(context.Context) bool { // the restarted agent may still count as failed
 		return strings.Count(run("members"), " alive ") == 4
 	})
@@ -219,7 +219,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 	}
 }
 
-// restart starts the program of an agent that has ended again.
+// restart restarts an agent that has exited.
 func (c *secureCluster) restart(i int) error {
 	p, err := agentproc.Start(c.procs[i].Spec)
 	if err == nil {

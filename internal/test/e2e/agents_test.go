@@ -16,23 +16,25 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// agentsKey is the key of a script's value with its background commands.
-type agentsKey struct{}
+// processTableKey is the script value key for the script's background processes.
+type processTableKey struct{}
 
-type agents struct {
+type processTable struct {
 	mu     sync.Mutex
-	byName map[string]*background
+	byName map[string]*backgroundProcess
 }
 
-// background is a ctl command that runs in the background of a script.
-type background struct {
+// backgroundProcess is a ctl command that runs in the background of a script.
+type backgroundProcess struct {
 	cmd    *exec.Cmd
 	exited chan struct{}
 }
 
-func of(ts *testscript.TestScript) *agents { return ts.Value(agentsKey{}).(*agents) }
+func scriptProcesses(ts *testscript.TestScript) *processTable {
+	return ts.Value(processTableKey{}).(*processTable)
+}
 
-func (a *agents) get(ts *testscript.TestScript, name string) *background {
+func (a *processTable) get(ts *testscript.TestScript, name string) *backgroundProcess {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	b := a.byName[name]
@@ -42,33 +44,33 @@ func (a *agents) get(ts *testscript.TestScript, name string) *background {
 	return b
 }
 
-func startAgent(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "agent NAME ARGS...")
-	start(ts, neg, append([]string{args[0], "agent"}, args[1:]...))
+func cmdAgent(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 1, "agent NAME ARGS...")
+	cmdStart(ts, neg, append([]string{args[0], "agent"}, args[1:]...))
 }
 
-func start(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "start NAME COMMAND ARGS...")
+func cmdStart(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "start NAME COMMAND ARGS...")
 	log, err := os.OpenFile(ts.MkAbs(args[0]+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	ts.Check(err)
 	defer log.Close() // the child has its own descriptor
 	command := args[1:]
 	var record *records.Agent
 	if command[0] == "agent" && records.Enabled() {
-		command, record = recorded(ts, args[0], command[1:])
+		command, record = withRecordSettings(ts, args[0], command[1:])
 	}
 	cmd := exec.Command(ts.Getenv("CTL"), command...)
 	cmd.Dir = ts.MkAbs(".")
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), "HOME="+ts.Getenv("HOME"), "XDG_DATA_HOME="+ts.Getenv("XDG_DATA_HOME"))
 	ts.Check(cmd.Start())
-	b := &background{cmd: cmd, exited: make(chan struct{})}
+	b := &backgroundProcess{cmd: cmd, exited: make(chan struct{})}
 	go func() { // awaited by the script's deferred function
 		_ = cmd.Wait() // the exit code is read from ProcessState
 		record.End(cmd.ProcessState.ExitCode() < 0)
 		close(b.exited)
 	}()
-	a := of(ts)
+	a := scriptProcesses(ts)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if old := a.byName[args[0]]; old != nil {
@@ -82,8 +84,9 @@ func start(ts *testscript.TestScript, neg bool, args []string) {
 	a.byName[args[0]] = b
 }
 
-// recorded returns the command of an agent that package records checks. The agent's own settings override the added ones.
-func recorded(ts *testscript.TestScript, name string, args []string) ([]string, *records.Agent) {
+// withRecordSettings returns the command for an agent that package records checks. The agent's own settings override
+// the added ones.
+func withRecordSettings(ts *testscript.TestScript, name string, args []string) ([]string, *records.Agent) {
 	f := records.Files{Log: ts.MkAbs(name + ".log"), Audit: ts.MkAbs(name + ".audit.json"), Data: ts.MkAbs(".")}
 	settings, err := json.Marshal(records.Settings(f.Audit))
 	ts.Check(err)
@@ -96,43 +99,43 @@ var signals = map[string]os.Signal{
 	"SIGTERM": syscall.SIGTERM, "SIGINT": syscall.SIGINT, "SIGKILL": syscall.SIGKILL, "SIGHUP": syscall.SIGHUP,
 }
 
-func haltAgent(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "halt NAME [SIGNAL]")
+func cmdHalt(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 1, "halt NAME [SIGNAL]")
 	if len(args) == 1 {
 		args = append(args, "SIGTERM")
 	}
-	signalAgent(ts, neg, args)
-	awaitEnd(ts, args[0], of(ts).get(ts, args[0]))
+	cmdSignal(ts, neg, args)
+	waitForExit(ts, args[0], scriptProcesses(ts).get(ts, args[0]))
 }
 
-func signalAgent(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "signal NAME SIGNAL")
+func cmdSignal(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "signal NAME SIGNAL")
 	sig := signals[args[1]]
 	if sig == nil {
 		ts.Fatalf("unknown signal %q", args[1])
 	}
-	ts.Check(of(ts).get(ts, args[0]).cmd.Process.Signal(sig))
+	ts.Check(scriptProcesses(ts).get(ts, args[0]).cmd.Process.Signal(sig))
 }
 
-func awaitEnd(ts *testscript.TestScript, name string, b *background) {
+func waitForExit(ts *testscript.TestScript, name string, b *backgroundProcess) {
 	select {
 	case <-b.exited:
-	case <-time.After(patience):
-		ts.Fatalf("%s still runs after %v:%s", name, patience, logs(ts))
+	case <-time.After(waitTimeout):
+		ts.Fatalf("%s still runs after %v:%s", name, waitTimeout, logTails(ts))
 	}
 }
 
-func awaitExit(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "exit NAME CODE")
-	b := of(ts).get(ts, args[0])
-	awaitEnd(ts, args[0], b)
+func cmdExit(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "exit NAME CODE")
+	b := scriptProcesses(ts).get(ts, args[0])
+	waitForExit(ts, args[0], b)
 	if got := strconv.Itoa(b.cmd.ProcessState.ExitCode()); got != args[1] {
-		ts.Fatalf("%s exited %s, want %s:%s", args[0], got, args[1], logs(ts))
+		ts.Fatalf("%s exited %s, want %s:%s", args[0], got, args[1], logTails(ts))
 	}
 }
 
-func logged(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, false, args, 2, "[!] logged NAME REGEXP")
+func cmdLogged(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, false, args, 2, "[!] logged NAME REGEXP")
 	want, err := regexp.Compile("(?m)" + args[1])
 	ts.Check(err)
 	if neg {
@@ -141,7 +144,7 @@ func logged(ts *testscript.TestScript, neg bool, args []string) {
 		}
 		return
 	}
-	poll(ts, "logged "+strings.Join(args, " "), logTick, func() error {
+	poll(ts, "logged "+strings.Join(args, " "), logPollInterval, func() error {
 		if !want.MatchString(ts.ReadFile(args[0] + ".log")) {
 			return fmt.Errorf("%s.log does not match", args[0])
 		}
@@ -149,10 +152,10 @@ func logged(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// logs returns the end of every agent's output.
-func logs(ts *testscript.TestScript) string {
+// logTails returns the tail of every agent's output.
+func logTails(ts *testscript.TestScript) string {
 	var out strings.Builder
-	a := of(ts)
+	a := scriptProcesses(ts)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for name := range a.byName {

@@ -17,9 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// corpusRow is a command line of Consul's users and its result by Consul's documented behaviour.
-// out is a regular expression for the whole of standard output, and err one for the beginning of
-// standard error, which must be empty if err is.
+// corpusRow is a Consul command line and its result according to Consul's documented behavior. out is a regexp for all
+// of stdout, and err one for the start of stderr, which must be empty if err is.
 type corpusRow struct {
 	line string
 	code int
@@ -28,16 +27,15 @@ type corpusRow struct {
 }
 
 const (
-	serverID = `[0-9a-f-]{36}`
-	detailed = `CreateIndex      \d+\nFlags            %s\nKey              %s\nLockIndex        0\nModifyIndex      \d+\nSession          -\nValue            %s\n`
+	serverIDPattern   = `[0-9a-f-]{36}`
+	detailedKVPattern = `CreateIndex      \d+\nFlags            %s\nKey              %s\nLockIndex        0\nModifyIndex      \d+\nSession          -\nValue            %s\n`
 )
 
-// corpus is run in order against one fresh agent. Source: the behaviour of
-// Consul 1.21's command line.
-func corpus() []corpusRow {
+// commandCorpus is run in order against one fresh agent. Source: the behavior of the Consul 1.21 CLI.
+func commandCorpus() []corpusRow {
 	const key = `Success! Data written to: `
 	return []corpusRow{
-		// The program itself.
+		// General CLI behavior.
 		{"consul version", 0, `ctl v.*\n(.*\n)*Consul-compatible 1\.21\.\d+\n(.*\n)*`, ""},
 		{"consul -v", 0, `ctl v.*\n(.*\n)*`, ""},
 		{"consul --version", 0, `ctl v.*\n(.*\n)*`, ""},
@@ -54,7 +52,7 @@ func corpus() []corpusRow {
 		{"consul members -nope", 1, ``, `unknown flag: --nope`},
 		{"consul keygen", 0, `[A-Za-z0-9+/]{43}=\n`, ""},
 		{"consul members -http-addr=127.0.0.1:1", 1, ``, `Error retrieving members: Get "`},
-		// Keys.
+		// KV.
 		{"consul kv put foo bar", 0, key + `foo\n`, ""},
 		{"consul kv get foo", 0, `bar\n`, ""},
 		{"consul kv put empty", 0, key + `empty\n`, ""},
@@ -72,7 +70,7 @@ func corpus() []corpusRow {
 		{"consul kv get b", 0, `hello\n`, ""},
 		{"consul kv get -base64 foo", 0, `YmFy\n`, ""},
 		{"consul kv put -flags=42 g v", 0, key + `g\n`, ""},
-		{"consul kv get -detailed g", 0, fmt.Sprintf(detailed, "42", "g", "v"), ""},
+		{"consul kv get -detailed g", 0, fmt.Sprintf(detailedKVPattern, "42", "g", "v"), ""},
 		{"consul kv put -cas -modify-index=0 fresh v", 0, key + `fresh\n`, ""},
 		{"consul kv put -cas -modify-index=0 foo x", 1, ``, `Error! Did not write to foo: CAS performed with index=0 and key already exists.\n`},
 		{"consul kv put -cas -modify-index=1 foo x", 1, ``, `Error! Did not write to foo: CAS failed\n`},
@@ -87,8 +85,8 @@ func corpus() []corpusRow {
 		{"consul kv put cfg/a 1 && consul kv put cfg/b 2 && consul kv put cfg/sub/c 3", 0, `(Success! .*\n){3}`, ""},
 		{"consul kv get -recurse cfg/", 0, `cfg/a:1\ncfg/b:2\ncfg/sub/c:3\n`, ""},
 		{"consul kv get -recurse nothing/", 0, ``, ""},
-		{"consul kv get -recurse -detailed cfg/a", 0, fmt.Sprintf(detailed, "0", "cfg/a", "1"), ""},
-		{"consul kv get -recurse -detailed cfg/", 0, fmt.Sprintf(detailed+`\n`+detailed+`\n`+detailed, "0", "cfg/a", "1", "0", "cfg/b", "2", "0", "cfg/sub/c", "3"), ""},
+		{"consul kv get -recurse -detailed cfg/a", 0, fmt.Sprintf(detailedKVPattern, "0", "cfg/a", "1"), ""},
+		{"consul kv get -recurse -detailed cfg/", 0, fmt.Sprintf(detailedKVPattern+`\n`+detailedKVPattern+`\n`+detailedKVPattern, "0", "cfg/a", "1", "0", "cfg/b", "2", "0", "cfg/sub/c", "3"), ""},
 		{"consul kv get -keys cfg/", 0, `cfg/a\ncfg/b\ncfg/sub/\n`, ""},
 		{"consul kv get -keys c", 0, `cfg/\n`, ""},
 		{"consul kv get -keys -separator= cfg/", 0, `cfg/a\ncfg/b\ncfg/sub/c\n`, ""},
@@ -122,7 +120,7 @@ func corpus() []corpusRow {
 		// The catalog and services.
 		{"consul catalog datacenters", 0, `dc1\n`, ""},
 		{"consul catalog nodes", 0, `Node +ID +Address +DC\n\S+ +[0-9a-f]{8} +ADDRESS +dc1\n`, ""},
-		{"consul catalog nodes -detailed", 0, `Node +ID +Address +DC +TaggedAddresses +Meta\n\S+ +` + serverID + ` +ADDRESS +dc1 +lan=ADDRESS, .*\n`, ""},
+		{"consul catalog nodes -detailed", 0, `Node +ID +Address +DC +TaggedAddresses +Meta\n\S+ +` + serverIDPattern + ` +ADDRESS +dc1 +lan=ADDRESS, .*\n`, ""},
 		{"consul catalog nodes -service=none", 0, `No nodes match the given query - try expanding your search.\n`, ""},
 		{"consul catalog nodes -node-meta=none=here", 0, `No nodes match the given query - try expanding your search.\n`, ""},
 		{"consul services register -name=web -port=80 -tag=v1", 0, `Registered service: web\n`, ""},
@@ -133,7 +131,7 @@ func corpus() []corpusRow {
 		{"consul services deregister db.json", 0, `Deregistered service: db\n`, ""},
 		{"consul services deregister -id=web", 1, ``, `Error deregistering service "web": Unexpected response code: 404`},
 		// The servers.
-		{"consul operator raft list-peers", 0, `Node +ID +Address +State +Voter +RaftProtocol +Commit Index +Trails Leader By\n\S+ +` + serverID + ` +ADDRESS:8300 +leader +true +3 +\d+ +-\n`, ""},
+		{"consul operator raft list-peers", 0, `Node +ID +Address +State +Voter +RaftProtocol +Commit Index +Trails Leader By\n\S+ +` + serverIDPattern + ` +ADDRESS:8300 +leader +true +3 +\d+ +-\n`, ""},
 		{"consul operator raft list-peers -stale=true", 0, `(.*\n){2}`, ""},
 		{"consul operator raft remove-peer", 1, ``, `.`},
 		{"consul operator raft remove-peer -id=nobody", 1, ``, `Error removing peer: Unexpected response code: 500`},
@@ -141,7 +139,7 @@ func corpus() []corpusRow {
 		{"consul operator autopilot get-config", 0, `CleanupDeadServers = true\nLastContactThreshold = .*\nMaxTrailingLogs = \d+\nMinQuorum = 0\nServerStabilizationTime = 10s\nRedundancyZoneTag = ""\nDisableUpgradeMigration = false\nUpgradeVersionTag = ""\n`, ""},
 		{"consul operator autopilot set-config -cleanup-dead-servers=false", 0, `Configuration updated!\n`, ""},
 		{"consul operator autopilot get-config", 0, `CleanupDeadServers = false\n(.*\n){7}`, ""},
-		{"consul operator autopilot state", 0, `Healthy: +true\nFailure Tolerance: +0\nOptimistic Failure Tolerance: 0\nLeader: +` + serverID + `\nVoters:\n   ` + serverID + `\nServers:\n   ` + serverID + `\n(      .*\n)+`, ""},
+		{"consul operator autopilot state", 0, `Healthy: +true\nFailure Tolerance: +0\nOptimistic Failure Tolerance: 0\nLeader: +` + serverIDPattern + `\nVoters:\n   ` + serverIDPattern + `\nServers:\n   ` + serverIDPattern + `\n(      .*\n)+`, ""},
 		{"consul operator usage instances -all-datacenters", 0, `Billable Service Instances Total: \d+\n(.*\n)+Datacenter +Count\ndc1 +1\nTotal +1\n(.*\n)+`, ""},
 		{"consul operator autopilot state -format=json", 0, `\{\n(.*\n)+\}\n`, ""},
 		// Files.
@@ -158,8 +156,8 @@ func corpus() []corpusRow {
 	}
 }
 
-// commandLine runs commands in a directory, beside an agent.
-type commandLine struct {
+// cliEnv runs commands in a directory, against a local agent.
+type cliEnv struct {
 	dir, bin, address string
 	// token is the secret for requests, or "".
 	token string
@@ -168,12 +166,11 @@ type commandLine struct {
 // exampleKey is the gossip key of the agent.
 const exampleKey = "bSSFXgd0BkWo6wDYg8nPKcIRMFLUqRCnNIJbLBTsN8A="
 
-// startCommandLine starts the agent. Unless secret is "", it has access control, and a management token with
-// this secret.
-func startCommandLine(t *testing.T, secret string) *commandLine {
+// startCLIEnv starts the agent. Unless secret is "", it enables ACLs with secret as the management token.
+func startCLIEnv(t *testing.T, secret string) *cliEnv {
 	t.Helper()
-	c := &commandLine{dir: t.TempDir(), bin: t.TempDir(), address: addresses.Loopback(1)[0], token: secret}
-	built := *program
+	c := &cliEnv{dir: t.TempDir(), bin: t.TempDir(), address: addresses.Loopback(1)[0], token: secret}
+	built := *ctlDirFlag
 	if built == "" {
 		built = c.bin
 		if _, err := agentproc.Build(t.Context(), built, ""); err != nil {
@@ -211,11 +208,11 @@ func startCommandLine(t *testing.T, secret string) *commandLine {
 			t.Logf("the agent's log ends with\n%s", text[max(0, len(text)-4000):])
 		}
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for !c.ready(ctx) {
+	for !c.isReady(ctx) {
 		select {
 		case <-ctx.Done():
 			t.Fatal("the agent accepts no write")
@@ -225,7 +222,7 @@ func startCommandLine(t *testing.T, secret string) *commandLine {
 	return c
 }
 
-func (c *commandLine) ready(ctx context.Context) bool {
+func (c *cliEnv) isReady(ctx context.Context) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+c.address+":8500/v1/kv/ready", strings.NewReader("x"))
 	if err != nil {
 		return false
@@ -239,10 +236,10 @@ func (c *commandLine) ready(ctx context.Context) bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-// run runs line in a shell.
-func (c *commandLine) run(t *testing.T, line string) (code int, out, errOut string) {
+// runShell runs line in a shell.
+func (c *cliEnv) runShell(t *testing.T, line string) (code int, out, errOut string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", line)
 	cmd.Dir = c.dir
@@ -258,19 +255,18 @@ func (c *commandLine) run(t *testing.T, line string) (code int, out, errOut stri
 	return cmd.ProcessState.ExitCode(), o.String(), e.String()
 }
 
-// TestConsulCommandLines runs command lines of Consul's users, with ctl under the name consul, and
-// compares exit codes and output.
+// TestConsulCommandLines runs Consul command lines, with ctl installed as consul, and compares exit codes and output.
 func TestConsulCommandLines(t *testing.T) {
 	t.Parallel()
-	c := startCommandLine(t, "")
-	rows := corpus()
+	c := startCLIEnv(t, "")
+	rows := commandCorpus()
 	if len(rows) < 80 {
 		t.Errorf("%d command lines, want at least 80", len(rows))
 	}
 	for _, r := range rows {
 		r.line = strings.ReplaceAll(r.line, "ADDRESS", c.address)
 		out := strings.ReplaceAll(r.out, "ADDRESS", regexp.QuoteMeta(c.address))
-		code, gotOut, gotErr := c.run(t, r.line)
+		code, gotOut, gotErr := c.runShell(t, r.line)
 		if code != r.code {
 			t.Errorf("%s\nexit code %d, want %d\n%s", r.line, code, r.code, gotErr)
 		}

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// notRun has the examples that this test cannot run, with the reason.
-var notRun = map[string]string{
+// skippedExamples maps the examples that this test cannot run to the reason.
+var skippedExamples = map[string]string{
 	"ctl agent -dev                                # one server, in memory":      "runs until it is stopped; this test's own agent is one",
 	"ctl agent -config-dir /etc/ctl.d              # with these files":           "runs until it is stopped",
 	"ctl agent -retry-join 10.0.0.1                # a client of that server":    "runs until it is stopped",
@@ -93,9 +93,9 @@ var notRun = map[string]string{
 	"ctl connect proxy -service db -service-addr 127.0.0.1:5432 -listen :21000":     "the same",
 }
 
-// failing has the examples that correctly fail on a single development agent, and their exit codes.
-var failing = map[string]int{
-	"ctl kv delete -cas -modify-index=123 config/limit":                          1, // another index
+// failingExamples maps the examples that correctly fail on a single dev agent to their exit codes.
+var failingExamples = map[string]int{
+	"ctl kv delete -cas -modify-index=123 config/limit":                          1, // the index does not match
 	"ctl kv put -cas -modify-index=123 config/limit 20":                          1,
 	"ctl config write -cas -modify-index 42 web.yaml":                            1,
 	"ctl operator raft remove-peer -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a":     1, // no such server
@@ -131,23 +131,22 @@ var failing = map[string]int{
 	"ctl acl explain -accessor-id 4b7c9a1e service:read web":                     1, // its policy has no such rule
 	"ctl acl binding-rule read -id 4b7c9a1e":                                     1,
 	"ctl acl binding-rule update -id 4b7c9a1e -selector 'value.branch == main'":  1,
-	"ctl session destroy 1e5a1c7a-0c0e-4f4b-9d2c-5b8a3f1d2e4f":                   1, // asks for a confirmation
+	"ctl session destroy 1e5a1c7a-0c0e-4f4b-9d2c-5b8a3f1d2e4f":                   1, // prompts for confirmation
 }
 
-// here replaces the addresses and paths of an example by those of the test.
-func (c *commandLine) here(line string) string {
+// localize replaces an example's addresses and paths with the test's.
+func (c *cliEnv) localize(line string) string {
 	return strings.NewReplacer(
 		"10.0.0.1:8500", c.address+":8500", "10.0.0.2:8500", c.address+":8500", "other:8500", c.address+":8500",
 		"join 192.168.17.161", "join "+c.address, "@127.0.0.1", "@"+c.address, "/etc/ctl.d", "ctl.d", "SECRET", c.token, "-timeout 10m", "-timeout 100ms",
 	).Replace(line)
 }
 
-// TestExamples runs every example of the commands' reference pages, which are also in the help
-// texts, with an agent that has the data and files of the examples. All examples must succeed
-// unless they are listed above.
+// TestExamples runs every example in the CLI reference pages, which also appear in the help, against an agent that has
+// the examples' data and files. All must succeed unless they are listed above.
 func TestExamples(t *testing.T) {
 	t.Parallel()
-	c := startCommandLine(t, "5d3c7bb2-9d1f-4d0c-8e6a-2f6f5c7a1b90")
+	c := startCLIEnv(t, "5d3c7bb2-9d1f-4d0c-8e6a-2f6f5c7a1b90")
 	pages, err := filepath.Glob("../../../docs/reference/cli/ctl*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages: %v", err)
@@ -158,17 +157,17 @@ func TestExamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, line := range examples(string(text)) {
+		for _, line := range parseExamples(string(text)) {
 			known[line] = true
-			if notRun[line] != "" {
+			if skippedExamples[line] != "" {
 				continue
 			}
-			c.prepare(t, line)
-			want := failing[line]
-			code, out, errOut := c.run(t, c.here(line))
+			c.prepareExample(t, line)
+			want := failingExamples[line]
+			code, out, errOut := c.runShell(t, c.localize(line))
 			for try := 0; try < 10 && code != want && strings.Contains(line, " -once "); try++ {
 				// A registration for this example reached the catalog only while the command was waiting for a change.
-				code, out, errOut = c.run(t, c.here(line))
+				code, out, errOut = c.runShell(t, c.localize(line))
 			}
 			if code != want {
 				t.Errorf("%s: %s\nexit code %d, want %d\n%s%s", filepath.Base(page), line, code, want, out, errOut)
@@ -176,21 +175,21 @@ func TestExamples(t *testing.T) {
 			ran++
 		}
 	}
-	for line := range notRun {
+	for line := range skippedExamples {
 		if !known[line] {
 			t.Errorf("%q is no example any more", line)
 		}
 	}
-	for line := range failing {
+	for line := range failingExamples {
 		if !known[line] {
 			t.Errorf("%q is no example any more", line)
 		}
 	}
-	t.Logf("%d examples run, %d not", ran, len(notRun))
+	t.Logf("%d examples run, %d not", ran, len(skippedExamples))
 }
 
-// examples returns the lines of a page's block of examples.
-func examples(page string) []string {
+// parseExamples returns the lines in a page's Examples block.
+func parseExamples(page string) []string {
 	_, rest, ok := strings.Cut(page, "\n## Examples\n\n```sh\n")
 	if !ok {
 		return nil
@@ -202,8 +201,8 @@ func examples(page string) []string {
 // examplePublicKey verifies the tokens of the identity provider ci.
 const examplePublicKey = `-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE//X0jtEQXewIaG1dkej0Ot+Merkp\nLHpfVydoJKz/z5775IetIjcpSfYkT74D792u0EtD8Sy1EEuL3bENfSJKWQ==\n-----END PUBLIC KEY-----`
 
-// aclObjects are the commands that create the objects in the examples of `ctl acl`, in the order of their
-// dependencies, and aclCleaning deletes them.
+// aclObjects are the commands that create the objects used by the `ctl acl` examples, in dependency order. aclCleanup
+// deletes them.
 var aclObjects = []string{
 	"ctl acl policy create -name deploy -rules @deploy.hcl",
 	"ctl acl policy create -name restart -rules @deploy.hcl",
@@ -215,13 +214,13 @@ var aclObjects = []string{
 	"ctl acl token create -policy-name deploy -accessor 4b7c9a1e-0c1d-4b2a-9a53-7c1d2e3f4a5b",
 }
 
-const aclCleaning = `for name in deploy restart example nodes; do ctl acl policy delete -name $name; done
+const aclCleanup = `for name in deploy restart example nodes; do ctl acl policy delete -name $name; done
 for name in ops example; do ctl acl role delete -name $name; done
 for name in ci example; do ctl acl auth-method delete -name $name; done
 ctl acl token delete -accessor-id 4b7c9a1e`
 
-// prepare restores the data and files that the example needs.
-func (c *commandLine) prepare(t *testing.T, example string) {
+// prepareExample restores the data and files that the example needs.
+func (c *cliEnv) prepareExample(t *testing.T, example string) {
 	t.Helper()
 	if err := os.RemoveAll(c.dir); err != nil {
 		t.Fatal(err)
@@ -263,7 +262,7 @@ func (c *commandLine) prepare(t *testing.T, example string) {
 		`{"Name": "db", "Service": {"Service": "web"}}`,
 		`{"Name": "geo-db", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "web"}}`,
 	} {
-		c.send(t, http.MethodPost, "/v1/query", definition) // refused if it exists
+		c.send(t, http.MethodPost, "/v1/query", definition) // rejected if it exists
 	}
 	c.put(t, "/v1/kv/config/limit", "10")
 	c.put(t, "/v1/kv/config/nginx", "worker_processes 1;")
@@ -275,19 +274,19 @@ func (c *commandLine) prepare(t *testing.T, example string) {
 	c.put(t, "/v1/agent/service/register", `{"ID": "web1", "Name": "web", "Port": 8081}`)
 	if strings.HasPrefix(example, "ctl intention ") {
 		c.send(t, http.MethodDelete, "/v1/config/service-intentions/db", "")
-		if !strings.Contains(example, "create") { // which needs free names
+		if !strings.Contains(example, "create") { // create needs unused names
 			c.put(t, "/v1/connect/intentions/exact?source=web&destination=db", `{"Action": "allow"}`)
 			c.put(t, "/v1/connect/intentions/exact?source=web&destination=api", `{"Action": "allow"}`)
 		}
 	}
 	if strings.HasPrefix(example, "ctl acl ") {
 		// Names must be free for an example that creates them.
-		c.run(t, aclCleaning)
+		c.runShell(t, aclCleanup)
 		for _, object := range aclObjects {
 			if kind := strings.Fields(object)[2]; strings.Contains(example, kind+" create") {
 				break
 			}
-			if code, _, errOut := c.run(t, object); code != 0 {
+			if code, _, errOut := c.runShell(t, object); code != 0 {
 				t.Fatalf("%s: %s", object, errOut)
 			}
 		}
@@ -301,13 +300,13 @@ func (c *commandLine) prepare(t *testing.T, example string) {
 		if !strings.Contains(example, before.names) {
 			continue
 		}
-		if code, _, errOut := c.run(t, before.line); code != 0 {
+		if code, _, errOut := c.runShell(t, before.line); code != 0 {
 			t.Fatalf("%s: %s", before.line, errOut)
 		}
 	}
 }
 
-func (c *commandLine) put(t *testing.T, path, body string) {
+func (c *cliEnv) put(t *testing.T, path, body string) {
 	t.Helper()
 	if status := c.send(t, http.MethodPut, path, body); status != http.StatusOK {
 		t.Fatalf("PUT %s: %d", path, status)
@@ -315,7 +314,7 @@ func (c *commandLine) put(t *testing.T, path, body string) {
 }
 
 // send sends a request to the agent and returns the status.
-func (c *commandLine) send(t *testing.T, method, path, body string) int {
+func (c *cliEnv) send(t *testing.T, method, path, body string) int {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.address+":8500"+path, bytes.NewBufferString(body))
 	if err != nil {

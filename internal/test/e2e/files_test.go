@@ -9,15 +9,15 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-func fill(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "fill FILE SIZE")
+func cmdFill(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "fill FILE SIZE")
 	size, err := strconv.Atoi(args[1])
 	ts.Check(err)
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), bytes.Repeat([]byte("v"), size), 0o600))
 }
 
-func flip(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "flip GLOB OFFSET")
+func cmdFlip(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "flip GLOB OFFSET")
 	names, err := filepath.Glob(ts.MkAbs(args[0]))
 	ts.Check(err)
 	if len(names) != 1 {
@@ -27,7 +27,7 @@ func flip(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	f, err := os.OpenFile(names[0], os.O_RDWR, 0)
 	ts.Check(err)
-	defer f.Close() // WriteAt has reported its errors
+	defer f.Close() // WriteAt already reported any error
 	var b [1]byte
 	_, err = f.ReadAt(b[:], at)
 	ts.Check(err)
@@ -36,8 +36,8 @@ func flip(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-func expand(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "expand FILE...")
+func cmdExpand(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 1, "expand FILE...")
 	for _, file := range args {
 		text := os.Expand(ts.ReadFile(file), ts.Getenv)
 		ts.Check(os.WriteFile(ts.MkAbs(file), []byte(text), 0o600))

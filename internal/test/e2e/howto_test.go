@@ -20,88 +20,90 @@ import (
 	"time"
 )
 
-// The how-to pages about operating a cluster are scripts: each block of commands begins
-// with "# on server01, server02", the machines on which its lines run, one after the other.
-// TestHowTo runs the blocks of each section, with these replacements:
+// The how-to pages about operating a cluster are scripts: each command block begins with a line such as "# on server01,
+// server02", naming the hosts on which it runs, one after the other. TestHowTo runs each section's blocks with these
+// replacements:
 //
-//	addresses of the pages     loopback addresses
-//	/etc/ctl.d, /var/lib/ctl   directories of that machine
-//	systemctl VERB ctl         the steps of systemd for scripts/packaging/ctl.service
+//	addresses in the pages     loopback addresses
+//	/etc/ctl.d, /var/lib/ctl   that host's directories
+//	systemctl VERB ctl         what systemd does for scripts/packaging/ctl.service
 //
-// A section begins in the state of its chapter, in a cluster with data. After it every server
-// must have all of the data.
+// A section starts from its chapter's setup, in a cluster with data. Afterwards every server must have all of the data.
 
-// pageAddresses has the addresses of server01, server02 and so on in the pages. The last is that
-// of client01.
+// pageAddresses holds the addresses of server01, server02 and so on in the pages. The last is client01's.
 var pageAddresses = []string{"192.168.17.161", "192.168.16.197", "192.168.17.221", "192.168.17.222", "192.168.17.223", "192.168.17.224"}
 
 // chapter is a section with commands.
 type chapter struct {
 	page, heading string
-	// given creates the state in which a reader needs the section.
-	given func(*site)
-	// peers are the servers of the cluster afterwards.
+	// setup creates the state in which a reader needs the section.
+	setup func(*howToCluster)
+	// peers are the cluster's servers afterwards.
 	peers []string
 }
 
 var chapters = []chapter{
-	{"start-a-cluster.md", "", func(s *site) { s.install(3, servers(1, 2, 3)...) }, servers(1, 2, 3)},
+	{"start-a-cluster.md", "", func(s *howToCluster) { s.installConfig(3, serverNames(1, 2, 3)...) }, serverNames(1, 2, 3)},
 
-	{"grow-and-shrink.md", "From one server to three", func(s *site) { s.cluster(1); s.install(1, "server02", "server03") }, servers(1, 2, 3)},
-	{"grow-and-shrink.md", "From three servers to five", func(s *site) { s.cluster(3); s.install(3, "server04", "server05") }, servers(1, 2, 3, 4, 5)},
-	{"grow-and-shrink.md", "Remove servers", func(s *site) { s.cluster(3) }, servers(1)},
-	{"grow-and-shrink.md", "Move to new machines", func(s *site) { s.cluster(1); s.install(1, "server02") }, servers(2)},
-	{"grow-and-shrink.md", "A server that was started alone by mistake", func(s *site) { s.cluster(1); s.alone("server04") }, servers(1, 4)},
-	{"grow-and-shrink.md", "Two clusters with data", func(s *site) {
-		s.cluster(1)
-		s.alone("server04")
-		s.write("server04", "other")
-		s.install(1, "server04") // with the correct retry_join
-	}, servers(1, 4)},
+	{"grow-and-shrink.md", "From one server to three", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02", "server03") }, serverNames(1, 2, 3)},
+	{"grow-and-shrink.md", "From three servers to five", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04", "server05") }, serverNames(1, 2, 3, 4, 5)},
+	{"grow-and-shrink.md", "Remove servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1)},
+	{"grow-and-shrink.md", "Move to new machines", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02") }, serverNames(2)},
+	{"grow-and-shrink.md", "A server that was started alone by mistake", func(s *howToCluster) { s.startServers(1); s.startStandaloneServer("server04") }, serverNames(1, 4)},
+	{"grow-and-shrink.md", "Two clusters with data", func(s *howToCluster) {
+		s.startServers(1)
+		s.startStandaloneServer("server04")
+		s.writeKeys("server04", "other")
+		s.installConfig(1, "server04") // with the correct retry_join
+	}, serverNames(1, 4)},
 
-	{"replace-a-server.md", "A lost disk or machine", func(s *site) { s.cluster(3); s.loseDisk("server02") }, servers(1, 2, 3)},
-	{"replace-a-server.md", "A new server with another name", func(s *site) {
-		s.cluster(3)
+	{"replace-a-server.md", "A lost disk or machine", func(s *howToCluster) { s.startServers(3); s.loseDisk("server02") }, serverNames(1, 2, 3)},
+	{"replace-a-server.md", "A new server with another name", func(s *howToCluster) {
+		s.startServers(3)
 		s.loseDisk("server02")
-		s.awaitLoss("server02")
-		s.install(3, "server04")
-	}, servers(1, 3, 4)},
-	{"replace-a-server.md", "A server that still runs", func(s *site) { s.cluster(3); s.install(3, "server04") }, servers(1, 3, 4)},
+		s.awaitFailure("server02")
+		s.installConfig(3, "server04")
+	}, serverNames(1, 3, 4)},
+	{"replace-a-server.md", "A server that still runs", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04") }, serverNames(1, 3, 4)},
 
-	{"recover.md", "Keep a copy", func(s *site) { s.cluster(1) }, servers(1)},
-	{"recover.md", "No cluster leader", func(s *site) {
-		s.cluster(3)
-		s.machine("server02").stop()
-		s.machine("server03").stop()
-	}, servers(1, 2, 3)},
-	{"recover.md", "A majority lost for good", func(s *site) { s.cluster(3); s.loseDisk("server02"); s.loseDisk("server03") }, servers(1, 2, 3)},
-	{"recover.md", "Recover with peers.json", func(s *site) { s.cluster(3); s.count(s.machines[0]); s.loseDisk("server02"); s.loseDisk("server03") }, servers(1, 2, 3)},
-	{"recover.md", "A server that refuses to start, or stops", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
-	{"recover.md", "A single server with a damaged log", func(s *site) { s.cluster(1); s.damage("server01") }, servers(1)},
+	{"recover.md", "Keep a copy", func(s *howToCluster) { s.startServers(1) }, serverNames(1)},
+	{"recover.md", "No cluster leader", func(s *howToCluster) {
+		s.startServers(3)
+		s.hostByName("server02").stop()
+		s.hostByName("server03").stop()
+	}, serverNames(1, 2, 3)},
+	{"recover.md", "A majority lost for good", func(s *howToCluster) { s.startServers(3); s.loseDisk("server02"); s.loseDisk("server03") }, serverNames(1, 2, 3)},
+	{"recover.md", "Recover with peers.json", func(s *howToCluster) {
+		s.startServers(3)
+		s.checkKeys(s.hosts[0])
+		s.loseDisk("server02")
+		s.loseDisk("server03")
+	}, serverNames(1, 2, 3)},
+	{"recover.md", "A server that refuses to start, or stops", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
+	{"recover.md", "A single server with a damaged log", func(s *howToCluster) { s.startServers(1); s.corruptLog("server01") }, serverNames(1)},
 
-	{"upgrade.md", "Servers", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
-	{"upgrade.md", "Clients", func(s *site) { s.cluster(3); s.client() }, servers(1, 2, 3)},
-	{"upgrade.md", "Check that all are upgraded", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
+	{"upgrade.md", "Servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
+	{"upgrade.md", "Clients", func(s *howToCluster) { s.startServers(3); s.startClient() }, serverNames(1, 2, 3)},
+	{"upgrade.md", "Check that all are upgraded", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
 
-	{"encrypt-gossip.md", "", func(s *site) { s.install(3, servers(1, 2, 3)...); s.encrypt(3) }, servers(1, 2, 3)},
-	{"encrypt-gossip.md", "A cluster that runs without a key", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
-	{"rotate-the-gossip-key.md", "", func(s *site) { s.encrypt(3); s.cluster(3) }, servers(1, 2, 3)},
+	{"encrypt-gossip.md", "", func(s *howToCluster) { s.installConfig(3, serverNames(1, 2, 3)...); s.configureGossipKey(3) }, serverNames(1, 2, 3)},
+	{"encrypt-gossip.md", "A cluster that runs without a key", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
+	{"rotate-the-gossip-key.md", "", func(s *howToCluster) { s.configureGossipKey(3); s.startServers(3) }, serverNames(1, 2, 3)},
 }
 
-// notRunHere has commands of these pages that the test does not run, with the reason.
-var notRunHere = map[string]string{
+// skippedHowToCommands maps the pages' commands that the test does not run to the reason.
+var skippedHowToCommands = map[string]string{
 	"apt-get install ./ctl.deb": "the test has one version; scripts/upgrade.sh has an older one",
 }
 
-// failingHere has commands that fail, as their page describes, and their exit codes.
-var failingHere = map[string]int{
+// failingHowToCommands maps commands that fail, as their page describes, to their exit codes.
+var failingHowToCommands = map[string]int{
 	"ctl join 192.168.17.161": 1,  // two clusters do not merge
 	"ctl doctor":              16, // a server is missing
 }
 
-// onlyNamed has commands that the text of a page names for other cases than those of the test,
-// with the reason.
-var onlyNamed = map[string]string{
+// mentionedOnlyCommands maps commands that a page mentions only for cases outside this test to the reason.
+var mentionedOnlyCommands = map[string]string{
 	"ctl init":                     "TestNewCluster runs it",
 	"ctl monitor":                  "runs until it is stopped",
 	"ctl info":                     "the reader compares its numbers",
@@ -111,8 +113,8 @@ var onlyNamed = map[string]string{
 	"ctl keyring -list":            "Consul's form; the script cluster/keyring runs it",
 }
 
-// otherPages has the how-to pages that are not about adding, replacing and removing servers and
-// members, and the tests of their subject.
+// otherPages maps the how-to pages that are not about adding, replacing or removing servers and members to the tests
+// that cover them.
 var otherPages = map[string]string{
 	"README.md":                 "a list of the other pages",
 	"access-control.md":         "script acl/cluster",
@@ -153,85 +155,84 @@ var otherPages = map[string]string{
 	"use-locks.md":              "script data/commands, packages compat and chaos/locks",
 }
 
-func servers(numbers ...int) (names []string) {
+func serverNames(numbers ...int) (names []string) {
 	for _, n := range numbers {
 		names = append(names, fmt.Sprintf("server%02d", n))
 	}
 	return names
 }
 
-// site has the machines of a cluster.
-type site struct {
+// howToCluster holds a cluster's hosts.
+type howToCluster struct {
 	*testing.T
-	binDir   string
-	machines []*machine
-	data     map[string]string // written keys and their values
+	binDir string
+	hosts  []*howToHost
+	data   map[string]string // written keys and their values
 }
 
-// clientName is the name of the machine with a client agent.
+// clientName is the name of the host with a client agent.
 const clientName = "client01"
 
-// machine is a computer with ctl and its systemd unit.
-type machine struct {
-	*site
+// howToHost simulates a host with ctl and its systemd unit.
+type howToHost struct {
+	*howToCluster
 	name, address, dir string
-	here               *strings.Replacer // of addresses and paths in the pages
-	agent              *exec.Cmd         // nil unless it runs
+	replacer           *strings.Replacer // rewrites addresses and paths in the pages
+	agent              *exec.Cmd         // nil unless running
 	exited             chan struct{}
 }
 
-func newSite(t *testing.T, binDir string) *site {
-	s := &site{T: t, binDir: binDir, data: map[string]string{}}
+func newHowToCluster(t *testing.T, binDir string) *howToCluster {
+	s := &howToCluster{T: t, binDir: binDir, data: map[string]string{}}
 	var words []string
 	at := addresses.Loopback(len(pageAddresses))
 	for i, address := range at {
 		words = append(words, pageAddresses[i], address)
 	}
 	for i, address := range at {
-		name := servers(i + 1)[0]
+		name := serverNames(i + 1)[0]
 		if i == len(at)-1 {
 			name = clientName
 		}
-		m := &machine{site: s, name: name, address: address, dir: t.TempDir()}
-		own := append(slices.Clone(words), "/etc/ctl.d", filepath.Join(m.dir, "etc"), "/var/lib/ctl", filepath.Join(m.dir, "lib"))
-		m.here = strings.NewReplacer(own...)
-		s.machines = append(s.machines, m)
+		m := &howToHost{howToCluster: s, name: name, address: address, dir: t.TempDir()}
+		hostWords := append(slices.Clone(words), "/etc/ctl.d", filepath.Join(m.dir, "etc"), "/var/lib/ctl", filepath.Join(m.dir, "lib"))
+		m.replacer = strings.NewReplacer(hostWords...)
+		s.hosts = append(s.hosts, m)
 		t.Cleanup(m.kill)
 	}
 	return s
 }
 
-func (s *site) machine(name string) *machine {
-	i := slices.IndexFunc(s.machines, func(m *machine) bool { return m.name == name })
+func (s *howToCluster) hostByName(name string) *howToHost {
+	i := slices.IndexFunc(s.hosts, func(m *howToHost) bool { return m.name == name })
 	if i < 0 {
-		s.Fatalf("the page names a machine %q, want one of server01 to server%02d, or %s", name, len(s.machines)-1, clientName)
+		s.Fatalf("the page names a machine %q, want one of server01 to server%02d, or %s", name, len(s.hosts)-1, clientName)
 	}
-	return s.machines[i]
+	return s.hosts[i]
 }
 
-// install writes the package's configuration and that of start-a-cluster.md on each machine.
-// If expect is 1, they join only server01.
-func (s *site) install(expect int, names ...string) {
-	text := blocks(s.T, "start-a-cluster.md", "json")[0].text
+// installConfig writes the packaged configuration and the one from start-a-cluster.md on each host. If expect is 1,
+// they join only server01.
+func (s *howToCluster) installConfig(expect int, names ...string) {
+	text := readCodeBlocks(s.T, "start-a-cluster.md", "json")[0].text
 	packaged, err := os.ReadFile("../../../scripts/packaging/ctl.json")
 	if err != nil {
 		s.Fatal(err)
 	}
 	for _, name := range names {
-		m := s.machine(name)
-		m.configure("ctl.json", json.RawMessage(m.here.Replace(string(packaged))))
+		m := s.hostByName(name)
+		m.writeConfig("ctl.json", json.RawMessage(m.replacer.Replace(string(packaged))))
 		var conf map[string]any
-		if err := json.Unmarshal([]byte(m.here.Replace(text)), &conf); err != nil {
+		if err := json.Unmarshal([]byte(m.replacer.Replace(text)), &conf); err != nil {
 			s.Fatalf("configuration of start-a-cluster.md: %v", err)
 		}
 		conf["bind_addr"], conf["node_name"] = m.address, m.name
 		if conf["bootstrap_expect"] = expect; expect == 1 {
-			conf["retry_join"] = []string{s.machines[0].address}
+			conf["retry_join"] = []string{s.hosts[0].address}
 		}
-		m.configure("server.json", conf)
-		// The agents run on one computer, so that each needs its own address for the HTTP API.
-		// The other settings save time.
-		m.configure("test.json", map[string]any{
+		m.writeConfig("server.json", conf)
+		// The agents share one real host, so each needs its own HTTP address. The other settings save time.
+		m.writeConfig("test.json", map[string]any{
 			"client_addr": m.address,
 			"ports":       map[string]any{"serf_wan": -1},
 			"autopilot":   map[string]any{"server_stabilization_time": "500ms"},
@@ -240,7 +241,7 @@ func (s *site) install(expect int, names ...string) {
 	}
 }
 
-func (m *machine) configure(file string, conf any) {
+func (m *howToHost) writeConfig(file string, conf any) {
 	b, err := json.Marshal(conf)
 	if err == nil {
 		err = errors.Join(os.MkdirAll(filepath.Join(m.dir, "etc"), 0o700), os.WriteFile(filepath.Join(m.dir, "etc", file), b, 0o600))
@@ -250,74 +251,73 @@ func (m *machine) configure(file string, conf any) {
 	}
 }
 
-// encrypt configures the gossip key of encrypt-gossip.md on the first n servers.
-func (s *site) encrypt(n int) {
-	for _, m := range s.machines[:n] {
+// configureGossipKey sets the gossip key from encrypt-gossip.md on the first n servers.
+func (s *howToCluster) configureGossipKey(n int) {
+	for _, m := range s.hosts[:n] {
 		var conf map[string]any
-		if err := json.Unmarshal([]byte(blocks(s.T, "encrypt-gossip.md", "json")[0].text), &conf); err != nil {
+		if err := json.Unmarshal([]byte(readCodeBlocks(s.T, "encrypt-gossip.md", "json")[0].text), &conf); err != nil {
 			s.Fatalf("configuration of encrypt-gossip.md: %v", err)
 		}
-		m.configure("encrypt.json", conf)
+		m.writeConfig("encrypt.json", conf)
 	}
 }
 
-// cluster starts the first n servers and writes data.
-func (s *site) cluster(n int) {
-	for _, m := range s.machines[:n] {
-		s.install(n, m.name)
+// startServers starts the first n servers and writes data.
+func (s *howToCluster) startServers(n int) {
+	for _, m := range s.hosts[:n] {
+		s.installConfig(n, m.name)
 		m.start()
 	}
-	s.write("server01", "data")
-	s.awaitPeers(s.machines[0], s.machines[:n])
+	s.writeKeys("server01", "data")
+	s.awaitPeers(s.hosts[0], s.hosts[:n])
 }
 
-// client starts the client agent.
-func (s *site) client() {
-	s.install(3, clientName)
-	m := s.machine(clientName)
-	m.configure("server.json", map[string]any{
-		"server": false, "bind_addr": m.address, "node_name": m.name, "data_dir": filepath.Join(m.dir, "lib"), "retry_join": []string{s.machines[0].address},
+func (s *howToCluster) startClient() {
+	s.installConfig(3, clientName)
+	m := s.hostByName(clientName)
+	m.writeConfig("server.json", map[string]any{
+		"server": false, "bind_addr": m.address, "node_name": m.name, "data_dir": filepath.Join(m.dir, "lib"), "retry_join": []string{s.hosts[0].address},
 	})
 	m.start()
 }
 
-// alone starts a server that joins no other server.
-func (s *site) alone(name string) {
-	s.install(1, name)
-	m := s.machine(name)
-	m.configure("server.json", map[string]any{
+// startStandaloneServer starts a server that joins no other server.
+func (s *howToCluster) startStandaloneServer(name string) {
+	s.installConfig(1, name)
+	m := s.hostByName(name)
+	m.writeConfig("server.json", map[string]any{
 		"server": true, "bootstrap_expect": 1, "bind_addr": m.address, "node_name": name, "data_dir": filepath.Join(m.dir, "lib"),
 	})
 	m.start()
-	m.await("a leader", func() error { return get(m.address, "/v1/catalog/nodes", new([]any)) })
+	m.await("a leader", func() error { return getJSON(m.address, "/v1/catalog/nodes", new([]any)) })
 }
 
-// write stores keys through a server. The largest values fill several pages of its log.
-func (s *site) write(name, prefix string) {
-	m := s.machine(name)
+// writeKeys stores keys through a server. The largest values fill several pages of its log.
+func (s *howToCluster) writeKeys(name, prefix string) {
+	m := s.hostByName(name)
 	for i := range 20 {
 		key, value := fmt.Sprintf("%s/%d", prefix, i), strings.Repeat("v", i*i*100)
-		m.await("a write", func() error { return put(m.address, key, value) }) // repeated until there is a leader
+		m.await("a write", func() error { return putKey(m.address, key, value) }) // retried until there is a leader
 		s.data[key] = value
 	}
 }
 
-func (s *site) loseDisk(name string) {
-	m := s.machine(name)
+func (s *howToCluster) loseDisk(name string) {
+	m := s.hostByName(name)
 	m.kill()
 	if err := os.RemoveAll(filepath.Join(m.dir, "lib")); err != nil {
 		s.Fatal(err)
 	}
 }
 
-// awaitLoss waits until server01 no longer lists a server as alive.
-func (s *site) awaitLoss(name string) {
+// awaitFailure waits until server01 no longer lists a server as alive.
+func (s *howToCluster) awaitFailure(name string) {
 	s.await("server01 to notice the failure of "+name, func() error {
 		var members []struct {
 			Name   string
 			Status int
 		}
-		if err := get(s.machines[0].address, "/v1/agent/members", &members); err != nil {
+		if err := getJSON(s.hosts[0].address, "/v1/agent/members", &members); err != nil {
 			return err
 		}
 		for _, m := range members {
@@ -329,11 +329,10 @@ func (s *site) awaitLoss(name string) {
 	})
 }
 
-// damage saves a snapshot, stops the server, changes a bit in its log, and checks that it refuses
-// to start.
-func (s *site) damage(name string) {
-	m := s.machine(name)
-	m.run("ctl snapshot save backup.snap", 0)
+// corruptLog saves a snapshot, stops the server, flips a bit in its Raft log, and checks that it fails to start.
+func (s *howToCluster) corruptLog(name string) {
+	m := s.hostByName(name)
+	m.runLine("ctl snapshot save backup.snap", 0)
 	m.stop()
 	logs, err := filepath.Glob(filepath.Join(m.dir, "lib/raft/wal/*.wal"))
 	if err != nil || len(logs) == 0 {
@@ -347,12 +346,12 @@ func (s *site) damage(name string) {
 	if err := os.WriteFile(logs[0], b, 0o600); err != nil {
 		s.Fatal(err)
 	}
-	m.run("ctl agent -config-dir=/etc/ctl.d", 1)
+	m.runLine("ctl agent -config-dir=/etc/ctl.d", 1)
 }
 
-// start does the same as `systemctl start ctl`: it returns when the agent listens.
-func (m *machine) start() {
-	if m.running() {
+// start emulates `systemctl start ctl`: it returns once the agent is listening.
+func (m *howToHost) start() {
+	if m.isRunning() {
 		return
 	}
 	log, err := os.OpenFile(filepath.Join(m.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -367,13 +366,13 @@ func (m *machine) start() {
 	}
 	exited := make(chan struct{})
 	m.exited = exited
-	go func(agent *exec.Cmd) { // ends with the process, which kill waits for
+	go func(agent *exec.Cmd) { // exits with the process, which kill waits for
 		_ = agent.Wait() // the exit code is not checked
 		close(exited)
 	}(m.agent)
 	m.await("the agent to listen", func() error {
-		if !m.running() {
-			m.Fatalf("%s does not start:%s", m.name, m.logs())
+		if !m.isRunning() {
+			m.Fatalf("%s does not start:%s", m.name, m.logTails())
 		}
 		c, err := net.Dial("tcp", m.address+":8500")
 		if err != nil {
@@ -383,7 +382,7 @@ func (m *machine) start() {
 	})
 }
 
-func (m *machine) running() bool {
+func (m *howToHost) isRunning() bool {
 	if m.agent == nil {
 		return false
 	}
@@ -395,28 +394,28 @@ func (m *machine) running() bool {
 	}
 }
 
-// stop does the same as `systemctl stop ctl`.
-func (m *machine) stop() {
-	if !m.running() {
+// stop emulates `systemctl stop ctl`.
+func (m *howToHost) stop() {
+	if !m.isRunning() {
 		return
 	}
-	_ = m.agent.Process.Signal(syscall.SIGTERM) // fails only if it has ended
+	_ = m.agent.Process.Signal(syscall.SIGTERM) // fails only if it has exited
 	select {
 	case <-m.exited:
-	case <-time.After(patience):
-		m.Fatalf("%s does not stop:%s", m.name, m.logs())
+	case <-time.After(waitTimeout):
+		m.Fatalf("%s does not stop:%s", m.name, m.logTails())
 	}
 }
 
-func (m *machine) kill() {
-	if m.running() {
-		_ = m.agent.Process.Kill() // fails only if it has ended
+func (m *howToHost) kill() {
+	if m.isRunning() {
+		_ = m.agent.Process.Kill() // fails only if it has exited
 		<-m.exited
 	}
 }
 
-// systemctl does the same as the command with the unit of ctl.
-func (m *machine) systemctl(line string) {
+// systemctl emulates a systemctl command line for the ctl unit.
+func (m *howToHost) systemctl(line string) {
 	switch strings.TrimSpace(strings.TrimPrefix(line, "systemctl")) {
 	case "enable --now ctl", "start ctl":
 		m.start()
@@ -431,25 +430,25 @@ func (m *machine) systemctl(line string) {
 	}
 }
 
-// run runs a line of a page on the machine and compares its exit code.
-func (m *machine) run(line string, want int) {
-	ctx, cancel := context.WithTimeout(m.Context(), patience)
+// runLine runs a line from a page on the host and checks its exit code.
+func (m *howToHost) runLine(line string, want int) {
+	ctx, cancel := context.WithTimeout(m.Context(), waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "sh", "-c", m.here.Replace(line))
+	cmd := exec.CommandContext(ctx, "sh", "-c", m.replacer.Replace(line))
 	cmd.Dir, cmd.WaitDelay = m.dir, time.Second
 	cmd.Env = []string{"PATH=" + m.binDir + ":" + os.Getenv("PATH"), "HOME=" + m.dir, "CTL_HTTP_ADDR=http://" + m.address + ":8500"}
 	began := time.Now()
 	out, err := cmd.CombinedOutput()
 	if got := cmd.ProcessState.ExitCode(); got != want {
-		m.Fatalf("%s$ %s\nexit code %d, want %d (%v)\n%s%s", m.name, line, got, want, err, out[max(0, len(out)-3000):], m.logs())
+		m.Fatalf("%s$ %s\nexit code %d, want %d (%v)\n%s%s", m.name, line, got, want, err, out[max(0, len(out)-3000):], m.logTails())
 	}
 	m.Logf("%s$ %s   (%v)", m.name, line, time.Since(began).Round(100*time.Millisecond))
 }
 
-func (s *site) await(what string, try func() error) {
+func (s *howToCluster) await(what string, try func() error) {
 	s.Helper()
-	end := time.After(patience)
-	tick := time.NewTicker(requestTick)
+	end := time.After(waitTimeout)
+	tick := time.NewTicker(requestPollInterval)
 	defer tick.Stop()
 	for {
 		err := try()
@@ -458,16 +457,16 @@ func (s *site) await(what string, try func() error) {
 		}
 		select {
 		case <-end:
-			s.Fatalf("waited %v for %s: %v%s", patience, what, err, s.logs())
+			s.Fatalf("waited %v for %s: %v%s", waitTimeout, what, err, s.logTails())
 		case <-tick.C:
 		}
 	}
 }
 
-// logs returns the ends of the agents' logs.
-func (s *site) logs() string {
+// logTails returns the tails of the agents' logs.
+func (s *howToCluster) logTails() string {
 	var out strings.Builder
-	for _, m := range s.machines {
+	for _, m := range s.hosts {
 		if text, err := os.ReadFile(filepath.Join(m.dir, "log")); err == nil {
 			fmt.Fprintf(&out, "\n--- log of %s\n%s", m.name, text[max(0, len(text)-2000):])
 		}
@@ -476,7 +475,7 @@ func (s *site) logs() string {
 }
 
 // awaitPeers waits until the Raft configuration has exactly these servers.
-func (s *site) awaitPeers(ask *machine, want []*machine) {
+func (s *howToCluster) awaitPeers(via *howToHost, want []*howToHost) {
 	s.Helper()
 	var names []string
 	for _, m := range want {
@@ -485,7 +484,7 @@ func (s *site) awaitPeers(ask *machine, want []*machine) {
 	slices.Sort(names)
 	s.await("the servers "+strings.Join(names, ", "), func() error {
 		var peers struct{ Servers []struct{ Address string } }
-		if err := get(ask.address, "/v1/operator/raft/configuration", &peers); err != nil {
+		if err := getJSON(via.address, "/v1/operator/raft/configuration", &peers); err != nil {
 			return err
 		}
 		var got []string
@@ -499,14 +498,14 @@ func (s *site) awaitPeers(ask *machine, want []*machine) {
 	})
 }
 
-// count compares the data of a server with the written keys.
-func (s *site) count(m *machine) {
+// checkKeys compares a server's data with the written keys.
+func (s *howToCluster) checkKeys(m *howToHost) {
 	s.Helper()
 	var keys []struct {
 		Key   string
 		Value []byte
 	}
-	s.await("keys of "+m.name, func() error { return get(m.address, "/v1/kv/?recurse", &keys) })
+	s.await("keys of "+m.name, func() error { return getJSON(m.address, "/v1/kv/?recurse", &keys) })
 	found := map[string]string{}
 	for _, k := range keys {
 		found[k.Key] = string(k.Value)
@@ -518,19 +517,19 @@ func (s *site) count(m *machine) {
 		}
 	}
 	if lost > 0 || len(found) < len(s.data) {
-		s.Errorf("%s has %d keys; %d of %d written keys are missing or differ%s", m.name, len(found), lost, len(s.data), s.logs())
+		s.Errorf("%s has %d keys; %d of %d written keys are missing or differ%s", m.name, len(found), lost, len(s.data), s.logTails())
 	}
 }
 
-func put(address, key, value string) error {
-	status, _, body, err := send(http.MethodPut, "http://"+address+":8500/v1/kv/"+key, value)
+func putKey(address, key, value string) error {
+	status, _, body, err := sendRequest(http.MethodPut, "http://"+address+":8500/v1/kv/"+key, value)
 	if err == nil && (status != http.StatusOK || strings.TrimSpace(body) != "true") {
 		err = fmt.Errorf("status %d: %s", status, body)
 	}
 	return err
 }
 
-func get(address, path string, into any) error {
+func getJSON(address, path string, into any) error {
 	client := http.Client{Timeout: 10 * time.Second}
 	resp, err := client.Get("http://" + address + ":8500" + path)
 	if err != nil {
@@ -543,24 +542,24 @@ func get(address, path string, into any) error {
 	return json.NewDecoder(resp.Body).Decode(into)
 }
 
-// block is a fenced code block of a page.
-type block struct{ heading, text string }
+// codeBlock is a fenced code block of a page.
+type codeBlock struct{ heading, text string }
 
 var (
-	fence  = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```$|^## ([^\n]*)$")
-	inline = regexp.MustCompile("`((?:ctl|systemctl) [^`]*)`")
+	fencePattern         = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```$|^## ([^\n]*)$")
+	inlineCommandPattern = regexp.MustCompile("`((?:ctl|systemctl) [^`]*)`")
 )
 
-// blocks returns the blocks of a kind, without their indentation.
-func blocks(t *testing.T, page, kind string) (found []block) {
+// readCodeBlocks returns the blocks of a kind, without their indentation.
+func readCodeBlocks(t *testing.T, page, kind string) (found []codeBlock) {
 	t.Helper()
 	heading := ""
-	for _, m := range fence.FindAllStringSubmatch(readPage(t, page), -1) {
+	for _, m := range fencePattern.FindAllStringSubmatch(readPage(t, page), -1) {
 		switch {
 		case m[4] != "":
 			heading = m[4]
 		case m[2] == kind:
-			found = append(found, block{heading, strings.ReplaceAll("\n"+m[3], "\n"+m[1], "\n")[1:]})
+			found = append(found, codeBlock{heading, strings.ReplaceAll("\n"+m[3], "\n"+m[1], "\n")[1:]})
 		case !slices.Contains([]string{"sh", "json", "text"}, m[2]):
 			t.Errorf("%s, %q: a block of kind %q, want sh for commands, json for configuration or text for output", page, heading, m[2])
 		}
@@ -577,27 +576,27 @@ func readPage(t *testing.T, page string) string {
 	return string(text)
 }
 
-// commandOf returns a line of a page without its comment.
-func commandOf(line string) string {
+// stripComment returns a command line without its comment.
+func stripComment(line string) string {
 	line, _, _ = strings.Cut(line, "  # ")
 	return strings.TrimSpace(line)
 }
 
-// section returns the blocks of commands below a heading.
-func section(t *testing.T, page, heading string) []block {
+// sectionBlocks returns the command blocks under a heading.
+func sectionBlocks(t *testing.T, page, heading string) []codeBlock {
 	t.Helper()
-	found := slices.DeleteFunc(blocks(t, page, "sh"), func(b block) bool { return b.heading != heading })
+	found := slices.DeleteFunc(readCodeBlocks(t, page, "sh"), func(b codeBlock) bool { return b.heading != heading })
 	if len(found) == 0 {
 		t.Fatalf("%s has no commands below %q", page, heading)
 	}
 	return found
 }
 
-// pageCommand is a line of a page, and the name of the machine on which it runs.
-type pageCommand struct{ machine, line string }
+// pageCommand is a line from a page and the host on which it runs.
+type pageCommand struct{ host, line string }
 
-// commands returns the commands of a section, in the order in which they run.
-func commands(t *testing.T, section []block) (all []pageCommand) {
+// parseCommands returns a section's commands in execution order.
+func parseCommands(t *testing.T, section []codeBlock) (all []pageCommand) {
 	t.Helper()
 	for _, b := range section {
 		groups := strings.Split("\n"+b.text, "\n# on ")
@@ -608,7 +607,7 @@ func commands(t *testing.T, section []block) (all []pageCommand) {
 			names, lines, _ := strings.Cut(group, "\n")
 			for name := range strings.SplitSeq(names, ", ") {
 				for line := range strings.Lines(lines) {
-					all = append(all, pageCommand{name, commandOf(line)})
+					all = append(all, pageCommand{name, stripComment(line)})
 				}
 			}
 		}
@@ -616,62 +615,62 @@ func commands(t *testing.T, section []block) (all []pageCommand) {
 	return all
 }
 
-// follow runs the commands of a section.
-func (s *site) follow(section []block) {
-	for _, c := range commands(s.T, section) {
-		switch m := s.machine(c.machine); {
-		case notRunHere[c.line] != "":
+// runSection runs a section's commands.
+func (s *howToCluster) runSection(section []codeBlock) {
+	for _, c := range parseCommands(s.T, section) {
+		switch m := s.hostByName(c.host); {
+		case skippedHowToCommands[c.line] != "":
 		case strings.HasPrefix(c.line, "systemctl "):
 			m.systemctl(c.line)
 		default:
-			m.run(c.line, failingHere[c.line])
+			m.runLine(c.line, failingHowToCommands[c.line])
 		}
 	}
 }
 
-// chaptersAtOnce is larger than the number of parallel tests elsewhere: the chapters mostly wait
+// maxParallelChapters is larger than the number of parallel tests elsewhere: the chapters mostly wait
 // for autopilot, which promotes new servers every ten seconds.
-const chaptersAtOnce = 6
+const maxParallelChapters = 6
 
 // TestHowTo runs the sections of the pages.
 func TestHowTo(t *testing.T) {
 	t.Parallel()
-	binDir := programDir(t)
+	binDir := binaryDir(t)
 	var running sync.WaitGroup
-	slots := make(chan struct{}, chaptersAtOnce)
+	slots := make(chan struct{}, maxParallelChapters)
 	for _, c := range chapters {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
-			t.Run(strings.TrimSuffix(c.page, ".md")+"/"+c.heading, c.run(binDir))
+			t.Run(strings.TrimSuffix(c.page, ".md")+"/"+c.heading, c.testFunc(binDir))
 		})
 	}
 	running.Wait()
 }
 
-// run returns the test of a section.
-func (c chapter) run(binDir string) func(*testing.T) {
+// testFunc returns the test for a section.
+func (c chapter) testFunc(binDir string) func(*testing.T) {
 	return func(t *testing.T) {
-		s := newSite(t, binDir)
-		c.given(s)
-		s.follow(section(t, c.page, c.heading))
-		var peers []*machine
+		s := newHowToCluster(t, binDir)
+		c.setup(s)
+		s.runSection(sectionBlocks(t, c.page, c.heading))
+		var peers []*howToHost
 		for _, name := range c.peers {
-			peers = append(peers, s.machine(name))
+			peers = append(peers, s.hostByName(name))
 		}
 		s.awaitPeers(peers[0], peers)
-		s.await("a write", func() error { return put(peers[0].address, "after", c.heading) })
+		s.await("a write", func() error { return putKey(peers[0].address, "after", c.heading) })
 		s.data["after"] = c.heading
 		for _, m := range peers {
-			s.count(m)
+			s.checkKeys(m)
 		}
-		for _, m := range s.machines {
+		for _, m := range s.hosts {
 			if m.name == clientName {
 				continue // it runs only if the page is about clients
 			}
 			want := slices.Contains(peers, m)
-			s.await("exactly the peers to run", func() error { // a server that has left ends a moment later
-				if m.running() != want {
+			s.await("exactly the peers to run", func() error { // a server that has left exits a moment later
+				if m.isRunning() != want {
 					return fmt.Errorf("%s runs: %t, want %t", m.name, !want, want)
 				}
 				return nil
@@ -680,9 +679,9 @@ func (c chapter) run(binDir string) func(*testing.T) {
 	}
 }
 
-// TestHowToLeavesNothingOut checks that TestHowTo runs every page and every command of the pages,
+// TestHowToCoversAllCommands checks that TestHowTo runs every page and every command of the pages,
 // except those that are listed above.
-func TestHowToLeavesNothingOut(t *testing.T) {
+func TestHowToCoversAllCommands(t *testing.T) {
 	t.Parallel()
 	sections := map[string][]string{}
 	for _, c := range chapters {
@@ -691,16 +690,16 @@ func TestHowToLeavesNothingOut(t *testing.T) {
 	listed := map[string]bool{}
 	for page, headings := range sections {
 		var lines []string
-		for _, b := range blocks(t, page, "sh") {
+		for _, b := range readCodeBlocks(t, page, "sh") {
 			if !slices.Contains(headings, b.heading) {
 				t.Errorf("%s: no chapter of this test runs the commands below %q", page, b.heading)
 			}
 			for line := range strings.Lines(b.text) {
-				lines = append(lines, commandOf(line))
+				lines = append(lines, stripComment(line))
 			}
 		}
-		for _, m := range inline.FindAllStringSubmatch(readPage(t, page), -1) {
-			if onlyNamed[m[1]] == "" && !slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, m[1]) }) {
+		for _, m := range inlineCommandPattern.FindAllStringSubmatch(readPage(t, page), -1) {
+			if mentionedOnlyCommands[m[1]] == "" && !slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, m[1]) }) {
 				t.Errorf("%s names the command %q and does not run it: run it in a block, or list it with the reason", page, m[1])
 			}
 			listed[m[1]] = true
@@ -709,7 +708,7 @@ func TestHowToLeavesNothingOut(t *testing.T) {
 			listed[line] = true
 		}
 	}
-	for _, line := range slices.Concat(slices.Collect(maps.Keys(notRunHere)), slices.Collect(maps.Keys(failingHere)), slices.Collect(maps.Keys(onlyNamed))) {
+	for _, line := range slices.Concat(slices.Collect(maps.Keys(skippedHowToCommands)), slices.Collect(maps.Keys(failingHowToCommands)), slices.Collect(maps.Keys(mentionedOnlyCommands))) {
 		if !listed[line] {
 			t.Errorf("no page has %q: remove the entry", line)
 		}

@@ -16,14 +16,14 @@ import (
 	"github.com/hashicorp/cap/oidc"
 )
 
-// TestLogin logs in with tokens of an OpenID provider, by discovery and by its key, and of a Kubernetes API server.
+// TestLogin logs in with tokens from an OpenID provider, by discovery and by its key, and from a Kubernetes API server.
 func TestLogin(t *testing.T) {
 	t.Parallel()
-	c := startCommandLine(t, "b3e8b2a4-54c8-4d0e-9b6d-0b9f1c9f1a77")
+	c := startCLIEnv(t, "b3e8b2a4-54c8-4d0e-9b6d-0b9f1c9f1a77")
 	management := c.token
 	run := func(want int, line string) string {
 		t.Helper()
-		code, out, errOut := c.run(t, line)
+		code, out, errOut := c.runShell(t, line)
 		if code != want {
 			t.Fatalf("%s: exit code %d, want %d\n%s%s", line, code, want, out, errOut)
 		}
@@ -74,7 +74,7 @@ func TestLogin(t *testing.T) {
 			fmt.Fprint(w, `{"metadata":{}}`)
 		default:
 			var review struct{ Spec struct{ Token string } }
-			_ = json.NewDecoder(r.Body).Decode(&review) // another token is refused below
+			_ = json.NewDecoder(r.Body).Decode(&review) // any other token is rejected below
 			if review.Spec.Token != "pod" {
 				fmt.Fprint(w, `{"status":{"authenticated":false,"error":"invalid bearer token"}}`)
 				return
@@ -116,12 +116,12 @@ func TestLogin(t *testing.T) {
 			t.Errorf("%s: after the logout: %s", login.method, out)
 		}
 	}
-	for _, refused := range []struct{ method, bearer, want string }{
+	for _, rejected := range []struct{ method, bearer, want string }{
 		{"oidc", "late", "expired"}, {"oidc", "other", "Permission denied"}, {"oidc", "pod", "500"}, {"kubernetes", "good", "invalid bearer token"}, {"none", "good", `auth method "none" not found`},
 	} {
-		out := run(1, "ctl login -method "+refused.method+" -bearer-token-file "+refused.bearer+" -token-sink-file refused")
-		if !strings.Contains(out, refused.want) {
-			t.Errorf("%s with the token %q: %s; want %q", refused.method, refused.bearer, out, refused.want)
+		out := run(1, "ctl login -method "+rejected.method+" -bearer-token-file "+rejected.bearer+" -token-sink-file refused")
+		if !strings.Contains(out, rejected.want) {
+			t.Errorf("%s with the token %q: %s; want %q", rejected.method, rejected.bearer, out, rejected.want)
 		}
 	}
 	c.token = management

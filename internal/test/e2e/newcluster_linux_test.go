@@ -11,20 +11,20 @@ import (
 	"time"
 )
 
-// TestNewCluster runs `ctl init` and the scripts that it writes, on five machines with their own networks and file systems:
-// see testdata/newcluster/test.sh.
+// TestNewCluster runs `ctl init` and the scripts that it writes on five hosts, each with its own network and file
+// system: see testdata/newcluster/test.sh.
 func TestNewCluster(t *testing.T) {
 	t.Parallel()
 	runOnNewCluster(t, "test.sh")
 }
 
-// TestDisasterRecovery follows the guide for a lost majority on a cluster from `ctl init`, while clients use a client agent:
-// see testdata/newcluster/recover.sh.
+// TestDisasterRecovery runs the guide for a lost majority on a cluster from `ctl init`, while clients use a client
+// agent: see testdata/newcluster/recover.sh.
 func TestDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	var guide strings.Builder
-	for _, c := range commands(t, section(t, "recover.md", "A majority lost for good")) {
-		fmt.Fprintln(&guide, c.machine, c.line)
+	for _, c := range parseCommands(t, sectionBlocks(t, "recover.md", "A majority lost for good")) {
+		fmt.Fprintln(&guide, c.host, c.line)
 	}
 	file := filepath.Join(t.TempDir(), "guide")
 	if err := os.WriteFile(file, []byte(guide.String()), 0o600); err != nil {
@@ -41,17 +41,17 @@ func TestDisasterRecovery(t *testing.T) {
 	}
 }
 
-// runOnNewCluster runs a script of testdata/newcluster in its own namespaces, with further environment variables.
+// runOnNewCluster runs a script from testdata/newcluster in its own namespaces, with extra environment variables.
 func runOnNewCluster(t *testing.T, script string, env ...string) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("machines with their own users take root")
 	}
-	binDir := programDir(t)
+	binDir := binaryDir(t)
 	sources, err := filepath.Abs("testdata/newcluster")
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The limit is that for a secure cluster; the script takes some seconds.
+	// This is the time limit for setting up a secure cluster; the script takes a few seconds.
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", filepath.Join(sources, script))

@@ -13,8 +13,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-func request(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "http METHOD URL [BODY]")
+func cmdHTTP(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "http METHOD URL [BODY]")
 	body := ""
 	if len(args) > 2 {
 		body = args[2]
@@ -22,14 +22,14 @@ func request(ts *testscript.TestScript, neg bool, args []string) {
 	if file, ok := strings.CutPrefix(body, "@"); ok {
 		body = ts.ReadFile(file)
 	}
-	status, header, text, err := send(args[0], args[1], body)
+	status, header, text, err := sendRequest(args[0], args[1], body)
 	ts.Check(err)
-	_, err = io.WriteString(ts.Stdout(), printed(status, header, text))
+	_, err = io.WriteString(ts.Stdout(), formatResponse(status, header, text))
 	ts.Check(err)
 }
 
-// printed returns an answer as text for scripts: status, headers and body.
-func printed(status int, header http.Header, body string) string {
+// formatResponse formats a response for scripts: status, headers and body.
+func formatResponse(status int, header http.Header, body string) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "%d\n", status)
 	_ = header.Write(&out) // writing to a Builder never fails
@@ -37,8 +37,8 @@ func printed(status int, header http.Header, body string) string {
 	return out.String()
 }
 
-func send(method, url, body string) (int, http.Header, string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func sendRequest(method, url, body string) (int, http.Header, string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -53,13 +53,13 @@ func send(method, url, body string) (int, http.Header, string, error) {
 	return resp.StatusCode, resp.Header, string(text), err
 }
 
-// sendBytes sends bytes to a port, for requests that no HTTP client sends.
-func sendBytes(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "send ADDRESS FILE")
-	conn, err := net.DialTimeout("tcp", args[0], patience)
+// cmdSend sends raw bytes to a port, for requests that no HTTP client would send.
+func cmdSend(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "send ADDRESS FILE")
+	conn, err := net.DialTimeout("tcp", args[0], waitTimeout)
 	ts.Check(err)
 	defer conn.Close()
-	ts.Check(conn.SetDeadline(time.Now().Add(patience)))
+	ts.Check(conn.SetDeadline(time.Now().Add(waitTimeout)))
 	_, err = io.WriteString(conn, strings.ReplaceAll(strings.TrimSuffix(ts.ReadFile(args[1]), "\n"), "\n", "\r\n"))
 	ts.Check(err)
 	ts.Check(conn.(*net.TCPConn).CloseWrite())
@@ -67,8 +67,8 @@ func sendBytes(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-func capture(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "capture NAME REGEXP")
+func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "capture NAME REGEXP")
 	want, err := regexp.Compile("(?m)" + args[1])
 	ts.Check(err)
 	found := want.FindStringSubmatch(ts.ReadFile("stdout"))

@@ -17,26 +17,26 @@ import (
 )
 
 var (
-	update  = flag.Bool("update", false, "rewrite the scripts' expected output")
-	program = flag.String("ctl", "", "directory of the ctl program to test; empty builds it")
+	update     = flag.Bool("update", false, "rewrite the scripts' expected output")
+	ctlDirFlag = flag.String("ctl", "", "directory of the ctl program to test; empty builds it")
 )
 
 // addresses reserves loopback addresses for all tests of this package.
 var addresses agentproc.Allocator
 
-// patience bounds every wait of a script.
-const patience = 60 * time.Second
+// waitTimeout bounds every wait of a script.
+const waitTimeout = 60 * time.Second
 
-// atOnce is the number of scripts that run at the same time for each processor, without
-// -parallel. Most of the time they wait for gossip and elections.
-const atOnce = 2
+// scriptsPerCPU is the number of scripts that run in parallel per CPU, unless -parallel is set. They mostly wait for
+// gossip and elections.
+const scriptsPerCPU = 2
 
 func TestMain(m *testing.M) {
 	flag.Parse()
 	chosen := false
 	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "test.parallel" })
 	if !chosen {
-		if err := flag.Set("test.parallel", strconv.Itoa(atOnce*runtime.GOMAXPROCS(0))); err != nil {
+		if err := flag.Set("test.parallel", strconv.Itoa(scriptsPerCPU*runtime.GOMAXPROCS(0))); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -44,11 +44,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// programDir returns the directory of the program to test. Without -ctl it builds the program.
-func programDir(t *testing.T) string {
+// binaryDir returns the directory of the binary under test. Without -ctl it builds the binary.
+func binaryDir(t *testing.T) string {
 	t.Helper()
-	if *program != "" {
-		return *program
+	if *ctlDirFlag != "" {
+		return *ctlDirFlag
 	}
 	dir := t.TempDir()
 	if _, err := agentproc.Build(t.Context(), dir, ""); err != nil {
@@ -59,7 +59,7 @@ func programDir(t *testing.T) string {
 
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	binDir := programDir(t)
+	binDir := binaryDir(t)
 	if err := agentproc.CanListen(addresses.Loopback(1)[0]); err != nil {
 		t.Fatalf("scripts need the whole loopback block 127.0.0.0/8: %v", err)
 	}
@@ -69,7 +69,7 @@ func TestScripts(t *testing.T) {
 	}
 	for _, dir := range dirs {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
-			t.Parallel() // so that the scripts of all nouns run at the same time
+			t.Parallel() // so that the scripts in all directories run in parallel
 			runScripts(t, dir, binDir)
 		})
 	}
@@ -83,27 +83,27 @@ func runScripts(t *testing.T, dir, binDir string) {
 		UpdateScripts:       *update,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
-		Setup:               func(env *testscript.Env) error { return setup(env, binDir, &addresses) },
-		Condition:           condition,
+		Setup:               func(env *testscript.Env) error { return setupScriptEnv(env, binDir, &addresses) },
+		Condition:           evalCondition,
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"agent": startAgent, "start": start, "halt": haltAgent, "signal": signalAgent, "exit": awaitExit, "logged": logged,
-			"ready": ready, "roles": roles, "eventually": eventually, "clock": clock,
-			"http": request, "send": sendBytes, "capture": capture, "fill": fill, "flip": flip, "expand": expand,
-			"listen": listen, "dns": dnsVerb, "xds": xdsVerb, "found": found, "quiet": quiet,
-			"terminal": terminal, "shell": shell, "press": press, "shows": shows, "resize": resize, "picture": picture,
+			"agent": cmdAgent, "start": cmdStart, "halt": cmdHalt, "signal": cmdSignal, "exit": cmdExit, "logged": cmdLogged,
+			"ready": cmdReady, "roles": cmdRoles, "eventually": cmdEventually, "clock": cmdClock,
+			"http": cmdHTTP, "send": cmdSend, "capture": cmdCapture, "fill": cmdFill, "flip": cmdFlip, "expand": cmdExpand,
+			"listen": cmdListen, "dns": cmdDNS, "xds": cmdXDS, "found": cmdFound, "quiet": cmdQuiet,
+			"terminal": cmdTerminal, "shell": cmdShell, "press": cmdPress, "shows": cmdShows, "resize": cmdResize, "picture": cmdScreenshot,
 		},
 	})
 }
 
-func setup(env *testscript.Env, binDir string, alloc *agentproc.Allocator) error {
+func setupScriptEnv(env *testscript.Env, binDir string, alloc *agentproc.Allocator) error {
 	for i, address := range alloc.Loopback(4) {
 		env.Setenv("A"+strconv.Itoa(i+1), address)
 	}
 	env.Setenv("PATH", binDir+string(os.PathListSeparator)+env.Getenv("PATH"))
 	env.Setenv("CTL", filepath.Join(binDir, "ctl"))
 	env.Setenv("HOME", env.WorkDir)
-	running := &agents{byName: map[string]*background{}}
-	env.Values[agentsKey{}] = running
+	running := &processTable{byName: map[string]*backgroundProcess{}}
+	env.Values[processTableKey{}] = running
 	env.Values[clockKey{}] = new(time.Time)
 	held := &listeners{byAddress: map[string]net.Listener{}}
 	env.Values[listenersKey{}] = held
@@ -112,23 +112,23 @@ func setup(env *testscript.Env, binDir string, alloc *agentproc.Allocator) error
 		running.mu.Lock()
 		defer running.mu.Unlock()
 		for _, b := range running.byName {
-			_ = b.cmd.Process.Kill() // may have ended
+			_ = b.cmd.Process.Kill() // may have exited
 			<-b.exited
 		}
 	})
 	return nil
 }
 
-func condition(name string) (bool, error) {
+func evalCondition(name string) (bool, error) {
 	if name == "root" {
 		return os.Geteuid() == 0, nil
 	}
 	return false, fmt.Errorf("unknown condition %q", name)
 }
 
-// usage ends the script if a verb has too few arguments or is negated.
-func usage(ts *testscript.TestScript, neg bool, args []string, least int, text string) {
-	if neg || len(args) < least {
+// checkUsage fails the script if a command has too few arguments or is negated.
+func checkUsage(ts *testscript.TestScript, neg bool, args []string, minArgs int, text string) {
+	if neg || len(args) < minArgs {
 		ts.Fatalf("usage: %s", text)
 	}
 }

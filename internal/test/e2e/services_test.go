@@ -17,7 +17,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// listenersKey is the key of a script's value with its open ports.
+// listenersKey is the script value key for the script's listeners.
 type listenersKey struct{}
 
 type listeners struct {
@@ -29,13 +29,13 @@ func (l *listeners) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, open := range l.byAddress {
-		_ = open.Close() // the script has ended
+		_ = open.Close() // the script has finished
 	}
 }
 
-// listen accepts connections on a port, as a service does for a TCP check.
-func listen(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, false, args, 1, "[!] listen ADDRESS:PORT")
+// cmdListen accepts connections on a port, as a service does for a TCP check.
+func cmdListen(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, false, args, 1, "[!] listen ADDRESS:PORT")
 	held := ts.Value(listenersKey{}).(*listeners)
 	held.mu.Lock()
 	defer held.mu.Unlock()
@@ -54,7 +54,7 @@ func listen(ts *testscript.TestScript, neg bool, args []string) {
 	open, err := net.Listen("tcp", args[0])
 	ts.Check(err)
 	held.byAddress[args[0]] = open
-	go func() { // ends with the listener
+	go func() { // exits when the listener is closed
 		for {
 			conn, err := open.Accept()
 			if err != nil {
@@ -65,21 +65,21 @@ func listen(ts *testscript.TestScript, neg bool, args []string) {
 	}()
 }
 
-func dnsVerb(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 3, "dns ADDRESS TYPE NAME")
-	out, err := named(args)()
+func cmdDNS(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 3, "dns ADDRESS TYPE NAME")
+	out, err := dnsAttempt(args)()
 	ts.Check(err)
 	_, err = io.WriteString(ts.Stdout(), out)
 	ts.Check(err)
 }
 
-// named sends a question to the DNS server of an agent, and returns the answer as text.
-func named(args []string) func() (string, error) {
+// dnsAttempt returns a function that queries an agent's DNS server and formats the response.
+func dnsAttempt(args []string) func() (string, error) {
 	return func() (string, error) {
 		if len(args) != 3 {
 			return "", errors.New("usage: dns ADDRESS TYPE NAME")
 		}
-		m, err := ask(args[0], args[1], args[2])
+		m, err := queryDNS(args[0], args[1], args[2])
 		if err != nil {
 			return "", err
 		}
@@ -94,47 +94,47 @@ func named(args []string) func() (string, error) {
 	}
 }
 
-// ask sends one question over UDP, and over TCP if the answer is truncated.
-func ask(address, qtype, name string) (*dns.Msg, error) {
+// queryDNS sends one query over UDP, and retries over TCP if the response is truncated.
+func queryDNS(address, qtype, name string) (*dns.Msg, error) {
 	t, ok := dns.StringToType[qtype]
 	if !ok {
 		return nil, fmt.Errorf("unknown type %q", qtype)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	q := new(dns.Msg).SetQuestion(dns.Fqdn(name), t)
 	at := net.JoinHostPort(address, "8600")
-	m, _, err := (&dns.Client{Timeout: patience}).ExchangeContext(ctx, q, at)
+	m, _, err := (&dns.Client{Timeout: waitTimeout}).ExchangeContext(ctx, q, at)
 	if err == nil && m.Truncated {
-		m, _, err = (&dns.Client{Net: "tcp", Timeout: patience}).ExchangeContext(ctx, q, at)
+		m, _, err = (&dns.Client{Net: "tcp", Timeout: waitTimeout}).ExchangeContext(ctx, q, at)
 	}
 	return m, err
 }
 
-// found waits until the agents return the expected healthy instance of a service by DNS and HTTP.
-func found(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, false, args, 3, "[!] found SERVICE PORT ADDRESS...")
+// cmdFound waits until the agents return the expected healthy instance of a service by DNS and HTTP.
+func cmdFound(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, false, args, 3, "[!] found SERVICE PORT ADDRESS...")
 	port, err := strconv.Atoi(args[1])
 	ts.Check(err)
 	for _, address := range args[2:] {
-		poll(ts, fmt.Sprintf("found %s (not: %t) through %s", args[0], neg, address), requestTick, func() error {
-			return lookUp(address, args[0], port, !neg)
+		poll(ts, fmt.Sprintf("found %s (not: %t) through %s", args[0], neg, address), requestPollInterval, func() error {
+			return checkDiscovery(address, args[0], port, !neg)
 		})
 	}
 }
 
-// lookUp returns an error unless DNS and HTTP both return exactly one healthy instance of a service,
-// on port, or none if port is "".
-func lookUp(address, service string, port int, want bool) error {
-	srv, err := ask(address, "SRV", service+".service.consul")
+// checkDiscovery returns an error unless DNS and HTTP both return exactly one healthy instance of a service, on port,
+// or none if want is false.
+func checkDiscovery(address, service string, port int, want bool) error {
+	srv, err := queryDNS(address, "SRV", service+".service.consul")
 	if err != nil {
 		return err
 	}
-	a, err := ask(address, "A", service+".service.consul")
+	a, err := queryDNS(address, "A", service+".service.consul")
 	if err != nil {
 		return err
 	}
-	status, _, body, err := send(http.MethodGet, "http://"+address+":8500/v1/health/service/"+service+"?passing", "")
+	status, _, body, err := sendRequest(http.MethodGet, "http://"+address+":8500/v1/health/service/"+service+"?passing", "")
 	if err != nil {
 		return err
 	}
@@ -157,13 +157,13 @@ func lookUp(address, service string, port int, want bool) error {
 	return nil
 }
 
-// quiet waits until a server's Raft log has not grown for the given time.
-func quiet(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "quiet DURATION ADDRESS")
+// cmdQuiet waits until a server's Raft log has not grown for the given time.
+func cmdQuiet(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 2, "quiet DURATION ADDRESS")
 	span, err := time.ParseDuration(args[0])
 	ts.Check(err)
 	last, since := "", time.Now()
-	poll(ts, "quiet "+strings.Join(args, " "), logTick, func() error {
+	poll(ts, "quiet "+strings.Join(args, " "), logPollInterval, func() error {
 		index, err := lastLogIndex(args[1])
 		if err != nil {
 			return err
@@ -179,7 +179,7 @@ func quiet(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 func lastLogIndex(address string) (string, error) {
-	_, _, body, err := send(http.MethodGet, "http://"+address+":8500/v1/agent/self", "")
+	_, _, body, err := sendRequest(http.MethodGet, "http://"+address+":8500/v1/agent/self", "")
 	if err != nil {
 		return "", err
 	}

@@ -16,14 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// asked matches queries that a terminal answers: for its attributes, the position of the cursor,
-// its version, a mode or colours.
-var asked = regexp.MustCompile("\x1b\\[[>=?]?[0-9;]*[cnqu]|\x1b\\[\\?[0-9;]*\\$p|\x1b\\][0-9;]*;\\?")
+// terminalQueryPattern matches escape sequences that query a terminal for its attributes, cursor position, version, a
+// mode or colors.
+var terminalQueryPattern = regexp.MustCompile("\x1b\\[[>=?]?[0-9;]*[cnqu]|\x1b\\[\\?[0-9;]*\\$p|\x1b\\][0-9;]*;\\?")
 
-// TestCommandsDoNotQueryTheTerminal runs commands without a terminal, and on a terminal that
-// answers no queries: they must not wait for an answer. It logs the duration of each command.
+// TestCommandsDoNotQueryTheTerminal runs commands without a terminal, and on a terminal that ignores queries: they must
+// not wait for a response. It logs each command's duration.
 func TestCommandsDoNotQueryTheTerminal(t *testing.T) {
-	c := startCommandLine(t, "")
+	c := startCLIEnv(t, "")
 	for _, r := range []struct {
 		args   string
 		code   int
@@ -48,12 +48,12 @@ func TestCommandsDoNotQueryTheTerminal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var took []time.Duration
 			for range 11 {
-				got := c.direct(t, r.silent, strings.Fields(r.args)...)
+				got := c.execCtl(t, r.silent, strings.Fields(r.args)...)
 				took = append(took, got.took)
 				if got.code != r.code || got.out == "" {
 					t.Fatalf("exit code %d, want %d: %q", got.code, r.code, got.out)
 				}
-				if q := asked.FindString(got.out); q != "" {
+				if q := terminalQueryPattern.FindString(got.out); q != "" {
 					t.Fatalf("the command sent the query %q to the terminal", q)
 				}
 			}
@@ -63,21 +63,20 @@ func TestCommandsDoNotQueryTheTerminal(t *testing.T) {
 	}
 }
 
-// ran is the result of a command.
-type ran struct {
+type commandResult struct {
 	code int
 	out  string
 	took time.Duration
 }
 
-// direct runs ctl without a shell. With silent it runs on a terminal that answers no queries.
-func (c *commandLine) direct(t *testing.T, silent bool, args ...string) ran {
+// execCtl runs ctl without a shell. With silent it runs on a terminal that ignores queries.
+func (c *cliEnv) execCtl(t *testing.T, silent bool, args ...string) commandResult {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), filepath.Join(c.bin, "ctl"), args...)
 	cmd.Dir = c.dir
 	cmd.Env = []string{"HOME=" + c.dir, "TERM=xterm-256color", "CONSUL_HTTP_ADDR=http://" + c.address + ":8500"}
-	ended := func(began time.Time, out []byte) ran {
-		return ran{cmd.ProcessState.ExitCode(), string(out), time.Since(began)}
+	result := func(began time.Time, out []byte) commandResult {
+		return commandResult{cmd.ProcessState.ExitCode(), string(out), time.Since(began)}
 	}
 	if !silent {
 		began := time.Now()
@@ -85,7 +84,7 @@ func (c *commandLine) direct(t *testing.T, silent bool, args ...string) ran {
 		if cmd.ProcessState == nil {
 			t.Fatal(err)
 		}
-		return ended(began, text)
+		return result(began, text)
 	}
 	master, slave, err := openTerminal()
 	if err != nil {
@@ -100,12 +99,12 @@ func (c *commandLine) direct(t *testing.T, silent bool, args ...string) ran {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, _ := io.ReadAll(master) // ends with EIO when the program has ended
+	text, _ := io.ReadAll(master) // returns EIO once the process has exited
 	_ = cmd.Wait()                // the exit code is in ProcessState
-	return ended(began, text)
+	return result(began, text)
 }
 
-// openTerminal returns both ends of a new terminal.
+// openTerminal returns both sides of a new pseudoterminal.
 func openTerminal() (master, slave *os.File, err error) {
 	master, err = os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {

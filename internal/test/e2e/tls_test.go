@@ -31,16 +31,16 @@ type secureCluster struct {
 	procs []*agentproc.Process
 }
 
-// put issues a certificate for the i-th agent and replaces its files by rename, the key first, as
-// careful programs do. It returns the serial number.
-func (c *secureCluster) put(i int) string {
+// installCertificate issues a certificate for the i-th agent and replaces its files by rename, the key first, as
+// careful tools do. It returns the serial number.
+func (c *secureCluster) installCertificate(i int) string {
 	c.t.Helper()
 	role := certgen.Server
 	if i == 3 {
 		role = certgen.Client
 	}
 	cert, key, err := c.ca.Issue(certgen.Options{
-		Role: role, Datacenter: "dc1", Domain: "consul", Validity: time.Hour, IPs: []net.IP{net.ParseIP(c.bind(i))},
+		Role: role, Datacenter: "dc1", Domain: "consul", Validity: time.Hour, IPs: []net.IP{net.ParseIP(c.bindAddr(i))},
 	})
 	if err != nil {
 		c.t.Fatal(err)
@@ -61,16 +61,16 @@ func (c *secureCluster) put(i int) string {
 	return pair.Leaf.SerialNumber.String()
 }
 
-func (c *secureCluster) bind(i int) string { return c.procs[i].Spec.Bind }
+func (c *secureCluster) bindAddr(i int) string { return c.procs[i].Spec.Bind }
 
-func startSecure(t *testing.T) *secureCluster {
+func startTLSCluster(t *testing.T) *secureCluster {
 	t.Helper()
-	return startAgents(t, (*secureCluster).full)
+	return startAgents(t, (*secureCluster).fullTLSConfig)
 }
 
-// full returns the configuration of the i-th agent with TLS for all connections.
-func (c *secureCluster) full(i int) map[string]any {
-	defaults := c.files(i)
+// fullTLSConfig returns the i-th agent's configuration with TLS for all connections.
+func (c *secureCluster) fullTLSConfig(i int) map[string]any {
+	defaults := c.tlsFileSettings(i)
 	defaults["verify_incoming"], defaults["verify_outgoing"] = true, true
 	return map[string]any{
 		"ports": map[string]any{"https": 8501},
@@ -78,8 +78,8 @@ func (c *secureCluster) full(i int) map[string]any {
 	}
 }
 
-// files returns the settings with the files of the i-th agent.
-func (c *secureCluster) files(i int) map[string]any {
+// tlsFileSettings returns the settings that name the i-th agent's TLS files.
+func (c *secureCluster) tlsFileSettings(i int) map[string]any {
 	return map[string]any{
 		"ca_file": filepath.Join(c.dir, "ca.pem"), "cert_file": filepath.Join(c.dir, fmt.Sprintf("%d-cert.pem", i)),
 		"key_file": filepath.Join(c.dir, fmt.Sprintf("%d-key.pem", i)),
@@ -90,7 +90,7 @@ func (c *secureCluster) files(i int) map[string]any {
 // configuration does not use them.
 func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) *secureCluster {
 	t.Helper()
-	binDir := programDir(t)
+	binDir := binaryDir(t)
 	ca, err := certgen.NewCA(certgen.CAOptions{Validity: 24 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) 
 	}
 	addresses := addresses.Loopback(4)
 	started := 0
-	t.Cleanup(func() { // of the current processes, which a test may have replaced
+	t.Cleanup(func() { // kills the current processes, which a test may have replaced
 		for _, p := range c.procs[:started] {
 			p.Kill()
 		}
@@ -116,7 +116,7 @@ func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) 
 			spec.Expect = 3
 		}
 		c.procs = append(c.procs, &agentproc.Process{Spec: spec})
-		c.put(i)
+		c.installCertificate(i)
 		p, err := agentproc.Start(spec)
 		if err != nil {
 			t.Fatal(err)
@@ -127,8 +127,8 @@ func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) 
 	return c
 }
 
-// client returns a client with a certificate for commands.
-func (c *secureCluster) client() *http.Client {
+// newTLSClient returns an HTTP client with a CLI certificate.
+func (c *secureCluster) newTLSClient() *http.Client {
 	cert, key, err := c.ca.Issue(certgen.Options{Role: certgen.CLI, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 	if err != nil {
 		c.t.Fatal(err)
@@ -139,14 +139,14 @@ func (c *secureCluster) client() *http.Client {
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(c.ca.Cert)
-	// Without persistent connections every request has a new handshake.
+	// Without keep-alives, every request has a new handshake.
 	return &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{
 		RootCAs: roots, Certificates: []tls.Certificate{pair}, ServerName: "localhost",
 	}}}
 }
 
-func (c *secureCluster) write(ctx context.Context, client *http.Client, i int, key, value string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+net.JoinHostPort(c.bind(i), "8501")+"/v1/kv/"+key, strings.NewReader(value))
+func (c *secureCluster) putKey(ctx context.Context, client *http.Client, i int, key, value string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+net.JoinHostPort(c.bindAddr(i), "8501")+"/v1/kv/"+key, strings.NewReader(value))
 	if err != nil {
 		return err
 	}
@@ -162,8 +162,8 @@ func (c *secureCluster) write(ctx context.Context, client *http.Client, i int, k
 	return err
 }
 
-// presents returns the serial number of the certificate at a port.
-func presents(t *testing.T, address, protocol string) string {
+// presentedSerial returns the serial number of the certificate served at address.
+func presentedSerial(t *testing.T, address, protocol string) string {
 	t.Helper()
 	serial := ""
 	conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(t.Context(), "tcp", address)
@@ -175,7 +175,7 @@ func presents(t *testing.T, address, protocol string) string {
 		serial = s.PeerCertificates[0].SerialNumber.String()
 		return nil
 	}})
-	_ = client.HandshakeContext(t.Context()) // the server may refuse the client after it has sent its certificate
+	_ = client.HandshakeContext(t.Context()) // the server may reject the client after sending its certificate
 	return serial
 }
 
@@ -184,11 +184,11 @@ func presents(t *testing.T, address, protocol string) string {
 // retries.
 func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 	t.Parallel()
-	c := startSecure(t)
-	client := c.client()
+	c := startTLSCluster(t)
+	client := c.newTLSClient()
 	for i := range c.procs {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		err := c.procs[i].Await(ctx, 50*time.Millisecond, func(ctx context.Context) bool { return c.write(ctx, client, i, "ready", "1") == nil })
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		err := c.procs[i].Await(ctx, 50*time.Millisecond, func(ctx context.Context) bool { return c.putKey(ctx, client, i, "ready", "1") == nil })
 		cancel()
 		if err != nil {
 			t.Fatal(err)
@@ -199,13 +199,13 @@ func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 	var written, retried, failed atomic.Int64
 	for w := range 8 {
 		writers.Go(func() {
-			client := c.client()
+			client := c.newTLSClient()
 			for n := 0; ctx.Err() == nil; n++ {
 				key := fmt.Sprintf("w%d", w)
-				err := c.write(context.Background(), client, w%4, key, fmt.Sprint(n))
+				err := c.putKey(context.Background(), client, w%4, key, fmt.Sprint(n))
 				for tries := 0; err != nil && tries < 10; tries++ { // clients retry, too
 					retried.Add(1)
-					err = c.write(context.Background(), client, (w+tries)%4, key, fmt.Sprint(n))
+					err = c.putKey(context.Background(), client, (w+tries)%4, key, fmt.Sprint(n))
 				}
 				if err != nil {
 					failed.Add(1)
@@ -219,8 +219,8 @@ func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 	loaded := regexp.MustCompile(`loaded a certificate`)
 	for i, p := range c.procs {
 		before := len(loaded.FindAllString(p.LogTail(1<<20), -1))
-		serial := c.put(i)
-		wait, cancel := context.WithTimeout(t.Context(), patience)
+		serial := c.installCertificate(i)
+		wait, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		err := p.Await(wait, 20*time.Millisecond, func(context.Context) bool {
 			return len(loaded.FindAllString(p.LogTail(1<<20), -1)) > before
 		})
@@ -228,11 +228,11 @@ func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := presents(t, net.JoinHostPort(c.bind(i), "8501"), "h2"); got != serial {
+		if got := presentedSerial(t, net.JoinHostPort(c.bindAddr(i), "8501"), "h2"); got != serial {
 			t.Errorf("%s presents %s over HTTPS, want %s", p.Spec.Name, got, serial)
 		}
 		if i < 3 {
-			if got := presents(t, net.JoinHostPort(c.bind(i), "8300"), "ctl-rpc"); got != serial {
+			if got := presentedSerial(t, net.JoinHostPort(c.bindAddr(i), "8300"), "ctl-rpc"); got != serial {
 				t.Errorf("%s presents %s on the cluster port, want %s", p.Spec.Name, got, serial)
 			}
 		}
@@ -240,7 +240,7 @@ func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(c.dir, fmt.Sprintf("%d-cert.pem", i)), []byte("broken"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		wait, cancel = context.WithTimeout(t.Context(), patience)
+		wait, cancel = context.WithTimeout(t.Context(), waitTimeout)
 		err = p.Await(wait, 20*time.Millisecond, func(context.Context) bool {
 			return strings.Contains(p.LogTail(1<<20), "the previous certificates stay active")
 		})
@@ -248,10 +248,10 @@ func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := presents(t, net.JoinHostPort(c.bind(i), "8501"), "h2"); got != serial {
+		if got := presentedSerial(t, net.JoinHostPort(c.bindAddr(i), "8501"), "h2"); got != serial {
 			t.Errorf("with a broken file %s presents %s, want %s", p.Spec.Name, got, serial)
 		}
-		c.put(i)
+		c.installCertificate(i)
 	}
 	stop()
 	writers.Wait()

@@ -16,9 +16,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// upgrade has the documented steps that introduce TLS in a running cluster. Each step restarts all
-// agents, one after the other.
-var upgrade = []struct {
+// tlsUpgradeSteps holds the documented steps that enable TLS in a running cluster. Each step is a rolling restart of
+// all agents.
+var tlsUpgradeSteps = []struct {
 	name     string
 	defaults map[string]any // besides the files
 	hostname bool
@@ -35,7 +35,7 @@ func TestTLSIsIntroducedUnderWrites(t *testing.T) {
 	hosts := make([]string, len(c.procs))
 	for i, p := range c.procs {
 		hosts[i] = p.Spec.HTTPAddr()
-		c.await(i)
+		c.awaitReady(i)
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
@@ -45,7 +45,7 @@ func TestTLSIsIntroducedUnderWrites(t *testing.T) {
 	for w := range 4 {
 		writers.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				if !putSomewhere(t, hosts, w, fmt.Sprintf("w%d", w), fmt.Sprint(n), &retried) {
+				if !putWithFailover(t, hosts, w, fmt.Sprintf("w%d", w), fmt.Sprint(n), &retried) {
 					t.Errorf("write %d of writer %d failed everywhere", n, w)
 					return
 				}
@@ -53,12 +53,12 @@ func TestTLSIsIntroducedUnderWrites(t *testing.T) {
 			}
 		})
 	}
-	for _, step := range upgrade {
+	for _, step := range tlsUpgradeSteps {
 		for i, p := range c.procs {
 			if err := p.Stop(30 * time.Second); err != nil {
 				t.Fatal(err)
 			}
-			defaults := c.files(i)
+			defaults := c.tlsFileSettings(i)
 			maps.Copy(defaults, step.defaults)
 			spec := p.Spec
 			spec.Extra = map[string]any{"tls": map[string]any{"defaults": defaults, "internal_rpc": map[string]any{"verify_server_hostname": step.hostname}}}
@@ -67,7 +67,7 @@ func TestTLSIsIntroducedUnderWrites(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.procs[i] = next
-			c.await(i)
+			c.awaitReady(i)
 		}
 		t.Logf("%s everywhere: %d writes, %d attempts repeated", step.name, written.Load(), retried.Load())
 	}
@@ -76,8 +76,8 @@ func TestTLSIsIntroducedUnderWrites(t *testing.T) {
 	if written.Load() < 50 {
 		t.Errorf("%d writes during the test, want at least 50", written.Load())
 	}
-	// Servers must refuse connections without TLS.
-	conn, err := net.Dial("tcp", net.JoinHostPort(c.bind(0), "8300"))
+	// Servers must reject plaintext connections.
+	conn, err := net.Dial("tcp", net.JoinHostPort(c.bindAddr(0), "8300"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,27 +89,27 @@ func TestTLSIsIntroducedUnderWrites(t *testing.T) {
 	if n, _ := io.Copy(io.Discard, conn); n > 0 {
 		t.Errorf("a server answers a connection without TLS with %d bytes, want none", n)
 	}
-	if got := presents(t, net.JoinHostPort(c.bind(0), "8300"), "ctl-rpc"); got == "" {
+	if got := presentedSerial(t, net.JoinHostPort(c.bindAddr(0), "8300"), "ctl-rpc"); got == "" {
 		t.Error("a server presents no certificate")
 	}
 }
 
-// await waits until an agent accepts writes and, for a server, until the cluster is healthy, as an
+// awaitReady waits until an agent accepts writes and, for a server, until the cluster is healthy, as an
 // operator does before the next restart.
-func (c *secureCluster) await(i int) {
+func (c *secureCluster) awaitReady(i int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 90*time.Second)
 	defer cancel()
 	err := c.procs[i].Await(ctx, 100*time.Millisecond, func(ctx context.Context) bool {
-		return c.procs[i].Put(ctx, http.DefaultClient, "ready", "1") && (i == 3 || healthy(ctx, c.procs[i]))
+		return c.procs[i].Put(ctx, http.DefaultClient, "ready", "1") && (i == 3 || autopilotIsHealthy(ctx, c.procs[i]))
 	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// healthy reports whether autopilot reports all three servers as healthy.
-func healthy(ctx context.Context, p *agentproc.Process) bool {
+// autopilotIsHealthy reports whether autopilot reports all three servers as healthy.
+func autopilotIsHealthy(ctx context.Context, p *agentproc.Process) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Spec.HTTPAddr()+"/v1/operator/autopilot/health", nil)
 	if err != nil {
 		return false
@@ -126,13 +126,12 @@ func healthy(ctx context.Context, p *agentproc.Process) bool {
 	return json.NewDecoder(resp.Body).Decode(&health) == nil && health.Healthy && len(health.Servers) == 3
 }
 
-// putSomewhere writes through one agent and, after a failure, through the next, for at most a
-// minute.
-func putSomewhere(t *testing.T, hosts []string, first int, key, value string, retried *atomic.Int64) bool {
+// putWithFailover writes through one agent and, after a failure, through the next, for at most a minute.
+func putWithFailover(t *testing.T, hosts []string, first int, key, value string, retried *atomic.Int64) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
 	defer cancel()
-	pause := time.NewTicker(100 * time.Millisecond)
-	defer pause.Stop()
+	retryTicker := time.NewTicker(100 * time.Millisecond)
+	defer retryTicker.Stop()
 	for tries := 0; ; tries++ {
 		host, _, _ := net.SplitHostPort(hosts[(first+tries)%len(hosts)]) // HTTPAddr always returns host:port
 		if (&agentproc.Process{Spec: agentproc.Spec{Bind: host}}).Put(ctx, http.DefaultClient, key, value) {
@@ -140,7 +139,7 @@ func putSomewhere(t *testing.T, hosts []string, first int, key, value string, re
 		}
 		retried.Add(1)
 		select {
-		case <-pause.C:
+		case <-retryTicker.C:
 		case <-ctx.Done():
 			return false
 		}

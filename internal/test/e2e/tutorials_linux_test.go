@@ -13,16 +13,15 @@ import (
 	"time"
 )
 
-// TestTutorials runs the commands of the README and the tutorials word for word, each page in a new
-// directory, and compares the outputs that the page shows. Commands that run until they are stopped have
-// a terminal of their own.
+// TestTutorials runs the commands in the README and the tutorials verbatim, each page in a new directory, and compares
+// their output with the page. Long-running commands get their own terminal.
 func TestTutorials(t *testing.T) {
 	t.Parallel()
-	binDir := programDir(t)
+	binDir := binaryDir(t)
 	for _, x := range []struct{ page, shell string }{
 		{"README.md", "bash"},
 		{"docs/tutorials/first-steps.md", "bash"},
-		{"docs/tutorials/first-steps.md", "zsh"}, // the shell of macOS
+		{"docs/tutorials/first-steps.md", "zsh"}, // the macOS default shell
 		{"docs/tutorials/first-cluster.md", "bash"},
 		{"docs/tutorials/dashboard.md", "bash"},
 	} {
@@ -37,7 +36,7 @@ func TestTutorials(t *testing.T) {
 			}
 			s := openShell(t, x.shell, binDir)
 			for _, step := range steps {
-				s.follow(step)
+				s.runStep(step)
 			}
 		})
 	}
@@ -57,12 +56,12 @@ func readSteps(page string) (steps []step) {
 	return steps
 }
 
-// endless matches commands that run until they are stopped.
-var endless = regexp.MustCompile(`(?m)^(make run|make demo|ctl demo|ctl agent .*[^&]|ctl .* -watch .*)$`)
+// longRunningPattern matches commands that run until they are stopped.
+var longRunningPattern = regexp.MustCompile(`(?m)^(make run|make demo|ctl demo|ctl agent .*[^&]|ctl .* -watch .*)$`)
 
-// openShell starts a shell in the test's own network, where all addresses of the pages are free, and with its
-// own processes, so that a page may end them by name.
-func openShell(t *testing.T, program, binDir string) *shellProcess {
+// openShell starts a shell in its own network namespace, where all addresses in the pages are free, and its own PID
+// namespace, so that a page can kill processes by name.
+func openShell(t *testing.T, shellName, binDir string) *shellProcess {
 	t.Helper()
 	s := &shellProcess{T: t, dir: t.TempDir()}
 	root, err := filepath.Abs("../../..")
@@ -72,11 +71,11 @@ func openShell(t *testing.T, program, binDir string) *shellProcess {
 	if err := os.Symlink(binDir, filepath.Join(s.dir, "bin")); err != nil { // the first pages have not installed it
 		t.Fatal(err)
 	}
-	own := []string{"--net", "--pid", "--fork", "--kill-child", "--mount-proc"}
+	unshareArgs := []string{"--net", "--pid", "--fork", "--kill-child", "--mount-proc"}
 	if os.Geteuid() != 0 {
-		own = append(own, "--map-root-user")
+		unshareArgs = append(unshareArgs, "--map-root-user")
 	}
-	cmd := exec.CommandContext(t.Context(), "unshare", append(own, program)...)
+	cmd := exec.CommandContext(t.Context(), "unshare", append(unshareArgs, shellName)...)
 	cmd.Dir = s.dir
 	cmd.Env = []string{"PATH=" + binDir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "TMPDIR=" + s.dir, "LANG=C.UTF-8", "SOURCES=" + root}
 	if s.in, err = cmd.StdinPipe(); err != nil {
@@ -92,10 +91,10 @@ func openShell(t *testing.T, program, binDir string) *shellProcess {
 	}
 	t.Cleanup(func() {
 		_ = s.in.Close()
-		_ = cmd.Process.Kill() // with all that it started
+		_ = cmd.Process.Kill() // along with its children
 		_ = cmd.Wait()
 	})
-	// The program is built already: make only runs the rest of the target.
+	// The binary is already built, so make runs only the rest of the target.
 	const prepare = `ip link set lo up
 make() { command make --no-print-directory -C "$SOURCES" -o build BIN="$HOME/bin" "$@"; }`
 	if out, err := s.run(prepare, false); err != nil {
@@ -107,17 +106,17 @@ make() { command make --no-print-directory -C "$SOURCES" -o build BIN="$HOME/bin
 // shellProcess is a shell that keeps its variables and its directory between commands.
 type shellProcess struct {
 	*testing.T
-	dir string
-	in  io.WriteCloser
-	out *bufio.Reader
-	ran int
-	log string // the file with the output of the last commands
+	dir  string
+	in   io.WriteCloser
+	out  *bufio.Reader
+	runs int
+	log  string // file with the latest commands' output
 }
 
-// run runs lines in the shell, in the background on request, and returns their output.
+// run runs lines in the shell, optionally in the background, and returns their output.
 func (s *shellProcess) run(lines string, background bool) (output string, err error) {
-	s.ran++
-	script, log := fmt.Sprintf("%s/%d.sh", s.dir, s.ran), fmt.Sprintf("%s/%d.out", s.dir, s.ran)
+	s.runs++
+	script, log := fmt.Sprintf("%s/%d.sh", s.dir, s.runs), fmt.Sprintf("%s/%d.out", s.dir, s.runs)
 	if err := os.WriteFile(script, []byte(lines+"\n"), 0o600); err != nil {
 		return "", err
 	}
@@ -143,17 +142,17 @@ func (s *shellProcess) run(lines string, background bool) (output string, err er
 	return string(text), err
 }
 
-// follow runs the commands of a step until they succeed with the output of the page: agents need some time,
-// which a reader needs to type the next command. Commands that run until they are stopped go on when they
-// have printed what the page shows.
-func (s *shellProcess) follow(st step) {
+// runStep retries a step's commands until they succeed with the page's output: agents need the time that a reader would
+// spend typing the next command. For a long-running command, it returns once the command has printed what the page
+// shows.
+func (s *shellProcess) runStep(st step) {
 	s.Helper()
-	background := endless.MatchString(st.commands)
+	background := longRunningPattern.MatchString(st.commands)
 	out, err := s.run(st.commands, background)
-	tick := time.NewTicker(requestTick)
+	tick := time.NewTicker(requestPollInterval)
 	defer tick.Stop()
-	for end := time.Now().Add(patience); err != nil || !shown(st.output, out, background); <-tick.C {
-		if time.Now().After(end) {
+	for deadline := time.Now().Add(waitTimeout); err != nil || !outputMatchesPage(st.output, out, background); <-tick.C {
+		if time.Now().After(deadline) {
 			s.Fatalf("%s%v\ngot\n%s\nwant\n%s", st.commands, err, out, st.output)
 		}
 		if background {
@@ -167,9 +166,9 @@ func (s *shellProcess) follow(st step) {
 	s.Logf("%s%s", st.commands, out)
 }
 
-// shown reports whether a page shows an output, or its beginning. Trailing spaces do not count. A page may
-// show no output.
-func shown(page, output string, beginning bool) bool {
+// outputMatchesPage reports whether the page shows the output or, with beginning, a prefix of it. Trailing spaces are
+// ignored, and a page that shows no output always matches.
+func outputMatchesPage(page, output string, beginning bool) bool {
 	trim := func(text string) string {
 		lines := strings.Split(strings.TrimSpace(text), "\n")
 		for i, l := range lines {
@@ -181,11 +180,11 @@ func shown(page, output string, beginning bool) bool {
 	return page == "" || page == output || beginning && strings.HasPrefix(output, page)
 }
 
-// TestDemo checks what the pages do not show: a second demo uses the first one, and a demo that ends leaves
-// neither processes nor files.
+// TestDemo checks what the pages do not show: a second demo reuses the first, and a demo leaves no processes or files
+// behind when it exits.
 func TestDemo(t *testing.T) {
 	t.Parallel()
-	binDir := programDir(t)
+	binDir := binaryDir(t)
 	s := openShell(t, "bash", binDir)
 	for _, st := range []step{
 		{"ctl demo\n", "Starting three servers and three clients ...\nThe demo is ready"},
@@ -194,6 +193,6 @@ func TestDemo(t *testing.T) {
 		{"pkill -INT -x -f 'ctl demo'\n", ""},
 		{"pgrep -f config-file; ls $TMPDIR | grep ctl-demo; echo nothing left\n", "nothing left"},
 	} {
-		s.follow(st)
+		s.runStep(st)
 	}
 }

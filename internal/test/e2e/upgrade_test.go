@@ -21,9 +21,9 @@ import (
 // kill -9. It has the keys kept/1 to kept/320 without kept/7, a node that was registered by hand,
 // two snapshots, and a log with later entries. Every later version must open it.
 func TestDataOfTheFirstVersionOpens(t *testing.T) {
-	binDir := programDir(t)
+	binDir := binaryDir(t)
 	dir := t.TempDir()
-	unpack(t, "testdata/first-release.tar.gz", filepath.Join(dir, "data"))
+	extractArchive(t, "testdata/first-release.tar.gz", filepath.Join(dir, "data"))
 	p, err := agentproc.Start(agentproc.Spec{
 		Binary: filepath.Join(binDir, "ctl"), Dir: dir, Name: "kept", Bind: addresses.Loopback(1)[0], Server: true, Expect: 1,
 	})
@@ -31,7 +31,7 @@ func TestDataOfTheFirstVersionOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Kill()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := p.Await(ctx, 50*time.Millisecond, func(ctx context.Context) bool { return p.Put(ctx, http.DefaultClient, "new", "1") }); err != nil {
 		t.Fatalf("%v: %s", err, p.LogTail(2000))
@@ -41,7 +41,7 @@ func TestDataOfTheFirstVersionOpens(t *testing.T) {
 		Value                    []byte
 		CreateIndex, ModifyIndex uint64
 	}
-	read(t, p, "/v1/kv/kept/?recurse", &keys)
+	mustGetJSON(t, p, "/v1/kv/kept/?recurse", &keys)
 	found := map[string]string{}
 	for _, k := range keys {
 		found[k.Key] = string(k.Value)
@@ -59,15 +59,15 @@ func TestDataOfTheFirstVersionOpens(t *testing.T) {
 		}
 	}
 	var services []struct{ Address string }
-	if read(t, p, "/v1/catalog/service/db", &services); len(services) != 1 || services[0].Address != "10.0.0.9" {
+	if mustGetJSON(t, p, "/v1/catalog/service/db", &services); len(services) != 1 || services[0].Address != "10.0.0.9" {
 		t.Errorf("service db is %+v, want one at 10.0.0.9", services)
 	}
 	var peers struct{ Servers []struct{ ID string } }
-	read(t, p, "/v1/operator/raft/configuration", &peers)
+	mustGetJSON(t, p, "/v1/operator/raft/configuration", &peers)
 	if len(peers.Servers) != 1 || peers.Servers[0].ID != "5f0e2a7c-9d1b-4c53-8a64-2b7de0c1f3a9" {
 		t.Errorf("Raft configuration %+v, want the server under its old id", peers)
 	}
-	// The leader must create a cluster id, which the first version did not have.
+	// The leader must create a cluster ID, which the first version did not have.
 	identity := filepath.Join(dir, "data", "raft", "identity")
 	if err := p.Await(ctx, 50*time.Millisecond, func(context.Context) bool {
 		b, err := os.ReadFile(identity)
@@ -81,7 +81,7 @@ func TestDataOfTheFirstVersionOpens(t *testing.T) {
 	}
 }
 
-func read(t *testing.T, p *agentproc.Process, path string, into any) {
+func mustGetJSON(t *testing.T, p *agentproc.Process, path string, into any) {
 	t.Helper()
 	resp, err := http.Get("http://" + p.Spec.HTTPAddr() + path)
 	if err != nil {
@@ -93,8 +93,8 @@ func read(t *testing.T, p *agentproc.Process, path string, into any) {
 	}
 }
 
-// unpack extracts the regular files of an archive into dir.
-func unpack(t *testing.T, archive, dir string) {
+// extractArchive extracts the regular files of an archive into dir.
+func extractArchive(t *testing.T, archive, dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
 	if err != nil {

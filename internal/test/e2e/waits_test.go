@@ -13,17 +13,17 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// Pauses between attempts. Starting a process takes more processor time than a request.
+// Intervals between attempts. Starting a process takes more CPU time than a request.
 const (
-	requestTick = 25 * time.Millisecond
-	logTick     = 25 * time.Millisecond
-	commandTick = 150 * time.Millisecond
+	requestPollInterval = 25 * time.Millisecond
+	logPollInterval     = 25 * time.Millisecond
+	commandPollInterval = 150 * time.Millisecond
 )
 
-// poll calls try until it returns nil, and fails the script after patience.
-func poll(ts *testscript.TestScript, what string, every time.Duration, try func() error) {
-	end := time.After(patience)
-	tick := time.NewTicker(every)
+// poll calls try until it returns nil, and fails the script after waitTimeout.
+func poll(ts *testscript.TestScript, what string, interval time.Duration, try func() error) {
+	deadline := time.After(waitTimeout)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		err := try()
@@ -31,19 +31,19 @@ func poll(ts *testscript.TestScript, what string, every time.Duration, try func(
 			return
 		}
 		select {
-		case <-end:
-			ts.Fatalf("%s: not within %v: %v%s", what, patience, err, logs(ts))
+		case <-deadline:
+			ts.Fatalf("%s: not within %v: %v%s", what, waitTimeout, err, logTails(ts))
 		case <-tick.C:
 		}
 	}
 }
 
-func ready(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "ready ADDRESS...")
+func cmdReady(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 1, "ready ADDRESS...")
 	for _, address := range args {
 		url := "http://" + address + ":8500/v1/kv/e2e/ready"
-		poll(ts, "ready "+address, requestTick, func() error {
-			status, _, body, err := send(http.MethodPut, url, "x")
+		poll(ts, "ready "+address, requestPollInterval, func() error {
+			status, _, body, err := sendRequest(http.MethodPut, url, "x")
 			if err == nil && (status != http.StatusOK || strings.TrimSpace(body) != "true") {
 				err = fmt.Errorf("status %d: %s", status, body)
 			}
@@ -52,13 +52,13 @@ func ready(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// roles waits until every server names the same leader, and sets variables for the leader and the
+// cmdRoles waits until every server names the same leader, and sets variables for the leader and the
 // followers.
-func roles(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "roles NAME=ADDRESS...")
+func cmdRoles(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 1, "roles NAME=ADDRESS...")
 	leader := ""
-	poll(ts, "roles "+strings.Join(args, " "), requestTick, func() (err error) {
-		leader, err = agreed(args)
+	poll(ts, "roles "+strings.Join(args, " "), requestPollInterval, func() (err error) {
+		leader, err = agreedLeader(args)
 		return err
 	})
 	followers := 0
@@ -74,14 +74,13 @@ func roles(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// agreed returns the address of the leader, which all servers must name and which must be one of
-// them.
-func agreed(servers []string) (leader string, err error) {
+// agreedLeader returns the leader's address. All servers must report the same leader, which must be one of them.
+func agreedLeader(servers []string) (leader string, err error) {
 	var addresses []string
 	for _, server := range servers {
 		_, address, _ := strings.Cut(server, "=")
 		addresses = append(addresses, address)
-		_, _, body, err := send(http.MethodGet, "http://"+address+":8500/v1/status/leader", "")
+		_, _, body, err := sendRequest(http.MethodGet, "http://"+address+":8500/v1/status/leader", "")
 		if err != nil {
 			return "", err
 		}
@@ -97,7 +96,7 @@ func agreed(servers []string) (leader string, err error) {
 	return leader, nil
 }
 
-func eventually(ts *testscript.TestScript, neg bool, args []string) {
+func cmdEventually(ts *testscript.TestScript, neg bool, args []string) {
 	var (
 		match *regexp.Regexp
 		log   string
@@ -113,18 +112,18 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 		args = args[3:]
 	}
 	ts.Check(err)
-	usage(ts, neg, args, 1, "eventually [-out REGEXP | -log NAME REGEXP] COMMAND ARGS...")
-	try, every := command(ts, args), commandTick
+	checkUsage(ts, neg, args, 1, "eventually [-out REGEXP | -log NAME REGEXP] COMMAND ARGS...")
+	try, interval := commandAttempt(ts, args), commandPollInterval
 	switch args[0] {
 	case "http":
-		try, every = answered(args[1:]), requestTick
+		try, interval = httpAttempt(args[1:]), requestPollInterval
 	case "dns":
-		try, every = named(args[1:]), requestTick
+		try, interval = dnsAttempt(args[1:]), requestPollInterval
 	case "xds":
-		try, every = configured(args[1:]), requestTick
+		try, interval = xdsAttempt(args[1:]), requestPollInterval
 	}
 	out := ""
-	poll(ts, "eventually "+strings.Join(args, " "), every, func() (err error) {
+	poll(ts, "eventually "+strings.Join(args, " "), interval, func() (err error) {
 		out, err = try()
 		searched := out
 		if log != "" {
@@ -142,8 +141,8 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-// command runs a ctl command as exec does.
-func command(ts *testscript.TestScript, args []string) func() (string, error) {
+// commandAttempt returns a function that runs a ctl command as exec does.
+func commandAttempt(ts *testscript.TestScript, args []string) func() (string, error) {
 	return func() (string, error) {
 		err := ts.Exec(ts.Getenv("CTL"), args...)
 		out := ts.ReadFile("stdout")
@@ -154,25 +153,25 @@ func command(ts *testscript.TestScript, args []string) func() (string, error) {
 	}
 }
 
-// answered sends a request, and fails if its status is 400 or above.
-func answered(args []string) func() (string, error) {
+// httpAttempt returns a function that sends a request and fails if the status is 400 or above.
+func httpAttempt(args []string) func() (string, error) {
 	return func() (string, error) {
 		if len(args) < 2 {
 			return "", errors.New("usage: eventually http METHOD URL [BODY]")
 		}
-		status, header, body, err := send(args[0], args[1], strings.Join(args[2:], " "))
+		status, header, body, err := sendRequest(args[0], args[1], strings.Join(args[2:], " "))
 		if err == nil && status >= http.StatusBadRequest {
 			err = fmt.Errorf("status %d", status)
 		}
-		return printed(status, header, body), err
+		return formatResponse(status, header, body), err
 	}
 }
 
-// clockKey is the key of a script's value with the time of `clock start`.
+// clockKey is the script value key for the time of `clock start`.
 type clockKey struct{}
 
-func clock(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "clock start, or clock LIMIT WHAT...")
+func cmdClock(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, neg, args, 1, "clock start, or clock LIMIT WHAT...")
 	since := ts.Value(clockKey{}).(*time.Time)
 	if args[0] == "start" {
 		*since = time.Now()

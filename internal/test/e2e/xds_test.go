@@ -35,12 +35,12 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-// xdsVerb prints the configuration of a proxy. With !, it prints why the agent refuses it.
-func xdsVerb(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, false, args, 2, "[!] xds ADDRESS PROXY [TOKEN]")
-	out, err := configured(args)()
-	for end := time.Now().Add(patience); neg && out == "" && status.Code(err) == codes.DeadlineExceeded && time.Now().Before(end); {
-		out, err = configured(args)() // the machine is busy
+// cmdXDS prints a proxy's configuration. With !, it prints why the agent rejects the request.
+func cmdXDS(ts *testscript.TestScript, neg bool, args []string) {
+	checkUsage(ts, false, args, 2, "[!] xds ADDRESS PROXY [TOKEN]")
+	out, err := xdsAttempt(args)()
+	for deadline := time.Now().Add(waitTimeout); neg && out == "" && status.Code(err) == codes.DeadlineExceeded && time.Now().Before(deadline); {
+		out, err = xdsAttempt(args)() // the host is busy
 	}
 	switch {
 	case !neg:
@@ -54,9 +54,9 @@ func xdsVerb(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-// configured requests the configuration of a proxy as Envoy does when it starts, and returns it as JSON, one resource a
-// line. The agent is silent until the proxy is registered. An address that begins with tls: is that of a port with TLS.
-func configured(args []string) func() (string, error) {
+// xdsAttempt returns a function that requests a proxy's configuration as Envoy does at startup, and formats it as JSON,
+// one resource per line. The agent does not respond until the proxy is registered. The address prefix tls: selects TLS.
+func xdsAttempt(args []string) func() (string, error) {
 	return func() (string, error) {
 		if len(args) < 2 {
 			return "", errors.New("usage: xds ADDRESS PROXY [TOKEN]")
@@ -75,7 +75,7 @@ func configured(args []string) func() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		defer conn.Close() // only read
+		defer conn.Close() // read-only
 		stream, err := discovery.NewAggregatedDiscoveryServiceClient(conn).DeltaAggregatedResources(ctx)
 		if err != nil {
 			return "", err
@@ -84,18 +84,18 @@ func configured(args []string) func() (string, error) {
 		request := &discovery.DeltaDiscoveryRequest{Node: &core.Node{Id: args[1]}}
 		for _, typ := range []string{"cluster.v3.Cluster", "endpoint.v3.ClusterLoadAssignment", "listener.v3.Listener"} {
 			if strings.HasPrefix(typ, "endpoint") && len(request.GetResourceNamesSubscribe()) == 0 {
-				continue // it calls no service
+				continue // the proxy has no upstreams
 			}
 			request.TypeUrl = "type.googleapis.com/envoy.config." + typ
 			if err := stream.Send(request); err != nil && !errors.Is(err, io.EOF) {
 				return "", err
 			}
-			answer, err := stream.Recv()
+			resp, err := stream.Recv()
 			if err != nil {
 				return out.String(), err
 			}
 			request = &discovery.DeltaDiscoveryRequest{}
-			for _, r := range answer.GetResources() {
+			for _, r := range resp.GetResources() {
 				m, err := r.GetResource().UnmarshalNew()
 				if err != nil {
 					return "", err

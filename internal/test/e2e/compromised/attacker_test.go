@@ -21,12 +21,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 )
 
-// The protocols in a hello, and the first byte of a hello.
+// The protocol bytes in a hello, and a hello's first byte.
 const (
-	speaksRaft    = 0x01
-	firstOfHello  = 0x02
-	speaksReverse = 0x03
-	speaksGRPC    = 'P'
+	protocolRaft    = 0x01
+	helloFirstByte  = 0x02
+	protocolReverse = 0x03
+	protocolGRPC    = 'P'
 )
 
 // rpcAttacker uses the cluster port with the secrets of a client host, and records everything that it receives.
@@ -50,8 +50,9 @@ func (a *rpcAttacker) record(received ...any) {
 	}
 }
 
-// checkSawNone fails the test if the attacker has received one of the secrets, which are given by their description.
-func (a *rpcAttacker) checkSawNone(secrets map[string]string) {
+// checkNoSecretsReceived fails the test if the attacker has received any of the secrets, which are keyed by
+// description.
+func (a *rpcAttacker) checkNoSecretsReceived(secrets map[string]string) {
 	a.t.Helper()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -74,13 +75,13 @@ func (a *rpcAttacker) dial(ctx context.Context, addr, protocol string) (net.Conn
 	return (&tls.Dialer{Config: conf}).DialContext(ctx, "tcp", addr)
 }
 
-// greet sends a hello for a protocol with any claims. It returns the connection if the server accepts the hello.
-func (a *rpcAttacker) greet(ctx context.Context, addr, protocol string, speaks byte, claims map[string]any) (net.Conn, error) {
+// dialWithHello sends a hello for a protocol with any claims. It returns the connection if the server accepts the hello.
+func (a *rpcAttacker) dialWithHello(ctx context.Context, addr, protocol string, protocolByte byte, claims map[string]any) (net.Conn, error) {
 	conn, err := a.dial(ctx, addr, protocol)
 	if err != nil {
 		return nil, err
 	}
-	hello := map[string]any{"speaks": speaks}
+	hello := map[string]any{"speaks": protocolByte}
 	for name, value := range claims {
 		hello[name] = value
 	}
@@ -100,7 +101,7 @@ func (a *rpcAttacker) exchangeHello(conn net.Conn, hello map[string]any) error {
 		return err
 	}
 	size := uint16(len(text)) //nolint:gosec // small
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint16([]byte{firstOfHello}, size), text...)); err != nil {
+	if _, err := conn.Write(append(binary.BigEndian.AppendUint16([]byte{helloFirstByte}, size), text...)); err != nil {
 		return err
 	}
 	if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
@@ -121,20 +122,20 @@ func (a *rpcAttacker) exchangeHello(conn net.Conn, hello map[string]any) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// pool returns connections whose hello has these claims. With nil they have no hello, like those of the first versions.
-func (a *rpcAttacker) pool(claims map[string]any) *rpc.Pool {
+// newPool returns a connection pool whose hello has these claims. With nil it sends no hello, like the first versions.
+func (a *rpcAttacker) newPool(claims map[string]any) *rpc.Pool {
 	pool := rpc.NewPool(rpc.PoolConfig{DialTimeout: timeout, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 		if claims == nil {
 			return a.dial(ctx, addr, tlsconf.ProtocolRPC)
 		}
-		return a.greet(ctx, addr, tlsconf.ProtocolRPC, speaksGRPC, claims)
+		return a.dialWithHello(ctx, addr, tlsconf.ProtocolRPC, protocolGRPC, claims)
 	}})
 	a.t.Cleanup(func() { pool.Close() })
 	return pool
 }
 
-// forward sends an HTTP request over RPC.
-func (a *rpcAttacker) forward(pool *rpc.Pool, server string, req *httpapi.WireRequest) *httpapi.WireResponse {
+// forwardHTTP sends an HTTP request over RPC.
+func (a *rpcAttacker) forwardHTTP(pool *rpc.Pool, server string, req *httpapi.WireRequest) *httpapi.WireResponse {
 	a.t.Helper()
 	ctx, cancel := context.WithTimeout(a.t.Context(), timeout)
 	defer cancel()
@@ -168,7 +169,7 @@ func (c *cluster) forgedIdentities() map[string]map[string]any {
 	}
 }
 
-// rawMessage is any RPC message in its encoding.
+// rawMessage is any encoded RPC message.
 type rawMessage []byte
 
 func (m *rawMessage) MarshalMsg(b []byte) ([]byte, error) { return append(b, *m...), nil }
@@ -178,8 +179,8 @@ func (m *rawMessage) UnmarshalMsg(b []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// message encodes the fields of a request.
-func (c *cluster) message(fields map[string]any) *rawMessage {
+// encodeMessage encodes the fields of a request.
+func (c *cluster) encodeMessage(fields map[string]any) *rawMessage {
 	c.t.Helper()
 	b, err := msgp.AppendMapStrIntf(nil, fields)
 	if err != nil {

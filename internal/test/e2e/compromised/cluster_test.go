@@ -22,9 +22,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-var program = flag.String("program", "", "path of the ctl program to test; empty builds it")
+var binaryFlag = flag.String("program", "", "path of the ctl program to test; empty builds it")
 
-// The nodes of a cluster, apart from its servers.
+// The cluster's nodes other than its servers.
 const (
 	attackerNode = "web"      // the client host that the attacker controls
 	victimNode   = "db"       // another client host
@@ -33,10 +33,10 @@ const (
 
 var serverNodes = []string{"s1", "s2", "s3"}
 
-// timeout bounds each wait. It is long because the machine may be busy.
+// timeout bounds each wait. It is long because the host may be busy.
 const timeout = time.Minute
 
-// host is a machine of the cluster.
+// host is one of the cluster's hosts.
 type host struct {
 	name string
 	ip   string // loopback address with the default ports
@@ -44,7 +44,7 @@ type host struct {
 	proc *agentproc.Process
 }
 
-// credentials are the secrets in the files of a host.
+// credentials are the secrets in a host's files.
 type credentials struct {
 	gossipKey   []byte
 	token       string
@@ -53,13 +53,13 @@ type credentials struct {
 
 // cluster has three servers and two client agents with the files of `ctl init`: default deny, mTLS and gossip encryption.
 type cluster struct {
-	t          *testing.T
-	binary     string
-	dir        string // the directory that `ctl init` wrote
-	management string // secret of the management token
-	hosts      map[string]*host
-	spareIPs   []string // loopback addresses that no agent uses
-	http       *http.Client
+	t               *testing.T
+	binary          string
+	dir             string // the directory that `ctl init` wrote
+	managementToken string
+	hosts           map[string]*host
+	spareIPs        []string // loopback addresses that no agent uses
+	http            *http.Client
 }
 
 // startCluster starts a cluster and returns when all servers are voters and all nodes are in the catalog. settings are
@@ -68,7 +68,7 @@ func startCluster(t *testing.T, settings map[string]any) *cluster {
 	t.Helper()
 	c := &cluster{
 		t:      t,
-		binary: *program,
+		binary: *binaryFlag,
 		dir:    filepath.Join(t.TempDir(), "cluster"),
 		hosts:  map[string]*host{},
 		http:   &http.Client{Timeout: timeout},
@@ -90,7 +90,7 @@ func startCluster(t *testing.T, settings map[string]any) *cluster {
 	})
 	c.mustPut("/v1/catalog/register", `{"Node": "`+externalNode+`", "Address": "192.0.2.200",
 		"Service": {"Service": "billing", "Port": 443}, "Check": {"Name": "reachable", "Status": "passing"}}`)
-	// The anti-entropy of a server completes the catalog entry that the leader created for it.
+	// A server's anti-entropy completes the catalog entry that the leader created for it.
 	for _, name := range serverNodes {
 		c.await("the first sync of "+name, func() bool {
 			var entry struct {
@@ -111,16 +111,16 @@ func (c *cluster) writeFiles(settings map[string]any) {
 		c.t.Fatalf("this test needs the whole loopback block 127.0.0.0/8: %v", err)
 	}
 	c.spareIPs = ips[len(names):]
-	var machines, addresses []string
+	var hostArgs, addresses []string
 	for i, name := range names {
 		placeholder := fmt.Sprint("192.0.2.", i+1)
-		machines = append(machines, name+"="+placeholder)
+		hostArgs = append(hostArgs, name+"="+placeholder)
 		addresses = append(addresses, placeholder, ips[i])
 		c.hosts[name] = &host{name: name, ip: ips[i], dir: filepath.Join(c.dir, "machines", name, "ctl.d")}
 	}
-	servers, clients := machines[:len(serverNodes)], machines[len(serverNodes):]
-	c.run("init", "-servers", strings.Join(servers, ","), "-clients", strings.Join(clients, ","), c.dir)
-	c.management = strings.TrimSpace(c.readFile(filepath.Join(c.dir, "secret", "management.token")))
+	servers, clients := hostArgs[:len(serverNodes)], hostArgs[len(serverNodes):]
+	c.runCtl("init", "-servers", strings.Join(servers, ","), "-clients", strings.Join(clients, ","), c.dir)
+	c.managementToken = strings.TrimSpace(c.readFile(filepath.Join(c.dir, "secret", "management.token")))
 	for _, h := range c.hosts {
 		paths := []string{"/etc/ctl.d", h.dir, "/var/lib/ctl", filepath.Join(filepath.Dir(h.dir), "data")}
 		file := filepath.Join(h.dir, "ctl.json")
@@ -136,8 +136,8 @@ func (c *cluster) writeFiles(settings map[string]any) {
 	}
 }
 
-// run runs a ctl command that needs no agent.
-func (c *cluster) run(args ...string) {
+// runCtl runs a ctl command that needs no agent.
+func (c *cluster) runCtl(args ...string) {
 	c.t.Helper()
 	cmd := exec.CommandContext(c.t.Context(), c.binary, args...)
 	cmd.Env = []string{"HOME=" + c.t.TempDir()}
@@ -162,7 +162,7 @@ func (c *cluster) writeFile(path, text string) {
 	}
 }
 
-// startAgent starts the agent of a host. It is killed when the test ends.
+// startAgent starts a host's agent. Test cleanup kills it.
 func (c *cluster) startAgent(name string) {
 	c.t.Helper()
 	h := c.hosts[name]
@@ -185,7 +185,7 @@ func (c *cluster) startAgent(name string) {
 	})
 }
 
-// credentials returns the secrets in the files of a host.
+// credentials returns the secrets in a host's files.
 func (c *cluster) credentials(name string) credentials {
 	c.t.Helper()
 	dir := c.hosts[name].dir
@@ -229,14 +229,14 @@ func (c *cluster) request(node, token, method, path, body string) (status int, r
 
 // getJSON reads a path with the management token, and reports whether that succeeded.
 func (c *cluster) getJSON(node, path string, into any) bool {
-	status, body := c.request(node, c.management, http.MethodGet, path, "")
+	status, body := c.request(node, c.managementToken, http.MethodGet, path, "")
 	return status == http.StatusOK && json.Unmarshal([]byte(body), into) == nil
 }
 
 // mustPut writes with the management token and returns the response.
 func (c *cluster) mustPut(path, body string) string {
 	c.t.Helper()
-	status, response := c.request("s1", c.management, http.MethodPut, path, body)
+	status, response := c.request("s1", c.managementToken, http.MethodPut, path, body)
 	if status != http.StatusOK {
 		c.t.Fatalf("PUT %s: got %d %s, want 200", path, status, response)
 	}
@@ -311,7 +311,7 @@ func (c *cluster) protectedState() protectedState {
 func (c *cluster) checkUnchanged(before protectedState) {
 	c.t.Helper()
 	for _, node := range append(slices.Clone(serverNodes), victimNode) {
-		if status, body := c.request(node, c.management, http.MethodPut, "/v1/kv/written/"+node, "x"); status != http.StatusOK {
+		if status, body := c.request(node, c.managementToken, http.MethodPut, "/v1/kv/written/"+node, "x"); status != http.StatusOK {
 			c.t.Errorf("write through %s: got %d %s, want 200", node, status, body)
 		}
 	}

@@ -51,7 +51,7 @@ type forger struct {
 	aead cipher.AEAD
 	// clock is the incarnation and Lamport time of the next message. It grows faster than those of the real agents.
 	clock uint32
-	ports int // the number of gossip ports of invented members so far
+	ports int // gossip ports assigned to fake members so far
 }
 
 func newForger(c *cluster) *forger {
@@ -66,14 +66,14 @@ func newForger(c *cluster) *forger {
 	return &forger{c: c, aead: aead}
 }
 
-func (f *forger) tick() uint32 {
+func (f *forger) nextClock() uint32 {
 	if f.clock < math.MaxUint32 {
 		f.clock += 1000
 	}
 	return f.clock
 }
 
-// send sends a message of memberlist to all agents. header is its type.
+// send sends a memberlist message to all agents. header is its type.
 func (f *forger) send(header []byte, fields map[string]any) {
 	message, err := msgp.AppendMapStrIntf(header, fields)
 	if err != nil {
@@ -94,10 +94,10 @@ func (f *forger) send(header []byte, fields map[string]any) {
 	}
 }
 
-func (f *forger) alive(m member) {
+func (f *forger) sendAlive(m member) {
 	const tagsMarker = 0xff
 	f.send([]byte{4}, map[string]any{
-		"Incarnation": f.tick(),
+		"Incarnation": f.nextClock(),
 		"Node":        m.Name,
 		"Addr":        []byte(net.ParseIP(m.Addr).To4()),
 		"Port":        m.Port,
@@ -106,28 +106,28 @@ func (f *forger) alive(m member) {
 	})
 }
 
-func (f *forger) suspect(name string) {
-	f.send([]byte{3}, map[string]any{"Incarnation": f.tick(), "Node": name, "From": attackerNode})
+func (f *forger) sendSuspect(name string) {
+	f.send([]byte{3}, map[string]any{"Incarnation": f.nextClock(), "Node": name, "From": attackerNode})
 }
 
-func (f *forger) dead(name string) {
-	f.send([]byte{5}, map[string]any{"Incarnation": f.tick(), "Node": name, "From": attackerNode})
+func (f *forger) sendDead(name string) {
+	f.send([]byte{5}, map[string]any{"Incarnation": f.nextClock(), "Node": name, "From": attackerNode})
 }
 
-// leave sends Serf's leave intent. It turns a failed member into one that has left; prune also deletes it.
-func (f *forger) leave(name string, prune bool) {
-	f.send([]byte{8, 0}, map[string]any{"LTime": f.tick(), "Node": name, "Prune": prune})
+// sendLeave sends Serf's leave intent. It turns a failed member into one that has left; prune also deletes it.
+func (f *forger) sendLeave(name string, prune bool) {
+	f.send([]byte{8, 0}, map[string]any{"LTime": f.nextClock(), "Node": name, "Prune": prune})
 }
 
-// invent returns a member on the attacker's host with the tags of another one and a new node ID.
-func (f *forger) invent(name string, like member) member {
+// fakeMember returns a member on the attacker's host with another member's tags and a new node ID.
+func (f *forger) fakeMember(name string, like member) member {
 	f.ports++
 	like.Name, like.Addr, like.Port = name, f.c.hosts[attackerNode].ip, 9000+f.ports
 	return like.withTags("id", fmt.Sprintf("00000000-0000-0000-0000-%012d", f.ports))
 }
 
-// force repeats a forgery until the observer has accepted it. memberlist handles some kinds of messages out of order.
-func (f *forger) force(observer, name string, forge func(), accepted func(member) bool) {
+// forgeUntilAccepted repeats a forgery until the observer has accepted it. memberlist handles some kinds of messages out of order.
+func (f *forger) forgeUntilAccepted(observer, name string, forge func(), accepted func(member) bool) {
 	f.c.t.Helper()
 	f.c.await(observer+" to accept forged gossip about "+name, func() bool {
 		forge()
@@ -135,12 +135,13 @@ func (f *forger) force(observer, name string, forge func(), accepted func(member
 	})
 }
 
-// flush returns once the leader has reconciled everything that was forged so far: it registers an invented client.
-func (f *forger) flush(client member) {
+// awaitReconciled returns once the leader has reconciled everything forged so far. It registers a fake client as a
+// marker.
+func (f *forger) awaitReconciled(client member) {
 	f.c.t.Helper()
-	marker := f.invent(fmt.Sprint("marker", f.ports), client)
+	marker := f.fakeMember(fmt.Sprint("marker", f.ports), client)
 	f.c.await("the leader to register "+marker.Name, func() bool {
-		f.alive(marker)
+		f.sendAlive(marker)
 		var checks []any
 		return f.c.getJSON("s1", "/v1/health/node/"+marker.Name, &checks) && len(checks) > 0
 	})
@@ -222,12 +223,12 @@ func TestClientHostAgainstGossip(t *testing.T) {
 	client := genuine[victimNode]
 	left := func(m member) bool { return m.Status == statusLeft }
 	lifecycle := func(m member) {
-		f.alive(m)
-		f.flush(client)
-		f.suspect(m.Name)
-		f.dead(m.Name)
-		f.flush(client)
-		f.leave(m.Name, false)
+		f.sendAlive(m)
+		f.awaitReconciled(client)
+		f.sendSuspect(m.Name)
+		f.sendDead(m.Name)
+		f.awaitReconciled(client)
+		f.sendLeave(m.Name, false)
 	}
 
 	// The steps build on each other: nothing that was forged is cleaned up.
@@ -237,10 +238,10 @@ func TestClientHostAgainstGossip(t *testing.T) {
 	}{
 		{"invented servers", func() {
 			for i := range 10 {
-				f.alive(f.invent(fmt.Sprint("invented", i), genuine[leader]).withTags("raft_id", "", "acl_phase", "permissive"))
+				f.sendAlive(f.fakeMember(fmt.Sprint("invented", i), genuine[leader]).withTags("raft_id", "", "acl_phase", "permissive"))
 			}
 			c.await("a connection to the invented servers", func() bool { return connections.Load() > 0 })
-			lifecycle(f.invent("invented", genuine[leader]).withTags("raft_id", ""))
+			lifecycle(f.fakeMember("invented", genuine[leader]).withTags("raft_id", ""))
 		}},
 		{"members with the Raft IDs of the servers", func() {
 			for _, name := range servers {
@@ -248,16 +249,16 @@ func TestClientHostAgainstGossip(t *testing.T) {
 				if id == "" {
 					id = genuine[name].Tags["id"]
 				}
-				lifecycle(f.invent("twin-"+name, genuine[name]).withTags("raft_id", id))
+				lifecycle(f.fakeMember("twin-"+name, genuine[name]).withTags("raft_id", id))
 			}
 		}},
 		{"members with the name or ID of the external node", func() {
-			same := f.invent(externalNode, client).withTags("id", externalID)
+			same := f.fakeMember(externalNode, client).withTags("id", externalID)
 			same.Addr = "192.0.2.200"
 			for _, m := range []member{
 				same,
-				f.invent(strings.ToUpper(externalNode), client),
-				f.invent("renamed", client).withTags("id", externalID),
+				f.fakeMember(strings.ToUpper(externalNode), client),
+				f.fakeMember("renamed", client).withTags("id", externalID),
 			} {
 				lifecycle(m)
 			}
@@ -266,19 +267,19 @@ func TestClientHostAgainstGossip(t *testing.T) {
 		{"servers with other tags", func() {
 			for _, name := range servers {
 				for _, tags := range [][]string{{"role", "node"}, {"port", "9"}, {"build", "0.0.1"}, {"raft_id", "x"}} {
-					f.alive(genuine[name].withTags(tags...))
-					f.flush(client)
+					f.sendAlive(genuine[name].withTags(tags...))
+					f.awaitReconciled(client)
 				}
-				f.suspect(name)
+				f.sendSuspect(name)
 			}
 		}},
 		{"all servers leave and cannot refute it", func() {
 			f.clock = math.MaxUint32
 			for i, name := range servers {
 				for _, observer := range []string{servers[(i+1)%len(servers)], servers[(i+2)%len(servers)], victimNode} {
-					f.force(observer, name, func() {
-						f.dead(name)
-						f.leave(name, false)
+					f.forgeUntilAccepted(observer, name, func() {
+						f.sendDead(name)
+						f.sendLeave(name, false)
 					}, left)
 				}
 			}
@@ -286,15 +287,15 @@ func TestClientHostAgainstGossip(t *testing.T) {
 		{"a follower's name moves to the attacker", func() {
 			moved := genuine[servers[1]]
 			moved.Addr = c.hosts[attackerNode].ip
-			f.force(leader, moved.Name, func() { f.alive(moved) }, func(m member) bool { return m.Addr == moved.Addr })
+			f.forgeUntilAccepted(leader, moved.Name, func() { f.sendAlive(moved) }, func(m member) bool { return m.Addr == moved.Addr })
 		}},
 		{"a client takes a follower's ID and its name in another case", func() {
-			thief := f.invent(strings.ToUpper(servers[2]), client).withTags("id", genuine[servers[2]].Tags["id"])
-			f.force(leader, thief.Name, func() { f.alive(thief) }, func(m member) bool { return m.Status == statusAlive })
+			thief := f.fakeMember(strings.ToUpper(servers[2]), client).withTags("id", genuine[servers[2]].Tags["id"])
+			f.forgeUntilAccepted(leader, thief.Name, func() { f.sendAlive(thief) }, func(m member) bool { return m.Status == statusAlive })
 		}},
 	} {
 		step.forge()
-		f.flush(client)
+		f.awaitReconciled(client)
 		c.checkUnchanged(before)
 		if diff := cmp.Diff(instances, c.serverInstances()); diff != "" {
 			t.Errorf("the service consul changed (-before +after):\n%s", diff)
@@ -317,17 +318,17 @@ func TestForgedACLPhase(t *testing.T) {
 		status, _ := c.request(victimNode, "", http.MethodGet, "/v1/agent/self", "")
 		return status
 	}
-	// forgePhase sets the tag of all servers, and of an invented one, and checks that the client agent keeps its mode.
+	// forgePhase sets the tag of all servers, and of a fake one, and checks that the client agent keeps its mode.
 	forgePhase := func(phase string, want int) {
 		t.Helper()
-		forged := []member{f.invent("invented-"+phase, genuine["s1"]).withTags("raft_id", "")}
+		forged := []member{f.fakeMember("invented-"+phase, genuine["s1"]).withTags("raft_id", "")}
 		for _, name := range serverNodes {
 			forged = append(forged, genuine[name])
 		}
 		for _, m := range forged {
-			f.alive(m.withTags("acl_phase", phase))
+			f.sendAlive(m.withTags("acl_phase", phase))
 		}
-		f.flush(genuine[victimNode])
+		f.awaitReconciled(genuine[victimNode])
 		if got := anonymous(); got != want {
 			t.Fatalf("anonymous request after the forged phase %q: got status %d, want %d", phase, got, want)
 		}
@@ -339,7 +340,7 @@ func TestForgedACLPhase(t *testing.T) {
 	forgePhase("permissive", http.StatusOK)
 	c.mustPut("/v1/ctl/acl/phase", `{"Phase": "permissive"}`)
 	c.await("a management token", func() bool {
-		status, _ := c.request("s1", "", http.MethodPut, "/v1/acl/bootstrap", `{"BootstrapSecret": "`+c.management+`"}`)
+		status, _ := c.request("s1", "", http.MethodPut, "/v1/acl/bootstrap", `{"BootstrapSecret": "`+c.managementToken+`"}`)
 		return status == http.StatusOK
 	})
 	c.mustPut("/v1/ctl/acl/phase", `{"Phase": "enforcing"}`)

@@ -27,7 +27,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// canary is in data that the token of the attacker may not read.
+// canary appears in data that the attacker's token is not allowed to read.
 const canary = "canary-4f1c9b"
 
 // TestClientHostAgainstRPC uses everything that the cluster port offers with the certificate and the token of a client host.
@@ -35,7 +35,7 @@ func TestClientHostAgainstRPC(t *testing.T) {
 	c := startCluster(t, map[string]any{"remote_acts": true})
 	c.mustPut("/v1/kv/secret/"+canary, canary)
 	c.mustPut("/v1/acl/token", `{"Description": "`+canary+`"}`)
-	secrets := map[string]string{"the canary": canary, "the management token": c.management}
+	secrets := map[string]string{"the canary": canary, "the management token": c.managementToken}
 	for _, node := range append(slices.Clone(serverNodes), victimNode) {
 		secrets["the token of "+node] = c.credentials(node).token
 	}
@@ -45,20 +45,20 @@ func TestClientHostAgainstRPC(t *testing.T) {
 		name string
 		run  func(*rpcAttacker)
 	}{
-		{"reverse connections", (*rpcAttacker).answerForNodes},
+		{"reverse connections", (*rpcAttacker).impersonateNodes},
 		{"methods", (*rpcAttacker).callAllMethods},
-		{"protocols", (*rpcAttacker).speakAllProtocols},
+		{"protocols", (*rpcAttacker).tryAllProtocols},
 		{"routes", (*rpcAttacker).forwardAllRoutes},
 		{"streams outlive their permissions", (*rpcAttacker).keepStreamsOpen},
-		{"certificate without a node", (*rpcAttacker).useOlderCertificate},
+		{"certificate without a node", (*rpcAttacker).useLegacyCertificate},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
-			own := *c
-			own.t = t
-			a := own.rpcAttacker()
+			sub := *c
+			sub.t = t
+			a := sub.rpcAttacker()
 			attack.run(a)
-			a.checkSawNone(secrets)
-			own.checkUnchanged(before)
+			a.checkNoSecretsReceived(secrets)
+			sub.checkUnchanged(before)
 		})
 	}
 }
@@ -89,7 +89,8 @@ func declaredMethods(t *testing.T) (names []string) {
 	return names
 }
 
-// clientRequests returns hostile requests for each method that client agents may call. All others must be denied.
+// clientRequests returns hostile requests for each method that client agents are allowed to call. All others must be
+// denied.
 func (a *rpcAttacker) clientRequests() map[string][]map[string]any {
 	readKeys := map[string]any{"m": "GET", "p": "/v1/kv/", "q": "recurse", "t": a.token, "w": true, "g": "s1"}
 	requests := map[string][]map[string]any{
@@ -112,12 +113,13 @@ func (a *rpcAttacker) clientRequests() map[string][]map[string]any {
 	return requests
 }
 
-// call sends a request in every form of a call, and returns the errors of the forms that the server knows.
-func (a *rpcAttacker) call(pool *rpc.Pool, server, name string, req *rawMessage) (errs []error) {
+// callAsStreamAndUnary sends a request both as a stream and as a unary call, and returns the errors of the forms that
+// the server knows.
+func (a *rpcAttacker) callAsStreamAndUnary(pool *rpc.Pool, server, name string, req *rawMessage) (errs []error) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), timeout)
 	defer cancel()
 	errComplete := errors.New("the stream has sent its current state")
-	// The path of a stream is also that of a call without a call stream.
+	// A stream uses the same path as a call made without a call stream.
 	err := rpc.OpenStream(ctx, pool, a.rpcAddr(server), rpc.Stream[rawMessage, rawMessage]{Name: name}, req, func(m *rawMessage) error {
 		a.record(*m)
 		if bytes.Contains(*m, []byte(`"ready"`)) || bytes.Contains(*m, []byte(`"error"`)) {
@@ -126,7 +128,7 @@ func (a *rpcAttacker) call(pool *rpc.Pool, server, name string, req *rawMessage)
 		return nil
 	})
 	errs = append(errs, err)
-	if name != "changes.stream" && name != "node.act" { // a call would wait for the end of these streams
+	if name != "changes.stream" && name != "node.act" { // a unary call would wait for these streams to close
 		resp, err := rpc.Call(ctx, pool, a.rpcAddr(server), rpc.Method[rawMessage, rawMessage]{Name: name}, req)
 		if err == nil {
 			a.record(*resp)
@@ -140,18 +142,18 @@ func (a *rpcAttacker) call(pool *rpc.Pool, server, name string, req *rawMessage)
 func (a *rpcAttacker) callAllMethods() {
 	methods, allowed := declaredMethods(a.t), a.clientRequests()
 	for identity, claims := range a.forgedIdentities() {
-		pool := a.pool(claims)
+		pool := a.newPool(claims)
 		for _, server := range serverNodes {
 			for _, name := range methods {
 				requests, open := allowed[name]
-				for _, err := range a.call(pool, server, name, a.message(nil)) {
+				for _, err := range a.callAsStreamAndUnary(pool, server, name, a.encodeMessage(nil)) {
 					if !open && (!failure.Is(err, failure.PermissionDenied) || !strings.Contains(err.Error(), "only servers")) {
 						a.t.Errorf("%s at %s as %s: got %v, want it denied; if client agents need it, add it to clientRequests",
 							name, server, identity, err)
 					}
 				}
 				for _, req := range requests {
-					for _, err := range a.call(pool, server, name, a.message(req)) {
+					for _, err := range a.callAsStreamAndUnary(pool, server, name, a.encodeMessage(req)) {
 						if name == "node.act" && err == nil && req["d"] == nil {
 							a.t.Errorf("%s %v at %s as %s succeeded", name, req, server, identity)
 						}
@@ -179,16 +181,16 @@ func (a *rpcAttacker) checkClosed(conn net.Conn, what string) {
 	}
 }
 
-func (a *rpcAttacker) speakAllProtocols() {
+func (a *rpcAttacker) tryAllProtocols() {
 	ctx, addr, identities := a.t.Context(), a.rpcAddr("s1"), a.forgedIdentities()
 	for _, announced := range []string{tlsconf.ProtocolRPC, tlsconf.ProtocolRaft, tlsconf.ProtocolSign} {
 		for n := range 256 {
 			b, what := byte(n), fmt.Sprintf("protocol 0x%02x inside %s", n, announced)
-			known := slices.Contains([]byte{speaksRaft, speaksReverse, speaksGRPC}, b)
-			if announced == tlsconf.ProtocolRPC && b == speaksGRPC || announced != tlsconf.ProtocolRPC && !known {
-				continue // the first is for client agents; the others end in the handshake like those with a known byte
+			known := slices.Contains([]byte{protocolRaft, protocolReverse, protocolGRPC}, b)
+			if announced == tlsconf.ProtocolRPC && b == protocolGRPC || announced != tlsconf.ProtocolRPC && !known {
+				continue // the first is for client agents; the others fail in the handshake like those with a known byte
 			}
-			if conn, err := a.dial(ctx, addr, announced); err == nil && b == firstOfHello {
+			if conn, err := a.dial(ctx, addr, announced); err == nil && b == helloFirstByte {
 				conn.Close()
 			} else if err == nil {
 				_, _ = conn.Write([]byte{b}) // the server may have closed it
@@ -198,7 +200,7 @@ func (a *rpcAttacker) speakAllProtocols() {
 				if !known && identity != "a server" {
 					continue
 				}
-				if conn, err := a.greet(ctx, addr, announced, b, claims); err == nil {
+				if conn, err := a.dialWithHello(ctx, addr, announced, b, claims); err == nil {
 					a.checkClosed(conn, what+" as "+identity)
 				}
 			}
@@ -222,7 +224,7 @@ func (a *rpcAttacker) forwardAllRoutes() {
 		{"secret", "recurse&stale", string(inner)},
 	}
 	for _, identity := range []string{"a server", "a server of another datacenter"} {
-		pool := a.pool(a.forgedIdentities()[identity])
+		pool := a.newPool(a.forgedIdentities()[identity])
 		for _, route := range agent.Routes() {
 			local := route.Where == httpapi.Local && route.WhereOf == nil
 			forbidden := local || route.Internal && !clientRoutes.MatchString(route.Pattern)
@@ -240,7 +242,7 @@ func (a *rpcAttacker) forwardAllRoutes() {
 				if route.Method == http.MethodGet {
 					req.Body = nil
 				}
-				resp := a.forward(pool, serverNodes[i%len(serverNodes)], req)
+				resp := a.forwardHTTP(pool, serverNodes[i%len(serverNodes)], req)
 				byOrigin := regexp.MustCompile("only servers|never forwarded").Match(resp.Body)
 				if forbidden && (resp.Status != http.StatusForbidden || !byOrigin) {
 					a.t.Errorf("%s %s as %s: got %d %.200q, want it denied to client agents",
@@ -251,12 +253,12 @@ func (a *rpcAttacker) forwardAllRoutes() {
 	}
 }
 
-// answerForNodes opens reverse connections in the name of every node while the operator sends requests to the nodes.
-func (a *rpcAttacker) answerForNodes() {
+// impersonateNodes opens reverse connections in the name of every node while the operator sends requests to the nodes.
+func (a *rpcAttacker) impersonateNodes() {
 	for _, m := range a.members("s1") {
 		for _, name := range []string{m.Name, strings.ToUpper(m.Name)} {
 			claims := map[string]any{"node": name, "node_id": m.Tags["id"], "gossip": a.hosts[m.Name].ip + ":8301"}
-			conn, err := a.greet(a.t.Context(), a.rpcAddr("s1"), tlsconf.ProtocolRPC, speaksReverse, claims)
+			conn, err := a.dialWithHello(a.t.Context(), a.rpcAddr("s1"), tlsconf.ProtocolRPC, protocolReverse, claims)
 			if (err == nil) != (m.Name == attackerNode) {
 				a.t.Errorf("reverse connection as %s: got %v, want only that of %s accepted", name, err, attackerNode)
 			}
@@ -266,12 +268,12 @@ func (a *rpcAttacker) answerForNodes() {
 		}
 	}
 	a.await("a request to the real "+victimNode, func() bool {
-		status, _ := a.request("s1", a.management, http.MethodPut, "/v1/ctl/node/"+victimNode+"/maintenance?enable=false", "")
+		status, _ := a.request("s1", a.managementToken, http.MethodPut, "/v1/ctl/node/"+victimNode+"/maintenance?enable=false", "")
 		return status == http.StatusOK
 	})
 }
 
-// keepStreamsOpen has streams open at a server, and unlike a real client agent never checks their tokens itself.
+// keepStreamsOpen holds streams open on a server and, unlike a real client agent, never checks their tokens itself.
 func (a *rpcAttacker) keepStreamsOpen() {
 	rules, err := json.Marshal(`key_prefix "public/" { policy = "read" } agent_prefix "" { policy = "read" }`)
 	if err != nil {
@@ -286,7 +288,7 @@ func (a *rpcAttacker) keepStreamsOpen() {
 	}
 	ctx, cancel := context.WithTimeout(a.t.Context(), timeout)
 	defer cancel()
-	pool, ended := a.pool(nil), map[string]chan error{}
+	pool, ended := a.newPool(nil), map[string]chan error{}
 	for what, token := range map[string]string{"deleted": deleted.SecretID, "reduced": reduced.SecretID} {
 		for i, s := range []struct {
 			name    string
@@ -298,9 +300,9 @@ func (a *rpcAttacker) keepStreamsOpen() {
 			{"node.act", map[string]any{"a": "monitor", "n": victimNode, "l": "DEBUG", "t": token}},
 		} {
 			what := fmt.Sprintf("stream %d (%s) of a %s token", i, s.name, what)
-			req, began, end := a.message(s.request), make(chan struct{}, 1), make(chan error, 1)
+			req, began, end := a.encodeMessage(s.request), make(chan struct{}, 1), make(chan error, 1)
 			ended[what] = end
-			go func() { // ends with ctx
+			go func() { // exits when ctx is canceled
 				end <- rpc.OpenStream(ctx, pool, a.rpcAddr("s1"), rpc.Stream[rawMessage, rawMessage]{Name: s.name}, req, func(*rawMessage) error {
 					select {
 					case began <- struct{}{}:
@@ -322,7 +324,7 @@ func (a *rpcAttacker) keepStreamsOpen() {
 		}
 	}
 	a.mustPut("/v1/acl/token/"+reduced.AccessorID, `{"Policies": []}`)
-	if status, body := a.request("s1", a.management, http.MethodDelete, "/v1/acl/token/"+deleted.AccessorID, ""); status != http.StatusOK {
+	if status, body := a.request("s1", a.managementToken, http.MethodDelete, "/v1/acl/token/"+deleted.AccessorID, ""); status != http.StatusOK {
 		a.t.Fatalf("delete the token: %d %s", status, body)
 	}
 	for what, end := range ended {
@@ -332,8 +334,8 @@ func (a *rpcAttacker) keepStreamsOpen() {
 	}
 }
 
-// useOlderCertificate has a certificate as `ctl init` created them before they identified a node, and then a renewed one.
-func (a *rpcAttacker) useOlderCertificate() {
+// useLegacyCertificate uses a certificate from before `ctl init` included a node identity, and then a renewed one.
+func (a *rpcAttacker) useLegacyCertificate() {
 	certPEM, keyPEM := a.readFile(filepath.Join(a.dir, "authority.pem")), a.readFile(filepath.Join(a.dir, "secret", "authority-key.pem"))
 	ca, err := certgen.LoadCA("CA", []byte(certPEM), "key", []byte(keyPEM))
 	if err != nil {
@@ -353,11 +355,11 @@ func (a *rpcAttacker) useOlderCertificate() {
 		a.t.Fatal(err)
 	}
 	req := &httpapi.WireRequest{Method: http.MethodGet, Path: "/v1/acl/token/self", Token: a.token, Agent: attackerNode}
-	if resp := a.forward(a.pool(nil), "s1", req); resp.Status != http.StatusOK {
+	if resp := a.forwardHTTP(a.newPool(nil), "s1", req); resp.Status != http.StatusOK {
 		a.t.Errorf("an ordinary call: got %d %s, want 200", resp.Status, resp.Body)
 	}
 	actAsNode := func() error {
-		conn, err := a.greet(a.t.Context(), a.rpcAddr("s1"), tlsconf.ProtocolRPC, speaksReverse, map[string]any{"node": attackerNode})
+		conn, err := a.dialWithHello(a.t.Context(), a.rpcAddr("s1"), tlsconf.ProtocolRPC, protocolReverse, map[string]any{"node": attackerNode})
 		if err == nil {
 			conn.Close()
 		}
@@ -366,7 +368,7 @@ func (a *rpcAttacker) useOlderCertificate() {
 	if err := actAsNode(); err == nil || !strings.Contains(err.Error(), "ctl init -renew") {
 		a.t.Errorf("reverse connection: got %v, want it refused with the command that reissues the certificate", err)
 	}
-	a.run("init", "-renew", a.dir)
+	a.runCtl("init", "-renew", a.dir)
 	a.credentials = a.cluster.credentials(attackerNode)
 	if err := actAsNode(); err != nil {
 		a.t.Errorf("reverse connection with the renewed certificate: %v", err)

@@ -27,79 +27,79 @@ import (
 
 var useDocker = flag.Bool("docker", false, "run the containers with Docker")
 
-// patience bounds every wait.
-const patience = 60 * time.Second
+// waitTimeout bounds every wait.
+const waitTimeout = 60 * time.Second
 
-type machine struct{ name, address string }
+type testHost struct{ name, address string }
 
-// machines are those of the page, with their addresses there.
-var machines = []machine{
+// hosts are the page's hosts, with the addresses it shows.
+var hosts = []testHost{
 	{"server01", "192.168.17.161"},
 	{"server02", "192.168.16.197"},
 	{"server03", "192.168.17.221"},
 	{"client01", ""},
 }
 
-// site has the machines of a test.
-type site struct {
+// testEnv holds a test's hosts.
+type testEnv struct {
 	*testing.T
 	network chaos.Fabric
 	dir     string
-	env     [][]string // environment of each machine's commands
+	env     [][]string // environment of each host's commands
 }
 
-// newSite returns machines without containers. Their command docker has the image.
-func newSite(t *testing.T) *site {
+// newTestEnv returns hosts without containers. Their docker command has the image.
+func newTestEnv(t *testing.T) *testEnv {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("needs root for network namespaces")
 	}
-	network, err := chaos.NewFabric(len(machines))
+	network, err := chaos.NewFabric(len(hosts))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &site{T: t, network: network, dir: t.TempDir()}
+	s := &testEnv{T: t, network: network, dir: t.TempDir()}
 	t.Cleanup(func() {
 		if err := network.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	archive := s.build()
+	archive := s.buildImage()
 	if *useDocker {
 		s.startEngines(archive)
 	} else {
-		s.unpack(archive)
+		s.unpackImage(archive)
 	}
 	return s
 }
 
-// build returns the path of the image for this machine's architecture.
-func (s *site) build() string {
-	programs := filepath.Join(s.dir, "programs", runtime.GOARCH)
-	if err := os.MkdirAll(programs, 0o755); err != nil {
+// buildImage builds the image for this host's architecture and returns its path.
+func (s *testEnv) buildImage() string {
+	binDir := filepath.Join(s.dir, "programs", runtime.GOARCH)
+	if err := os.MkdirAll(binDir, 0o755); err != nil {
 		s.Fatal(err)
 	}
-	if _, err := agentproc.Build(s.Context(), programs, ""); err != nil {
+	if _, err := agentproc.Build(s.Context(), binDir, ""); err != nil {
 		s.Fatal(err)
 	}
-	s.command(nil, "", "env", "CGO_ENABLED=0", "go", "build", "-o", programs, "../../../../cmd/entrypoint")
-	s.command(nil, "", "go", "run", "-C", "../../../../scripts/tools", "./image", "-programs="+filepath.Dir(programs), "-out="+s.dir)
+	s.runCommand(nil, "", "env", "CGO_ENABLED=0", "go", "build", "-o", binDir, "../../../../cmd/entrypoint")
+	s.runCommand(nil, "", "go", "run", "-C", "../../../../scripts/tools", "./image", "-programs="+filepath.Dir(binDir), "-out="+s.dir)
 	return filepath.Join(s.dir, "ctl-image-"+runtime.GOARCH+".tar")
 }
 
-// unpack extracts the image, and lets docker run testdata/docker.sh with it.
-func (s *site) unpack(archive string) {
+// unpackImage extracts the image and installs testdata/docker.sh as the docker command that runs it.
+func (s *testEnv) unpackImage(archive string) {
 	var images []struct {
 		Config string
 		Layers []string
 	}
-	s.member(archive, "manifest.json", &images)
+	s.decodeArchiveFile(archive, "manifest.json", &images)
 	var image struct {
 		Config struct {
 			User                 string
 			Env, Entrypoint, Cmd []string
 		}
 	}
-	s.member(archive, images[0].Config, &image)
+	s.decodeArchiveFile(archive, images[0].Config, &image)
 
 	root, bin := filepath.Join(s.dir, "root"), filepath.Join(s.dir, "bin")
 	for _, dir := range []string{filepath.Join(root, "proc"), filepath.Join(root, "dev"), bin} {
@@ -108,13 +108,13 @@ func (s *site) unpack(archive string) {
 		}
 	}
 	for _, layer := range images[0].Layers {
-		s.command(nil, "", "sh", "-c", `tar -xOf "$0" "$1" | tar --xattrs --xattrs-include='*' --numeric-owner -xzpf - -C "$2"`, archive, layer, root)
+		s.runCommand(nil, "", "sh", "-c", `tar -xOf "$0" "$1" | tar --xattrs --xattrs-include='*' --numeric-owner -xzpf - -C "$2"`, archive, layer, root)
 	}
 	script, err := filepath.Abs("testdata/docker.sh")
 	if err := errors.Join(err, os.Symlink(script, filepath.Join(bin, "docker"))); err != nil {
 		s.Fatal(err)
 	}
-	for _, m := range machines {
+	for _, m := range hosts {
 		s.env = append(s.env, append(image.Config.Env[:len(image.Config.Env):len(image.Config.Env)],
 			"PATH="+bin+":"+os.Getenv("PATH"), "ROOT="+root, "MACHINE="+m.name, "CONTAINERS="+filepath.Join(s.dir, m.name),
 			"IMAGE_USER="+image.Config.User, "IMAGE_CMD="+strings.Join(image.Config.Cmd, " "), "IMAGE_ENTRYPOINT="+image.Config.Entrypoint[0]))
@@ -122,14 +122,14 @@ func (s *site) unpack(archive string) {
 	s.Cleanup(func() { // after a failure containers may still run
 		running, _ := filepath.Glob(filepath.Join(s.dir, "*", "*", "pid")) // the pattern is valid
 		for _, pid := range running {
-			on := slices.IndexFunc(machines, func(m machine) bool { return m.name == filepath.Base(filepath.Dir(filepath.Dir(pid))) })
-			s.command(&on, "", "docker", "rm", "-f", filepath.Base(filepath.Dir(pid)))
+			on := slices.IndexFunc(hosts, func(m testHost) bool { return m.name == filepath.Base(filepath.Dir(filepath.Dir(pid))) })
+			s.runCommand(&on, "", "docker", "rm", "-f", filepath.Base(filepath.Dir(pid)))
 		}
 	})
 }
 
-// member decodes a JSON file in an archive.
-func (s *site) member(archive, name string, into any) {
+// decodeArchiveFile decodes a JSON file in an archive.
+func (s *testEnv) decodeArchiveFile(archive, name string, into any) {
 	s.Helper()
 	f, err := os.Open(archive)
 	if err != nil {
@@ -151,14 +151,14 @@ func (s *site) member(archive, name string, into any) {
 	}
 }
 
-// command runs a program to its end, on a machine if env is that of one.
-func (s *site) command(on *int, stdin, name string, args ...string) string {
+// runCommand runs a command to completion, on one of the hosts unless hostIndex is nil.
+func (s *testEnv) runCommand(hostIndex *int, stdin, name string, args ...string) string {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.Context()), 3*patience) // clean-up runs commands, too
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.Context()), 3*waitTimeout) // cleanup runs commands too
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Stdin = strings.NewReader(stdin)
-	// A file, because a pipe would stay open as long as the containers run.
+	// Use a file, because a pipe would stay open as long as the containers run.
 	out, err := os.CreateTemp(s.dir, "output")
 	if err != nil {
 		s.Fatal(err)
@@ -166,9 +166,9 @@ func (s *site) command(on *int, stdin, name string, args ...string) string {
 	defer out.Close()
 	cmd.Stdout, cmd.Stderr = out, out
 	start := cmd.Start
-	if on != nil {
-		cmd.Env = s.env[*on]
-		start = func() error { return s.network.Spawn(*on, cmd) }
+	if hostIndex != nil {
+		cmd.Env = s.env[*hostIndex]
+		start = func() error { return s.network.Spawn(*hostIndex, cmd) }
 	} else {
 		cmd.Env = append(os.Environ(), "MAKEFLAGS=")
 	}
@@ -178,13 +178,13 @@ func (s *site) command(on *int, stdin, name string, args ...string) string {
 	}
 	text, readErr := os.ReadFile(out.Name())
 	if err := errors.Join(err, readErr); err != nil {
-		s.Fatalf("%s %s%s: %v\n%s%s", name, strings.Join(args, " "), stdin, err, text, s.logs())
+		s.Fatalf("%s %s%s: %v\n%s%s", name, strings.Join(args, " "), stdin, err, text, s.logTails())
 	}
 	return string(text)
 }
 
-// logs returns the end of each container's log.
-func (s *site) logs() string {
+// logTails returns the tail of each container's log.
+func (s *testEnv) logTails() string {
 	var out strings.Builder
 	files, _ := filepath.Glob(filepath.Join(s.dir, "*", "*", "log")) // the pattern is valid
 	for _, file := range files {
@@ -194,12 +194,12 @@ func (s *site) logs() string {
 	return out.String()
 }
 
-// get decodes an answer of the agent on a machine.
-func (s *site) get(on int, path string, into any) {
+// getJSON decodes a response from a host's agent.
+func (s *testEnv) getJSON(hostIndex int, path string, into any) {
 	s.Helper()
-	resp, err := s.client(on).Get("http://127.0.0.1:8500" + path)
+	resp, err := s.httpClient(hostIndex).Get("http://127.0.0.1:8500" + path)
 	if err != nil {
-		s.Fatal(err, s.logs())
+		s.Fatal(err, s.logTails())
 	}
 	defer resp.Body.Close()
 	if err := json.NewDecoder(resp.Body).Decode(into); err != nil || resp.StatusCode != http.StatusOK {
@@ -207,44 +207,44 @@ func (s *site) get(on int, path string, into any) {
 	}
 }
 
-func (s *site) client(on int) *http.Client {
-	return &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: s.network.Dialer(on), DisableKeepAlives: true}}
+func (s *testEnv) httpClient(hostIndex int) *http.Client {
+	return &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: s.network.Dialer(hostIndex), DisableKeepAlives: true}}
 }
 
 var (
-	block = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
-	step  = regexp.MustCompile(`(?m)^# on (\w+)\n((?:[^#].*\n)+)`)
+	blockPattern = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
+	stepPattern  = regexp.MustCompile(`(?m)^# on (\w+)\n((?:[^#].*\n)+)`)
 )
 
-// TestPage runs the commands of the page and checks the cluster that they start.
+// TestPage runs the page's commands and checks the cluster that they start.
 func TestPage(t *testing.T) {
-	s := newSite(t)
+	s := newTestEnv(t)
 	page, err := os.ReadFile("../../../../docs/how-to/containers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	words := []string{"/srv/ctl", filepath.Join(s.dir, "srv")}
-	for i, m := range machines {
+	for i, m := range hosts {
 		if m.address != "" {
 			words = append(words, m.address, s.network.BindAddr(i))
 		}
 	}
-	here := strings.NewReplacer(words...)
+	replacer := strings.NewReplacer(words...)
 	var last string
-	for _, b := range block.FindAllStringSubmatch(string(page), -1) {
-		steps := step.FindAllStringSubmatch(b[1], -1)
+	for _, b := range blockPattern.FindAllStringSubmatch(string(page), -1) {
+		steps := stepPattern.FindAllStringSubmatch(b[1], -1)
 		if len(steps) == 0 || len(steps) != strings.Count(b[1], "# on ") {
 			t.Fatalf("the commands of a block must follow \"# on\" and the name of a machine:\n%s", b[1])
 		}
 		for _, st := range steps {
-			on := slices.IndexFunc(machines, func(m machine) bool { return m.name == st[1] })
+			on := slices.IndexFunc(hosts, func(m testHost) bool { return m.name == st[1] })
 			if on < 0 {
-				t.Fatalf("the page names a machine %q, want one of %v", st[1], machines)
+				t.Fatalf("the page names a machine %q, want one of %v", st[1], hosts)
 			}
-			last = s.command(&on, here.Replace(st[2]), "bash", "-e")
+			last = s.runCommand(&on, replacer.Replace(st[2]), "bash", "-e")
 		}
 	}
-	for _, m := range machines { // the last command lists the members
+	for _, m := range hosts { // the last command lists the members
 		if !regexp.MustCompile(m.name + ` .* alive `).MatchString(last) {
 			t.Errorf("%s is not an alive member:\n%s", m.name, last)
 		}
@@ -255,7 +255,7 @@ func TestPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, err := s.client(client).Do(req)
+	resp, err := s.httpClient(client).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,9 +263,9 @@ func TestPage(t *testing.T) {
 	if body, err := io.ReadAll(resp.Body); err != nil || strings.TrimSpace(string(body)) != "true" {
 		t.Errorf("a write through the client: %s, %q, %v", resp.Status, body, err)
 	}
-	for i, m := range machines {
+	for i, m := range hosts {
 		var self struct{ DebugConfig map[string]any }
-		s.get(i, "/v1/agent/self", &self)
+		s.getJSON(i, "/v1/agent/self", &self)
 		if got, want := self.DebugConfig["DataDir"], "/consul/data"; got != want {
 			t.Errorf("%s keeps its data in %v, want %v", m.name, got, want)
 		}
@@ -278,14 +278,14 @@ func TestPage(t *testing.T) {
 		t.Fatalf("the client does not serve DNS on port 53: %v", err)
 	}
 	dns.Close()
-	var kept unix.Stat_t
-	if err := unix.Stat(filepath.Join(s.dir, "srv", "node-id"), &kept); err != nil || kept.Uid != 100 {
-		t.Errorf("server03 must keep its data in the directory of the machine, as user 100: user %d, %v", kept.Uid, err)
+	var stat unix.Stat_t
+	if err := unix.Stat(filepath.Join(s.dir, "srv", "node-id"), &stat); err != nil || stat.Uid != 100 {
+		t.Errorf("server03 must keep its data in the directory of the machine, as user 100: user %d, %v", stat.Uid, err)
 	}
-	for i := range slices.Backward(machines) { // the client first: without servers it would wait some seconds before it ends
-		s.command(&i, "docker stop ctl\ndocker rm ctl\n", "bash", "-e")
+	for i := range slices.Backward(hosts) { // the client first: without servers it would take a few seconds to exit
+		s.runCommand(&i, "docker stop ctl\ndocker rm ctl\n", "bash", "-e")
 	}
 	if *useDocker {
-		t.Run("compose", func(t *testing.T) { s.compose() })
+		t.Run("compose", func(t *testing.T) { s.testCompose() })
 	}
 }

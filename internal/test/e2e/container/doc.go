@@ -1,6 +1,6 @@
-// Package container tests the container image: it runs the commands of docs/how-to/containers.md, each on its machine.
+// Package container tests the container image: it runs the commands in docs/how-to/containers.md, each on its host.
 //
-// It has only tests. Machines are network namespaces, so the tests need root. Without other options there is no container
-// engine: testdata/docker.sh unpacks the image and runs its programs with its settings. With -docker each machine has a
-// Docker engine of its own, and the examples in configs/deploy run, too; `make long containers` does that.
+// It contains only tests. Hosts are network namespaces, so the tests need root. By default there is no container
+// engine: testdata/docker.sh unpacks the image and runs its binaries with its settings. With -docker each host has its
+// own Docker engine, and the examples in configs/deploy run too; `make long containers` does that.
 package container

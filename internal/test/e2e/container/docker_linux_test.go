@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// startEngines starts a Docker engine on each machine and loads the image.
-func (s *site) startEngines(archive string) {
-	for i, m := range machines {
+// startEngines starts a Docker engine on each host and loads the image.
+func (s *testEnv) startEngines(archive string) {
+	for i, m := range hosts {
 		dir := filepath.Join(s.dir, m.name)
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			s.Fatal(err)
@@ -28,26 +28,27 @@ func (s *site) startEngines(archive string) {
 			s.Fatal(err)
 		}
 		s.Cleanup(func() {
-			// It also stops its containers. An error means that the engine has ended.
+			// This also stops its containers. An error means that the engine has exited.
 			_ = engine.Process.Signal(os.Interrupt)
 			_ = engine.Wait()
 		})
 		s.env = append(s.env, append(os.Environ(), "DOCKER_HOST="+host))
-		s.command(&i, "", "sh", "-c", "until docker info; do sleep 0.2; done >/dev/null 2>&1")
-		s.command(&i, "", "docker", "load", "-i", archive)
+		s.runCommand(&i, "", "sh", "-c", "until docker info; do sleep 0.2; done >/dev/null 2>&1")
+		s.runCommand(&i, "", "docker", "load", "-i", archive)
 	}
 }
 
-// compose starts the example for Docker Compose twice: the second time its containers have the data, and maybe other addresses.
-func (s *site) compose() {
+// testCompose starts the Docker Compose example twice: the second time its containers have the data, and possibly
+// different addresses.
+func (s *testEnv) testCompose() {
 	const on = 0
 	file, err := filepath.Abs("../../../../configs/deploy/compose.yaml")
 	if err != nil {
 		s.Fatal(err)
 	}
-	machine := on
+	hostIndex := on
 	do := func(line string) string {
-		return s.command(&machine, "docker compose -f "+file+" "+line+"\n", "bash", "-e")
+		return s.runCommand(&hostIndex, "docker compose -f "+file+" "+line+"\n", "bash", "-e")
 	}
 	defer do("down --volumes")
 	do("up -d --wait")

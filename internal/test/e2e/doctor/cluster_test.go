@@ -22,18 +22,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/chaos"
 )
 
-// patience bounds every wait.
-const patience = 60 * time.Second
+// waitTimeout bounds every wait.
+const waitTimeout = 60 * time.Second
 
 var (
-	programs  = flag.String("programs", "", "directory with the programs 1.2.0/ctl and 1.1.0/ctl; empty builds them")
-	addresses agentproc.Allocator
+	binariesDir = flag.String("programs", "", "directory with the programs 1.2.0/ctl and 1.1.0/ctl; empty builds them")
+	addresses   agentproc.Allocator
 )
 
-// program returns the path of ctl with the given version.
-func program(version string) string { return filepath.Join(*programs, version, "ctl") }
+// binaryPath returns the path of the ctl binary with the given version.
+func binaryPath(version string) string { return filepath.Join(*binariesDir, version, "ctl") }
 
-// Versions of the program. Most agents have the first one.
+// Binary versions. Most agents run the first.
 const (
 	version      = "1.2.0"
 	olderVersion = "1.1.0"
@@ -42,7 +42,7 @@ const (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	os.Exit(func() int {
-		if *programs != "" {
+		if *binariesDir != "" {
 			return m.Run()
 		}
 		dir, err := os.MkdirTemp("", "ctl-doctor-")
@@ -51,7 +51,7 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		defer os.RemoveAll(dir)
-		*programs = dir
+		*binariesDir = dir
 		for _, v := range []string{version, olderVersion} {
 			if _, err := agentproc.BuildVersion(context.Background(), filepath.Join(dir, v), v); err != nil {
 				fmt.Fprintln(os.Stderr, err)
@@ -62,25 +62,25 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-// cluster is a cluster with a fault. Its agents end with the test.
+// cluster is a cluster with a fault. Test cleanup kills its agents.
 type cluster struct {
-	t      *testing.T
-	dir    string
-	at     []string // address of each agent for the other agents
-	api    []string // URL of its HTTP API for this test
-	fabric chaos.Fabric
-	procs  map[int]*agentproc.Process
+	t       *testing.T
+	dir     string
+	addrs   []string // each agent's address for the other agents
+	apiURLs []string // each agent's HTTP API URL for this test
+	fabric  chaos.Fabric
+	procs   map[int]*agentproc.Process
 }
 
 // newCluster returns a cluster for n agents on loopback addresses.
 func newCluster(t *testing.T, n int) *cluster {
 	t.Helper()
-	w := &cluster{t: t, dir: fastDir(t), at: addresses.Loopback(n), procs: map[int]*agentproc.Process{}}
-	if err := agentproc.CanListen(w.at[0]); err != nil {
+	w := &cluster{t: t, dir: tmpfsDir(t), addrs: addresses.Loopback(n), procs: map[int]*agentproc.Process{}}
+	if err := agentproc.CanListen(w.addrs[0]); err != nil {
 		t.Fatalf("this test needs the whole loopback block 127.0.0.0/8: %v", err)
 	}
-	for _, at := range w.at {
-		w.api = append(w.api, "http://"+at+":8500")
+	for _, at := range w.addrs {
+		w.apiURLs = append(w.apiURLs, "http://"+at+":8500")
 	}
 	t.Cleanup(w.close)
 	return w
@@ -105,19 +105,19 @@ func newNetworkCluster(t *testing.T, n int) *cluster {
 	if !fabric.CanIsolate() {
 		t.Fatal("the machine supports no network namespaces: install iproute2")
 	}
-	w := &cluster{t: t, dir: fastDir(t), fabric: fabric, procs: map[int]*agentproc.Process{}}
-	for i, here := range addresses.Loopback(n) {
-		w.at = append(w.at, fabric.BindAddr(i))
-		w.api = append(w.api, "http://"+here+":8500")
-		tunnel(t, here+":8500", fabric.Dialer(i), fabric.ClientAddr(i)+":8500")
+	w := &cluster{t: t, dir: tmpfsDir(t), fabric: fabric, procs: map[int]*agentproc.Process{}}
+	for i, local := range addresses.Loopback(n) {
+		w.addrs = append(w.addrs, fabric.BindAddr(i))
+		w.apiURLs = append(w.apiURLs, "http://"+local+":8500")
+		startTunnel(t, local+":8500", fabric.Dialer(i), fabric.ClientAddr(i)+":8500")
 	}
 	t.Cleanup(w.close)
 	return w
 }
 
-// fastDir returns a directory in memory if the machine has one. On a slow disk of a test machine
-// doctor would correctly report a finding.
-func fastDir(t *testing.T) string {
+// tmpfsDir returns a directory on tmpfs if the host has one. On a slow test disk, doctor would correctly report a
+// finding.
+func tmpfsDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "ctl-doctor-") //nolint:usetesting // in memory
 	if err != nil {
@@ -131,8 +131,8 @@ func fastDir(t *testing.T) string {
 	return dir
 }
 
-// tunnel forwards connections to address, as ssh -L does.
-func tunnel(t *testing.T, address string, dial func(context.Context, string, string) (net.Conn, error), to string) {
+// startTunnel forwards connections to address, as ssh -L does.
+func startTunnel(t *testing.T, address string, dial func(context.Context, string, string) (net.Conn, error), to string) {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -167,17 +167,17 @@ func splice(ctx context.Context, near net.Conn, dial func(context.Context, strin
 	stop := context.AfterFunc(ctx, func() { _, _ = near.Close(), far.Close() })
 	defer stop()
 	var wg sync.WaitGroup
-	for _, ends := range [][2]net.Conn{{near, far}, {far, near}} {
+	for _, conns := range [][2]net.Conn{{near, far}, {far, near}} {
 		wg.Go(func() {
-			_, _ = io.Copy(ends[0], ends[1]) // ends when either side closes the connection
-			_, _ = ends[0].Close(), ends[1].Close()
+			_, _ = io.Copy(conns[0], conns[1]) // returns when either side closes the connection
+			_, _ = conns[0].Close(), conns[1].Close()
 		})
 	}
 	wg.Wait()
 }
 
-// quick returns settings with which a cluster notices failures quickly.
-func quick() map[string]any {
+// fastFailureSettings returns settings that make a cluster detect failures quickly.
+func fastFailureSettings() map[string]any {
 	return map[string]any{
 		"gossip_lan":  map[string]any{"gossip_interval": "50ms", "probe_interval": "400ms", "probe_timeout": "300ms", "suspicion_mult": 2},
 		"autopilot":   map[string]any{"server_stabilization_time": "500ms", "cleanup_dead_servers": false},
@@ -185,33 +185,33 @@ func quick() map[string]any {
 	}
 }
 
-// server returns the specification of agent i as one of n servers.
-func (w *cluster) server(i, n int) agentproc.Spec {
-	s := w.client(i, n)
+// serverSpec returns the spec for agent i as one of n servers.
+func (w *cluster) serverSpec(i, n int) agentproc.Spec {
+	s := w.clientSpec(i, n)
 	s.Server, s.Expect = true, n
 	s.Name = "s" + strconv.Itoa(i+1)
 	s.Dir = filepath.Join(w.dir, s.Name)
 	return s
 }
 
-// client returns the specification of agent i as a client of n servers.
-func (w *cluster) client(i, n int) agentproc.Spec {
+// clientSpec returns the spec for agent i as a client of n servers.
+func (w *cluster) clientSpec(i, n int) agentproc.Spec {
 	s := agentproc.Spec{
-		Binary: program(version), Name: "c" + strconv.Itoa(i+1), Bind: w.at[i], Join: w.at[:n], Extra: quick(),
+		Binary: binaryPath(version), Name: "c" + strconv.Itoa(i+1), Bind: w.addrs[i], Join: w.addrs[:n], Extra: fastFailureSettings(),
 	}
 	s.Dir = filepath.Join(w.dir, s.Name)
 	if w.fabric != nil {
 		s.Client = w.fabric.ClientAddr(i)
 		s.Spawn = func(cmd *exec.Cmd) error { return w.fabric.Spawn(i, cmd) }
-		s.Extra["encrypt"] = key
+		s.Extra["encrypt"] = gossipKey
 	}
 	return s
 }
 
 // Gossip keys.
 const (
-	key      = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
-	otherKey = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA="
+	gossipKey      = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
+	otherGossipKey = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA="
 )
 
 func (w *cluster) start(i int, s agentproc.Spec) {
@@ -223,13 +223,13 @@ func (w *cluster) start(i int, s agentproc.Spec) {
 	w.procs[i] = p
 }
 
-// servers starts the first n agents as servers, and waits until doctor reports no findings.
-func (w *cluster) servers(n int) {
+// startServers starts the first n agents as servers, and waits until doctor reports no findings.
+func (w *cluster) startServers(n int) {
 	w.t.Helper()
 	for i := range n {
-		w.start(i, w.server(i, n))
+		w.start(i, w.serverSpec(i, n))
 	}
-	w.healthy()
+	w.awaitHealthy()
 }
 
 func (w *cluster) close() {
@@ -254,8 +254,8 @@ type finding struct {
 	Evidence                               []string
 }
 
-// found returns the severity, check and subject of all findings.
-func (r report) found() string {
+// findingsSummary returns the severity, check and subject of all findings.
+func (r report) findingsSummary() string {
 	var list []string
 	for _, f := range r.Findings {
 		list = append(list, strings.TrimSuffix(f.Severity+" "+f.Check+"/"+f.Subject, "/"))
@@ -263,38 +263,38 @@ func (r report) found() string {
 	return strings.Join(list, ", ")
 }
 
-// ctl runs a command, and returns its output and exit code.
-func (w *cluster) ctl(args ...string) (string, int) {
+// runCtl runs a command, and returns its output and exit code.
+func (w *cluster) runCtl(args ...string) (string, int) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program(version), args...)
+	cmd := exec.CommandContext(ctx, binaryPath(version), args...)
 	cmd.Env = []string{"HOME=" + w.dir, "PATH=" + os.Getenv("PATH")}
 	out, err := cmd.Output()
-	var ended *exec.ExitError
-	if err != nil && !errors.As(err, &ended) {
+	var exitErr *exec.ExitError
+	if err != nil && !errors.As(err, &exitErr) {
 		w.t.Fatal(err)
 	}
-	if ended != nil && len(ended.Stderr) > 0 && len(out) == 0 {
-		return string(ended.Stderr), ended.ExitCode()
+	if exitErr != nil && len(exitErr.Stderr) > 0 && len(out) == 0 {
+		return string(exitErr.Stderr), exitErr.ExitCode()
 	}
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-// must runs a command that must succeed, and returns its output.
-func (w *cluster) must(args ...string) string {
+// mustRunCtl runs a command that must succeed, and returns its output.
+func (w *cluster) mustRunCtl(args ...string) string {
 	w.t.Helper()
-	out, code := w.ctl(args...)
+	out, code := w.runCtl(args...)
 	if code != 0 {
 		w.t.Fatalf("ctl %s: exit code %d\n%s", strings.Join(args[:2], " "), code, out)
 	}
 	return out
 }
 
-// running returns the options of doctor with the addresses of all running agents.
-func (w *cluster) running() []string {
+// runningAgentFlags returns doctor flags with the addresses of all running agents.
+func (w *cluster) runningAgentFlags() []string {
 	var args []string
-	for i, url := range w.api {
+	for i, url := range w.apiURLs {
 		p := w.procs[i]
 		switch {
 		case p == nil || !p.Running():
@@ -309,57 +309,56 @@ func (w *cluster) running() []string {
 
 // diagnosis has the expected findings, in doctor's order.
 type diagnosis struct {
-	found    string   // "severity check/subject" of all findings
-	evidence []string // parts of the evidence of the first finding
-	fix      []string // parts of its fix
-	text     []string // parts of the text output
+	findings string   // "severity check/subject" of all findings
+	evidence []string // substrings of the first finding's evidence
+	fix      []string // substrings of its fix
+	text     []string // substrings of the text output
 }
 
-// healthy waits until doctor reports no findings.
-func (w *cluster) healthy() {
+// awaitHealthy waits until doctor reports no findings.
+func (w *cluster) awaitHealthy() {
 	w.t.Helper()
-	w.finds(diagnosis{text: []string{"No problems found."}})
+	w.awaitDiagnosis(diagnosis{text: []string{"No problems found."}})
 }
 
-// finds runs doctor until it reports exactly the expected findings, as text and as JSON. That can
-// take seconds after the fault. args are options of doctor; without any it queries all running
-// agents.
-func (w *cluster) finds(want diagnosis, args ...string) {
+// awaitDiagnosis runs doctor until it reports exactly the expected findings, as text and as JSON. That can take seconds
+// after the fault. args are doctor flags; without any it queries all running agents.
+func (w *cluster) awaitDiagnosis(want diagnosis, args ...string) {
 	w.t.Helper()
 	if len(args) == 0 {
-		args = w.running()
+		args = w.runningAgentFlags()
 	}
-	deadline := time.NewTimer(patience)
+	deadline := time.NewTimer(waitTimeout)
 	defer deadline.Stop()
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		text, wrong := w.check(want, args)
-		if len(wrong) == 0 {
+		text, diffs := w.diffDiagnosis(want, args)
+		if len(diffs) == 0 {
 			w.t.Logf("\n%s", text)
 			return
 		}
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			w.t.Fatalf("after %v:\n%s", patience, strings.Join(wrong, "\n"))
+			w.t.Fatalf("after %v:\n%s", waitTimeout, strings.Join(diffs, "\n"))
 		}
 	}
 }
 
-// check runs doctor once for each output format, and returns the text output and the differences to
-// the expected findings.
-func (w *cluster) check(want diagnosis, args []string) (text string, wrong []string) {
+// diffDiagnosis runs doctor once per output format, and returns the text output and the differences from the expected
+// findings.
+func (w *cluster) diffDiagnosis(want diagnosis, args []string) (text string, diffs []string) {
 	w.t.Helper()
-	miss := func(format string, a ...any) { wrong = append(wrong, fmt.Sprintf(format, a...)) }
-	out, code := w.ctl(append([]string{"doctor", "-o", "json"}, args...)...)
+	miss := func(format string, a ...any) { diffs = append(diffs, fmt.Sprintf(format, a...)) }
+	out, code := w.runCtl(append([]string{"doctor", "-o", "json"}, args...)...)
 	var r report
-	if err := json.Unmarshal([]byte(out), &r); err != nil || len(r.Agents) == 0 || r.found() != want.found {
-		miss("findings = %q, want %q; exit code %d:\n%s", r.found(), want.found, code, out)
-		return "", wrong
+	if err := json.Unmarshal([]byte(out), &r); err != nil || len(r.Agents) == 0 || r.findingsSummary() != want.findings {
+		miss("findings = %q, want %q; exit code %d:\n%s", r.findingsSummary(), want.findings, code, out)
+		return "", diffs
 	}
 	exit := 16
-	if !strings.Contains(want.found, "critical") && !strings.Contains(want.found, "warning") {
+	if !strings.Contains(want.findings, "critical") && !strings.Contains(want.findings, "warning") {
 		exit = 0
 	}
 	if code != exit || r.Healthy != (exit == 0) {
@@ -385,7 +384,7 @@ func (w *cluster) check(want diagnosis, args []string) (text string, wrong []str
 			}
 		}
 	}
-	text, code = w.ctl(append([]string{"doctor"}, args...)...)
+	text, code = w.runCtl(append([]string{"doctor"}, args...)...)
 	if code != exit {
 		miss("exit code %d of the text form", code)
 	}
@@ -394,5 +393,5 @@ func (w *cluster) check(want diagnosis, args []string) (text string, wrong []str
 			miss("no %q in\n%s", x, text)
 		}
 	}
-	return text, wrong
+	return text, diffs
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// smallDisk mounts a file system of 192 MiB at dir.
-func smallDisk(t *testing.T, dir string) {
+// mountSmallDisk mounts a file system of 192 MiB at dir.
+func mountSmallDisk(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -27,8 +27,7 @@ func smallDisk(t *testing.T, dir string) {
 	})
 }
 
-// fill fills the disk at dir.
-func fill(t *testing.T, dir string) {
+func fillDisk(t *testing.T, dir string) {
 	t.Helper()
 	f, err := os.Create(filepath.Join(dir, "filler"))
 	if err != nil {
@@ -45,9 +44,8 @@ func fill(t *testing.T, dir string) {
 	}
 }
 
-// TestFullDisk fills the disk of a follower. Its agent must continue to run without acknowledging
-// writes, while the other two servers accept writes. (A leader with a full disk steps down, and its
-// agent ends.)
+// TestFullDisk fills a follower's disk. Its agent must keep running without acknowledging writes, while the other two
+// servers accept writes. (A leader with a full disk steps down, and its agent exits.)
 func TestFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("mounting a small disk needs root")
@@ -55,25 +53,25 @@ func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	w := newCluster(t, 3)
 	small := func(i int) agentproc.Spec {
-		s := w.server(i, 2) // the third server joins later, so that it does not become the leader
+		s := w.serverSpec(i, 2) // the third server joins later, so that it does not become the leader
 		s.Extra["raft_logstore"] = map[string]any{"wal": map[string]any{"segment_size_mb": 1}}
 		return s
 	}
 	w.start(0, small(0))
 	w.start(1, small(1))
-	w.healthy()
+	w.awaitHealthy()
 	s := small(2)
 	data := filepath.Join(s.Dir, "data")
-	smallDisk(t, data)
+	mountSmallDisk(t, data)
 	w.start(2, s)
-	w.finds(diagnosis{found: "critical disk/s3", text: []string{"  disk: The disk of s3 is nearly full.\n"}, fix: []string{"before it is full"}})
-	fill(t, data)
+	w.awaitDiagnosis(diagnosis{findings: "critical disk/s3", text: []string{"  disk: The disk of s3 is nearly full.\n"}, fix: []string{"before it is full"}})
+	fillDisk(t, data)
 	for i := range 12 {
-		w.must("kv", "put", "-http-addr", w.api[i%2], "key", strings.Repeat("x", 100_000))
+		w.mustRunCtl("kv", "put", "-http-addr", w.apiURLs[i%2], "key", strings.Repeat("x", 100_000))
 	}
-	w.finds(diagnosis{
-		found:    "critical disk/s3",
-		evidence: []string{"s3 (" + w.api[2] + "): ", "no space left on device", "has 0.0 MiB of 0.2 GiB free at " + data},
+	w.awaitDiagnosis(diagnosis{
+		findings: "critical disk/s3",
+		evidence: []string{"s3 (" + w.apiURLs[2] + "): ", "no space left on device", "has 0.0 MiB of 0.2 GiB free at " + data},
 		fix:      []string{"Free space there", "acknowledges no writes"},
 		text:     []string{"  disk: The disk of s3 is full: its data directory is not writable.\n"},
 	})
@@ -81,8 +79,8 @@ func TestFullDisk(t *testing.T) {
 		t.Error("the agent on the full disk ended")
 	}
 	w.procs[2].Kill() // with -config-dir doctor checks the disk without an agent
-	w.finds(diagnosis{
-		found:    "critical disk/s3, note config/bootstrap_expect, note config/bootstrap_expect",
+	w.awaitDiagnosis(diagnosis{
+		findings: "critical disk/s3, note config/bootstrap_expect, note config/bootstrap_expect",
 		evidence: []string{"this machine: ", "no space left on device"},
 		fix:      []string{"Free space there"},
 	}, "-config-dir", filepath.Join(s.Dir, "config"))

@@ -1,7 +1,6 @@
-// Package doctor tests `ctl doctor` on clusters with one fault each, of real agents with real
-// disks, clocks and networks.
+// Package doctor tests `ctl doctor` on clusters of real agents with real disks, clocks and networks, each with one
+// fault.
 //
-// Only faults that need real agents belong here; package cli/doctor tests the findings for given
-// answers. Each test lists all expected findings. A further finding fails the test, as does one
-// without evidence or fix.
+// Only faults that need real agents belong here; doctor's unit tests check the findings for given responses. Each test
+// lists all expected findings. An extra finding fails the test, as does one without evidence or a fix.
 package doctor

@@ -18,13 +18,13 @@ func TestSkewedClock(t *testing.T) {
 	}
 	t.Parallel()
 	w := newCluster(t, 2)
-	w.start(0, w.server(0, 1))
-	c := w.client(1, 1)
+	w.start(0, w.serverSpec(0, 1))
+	c := w.clientSpec(1, 1)
 	c.Spawn = func(cmd *exec.Cmd) error { return agentproc.StartWithClock(cmd, -90*time.Second) }
 	w.start(1, c)
-	w.finds(diagnosis{
-		found:    "warning clock/c2",
-		evidence: []string{"the clock of c2 (" + w.api[1] + ") is 1m", " behind this machine's (±"},
+	w.awaitDiagnosis(diagnosis{
+		findings: "warning clock/c2",
+		evidence: []string{"the clock of c2 (" + w.apiURLs[1] + ") is 1m", " behind this machine's (±"},
 		fix:      []string{"time service"},
 		text:     []string{"  clock: The clock of c2 differs from this machine's.\n"},
 	})
@@ -33,12 +33,12 @@ func TestSkewedClock(t *testing.T) {
 func TestVersionSkew(t *testing.T) {
 	t.Parallel()
 	w := newCluster(t, 2)
-	w.start(0, w.server(0, 1))
-	c := w.client(1, 1)
-	c.Binary = program(olderVersion)
+	w.start(0, w.serverSpec(0, 1))
+	c := w.clientSpec(1, 1)
+	c.Binary = binaryPath(olderVersion)
 	w.start(1, c)
-	w.finds(diagnosis{
-		found:    "warning version",
+	w.awaitDiagnosis(diagnosis{
+		findings: "warning version",
 		evidence: []string{":ctl1.1.0: c2", ":ctl1.2.0: s1"},
 		fix:      []string{"Finish the upgrade"},
 		text:     []string{"  version: Members run 2 different versions.\n"},
@@ -48,46 +48,46 @@ func TestVersionSkew(t *testing.T) {
 func TestOneWayGossip(t *testing.T) {
 	t.Parallel()
 	w := newNetworkCluster(t, 3)
-	w.servers(3)
+	w.startServers(3)
 	if err := w.fabric.CutLink(0, 1, 8301); err != nil {
 		t.Fatal(err)
 	}
-	w.finds(diagnosis{
-		found:    "critical gossip/s1",
-		evidence: []string{"s1 (" + w.api[0] + ") pinged s2 at " + w.at[1] + ":8301 over UDP: no response"},
+	w.awaitDiagnosis(diagnosis{
+		findings: "critical gossip/s1",
+		evidence: []string{"s1 (" + w.apiURLs[0] + ") pinged s2 at " + w.addrs[1] + ":8301 over UDP: no response"},
 		fix:      []string{"Open the gossip port", "from s1 to s2"},
 		text:     []string{"  gossip: Gossip is blocked in one direction: packets from s1 do not reach s2, but the reverse direction works.\n"},
 	})
 	if err := w.fabric.RestoreLinks(0); err != nil {
 		t.Fatal(err)
 	}
-	w.healthy()
+	w.awaitHealthy()
 }
 
 func TestWrongGossipKey(t *testing.T) {
 	t.Parallel()
 	w := newNetworkCluster(t, 2)
-	w.servers(1)
-	c := w.client(1, 1)
-	c.Extra["encrypt"] = otherKey
+	w.startServers(1)
+	c := w.clientSpec(1, 1)
+	c.Extra["encrypt"] = otherGossipKey
 	w.start(1, c)
 	fix := []string{"serf/local.keyring"}
-	w.finds(diagnosis{found: "critical gossip-key/" + w.at[1], evidence: []string{"s1 (" + w.api[0] + ") refused gossip from " + w.at[1]}, fix: fix}, "-http-addr", w.api[0])
-	w.finds(diagnosis{found: "critical gossip-key/c2", evidence: []string{"c2 (" + w.api[1] + ") tried"}, fix: fix}, "-http-addr", w.api[1])
-	w.finds(diagnosis{found: "critical gossip-key/c2", evidence: []string{"s1 (" + w.api[0] + ") refused gossip from " + w.at[1], "c2 (" + w.api[1] + ") tried"}, fix: fix})
+	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/" + w.addrs[1], evidence: []string{"s1 (" + w.apiURLs[0] + ") refused gossip from " + w.addrs[1]}, fix: fix}, "-http-addr", w.apiURLs[0])
+	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/c2", evidence: []string{"c2 (" + w.apiURLs[1] + ") tried"}, fix: fix}, "-http-addr", w.apiURLs[1])
+	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/c2", evidence: []string{"s1 (" + w.apiURLs[0] + ") refused gossip from " + w.addrs[1], "c2 (" + w.apiURLs[1] + ") tried"}, fix: fix})
 }
 
 func TestOpenScriptChecks(t *testing.T) {
 	t.Parallel()
 	w := newNetworkCluster(t, 2)
-	w.servers(1)
-	c := w.client(1, 1)
+	w.startServers(1)
+	c := w.clientSpec(1, 1)
 	c.Extra["enable_script_checks"] = true
-	c.Extra["addresses"] = map[string]any{"http": "127.0.0.1 " + w.at[1]}
+	c.Extra["addresses"] = map[string]any{"http": "127.0.0.1 " + w.addrs[1]}
 	w.start(1, c)
-	w.finds(diagnosis{
-		found:    "critical script-checks/c2, warning http/c2",
-		evidence: []string{"c2 (" + w.api[1] + ") has enable_script_checks on, and its API at tcp://" + w.at[1] + ":8500"},
+	w.awaitDiagnosis(diagnosis{
+		findings: "critical script-checks/c2, warning http/c2",
+		evidence: []string{"c2 (" + w.apiURLs[1] + ") has enable_script_checks on, and its API at tcp://" + w.addrs[1] + ":8500"},
 		fix:      []string{"enable_local_script_checks"},
 	})
 }
@@ -95,29 +95,29 @@ func TestOpenScriptChecks(t *testing.T) {
 func TestHealthyThenFailingServerThenNoQuorum(t *testing.T) {
 	t.Parallel()
 	w := newCluster(t, 4)
-	w.start(3, w.client(3, 3))
-	w.servers(3)
+	w.start(3, w.clientSpec(3, 3))
+	w.startServers(3)
 	conf := filepath.Join(w.procs[2].Spec.Dir, "config")
-	warns := diagnosis{found: "note config/bootstrap_expect", text: []string{"Queried s3 (" + w.api[2] + ").\n"}}
-	w.finds(warns, "-config-dir", conf) // no finding that the agent's own ports are in use
+	warns := diagnosis{findings: "note config/bootstrap_expect", text: []string{"Queried s3 (" + w.apiURLs[2] + ").\n"}}
+	w.awaitDiagnosis(warns, "-config-dir", conf) // no finding that the agent's own ports are in use
 	w.procs[2].Kill()
-	w.finds(diagnosis{found: warns.found, text: []string{"  the cluster: Error querying the agent at " + w.api[2]}}, "-config-dir", conf)
-	w.finds(diagnosis{
-		found:    "warning member/s3",
-		evidence: []string{"s1 (" + w.api[0] + ") reports s3 (" + w.at[2] + ") as failed", "2 of 3 servers, none may fail", "it is still a Raft peer"},
+	w.awaitDiagnosis(diagnosis{findings: warns.findings, text: []string{"  the cluster: Error querying the agent at " + w.apiURLs[2]}}, "-config-dir", conf)
+	w.awaitDiagnosis(diagnosis{
+		findings: "warning member/s3",
+		evidence: []string{"s1 (" + w.apiURLs[0] + ") reports s3 (" + w.addrs[2] + ") as failed", "2 of 3 servers, none may fail", "it is still a Raft peer"},
 		fix:      []string{"Restart the agent on s3", "ctl force-leave s3", "ctl operator raft remove-peer -id "},
 		text:     []string{"  member: The server s3 has failed.\n"},
 	})
 	w.procs[1].Kill()
-	w.finds(diagnosis{
-		found:    "critical quorum, critical member/s2, critical member/s3",
-		evidence: []string{"s1 (" + w.api[0] + ") knows no leader", "s2 (" + w.at[1] + ":8300) is failed"},
+	w.awaitDiagnosis(diagnosis{
+		findings: "critical quorum, critical member/s2, critical member/s3",
+		evidence: []string{"s1 (" + w.apiURLs[0] + ") knows no leader", "s2 (" + w.addrs[1] + ":8300) is failed"},
 		fix:      []string{"Start 1 or more of the missing servers"},
 		text:     []string{"  quorum: No quorum: 1 of 3 voting servers alive, 2 needed; writes are not possible.\n"},
 	})
-	w.start(1, w.server(1, 3))
-	w.start(2, w.server(2, 3))
-	w.healthy()
+	w.start(1, w.serverSpec(1, 3))
+	w.start(2, w.serverSpec(2, 3))
+	w.awaitHealthy()
 }
 
 // TestStaleRaftPeer restarts two of three servers without their gossip files, so that only their
@@ -125,8 +125,8 @@ func TestHealthyThenFailingServerThenNoQuorum(t *testing.T) {
 func TestStaleRaftPeer(t *testing.T) {
 	t.Parallel()
 	w := newCluster(t, 3)
-	w.servers(3)
-	peers := w.must("operator", "raft", "list-peers", "-http-addr", w.api[0])
+	w.startServers(3)
+	peers := w.mustRunCtl("operator", "raft", "list-peers", "-http-addr", w.apiURLs[0])
 	fields := strings.Fields(regexp.MustCompile(`(?m)^s3 .*$`).FindString(peers))
 	if len(fields) < 2 {
 		t.Fatalf("the list of Raft peers has no s3:\n%s", peers)
@@ -139,23 +139,23 @@ func TestStaleRaftPeer(t *testing.T) {
 		if err := os.RemoveAll(filepath.Join(w.procs[i].Spec.Dir, "data", "serf")); err != nil {
 			t.Fatal(err)
 		}
-		s := w.server(i, 3)
-		s.Join = w.at[:2]
+		s := w.serverSpec(i, 3)
+		s.Join = w.addrs[:2]
 		w.start(i, s)
 	}
-	w.finds(diagnosis{
-		found:    "warning stale-peer/" + id,
-		evidence: []string{"raft has " + id + " at " + w.at[2] + ":8300 (voter: true)", "it is no member according to s1"},
+	w.awaitDiagnosis(diagnosis{
+		findings: "warning stale-peer/" + id,
+		evidence: []string{"raft has " + id + " at " + w.addrs[2] + ":8300 (voter: true)", "it is no member according to s1"},
 		fix:      []string{"`ctl operator raft remove-peer -id " + id + "`"},
 		text:     []string{"it counts towards the quorum and never votes.\n"},
 	})
-	w.must("operator", "raft", "remove-peer", "-http-addr", w.api[0], "-id", id)
-	w.finds(diagnosis{
-		found:    "warning servers",
+	w.mustRunCtl("operator", "raft", "remove-peer", "-http-addr", w.apiURLs[0], "-id", id)
+	w.awaitDiagnosis(diagnosis{
+		findings: "warning servers",
 		evidence: []string{"bootstrap_expect is 3, and 2 servers have a vote"},
 		fix:      []string{"`ctl operator autopilot set-config -min-quorum 2`"},
 		text:     []string{"Leader s", "; 2 of 3 servers, none may fail.\n"},
 	})
-	w.must("operator", "autopilot", "set-config", "-http-addr", w.api[0], "-min-quorum", "2")
-	w.healthy()
+	w.mustRunCtl("operator", "autopilot", "set-config", "-http-addr", w.apiURLs[0], "-min-quorum", "2")
+	w.awaitHealthy()
 }

@@ -23,46 +23,46 @@ import (
 )
 
 var (
-	program = flag.String("program", "", "path of the ctl program to test; empty builds it")
-	within  = flag.Duration("within", limit, "longest time from the end of a key to its deletion, while there is a leader")
+	binaryFlag     = flag.String("program", "", "path of the ctl program to test; empty builds it")
+	maxExpiryDelay = flag.Duration("within", totalTimeout, "longest time from the end of a key to its deletion, while there is a leader")
 )
 
 const (
-	servers  = 3
-	patience = 2 * time.Minute // for each step
-	limit    = 5 * time.Minute // for all faults together
+	numServers   = 3
+	stepTimeout  = 2 * time.Minute // for each step
+	totalTimeout = 5 * time.Minute // for all faults together
 
-	// Keys end one after the other, before, during and after the faults.
+	// Keys expire one by one before, during and after the faults.
 	firstTTL, lastTTL, stepTTL = time.Second, 9 * time.Second, 200 * time.Millisecond
 
-	versions = 11 // the current one and ten earlier ones
-	// kept is higher than needed: a write whose answer was lost is repeated, and adds a version.
-	kept     = 30
-	standing = 60 // keys that exist all the time
+	numVersions = 11 // the current one and ten earlier ones
+	// historyMax is higher than needed: a write whose response was lost is retried, which adds a version.
+	historyMax       = 30
+	numPermanentKeys = 60 // keys that exist throughout the test
 )
 
-type site struct {
+type testCluster struct {
 	t     *testing.T
 	http  *http.Client
 	specs []agentproc.Spec
 
 	mu    sync.Mutex
 	procs []*agentproc.Process
-	// calm is the time since which there is a leader; zero during a fault.
-	calm time.Time
+	// stableSince is when the cluster regained a leader; zero during a fault.
+	stableSince time.Time
 }
 
-func newSite(t *testing.T) *site {
+func startCluster(t *testing.T) *testCluster {
 	t.Helper()
-	binary := *program
+	binary := *binaryFlag
 	if binary == "" {
 		var err error
 		if binary, err = agentproc.Build(t.Context(), t.TempDir(), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
-	s := &site{t: t, http: &http.Client{Timeout: 10 * time.Second}, procs: make([]*agentproc.Process, servers)}
-	at := new(agentproc.Allocator).Loopback(servers)
+	s := &testCluster{t: t, http: &http.Client{Timeout: 10 * time.Second}, procs: make([]*agentproc.Process, numServers)}
+	at := new(agentproc.Allocator).Loopback(numServers)
 	if err := agentproc.CanListen(at[0]); err != nil {
 		t.Fatalf("this test needs the whole loopback block 127.0.0.0/8: %v", err)
 	}
@@ -70,7 +70,7 @@ func newSite(t *testing.T) *site {
 		name := fmt.Sprint("s", i+1)
 		s.specs = append(s.specs, agentproc.Spec{
 			Binary: binary, Dir: filepath.Join(t.TempDir(), name), Name: name, Bind: address,
-			Server: true, Expect: servers, Join: at, Extra: map[string]any{"retry_interval": "1s", "kv_history_max": kept},
+			Server: true, Expect: numServers, Join: at, Extra: map[string]any{"retry_interval": "1s", "kv_history_max": historyMax},
 		})
 	}
 	t.Cleanup(func() {
@@ -81,7 +81,7 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) start(list ...int) {
+func (s *testCluster) start(list ...int) {
 	s.t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,8 +94,8 @@ func (s *site) start(list ...int) {
 	}
 }
 
-func (s *site) kill(list ...int) {
-	s.disturb()
+func (s *testCluster) kill(list ...int) {
+	s.markFault()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, i := range list {
@@ -106,15 +106,15 @@ func (s *site) kill(list ...int) {
 	}
 }
 
-// disturb records the beginning of a fault.
-func (s *site) disturb() {
+// markFault records the start of a fault.
+func (s *testCluster) markFault() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.calm = time.Time{}
+	s.stableSince = time.Time{}
 }
 
-// send sends a request to server i, and fails for other answers than 200.
-func (s *site) send(ctx context.Context, i int, method, path string, body []byte) ([]byte, http.Header, error) {
+// send sends a request to server i, and fails unless the status is 200.
+func (s *testCluster) send(ctx context.Context, i int, method, path string, body []byte) ([]byte, http.Header, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+s.specs[i].HTTPAddr()+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, nil, err
@@ -131,10 +131,10 @@ func (s *site) send(ctx context.Context, i int, method, path string, body []byte
 	return text, resp.Header, err
 }
 
-// must repeats a request until it succeeds.
-func (s *site) must(i int, method, path string, body []byte) []byte {
+// sendUntilOK retries a request until it succeeds.
+func (s *testCluster) sendUntilOK(i int, method, path string, body []byte) []byte {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepTimeout)
 	defer cancel()
 	for {
 		text, _, err := s.send(ctx, i, method, path, body)
@@ -147,99 +147,98 @@ func (s *site) must(i int, method, path string, body []byte) []byte {
 	}
 }
 
-// settle waits until server i writes, so there is a leader.
-func (s *site) settle(i int) {
+// awaitLeader waits until server i accepts a write, which proves that there is a leader.
+func (s *testCluster) awaitLeader(i int) {
 	s.t.Helper()
-	s.must(i, http.MethodPut, "/v1/kv/settled", []byte(time.Now().String()))
+	s.sendUntilOK(i, http.MethodPut, "/v1/kv/settled", []byte(time.Now().String()))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.calm = time.Now()
+	s.stableSince = time.Now()
 }
 
-// awaitVersions waits until the leader of the new cluster has set that versions are kept.
-func (s *site) awaitVersions() {
+// awaitHistoryEnabled waits until the new cluster's leader has enabled KV history.
+func (s *testCluster) awaitHistoryEnabled() {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepTimeout)
 	defer cancel()
 	for {
-		s.settle(0)
-		if len(s.history(0, "settled")) > 1 {
+		s.awaitLeader(0)
+		if len(s.keyHistory(0, "settled")) > 1 {
 			return
 		}
 		if !backoff.Sleep(ctx, 10*time.Millisecond) {
-			s.t.Fatalf("no versions are kept after %v", patience)
+			s.t.Fatalf("no versions are kept after %v", stepTimeout)
 		}
 	}
 }
 
-// leader returns the number of the current leader.
-func (s *site) leader() int {
+func (s *testCluster) leaderIndex() int {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepTimeout)
 	defer cancel()
 	for {
-		address := string(s.must(0, http.MethodGet, "/v1/status/leader", nil))
+		address := string(s.sendUntilOK(0, http.MethodGet, "/v1/status/leader", nil))
 		for i, spec := range s.specs {
 			if strings.HasPrefix(address, `"`+spec.Bind+":") {
 				return i
 			}
 		}
 		if !backoff.Sleep(ctx, 10*time.Millisecond) {
-			s.t.Fatalf("the leader is %s after %v", address, patience)
+			s.t.Fatalf("the leader is %s after %v", address, stepTimeout)
 		}
 	}
 }
 
-// ending contains the keys below ttl/ with the time before which they must exist.
-type ending map[string]time.Time
+// expiryTimes maps the keys under ttl/ to the time until which they must exist.
+type expiryTimes map[string]time.Time
 
-// watch asks server i for the keys until all but the last have ended. It returns the longest time from the end of
-// a key to its deletion.
-func (s *site) watch(ctx context.Context, i int, keys ending) (latest time.Duration) {
+// watchExpiry polls server i until all keys but the last have expired. It returns the longest delay between a key's
+// expiry and its deletion.
+func (s *testCluster) watchExpiry(ctx context.Context, i int, keys expiryTimes) (maxDelay time.Duration) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
-		calm := s.calm
+		stableSince := s.stableSince
 		s.mu.Unlock()
-		asked := time.Now()
+		sentAt := time.Now()
 		text, _, err := s.send(ctx, i, http.MethodGet, "/v1/kv/ttl/?keys", nil)
-		answered := time.Now()
+		receivedAt := time.Now()
 		var names []string
 		if err != nil || json.Unmarshal(text, &names) != nil {
 			backoff.Sleep(ctx, 10*time.Millisecond)
 			continue
 		}
-		ended := 0
-		for key, end := range keys {
+		expired := 0
+		for key, expiry := range keys {
 			switch exists := slices.Contains(names, key); {
-			case !exists && answered.Before(end):
-				s.t.Errorf("server %s: %s is missing %v before its end", s.specs[i].Name, key, end.Sub(answered))
-				return latest
+			case !exists && receivedAt.Before(expiry):
+				s.t.Errorf("server %s: %s is missing %v before its end", s.specs[i].Name, key, expiry.Sub(receivedAt))
+				return maxDelay
 			case !exists:
-				ended++
-			case !calm.IsZero() && asked.After(end) && asked.After(calm):
-				latest = max(latest, min(asked.Sub(end), asked.Sub(calm)))
+				expired++
+			case !stableSince.IsZero() && sentAt.After(expiry) && sentAt.After(stableSince):
+				maxDelay = max(maxDelay, min(sentAt.Sub(expiry), sentAt.Sub(stableSince)))
 			}
 		}
-		if ended == len(keys)-1 {
-			return latest
+		if expired == len(keys)-1 {
+			return maxDelay
 		}
 		backoff.Sleep(ctx, 10*time.Millisecond)
 	}
-	s.t.Errorf("server %s: keys with a TTL still exist after %v", s.specs[i].Name, limit)
-	return latest
+	s.t.Errorf("server %s: keys with a TTL still exist after %v", s.specs[i].Name, totalTimeout)
+	return maxDelay
 }
 
-// readPages lists the keys below page/ until stop is closed, each page from another server. It returns the number
-// of complete lists, at least one.
-func (s *site) readPages(ctx context.Context, stop <-chan struct{}) (lists int) {
+// readPages lists the keys under page/ until stop is closed, each page from a different server. It returns the number
+// of complete listings, at least one.
+func (s *testCluster) readPages(ctx context.Context, stop <-chan struct{}) (lists int) {
 	for {
 		seen := map[string]int{}
 		for after, n := "", 0; ctx.Err() == nil; n++ {
-			text, header, err := s.send(ctx, n%servers, http.MethodGet, "/v1/kv/page/?keys&limit=7&after="+after, nil)
+			text, header, err := s.send(ctx, n%numServers, http.MethodGet, "/v1/kv/page/?keys&limit=7&after="+after, nil)
 			var names []string
 			if err != nil || json.Unmarshal(text, &names) != nil {
 				backoff.Sleep(ctx, 10*time.Millisecond)
-				continue // the same page from the next server
+				continue // retry the page on the next server
 			}
 			for _, name := range names {
 				seen[name]++
@@ -249,13 +248,13 @@ func (s *site) readPages(ctx context.Context, stop <-chan struct{}) (lists int) 
 			}
 		}
 		if ctx.Err() != nil {
-			s.t.Errorf("the list is not complete after %v", limit)
+			s.t.Errorf("the list is not complete after %v", totalTimeout)
 			return lists
 		}
 		lists++
-		for i := range standing {
-			if n := seen[standingKey(i)]; n != 1 {
-				s.t.Errorf("a list contains %s %d times", standingKey(i), n)
+		for i := range numPermanentKeys {
+			if n := seen[permanentKey(i)]; n != 1 {
+				s.t.Errorf("a list contains %s %d times", permanentKey(i), n)
 			}
 		}
 		select {
@@ -266,14 +265,14 @@ func (s *site) readPages(ctx context.Context, stop <-chan struct{}) (lists int) 
 	}
 }
 
-func standingKey(i int) string { return fmt.Sprintf("page/%03d", i) }
+func permanentKey(i int) string { return fmt.Sprintf("page/%03d", i) }
 
-// change writes and deletes keys between the standing ones.
-func (s *site) change(ctx context.Context) {
+// churnKeys writes and deletes keys between the permanent ones.
+func (s *testCluster) churnKeys(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
-		path := "/v1/kv/" + standingKey(n*7%standing) + "x"
-		method := []string{http.MethodPut, http.MethodDelete}[n/standing%2]
-		_, _, _ = s.send(ctx, n%servers, method, path, nil) // fails during faults
+		path := "/v1/kv/" + permanentKey(n*7%numPermanentKeys) + "x"
+		method := []string{http.MethodPut, http.MethodDelete}[n/numPermanentKeys%2]
+		_, _, _ = s.send(ctx, n%numServers, method, path, nil) // fails during faults
 		backoff.Sleep(ctx, 5*time.Millisecond)
 	}
 }
@@ -284,19 +283,19 @@ type version struct {
 	Value              []byte
 }
 
-// history returns the versions of a key, the newest first.
-func (s *site) history(i int, key string) (all []version) {
+// keyHistory returns the versions of a key, the newest first.
+func (s *testCluster) keyHistory(i int, key string) (all []version) {
 	s.t.Helper()
-	if err := json.Unmarshal(s.must(i, http.MethodGet, "/v1/kv/"+key+"?history", nil), &all); err != nil {
+	if err := json.Unmarshal(s.sendUntilOK(i, http.MethodGet, "/v1/kv/"+key+"?history", nil), &all); err != nil {
 		s.t.Fatal(err)
 	}
 	return all
 }
 
-// checkHistory compares the versions that server i has.
-func (s *site) checkHistory(i int, when string, want []version) {
+// checkHistory compares the key history on server i with want.
+func (s *testCluster) checkHistory(i int, when string, want []version) {
 	s.t.Helper()
-	got := s.history(i, "config")
+	got := s.keyHistory(i, "config")
 	if !slices.EqualFunc(got, want, func(a, b version) bool {
 		return a.ModifyIndex == b.ModifyIndex && a.Flags == b.Flags && bytes.Equal(a.Value, b.Value)
 	}) {
@@ -304,10 +303,10 @@ func (s *site) checkHistory(i int, when string, want []version) {
 	}
 }
 
-// ctl runs a command against server i, again if there is no leader.
-func (s *site) ctl(i int, args ...string) string {
+// runCtl runs a command against server i, and retries while there is no leader.
+func (s *testCluster) runCtl(i int, args ...string) string {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepTimeout)
 	defer cancel()
 	for {
 		cmd := exec.CommandContext(ctx, s.specs[i].Binary, append(args, "-http-addr=http://"+s.specs[i].HTTPAddr())...)
@@ -324,40 +323,40 @@ func (s *site) ctl(i int, args ...string) string {
 	}
 }
 
-func TestKeysEndAndKeepTheirPast(t *testing.T) {
-	s := newSite(t)
-	s.awaitVersions()
-	for n := range versions {
-		s.must(0, http.MethodPut, fmt.Sprint("/v1/kv/config?flags=", n), fmt.Append(nil, "value ", n))
+func TestKeyExpiryAndHistory(t *testing.T) {
+	s := startCluster(t)
+	s.awaitHistoryEnabled()
+	for n := range numVersions {
+		s.sendUntilOK(0, http.MethodPut, fmt.Sprint("/v1/kv/config?flags=", n), fmt.Append(nil, "value ", n))
 	}
-	past := s.history(0, "config")
-	distinct := slices.CompactFunc(slices.Clone(past), func(a, b version) bool { return a.Flags == b.Flags })
-	if len(distinct) != versions {
-		t.Fatalf("%d versions, want %d", len(distinct), versions)
+	history := s.keyHistory(0, "config")
+	distinct := slices.CompactFunc(slices.Clone(history), func(a, b version) bool { return a.Flags == b.Flags })
+	if len(distinct) != numVersions {
+		t.Fatalf("%d versions, want %d", len(distinct), numVersions)
 	}
 	for i, v := range distinct {
-		if n := versions - 1 - i; string(v.Value) != fmt.Sprint("value ", n) || v.Flags != uint64(n) {
+		if n := numVersions - 1 - i; string(v.Value) != fmt.Sprint("value ", n) || v.Flags != uint64(n) {
 			t.Errorf("version %d is %+v", i, v)
 		}
 	}
-	for i := range standing {
-		s.must(0, http.MethodPut, "/v1/kv/"+standingKey(i), nil)
+	for i := range numPermanentKeys {
+		s.sendUntilOK(0, http.MethodPut, "/v1/kv/"+permanentKey(i), nil)
 	}
-	keys := ending{}
+	keys := expiryTimes{}
 	put := func(ttl time.Duration) {
 		key := "ttl/" + ttl.String()
-		end := time.Now().Add(ttl)
-		s.must(0, http.MethodPut, "/v1/kv/"+key+"?ttl="+url.QueryEscape(ttl.String()), nil)
-		keys[key] = end
+		expiry := time.Now().Add(ttl)
+		s.sendUntilOK(0, http.MethodPut, "/v1/kv/"+key+"?ttl="+url.QueryEscape(ttl.String()), nil)
+		keys[key] = expiry
 	}
 	put(time.Hour)
 	for ttl := lastTTL; ttl >= firstTTL; ttl -= stepTTL {
 		put(ttl)
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), totalTimeout)
 	changing, stop := context.WithCancel(ctx)
-	latest := make([]time.Duration, servers)
+	latest := make([]time.Duration, numServers)
 	lists := 0
 	var watching, reading sync.WaitGroup
 	defer func() {
@@ -365,43 +364,43 @@ func TestKeysEndAndKeepTheirPast(t *testing.T) {
 		watching.Wait()
 		reading.Wait()
 	}()
-	for i := range servers {
-		watching.Go(func() { latest[i] = s.watch(ctx, i, keys) })
+	for i := range numServers {
+		watching.Go(func() { latest[i] = s.watchExpiry(ctx, i, keys) })
 	}
 	reading.Go(func() { lists = s.readPages(ctx, changing.Done()) })
-	reading.Go(func() { s.change(changing) })
+	reading.Go(func() { s.churnKeys(changing) })
 
-	backup := s.must(0, http.MethodGet, "/v1/snapshot", nil)
-	leader := s.leader()
-	other := (leader + 1) % servers
+	backup := s.sendUntilOK(0, http.MethodGet, "/v1/snapshot", nil)
+	leader := s.leaderIndex()
+	other := (leader + 1) % numServers
 	s.kill(leader)
-	s.settle(other)
-	s.checkHistory(other, "after the leader was killed", past)
-	s.must(other, http.MethodPut, "/v1/kv/config", []byte("not in the backup"))
-	s.disturb()
-	s.must(other, http.MethodPut, "/v1/snapshot", backup)
-	s.settle(other)
-	s.checkHistory(other, "after a restore", past)
+	s.awaitLeader(other)
+	s.checkHistory(other, "after the leader was killed", history)
+	s.sendUntilOK(other, http.MethodPut, "/v1/kv/config", []byte("not in the backup"))
+	s.markFault()
+	s.sendUntilOK(other, http.MethodPut, "/v1/snapshot", backup)
+	s.awaitLeader(other)
+	s.checkHistory(other, "after a restore", history)
 	s.start(leader)
 	s.kill(0, 1, 2)
 	s.start(0, 1, 2)
-	s.settle(0)
-	s.checkHistory(0, "after a restart of all servers", past)
+	s.awaitLeader(0)
+	s.checkHistory(0, "after a restart of all servers", history)
 	watching.Wait()
 	stop()
 	reading.Wait()
 	t.Logf("deleted at most %v after their end; %d lists page by page", slices.Max(latest), lists)
-	if late := slices.Max(latest); late > *within {
-		t.Errorf("a key was deleted %v after its end, the limit is %v", late, *within)
+	if late := slices.Max(latest); late > *maxExpiryDelay {
+		t.Errorf("a key was deleted %v after its end, the limit is %v", late, *maxExpiryDelay)
 	}
 
 	for _, v := range distinct[1:] {
 		index, want := fmt.Sprint(v.ModifyIndex), string(v.Value)+"\n"
-		if got := s.ctl(0, "kv", "get", "-at="+index, "config"); got != want {
+		if got := s.runCtl(0, "kv", "get", "-at="+index, "config"); got != want {
 			t.Errorf("the value at index %s is %q, want %q", index, got, want)
 		}
-		s.ctl(0, "kv", "rollback", "config", index)
-		if got := s.ctl(0, "kv", "get", "config"); got != want {
+		s.runCtl(0, "kv", "rollback", "config", index)
+		if got := s.runCtl(0, "kv", "get", "config"); got != want {
 			t.Errorf("after a rollback to index %s: %q, want %q", index, got, want)
 		}
 	}

@@ -15,28 +15,28 @@ import (
 )
 
 var (
-	program = flag.String("program", "", "path of the ctl program to test; empty builds it")
-	other   = flag.String("agent", "", "URL of an agent to test instead, for example of Consul; the initial management token must be that of this test")
-	states  = flag.Int("states", 12, "number of random states")
-	first   = flag.Uint64("first", 1, "number of the first random state")
+	binaryFlag       = flag.String("program", "", "path of the ctl program to test; empty builds it")
+	externalAgentURL = flag.String("agent", "", "URL of an agent to test instead, for example of Consul; the initial management token must be that of this test")
+	numStates        = flag.Int("states", 12, "number of random states")
+	firstSeed        = flag.Uint64("first", 1, "number of the first random state")
 )
 
-// management is the secret of a token with all rights.
-const management = "6b1ab98e-4ba7-4c0b-8b94-5f4f8a0c5a11"
+// managementToken is the secret of a token with all permissions.
+const managementToken = "6b1ab98e-4ba7-4c0b-8b94-5f4f8a0c5a11"
 
-// agent is a development agent with access control. It implements manifest.Agent.
+// agent is a dev agent with ACLs enabled. It implements manifest.Agent.
 type agent struct {
 	http *http.Client
 	url  string
 }
 
-func start(t *testing.T) *agent {
+func startAgent(t *testing.T) *agent {
 	t.Helper()
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32}, Timeout: time.Minute}
-	if *other != "" {
-		return &agent{client, *other}
+	if *externalAgentURL != "" {
+		return &agent{client, *externalAgentURL}
 	}
-	binary := *program
+	binary := *binaryFlag
 	if binary == "" {
 		var err error
 		if binary, err = agentproc.Build(t.Context(), t.TempDir(), ""); err != nil {
@@ -46,7 +46,7 @@ func start(t *testing.T) *agent {
 	address := new(agentproc.Allocator).Loopback(1)[0]
 	p, err := agentproc.Start(agentproc.Spec{
 		Binary: binary, Dir: filepath.Join(t.TempDir(), "agent"), Name: "dev", Bind: address, Dev: true,
-		Extra: map[string]any{"acl": map[string]any{"enabled": true, "default_policy": "deny", "tokens": map[string]any{"initial_management": management}}},
+		Extra: map[string]any{"acl": map[string]any{"enabled": true, "default_policy": "deny", "tokens": map[string]any{"initial_management": managementToken}}},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -82,12 +82,12 @@ func (a *agent) Do(ctx context.Context, method, path string, query url.Values, b
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("X-Consul-Token", management)
+	req.Header.Set("X-Consul-Token", managementToken)
 	return a.http.Do(req)
 }
 
-// list returns the state of the agent.
-func (a *agent) list(t *testing.T) []manifest.Document {
+// listDocuments returns the agent's state.
+func (a *agent) listDocuments(t *testing.T) []manifest.Document {
 	t.Helper()
 	found, omitted, err := manifest.List(t.Context(), a, nil, "")
 	if err != nil {

@@ -1,3 +1,3 @@
-// Package manifest tests documents against a real agent: every state that they can describe, and clients that change the
-// same objects at the same time.
+// Package manifest tests manifest documents against a real agent: every state that they can describe, and clients that
+// change the same objects concurrently.
 package manifest

@@ -21,9 +21,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
-// choices are documents with several versions. A state contains one version of each, or none. The versions of a line are
-// valid beside those of all other lines, except that "+" requires the line before.
-const choices = `
+// documentVariants lists documents with several versions. A state contains one version of each, or none. A line's
+// versions are valid together with those of all other lines, except that "+" requires the previous line.
+const documentVariants = `
 service-defaults web {"Protocol":"http"} | {"Protocol":"http","MeshGateway":{"Mode":"local"},"Meta":{"a":"b"}} | {"Protocol":"http","UpstreamConfig":{"Overrides":[{"Name":"db","ConnectTimeoutMs":3}],"Defaults":{"Limits":{"MaxConnections":0},"PassiveHealthCheck":{"Interval":"3s","MaxFailures":2}}}}
 service-defaults db {"Protocol":"http","Expose":{"Paths":[{"Path":"/health","LocalPathPort":80,"ListenerPort":7000}]}} | {"Protocol":"http","EnvoyExtensions":[{"Name":"builtin/lua","Arguments":{"ProxyType":"connect-proxy","Listener":"inbound","Script":"x"}}]}
 service-defaults ext {"Destination":{"Addresses":["a.example.com"],"Port":443}}
@@ -52,15 +52,15 @@ external-node rds {"Address":"db.example.com","Meta":{"external-node":"true"},"S
 external-node bare {"Address":"10.0.0.1"} | {"Address":"10.0.0.2","TaggedAddresses":{"lan":"10.0.0.3"}}
 `
 
-// notInConsul are the parts of choices that agents of Consul 1.16 refuse, or do not store in a transaction.
+// notInConsul lists the fragments of documentVariants that Consul 1.16 rejects, or does not store in a transaction.
 var notInConsul = []string{
 	`,"TemplatedPolicies":[{"TemplateName":"builtin/service","TemplateVariables":{"Name":"web"}}]`,
 	`,"TaggedAddresses":{"wan":{"Address":"5.6.7.8","Port":1}}`,
-	`"Services":[{"Name":"web","Consumers":[{"Peer":"p1"}]}]`, // refused if another datacenter replaces db
+	`"Services":[{"Name":"web","Consumers":[{"Peer":"p1"}]}]`, // rejected if another datacenter replaces db
 }
 
-// secrets returns a certificate entry and a public key, both as JSON.
-func secrets(t *testing.T) (certificate, public string) {
+// generateCertAndKey returns a certificate entry and a public key, both as JSON.
+func generateCertAndKey(t *testing.T) (certificate, public string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -75,7 +75,7 @@ func secrets(t *testing.T) (certificate, public string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown, err := x509.MarshalPKIXPublicKey(private.Public())
+	publicDER, err := x509.MarshalPKIXPublicKey(private.Public())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,22 +86,23 @@ func secrets(t *testing.T) (certificate, public string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	key, err := json.Marshal(text("PUBLIC KEY", shown))
+	key, err := json.Marshal(text("PUBLIC KEY", publicDER))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(entry), string(key)
 }
 
-// Keys have values of these characters, which YAML treats in various ways, and names that end like this.
-const characters = "ab: #\n\n\t\"'\\-|>{}[]&*!%@`yesno0123456789.,~=<?é\u2028\u0085\r\x00\x7f\xff"
+// KV values consist of these characters, which YAML treats in various ways, and keys end in one of keySuffixes.
+const valueCharacters = "ab: #\n\n\t\"'\\-|>{}[]&*!%@`yesno0123456789.,~=<?é\u2028\u0085\r\x00\x7f\xff"
 
-var names = []string{"", "/", "/a b", "é", "%41", "?a=b#c&d+e", "//x/../y"}
+var keySuffixes = []string{"", "/", "/a b", "é", "%41", "?a=b#c&d+e", "//x/../y"}
 
 // randomState returns a random state as the text of a file.
 func randomState(random *mathrand.Rand, lines []string) string {
 	var b strings.Builder
-	// All services need a protocol that routers and splitters permit. A null in a list of this entry ends Consul 1.16.
+	// All services need a protocol that routers and splitters permit. A null in one of this entry's lists crashes
+	// Consul 1.16.
 	b.WriteString(`{"kind":"proxy-defaults","name":"global","spec":{"Config":{"protocol":"http","x":{"y":[1,2.5]}}}}` + "\n")
 	chosen := false
 	for _, line := range lines {
@@ -117,22 +118,22 @@ func randomState(random *mathrand.Rand, lines []string) string {
 	for i := range random.IntN(12) {
 		value := make([]byte, random.IntN(40))
 		for j := range value {
-			value[j] = characters[random.IntN(len(characters))]
+			value[j] = valueCharacters[random.IntN(len(valueCharacters))]
 		}
 		spec, _ := json.Marshal(map[string]any{"Base64": value, "Flags": random.Uint64() >> random.IntN(65)}) // cannot fail
-		fmt.Fprintf(&b, `{"kind":"key","name":"config/%d%s","spec":%s}`+"\n", i, names[random.IntN(len(names))], spec)
+		fmt.Fprintf(&b, `{"kind":"key","name":"config/%d%s","spec":%s}`+"\n", i, keySuffixes[random.IntN(len(keySuffixes))], spec)
 	}
 	return b.String()
 }
 
-// TestEveryStateIsExported moves an agent from one random state to the next, and checks that it then has exactly this
-// state, and that the file of an export describes it.
+// TestEveryStateIsExported moves an agent from one random state to the next, and checks that it then has exactly that
+// state and that an export describes it.
 func TestEveryStateIsExported(t *testing.T) {
 	t.Parallel()
-	agent := start(t)
-	certificate, public := secrets(t)
-	text := strings.NewReplacer("CERTIFICATE", certificate, "KEY", public).Replace(choices)
-	if *other != "" { // perhaps Consul 1.16
+	agent := startAgent(t)
+	certificate, public := generateCertAndKey(t)
+	text := strings.NewReplacer("CERTIFICATE", certificate, "KEY", public).Replace(documentVariants)
+	if *externalAgentURL != "" { // perhaps Consul 1.16
 		for _, missing := range notInConsul {
 			if !strings.Contains(text, missing) {
 				t.Fatalf("no state has %s", missing)
@@ -141,23 +142,23 @@ func TestEveryStateIsExported(t *testing.T) {
 		}
 	}
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	for seed := range uint64(*states) {
-		text := randomState(mathrand.New(mathrand.NewPCG(*first+seed, 0)), lines)
+	for seed := range uint64(*numStates) {
+		text := randomState(mathrand.New(mathrand.NewPCG(*firstSeed+seed, 0)), lines)
 		fail := func(format string, args ...any) {
 			t.Helper()
-			t.Fatalf("state %d: %s\n%s", *first+seed, fmt.Sprintf(format, args...), text)
+			t.Fatalf("state %d: %s\n%s", *firstSeed+seed, fmt.Sprintf(format, args...), text)
 		}
-		want := parse(t, "want.json", text)
-		have := agent.list(t)
+		want := parseManifest(t, "want.json", text)
+		have := agent.listDocuments(t)
 		err := manifest.Apply(t.Context(), agent, manifest.Plan(want, have), func(c manifest.Change, err error) {
 			if err != nil {
-				t.Errorf("state %d: %s %s: %v", *first+seed, c.Verb(), c.Document().Title(), err)
+				t.Errorf("state %d: %s %s: %v", *firstSeed+seed, c.Verb(), c.Document().Title(), err)
 			}
 		})
 		if err != nil {
 			fail("%v", err)
 		}
-		have = agent.list(t)
+		have = agent.listDocuments(t)
 		for _, c := range manifest.Plan(want, have) {
 			fail("after apply, the plan still has %s %s", c.Verb(), c.Document().Title())
 		}
@@ -170,13 +171,13 @@ func TestEveryStateIsExported(t *testing.T) {
 				fail("%v", err)
 			}
 		}
-		for _, c := range manifest.Plan(parse(t, "export.yaml", b.String()), have) {
+		for _, c := range manifest.Plan(parseManifest(t, "export.yaml", b.String()), have) {
 			fail("the export differs: %s %s\n%s", c.Verb(), c.Document().Title(), &b)
 		}
 	}
 }
 
-func parse(t *testing.T, name, text string) []manifest.Document {
+func parseManifest(t *testing.T, name, text string) []manifest.Document {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

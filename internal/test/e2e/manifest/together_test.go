@@ -11,38 +11,38 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// TestChangesOfOthersAreKept lets several clients add their own part to the same objects at the same time. A client whose
-// change is refused reads the object again. At the end, the object must contain every part.
-func TestChangesOfOthersAreKept(t *testing.T) {
+// TestConcurrentUpdatesAreNotLost has several clients add their own items to the same objects concurrently. A client
+// whose write is rejected rereads the object. In the end, the object must contain every item.
+func TestConcurrentUpdatesAreNotLost(t *testing.T) {
 	t.Parallel()
-	agent := start(t)
+	agent := startAgent(t)
 	const clients, rounds = 4, 8
-	// Each function adds a part to a spec.
-	list := func(field, member string) func(spec map[string]any, part string) {
-		return func(spec map[string]any, part string) {
+	// Each function adds an item to a spec.
+	list := func(field, itemField string) func(spec map[string]any, item string) {
+		return func(spec map[string]any, item string) {
 			old, _ := spec[field].([]any)
-			spec[field] = append(old, map[string]any{member: part})
+			spec[field] = append(old, map[string]any{itemField: item})
 		}
 	}
-	entry := func(field string) func(spec map[string]any, part string) {
-		return func(spec map[string]any, part string) {
+	entry := func(field string) func(spec map[string]any, item string) {
+		return func(spec map[string]any, item string) {
 			old, _ := spec[field].(map[string]any)
 			if old == nil {
 				old = map[string]any{}
 			}
-			old[part] = "x"
+			old[item] = "x"
 			spec[field] = old
 		}
 	}
-	text := func(field string) func(spec map[string]any, part string) {
-		return func(spec map[string]any, part string) {
+	text := func(field string) func(spec map[string]any, item string) {
+		return func(spec map[string]any, item string) {
 			old, _ := spec[field].(string)
-			spec[field] = old + " " + part
+			spec[field] = old + " " + item
 		}
 	}
 	for _, c := range []struct {
 		kind, spec string
-		add        func(spec map[string]any, part string)
+		add        func(spec map[string]any, item string)
 	}{
 		{"key", `{}`, text("Value")},
 		{"service-defaults", `{"Protocol":"http"}`, entry("Meta")},
@@ -54,7 +54,7 @@ func TestChangesOfOthersAreKept(t *testing.T) {
 		t.Run(c.kind, func(t *testing.T) {
 			t.Parallel()
 			k := manifest.FindKind(c.kind)
-			add := func(part string) error {
+			add := func(item string) error {
 				have, err := k.Read(t.Context(), agent, []string{"shared"})
 				if err != nil {
 					return err
@@ -68,7 +68,7 @@ func TestChangesOfOthersAreKept(t *testing.T) {
 				if err := json.Unmarshal(old, &spec); err != nil {
 					return err
 				}
-				c.add(spec, part)
+				c.add(spec, item)
 				changed, err := json.Marshal(spec)
 				if err != nil {
 					return err
@@ -100,8 +100,8 @@ func TestChangesOfOthersAreKept(t *testing.T) {
 			}
 			for client := range clients {
 				for round := range rounds {
-					if part := fmt.Sprintf("c%dr%d", client, round); !regexp.MustCompile(`\b` + part + `\b`).Match(have[0].Spec) {
-						t.Errorf("the part %s was lost", part)
+					if item := fmt.Sprintf("c%dr%d", client, round); !regexp.MustCompile(`\b` + item + `\b`).Match(have[0].Spec) {
+						t.Errorf("the part %s was lost", item)
 					}
 				}
 			}
@@ -109,10 +109,10 @@ func TestChangesOfOthersAreKept(t *testing.T) {
 	}
 }
 
-// TestFilesAreAppliedTogether lets two clients apply files with common objects and the same label at the same time.
-func TestFilesAreAppliedTogether(t *testing.T) {
+// TestConcurrentApply has two clients concurrently apply files with shared objects and the same label.
+func TestConcurrentApply(t *testing.T) {
 	t.Parallel()
-	agent := start(t)
+	agent := startAgent(t)
 	var wg sync.WaitGroup
 	const objects = 40
 	for _, client := range []string{"a", "b"} {
@@ -120,7 +120,7 @@ func TestFilesAreAppliedTogether(t *testing.T) {
 		for i := range objects {
 			text += fmt.Sprintf(`{"kind":"key","name":"%s/%d"}{"kind":"key","name":"both/%d","spec":{"Value":"same"}}`, client, i, i)
 		}
-		want := parse(t, client+".json", text)
+		want := parseManifest(t, client+".json", text)
 		wg.Go(func() {
 			if _, err := manifest.Relabel(t.Context(), agent, "shop", want, nil); err != nil {
 				t.Error(err)
@@ -141,8 +141,8 @@ func TestFilesAreAppliedTogether(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	labelled, _, err := manifest.ListLabeled(t.Context(), agent, "shop")
-	if have := agent.list(t); err != nil || len(labelled) != 3*objects || len(have) != 3*objects {
-		t.Errorf("%d objects with the label and %d in total, error %v; want %d", len(labelled), len(have), err, 3*objects)
+	labeled, _, err := manifest.ListLabeled(t.Context(), agent, "shop")
+	if have := agent.listDocuments(t); err != nil || len(labeled) != 3*objects || len(have) != 3*objects {
+		t.Errorf("%d objects with the label and %d in total, error %v; want %d", len(labeled), len(have), err, 3*objects)
 	}
 }

@@ -55,7 +55,7 @@ func (c client) decode(text string, into any) {
 	}
 }
 
-// get reads an object. It leaves into as it is if there is none.
+// get reads an object. It leaves into unchanged if there is none.
 func (c client) get(path string, into any) {
 	c.Helper()
 	text, status, err := c.try(http.MethodGet, path, "")
@@ -68,8 +68,8 @@ func (c client) get(path string, into any) {
 	}
 }
 
-// instances returns the number of healthy instances of a service.
-func (c client) instances(name string) int {
+// countHealthyInstances returns the number of healthy instances of a service.
+func (c client) countHealthyInstances(name string) int {
 	var list []any
 	text, status, err := c.try(http.MethodGet, "/v1/health/service/"+name+"?passing", "")
 	if err != nil || status != http.StatusOK || json.Unmarshal([]byte(text), &list) != nil {
@@ -78,8 +78,8 @@ func (c client) instances(name string) int {
 	return len(list)
 }
 
-// values returns all keys with their values and flags, without the journal of the migration.
-func (c client) values() map[string]string {
+// kvContents returns all keys with their values and flags, except the migration journal.
+func (c client) kvContents() map[string]string {
 	c.Helper()
 	var list []struct {
 		Key   string
@@ -97,12 +97,12 @@ func (c client) values() map[string]string {
 }
 
 // await waits until a condition is true.
-func (c client) await(what string, is func() bool) {
+func (c client) await(what string, done func() bool) {
 	c.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	timeout := time.After(2 * time.Minute)
-	for !is() {
+	for !done() {
 		select {
 		case <-tick.C:
 		case <-timeout:
@@ -111,8 +111,8 @@ func (c client) await(what string, is func() bool) {
 	}
 }
 
-// start starts an agent that ends with the test.
-func start(t *testing.T, spec agentproc.Spec) *agentproc.Process {
+// startAgent starts an agent. Test cleanup kills it.
+func startAgent(t *testing.T, spec agentproc.Spec) *agentproc.Process {
 	t.Helper()
 	p, err := agentproc.Start(spec)
 	if err != nil {
@@ -121,7 +121,7 @@ func start(t *testing.T, spec agentproc.Spec) *agentproc.Process {
 	t.Cleanup(p.Kill)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	c := client{t, "http://" + spec.HTTPAddr(), management}
+	c := client{t, "http://" + spec.HTTPAddr(), managementToken}
 	if err := p.Await(ctx, 20*time.Millisecond, func(context.Context) bool {
 		_, status, err := c.try(http.MethodGet, "/v1/acl/token/self", "")
 		return err == nil && status == http.StatusOK

@@ -11,21 +11,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// TestConflicts checks that clients who change both clusters, and operators who start the command twice, lose nothing. Both
-// clusters are of ctl.
+// TestConflicts checks that nothing is lost when clients write to both clusters or operators start the command twice.
+// Both clusters run ctl.
 func TestConflicts(t *testing.T) {
 	t.Parallel()
 	var clusters [2]client
 	addresses := new(agentproc.Allocator).Loopback(3)
 	for i, address := range addresses[:2] {
-		p := start(t, agentproc.Spec{Binary: *program, Dir: filepath.Join(t.TempDir(), "agent"), Name: "server", Bind: address, Dev: true,
-			Extra: map[string]any{"acl": access()}})
-		clusters[i] = client{t, "http://" + p.Spec.HTTPAddr(), management}
+		p := startAgent(t, agentproc.Spec{Binary: *binaryFlag, Dir: filepath.Join(t.TempDir(), "agent"), Name: "server", Bind: address, Dev: true,
+			Extra: map[string]any{"acl": aclSettings()}})
+		clusters[i] = client{t, "http://" + p.Spec.HTTPAddr(), managementToken}
 	}
-	old, now := clusters[0], clusters[1]
-	o := &operator{t, *program, t.TempDir(), old.url, now.url}
+	src, dst := clusters[0], clusters[1]
+	o := &operator{t, *binaryFlag, t.TempDir(), src.url, dst.url}
 	for _, name := range []string{"old.token", "new.token"} {
-		if err := os.WriteFile(filepath.Join(o.dir, name), []byte(management+"\n"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(o.dir, name), []byte(managementToken+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -48,74 +48,74 @@ func TestConflicts(t *testing.T) {
 
 	// The new cluster has a policy with the same name and other rules: tokens must not get these.
 	for i, policy := range []string{"ops", "web"} {
-		old.put("/v1/acl/policy", fmt.Sprintf(`{"Name":%q,"Rules":"key_prefix \"\" { policy = \"read\" }"}`, policy))
-		old.put("/v1/acl/role", fmt.Sprintf(`{"Name":"role-%s","Policies":[{"Name":%q}]}`, policy, policy))
-		old.put("/v1/acl/token", fmt.Sprintf(`{"AccessorID":"acce5500-0000-4000-8000-%012d","SecretID":%q,"Roles":[{"Name":"role-%s"}]}`, i, secret(i), policy))
+		src.put("/v1/acl/policy", fmt.Sprintf(`{"Name":%q,"Rules":"key_prefix \"\" { policy = \"read\" }"}`, policy))
+		src.put("/v1/acl/role", fmt.Sprintf(`{"Name":"role-%s","Policies":[{"Name":%q}]}`, policy, policy))
+		src.put("/v1/acl/token", fmt.Sprintf(`{"AccessorID":"acce5500-0000-4000-8000-%012d","SecretID":%q,"Roles":[{"Name":"role-%s"}]}`, i, tokenSecret(i), policy))
 	}
-	now.put("/v1/acl/policy", `{"Name":"ops","Rules":"key_prefix \"\" { policy = \"write\" }"}`)
+	dst.put("/v1/acl/policy", `{"Name":"ops","Rules":"key_prefix \"\" { policy = \"write\" }"}`)
 	for _, key := range []string{"same", "deleted", "changed", "both"} {
-		old.put("/v1/kv/"+key, "1")
+		src.put("/v1/kv/"+key, "1")
 	}
-	old.put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a//b","Value":"MQ=="}},{"KV":{"Verb":"set","Key":"/tab\t","Value":"MQ=="}}]`)
+	src.put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a//b","Value":"MQ=="}},{"KV":{"Verb":"set","Key":"/tab\t","Value":"MQ=="}}]`)
 	contains(o.run(migrate),
 		"Left policy ops: the new cluster has another one with this name",
 		"Left role role-ops: it refers to the policy ops",
 		"Left token acce5500-0000-4000-8000-000000000000: it refers to the role role-ops",
 		"key 6, policy 1, role 1, token 1")
-	if got := value(client{t, now.url, secret(1)}, "same"); got != "1" {
+	if got := value(client{t, dst.url, tokenSecret(1)}, "same"); got != "1" {
 		t.Errorf("a copied token reads %s, want 1", got)
 	}
 
-	// Clients of the new cluster change and delete copies. The next run leaves this.
-	now.do("DELETE", "/v1/kv/deleted", "")
-	now.put("/v1/kv/changed", "2")
+	// Clients of the new cluster change and delete copied keys. The next run keeps these changes.
+	dst.do("DELETE", "/v1/kv/deleted", "")
+	dst.put("/v1/kv/changed", "2")
 	contains(o.run(migrate), "Nothing to copy, but the objects above were left")
-	if got := []string{value(now, "deleted"), value(now, "changed")}; got[0] != "status 404" || got[1] != "2" {
+	if got := []string{value(dst, "deleted"), value(dst, "changed")}; got[0] != "status 404" || got[1] != "2" {
 		t.Errorf("a deleted and a changed key are %q after the next run, want status 404 and 2", got)
 	}
 
-	// A key is written in both clusters while the command follows.
-	first, _ := o.begin(migrate + " -follow")
-	now.await("the command follows", func() bool { return strings.Contains(first.String(), "Following") })
-	now.put("/v1/kv/both", "new")
-	old.put("/v1/kv/both", "old")
-	old.put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a//b","Value":"Mg=="}}]`)
-	now.await("the conflict is reported", func() bool {
+	// A key is written in both clusters while -follow runs.
+	first, _ := o.startInBackground(migrate + " -follow")
+	dst.await("the command follows", func() bool { return strings.Contains(first.String(), "Following") })
+	dst.put("/v1/kv/both", "new")
+	src.put("/v1/kv/both", "old")
+	src.put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a//b","Value":"Mg=="}}]`)
+	dst.await("the conflict is reported", func() bool {
 		return strings.Contains(first.String(), "Left key both: it was changed in both clusters") && strings.Contains(first.String(), "Updated key a//b")
 	})
-	if got := value(now, "both"); got != "new" {
+	if got := value(dst, "both"); got != "new" {
 		t.Errorf("a key that was written in both clusters is %q, want the value of the new one", got)
 	}
 
 	// A second process takes over, and -finish stops it.
-	second, _ := o.begin(migrate + " -follow")
-	now.await("the first process has stopped", func() bool {
+	second, _ := o.startInBackground(migrate + " -follow")
+	dst.await("the first process has stopped", func() bool {
 		return strings.Contains(first.String(), "Stopped following the other cluster: another ctl migrate has taken over: process ")
 	})
-	now.await("the second process follows", func() bool { return strings.Contains(second.String(), "Following") })
+	dst.await("the second process follows", func() bool { return strings.Contains(second.String(), "Following") })
 	o.run(migrate + " -finish --yes")
-	now.await("the second process has stopped", func() bool {
+	dst.await("the second process has stopped", func() bool {
 		return strings.Contains(second.String(), "another ctl migrate has ended the migration with -finish") || strings.Contains(second.String(), "has taken over")
 	})
 
 	// Everything goes back to the old cluster, as the how-to page describes.
-	contains(o.run(guide(t)[4]+" --yes"), "key 2, policy 1")
-	if got := []string{value(old, "both"), value(old, "changed"), value(old, "deleted")}; !slices.Equal(got, []string{"new", "2", "1"}) {
+	contains(o.run(howToCommands(t)[4]+" --yes"), "key 2, policy 1")
+	if got := []string{value(src, "both"), value(src, "changed"), value(src, "deleted")}; !slices.Equal(got, []string{"new", "2", "1"}) {
 		t.Errorf("the keys both, changed and deleted are %q in the old cluster after the way back, want new, 2 and 1", got)
 	}
 
-	// The copies of one cluster would seem to be deleted in another one.
-	third := start(t, agentproc.Spec{Binary: *program, Dir: filepath.Join(t.TempDir(), "agent"), Name: "server", Bind: addresses[2], Dev: true,
-		Extra: map[string]any{"acl": access()}})
-	cmd, out := o.command(strings.Replace(guide(t)[4], "http://ctl.example.com:8500", "http://"+third.Spec.HTTPAddr(), 1) + " --yes")
+	// Objects copied from one cluster would look deleted in another.
+	third := startAgent(t, agentproc.Spec{Binary: *binaryFlag, Dir: filepath.Join(t.TempDir(), "agent"), Name: "server", Bind: addresses[2], Dev: true,
+		Extra: map[string]any{"acl": aclSettings()}})
+	cmd, out := o.command(strings.Replace(howToCommands(t)[4], "http://ctl.example.com:8500", "http://"+third.Spec.HTTPAddr(), 1) + " --yes")
 	if err := cmd.Run(); err == nil {
 		t.Error("a second old cluster is accepted before -finish")
 	}
 	contains(out.String(), "the new cluster has copies of another old cluster", "-finish")
 
-	// A token that may not read everything would make objects seem to be deleted.
+	// A token that is not allowed to read everything would make objects look deleted.
 	cmd, out = o.command(migrate + " -dry-run")
-	if err := os.WriteFile(filepath.Join(o.dir, "old.token"), []byte(secret(1)), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(o.dir, "old.token"), []byte(tokenSecret(1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := cmd.Run(); err == nil {

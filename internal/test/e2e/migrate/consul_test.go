@@ -15,64 +15,64 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// management is the management token of both clusters.
-const management = "6b1ab98e-4ba7-4c0b-8b94-5f4f8a0c5a11"
+// managementToken is the management token of both clusters.
+const managementToken = "6b1ab98e-4ba7-4c0b-8b94-5f4f8a0c5a11"
 
 // Sizes of the old cluster.
 const (
-	keys     = 1000
-	services = 20
-	tokens   = 8
-	machines = 3
+	numKeys     = 1000
+	numServices = 20
+	numTokens   = 8
+	numHosts    = 3
 )
 
-// The clusters have different gossip keys, so that the agents of one do not answer those of the other.
+// The clusters have different gossip keys, so that their agents do not respond to each other.
 const (
 	oldKey = "b2xkLWdvc3NpcC1rZXktb2YtMzItYnl0ZXMtaGVyZSE="
 	newKey = "bmV3LWdvc3NpcC1rZXktb2YtMzItYnl0ZXMtaGVyZSE="
 )
 
-// access has the settings of access control of all agents.
-func access() map[string]any {
-	return map[string]any{"enabled": true, "default_policy": "deny", "tokens": map[string]any{"initial_management": management, "agent": management, "default": management}}
+// aclSettings returns the ACL settings of all agents.
+func aclSettings() map[string]any {
+	return map[string]any{"enabled": true, "default_policy": "deny", "tokens": map[string]any{"initial_management": managementToken, "agent": managementToken, "default": managementToken}}
 }
 
-// secret returns the secret of a token of the old cluster.
-func secret(n int) string { return fmt.Sprintf("5ec2e700-0000-4000-8000-%012d", n) }
+// tokenSecret returns the secret of the old cluster's n-th token.
+func tokenSecret(n int) string { return fmt.Sprintf("5ec2e700-0000-4000-8000-%012d", n) }
 
 func serviceName(n int) string { return fmt.Sprintf("web-%02d", n) }
 
-// machine returns the agent of a machine with an instance of each service.
-func machine(program, dir, address string, n int, join, key string) agentproc.Spec {
+// hostSpec returns the agent spec for a host with one instance of each service.
+func hostSpec(binary, dir, address string, n int, join, key string) agentproc.Spec {
 	var list []any
-	for i := range services {
+	for i := range numServices {
 		list = append(list, map[string]any{"name": serviceName(i), "port": 9000 + i, "tags": []string{"v1"},
 			"check": map[string]any{"tcp": address + ":8500", "interval": "1s", "status": "passing"}})
 	}
-	return agentproc.Spec{Binary: program, Dir: dir, Name: fmt.Sprintf("machine%d", n), Bind: address, Join: []string{join},
-		Extra: map[string]any{"acl": access(), "services": list, "encrypt": key, "leave_on_terminate": false}}
+	return agentproc.Spec{Binary: binary, Dir: dir, Name: fmt.Sprintf("machine%d", n), Bind: address, Join: []string{join},
+		Extra: map[string]any{"acl": aclSettings(), "services": list, "encrypt": key, "leave_on_terminate": false}}
 }
 
-// startConsul starts a cluster of Consul with one server and several machines, and fills it. The addresses are those of the
-// server and of the machines.
-func startConsul(t *testing.T, program string, addresses []string) (server *agentproc.Process, agents []*agentproc.Process) {
+// startConsul starts and populates a Consul cluster with one server and several client hosts. addresses holds the
+// server's address, then the hosts'.
+func startConsul(t *testing.T, binary string, addresses []string) (server *agentproc.Process, agents []*agentproc.Process) {
 	t.Helper()
-	server = start(t, agentproc.Spec{Binary: program, Dir: filepath.Join(t.TempDir(), "server"), Name: "old-server", Bind: addresses[0],
-		Server: true, Expect: 1, Extra: map[string]any{"acl": access(), "encrypt": oldKey}})
+	server = startAgent(t, agentproc.Spec{Binary: binary, Dir: filepath.Join(t.TempDir(), "server"), Name: "old-server", Bind: addresses[0],
+		Server: true, Expect: 1, Extra: map[string]any{"acl": aclSettings(), "encrypt": oldKey}})
 	for i, address := range addresses[1:] {
-		agents = append(agents, start(t, machine(program, filepath.Join(t.TempDir(), "agent"), address, i, addresses[0], oldKey)))
+		agents = append(agents, startAgent(t, hostSpec(binary, filepath.Join(t.TempDir(), "agent"), address, i, addresses[0], oldKey)))
 	}
-	c := client{t, "http://" + server.Spec.HTTPAddr(), management}
-	for i := range services {
-		c.await(fmt.Sprintf("%d instances of %s", len(agents), serviceName(i)), func() bool { return c.instances(serviceName(i)) == len(agents) })
+	c := client{t, "http://" + server.Spec.HTTPAddr(), managementToken}
+	for i := range numServices {
+		c.await(fmt.Sprintf("%d instances of %s", len(agents), serviceName(i)), func() bool { return c.countHealthyInstances(serviceName(i)) == len(agents) })
 	}
-	fill(c)
+	populateCluster(c)
 	return server, agents
 }
 
-// fill writes objects of all kinds.
-func fill(c client) {
-	for i := range keys {
+// populateCluster writes objects of all kinds.
+func populateCluster(c client) {
+	for i := range numKeys {
 		c.put(fmt.Sprintf("/v1/kv/k/%03d?flags=%d", i, i%3), fmt.Sprint("v", i))
 	}
 	c.put("/v1/kv/binary", "\x00\xff")
@@ -85,10 +85,10 @@ func fill(c client) {
 		c.put("/v1/acl/policy", fmt.Sprintf(`{"Name":"p%d","Description":"policy %d","Rules":"key_prefix \"k/%d\" { policy = \"write\" }\nservice_prefix \"\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }"}`, i, i, i))
 	}
 	c.put("/v1/acl/role", `{"Name":"r0","Policies":[{"Name":"p0"},{"Name":"p1"}],"ServiceIdentities":[{"ServiceName":"web-00"}]}`)
-	for i := range tokens {
+	for i := range numTokens {
 		extra := []string{`"Policies":[{"Name":"p0"}]`, `"Roles":[{"Name":"r0"}]`, `"ServiceIdentities":[{"ServiceName":"web-01"}],"Policies":[{"Name":"p2"}]`,
 			`"NodeIdentities":[{"NodeName":"machine0","Datacenter":"dc1"}],"Local":true`, `"Policies":[{"Name":"p1"}],"ExpirationTTL":"800000h"`}[i%5]
-		c.put("/v1/acl/token", fmt.Sprintf(`{"AccessorID":"acce5500-0000-4000-8000-%012d","SecretID":%q,"Description":"token %d",%s}`, i, secret(i), i, extra))
+		c.put("/v1/acl/token", fmt.Sprintf(`{"AccessorID":"acce5500-0000-4000-8000-%012d","SecretID":%q,"Description":"token %d",%s}`, i, tokenSecret(i), i, extra))
 	}
 	c.put("/v1/acl/token/00000000-0000-0000-0000-000000000002", `{"AccessorID":"00000000-0000-0000-0000-000000000002","Description":"Anonymous Token","Policies":[{"Name":"p2"}]}`)
 

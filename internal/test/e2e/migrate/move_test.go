@@ -13,8 +13,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-// users are clients that read, write and resolve all the time. No request may fail.
-type users struct {
+// workload is a set of clients that continuously read, write and resolve names. Every request must succeed.
+type workload struct {
 	t       *testing.T
 	stop    chan struct{}
 	running sync.WaitGroup
@@ -23,11 +23,11 @@ type users struct {
 	writeTo           atomic.Pointer[client]
 }
 
-// use starts the users of both clusters.
-func use(t *testing.T, old, now client) *users {
-	u := &users{t: t, stop: make(chan struct{})}
-	u.writeTo.Store(&old)
-	u.repeat(func() {
+// startWorkload starts the clients of both clusters.
+func startWorkload(t *testing.T, src, dst client) *workload {
+	u := &workload{t: t, stop: make(chan struct{})}
+	u.writeTo.Store(&src)
+	u.runInLoop(func() {
 		n := u.written.Load() + 1
 		c := u.writeTo.Load()
 		if text, status, err := c.try("PUT", "/v1/kv/live", fmt.Sprint(n)); err != nil || status != 200 || text != "true" {
@@ -35,9 +35,9 @@ func use(t *testing.T, old, now client) *users {
 		}
 		u.written.Store(n)
 	})
-	for _, c := range []client{old, now} {
-		reader := client{t, c.url, secret(0)}
-		u.repeat(func() {
+	for _, c := range []client{src, dst} {
+		reader := client{t, c.url, tokenSecret(0)}
+		u.runInLoop(func() {
 			if text, status, err := reader.try("GET", "/v1/kv/k/001?raw", ""); err != nil || status != 200 || text != "v1" {
 				t.Errorf("read at %s: status %d, error %v: %s", c.url, status, err, text)
 			}
@@ -49,10 +49,10 @@ func use(t *testing.T, old, now client) *users {
 		resolver := &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, network, net.JoinHostPort(host, "8600"))
 		}}
-		for i := range services {
+		for i := range numServices {
 			name := serviceName(i)
-			u.repeat(func() {
-				if n := c.instances(name); n < 1 {
+			u.runInLoop(func() {
+				if n := c.countHealthyInstances(name); n < 1 {
 					t.Errorf("%d healthy instances of %s at %s", n, name, c.url)
 				}
 				if found, err := resolver.LookupHost(t.Context(), name+".service.consul."); err != nil || len(found) == 0 {
@@ -64,7 +64,7 @@ func use(t *testing.T, old, now client) *users {
 	return u
 }
 
-func (u *users) repeat(request func()) {
+func (u *workload) runInLoop(request func()) {
 	u.running.Go(func() {
 		for {
 			select {
@@ -78,40 +78,40 @@ func (u *users) repeat(request func()) {
 	})
 }
 
-// move replaces the agents of Consul by those of ctl, one by one, while clients use both clusters.
-func move(t *testing.T, binary string, old, now client, server, here *agentproc.Process, agents []*agentproc.Process) {
+// moveAgents replaces the Consul agents with ctl agents, one by one, while clients use both clusters.
+func moveAgents(t *testing.T, binary string, src, dst client, server, newServer *agentproc.Process, agents []*agentproc.Process) {
 	t.Helper()
-	u := use(t, old, now)
+	u := startWorkload(t, src, dst)
 	defer func() {
 		close(u.stop)
 		u.running.Wait()
-		if got := now.do("GET", "/v1/kv/live?raw", ""); got != fmt.Sprint(u.written.Load()) {
+		if got := dst.do("GET", "/v1/kv/live?raw", ""); got != fmt.Sprint(u.written.Load()) {
 			t.Errorf("the new cluster has the write %s, want the last one, %d", got, u.written.Load())
 		}
 		t.Logf("%d requests while %d agents moved", u.requests.Load(), len(agents))
 	}()
 	for i, agent := range agents {
 		agent.Kill()
-		start(t, machine(binary, agent.Spec.Dir+"-new", agent.Spec.Bind, i, here.Spec.Bind, newKey))
+		startAgent(t, hostSpec(binary, agent.Spec.Dir+"-new", agent.Spec.Bind, i, newServer.Spec.Bind, newKey))
 		name := agent.Spec.Name
-		now.await(name+" has moved", func() bool {
+		dst.await(name+" has moved", func() bool {
 			var services map[string]any
-			now.get("/v1/catalog/node-services/"+name, &services)
+			dst.get("/v1/catalog/node-services/"+name, &services)
 			return services["Node"] != nil
 		})
-		for n := range services {
-			now.await("the instances have moved", func() bool {
-				return now.instances(serviceName(n)) == machines && old.instances(serviceName(n)) == machines
+		for n := range numServices {
+			dst.await("the instances have moved", func() bool {
+				return dst.countHealthyInstances(serviceName(n)) == numHosts && src.countHealthyInstances(serviceName(n)) == numHosts
 			})
 		}
-		old.put("/v1/agent/force-leave/"+name, "")
+		src.put("/v1/agent/force-leave/"+name, "")
 	}
-	now.await("the copies of the old machines are removed", func() bool {
-		text, status, err := now.try("GET", "/v1/catalog/nodes", "")
+	dst.await("the copies of the old machines are removed", func() bool {
+		text, status, err := dst.try("GET", "/v1/catalog/nodes", "")
 		return err == nil && status == 200 && !strings.Contains(text, `-old"`)
 	})
-	// The client that writes moves, too. Its last writes to the old cluster must not replace those to the new one.
-	u.writeTo.Store(&now)
+	// The writer moves too. Its last writes to the old cluster must not overwrite those to the new one.
+	u.writeTo.Store(&dst)
 	moved := u.written.Load()
-	now.await("the client has written to the new cluster", func() bool { return u.written.Load() > moved+100 })
+	dst.await("the client has written to the new cluster", func() bool { return u.written.Load() > moved+100 })
 }

@@ -17,50 +17,50 @@ import (
 	"testing"
 )
 
-// recordingFile contains the responses of a cluster of Consul 1.16 in the state of fill, one a line.
+// recordingFile contains the responses of a Consul 1.16 cluster after populateCluster, one per line.
 const recordingFile = "testdata/consul.jsonl"
 
-// answer is the response to a request without index and wait.
-type answer struct {
+// recordedResponse is the response to a request without index and wait.
+type recordedResponse struct {
 	Request string // path and query
 	Status  int
 	Index   string
 	Body    string
 }
 
-// requestOf returns the key of an answer.
-func requestOf(u *url.URL) string {
+// requestKey returns the key under which a response is recorded.
+func requestKey(u *url.URL) string {
 	query := u.Query()
 	query.Del("index")
 	query.Del("wait")
 	return u.Path + "?" + query.Encode()
 }
 
-// recording is an old cluster that only answers as recorded. It accepts the registration of services.
+// recording is a fake old cluster that replays recorded responses. It accepts service registrations.
 type recording struct {
-	answers map[string]answer
-	stop    chan struct{}
+	responses map[string]recordedResponse
+	stop      chan struct{}
 
 	mu       sync.Mutex
 	received []string // bodies of transactions
 }
 
-// replay starts a recorded cluster and returns its address.
-func replay(t *testing.T) (*recording, string) {
+// startReplayServer starts a recorded cluster and returns its address.
+func startReplayServer(t *testing.T) (*recording, string) {
 	t.Helper()
 	data, err := os.ReadFile(recordingFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &recording{answers: map[string]answer{}, stop: make(chan struct{})}
+	r := &recording{responses: map[string]recordedResponse{}, stop: make(chan struct{})}
 	for d := json.NewDecoder(bytes.NewReader(data)); ; {
-		var a answer
+		var a recordedResponse
 		if err := d.Decode(&a); err == io.EOF {
 			break
 		} else if err != nil {
 			t.Fatalf("%s: %v", recordingFile, err)
 		}
-		r.answers[a.Request] = a
+		r.responses[a.Request] = a
 	}
 	srv := httptest.NewServer(r)
 	t.Cleanup(func() {
@@ -72,7 +72,7 @@ func replay(t *testing.T) (*recording, string) {
 
 // ServeHTTP implements http.Handler.
 func (r *recording) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	if req.Header.Get("X-Consul-Token") != management {
+	if req.Header.Get("X-Consul-Token") != managementToken {
 		http.Error(w, "Permission denied", http.StatusForbidden)
 		return
 	}
@@ -84,7 +84,7 @@ func (r *recording) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		fmt.Fprint(w, `{"Results":[],"Errors":null}`)
 		return
 	}
-	a, known := r.answers[requestOf(req.URL)]
+	a, known := r.responses[requestKey(req.URL)]
 	switch {
 	case known && a.Index != "" && req.URL.Query().Get("index") == a.Index:
 		select { // nothing changes
@@ -107,22 +107,22 @@ func (r *recording) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	fmt.Fprint(w, a.Body)
 }
 
-// node reports whether a node was registered.
-func (r *recording) registered(node string) bool {
+func (r *recording) hasRegisteredNode(node string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.ContainsFunc(r.received, func(body string) bool { return strings.Contains(body, `"Node":"`+node+`"`) })
 }
 
-// record passes requests on to a real agent, and writes its first answers to the file at the end. It returns its own address.
-func record(t *testing.T, to string) string {
+// startRecordingProxy forwards requests to a real agent, and writes the first response to each to recordingFile during
+// test cleanup. It returns the proxy's URL.
+func startRecordingProxy(t *testing.T, to string) string {
 	t.Helper()
 	target, err := url.Parse(to)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var mu sync.Mutex
-	answers := map[string]answer{}
+	responses := map[string]recordedResponse{}
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(target)
 		r.Out.Header.Set("Accept-Encoding", "identity") // the recording is text
@@ -130,11 +130,11 @@ func record(t *testing.T, to string) string {
 	proxy.ModifyResponse = func(resp *http.Response) error {
 		body, err := io.ReadAll(resp.Body)
 		resp.Body = io.NopCloser(bytes.NewReader(body))
-		request := requestOf(resp.Request.URL)
+		request := requestKey(resp.Request.URL)
 		mu.Lock()
 		defer mu.Unlock()
-		if _, known := answers[request]; !known && resp.Request.Method == http.MethodGet && !strings.Contains(request, "-new") {
-			answers[request] = answer{request, resp.StatusCode, resp.Header.Get("X-Consul-Index"), string(body)}
+		if _, known := responses[request]; !known && resp.Request.Method == http.MethodGet && !strings.Contains(request, "-new") {
+			responses[request] = recordedResponse{request, resp.StatusCode, resp.Header.Get("X-Consul-Index"), string(body)}
 		}
 		return err
 	}
@@ -144,8 +144,8 @@ func record(t *testing.T, to string) string {
 		mu.Lock()
 		defer mu.Unlock()
 		var file bytes.Buffer
-		for _, request := range slices.Sorted(maps.Keys(answers)) {
-			line, err := json.Marshal(answers[request])
+		for _, request := range slices.Sorted(maps.Keys(responses)) {
+			line, err := json.Marshal(responses[request])
 			if err != nil {
 				t.Error(err)
 			}

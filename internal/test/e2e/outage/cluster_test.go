@@ -23,21 +23,21 @@ import (
 )
 
 var (
-	long    = flag.Bool("long", false, "check the reports 2, 10 and 60 s after each fault, instead of as soon as they are right")
-	program = flag.String("ctl", "", "path of the ctl program to test; empty builds it")
+	long       = flag.Bool("long", false, "check the reports 2, 10 and 60 s after each fault, instead of as soon as they are right")
+	binaryFlag = flag.String("ctl", "", "path of the ctl program to test; empty builds it")
 )
 
 const (
-	// patience bounds every wait for a state without a fault.
-	patience = 60 * time.Second
-	// maxDuration is the time in which each command must end with -long.
+	// waitTimeout bounds every wait for a fault-free state.
+	waitTimeout = 60 * time.Second
+	// maxDuration is how long each command may take with -long.
 	maxDuration = 3 * time.Second
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
 	os.Exit(func() int {
-		// The tests wait for most of their time.
+		// The tests spend most of their time waiting.
 		if err := flag.Set("test.parallel", "12"); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
@@ -48,8 +48,8 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		defer os.RemoveAll(dir)
-		if *program == "" {
-			if *program, err = agentproc.Build(context.Background(), dir, ""); err != nil {
+		if *binaryFlag == "" {
+			if *binaryFlag, err = agentproc.Build(context.Background(), dir, ""); err != nil {
 				fmt.Fprintln(os.Stderr, err)
 				return 1
 			}
@@ -58,14 +58,14 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-// cluster is a cluster of real agents. They end with the test.
+// cluster is a cluster of real agents. Test cleanup kills them.
 type cluster struct {
 	*testing.T
 	dir    string
 	fabric chaos.Fabric
 	names  []string
 	agents []*agentproc.Process
-	// spawn starts the programs of agents instead of the fabric, unless it is nil.
+	// spawn, if not nil, starts agent processes instead of the fabric.
 	spawn func(*exec.Cmd) error
 }
 
@@ -126,7 +126,7 @@ func (c *cluster) start(i int, name string, expect int, extra map[string]any) {
 		spawn = func(cmd *exec.Cmd) error { return c.fabric.Spawn(i, cmd) }
 	}
 	p, err := agentproc.Start(agentproc.Spec{
-		Binary: *program, Dir: filepath.Join(c.dir, fmt.Sprint(name, "-", i)), Name: name,
+		Binary: *binaryFlag, Dir: filepath.Join(c.dir, fmt.Sprint(name, "-", i)), Name: name,
 		Bind: c.fabric.BindAddr(i), Client: c.fabric.ClientAddr(i), Server: expect > 0, Expect: expect, Join: join, Extra: config,
 		Spawn: spawn,
 	})
@@ -136,45 +136,44 @@ func (c *cluster) start(i int, name string, expect int, extra map[string]any) {
 	c.names[i], c.agents[i] = name, p
 }
 
-// outcome is the result of a command.
-type outcome struct {
+type commandResult struct {
 	out  string
 	code int
 	took time.Duration
 }
 
-// ctl runs a command on the machine of agent i.
-func (c *cluster) ctl(i int, args ...string) outcome {
-	ctx, cancel := context.WithTimeout(c.Context(), patience)
+// runCtl runs a command on agent i's host.
+func (c *cluster) runCtl(i int, args ...string) commandResult {
+	ctx, cancel := context.WithTimeout(c.Context(), waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, *program, append(args, "-http-addr", "http://"+net.JoinHostPort(c.fabric.ClientAddr(i), "8500"))...)
+	cmd := exec.CommandContext(ctx, *binaryFlag, append(args, "-http-addr", "http://"+net.JoinHostPort(c.fabric.ClientAddr(i), "8500"))...)
 	cmd.Env = []string{"HOME=" + c.dir, "PATH=" + os.Getenv("PATH"), "NO_COLOR=1", "COLUMNS=120"}
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	began := time.Now()
 	if err := c.fabric.Spawn(i, cmd); err != nil {
-		return outcome{out: err.Error(), code: -1}
+		return commandResult{out: err.Error(), code: -1}
 	}
 	_ = cmd.Wait() // the exit code is a result
-	return outcome{out.String(), cmd.ProcessState.ExitCode(), time.Since(began)}
+	return commandResult{out.String(), cmd.ProcessState.ExitCode(), time.Since(began)}
 }
 
-// firstLines is the number of lines in which a page of the dashboard must show what is wrong: its header and
-// title, the names of the columns and the first row.
+// firstLines is the number of lines within which a dashboard page must show the problem: its header and title, the
+// column names and the first row.
 const firstLines = 5
 
-// report is the expected outcome of a command.
-type report struct {
-	command string
-	code    int
-	has     []string // parts of the output
-	hasNot  []string
-	// beginning is true if this is about the first lines.
-	beginning bool
+// expectation is the expected result of a command.
+type expectation struct {
+	command  string
+	code     int
+	contains []string // substrings of the output
+	excludes []string
+	// firstLinesOnly restricts the match to the first lines of output.
+	firstLinesOnly bool
 }
 
-// wrong returns the differences to the outcome.
-func (r report) wrong(got outcome) []string {
+// diff returns how got differs from the expectation.
+func (r expectation) diff(got commandResult) []string {
 	var list []string
 	miss := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	if *long && got.took > maxDuration {
@@ -183,46 +182,46 @@ func (r report) wrong(got outcome) []string {
 	if got.code != r.code {
 		miss("exit code %d, want %d", got.code, r.code)
 	}
-	text := strings.ToLower(got.out) // a text may begin a sentence
-	if r.beginning {
+	text := strings.ToLower(got.out) // a phrase may be capitalized at the start of a sentence
+	if r.firstLinesOnly {
 		lines := strings.SplitAfter(text, "\n")
 		text = strings.Join(lines[:min(len(lines), firstLines)], "")
 	}
-	for _, part := range r.has {
-		if !strings.Contains(text, strings.ToLower(part)) {
-			miss("no %q", part)
+	for _, substr := range r.contains {
+		if !strings.Contains(text, strings.ToLower(substr)) {
+			miss("no %q", substr)
 		}
 	}
-	for _, part := range r.hasNot {
-		if strings.Contains(text, strings.ToLower(part)) {
-			miss("%q, which is wrong", part)
+	for _, substr := range r.excludes {
+		if strings.Contains(text, strings.ToLower(substr)) {
+			miss("%q, which is wrong", substr)
 		}
 	}
 	return list
 }
 
-// compare runs all commands on all machines at the same time and returns the differences to the reports.
-func (c *cluster) compare(on []int, when string, reports []report) []string {
-	type answer struct {
+// diffReports runs all commands on all hosts concurrently and returns the differences from the expected reports.
+func (c *cluster) diffReports(on []int, when string, reports []expectation) []string {
+	type result struct {
 		i   int
-		r   report
-		got outcome
+		r   expectation
+		got commandResult
 	}
-	answers := make(chan answer, len(on)*len(reports))
+	results := make(chan result, len(on)*len(reports))
 	var running sync.WaitGroup
 	for _, i := range on {
 		for _, r := range reports {
-			running.Go(func() { answers <- answer{i, r, c.ctl(i, strings.Fields(r.command)...)} })
+			running.Go(func() { results <- result{i, r, c.runCtl(i, strings.Fields(r.command)...)} })
 		}
 	}
 	running.Wait()
-	close(answers)
+	close(results)
 	var differences []string
 	shown := map[string]bool{}
-	for a := range answers {
+	for a := range results {
 		title := fmt.Sprintf("%s: `ctl %s` on %s (%v)", when, a.r.command, c.names[a.i], a.got.took.Round(time.Millisecond))
-		if wrong := a.r.wrong(a.got); len(wrong) > 0 {
-			differences = append(differences, fmt.Sprintf("%s: %s; it wrote:\n%s", title, strings.Join(wrong, ", "), a.got.out))
+		if diffs := a.r.diff(a.got); len(diffs) > 0 {
+			differences = append(differences, fmt.Sprintf("%s: %s; it wrote:\n%s", title, strings.Join(diffs, ", "), a.got.out))
 		} else if *long && testing.Verbose() && !shown[a.r.command] {
 			c.Logf("%s:\n%s", title, a.got.out)
 			shown[a.r.command] = true
@@ -231,21 +230,21 @@ func (c *cluster) compare(on []int, when string, reports []report) []string {
 	return differences
 }
 
-// after checks the reports after a fault, with -long after 2, 10 and 60 seconds. Without it, the machine may
-// be too busy for such times: the reports must become right within the patience.
+// checkAfterFault checks the reports after a fault: with -long after 2, 10 and 60 seconds. Without it, the host may be
+// too busy for such deadlines, and the reports must match within waitTimeout.
 //
-// since has texts that later reports of `ctl check` and `ctl doctor` contain, too.
-func (c *cluster) after(fault string, began time.Time, on []int, reports []report, since ...string) {
+// Later reports of `ctl check` and `ctl doctor` must also contain laterTexts.
+func (c *cluster) checkAfterFault(fault string, began time.Time, on []int, reports []expectation, laterTexts ...string) {
 	c.Helper()
 	later := slices.Clone(reports)
 	for i, r := range later {
 		if r.command == "check" || r.command == "doctor" {
-			later[i].has = append(slices.Clip(r.has), since...)
+			later[i].contains = append(slices.Clip(r.contains), laterTexts...)
 		}
 	}
 	if !*long {
-		c.become(fault, on, reports)
-		c.become(fault, on, later)
+		c.awaitReports(fault, on, reports)
+		c.awaitReports(fault, on, later)
 		return
 	}
 	for _, after := range []time.Duration{2 * time.Second, 10 * time.Second, time.Minute} {
@@ -255,59 +254,58 @@ func (c *cluster) after(fault string, began time.Time, on []int, reports []repor
 		case <-c.Context().Done():
 			return
 		}
-		for _, difference := range c.compare(on, fmt.Sprintf("%v after %s", after, fault), reports) {
+		for _, difference := range c.diffReports(on, fmt.Sprintf("%v after %s", after, fault), reports) {
 			c.Error(difference)
 		}
 		reports = later
 	}
 }
 
-// become waits until all reports are right.
-func (c *cluster) become(fault string, on []int, reports []report) {
+// awaitReports waits until all reports match.
+func (c *cluster) awaitReports(fault string, on []int, reports []expectation) {
 	c.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
-		differences := c.compare(on, "after "+fault, reports)
+		differences := c.diffReports(on, "after "+fault, reports)
 		if len(differences) == 0 {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.Fatalf("not right within %v:\n%s", patience, strings.Join(differences, "\n"))
+			c.Fatalf("not right within %v:\n%s", waitTimeout, strings.Join(differences, "\n"))
 		}
 	}
 }
 
-// healthy waits until `ctl check` and `ctl doctor` on agent i report no problem.
-func (c *cluster) healthy(i int) {
+// awaitHealthy waits until `ctl check` and `ctl doctor` on agent i report no problem.
+func (c *cluster) awaitHealthy(i int) {
 	c.Helper()
-	c.await(i, func(got outcome) bool { return got.code == 0 }, "check")
-	c.await(i, func(got outcome) bool { return got.code == 0 }, "doctor")
+	c.awaitResult(i, func(got commandResult) bool { return got.code == 0 }, "check")
+	c.awaitResult(i, func(got commandResult) bool { return got.code == 0 }, "doctor")
 }
 
-// await runs a command on the machine of agent i until its outcome is right.
-func (c *cluster) await(i int, right func(outcome) bool, args ...string) {
+// awaitResult runs a command on agent i's host until its result satisfies ok.
+func (c *cluster) awaitResult(i int, ok func(commandResult) bool, args ...string) {
 	c.Helper()
-	deadline, cancel := context.WithTimeout(c.Context(), patience)
+	deadline, cancel := context.WithTimeout(c.Context(), waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		got := c.ctl(i, args...)
-		if right(got) {
+		got := c.runCtl(i, args...)
+		if ok(got) {
 			return
 		}
 		select {
 		case <-tick.C:
 		case <-deadline.Done():
-			c.Fatalf("`ctl %s` on %s is not as expected after %v: exit code %d\n%s", strings.Join(args, " "), c.names[i], patience, got.code, got.out)
+			c.Fatalf("`ctl %s` on %s is not as expected after %v: exit code %d\n%s", strings.Join(args, " "), c.names[i], waitTimeout, got.code, got.out)
 		}
 	}
 }
 
-// leader returns the number of the leader's agent.
-func (c *cluster) leader(on int) int {
+func (c *cluster) leaderIndex(on int) int {
 	c.Helper()
-	peers := c.ctl(on, "operator", "raft", "list-peers").out
+	peers := c.runCtl(on, "operator", "raft", "list-peers").out
 	for line := range strings.Lines(peers) {
 		if f := strings.Fields(line); slices.Contains(f, "leader") {
 			return slices.Index(c.names, f[0])
@@ -317,8 +315,8 @@ func (c *cluster) leader(on int) int {
 	return -1
 }
 
-// serve starts an HTTP server whose health check passes, and returns its address.
-func serve(t *testing.T) (address string, stop func()) {
+// startHTTPService starts an HTTP server whose health check passes, and returns its address.
+func startHTTPService(t *testing.T) (address string, stop func()) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -328,7 +326,7 @@ func serve(t *testing.T) (address string, stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = s.Serve(l) // ends with Close
+		_ = s.Serve(l) // returns on Close
 	}()
 	stop = func() {
 		_ = s.Close()

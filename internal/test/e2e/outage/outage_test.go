@@ -7,80 +7,80 @@ import (
 	"time"
 )
 
-// all are the agents of a cluster with three servers and two clients.
-var all = []int{0, 1, 2, 3, 4}
+// allAgents indexes the agents of a cluster with three servers and two clients.
+var allAgents = []int{0, 1, 2, 3, 4}
 
-// start5 starts the servers s1, s2 and s3 and the clients c1 and c2. The service orders has one instance,
-// on c1, and api one on each client. stop ends the program behind orders.
-func start5(t *testing.T) (c *cluster, stop func()) {
+// startFiveNodeCluster starts the servers s1, s2 and s3 and the clients c1 and c2. The service orders has one instance,
+// on c1, and api has one on each client. stop shuts down the server behind orders.
+func startFiveNodeCluster(t *testing.T) (c *cluster, stop func()) {
 	t.Helper()
 	c = newCluster(t, 5, false)
-	orders, stop := serve(t)
-	api, _ := serve(t)
+	orders, stop := startHTTPService(t)
+	api, _ := startHTTPService(t)
 	for i, name := range []string{"s1", "s2", "s3"} {
 		c.start(i, name, 3, nil)
 	}
-	c.start(3, "c1", 0, map[string]any{"services": []any{instance("orders", orders), instance("api", api)}})
-	c.start(4, "c2", 0, map[string]any{"services": []any{instance("api", api)}})
-	c.healthy(3)
+	c.start(3, "c1", 0, map[string]any{"services": []any{serviceDefinition("orders", orders), serviceDefinition("api", api)}})
+	c.start(4, "c2", 0, map[string]any{"services": []any{serviceDefinition("api", api)}})
+	c.awaitHealthy(3)
 	return c, stop
 }
 
-// instance returns the definition of a service with an HTTP check.
-func instance(name, address string) map[string]any {
+// serviceDefinition returns the definition of a service with an HTTP check.
+func serviceDefinition(name, address string) map[string]any {
 	return map[string]any{"name": name, "check": map[string]any{"http": "http://" + address + "/", "interval": "1s", "timeout": "1s"}}
 }
 
 func TestDrainedNodeThenDeadService(t *testing.T) {
 	t.Parallel()
-	c, stop := start5(t)
+	c, stop := startFiveNodeCluster(t)
 	began := time.Now()
-	if got := c.ctl(4, "maint", "-enable", "-reason", "new disk"); got.code != 0 {
+	if got := c.runCtl(4, "maint", "-enable", "-reason", "new disk"); got.code != 0 {
 		t.Fatal(got.out)
 	}
-	c.after("draining c2", began, all, []report{
-		{command: "check", has: []string{"in maintenance: c2"}, hasNot: []string{"warning", "critical"}},
-		{command: "doctor", has: []string{"in maintenance mode: c2"}, hasNot: []string{"warning", "critical"}},
-		{command: "dash --once", beginning: true, has: []string{"no check fails", "c2 in maintenance", "new disk"}},
+	c.checkAfterFault("draining c2", began, allAgents, []expectation{
+		{command: "check", contains: []string{"in maintenance: c2"}, excludes: []string{"warning", "critical"}},
+		{command: "doctor", contains: []string{"in maintenance mode: c2"}, excludes: []string{"warning", "critical"}},
+		{command: "dash --once", firstLinesOnly: true, contains: []string{"no check fails", "c2 in maintenance", "new disk"}},
 	})
 
 	began = time.Now()
 	stop()
-	c.after("the end of orders", began, all, []report{
-		{command: "check", code: 2, has: []string{"orders has no healthy instance", "orders on c1: connection refused"}},
-		{command: "doctor", code: 16, has: []string{"orders has no healthy instance", "orders on c1: connection refused"}},
-		{command: "dash --once", beginning: true, has: []string{"orders has no healthy instance", "✗ orders", "refused"}},
+	c.checkAfterFault("the end of orders", began, allAgents, []expectation{
+		{command: "check", code: 2, contains: []string{"orders has no healthy instance", "orders on c1: connection refused"}},
+		{command: "doctor", code: 16, contains: []string{"orders has no healthy instance", "orders on c1: connection refused"}},
+		{command: "dash --once", firstLinesOnly: true, contains: []string{"orders has no healthy instance", "✗ orders", "refused"}},
 	}, "refused for ")
 }
 
 func TestDeadLeaderThenNoQuorum(t *testing.T) {
 	t.Parallel()
-	c, _ := start5(t)
-	leader := c.leader(3)
-	on := without(all, leader)
+	c, _ := startFiveNodeCluster(t)
+	leader := c.leaderIndex(3)
+	on := without(allAgents, leader)
 	began := time.Now()
 	c.agents[leader].Kill()
-	c.after("the end of the leader", began, on, oneDead(c.names[leader]), c.names[leader]+" for ")
+	c.checkAfterFault("the end of the leader", began, on, leaderLostReports(c.names[leader]), c.names[leader]+" for ")
 
 	began = time.Now()
 	c.agents[on[0]].Kill()
-	c.after("the end of a second server", began, on[1:], noQuorum(), "no leader for ")
+	c.checkAfterFault("the end of a second server", began, on[1:], noQuorumReports(), "no leader for ")
 }
 
 func TestNoQuorum(t *testing.T) {
 	t.Parallel()
-	c, _ := start5(t)
-	leader := c.leader(3)
-	other := without(all, leader)[0]
+	c, _ := startFiveNodeCluster(t)
+	leader := c.leaderIndex(3)
+	other := without(allAgents, leader)[0]
 	began := time.Now()
 	c.agents[leader].Kill()
 	c.agents[other].Kill()
-	c.after("the end of two servers", began, without(all, leader, other), noQuorum(), "no leader for ")
+	c.checkAfterFault("the end of two servers", began, without(allAgents, leader, other), noQuorumReports(), "no leader for ")
 }
 
-// TestCutOffServers drops the packets of servers, whose processes continue: requests to them are not
-// refused, but wait.
-func TestCutOffServers(t *testing.T) {
+// TestPartitionedServers drops the packets of servers that keep running, so connections to them hang instead of being
+// refused.
+func TestPartitionedServers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5, true)
 	for i, name := range []string{"s1", "s2", "s3"} {
@@ -88,38 +88,38 @@ func TestCutOffServers(t *testing.T) {
 	}
 	c.start(3, "c1", 0, nil)
 	c.start(4, "c2", 0, nil)
-	c.healthy(3)
-	leader := c.leader(3)
-	on := without(all, leader)
+	c.awaitHealthy(3)
+	leader := c.leaderIndex(3)
+	on := without(allAgents, leader)
 	began := time.Now()
 	if err := c.fabric.Isolate(leader); err != nil {
 		t.Fatal(err)
 	}
-	c.after("cutting off the leader", began, on, oneDead(c.names[leader]), c.names[leader]+" for ")
+	c.checkAfterFault("cutting off the leader", began, on, leaderLostReports(c.names[leader]), c.names[leader]+" for ")
 
 	began = time.Now()
 	if err := c.fabric.Isolate(on[0]); err != nil {
 		t.Fatal(err)
 	}
-	c.after("cutting off a second server", began, all, noQuorum(), "no leader for ")
+	c.checkAfterFault("cutting off a second server", began, allAgents, noQuorumReports(), "no leader for ")
 }
 
-// oneDead returns the reports of three servers that have lost their leader and elected another one.
-func oneDead(lost string) []report {
+// leaderLostReports returns the reports of three servers that have lost their leader and elected another one.
+func leaderLostReports(lost string) []expectation {
 	const servers = "2 of 3 servers, none may fail"
-	return []report{
-		{command: "check", code: 1, has: []string{"OK        leader: s", servers}, hasNot: []string{"leader: " + lost, "critical"}},
-		{command: "doctor", code: 16, has: []string{"leader s", servers}, hasNot: []string{"leader " + lost, "no leader"}},
-		{command: "dash --once", beginning: true, has: []string{"leader s", servers}, hasNot: []string{"leader " + lost, "no leader"}},
+	return []expectation{
+		{command: "check", code: 1, contains: []string{"OK        leader: s", servers}, excludes: []string{"leader: " + lost, "critical"}},
+		{command: "doctor", code: 16, contains: []string{"leader s", servers}, excludes: []string{"leader " + lost, "no leader"}},
+		{command: "dash --once", firstLinesOnly: true, contains: []string{"leader s", servers}, excludes: []string{"leader " + lost, "no leader"}},
 	}
 }
 
-// noQuorum returns the reports of three servers of which one is left.
-func noQuorum() []report {
-	return []report{
-		{command: "check", code: 2, has: []string{"no quorum: 1 of 3"}},
-		{command: "doctor", code: 16, has: []string{"no quorum: 1 of 3"}},
-		{command: "dash --once", beginning: true, has: []string{"no quorum: 1 of 3"}},
+// noQuorumReports returns the reports of three servers of which one is left.
+func noQuorumReports() []expectation {
+	return []expectation{
+		{command: "check", code: 2, contains: []string{"no quorum: 1 of 3"}},
+		{command: "doctor", code: 16, contains: []string{"no quorum: 1 of 3"}},
+		{command: "dash --once", firstLinesOnly: true, contains: []string{"no quorum: 1 of 3"}},
 	}
 }
 
@@ -128,19 +128,19 @@ func without(list []int, drop ...int) []int {
 	return slices.DeleteFunc(slices.Clone(list), func(i int) bool { return slices.Contains(drop, i) })
 }
 
-// TestDrainedNodeSwitchedOff stops a machine whose node is in maintenance mode.
+// TestDrainedNodeSwitchedOff stops a host whose node is in maintenance mode.
 func TestDrainedNodeSwitchedOff(t *testing.T) {
 	t.Parallel()
-	c, _ := start5(t)
-	if got := c.ctl(4, "maint", "-enable", "-reason", "new disk"); got.code != 0 {
+	c, _ := startFiveNodeCluster(t)
+	if got := c.runCtl(4, "maint", "-enable", "-reason", "new disk"); got.code != 0 {
 		t.Fatal(got.out)
 	}
-	c.await(3, func(got outcome) bool { return strings.Contains(got.out, "in maintenance: c2") }, "check")
+	c.awaitResult(3, func(got commandResult) bool { return strings.Contains(got.out, "in maintenance: c2") }, "check")
 	began := time.Now()
 	c.agents[4].Kill()
-	c.after("the end of a drained node", began, without(all, 4), []report{
-		{command: "check", has: []string{"in maintenance: c2"}, hasNot: []string{"warning", "critical"}},
-		{command: "doctor", has: []string{"in maintenance mode"}, hasNot: []string{"warning", "critical"}},
-		{command: "dash --once", beginning: true, has: []string{"no check fails", "c2 in maintenance", "new disk"}},
+	c.checkAfterFault("the end of a drained node", began, without(allAgents, 4), []expectation{
+		{command: "check", contains: []string{"in maintenance: c2"}, excludes: []string{"warning", "critical"}},
+		{command: "doctor", contains: []string{"in maintenance mode"}, excludes: []string{"warning", "critical"}},
+		{command: "dash --once", firstLinesOnly: true, contains: []string{"no check fails", "c2 in maintenance", "new disk"}},
 	})
 }

@@ -7,53 +7,53 @@ import (
 	"time"
 )
 
-// servers starts n servers, all of which expect as many at their first start.
-func servers(t *testing.T, n int) *cluster {
+// startServers starts n servers with bootstrap_expect = n.
+func startServers(t *testing.T, n int) *cluster {
 	t.Helper()
 	c := newCluster(t, n, false)
 	for i := range n {
 		c.start(i, fmt.Sprint("s", i+1), n, nil)
 	}
-	c.healthy(0)
+	c.awaitHealthy(0)
 	return c
 }
 
-// shrunk returns the reports of a cluster that lacks servers, but can still write.
-func shrunk(state string) []report {
-	return []report{
-		{command: "check", code: 1, has: []string{state}, hasNot: []string{"critical"}},
-		{command: "doctor", code: 16, has: []string{state}, hasNot: []string{"no leader"}},
+// degradedReports returns the reports of a cluster that lacks servers, but can still write.
+func degradedReports(state string) []expectation {
+	return []expectation{
+		{command: "check", code: 1, contains: []string{state}, excludes: []string{"critical"}},
+		{command: "doctor", code: 16, contains: []string{state}, excludes: []string{"no leader"}},
 	}
 }
 
 func TestOneOfFiveServers(t *testing.T) {
 	t.Parallel()
-	c := servers(t, 5)
+	c := startServers(t, 5)
 	began := time.Now()
 	c.agents[4].Kill()
-	c.after("the end of one of five servers", began, []int{0, 1, 2, 3}, shrunk("4 of 5 servers, 1 may fail"), "s5 for ")
-	// After it has left the members, it is still a peer for a moment, with an unknown name.
-	removed := func(got outcome) bool {
+	c.checkAfterFault("the end of one of five servers", began, []int{0, 1, 2, 3}, degradedReports("4 of 5 servers, 1 may fail"), "s5 for ")
+	// After it has left the member list, it is briefly still a peer, with an unknown name.
+	removed := func(got commandResult) bool {
 		return got.code == 0 && !strings.Contains(got.out, "s5") && !strings.Contains(got.out, "unknown")
 	}
-	c.await(0, removed, "operator", "raft", "list-peers")
+	c.awaitResult(0, removed, "operator", "raft", "list-peers")
 
 	c.start(4, "s5", 5, nil)
-	c.await(0, func(got outcome) bool { return strings.Contains(got.out, "without a vote yet: s5") }, "check")
-	c.healthy(0)
+	c.awaitResult(0, func(got commandResult) bool { return strings.Contains(got.out, "without a vote yet: s5") }, "check")
+	c.awaitHealthy(0)
 }
 
 func TestServerThatLeft(t *testing.T) {
 	t.Parallel()
-	c := servers(t, 3)
-	if got := c.ctl(2, "leave"); got.code != 0 {
+	c := startServers(t, 3)
+	if got := c.runCtl(2, "leave"); got.code != 0 {
 		t.Fatal(got.out)
 	}
-	c.after("s3 has left", time.Now(), []int{0, 1}, shrunk("2 of 3 servers, none may fail"), "s3 for ")
-	if got := c.ctl(0, "operator", "autopilot", "set-config", "-min-quorum", "2"); got.code != 0 {
+	c.checkAfterFault("s3 has left", time.Now(), []int{0, 1}, degradedReports("2 of 3 servers, none may fail"), "s3 for ")
+	if got := c.runCtl(0, "operator", "autopilot", "set-config", "-min-quorum", "2"); got.code != 0 {
 		t.Fatal(got.out)
 	}
-	c.healthy(0)
+	c.awaitHealthy(0)
 }
 
 // TestGrownCluster loses a server of a cluster that began with one and has grown to three since. No setting
@@ -63,11 +63,11 @@ func TestGrownCluster(t *testing.T) {
 	c := newCluster(t, 3, false)
 	quick := map[string]any{"autopilot": map[string]any{"server_stabilization_time": "1s"}}
 	c.start(0, "s1", 1, quick)
-	c.await(0, func(got outcome) bool { return got.code == 0 }, "check")
+	c.awaitResult(0, func(got commandResult) bool { return got.code == 0 }, "check")
 	c.start(1, "s2", 1, quick)
 	c.start(2, "s3", 1, quick)
-	c.await(0, func(got outcome) bool { return strings.Contains(got.out, "voters=3") }, "members", "-detailed")
+	c.awaitResult(0, func(got commandResult) bool { return strings.Contains(got.out, "voters=3") }, "members", "-detailed")
 	began := time.Now()
 	c.agents[2].Kill()
-	c.after("the end of one of three servers", began, []int{0, 1}, shrunk("2 of 3 servers, none may fail"), "s3 for ")
+	c.checkAfterFault("the end of one of three servers", began, []int{0, 1}, degradedReports("2 of 3 servers, none may fail"), "s3 for ")
 }

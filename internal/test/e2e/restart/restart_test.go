@@ -25,57 +25,57 @@ import (
 )
 
 var (
-	rounds  = flag.Int("rounds", 0, "number of random rounds after the fixed ones")
-	seed    = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the random rounds")
-	program = flag.String("program", "", "path of the ctl program to test; empty builds it")
+	rounds     = flag.Int("rounds", 0, "number of random rounds after the fixed ones")
+	seed       = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the random rounds")
+	binaryFlag = flag.String("program", "", "path of the ctl program to test; empty builds it")
 )
 
 const (
-	servers  = 3
-	client   = servers     // index of the client agent
-	newcomer = servers + 1 // index of a server that is added last
-	agents   = servers + 2
+	numServers     = 3
+	clientIndex    = numServers     // index of the client agent
+	newServerIndex = numServers + 1 // index of a server that is added last
+	numAgents      = numServers + 2
 
-	patience = time.Minute
-	services = 3 // instances of the service "db", on nodes without agents
+	waitTimeout  = time.Minute
+	numInstances = 3 // instances of the service "db", on nodes without agents
 )
 
-// site has three servers, a client agent, and a server that is added last.
-type site struct {
+// testCluster has three servers, a client agent, and a server that is added last.
+type testCluster struct {
 	t     *testing.T
 	http  *http.Client
 	specs []agentproc.Spec
 	procs []*agentproc.Process
 
-	answers, failures atomic.Int64
-	mu                sync.Mutex
-	wrong             []string
+	responses, failures atomic.Int64
+	mu                  sync.Mutex
+	wrongResponses      []string
 }
 
-func newSite(t *testing.T) *site {
+func startCluster(t *testing.T) *testCluster {
 	t.Helper()
-	binary := *program
+	binary := *binaryFlag
 	if binary == "" {
 		var err error
 		if binary, err = agentproc.Build(t.Context(), t.TempDir(), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
-	s := &site{t: t, http: &http.Client{Timeout: 20 * time.Second}, procs: make([]*agentproc.Process, agents)}
-	at := new(agentproc.Allocator).Loopback(agents)
+	s := &testCluster{t: t, http: &http.Client{Timeout: 20 * time.Second}, procs: make([]*agentproc.Process, numAgents)}
+	at := new(agentproc.Allocator).Loopback(numAgents)
 	if err := agentproc.CanListen(at[0]); err != nil {
 		t.Fatalf("this test needs the whole loopback block 127.0.0.0/8: %v", err)
 	}
 	for i, address := range at {
 		spec := agentproc.Spec{
-			Binary: binary, Name: fmt.Sprint("s", i+1), Bind: address, Server: true, Expect: servers, Join: at[:servers],
+			Binary: binary, Name: fmt.Sprint("s", i+1), Bind: address, Server: true, Expect: numServers, Join: at[:numServers],
 			Extra: map[string]any{"retry_interval": "1s", "autopilot": map[string]any{"cleanup_dead_servers": false}},
 		}
 		switch i {
-		case client:
+		case clientIndex:
 			spec.Name, spec.Server, spec.Expect = "client", false, 0
 			spec.Extra["services"] = []any{map[string]any{"name": "web", "port": 80}}
-		case newcomer:
+		case newServerIndex:
 			spec.Expect = 0
 		}
 		spec.Dir = filepath.Join(t.TempDir(), spec.Name)
@@ -87,13 +87,13 @@ func newSite(t *testing.T) *site {
 		}
 		s.http.CloseIdleConnections()
 	})
-	for i := range newcomer {
+	for i := range newServerIndex {
 		s.start(i)
 	}
 	return s
 }
 
-func (s *site) start(i int) {
+func (s *testCluster) start(i int) {
 	s.t.Helper()
 	p, err := agentproc.Start(s.specs[i])
 	if err != nil {
@@ -102,51 +102,51 @@ func (s *site) start(i int) {
 	s.procs[i] = p
 }
 
-func (s *site) kill(i int) {
+func (s *testCluster) kill(i int) {
 	if s.procs[i] != nil {
 		s.procs[i].Kill()
 		s.procs[i] = nil
 	}
 }
 
-// question is a read of data that always exists.
-type question struct {
-	path string // of the HTTP API, or a name for DNS
+// query is a read of data that always exists.
+type query struct {
+	path string // an HTTP API path or a DNS name
 	want int    // number of rows
 }
 
-// questions returns reads that agents answer from their own copy of the state or from a cache.
-func questions(index string) []question {
-	return []question{
-		{"/v1/catalog/service/db?stale", services},
-		{"/v1/health/service/db?stale&passing", services},
+// buildQueries returns reads that agents serve from their local state or from a cache.
+func buildQueries(index string) []query {
+	return []query{
+		{"/v1/catalog/service/db?stale", numInstances},
+		{"/v1/health/service/db?stale&passing", numInstances},
 		{"/v1/health/service/web?stale&passing", 1},
 		{"/v1/kv/a?stale", 1},
 		{"/v1/kv/?keys&stale", 2},
-		{"/v1/catalog/service/db?cached", services},
-		{"/v1/health/service/db?cached&passing", services},
-		{"/v1/catalog/service/db?stale&wait=100ms&index=" + index, services},
-		{"/v1/health/service/db?wait=100ms&index=" + index, services},
-		{"/v1/catalog/service/db", services},
-		{stream + "service:db", services},
-		{"db.service.consul.", services},
+		{"/v1/catalog/service/db?cached", numInstances},
+		{"/v1/health/service/db?cached&passing", numInstances},
+		{"/v1/catalog/service/db?stale&wait=100ms&index=" + index, numInstances},
+		{"/v1/health/service/db?wait=100ms&index=" + index, numInstances},
+		{"/v1/catalog/service/db", numInstances},
+		{streamPath + "service:db", numInstances},
+		{"db.service.consul.", numInstances},
 		{"web.service.consul.", 1},
 		{"node0.node.consul.", 1},
 	}
 }
 
-// stream is the path of the change stream. Its answer is complete after the frame "ready".
-const stream = "/v1/ctl/stream?topic="
+// streamPath is the path of the change stream. Its response is complete after the "ready" frame.
+const streamPath = "/v1/ctl/stream?topic="
 
-// errAnswer is returned for every failure that clients recognize. They then keep their last answer.
-var errAnswer = errors.New("no answer")
+// errNoResponse is returned for every failure that clients recognize. They then keep their last response.
+var errNoResponse = errors.New("no answer")
 
-// ask returns the number of rows in the answer of agent i, or errAnswer.
-func (s *site) ask(ctx context.Context, i int, q question) (int, string, error) {
+// runQuery returns the number of rows in agent i's response, or errNoResponse.
+func (s *testCluster) runQuery(ctx context.Context, i int, q query) (int, string, error) {
 	if !strings.HasPrefix(q.path, "/") {
 		m, _, err := new(dns.Client).ExchangeContext(ctx, new(dns.Msg).SetQuestion(q.path, dns.TypeA), s.specs[i].Bind+":8600")
 		if err != nil || m.Rcode == dns.RcodeServerFailure {
-			return 0, "", errAnswer
+			return 0, "", errNoResponse
 		}
 		return len(m.Answer), dns.RcodeToString[m.Rcode], nil
 	}
@@ -156,27 +156,27 @@ func (s *site) ask(ctx context.Context, i int, q question) (int, string, error) 
 	}
 	resp, err := s.http.Do(req)
 	if err != nil {
-		return 0, "", errAnswer
+		return 0, "", errNoResponse
 	}
 	defer resp.Body.Close()
-	if strings.HasPrefix(q.path, stream) {
-		return rows(resp.Body)
+	if strings.HasPrefix(q.path, streamPath) {
+		return countStreamRows(resp.Body)
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode >= http.StatusInternalServerError {
-		return 0, "", errAnswer
+		return 0, "", errNoResponse
 	}
 	var list []json.RawMessage
-	_ = json.Unmarshal(body, &list) // no rows if the answer has none
+	_ = json.Unmarshal(body, &list) // no rows if the response has none
 	return len(list), fmt.Sprintf("%d %.60s", resp.StatusCode, body), nil
 }
 
-// rows counts the rows of a change stream up to its frame "ready".
-func rows(r io.Reader) (n int, text string, err error) {
+// countStreamRows counts a change stream's rows up to its "ready" frame.
+func countStreamRows(r io.Reader) (n int, text string, err error) {
 	for lines := json.NewDecoder(r); ; {
 		var frame struct{ Type string }
 		if err := lines.Decode(&frame); err != nil {
-			return 0, "", errAnswer
+			return 0, "", errNoResponse
 		}
 		switch frame.Type {
 		case "put":
@@ -187,30 +187,30 @@ func rows(r io.Reader) (n int, text string, err error) {
 	}
 }
 
-// watch repeats a question to agent i until ctx ends, and records wrong answers.
-func (s *site) watch(ctx context.Context, i int, q question) {
+// pollQuery repeats a query on agent i until ctx is canceled, and records wrong responses.
+func (s *testCluster) pollQuery(ctx context.Context, i int, q query) {
 	for ctx.Err() == nil {
-		got, text, err := s.ask(ctx, i, q)
+		got, text, err := s.runQuery(ctx, i, q)
 		switch {
 		case err != nil:
 			s.failures.Add(1)
-			backoff.Sleep(ctx, 5*time.Millisecond) // a closed port answers at once
+			backoff.Sleep(ctx, 5*time.Millisecond) // a closed port fails immediately
 		case got == q.want:
-			s.answers.Add(1)
-			backoff.Sleep(ctx, 5*time.Millisecond) // leaves processor time to the agents
+			s.responses.Add(1)
+			backoff.Sleep(ctx, 5*time.Millisecond) // leaves CPU time for the agents
 		default:
 			s.mu.Lock()
-			s.wrong = append(s.wrong, fmt.Sprintf("%s %s %s: got %d (%s), want %d or an error",
+			s.wrongResponses = append(s.wrongResponses, fmt.Sprintf("%s %s %s: got %d (%s), want %d or an error",
 				time.Now().UTC().Format("15:04:05.000"), s.specs[i].Name, q.path, got, text, q.want))
 			s.mu.Unlock()
 		}
 	}
 }
 
-// settle waits until every agent answers all questions.
-func (s *site) settle(list []question) {
+// awaitAllQueries waits until every agent responds correctly to all queries.
+func (s *testCluster) awaitAllQueries(list []query) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), waitTimeout)
 	defer cancel()
 	for i, p := range s.procs {
 		if p == nil {
@@ -218,7 +218,7 @@ func (s *site) settle(list []question) {
 		}
 		for _, q := range list {
 			err := p.Await(ctx, 10*time.Millisecond, func(ctx context.Context) bool {
-				got, _, err := s.ask(ctx, i, q)
+				got, _, err := s.runQuery(ctx, i, q)
 				return err == nil && got == q.want
 			})
 			if err != nil {
@@ -228,11 +228,11 @@ func (s *site) settle(list []question) {
 	}
 }
 
-// fill writes the data of the questions and returns the index of the service.
-func (s *site) fill() string {
+// populateData writes the data that the queries read and returns the service's index.
+func (s *testCluster) populateData() string {
 	s.t.Helper()
 	put := func(path, body string) {
-		ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+		ctx, cancel := context.WithTimeout(s.t.Context(), waitTimeout)
 		defer cancel()
 		err := s.procs[0].Await(ctx, 10*time.Millisecond, func(ctx context.Context) bool {
 			req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+s.specs[0].HTTPAddr()+path, strings.NewReader(body))
@@ -253,7 +253,7 @@ func (s *site) fill() string {
 	for _, key := range []string{"a", "b"} {
 		put("/v1/kv/"+key, "x")
 	}
-	for n := range services {
+	for n := range numInstances {
 		put("/v1/catalog/register", fmt.Sprintf(`{"Node":"node%d","Address":"10.0.0.%d","Service":{"Service":"db"}}`, n, n+1))
 	}
 	resp, err := s.http.Get("http://" + s.specs[0].HTTPAddr() + "/v1/catalog/service/db")
@@ -264,89 +264,89 @@ func (s *site) fill() string {
 	return resp.Header.Get("X-Consul-Index")
 }
 
-// round kills agents, restarts some of them, and starts the others after a pause.
+// round kills agents, restarts some of them, and restarts the others after a delay.
 type round struct {
-	kill  []int
-	term  bool          // with SIGTERM instead of SIGKILL
-	lose  bool          // delete their logs
-	first []int         // agents to start at once
-	alone time.Duration // pause before the start of the others
+	kill         []int
+	graceful     bool          // with SIGTERM instead of SIGKILL
+	wipeLogs     bool          // delete their logs
+	startFirst   []int         // agents to restart immediately
+	restartDelay time.Duration // delay before the others restart
 }
 
 func (r round) String() string {
-	return fmt.Sprintf("kill %v (by SIGTERM: %t, and lose their logs: %t), start %v, the others after %v", r.kill, r.term, r.lose, r.first, r.alone)
+	return fmt.Sprintf("kill %v (by SIGTERM: %t, and lose their logs: %t), start %v, the others after %v", r.kill, r.graceful, r.wipeLogs, r.startFirst, r.restartDelay)
 }
 
-func (s *site) play(r round) {
+func (s *testCluster) runRound(r round) {
 	s.t.Log(time.Now().UTC().Format("15:04:05.000"), r)
-	var ending sync.WaitGroup
+	var stopping sync.WaitGroup
 	for _, i := range r.kill {
-		ending.Go(func() {
-			if r.term {
-				_ = s.procs[i].Stop(10 * time.Second) // Stop kills an agent that does not end
+		stopping.Go(func() {
+			if r.graceful {
+				_ = s.procs[i].Stop(10 * time.Second) // Stop kills an agent that does not exit
 			} else {
 				s.kill(i)
 			}
-			if r.lose {
+			if r.wipeLogs {
 				if err := os.RemoveAll(filepath.Join(s.specs[i].Dir, "data", "raft")); err != nil {
 					s.t.Error(err)
 				}
 			}
 		})
 	}
-	ending.Wait()
-	for _, i := range r.first {
+	stopping.Wait()
+	for _, i := range r.startFirst {
 		s.start(i)
 	}
-	backoff.Sleep(s.t.Context(), r.alone)
+	backoff.Sleep(s.t.Context(), r.restartDelay)
 	for _, i := range r.kill {
-		if !slices.Contains(r.first, i) {
+		if !slices.Contains(r.startFirst, i) {
 			s.start(i)
 		}
 	}
 }
 
 func randomRound(r *rand.Rand) round {
-	order := r.Perm(servers)
-	kill := order[:1+r.IntN(servers)]
+	order := r.Perm(numServers)
+	kill := order[:1+r.IntN(numServers)]
 	p := round{
-		kill: kill, term: r.IntN(3) == 0, first: kill[:r.IntN(len(kill)+1)],
-		alone: time.Duration(r.IntN(3000)) * time.Millisecond,
+		kill: kill, graceful: r.IntN(3) == 0, startFirst: kill[:r.IntN(len(kill)+1)],
+		restartDelay: time.Duration(r.IntN(3000)) * time.Millisecond,
 	}
-	if !p.term && r.IntN(3) == 0 { // after SIGTERM, or a long failure, the agent's service is correctly removed
-		p.kill, p.first = append(slices.Clone(p.kill), client), append(slices.Clone(p.first), client)
+	if !p.graceful && r.IntN(3) == 0 { // after SIGTERM, or a long failure, the agent's service is correctly removed
+		p.kill, p.startFirst = append(slices.Clone(p.kill), clientIndex), append(slices.Clone(p.startFirst), clientIndex)
 	}
 	return p
 }
 
 func TestExistingDataIsNeverReportedMissing(t *testing.T) {
-	s := newSite(t)
-	list := questions(s.fill())
-	s.settle(list)
+	s := startCluster(t)
+	list := buildQueries(s.populateData())
+	s.awaitAllQueries(list)
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
 	for i := range s.specs {
 		for _, q := range list {
-			watching.Go(func() { s.watch(ctx, i, q) })
+			watching.Go(func() { s.pollQuery(ctx, i, q) })
 		}
 	}
 	plan := []round{
-		{kill: []int{0, 1, 2}, first: []int{0}, alone: 1200 * time.Millisecond},
+		{kill: []int{0, 1, 2}, startFirst: []int{0}, restartDelay: 1200 * time.Millisecond},
 		{kill: []int{1}},
 	}
 	r := rand.New(rand.NewPCG(*seed, 0)) //nolint:gosec // a schedule
 	for range *rounds {
 		plan = append(plan, randomRound(r))
 	}
-	plan = append(plan, round{kill: []int{2}, lose: true}, round{first: []int{newcomer}})
+	plan = append(plan, round{kill: []int{2}, wipeLogs: true}, round{startFirst: []int{newServerIndex}})
 	for _, p := range plan {
-		s.play(p)
-		s.settle(list)
+		s.runRound(p)
+		s.awaitAllQueries(list)
 	}
 	cancel()
 	watching.Wait()
-	t.Logf("seed %d: %d full answers, %d errors", *seed, s.answers.Load(), s.failures.Load())
-	for _, w := range s.wrong[:min(len(s.wrong), 40)] {
+	t.Logf("seed %d: %d full answers, %d errors", *seed, s.responses.Load(), s.failures.Load())
+	for _, w := range s.wrongResponses[:min(len(s.wrongResponses), 40)] {
 		t.Error(w)
 	}
 	if t.Failed() {
