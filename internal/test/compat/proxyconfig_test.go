@@ -31,8 +31,8 @@ func (address httpTransport) Do(ctx context.Context, method, path string, query 
 		return 0, nil, nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, resp.Header, answer, err
+	respBody, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, resp.Header, respBody, err
 }
 
 // watchProxyConfig watches a proxy's configuration until test cleanup. The returned function waits for a matching

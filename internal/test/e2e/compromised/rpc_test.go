@@ -358,19 +358,19 @@ func (a *rpcAttacker) useLegacyCertificate() {
 	if resp := a.forwardHTTP(a.newPool(nil), "s1", req); resp.Status != http.StatusOK {
 		a.t.Errorf("an ordinary call: got %d %s, want 200", resp.Status, resp.Body)
 	}
-	actAsNode := func() error {
+	connectAsNode := func() error {
 		conn, err := a.dialWithHello(a.t.Context(), a.rpcAddr("s1"), tlsconf.ProtocolRPC, protocolReverse, map[string]any{"node": attackerNode})
 		if err == nil {
 			conn.Close()
 		}
 		return err
 	}
-	if err := actAsNode(); err == nil || !strings.Contains(err.Error(), "ctl init -renew") {
+	if err := connectAsNode(); err == nil || !strings.Contains(err.Error(), "ctl init -renew") {
 		a.t.Errorf("reverse connection: got %v, want it refused with the command that reissues the certificate", err)
 	}
 	a.runCtl("init", "-renew", a.dir)
 	a.credentials = a.cluster.credentials(attackerNode)
-	if err := actAsNode(); err != nil {
+	if err := connectAsNode(); err != nil {
 		a.t.Errorf("reverse connection with the renewed certificate: %v", err)
 	}
 }
