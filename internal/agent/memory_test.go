@@ -109,7 +109,7 @@ func TestReleaseMemoryEmptiesPools(t *testing.T) {
 	buffer := new([1 << 20]byte)
 	runtime.AddCleanup(buffer, func(c chan struct{}) { close(c) }, freed)
 	pool.Put(buffer)
-	buffer = nil //nolint:ineffassign // the collector must not find a reference
+	buffer = nil //nolint:ineffassign // the GC must not find a reference
 	releaseMemoryToOS()
 	select {
 	case <-freed:

@@ -50,7 +50,7 @@ func (f *Factory) writePaged(write func(io.Writer)) error {
 		shell = []string{"cmd", "/C"}
 	}
 	// The operator may quit the pager before the end of the text, which breaks the pipe.
-	cmd := exec.Command(shell[0], shell[1], command) //nolint:gosec // the command is the operator's own setting
+	cmd := exec.Command(shell[0], shell[1], command)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(text.Bytes()), f.Streams.Out.Raw(), f.Streams.Err.Raw()
 	cmd.Env = os.Environ()
 	if _, set := os.LookupEnv("LESS"); !set {

@@ -20,7 +20,6 @@ import (
 
 //go:generate go run ../../scripts/gen/config
 
-//nolint:gochecknoglobals // read-only table
 var configSchema = sync.OnceValue(func() *schema.Schema { return schema.New(reflect.TypeFor[Config](), comments) })
 
 // Schema returns all configuration keys with their documentation.

@@ -342,7 +342,7 @@ func (r *resolver) claimEndpoint(name, key string, port int, bind, advertise net
 	if !bind.IsValid() {
 		return Endpoint{}
 	}
-	p := uint16(port) //nolint:gosec // validate allows 1 to 65535
+	p := uint16(port) // validate allows 1 to 65535
 	r.bound = append(r.bound, boundAddress{name, key, netip.AddrPortFrom(bind, p)})
 	if !advertise.IsValid() {
 		return Endpoint{}
@@ -425,7 +425,7 @@ func (r *resolver) resolveListeners(name, key, portKey, text string, port int, c
 		case e.Unix != "":
 			out = append(out, Listener{"unix", e.Unix})
 		case port > 0:
-			at := netip.AddrPortFrom(e.IP, uint16(port)) //nolint:gosec // validate allows up to 65535
+			at := netip.AddrPortFrom(e.IP, uint16(port)) // validate allows up to 65535
 			r.bound = append(r.bound, boundAddress{name, portKey, at})
 			out = append(out, Listener{"tcp", at.String()})
 		}

@@ -54,7 +54,7 @@ func (r *WireResponse) Segments() (head, body []byte, sent func()) {
 	if r.Kind != 0 {
 		head = msgp.AppendUint8(msgp.AppendString(head, "k"), r.Kind)
 	}
-	head = msgp.AppendBytesHeader(msgp.AppendString(head, "b"), uint32(len(r.Body))) //nolint:gosec // bounded by what a message may have
+	head = msgp.AppendBytesHeader(msgp.AppendString(head, "b"), uint32(len(r.Body)))
 	s := r.sending
 	return head, r.Body, func() { s.releaser.releaseOnce() }
 }

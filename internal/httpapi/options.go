@@ -161,7 +161,7 @@ func parseCacheControl(h http.Header, opts *query.Options) error {
 			if err != nil {
 				return failure.New(failure.BadRequest, "Invalid Cache-Control header.")
 			}
-			age := time.Duration(n) * time.Second //nolint:gosec // n has at most 31 bits
+			age := time.Duration(n) * time.Second // n has at most 31 bits
 			if name == "stale-if-error" {
 				opts.StaleIfError = age
 				continue

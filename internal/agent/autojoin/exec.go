@@ -28,7 +28,7 @@ type execProvider struct{}
 
 func (execProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	command := e.Command()
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...) //nolint:gosec // running it is what was asked
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	running.SetProcessGroup(cmd)
 	cmd.WaitDelay = time.Second // child processes may keep its output open
 	out, stderr := &limitedBuffer{}, running.NewTailBuffer(stderrBufferBytes)

@@ -114,7 +114,7 @@ func fetchGoogleToken(ctx context.Context, file string) (string, error) {
 		return "", fmt.Errorf("credentials_file: %w", err)
 	}
 	ctx = context.WithValue(ctx, oauth2.HTTPClient, newHTTPClient(nil))
-	//nolint:staticcheck // deprecated for files that strangers send; this one is the operator's
+	//nolint:staticcheck // deprecated for untrusted files; this one is the operator's
 	creds, err := google.CredentialsFromJSON(ctx, text, computeScope)
 	if err != nil {
 		return "", fmt.Errorf("credentials_file: %w", err)

@@ -184,7 +184,7 @@ func (c *kubeconfig) currentContext() (cluster kubeCluster, user kubeUser, err e
 
 // tlsConfig returns the TLS configuration for connections to the cluster.
 func (c kubeCluster) tlsConfig(u kubeUser, dir string) (*tls.Config, error) {
-	tlsConf := &tls.Config{ServerName: c.ServerName, InsecureSkipVerify: c.Insecure} //nolint:gosec // the file requests it
+	tlsConf := &tls.Config{ServerName: c.ServerName, InsecureSkipVerify: c.Insecure} // set by the kubeconfig file
 	caPEM, err := readInlineOrFile(c.CAData, c.CA, dir)
 	if err != nil {
 		return nil, fmt.Errorf("certificate-authority: %w", err)

@@ -70,7 +70,7 @@ type Store struct {
 	mu      sync.RWMutex
 	entries map[key]*entry
 	bytes   int             // total size of the responses
-	running context.Context //nolint:containedctx // for all views, which outlive the lookups that create them
+	running context.Context // for all cache entries, which outlive the lookups that create them
 	wg      sync.WaitGroup
 
 	results     map[key]*lastResult // of prepared queries; guarded by mu

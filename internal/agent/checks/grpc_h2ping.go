@@ -86,7 +86,7 @@ func (r *Runner) h2Probe(d *Definition) probe {
 }
 
 func encodeH2Frame(kind, flags byte, payload string) []byte {
-	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind)) //nolint:gosec // at most 8 bytes
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
 	b = append(b, flags, 0, 0, 0, 0)
 	return append(b, payload...)
 }

@@ -345,7 +345,7 @@ func TestAliasOfAnotherNode(t *testing.T) {
 // TestOutputNamesTheTimeout checks a server that accepts connections and never responds.
 func TestOutputNamesTheTimeout(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") //nolint:noctx // it is open at once
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ const scriptWaitDelay = 2 * time.Second
 // processes that keep the output open after the command has exited, because otherwise every run would leak one.
 func scriptProbe(d *Definition, limit int) probe {
 	return func(ctx context.Context) (string, string) {
-		cmd := exec.CommandContext(ctx, d.ScriptArgs[0], d.ScriptArgs[1:]...) //nolint:gosec // the user configured the program
+		cmd := exec.CommandContext(ctx, d.ScriptArgs[0], d.ScriptArgs[1:]...)
 		subprocess.SetProcessGroup(cmd)
 		cmd.WaitDelay = scriptWaitDelay
 		tail := subprocess.NewTailBuffer(limit)

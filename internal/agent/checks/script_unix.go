@@ -11,7 +11,7 @@ import (
 
 // queryOSService queries systemd.
 func queryOSService(ctx context.Context, name string) (string, string) {
-	out, err := exec.CommandContext(ctx, "systemctl", "is-active", "--", name).Output() //nolint:gosec // an argument, not a command
+	out, err := exec.CommandContext(ctx, "systemctl", "is-active", "--", name).Output()
 	state := strings.TrimSpace(string(out))
 	if state == "" && err != nil {
 		return Critical, fmt.Sprintf("Service %s: systemd cannot be asked: %s", name, err)

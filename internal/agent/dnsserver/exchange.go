@@ -37,7 +37,7 @@ const (
 // exchange processes one query. It is reused, by one goroutine at a time.
 type exchange struct {
 	server   *Server
-	ctx      context.Context //nolint:containedctx // valid for one query
+	ctx      context.Context // valid for one query
 	req      dnswire.Query
 	via      transport
 	client   netip.Addr // only valid if the query may block
@@ -63,7 +63,7 @@ type zone struct {
 }
 
 func newExchange(s *Server) *exchange {
-	return &exchange{server: s, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), seen: map[recordKey]struct{}{}} //nolint:gosec // only spreads load
+	return &exchange{server: s, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), seen: map[recordKey]struct{}{}}
 }
 
 // errNXDomain means that the name does not exist.
@@ -84,7 +84,7 @@ func (x *exchange) handleQuery(ctx context.Context, packet []byte, via transport
 	x.msg.Uncompressed, x.msg.ReportIncomplete = x.settings.DisableCompression, x.settings.EnableTruncate
 	if req.Rcode == dns.RcodeSuccess {
 		start := time.Now()
-		serial := uint32(start.Unix()) //nolint:gosec // serial numbers wrap, RFC 1982
+		serial := uint32(start.Unix()) // serial numbers wrap, RFC 1982
 		x.msg.SOA = dnswire.SOA{Serial: serial, Refresh: x.settings.SOA.Refresh, Retry: x.settings.SOA.Retry, Expire: x.settings.SOA.Expire, MinTTL: x.settings.SOA.MinTTL}
 		if err := x.routeQuery(); errors.Is(err, cache.ErrNotCached) {
 			return nil, err

@@ -185,7 +185,7 @@ func (x *exchange) addNameServers(section *[]dnswire.Record) error {
 	x.order = x.order[:0]
 	for i := range svc.Instances {
 		if in := &svc.Instances[i]; in.Health != cache.Critical && isValidHostLabel(in.Node.Name) {
-			x.order = append(x.order, int32(i)) //nolint:gosec // the number of instances fits
+			x.order = append(x.order, int32(i))
 		}
 	}
 	const maxCount = 3
@@ -203,7 +203,7 @@ func (x *exchange) addNameServers(section *[]dnswire.Record) error {
 		}
 		if a.IP.IsValid() {
 			r := addressRecord(target, a.IP, x.settings.nodeTTL)
-			r.AnswerIndex = int32(max(len(m.Answer)-1, 0)) //nolint:gosec // at most three
+			r.AnswerIndex = int32(max(len(m.Answer)-1, 0))
 			m.Additional = append(m.Additional, r)
 		}
 	}
@@ -227,7 +227,7 @@ func (x *exchange) pickInstance(pos int) int32 {
 	if x.sorted {
 		return x.order[pos]
 	}
-	other := pos + int(x.random.Uint32N(uint32(len(x.order)-pos))) //nolint:gosec // both are positive
+	other := pos + int(x.random.Uint32N(uint32(len(x.order)-pos)))
 	x.order[pos], x.order[other] = x.order[other], x.order[pos]
 	return x.order[pos]
 }

@@ -121,7 +121,7 @@ func (x *exchange) queryRecursor(address string, query []byte, via transport) ([
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	crand.Read(query[:2]) // cannot fail
 	if via == overTCP {
-		framed := binary.BigEndian.AppendUint16(nil, uint16(len(query))) //nolint:gosec // a question
+		framed := binary.BigEndian.AppendUint16(nil, uint16(len(query)))
 		if _, err := conn.Write(append(framed, query...)); err != nil {
 			return nil, err
 		}
@@ -173,12 +173,12 @@ func (x *exchange) resolveViaRecursors(owner dnswire.Name, host string, ttl uint
 	q.SetQuestion(dns.Fqdn(host), dns.TypeA)
 	query, err := q.Pack()
 	if err != nil {
-		return nil //nolint:nilerr // an invalid name has no address
+		return nil // an invalid name has no address
 	}
 	raw, err := x.queryRecursors(query, overUDP, maxTCPBytes)
 	var resp dns.Msg
 	if err != nil || resp.Unpack(raw) != nil {
-		return nil //nolint:nilerr // as documented above
+		return nil
 	}
 	m := &x.msg
 	owners := map[string]dnswire.Name{dns.CanonicalName(host): owner}

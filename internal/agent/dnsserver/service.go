@@ -59,7 +59,7 @@ func (x *exchange) answerPreparedQuery(s parsedName) error {
 	}
 	x.order, x.sorted = x.order[:0], true
 	for i := range found.Service.Instances {
-		x.order = append(x.order, int32(i)) //nolint:gosec // the number of instances fits
+		x.order = append(x.order, int32(i))
 	}
 	ttl := x.settings.serviceTTL(strings.ToLower(found.Name))
 	if found.TTL >= 0 {
@@ -134,7 +134,7 @@ func (x *exchange) filterInstances(svc *cache.Service, tag string) {
 	}
 	for i := range svc.Instances {
 		if in := &svc.Instances[i]; in.Health <= worst && (tag == "" || in.HasTag(tag)) {
-			x.order = append(x.order, int32(i)) //nolint:gosec // the number of instances fits
+			x.order = append(x.order, int32(i))
 		}
 	}
 }
@@ -261,7 +261,7 @@ func (x *exchange) addSRVRecords(svc *cache.Service, s parsedName, ttl uint32) e
 	for i := range x.order {
 		in := &svc.Instances[x.pickInstance(i)]
 		a := x.instanceEndpoint(in, anyFamily, wan)
-		k := recordKey{ip: a.IP, port: uint16(a.port)} //nolint:gosec // ports are validated at registration
+		k := recordKey{ip: a.IP, port: uint16(a.port)} // ports are validated at registration
 		if !a.IP.IsValid() || a.isNode {
 			k.text = a.dedupName(in)
 		}
@@ -272,14 +272,14 @@ func (x *exchange) addSRVRecords(svc *cache.Service, s parsedName, ttl uint32) e
 			m.Incomplete = true
 			break
 		}
-		answerIndex := int32(len(m.Answer)) //nolint:gosec // at most 4096
+		answerIndex := int32(len(m.Answer))
 		target, known, err := x.addSRVTarget(in, a, dc, ttl, answerIndex)
 		if err != nil {
 			return err
 		}
 		m.Answer = append(m.Answer, dnswire.Record{
 			Owner: m.Question, Target: target, Type: dns.TypeSRV, TTL: ttl,
-			Port: k.port, Weight: uint16(min(max(in.Weight, 0), 65535)), //nolint:gosec // within limits
+			Port: k.port, Weight: uint16(min(max(in.Weight, 0), 65535)),
 		})
 		if !known && a.IP.IsValid() {
 			r := addressRecord(target, a.IP, ttl)

@@ -112,7 +112,7 @@ func compileSettings(s Settings) *compiledSettings {
 }
 
 func ttlSeconds(d time.Duration) uint32 {
-	return uint32(min(max(d/time.Second, 0), 1<<31-1)) //nolint:gosec // RFC 2181, section 8
+	return uint32(min(max(d/time.Second, 0), 1<<31-1)) // RFC 2181, section 8
 }
 
 // serviceTTL returns the TTL of responses about a service.

@@ -53,7 +53,7 @@ type Store struct {
 	cfg Config
 
 	mu      sync.Mutex
-	running context.Context //nolint:containedctx // context of the goroutines, which outlive the request that started them
+	running context.Context // context of the goroutines, which outlive the request that started them
 	roots   *rootsWatch     // nil while they are not needed
 	leaves  map[key]*entry
 	wg      sync.WaitGroup

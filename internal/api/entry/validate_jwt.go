@@ -130,7 +130,7 @@ func (e *FileSystemCertificate) normalizeAndValidate() error {
 		return err
 	}
 	if e.Certificate == "" || e.PrivateKey == "" {
-		return errors.New("Certificate and PrivateKey are required: the paths of their files") //nolint:staticcheck // names of fields
+		return errors.New("Certificate and PrivateKey are required: the paths of their files") //nolint:staticcheck // field names
 	}
 	return nil
 }

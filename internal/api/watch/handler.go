@@ -37,7 +37,7 @@ const outputDelay = 100 * time.Millisecond
 
 // Handle implements Handler.
 func (p *ExecHandler) Handle(ctx context.Context, c Change) error {
-	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...) //nolint:gosec // the user configured this program
+	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...)
 	subprocess.SetProcessGroup(cmd)
 	cmd.WaitDelay = outputDelay
 	cmd.Env = append(os.Environ(), "CONSUL_INDEX="+c.Index)
@@ -84,7 +84,7 @@ func (p *Post) Handle(ctx context.Context, c Change) error {
 	req.Header.Set("X-Consul-Index", c.Index)
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.DisableKeepAlives = true
-	t.TLSClientConfig = &tls.Config{InsecureSkipVerify: p.TLSSkipVerify} //nolint:gosec // the configuration asks for it
+	t.TLSClientConfig = &tls.Config{InsecureSkipVerify: p.TLSSkipVerify} // set by the configuration
 	resp, err := (&http.Client{Transport: t}).Do(req)
 	if err != nil {
 		return err

@@ -188,7 +188,7 @@ func TestOnlyServerCertificateGetsTheToken(t *testing.T) {
 			host := startRecordingServer(t, c.cert, http.NotFound)
 			e, err := openTestConn(t, c.env, "--ca-file="+caFile, "--tls-server-name=localhost").ServerEndpoint(host.URL)
 			if err == nil {
-				_, err = e.Request(t.Context(), http.MethodGet, "/") //nolint:bodyclose // it always fails
+				_, err = e.Request(t.Context(), http.MethodGet, "/")
 			}
 			if got := strings.Contains(strings.Join(host.requests(), ""), operatorToken); got != c.want {
 				t.Errorf("got the token = %t (%v), want %t", got, err, c.want)

@@ -16,7 +16,7 @@ type Dialer = func(ctx context.Context, network, address string) (net.Conn, erro
 func ServeInMemory(t *testing.T, h http.Handler) Dialer {
 	t.Helper()
 	p := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
-	srv := &http.Server{Handler: h} //nolint:gosec // no stranger asks it
+	srv := &http.Server{Handler: h}
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(p) })
 	t.Cleanup(func() {

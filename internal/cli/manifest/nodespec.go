@@ -109,7 +109,7 @@ var checkStatuses = []string{"passing", "warning", "critical"}
 // normalize sets defaults, sorts the lists, whose order is insignificant, and validates the node.
 func (n *ExternalNode) normalize() error {
 	if n.Address == "" {
-		return errors.New("Address is missing") //nolint:staticcheck // the name of a field
+		return errors.New("Address is missing") //nolint:staticcheck // a field name
 	}
 	if err := normalizeChecks(n.Checks); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (n *ExternalNode) normalize() error {
 	for i := range n.Services {
 		s := &n.Services[i]
 		if s.Service == "" {
-			return fmt.Errorf("Services[%d].Service is missing: the name of the service", i) //nolint:staticcheck // the name of a field
+			return fmt.Errorf("Services[%d].Service is missing: the name of the service", i) //nolint:staticcheck // a field name
 		}
 		s.ID = cmp.Or(s.ID, s.Service)
 		if s.Weights == (Weights{1, 1}) {

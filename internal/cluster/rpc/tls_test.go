@@ -201,7 +201,7 @@ func (p *port) tryProtocol(t *testing.T, protocol string, dial Dialer, method Me
 // overTLS returns a dialer that verifies no certificate.
 func overTLS(protocol string, cert *tls.Certificate) Dialer {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		c := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}} //nolint:gosec // an attacker
+		c := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}}
 		if cert != nil {
 			c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 		}
@@ -280,7 +280,7 @@ func TestWrongPeersAreRejected(t *testing.T) {
 		})
 		t.Run(name+" over TLS without a protocol", func(t *testing.T) {
 			dial := func(ctx context.Context, addr string) (net.Conn, error) {
-				return (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*p.issueKeyPair("s", certgen.Options{Role: certgen.Server})}}}).DialContext(ctx, "tcp", addr) //nolint:gosec // a test
+				return (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*p.issueKeyPair("s", certgen.Options{Role: certgen.Server})}}}).DialContext(ctx, "tcp", addr)
 			}
 			if err := port.tryProtocol(t, name, dial, echo); err == nil {
 				t.Error("the connection was accepted")
@@ -299,7 +299,7 @@ func TestWrongPeersAreRejected(t *testing.T) {
 // startImpostor accepts connections like a server, with any certificate.
 func startImpostor(t *testing.T, cert *tls.Certificate, protocol string) string {
 	t.Helper()
-	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{*cert}, NextProtos: []string{protocol}}) //nolint:gosec // a test
+	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{*cert}, NextProtos: []string{protocol}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -245,7 +245,7 @@ type ParkableConn struct {
 	*parking.Conn
 	// Context is the connection's context, which is canceled when requests are canceled. Request contexts are derived
 	// from it.
-	Context context.Context //nolint:containedctx // it is the connection's, which has no other place for it
+	Context context.Context // the context of the connection
 }
 
 func withParkableConn(ctx context.Context, c net.Conn) context.Context {

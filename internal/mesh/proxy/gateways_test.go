@@ -46,7 +46,7 @@ func TestIngressGateway(t *testing.T) {
 	expectText(t, server, "hello")
 	sendText(t, server, client, "a response")
 
-	config := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // the test checks the certificate
+	config := &tls.Config{InsecureSkipVerify: true} // the test checks the certificate
 	encrypted := tls.Client(connect(t, secure.Port), config)
 	sendText(t, encrypted, nil, "with TLS")
 	server = db.next()
@@ -55,7 +55,7 @@ func TestIngressGateway(t *testing.T) {
 	if got := encrypted.ConnectionState().PeerCertificates[0].URIs[0].String(); got != serviceURI("front") {
 		t.Errorf("clients get the certificate of %s, want that of the gateway", got)
 	}
-	old := tls.Client(connect(t, secure.Port), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}) //nolint:gosec // it must fail
+	old := tls.Client(connect(t, secure.Port), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12})
 	if err := old.Handshake(); err == nil {
 		t.Error("a client can use a version of TLS that the entry excludes")
 	}
@@ -139,7 +139,7 @@ func TestTerminatingGateway(t *testing.T) {
 	for name, config := range map[string]*tls.Config{
 		"a denied caller":    named("shop", "db"),
 		"an unknown service": named("web", "other"),
-		"no certificate":     {ServerName: serverNameFor("db"), InsecureSkipVerify: true}, //nolint:gosec // it must fail
+		"no certificate":     {ServerName: serverNameFor("db"), InsecureSkipVerify: true},
 	} {
 		if !isRejected(t, gateway.port, config) {
 			t.Errorf("%s is not refused", name)

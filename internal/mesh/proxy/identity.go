@@ -74,7 +74,7 @@ func newIdentity(s *proxycfg.Snapshot, authorize func(serviceIdentity) error) *t
 	i.client = &tls.Config{
 		// Proxies accept certificates from any mesh root, so the requested CA names do not matter.
 		GetClientCertificate:        func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil },
-		InsecureSkipVerify:          true, //nolint:gosec // certificates contain no host name; VerifyConnection verifies them
+		InsecureSkipVerify:          true, // certificates contain no host name; VerifyConnection verifies them
 		DynamicRecordSizingDisabled: true,
 		MinVersion:                  tls.VersionTLS12,
 	}

@@ -73,7 +73,7 @@ func TestUnfinishedHandshakes(t *testing.T) {
 	p := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	p.handshakes.limit = 2
 	p.inbound.settings.handshakeTimeout = time.Minute
-	p.identity.Store(&tlsIdentity{server: &tls.Config{}}) //nolint:gosec // no handshake succeeds
+	p.identity.Store(&tlsIdentity{server: &tls.Config{}})
 	var clients []net.Conn
 	ended := make(chan error, 3)
 	for i := range 3 {
@@ -142,7 +142,7 @@ func TestSlowHandshakes(t *testing.T) {
 	p := New(Config{})
 	const timeout = 200 * time.Millisecond
 	p.inbound.settings.handshakeTimeout, p.meshGateway.settings.handshakeTimeout = timeout, timeout
-	p.identity.Store(&tlsIdentity{server: &tls.Config{}}) //nolint:gosec // no handshake succeeds
+	p.identity.Store(&tlsIdentity{server: &tls.Config{}})
 	for name, connect := range map[string]func(*session) error{"sidecar": p.inbound.handleConn, "mesh gateway": p.meshGateway.handleConn} {
 		client, server := tcpPair(t, l)
 		ended := make(chan error, 1)

@@ -320,5 +320,5 @@ func connect(t testing.TB, port int) *net.TCPConn {
 
 // clientTLSConfig returns a TLS config that presents leaf.
 func clientTLSConfig(leaf *proxycfg.Leaf) *tls.Config {
-	return &tls.Config{Certificates: []tls.Certificate{leaf.Certificate}, InsecureSkipVerify: true} //nolint:gosec // the test checks the server
+	return &tls.Config{Certificates: []tls.Certificate{leaf.Certificate}, InsecureSkipVerify: true} // the test checks the server
 }

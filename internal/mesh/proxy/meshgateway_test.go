@@ -77,7 +77,7 @@ func TestMeshGateways(t *testing.T) {
 }
 
 func sendClientHello(c net.Conn, name string) {
-	_ = tls.Client(c, &tls.Config{ServerName: name, InsecureSkipVerify: true}).Handshake() //nolint:gosec // it fails
+	_ = tls.Client(c, &tls.Config{ServerName: name, InsecureSkipVerify: true}).Handshake()
 }
 
 // TestMeshGatewayRejects sends what a gateway must not forward.

@@ -291,7 +291,7 @@ func shuffleByWeight(e *proxycfg.Endpoints, r upstreamTarget) []candidate {
 			// replacement.
 			all = append(all, weighted{
 				candidate{tcpAddress(instance.Address, instance.Port).addr, to, r.timeout, instance.AgentDown},
-				rand.ExpFloat64() / float64(instance.Weight), //nolint:gosec // it divides load
+				rand.ExpFloat64() / float64(instance.Weight),
 			})
 		}
 	}

@@ -208,7 +208,7 @@ func TestInvalidIdentitiesAreRejected(t *testing.T) {
 		name   string
 		config *tls.Config
 	}{
-		{"no certificate", &tls.Config{InsecureSkipVerify: true}}, //nolint:gosec // the test checks the server
+		{"no certificate", &tls.Config{InsecureSkipVerify: true}}, // the test checks the server
 		{"other authority", clientTLSConfig(other.leaf(serviceURI("web")))},
 		{"expired", clientTLSConfig(p.expiredLeaf(serviceURI("web")))},
 		{"other cluster", clientTLSConfig(p.leaf(strings.Replace(serviceURI("web"), "1111", "9999", 1)))},

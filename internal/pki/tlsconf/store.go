@@ -274,7 +274,7 @@ func (s *Store) buildTLSConfigs(st *state) {
 	rpc := st.files[0]
 	st.fileRoots, st.autoRoots = newCertPool(rpc.roots), newCertPool(st.clusterCAs)
 	base := func(r handshakeParams, cert *tls.Certificate) *tls.Config {
-		c := &tls.Config{MinVersion: r.minVersion, CipherSuites: r.suites, Time: s.cfg.Now} //nolint:gosec // chosen by the operator
+		c := &tls.Config{MinVersion: r.minVersion, CipherSuites: r.suites, Time: s.cfg.Now}
 		if cert != nil {
 			c.Certificates = []tls.Certificate{*cert}
 			// Sessions can be resumed while this state is active, but not after the certificates or CAs change.
@@ -322,7 +322,7 @@ func (s *Store) buildTLSConfigs(st *state) {
 		c.ServerName = s.ServerName()
 		// The code below verifies the chain, because a server is identified by its role, not by its
 		// address.
-		c.InsecureSkipVerify = true //nolint:gosec // see VerifyConnection
+		c.InsecureSkipVerify = true // see VerifyConnection
 		c.VerifyConnection = func(cs tls.ConnectionState) error { return s.verifyServerConn(st, protocol, cs) }
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			switch {
@@ -492,7 +492,7 @@ func (s *Store) IncomingConfig() *tls.Config {
 	if s.current.Load().incoming == nil {
 		return nil
 	}
-	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { //nolint:gosec // the inner configuration has the version
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { // the inner configuration sets the TLS version
 		st := s.current.Load()
 		if st.signing != nil && slices.Contains(hello.SupportedProtos, ProtocolSign) {
 			return st.signing, nil
@@ -514,7 +514,7 @@ func (s *Store) GRPCConfig() *tls.Config {
 
 // dynamicServerConfig returns a configuration that applies selectConfig to the current state for each handshake.
 func (s *Store) dynamicServerConfig(selectConfig func(*state) *tls.Config) *tls.Config {
-	return &tls.Config{ //nolint:gosec // the inner configuration has the version
+	return &tls.Config{ // the inner configuration sets the TLS version
 		NextProtos: []string{"h2", "http/1.1"},
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			if c := selectConfig(s.current.Load()); c != nil {
@@ -530,7 +530,7 @@ func (s *Store) dynamicServerConfig(selectConfig func(*state) *tls.Config) *tls.
 // which the caller may modify.
 func (s *Store) ClientConfig() *tls.Config {
 	st := s.current.Load()
-	c := &tls.Config{MinVersion: s.params.rpc.minVersion, CipherSuites: s.params.rpc.suites, Time: s.cfg.Now, RootCAs: st.fileRoots} //nolint:gosec // the operator's choice
+	c := &tls.Config{MinVersion: s.params.rpc.minVersion, CipherSuites: s.params.rpc.suites, Time: s.cfg.Now, RootCAs: st.fileRoots}
 	own := st.files[0].cert
 	if own == nil {
 		own = st.autoCert

@@ -585,7 +585,7 @@ func TestAutoEncryptCertificates(t *testing.T) {
 	}
 	// The same certificate on the accepting side.
 	fake := issueAutoEncryptCert(t, cluster, agentURI, "server.dc1.consul")
-	_, _, _, clientErr := runHandshake(t, &tls.Config{Certificates: []tls.Certificate{*fake}, NextProtos: []string{ProtocolRPC}}, client.outgoingForTest(ProtocolRPC)) //nolint:gosec // a test
+	_, _, _, clientErr := runHandshake(t, &tls.Config{Certificates: []tls.Certificate{*fake}, NextProtos: []string{ProtocolRPC}}, client.outgoingForTest(ProtocolRPC))
 	if clientErr == nil || !strings.Contains(clientErr.Error(), "cannot act as a server") {
 		t.Errorf("a client agent that answers as a server: %v", clientErr)
 	}

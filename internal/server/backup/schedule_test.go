@@ -29,7 +29,7 @@ func (s *fakeSaver) save(_ context.Context, w io.Writer) error {
 	if err := s.err.Load(); err != nil {
 		return *err
 	}
-	return snapshot.Write(w, snapshot.Meta{Version: 1, Index: uint64(n)}, func(w io.Writer) error { //nolint:gosec // not negative
+	return snapshot.Write(w, snapshot.Meta{Version: 1, Index: uint64(n)}, func(w io.Writer) error {
 		_, err := io.WriteString(w, s.state)
 		return err
 	})

@@ -70,7 +70,7 @@ func (c *Conn) Send(m codec.Message) error {
 	if len(b)-4 > maxMessageBytes {
 		return failure.Newf(failure.TooLarge, "a message of %d bytes to another cluster; the limit is %d", len(b)-4, maxMessageBytes)
 	}
-	binary.BigEndian.PutUint32(b, uint32(len(b)-4)) //nolint:gosec // checked above
+	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.tls.SetWriteDeadline(time.Now().Add(IdleTimeout)); err != nil {
@@ -256,7 +256,7 @@ func dialAndHandshake(ctx context.Context, dial Dialer, id *Identity, to peering
 	conn := tls.Client(raw, &tls.Config{
 		// A server that knows only gRPC selects that, instead of failing the handshake without a reason.
 		MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol, "h2"}, ServerName: to.ServerName,
-		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection verifies the certificate, tolerating other clocks
+		InsecureSkipVerify: true, // VerifyConnection verifies the certificate, tolerating clock skew
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return verifyServerChain(s.PeerCertificates, to, time.Now())
 		},

@@ -2,7 +2,7 @@ package ca
 
 import (
 	"bytes"
-	"crypto/sha1" //nolint:gosec // the hash identifies a root and proves nothing
+	"crypto/sha1" // the hash identifies a root and proves nothing
 	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
@@ -33,7 +33,7 @@ func EncodeCertificate(der []byte) string {
 
 // Fingerprint returns a root's ID: the SHA-1 of its certificate.
 func Fingerprint(der []byte) string {
-	sum := sha1.Sum(der) //nolint:gosec // it only identifies the root
+	sum := sha1.Sum(der)
 	return KeyID(sum[:])
 }
 

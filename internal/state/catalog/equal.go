@@ -37,7 +37,7 @@ func (c *Check) equal(o *Check) bool {
 // It returns false for a registration that would be rejected, and for one with a service check.
 func IsRegistered(tx *store.Txn, r *Registration) (bool, error) {
 	if r.Normalize() != nil {
-		return false, nil //nolint:nilerr // the error is returned when r is applied
+		return false, nil // the error is returned when r is applied
 	}
 	n, err := NodeByName(tx, r.Node.Node)
 	if err != nil || n == nil || !r.SkipNodeUpdate && !n.equal(&r.Node) {

@@ -116,7 +116,7 @@ func (referenceIndexer) FromObject(raw any) (bool, [][]byte, error) {
 	}
 	e, err := row.Entry()
 	if err != nil {
-		return false, nil, nil //nolint:nilerr // a newer version wrote it, whose references are unknown here
+		return false, nil, nil // a newer version wrote it, whose references are unknown here
 	}
 	all := referencesOf(e)
 	keys := make([][]byte, 0, len(all))

@@ -15,7 +15,7 @@ func runPowerCutTest(t *testing.T, tags string, change func(*PowerCutConfig)) (P
 	if _, err := os.Stat("/dev/loop-control"); (err != nil || os.Geteuid() != 0) && os.Getenv("CI") != "true" {
 		t.Skip("power cuts take root and loop devices")
 	}
-	dir, err := os.MkdirTemp("/dev/shm", "powercut-") //nolint:usetesting // in memory
+	dir, err := os.MkdirTemp("/dev/shm", "powercut-") //nolint:usetesting // tmpfs
 	if err != nil {
 		t.Fatal(err)
 	}

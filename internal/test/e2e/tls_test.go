@@ -171,7 +171,7 @@ func presentedSerial(t *testing.T, address, protocol string) string {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	client := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, VerifyConnection: func(s tls.ConnectionState) error { //nolint:gosec // the test only reads the certificate
+	client := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, VerifyConnection: func(s tls.ConnectionState) error {
 		serial = s.PeerCertificates[0].SerialNumber.String()
 		return nil
 	}})

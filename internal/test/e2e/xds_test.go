@@ -69,7 +69,7 @@ func xdsAttempt(args []string) func() (string, error) {
 		creds := insecure.NewCredentials()
 		address, secure := strings.CutPrefix(args[0], "tls:")
 		if secure {
-			creds = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}) //nolint:gosec // other tests verify certificates
+			creds = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
 		}
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds))
 		if err != nil {

@@ -67,7 +67,7 @@ func TestRecovery(t *testing.T) {
 
 // playAndReport runs a schedule and reports its violations. option selects the type of schedule in simulation/cmd.
 func playAndReport[S fmt.Stringer](t *testing.T, seed uint64, s S, run func(*testing.T, S, string, string) schedule.Report, option string) {
-	root, err := os.MkdirTemp(*scratch, "ctl-simulation-") //nolint:usetesting // in memory
+	root, err := os.MkdirTemp(*scratch, "ctl-simulation-") //nolint:usetesting // tmpfs
 	if err != nil {
 		t.Fatal(err)
 	}

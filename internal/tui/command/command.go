@@ -232,7 +232,7 @@ func (p *Prepared) ConfirmDialog(cluster, confirmText string) *ui.ConfirmDialog 
 
 // ExecCmd returns an exec.Cmd with the command's arguments and environment.
 func (p *Prepared) ExecCmd() *exec.Cmd {
-	cmd := exec.Command(p.argv[0], p.argv[1:]...) //nolint:gosec // it is what the operator has written
+	cmd := exec.Command(p.argv[0], p.argv[1:]...)
 	cmd.Env = p.environ
 	return cmd
 }
@@ -244,7 +244,7 @@ const maxOutput = 1 << 20
 func (p *Prepared) Run(ctx context.Context) (output string, err error) {
 	ctx, stop := context.WithTimeout(ctx, p.Timeout)
 	defer stop()
-	cmd := exec.CommandContext(ctx, p.argv[0], p.argv[1:]...) //nolint:gosec // it is what the operator has written
+	cmd := exec.CommandContext(ctx, p.argv[0], p.argv[1:]...)
 	cmd.Env = p.environ
 	subprocess.SetProcessGroup(cmd)
 	cmd.WaitDelay = time.Second

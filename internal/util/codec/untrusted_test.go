@@ -17,7 +17,7 @@ func TestDecodeUntrusted(t *testing.T) {
 	const emptyString, emptyMap, arrayOfOne = "\xa0", "\x80", "\x91"
 	repeat := func(value string, n int) []byte { return bytes.Repeat([]byte(value), n) }
 	list := func(n int, value string) []byte {
-		return append(msgp.AppendArrayHeader(nil, uint32(n)), repeat(value, n)...) //nolint:gosec // small
+		return append(msgp.AppendArrayHeader(nil, uint32(n)), repeat(value, n)...)
 	}
 	for _, c := range []struct {
 		name  string

@@ -132,7 +132,7 @@ type runningComponent struct {
 
 // groupRun is the state of one Group.Run call.
 type groupRun struct {
-	values   context.Context //nolint:containedctx // lives as long as the call
+	values   context.Context // lives as long as the call
 	observe  func(Event)
 	started  []*runningComponent
 	exited   chan *runningComponent // buffered for all components, so sending never blocks

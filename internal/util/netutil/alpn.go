@@ -87,7 +87,7 @@ func (p *ALPNMux) classifyConn(ctx context.Context, conn net.Conn) (*muxListener
 	_ = conn.SetReadDeadline(time.Now().Add(clientHelloTimeout)) // a closed connection is noticed below
 	first := &recordingConn{Conn: conn}
 	to := p.unmatched
-	_ = tls.Server(first, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { //nolint:gosec // no handshake
+	_ = tls.Server(first, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { // never used for a handshake
 		if slices.Contains(hello.SupportedProtos, p.protocol) {
 			to = p.matched
 		}

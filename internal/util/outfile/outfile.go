@@ -77,7 +77,7 @@ func replaceablePath(name string) (string, error) {
 		path = filepath.Join(dir, base)
 		target, err := os.Readlink(path)
 		if err != nil {
-			return path, nil //nolint:nilerr // it is no link, or does not exist
+			return path, nil // it is not a link, or does not exist
 		}
 		if path = target; !filepath.IsAbs(target) {
 			path = dir + string(filepath.Separator) + target // Join would resolve ".." without regard to links

@@ -58,7 +58,7 @@ func generateSpec(api, permissions, output string) error {
 		return fmt.Errorf("encode the document: %w", err)
 	}
 	indented.WriteByte('\n')
-	return os.WriteFile(output, indented.Bytes(), 0o644) //nolint:gosec // part of the source tree
+	return os.WriteFile(output, indented.Bytes(), 0o644)
 }
 
 // object is a JSON object whose members keep their order.

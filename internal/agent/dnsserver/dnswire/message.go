@@ -100,8 +100,8 @@ func (m *Message) AddLabels(wire []byte, suffix Name) Name {
 
 // commitName adds a name whose labels are in the arena from off.
 func (m *Message) commitName(off int, suffix Name) Name {
-	m.names = append(m.names, nameEntry{off: int32(off), size: int32(len(m.arena) - off), suffix: suffix}) //nolint:gosec // the arena has a few kilobytes
-	return Name(len(m.names) - 1)                                                                          //nolint:gosec // as above
+	m.names = append(m.names, nameEntry{off: int32(off), size: int32(len(m.arena) - off), suffix: suffix}) // the arena has a few kilobytes
+	return Name(len(m.names) - 1)
 }
 
 // nameSize returns the length of a name in wire format without compression.
@@ -123,7 +123,7 @@ func (m *Message) SameLabels(a, b Name) bool {
 func (m *Message) AddText(b []byte) Text {
 	off := len(m.arena)
 	m.arena = append(m.arena, b...)
-	return Text{int32(off), int32(len(b))} //nolint:gosec // the arena has a few kilobytes
+	return Text{int32(off), int32(len(b))} // the arena has a few kilobytes
 }
 
 // Pack encodes the message as the response to q, in at most limit bytes; only the question and the
@@ -211,11 +211,11 @@ func (m *Message) writeMessage(q *Query, answers, additional int, authority bool
 
 func (m *Message) setSectionCount(offset, n int) {
 	binary.BigEndian.PutUint16(m.out[offset:], uint16(n))
-} //nolint:gosec // limited by the size of a message
+}
 
 // writeHeader writes the header and the question.
 func (m *Message) writeHeader(q *Query) {
-	flags := uint16(1)<<15 | uint16(q.Opcode)<<11 | uint16(m.Rcode&0xf) //nolint:gosec // four bits
+	flags := uint16(1)<<15 | uint16(q.Opcode)<<11 | uint16(m.Rcode&0xf)
 	if m.Authoritative {
 		flags |= 1 << 10
 	}
@@ -264,7 +264,7 @@ func (m *Message) writeRecord(r *Record) {
 	default: // CNAME, NS, PTR
 		m.writeName(r.Target, true)
 	}
-	binary.BigEndian.PutUint16(m.out[at:], uint16(len(m.out)-at-2)) //nolint:gosec // a record has a few kilobytes
+	binary.BigEndian.PutUint16(m.out[at:], uint16(len(m.out)-at-2))
 }
 
 // writeName writes a name, ending with a compression pointer if its suffix was already written.
@@ -272,11 +272,11 @@ func (m *Message) writeName(r Name, compress bool) {
 	for r != Root {
 		n := &m.names[r]
 		if n.packedOffset != 0 && compress && !m.Uncompressed {
-			m.out = binary.BigEndian.AppendUint16(m.out, 0xc000|uint16(n.packedOffset)) //nolint:gosec // below 1<<14
+			m.out = binary.BigEndian.AppendUint16(m.out, 0xc000|uint16(n.packedOffset))
 			return
 		}
 		if n.packedOffset == 0 && len(m.out) < 1<<14 && n.size > 0 {
-			n.packedOffset = int32(len(m.out)) //nolint:gosec // as above
+			n.packedOffset = int32(len(m.out))
 		}
 		m.out = append(m.out, m.arena[n.off:n.off+n.size]...)
 		r = n.suffix

@@ -138,7 +138,7 @@ func (q *Query) appendOPT(to []byte, rcode int) []byte {
 	to = append(to, 0)
 	to = binary.BigEndian.AppendUint16(to, dns.TypeOPT)
 	to = binary.BigEndian.AppendUint16(to, q.UDPSize)
-	ttl := uint32(rcode>>4) << 24 //nolint:gosec // eight bits
+	ttl := uint32(rcode>>4) << 24
 	if q.DNSSECOK {
 		ttl |= 1 << 15
 	}
@@ -146,7 +146,7 @@ func (q *Query) appendOPT(to []byte, rcode int) []byte {
 	if q.Subnet == nil {
 		return append(to, 0, 0)
 	}
-	n := uint16(len(q.Subnet)) //nolint:gosec // at most 20
+	n := uint16(len(q.Subnet))
 	to = binary.BigEndian.AppendUint16(to, n+4)
 	to = binary.BigEndian.AppendUint16(to, dns.EDNS0SUBNET)
 	to = binary.BigEndian.AppendUint16(to, n)

@@ -46,7 +46,7 @@ func checksum(parts ...[]byte) (crc uint32) {
 // encodeFileHeader returns the header of a file that is fsynced up to an offset.
 func encodeFileHeader(synced int64) []byte {
 	b := append(make([]byte, 0, fileHeaderSize), magic...)
-	b = binary.LittleEndian.AppendUint64(append(b, version), uint64(synced)) //nolint:gosec // an offset
+	b = binary.LittleEndian.AppendUint64(append(b, version), uint64(synced))
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }
 
@@ -60,7 +60,7 @@ func parseFileHeader(b []byte) (synced int64, ok bool) {
 }
 
 func decodeOffset(b []byte) int64 {
-	return int64(min(binary.LittleEndian.Uint64(b), math.MaxInt64)) //nolint:gosec // bounded
+	return int64(min(binary.LittleEndian.Uint64(b), math.MaxInt64))
 }
 
 func (r *Record) encodedSize() int64 {
@@ -73,7 +73,7 @@ func (r *Record) encodedSize() int64 {
 
 func uvarintSize(n int) int {
 	var b [binary.MaxVarintLen64]byte
-	return binary.PutUvarint(b[:], uint64(n)) //nolint:gosec // a length
+	return binary.PutUvarint(b[:], uint64(n))
 }
 
 var errTooLarge = errors.New("more than 1 GiB at once")
@@ -88,10 +88,10 @@ func encodeFrame(records []Record, off, synced int64) ([]byte, error) {
 		return nil, errTooLarge
 	}
 	b := append(make([]byte, 0, frameHeaderSize+length), frameMarker...)
-	b = binary.LittleEndian.AppendUint32(b, uint32(length)) //nolint:gosec // at most maxPayload
-	b = binary.LittleEndian.AppendUint64(b, uint64(off))    //nolint:gosec // an offset
-	b = binary.LittleEndian.AppendUint64(b, uint64(synced)) //nolint:gosec // an offset
-	b = append(b, 0, 0, 0, 0)                               // the checksum
+	b = binary.LittleEndian.AppendUint32(b, uint32(length))
+	b = binary.LittleEndian.AppendUint64(b, uint64(off))
+	b = binary.LittleEndian.AppendUint64(b, uint64(synced))
+	b = append(b, 0, 0, 0, 0) // the checksum
 	for _, r := range records {
 		if r.Value == nil {
 			b = appendLengthPrefixed(append(b, opRemove), r.Key)
@@ -161,9 +161,9 @@ func readRecords(b []byte) (records []Record, ok bool) {
 // readLengthPrefixed reads a length-prefixed byte string. text is never nil if ok is true.
 func readLengthPrefixed(b []byte) (text, rest []byte, ok bool) {
 	length, n := binary.Uvarint(b)
-	if n <= 0 || length > uint64(len(b)-n) { //nolint:gosec // n is at most the length
+	if n <= 0 || length > uint64(len(b)-n) {
 		return nil, nil, false
 	}
-	end := n + int(length)                                      //nolint:gosec // at most the length
-	return b[n:end:end], b[end:], n == uvarintSize(int(length)) //nolint:gosec // at most the length
+	end := n + int(length)
+	return b[n:end:end], b[end:], n == uvarintSize(int(length))
 }

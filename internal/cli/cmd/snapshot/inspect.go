@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/state/kv"
-	state "github.com/ctl-sh/ctl/internal/state/store" //nolint:depguard // reads the format of a file
+	state "github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/spf13/cobra"
 )
 

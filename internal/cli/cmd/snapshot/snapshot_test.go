@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/snapshot"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/kv"
-	"github.com/ctl-sh/ctl/internal/state/store/storetest" //nolint:depguard // writes the file that the command reads
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 // buildArchive returns an archive with the keys a/b/1, a/b/2 and c.

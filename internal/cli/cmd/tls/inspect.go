@@ -260,7 +260,7 @@ func keyMismatchProblems(cert *x509.Certificate, keyPEM []byte) []string {
 func (o *inspectOptions) fetchPeerCertificates(ctx context.Context, address string) ([]*x509.Certificate, string, error) {
 	var state *tls.ConnectionState
 	conf := &tls.Config{
-		InsecureSkipVerify: true, //nolint:gosec // invalid certificates are to be shown, too
+		InsecureSkipVerify: true, // invalid certificates are shown, too
 		ServerName:         o.serverName, MinVersion: tls.VersionTLS10,
 		VerifyConnection: func(s tls.ConnectionState) error { state = &s; return nil },
 	}

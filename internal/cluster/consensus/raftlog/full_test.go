@@ -173,7 +173,7 @@ func (f *smallFile) Allocated() (int64, error) {
 
 // memoryDir returns a directory in memory, if the system has one, because it is faster.
 func memoryDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "raftlog-") //nolint:usetesting // in memory
+	dir, err := os.MkdirTemp("/dev/shm", "raftlog-") //nolint:usetesting // tmpfs
 	if err != nil {
 		return t.TempDir()
 	}

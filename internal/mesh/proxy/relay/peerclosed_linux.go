@@ -15,8 +15,8 @@ func PeerClosed(raw net.Conn) (closed bool) {
 		return true
 	}
 	err = conn.Control(func(fd uintptr) {
-		p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}} //nolint:gosec // descriptors are small
-		n, _ := unix.Poll(p, 0)                                     // after an error n is not 1
+		p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
+		n, _ := unix.Poll(p, 0) // after an error n is not 1
 		closed = n == 1
 	})
 	return closed || err != nil

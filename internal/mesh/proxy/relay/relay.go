@@ -218,7 +218,7 @@ func (c *Conn) copyDecryptedTo(to *Conn) error {
 			return writeErr
 		case errors.Is(err, io.EOF):
 			return nil
-		case err == errNoData: //nolint:errorlint // crypto/tls returns it as it is
+		case err == errNoData: //nolint:errorlint // crypto/tls returns it unwrapped
 			tlsbuffer.Release(c.tls)
 			if err := c.in.fillBuffer(); err != nil {
 				return err // including io.EOF: the peer sent no close_notify

@@ -58,8 +58,8 @@ func TestCloseWaitsForSlowPeer(t *testing.T) {
 	}
 	application, local := tcpPair(t)
 	client, remote := tcpPair(t)
-	peer := tls.Client(client, &tls.Config{InsecureSkipVerify: true})                                //nolint:gosec // the identity does not matter
-	to := relay.Server(slowConn{remote}, &tls.Config{Certificates: []tls.Certificate{*certificate}}) //nolint:gosec // the version does not matter
+	peer := tls.Client(client, &tls.Config{InsecureSkipVerify: true})
+	to := relay.Server(slowConn{remote}, &tls.Config{Certificates: []tls.Certificate{*certificate}})
 	ready := make(chan error, 1)
 	go func() { ready <- peer.Handshake() }()
 	if err := errors.Join(to.Handshake(time.Minute), <-ready); err != nil {

@@ -25,8 +25,8 @@ func TestRelease(t *testing.T) {
 	one, other := net.Pipe()
 	defer one.Close()
 	defer other.Close()
-	from := tls.Server(one, &tls.Config{Certificates: []tls.Certificate{*certificate}}) //nolint:gosec // the version does not matter
-	to := tls.Client(other, &tls.Config{InsecureSkipVerify: true})                      //nolint:gosec // the identity does not matter
+	from := tls.Server(one, &tls.Config{Certificates: []tls.Certificate{*certificate}})
+	to := tls.Client(other, &tls.Config{InsecureSkipVerify: true})
 	sent := bytes.Repeat([]byte("0123456789"), 10000)
 	go func() {
 		for range 2 {

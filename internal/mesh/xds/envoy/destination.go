@@ -58,7 +58,7 @@ func nonSNIPortsPredicate(chains []*listener.FilterChain) *listener.ListenerFilt
 	var any []*listener.ListenerFilterChainMatchPredicate
 	for _, port := range slices.Compact(ports) {
 		any = append(any, &listener.ListenerFilterChainMatchPredicate{Rule: &listener.ListenerFilterChainMatchPredicate_DestinationPortRange{
-			DestinationPortRange: &envoytype.Int32Range{Start: int32(port), End: int32(port) + 1}, //nolint:gosec // ports
+			DestinationPortRange: &envoytype.Int32Range{Start: int32(port), End: int32(port) + 1},
 		}})
 	}
 	if len(any) == 0 {

@@ -163,7 +163,7 @@ func ADSConfigSource() *core.ConfigSource {
 func TCPAddress(host string, port int) *core.Address {
 	return &core.Address{Address: &core.Address_SocketAddress{SocketAddress: &core.SocketAddress{
 		Address:       host,
-		PortSpecifier: &core.SocketAddress_PortValue{PortValue: uint32(port)}, //nolint:gosec // ports are validated at registration
+		PortSpecifier: &core.SocketAddress_PortValue{PortValue: uint32(port)}, // ports are validated at registration
 	}}}
 }
 
@@ -180,7 +180,7 @@ func isIP(host string) bool {
 }
 
 func uint32Value[T int | uint32](n T) *wrapperspb.UInt32Value {
-	return wrapperspb.UInt32(uint32(n)) //nolint:gosec // limits and ports
+	return wrapperspb.UInt32(uint32(n))
 }
 
 func protoDuration(d time.Duration) *durationpb.Duration { return durationpb.New(d) }

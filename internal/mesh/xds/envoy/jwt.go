@@ -80,7 +80,7 @@ func buildJWTProvider(e *entry.JWTProvider) (p *jwt.JwtProvider, jwksCluster *cl
 	p = &jwt.JwtProvider{
 		Issuer:            e.Issuer,
 		Audiences:         e.Audiences,
-		ClockSkewSeconds:  uint32(max(e.ClockSkewSeconds, 0)), //nolint:gosec // seconds
+		ClockSkewSeconds:  uint32(max(e.ClockSkewSeconds, 0)),
 		PayloadInMetadata: jwtPayloadPrefix + e.Name,
 		HeaderInMetadata:  jwtHeaderPrefix + e.Name,
 	}
@@ -99,7 +99,7 @@ func buildJWTProvider(e *entry.JWTProvider) (p *jwt.JwtProvider, jwksCluster *cl
 		p.ForwardPayloadHeader, p.PadForwardPayloadHeader = f.HeaderName, f.PadForwardPayloadHeader
 	}
 	if c := e.CacheConfig; c != nil && c.Size > 0 {
-		p.JwtCacheConfig = &jwt.JwtCacheConfig{JwtCacheSize: uint32(c.Size)} //nolint:gosec // a number of tokens
+		p.JwtCacheConfig = &jwt.JwtCacheConfig{JwtCacheSize: uint32(c.Size)}
 	}
 	switch keys := e.JSONWebKeySet; {
 	case keys == nil:

@@ -60,7 +60,7 @@ func (t *translation) addPublicListener() {
 	chain := &listener.FilterChain{}
 	if n, _ := c.getInt("max_inbound_connections"); n > 0 {
 		chain.Filters = append(chain.Filters, networkFilter("envoy.filters.network.connection_limit", &connlimit.ConnectionLimit{
-			StatPrefix: "inbound_connection_limit", MaxConnections: wrapperspb.UInt64(uint64(n)), //nolint:gosec // not negative
+			StatPrefix: "inbound_connection_limit", MaxConnections: wrapperspb.UInt64(uint64(n)),
 		}))
 	}
 	if protocol := t.serviceProtocol(); isHTTP(protocol) {

@@ -62,7 +62,7 @@ func TestDirectory(t *testing.T) {
 	if err := ln.Close(); err != nil {
 		t.Error(err)
 	}
-	if err := os.Chmod(string(d), 0o777); err != nil { //nolint:gosec // the mistake that is tested
+	if err := os.Chmod(string(d), 0o777); err != nil { // the mistake that is tested
 		t.Fatal(err)
 	}
 	if _, err := d.Listen(); err == nil || !strings.Contains(err.Error(), "other users") {

@@ -126,7 +126,7 @@ func TestUpstream(t *testing.T) {
 	secure := &tls.UpstreamTlsContext{}
 	unpack(t, c.GetTransportSocket().GetTypedConfig(), secure)
 	var identities []string
-	for _, id := range secure.GetCommonTlsContext().GetValidationContext().GetMatchSubjectAltNames() { //nolint:staticcheck // the one that gRPC knows
+	for _, id := range secure.GetCommonTlsContext().GetValidationContext().GetMatchSubjectAltNames() { //nolint:staticcheck // the one that gRPC supports
 		identities = append(identities, id.GetExact())
 	}
 	if want := []string{"spiffe://x.consul/ns/default/dc/dc1/svc/api", "spiffe://x.consul/ns/default/dc/dc2/svc/backup"}; !slices.Equal(identities, want) {

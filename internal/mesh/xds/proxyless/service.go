@@ -87,7 +87,7 @@ func (t *translation) addResolverCluster(u *proxycfg.Upstream, n *discochain.Nod
 		}
 		to := u.Chain.Targets[id]
 		identity := spiffe.ID{Kind: spiffe.Service, TrustDomain: t.Roots.TrustDomain, Datacenter: to.Datacenter, Name: to.Service}.String()
-		//nolint:staticcheck // its successor is not known to gRPC
+		//nolint:staticcheck // gRPC does not support its successor
 		validation.MatchSubjectAltNames = append(validation.MatchSubjectAltNames,
 			&matcher.StringMatcher{MatchPattern: &matcher.StringMatcher_Exact{Exact: identity}})
 		if e := u.Endpoints[id]; e != nil {
@@ -145,7 +145,7 @@ func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpo
 			skipped = append(skipped, one.Address)
 			continue
 		}
-		at := netip.AddrPortFrom(ip, uint16(one.Port)) //nolint:gosec // ports are validated at registration
+		at := netip.AddrPortFrom(ip, uint16(one.Port)) // ports are validated at registration
 		if a.used[at] {
 			continue
 		}
@@ -159,7 +159,7 @@ func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpo
 				Address: envoy.TCPAddress(ip.String(), int(at.Port())),
 			}},
 			HealthStatus:        core.HealthStatus_HEALTHY,
-			LoadBalancingWeight: wrapperspb.UInt32(uint32(one.Weight)), //nolint:gosec // at most 65535
+			LoadBalancingWeight: wrapperspb.UInt32(uint32(one.Weight)),
 		})
 	}
 	for _, weight := range slices.Sorted(maps.Keys(weights)) {
@@ -171,7 +171,7 @@ func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpo
 		a.localities = append(a.localities, &endpoint.LocalityLbEndpoints{
 			Locality:            &core.Locality{Region: datacenter, Zone: target, SubZone: strconv.Itoa(weight)},
 			LbEndpoints:         list,
-			LoadBalancingWeight: wrapperspb.UInt32(uint32(total)), //nolint:gosec // a sum of weights
+			LoadBalancingWeight: wrapperspb.UInt32(uint32(total)),
 			Priority:            a.priority,
 		})
 	}

@@ -23,7 +23,7 @@ func FuzzFilter(f *testing.F) {
 		`Service.Weights.Passing == 1e3`, `Service.Proxy.Config.x == y`, `Meta.rack is not empty`, `((((`, `Node ==`, "Node == \"\xff\"", `Node matches "("`,
 	} {
 		for kind := range filterableRoutes {
-			f.Add(seed, uint8(kind)) //nolint:gosec // there are eight
+			f.Add(seed, uint8(kind))
 		}
 	}
 	mux := newMeshMux(f)

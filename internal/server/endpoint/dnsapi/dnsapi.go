@@ -159,7 +159,7 @@ func (a *API) handleQueryDNS(ctx context.Context, r *httpapi.Request) (*httpapi.
 
 func (a *API) runQuery(ctx context.Context, name string, qtype uint16, client netip.Addr) (*queryResponse, error) {
 	m := new(dns.Msg).SetQuestion(dns.Fqdn(name), qtype)
-	m.Id = uint16(rand.Uint32()) //nolint:gosec // the response does not cross a network
+	m.Id = uint16(rand.Uint32())
 	packet, err := m.Pack()
 	if err != nil {
 		return nil, failure.Newf(failure.BadRequest, "name=%s is not a name in DNS: %w", name, err)

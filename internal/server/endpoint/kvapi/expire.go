@@ -150,7 +150,7 @@ func (a *api) runKeyExpiry(ctx context.Context) error {
 	tx, stop := a.DB.Subscribe(x.onCommit)
 	defer stop()
 	if err := x.loadKeys(ctx, tx); err != nil {
-		return nil //nolint:nilerr // ctx has ended
+		return nil // ctx is done
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -164,7 +164,7 @@ func (a *api) runKeyExpiry(ctx context.Context) error {
 		if x.takeStaleFlag() {
 			tx, _ := a.DB.Read()
 			if err := x.loadKeys(ctx, tx); err != nil {
-				return nil //nolint:nilerr // ctx has ended
+				return nil // ctx is done
 			}
 		}
 		now := time.Now()

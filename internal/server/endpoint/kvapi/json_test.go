@@ -12,7 +12,7 @@ func FuzzAppendEntry(f *testing.F) {
 	f.Add("ç <&> \"\\\u2028\xff\x00", "session", []byte{}, uint64(0), uint64(1<<63))
 	f.Fuzz(func(t *testing.T, key, session string, value []byte, lock, index uint64) {
 		entries := []*kv.Entry{
-			{Key: key, Session: session, Value: value, LockIndex: lock, Flags: index, Expires: int64(index >> 1), CreateIndex: lock, ModifyIndex: index}, //nolint:gosec // 63 bits
+			{Key: key, Session: session, Value: value, LockIndex: lock, Flags: index, Expires: int64(index >> 1), CreateIndex: lock, ModifyIndex: index},
 			{Key: key},
 		}
 		want, err := json.Marshal(entries)

@@ -19,7 +19,7 @@ import (
 // refuses connections.
 type linkSet struct {
 	mu        sync.Mutex
-	leaderCtx context.Context //nolint:containedctx // the term of the duty, in which connections run
+	leaderCtx context.Context // the leadership term in which connections run
 	open      map[string]*link
 	running   sync.WaitGroup
 	allowed   watchable.Value[bool] // whether this server is the leader

@@ -39,7 +39,7 @@ func (r *topologyReader) resolveChain(name, datacenter string) (*resolvedChain, 
 	found, err := discochain.Compile(configentry.Entries{Tx: r.tx}, discochain.Request{Service: name, Datacenter: datacenter})
 	if err != nil {
 		c.Problem, c.services = err.Error(), []string{name}
-		return c, nil //nolint:nilerr // it is a part of the result
+		return c, nil // the error is part of the result
 	}
 	c.Protocol = found.Protocol
 	for _, rule := range found.Rules() {

@@ -30,7 +30,7 @@ func DialDNS(answers int) Dialer {
 		if err != nil {
 			return nil, err
 		}
-		return &dnsSession{nc: nc, answers: uint16(answers)}, nil //nolint:gosec // a few
+		return &dnsSession{nc: nc, answers: uint16(answers)}, nil
 	}
 }
 

@@ -164,7 +164,7 @@ func maxIdleConns() (int, error) {
 		return 0, fmt.Errorf("read the limit of open files: %w", err)
 	}
 	const others = 200
-	return int(min(files.Cur, 1<<30)-others)/2 - spareConns, nil //nolint:gosec // it is far below the maximum
+	return int(min(files.Cur, 1<<30)-others)/2 - spareConns, nil
 }
 
 func (o *options) addrForPort(port int) string { return net.JoinHostPort(o.host, strconv.Itoa(port)) }

@@ -263,7 +263,7 @@ func presentedCert(t *testing.T, a *agent) certIdentity {
 	t.Helper()
 	var got certIdentity
 	c, err := tls.Dial("tcp", proxyAddress(a), &tls.Config{
-		InsecureSkipVerify: true, //nolint:gosec // any certificate is of interest
+		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			leaf := s.PeerCertificates[0]
 			got = certIdentity{leaf.SerialNumber.String(), string(leaf.AuthorityKeyId)}

@@ -129,7 +129,7 @@ func serveGRPC(t *testing.T, p grpcApp, bootstrap string) grpcInstance {
 			t.Fatal(err)
 		}
 		// Until a server has its configuration, it listens but closes all connections.
-		conn, err := tls.Dial("tcp", address.String(), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}) //nolint:gosec // its clients verify it
+		conn, err := tls.Dial("tcp", address.String(), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 		if err == nil {
 			err = conn.Close()
 		}

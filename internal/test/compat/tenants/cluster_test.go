@@ -118,7 +118,7 @@ func (a *agent) roundTrip(token string, r request) (response, error) {
 		r.method, r.target, a.Spec.HTTPAddr(), token, len(r.body), r.body); err != nil {
 		return response{}, err
 	}
-	resp, err := http.ReadResponse(a.reader, nil) //nolint:bodyclose // read to its end, or the connection is closed
+	resp, err := http.ReadResponse(a.reader, nil) // the body is read to the end, or the connection is closed
 	if err != nil {
 		return response{}, err
 	}

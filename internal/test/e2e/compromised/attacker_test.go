@@ -68,7 +68,7 @@ func (c *cluster) rpcAddr(node string) string { return c.hosts[node].ip + ":8300
 // dial opens a TLS connection that announces a protocol.
 func (a *rpcAttacker) dial(ctx context.Context, addr, protocol string) (net.Conn, error) {
 	conf := &tls.Config{
-		InsecureSkipVerify: true, //nolint:gosec // an attacker
+		InsecureSkipVerify: true,
 		NextProtos:         []string{protocol},
 		Certificates:       []tls.Certificate{a.certificate},
 	}
@@ -100,7 +100,7 @@ func (a *rpcAttacker) exchangeHello(conn net.Conn, hello map[string]any) error {
 	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
-	size := uint16(len(text)) //nolint:gosec // small
+	size := uint16(len(text))
 	if _, err := conn.Write(append(binary.BigEndian.AppendUint16([]byte{helloFirstByte}, size), text...)); err != nil {
 		return err
 	}

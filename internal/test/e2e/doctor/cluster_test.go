@@ -119,7 +119,7 @@ func newNetworkCluster(t *testing.T, n int) *cluster {
 // finding.
 func tmpfsDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "ctl-doctor-") //nolint:usetesting // in memory
+	dir, err := os.MkdirTemp("/dev/shm", "ctl-doctor-") //nolint:usetesting // tmpfs
 	if err != nil {
 		return t.TempDir()
 	}

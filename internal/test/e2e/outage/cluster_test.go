@@ -85,7 +85,7 @@ func newCluster(t *testing.T, n int, isolate bool) *cluster {
 		t.Fatal(err)
 	}
 	// On a slow disk doctor would correctly report a finding.
-	dir, err := os.MkdirTemp("/dev/shm", "ctl-outage-") //nolint:usetesting // in memory
+	dir, err := os.MkdirTemp("/dev/shm", "ctl-outage-") //nolint:usetesting // tmpfs
 	if err != nil {
 		dir = t.TempDir()
 	}

@@ -334,7 +334,7 @@ func TestExistingDataIsNeverReportedMissing(t *testing.T) {
 		{kill: []int{0, 1, 2}, startFirst: []int{0}, restartDelay: 1200 * time.Millisecond},
 		{kill: []int{1}},
 	}
-	r := rand.New(rand.NewPCG(*seed, 0)) //nolint:gosec // a schedule
+	r := rand.New(rand.NewPCG(*seed, 0))
 	for range *rounds {
 		plan = append(plan, randomRound(r))
 	}

@@ -18,7 +18,7 @@ func TestFindsInjectedFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	var err error
-	if o.scratch, err = os.MkdirTemp(simulation.TmpfsDir(), "ctl-simulations-"); err != nil { //nolint:usetesting // in memory
+	if o.scratch, err = os.MkdirTemp(simulation.TmpfsDir(), "ctl-simulations-"); err != nil { //nolint:usetesting // tmpfs
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(o.scratch)

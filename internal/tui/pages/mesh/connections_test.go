@@ -71,7 +71,7 @@ func TestConnectionDecisions(t *testing.T) {
 // services.
 func TestDecisionsMatchServers(t *testing.T) {
 	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // the same cases in each run
+	random := rand.New(rand.NewPCG(1, 2)) // the same cases in each run
 	names := []string{"a", "b", "c", "d", source.AllServices}
 	for range 2000 {
 		rules := &intention.Rules{Allow: random.IntN(2) == 0}

@@ -28,7 +28,7 @@ type Supervisor struct {
 
 // Start starts the child. It is killed with its process tree at d.Kill.
 func Start(p Command, d Deadline) (*Supervisor, error) {
-	cmd := exec.CommandContext(context.Background(), p.Args[0], p.Args[1:]...) //nolint:gosec // the operator's program
+	cmd := exec.CommandContext(context.Background(), p.Args[0], p.Args[1:]...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = p.Env, p.Stdin, p.Stdout, p.Stderr
 	subprocess.SetProcessGroup(cmd) // for cmd.Cancel
 	cmd.SysProcAttr = nil           // a new process group would not receive Ctrl-C

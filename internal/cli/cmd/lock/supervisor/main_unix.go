@@ -67,7 +67,7 @@ func superviseChild(args []string, terminal bool, instructions <-chan instructio
 	if err := becomeSubreaper(); err != nil {
 		return Result{Err: err}
 	}
-	cmd := exec.Command(args[0], args[1:]...) //nolint:gosec,noctx // the operator's program, which only signals end
+	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = childSysProcAttr()
 	cmd.SysProcAttr.Setpgid = !terminal

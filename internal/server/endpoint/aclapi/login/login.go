@@ -91,7 +91,7 @@ func decodeStrict(config []byte, out any) error {
 	d := json.NewDecoder(bytes.NewReader(config))
 	d.DisallowUnknownFields()
 	if err := d.Decode(out); err != nil {
-		return fmt.Errorf("Config: %w", err) //nolint:staticcheck // the name of a member
+		return fmt.Errorf("Config: %w", err) //nolint:staticcheck // a field name
 	}
 	return nil
 }
