@@ -1,9 +1,8 @@
-# golangci-lint v2 (make lint). The layer table and the homes of foreign libraries are a test
-# (internal/test/arch); depguard repeats the ones that are easiest to get wrong, so that an editor says so early.
+# golangci-lint v2 (make lint). The import rule and the allowed libraries are checked by internal/test/arch.
 version: "2"
 run:
   build-tags: [failpoint]
-  timeout: 40m # two cores that do other things as well
+  timeout: 40m # two busy cores
 linters:
   default: none
   enable:
@@ -14,6 +13,7 @@ linters:
     - exhaustive
     - govet
     - ineffassign
+    - misspell
     - modernize
     - nolintlint
     - revive
@@ -25,18 +25,19 @@ linters:
   settings:
     depguard:
       rules:
-        hclog:
-          files: ["!**/internal/logging/*.go", "!**/internal/server/autopilot*.go", "!**/internal/consensus/raftlogger.go", "!$test"]
-          deny:
-            - pkg: github.com/hashicorp/go-hclog
-              desc: log with log/slog; libraries that want hclog get logging.HCLog
         log:
-          files: ["!**/internal/logging/*.go", "!**/internal/gossip/**", "!**/internal/httpapi/*.go", "!$test"]
+          # These hand a *log.Logger to a library, or are programs of tests.
+          files:
+            - "!**/internal/util/logging/*.go"
+            - "!**/internal/cluster/gossip/**"
+            - "!**/internal/httpapi/httpserver/*.go"
+            - "!**/internal/test/**"
+            - "!$test"
           deny:
             - pkg: log$
               desc: log with log/slog; libraries that want a *log.Logger get logging.StdLog
         cli:
-          files: ["**/internal/cli/**/*.go"]
+          files: ["**/internal/cli/**/*.go", "!**/internal/cli/cmd/snapshot/*.go"] # snapshot inspect reads the file format
           deny:
             - pkg: github.com/ctl-sh/ctl/internal/state/store
               desc: commands speak HTTP only
@@ -44,16 +45,15 @@ linters:
               desc: commands speak HTTP only
         retired:
           deny:
-            - pkg: github.com/pkg/errors
-              desc: use errors and fmt.Errorf
-            - pkg: io/ioutil
-              desc: use os and io
             - pkg: golang.org/x/exp
               desc: use the standard library
     errcheck:
       exclude-functions:
         - (io.Closer).Close
         - (*os.File).Close
+        - (*os.Root).Close
+        - (*google.golang.org/grpc.ClientConn).Close
+        - golang.org/x/sys/unix.Close
         - (net.Conn).Close
         - (net.Listener).Close
         - fmt.Fprint
@@ -61,25 +61,28 @@ linters:
         - fmt.Fprintln
         - io.WriteString
         - (net/http.ResponseWriter).Write
-        # Flush tells what writing met before.
+        # Flush reports the errors of earlier writes.
         - (*bufio.Writer).WriteByte
         - (*bufio.Writer).WriteString
-        # Tidying up: nothing can be done about what stays.
+        # Cleanup: nothing can be done about a file that remains.
         - os.Remove
         - os.RemoveAll
     exhaustive:
       default-signifies-exhaustive: true
+    misspell:
+      locale: US
+      mode: restricted # comments only: printed text is compared with that of Consul
     modernize:
       disable: [stringsbuilder] # a sentence of a few words reads better with +=
     staticcheck:
-      # QF are rewritings that are as often worse; ST10xx are revive's.
+      # QF are rewrites that are often no better; ST10xx are revive's.
       checks: ["all", "-QF*", "-ST1000", "-ST1003", "-ST1016", "-ST1020", "-ST1021", "-ST1022"]
     nolintlint:
       require-explanation: true
       require-specific: true
     revive:
       rules:
-        # Methods of unexported types are mostly those of an interface, which has their contracts.
+        # Methods of unexported types mostly implement an interface, which documents them.
         - name: exported
           arguments: [sayRepetitiveInsteadOfStutters]
         - name: package-comments
@@ -97,9 +100,11 @@ linters:
     generated: lax
     paths: ["_gen\\.go$"]
     rules:
-      # A test finds out by what it looks at next, and its helpers may take what all of today's callers give.
+      # A test notices an error in its next assertion, and a helper's parameter may have one value in all calls.
       - path: _test\.go
         linters: [errcheck, errorlint, unparam]
+      - source: colour-blind # the name of a theme
+        linters: [misspell]
 formatters:
   enable: [gofmt]
   settings:
