@@ -28,7 +28,7 @@ import (
 //
 // A server that published its cluster only later could join another cluster in the meantime, or
 // accept members of another one.
-func gossipIdentity(rt *config.Runtime, kind gossip.PoolKind, id string, server identity.Identity) gossip.Identity {
+func gossipIdentity(rt *config.Runtime, id string, server identity.Identity) gossip.Identity {
 	ident := gossip.Identity{
 		ACLs: rt.ACL.Enabled,
 		ID:   id, RaftID: server.Server, Datacenter: rt.Datacenter, Build: buildinfo.ConsulCompat + ":ctl" + buildinfo.Get().Version,
@@ -90,7 +90,7 @@ func (a *Agent) newWANPool(rt *config.Runtime) (*gossip.Pool, error) {
 }
 
 func (a *Agent) configureGossipPool(c gossip.Config, rt *config.Runtime, addrs config.Endpoint, cidrs []string) (*gossip.Pool, error) {
-	c.NodeName, c.Identity = rt.NodeName, gossipIdentity(rt, c.Kind, a.id, a.serverIdentity())
+	c.NodeName, c.Identity = rt.NodeName, gossipIdentity(rt, a.id, a.serverIdentity())
 	c.BindAddr, c.BindPort = addrs.Bind.Addr().String(), int(addrs.Bind.Port())
 	c.AdvertiseAddr, c.AdvertisePort = addrs.Advertise.Addr().String(), int(addrs.Advertise.Port())
 	for _, cidr := range cidrs {

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
-	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/config"
 )
@@ -49,20 +48,18 @@ func TestServersPublishClusterIDFromTheStart(t *testing.T) {
 	tests := []struct {
 		name   string
 		server bool
-		kind   gossip.PoolKind
 		own    identity.Identity
 		want   string
 	}{
-		{"a server that belongs to a cluster", true, gossip.LAN, self, "cluster"},
-		{"among the servers of all datacenters", true, gossip.WAN, self, "cluster"},
-		{"an empty server", true, gossip.LAN, identity.Identity{Server: "id"}, ""},
-		{"a client", false, gossip.LAN, identity.Identity{}, ""},
+		{"a server that belongs to a cluster", true, self, "cluster"},
+		{"an empty server", true, identity.Identity{Server: "id"}, ""},
+		{"a client", false, identity.Identity{}, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			rt := &config.Runtime{Config: &config.Config{Server: tt.server}}
-			if got := gossipIdentity(rt, tt.kind, "id", tt.own).ClusterID; got != tt.want {
+			if got := gossipIdentity(rt, "id", tt.own).ClusterID; got != tt.want {
 				t.Errorf("the first message names cluster %q, want %q", got, tt.want)
 			}
 		})

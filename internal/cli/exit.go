@@ -100,7 +100,7 @@ var ErrUnhealthy error = &exitError{code: ExitUnhealthy}
 
 // UnknownStateError returns the error of a command that cannot determine the state because of causes. It exits 3.
 func UnknownStateError(causes string) error {
-	return &exitError{code: ExitUnknown, err: errors.New("The state is unknown: " + causes + ".")} //nolint:staticcheck // a sentence for the operator
+	return &exitError{code: ExitUnknown, err: errors.New("The state is unknown: " + causes + ".")}
 }
 
 // ErrUnreachable is returned by a ctl-only command that has reported an unreachable agent. It prints nothing more and

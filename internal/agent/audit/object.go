@@ -40,8 +40,6 @@ type fieldPaths struct{ request, response []string }
 
 // loggedFields contains the members for routes whose path does not name the object, or not completely. The ID of a token is its
 // secret in old versions of Consul, and therefore not in it.
-//
-
 var loggedFields = map[string]fieldPaths{
 	"/v1/agent/service/register": {request: []string{"ID", "Name", "Connect.SidecarService.Name"}},
 	"/v1/agent/check/register":   {request: []string{"ID", "CheckID", "Name", "ServiceID"}},
@@ -249,8 +247,6 @@ func truncateText(text string, limit int) string {
 }
 
 // loggedParams are the parameters of requests that decide what is changed. Others, such as the token, are not written.
-//
-
 var loggedParams = []string{
 	"acquire", "address", "cas", "dc", "destination", "enable", "id", "prune", "recurse", "release",
 	"replace-existing-checks", "source", "wan",

@@ -218,6 +218,7 @@ func (d *Definition) WithProxyAddress(address string) *Definition {
 	case GRPC:
 		_, service, _ := strings.Cut(d.GRPC, "/")
 		c.ProxyGRPC = address + "/" + service
+	default:
 	}
 	return &c
 }

@@ -173,16 +173,14 @@ func (r *documentReader) convertList(n *yaml.Node, path string, element reflect.
 
 // convertUntyped converts a value whose type is determined by the file.
 func (r *documentReader) convertUntyped(n *yaml.Node, path string) any {
-	switch n.Kind {
-	case yaml.MappingNode:
+	switch tag := n.ShortTag(); {
+	case n.Kind == yaml.MappingNode:
 		return r.convertMap(n, path, reflect.TypeFor[any]())
-	case yaml.SequenceNode:
+	case n.Kind == yaml.SequenceNode:
 		return r.convertList(n, path, reflect.TypeFor[any]())
-	}
-	switch n.ShortTag() {
-	case "!!bool":
+	case tag == "!!bool":
 		return r.convertScalar(n, path, reflect.TypeFor[bool]())
-	case "!!int", "!!float":
+	case tag == "!!int" || tag == "!!float":
 		return r.convertScalar(n, path, reflect.TypeFor[float64]())
 	default:
 		return r.convertScalar(n, path, reflect.TypeFor[string]())

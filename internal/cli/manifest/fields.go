@@ -82,7 +82,7 @@ func isOmitted(v reflect.Value) bool {
 	case reflect.Map, reflect.Slice:
 		return v.Len() == 0
 	case reflect.Struct:
-		if _, ok := v.Interface().(time.Time); ok {
+		if v.Type() == reflect.TypeFor[time.Time]() {
 			return v.IsZero()
 		}
 		return !slices.ContainsFunc(FieldsOf(v.Type()), func(f Field) bool { return !f.Computed && !isOmitted(v.FieldByIndex(f.Index)) })

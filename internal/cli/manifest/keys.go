@@ -42,7 +42,7 @@ func (keyKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage,
 	case !isWritableKey(name):
 		return nil, errors.New("the name of a key must not be empty, begin with a slash or contain unprintable characters")
 	case k.Value != "" && len(k.Base64) > 0:
-		return nil, errors.New("Value and Base64 exclude each other: use Base64 only for a value that is not text")
+		return nil, errors.New("Value and Base64 exclude each other: use Base64 only for a value that is not text") //nolint:staticcheck // field names
 	}
 	return keySpec(append([]byte(k.Value), k.Base64...), k.Flags), nil
 }

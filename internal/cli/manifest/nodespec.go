@@ -117,7 +117,7 @@ func (n *ExternalNode) normalize() error {
 	for i := range n.Services {
 		s := &n.Services[i]
 		if s.Service == "" {
-			return fmt.Errorf("Services[%d].Service is missing: the name of the service", i) //nolint:staticcheck // a field name
+			return fmt.Errorf("Services[%d].Service is missing: the name of the service", i)
 		}
 		s.ID = cmp.Or(s.ID, s.Service)
 		if s.Weights == (Weights{1, 1}) {

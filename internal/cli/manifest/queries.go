@@ -118,7 +118,7 @@ func newQueryKind() Kind {
 			case name == "" && q.Template.Type == "":
 				err = errors.New("the name is missing; only a template, which answers for all names, may have none")
 			case q.Service.Service == "":
-				err = errors.New("Service.Service is missing: the name of the service") //nolint:staticcheck // a field name
+				err = errors.New("Service.Service is missing: the name of the service")
 			}
 			return encodeCanonical(q), err
 		},

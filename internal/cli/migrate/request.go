@@ -138,6 +138,7 @@ func (p retryingAgent) Do(ctx context.Context, method, path string, query url.Va
 			if time.Since(start) < electionTimeout && backoff.Sleep(ctx, delays.Next()) {
 				continue
 			}
+		default:
 		}
 		return resp, nil
 	}

@@ -60,9 +60,9 @@ func ReadSnapshot(from io.Reader) (*Snapshot, error) {
 		}
 		err := lines.Decode(&line)
 		switch {
-		case err == io.EOF && n == 1:
+		case errors.Is(err, io.EOF) && n == 1:
 			return nil, errors.New(`the input is empty; use the output of "consul snapshot decode FILE", which Consul 1.19 and later have`)
-		case err == io.EOF:
+		case errors.Is(err, io.EOF):
 			return r.buildSnapshot(), nil
 		case errors.Is(err, io.ErrUnexpectedEOF):
 			return nil, fmt.Errorf("the input ends in the middle of object %d; decode the snapshot again", n)

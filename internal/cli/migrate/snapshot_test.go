@@ -87,7 +87,7 @@ func TestSnapshotEqualsCluster(t *testing.T) {
 		if wantLeft := []string{"prepared-query short: it ends with a session"}; !slices.Equal(left, wantLeft) {
 			t.Errorf("%s: left %q, want %q", file, left, wantLeft)
 		}
-		for _, line := range strings.Split(strings.TrimSpace(string(want)), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSpace(string(want)), "\n") {
 			i := slices.Index(got, line)
 			if i < 0 {
 				t.Errorf("%s lacks %s", file, line)

@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -352,7 +353,7 @@ func TestListenersTrackSettings(t *testing.T) {
 
 	// An upstream at the address of the proxy itself has no effect.
 	p.web.updateSnapshot(func(s *proxycfg.Snapshot) {
-		s.Upstreams = append(s.Upstreams[:len(s.Upstreams):len(s.Upstreams)], upstream(p.web.port, instances))
+		s.Upstreams = append(slices.Clip(s.Upstreams), upstream(p.web.port, instances))
 	})
 	p.web.waitForLog("two parts of the proxy have the same address", 1)
 

@@ -160,6 +160,7 @@ func (k *objectKey) newFetchFunc() func(ctx context.Context, index uint64) (any,
 			o.Hash, at = resp.Hash, 1
 		case kindPreparedQuery, kindDatacenters, kindPeeringServers:
 			at = 0
+		default:
 		}
 		if k.kind == kindConfigEntry && failure.Is(err, failure.NotFound) {
 			return &optionalEntry{}, at, nil

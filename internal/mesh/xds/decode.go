@@ -68,6 +68,7 @@ func (f requestFields) decodeRequest(message []byte) (*core.Node, *request, erro
 			r.nonce, err = decodeName(value)
 		case f.errorDetail:
 			r.nackReason, err = decodeErrorDetail(value)
+		default:
 		}
 		if max(len(r.subscribe), len(r.unsubscribe), len(r.versions)) > maxNames {
 			return errTooManyNames

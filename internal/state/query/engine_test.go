@@ -148,6 +148,8 @@ func runParkedAndUnparked(t *testing.T, test func(*testing.T, startFunc)) {
 }
 
 // readWithParking reads like the HTTP server: while there is no change, the read has no goroutine.
+//
+//nolint:revive // same signature as (*query.Engine).Read
 func readWithParking(e *query.Engine, ctx context.Context, o query.Options, f query.ReadFunc) (query.Meta, error) {
 	var state any
 	for {

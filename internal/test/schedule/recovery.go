@@ -162,6 +162,7 @@ func (f *federation) runStep(st Step) {
 		} else {
 			f.continueWithoutRestore(dc)
 		}
+	default:
 	}
 	if !f.unrelated && f.rand.IntN(3) == 0 {
 		f.makeRandomChanges()

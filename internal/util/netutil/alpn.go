@@ -37,9 +37,11 @@ func NewALPNMux(ln net.Listener, protocol string) *ALPNMux {
 	return &ALPNMux{ln: ln, protocol: protocol, matched: create(), unmatched: create()}
 }
 
-// Matched returns the listener for the protocol, and Unmatched the one for all other connections. Closing one of them
-// rejects its connections; it does not close the underlying listener.
-func (p *ALPNMux) Matched() net.Listener   { return p.matched }
+// Matched returns the listener for the protocol. Closing it rejects its connections; it does not close the underlying
+// listener.
+func (p *ALPNMux) Matched() net.Listener { return p.matched }
+
+// Unmatched is like Matched, for all other connections.
 func (p *ALPNMux) Unmatched() net.Listener { return p.unmatched }
 
 // Run accepts connections until ctx is done. Then it closes the underlying listener and both derived ones.

@@ -24,7 +24,7 @@ const familiarName = "ctl:latest"
 type release struct {
 	Version, Commit string
 	Date            time.Time
-	Licences        string // directory of the licence files
+	Licences        string // directory of the license files
 }
 
 // platformImage is the image for one architecture of Linux.

@@ -83,9 +83,9 @@ func (w *libraryLog) Write(line []byte) (int, error) {
 		_, err := w.next.Write(append(out, '\n'))
 		return len(line), err
 	}
-	if i := bytes.Index(line, []byte(" meta:([")); i >= 0 {
+	if message, _, ok := bytes.Cut(line, []byte(" meta:([")); ok {
 		// The encoded tags of the member before and after, as lists of hundreds of numbers.
-		_, err := w.next.Write(append(bytes.Clone(line[:i]), '\n'))
+		_, err := w.next.Write(append(bytes.Clone(message), '\n'))
 		return len(line), err
 	}
 	for _, text := range frequentLines {

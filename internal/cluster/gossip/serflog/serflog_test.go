@@ -22,7 +22,7 @@ func TestExplainJoinError(t *testing.T) {
 		{"no listener", errors.New("connect: connection refused"), "", "connect: connection refused (no agent is listening there)"},
 		{"the HTTP port", errors.New("received invalid msgType (72), expected pushPullMsg (6) from=10.0.0.1:8500"), "",
 			"received invalid msgType (72), expected pushPullMsg (6) from=10.0.0.1:8500 (another service uses this port: gossip has port 8301, and 8302 between datacenters, unless configured otherwise)"},
-		{"the server port", errors.New("read: connection reset by peer\n\n"), "",
+		{"the server port", errors.New("read: connection reset by peer\n\n"), "", //nolint:revive // as the library returns it
 			"read: connection reset by peer (is it the right port? gossip has port 8301, and 8302 between datacenters, unless configured otherwise)"},
 		{"no response", timeout, "", "no response (is the machine up, and is the port open in its firewall?)"},
 		{"an error that explains itself", other, "", "member refused"},

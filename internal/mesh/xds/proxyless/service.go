@@ -183,6 +183,8 @@ func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpo
 
 // simplifyHeader replaces a matcher that old gRPC versions reject with an equivalent one. They also compare names
 // verbatim with request headers, which are always lowercase, so any other name would never match.
+//
+//nolint:staticcheck // the deprecated fields are the purpose
 func simplifyHeader(h *route.HeaderMatcher) {
 	h.Name = strings.ToLower(h.GetName())
 	text := h.GetStringMatch()

@@ -338,7 +338,7 @@ const maxClockSkew = time.Minute
 // warnOnClockSkew warns if this server's clock differs from the primary datacenter's. now was read before the request.
 func (a *api) warnOnClockSkew(primary, now time.Time) {
 	ahead := now.Sub(primary)
-	if behind := primary.Sub(time.Now()); ahead <= maxClockSkew && behind <= maxClockSkew {
+	if behind := time.Until(primary); ahead <= maxClockSkew && behind <= maxClockSkew {
 		return
 	}
 	a.Logger.Warn("the clock of this server differs from that of the primary datacenter: certificates signed by the server that is ahead are not valid yet for the others",

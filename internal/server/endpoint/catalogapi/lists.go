@@ -3,6 +3,7 @@ package catalogapi
 import (
 	"context"
 	"encoding/json"
+	"slices"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/bodycache"
@@ -21,10 +22,8 @@ type listSpec struct {
 // selectsAllRows reports whether the request returns all rows in the default order. All such requests get the same
 // response.
 func (s *requestFilter[Row]) selectsAllRows() bool {
-	for _, param := range []string{"filter", "near", "node-meta", "peer", httpapi.TranslateOutsideParam} {
-		if s.req.Has(param) {
-			return false
-		}
+	if slices.ContainsFunc([]string{"filter", "near", "node-meta", "peer", httpapi.TranslateOutsideParam}, s.req.Has) {
+		return false
 	}
 	auth := s.auth
 	if l, ok := auth.(authz.Lenient); ok {

@@ -3,6 +3,7 @@ package tables
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -137,7 +138,7 @@ func (x *index) rowKeys(row any, id []byte) (keys [][]byte, err error) {
 	}
 	for i, key := range keys {
 		if !x.Unique {
-			keys[i] = append(key[:len(key):len(key)], id...)
+			keys[i] = append(slices.Clip(key), id...)
 		}
 		if n := len(keys[i]); n > MaxKeyBytes {
 			return nil, failure.Newf(failure.Invalid, "index %s: a key of %d bytes is longer than the maximum of %d", x.Name, n, MaxKeyBytes)

@@ -166,7 +166,7 @@ func startCluster(t *testing.T, binary string, hosts []string, corpus *corpus) *
 		"victim-node-id":   "bbbbbbbb-0000-4000-8000-000000000001",
 	}}
 	dir := t.TempDir()
-	if tmpfs, err := os.MkdirTemp("/dev/shm", "tenants"); err == nil { // agents fsync each write
+	if tmpfs, err := os.MkdirTemp("/dev/shm", "tenants"); err == nil { //nolint:usetesting // agents fsync each write
 		dir = tmpfs
 		t.Cleanup(func() { _ = os.RemoveAll(tmpfs) })
 	}

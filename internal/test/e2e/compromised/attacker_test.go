@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -82,9 +83,7 @@ func (a *rpcAttacker) dialWithHello(ctx context.Context, addr, protocol string, 
 		return nil, err
 	}
 	hello := map[string]any{"speaks": protocolByte}
-	for name, value := range claims {
-		hello[name] = value
-	}
+	maps.Copy(hello, claims)
 	if err := a.exchangeHello(conn, hello); err != nil {
 		conn.Close()
 		return nil, err

@@ -115,7 +115,7 @@ func (s *testEnv) unpackImage(archive string) {
 		s.Fatal(err)
 	}
 	for _, m := range hosts {
-		s.env = append(s.env, append(image.Config.Env[:len(image.Config.Env):len(image.Config.Env)],
+		s.env = append(s.env, append(slices.Clip(image.Config.Env),
 			"PATH="+bin+":"+os.Getenv("PATH"), "ROOT="+root, "MACHINE="+m.name, "CONTAINERS="+filepath.Join(s.dir, m.name),
 			"IMAGE_USER="+image.Config.User, "IMAGE_CMD="+strings.Join(image.Config.Cmd, " "), "IMAGE_ENTRYPOINT="+image.Config.Entrypoint[0]))
 	}
