@@ -50,14 +50,14 @@ type Config struct {
 // who has lost all management tokens bootstrap again.
 const ResetFile = "acl-bootstrap-reset"
 
-type api struct {
+type aclAPI struct {
 	endpoint.Deps
 	Config
 }
 
 // New returns the ACL endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c}
+	a := &aclAPI{d, c}
 	e := endpoint.Endpoint{Module: acl.Module(), Routes: a.routes()}
 	if !c.Enabled {
 		for i := range e.Routes {
@@ -74,7 +74,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 
 var errDisabled = &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextACLDisabled}
 
-func (a *api) routes() (routes []httpapi.Route) {
+func (a *aclAPI) routes() (routes []httpapi.Route) {
 	add := func(method, pattern string, where httpapi.Placement, handle httpapi.Handler) {
 		routes = append(routes, httpapi.Route{Method: method, Pattern: "/v1/acl/" + pattern, Where: where, Handle: handle})
 	}
@@ -148,7 +148,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 }
 
 // withACLAccess wraps handle to require the given access to the acl resource.
-func (a *api) withACLAccess(access authz.Access, handle httpapi.Handler) httpapi.Handler {
+func (a *aclAPI) withACLAccess(access authz.Access, handle httpapi.Handler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.ACL, "", access); err != nil {
 			return nil, err
@@ -158,14 +158,14 @@ func (a *api) withACLAccess(access authz.Access, handle httpapi.Handler) httpapi
 }
 
 // applyCommand proposes a command and discards its result.
-func (a *api) applyCommand(ctx context.Context, typ uint8, body codec.Message) error {
+func (a *aclAPI) applyCommand(ctx context.Context, typ uint8, body codec.Message) error {
 	_, err := a.Applier.Apply(ctx, typ, body)
 	return err
 }
 
 // applyWithCAS proposes a change. With ?cas=, the change applies only if the object has that ModifyIndex; checked must
 // hold the same change.
-func (a *api) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8, body codec.Message, checked acl.CASChange) error {
+func (a *aclAPI) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8, body codec.Message, checked acl.CASChange) error {
 	index, err := endpoint.CASIndex(r)
 	if err != nil {
 		return err
@@ -178,7 +178,7 @@ func (a *api) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8, b
 }
 
 // readRow runs a query for one object.
-func readRow[Row any](ctx context.Context, a *api, o query.Options, get func(ws store.WatchSet, tx *store.Txn) (*Row, query.Result, error)) (row *Row, meta query.Meta, err error) {
+func readRow[Row any](ctx context.Context, a *aclAPI, o query.Options, get func(ws store.WatchSet, tx *store.Txn) (*Row, query.Result, error)) (row *Row, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		row, res, err = get(ws, tx)
 		return res, err
@@ -192,7 +192,7 @@ func bindKey[Row any](get func(store.WatchSet, *store.Txn, string) (*Row, query.
 }
 
 // readRows runs a query for a list of objects.
-func readRows[Row any](ctx context.Context, a *api, o query.Options, get func(ws store.WatchSet, tx *store.Txn) ([]*Row, query.Result, error)) (rows []*Row, meta query.Meta, err error) {
+func readRows[Row any](ctx context.Context, a *aclAPI, o query.Options, get func(ws store.WatchSet, tx *store.Txn) ([]*Row, query.Result, error)) (rows []*Row, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		rows, res, err = get(ws, tx)
 		return res, err

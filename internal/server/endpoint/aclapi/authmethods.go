@@ -16,7 +16,7 @@ import (
 )
 
 // authMethodHandlers serves the auth method and binding rule routes.
-type authMethodHandlers struct{ *api }
+type authMethodHandlers struct{ *aclAPI }
 
 // authMethodJSON is an auth method in requests and responses. Lists do not contain Config.
 type authMethodJSON struct {
@@ -40,7 +40,7 @@ func newAuthMethodJSON(m *acl.AuthMethod) authMethodJSON {
 }
 
 func (a authMethodHandlers) handleListAuthMethods(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	rows, meta, err := readRows(ctx, a.api, r.Options, acl.AuthMethods)
+	rows, meta, err := readRows(ctx, a.aclAPI, r.Options, acl.AuthMethods)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (a authMethodHandlers) handleListAuthMethods(ctx context.Context, r *httpap
 }
 
 func (a authMethodHandlers) handleGetAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.authMethodResponse(readRow(ctx, a.api, r.Options, bindKey(acl.AuthMethodByName, r.PathValue("name"))))
+	return a.authMethodResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.AuthMethodByName, r.PathValue("name"))))
 }
 
 func (a authMethodHandlers) authMethodResponse(m *acl.AuthMethod, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -92,7 +92,7 @@ func (a authMethodHandlers) handleUpdateAuthMethod(ctx context.Context, r *httpa
 	if b.Name != "" && b.Name != name {
 		return nil, failure.New(failure.BadRequest, "AuthMethod Name in URL and payload do not match")
 	}
-	old, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, name))
+	old, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, name))
 	switch {
 	case err != nil:
 		return nil, err
@@ -130,11 +130,11 @@ func (a authMethodHandlers) writeAuthMethod(ctx context.Context, r *httpapi.Requ
 	if err := a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.CASChange{Method: change}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.authMethodResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, b.Name))))
+	return stripQueryMeta(a.authMethodResponse(readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, b.Name))))
 }
 
 func (a authMethodHandlers) handleDeleteAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	m, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, r.PathValue("name")))
+	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, r.PathValue("name")))
 	if m == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find auth method to delete")
 	}
@@ -146,7 +146,7 @@ func (a authMethodHandlers) handleDeleteAuthMethod(ctx context.Context, r *httpa
 }
 
 func (a authMethodHandlers) handleListBindingRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	rows, meta, err := readRows(ctx, a.api, r.Options, acl.BindingRules)
+	rows, meta, err := readRows(ctx, a.aclAPI, r.Options, acl.BindingRules)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (a authMethodHandlers) handleGetBindingRule(ctx context.Context, r *httpapi
 	if err := checkIDLength("binding rule", r.PathValue("id")); err != nil {
 		return nil, err
 	}
-	return a.bindingRuleResponse(readRow(ctx, a.api, r.Options, bindKey(acl.BindingRuleByID, r.PathValue("id"))))
+	return a.bindingRuleResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.BindingRuleByID, r.PathValue("id"))))
 }
 
 func (a authMethodHandlers) bindingRuleResponse(row *acl.BindingRule, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -202,7 +202,7 @@ func (a authMethodHandlers) handleUpdateBindingRule(ctx context.Context, r *http
 }
 
 func (a authMethodHandlers) writeBindingRule(ctx context.Context, op acl.Op, b acl.BindingRule) (*httpapi.Response, error) {
-	m, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, b.AuthMethod))
+	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, b.AuthMethod))
 	switch {
 	case err != nil:
 		return nil, err
@@ -215,12 +215,12 @@ func (a authMethodHandlers) writeBindingRule(ctx context.Context, op acl.Op, b a
 	if err := a.applyCommand(ctx, acl.TypeBindingRule, &acl.BindingRuleChange{Op: op, Rule: b}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.bindingRuleResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.BindingRuleByID, b.ID))))
+	return stripQueryMeta(a.bindingRuleResponse(readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.BindingRuleByID, b.ID))))
 }
 
 func (a authMethodHandlers) handleDeleteBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	row, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.BindingRuleByID, id))
+	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.BindingRuleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find binding rule to delete")
 	}

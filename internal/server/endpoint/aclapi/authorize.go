@@ -31,7 +31,7 @@ type authzCheck struct {
 
 // handleAuthorize evaluates each check for the request's token, or for the token that the check names. With ?explain it
 // also reports the deciding rule.
-func (a *api) handleAuthorize(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleAuthorize(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	checks := []authzCheck{}
 	if err := r.DecodeBody(&checks, true); err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (a *api) handleAuthorize(ctx context.Context, r *httpapi.Request) (*httpapi
 }
 
 // resolveAccessor returns the permissions of the token with the given accessor ID. The request's token needs acl:read.
-func (a *api) resolveAccessor(ctx context.Context, o query.Options, accessorID string) (authz.Authorizer, error) {
+func (a *aclAPI) resolveAccessor(ctx context.Context, o query.Options, accessorID string) (authz.Authorizer, error) {
 	if err := authz.Require(ctx, a.Authz, o.Token, authz.ACL, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ type Rules struct {
 type PolicyText struct{ Name, Rules string }
 
 // handleGetRules returns the rules of the request's token.
-func (a *api) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	found, err := a.RulesFor(ctx, r.Options.Token, r.Query.Get(RulesDatacenterParam))
 	return &httpapi.Response{Body: found}, err
 }

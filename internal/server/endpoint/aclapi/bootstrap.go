@@ -28,7 +28,7 @@ func newManagementToken(secret, description string) acl.Token {
 }
 
 // handleBootstrap creates the first management token. It needs no token.
-func (a *api) handleBootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.IsSecondary() {
 		return nil, failure.Newf(failure.Invalid, "%s: this datacenter has the tokens of the primary one; bootstrap datacenter %s", failure.TextACLDisabled, a.Primary)
 	}
@@ -76,7 +76,7 @@ func (a *api) handleBootstrap(ctx context.Context, r *httpapi.Request) (*httpapi
 
 // alreadyBootstrappedError returns the error for a bootstrap in a cluster with a configured management token. It does
 // not depend on whether the leader has created that token yet, or an attacker could bootstrap first.
-func (a *api) alreadyBootstrappedError() error {
+func (a *aclAPI) alreadyBootstrappedError() error {
 	tx, _ := a.DB.Read()
 	last, err := acl.LastBootstrapIndex(tx)
 	if err != nil {
@@ -85,10 +85,10 @@ func (a *api) alreadyBootstrappedError() error {
 	return acl.BootstrapDeniedError(last)
 }
 
-func (a *api) resetFilePath() string { return filepath.Join(a.DataDir, ResetFile) }
+func (a *aclAPI) resetFilePath() string { return filepath.Join(a.DataDir, ResetFile) }
 
 // readResetIndex returns the index in ResetFile, or 0 if there is no such file.
-func (a *api) readResetIndex() (uint64, error) {
+func (a *aclAPI) readResetIndex() (uint64, error) {
 	if a.DataDir == "" {
 		return 0, nil
 	}
@@ -115,7 +115,7 @@ const (
 
 // runLeaderTask creates the built-in objects if ACLs are enabled (otherwise the first phase change does), and then
 // periodically deletes expired tokens.
-func (a *api) runLeaderTask(ctx context.Context) error {
+func (a *aclAPI) runLeaderTask(ctx context.Context) error {
 	start := acl.Start{Time: time.Now().UnixNano()}
 	if a.InitialManagement != "" && !a.IsSecondary() {
 		start.Management = newManagementToken(a.InitialManagement, "Initial Management Token")
@@ -144,7 +144,7 @@ func (a *api) runLeaderTask(ctx context.Context) error {
 
 // createInitialAgentTokens creates the tokens of InitialAgents. The management token is created after them: once it
 // exists, the next leader does not recreate a token that an operator has deleted.
-func (a *api) createInitialAgentTokens(ctx context.Context) error {
+func (a *aclAPI) createInitialAgentTokens(ctx context.Context) error {
 	if a.InitialManagement == "" || a.IsSecondary() {
 		return nil
 	}
@@ -177,7 +177,7 @@ func (a *api) createInitialAgentTokens(ctx context.Context) error {
 	return nil
 }
 
-func (a *api) deleteExpiredTokens(ctx context.Context, now time.Time) error {
+func (a *aclAPI) deleteExpiredTokens(ctx context.Context, now time.Time) error {
 	tx, _ := a.DB.Read()
 	tokens, _, err := acl.Tokens(nil, tx)
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 var errDenied = failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
 
 // handleLogin creates a token for a client that an auth method authenticates. It needs no token.
-func (a *api) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b struct {
 		AuthMethod, BearerToken string
 		Meta                    map[string]string
@@ -68,7 +68,7 @@ func (a *api) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.Res
 
 // evaluateBindingRules returns what the binding rules of m grant to id, omitting roles and policies that do not exist.
 // It fails with PermissionDenied if they grant nothing.
-func (a *api) evaluateBindingRules(ctx context.Context, m *acl.AuthMethod, id *login.Identity) (g acl.Grants, err error) {
+func (a *aclAPI) evaluateBindingRules(ctx context.Context, m *acl.AuthMethod, id *login.Identity) (g acl.Grants, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all, res, err := acl.BindingRules(ws, tx)
 		if err != nil {
@@ -93,7 +93,7 @@ func (a *api) evaluateBindingRules(ctx context.Context, m *acl.AuthMethod, id *l
 }
 
 // handleLogout deletes the request's token, which must have been created by a login.
-func (a *api) handleLogout(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleLogout(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	t, err := a.findUnexpiredToken(ctx, acl.TokenBySecret, r.Options.Token)
 	switch {
 	case err != nil:

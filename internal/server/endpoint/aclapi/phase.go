@@ -24,7 +24,7 @@ type phaseJSON struct {
 
 // phaseRoutes returns the routes that roll out ACLs in a running cluster. They also work while ACLs are off: anyone can
 // then turn them on, since all requests are allowed anyway.
-func (a *api) phaseRoutes() []httpapi.Route {
+func (a *aclAPI) phaseRoutes() []httpapi.Route {
 	const pattern = "/v1/ctl/acl/phase"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetPhase, Public: true},
@@ -32,7 +32,7 @@ func (a *api) phaseRoutes() []httpapi.Route {
 	}
 }
 
-func (a *api) handleGetPhase(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleGetPhase(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	tx, _ := a.DB.Read()
 	p, _, err := acl.CurrentPhase(nil, tx)
 	if a.Enabled {
@@ -41,7 +41,7 @@ func (a *api) handleGetPhase(context.Context, *httpapi.Request) (*httpapi.Respon
 	return &httpapi.Response{Body: phaseJSON{p, a.Enabled}}, err
 }
 
-func (a *api) handleSetPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleSetPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Enabled {
 		return nil, failure.New(failure.Invalid, "access control is enabled by acl.enabled in the configuration of the servers, and has no phases")
 	}
@@ -60,7 +60,7 @@ func (a *api) handleSetPhase(ctx context.Context, r *httpapi.Request) (*httpapi.
 }
 
 // requireACLsEnabled wraps handle to fail while the ACL phase is off.
-func (a *api) requireACLsEnabled(handle httpapi.Handler) httpapi.Handler {
+func (a *aclAPI) requireACLsEnabled(handle httpapi.Handler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		for _, mode := range []query.Mode{query.Stale, query.Default} { // this server may not have the latest phase yet
 			var p acl.Phase

@@ -13,7 +13,7 @@ import (
 )
 
 // policyHandlers serves the policy and templated policy routes.
-type policyHandlers struct{ *api }
+type policyHandlers struct{ *aclAPI }
 
 // policyJSON is a policy in responses.
 type policyJSON struct {
@@ -36,7 +36,7 @@ type policyListItem struct {
 }
 
 func (a policyHandlers) handleListPolicies(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	rows, meta, err := readRows(ctx, a.api, r.Options, acl.Policies)
+	rows, meta, err := readRows(ctx, a.aclAPI, r.Options, acl.Policies)
 	if err != nil {
 		return nil, err
 	}
@@ -52,11 +52,11 @@ func (a policyHandlers) handleGetPolicyByID(ctx context.Context, r *httpapi.Requ
 	if err := checkIDLength("policy", id); err != nil {
 		return nil, err
 	}
-	return a.policyResponse(readRow(ctx, a.api, r.Options, bindKey(acl.PolicyByID, id)))
+	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.PolicyByID, id)))
 }
 
 func (a policyHandlers) handleGetPolicyByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.policyResponse(readRow(ctx, a.api, r.Options, bindKey(acl.PolicyByName, r.PathValue("name"))))
+	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.PolicyByName, r.PathValue("name"))))
 }
 
 func (a policyHandlers) policyResponse(p *acl.Policy, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -109,7 +109,7 @@ func (a policyHandlers) writePolicy(ctx context.Context, r *httpapi.Request, op 
 	if err := a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.policyResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.PolicyByID, b.ID))))
+	return stripQueryMeta(a.policyResponse(readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.PolicyByID, b.ID))))
 }
 
 // stripQueryMeta removes the index headers, which write responses do not have.
@@ -122,7 +122,7 @@ func stripQueryMeta(resp *httpapi.Response, err error) (*httpapi.Response, error
 
 func (a policyHandlers) handleDeletePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	p, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.PolicyByID, id))
+	p, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.PolicyByID, id))
 	if p == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find policy to delete")
 	}

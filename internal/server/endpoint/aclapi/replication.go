@@ -20,7 +20,7 @@ const replicationName = "acl"
 
 // replicationSpec describes the ACL data that is replicated between datacenters. The bootstrap marker comes last, so
 // its presence means that the token replica is complete.
-func (a *api) replicationSpec() endpoint.Shared {
+func (a *aclAPI) replicationSpec() endpoint.Shared {
 	s := endpoint.Shared{
 		Name: replicationName, Tables: []string{acl.TablePolicies, acl.TableRoles},
 		Rows: a.replicatedRows, Index: acl.ReplicationIndex, CheckReadable: a.authorizeReplication, Write: a.applyReplicatedRows,
@@ -32,7 +32,7 @@ func (a *api) replicationSpec() endpoint.Shared {
 	return s
 }
 
-func (a *api) replicatedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.SharedRow, error) {
+func (a *aclAPI) replicatedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.SharedRow, error) {
 	rows, err := acl.ReplicatedRows(ws, tx, table, time.Now())
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (a *api) replicatedRows(ws store.WatchSet, tx *store.Txn, table string) ([]
 	return shared, nil
 }
 
-func (a *api) authorizeReplication(ctx context.Context, token, table string) error {
+func (a *aclAPI) authorizeReplication(ctx context.Context, token, table string) error {
 	access := authz.Read
 	if table == acl.TableTokens { // includes the secrets
 		access = authz.Write
@@ -57,7 +57,7 @@ func (a *api) authorizeReplication(ctx context.Context, token, table string) err
 }
 
 // applyReplicatedRows updates the local replica.
-func (a *api) applyReplicatedRows(ctx context.Context, rows []endpoint.SharedRow) error {
+func (a *aclAPI) applyReplicatedRows(ctx context.Context, rows []endpoint.SharedRow) error {
 	tx, _ := a.DB.Read()
 	existing := map[string]map[string][]byte{}
 	change, empty := &acl.ReplicationBatch{}, true
@@ -142,7 +142,7 @@ func appendRowIfChanged[Row any, Encoded interface {
 
 // primaryRouting decides whether a request is forwarded to the primary datacenter or handled locally. With ACLs
 // disabled nothing is forwarded.
-type primaryRouting struct{ *api }
+type primaryRouting struct{ *aclAPI }
 
 // needsPrimaryFunc reports whether an httpapi.Route forwards a request to the primary datacenter.
 type needsPrimaryFunc func(context.Context, *httpapi.Request) (bool, error)
@@ -195,7 +195,7 @@ func (a primaryRouting) whenAuthMethodIsGlobal(name func(context.Context, *httpa
 		if err != nil || key == "" {
 			return false, err
 		}
-		m, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, key))
+		m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, key))
 		return m != nil && m.IsGlobal(), err
 	}
 }
@@ -230,7 +230,7 @@ func methodNameFromCreateBody(_ context.Context, r *httpapi.Request) (string, er
 }
 
 func (a primaryRouting) methodNameFromBindingRule(ctx context.Context, r *httpapi.Request) (string, error) {
-	rule, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.BindingRuleByID, r.PathValue("id")))
+	rule, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.BindingRuleByID, r.PathValue("id")))
 	if rule == nil {
 		return "", err
 	}
@@ -241,7 +241,7 @@ func (a primaryRouting) methodNameFromBindingRule(ctx context.Context, r *httpap
 var errLocalTokensDisabled = failure.New(failure.Invalid, "Local tokens are disabled: they need acl.enable_token_replication on the servers of this datacenter")
 
 // requireLocalTokens returns an error if this datacenter cannot have local tokens.
-func (a *api) requireLocalTokens() error {
+func (a *aclAPI) requireLocalTokens() error {
 	if a.IsSecondary() && !a.ReplicateTokens {
 		return errLocalTokensDisabled
 	}
@@ -258,7 +258,7 @@ type replicationJSON struct {
 }
 
 // handleGetReplicationStatus reports the progress of ACL replication. It needs no token.
-func (a *api) handleGetReplicationStatus(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleGetReplicationStatus(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	if !a.IsSecondary() || !a.Enabled {
 		return &httpapi.Response{Body: replicationJSON{}}, nil
 	}

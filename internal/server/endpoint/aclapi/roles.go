@@ -14,7 +14,7 @@ import (
 )
 
 // roleHandlers serves the role routes.
-type roleHandlers struct{ *api }
+type roleHandlers struct{ *aclAPI }
 
 // roleJSON is a role in responses.
 type roleJSON struct {
@@ -160,7 +160,7 @@ func (a roleHandlers) writeRole(ctx context.Context, r *httpapi.Request, op acl.
 
 func (a roleHandlers) handleDeleteRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	row, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.RoleByID, id))
+	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.RoleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find role to delete")
 	}

@@ -52,7 +52,7 @@ func (t *tokenJSON) redactSecret(auth authz.Authorizer) {
 	}
 }
 
-func (a *api) handleListTokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleListTokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (a *api) handleListTokens(ctx context.Context, r *httpapi.Request) (*httpap
 
 // watchLinks makes a read of tokens in a secondary datacenter depend on policies and roles: replication deletes and
 // restores those without changing the tokens that link to them.
-func (a *api) watchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
+func (a *aclAPI) watchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
 	if !a.IsSecondary() {
 		return res, nil
 	}
@@ -137,7 +137,7 @@ func parseTokenFilter(r *httpapi.Request) (func(*acl.Token) bool, error) {
 	return matches, nil
 }
 
-func (a *api) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func (a *api) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpapi.
 
 // handleGetSelfToken returns the request's token, including the secret, which the client already knows. It finds none
 // for requests without a token.
-func (a *api) handleGetSelfToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleGetSelfToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.readTokenResponse(ctx, r.Options, acl.TokenBySecret, r.Options.Token, false, func(*tokenJSON) {})
 }
 
@@ -163,7 +163,7 @@ type expandedTokenJSON struct {
 	AgentACLDefaultPolicy, AgentACLDownPolicy, ResolvedByAgent string
 }
 
-func (a *api) readTokenResponse(
+func (a *aclAPI) readTokenResponse(
 	ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string, expanded bool,
 	redact func(*tokenJSON),
 ) (*httpapi.Response, error) {
@@ -196,7 +196,7 @@ func (a *api) readTokenResponse(
 	return &httpapi.Response{Meta: &meta, Body: body}, nil
 }
 
-func (a *api) expandToken(ws store.WatchSet, tx *store.Txn, t *acl.Token, out tokenJSON) (any, error) {
+func (a *aclAPI) expandToken(ws store.WatchSet, tx *store.Txn, t *acl.Token, out tokenJSON) (any, error) {
 	e, err := acl.ExpandToken(ws, tx, t)
 	if err != nil {
 		return nil, err
@@ -286,7 +286,7 @@ func (b *tokenBody) toToken() acl.Token {
 	return acl.Token{AccessorID: b.AccessorID, SecretID: b.SecretID, Description: b.Description, Grants: b.Grants, Local: b.Local, AuthMethod: b.AuthMethod}
 }
 
-func (a *api) handleCreateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleCreateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -298,7 +298,7 @@ func (a *api) handleCreateToken(ctx context.Context, r *httpapi.Request) (*httpa
 }
 
 // createTokenFromBody creates a token, generating random IDs where b has none.
-func (a *api) createTokenFromBody(ctx context.Context, b *tokenBody) (*httpapi.Response, error) {
+func (a *aclAPI) createTokenFromBody(ctx context.Context, b *tokenBody) (*httpapi.Response, error) {
 	if err := a.requireLocalTokens(); err != nil {
 		return nil, err
 	}
@@ -325,11 +325,11 @@ func (a *api) createTokenFromBody(ctx context.Context, b *tokenBody) (*httpapi.R
 	return a.writtenTokenResponse(ctx, t.AccessorID)
 }
 
-func (a *api) writtenTokenResponse(ctx context.Context, accessor string) (*httpapi.Response, error) {
+func (a *aclAPI) writtenTokenResponse(ctx context.Context, accessor string) (*httpapi.Response, error) {
 	return stripQueryMeta(a.readTokenResponse(ctx, query.Options{}, acl.TokenByAccessor, accessor, false, func(*tokenJSON) {}))
 }
 
-func (a *api) handleUpdateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleUpdateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -353,7 +353,7 @@ func (a *api) handleUpdateToken(ctx context.Context, r *httpapi.Request) (*httpa
 }
 
 // findUnexpiredToken returns the token, or nil if it is missing or expired.
-func (a *api) findUnexpiredToken(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string) (*acl.Token, error) {
+func (a *aclAPI) findUnexpiredToken(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string) (*acl.Token, error) {
 	t, _, err := readRow(ctx, a, query.Options{}, bindKey(get, key))
 	if t != nil && t.Expired(time.Now()) {
 		return nil, err
@@ -361,7 +361,7 @@ func (a *api) findUnexpiredToken(ctx context.Context, get func(store.WatchSet, *
 	return t, err
 }
 
-func (a *api) handleCloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleCloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b struct{ Description string }
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -388,7 +388,7 @@ func (a *api) handleCloneToken(ctx context.Context, r *httpapi.Request) (*httpap
 	return a.writtenTokenResponse(ctx, clone.AccessorID)
 }
 
-func (a *api) handleDeleteToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleDeleteToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	t, err := a.findUnexpiredToken(ctx, acl.TokenByAccessor, r.PathValue("id"))
 	switch {
 	case err != nil:

@@ -67,7 +67,7 @@ type Config struct {
 	Token func() string
 }
 
-type api struct {
+type caAPI struct {
 	endpoint.Deps
 	Config
 
@@ -84,11 +84,11 @@ type api struct {
 // New returns the CA endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
-	a := &api{Deps: d, Config: c}
+	a := &caAPI{Deps: d, Config: c}
 	return endpoint.Endpoint{Module: ca.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.runLeaderTask}}}
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *caAPI) routes() []httpapi.Route {
 	const configuration = "/v1/connect/ca/configuration"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/connect/ca/roots", Where: httpapi.Server, Consistency: true, Handle: a.handleListRoots, Public: true},
@@ -102,7 +102,7 @@ func (a *api) routes() []httpapi.Route {
 var errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
 
 // noRootError returns the error for requests that arrive before there is a root.
-func (a *api) noRootError() error {
+func (a *caAPI) noRootError() error {
 	if a.IsSecondary() {
 		return failure.Newf(failure.Unavailable, "the certificate authority has no root yet: it comes from the primary datacenter %s, as soon as that can be reached", a.Primary)
 	}
@@ -154,7 +154,7 @@ func newRootList(roots []*ca.Root, caState *ca.Config) *rootList {
 	return list
 }
 
-func (a *api) handleListRoots(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *caAPI) handleListRoots(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	asPEM := false
 	if v := r.Query.Get("pem"); v != "" {
 		var err error
@@ -191,7 +191,7 @@ func (a *api) handleListRoots(ctx context.Context, r *httpapi.Request) (*httpapi
 }
 
 // requireOperator fails unless the request's token has operator permission.
-func (a *api) requireOperator(ctx context.Context, r *httpapi.Request, access authz.Access) error {
+func (a *caAPI) requireOperator(ctx context.Context, r *httpapi.Request, access authz.Access) error {
 	if a.Disabled {
 		return errDisabled
 	}
@@ -208,7 +208,7 @@ type configurationJSON struct {
 	ModifyIndex              uint64
 }
 
-func (a *api) handleGetConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *caAPI) handleGetConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -231,7 +231,7 @@ func (a *api) handleGetConfiguration(ctx context.Context, r *httpapi.Request) (*
 	}}, nil
 }
 
-func (a *api) handleUpdateConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *caAPI) handleUpdateConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}

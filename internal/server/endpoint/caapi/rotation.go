@@ -20,7 +20,7 @@ const rootCheckInterval = time.Hour
 
 // runLeaderTask creates the first root, deletes roots that are no longer needed, and warns before the active one
 // expires. In a secondary datacenter it watches the primary's roots instead.
-func (a *api) runLeaderTask(ctx context.Context) error {
+func (a *caAPI) runLeaderTask(ctx context.Context) error {
 	switch {
 	case a.Disabled:
 		return nil
@@ -45,7 +45,7 @@ func (a *api) runLeaderTask(ctx context.Context) error {
 }
 
 // ensurePrimaryRoot creates a root if the cluster has none, or if this datacenter has just been promoted to primary.
-func (a *api) ensurePrimaryRoot(ctx context.Context) error {
+func (a *caAPI) ensurePrimaryRoot(ctx context.Context) error {
 	a.changeMu.Lock()
 	defer a.changeMu.Unlock()
 	switch caState, signer, err := a.activeSigner(); {
@@ -85,7 +85,7 @@ func newUUID() string {
 // installRoot creates a root, or uses the one in caConfig with its key, and makes it active. It replaces old, which is
 // nil for the first root. If crossSigner is not nil, it cross-signs the new root with old's key. The caller must hold
 // changeMu.
-func (a *api) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, error) {
+func (a *caAPI) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, error) {
 	extended := caConfig
 	if old != nil && time.Now().Unix() < old.NotBefore {
 		// If it is this server's clock that is wrong, the new root must still be valid once that is corrected.
@@ -118,7 +118,7 @@ const maxCrossCerts = 16
 
 // crossSignRoot signs the new root's certificate with the old root's key, and appends the old root's cross-signed
 // certificates.
-func (a *api) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Root) error {
+func (a *caAPI) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Root) error {
 	now := time.Now()
 	if !now.Before(old.NotAfter()) {
 		return failure.New(failure.Invalid, "the active root has expired and cannot sign the new one: set ForceWithoutCrossSigning")
@@ -137,7 +137,7 @@ func (a *api) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Ro
 }
 
 // newRoot creates a root according to the settings, or returns the operator-provided one.
-func (a *api) newRoot(ctx context.Context, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, string, error) {
+func (a *caAPI) newRoot(ctx context.Context, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, string, error) {
 	now, s := time.Now(), caConfig.Settings
 	if s.RootCert != "" {
 		root, err := signer.ImportRoot(s.RootCert, caConfig.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
@@ -156,7 +156,7 @@ func (a *api) newRoot(ctx context.Context, clusterID string, caConfig ca.ParsedC
 }
 
 // updateConfiguration stores settings. It creates a new root if the settings require it or rotate is true.
-func (a *api) updateConfiguration(ctx context.Context, caConfig ca.ParsedConfig, rotate bool) error {
+func (a *caAPI) updateConfiguration(ctx context.Context, caConfig ca.ParsedConfig, rotate bool) error {
 	a.changeMu.Lock()
 	defer a.changeMu.Unlock()
 	tx, _ := a.DB.Read()
@@ -200,7 +200,7 @@ func (a *api) updateConfiguration(ctx context.Context, caConfig ca.ParsedConfig,
 
 // maintainRoots deletes roots that are no longer needed, rotates the active root if it is not yet valid, and warns if
 // it is about to expire.
-func (a *api) maintainRoots(ctx context.Context, now time.Time) error {
+func (a *caAPI) maintainRoots(ctx context.Context, now time.Time) error {
 	tx, _ := a.DB.Read()
 	roots, _, err := ca.Roots(nil, tx)
 	if err != nil {
@@ -223,7 +223,7 @@ func (a *api) maintainRoots(ctx context.Context, now time.Time) error {
 
 // rotateNotYetValidRoot rotates a root that was created while the clock ran ahead. An operator-provided root can only
 // be replaced by the operator.
-func (a *api) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.Root) error {
+func (a *caAPI) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.Root) error {
 	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
 		return err
@@ -238,7 +238,7 @@ func (a *api) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.Ro
 }
 
 // pruneRoots deletes roots that are no longer needed, if there are any.
-func (a *api) pruneRoots(ctx context.Context, ids []string) error {
+func (a *caAPI) pruneRoots(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
@@ -252,7 +252,7 @@ func (a *api) pruneRoots(ctx context.Context, ids []string) error {
 // warnFraction makes warnings start in the last 1/warnFraction of a root's validity.
 const warnFraction = 10
 
-func (a *api) warnIfExpiring(r *ca.Root, now time.Time) {
+func (a *caAPI) warnIfExpiring(r *ca.Root, now time.Time) {
 	left := time.Unix(r.NotAfter, 0).Sub(now)
 	const do = "rotate it: ctl connect ca rotate"
 	switch {

@@ -40,7 +40,7 @@ type intermediateResponse struct {
 }
 
 // handleSignIntermediate signs the intermediate certificate of another datacenter.
-func (a *api) handleSignIntermediate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *caAPI) handleSignIntermediate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ const failureGrace = 15 * time.Second
 
 // watchPrimaryRoots is the leader task in a secondary datacenter. It keeps the roots in sync with the primary's and
 // renews the intermediate certificate.
-func (a *api) watchPrimaryRoots(ctx context.Context) error {
+func (a *caAPI) watchPrimaryRoots(ctx context.Context) error {
 	if a.Initial.Settings.RootCert != "" {
 		a.Logger.Warn("connect.ca_config.root_cert is ignored: only the primary datacenter has a root certificate", "primary", a.Primary)
 	}
@@ -117,7 +117,7 @@ func (a *api) watchPrimaryRoots(ctx context.Context) error {
 }
 
 // logSyncFailure logs why the CA cannot sync with the primary datacenter, and for how long it can still sign leaves.
-func (a *api) logSyncFailure(err error) {
+func (a *caAPI) logSyncFailure(err error) {
 	attrs := []any{"primary", a.Primary, logging.KeyError, err}
 	if failure.Is(err, failure.PermissionDenied) {
 		attrs = append(attrs, "do", `give the servers a replication token with operator = "write" (acl.tokens.replication)`)
@@ -136,7 +136,7 @@ func (a *api) logSyncFailure(err error) {
 
 // fetchPrimaryRoots returns the primary datacenter's roots. If index is not zero, it blocks until their index exceeds
 // it.
-func (a *api) fetchPrimaryRoots(ctx context.Context, index uint64) (*rootList, uint64, error) {
+func (a *caAPI) fetchPrimaryRoots(ctx context.Context, index uint64) (*rootList, uint64, error) {
 	list := new(rootList)
 	resp, err := a.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Datacenter: a.Primary, Index: index, Wait: rootsWatchWait}, list)
 	return list, resp.Index, err
@@ -155,7 +155,7 @@ type rootSync struct {
 // syncWithPrimary makes the local roots match list, and renews the intermediate certificate if that is due. It writes
 // nothing if they already match. If settings is not nil, it is stored and the intermediate is always renewed. The
 // caller must hold changeMu.
-func (a *api) syncWithPrimary(ctx context.Context, list *rootList, settings *ca.Settings) error {
+func (a *caAPI) syncWithPrimary(ctx context.Context, list *rootList, settings *ca.Settings) error {
 	c, same, err := a.diffWithPrimary(list)
 	if err != nil {
 		return err
@@ -189,7 +189,7 @@ func (a *api) syncWithPrimary(ctx context.Context, list *rootList, settings *ca.
 
 // diffWithPrimary returns the change needed to match the primary datacenter, without an intermediate certificate. same
 // is true if the trust domain and the list of roots already match.
-func (a *api) diffWithPrimary(list *rootList) (c *rootSync, same bool, err error) {
+func (a *caAPI) diffWithPrimary(list *rootList) (c *rootSync, same bool, err error) {
 	tx, _ := a.DB.Read()
 	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
@@ -276,7 +276,7 @@ func isRenewalDue(certPEM string, now time.Time) bool {
 // renewIfNotYetValid renews an intermediate certificate that was signed while the clocks ran ahead. It returns false,
 // and leaves c without a new key, if the certificate should be kept: while the primary's clock is still ahead, a new
 // one would become valid even later.
-func (a *api) renewIfNotYetValid(ctx context.Context, c *rootSync) (bool, error) {
+func (a *caAPI) renewIfNotYetValid(ctx context.Context, c *rootSync) (bool, error) {
 	old, err := signer.ParseCertificate(c.old.Signing)
 	if err != nil || old.NotBefore.Sub(c.now) <= maxClockSkew {
 		return false, err
@@ -294,7 +294,7 @@ func (a *api) renewIfNotYetValid(ctx context.Context, c *rootSync) (bool, error)
 
 // renewIntermediate creates a key, has the primary datacenter sign an intermediate certificate for it, and adds both
 // to c.
-func (a *api) renewIntermediate(ctx context.Context, c *rootSync) error {
+func (a *caAPI) renewIntermediate(ctx context.Context, c *rootSync) error {
 	root, err := signer.ParseCertificate(c.active.Cert)
 	if err != nil {
 		return err
@@ -336,7 +336,7 @@ func (a *api) renewIntermediate(ctx context.Context, c *rootSync) error {
 const maxClockSkew = time.Minute
 
 // warnOnClockSkew warns if this server's clock differs from the primary datacenter's. now was read before the request.
-func (a *api) warnOnClockSkew(primary, now time.Time) {
+func (a *caAPI) warnOnClockSkew(primary, now time.Time) {
 	ahead := now.Sub(primary)
 	if behind := time.Until(primary); ahead <= maxClockSkew && behind <= maxClockSkew {
 		return
@@ -347,7 +347,7 @@ func (a *api) warnOnClockSkew(primary, now time.Time) {
 
 // crossSignPrimaryRoot signs the primary's root with the root that this datacenter had before it joined, so that
 // applications that trust only the old root accept new leaves.
-func (a *api) crossSignPrimaryRoot(ctx context.Context, c *rootSync) error {
+func (a *caAPI) crossSignPrimaryRoot(ctx context.Context, c *rootSync) error {
 	old := c.old
 	if old == nil || old.Signing != "" || c.primaryHasRoot(old.ID) || c.Settings.ForceWithoutCrossSigning || c.At >= old.NotAfter {
 		return nil
@@ -371,7 +371,7 @@ func (a *api) crossSignPrimaryRoot(ctx context.Context, c *rootSync) error {
 
 // updateSecondaryConfiguration stores settings in a secondary datacenter. A new key type, or rotate, renews the
 // intermediate certificate; the root can only be changed in the primary. The caller must hold changeMu.
-func (a *api) updateSecondaryConfiguration(ctx context.Context, caState *ca.Config, old *ca.Root, s ca.Settings, rotate bool) error {
+func (a *caAPI) updateSecondaryConfiguration(ctx context.Context, caState *ca.Config, old *ca.Root, s ca.Settings, rotate bool) error {
 	if s.RootCert != "" {
 		return failure.Newf(failure.Invalid, "RootCert can only be set in the primary datacenter %s", a.Primary)
 	}
@@ -389,7 +389,7 @@ func (a *api) updateSecondaryConfiguration(ctx context.Context, caState *ca.Conf
 // promoteToPrimary creates a root in a former secondary datacenter that the operator has made the primary. The
 // intermediate cross-signs the new root, so that applications that trust only the old root accept new leaves. The trust
 // domain is unchanged. The caller must hold changeMu.
-func (a *api) promoteToPrimary(ctx context.Context, caState *ca.Config, crossSigner *signer.Signer) error {
+func (a *caAPI) promoteToPrimary(ctx context.Context, caState *ca.Config, crossSigner *signer.Signer) error {
 	old := crossSigner.Root
 	caConfig := ca.ParsedConfig{Settings: caState.Settings}
 	if caConfig.Settings.ForceWithoutCrossSigning || !time.Now().Before(crossSigner.NotAfter()) {

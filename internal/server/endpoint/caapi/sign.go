@@ -50,7 +50,7 @@ var errRateLimited = failure.New(failure.RateLimited, "Rate limit reached, try a
 // signSlotTimeout is the maximum time that a request waits when concurrent signing is limited.
 const signSlotTimeout = 500 * time.Millisecond
 
-func (a *api) handleSignLeaf(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *caAPI) handleSignLeaf(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body SignRequest
 	if err := json.Unmarshal(r.Body, &body); err != nil {
 		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
@@ -66,7 +66,7 @@ func (a *api) handleSignLeaf(ctx context.Context, r *httpapi.Request) (*httpapi.
 // service:write for the service, or node:write for the node. It must be called on the leader and
 // fails with NoLeader on other servers, with RateLimited above the limits, with BadRequest for an
 // invalid request, and with Unavailable if there is no root yet.
-func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*SignResponse, error) {
+func (a *caAPI) Sign(ctx context.Context, token string, req *SignRequest) (*SignResponse, error) {
 	if a.Disabled {
 		return nil, errDisabled
 	}
@@ -106,7 +106,7 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*SignRe
 const maxNodeBytes = 512
 
 // authorizeAgent requires node:write on node, and on the catalog node that has this ID.
-func (a *api) authorizeAgent(ctx context.Context, token, node, id string) error {
+func (a *caAPI) authorizeAgent(ctx context.Context, token, node, id string) error {
 	if len(node) > maxNodeBytes {
 		return failure.Newf(failure.BadRequest, "Node has %d bytes, the limit is %d", len(node), maxNodeBytes)
 	}
@@ -127,7 +127,7 @@ func (a *api) authorizeAgent(ctx context.Context, token, node, id string) error 
 }
 
 // signLeaf signs a validated request.
-func (a *api) signLeaf(ctx context.Context, req *signer.Request) (*SignResponse, error) {
+func (a *caAPI) signLeaf(ctx context.Context, req *signer.Request) (*SignResponse, error) {
 	caState, signer, serial, err := a.allocateSerialForActiveRoot(ctx)
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (a *api) signLeaf(ctx context.Context, req *signer.Request) (*SignResponse,
 
 // allocateSerialForActiveRoot returns the CA state, the active root's signer, and a serial number for a certificate
 // that it signs.
-func (a *api) allocateSerialForActiveRoot(ctx context.Context) (*ca.Config, *signer.Signer, ca.AllocatedSerial, error) {
+func (a *caAPI) allocateSerialForActiveRoot(ctx context.Context) (*ca.Config, *signer.Signer, ca.AllocatedSerial, error) {
 	for tries := 0; ; tries++ {
 		caState, signer, err := a.activeSigner()
 		if err != nil {
@@ -161,7 +161,7 @@ func (a *api) allocateSerialForActiveRoot(ctx context.Context) (*ca.Config, *sig
 
 // allocateSerial allocates the next serial number, for a certificate signed by rootID, or for a root itself if rootID
 // is "".
-func (a *api) allocateSerial(ctx context.Context, rootID string) (ca.AllocatedSerial, error) {
+func (a *caAPI) allocateSerial(ctx context.Context, rootID string) (ca.AllocatedSerial, error) {
 	v, err := a.Applier.Apply(ctx, ca.TypeAllocateSerial, &ca.AllocateSerial{Root: rootID})
 	if err != nil {
 		return ca.AllocatedSerial{}, err
@@ -174,7 +174,7 @@ func (a *api) allocateSerial(ctx context.Context, rootID string) (ca.AllocatedSe
 }
 
 // activeSigner returns the CA state and the active root's signer. It fails with Unavailable if there is no root yet.
-func (a *api) activeSigner() (*ca.Config, *signer.Signer, error) {
+func (a *caAPI) activeSigner() (*ca.Config, *signer.Signer, error) {
 	tx, _ := a.DB.Read()
 	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
@@ -193,7 +193,7 @@ func (a *api) activeSigner() (*ca.Config, *signer.Signer, error) {
 
 // signerForRoot returns the signer for root, which is the active root in tx. It is cached until the
 // root's row changes.
-func (a *api) signerForRoot(tx *store.Txn, root *ca.Root) (*signer.Signer, error) {
+func (a *caAPI) signerForRoot(tx *store.Txn, root *ca.Root) (*signer.Signer, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.signer != nil && a.signer.Root == root {
@@ -215,7 +215,7 @@ func (a *api) signerForRoot(tx *store.Txn, root *ca.Root) (*signer.Signer, error
 }
 
 // acquireSignSlot applies the rate and concurrency limits. The caller must call release after signing.
-func (a *api) acquireSignSlot(ctx context.Context, s ca.Settings) (release func(), err error) {
+func (a *caAPI) acquireSignSlot(ctx context.Context, s ca.Settings) (release func(), err error) {
 	limit, slots := a.limitersFor(s)
 	if limit != nil && !limit.Allow() {
 		return nil, errRateLimited
@@ -236,7 +236,7 @@ func (a *api) acquireSignSlot(ctx context.Context, s ca.Settings) (release func(
 }
 
 // limitersFor returns the limiters for the settings. They are replaced only when the settings change.
-func (a *api) limitersFor(s ca.Settings) (*rate.Limiter, chan struct{}) {
+func (a *caAPI) limitersFor(s ca.Settings) (*rate.Limiter, chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {

@@ -49,7 +49,7 @@ func RetryOutOfScope(write func(scope *catalog.Scope) (any, error)) (result any,
 
 // authorizeEffects authorizes the effects that collect finds in the leader's state. A stale read is enough, because
 // Apply checks the scope again.
-func (a *api) authorizeEffects(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, collect func(*catalog.Effects)) error {
+func (a *catalogAPI) authorizeEffects(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, collect func(*catalog.Effects)) error {
 	var effects []catalog.Effect
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
 		e := catalog.NewEffects(tx)
@@ -70,7 +70,7 @@ func (a *api) authorizeEffects(ctx context.Context, auth authz.Authorizer, scope
 
 // authorizeRemoval fails with failure.PermissionDenied unless the token can write the node, or the owners of the
 // removed service or check.
-func (a *api) authorizeRemoval(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, r *catalog.Removal) error {
+func (a *catalogAPI) authorizeRemoval(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, r *catalog.Removal) error {
 	if auth.Allow(authz.Node, r.Node, authz.Write) {
 		scope.Add(catalog.Owner{Name: r.Node})
 		return nil

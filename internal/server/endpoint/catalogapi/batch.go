@@ -34,7 +34,7 @@ var errOneChange = failure.New(failure.BadRequest, `Each change must be one of {
 // handleApplyBatch applies independent writes separately and in any order, so that they share one request to the leader
 // and one fsync of its log. The response has null for each successful write and an error for each failed one. If the
 // leader is unreachable, the whole request fails and can be retried: writes that were already applied are then no-ops.
-func (a *api) handleApplyBatch(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleApplyBatch(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var changes []change
 	if err := decodeWriteBody(r, &changes); err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (a *api) handleApplyBatch(ctx context.Context, r *httpapi.Request) (*httpap
 	return &httpapi.Response{Body: results}, nil
 }
 
-func (a *api) applyChange(ctx context.Context, from *caller, c *change) error {
+func (a *catalogAPI) applyChange(ctx context.Context, from *caller, c *change) error {
 	if c.Register != nil {
 		return a.authorizeAndRegister(ctx, from, c.Register)
 	}

@@ -55,7 +55,7 @@ type Config struct {
 	Mesh Mesh
 }
 
-type api struct {
+type catalogAPI struct {
 	endpoint.Deps
 	Config
 	healthCache healthCache
@@ -64,11 +64,11 @@ type api struct {
 
 // New returns the catalog endpoint. Nodes are registered in d.Datacenter.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{Deps: d, Config: c}
+	a := &catalogAPI{Deps: d, Config: c}
 	return endpoint.Endpoint{Module: catalog.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "removed services", Run: a.reapRemovalRecords}}, Topics: streamTopics()}
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *catalogAPI) routes() []httpapi.Route {
 	routes := []httpapi.Route{
 		{Pattern: "/v1/catalog/nodes", Handle: a.handleListNodes, Unscoped: true, Addresses: true},
 		{Pattern: "/v1/catalog/node/{node}", Handle: a.handleGetNode, Addresses: true},
@@ -112,7 +112,7 @@ var (
 	errPeerAndGroup   = failure.New(failure.BadRequest, "Cannot specify both ?peer and a sameness group: ask for one of them")
 )
 
-func (a *api) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: emptyIfNil(a.Datacenters())}, nil
 }
 
@@ -129,7 +129,7 @@ type requestFilter[Row any] struct {
 }
 
 // newRequestFilter compiles the request's filter and resolves its token. Row is the public type that filters apply to.
-func newRequestFilter[Row any](ctx context.Context, a *api, r *httpapi.Request) (requestFilter[Row], error) {
+func newRequestFilter[Row any](ctx context.Context, a *catalogAPI, r *httpapi.Request) (requestFilter[Row], error) {
 	peer := r.Query.Get("peer") != ""
 	if peer && (r.Query.Get("sameness-group") != "" || r.Query.Get("sg") != "") {
 		return requestFilter[Row]{}, errPeerAndGroup
@@ -175,7 +175,7 @@ func CanReadImported(auth authz.Authorizer) bool {
 	return ok && below.AllowBelow(authz.Service, "", authz.Write)
 }
 
-func (a *api) handleListNodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListNodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	sel, err := newRequestFilter[nodeFields](ctx, a, r)
 	if err != nil {
 		return nil, err
@@ -204,7 +204,7 @@ func (a *api) handleListNodes(ctx context.Context, r *httpapi.Request) (*httpapi
 
 // readNodeServices returns a node and its services that match the request and are readable by the token; nil if the
 // node is hidden or does not exist.
-func (a *api) readNodeServices(ctx context.Context, r *httpapi.Request) (*catalog.Node, []*nodeService, *query.Meta, error) {
+func (a *catalogAPI) readNodeServices(ctx context.Context, r *httpapi.Request) (*catalog.Node, []*nodeService, *query.Meta, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, nil, nil, errMissingNode
@@ -248,7 +248,7 @@ func (a *api) readNodeServices(ctx context.Context, r *httpapi.Request) (*catalo
 	return node, rows, &meta, nil
 }
 
-func (a *api) handleGetNode(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetNode(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	node, rows, meta, err := a.readNodeServices(ctx, r)
 	resp := &httpapi.Response{Meta: meta}
 	if err != nil {
@@ -266,13 +266,13 @@ func (a *api) handleGetNode(ctx context.Context, r *httpapi.Request) (*httpapi.R
 	return resp, nil
 }
 
-func (a *api) handleListNodeServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListNodeServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	node, rows, meta, err := a.readNodeServices(ctx, r)
 	return &httpapi.Response{Meta: meta, Body: &nodeServiceList{Node: node, Services: rows}}, err
 }
 
 // handleListServices returns the service names with their tags. Nodes are read only if the request filters by them.
-func (a *api) handleListServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	sel, err := newRequestFilter[serviceNode](ctx, a, r)
 	if err != nil {
 		return nil, err
@@ -298,7 +298,7 @@ func (a *api) handleListServices(ctx context.Context, r *httpapi.Request) (*http
 	return &httpapi.Response{Meta: &meta, Body: tags.sortedTags()}, nil
 }
 
-func (a *api) listAllServices(ctx context.Context, sel requestFilter[serviceNode]) (*httpapi.Response, error) {
+func (a *catalogAPI) listAllServices(ctx context.Context, sel requestFilter[serviceNode]) (*httpapi.Response, error) {
 	var services []*catalog.Service
 	return serveList(ctx, a, &sel, listSpec{"services", []string{catalog.TableServices}}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		services, res, err = catalog.Services(ws, tx)
@@ -314,15 +314,15 @@ func (a *api) listAllServices(ctx context.Context, sel requestFilter[serviceNode
 	})
 }
 
-func (a *api) handleListInstances(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListInstances(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveInstances(ctx, r, catalog.Target{Service: r.PathValue("service")})
 }
 
-func (a *api) handleListConnectInstances(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListConnectInstances(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveInstances(ctx, r, catalog.Target{Service: r.PathValue("service"), Connect: true})
 }
 
-func (a *api) handleListNodeChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListNodeChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, errMissingNode
@@ -332,7 +332,7 @@ func (a *api) handleListNodeChecks(ctx context.Context, r *httpapi.Request) (*ht
 	})
 }
 
-func (a *api) handleListServiceChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListServiceChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name, metaFilter := r.PathValue("service"), parseNodeMetaFilter(r)
 	if name == "" {
 		return nil, errMissingService
@@ -348,7 +348,7 @@ func (a *api) handleListServiceChecks(ctx context.Context, r *httpapi.Request) (
 	})
 }
 
-func (a *api) handleListChecksInState(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListChecksInState(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	state, metaFilter := r.PathValue("state"), parseNodeMetaFilter(r)
 	if state == "" {
 		return nil, errMissingState
@@ -365,7 +365,7 @@ func (a *api) handleListChecksInState(ctx context.Context, r *httpapi.Request) (
 }
 
 // serveChecks responds with the checks that read returns, filtered.
-func (a *api) serveChecks(ctx context.Context, r *httpapi.Request, l listSpec, read func(store.WatchSet, *store.Txn) ([]*catalog.Check, query.Result, error)) (*httpapi.Response, error) {
+func (a *catalogAPI) serveChecks(ctx context.Context, r *httpapi.Request, l listSpec, read func(store.WatchSet, *store.Txn) ([]*catalog.Check, query.Result, error)) (*httpapi.Response, error) {
 	sel, err := newRequestFilter[healthCheck](ctx, a, r)
 	if err != nil {
 		return nil, err

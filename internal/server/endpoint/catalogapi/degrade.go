@@ -23,7 +23,7 @@ type degradeBody struct {
 
 // handleDegradeCheck makes the status of an existing check worse. It requires node:write, which already allows deregistering the
 // check's service. The response does not reveal whether the check exists, because the token may be unable to read it.
-func (a *api) handleDegradeCheck(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleDegradeCheck(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body degradeBody
 	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (a *api) handleDegradeCheck(ctx context.Context, r *httpapi.Request) (*http
 }
 
 // applyDegrade proposes an authorized report unless it is a no-op, since agents resend it with every full sync.
-func (a *api) applyDegrade(ctx context.Context, report *catalog.Check) error {
+func (a *catalogAPI) applyDegrade(ctx context.Context, report *catalog.Check) error {
 	tx, _ := a.DB.Read()
 	degraded, err := catalog.DegradedCheck(tx, report)
 	if degraded == nil {

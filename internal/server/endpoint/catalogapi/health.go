@@ -16,19 +16,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
-func (a *api) handleGetServiceHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetServiceHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}})
 }
 
 // handleGetIngressHealth returns the instances of the ingress gateways that expose a service.
-func (a *api) handleGetIngressHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetIngressHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, r.PathValue("service"), authz.Read); err != nil {
 		return nil, err
 	}
 	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}, ingress: true})
 }
 
-func (a *api) handleGetConnectHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetConnectHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, r.PathValue("service"), authz.Read); err != nil {
 		return nil, err
 	}
@@ -36,12 +36,12 @@ func (a *api) handleGetConnectHealth(ctx context.Context, r *httpapi.Request) (*
 }
 
 // handleGetMeshGatewayHealth returns all mesh gateways, regardless of name.
-func (a *api) handleGetMeshGatewayHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetMeshGatewayHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Gateways: true}})
 }
 
 // serveHealth returns the instances of a target with their checks.
-func (a *api) serveHealth(ctx context.Context, r *httpapi.Request, target instanceQuery) (*httpapi.Response, error) {
+func (a *catalogAPI) serveHealth(ctx context.Context, r *httpapi.Request, target instanceQuery) (*httpapi.Response, error) {
 	if target.Service == "" && !target.Gateways {
 		return nil, errMissingService
 	}
@@ -58,7 +58,7 @@ func (a *api) serveHealth(ctx context.Context, r *httpapi.Request, target instan
 }
 
 // serveInstances returns the instances of a target.
-func (a *api) serveInstances(ctx context.Context, r *httpapi.Request, target catalog.Target) (*httpapi.Response, error) {
+func (a *catalogAPI) serveInstances(ctx context.Context, r *httpapi.Request, target catalog.Target) (*httpapi.Response, error) {
 	if target.Service == "" {
 		return nil, errMissingService
 	}
@@ -74,7 +74,7 @@ func (a *api) serveInstances(ctx context.Context, r *httpapi.Request, target cat
 }
 
 // queryHealth reads a target for r, and sets origin to the node from which distances are measured.
-func (a *api) queryHealth(ctx context.Context, r *httpapi.Request, target instanceQuery, origin *coordinate.Origin) (*HealthResult, *httpapi.Response, error) {
+func (a *catalogAPI) queryHealth(ctx context.Context, r *httpapi.Request, target instanceQuery, origin *coordinate.Origin) (*HealthResult, *httpapi.Response, error) {
 	var found *HealthResult
 	target.merge = shouldMergeCentralConfig(r, a.Mesh)
 	target.peer, target.useWAN = r.Query.Get("peer"), r.NeedsWANAddresses(a.Datacenter)
@@ -93,7 +93,7 @@ func (a *api) queryHealth(ctx context.Context, r *httpapi.Request, target instan
 }
 
 // findImportedInstances returns the instances of a peer's service.
-func (l instanceQuery) findImportedInstances(ws store.WatchSet, tx *store.Txn, a *api) (*HealthResult, query.Result, error) {
+func (l instanceQuery) findImportedInstances(ws store.WatchSet, tx *store.Txn, a *catalogAPI) (*HealthResult, query.Result, error) {
 	if a.Imported == nil || l.Gateways || l.ingress {
 		return &HealthResult{}, query.Result{}, nil
 	}
@@ -125,7 +125,7 @@ type instanceFilter[Row any] struct {
 }
 
 // newHealthFilter parses the filters of a request for instances with checks.
-func (a *api) newHealthFilter(ctx context.Context, r *httpapi.Request) (*instanceFilter[instanceHealth], error) {
+func (a *catalogAPI) newHealthFilter(ctx context.Context, r *httpapi.Request) (*instanceFilter[instanceHealth], error) {
 	passing, err := parsePassingParam(r)
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func (a *api) newHealthFilter(ctx context.Context, r *httpapi.Request) (*instanc
 }
 
 // newInstanceFilter parses the filters of a request for instances.
-func newInstanceFilter[Row any](ctx context.Context, a *api, r *httpapi.Request) (*instanceFilter[Row], error) {
+func newInstanceFilter[Row any](ctx context.Context, a *catalogAPI, r *httpapi.Request) (*instanceFilter[Row], error) {
 	sel, err := newRequestFilter[Row](ctx, a, r)
 	if err != nil {
 		return nil, err

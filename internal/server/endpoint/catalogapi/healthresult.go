@@ -83,7 +83,7 @@ func parseHealthRow(text []byte) (catalog.Health, error) {
 func (f *HealthResult) Rows() []catalog.Health { return f.rows }
 
 // allowAllAPI parses request filters without ACL checks: the server has already filtered the rows for the same token.
-var allowAllAPI = &api{Deps: endpoint.Deps{Authz: authz.Open{}}}
+var allowAllAPI = &catalogAPI{Deps: endpoint.Deps{Authz: authz.Open{}}}
 
 // NewHealthSelector parses the filters of a health/service or health/connect request, and returns a function that
 // builds the response from the rows as a server would.

@@ -120,14 +120,14 @@ func datacenterFromBody(r *httpapi.Request) string {
 
 // checkLocalDatacenter rejects a batched write that names another datacenter. A single write has already been forwarded
 // to its datacenter.
-func (a *api) checkLocalDatacenter(datacenter string) error {
+func (a *catalogAPI) checkLocalDatacenter(datacenter string) error {
 	if datacenter != "" && datacenter != a.Datacenter {
 		return failure.New(failure.NoPath, failure.TextNoPath)
 	}
 	return nil
 }
 
-func (a *api) handleRegister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleRegister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body registerBody
 	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func (a *api) handleRegister(ctx context.Context, r *httpapi.Request) (*httpapi.
 	return writeResultResponse(a.authorizeAndRegister(ctx, c, &body))
 }
 
-func (a *api) handleDeregister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleDeregister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body deregisterBody
 	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ type caller struct {
 	ownedNode string
 }
 
-func (a *api) newCaller(ctx context.Context, r *httpapi.Request) (*caller, error) {
+func (a *catalogAPI) newCaller(ctx context.Context, r *httpapi.Request) (*caller, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	return &caller{
 		auth:    auth,
@@ -179,7 +179,7 @@ var errOtherAgent = errors.New("if both run, set another node_name on one of the
 // checkNodeOwnership rejects an agent's writes to a node that belongs to another agent. Otherwise the second of two
 // hosts with the same name would register its services on the first one's node, and remove the first one's services.
 // The write must be authorized first.
-func (a *api) checkNodeOwnership(ctx context.Context, c *caller, name string) error {
+func (a *catalogAPI) checkNodeOwnership(ctx context.Context, c *caller, name string) error {
 	callerID := c.nodeID
 	if callerID == "" {
 		return nil
@@ -216,7 +216,7 @@ func (a *api) checkNodeOwnership(ctx context.Context, c *caller, name string) er
 
 // handleGetMember returns the leader's view of the named gossip member. An agent that finds its node name registered
 // under another ID uses it to determine which ID is correct.
-func (a *api) handleGetMember(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetMember(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {
 		return nil, err
@@ -242,7 +242,7 @@ func writeResultResponse(err error) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: true}, nil
 }
 
-func (a *api) authorizeAndRegister(ctx context.Context, c *caller, body *registerBody) error {
+func (a *catalogAPI) authorizeAndRegister(ctx context.Context, c *caller, body *registerBody) error {
 	if err := a.checkLocalDatacenter(body.Datacenter); err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (a *api) authorizeAndRegister(ctx context.Context, c *caller, body *registe
 var errJoining = failure.New(failure.Unavailable, "the leader has not registered the agent's node yet: retry the request")
 
 // isJoiningAgent reports whether the caller is the agent of a live gossip member whose node is not in the catalog yet.
-func (a *api) isJoiningAgent(c *caller, node string) bool {
+func (a *catalogAPI) isJoiningAgent(c *caller, node string) bool {
 	if c.nodeID == "" || a.Member == nil {
 		return false
 	}
@@ -295,7 +295,7 @@ func (a *api) isJoiningAgent(c *caller, node string) bool {
 }
 
 // applyRegistration proposes an authorized registration.
-func (a *api) applyRegistration(ctx context.Context, scope *catalog.Scope, reg *catalog.Registration) error {
+func (a *catalogAPI) applyRegistration(ctx context.Context, scope *catalog.Scope, reg *catalog.Registration) error {
 	if reg.Service != nil && a.Mesh != nil {
 		if err := SetVirtualAddress(ctx, a.Mesh, reg.Service); err != nil {
 			return err
@@ -310,7 +310,7 @@ func (a *api) applyRegistration(ctx context.Context, scope *catalog.Scope, reg *
 	return err
 }
 
-func (a *api) authorizeAndDeregister(ctx context.Context, c *caller, body *deregisterBody) error {
+func (a *catalogAPI) authorizeAndDeregister(ctx context.Context, c *caller, body *deregisterBody) error {
 	if err := a.checkLocalDatacenter(body.Datacenter); err != nil {
 		return err
 	}

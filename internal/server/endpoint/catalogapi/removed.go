@@ -30,7 +30,7 @@ type removalJSON struct {
 }
 
 // handleListRemovals tells a node's agent which of its services and checks were removed through the catalog API.
-func (a *api) handleListRemovals(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListRemovals(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, errMissingNode
@@ -63,7 +63,7 @@ type criticalCheckJSON struct {
 
 // handleListCriticalChecks returns the checks that have been critical for some time, if that time was
 // recorded.
-func (a *api) handleListCriticalChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListCriticalChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var minDuration time.Duration
 	if text := r.Query.Get("for"); text != "" {
 		var err error
@@ -94,7 +94,7 @@ func (a *api) handleListCriticalChecks(ctx context.Context, r *httpapi.Request) 
 }
 
 // reapRemovalRecords is the leader task that deletes old removal records.
-func (a *api) reapRemovalRecords(ctx context.Context) error {
+func (a *catalogAPI) reapRemovalRecords(ctx context.Context) error {
 	tick := time.NewTicker(removalReapInterval)
 	defer tick.Stop()
 	for {

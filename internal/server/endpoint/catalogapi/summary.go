@@ -24,7 +24,7 @@ type serviceSummary struct {
 
 // handleListServiceSummaries returns all services with the health of their instances. Consul's API returns this only
 // for one service at a time.
-func (a *api) handleListServiceSummaries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListServiceSummaries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	sel, err := newRequestFilter[serviceSummary](ctx, a, r)
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 // runBootstrapTask is the leader task that creates the missing entries of config_entries.bootstrap, on start and after
 // each reload.
-func (a *api) runBootstrapTask(ctx context.Context) error {
+func (a *configEntryAPI) runBootstrapTask(ctx context.Context) error {
 	for {
 		entries, changed := a.Bootstrap.Watch()
 		if len(entries) > 0 && a.IsSecondary() {
@@ -30,7 +30,7 @@ func (a *api) runBootstrapTask(ctx context.Context) error {
 
 // createMissingEntries creates the entries that do not exist. An entry may depend on a later one, so rejected entries
 // are retried as long as others succeed.
-func (a *api) createMissingEntries(ctx context.Context, entries []entry.Entry) error {
+func (a *configEntryAPI) createMissingEntries(ctx context.Context, entries []entry.Entry) error {
 	for {
 		var rejected []entry.Entry
 		var reasons []error
@@ -54,7 +54,7 @@ func (a *api) createMissingEntries(ctx context.Context, entries []entry.Entry) e
 	}
 }
 
-func (a *api) createEntryIfMissing(ctx context.Context, e entry.Entry) error {
+func (a *configEntryAPI) createEntryIfMissing(ctx context.Context, e entry.Entry) error {
 	kind, name := e.Key()
 	tx, _ := a.DB.Read()
 	old, _, err := configentry.Get(nil, tx, kind, name)

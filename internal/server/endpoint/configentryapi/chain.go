@@ -24,7 +24,7 @@ var (
 )
 
 // handleGetDiscoveryChain compiles the discovery chain of a service.
-func (a *api) handleGetDiscoveryChain(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *configEntryAPI) handleGetDiscoveryChain(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Disabled {
 		return nil, errDisabled
 	}

@@ -40,14 +40,14 @@ type Config struct {
 	Writer *Writer
 }
 
-type api struct {
+type configEntryAPI struct {
 	endpoint.Deps
 	Config
 }
 
 // New returns the config entry endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c}
+	a := &configEntryAPI{d, c}
 	return endpoint.Endpoint{
 		Module: configentry.Module(),
 		Routes: a.routes(),
@@ -56,7 +56,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	}
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *configEntryAPI) routes() []httpapi.Route {
 	const (
 		one   = "/v1/config/{entry}"
 		chain = "/v1/discovery-chain/{service}"
@@ -96,7 +96,7 @@ func checkEntryAccess(auth authz.Authorizer, kind, name string, a authz.Access) 
 }
 
 // requireEntryAccess fails with failure.PermissionDenied unless the request's token is allowed to access the entry.
-func (a *api) requireEntryAccess(ctx context.Context, r *httpapi.Request, kind, name string, access authz.Access) error {
+func (a *configEntryAPI) requireEntryAccess(ctx context.Context, r *httpapi.Request, kind, name string, access authz.Access) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (a *api) requireEntryAccess(ctx context.Context, r *httpapi.Request, kind, 
 // authorizeProposal fails with failure.PermissionDenied unless the request's token can write the proposed entry and
 // read every service that it names. If the entry is stored with different letter case, the token also needs write
 // access to that name. It sets p.Readable.
-func (a *api) authorizeProposal(ctx context.Context, r *httpapi.Request, p *configentry.Proposal) error {
+func (a *configEntryAPI) authorizeProposal(ctx context.Context, r *httpapi.Request, p *configentry.Proposal) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (a *api) authorizeProposal(ctx context.Context, r *httpapi.Request, p *conf
 }
 
 // readEntry reads an entry; the result is nil if there is none.
-func (a *api) readEntry(ctx context.Context, o query.Options, kind, name string) (row *configentry.Row, meta query.Meta, err error) {
+func (a *configEntryAPI) readEntry(ctx context.Context, o query.Options, kind, name string) (row *configentry.Row, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		row, res, err = configentry.Get(ws, tx, kind, name)
 		return res, err
@@ -146,7 +146,7 @@ func (a *api) readEntry(ctx context.Context, o query.Options, kind, name string)
 	return row, meta, err
 }
 
-func (a *api) handlePutEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *configEntryAPI) handlePutEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	p, err := a.parseAndAuthorizeProposal(ctx, r)
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (a *api) handlePutEntry(ctx context.Context, r *httpapi.Request) (*httpapi.
 
 // handleValidateEntry is a dry run of handlePutEntry. It has its own path because servers that do not know a dry-run
 // parameter would write the entry.
-func (a *api) handleValidateEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *configEntryAPI) handleValidateEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	p, err := a.parseAndAuthorizeProposal(ctx, r)
 	if unknown, ok := errors.AsType[*entry.UnknownKeyError](err); ok {
 		return nil, failure.Newf(failure.BadRequest, "%w; %s", unknown, suggestKeys(unknown))
@@ -186,7 +186,7 @@ func suggestKeys(e *entry.UnknownKeyError) string {
 }
 
 // parseAndAuthorizeProposal returns the entry in the request body if the token is allowed to write it.
-func (a *api) parseAndAuthorizeProposal(ctx context.Context, r *httpapi.Request) (*configentry.Proposal, error) {
+func (a *configEntryAPI) parseAndAuthorizeProposal(ctx context.Context, r *httpapi.Request) (*configentry.Proposal, error) {
 	e, err := entry.Parse(r.Body)
 	if err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func parseCASIndex(r *httpapi.Request) (*uint64, error) {
 	return &index, failure.Wrap(failure.Invalid, err)
 }
 
-func (a *api) handleDeleteEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *configEntryAPI) handleDeleteEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	kind, name, _ := strings.Cut(r.PathValue("entry"), "/")
 	if name == "" {
 		return nil, failure.New(failure.NotFound, "Must provide both a kind and name to delete")
@@ -244,7 +244,7 @@ func (a *api) handleDeleteEntry(ctx context.Context, r *httpapi.Request) (*httpa
 }
 
 // handleGetEntries returns one entry, or all entries of a kind.
-func (a *api) handleGetEntries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *configEntryAPI) handleGetEntries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	kind, name, _ := strings.Cut(r.PathValue("entry"), "/")
 	if kind != "" {
 		if _, err := entry.New(kind); err != nil {
@@ -271,7 +271,7 @@ func (a *api) handleGetEntries(ctx context.Context, r *httpapi.Request) (*httpap
 	return &httpapi.Response{Meta: &meta, Raw: appendEntryJSON(nil, row)}, nil
 }
 
-func (a *api) listEntries(ctx context.Context, r *httpapi.Request, kind string) (*httpapi.Response, error) {
+func (a *configEntryAPI) listEntries(ctx context.Context, r *httpapi.Request, kind string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 func AlwaysForwardToPrimary(context.Context, *httpapi.Request) (bool, error) { return true, nil }
 
 // replicationSpec describes how config entries are replicated between datacenters.
-func (a *api) replicationSpec() endpoint.Shared {
+func (a *configEntryAPI) replicationSpec() endpoint.Shared {
 	return endpoint.Shared{
 		Name: "configuration entries", Tables: []string{configentry.TableEntries},
 		Rows: replicatedRows, Index: replicationIndex, CheckReadable: a.authorizeReplication, Write: a.applyReplicatedRows,
@@ -45,7 +45,7 @@ func replicationIndex(tx *store.Txn, table string) (store.Index, error) {
 }
 
 // authorizeReplication fails unless the token can read all entries.
-func (a *api) authorizeReplication(ctx context.Context, token, _ string) error {
+func (a *configEntryAPI) authorizeReplication(ctx context.Context, token, _ string) error {
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (a *api) authorizeReplication(ctx context.Context, token, _ string) error {
 }
 
 // applyReplicatedRows updates the local replica. The primary datacenter has validated the entries.
-func (a *api) applyReplicatedRows(ctx context.Context, rows []endpoint.SharedRow) error {
+func (a *configEntryAPI) applyReplicatedRows(ctx context.Context, rows []endpoint.SharedRow) error {
 	tx, _ := a.DB.Read()
 	change := &configentry.Change{State: store.MaxIndex(tx, configentry.TableEntries)}
 	for _, r := range rows {

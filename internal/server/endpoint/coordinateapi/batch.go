@@ -27,7 +27,7 @@ const (
 )
 
 // enqueueUpdate queues an update, replacing an older one for the same node. It never blocks.
-func (a *api) enqueueUpdate(e *coordinate.Entry) error {
+func (a *coordinateAPI) enqueueUpdate(e *coordinate.Entry) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.pending == nil {
@@ -46,7 +46,7 @@ func (a *api) enqueueUpdate(e *coordinate.Entry) error {
 }
 
 // runBatchWriter is the leader task that writes queued updates to the log.
-func (a *api) runBatchWriter(ctx context.Context) error {
+func (a *coordinateAPI) runBatchWriter(ctx context.Context) error {
 	arrived := a.openQueue()
 	defer a.closeQueue()
 	timer := time.NewTimer(0)
@@ -77,14 +77,14 @@ func (a *api) runBatchWriter(ctx context.Context) error {
 
 // openQueue starts accepting updates. closeQueue discards the unwritten ones, because another server may become leader
 // and store newer ones.
-func (a *api) openQueue() <-chan struct{} {
+func (a *coordinateAPI) openQueue() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.pending, a.arrived = map[coordinateKey]*coordinate.Entry{}, make(chan struct{}, 1)
 	return a.arrived
 }
 
-func (a *api) closeQueue() {
+func (a *coordinateAPI) closeQueue() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if n := len(a.pending); n > 0 {
@@ -94,7 +94,7 @@ func (a *api) closeQueue() {
 }
 
 // flushUpdates writes the queued updates that would change the state.
-func (a *api) flushUpdates(ctx context.Context) error {
+func (a *coordinateAPI) flushUpdates(ctx context.Context) error {
 	changed, err := filterChangedEntries(a.DB, a.drainQueue())
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (a *api) flushUpdates(ctx context.Context) error {
 	return nil
 }
 
-func (a *api) drainQueue() map[coordinateKey]*coordinate.Entry {
+func (a *coordinateAPI) drainQueue() map[coordinateKey]*coordinate.Entry {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	updates := a.pending

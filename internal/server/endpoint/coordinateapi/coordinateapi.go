@@ -35,7 +35,7 @@ type Config struct {
 	Disabled bool
 }
 
-type api struct {
+type coordinateAPI struct {
 	endpoint.Deps
 	Config
 
@@ -49,7 +49,7 @@ type api struct {
 // New returns the coordinate endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.coordinates")
-	a := &api{Deps: d, Config: c}
+	a := &coordinateAPI{Deps: d, Config: c}
 	return endpoint.Endpoint{Module: coordinate.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "coordinates", Run: a.runBatchWriter}}}
 }
 
@@ -72,7 +72,7 @@ type Entry struct {
 	Coord   *coordinate.Coordinate
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *coordinateAPI) routes() []httpapi.Route {
 	routes := []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/coordinate/datacenters", Where: httpapi.Server, Handle: a.handleListDatacenters, Public: true, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/coordinate/nodes", Where: httpapi.Server, Handle: a.handleListCoordinates, Unscoped: true},
@@ -91,7 +91,7 @@ func handleDisabled(context.Context, *httpapi.Request) (*httpapi.Response, error
 	return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextCoordinatesDisabled}
 }
 
-func (a *api) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *coordinateAPI) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	list := a.Datacenters()
 	if list == nil {
 		list = []Datacenter{}
@@ -99,11 +99,11 @@ func (a *api) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi
 	return &httpapi.Response{Body: list}, nil
 }
 
-func (a *api) handleListCoordinates(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *coordinateAPI) handleListCoordinates(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveCoordinates(ctx, r, coordinate.Entries)
 }
 
-func (a *api) handleGetNodeCoordinates(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *coordinateAPI) handleGetNodeCoordinates(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
@@ -122,7 +122,7 @@ func (a *api) handleGetNodeCoordinates(ctx context.Context, r *httpapi.Request) 
 
 // serveCoordinates responds with the coordinates that read returns, filtered by the requested segment and by
 // permissions.
-func (a *api) serveCoordinates(ctx context.Context, r *httpapi.Request, read func(store.WatchSet, *store.Txn) ([]*coordinate.Entry, query.Result, error)) (*httpapi.Response, error) {
+func (a *coordinateAPI) serveCoordinates(ctx context.Context, r *httpapi.Request, read func(store.WatchSet, *store.Txn) ([]*coordinate.Entry, query.Result, error)) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ type updateBody struct {
 	Coord      json.RawMessage
 }
 
-func (a *api) handleUpdateCoordinate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *coordinateAPI) handleUpdateCoordinate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	e, err := parseUpdate(r)
 	if err != nil {
 		return nil, err

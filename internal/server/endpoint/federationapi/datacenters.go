@@ -69,7 +69,7 @@ type Config struct {
 	API client.Transport
 }
 
-type api struct {
+type federationAPI struct {
 	endpoint.Deps
 	Config
 	client *client.Client
@@ -77,14 +77,14 @@ type api struct {
 
 // New returns the federation endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c, client.New(c.API)}
+	a := &federationAPI{d, c, client.New(c.API)}
 	return endpoint.Endpoint{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.handleListDatacenters}}}
 }
 
 // requestTimeout is the timeout of the requests to a datacenter.
 const requestTimeout = 3 * time.Second
 
-func (a *api) handleListDatacenters(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *federationAPI) handleListDatacenters(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (a *api) handleListDatacenters(ctx context.Context, r *httpapi.Request) (*h
 }
 
 // probeDatacenter returns the state of a datacenter.
-func (a *api) probeDatacenter(ctx context.Context, name, token string) Datacenter {
+func (a *federationAPI) probeDatacenter(ctx context.Context, name, token string) Datacenter {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	d := Datacenter{Name: name, Servers: []Server{}, Copies: []Replica{}}
@@ -151,7 +151,7 @@ func shortErrorReason(err error) string {
 }
 
 // fetchKVMirrors returns a datacenter's KV mirrors, or none if its version is too old to report them.
-func (a *api) fetchKVMirrors(ctx context.Context, o client.Options) []Replica {
+func (a *federationAPI) fetchKVMirrors(ctx context.Context, o client.Options) []Replica {
 	var mirrors []struct {
 		Datacenter, TargetPrefix, Error string
 		Lag                             float64
@@ -167,7 +167,7 @@ func (a *api) fetchKVMirrors(ctx context.Context, o client.Options) []Replica {
 }
 
 // fetchACLReplication returns the status of ACL replication from the primary datacenter, if it is enabled.
-func (a *api) fetchACLReplication(ctx context.Context, o client.Options) []Replica {
+func (a *federationAPI) fetchACLReplication(ctx context.Context, o client.Options) []Replica {
 	var state struct {
 		Enabled, Running                   bool
 		SourceDatacenter, LastErrorMessage string

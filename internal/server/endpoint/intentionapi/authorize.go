@@ -14,7 +14,7 @@ import (
 // service. The agent responds from its cache, so that connections also work while no server is reachable.
 //
 // The caller must have verified the certificate: only the service name in its URI is used.
-func (a *api) handleAuthorizeConnection(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleAuthorizeConnection(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b struct{ Target, ClientCertURI, ClientCertSerial string }
 	if err := r.DecodeBody(&b, false); err != nil {
 		return nil, err

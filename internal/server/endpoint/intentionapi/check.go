@@ -17,7 +17,7 @@ import (
 )
 
 // handleMatchIntentions returns the intentions that match the named services as source or destination.
-func (a *api) handleMatchIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleMatchIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	by := r.Query.Get("by")
 	switch by {
 	case "source", "destination":
@@ -75,7 +75,7 @@ func listBySource(ws store.WatchSet, tx *store.Txn, service string) (list []inte
 }
 
 // readRulesForService returns everything needed to authorize traffic to service.
-func (a *api) readRulesForService(ctx context.Context, o query.Options, service string) (*intention.Rules, query.Meta, error) {
+func (a *intentionAPI) readRulesForService(ctx context.Context, o query.Options, service string) (*intention.Rules, query.Meta, error) {
 	rules := &intention.Rules{Allow: a.DefaultAllow, Own: a.ExplicitDefault}
 	meta, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		row, mesh, err := configentry.Get(ws, tx, entry.KindMesh, entry.MeshName)
@@ -116,7 +116,7 @@ func requestNormalization(row *configentry.Row) *entry.RequestNormalization {
 }
 
 // handleGetRules serves the intention.Rules of a destination service to other agents.
-func (a *api) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Write); err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ type Explanation struct {
 
 // handleCheckIntention decides whether a service is allowed to connect to another. With ?path, an extension to the
 // public API, it evaluates an HTTP request.
-func (a *api) handleCheckIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleCheckIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err

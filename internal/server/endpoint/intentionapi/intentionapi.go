@@ -44,21 +44,21 @@ type Config struct {
 	Writer *configentryapi.Writer
 }
 
-type api struct {
+type intentionAPI struct {
 	endpoint.Deps
 	Config
 }
 
 // New returns the intention endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c}
+	a := &intentionAPI{d, c}
 	return endpoint.Endpoint{Routes: a.routes()}
 }
 
 // Path is the prefix of the public routes.
 const Path = "/v1/connect/intentions"
 
-func (a *api) routes() (routes []httpapi.Route) {
+func (a *intentionAPI) routes() (routes []httpapi.Route) {
 	add := func(method, pattern string, where httpapi.Placement, handle httpapi.Handler) {
 		r := httpapi.Route{Method: method, Pattern: pattern, Where: where, Handle: a.requireConnectEnabled(handle)}
 		if where == httpapi.Leader {
@@ -87,7 +87,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 
 var errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
 
-func (a *api) requireConnectEnabled(handle httpapi.Handler) httpapi.Handler {
+func (a *intentionAPI) requireConnectEnabled(handle httpapi.Handler) httpapi.Handler {
 	if !a.Disabled {
 		return handle
 	}
@@ -153,7 +153,7 @@ func listByDestination(ws store.WatchSet, tx *store.Txn, service string) (list [
 }
 
 // queryIntentions runs a query for intentions and sorts the result.
-func (a *api) queryIntentions(ctx context.Context, o query.Options, get listFunc) (list []intention.Intention, meta query.Meta, err error) {
+func (a *intentionAPI) queryIntentions(ctx context.Context, o query.Options, get listFunc) (list []intention.Intention, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		list, res, err = get(ws, tx)
 		return res, err
@@ -162,7 +162,7 @@ func (a *api) queryIntentions(ctx context.Context, o query.Options, get listFunc
 	return list, meta, err
 }
 
-func (a *api) handleListIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleListIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -224,7 +224,7 @@ func parseSourceAndDestination(r *httpapi.Request) (source, destination string, 
 	return source, destination, err
 }
 
-func (a *api) handleGetIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleGetIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
@@ -251,7 +251,7 @@ func exactDestinationLister(destination string) listFunc {
 }
 
 // serveMatchingIntention responds with the first intention that matches.
-func (a *api) serveMatchingIntention(ctx context.Context, r *httpapi.Request, get listFunc, matches func(*intention.Intention) bool) (*httpapi.Response, error) {
+func (a *intentionAPI) serveMatchingIntention(ctx context.Context, r *httpapi.Request, get listFunc, matches func(*intention.Intention) bool) (*httpapi.Response, error) {
 	list, meta, err := a.queryIntentions(ctx, r.Options, get)
 	if at := slices.IndexFunc(list, func(i intention.Intention) bool { return matches(&i) }); at >= 0 && err == nil {
 		return &httpapi.Response{Meta: &meta, Body: &list[at]}, nil

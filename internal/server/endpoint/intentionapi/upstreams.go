@@ -24,7 +24,7 @@ type allowedUpstreams struct {
 }
 
 // handleListUpstreams returns the services that a service is allowed to connect to.
-func (a *api) handleListUpstreams(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleListUpstreams(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, source, authz.Write); err != nil {
 		return nil, err

@@ -62,7 +62,7 @@ func decodeIntentionBody(r *httpapi.Request) (*intentionBody, error) {
 //
 // The caller must have checked the token's permissions for destination. If the entry is stored with different letter
 // case, the token needs them for that name too.
-func (a *api) editIntentions(ctx context.Context, token, destination string, edit func(e *entry.ServiceIntentions) error) error {
+func (a *intentionAPI) editIntentions(ctx context.Context, token, destination string, edit func(e *entry.ServiceIntentions) error) error {
 	for {
 		var row *configentry.Row
 		_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
@@ -121,7 +121,7 @@ func writeResultResponse(err error) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: true}, err
 }
 
-func (a *api) handlePutIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handlePutIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
@@ -155,7 +155,7 @@ func indexOfSource(e *entry.ServiceIntentions, source string) int {
 	return slices.IndexFunc(e.Sources, func(s *entry.Source) bool { return s.Name == source && s.Peer == "" })
 }
 
-func (a *api) handleDeleteIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleDeleteIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func (a *api) handleDeleteIntention(ctx context.Context, r *httpapi.Request) (*h
 
 // The routes below identify an intention by its ID.
 
-func (a *api) handleCreateIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleCreateIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	b, err := decodeIntentionBody(r)
 	if err != nil {
 		return nil, err
@@ -253,7 +253,7 @@ func parsePathID(r *httpapi.Request, kind failure.Kind, operation string) (strin
 }
 
 // findWritableByID returns the intention with an ID if the token may write it. verb names the change in errors.
-func (a *api) findWritableByID(ctx context.Context, r *httpapi.Request, id, verb string) (*intention.Intention, error) {
+func (a *intentionAPI) findWritableByID(ctx context.Context, r *httpapi.Request, id, verb string) (*intention.Intention, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -272,7 +272,7 @@ func (a *api) findWritableByID(ctx context.Context, r *httpapi.Request, id, verb
 	return &list[at], nil
 }
 
-func (a *api) handleGetIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleGetIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id, err := parsePathID(r, failure.BadRequest, "")
 	if err != nil {
 		return nil, err
@@ -294,7 +294,7 @@ func (a *api) handleGetIntentionByID(ctx context.Context, r *httpapi.Request) (*
 	return resp, err
 }
 
-func (a *api) handleUpdateIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleUpdateIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	b, err := decodeIntentionBody(r)
 	if err != nil {
 		return nil, err
@@ -324,7 +324,7 @@ func (a *api) handleUpdateIntentionByID(ctx context.Context, r *httpapi.Request)
 	return &httpapi.Response{Body: struct{ ID string }{id}}, err
 }
 
-func (a *api) handleDeleteIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleDeleteIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id, err := parsePathID(r, failure.Invalid, "Intention lookup failed: ")
 	if err != nil {
 		return nil, err

@@ -145,7 +145,7 @@ func (x *expiryQueue) removeDeleted(keys []kv.ExpiredKey) {
 }
 
 // runKeyExpiry is the leader task that deletes expired keys.
-func (a *api) runKeyExpiry(ctx context.Context) error {
+func (a *kvAPI) runKeyExpiry(ctx context.Context) error {
 	x := &expiryQueue{wake: make(chan struct{}, 1)}
 	tx, stop := a.DB.Subscribe(x.onCommit)
 	defer stop()

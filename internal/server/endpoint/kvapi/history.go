@@ -36,7 +36,7 @@ func newKeyVersion(v *kv.Version) keyVersion {
 }
 
 // handleGetHistory returns the retained versions of a key, newest first.
-func (a *api) handleGetHistory(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
+func (a *kvAPI) handleGetHistory(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
 	var all []*kv.Version
 	resp, err := a.readKeyHistory(ctx, r, key, func(tx *store.Txn) (err error) {
 		all, err = kv.History(tx, key)
@@ -67,7 +67,7 @@ type deletedKey struct {
 }
 
 // handleListDeletedKeys returns the keys below a prefix that were deleted and can be restored, the latest deletion first.
-func (a *api) handleListDeletedKeys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *kvAPI) handleListDeletedKeys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (a *api) handleListDeletedKeys(ctx context.Context, r *httpapi.Request, pre
 }
 
 // handleGetKeyAtIndex returns the version that a key had at an index.
-func (a *api) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
+func (a *kvAPI) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
 	index, err := parseUintParam(r, "at")
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (a *api) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key s
 }
 
 // readKeyHistory checks the permission to read key and calls read in a blocking query on that key.
-func (a *api) readKeyHistory(ctx context.Context, r *httpapi.Request, key string, read func(*store.Txn) error) (*httpapi.Response, error) {
+func (a *kvAPI) readKeyHistory(ctx context.Context, r *httpapi.Request, key string, read func(*store.Txn) error) (*httpapi.Response, error) {
 	if key == "" {
 		return nil, errMissingKey
 	}
@@ -148,7 +148,7 @@ const (
 
 // syncHistoryLimits is the leader task that stores the configured history limits. They are part of the state, because
 // all servers must keep the same versions. A restore replaces them with the backup's limits, so they are set again.
-func (a *api) syncHistoryLimits(ctx context.Context) error {
+func (a *kvAPI) syncHistoryLimits(ctx context.Context) error {
 	delays := backoff.New(historyLimitsMinBackoff, historyLimitsMaxBackoff)
 	for {
 		tx, replaced := a.DB.Read()
@@ -175,7 +175,7 @@ func (a *api) syncHistoryLimits(ctx context.Context) error {
 
 // writeHistoryLimits replaces the stored limits with the configured ones. While a server does not support the per-key
 // limit, it stores the other limits and fails with failure.Unsupported.
-func (a *api) writeHistoryLimits(ctx context.Context, stored kv.Retention) error {
+func (a *kvAPI) writeHistoryLimits(ctx context.Context, stored kv.Retention) error {
 	_, err := a.Applier.Apply(ctx, kv.TypeSetBoundedRetention, &a.Keep)
 	unbounded := kv.Retention{Versions: a.Keep.Versions, Bytes: a.Keep.Bytes}
 	if failure.Is(err, failure.Unsupported) && stored != unbounded {

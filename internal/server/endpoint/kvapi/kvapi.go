@@ -40,7 +40,7 @@ type Config struct {
 	CountExpired func(n int)
 }
 
-type api struct {
+type kvAPI struct {
 	endpoint.Deps
 	Config
 	listCache bodycache.Cache[listQuery, kv.PrefixVersion]
@@ -48,13 +48,13 @@ type api struct {
 
 // New returns the KV endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{Deps: d, Config: c}
+	a := &kvAPI{Deps: d, Config: c}
 	return endpoint.Endpoint{Module: kv.Module(), Routes: a.routes(), Topics: streamTopics(c.ListPolicy), Tasks: []leader.Task{
 		{Name: "kv tombstones", Run: a.reapTombstones}, {Name: "kv expiry", Run: a.runKeyExpiry}, {Name: "kv history", Run: a.syncHistoryLimits},
 	}}
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *kvAPI) routes() []httpapi.Route {
 	const pattern = "/v1/kv/{key...}"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetKey},
@@ -70,7 +70,7 @@ func (a *api) routes() []httpapi.Route {
 
 var errMissingKey = failure.New(failure.BadRequest, failure.TextMissingKey)
 
-func (a *api) handleGetKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *kvAPI) handleGetKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := r.PathValue("key")
 	switch {
 	case r.Has("history"):
@@ -120,7 +120,7 @@ var rawHeader = http.Header{
 	"Content-Security-Policy": {"sandbox"},
 }
 
-func (a *api) handleListEntries(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *kvAPI) handleListEntries(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func (a *api) handleListEntries(ctx context.Context, r *httpapi.Request, prefix 
 	})
 }
 
-func (a *api) handleListKeys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *kvAPI) handleListKeys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func separatorParam(r *httpapi.Request) string {
 	return r.Query.Get("seperator") // the misspelling is part of the API
 }
 
-func (a *api) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *kvAPI) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := r.PathValue("key")
 	if key == "" {
 		return nil, errMissingKey
@@ -213,7 +213,7 @@ func (a *api) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.Re
 	return a.applyChange(ctx, &c)
 }
 
-func (a *api) applyLock(ctx context.Context, l *session.Lock) (*httpapi.Response, error) {
+func (a *kvAPI) applyLock(ctx context.Context, l *session.Lock) (*httpapi.Response, error) {
 	l.Time = time.Now().Unix()
 	v, err := a.Applier.Apply(ctx, session.TypeLock, l)
 	switch {
@@ -225,7 +225,7 @@ func (a *api) applyLock(ctx context.Context, l *session.Lock) (*httpapi.Response
 	return &httpapi.Response{Body: v}, nil
 }
 
-func (a *api) handleDeleteKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *kvAPI) handleDeleteKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	c := kv.Change{Op: kv.Delete, Key: r.PathValue("key")}
 	if err := rejectConflictingParams(r, "recurse", "cas"); err != nil {
 		return nil, err
@@ -251,7 +251,7 @@ func (a *api) handleDeleteKey(ctx context.Context, r *httpapi.Request) (*httpapi
 
 // handlePurgeHistory deletes a key's history and returns the number of deleted versions. It is a separate route, not a
 // parameter of DELETE, because an agent ignores unknown parameters and would report success.
-func (a *api) handlePurgeHistory(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *kvAPI) handlePurgeHistory(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := r.PathValue("key")
 	if key == "" {
 		return nil, errMissingKey
@@ -263,7 +263,7 @@ func (a *api) handlePurgeHistory(ctx context.Context, r *httpapi.Request) (*http
 	return &httpapi.Response{Body: n}, err
 }
 
-func (a *api) applyChange(ctx context.Context, c *kv.Change) (*httpapi.Response, error) {
+func (a *kvAPI) applyChange(ctx context.Context, c *kv.Change) (*httpapi.Response, error) {
 	c.Time = time.Now().Unix()
 	typ := kv.TypeChange
 	if c.Expires != 0 {

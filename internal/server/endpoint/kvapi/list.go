@@ -27,7 +27,7 @@ type listIdentity struct {
 // serveCachedList serves a list request. read reads the list, and body returns its approximate size and its encoder; a
 // nil encode means not found. unfiltered is true if the list does not depend on the token's permissions: all requests
 // then share the encoded list.
-func (a *api) serveCachedList(ctx context.Context, r *httpapi.Request, q listQuery, unfiltered bool, read query.ReadFunc, body func() (size int, encode func(dst []byte) []byte)) (*httpapi.Response, error) {
+func (a *kvAPI) serveCachedList(ctx context.Context, r *httpapi.Request, q listQuery, unfiltered bool, read query.ReadFunc, body func() (size int, encode func(dst []byte) []byte)) (*httpapi.Response, error) {
 	identity := listIdentity{listQuery: q}
 	var cached *httpapi.SharedBody
 	var result query.Result

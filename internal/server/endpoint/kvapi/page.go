@@ -22,7 +22,7 @@ const nextHeader = "X-Ctl-Next"
 const maxPageSize = 10_000
 
 // handleListPage serves a list request with "limit": at most that many keys, starting after the key "after".
-func (a *api) handleListPage(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *kvAPI) handleListPage(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ const totalHeader = "X-Ctl-Total"
 // handleListChangedSince serves a list request with "since": the keys written after that index, for a client that
 // already has the others. Such a client deletes the keys that are missing, so a token that cannot read all keys is
 // denied.
-func (a *api) handleListChangedSince(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *kvAPI) handleListChangedSince(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	since, err := parseUintParam(r, "since")
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ const hiddenPrefix = "\x00"
 
 // authorizeList returns the prefix to list and a filter for the keys that the token is allowed to read; the filter is
 // nil if it can read all of them. It fails if listing itself is denied.
-func (a *api) authorizeList(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
+func (a *kvAPI) authorizeList(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
 	switch {
 	case a.ListPolicy && !auth.Allow(authz.Key, prefix, authz.List):
 		return "", nil, authz.DeniedError(auth, authz.Key, prefix, authz.List)

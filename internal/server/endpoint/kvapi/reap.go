@@ -18,7 +18,7 @@ const (
 // reapTombstones is the leader task that deletes tombstones. It records the latest index at every tick, and deletes
 // tombstones up to the index recorded one TTL ago. A new leader starts without records, so tombstones may live longer
 // but never shorter.
-func (a *api) reapTombstones(ctx context.Context) error {
+func (a *kvAPI) reapTombstones(ctx context.Context) error {
 	indexes := make([]uint64, 0, tombstoneTTL/reapInterval)
 	tick := time.NewTicker(reapInterval)
 	defer tick.Stop()

@@ -76,7 +76,7 @@ type Config struct {
 	ResolvesInPrimary func(token string) bool
 }
 
-type api struct {
+type lineageAPI struct {
 	endpoint.Deps
 	Config
 	client *client.Client
@@ -84,7 +84,7 @@ type api struct {
 
 // New returns the endpoint with the pin table and its routes.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c, client.New(c.API)}
+	a := &lineageAPI{d, c, client.New(c.API)}
 	return endpoint.Endpoint{Module: lineage.Module(), Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.handleListSuspended, Public: true},
 		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.handleAcceptCluster},
@@ -93,7 +93,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 
 // handleListSuspended lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token: in this situation there
 // may be no token that can be resolved.
-func (a *api) handleListSuspended(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *lineageAPI) handleListSuspended(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: a.Guard.ForeignClusters()}, nil
 }
 
@@ -104,7 +104,7 @@ type acceptResponse struct {
 }
 
 // handleAcceptCluster pins the cluster that currently serves the datacenter in the path.
-func (a *api) handleAcceptCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *lineageAPI) handleAcceptCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	datacenter := strings.ToLower(r.PathValue("name"))
 	if err := a.authorizeAccept(ctx, r.Options.Token, datacenter); err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ type permission struct {
 //
 // A datacenter without token replication cannot resolve any token while its primary is foreign. Only the primary can
 // resolve its tokens, so the cluster that is being accepted decides.
-func (a *api) authorizeAccept(ctx context.Context, token, datacenter string) error {
+func (a *lineageAPI) authorizeAccept(ctx context.Context, token, datacenter string) error {
 	denied := authz.Require(ctx, a.Authz, token, authz.ACL, "", authz.Write)
 	if denied == nil {
 		denied = authz.Require(ctx, a.Authz, token, authz.Operator, "", authz.Write)

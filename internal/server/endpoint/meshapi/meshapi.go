@@ -27,11 +27,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-type api struct{ endpoint.Deps }
+type meshAPI struct{ endpoint.Deps }
 
 // New returns the mesh endpoint.
 func New(d endpoint.Deps) endpoint.Endpoint {
-	a := &api{Deps: d}
+	a := &meshAPI{Deps: d}
 	return endpoint.Endpoint{
 		Module: virtualip.Module(),
 		Routes: []httpapi.Route{
@@ -67,7 +67,7 @@ type gatewayService struct {
 	ModifyIndex  uint64
 }
 
-func (a *api) handleListGatewayServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *meshAPI) handleListGatewayServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("gateway")
 	if name == "" {
 		return nil, failure.New(failure.BadRequest, "Missing gateway name")
@@ -99,7 +99,7 @@ func (a *api) handleListGatewayServices(ctx context.Context, r *httpapi.Request)
 
 // handleGetProxyDefaults returns the configuration entries with the defaults for an agent's proxies. The "service"
 // parameters name the proxies' destination services and upstreams.
-func (a *api) handleGetProxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *meshAPI) handleGetProxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ type virtualIPs struct {
 
 // handleGetVirtualIPs returns the virtual IPs of a service, or null if it has none or the token cannot read the
 // service.
-func (a *api) handleGetVirtualIPs(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *meshAPI) handleGetVirtualIPs(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
@@ -153,7 +153,7 @@ type unassignedService struct {
 }
 
 // handleReplaceManualVIPs replaces the manual virtual IPs of a service.
-func (a *api) handleReplaceManualVIPs(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *meshAPI) handleReplaceManualVIPs(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Mesh, "", authz.Write); err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func (a *api) handleReplaceManualVIPs(ctx context.Context, r *httpapi.Request) (
 }
 
 // isMeshService reports whether a service has a virtual IP or should have one.
-func (a *api) isMeshService(ctx context.Context, service string) (found bool, err error) {
+func (a *meshAPI) isMeshService(ctx context.Context, service string) (found bool, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		row, res, err := virtualip.Get(ws, tx, service)
 		if found = row != nil; found || err != nil {

@@ -70,7 +70,7 @@ const assignInterval = 100 * time.Millisecond
 
 // assignMissingVIPs assigns virtual IPs to the services named in configuration entries. A proxy's service gets its IP
 // when the proxy is registered, so the catalog is read only once, for proxies registered by an earlier version.
-func (a *api) assignMissingVIPs(ctx context.Context) error {
+func (a *meshAPI) assignMissingVIPs(ctx context.Context) error {
 	tx, _ := a.DB.Read()
 	registered, err := meshServiceNames(tx)
 	if err != nil {

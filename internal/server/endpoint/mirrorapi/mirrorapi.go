@@ -31,21 +31,21 @@ type mirrorStatus struct {
 	Error string
 }
 
-type api struct {
+type mirrorAPI struct {
 	endpoint.Deps
 	mirrors *mirror.Manager
 }
 
 // New returns the KV mirror endpoint.
 func New(d endpoint.Deps, mirrors *mirror.Manager) endpoint.Endpoint {
-	a := &api{d, mirrors}
+	a := &mirrorAPI{d, mirrors}
 	return endpoint.Endpoint{
 		Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Leader, Handle: a.handleListMirrors}},
 		Tasks:  []leader.Task{{Name: "kv mirrors", Run: mirrors.Run}},
 	}
 }
 
-func (a *api) handleListMirrors(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *mirrorAPI) handleListMirrors(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}

@@ -97,7 +97,7 @@ func (s *settings) toConfig() (autopilot.Config, error) {
 	}, nil
 }
 
-func (a *api) handleGetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleGetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (a *api) handleGetAutopilotConfig(ctx context.Context, r *httpapi.Request) 
 	return &httpapi.Response{Body: newSettingsFromConfig(c)}, nil
 }
 
-func (a *api) handleSetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleSetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ type clusterHealth struct {
 	Servers          []serverHealth
 }
 
-func (a *api) handleGetAutopilotHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleGetAutopilotHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
@@ -225,7 +225,7 @@ type clusterState struct {
 	Voters                     []string
 }
 
-func (a *api) handleGetAutopilotState(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleGetAutopilotState(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}

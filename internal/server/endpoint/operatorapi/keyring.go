@@ -43,7 +43,7 @@ func (p keyPool) String() string {
 }
 
 // keyPools returns the pools, the WAN pool first.
-func (a *api) keyPools() []keyPool {
+func (a *operatorAPI) keyPools() []keyPool {
 	var pools []keyPool
 	if a.WANKeys != nil {
 		pools = append(pools, keyPool{a.WANKeys, true, a.Datacenter})
@@ -65,7 +65,7 @@ type keyringResponse struct {
 // keyBody is the request body of a key change.
 type keyBody struct{ Key string }
 
-func (a *api) keyringRoutes() []httpapi.Route {
+func (a *operatorAPI) keyringRoutes() []httpapi.Route {
 	const pattern = "/v1/operator/keyring"
 	routes := []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Handle: a.handleListGossipKeys},
@@ -110,7 +110,7 @@ func parseLocalOnly(r *httpapi.Request) (bool, error) {
 	return only, nil
 }
 
-func (a *api) handleListGossipKeys(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleListGossipKeys(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	relay, err := parseRelayFactor(r)
 	if err != nil {
 		return nil, err
@@ -223,7 +223,7 @@ func reasonNotToRemoveKey(key string, members []gossip.MemberKeys) string {
 }
 
 // keyChangeHandler returns the handler for a key change. It checks all pools first, then changes them one by one.
-func (a *api) keyChangeHandler(c keyChange) httpapi.Handler {
+func (a *operatorAPI) keyChangeHandler(c keyChange) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Keyring, "", authz.Write); err != nil {
 			return nil, err

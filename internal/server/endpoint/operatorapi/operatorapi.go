@@ -51,7 +51,7 @@ type Config struct {
 	LANKeys, WANKeys KeyPool
 }
 
-type api struct {
+type operatorAPI struct {
 	endpoint.Deps
 	Config
 	keyringMu sync.Mutex // serializes key changes
@@ -59,11 +59,11 @@ type api struct {
 
 // New returns the operator endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{Deps: d, Config: c}
+	a := &operatorAPI{Deps: d, Config: c}
 	return endpoint.Endpoint{Routes: a.routes()}
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *operatorAPI) routes() []httpapi.Route {
 	const configuration = "/v1/operator/autopilot/configuration"
 	return append(a.keyringRoutes(), []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/operator/raft/configuration", Where: httpapi.Server, Handle: a.handleGetRaftConfig},
@@ -78,11 +78,11 @@ func (a *api) routes() []httpapi.Route {
 }
 
 // requireOperatorAccess fails unless the request's token has operator permission.
-func (a *api) requireOperatorAccess(ctx context.Context, r *httpapi.Request, access authz.Access) error {
+func (a *operatorAPI) requireOperatorAccess(ctx context.Context, r *httpapi.Request, access authz.Access) error {
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", access)
 }
 
-func (a *api) gossipServersByRaftID() map[string]gossip.Server {
+func (a *operatorAPI) gossipServersByRaftID() map[string]gossip.Server {
 	known := make(map[string]gossip.Server)
 	for _, s := range a.Servers() {
 		known[s.RaftID] = s

@@ -39,7 +39,7 @@ const (
 	raftProtocol = 3
 )
 
-func (a *api) handleGetRaftConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleGetRaftConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (a *api) handleGetRaftConfig(ctx context.Context, r *httpapi.Request) (*htt
 // waitForConsistentRead waits until this server has applied everything committed before the request, including
 // configurations, unless the request accepts a stale response, which is needed if there is no leader. It does not block
 // for a later change.
-func (a *api) waitForConsistentRead(ctx context.Context, o query.Options) error {
+func (a *operatorAPI) waitForConsistentRead(ctx context.Context, o query.Options) error {
 	o.MinIndex = 0
 	_, err := a.Reader.Read(ctx, o, func(store.WatchSet, *store.Txn) (query.Result, error) {
 		return query.Result{Found: true}, nil
@@ -80,7 +80,7 @@ func (a *api) waitForConsistentRead(ctx context.Context, o query.Options) error 
 	return err
 }
 
-func (a *api) handleTransferLeader(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleTransferLeader(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (a *api) handleTransferLeader(ctx context.Context, r *httpapi.Request) (*ht
 	return &httpapi.Response{Body: struct{ Success bool }{true}}, nil
 }
 
-func (a *api) handleRemovePeer(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleRemovePeer(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	by, value := "id", r.Query.Get("id")
 	switch address := r.Query.Get("address"); {
 	case value == "" && address == "":
@@ -134,7 +134,7 @@ func (a *api) handleRemovePeer(ctx context.Context, r *httpapi.Request) (*httpap
 }
 
 // reduceExpectedVoters lowers the expected number of voters to the current number, after an operator has removed one.
-func (a *api) reduceExpectedVoters(ctx context.Context) error {
+func (a *operatorAPI) reduceExpectedVoters(ctx context.Context) error {
 	tx, _ := a.DB.Read()
 	info, err := clusterinfo.Get(nil, tx)
 	if err != nil {

@@ -69,7 +69,7 @@ func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 	return u
 }
 
-func (a *api) handleGetUsage(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleGetUsage(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}

@@ -77,7 +77,7 @@ type addressFilter struct {
 
 // newAddressFilter returns nil if the servers have loopback addresses themselves: then all clusters are on one host,
 // for a test.
-func newAddressFilter(a *api) (*addressFilter, error) {
+func newAddressFilter(a *peeringAPI) (*addressFilter, error) {
 	isRemote := func(host string) bool {
 		ip, err := netip.ParseAddr(host)
 		return err != nil || !isHostLocal(ip)

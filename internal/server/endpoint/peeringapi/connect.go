@@ -33,7 +33,7 @@ const terminateTimeout = time.Second
 
 // reconcilePeerings is the leader task that connects to the clusters whose tokens were used here, and removes deleted
 // peerings.
-func (a *api) reconcilePeerings(ctx context.Context) error {
+func (a *peeringAPI) reconcilePeerings(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer a.links.beginLeadership(ctx)()
 	var workers sync.WaitGroup
@@ -79,7 +79,7 @@ func (a *api) reconcilePeerings(ctx context.Context) error {
 }
 
 // markDisconnectedPeerings marks peerings as failing if their clusters do not reconnect after a leader change.
-func (a *api) markDisconnectedPeerings(ctx context.Context) {
+func (a *peeringAPI) markDisconnectedPeerings(ctx context.Context) {
 	if !backoff.Sleep(ctx, reconnectTimeout) {
 		return
 	}
@@ -100,7 +100,7 @@ func (a *api) markDisconnectedPeerings(ctx context.Context) {
 }
 
 // setPeeringState changes the state of a peering, and logs the change with its reason.
-func (a *api) setPeeringState(ctx context.Context, p *peering.Peering, state string, reason error) {
+func (a *peeringAPI) setPeeringState(ctx context.Context, p *peering.Peering, state string, reason error) {
 	before := ""
 	err := a.updatePeering(ctx, p.Name, p.ID, func(row *peering.Peering) (deleteImported bool) {
 		before = ""
@@ -124,7 +124,7 @@ func (a *api) setPeeringState(ctx context.Context, p *peering.Peering, state str
 
 // maintainConnection keeps this cluster connected to the one whose token was used, until ctx is canceled or the peer
 // deletes the peering.
-func (a *api) maintainConnection(ctx context.Context, p *peering.Peering) {
+func (a *peeringAPI) maintainConnection(ctx context.Context, p *peering.Peering) {
 	if p.State == peering.Establishing && !backoff.Sleep(ctx, establishDelay) {
 		return
 	}
@@ -157,7 +157,7 @@ func (a *api) maintainConnection(ctx context.Context, p *peering.Peering) {
 }
 
 // connectOnce opens a connection and uses it until it is closed. It always returns an error.
-func (a *api) connectOnce(ctx context.Context, p *peering.Peering) error {
+func (a *peeringAPI) connectOnce(ctx context.Context, p *peering.Peering) error {
 	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
 		return err
@@ -176,7 +176,7 @@ func (a *api) connectOnce(ctx context.Context, p *peering.Peering) error {
 
 // storeRemoteCluster stores the CA roots and addresses that the peer has sent. If from is nil, it rechecks the previous
 // ones.
-func (a *api) storeRemoteCluster(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
+func (a *peeringAPI) storeRemoteCluster(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
 	filter, err := newAddressFilter(a)
 	if err != nil {
 		a.Logger.Warn("cannot check the addresses of another cluster", "peer", p.Name, "error", err)
@@ -223,7 +223,7 @@ const writesPerConnection = 3
 
 // handlePeerConn authenticates an inbound connection from another cluster and uses it until it is closed. admitted is
 // called once, when the connection no longer counts as a pending handshake.
-func (a *api) handlePeerConn(ctx context.Context, raw net.Conn, admitted func()) {
+func (a *peeringAPI) handlePeerConn(ctx context.Context, raw net.Conn, admitted func()) {
 	defer func() { _ = raw.Close() }()
 	admitted = sync.OnceFunc(admitted)
 	defer admitted()
@@ -277,7 +277,7 @@ func (a *api) handlePeerConn(ctx context.Context, raw net.Conn, admitted func())
 }
 
 // recordDisconnect stores a peering's state after an inbound connection has closed.
-func (a *api) recordDisconnect(ctx context.Context, p *peering.Peering, err error) {
+func (a *peeringAPI) recordDisconnect(ctx context.Context, p *peering.Peering, err error) {
 	switch {
 	case errors.Is(err, errPeeringDeleted):
 		a.setPeeringState(ctx, p, peering.Terminated, nil)
@@ -302,7 +302,7 @@ var errUnknownPeering = errors.New("the peering is unknown: it was deleted, or t
 
 // authenticatePeer returns the peering that a connection belongs to. If the Hello has a token's secret, the token is
 // redeemed.
-func (a *api) authenticatePeer(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
+func (a *peeringAPI) authenticatePeer(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
 	tx, _ := a.DB.Read()
 	all, table, err := peering.List(nil, tx)
 	if err != nil {
@@ -331,7 +331,7 @@ func (a *api) authenticatePeer(ctx context.Context, conn *peerlink.Conn, h *peer
 }
 
 // redeemToken consumes a peering's token. From then on, only the cluster that sent h is admitted.
-func (a *api) redeemToken(ctx context.Context, conn *peerlink.Conn, p *peering.Peering, h *peerlink.Hello) (*peering.Peering, error) {
+func (a *peeringAPI) redeemToken(ctx context.Context, conn *peerlink.Conn, p *peering.Peering, h *peerlink.Hello) (*peering.Peering, error) {
 	if err := peerlink.CheckRoots(h.From.Roots, time.Now()); err != nil {
 		return nil, err
 	}
@@ -367,7 +367,7 @@ func (a *api) redeemToken(ctx context.Context, conn *peerlink.Conn, p *peering.P
 }
 
 // terminateAndDeletePeering notifies the peer that a peering is deleted, and deletes it with all imported services.
-func (a *api) terminateAndDeletePeering(ctx context.Context, p *peering.Peering) {
+func (a *peeringAPI) terminateAndDeletePeering(ctx context.Context, p *peering.Peering) {
 	if l := a.links.get(p.ID); l != nil {
 		if l.send(&peerlink.Message{Ended: true}) == nil {
 			select { // the other side closes the connection

@@ -22,7 +22,7 @@ var errPeeringDeleted = errors.New("the peering was deleted")
 
 // exchangeServices sends exported services and stores imported ones until the connection is closed. It returns the
 // reason.
-func (a *api) exchangeServices(ctx context.Context, p *peering.Peering, l *link) error {
+func (a *peeringAPI) exchangeServices(ctx context.Context, p *peering.Peering, l *link) error {
 	a.setPeeringState(ctx, p, peering.Active, nil)
 	stop := context.AfterFunc(ctx, func() { _ = l.conn.Close() }) // unblocks receiveMessages
 	defer stop()
@@ -38,7 +38,7 @@ func (a *api) exchangeServices(ctx context.Context, p *peering.Peering, l *link)
 }
 
 // sendHeartbeats sends heartbeats, with the server addresses if they have changed.
-func (a *api) sendHeartbeats(ctx context.Context, l *link) error {
+func (a *peeringAPI) sendHeartbeats(ctx context.Context, l *link) error {
 	sent := l.addresses
 	for backoff.Sleep(ctx, peerlink.HeartbeatInterval) {
 		m := &peerlink.Message{}
@@ -86,7 +86,7 @@ const exportBatchDelay = 10 * time.Millisecond
 const maxExportBytes = 256 << 10
 
 // exportServices sends the exported services, and then every change, until ctx is canceled.
-func (a *api) exportServices(ctx context.Context, p *peering.Peering, l *link) error {
+func (a *peeringAPI) exportServices(ctx context.Context, p *peering.Peering, l *link) error {
 	e := &exporter{link: l, cluster: l.cluster, services: map[string]*exportedState{}}
 	for {
 		ws := store.WatchSet{}

@@ -45,7 +45,7 @@ type peerLimits struct {
 	slowLog, ignoredLog rate.Sometimes
 }
 
-func (a *api) limitsForPeering(id string) *peerLimits {
+func (a *peeringAPI) limitsForPeering(id string) *peerLimits {
 	const interval = time.Minute
 	r, _ := a.limits.LoadOrStore(id, &peerLimits{
 		writes:     rate.NewLimiter(maxWritesPerSecond, maxWriteBurst),
@@ -56,7 +56,7 @@ func (a *api) limitsForPeering(id string) *peerLimits {
 }
 
 // waitForWriteQuota waits until the peer is allowed to cause n more writes.
-func (a *api) waitForWriteQuota(ctx context.Context, p *peering.Peering, n int) error {
+func (a *peeringAPI) waitForWriteQuota(ctx context.Context, p *peering.Peering, n int) error {
 	r := a.limitsForPeering(p.ID)
 	if r.writes.Tokens() < float64(n) {
 		r.slowLog.Do(func() {
@@ -70,7 +70,7 @@ func (a *api) waitForWriteQuota(ctx context.Context, p *peering.Peering, n int) 
 // importer stores what a peer sends over a connection. Changes that arrive while it is rate-limited are merged, so that
 // their result is stored and nothing is lost.
 type importer struct {
-	*api
+	*peeringAPI
 	p    *peering.Peering
 	link *link
 	// ready is signaled when changes are pending, and taken after they were taken.
@@ -93,8 +93,8 @@ type pendingChanges struct {
 	services map[string]*peering.ReceivedUpdate
 }
 
-func newImporter(a *api, p *peering.Peering, l *link) *importer {
-	return &importer{api: a, p: p, link: l, ready: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
+func newImporter(a *peeringAPI, p *peering.Peering, l *link) *importer {
+	return &importer{peeringAPI: a, p: p, link: l, ready: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
 }
 
 // receiveMessages reads messages until the connection fails or the other cluster deletes the peering.
@@ -239,7 +239,7 @@ func (i *importer) storeChanges(ctx context.Context, from *pendingChanges) error
 	if err := i.checkTotalSize(tx, from.size); err != nil {
 		return err
 	}
-	filter, err := newAddressFilter(i.api)
+	filter, err := newAddressFilter(i.peeringAPI)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ type importLog struct {
 
 func newImportLog(t *testing.T) *importLog {
 	l := &importLog{t: t}
-	a := &api{
+	a := &peeringAPI{
 		Deps: endpoint.Deps{DB: storetest.Open(t, catalog.Module(), peering.Module()), Applier: l},
 		Config: Config{
 			Host:        "127.0.0.1",

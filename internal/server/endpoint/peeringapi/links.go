@@ -166,7 +166,7 @@ const (
 )
 
 // servePeerListeners accepts connections from other clusters until ctx is canceled.
-func (a *api) servePeerListeners(ctx context.Context, ready func()) error {
+func (a *peeringAPI) servePeerListeners(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -184,7 +184,7 @@ func (a *api) servePeerListeners(ctx context.Context, ready func()) error {
 	return nil
 }
 
-func (a *api) acceptLoop(ctx context.Context, ln net.Listener, handshakes chan struct{}, perIP *connlimit.Limiter, running *sync.WaitGroup) {
+func (a *peeringAPI) acceptLoop(ctx context.Context, ln net.Listener, handshakes chan struct{}, perIP *connlimit.Limiter, running *sync.WaitGroup) {
 	for ctx.Err() == nil {
 		conn, err := ln.Accept()
 		if err != nil {

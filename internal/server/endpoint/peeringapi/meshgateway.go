@@ -20,14 +20,14 @@ import (
 )
 
 // peersThroughGateways reports whether peering connections go through mesh gateways.
-func (a *api) peersThroughGateways() bool {
+func (a *peeringAPI) peersThroughGateways() bool {
 	tx, _ := a.DB.Read()
 	return peering.PeersThroughGateways(nil, tx)
 }
 
 // advertisedAddresses returns the addresses at which peers reach this cluster's servers, the leader first, and the
 // leader's address. Behind mesh gateways, it returns the gateways' addresses; the gateways route to the leader.
-func (a *api) advertisedAddresses() (addresses []string, leader string) {
+func (a *peeringAPI) advertisedAddresses() (addresses []string, leader string) {
 	if !a.peersThroughGateways() {
 		return a.Servers()
 	}
@@ -49,7 +49,7 @@ func gatewayAddresses(all []peering.Gateway) (list []string) {
 var errNoGateway = failure.New(failure.Unavailable, "the configuration entry mesh contains PeerThroughMeshGateways, but no mesh gateway of this datacenter is healthy: run one with `ctl connect proxy -gateway=mesh -register`")
 
 // newPeerDialer returns the function that connects to the servers of a peer.
-func (a *api) newPeerDialer(p *peering.Peering) peerlink.Dialer {
+func (a *peeringAPI) newPeerDialer(p *peering.Peering) peerlink.Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		if a.peersThroughGateways() {
 			return a.dialGateway(ctx)
@@ -63,7 +63,7 @@ func (a *api) newPeerDialer(p *peering.Peering) peerlink.Dialer {
 }
 
 // dialGateway connects to a mesh gateway of this cluster, which selects the server by the name in the TLS handshake.
-func (a *api) dialGateway(ctx context.Context) (net.Conn, error) {
+func (a *peeringAPI) dialGateway(ctx context.Context) (net.Conn, error) {
 	tx, _ := a.DB.Read()
 	all, err := peering.LANGateways(nil, tx)
 	if err != nil {
@@ -86,7 +86,7 @@ func (a *api) dialGateway(ctx context.Context) (net.Conn, error) {
 }
 
 // dialTarget returns the cluster that a peering connects to.
-func (a *api) dialTarget(p *peering.Peering) peerlink.Target {
+func (a *peeringAPI) dialTarget(p *peering.Peering) peerlink.Target {
 	// A gateway selects one of the addresses, as a load balancer does.
 	return peerlink.Target{Cluster: p.Remote, Addresses: p.Addresses, Explicit: p.Given || a.peersThroughGateways()}
 }
@@ -99,7 +99,7 @@ const (
 )
 
 // dialWithToken connects to the cluster whose token is being redeemed, and sends h.
-func (a *api) dialWithToken(ctx context.Context, p *peering.Peering, h peerlink.Hello) (*peerlink.Conn, *peerlink.Welcome, error) {
+func (a *peeringAPI) dialWithToken(ctx context.Context, p *peering.Peering, h peerlink.Hello) (*peerlink.Conn, *peerlink.Welcome, error) {
 	if a.peersThroughGateways() {
 		a.establishing.Store(p.Remote.ServerName, p.Addresses)
 		defer a.establishing.Delete(p.Remote.ServerName)
@@ -114,7 +114,7 @@ func (a *api) dialWithToken(ctx context.Context, p *peering.Peering, h peerlink.
 
 // handleListPeeringServers returns the addresses to which mesh gateways forward peering connections, by TLS server
 // name. There are none unless the mesh is configured to peer through gateways.
-func (a *api) handleListPeeringServers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleListPeeringServers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}

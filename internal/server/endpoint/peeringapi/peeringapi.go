@@ -66,7 +66,7 @@ type Config struct {
 // more than 100,000 instances.
 const maxImportedBytes = 128 << 20
 
-type api struct {
+type peeringAPI struct {
 	endpoint.Deps
 	Config
 	identity *peerlink.Identity
@@ -86,7 +86,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if c.LookupIP == nil {
 		c.LookupIP = net.DefaultResolver.LookupNetIP
 	}
-	a := &api{Deps: d, Config: c, identity: &peerlink.Identity{DB: d.DB, Datacenter: d.Datacenter}}
+	a := &peeringAPI{Deps: d, Config: c, identity: &peerlink.Identity{DB: d.DB, Datacenter: d.Datacenter}}
 	a.Logger = d.Logger.With(logging.KeyComponent, "agent.peering")
 	e := endpoint.Endpoint{Module: peering.Module(), Routes: a.routes()}
 	if !c.Disabled {
@@ -98,7 +98,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	return e
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *peeringAPI) routes() []httpapi.Route {
 	const one = "/v1/peering/{name}"
 	// The leader has the connections, and therefore their state.
 	return []httpapi.Route{
@@ -116,7 +116,7 @@ func (a *api) routes() []httpapi.Route {
 var errDisabled = failure.New(failure.Invalid, "peering is disabled on the servers: set peering.enabled to true")
 
 // requirePeeringAccess fails unless peering is enabled and the token has the given access to it.
-func (a *api) requirePeeringAccess(ctx context.Context, r *httpapi.Request, access authz.Access) error {
+func (a *peeringAPI) requirePeeringAccess(ctx context.Context, r *httpapi.Request, access authz.Access) error {
 	if a.Disabled {
 		return errDisabled
 	}
@@ -156,7 +156,7 @@ type remoteInfo struct {
 }
 
 // newPeeringResponse converts a peering to its API representation.
-func (a *api) newPeeringResponse(tx *store.Txn, p *peering.Peering, exports peering.Exports) (*peeringResponse, error) {
+func (a *peeringAPI) newPeeringResponse(tx *store.Txn, p *peering.Peering, exports peering.Exports) (*peeringResponse, error) {
 	o := &peeringResponse{
 		ID: p.ID, Name: p.Name, Meta: p.Meta, State: p.State, PeerID: p.PeerID, PeerCAPems: p.Remote.Roots,
 		CreateIndex: p.CreateIndex, ModifyIndex: p.ModifyIndex, Remote: remoteInfo{Datacenter: p.Remote.Datacenter},
@@ -182,7 +182,7 @@ func (a *api) newPeeringResponse(tx *store.Txn, p *peering.Peering, exports peer
 	return o, nil
 }
 
-func (a *api) handleListPeerings(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleListPeerings(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
@@ -209,7 +209,7 @@ func (a *api) handleListPeerings(ctx context.Context, r *httpapi.Request) (*http
 	return &httpapi.Response{Meta: &meta, Body: all}, err
 }
 
-func (a *api) handleGetPeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleGetPeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
@@ -235,7 +235,7 @@ func (a *api) handleGetPeering(ctx context.Context, r *httpapi.Request) (*httpap
 
 // handleDeletePeering marks the peering as deleted. The leader task notifies the peer, and then removes the imported
 // services and the peering.
-func (a *api) handleDeletePeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleDeletePeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -258,7 +258,7 @@ var errPeeringNotFound = failure.New(failure.NotFound, "the peering does not exi
 // updatePeering modifies a peering: edit receives a copy of the current row, and reports whether the imported services
 // must be deleted. Nothing is written if edit changes nothing. It fails with errPeeringNotFound if the peering does not
 // exist or, unless id is "", has a different ID.
-func (a *api) updatePeering(ctx context.Context, name, id string, edit func(p *peering.Peering) (deleteImported bool)) error {
+func (a *peeringAPI) updatePeering(ctx context.Context, name, id string, edit func(p *peering.Peering) (deleteImported bool)) error {
 	return a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		if old == nil || id != "" && old.ID != id {
 			return nil, errPeeringNotFound
@@ -274,7 +274,7 @@ func (a *api) updatePeering(ctx context.Context, name, id string, edit func(p *p
 
 // proposeChange writes the change that decide returns for the current row of a peering, which is nil if there is none. It calls decide
 // again if the row has changed in the meantime, and writes nothing if decide returns nil. decide does not set Name and Was.
-func (a *api) proposeChange(ctx context.Context, name string, decide func(old *peering.Peering) (*peering.Change, error)) error {
+func (a *peeringAPI) proposeChange(ctx context.Context, name string, decide func(old *peering.Peering) (*peering.Change, error)) error {
 	for {
 		tx, _ := a.DB.Read()
 		old, _, err := peering.Get(nil, tx, name)
@@ -306,7 +306,7 @@ func clustersEqual(a, b peering.Cluster) bool {
 }
 
 // handleListTrustedPeers lists the peers with their CA certificates, for a service's proxies.
-func (a *api) handleListTrustedPeers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleListTrustedPeers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Write); err != nil {
 		return nil, err
@@ -328,7 +328,7 @@ type exportedService struct {
 }
 
 // handleListExportedServices lists the exported services, sorted by name.
-func (a *api) handleListExportedServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleListExportedServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Mesh, "", authz.Read); err != nil {
 		return nil, err
 	}

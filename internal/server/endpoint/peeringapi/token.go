@@ -104,7 +104,7 @@ func decodeBody(r *httpapi.Request, into any) error {
 }
 
 // handleGenerateToken creates a peering, or finds the one with the name, and returns a new token for it.
-func (a *api) handleGenerateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleGenerateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body struct {
 		PeerName                string
 		Partition               string
@@ -159,7 +159,7 @@ func (a *api) handleGenerateToken(ctx context.Context, r *httpapi.Request) (*htt
 }
 
 // checkListenersReachable fails if the port accepts only local connections, so that a token would be useless.
-func (a *api) checkListenersReachable(advertised []string) error {
+func (a *peeringAPI) checkListenersReachable(advertised []string) error {
 	if slices.ContainsFunc(advertised, isLoopbackAddress) {
 		return nil // a cluster on one host
 	}
@@ -181,7 +181,7 @@ func isLoopbackAddress(address string) bool {
 }
 
 // storeTokenSecret stores the secret of a new token, and returns the ID of its peering.
-func (a *api) storeTokenSecret(ctx context.Context, name string, meta catalog.Labels, secret string) (id string, err error) {
+func (a *peeringAPI) storeTokenSecret(ctx context.Context, name string, meta catalog.Labels, secret string) (id string, err error) {
 	err = a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		c := &peering.Change{Peering: &peering.Peering{ID: uuid.NewString(), State: peering.Pending}}
 		switch {
@@ -216,7 +216,7 @@ func hashSecret(secret string) []byte {
 
 // handleEstablishPeering redeems another cluster's token. It returns after that cluster has accepted the token; the
 // leader task then opens the connection.
-func (a *api) handleEstablishPeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleEstablishPeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -291,7 +291,7 @@ func checkReplaceable(old *peering.Peering) error {
 }
 
 // storeEstablishedPeering stores a peering whose token the other cluster has accepted.
-func (a *api) storeEstablishedPeering(ctx context.Context, name string, accepted *peering.Peering) error {
+func (a *peeringAPI) storeEstablishedPeering(ctx context.Context, name string, accepted *peering.Peering) error {
 	return a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		if err := checkReplaceable(old); err != nil {
 			return nil, err

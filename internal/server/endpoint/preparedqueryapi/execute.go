@@ -52,7 +52,7 @@ type job struct {
 }
 
 // resolveQuery returns the definition for a requested name with its variables replaced.
-func (a *api) resolveQuery(ctx context.Context, r *httpapi.Request) (d *preparedquery.Definition, meta query.Meta, err error) {
+func (a *preparedQueryAPI) resolveQuery(ctx context.Context, r *httpapi.Request) (d *preparedquery.Definition, meta query.Meta, err error) {
 	name := r.PathValue("id")
 	var q *preparedquery.Query
 	o := r.Options
@@ -78,7 +78,7 @@ func newResponseMetadata(meta query.Meta, filtered bool) httpapi.Metadata {
 	return httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader, ConsistencyLevel: meta.Mode.String(), ResultsFilteredByACLs: filtered}
 }
 
-func (a *api) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	d, meta, err := a.resolveQuery(ctx, r)
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (a *api) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*http
 	}{d, newResponseMetadata(meta, false)}}, nil
 }
 
-func (a *api) handleExecuteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleExecuteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	d, meta, err := a.resolveQuery(ctx, r)
 	if err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func (a *api) handleExecuteQuery(ctx context.Context, r *httpapi.Request) (*http
 }
 
 // handleExecuteLocal executes a query on behalf of a server in another datacenter.
-func (a *api) handleExecuteLocal(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleExecuteLocal(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var j job
 	if err := r.DecodeBody(&j, true); err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func (a *api) handleExecuteLocal(ctx context.Context, r *httpapi.Request) (*http
 
 // resolveNearNode returns the node that a value of "near" describes: the receiving agent, the node with the
 // client's address, or the one with this name.
-func (a *api) resolveNearNode(r *httpapi.Request, value string) (node string, err error) {
+func (a *preparedQueryAPI) resolveNearNode(r *httpapi.Request, value string) (node string, err error) {
 	switch value {
 	case "_agent":
 		return r.Agent, nil
@@ -176,7 +176,7 @@ func (a *api) resolveNearNode(r *httpapi.Request, value string) (node string, er
 }
 
 // executeLocal returns the matching instances of this datacenter as JSON, and whether there are any.
-func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes json.RawMessage, found, filtered bool, err error) {
+func (a *preparedQueryAPI) executeLocal(ctx context.Context, j *job, token string) (nodes json.RawMessage, found, filtered bool, err error) {
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		return nil, false, false, err
@@ -229,7 +229,7 @@ func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes jso
 }
 
 // listInstanceHealth returns the instances of a query's service, from this cluster or imported from a peer.
-func (a *api) listInstanceHealth(tx *store.Txn, s *preparedquery.Service) ([]catalog.Health, error) {
+func (a *preparedQueryAPI) listInstanceHealth(tx *store.Txn, s *preparedquery.Service) ([]catalog.Health, error) {
 	if s.Peer == "" {
 		return catalog.InstanceHealths(tx, catalog.Target{Service: s.Service, Connect: s.Connect})
 	}
@@ -271,7 +271,7 @@ func containsLabels(labels catalog.Labels, wanted map[string]string) bool {
 }
 
 // executeFailover queries other datacenters and peers in order, until one has matching instances.
-func (a *api) executeFailover(ctx context.Context, j *job, token string, out *executeResponse) {
+func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *job, token string, out *executeResponse) {
 	remoteJob := *j
 	remoteJob.Near, remoteJob.Service.Peer = "", "" // each target determines its peer
 	body, err := json.Marshal(&remoteJob)
@@ -302,7 +302,7 @@ func (a *api) executeFailover(ctx context.Context, j *job, token string, out *ex
 
 // failoverTargets returns the datacenters and peers to query, in order. Each datacenter appears once; unknown ones and
 // the local one are omitted.
-func (a *api) failoverTargets(f *preparedquery.Failover) (list []preparedquery.Target) {
+func (a *preparedQueryAPI) failoverTargets(f *preparedquery.Failover) (list []preparedquery.Target) {
 	known := a.Datacenters()
 	add := func(t preparedquery.Target) {
 		isRemote := t.Datacenter != "" && t.Datacenter != a.Datacenter && slices.Contains(known, t.Datacenter)

@@ -34,21 +34,21 @@ type Config struct {
 	Imported func(ws store.WatchSet, tx *store.Txn, peer, service string) (*catalog.Head, func() []catalog.Health, query.Result, error)
 }
 
-type api struct {
+type preparedQueryAPI struct {
 	endpoint.Deps
 	Config
 }
 
 // New returns the prepared query endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c}
+	a := &preparedQueryAPI{d, c}
 	return endpoint.Endpoint{Module: preparedquery.Module(), Routes: a.routes()}
 }
 
 // RunPath is the internal route that executes a query in the receiver's datacenter only.
 const RunPath = "/v1/internal/query/run"
 
-func (a *api) routes() []httpapi.Route {
+func (a *preparedQueryAPI) routes() []httpapi.Route {
 	const one = "/v1/query/{id}"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/query", Where: httpapi.Server, Handle: a.handleListQueries, Consistency: true},
@@ -64,11 +64,11 @@ func (a *api) routes() []httpapi.Route {
 
 var errNotFound = failure.New(failure.NotFound, "Query not found")
 
-func (a *api) handleListQueries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleListQueries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveDefinitions(ctx, r, preparedquery.List)
 }
 
-func (a *api) handleGetQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleGetQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
 	if len(id) != 36 {
 		return nil, failure.New(failure.Invalid, "failed prepared query lookup: index error: UUID must be 36 characters")
@@ -84,7 +84,7 @@ func (a *api) handleGetQuery(ctx context.Context, r *httpapi.Request) (*httpapi.
 
 // serveDefinitions returns the definitions that the token is allowed to read. Unnamed queries are shown only to clients
 // that know the ID or have acl:write.
-func (a *api) serveDefinitions(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*preparedquery.Query, query.Result, error)) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) serveDefinitions(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*preparedquery.Query, query.Result, error)) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func (a *api) serveDefinitions(ctx context.Context, r *httpapi.Request, find fun
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-func (a *api) handleCreateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleCreateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	d, err := preparedquery.Parse(r.Body)
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func (a *api) handleCreateQuery(ctx context.Context, r *httpapi.Request) (*httpa
 	return &httpapi.Response{Body: struct{ ID string }{d.ID}}, nil
 }
 
-func (a *api) handleUpdateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleUpdateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	d, err := preparedquery.Parse(r.Body)
 	if err != nil {
 		return nil, err
@@ -154,14 +154,14 @@ func (a *api) handleUpdateQuery(ctx context.Context, r *httpapi.Request) (*httpa
 	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, row)
 }
 
-func (a *api) handleDeleteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *preparedQueryAPI) handleDeleteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, &preparedquery.Query{ID: r.PathValue("id")})
 }
 
 // replaceOrDeleteQuery overwrites an existing query or, if row has no definition, deletes it. The log entry contains the ModifyIndex
 // of the version that was authorized, so that it does not affect a query that was renamed or deleted meanwhile. If the
 // request has the parameter cas, the query must have this ModifyIndex.
-func (a *api) replaceOrDeleteQuery(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
+func (a *preparedQueryAPI) replaceOrDeleteQuery(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
@@ -203,7 +203,7 @@ func wrapApplyError(err error) error {
 }
 
 // getExistingQuery returns the query with an ID, or fails if there is none.
-func (a *api) getExistingQuery(ctx context.Context, id string) (q *preparedquery.Query, err error) {
+func (a *preparedQueryAPI) getExistingQuery(ctx context.Context, id string) (q *preparedquery.Query, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		q, res, err = preparedquery.Get(ws, tx, id)
 		return res, err
@@ -216,7 +216,7 @@ func (a *api) getExistingQuery(ctx context.Context, id string) (q *preparedquery
 
 // buildAuthorizedRow returns the row for a definition. It fails with failure.PermissionDenied unless the token can
 // write all names that the query matches: a template matches every name that begins with its own.
-func (a *api) buildAuthorizedRow(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) (*preparedquery.Query, error) {
+func (a *preparedQueryAPI) buildAuthorizedRow(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) (*preparedquery.Query, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -239,7 +239,7 @@ func (a *api) buildAuthorizedRow(ctx context.Context, r *httpapi.Request, d *pre
 }
 
 // authorizeStoredQuery fails with failure.PermissionDenied unless the token is allowed to overwrite or delete a query.
-func (a *api) authorizeStoredQuery(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
+func (a *preparedQueryAPI) authorizeStoredQuery(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
 	switch {
 	case q.Name == "" && !q.Template:
 		return a.authorizeSession(ctx, auth, q.Session)
@@ -252,7 +252,7 @@ func (a *api) authorizeStoredQuery(ctx context.Context, auth authz.Authorizer, q
 
 // authorizeSession fails with failure.PermissionDenied unless the token can write a session, which owns the unnamed
 // queries bound to it. Their IDs are no proof of ownership: every client that executes a query knows its ID.
-func (a *api) authorizeSession(ctx context.Context, auth authz.Authorizer, id string) error {
+func (a *preparedQueryAPI) authorizeSession(ctx context.Context, auth authz.Authorizer, id string) error {
 	var s *session.Session
 	_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		s, res, err = session.Get(nil, tx, id)

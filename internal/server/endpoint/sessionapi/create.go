@@ -76,7 +76,7 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 }
 
 // parseCreateRequest returns the session that a request describes, without an ID.
-func (a *api) parseCreateRequest(r *httpapi.Request) (*session.Session, error) {
+func (a *sessionAPI) parseCreateRequest(r *httpapi.Request) (*session.Session, error) {
 	c := creation{LockDelay: lockDelay(defaultLockDelay)}
 	if len(r.Body) > 0 {
 		if err := r.DecodeBody(&c, true); err != nil {
@@ -118,7 +118,7 @@ func (a *api) parseCreateRequest(r *httpapi.Request) (*session.Session, error) {
 
 // authorizeCreate fails with failure.PermissionDenied unless the token is allowed to create a session and read its
 // checks, whose state the session reveals. serfHealth, the default, needs no permission of its own.
-func (a *api) authorizeCreate(ctx context.Context, r *httpapi.Request, s *session.Session) error {
+func (a *sessionAPI) authorizeCreate(ctx context.Context, r *httpapi.Request, s *session.Session) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err

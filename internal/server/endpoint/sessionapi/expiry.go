@@ -187,7 +187,7 @@ func (e *expiryTracker) removeExpired(sessions []string) {
 }
 
 // runSessionExpiry is the leader task that expires sessions and lock-delays.
-func (a *api) runSessionExpiry(ctx context.Context) error {
+func (a *sessionAPI) runSessionExpiry(ctx context.Context) error {
 	stop, err := a.expiry.start(a.DB)
 	if err != nil {
 		return err
@@ -220,7 +220,7 @@ func (a *api) runSessionExpiry(ctx context.Context) error {
 }
 
 // unlockSessionKeys unlocks the keys of sessions, for [failpoint.SeparateUnlock].
-func (a *api) unlockSessionKeys(ctx context.Context, sessions []string) {
+func (a *sessionAPI) unlockSessionKeys(ctx context.Context, sessions []string) {
 	tx, _ := a.DB.Read()
 	entries, _, _ := kv.List(ctx, nil, tx, "") // fails only if ctx is canceled
 	for _, e := range entries {
@@ -232,7 +232,7 @@ func (a *api) unlockSessionKeys(ctx context.Context, sessions []string) {
 
 // tryApplyExpiry applies a command that expires sessions or lock-delays, and reports whether it succeeded. After a
 // failure, their deadlines fire again.
-func (a *api) tryApplyExpiry(ctx context.Context, typ uint8, body codec.Message) bool {
+func (a *sessionAPI) tryApplyExpiry(ctx context.Context, typ uint8, body codec.Message) bool {
 	_, err := a.Applier.Apply(ctx, typ, body)
 	if err != nil && ctx.Err() == nil && !failure.Is(err, failure.NoLeader) {
 		a.Logger.Warn("the end of sessions or lock-delays could not be written, and is written again", logging.KeyError, err)

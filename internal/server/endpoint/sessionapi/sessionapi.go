@@ -28,7 +28,7 @@ type Config struct {
 	MinTTL time.Duration
 }
 
-type api struct {
+type sessionAPI struct {
 	endpoint.Deps
 	Config
 	expiry expiryTracker
@@ -39,11 +39,11 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if d.Logger != nil {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.sessions")
 	}
-	a := &api{Deps: d, Config: c}
+	a := &sessionAPI{Deps: d, Config: c}
 	return endpoint.Endpoint{Module: session.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "sessions", Run: a.runSessionExpiry}}}
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *sessionAPI) routes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.handleCreateSession, Permissions: authz.PermissionsFor(authz.Write, authz.Session)},
 		{Method: "PUT", Pattern: "/v1/session/destroy/{id}", Where: httpapi.Leader, Handle: a.handleDestroySession},
@@ -56,7 +56,7 @@ func (a *api) routes() []httpapi.Route {
 
 var errMissingSession = failure.New(failure.BadRequest, failure.TextMissingSession)
 
-func (a *api) handleCreateSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *sessionAPI) handleCreateSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	s, err := a.parseCreateRequest(r)
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (a *api) handleCreateSession(ctx context.Context, r *httpapi.Request) (*htt
 	return &httpapi.Response{Body: struct{ ID string }{s.ID}}, nil
 }
 
-func (a *api) handleDestroySession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *sessionAPI) handleDestroySession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	s, err := a.getSessionForWrite(ctx, r)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (a *api) handleDestroySession(ctx context.Context, r *httpapi.Request) (*ht
 	return &httpapi.Response{Body: true}, nil
 }
 
-func (a *api) handleRenewSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *sessionAPI) handleRenewSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	s, err := a.getSessionForWrite(ctx, r)
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (a *api) handleRenewSession(ctx context.Context, r *httpapi.Request) (*http
 }
 
 // getSessionForWrite returns the session in the path if the token is allowed to write it, or nil if it does not exist.
-func (a *api) getSessionForWrite(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
+func (a *sessionAPI) getSessionForWrite(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
 	id := r.PathValue("id")
 	if id == "" {
 		return nil, errMissingSession
@@ -130,7 +130,7 @@ func (a *api) getSessionForWrite(ctx context.Context, r *httpapi.Request) (s *se
 	return s, nil
 }
 
-func (a *api) handleGetSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *sessionAPI) handleGetSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
 	if id == "" {
 		return nil, errMissingSession
@@ -144,7 +144,7 @@ func (a *api) handleGetSession(ctx context.Context, r *httpapi.Request) (*httpap
 	})
 }
 
-func (a *api) handleListNodeSessions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *sessionAPI) handleListNodeSessions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
@@ -154,13 +154,13 @@ func (a *api) handleListNodeSessions(ctx context.Context, r *httpapi.Request) (*
 	})
 }
 
-func (a *api) handleListSessions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *sessionAPI) handleListSessions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveSessions(ctx, r, session.List)
 }
 
 // serveSessions returns the sessions that find selects and the token can read, with their locks if the request has
 // ?locks.
-func (a *api) serveSessions(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*session.Session, query.Result, error)) (*httpapi.Response, error) {
+func (a *sessionAPI) serveSessions(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*session.Session, query.Result, error)) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err

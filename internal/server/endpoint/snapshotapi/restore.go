@@ -20,7 +20,7 @@ const finishTimeout = 10 * time.Second
 
 // handleFinishRestore restores an uploaded archive. It responds with whether the restore has finished; if not, the
 // request must be repeated.
-func (a *api) handleFinishRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleFinishRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (a *api) handleFinishRestore(ctx context.Context, r *httpapi.Request) (*htt
 	}
 }
 
-func (a *api) acquireRestoreLock() error {
+func (a *snapshotAPI) acquireRestoreLock() error {
 	a.transfers.mu.Lock()
 	defer a.transfers.mu.Unlock()
 	if a.transfers.restoring {
@@ -66,7 +66,7 @@ func (a *api) acquireRestoreLock() error {
 	return nil
 }
 
-func (a *api) releaseRestoreLock() {
+func (a *snapshotAPI) releaseRestoreLock() {
 	a.transfers.mu.Lock()
 	defer a.transfers.mu.Unlock()
 	a.transfers.restoring = false
@@ -77,7 +77,7 @@ func (a *api) releaseRestoreLock() {
 const maxInFlightEntries = 4
 
 // restoreFromUpload validates the whole archive, and then replaces the state of all servers with its content.
-func (a *api) restoreFromUpload(ctx context.Context, from *upload) error {
+func (a *snapshotAPI) restoreFromUpload(ctx context.Context, from *upload) error {
 	start := time.Now()
 	meta, err := from.finish()
 	if err != nil {
@@ -140,7 +140,7 @@ func minIndexFromClock(now time.Time) store.Index {
 
 // raiseIndexesAfterRecovery is the leader task that treats a recovery from raft/peers.json as a restore. The surviving servers may lack
 // writes that clients have seen, so their indexes must not be used again, and agents must resynchronize.
-func (a *api) raiseIndexesAfterRecovery(ctx context.Context) error {
+func (a *snapshotAPI) raiseIndexesAfterRecovery(ctx context.Context) error {
 	generation := a.Recovery()
 	if generation == 0 {
 		return nil
@@ -169,7 +169,7 @@ const busyTimeout = time.Minute
 
 // applyWithRetry applies an entry, and retries while too many bytes are waiting for the log. A few large rows are enough
 // for that.
-func (a *api) applyWithRetry(ctx context.Context, typ uint8, body codec.Message) error {
+func (a *snapshotAPI) applyWithRetry(ctx context.Context, typ uint8, body codec.Message) error {
 	retry, deadline := backoff.New(10*time.Millisecond, 200*time.Millisecond), time.Now().Add(busyTimeout)
 	for {
 		_, err := a.Applier.Apply(ctx, typ, body)
@@ -179,7 +179,7 @@ func (a *api) applyWithRetry(ctx context.Context, typ uint8, body codec.Message)
 	}
 }
 
-func (a *api) applyStageEntry(ctx context.Context, s *store.Stage) error {
+func (a *snapshotAPI) applyStageEntry(ctx context.Context, s *store.Stage) error {
 	err := a.applyWithRetry(ctx, store.TypeStage, s)
 	if err == nil {
 		return nil
@@ -196,7 +196,7 @@ const discardInterval = time.Minute
 
 // discardAbandonedRestores is the leader task that frees the memory of a restore that failed here or on a previous
 // leader.
-func (a *api) discardAbandonedRestores(ctx context.Context) error {
+func (a *snapshotAPI) discardAbandonedRestores(ctx context.Context) error {
 	for {
 		if a.DB.PendingRestoreID() != "" && a.acquireRestoreLock() == nil {
 			err := a.applyStageEntry(ctx, &store.Stage{})

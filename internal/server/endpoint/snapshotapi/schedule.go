@@ -33,7 +33,7 @@ type scheduleStatus struct {
 }
 
 // handleGetSchedule returns the status of the scheduled snapshots.
-func (a *api) handleGetSchedule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleGetSchedule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (a *api) handleGetSchedule(ctx context.Context, r *httpapi.Request) (*httpa
 }
 
 // runScheduledSnapshots saves snapshots on the schedule while this server is the leader.
-func (a *api) runScheduledSnapshots(ctx context.Context) error {
+func (a *snapshotAPI) runScheduledSnapshots(ctx context.Context) error {
 	return a.Schedule.Run(ctx, a.describeCluster, func(ctx context.Context, w io.Writer) error {
 		state, meta, err := a.readState(ctx, query.Options{})
 		if err != nil {
@@ -66,7 +66,7 @@ func (a *api) runScheduledSnapshots(ctx context.Context) error {
 	})
 }
 
-func (a *api) describeCluster() backup.Cluster {
+func (a *snapshotAPI) describeCluster() backup.Cluster {
 	tx, _ := a.DB.Read()
 	info, _ := clusterinfo.Get(nil, tx) // without an ID, no snapshot is removed
 	c := backup.Cluster{ID: info.ID}

@@ -50,7 +50,7 @@ type Config struct {
 	Schedule *backup.Scheduler
 }
 
-type api struct {
+type snapshotAPI struct {
 	endpoint.Deps
 	Config
 	localClient *client.Client
@@ -62,7 +62,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if d.Logger != nil {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.snapshots")
 	}
-	a := &api{Deps: d, Config: c, localClient: client.New(c.LocalAPI)}
+	a := &snapshotAPI{Deps: d, Config: c, localClient: client.New(c.LocalAPI)}
 	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{
 		{Name: "abandoned restores", Run: a.discardAbandonedRestores},
 		{Name: "recovery", Run: a.raiseIndexesAfterRecovery},
@@ -79,7 +79,7 @@ const (
 // chunkBytes is the size of a chunk.
 const chunkBytes = 1 << 20
 
-func (a *api) routes() []httpapi.Route {
+func (a *snapshotAPI) routes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/snapshot", Where: httpapi.Local, Handle: a.handleSaveSnapshot},
 		{Method: http.MethodPut, Pattern: "/v1/snapshot", Where: httpapi.Local, Handle: a.handleRestoreSnapshot, StreamBody: true},
@@ -109,7 +109,7 @@ type beginResponse struct {
 	LastContact time.Duration
 }
 
-func (a *api) handleSaveSnapshot(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleSaveSnapshot(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx) // to the internal routes
 	o := client.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
 	if r.Has("stale") {
@@ -138,7 +138,7 @@ func (a *api) handleSaveSnapshot(ctx context.Context, r *httpapi.Request) (*http
 	}}, nil
 }
 
-func (a *api) handleRestoreSnapshot(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleRestoreSnapshot(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx) // to the internal routes
 	o := client.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
 	var b beginResponse

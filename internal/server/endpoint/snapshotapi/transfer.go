@@ -116,12 +116,12 @@ func (s *transferSet) markComplete(t *transfer) {
 }
 
 // requireManagementAccess fails unless the token has acl:write, because an archive contains all secrets.
-func (a *api) requireManagementAccess(ctx context.Context, r *httpapi.Request) error {
+func (a *snapshotAPI) requireManagementAccess(ctx context.Context, r *httpapi.Request) error {
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.ACL, "", authz.Write)
 }
 
 // readState returns the state to save, with its index.
-func (a *api) readState(ctx context.Context, o query.Options) (state *store.Txn, meta query.Meta, err error) {
+func (a *snapshotAPI) readState(ctx context.Context, o query.Options) (state *store.Txn, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		state = tx
 		return query.Result{Index: store.LatestIndex(tx)}, nil
@@ -130,7 +130,7 @@ func (a *api) readState(ctx context.Context, o query.Options) (state *store.Txn,
 }
 
 // newArchiveWriter returns a function that writes an archive of a state.
-func (a *api) newArchiveWriter(state *store.Txn, index uint64) func(io.Writer) error {
+func (a *snapshotAPI) newArchiveWriter(state *store.Txn, index uint64) func(io.Writer) error {
 	description := snapshot.Meta{Version: 1, Index: index}
 	a.Describe(&description)
 	return func(w io.Writer) error {
@@ -138,7 +138,7 @@ func (a *api) newArchiveWriter(state *store.Txn, index uint64) func(io.Writer) e
 	}
 }
 
-func (a *api) handleBeginSave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleBeginSave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func (a *api) handleBeginSave(ctx context.Context, r *httpapi.Request) (*httpapi
 }
 
 // handleReadChunk returns the next chunk of an archive, or the previous one again. An empty chunk marks the end.
-func (a *api) handleReadChunk(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleReadChunk(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	at, err := parseOffsetParam(r)
 	if err == nil {
 		err = a.requireManagementAccess(ctx, r)
@@ -203,7 +203,7 @@ func newChunkResponse(b []byte) *httpapi.Response {
 	return &httpapi.Response{ContentType: httpapi.GzipType, Raw: b}
 }
 
-func (a *api) handleBeginRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleBeginRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
@@ -221,7 +221,7 @@ func (a *api) handleBeginRestore(ctx context.Context, r *httpapi.Request) (*http
 }
 
 // handleWriteChunk appends a chunk to an archive. A duplicate chunk is ignored.
-func (a *api) handleWriteChunk(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleWriteChunk(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	at, err := parseOffsetParam(r)
 	if err == nil {
 		err = a.requireManagementAccess(ctx, r)

@@ -23,7 +23,7 @@ type upload struct {
 }
 
 // newUpload prepares a server to receive an archive. The caller must call close.
-func (a *api) newUpload() (*upload, error) {
+func (a *snapshotAPI) newUpload() (*upload, error) {
 	file, err := os.CreateTemp(a.Dir, "snapshot-*.tmp")
 	if err != nil {
 		return nil, wrapDiskFullError(err)
@@ -49,7 +49,7 @@ var errConsulArchive = failure.New(failure.Invalid, "the archive was made by Con
 	"`ctl migrate` copies the state of a running Consul cluster, or of a snapshot that `consul snapshot decode` has decoded")
 
 // newStateWriter returns a function that checks a state and writes it to the file.
-func (r *upload) newStateWriter(a *api) func(io.Reader) error {
+func (r *upload) newStateWriter(a *snapshotAPI) func(io.Reader) error {
 	return func(in io.Reader) error {
 		state := bufio.NewReader(in)
 		if first, err := state.Peek(1); err == nil && first[0] >= 0x80 { // MessagePack

@@ -24,26 +24,26 @@ type Cluster interface {
 	Peers() []string
 }
 
-type api struct{ cluster Cluster }
+type statusAPI struct{ cluster Cluster }
 
 // New returns the status endpoint. On a client agent c is nil.
 func New(c Cluster) endpoint.Endpoint {
-	a := &api{c}
+	a := &statusAPI{c}
 	return endpoint.Endpoint{Routes: a.routes()}
 }
 
-func (a *api) routes() []httpapi.Route {
+func (a *statusAPI) routes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: a.handleGetLeader, Public: true, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/status/peers", Where: httpapi.Server, Handle: a.handleListPeers, Public: true, Unscoped: true},
 	}
 }
 
-func (a *api) handleGetLeader(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *statusAPI) handleGetLeader(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: a.cluster.Leader()}, nil
 }
 
-func (a *api) handleListPeers(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *statusAPI) handleListPeers(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	peers := a.cluster.Peers()
 	if peers == nil {
 		return nil, failure.New(failure.Unavailable, failure.TextNoLeader)

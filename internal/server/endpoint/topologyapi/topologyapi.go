@@ -29,14 +29,14 @@ type Config struct {
 	DefaultAllow bool
 }
 
-type api struct {
+type topologyAPI struct {
 	endpoint.Deps
 	Config
 }
 
 // New returns the topology endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c}
+	a := &topologyAPI{d, c}
 	return endpoint.Endpoint{Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/ctl/topology", Where: httpapi.Server, Consistency: true, Handle: a.handleGetTopology},
 	}}
@@ -44,7 +44,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 
 // handleGetTopology returns the Topology of ?service. With ?to=NAME it includes the connections to that service even if
 // there is neither an upstream nor an intention for them.
-func (a *api) handleGetTopology(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *topologyAPI) handleGetTopology(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Disabled {
 		return nil, failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
 	}

@@ -41,7 +41,7 @@ type operation struct {
 
 // decodeOperations decodes the operations of a request. It fails with failure.TooLarge if there are more than MaxOps, without
 // keeping the others in memory.
-func (a *api) decodeOperations(body []byte) ([]operation, error) {
+func (a *txnAPI) decodeOperations(body []byte) ([]operation, error) {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	var ops []operation
@@ -87,7 +87,7 @@ func wrapParseError(err error) error {
 
 // routeByAccess returns where a transaction runs: on any server if it is read-only, otherwise on the leader. Any server
 // rejects a body that cannot be parsed.
-func (a *api) routeByAccess(r *httpapi.Request) httpapi.Placement {
+func (a *txnAPI) routeByAccess(r *httpapi.Request) httpapi.Placement {
 	ops, _ := a.decodeOperations(r.Body)
 	for i := range ops {
 		if o := (&txn.Op{}); ops[i].setObjectAndVerb(o) && !o.IsReadOnly() {
@@ -129,7 +129,7 @@ func isReadOnly(ops []*txn.Op) bool {
 }
 
 // parseTxnRequest returns the operations of a request.
-func (a *api) parseTxnRequest(r *httpapi.Request) ([]*txn.Op, error) {
+func (a *txnAPI) parseTxnRequest(r *httpapi.Request) ([]*txn.Op, error) {
 	list, err := a.decodeOperations(r.Body)
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (a *api) parseTxnRequest(r *httpapi.Request) ([]*txn.Op, error) {
 	return ops, nil
 }
 
-func (a *api) convertOperation(j *operation) (*txn.Op, error) {
+func (a *txnAPI) convertOperation(j *operation) (*txn.Op, error) {
 	o := &txn.Op{}
 	if !j.setObjectAndVerb(o) {
 		return nil, failure.New(failure.BadRequest, "Failed to parse body: an operation has only one of KV, Node, Service and Check")

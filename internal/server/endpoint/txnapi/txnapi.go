@@ -39,14 +39,14 @@ type Config struct {
 	Complete func(ctx context.Context, s *catalog.Service) error
 }
 
-type api struct {
+type txnAPI struct {
 	endpoint.Deps
 	Config
 }
 
 // New returns the transaction endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
-	a := &api{d, c}
+	a := &txnAPI{d, c}
 	return endpoint.Endpoint{Module: txn.Module(), Routes: []httpapi.Route{{
 		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.routeByAccess, Handle: a.handleApplyTxn,
 		Permissions: authz.PermissionsFor(authz.Read, authz.Key, authz.Service, authz.Node),
@@ -69,7 +69,7 @@ type opResult struct {
 	Check   any           `json:",omitempty"`
 }
 
-func (a *api) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *txnAPI) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	ops, err := a.parseTxnRequest(r)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (a *api) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpapi.
 
 // applyWriteTxn authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
 // rejected or failed.
-func (a *api) applyWriteTxn(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
+func (a *txnAPI) applyWriteTxn(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
 	var p *authorizedTxn
 	// A stale read is enough, because Apply checks the scope again.
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
@@ -123,7 +123,7 @@ func (a *api) applyWriteTxn(ctx context.Context, auth authz.Authorizer, scope *c
 }
 
 // proposeTxn applies a transaction, with the newest command that all servers support if it writes the catalog.
-func (a *api) proposeTxn(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
+func (a *txnAPI) proposeTxn(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
 	if slices.ContainsFunc(t.Ops, (*txn.Op).WritesCatalog) {
 		for _, typ := range []uint8{txn.TypeStrictApply, txn.TypeScopedApply} {
 			results, err := a.Applier.Apply(ctx, typ, &txn.ScopedTxn{Scope: *scope, Txn: *t})
@@ -136,7 +136,7 @@ func (a *api) proposeTxn(ctx context.Context, scope *catalog.Scope, t *txn.Txn) 
 }
 
 // completeCatalogOps adds what only the leader knows to the operations that write the catalog.
-func (a *api) completeCatalogOps(ctx context.Context, ops []*txn.Op) error {
+func (a *txnAPI) completeCatalogOps(ctx context.Context, ops []*txn.Op) error {
 	for _, o := range ops {
 		if a.Member != nil && o.WritesCatalog() {
 			_, address, _ := a.Member(nodeNameForOp(o))
@@ -152,7 +152,7 @@ func (a *api) completeCatalogOps(ctx context.Context, ops []*txn.Op) error {
 	return nil
 }
 
-func (a *api) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth authz.Authorizer, ops []*txn.Op) (*httpapi.Response, error) {
+func (a *txnAPI) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth authz.Authorizer, ops []*txn.Op) (*httpapi.Response, error) {
 	var found []txn.Result
 	var failed txn.Errors
 	var p *authorizedTxn
@@ -219,7 +219,7 @@ func convertResult(x *txn.Result) (out opResult) {
 }
 
 // notifyAgentsOfRemovals sends a hint to the agents whose services or checks were removed.
-func (a *api) notifyAgentsOfRemovals(ops []*txn.Op) {
+func (a *txnAPI) notifyAgentsOfRemovals(ops []*txn.Op) {
 	if a.Hint == nil {
 		return
 	}
