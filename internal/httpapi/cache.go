@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -26,10 +27,12 @@ const (
 )
 
 // CacheHitHeader returns the response headers for a ?cached request whose data was in the cache. age is in seconds.
-func CacheHitHeader(age string) http.Header { return http.Header{"X-Cache": {cacheHit}, "Age": {age}} }
+func CacheHitHeader(age string) http.Header {
+	return http.Header{api.CacheHeader: {cacheHit}, "Age": {age}}
+}
 
 // CacheMissHeader returns the response headers for a ?cached request whose data had to be loaded.
-func CacheMissHeader() http.Header { return http.Header{"X-Cache": {cacheMiss}} }
+func CacheMissHeader() http.Header { return http.Header{api.CacheHeader: {cacheMiss}} }
 
 // serveFromCacheOrDispatch serves c on the agent that received it from a client.
 func (m *Mux) serveFromCacheOrDispatch(ctx context.Context, c routedRequest) *encodedResponse {

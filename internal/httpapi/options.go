@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -181,7 +182,7 @@ func extractToken(q url.Values, h http.Header) (token string, inQuery bool) {
 			return t, true
 		}
 	}
-	if t := firstHeaderValue(h, "X-Consul-Token"); t != "" {
+	if t := firstHeaderValue(h, api.TokenHeader); t != "" {
 		return t, false
 	}
 	auth := firstHeaderValue(h, "Authorization")

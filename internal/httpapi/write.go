@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 const (
@@ -43,25 +45,25 @@ func (a *encodedResponse) forEachHeader(set func(key, value string)) {
 		set("Content-Type", a.contentType)
 	}
 	if a.meta != nil {
-		set("X-Consul-Index", strconv.FormatUint(max(a.meta.Index, 1), 10))
-		set("X-Consul-Knownleader", strconv.FormatBool(a.meta.KnownLeader))
-		set("X-Consul-Lastcontact", strconv.FormatInt(a.meta.LastContact.Milliseconds(), 10))
+		set(api.IndexHeader, strconv.FormatUint(max(a.meta.Index, 1), 10))
+		set(api.KnownLeaderHeader, strconv.FormatBool(a.meta.KnownLeader))
+		set(api.LastContactHeader, strconv.FormatInt(a.meta.LastContact.Milliseconds(), 10))
 		set("X-Consul-Query-Backend", "blocking-query")
 		if a.meta.Restored > 0 {
-			set("X-Ctl-Restore-Index", strconv.FormatUint(a.meta.Restored, 10))
+			set(api.RestoreIndexHeader, strconv.FormatUint(a.meta.Restored, 10))
 		}
 		if a.consistency {
 			set("X-Consul-Effective-Consistency", a.meta.Mode.String())
 		}
 	}
 	if a.hidden {
-		set("X-Consul-Results-Filtered-By-Acls", "true")
+		set(api.FilteredHeader, "true")
 	}
 	if a.incomplete {
-		set("X-Ctl-Incomplete", "true")
+		set(api.IncompleteHeader, "true")
 	}
 	if a.cacheStatus != "" {
-		set("X-Cache", a.cacheStatus)
+		set(api.CacheHeader, a.cacheStatus)
 	}
 	if a.location != "" {
 		set("Location", a.location)

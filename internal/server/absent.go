@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -41,7 +42,7 @@ func (r *reconciler) healthyNodes() (map[string]*absentNode, error) {
 	}
 	nodes := map[string]*absentNode{}
 	for _, c := range checks {
-		if c.CheckID != catalog.SerfHealth || c.Status == catalog.Critical {
+		if c.CheckID != api.SerfHealthCheckID || c.Status == api.Critical {
 			continue
 		}
 		node, err := catalog.NodeByName(tx, c.Node)
@@ -79,7 +80,7 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 			if _, err := r.apply(ctx, catalog.TypeRegister, &catalog.Registration{
 				Node:           *node,
 				SkipNodeUpdate: true,
-				Checks:         []*catalog.Check{newSerfCheck(catalog.Critical, outputFailed)},
+				Checks:         []*catalog.Check{newSerfCheck(api.Critical, outputFailed)},
 				At:             time.Now().Unix(),
 			}); err != nil {
 				return 0, err

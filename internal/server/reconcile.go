@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
@@ -295,7 +296,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		if err := r.replaceNode(ctx, m, node, since); err != nil {
 			return err
 		}
-		err := r.registerMember(ctx, m, catalog.Passing, outputAlive)
+		err := r.registerMember(ctx, m, api.Passing, outputAlive)
 		if isServer && (m.Status == gossip.StatusAlive || r.isLeaveOverdue(&m)) {
 			err = errors.Join(err, r.addPeer(ctx, server))
 		}
@@ -319,7 +320,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		if node != nil && hasOtherID(node, &m) && node.Address != m.Addr && r.hasNameConflict(node, since) {
 			return nameConflictError(node, &m)
 		}
-		return r.registerMember(ctx, m, catalog.Critical, outputFailed)
+		return r.registerMember(ctx, m, api.Critical, outputFailed)
 	case gossip.StatusLeft:
 		if isServer {
 			err = r.removePeer(ctx, server)
@@ -337,7 +338,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 // by its agent after the leave, so the agent has probably restarted: the call then fails until rejoinGracePeriod after
 // since. Otherwise the agent's services would be missing until its next full sync.
 func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node *catalog.Node, since time.Time) error {
-	health, err := catalog.CheckByID(tx, node.Node, catalog.SerfHealth)
+	health, err := catalog.CheckByID(tx, node.Node, api.SerfHealthCheckID)
 	if err != nil {
 		return err
 	}
@@ -393,7 +394,7 @@ func checkNotExternal(tx *store.Txn, m *gossip.Member, n *catalog.Node) error {
 	if registeredByAgent(n, m) {
 		return nil
 	}
-	health, err := catalog.CheckByID(tx, n.Node, catalog.SerfHealth)
+	health, err := catalog.CheckByID(tx, n.Node, api.SerfHealthCheckID)
 	if err != nil {
 		return err
 	}
@@ -439,12 +440,12 @@ func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *cat
 		return nil
 	}
 	tx, _ := r.db.Read()
-	health, err := catalog.CheckByID(tx, node.Node, catalog.SerfHealth)
+	health, err := catalog.CheckByID(tx, node.Node, api.SerfHealthCheckID)
 	if err != nil {
 		return err
 	}
 	otherHost := hasOtherID(node, &m) && node.Address != m.Addr
-	if otherHost && health != nil && health.Status != catalog.Critical && r.hasNameConflict(node, since) {
+	if otherHost && health != nil && health.Status != api.Critical && r.hasNameConflict(node, since) {
 		return nameConflictError(node, &m)
 	}
 	_, isServer := gossip.ServerFromMember(m)
@@ -479,20 +480,20 @@ func (r *reconciler) removeReplacedServer(ctx context.Context, node *catalog.Nod
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(services, func(s *catalog.Service) bool { return s.ID == serverServiceID })
+	i := slices.IndexFunc(services, func(s *catalog.Service) bool { return s.ID == api.ConsulService })
 	if i < 0 {
 		return nil
 	}
 	if err := r.removeReplacedPeer(ctx, node.ID, net.JoinHostPort(node.Address, strconv.Itoa(services[i].Port))); err != nil || isServer {
 		return err
 	}
-	_, err = r.apply(ctx, catalog.TypeDeregister, &catalog.Removal{Node: node.Node, ServiceID: serverServiceID})
+	_, err = r.apply(ctx, catalog.TypeDeregister, &catalog.Removal{Node: node.Node, ServiceID: api.ConsulService})
 	return err
 }
 
 func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status, output string) error {
 	reg := memberRegistration(m, r.dc, status, output)
-	if status == catalog.Critical {
+	if status == api.Critical {
 		reg.Service = nil // a failed server has not confirmed its tags
 	}
 	tx, _ := r.db.Read()
@@ -503,7 +504,7 @@ func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status
 	if known != nil {
 		// The agent of an existing node maintains its tagged addresses and metadata itself. A
 		// failed agent has no new ones.
-		reg.SkipNodeUpdate = status == catalog.Critical || known.ID == reg.Node.ID && known.Address == reg.Node.Address
+		reg.SkipNodeUpdate = status == api.Critical || known.ID == reg.Node.ID && known.Address == reg.Node.Address
 		if known.Address == reg.Node.Address {
 			reg.Node.TaggedAddresses, reg.Node.Meta = known.TaggedAddresses, known.Meta
 		}
@@ -587,11 +588,8 @@ func memberRegistration(m gossip.Member, dc, status, output string) *catalog.Reg
 }
 
 func newSerfCheck(status, output string) *catalog.Check {
-	return &catalog.Check{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: status, Output: output}
+	return &catalog.Check{CheckID: api.SerfHealthCheckID, Name: api.SerfHealthCheckName, Status: status, Output: output}
 }
-
-// serverServiceID is the ID and the name of the service that represents a server.
-const serverServiceID = "consul"
 
 func newServerService(m gossip.Member, s gossip.Server) *catalog.Service {
 	port := 0
@@ -600,7 +598,7 @@ func newServerService(m gossip.Member, s gossip.Server) *catalog.Service {
 	}
 	version, _, _ := strings.Cut(s.Build, ":")
 	return &catalog.Service{
-		ID: serverServiceID, Service: serverServiceID, Port: port,
+		ID: api.ConsulService, Service: api.ConsulService, Port: port,
 		Weights: catalog.Weights{Passing: 1, Warning: 1},
 		Meta: catalog.Labels{
 			"version":               version,
@@ -640,7 +638,7 @@ func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[strin
 	for _, c := range checks {
 		name := strings.ToLower(c.Node)
 		switch {
-		case c.CheckID != catalog.SerfHealth || memberNames[name]:
+		case c.CheckID != api.SerfHealthCheckID || memberNames[name]:
 		case early && !r.seen[name]:
 			absent = true
 		default:

@@ -17,6 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/antientropy"
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -247,7 +248,7 @@ func TestChangesSyncImmediatelyAndIdleWritesNothing(t *testing.T) {
 		w.expectWrites(t, "register node")
 		w.registerService(t, `{"name":"web","port":80,"checks":[{"ttl":"10h"},{"name":"b","checkid":"b","ttl":"10h"}]}`)
 		w.expectWrites(t, "register web b service:web:1")
-		if err := w.state.UpdateTTL("b", checks.Passing, "ok"); err != nil {
+		if err := w.state.UpdateTTL("b", api.Passing, "ok"); err != nil {
 			t.Fatal(err)
 		}
 		w.expectWrites(t, "register b")
@@ -305,13 +306,13 @@ func TestOutputOnlyChangeIsDeferred(t *testing.T) {
 		w.registerService(t, `{"name":"web","check":{"ttl":"10h","status":"passing"}}`)
 		waitForSync()
 		w.catalog.takeWrites()
-		if err := w.state.UpdateTTL("service:web", checks.Passing, "first"); err != nil {
+		if err := w.state.UpdateTTL("service:web", api.Passing, "first"); err != nil {
 			t.Fatal(err)
 		}
 		waitForSync()
 		w.expectWrites(t, "register service:web")
 		start := time.Now()
-		if err := w.state.UpdateTTL("service:web", checks.Passing, "new"); err != nil {
+		if err := w.state.UpdateTTL("service:web", api.Passing, "new"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(149 * time.Second)
@@ -321,7 +322,7 @@ func TestOutputOnlyChangeIsDeferred(t *testing.T) {
 		if took := time.Since(start); took < 150*time.Second {
 			t.Errorf("told after %s", took)
 		}
-		if err := w.state.UpdateTTL("service:web", checks.Critical, "newer"); err != nil {
+		if err := w.state.UpdateTTL("service:web", api.Critical, "newer"); err != nil {
 			t.Fatal(err)
 		}
 		w.expectWrites(t, "register service:web")
@@ -573,7 +574,7 @@ func TestDriftIsDetectedAfterIdlePeriod(t *testing.T) {
 			{"a service is lost", func(c *fakeCatalog) { delete(c.services, "web"); delete(c.checks, "service:web") }, []string{"register web service:web"}},
 			{"a check differs", func(c *fakeCatalog) {
 				row := *c.checks["service:web"]
-				row.Status = checks.Passing
+				row.Status = api.Passing
 				c.checks["service:web"] = &row
 			}, []string{"register service:web"}},
 			{"something strange is there", func(c *fakeCatalog) { c.services["stray"] = &local.Service{ID: "stray", Service: "stray"} }, []string{"deregister stray"}},

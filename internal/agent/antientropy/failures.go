@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
@@ -23,7 +23,7 @@ const blockedNote = "\nThe token of this registration is denied, so a recovery w
 // they already have for the same service, only its status and output, and only for the worse; or they start maintenance.
 func (s *Syncer) reportFailingChecks(ctx context.Context, list []*local.Check) error {
 	for _, c := range list {
-		if c.Status == checks.Passing {
+		if c.Status == api.Passing {
 			continue
 		}
 		body, err := json.Marshal(map[string]string{

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
@@ -83,17 +83,17 @@ func TestAgentTokenOnlyDeregistersAndReportsFailures(t *testing.T) {
 				w.withDeletedToken(rules)
 				w.registerService(`{"Name":"web","Port":1,"Token":"job","Check":{"TTL":"1000h","Notes":"new"}}`)
 				for _, step := range []struct{ report, want string }{
-					{checks.Warning, checks.Warning},
-					{checks.Critical, checks.Critical},
-					{checks.Warning, checks.Critical},
-					{checks.Passing, checks.Critical},
+					{api.Warning, api.Warning},
+					{api.Critical, api.Critical},
+					{api.Warning, api.Critical},
+					{api.Passing, api.Critical},
 				} {
 					c := w.updateCheck(step.report)
 					if c.Status != step.want || !strings.HasPrefix(c.Output, "it is "+step.want+"\n") || c.Notes != "" {
 						t.Errorf("after %s: the catalog has %+v, want only the status and output of %s", step.report, c, step.want)
 					}
 				}
-				w.updateCheck(checks.Critical)
+				w.updateCheck(api.Critical)
 				before := w.index
 				time.Sleep(10 * time.Minute)
 				if waitForSync(); w.index != before {
@@ -120,15 +120,15 @@ func TestRegistrationIsBlockedUntilItHasAValidToken(t *testing.T) {
 		if got, want := w.listBlocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
 			t.Errorf("before any change: blocked %+v, want %+v", got, want)
 		}
-		w.updateCheck(checks.Critical)
-		w.updateCheck(checks.Passing)
+		w.updateCheck(api.Critical)
+		w.updateCheck(api.Passing)
 		time.Sleep(10 * time.Minute)
 		check.Reason, check.OutOfSync = "403: ACL not found", true
 		if got, want := w.listBlocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
 			t.Errorf("after a recovery: blocked %+v, want %+v", got, want)
 		}
 		w.registerService(`{"Name":"web","Token":"new","Check":{"TTL":"1000h"}}`)
-		if c, got := w.updateCheck(checks.Passing), w.listBlocked(); c.Status != checks.Passing || len(got) > 0 {
+		if c, got := w.updateCheck(api.Passing), w.listBlocked(); c.Status != api.Passing || len(got) > 0 {
 			t.Errorf("with a new token: status %s, blocked %+v, want passing and nothing", c.Status, got)
 		}
 	})
@@ -183,7 +183,7 @@ func TestServicesSyncWhileTheAgentTokenIsDenied(t *testing.T) {
 					t.Errorf("before the next sync: blocked %+v, want the agent's token", got)
 				}
 				then(w)
-				for _, status := range []string{checks.Critical, checks.Passing} {
+				for _, status := range []string{api.Critical, api.Passing} {
 					if c := w.updateCheck(status); c.Status != status {
 						t.Errorf("the catalog has the status %s, want %s", c.Status, status)
 					}
@@ -220,7 +220,7 @@ func TestDeniedAgentTokenKeepsTheStatusOfChecksWithoutAResult(t *testing.T) {
 		tokens.agentDeleted.Store(true)
 		w.startAgent()
 		tx, _ := w.db.Read()
-		if c, err := servers.CheckByID(tx, "n1", "port"); c == nil || c.Status != checks.Passing {
+		if c, err := servers.CheckByID(tx, "n1", "port"); c == nil || c.Status != api.Passing {
 			t.Errorf("the catalog has %+v, %v, want a passing check", c, err)
 		}
 	})

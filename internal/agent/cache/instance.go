@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
@@ -134,9 +135,9 @@ func newInstance(node *Node, row *catalog.Health) Instance {
 // parseHealth converts the status of a check; an unknown one counts as critical.
 func parseHealth(status string) Health {
 	switch status {
-	case catalog.Passing:
+	case api.Passing:
 		return Passing
-	case catalog.Warning:
+	case api.Warning:
 		return Warning
 	}
 	return Critical

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
@@ -281,7 +282,7 @@ func (s *Store) fetchReply(ctx context.Context, k key, index uint64, stale bool,
 		return reply{}, err
 	}
 	r := reply{index: resp.Index, knownLeader: resp.KnownLeader, lastContact: resp.LastContact}
-	r.restored = resp.Header.Get("X-Ctl-Restore-Index")
+	r.restored = resp.Header.Get(api.RestoreIndexHeader)
 	r.content, err = decodeContent(k, resp.Body, old)
 	return r, err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
@@ -18,14 +19,14 @@ type AliasedCheck struct {
 // AliasStatus returns the status and output of an alias: the worst status among checks, and which check has it.
 func AliasStatus(checks []AliasedCheck) (status, output string) {
 	if len(checks) == 0 {
-		return Passing, "No checks found."
+		return api.Passing, "No checks found."
 	}
-	status, output = Passing, "All checks passing."
+	status, output = api.Passing, "All checks passing."
 	for _, c := range checks {
-		if c.Status == Critical || (c.Status == Warning && status == Passing) {
+		if c.Status == api.Critical || (c.Status == api.Warning && status == api.Passing) {
 			status, output = c.Status, fmt.Sprintf("Aliased check %q failing: %s", c.Name, c.Output)
 		}
-		if status == Critical {
+		if status == api.Critical {
 			break
 		}
 	}
@@ -41,7 +42,7 @@ func (r *Runner) aliasProbe(d *Definition) probe {
 	absent, index := false, uint64(0)
 	return func(ctx context.Context) (string, string) {
 		if r.cfg.API == nil {
-			return Critical, "this agent cannot follow other nodes"
+			return api.Critical, "this agent cannot follow other nodes"
 		}
 		var (
 			err         error
@@ -62,12 +63,12 @@ func (r *Runner) aliasProbe(d *Definition) probe {
 		}
 		if err != nil {
 			absent, index = false, 0
-			return Critical, fmt.Sprintf("Failure checking node %q: %s", d.AliasNode, err)
+			return api.Critical, fmt.Sprintf("Failure checking node %q: %s", d.AliasNode, err)
 		}
 		notFound := node.notFoundOutput(d)
 		if absent = notFound != ""; absent {
 			index = nodeIndex
-			return Critical, notFound
+			return api.Critical, notFound
 		}
 		index = checksIndex
 		return AliasStatus(slices.DeleteFunc(aliased, func(c AliasedCheck) bool { return c.ServiceID != "" && c.ServiceID != d.AliasService }))

@@ -32,6 +32,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -224,7 +225,7 @@ func (r *Runner) startDueChecks(ctx context.Context, running *sync.WaitGroup) ti
 	}
 	r.mu.Unlock()
 	for _, s := range expired {
-		s.notifier.Update(s.id, Critical, r.outputUnlessDiscarded(ttlExpiredOutput(s.output)))
+		s.notifier.Update(s.id, api.Critical, r.outputUnlessDiscarded(ttlExpiredOutput(s.output)))
 	}
 	for _, s := range inline {
 		r.runInline(ctx, running, s)
@@ -335,7 +336,7 @@ const maxOutputOverhead = 1 << 10
 // applyThresholds counts a result and returns the status to publish, or "" for none.
 func (s *scheduledCheck) applyThresholds(status string) string {
 	d := s.def
-	if status != Critical {
+	if status != api.Critical {
 		s.failures = 0
 		s.successes = min(s.successes+1, max(d.SuccessBeforePassing, 1))
 		if s.successes >= d.SuccessBeforePassing {
@@ -351,9 +352,9 @@ func (s *scheduledCheck) applyThresholds(status string) string {
 	}
 	switch {
 	case s.failures >= d.FailuresBeforeCritical:
-		return Critical
+		return api.Critical
 	case s.failures >= warnAt:
-		return Warning
+		return api.Warning
 	}
 	return ""
 }

@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"go.uber.org/goleak"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -65,7 +67,7 @@ func TestTTL(t *testing.T) {
 	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 		r.Start("c", &Definition{TTL: Duration(10 * time.Second)}, h)
 		time.Sleep(9 * time.Second)
-		if err := r.Report("c", Passing, "fine"); err != nil {
+		if err := r.Report("c", api.Passing, "fine"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(9 * time.Second)
@@ -74,13 +76,13 @@ func TestTTL(t *testing.T) {
 		expectResults(t, h, "c critical TTL expired (last output before timeout follows): fine")
 		time.Sleep(time.Minute)
 		expectResults(t, h)
-		if err := r.Report("no", Passing, ""); err == nil || err.Error() != `CheckID "no" does not have associated TTL` {
+		if err := r.Report("no", api.Passing, ""); err == nil || err.Error() != `CheckID "no" does not have associated TTL` {
 			t.Errorf("unknown check: %v", err)
 		}
 		r.Start("d", &Definition{TTL: Duration(time.Second)}, h)
 		time.Sleep(2 * time.Second)
 		expectResults(t, h, "d critical TTL expired")
-		if err := r.Report("d", Passing, strings.Repeat("x", 5000)); err != nil {
+		if err := r.Report("d", api.Passing, strings.Repeat("x", 5000)); err != nil {
 			t.Fatal(err)
 		}
 		if got := h.take(); len(got) != 1 || !strings.HasSuffix(got[0], "x ... (captured 4096 of 5000 bytes)") {
@@ -115,7 +117,7 @@ func TestThresholds(t *testing.T) {
 		{"successes before passing", Definition{SuccessBeforePassing: 3}, "cppcpppp", "c--c--pp"},
 		{"a warning counts as success", Definition{SuccessBeforePassing: 2}, "cww", "c-w"},
 	}
-	states := map[byte]string{'p': Passing, 'w': Warning, 'c': Critical}
+	states := map[byte]string{'p': api.Passing, 'w': api.Warning, 'c': api.Critical}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
@@ -177,7 +179,7 @@ func TestConcurrentChecksAreLimited(t *testing.T) {
 			}
 			<-ctx.Done()
 			now.Add(-1)
-			return Critical, "timeout"
+			return api.Critical, "timeout"
 		}
 		for i := range maxRunning + 100 {
 			r.startProbe(fmt.Sprint(i), &Definition{HTTP: "x", Interval: Duration(time.Minute)}, h, hang)
@@ -199,7 +201,7 @@ func TestStopDropsTheResult(t *testing.T) {
 	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 		r.startProbe("c", &Definition{HTTP: "x", Interval: Duration(time.Second)}, h, func(ctx context.Context) (string, string) {
 			<-ctx.Done()
-			return Critical, "late"
+			return api.Critical, "late"
 		})
 		time.Sleep(1500 * time.Millisecond)
 		r.Stop("c")
@@ -215,14 +217,14 @@ func TestInlineProbe(t *testing.T) {
 		r.checks["c"].inlineProbe = func() (string, string, probe) {
 			switch tries++; tries {
 			case 1:
-				return Passing, "at once", nil
+				return api.Passing, "at once", nil
 			case 2:
-				return "", "", func(context.Context) (string, string) { return Critical, "after a while" }
+				return "", "", func(context.Context) (string, string) { return api.Critical, "after a while" }
 			}
 			r.Stop("c")
 			return "", "", func(ctx context.Context) (string, string) {
 				<-ctx.Done() // otherwise the test would block until the check's timeout
-				return Critical, "too late"
+				return api.Critical, "too late"
 			}
 		}
 		r.mu.Unlock()
@@ -245,7 +247,7 @@ func TestInlineProbe(t *testing.T) {
 func TestDiscardOutput(t *testing.T) {
 	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 		r.SetDiscardOutput(true)
-		r.startProbe("c", &Definition{HTTP: "x", Interval: Duration(time.Second)}, h, func(context.Context) (string, string) { return Passing, "secret" })
+		r.startProbe("c", &Definition{HTTP: "x", Interval: Duration(time.Second)}, h, func(context.Context) (string, string) { return api.Passing, "secret" })
 		time.Sleep(time.Second)
 		expectResults(t, h, "c passing")
 		r.Stop("c")
@@ -253,7 +255,7 @@ func TestDiscardOutput(t *testing.T) {
 }
 
 func TestAliasStatus(t *testing.T) {
-	passing, warning, critical := AliasedCheck{Name: "p", Status: Passing}, AliasedCheck{Name: "w", Status: Warning, Output: "hm"}, AliasedCheck{Name: "c", Status: Critical, Output: "no"}
+	passing, warning, critical := AliasedCheck{Name: "p", Status: api.Passing}, AliasedCheck{Name: "w", Status: api.Warning, Output: "hm"}, AliasedCheck{Name: "c", Status: api.Critical, Output: "no"}
 	for _, test := range []struct {
 		name   string
 		checks []AliasedCheck
@@ -277,7 +279,7 @@ func TestAliasStatus(t *testing.T) {
 func TestOutputIsBounded(t *testing.T) {
 	var got string
 	r := New(Config{OutputMaxSize: 100})
-	r.publishResult(&scheduledCheck{def: &Definition{}, notifier: notifierFunc(func(output string) { got = output })}, Critical, strings.Repeat("é", 100_000))
+	r.publishResult(&scheduledCheck{def: &Definition{}, notifier: notifierFunc(func(output string) { got = output })}, api.Critical, strings.Repeat("é", 100_000))
 	if len(got) < 100 || len(got) > 100+2*maxOutputOverhead || !utf8.ValidString(got) {
 		t.Errorf("%d bytes are kept, valid: %t", len(got), utf8.ValidString(got))
 	}

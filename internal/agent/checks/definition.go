@@ -12,17 +12,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
-)
 
-// Health states of a check.
-const (
-	Passing  = "passing"
-	Warning  = "warning"
-	Critical = "critical"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // ValidStatus reports whether s is a valid status of a check.
-func ValidStatus(s string) bool { return s == Passing || s == Warning || s == Critical }
+func ValidStatus(s string) bool { return s == api.Passing || s == api.Warning || s == api.Critical }
 
 // Duration is a time.Duration whose JSON is a string such as "10s" or a number of nanoseconds.
 type Duration time.Duration

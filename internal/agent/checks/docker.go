@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
@@ -130,7 +131,7 @@ func dockerProbe(d *Definition, host string, limit int) probe {
 		tail := subprocess.NewTailBuffer(limit)
 		code, err := client.execInContainer(ctx, d.DockerContainerID, args, tail)
 		if err != nil {
-			return Critical, err.Error()
+			return api.Critical, err.Error()
 		}
 		return statusForExitCode(code), tail.String()
 	}

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // TestExposed runs checks that a proxy exposes: they use its port until that refuses connections.
@@ -25,12 +27,12 @@ func TestExposed(t *testing.T) {
 	service, proxy := newServer(http.StatusOK, "service"), newServer(http.StatusServiceUnavailable, "proxy")
 	d := Definition{HTTP: service.URL + "/health?x=1", ProxyHTTP: "http://192.0.2.1/from-a-file"}
 	through := d.WithProxyAddress(proxy.Listener.Addr().String())
-	expectResult(t, *through, Critical, "HTTP GET "+proxy.URL+"/health?x=1: 503 Service Unavailable Output: proxy/health?x=1")
+	expectResult(t, *through, api.Critical, "HTTP GET "+proxy.URL+"/health?x=1: 503 Service Unavailable Output: proxy/health?x=1")
 	proxy.Close()
-	expectResult(t, *through, Passing, "HTTP GET "+service.URL+"/health?x=1: 200 OK Output: service/health?x=1")
-	expectResult(t, *through.WithProxyAddress(""), Passing, "Output: service/health?x=1")
+	expectResult(t, *through, api.Passing, "HTTP GET "+service.URL+"/health?x=1: 200 OK Output: service/health?x=1")
+	expectResult(t, *through.WithProxyAddress(""), api.Passing, "Output: service/health?x=1")
 	service.Close()
-	expectResult(t, *through, Critical, service.Listener.Addr().String())
+	expectResult(t, *through, api.Critical, service.Listener.Addr().String())
 
 	serve := func(status healthpb.HealthCheckResponse_ServingStatus) (address string, stop func()) {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -53,7 +55,7 @@ func TestExposed(t *testing.T) {
 	defer stopOwn()
 	at, stopProxy := serve(healthpb.HealthCheckResponse_NOT_SERVING)
 	g := Definition{GRPC: own + "/web"}
-	expectResult(t, *g.WithProxyAddress(at), Critical, "gRPC check "+at+"/web: NOT_SERVING")
+	expectResult(t, *g.WithProxyAddress(at), api.Critical, "gRPC check "+at+"/web: NOT_SERVING")
 	stopProxy()
-	expectResult(t, *g.WithProxyAddress(at), Passing, "gRPC check "+own+"/web: success")
+	expectResult(t, *g.WithProxyAddress(at), api.Passing, "gRPC check "+own+"/web: success")
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
@@ -35,17 +36,17 @@ func (r *Runner) grpcProbe(d *Definition) probe {
 				return c, err
 			}))
 		if err != nil {
-			return Critical, err.Error(), false
+			return api.Critical, err.Error(), false
 		}
 		defer func() { _ = conn.Close() }() // the check has its result already
 		resp, err := health.NewHealthClient(conn).Check(ctx, &health.HealthCheckRequest{Service: service})
 		if err != nil {
-			return Critical, d.errorOutput(ctx, err), noListener.Load()
+			return api.Critical, d.errorOutput(ctx, err), noListener.Load()
 		}
 		if resp.GetStatus() != health.HealthCheckResponse_SERVING {
-			return Critical, fmt.Sprintf("gRPC check %s: %s", to, resp.GetStatus()), false
+			return api.Critical, fmt.Sprintf("gRPC check %s: %s", to, resp.GetStatus()), false
 		}
-		return Passing, fmt.Sprintf("gRPC check %s: success", to), false
+		return api.Passing, fmt.Sprintf("gRPC check %s: success", to), false
 	})
 }
 
@@ -68,20 +69,20 @@ func (r *Runner) h2Probe(d *Definition) probe {
 	return func(ctx context.Context) (string, string) {
 		conn, err := r.dialTarget(ctx, "tcp", d.H2PING, useTLS, d, "h2")
 		if err != nil {
-			return Critical, d.errorOutput(ctx, err)
+			return api.Critical, d.errorOutput(ctx, err)
 		}
 		defer conn.Close()
 		if deadline, ok := ctx.Deadline(); ok {
 			if err := conn.SetDeadline(deadline); err != nil {
-				return Critical, err.Error()
+				return api.Critical, err.Error()
 			}
 		}
 		// Stop cancels ctx, which closes a blocked connection.
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 		if err := h2PingOnce(conn); err != nil {
-			return Critical, fmt.Sprintf("HTTP2 ping %s: %s", d.H2PING, d.errorOutput(ctx, err))
+			return api.Critical, fmt.Sprintf("HTTP2 ping %s: %s", d.H2PING, d.errorOutput(ctx, err))
 		}
-		return Passing, "HTTP2 ping was successful"
+		return api.Passing, "HTTP2 ping was successful"
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
@@ -166,12 +167,12 @@ func (r *Runner) httpProbe(d *Definition) probe {
 	return probeViaProxy(d.ProxyHTTP, d.HTTP, func(ctx context.Context, to string) (status, output string, refused bool) {
 		req, err := http.NewRequestWithContext(ctx, method, to, strings.NewReader(d.Body))
 		if err != nil {
-			return Critical, err.Error(), false
+			return api.Critical, err.Error(), false
 		}
 		setHeader(req, d.Header)
 		resp, err := client().Do(req)
 		if err != nil {
-			return Critical, d.errorOutput(ctx, err), netutil.IsConnRefused(err)
+			return api.Critical, d.errorOutput(ctx, err), netutil.IsConnRefused(err)
 		}
 		defer resp.Body.Close()
 		tail := subprocess.NewTailBuffer(limit)
@@ -182,11 +183,11 @@ func (r *Runner) httpProbe(d *Definition) probe {
 		output = fmt.Sprintf("HTTP %s %s: %s Output: %s", method, to, resp.Status, tail.Contents())
 		switch {
 		case resp.StatusCode >= 200 && resp.StatusCode <= 299:
-			return Passing, output, false
+			return api.Passing, output, false
 		case resp.StatusCode == http.StatusTooManyRequests:
-			return Warning, output, false
+			return api.Warning, output, false
 		default:
-			return Critical, output, false
+			return api.Critical, output, false
 		}
 	})
 }
@@ -244,9 +245,9 @@ func tcpSuccessOutput(d *Definition) string { return fmt.Sprintf("TCP connect %s
 
 func tcpResult(ctx context.Context, d *Definition, success string, err error) (status, output string) {
 	if err != nil {
-		return Critical, d.errorOutput(ctx, err)
+		return api.Critical, d.errorOutput(ctx, err)
 	}
-	return Passing, success
+	return api.Passing, success
 }
 
 // errorOutput returns the output of a run that failed with err. After a timeout it adds how long the run waited, which
@@ -298,19 +299,19 @@ func (r *Runner) udpProbe(d *Definition) probe {
 	return func(ctx context.Context) (string, string) {
 		conn, err := r.dialTarget(ctx, "udp", d.UDP, false, d)
 		if err != nil {
-			return Critical, d.errorOutput(ctx, err)
+			return api.Critical, d.errorOutput(ctx, err)
 		}
 		defer conn.Close()
 		if _, err := io.WriteString(conn, "health check"); err != nil {
-			return Critical, err.Error()
+			return api.Critical, err.Error()
 		}
 		// The deadline starts after sending. Otherwise a CPU-starved agent would report a failure.
 		if err := conn.SetReadDeadline(time.Now().Add(min(udpReadTimeout, d.effectiveTimeout()))); err != nil {
-			return Critical, err.Error()
+			return api.Critical, err.Error()
 		}
 		if _, err := conn.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			return Critical, err.Error()
+			return api.Critical, err.Error()
 		}
-		return Passing, fmt.Sprintf("UDP connect %s: Success", d.UDP)
+		return api.Passing, fmt.Sprintf("UDP connect %s: Success", d.UDP)
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
@@ -69,24 +70,24 @@ func TestAgentTLS(t *testing.T) {
 		probes = append(probes, r.newProbe(&definitions[i]))
 	}
 	for i, p := range probes {
-		if s, o := p(t.Context()); s != Critical || !strings.Contains(o, "unknown authority") {
+		if s, o := p(t.Context()); s != api.Critical || !strings.Contains(o, "unknown authority") {
 			t.Errorf("%+v without authorities: %s %q", definitions[i], s, o)
 		}
 	}
 	held.RootCAs = roots
 	for i, p := range probes {
-		if s, o := p(t.Context()); s != Critical || !strings.Contains(o, "tls: ") {
+		if s, o := p(t.Context()); s != api.Critical || !strings.Contains(o, "tls: ") {
 			t.Errorf("%+v without a certificate: %s %q", definitions[i], s, o)
 		}
 	}
 	held.Certificates = srv.TLS.Certificates
 	for i, p := range probes {
-		if s, o := p(t.Context()); s != Passing || definitions[i].HTTP != "" && !strings.Contains(o, "hello 1") {
+		if s, o := p(t.Context()); s != api.Passing || definitions[i].HTTP != "" && !strings.Contains(o, "hello 1") {
 			t.Errorf("%+v: %s %q", definitions[i], s, o)
 		}
 	}
 	other := Definition{HTTP: srv.URL, TLSServerName: "other.test"}
-	if s, o := r.newProbe(&other)(t.Context()); s != Critical || !strings.Contains(o, "other.test") {
+	if s, o := r.newProbe(&other)(t.Context()); s != api.Critical || !strings.Contains(o, "other.test") {
 		t.Errorf("a certificate for another name: %s %q", s, o)
 	}
 }
@@ -118,22 +119,22 @@ func TestHTTP(t *testing.T) {
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
 	srv.StartTLS()
 	t.Cleanup(srv.Close)
-	expectResult(t, Definition{HTTP: srv.URL, TLSSkipVerify: true}, Passing, "HTTP GET "+srv.URL+": 200 OK Output: hello")
+	expectResult(t, Definition{HTTP: srv.URL, TLSSkipVerify: true}, api.Passing, "HTTP GET "+srv.URL+": 200 OK Output: hello")
 	if got.UserAgent() != "Consul Health Check" || got.Header.Get("Accept") != "text/plain, text/*, */*" {
 		t.Errorf("headers: %v", got.Header)
 	}
-	expectResult(t, Definition{HTTP: srv.URL, TLSSkipVerify: true, Method: "PUT", Body: "b", Header: map[string][]string{"Host": {"h"}, "X-A": {"1", "2"}}}, Passing, "HTTP PUT")
+	expectResult(t, Definition{HTTP: srv.URL, TLSSkipVerify: true, Method: "PUT", Body: "b", Header: map[string][]string{"Host": {"h"}, "X-A": {"1", "2"}}}, api.Passing, "HTTP PUT")
 	if got.Host != "h" || len(got.Header["X-A"]) != 2 || string(body) != "b" {
 		t.Errorf("request: %s %v %q", got.Host, got.Header, body)
 	}
-	expectResult(t, Definition{HTTP: srv.URL + "/429", TLSSkipVerify: true}, Warning, "429 Too Many Requests")
-	expectResult(t, Definition{HTTP: srv.URL + "/500", TLSSkipVerify: true}, Critical, "Output: "+strings.Repeat("x", 96)+"end\n")
-	expectResult(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true}, Passing, "hello")
-	expectResult(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true, DisableRedirects: true}, Critical, "302 Found")
-	expectResult(t, Definition{HTTP: srv.URL}, Critical, "certificate")
-	expectResult(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true, TLSSkipVerify: true}, Passing, "Success")
-	expectResult(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true}, Critical, "certificate")
-	expectResult(t, Definition{HTTP: "http://127.0.0.1:1"}, Critical, "refused")
+	expectResult(t, Definition{HTTP: srv.URL + "/429", TLSSkipVerify: true}, api.Warning, "429 Too Many Requests")
+	expectResult(t, Definition{HTTP: srv.URL + "/500", TLSSkipVerify: true}, api.Critical, "Output: "+strings.Repeat("x", 96)+"end\n")
+	expectResult(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true}, api.Passing, "hello")
+	expectResult(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true, DisableRedirects: true}, api.Critical, "302 Found")
+	expectResult(t, Definition{HTTP: srv.URL}, api.Critical, "certificate")
+	expectResult(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true, TLSSkipVerify: true}, api.Passing, "Success")
+	expectResult(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true}, api.Critical, "certificate")
+	expectResult(t, Definition{HTTP: "http://127.0.0.1:1"}, api.Critical, "refused")
 }
 
 // TestRedirects has a service that redirects, and another one on the same host.
@@ -154,13 +155,13 @@ func TestRedirects(t *testing.T) {
 		anywhere       bool
 		status, output string
 	}{
-		{"to another path", "/x", false, Passing, "hello"},
-		{"to itself by its address", srv.URL, false, Passing, "hello"},
-		{"to another port", other.URL, false, Critical, "check_redirects_to_other_hosts"},
-		{"to another host", "http://localhost:" + port, false, Critical, "check_redirects_to_other_hosts"},
-		{"to another port by way of itself", srv.URL + "/?to=" + url.QueryEscape(other.URL), false, Critical, "check_redirects_to_other_hosts"},
-		{"to its HTTPS port", "https://127.0.0.1/", false, Critical, "127.0.0.1:443"}, // no listener
-		{"to another port, which is allowed", other.URL, true, Passing, "secret"},
+		{"to another path", "/x", false, api.Passing, "hello"},
+		{"to itself by its address", srv.URL, false, api.Passing, "hello"},
+		{"to another port", other.URL, false, api.Critical, "check_redirects_to_other_hosts"},
+		{"to another host", "http://localhost:" + port, false, api.Critical, "check_redirects_to_other_hosts"},
+		{"to another port by way of itself", srv.URL + "/?to=" + url.QueryEscape(other.URL), false, api.Critical, "check_redirects_to_other_hosts"},
+		{"to its HTTPS port", "https://127.0.0.1/", false, api.Critical, "127.0.0.1:443"}, // no listener
+		{"to another port, which is allowed", other.URL, true, api.Passing, "secret"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := Definition{HTTP: srv.URL + "/?to=" + url.QueryEscape(c.to)}
@@ -190,7 +191,7 @@ func TestAllowedNetworks(t *testing.T) {
 				t.Errorf("%s %s: looked without asking what is allowed", d.Kind(), network)
 			}
 			status, output := r.newProbe(&d)(t.Context())
-			if got := strings.Contains(output, "check_allowed_cidrs"); got != denied || denied && status != Critical {
+			if got := strings.Contains(output, "check_allowed_cidrs"); got != denied || denied && status != api.Critical {
 				t.Errorf("%s with %s allowed: %s %q, want it refused: %t", d.Kind(), network, status, output, denied)
 			}
 		}
@@ -203,24 +204,24 @@ func TestTCPAndUDP(t *testing.T) {
 		t.Fatal(err)
 	}
 	addr := ln.Addr().String()
-	expectResult(t, Definition{TCP: addr}, Passing, "TCP connect "+addr+": Success")
+	expectResult(t, Definition{TCP: addr}, api.Passing, "TCP connect "+addr+": Success")
 	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
-	expectResult(t, Definition{TCP: addr}, Critical, "refused")
+	expectResult(t, Definition{TCP: addr}, api.Critical, "refused")
 	pc, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	addr = pc.LocalAddr().String()
 	silent := Definition{UDP: addr, Timeout: 1} // expires before anything can be sent
-	if s, o := New(Config{}).newProbe(&silent)(t.Context()); s != Passing || o != "UDP connect "+addr+": Success" {
+	if s, o := New(Config{}).newProbe(&silent)(t.Context()); s != api.Passing || o != "UDP connect "+addr+": Success" {
 		t.Errorf("silence: got %s %q", s, o)
 	}
 	if err := pc.Close(); err != nil {
 		t.Fatal(err)
 	}
-	expectResult(t, Definition{UDP: addr}, Critical, "refused")
+	expectResult(t, Definition{UDP: addr}, api.Critical, "refused")
 }
 
 func TestGRPCAndH2Ping(t *testing.T) {
@@ -235,20 +236,20 @@ func TestGRPCAndH2Ping(t *testing.T) {
 	go func() { done <- srv.Serve(ln) }()
 	addr := ln.Addr().String()
 	plain := false
-	expectResult(t, Definition{GRPC: addr}, Passing, "gRPC check "+addr+": success")
-	expectResult(t, Definition{GRPC: addr + "/down"}, Critical, "NOT_SERVING")
-	expectResult(t, Definition{GRPC: addr + "/unknown"}, Critical, "unknown service")
-	expectResult(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, Passing, "HTTP2 ping was successful")
-	expectResult(t, Definition{H2PING: addr}, Critical, "tls")
+	expectResult(t, Definition{GRPC: addr}, api.Passing, "gRPC check "+addr+": success")
+	expectResult(t, Definition{GRPC: addr + "/down"}, api.Critical, "NOT_SERVING")
+	expectResult(t, Definition{GRPC: addr + "/unknown"}, api.Critical, "unknown service")
+	expectResult(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, api.Passing, "HTTP2 ping was successful")
+	expectResult(t, Definition{H2PING: addr}, api.Critical, "tls")
 	srv.Stop()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	expectResult(t, Definition{GRPC: addr, Timeout: Duration(time.Second)}, Critical, "refused")
-	expectResult(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, Critical, "refused")
+	expectResult(t, Definition{GRPC: addr, Timeout: Duration(time.Second)}, api.Critical, "refused")
+	expectResult(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, api.Critical, "refused")
 	h1 := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(h1.Close)
-	expectResult(t, Definition{H2PING: strings.TrimPrefix(h1.URL, "http://"), H2PingUseTLS: &plain}, Critical, "HTTP2 ping")
+	expectResult(t, Definition{H2PING: strings.TrimPrefix(h1.URL, "http://"), H2PingUseTLS: &plain}, api.Critical, "HTTP2 ping")
 }
 
 // TestDocker uses a fake Docker daemon on a Unix socket.
@@ -283,13 +284,13 @@ func TestDocker(t *testing.T) {
 		d := Definition{DockerContainerID: container, ScriptArgs: []string{"test -e /ok"}, Interval: Duration(time.Second)}
 		return New(Config{DockerHost: "unix://" + path}).newProbe(&d)(t.Context())
 	}
-	if status, output := run("c1"); status != Warning || output != "outerr" {
+	if status, output := run("c1"); status != api.Warning || output != "outerr" {
 		t.Errorf("got %s %q", status, output)
 	}
 	if !strings.Contains(requests, `"Cmd":["/bin/sh","-c","test -e /ok"]`) {
 		t.Errorf("asked %s", requests)
 	}
-	if status, output := run("c2"); status != Critical || !strings.Contains(output, "No such container") {
+	if status, output := run("c2"); status != api.Critical || !strings.Contains(output, "No such container") {
 		t.Errorf("got %s %q", status, output)
 	}
 }
@@ -357,6 +358,6 @@ func TestOutputNamesTheTimeout(t *testing.T) {
 		{GRPC: addr, Timeout: timeout},
 		{H2PING: addr, H2PingUseTLS: &plain, Timeout: timeout},
 	} {
-		expectResult(t, d, Critical, "(no answer within 50ms)")
+		expectResult(t, d, api.Critical, "(no answer within 50ms)")
 	}
 }

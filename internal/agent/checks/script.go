@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
@@ -31,16 +32,16 @@ func scriptProbe(d *Definition, limit int) probe {
 			if tail.Written() > 0 {
 				text += "\n" + tail.String()
 			}
-			return Critical, text
+			return api.Critical, text
 		}
 		var exit *exec.ExitError
 		switch {
 		case err == nil, errors.Is(err, exec.ErrWaitDelay):
-			return Passing, tail.String()
+			return api.Passing, tail.String()
 		case errors.As(err, &exit):
 			return statusForExitCode(exit.ExitCode()), tail.String()
 		default:
-			return Critical, err.Error()
+			return api.Critical, err.Error()
 		}
 	}
 }
@@ -48,11 +49,11 @@ func scriptProbe(d *Definition, limit int) probe {
 func statusForExitCode(code int) string {
 	switch code {
 	case 0:
-		return Passing
+		return api.Passing
 	case 1:
-		return Warning
+		return api.Warning
 	default:
-		return Critical
+		return api.Critical
 	}
 }
 

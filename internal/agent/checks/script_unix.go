@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // queryOSService queries systemd.
@@ -14,15 +16,15 @@ func queryOSService(ctx context.Context, name string) (string, string) {
 	out, err := exec.CommandContext(ctx, "systemctl", "is-active", "--", name).Output()
 	state := strings.TrimSpace(string(out))
 	if state == "" && err != nil {
-		return Critical, fmt.Sprintf("Service %s: systemd cannot be asked: %s", name, err)
+		return api.Critical, fmt.Sprintf("Service %s: systemd cannot be asked: %s", name, err)
 	}
 	text := fmt.Sprintf("Service %s is %s", name, state)
 	switch state {
 	case "active":
-		return Passing, text
+		return api.Passing, text
 	case "activating", "reloading", "deactivating":
-		return Warning, text
+		return api.Warning, text
 	default:
-		return Critical, text
+		return api.Critical, text
 	}
 }

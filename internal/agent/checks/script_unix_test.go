@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func shellCheck(text string) Definition {
@@ -18,12 +20,12 @@ func shellCheck(text string) Definition {
 }
 
 func TestScript(t *testing.T) {
-	expectResult(t, shellCheck("echo fine; echo well >&2"), Passing, "fine\nwell\n")
-	expectResult(t, shellCheck("exit 1"), Warning, "")
-	expectResult(t, shellCheck("exit 2"), Critical, "")
-	expectResult(t, shellCheck("kill -9 $$"), Critical, "")
-	expectResult(t, shellCheck("yes | head -c 1000"), Passing, "Captured 100 of 1000 bytes")
-	expectResult(t, Definition{ScriptArgs: []string{"/no/such/program"}}, Critical, "no such file")
+	expectResult(t, shellCheck("echo fine; echo well >&2"), api.Passing, "fine\nwell\n")
+	expectResult(t, shellCheck("exit 1"), api.Warning, "")
+	expectResult(t, shellCheck("exit 2"), api.Critical, "")
+	expectResult(t, shellCheck("kill -9 $$"), api.Critical, "")
+	expectResult(t, shellCheck("yes | head -c 1000"), api.Passing, "Captured 100 of 1000 bytes")
+	expectResult(t, Definition{ScriptArgs: []string{"/no/such/program"}}, api.Critical, "no such file")
 }
 
 // manualDeadline is a context that reaches its deadline when expired is closed.
@@ -52,8 +54,8 @@ func TestScriptKillsChildProcesses(t *testing.T) {
 		timeUp            bool
 		status            string
 	}{
-		{"its time is up", "wait", "Timed out (1m0s) running check\nbegun\n", true, Critical},
-		{"it ended before its child", "exit 0", "begun\n", false, Passing},
+		{"its time is up", "wait", "Timed out (1m0s) running check\nbegun\n", true, api.Critical},
+		{"it ended before its child", "exit 0", "begun\n", false, api.Passing},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

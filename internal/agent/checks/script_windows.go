@@ -6,30 +6,32 @@ import (
 
 	"golang.org/x/sys/windows/svc"
 	"golang.org/x/sys/windows/svc/mgr"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // queryOSService queries the service control manager.
 func queryOSService(_ context.Context, name string) (string, string) {
 	m, err := mgr.Connect()
 	if err != nil {
-		return Critical, err.Error()
+		return api.Critical, err.Error()
 	}
 	defer m.Disconnect()
 	s, err := m.OpenService(name)
 	if err != nil {
-		return Critical, err.Error()
+		return api.Critical, err.Error()
 	}
 	defer s.Close()
 	status, err := s.Query()
 	if err != nil {
-		return Critical, err.Error()
+		return api.Critical, err.Error()
 	}
 	switch status.State {
 	case svc.Running:
-		return Passing, fmt.Sprintf("Service %s is running", name)
+		return api.Passing, fmt.Sprintf("Service %s is running", name)
 	case svc.StartPending, svc.ContinuePending, svc.PausePending, svc.Paused:
-		return Warning, fmt.Sprintf("Service %s is in state %d", name, status.State)
+		return api.Warning, fmt.Sprintf("Service %s is in state %d", name, status.State)
 	default:
-		return Critical, fmt.Sprintf("Service %s is in state %d", name, status.State)
+		return api.Critical, fmt.Sprintf("Service %s is in state %d", name, status.State)
 	}
 }

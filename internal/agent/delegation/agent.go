@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/auth"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -71,7 +72,7 @@ func (a *Agent) Serve(ctx context.Context, token, method, uri string, handle fun
 // Handler returns a handler that accepts credentials in the header X-Consul-Token, and then calls next.
 func (a *Agent) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		tokens := r.Header["X-Consul-Token"]
+		tokens := r.Header[api.TokenHeader]
 		if len(tokens) == 0 || !IsCredential(tokens[0]) {
 			next.ServeHTTP(w, r)
 			return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/cache"
 	"github.com/ctl-sh/ctl/internal/agent/dnsserver/dnswire"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // addressFamily is the set of address families that a query requests.
@@ -178,7 +179,7 @@ func appendEscapedKey(to []byte, key string) []byte {
 
 // addNameServers adds up to three non-critical servers of the local datacenter as the zone's name servers.
 func (x *exchange) addNameServers(section *[]dnswire.Record) error {
-	svc, err := x.server.cfg.Lookup.Service(x.ctx, "", "consul", x.opts)
+	svc, err := x.server.cfg.Lookup.Service(x.ctx, "", api.ConsulService, x.opts)
 	if err != nil || svc == nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -66,8 +67,8 @@ func (a *localAliases) aliasTarget(c *mustParseCheck) string {
 	if i := a.services[c.def.AliasService]; i != nil {
 		return i.row.Service
 	}
-	if a.cfg.Server && c.def.AliasService == consulService {
-		return consulService
+	if a.cfg.Server && c.def.AliasService == api.ConsulService {
+		return api.ConsulService
 	}
 	return ""
 }
@@ -79,7 +80,7 @@ func (a *localAliases) ownsTarget(c *mustParseCheck, target string) bool {
 	if i == nil {
 		return false
 	}
-	return i.row.Service == target || i.row.Kind == kindProxy && i.destinationService() == target && i.token == c.token
+	return i.row.Service == target || i.row.Kind == api.KindConnectProxy && i.destinationService() == target && i.token == c.token
 }
 
 // authorizeAlias requires read permission for the target of a check that is an alias. The caller holds registry.mu.
@@ -196,7 +197,7 @@ func (r *registry) updateAliases() {
 	now := make(map[string]checks.AliasedCheck, r.aliases.count)
 	for id, c := range r.checks {
 		if r.aliases.isComputedAlias(c) {
-			now[id] = checks.AliasedCheck{Status: checks.Passing}
+			now[id] = checks.AliasedCheck{Status: api.Passing}
 		}
 	}
 	for settled := false; !settled; {
@@ -242,9 +243,9 @@ func (a *localAliases) aliasStatus(id string, aliases map[string]checks.AliasedC
 	readsNode := !a.isRestricted(alias) || alias.alias.readsNode
 	switch {
 	case serviceID == "" && !readsNode:
-		return checks.Critical, checks.NodeNotFoundOutput(a.cfg.Node.Name)
+		return api.Critical, checks.NodeNotFoundOutput(a.cfg.Node.Name)
 	case serviceID != "" && !a.canReadTarget(alias):
-		return checks.Critical, checks.ServiceNotFoundOutput(serviceID, a.cfg.Node.Name)
+		return api.Critical, checks.ServiceNotFoundOutput(serviceID, a.cfg.Node.Name)
 	}
 	var seen []checks.AliasedCheck
 	for other, c := range a.checksOf(serviceID) {

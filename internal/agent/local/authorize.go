@@ -3,6 +3,7 @@ package local
 import (
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
@@ -47,7 +48,7 @@ func (cl caller) authorizeService(reg *registration) error {
 	if old := cl.reg.services[row.ID]; old != nil {
 		replaced = old.row.Service
 	}
-	if row.Kind == kindProxy && row.Proxy != nil {
+	if row.Kind == api.KindConnectProxy && row.Proxy != nil {
 		represented = row.Proxy.DestinationServiceName
 		// The destination of a sidecar is usually the service that the same request replaces.
 		if i := cl.reg.services[row.Proxy.DestinationServiceID]; i != nil {
@@ -97,6 +98,6 @@ func (cl caller) authorizeDeregistration(i *instance) error {
 // isReservedCheck reports whether only the agent or the leader is allowed to register a check with this ID. It ignores
 // case, so that no check can impersonate one of theirs.
 func isReservedCheck(id string) bool {
-	hasPrefix := len(id) >= len(serviceMaintenancePrefix) && strings.EqualFold(id[:len(serviceMaintenancePrefix)], serviceMaintenancePrefix)
-	return hasPrefix || strings.EqualFold(id, NodeMaintenance) || strings.EqualFold(id, serfHealth)
+	hasPrefix := len(id) >= len(api.ServiceMaintenanceCheckPrefix) && strings.EqualFold(id[:len(api.ServiceMaintenanceCheckPrefix)], api.ServiceMaintenanceCheckPrefix)
+	return hasPrefix || strings.EqualFold(id, api.NodeMaintenanceCheckID) || strings.EqualFold(id, api.SerfHealthCheckID)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/acl/rules"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -211,7 +212,7 @@ func TestServiceInheritsNothingFromAnotherClient(t *testing.T) {
 		if got, want := checkStatuses(s), "kept=critical moved=critical service:db=critical"; got != want {
 			t.Errorf("%s: got checks %s, want %s", when, got, want)
 		}
-		err := s.WithAuthorizer(newAuthorizer(t, writeWeb)).UpdateTTL("kept", checks.Passing, "")
+		err := s.WithAuthorizer(newAuthorizer(t, writeWeb)).UpdateTTL("kept", api.Passing, "")
 		if !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("%s: the former owner updates a check: got %v, want a denial", when, err)
 		}
@@ -226,7 +227,7 @@ func TestFullSyncCopiesNothingFromAnotherService(t *testing.T) {
 	mustRegister(t, s, `{"ID":"1","Name":"web","EnableTagOverride":true,"Check":{"ID":"c","TCP":"web:1","Interval":"1h"}}`)
 	s.Compare(&local.Remote{
 		Services: []*local.Service{{ID: "1", Service: "db", Tags: []string{"secret"}}},
-		Checks:   []*local.Check{{CheckID: "c", ServiceID: "1", ServiceName: "db", Status: checks.Passing, Output: "secret"}},
+		Checks:   []*local.Check{{CheckID: "c", ServiceID: "1", ServiceName: "db", Status: api.Passing, Output: "secret"}},
 	})
 	if tags, output := s.Service("1").Tags, s.Check("c").Output; len(tags) > 0 || output != "" {
 		t.Errorf("web has the tags %q and the output %q of db, want neither", tags, output)
@@ -255,7 +256,7 @@ func TestAuthorizationAndChangeAreAtomic(t *testing.T) {
 		"deregister":     func(s *local.State) error { return s.DeregisterService("1", nil) },
 		"register check": func(s *local.State) error { return s.RegisterCheck(extra, local.FromAPI, nil) },
 		"remove check":   func(s *local.State) error { return s.DeregisterCheck("service:1", nil) },
-		"update TTL":     func(s *local.State) error { return s.UpdateTTL("service:1", checks.Passing, "") },
+		"update TTL":     func(s *local.State) error { return s.UpdateTTL("service:1", api.Passing, "") },
 		"maintenance":    func(s *local.State) error { return s.SetServiceMaintenance("1", true, "", nil) },
 	} {
 		s := newState(t, "")

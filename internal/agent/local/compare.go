@@ -10,6 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local/syncstate"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // compareWithCatalog returns this node's services and checks in the catalog, and whether each matches the local state.
@@ -33,7 +34,7 @@ func (r *registry) compareWithCatalog(catalog *Remote) map[syncstate.Key]bool {
 		case i != nil:
 			r.adoptCatalogFields(i, remote)
 			same[serviceKey(remote.ID)] = i.row.equal(remote)
-		case remote.ID != consulService:
+		case remote.ID != api.ConsulService:
 			same[serviceKey(remote.ID)] = false
 		}
 	}
@@ -41,7 +42,7 @@ func (r *registry) compareWithCatalog(catalog *Remote) map[syncstate.Key]bool {
 		switch c := r.checks[remote.CheckID]; {
 		case c != nil:
 			same[checkKey(remote.CheckID)] = r.checkMatchesCatalog(c, remote)
-		case remote.CheckID == serfHealth || remote.ServiceID == consulService:
+		case remote.CheckID == api.SerfHealthCheckID || remote.ServiceID == api.ConsulService:
 		default:
 			// When a service is deregistered, the catalog removes its checks with it.
 			_, known := same[serviceKey(remote.ServiceID)]

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
@@ -112,10 +113,8 @@ func (c *sidecarConnect) UnmarshalJSON(b []byte) error {
 	return checks.Decode(b, (*plain)(c))
 }
 
-const kindProxy = "connect-proxy"
-
 // serviceKinds are the valid service kinds. "typical" is an alias for "".
-var serviceKinds = []string{"", "typical", kindProxy, "mesh-gateway", "terminating-gateway", "ingress-gateway", "api-gateway"}
+var serviceKinds = []string{"", api.KindTypical, api.KindConnectProxy, api.KindMeshGateway, api.KindTerminatingGateway, api.KindIngressGateway, api.KindAPIGateway}
 
 // IsKnownKind reports whether kind is a valid service kind.
 func IsKnownKind(kind string) bool { return slices.Contains(serviceKinds, kind) }
@@ -159,9 +158,6 @@ const (
 
 // reservedMetaPrefix is the prefix of metadata keys that are reserved for the agents' own services.
 const reservedMetaPrefix = "consul-"
-
-// consulService is the ID of the service that the leader registers for servers. No definition can use it.
-const consulService = "consul"
 
 // Validate sets the defaults and returns the first error as BadRequest. The validation order and the messages are those
 // that clients expect.
@@ -226,7 +222,7 @@ func (d *ServiceDefinition) basicViolations() (violations Violations) {
 		broken bool
 		text   string
 	}{
-		{strings.EqualFold(d.ID, consulService), fmt.Sprintf("the service id %q is reserved for the servers", consulService)},
+		{strings.EqualFold(d.ID, api.ConsulService), fmt.Sprintf("the service id %q is reserved for the servers", api.ConsulService)},
 		{strings.Contains(d.ID, "\x00"), "the service id contains a NUL character"},
 		{d.SocketPath != "" && (d.Address != "" || d.Port != 0), "SocketPath is set, but Address or Port is, too"},
 		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is not between 0 and 65535", d.Port)},
@@ -370,7 +366,7 @@ func (d *ServiceDefinition) toService() *Service {
 	if s.Meta == nil {
 		s.Meta = map[string]string{}
 	}
-	if d.Kind != "typical" {
+	if d.Kind != api.KindTypical {
 		s.Kind = d.Kind
 	}
 	if s.Kind != "" {

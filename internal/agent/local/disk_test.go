@@ -21,6 +21,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // loadWithLog loads a State and returns its log.
@@ -146,7 +147,7 @@ func TestTruncatedFile(t *testing.T) {
 	note()
 	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"disk","ttl":"1h","status":"passing"}`), local.FromAPI, nil))
 	note()
-	must(t, s.UpdateTTL("disk", checks.Warning, "hm"))
+	must(t, s.UpdateTTL("disk", api.Warning, "hm"))
 	note()
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"checkid":"service:web:2","tcp":":1","interval":"1h"}}`), local.FromAPI, true, nil))
 	note()
@@ -293,8 +294,8 @@ func TestConcurrentRegistrations(t *testing.T) {
 						t.Error(err)
 					}
 				case 4:
-					_ = s.UpdateTTL(name+"-1", checks.Passing, fmt.Sprint(w, i)) // fails if it is not registered
-					_ = s.DeregisterCheck(name+"-2", nil)                        // fails if it is not registered
+					_ = s.UpdateTTL(name+"-1", api.Passing, fmt.Sprint(w, i)) // fails if it is not registered
+					_ = s.DeregisterCheck(name+"-2", nil)                     // fails if it is not registered
 				case 5:
 					_ = s.DeregisterService(name, nil) // fails if it is not registered
 					if err := s.SetNodeMaintenance(i%4 == 1, "", nil); err != nil {
@@ -375,7 +376,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 		err = s.RegisterCheck(d, local.FromAPI, nil)
 	}
 	for i := 0; err == nil && b.Loop(); i++ {
-		err = s.UpdateTTL("c", []string{checks.Passing, checks.Warning}[i%2], "")
+		err = s.UpdateTTL("c", []string{api.Passing, api.Warning}[i%2], "")
 	}
 	if err != nil {
 		b.Fatal(err)

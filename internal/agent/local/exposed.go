@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
@@ -111,7 +112,7 @@ func ExposedChecks(s *State, proxy string) []ExposePath {
 
 // exposedTarget returns the service whose checks the instance exposes, or the zero value. i may be nil.
 func (i *instance) exposedTarget() exposedService {
-	if i == nil || i.row.Kind != kindProxy || i.row.Proxy == nil || !i.row.Proxy.Expose.Checks {
+	if i == nil || i.row.Kind != api.KindConnectProxy || i.row.Proxy == nil || !i.row.Proxy.Expose.Checks {
 		return exposedService{}
 	}
 	return exposedService{id: i.row.Proxy.DestinationServiceID, name: i.destinationService()}

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -71,12 +72,12 @@ func TestOnAppliedRunsDuringFsync(t *testing.T) {
 		{
 			"maintenance of the node",
 			func(_ *testing.T, s *State, m func()) error { return s.SetNodeMaintenance(true, "", m) },
-			func(s *State) bool { return s.Check(NodeMaintenance) != nil }, nil,
+			func(s *State) bool { return s.Check(api.NodeMaintenanceCheckID) != nil }, nil,
 		},
 		{
 			"maintenance of a service",
 			func(_ *testing.T, s *State, m func()) error { return s.SetServiceMaintenance("old", true, "", m) },
-			func(s *State) bool { return s.Check(serviceMaintenancePrefix+"old") != nil }, nil,
+			func(s *State) bool { return s.Check(api.ServiceMaintenanceCheckPrefix+"old") != nil }, nil,
 		},
 		{
 			"the removal of a check",

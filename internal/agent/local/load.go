@@ -13,6 +13,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
@@ -131,7 +132,7 @@ func (l *loader) loadCheck(id string) bool {
 	c := &mustParseCheck{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.Untold}
 	c.row.Output, c.row.ExposedPort = "", 0 // the port is assigned again
 	if c.def != nil {
-		c.row.Status = checks.Critical
+		c.row.Status = api.Critical
 		if c.def.Status != "" {
 			c.row.Status = c.def.Status
 		}

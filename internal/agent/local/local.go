@@ -87,14 +87,6 @@ type Check struct {
 	ModifyIndex uint64   `bexpr:"-"`
 }
 
-// Reserved check IDs and types.
-const (
-	NodeMaintenance          = "_node_maintenance"
-	serviceMaintenancePrefix = "_service_maintenance:"
-	serfHealth               = "serfHealth"
-	typeMaintenance          = "maintenance"
-)
-
 // Source is the origin of a definition.
 type Source uint8
 

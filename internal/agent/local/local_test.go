@@ -15,6 +15,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -133,7 +134,7 @@ func TestRestart(t *testing.T) {
 	must(t, s.RegisterService(mustParseService(t, `{"name":"gone"}`), local.FromAPI, false, nil))
 	must(t, s.RegisterService(mustParseService(t, `{"name":"file","check":{"ttl":"1h"}}`), local.FromFile, false, nil))
 	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"disk","ttl":"1h"}`), local.FromAPI, nil))
-	must(t, s.UpdateTTL("service:web:1", checks.Passing, "fine"))
+	must(t, s.UpdateTTL("service:web:1", api.Passing, "fine"))
 	must(t, s.SetNodeMaintenance(true, "why", nil))
 	must(t, s.DeregisterService("gone", nil))
 	must(t, s.Close())
@@ -168,7 +169,7 @@ func TestRestart(t *testing.T) {
 func TestReRegistration(t *testing.T) {
 	s := newState(t, "")
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web","checks":[{"ttl":"1h","checkid":"a"},{"ttl":"1h","checkid":"b"}]}`), local.FromAPI, false, nil))
-	must(t, s.UpdateTTL("a", checks.Passing, ""))
+	must(t, s.UpdateTTL("a", api.Passing, ""))
 	must(t, s.SetServiceMaintenance("web", true, "", nil))
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"ttl":"2h","checkid":"a"}}`), local.FromAPI, false, nil))
 	if got, want := checkStatuses(s), "_service_maintenance:web=critical a=passing b=critical"; got != want {
@@ -202,7 +203,7 @@ func TestReload(t *testing.T) {
 	}
 	must(t, s.RegisterService(mustParseService(t, `{"name":"api","check":{"ttl":"1h"}}`), local.FromAPI, false, nil))
 	must(t, load([]string{`{"name":"web","checks":[{"ttl":"1h"},{"ttl":"1h"}]}`, `{"name":"db"}`}, []string{`{"name":"disk","ttl":"1h"}`, `{"name":"extra","ttl":"1h","service_id":"web"}`}))
-	must(t, s.UpdateTTL("service:web:1", checks.Passing, ""))
+	must(t, s.UpdateTTL("service:web:1", api.Passing, ""))
 	if got, want := checkStatuses(s), "disk=critical extra=critical service:api=critical service:web:1=passing service:web:2=critical"; got != want {
 		t.Errorf("first: %s, want %s", got, want)
 	}
@@ -268,7 +269,7 @@ func TestCheckDurations(t *testing.T) {
 // TestAliasOfTheServersService has an alias of the service that the leader registers, not the
 // agent.
 func TestAliasOfTheServersService(t *testing.T) {
-	for server, want := range map[bool]string{true: checks.Passing, false: checks.Critical} {
+	for server, want := range map[bool]string{true: api.Passing, false: api.Critical} {
 		s := local.New(local.Config{Node: local.Node{Name: "n1"}, Server: server}, checks.New(checks.Config{}))
 		must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"a","alias_node":"N1","alias_service":"consul"}`), local.FromAPI, nil))
 		if got := s.Check("a"); got.Status != want {
@@ -284,7 +285,7 @@ func TestMutualAliases(t *testing.T) {
 	for _, name := range []string{"a", "z"} {
 		must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"`+name+`","alias_service":"web"}`), local.FromAPI, nil))
 	}
-	for _, status := range []string{checks.Critical, checks.Warning, checks.Passing, checks.Critical} {
+	for _, status := range []string{api.Critical, api.Warning, api.Passing, api.Critical} {
 		must(t, s.UpdateTTL("w", status, "said"))
 		if got, want := checkStatuses(s), "a="+status+" w="+status+" z="+status; got != want {
 			t.Errorf("got %s, want %s", got, want)
@@ -301,9 +302,9 @@ func TestAliasIsReplaced(t *testing.T) {
 	s := newState(t, "")
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"check_id":"w","ttl":"1h"}}`), local.FromAPI, false, nil))
 	for _, step := range []struct{ definition, status, want string }{
-		{`{"name":"a","alias_service":"web"}`, checks.Passing, "a=passing w=passing"},
-		{`{"name":"a","alias_service":"web"}`, checks.Warning, "a=warning w=warning"},
-		{`{"name":"a","ttl":"1h"}`, checks.Passing, "a=warning w=passing"},
+		{`{"name":"a","alias_service":"web"}`, api.Passing, "a=passing w=passing"},
+		{`{"name":"a","alias_service":"web"}`, api.Warning, "a=warning w=warning"},
+		{`{"name":"a","ttl":"1h"}`, api.Passing, "a=warning w=passing"},
 	} {
 		must(t, s.RegisterCheck(mustParseCheck(t, step.definition), local.FromAPI, nil))
 		must(t, s.UpdateTTL("w", step.status, ""))
@@ -322,20 +323,20 @@ func TestAlias(t *testing.T) {
 			t.Errorf("%s: %s, want %s (%s)", what, got, want, s.Check("service:front").Output)
 		}
 	}
-	step("unknown service", checks.Critical)
+	step("unknown service", api.Critical)
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web"}`), local.FromAPI, false, nil))
-	step("no checks", checks.Passing)
+	step("no checks", api.Passing)
 	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"w","ttl":"1h","service_id":"web","status":"passing"}`), local.FromAPI, nil))
-	must(t, s.UpdateTTL("w", checks.Warning, "hm"))
-	step("warning", checks.Warning)
-	must(t, s.UpdateTTL("w", checks.Passing, ""))
-	step("passing", checks.Passing)
+	must(t, s.UpdateTTL("w", api.Warning, "hm"))
+	step("warning", api.Warning)
+	must(t, s.UpdateTTL("w", api.Passing, ""))
+	step("passing", api.Passing)
 	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"node","ttl":"1h"}`), local.FromAPI, nil))
-	step("a check of the node", checks.Critical)
+	step("a check of the node", api.Critical)
 	must(t, s.DeregisterCheck("node", nil))
-	step("without it", checks.Passing)
+	step("without it", api.Passing)
 	must(t, s.DeregisterService("web", nil))
-	step("gone", checks.Critical)
+	step("gone", api.Critical)
 }
 
 func TestCriticalServicesAreDeregistered(t *testing.T) {
@@ -381,7 +382,7 @@ func TestMaintenance(t *testing.T) {
 	must(t, s.SetServiceMaintenance("web", true, "first", nil))
 	must(t, s.SetServiceMaintenance("web", true, "second", nil))
 	want := &local.Check{
-		Node: "n1", CheckID: "_service_maintenance:web", Name: "Service Maintenance Mode", Status: checks.Critical, Notes: "first",
+		Node: "n1", CheckID: "_service_maintenance:web", Name: "Service Maintenance Mode", Status: api.Critical, Notes: "first",
 		ServiceID: "web", ServiceName: "web", ServiceTags: []string{}, Type: "maintenance",
 	}
 	if d := cmp.Diff(s.Check("_service_maintenance:web"), want); d != "" {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
@@ -137,10 +138,10 @@ func (d *ServiceDefinition) meshViolations() (violations Violations) {
 		violations = d.Proxy.configViolations()
 	}
 	native, noPort := d.Connect != nil && d.Connect.Native, d.Port == 0 && d.SocketPath == ""
-	if d.Kind == kindProxy {
+	if d.Kind == api.KindConnectProxy {
 		proxy := cmp.Or(d.Proxy, &Proxy{})
 		if noPort && d.parent == "" { // State selects the port of a sidecar
-			violations = append(violations, "Port or SocketPath must be set for a "+kindProxy)
+			violations = append(violations, "Port or SocketPath must be set for a "+api.KindConnectProxy)
 		}
 		switch proxy.DestinationServiceName {
 		case "":
@@ -164,7 +165,7 @@ func (d *ServiceDefinition) meshViolations() (violations Violations) {
 		violations = append(violations, "A SidecarService cannot specify an ID as this is managed by the agent")
 	}
 	if strings.HasSuffix(sidecar.Kind, "-gateway") {
-		violations = append(violations, fmt.Sprintf("A SidecarService is a %s, and cannot have the Kind %q", kindProxy, sidecar.Kind))
+		violations = append(violations, fmt.Sprintf("A SidecarService is a %s, and cannot have the Kind %q", api.KindConnectProxy, sidecar.Kind))
 	}
 	if sidecar.Connect != nil && sidecar.Connect.SidecarService != nil {
 		violations = append(violations, "A SidecarService cannot have a nested SidecarService")

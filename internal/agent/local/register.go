@@ -5,6 +5,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
@@ -318,7 +319,7 @@ func (s *State) SetNodeMaintenance(on bool, reason string, onApplied func()) err
 	if reason == "" {
 		reason = defaultNodeReason
 	}
-	d := &checks.Definition{ID: NodeMaintenance, Name: "Node Maintenance Mode", Notes: reason}
+	d := &checks.Definition{ID: api.NodeMaintenanceCheckID, Name: "Node Maintenance Mode", Notes: reason}
 	return s.setMaintenance(d, on, onApplied)
 }
 
@@ -332,7 +333,7 @@ func (s *State) SetServiceMaintenance(serviceID string, on bool, reason string, 
 		reason = defaultServiceReason
 	}
 	d := &checks.Definition{
-		ID:        serviceMaintenancePrefix + serviceID,
+		ID:        api.ServiceMaintenanceCheckPrefix + serviceID,
 		Name:      "Service Maintenance Mode",
 		Notes:     reason,
 		ServiceID: serviceID,
@@ -380,6 +381,6 @@ func (cl caller) planMaintenance(d *checks.Definition) (*mustParseCheck, error) 
 	}
 	c := cl.reg.newCheck(d.ID, d, service, FromAPI)
 	c.def, c.token = nil, token
-	c.row.Type, c.row.Interval, c.row.Timeout = typeMaintenance, "", ""
+	c.row.Type, c.row.Interval, c.row.Timeout = api.CheckTypeMaintenance, "", ""
 	return c, cl.requireWrite(c.row.ServiceName)
 }

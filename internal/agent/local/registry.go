@@ -10,6 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local/syncstate"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
@@ -125,7 +126,7 @@ func (r *registry) newCheck(id string, def *checks.Definition, service *Service,
 		Interval: time.Duration(def.Interval).String(), Timeout: time.Duration(def.Timeout).String(),
 	}}
 	if c.row.Status == "" {
-		c.row.Status = checks.Critical
+		c.row.Status = api.Critical
 	}
 	if service != nil {
 		c.row.ServiceID, c.row.ServiceName, c.row.ServiceTags = service.ID, service.Service, service.Tags

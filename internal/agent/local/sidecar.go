@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -31,7 +32,7 @@ func (d *ServiceDefinition) newSidecar() *ServiceDefinition {
 		return nil
 	}
 	s := *d.Connect.SidecarService
-	s.parent, s.Kind = d.ID, kindProxy
+	s.parent, s.Kind = d.ID, api.KindConnectProxy
 	s.ID, s.Name = d.ID+sidecarSuffix, cmp.Or(s.Name, d.Name+sidecarSuffix)
 	s.Address, s.Token = cmp.Or(s.Address, d.Address), cmp.Or(s.Token, d.Token)
 	if len(s.Tags) == 0 {

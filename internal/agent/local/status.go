@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
@@ -27,7 +27,7 @@ func (r *registry) setStatus(id, status, output string) bool {
 		return false
 	}
 	old := c.row
-	if old.Status != status || !c.reported && status != checks.Passing {
+	if old.Status != status || !c.reported && status != api.Passing {
 		r.logStatus(c, status, output)
 	}
 	c.reported = true
@@ -55,7 +55,7 @@ func (r *registry) setStatus(id, status, output string) bool {
 // check has the status of its definition.
 func (r *registry) logStatus(c *mustParseCheck, status, output string) {
 	args := []any{logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID}
-	if status != checks.Passing {
+	if status != api.Passing {
 		args = append(args, logging.KeyReason, reason.Summarize(output))
 	}
 	r.cfg.Logger.Info("check is now "+status, args...)
@@ -64,7 +64,7 @@ func (r *registry) logStatus(c *mustParseCheck, status, output string) {
 // updateCriticalSince records the time at which a check became critical.
 func (c *mustParseCheck) updateCriticalSince(now time.Time) {
 	switch {
-	case c.row.Status != checks.Critical:
+	case c.row.Status != api.Critical:
 		c.criticalSince = time.Time{}
 	case c.criticalSince.IsZero():
 		c.criticalSince = now
@@ -95,7 +95,7 @@ func (r *registry) canSyncOutputNow(c *mustParseCheck, old string, now time.Time
 	burst := outputBurst
 	switch {
 	case old == "":
-	case c.row.Status == checks.Passing:
+	case c.row.Status == api.Passing:
 		return false
 	case onlyNumbersDiffer(old, c.row.Output):
 		burst = numbersBurst

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // formatPending formats the writes that a sync has to make, separated by spaces.
@@ -135,7 +136,7 @@ func TestRestartKeepsStatuses(t *testing.T) {
 	must(t, s.Close())
 	catalog := catalogOf(t, s)
 	for _, c := range catalog.Checks {
-		c.Status, c.Output = checks.Passing, "a result"
+		c.Status, c.Output = api.Passing, "a result"
 	}
 
 	s = newState(t, dir)
@@ -148,7 +149,7 @@ func TestRestartKeepsStatuses(t *testing.T) {
 	}
 	acknowledgeAll(s)
 	for _, c := range catalog.Checks {
-		c.Status = checks.Critical
+		c.Status = api.Critical
 	}
 	s.Compare(catalog)
 	if got, want := checkStatuses(s), "alias=passing db=passing own=warning tcp=passing ttl=critical"; got != want {
@@ -177,13 +178,13 @@ func TestOutputSyncsWithStatus(t *testing.T) {
 		s := local.New(local.Config{Node: local.Node{Name: "n1"}, CheckUpdateInterval: time.Minute}, checks.New(checks.Config{}))
 		must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"c","ttl":"1000h"}`), local.FromAPI, nil))
 		acknowledgeAll(s)
-		must(t, s.UpdateTTL("c", checks.Passing, "one"))
+		must(t, s.UpdateTTL("c", api.Passing, "one"))
 		acknowledgeAll(s)
-		must(t, s.UpdateTTL("c", checks.Passing, "two"))
+		must(t, s.UpdateTTL("c", api.Passing, "two"))
 		if got := formatPending(s); got != "" {
 			t.Errorf("pending %q right after a new output", got)
 		}
-		must(t, s.UpdateTTL("c", checks.Critical, "three"))
+		must(t, s.UpdateTTL("c", api.Critical, "three"))
 		if got := formatPending(s); got != "c" {
 			t.Errorf("pending %q after a new status, want the check", got)
 		}
@@ -212,15 +213,15 @@ func TestFailureReasonsSyncImmediately(t *testing.T) {
 		outputs []string
 		want    int // syncs, one second after each output
 	}{
-		{"the first output of a failure", checks.Critical, []string{"refused"}, 1},
-		{"the first output of a passing check", checks.Passing, []string{"fine"}, 1},
-		{"a new output of a passing check", checks.Passing, []string{"fine", "good"}, 1},
-		{"a new reason", checks.Critical, []string{"refused", "500 pool exhausted"}, 2},
-		{"a new reason of a warning", checks.Warning, []string{"slow", "full"}, 2},
-		{"the same output", checks.Critical, []string{"refused", "refused"}, 1},
-		{"new numbers", checks.Critical, repeat(20, "10:59:%02d id a%04x: refused"), 2},
-		{"a new reason after new numbers", checks.Critical, append(repeat(20, "refused %d"), "full"), 3},
-		{"a new reason in every run", checks.Critical, words, 10},
+		{"the first output of a failure", api.Critical, []string{"refused"}, 1},
+		{"the first output of a passing check", api.Passing, []string{"fine"}, 1},
+		{"a new output of a passing check", api.Passing, []string{"fine", "good"}, 1},
+		{"a new reason", api.Critical, []string{"refused", "500 pool exhausted"}, 2},
+		{"a new reason of a warning", api.Warning, []string{"slow", "full"}, 2},
+		{"the same output", api.Critical, []string{"refused", "refused"}, 1},
+		{"new numbers", api.Critical, repeat(20, "10:59:%02d id a%04x: refused"), 2},
+		{"a new reason after new numbers", api.Critical, append(repeat(20, "refused %d"), "full"), 3},
+		{"a new reason in every run", api.Critical, words, 10},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -259,7 +260,7 @@ func TestAliasHasTheNewestReason(t *testing.T) {
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"checkid":"c","name":"c","ttl":"1h"}}`), local.FromAPI, false, nil))
 	must(t, s.RegisterCheck(mustParseCheck(t, `{"id":"alias","name":"alias","alias_service":"web"}`), local.FromAPI, nil))
 	for _, output := range []string{"refused", "pool exhausted"} {
-		must(t, s.UpdateTTL("c", checks.Critical, output))
+		must(t, s.UpdateTTL("c", api.Critical, output))
 		if got, want := s.Check("alias").Output, `Aliased check "c" failing: `+output; got != want {
 			t.Errorf("output of the alias = %q, want %q", got, want)
 		}
@@ -280,8 +281,8 @@ func TestStatusIsLogged(t *testing.T) {
 	s := local.New(local.Config{Node: local.Node{Name: "n1"}, Logger: logger}, checks.New(checks.Config{}))
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"checkid":"c","ttl":"1h"}}`), local.FromAPI, false, nil))
 	for _, result := range [][2]string{
-		{checks.Critical, "dial tcp 127.0.0.1:80: connect: connection refused"}, {checks.Critical, "still"},
-		{checks.Passing, "fine"}, {checks.Passing, "good"}, {checks.Warning, "slow"},
+		{api.Critical, "dial tcp 127.0.0.1:80: connect: connection refused"}, {api.Critical, "still"},
+		{api.Passing, "fine"}, {api.Passing, "good"}, {api.Warning, "slow"},
 	} {
 		must(t, s.UpdateTTL("c", result[0], result[1]))
 	}
@@ -304,7 +305,7 @@ func TestRegisteredAgainWithANewOutput(t *testing.T) {
 		must(t, s.RegisterCheck(mustParseCheck(t, text), local.FromAPI, nil))
 		acknowledgeAll(s)
 		must(t, s.RegisterCheck(mustParseCheck(t, text), local.FromAPI, nil))
-		must(t, s.UpdateTTL("c", checks.Critical, "new"))
+		must(t, s.UpdateTTL("c", api.Critical, "new"))
 		s.Verify(s.Unverified(), local.Removed{Checks: map[string]bool{"c": true}})
 		if got := formatPending(s); got != "c" {
 			t.Errorf("pending %q, want the check", got)

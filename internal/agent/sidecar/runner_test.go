@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
@@ -86,7 +86,7 @@ func newFakeAgent(t *testing.T, port int) *fakeAgent {
 	type object = map[string]any
 	return &fakeAgent{renewed: make(chan struct{}), objects: object{
 		"/v1/agent/service/db-proxy": object{
-			"ID": "db-proxy", "Kind": proxycfg.Sidecar, "Address": "127.0.0.1", "Port": port, "Datacenter": "dc1",
+			"ID": "db-proxy", "Kind": api.KindConnectProxy, "Address": "127.0.0.1", "Port": port, "Datacenter": "dc1",
 			"Proxy": object{"DestinationServiceName": "db", "Config": object{"handshake_timeout_ms": 1e7}},
 		},
 		"/v1/agent/connect/ca/roots": object{
@@ -118,7 +118,7 @@ func TestNewTokenDoesNotWaitForConnections(t *testing.T) {
 	a := newFakeAgent(t, address.Port)
 	var proxies watchable.Value[map[string]local.RegisteredProxy]
 	register := func(token string) {
-		proxies.Set(map[string]local.RegisteredProxy{"db-proxy": {Kind: proxycfg.Sidecar, Token: token}})
+		proxies.Set(map[string]local.RegisteredProxy{"db-proxy": {Kind: api.KindConnectProxy, Token: token}})
 	}
 	register("old")
 	lines := &logWatcher{listening: make(chan struct{})}

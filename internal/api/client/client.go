@@ -143,9 +143,9 @@ func (c *Client) do(ctx context.Context, method, path string, o Options, body []
 	if err != nil {
 		return Response{}, err
 	}
-	resp := Response{Body: respBody, Header: header, Hash: header.Get("X-Consul-Contenthash"), KnownLeader: header.Get("X-Consul-Knownleader") == "true"}
-	resp.Index, _ = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64)
-	contact, _ := strconv.ParseInt(header.Get("X-Consul-Lastcontact"), 10, 64)
+	resp := Response{Body: respBody, Header: header, Hash: header.Get(api.ContentHashHeader), KnownLeader: header.Get(api.KnownLeaderHeader) == "true"}
+	resp.Index, _ = strconv.ParseUint(header.Get(api.IndexHeader), 10, 64)
+	contact, _ := strconv.ParseInt(header.Get(api.LastContactHeader), 10, 64)
 	resp.LastContact = time.Duration(contact) * time.Millisecond
 	if resp.Index > 0 {
 		clusters.set(o.Datacenter, header.Get(api.ClusterHeader))

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // SendFunc sends a request to the agent's HTTP API, decodes the response into out and returns its header. path is
@@ -49,7 +51,7 @@ func NewSendFunc(do DoFunc) SendFunc {
 			return nil, err
 		}
 		if status != http.StatusOK {
-			return nil, api.StatusError{Code: status, Body: strings.TrimSpace(string(response))}
+			return nil, consulapi.StatusError{Code: status, Body: strings.TrimSpace(string(response))}
 		}
 		return header, json.Unmarshal(response, out)
 	}
@@ -57,19 +59,19 @@ func NewSendFunc(do DoFunc) SendFunc {
 
 // IsACLFiltered reports whether a response header shows that ACLs have hidden results.
 func IsACLFiltered(h http.Header) bool {
-	return h.Get("X-Ctl-Incomplete") != "" || h.Get("X-Consul-Results-Filtered-By-Acls") == "true"
+	return h.Get(api.IncompleteHeader) != "" || h.Get(api.FilteredHeader) == "true"
 }
 
 // hasStatus reports whether err is a response with one of the status codes.
 func hasStatus(err error, codes ...int) bool {
-	response, ok := errors.AsType[api.StatusError](err)
+	response, ok := errors.AsType[consulapi.StatusError](err)
 	return ok && slices.Contains(codes, response.Code)
 }
 
 // DescribeError returns the reason why a request failed. For a denied request it is a phrase such as "the token lacks
 // operator:read".
 func DescribeError(err error) string {
-	if response, ok := errors.AsType[api.StatusError](err); ok && response.Code == http.StatusForbidden {
+	if response, ok := errors.AsType[consulapi.StatusError](err); ok && response.Code == http.StatusForbidden {
 		if _, rest, found := strings.Cut(response.Body, "lacks permission '"); found { // the wording is part of Consul's API
 			permission, _, _ := strings.Cut(rest, "'")
 			return "the token lacks " + permission

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/api/reason"
 )
@@ -73,7 +74,7 @@ func (s *Services) orderFailures(all []Failure) []Failure {
 	shown := map[string]bool{}
 	for _, f := range all {
 		switch {
-		case f.CheckID == health.SerfHealth || s.IsUnderMaintenance(f.Node, f.ServiceID):
+		case f.CheckID == api.SerfHealthCheckID || s.IsUnderMaintenance(f.Node, f.ServiceID):
 		case slices.Contains(s.Down, f.ServiceName) && !shown[f.ServiceName]:
 			shown[f.ServiceName] = true
 			first = append(first, f)

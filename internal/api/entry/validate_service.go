@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func (e *ServiceDefaults) normalizeAndValidate() error {
@@ -165,7 +167,7 @@ func validateLuaArguments(arguments map[string]any) error {
 	if text("script") == "" {
 		errs.addf("missing Script value")
 	}
-	if proxy := text("proxytype"); proxy != "" && proxy != "connect-proxy" {
+	if proxy := text("proxytype"); proxy != "" && proxy != api.KindConnectProxy {
 		errs.addf("unexpected ProxyType %q", proxy)
 	}
 	if listener := text("listener"); listener != "inbound" && listener != "outbound" {

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // Server is a server of the Raft configuration. The field names are those of the HTTP API.
@@ -28,7 +30,7 @@ type Member struct {
 	Tags  map[string]string
 }
 
-func (m *Member) isServer() bool { return m.Tags["role"] == "consul" }
+func (m *Member) isServer() bool { return m.Tags["role"] == api.RoleServer }
 
 // Servers is the state of the voting servers.
 type Servers struct {

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // Services is the state of the services and checks in the catalog.
@@ -45,32 +47,24 @@ type Service struct {
 // IsDown reports whether the service has no healthy instance, although not all are in maintenance.
 func (s *Service) IsDown() bool { return s.Passing+s.Warning == 0 && s.Critical > s.Maintenance }
 
-// IDs of checks with a special meaning.
-const (
-	// SerfHealth is the check that the servers keep for each member. A failed member is reported as
-	// such.
-	SerfHealth         = "serfHealth"
-	nodeMaintenance    = "_node_maintenance"
-	serviceMaintenance = "_service_maintenance:"
-)
-
 // EvaluateServices returns the state of the services, given all critical checks and the names of the services without a
 // healthy instance. If down was computed from filtered instances, pass it through Gaps.ConfirmDown first.
 func EvaluateServices(checks iter.Seq[Check], down []string, gaps Gaps) *Services {
 	s := &Services{Down: down, Gaps: gaps, inMaintenance: map[instanceKey]bool{}}
 	for c := range checks {
 		switch {
-		case c.CheckID == nodeMaintenance:
+		case c.CheckID == api.NodeMaintenanceCheckID:
 			s.inMaintenance[instanceKey{node: c.Node}] = true
 			s.Maintenance = append(s.Maintenance, c.Node)
-		case strings.HasPrefix(c.CheckID, serviceMaintenance):
+		case strings.HasPrefix(c.CheckID, api.ServiceMaintenanceCheckPrefix):
 			s.inMaintenance[instanceKey{c.Node, c.ServiceID}] = true
 			s.Maintenance = append(s.Maintenance, c.ServiceID+" on "+c.Node)
 		}
 	}
 	slices.Sort(s.Maintenance)
 	for c := range checks {
-		if c.CheckID != SerfHealth && !s.IsUnderMaintenance(c.Node, c.ServiceID) {
+		// A failed member is reported as such, not as a failing check.
+		if c.CheckID != api.SerfHealthCheckID && !s.IsUnderMaintenance(c.Node, c.ServiceID) {
 			s.Failing++
 		}
 	}

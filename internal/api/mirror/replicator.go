@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -32,14 +32,6 @@ const (
 	largeDeletionThreshold = 10
 )
 
-// Response headers of key listings. Consul agents set only the last one.
-const (
-	nextHeader     = "X-Ctl-Next"
-	totalHeader    = "X-Ctl-Total"
-	restoreHeader  = "X-Ctl-Restore-Index"
-	filteredHeader = "X-Consul-Results-Filtered-By-Acls"
-)
-
 type kvPair struct {
 	Key   string
 	Flags uint64
@@ -53,8 +45,8 @@ type epoch struct {
 }
 
 func epochFromResponse(resp *client.Response) epoch {
-	cluster, _, _ := strings.Cut(resp.Header.Get(lineageapi.Header), ",")
-	return epoch{cluster, resp.Header.Get(restoreHeader)}
+	cluster, _, _ := strings.Cut(resp.Header.Get(api.LineageHeader), ",")
+	return epoch{cluster, resp.Header.Get(api.RestoreIndexHeader)}
 }
 
 // replicator makes the target's keys equal to the source's. Only awaitTargetRestore may be called concurrently.
@@ -104,14 +96,14 @@ func readPages[T kvPair | string](ctx context.Context, c *replicator, datacenter
 		} else if c.target.Load() == nil {
 			c.target.Store(new(epochFromResponse(&resp)))
 		}
-		total, err := strconv.Atoi(resp.Header.Get(totalHeader))
+		total, err := strconv.Atoi(resp.Header.Get(api.TotalHeader))
 		if err != nil {
 			total = len(page) // a Consul agent sends all keys at once
 		}
 		if err := onPage(page, first, total, resp.Index); err != nil {
 			return err
 		}
-		next := resp.Header.Get(nextHeader)
+		next := resp.Header.Get(api.NextHeader)
 		if next == "" {
 			return nil
 		}
@@ -160,7 +152,7 @@ func (c *replicator) getKeys(ctx context.Context, prefix string, o client.Option
 	path := (&url.URL{Path: "/v1/kv/" + prefix}).EscapedPath()
 	resp, err := c.api.Get(ctx, path, o, into)
 	switch {
-	case resp.Header.Get(filteredHeader) != "":
+	case resp.Header.Get(api.FilteredHeader) != "":
 		return resp, failure.Newf(failure.PermissionDenied, "the token may not read all keys that begin with %s", prefix)
 	case err != nil && resp.Index > 0 && failure.Is(err, failure.NotFound):
 		return resp, nil // Consul's response if there are no keys

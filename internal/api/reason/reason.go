@@ -14,13 +14,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // ForCheck returns the short reason for a check's state. Maintenance checks have no output: their notes contain the
 // reason that the operator gave.
 func ForCheck(id, output, notes string) string {
-	if id == "_node_maintenance" || strings.HasPrefix(id, "_service_maintenance:") {
+	if api.IsMaintenanceCheck(id) {
 		return Summarize(cmp.Or(output, notes))
 	}
 	return Summarize(output)

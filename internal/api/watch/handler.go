@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
@@ -81,7 +82,7 @@ func (p *Post) Handle(ctx context.Context, c Change) error {
 	for k, v := range p.Header {
 		req.Header[http.CanonicalHeaderKey(k)] = v
 	}
-	req.Header.Set("X-Consul-Index", c.Index)
+	req.Header.Set(api.IndexHeader, c.Index)
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.DisableKeepAlives = true
 	t.TLSClientConfig = &tls.Config{InsecureSkipVerify: p.TLSSkipVerify} // set by the configuration

@@ -9,9 +9,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/readonly"
 	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 )
 
 // unreachableError is the error of a request that received no response and changed nothing.
@@ -25,8 +26,8 @@ func (e *unreachableError) Unwrap() error { return e.err }
 type roundTripper struct {
 	agents      *agentPool
 	token       string
-	auth        *api.HttpBasicAuth // nil if the request has its own or none
-	readOnlyErr error              // error returned for writes; nil if they are allowed
+	auth        *consulapi.HttpBasicAuth // nil if the request has its own or none
+	readOnlyErr error                    // error returned for writes; nil if they are allowed
 	tracker     *responseTracker
 }
 
@@ -39,9 +40,9 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 		t.tracker.wrote.Store(true)
 	}
 	req = req.Clone(req.Context())
-	req.Header.Del("X-Consul-Token")
+	req.Header.Del(api.TokenHeader)
 	if t.token != "" {
-		req.Header.Set("X-Consul-Token", t.token)
+		req.Header.Set(api.TokenHeader, t.token)
 	}
 	if t.auth != nil {
 		req.SetBasicAuth(t.auth.Username, t.auth.Password)
@@ -50,7 +51,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if resp.Header.Get("X-Ctl-Incomplete") != "" {
+	if resp.Header.Get(api.IncompleteHeader) != "" {
 		t.tracker.incomplete.Store(true)
 	}
 	if resp.StatusCode < http.StatusBadRequest {
@@ -83,7 +84,7 @@ func outcomeUnknownError(err error) error {
 // client's errors contain only the status and the body.
 type responseTracker struct {
 	mu          sync.Mutex
-	kindByError map[api.StatusError]failure.Kind
+	kindByError map[consulapi.StatusError]failure.Kind
 	// incomplete is set if ACLs filtered data from a response.
 	incomplete atomic.Bool
 	// wrote is set if a write request was sent.
@@ -99,11 +100,11 @@ func (k *responseTracker) recordKind(resp *http.Response, kind failure.Kind) {
 	}{io.MultiReader(bytes.NewReader(text), resp.Body), resp.Body}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.kindByError[api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}] = kind
+	k.kindByError[consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}] = kind
 }
 
 // lookupKind returns the kind of a response.
-func (k *responseTracker) lookupKind(statusErr api.StatusError) failure.Kind {
+func (k *responseTracker) lookupKind(statusErr consulapi.StatusError) failure.Kind {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if kind, ok := k.kindByError[statusErr]; ok {
@@ -119,12 +120,12 @@ const maxErrorText = 64 << 10
 func ResponseError(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorText)) // if reading fails, the part received is shown
 	resp.Body.Close()
-	return api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
+	return consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
 }
 
 // statusCode returns the HTTP status behind the error, or zero.
 func statusCode(err error) int {
-	if status, ok := errors.AsType[api.StatusError](err); ok {
+	if status, ok := errors.AsType[consulapi.StatusError](err); ok {
 		return status.Code
 	}
 	return 0

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -74,7 +75,7 @@ type unfilteredAgent struct{ Agent }
 // Do implements Agent.
 func (a unfilteredAgent) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
 	resp, err := a.Agent.Do(ctx, method, path, query, body)
-	if err == nil && cmp.Or(resp.Header.Get("X-Consul-Results-Filtered-By-ACLs"), resp.Header.Get("X-Ctl-Incomplete")) != "" {
+	if err == nil && cmp.Or(resp.Header.Get(api.FilteredHeader), resp.Header.Get(api.IncompleteHeader)) != "" {
 		resp.Body.Close()
 		return nil, failure.Newf(failure.PermissionDenied, "the token may not read which objects have other labels: it needs to read all keys below %s", RecordPrefix)
 	}

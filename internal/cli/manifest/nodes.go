@@ -9,14 +9,14 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // externalNodeKind is the Kind of nodes without an agent. Like the leader, it recognizes agent nodes by their
 // serfHealth check.
 type externalNodeKind struct{}
-
-const serfHealth = "serfHealth"
 
 // nodeJSON is a node in responses and requests.
 type nodeJSON struct {
@@ -87,7 +87,7 @@ func (externalNodeKind) readNode(ctx context.Context, a Agent, name string) (*ca
 	checksByService := map[string][]ExternalCheck{}
 	for _, c := range checks {
 		r.checks[c.CheckID] = c
-		if c.CheckID == serfHealth {
+		if c.CheckID == api.SerfHealthCheckID {
 			r.omitReason = "it has an agent, which registers its services"
 		}
 		if !isEmptySpec(c.Definition) {
@@ -120,7 +120,7 @@ func (k externalNodeKind) List(ctx context.Context, a Agent) (found []Document, 
 	}
 	members := map[string]bool{}
 	for _, c := range checks {
-		if c.CheckID == serfHealth {
+		if c.CheckID == api.SerfHealthCheckID {
 			members[c.Node] = true
 		}
 	}
@@ -167,7 +167,7 @@ func (k externalNodeKind) applyTxn(ctx context.Context, a Agent, d Document, hav
 			current = &catalogNode{}
 		}
 		rejected = sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, operations(current), nil)
-		if status, ok := errors.AsType[api.StatusError](rejected); !ok || status.Code != http.StatusConflict {
+		if status, ok := errors.AsType[consulapi.StatusError](rejected); !ok || status.Code != http.StatusConflict {
 			return rejected
 		}
 	}
@@ -243,7 +243,7 @@ func (c ownedCheck) toRequest(node string, current checkJSON) any {
 		c.Status = current.Status
 	}
 	if c.Status == "" {
-		c.Status = "critical"
+		c.Status = api.Critical
 	}
 	return withMembers(c, map[string]any{"Node": node, "Output": current.Output, "ModifyIndex": current.ModifyIndex})
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // ExternalNode is the spec of a node without an agent, such as a managed cloud database, with its services and checks.
@@ -104,7 +106,7 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-var checkStatuses = []string{"passing", "warning", "critical"}
+var checkStatuses = []string{api.Passing, api.Warning, api.Critical}
 
 // normalize sets defaults, sorts the lists, whose order is insignificant, and validates the node.
 func (n *ExternalNode) normalize() error {
@@ -156,7 +158,7 @@ func normalizeChecks(checks []ExternalCheck) error {
 		case defined && c.Status != "":
 			return fmt.Errorf("check %q has a Status and a Definition: the program that performs the check sets the status", c.CheckID)
 		case !defined:
-			c.Status = cmp.Or(c.Status, "critical")
+			c.Status = cmp.Or(c.Status, api.Critical)
 			if !slices.Contains(checkStatuses, c.Status) {
 				return fmt.Errorf("the Status of check %q must be passing, warning or critical, not %q", c.CheckID, c.Status)
 			}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
@@ -83,7 +84,7 @@ func listExternalChecks(ctx context.Context, a manifest.Agent) (map[string]*chec
 	}
 	members := map[string]bool{}
 	for _, s := range all {
-		if s.CheckID == serfHealth {
+		if s.CheckID == api.SerfHealthCheckID {
 			members[s.Node] = true
 		}
 	}

@@ -15,8 +15,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -36,10 +37,10 @@ func sendJSON(ctx context.Context, a manifest.Agent, method, path string, query 
 		return 0, err
 	}
 	defer resp.Body.Close()
-	index, _ = strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64) // 0 if there is none
+	index, _ = strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64) // 0 if there is none
 	if resp.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // if reading fails, the part received is shown
-		return index, api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
+		return index, consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
 	}
 	if out == nil {
 		return index, nil
@@ -88,13 +89,13 @@ func getJSON(ctx context.Context, a manifest.Agent, path string, query url.Value
 
 // statusCode returns the status of a response that was returned as an error, or 0.
 func statusCode(err error) int {
-	statusErr, _ := errors.AsType[api.StatusError](err)
+	statusErr, _ := errors.AsType[consulapi.StatusError](err)
 	return statusErr.Code
 }
 
 // isACLDisabled reports whether an agent rejected a request because ACLs are disabled.
 func isACLDisabled(err error) bool {
-	statusErr, _ := errors.AsType[api.StatusError](err)
+	statusErr, _ := errors.AsType[consulapi.StatusError](err)
 	return statusErr.Code == http.StatusUnauthorized && strings.Contains(statusErr.Body, failure.TextACLDisabled)
 }
 
@@ -108,7 +109,7 @@ func (c unfilteredAgent) Do(ctx context.Context, method, path string, query url.
 	switch {
 	case err != nil:
 		return nil, err
-	case resp.StatusCode == http.StatusForbidden, resp.Header.Get("X-Consul-Results-Filtered-By-ACLs") != "":
+	case resp.StatusCode == http.StatusForbidden, resp.Header.Get(api.FilteredHeader) != "":
 		resp.Body.Close()
 		return nil, failure.Newf(failure.PermissionDenied, "the token for the old cluster lacks rights for %s; use a management token of that cluster", path)
 	}
@@ -179,7 +180,7 @@ func (c cancelOnClose) Close() error {
 // listServerIDs returns the IDs of a cluster's servers.
 func listServerIDs(ctx context.Context, a manifest.Agent) ([]string, error) {
 	var list []struct{ ID string }
-	if _, err := getJSON(ctx, a, "/v1/catalog/service/"+serverServiceName, nil, &list); err != nil {
+	if _, err := getJSON(ctx, a, "/v1/catalog/service/"+api.ConsulService, nil, &list); err != nil {
 		return nil, err
 	}
 	var ids []string

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
@@ -24,12 +25,9 @@ const (
 const originMetaKey = "ctl-migrate"
 
 const (
-	// serfHealth is the check of nodes with an agent. The leader deletes nodes that have it but are not members, so
-	// mirrored nodes use agentCheck instead.
-	serfHealth = "serfHealth"
+	// agentCheck replaces the serfHealth check on mirrored nodes, because the leader deletes nodes that have that check
+	// but are not members.
 	agentCheck = "agent"
-	// serverServiceName is the servers' own service. Agents use it to find their servers, so it is not mirrored.
-	serverServiceName = "consul"
 	// maxOperations is the number of services and checks that are written at once. Agents accept 64 operations.
 	maxOperations = 50
 )
@@ -101,7 +99,7 @@ func (c *serviceMirror) readSourceNodes(ctx context.Context) (map[string]manifes
 	if _, err := getJSON(ctx, c.from, "/v1/catalog/services", nil, &names); err != nil {
 		return nil, err
 	}
-	delete(names, serverServiceName)
+	delete(names, api.ConsulService) // agents use it to find their own servers
 	services := slices.Sorted(maps.Keys(names))
 	lists := make([][]serviceInstance, len(services))
 	group, reqCtx := errgroup.WithContext(ctx)
@@ -145,7 +143,7 @@ func (c *serviceMirror) addInstance(nodes map[string]*manifest.ExternalNode, i *
 	for _, check := range i.Checks {
 		copied := manifest.ExternalCheck{CheckID: check.CheckID, Name: check.Name, Notes: check.Notes, Status: check.Status}
 		switch {
-		case check.CheckID == serfHealth:
+		case check.CheckID == api.SerfHealthCheckID:
 			member = true
 			copied.CheckID, copied.Name = agentCheck, "Agent in the "+c.origin+" cluster"
 			nodeChecks = append(nodeChecks, copied)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
@@ -265,7 +266,7 @@ func (r *snapshotReader) addRegistration(n int, data json.RawMessage) {
 		r.recordOmitted(n, manifest.KindExternalNode, part.Node, reasonNoName)
 		return
 	}
-	if slices.Contains(append(part.Checks, part.Check), check{serfHealth}) {
+	if slices.Contains(append(part.Checks, part.Check), check{api.SerfHealthCheckID}) {
 		r.agents[part.Node] = true
 		delete(r.nodes, part.Node)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip/transport"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
@@ -225,7 +226,7 @@ func (a *admission) NotifyAlive(n *memberlist.Node) error {
 // checkPoolKind rejects members that belong in the other kind of pool.
 func (a *admission) checkPoolKind(c *candidate) error {
 	_, port, _ := net.SplitHostPort(c.addr)
-	wanName := c.role == roleServer && strings.HasSuffix(strings.ToLower(c.name), "."+strings.ToLower(c.datacenter))
+	wanName := c.role == api.RoleServer && strings.HasSuffix(strings.ToLower(c.name), "."+strings.ToLower(c.datacenter))
 	switch {
 	case a.kind == WAN && !wanName && c.datacenter != "":
 		return fmt.Errorf("member %q at %s refused: it is in the LAN pool of datacenter %q, and the WAN pool is for servers: "+
@@ -272,7 +273,7 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 	}
 	ours := a.localClusterIDLocked()
 	for _, c := range members {
-		if ours == "" && c.role == roleServer && c.addr != a.self {
+		if ours == "" && c.role == api.RoleServer && c.addr != a.self {
 			ours = c.cluster
 		}
 	}
@@ -284,14 +285,14 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 	for _, c := range members {
 		switch {
 		case c.cluster == "" || ours == "" || c.addr == a.self:
-		case lost[c.cluster] && c.role != roleServer: // it has not noticed yet, or is dead; NotifyAlive rejects it
+		case lost[c.cluster] && c.role != api.RoleServer: // it has not noticed yet, or is dead; NotifyAlive rejects it
 		case c.cluster != ours:
 			holder, held := a.aliveMemberAtLocked(c)
 			if held && c.addr != a.joining {
 				a.scheduleVerifyLocked(c.addr)
 				// A client of a rebuilt cluster still lists the previous servers. The push/pull must succeed so that
 				// their successors can refute the entries. NotifyAlive rejects each.
-				if a.cluster == "" || c.role != roleServer || len(members) == 1 {
+				if a.cluster == "" || c.role != api.RoleServer || len(members) == 1 {
 					foreign = c
 				}
 				break
@@ -304,7 +305,7 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 				}
 				others = append(others, server)
 			}
-		case c.role == roleServer && !a.byName[c.lowercaseName()].alive:
+		case c.role == api.RoleServer && !a.byName[c.lowercaseName()].alive:
 			a.adopted, a.adoptedAt = ours, time.Now()
 		}
 	}
@@ -328,7 +329,7 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 // server's cluster. It is empty on a client agent.
 func (a *admission) replacedClustersLocked(members []*candidate) (lost map[string]bool) {
 	for _, c := range members {
-		if a.cluster == "" || c.role != roleServer || c.cluster == a.cluster {
+		if a.cluster == "" || c.role != api.RoleServer || c.cluster == a.cluster {
 			continue
 		}
 		if lost == nil {
@@ -347,7 +348,7 @@ func (a *admission) aliveMemberAtLocked(c *candidate) (key string, ok bool) {
 	if r := a.byName[c.lowercaseName()]; r.alive && r.addr == c.addr {
 		return c.lowercaseName(), true
 	}
-	if c.role == roleServer {
+	if c.role == api.RoleServer {
 		for key, r := range a.byName {
 			if r.alive && r.addr == c.addr {
 				return key, true
@@ -633,7 +634,7 @@ func (a *admission) applyMemberEvent(event serf.EventType, m *serf.Member) {
 	if id != "" {
 		a.byID[id] = key
 	}
-	if cluster := m.Tags[tagCluster]; cluster != "" && m.Tags[tagRole] == roleServer {
+	if cluster := m.Tags[tagCluster]; cluster != "" && m.Tags[tagRole] == api.RoleServer {
 		a.servers[key], a.adopted = cluster, ""
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
@@ -46,7 +47,7 @@ func (c *clusterTagPublisher) pushPullWithServers(ctx context.Context) {
 	const enough = 3
 	visited := 0
 	for _, m := range c.members.sortedMembers() {
-		if m.Tags[tagRole] == roleServer && m.Status == StatusAlive && visited < enough {
+		if m.Tags[tagRole] == api.RoleServer && m.Status == StatusAlive && visited < enough {
 			c.join.tryPushPull(ctx, hostPort(net.ParseIP(m.Addr), m.Port))
 			visited++
 		}

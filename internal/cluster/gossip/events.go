@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/serf/serf"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // UserEvent is a message sent to all members by [Pool.FireUserEvent].
@@ -54,7 +56,7 @@ func (p *Pool) handleSerfEvent(e serf.Event, signals *changeCoalescer) {
 	}
 }
 
-func isServer(m serf.Member) bool { return m.Tags[tagRole] == roleServer }
+func isServer(m serf.Member) bool { return m.Tags[tagRole] == api.RoleServer }
 
 // changeCoalescer combines changes in quick succession into one signal. It belongs to one goroutine, which calls
 // signalNow when due fires.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/serf/serf"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func TestClientChangesAreCoalesced(t *testing.T) {
@@ -35,7 +37,7 @@ func TestClientChangesAreCoalesced(t *testing.T) {
 			join(fmt.Sprint("client-", i), "node")
 		}
 		expect("many clients at once", 1)
-		join("server", roleServer)
+		join("server", api.RoleServer)
 		expect("a server", 2)
 		time.Sleep(time.Minute)
 		expect("a minute without changes", 2)

@@ -6,6 +6,8 @@ import (
 	"net"
 	"strconv"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // Names of the tags in which agents describe themselves. Agents of Consul and the output of `ctl
@@ -39,8 +41,6 @@ const (
 	tagVoters           = "voters"
 	tagACLPhase         = "acl_phase"
 	tagRestored         = "restored"
-	roleServer          = "consul"
-	roleClient          = "node"
 	protocolSpoken      = 2
 	protocolMin         = 2
 	protocolMax         = 3
@@ -93,7 +93,7 @@ type Identity struct {
 // gossipTags returns the agent's tags for a pool of the given kind.
 func (id Identity) gossipTags(kind PoolKind) map[string]string {
 	t := map[string]string{
-		tagRole:       roleClient,
+		tagRole:       api.RoleClient,
 		tagDatacenter: id.Datacenter,
 		tagID:         id.ID,
 		tagSegment:    id.Segment,
@@ -119,7 +119,7 @@ func (id Identity) gossipTags(kind PoolKind) map[string]string {
 
 func (id Identity) serverTags(kind PoolKind) map[string]string {
 	t := map[string]string{
-		tagRole:        roleServer,
+		tagRole:        api.RoleServer,
 		tagPort:        strconv.Itoa(id.RPCPort),
 		tagRaftVersion: strconv.Itoa(raftProtocol),
 		tagFeatureFS:   enabled,
@@ -203,7 +203,7 @@ type Server struct {
 // ServerFromMember decodes the tags of a server. It returns false if the member is not a server or has no
 // valid RPC port. Other invalid numbers become 0.
 func ServerFromMember(m Member) (Server, bool) {
-	if m.Tags[tagRole] != roleServer {
+	if m.Tags[tagRole] != api.RoleServer {
 		return Server{}, false
 	}
 	port, err := strconv.ParseUint(m.Tags[tagPort], 10, 16)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/serf/serf"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip/transport"
 )
 
@@ -155,7 +156,7 @@ func (p *prober) selectTargets(names []string) []Member {
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 	var servers, others []Member
 	for _, m := range members {
-		if m.Tags[tagRole] == roleServer && len(servers) < maxServerProbes {
+		if m.Tags[tagRole] == api.RoleServer && len(servers) < maxServerProbes {
 			servers = append(servers, m)
 		} else {
 			others = append(others, m)

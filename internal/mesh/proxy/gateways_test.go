@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
@@ -35,7 +36,7 @@ func TestIngressGateway(t *testing.T) {
 	plain, secure, http := listener("tcp", false), listener("tcp", true), listener("http", false)
 	listeners := func(all ...*proxycfg.GatewayListener) func(*proxycfg.Snapshot) {
 		return func(s *proxycfg.Snapshot) {
-			s.Registration.Kind, s.Rules = proxycfg.IngressGateway, nil
+			s.Registration.Kind, s.Rules = api.KindIngressGateway, nil
 			s.Gateway = &proxycfg.Gateway{Entry: &entry.IngressGateway{TLS: entry.GatewayTLS{TLSMinVersion: "TLSv1_3"}}, Listeners: all}
 		}
 	}
@@ -78,7 +79,7 @@ func serverNameFor(service string) string { return service + ".default.dc1.inter
 // withTerminatingServices is a snapshot change that makes the proxy a terminating gateway.
 func withTerminatingServices(all ...*proxycfg.GatewayService) func(*proxycfg.Snapshot) {
 	return func(s *proxycfg.Snapshot) {
-		s.Registration.Kind, s.Rules = proxycfg.TerminatingGateway, nil
+		s.Registration.Kind, s.Rules = api.KindTerminatingGateway, nil
 		s.Gateway = &proxycfg.Gateway{Services: all}
 	}
 }

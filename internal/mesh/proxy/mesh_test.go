@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxy"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
@@ -124,7 +125,7 @@ func startSidecar(t testing.TB, a testCA, service string, application int, chang
 	s := &sidecar{TB: t, port: freePort(t)}
 	s.set(&proxycfg.Snapshot{
 		Registration: &proxycfg.Registration{
-			ID: service + "-proxy", Kind: proxycfg.Sidecar, Address: "127.0.0.1", Port: s.port,
+			ID: service + "-proxy", Kind: api.KindConnectProxy, Address: "127.0.0.1", Port: s.port,
 			Proxy: proxycfg.Settings{DestinationServiceName: service, LocalServicePort: application, Config: map[string]any{}},
 		},
 		Datacenter: "dc1", Roots: roots(a), Leaf: a.leaf(serviceURI(service)), Rules: &intention.Rules{Allow: true},

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
@@ -14,7 +15,7 @@ import (
 func startGateway(t testing.TB, a testCA, names map[string]*proxycfg.Endpoints) *sidecar {
 	t.Helper()
 	return startSidecar(t, a, "gateway", 1, func(s *proxycfg.Snapshot) {
-		s.Registration.Kind, s.Rules, s.Gateway = proxycfg.MeshGateway, nil, &proxycfg.Gateway{EndpointsBySNI: names}
+		s.Registration.Kind, s.Rules, s.Gateway = api.KindMeshGateway, nil, &proxycfg.Gateway{EndpointsBySNI: names}
 	})
 }
 

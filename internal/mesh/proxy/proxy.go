@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxy/relay"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -138,7 +139,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 // SupportsKind reports whether the built-in proxy can serve a registration of this kind.
 func SupportsKind(kind string) bool {
 	switch kind {
-	case proxycfg.Sidecar, proxycfg.MeshGateway, proxycfg.IngressGateway, proxycfg.TerminatingGateway:
+	case api.KindConnectProxy, api.KindMeshGateway, api.KindIngressGateway, api.KindTerminatingGateway:
 		return true
 	default:
 		return false
@@ -158,7 +159,7 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 		problem = "it has no valid configuration"
 	case !SupportsKind(s.Registration.Kind):
 		problem = "the built-in proxy does not support the kind " + s.Registration.Kind + "; ctl connect envoy -proxy-id does"
-	case s.Registration.Kind != proxycfg.Sidecar && s.Gateway == nil:
+	case s.Registration.Kind != api.KindConnectProxy && s.Gateway == nil:
 		problem = "the configuration of the gateway has not been read yet"
 	}
 	if problem != "" {
@@ -171,13 +172,13 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 	p.warnAboutEnvoySettings(s.Registration)
 	cfg := parseSettings(s.Registration, p.c.Logger)
 	switch s.Registration.Kind {
-	case proxycfg.MeshGateway:
+	case api.KindMeshGateway:
 		p.meshGateway.applySnapshot(s)
 		p.updateListeners(ctx, p.gatewayServersByAddress(s.Registration, p.meshGateway))
-	case proxycfg.TerminatingGateway:
+	case api.KindTerminatingGateway:
 		p.terminating.applySnapshot(cfg, s)
 		p.updateListeners(ctx, p.gatewayServersByAddress(s.Registration, p.terminating))
-	case proxycfg.IngressGateway:
+	case api.KindIngressGateway:
 		p.identity.Store(p.identity.Load().updatedFor(s, p.inbound.authorizeClient))
 		p.updateListeners(ctx, p.buildIngressServers(cfg, s))
 	default:

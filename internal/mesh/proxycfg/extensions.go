@@ -3,6 +3,7 @@ package proxycfg
 import (
 	"fmt"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
@@ -19,9 +20,9 @@ func checkExtensions(kind string, all []entry.EnvoyExtension) error {
 	for _, x := range all {
 		target := x.ProxyType()
 		switch target {
-		case IngressGateway, TerminatingGateway, MeshGateway, APIGateway:
+		case api.KindIngressGateway, api.KindTerminatingGateway, api.KindMeshGateway, api.KindAPIGateway:
 		default:
-			target = Sidecar
+			target = api.KindConnectProxy
 		}
 		if x.Required && target == kind {
 			return fmt.Errorf("all traffic is denied, because ctl does not apply the required Envoy extension %s: "+

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 const requiredExtension = `"EnvoyExtensions":[{"Name":"builtin/ext-authz","Required":true}]`
@@ -21,7 +21,7 @@ func TestStoredRequiredExtensionDeniesAllTraffic(t *testing.T) {
 			{"optional", `"EnvoyExtensions":[{"Name":"builtin/ext-authz"}]`, true},
 			{"for other proxies", `"EnvoyExtensions":[{"Required":true,"Arguments":{"ProxyType":"api-gateway"}}]`, true},
 		} {
-			f.set(registrationPath, strings.Replace(registration(api), `"Proxy":{`, `"Proxy":{`+c.extensions+",", 1))
+			f.set(registrationPath, strings.Replace(registration(apiUpstream), `"Proxy":{`, `"Proxy":{`+c.extensions+",", 1))
 			time.Sleep(10 * time.Second)
 			state := w.state()
 			s := state.Snapshot
@@ -33,7 +33,7 @@ func TestStoredRequiredExtensionDeniesAllTraffic(t *testing.T) {
 }
 
 func TestStoredRequiredExtensionAtGateways(t *testing.T) {
-	withGatewayWatcher(t, proxycfg.TerminatingGateway, map[string]string{
+	withGatewayWatcher(t, api.KindTerminatingGateway, map[string]string{
 		"/v1/config/terminating-gateway/gw": `{"Kind":"terminating-gateway","Name":"gw","Services":[{"Name":"web"}]}`,
 		"/v1/catalog/gateway-services/gw":   `[{"Service":{"Name":"web"}}]`,
 		"/v1/discovery-chain/web":           chain("web"),
@@ -55,7 +55,7 @@ func TestStoredRequiredExtensionAtGateways(t *testing.T) {
 
 func TestSDSImpliesTLS(t *testing.T) {
 	const sds = `"TLS":{"SDS":{"ClusterName":"c","CertResource":"r"}}`
-	withGatewayWatcher(t, proxycfg.IngressGateway, map[string]string{
+	withGatewayWatcher(t, api.KindIngressGateway, map[string]string{
 		"/v1/config/ingress-gateway/gw": `{"Kind":"ingress-gateway","Name":"gw","Listeners":[
 			{"Port":1},{"Port":2,` + sds + `},{"Port":3,"Services":[{"Name":"api",` + sds + `}]}]}`,
 		"/v1/catalog/gateway-services/gw": `[]`,

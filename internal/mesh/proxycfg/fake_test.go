@@ -244,13 +244,13 @@ func kindRoots(t testing.TB) string {
 	return jsonOf("ActiveRootID", "a", "TrustDomain", "x.consul", "Roots", []any{map[string]string{"ID": "a", "RootCert": cert}})
 }
 
-const api = `{"DestinationType":"service","DestinationName":"api","LocalBindPort":9191,"Config":null,"MeshGateway":{}}`
+const apiUpstream = `{"DestinationType":"service","DestinationName":"api","LocalBindPort":9191,"Config":null,"MeshGateway":{}}`
 
 // newPopulatedFake returns a fake with everything needed by web's proxy, whose upstream is api. Its leaf is valid for
 // an hour.
 func newPopulatedFake(t testing.TB) *fakeAgent {
 	f := newFake()
-	f.set(registrationPath, registration(api))
+	f.set(registrationPath, registration(apiUpstream))
 	f.set(selfPath, `{"Config":{"NodeName":"node1"}}`)
 	f.set(rootsPath, kindRoots(t))
 	f.set(leafPath, leaf(t, time.Hour))

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/state/intention"
@@ -18,9 +19,9 @@ import (
 func (w *Watcher) addGateway(ctx context.Context, s, old *Snapshot) error {
 	b := &gatewayBuilder{w: w, s: s, g: &Gateway{}}
 	switch s.Registration.Kind {
-	case IngressGateway, TerminatingGateway, APIGateway:
+	case api.KindIngressGateway, api.KindTerminatingGateway, api.KindAPIGateway:
 		b.g.Entry = b.getConfigEntry(ctx, s.Registration.Kind, s.Registration.Service)
-	case MeshGateway:
+	case api.KindMeshGateway:
 		b.addMeshRoutes(ctx)
 	default:
 		return nil
@@ -184,7 +185,7 @@ func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.Te
 		s.Protocol = chain.Protocol
 		if e, ok := defaults.entry.(*entry.ServiceDefaults); ok {
 			s.Destination = e.Destination
-			err := cmp.Or(checkExtensions(Sidecar, e.EnvoyExtensions), checkExtensions(TerminatingGateway, e.EnvoyExtensions))
+			err := cmp.Or(checkExtensions(api.KindConnectProxy, e.EnvoyExtensions), checkExtensions(api.KindTerminatingGateway, e.EnvoyExtensions))
 			if err != nil {
 				b.err, s.Rules = cmp.Or(b.err, fmt.Errorf("service %s: %w", name, err)), denyAll
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
@@ -39,7 +40,7 @@ func withGatewayWatcher(t *testing.T, kind string, objects map[string]string, te
 
 func TestIngressGateway(t *testing.T) {
 	const linksPath = "/v1/catalog/gateway-services/gw"
-	withGatewayWatcher(t, proxycfg.IngressGateway, map[string]string{
+	withGatewayWatcher(t, api.KindIngressGateway, map[string]string{
 		"/v1/config/ingress-gateway/gw": `{"Kind":"ingress-gateway","Name":"gw","TLS":{"Enabled":true},"Defaults":{"MaxConnections":7},"Listeners":[
 			{"Port":8080,"Protocol":"http","Services":[{"Name":"*"}]},{"Port":9000,"Services":[{"Name":"api"}]}]}`,
 		linksPath: `[{"Service":{"Name":"api"},"Port":8080,"Hosts":["a.example"],"FromWildcard":true},{"Service":{"Name":"api"},"Port":9000}]`,
@@ -72,7 +73,7 @@ func TestIngressGateway(t *testing.T) {
 }
 
 func TestTerminatingGateway(t *testing.T) {
-	withGatewayWatcher(t, proxycfg.TerminatingGateway, map[string]string{
+	withGatewayWatcher(t, api.KindTerminatingGateway, map[string]string{
 		"/v1/config/terminating-gateway/gw": `{"Kind":"terminating-gateway","Name":"gw","Services":[{"Name":"web","SNI":"w.example","DisableAutoHostRewrite":true}]}`,
 		"/v1/catalog/gateway-services/gw":   `[{"Service":{"Name":"hidden"}},{"Service":{"Name":"web"},"SNI":"w.example"}]`,
 		"/v1/ctl/peers/web":                 `[{"Name":"west","Datacenter":"dc1","TrustDomain":"y.consul","Exported":true}]`,
@@ -104,7 +105,7 @@ func TestTerminatingGateway(t *testing.T) {
 
 func TestAPIGateway(t *testing.T) {
 	const listener = `"Name":"main","Port":8443,"Protocol":"http","TLS":{"Certificates":[{"Kind":"inline-certificate","Name":"c"}]}`
-	withGatewayWatcher(t, proxycfg.APIGateway, map[string]string{
+	withGatewayWatcher(t, api.KindAPIGateway, map[string]string{
 		"/v1/config/api-gateway/gw": `{"Kind":"api-gateway","Name":"gw","Listeners":[{` + listener + `}]}`,
 		"/v1/config/bound-api-gateway/gw": `{"Kind":"bound-api-gateway","Name":"gw","Listeners":[{"Name":"main",
 			"Routes":[{"Kind":"http-route","Name":"r"},{"Kind":"http-route","Name":"deleted"}],"Certificates":[{"Kind":"inline-certificate","Name":"c"}]}]}`,
@@ -125,7 +126,7 @@ func TestMeshGateway(t *testing.T) {
 			"TaggedAddresses":{"lan":{"Address":"10.0.0.8","Port":8443},"wan":{"Address":"` + address + `","Port":443}}},"Checks":[]}]`
 	}
 	const servicesPath = "/v1/catalog/services"
-	withGatewayWatcher(t, proxycfg.MeshGateway, map[string]string{
+	withGatewayWatcher(t, api.KindMeshGateway, map[string]string{
 		servicesPath:                            `{"api":["a"],"DB":[]}`,
 		"/v1/catalog/datacenters":               `["dc2","dc1"]`,
 		"/v1/config/service-resolver":           `[{"Kind":"service-resolver","Name":"api","Subsets":{"v1":{"Filter":"Service.Meta.v == 1"}}}]`,

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
@@ -336,16 +337,6 @@ type serviceEntry struct {
 	Checks []struct{ CheckID, Status string }
 }
 
-// serfHealthCheckID is the check that reports whether a node's agent is alive.
-const serfHealthCheckID = "serfHealth"
-
-// Status of a check.
-const (
-	passing  = "passing"
-	warning  = "warning"
-	critical = "critical"
-)
-
 // setGatewayAddress sets e to the gateway's LAN address, or to its WAN address for other datacenters. Source: the
 // public documentation of mesh gateways.
 func (r *serviceEntry) setGatewayAddress(e *Endpoint, wan bool) {
@@ -367,15 +358,15 @@ func (k *objectKey) toEndpoints(rows []serviceEntry) *Endpoints {
 		if k.nonMesh && (r.Service.Kind != "" || r.Service.Connect.Native) {
 			continue
 		}
-		health, lost := passing, false // the worst status, ignoring serfHealth
+		health, lost := api.Passing, false // the worst status, ignoring serfHealth
 		for _, c := range r.Checks {
-			if c.CheckID == serfHealthCheckID && c.Status == critical {
+			if c.CheckID == api.SerfHealthCheckID && c.Status == api.Critical {
 				lost = true
-			} else if c.Status != passing && health != critical {
+			} else if c.Status != api.Passing && health != api.Critical {
 				health = c.Status
 			}
 		}
-		usable := health == passing || health == warning && !k.onlyPassing
+		usable := health == api.Passing || health == api.Warning && !k.onlyPassing
 		one := Endpoint{
 			Address:   cmp.Or(r.Service.Address, r.Node.Address),
 			Port:      r.Service.Port,
@@ -388,7 +379,7 @@ func (k *objectKey) toEndpoints(rows []serviceEntry) *Endpoints {
 		}
 		switch r.Service.Kind {
 		case "": // a mesh-native service
-		case Sidecar:
+		case api.KindConnectProxy:
 			one.Service = r.Service.Proxy.DestinationServiceName
 		default: // a gateway has the certificates of the services behind it
 			one.Service, one.Gateway = k.name, true
@@ -404,7 +395,7 @@ func (k *objectKey) toEndpoints(rows []serviceEntry) *Endpoints {
 		if k.kind == kindMeshGateways {
 			r.setGatewayAddress(&one, k.datacenter != "")
 		}
-		if health == warning {
+		if health == api.Warning {
 			one.Weight = r.Service.Weights.Warning
 		}
 		one.Weight = max(one.Weight, 1)

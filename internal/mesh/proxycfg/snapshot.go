@@ -23,15 +23,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// Kinds of proxies, as in registrations.
-const (
-	Sidecar            = "connect-proxy"
-	IngressGateway     = "ingress-gateway"
-	TerminatingGateway = "terminating-gateway"
-	MeshGateway        = "mesh-gateway"
-	APIGateway         = "api-gateway"
-)
-
 // Snapshot is a proxy's configuration at one point in time. It is immutable.
 type Snapshot struct {
 	Registration *Registration

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/intention"
@@ -288,7 +289,7 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 	}
 	s = &Snapshot{Registration: &r.Registration, Datacenter: r.Datacenter}
 	service := r.Service // for a gateway or a mesh-native service
-	if r.Kind == Sidecar {
+	if r.Kind == api.KindConnectProxy {
 		service = r.Proxy.DestinationServiceName
 	}
 	var err error
@@ -306,13 +307,13 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 		s.Node, s.AgentAddress = a.Config.NodeName, a.Member.Addr
 	}
 	s.Peers, _ = watchObject[Peers](ctx, w, objectKey{kind: kindPeers, name: service}) // without them, only services of this cluster can be reached
-	represents := r.Kind == Sidecar || r.Kind == ""
+	represents := r.Kind == api.KindConnectProxy || r.Kind == ""
 	if represents {
 		s.Rules, err = watchObject[intention.Rules](ctx, w, objectKey{kind: kindIntentions, name: service})
 		check("the intentions for "+service, err)
 		complete = complete && s.Rules != nil
 	}
-	if r.Kind == Sidecar && r.Proxy.Mode == proxydefaults.ModeTransparent {
+	if r.Kind == api.KindConnectProxy && r.Proxy.Mode == proxydefaults.ModeTransparent {
 		s.Virtual, err = watchObject[VirtualAddresses](ctx, w, objectKey{kind: kindVirtualAddresses, name: service})
 		check("the services that "+service+" may call", err)
 		complete = complete && s.Virtual != nil

@@ -85,7 +85,7 @@ func TestFirstSnapshotDoesNotWaitLongForInstances(t *testing.T) {
 
 func TestChangeSharesAllOtherFields(t *testing.T) {
 	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
-		f.set(registrationPath, registration(api, strings.ReplaceAll(api, "api", "db")))
+		f.set(registrationPath, registration(apiUpstream, strings.ReplaceAll(apiUpstream, "api", "db")))
 		f.set("/v1/discovery-chain/db", chain("db", "db/Service.Meta.v == 1"))
 		f.set("/v1/health/connect/db", sidecars("db", "10.0.0.2"))
 		f.set("/v1/health/connect/db filter=Service.Meta.v == 1", sidecars("db", "10.0.0.3"))
@@ -220,7 +220,7 @@ func TestDeregistration(t *testing.T) {
 		if s := w.state(); s.Snapshot != old || !failure.Is(s.Err, failure.NotFound) {
 			t.Errorf("before the end of the grace period: got %p, %v", s.Snapshot, s.Err)
 		}
-		f.set(registrationPath, registration(api))
+		f.set(registrationPath, registration(apiUpstream))
 		time.Sleep(10 * time.Second)
 		if s := w.state(); s.Snapshot != old || s.Err != nil {
 			t.Errorf("registered again: got %p, %v, want the same snapshot", s.Snapshot, s.Err)
@@ -233,7 +233,7 @@ func TestDeregistration(t *testing.T) {
 		if got := f.blockedPaths(); len(got) != 0 {
 			t.Errorf("got queries for %q of a proxy that is not registered", got)
 		}
-		f.set(registrationPath, registration(api))
+		f.set(registrationPath, registration(apiUpstream))
 		time.Sleep(10 * time.Second)
 		if s := w.state(); s.Snapshot == nil || s.Err != nil || len(s.Snapshot.Upstreams[0].Endpoints) != 1 {
 			t.Errorf("registered later: got %+v, %v", s.Snapshot, s.Err)
@@ -282,7 +282,7 @@ func TestTransparentProxyWatchesRequestedServices(t *testing.T) {
 			t.Errorf("got the virtual addresses %+v for a proxy that is not transparent", explicit.Virtual)
 		}
 		const others = `{"DestinationName":"*","Config":{"protocol":"http"},"CentrallyConfigured":true}`
-		f.set(registrationPath, strings.Replace(registration(api, others), `"Proxy":{`, `"Proxy":{"Mode":"transparent",`, 1))
+		f.set(registrationPath, strings.Replace(registration(apiUpstream, others), `"Proxy":{`, `"Proxy":{"Mode":"transparent",`, 1))
 		if s := w.state(); s.Snapshot != explicit || !failure.Is(s.Err, failure.Unsupported) {
 			t.Errorf("without the services that it may call: got %p, %v, want the last snapshot and the reason", s.Snapshot, s.Err)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
@@ -187,11 +188,10 @@ func (r *Recorder) drainQueue() {
 
 // The states of objects other than checks.
 const (
-	stateRegistered  = "registered"
-	stateLeader      = "leader"
-	stateVoter       = "voter"
-	stateNonVoter    = "non-voter"
-	stateMaintenance = "maintenance"
+	stateRegistered = "registered"
+	stateLeader     = "leader"
+	stateVoter      = "voter"
+	stateNonVoter   = "non-voter"
 )
 
 // maxCommitDelay is the delay after which a commit counts as late: the server was partitioned from the leader. Its
@@ -207,13 +207,13 @@ func diffCheck(before, after *catalog.Check, now time.Time) (Change, bool) {
 	if c == nil {
 		return Change{}, false
 	}
-	if c.CheckID == catalog.SerfHealth {
+	if c.CheckID == api.SerfHealthCheckID {
 		// Gossip reports the changes of members. Only their registration comes from the catalog,
 		// because a server that restarts finds all members as if they were new.
-		return Change{Time: now, Kind: Member, Node: c.Node, After: gossip.StatusAlive.String()}, before == nil && after.Status == catalog.Passing
+		return Change{Time: now, Kind: Member, Node: c.Node, After: gossip.StatusAlive.String()}, before == nil && after.Status == api.Passing
 	}
 	was, is := checkState(before), checkState(after)
-	if was == is || was == "" && is == catalog.Passing || was == catalog.Passing && is == "" {
+	if was == is || was == "" && is == api.Passing || was == api.Passing && is == "" {
 		return Change{}, false
 	}
 	if after != nil && after.Since > 0 {
@@ -247,8 +247,8 @@ func checkState(c *catalog.Check) string {
 	switch {
 	case c == nil:
 		return ""
-	case c.IsMaintenance() && c.Status != catalog.Passing:
-		return stateMaintenance
+	case c.IsMaintenance() && c.Status != api.Passing:
+		return api.Maintenance
 	default:
 		return c.Status
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -129,14 +130,14 @@ func TestSources(t *testing.T) {
 		web := func(status, output string) *catalog.Check {
 			return &catalog.Check{Node: "c1", CheckID: "http", ServiceID: "web1", Status: status, Output: output}
 		}
-		checks(&catalog.Check{Node: "c1", CheckID: catalog.SerfHealth, Status: catalog.Passing})
+		checks(&catalog.Check{Node: "c1", CheckID: api.SerfHealthCheckID, Status: api.Passing})
 		c.applyRegistration(&catalog.Registration{Node: node, Service: &catalog.Service{Node: "c1", ID: "web1", Service: "web"}})
 		time.Sleep(time.Second)
-		checks(web(catalog.Passing, ""))
-		checks(web(catalog.Critical, "\n500 out of connections \nmore"))
-		checks(web(catalog.Critical, "another output is no change"))
-		checks(&catalog.Check{Node: "c1", CheckID: catalog.NodeMaintenance, Status: catalog.Critical, Notes: "new disk"})
-		c.applyRemoval(&catalog.Removal{Node: "c1", CheckID: catalog.NodeMaintenance})
+		checks(web(api.Passing, ""))
+		checks(web(api.Critical, "\n500 out of connections \nmore"))
+		checks(web(api.Critical, "another output is no change"))
+		checks(&catalog.Check{Node: "c1", CheckID: api.NodeMaintenanceCheckID, Status: api.Critical, Notes: "new disk"})
+		c.applyRemoval(&catalog.Removal{Node: "c1", CheckID: api.NodeMaintenanceCheckID})
 		time.Sleep(time.Second)
 		c.applyRemoval(&catalog.Removal{Node: "c1", ServiceID: "web1"})
 		time.Sleep(time.Second)
@@ -183,8 +184,8 @@ func TestSources(t *testing.T) {
 // TestLateChangesHaveTheirTime applies an entry an hour after the leader recorded it.
 func TestLateChangesHaveTheirTime(t *testing.T) {
 	now := start.Add(time.Hour)
-	before := &catalog.Check{Node: "c1", CheckID: "http", Status: catalog.Passing}
-	after := &catalog.Check{Node: "c1", CheckID: "http", Status: catalog.Critical, Since: start.Unix()}
+	before := &catalog.Check{Node: "c1", CheckID: "http", Status: api.Passing}
+	after := &catalog.Check{Node: "c1", CheckID: "http", Status: api.Critical, Since: start.Unix()}
 	if got, ok := diffCheck(before, after, now); !ok || !got.Time.Equal(start) {
 		t.Errorf("time %v, %t, want %v", got.Time, ok, start)
 	}

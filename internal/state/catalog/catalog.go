@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -171,11 +172,11 @@ func putNode(tx *store.WriteTxn, r *Registration) error {
 // node has the name, the registration is rejected while that node is healthy.
 func claimNodeName(tx *store.WriteTxn, n, holder *Node) error {
 	if holder != nil && holder.ID != "" && !strings.EqualFold(holder.ID, n.ID) {
-		healthy, err := tx.First(TableChecks, store.IndexID, strings.ToLower(holder.Node), SerfHealth)
+		healthy, err := tx.First(TableChecks, store.IndexID, strings.ToLower(holder.Node), api.SerfHealthCheckID)
 		if err != nil {
 			return fmt.Errorf("get health of node %s: %w", holder.Node, err)
 		}
-		if healthy != nil && healthy.(*Check).Status != Critical {
+		if healthy != nil && healthy.(*Check).Status != api.Critical {
 			return failure.Newf(failure.Invalid, "Node name %s is reserved by node %s with name %s (%s)", n.Node, holder.ID, holder.Node, holder.Address)
 		}
 	}
@@ -255,7 +256,7 @@ func putCheck(tx *store.WriteTxn, c *Check) error {
 		c.ServiceName, c.ServiceTags = s.Service, s.Tags
 	}
 	if c.Status == "" {
-		c.Status = Critical
+		c.Status = api.Critical
 	}
 	old, err := CheckByID(tx.Txn, c.Node, c.CheckID)
 	if err != nil {

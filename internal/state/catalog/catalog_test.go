@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
@@ -17,7 +18,7 @@ func newRegistration(node, id, addr, status string) *catalog.Registration {
 	return &catalog.Registration{
 		Node:    catalog.Node{Node: node, ID: id, Address: addr, Meta: catalog.Labels{"z": "1", "a": "2"}},
 		Service: &catalog.Service{ID: "consul", Service: "consul", Port: 8300},
-		Checks:  []*catalog.Check{{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: status}},
+		Checks:  []*catalog.Check{{CheckID: api.SerfHealthCheckID, Name: "Serf Health Status", Status: status}},
 	}
 }
 
@@ -52,8 +53,8 @@ func listNames(t *testing.T, db *store.DB) names {
 }
 
 func TestRegister(t *testing.T) {
-	first := newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing)
-	critical := newRegistration("n1", "id-1", "10.0.0.1", catalog.Critical)
+	first := newRegistration("n1", "id-1", "10.0.0.1", api.Passing)
+	critical := newRegistration("n1", "id-1", "10.0.0.1", api.Critical)
 	for _, c := range []struct {
 		name   string
 		before *catalog.Registration
@@ -63,11 +64,11 @@ func TestRegister(t *testing.T) {
 		kind   failure.Kind
 	}{
 		{"anew", nil, first, names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, true, 0},
-		{"the same again", first, newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, 0},
+		{"the same again", first, newRegistration("n1", "id-1", "10.0.0.1", api.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, 0},
 		{"another status", first, critical, names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=critical"}}, true, 0},
-		{"a rename takes everything along", first, newRegistration("n2", "id-1", "10.0.0.1", catalog.Passing), names{[]string{"n2"}, []string{"n2/consul"}, []string{"n2/serfHealth=passing"}}, true, 0},
-		{"a name a healthy node holds", first, newRegistration("N1", "id-2", "10.0.0.2", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, failure.Invalid},
-		{"a name a dead node held", critical, newRegistration("n1", "id-2", "10.0.0.2", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, true, 0},
+		{"a rename takes everything along", first, newRegistration("n2", "id-1", "10.0.0.1", api.Passing), names{[]string{"n2"}, []string{"n2/consul"}, []string{"n2/serfHealth=passing"}}, true, 0},
+		{"a name a healthy node holds", first, newRegistration("N1", "id-2", "10.0.0.2", api.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, failure.Invalid},
+		{"a name a dead node held", critical, newRegistration("n1", "id-2", "10.0.0.2", api.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, true, 0},
 		{"no name", nil, newRegistration("", "id-1", "10.0.0.1", ""), names{}, false, failure.Invalid},
 		{"no address", nil, newRegistration("n1", "id-1", "", ""), names{}, false, failure.Invalid},
 		{"a check of no service", nil, &catalog.Registration{Node: catalog.Node{Node: "n1", Address: "a"}, Checks: []*catalog.Check{{CheckID: "c", ServiceID: "gone"}}}, names{}, false, failure.Invalid},
@@ -108,11 +109,11 @@ func TestDeregister(t *testing.T) {
 	}{
 		{"a node takes all along", catalog.Removal{Node: "N1"}, names{Nodes: []string{"n10"}}},
 		{"a service takes its checks along", catalog.Removal{Node: "n1", ServiceID: "consul"}, names{Nodes: []string{"n1", "n10"}, Checks: []string{"n1/serfHealth=passing"}}},
-		{"a check", catalog.Removal{Node: "n1", CheckID: catalog.SerfHealth}, names{[]string{"n1", "n10"}, []string{"n1/consul"}, []string{"n1/svc=critical"}}},
+		{"a check", catalog.Removal{Node: "n1", CheckID: api.SerfHealthCheckID}, names{[]string{"n1", "n10"}, []string{"n1/consul"}, []string{"n1/svc=critical"}}},
 		{"what is not there", catalog.Removal{Node: "n2"}, names{[]string{"n1", "n10"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing", "n1/svc=critical"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing)
+			r := newRegistration("n1", "id-1", "10.0.0.1", api.Passing)
 			r.Checks = append(r.Checks, &catalog.Check{CheckID: "svc", ServiceID: "consul"})
 			var log []store.Entry
 			for i, step := range []struct {

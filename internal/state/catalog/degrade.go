@@ -3,6 +3,7 @@ package catalog
 import (
 	"slices"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
@@ -12,13 +13,13 @@ import (
 // the only one that need not exist.
 func DegradedCheck(tx *store.Txn, report *Check) (*Check, error) {
 	old, err := CheckByID(tx, report.Node, report.CheckID)
-	if old == nil && err == nil && report.CheckID == serviceMaintenance+report.ServiceID {
+	if old == nil && err == nil && report.CheckID == api.ServiceMaintenanceCheckPrefix+report.ServiceID {
 		old, err = passingMaintenanceCheck(tx, report)
 	}
 	if old == nil || old.ServiceID != report.ServiceID || old.ServiceName != report.ServiceName {
 		return nil, err
 	}
-	severity := []string{Passing, Warning, Critical}
+	severity := []string{api.Passing, api.Warning, api.Critical}
 	if slices.Index(severity, report.Status) <= max(0, slices.Index(severity, old.Status)) {
 		return nil, nil
 	}
@@ -37,10 +38,10 @@ func passingMaintenanceCheck(tx *store.Txn, report *Check) (*Check, error) {
 		Node:        s.Node,
 		CheckID:     report.CheckID,
 		Name:        "Service Maintenance Mode",
-		Status:      Passing,
+		Status:      api.Passing,
 		ServiceID:   s.ID,
 		ServiceName: s.Service,
-		Type:        "maintenance",
+		Type:        api.CheckTypeMaintenance,
 	}, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -201,9 +202,9 @@ func (e *Effects) PutCheck(node string, c *Check, registered *Service) {
 	id := cmp.Or(c.CheckID, c.Name)
 	// These IDs have a meaning whatever the check is attached to. For example, the leader deregisters a node with a
 	// serfHealth check that is not a gossip member.
-	if id == SerfHealth || id == NodeMaintenance {
+	if id == api.SerfHealthCheckID || id == api.NodeMaintenanceCheckID {
 		e.addNamed(nodeOwner(node))
-	} else if serviceID, ok := strings.CutPrefix(id, serviceMaintenance); ok && serviceID != c.ServiceID {
+	} else if serviceID, ok := strings.CutPrefix(id, api.ServiceMaintenanceCheckPrefix); ok && serviceID != c.ServiceID {
 		e.addCheckTarget(node, serviceID)
 	}
 	if owner, ok := e.lookupCheckOwner(node, id); ok {

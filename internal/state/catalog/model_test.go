@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
@@ -19,8 +20,8 @@ var (
 	modelNodes    = []string{"n1", "N1", "n10", "n2"}
 	modelServices = []string{"web", "Web", "web-2", "db"}
 	modelIDs      = []string{"", "a", "b"}
-	modelChecks   = []string{"c1", "c2", catalog.SerfHealth}
-	modelStates   = []string{catalog.Passing, catalog.Warning, catalog.Critical}
+	modelChecks   = []string{"c1", "c2", api.SerfHealthCheckID}
+	modelStates   = []string{api.Passing, api.Warning, api.Critical}
 )
 
 func pick[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
@@ -52,10 +53,10 @@ func randomCommand(r *rand.Rand) (uint8, codec.Message) {
 		case 0:
 			s.ConnectNative = true
 		case 1:
-			s.Kind, s.Destination, s.Proxy = catalog.KindConnectProxy, pick(r, modelServices), []byte(`{"Mode":"direct"}`)
+			s.Kind, s.Destination, s.Proxy = api.KindConnectProxy, pick(r, modelServices), []byte(`{"Mode":"direct"}`)
 		case 2:
 			s.TaggedAddresses = catalog.Addresses{"lan": {Address: "10.0.0.9", Port: r.IntN(2)}, "wan": {Address: "192.0.2.1"}}
-			s.Kind = pick(r, []string{"", catalog.KindMeshGateway})
+			s.Kind = pick(r, []string{"", api.KindMeshGateway})
 		}
 		reg.Service = s
 	}

@@ -3,6 +3,7 @@ package catalog
 import (
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -43,7 +44,7 @@ func (s *Service) normalize(node string) error {
 		return failure.New(failure.Invalid, "Invalid service address")
 	case s.Port < 0 || s.Port > 65535:
 		return failure.Newf(failure.Invalid, "Invalid service port %d", s.Port)
-	case s.Kind == KindConnectProxy && s.Destination == "":
+	case s.Kind == api.KindConnectProxy && s.Destination == "":
 		return failure.New(failure.Invalid, "Proxy.DestinationServiceName must be non-empty for Connect proxy services")
 	}
 	s.Node = node

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
@@ -160,7 +161,7 @@ type Target struct {
 func Watch(ws store.WatchSet, tx *store.Txn, t Target) (*Head, query.Result, error) {
 	switch {
 	case t.Gateways:
-		return gatewayIndex.watch(ws, tx, KindMeshGateway)
+		return gatewayIndex.watch(ws, tx, api.KindMeshGateway)
 	case t.Connect:
 		return connectIndex.watch(ws, tx, t.Service)
 	}
@@ -173,7 +174,7 @@ func Instances(tx *store.Txn, t Target) ([]Instance, error) {
 	index, name := byName, strings.ToLower(t.Service)
 	switch {
 	case t.Gateways:
-		index, name = byGateway, KindMeshGateway
+		index, name = byGateway, api.KindMeshGateway
 	case t.Connect:
 		index = byMeshService
 	}
@@ -224,7 +225,7 @@ func InstanceHealths(tx *store.Txn, t Target) ([]Health, error) {
 // Passing reports whether all checks are passing. This is true for an instance without checks.
 func (h *Health) Passing() bool {
 	for _, c := range h.Checks {
-		if c.Status != Passing {
+		if c.Status != api.Passing {
 			return false
 		}
 	}

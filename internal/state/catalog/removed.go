@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
@@ -21,8 +22,8 @@ func (r *Removed) objectKey() string {
 // recordRemoval records a removal for the node's agent, and reports whether there is such an agent. A node that is
 // unknown to gossip and has no serfHealth check has none.
 func recordRemoval(tx *store.WriteTxn, r *Removal) (bool, error) {
-	health, err := CheckByID(tx.Txn, r.Node, SerfHealth)
-	if err != nil || health == nil && !r.Member || r.CheckID == SerfHealth {
+	health, err := CheckByID(tx.Txn, r.Node, api.SerfHealthCheckID)
+	if err != nil || health == nil && !r.Member || r.CheckID == api.SerfHealthCheckID {
 		return false, err
 	}
 	return true, tx.Put(TableRemoved, &Removed{Node: r.Node, ServiceID: r.ServiceID, CheckID: r.CheckID, At: r.At})

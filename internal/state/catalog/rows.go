@@ -1,5 +1,7 @@
 package catalog
 
+import "github.com/ctl-sh/ctl/internal/api"
+
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Node is a host in the datacenter. Names are case-insensitive. The JSON fields and their order match the public API.
@@ -57,19 +59,11 @@ type Service struct {
 	ModifyIndex uint64 `msg:"m"`
 }
 
-// Kinds of services that are not ordinary ones.
-const (
-	// KindConnectProxy is the Kind of a proxy that represents one service.
-	KindConnectProxy = "connect-proxy"
-	// KindMeshGateway is the Kind of a gateway through which services of other datacenters and clusters are reached.
-	KindMeshGateway = "mesh-gateway"
-)
-
 // MeshServiceName returns the name of the service that mesh clients reach through the instance: its own
 // name for a native one, the destination of a connect proxy, "" for all others.
 func (s *Service) MeshServiceName() string {
 	switch {
-	case s.Kind == KindConnectProxy:
+	case s.Kind == api.KindConnectProxy:
 		return s.Destination
 	case s.ConnectNative:
 		return s.Service
@@ -77,16 +71,6 @@ func (s *Service) MeshServiceName() string {
 		return ""
 	}
 }
-
-// Health states of a check.
-const (
-	Passing  = "passing"
-	Warning  = "warning"
-	Critical = "critical"
-)
-
-// SerfHealth is the id of the check that the leader maintains for every member of the gossip pool.
-const SerfHealth = "serfHealth"
 
 // Check is a health check of a node or, if ServiceID is set, of a service.
 type Check struct {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
@@ -26,9 +27,9 @@ func (c *Counts) addSeverity(severity int) {
 // statusSeverity ranks check statuses, passing lowest. Unknown statuses count as critical.
 func statusSeverity(status string) int {
 	switch status {
-	case Passing:
+	case api.Passing:
 		return 0
-	case Warning:
+	case api.Warning:
 		return 1
 	default:
 		return 2
@@ -79,7 +80,7 @@ func (s *ServiceSummary) addInstance(instance *Service, severity, nodeSeverity i
 	if s.Instances == 0 {
 		s.Name, s.Kind, s.ProxyFor = instance.Service, instance.Kind, instance.Destination
 	}
-	if instance.Kind != KindConnectProxy || !strings.EqualFold(instance.Destination, s.ProxyFor) {
+	if instance.Kind != api.KindConnectProxy || !strings.EqualFold(instance.Destination, s.ProxyFor) {
 		s.ProxyFor = ""
 	}
 	s.Instances++
@@ -161,16 +162,10 @@ func ForEachServiceSummary(ws store.WatchSet, tx *store.Txn, keep func(*Service)
 	return nil
 }
 
-// NodeMaintenance is the ID of a node's maintenance mode check.
-const NodeMaintenance = "_node_maintenance"
-
-// serviceMaintenance is the ID prefix of service maintenance mode checks.
-const serviceMaintenance = "_service_maintenance:"
-
 // IsMaintenance reports whether c is the maintenance mode check of its node or service. The maintenance reason is in
 // its notes.
 func (c *Check) IsMaintenance() bool {
-	return c.CheckID == NodeMaintenance || strings.HasPrefix(c.CheckID, serviceMaintenance)
+	return api.IsMaintenanceCheck(c.CheckID)
 }
 
 // NodeSummary is a node with the number of its services and checks.
@@ -202,7 +197,7 @@ func SummarizeNode(tx *store.Txn, name string) (*NodeSummary, error) {
 		if checkSeverity(c) != maintenanceSeverity {
 			s.Counts.addSeverity(statusSeverity(c.Status))
 		}
-		if c.CheckID == NodeMaintenance {
+		if c.CheckID == api.NodeMaintenanceCheckID {
 			s.Maintenance, s.MaintenanceReason = true, c.Notes
 		}
 	}

@@ -3,6 +3,7 @@ package catalog
 import (
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
@@ -22,7 +23,7 @@ func catalogTables() []store.Table {
 				nameIndex(byName, func(s *Service) (string, string) { return s.Service, nodeScopedKey(s.Node, s.ID) }),
 				nameIndex(byMeshService, func(s *Service) (string, string) { return s.MeshServiceName(), nodeScopedKey(s.Node, s.ID) }),
 				nameIndex(byGateway, func(s *Service) (string, string) {
-					if s.Kind != KindMeshGateway {
+					if s.Kind != api.KindMeshGateway {
 						return "", ""
 					}
 					return s.Kind, nodeScopedKey(s.Node, s.ID)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
@@ -101,7 +102,7 @@ func bumpServiceIndexes(tx *store.WriteTxn, s *Service) error {
 	if err := serviceIndex.bump(tx, s.Service); err != nil {
 		return err
 	}
-	if s.Kind == KindMeshGateway {
+	if s.Kind == api.KindMeshGateway {
 		return gatewayIndex.bump(tx, s.Kind)
 	}
 	if name := s.MeshServiceName(); name != "" {

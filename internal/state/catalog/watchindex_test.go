@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
@@ -31,7 +32,7 @@ func moduleWithoutHeads() store.Module {
 
 func TestSnapshotFromBeforeHeads(t *testing.T) {
 	old, db := storetest.Open(t, moduleWithoutHeads()), storetest.Open(t, catalog.Module())
-	storetest.Apply(t, old, 5, catalog.TypeRegister, newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing))
+	storetest.Apply(t, old, 5, catalog.TypeRegister, newRegistration("n1", "id-1", "10.0.0.1", api.Passing))
 	if err := db.Load(bytes.NewReader(storetest.Dump(t, old))); err != nil {
 		t.Fatal(err)
 	}

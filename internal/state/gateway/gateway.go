@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/configentry"
@@ -191,7 +192,7 @@ func (r *reader) expandWildcards(wildcards, named []Link) ([]Link, error) {
 
 // nonMeshServiceName returns the name of a service that does not support the mesh's protocol itself, or "".
 func nonMeshServiceName(s *catalog.Service) string {
-	if s.Kind != "" || s.ConnectNative || s.Service == "consul" {
+	if s.Kind != "" || s.ConnectNative || s.Service == api.ConsulService {
 		return ""
 	}
 	return s.Service

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/configentry"
@@ -61,15 +62,12 @@ func (e Exports) ServicesForPeer(peer string) []string {
 	return names
 }
 
-// consulServiceName is the service under which the leader registers the servers.
-const consulServiceName = "consul"
-
 // exportableServiceNames returns the names of the services that a wildcard export includes: all but the servers and
 // proxies.
 func exportableServiceNames(instances []*catalog.Service) []string {
 	var names []string
 	for _, s := range instances {
-		if s.Service != consulServiceName && s.Kind == "" {
+		if s.Service != api.ConsulService && s.Kind == "" {
 			names = append(names, s.Service)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/configentry"
@@ -41,7 +42,7 @@ func gatewayAddresses(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, 
 	all, err := catalog.InstanceHealths(tx, target)
 	var list []Gateway
 	for i := range all {
-		if WorstStatus(all[i].Checks) != catalog.Critical {
+		if WorstStatus(all[i].Checks) != api.Critical {
 			list = append(list, taggedAddress(&all[i], tag))
 		}
 	}
@@ -59,16 +60,16 @@ func taggedAddress(h *catalog.Health, tag string) Gateway {
 
 // WorstStatus returns the worst status of checks.
 func WorstStatus(checks []*catalog.Check) string {
-	status := catalog.Passing
+	status := api.Passing
 	for _, c := range checks {
 		switch c.Status {
-		case catalog.Passing:
-		case catalog.Warning:
-			if status == catalog.Passing {
-				status = catalog.Warning
+		case api.Passing:
+		case api.Warning:
+			if status == api.Passing {
+				status = api.Warning
 			}
 		default:
-			return catalog.Critical
+			return api.Critical
 		}
 	}
 	return status
@@ -79,9 +80,9 @@ func BestProxyStatus(tx *store.Txn, service string) (best string, err error) {
 	all, err := catalog.InstanceHealths(tx, catalog.Target{Service: service, Connect: true})
 	for i := range all {
 		switch status := WorstStatus(all[i].Checks); {
-		case status == catalog.Passing:
+		case status == api.Passing:
 			return status, err
-		case best != catalog.Warning:
+		case best != api.Warning:
 			best = status
 		}
 	}
@@ -110,7 +111,7 @@ func LookupMeshEndpoints(ws store.WatchSet, tx *store.Txn, peer, service string)
 		node := &catalog.Node{Node: g.Host, Address: g.Host, Datacenter: p.Remote.Datacenter, PeerName: p.Name, CreateIndex: found.CreateIndex, ModifyIndex: found.ModifyIndex}
 		rows = append(rows, catalog.Health{
 			Instance: catalog.Instance{Node: node, Service: &catalog.Service{
-				Node: node.Node, ID: name, Service: name, Kind: catalog.KindConnectProxy, Destination: found.Name, Proxy: settings,
+				Node: node.Node, ID: name, Service: name, Kind: api.KindConnectProxy, Destination: found.Name, Proxy: settings,
 				Address: g.Host, Port: g.Port, Weights: catalog.Weights{Passing: 1, Warning: 1},
 				CreateIndex: found.CreateIndex, ModifyIndex: found.ModifyIndex,
 			}},

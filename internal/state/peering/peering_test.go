@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/configentry"
 	"github.com/ctl-sh/ctl/internal/state/peering"
@@ -44,8 +45,8 @@ func testSteps() []step {
 		{&peering.Change{Name: "a", Was: 7, Peering: row(peering.Pending)}, false},
 		{&peering.Change{Name: "a", Peering: row(peering.Pending)}, true}, // index 3
 		{&peering.Change{Name: "a", Peering: row(peering.Active)}, false}, // it exists now
-		{web(&peering.Update{Put: []*peering.Instance{newInstance("n2", "w", catalog.Passing), newInstance("n1", "w", catalog.Passing)}}), true},
-		{web(&peering.Update{Put: []*peering.Instance{newInstance("n2", "w", catalog.Critical)}, Remove: []peering.Key{{Node: "n1", ID: "w"}}}), true},
+		{web(&peering.Update{Put: []*peering.Instance{newInstance("n2", "w", api.Passing), newInstance("n1", "w", api.Passing)}}), true},
+		{web(&peering.Update{Put: []*peering.Instance{newInstance("n2", "w", api.Critical)}, Remove: []peering.Key{{Node: "n1", ID: "w"}}}), true},
 		{&peering.Import{Peering: "2", Peer: "a", Services: []*peering.Update{{Name: "web", Deleted: true}}}, false}, // an earlier peering with this name
 		{&peering.Change{Name: "a", Was: 3, Peering: row(peering.Active)}, true},
 	}
@@ -73,7 +74,7 @@ func TestPeeringsAndTheirServices(t *testing.T) {
 		t.Fatalf("the service has the head %v, %+v, %v", head, res, err)
 	}
 	rows := read()
-	if len(rows) != 1 || rows[0].Node.Node != "n2" || rows[0].Node.PeerName != "a" || rows[0].Node.CreateIndex != 5 || rows[0].Checks[0].Status != catalog.Critical || rows[0].Checks[0].ModifyIndex != 6 {
+	if len(rows) != 1 || rows[0].Node.Node != "n2" || rows[0].Node.PeerName != "a" || rows[0].Node.CreateIndex != 5 || rows[0].Checks[0].Status != api.Critical || rows[0].Checks[0].ModifyIndex != 6 {
 		t.Errorf("the service has the instances %+v", rows)
 	}
 	if n, services, _, err := peering.LookupNode(nil, tx, "a", "N2"); err != nil || n == nil || len(services) != 1 {
@@ -115,8 +116,8 @@ func TestOnlyDifferencesAreWritten(t *testing.T) {
 		put, remove int
 		none        bool
 	}{
-		{name: "the same instance", update: peering.Update{Name: "web", Put: []*peering.Instance{newInstance("n2", "w", catalog.Critical)}}, none: true},
-		{name: "another status", update: peering.Update{Name: "web", Put: []*peering.Instance{newInstance("n2", "w", catalog.Passing)}}, put: 1},
+		{name: "the same instance", update: peering.Update{Name: "web", Put: []*peering.Instance{newInstance("n2", "w", api.Critical)}}, none: true},
+		{name: "another status", update: peering.Update{Name: "web", Put: []*peering.Instance{newInstance("n2", "w", api.Passing)}}, put: 1},
 		{name: "the same list", update: peering.Update{Name: "web"}, all: map[peering.Key]bool{n2: true}, none: true},
 		{name: "an instance that was not in the list", update: peering.Update{Name: "web"}, all: map[peering.Key]bool{}, remove: 1},
 		{name: "an unknown instance is removed", update: peering.Update{Name: "web", Remove: []peering.Key{{Node: "n9"}}}, none: true},
@@ -171,7 +172,7 @@ func TestTrustDomainsOfOthers(t *testing.T) {
 func TestExportedServices(t *testing.T) {
 	t.Parallel()
 	db := storetest.Open(t, catalog.Module(), configentry.Module())
-	for i, s := range []*catalog.Service{{Service: "consul"}, {Service: "web"}, {Service: "web-sidecar-proxy", Kind: catalog.KindConnectProxy, Destination: "web"}} {
+	for i, s := range []*catalog.Service{{Service: "consul"}, {Service: "web"}, {Service: "web-sidecar-proxy", Kind: api.KindConnectProxy, Destination: "web"}} {
 		s.ID = s.Service
 		storetest.Apply(t, db, uint64(i+1), catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "n1", Address: "10.0.0.1"}, Service: s})
 	}
@@ -226,12 +227,12 @@ func TestMergedUpdatesHaveTheSameEffect(t *testing.T) {
 
 // randomUpdate changes some of three instances.
 func randomUpdate(random *rand.Rand) peering.ReceivedUpdate {
-	r := peering.ReceivedUpdate{Update: peering.Update{Name: "web", Proxies: catalog.Passing}}
+	r := peering.ReceivedUpdate{Update: peering.Update{Name: "web", Proxies: api.Passing}}
 	if random.IntN(3) == 0 {
 		r.All = map[peering.Key]bool{}
 	}
 	for _, node := range []string{"n1", "n2", "n3"} {
-		in := newInstance(node, "w", []string{catalog.Passing, catalog.Warning, catalog.Critical}[random.IntN(3)])
+		in := newInstance(node, "w", []string{api.Passing, api.Warning, api.Critical}[random.IntN(3)])
 		switch random.IntN(3) {
 		case 0:
 			r.Put = append(r.Put, in)

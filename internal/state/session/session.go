@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/query"
@@ -69,7 +70,7 @@ func Module() store.Module {
 			{Name: "session.sessions-of-check", Table: catalog.TableChecks, OnDelete: func(tx *store.WriteTxn, row any) error {
 				return invalidateByCheck(tx, row.(*catalog.Check))
 			}, OnPut: func(tx *store.WriteTxn, row any) error {
-				if c := row.(*catalog.Check); c.Status == catalog.Critical {
+				if c := row.(*catalog.Check); c.Status == api.Critical {
 					return invalidateByCheck(tx, c)
 				}
 				return nil
@@ -100,7 +101,7 @@ func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 			return nil, err
 		case check == nil:
 			return nil, failure.Newf(failure.Invalid, "Missing check '%s' registration", id)
-		case check.Status == catalog.Critical:
+		case check.Status == api.Critical:
 			return nil, failure.Newf(failure.Invalid, "Check '%s' is in critical state", id)
 		}
 	}

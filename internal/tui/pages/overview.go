@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
@@ -72,7 +73,7 @@ func failingName(c *source.Check) ui.Cell {
 	cell := ui.Cell{Text: c.ServiceName, Level: format.StatusLevel(c.Status), Glyph: true}
 	switch {
 	case c.ServiceName != "":
-	case c.ID == health.SerfHealth:
+	case c.ID == api.SerfHealthCheckID:
 		cell.Text = "(node)"
 	default:
 		cell.Text = cmp.Or(c.Name, c.ID)

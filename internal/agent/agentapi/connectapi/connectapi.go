@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/leafcert"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/query"
@@ -117,9 +118,9 @@ func (a *API) handleGetLeaf(ctx context.Context, r *httpapi.Request) (*httpapi.R
 
 // newCacheResponse returns a response with the agent's cache headers.
 func newCacheResponse(index uint64, fresh leafcert.Freshness) *httpapi.Response {
-	h := http.Header{"X-Cache": {"MISS"}}
+	h := http.Header{api.CacheHeader: {"MISS"}}
 	if fresh.Hit {
-		h = http.Header{"X-Cache": {"HIT"}, "Age": {strconv.Itoa(int(fresh.Age.Seconds()))}}
+		h = http.Header{api.CacheHeader: {"HIT"}, "Age": {strconv.Itoa(int(fresh.Age.Seconds()))}}
 	}
 	return &httpapi.Response{Header: h, Meta: &query.Meta{Index: index, KnownLeader: fresh.Age == 0, LastContact: fresh.Age}}
 }

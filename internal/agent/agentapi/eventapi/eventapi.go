@@ -22,6 +22,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/codec"
@@ -222,5 +223,5 @@ func (a *API) handleListEvents(ctx context.Context, r *httpapi.Request) (*httpap
 // newListResponse returns a list of events with its index, which is not a Raft index and does not increase. Other
 // headers about the cluster's state would be wrong.
 func newListResponse(events []*Event, index uint64) *httpapi.Response {
-	return &httpapi.Response{Body: events, Header: http.Header{"X-Consul-Index": {strconv.FormatUint(index, 10)}}}
+	return &httpapi.Response{Body: events, Header: http.Header{api.IndexHeader: {strconv.FormatUint(index, 10)}}}
 }

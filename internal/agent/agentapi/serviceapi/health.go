@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -73,7 +73,7 @@ func (a *API) readServiceWithHash(ctx context.Context, r *httpapi.Request) (*htt
 	}
 	body := a.toAgentService(s)
 	body.ContentHash = hash
-	return &httpapi.Response{Body: body, Header: http.Header{"X-Consul-Contenthash": {hash}}}, hash, nil
+	return &httpapi.Response{Body: body, Header: http.Header{api.ContentHashHeader: {hash}}}, hash, nil
 }
 
 // withExposedPaths returns a proxy with additional exposed paths. s is not changed.
@@ -94,10 +94,7 @@ type instanceHealth struct {
 	Checks           []*local.Check
 }
 
-// maintenance has precedence over all other statuses.
-const maintenance = "maintenance"
-
-var severity = []string{checks.Passing, checks.Warning, checks.Critical, maintenance}
+var severity = []string{api.Passing, api.Warning, api.Critical, api.Maintenance}
 
 func worseStatus(a, b string) string {
 	return severity[max(slices.Index(severity, a), slices.Index(severity, b), 0)]
@@ -105,11 +102,11 @@ func worseStatus(a, b string) string {
 
 // aggregateStatus returns the worst status of the checks, or passing if there are none.
 func aggregateStatus(list []*local.Check) string {
-	status := checks.Passing
+	status := api.Passing
 	for _, c := range list {
 		s := c.Status
-		if c.CheckID == local.NodeMaintenance || c.Type == maintenance {
-			s = maintenance
+		if c.CheckID == api.NodeMaintenanceCheckID || c.Type == api.Maintenance {
+			s = api.Maintenance
 		}
 		status = worseStatus(status, s)
 	}
@@ -142,9 +139,9 @@ func (a *API) authorizeRead(ctx context.Context, r *httpapi.Request, service str
 // httpStatusForHealth returns the HTTP status for the status of a service, for load balancers.
 func httpStatusForHealth(status string) int {
 	switch status {
-	case checks.Passing:
+	case api.Passing:
 		return http.StatusOK
-	case checks.Warning:
+	case api.Warning:
 		return http.StatusTooManyRequests
 	default:
 		return http.StatusServiceUnavailable
@@ -171,7 +168,7 @@ func (a *API) handleGetHealthByID(ctx context.Context, r *httpapi.Request) (*htt
 	}
 	s := a.State.Service(id)
 	if s == nil {
-		return newHealthResponse(r, http.StatusNotFound, "ServiceId "+id+" not found", instanceHealth{AggregatedStatus: checks.Critical}), nil
+		return newHealthResponse(r, http.StatusNotFound, "ServiceId "+id+" not found", instanceHealth{AggregatedStatus: api.Critical}), nil
 	}
 	auth, err := a.authorizeRead(ctx, r, s.Service)
 	if err != nil {
@@ -190,7 +187,7 @@ func (a *API) handleGetHealthByName(ctx context.Context, r *httpapi.Request) (*h
 	if err != nil {
 		return nil, err
 	}
-	list, status := []instanceHealth{}, checks.Passing
+	list, status := []instanceHealth{}, api.Passing
 	for _, s := range a.State.Services() {
 		if s.Service == name {
 			h := a.buildInstanceHealth(r, auth, s)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -62,9 +63,9 @@ func (a *API) Routes() []httpapi.Route {
 		{Method: http.MethodPut, Pattern: "/v1/agent/maintenance", Handle: a.withAuthorizedState(a.handleSetNodeMaintenance)},
 		{Method: http.MethodPut, Pattern: "/v1/agent/check/register", Handle: a.withAuthorizedState(a.handleRegisterCheck)},
 		{Method: http.MethodPut, Pattern: "/v1/agent/check/deregister/{id}", Handle: a.withAuthorizedState(a.handleDeregisterCheck)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(checks.Passing))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(checks.Warning))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(checks.Critical))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(api.Passing))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(api.Warning))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(api.Critical))},
 		{Method: http.MethodPut, Pattern: "/v1/agent/check/update/{id}", Handle: a.withAuthorizedState(a.handleUpdateCheck)},
 	}
 	for i := range routes {

@@ -20,11 +20,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/outfile"
 	"github.com/google/uuid"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -60,7 +61,7 @@ type aclRollout struct {
 	f         *cli.Factory
 	conn      *cli.Conn
 	change    *cli.Change
-	client    *api.Client
+	client    *consulapi.Client
 	tokenFile string // holds the bootstrap token's secret
 }
 
@@ -205,7 +206,7 @@ func tokenFileName(cluster string) string {
 // hasManagementToken reports whether the connection uses a management token.
 func (i *aclRollout) hasManagementToken(ctx context.Context) bool {
 	self, _, err := i.client.ACL().TokenReadSelf(i.conn.QueryOptions(ctx))
-	return err == nil && slices.ContainsFunc(self.Policies, func(l *api.ACLLink) bool { return l.Name == "global-management" })
+	return err == nil && slices.ContainsFunc(self.Policies, func(l *consulapi.ACLLink) bool { return l.Name == "global-management" })
 }
 
 // saveTokenFileInContext points the current context at the new token file, unless the context already has a token. It
@@ -226,7 +227,7 @@ func (i *aclRollout) saveTokenFileInContext() (string, error) {
 	return name, file.Save(path)
 }
 
-func (i *aclRollout) tokensByDescription(q *api.QueryOptions) (map[string]agentToken, error) {
+func (i *aclRollout) tokensByDescription(q *consulapi.QueryOptions) (map[string]agentToken, error) {
 	existing, _, err := i.client.ACL().TokenList(q)
 	if err != nil {
 		return nil, cli.Failf("Failed to retrieve the tokens: %w", err)
@@ -243,7 +244,7 @@ type agentToken struct{ accessor, secret string }
 
 // memberEndpoint returns the endpoint of a member's agent. Only localNode, the queried agent, is sent the operator's
 // token. Other agents are sent credentials, because a different process or host could be at their address.
-func (i *aclRollout) memberEndpoint(m *api.AgentMember, localNode string) (agentconn.Endpoint, error) {
+func (i *aclRollout) memberEndpoint(m *consulapi.AgentMember, localNode string) (agentconn.Endpoint, error) {
 	queried, err := i.conn.Endpoints([]string{i.conn.Address()})
 	if err != nil {
 		return agentconn.Endpoint{}, err
@@ -260,7 +261,7 @@ const dnsTokenDescription = "DNS of all agents"
 // distributeAgentTokens installs the required tokens on every live member.
 func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 	q := i.conn.QueryOptions(ctx)
-	members, err := i.client.Agent().MembersOpts(api.MembersOpts{})
+	members, err := i.client.Agent().MembersOpts(consulapi.MembersOpts{})
 	if err != nil {
 		return cli.Failf("Error reading the members: %w", err)
 	}
@@ -268,7 +269,7 @@ func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	dns, err := i.ensureToken(ctx, known, api.ACLToken{Description: dnsTokenDescription, TemplatedPolicies: []*api.ACLTemplatedPolicy{{TemplateName: "builtin/dns"}}})
+	dns, err := i.ensureToken(ctx, known, consulapi.ACLToken{Description: dnsTokenDescription, TemplatedPolicies: []*consulapi.ACLTemplatedPolicy{{TemplateName: "builtin/dns"}}})
 	if err != nil {
 		return err
 	}
@@ -282,7 +283,7 @@ func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		token, err := i.ensureToken(ctx, known, api.ACLToken{Description: agentTokenDescription(m.Name), Policies: []*api.ACLLink{{Name: policy}}})
+		token, err := i.ensureToken(ctx, known, consulapi.ACLToken{Description: agentTokenDescription(m.Name), Policies: []*consulapi.ACLLink{{Name: policy}}})
 		if err != nil {
 			return err
 		}
@@ -311,7 +312,7 @@ func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 func agentTokenDescription(node string) string { return "Agent " + node }
 
 // ensureAgentPolicy creates a node's agent policy, or extends it with services registered since, and returns its name.
-func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *api.QueryOptions) (string, error) {
+func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *consulapi.QueryOptions) (string, error) {
 	name := "agent-" + strings.Map(func(r rune) rune {
 		if r == '-' || r == '_' || r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
 			return r
@@ -331,7 +332,7 @@ func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *api.
 	}
 	if services != nil {
 		for _, s := range services.Services {
-			if s.Service != "consul" { // registered by servers
+			if s.Service != api.ConsulService { // registered by servers
 				rules = append(rules, fmt.Sprintf("service %q { policy = \"write\" }", s.Service))
 			}
 		}
@@ -341,7 +342,7 @@ func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *api.
 		return "", cli.Failf("Error reading the policy %s: %w", name, err)
 	}
 	if old == nil {
-		_, _, err = i.client.ACL().PolicyCreate(&api.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joinUniqueLines(rules)}, i.conn.WriteOptions(ctx))
+		_, _, err = i.client.ACL().PolicyCreate(&consulapi.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joinUniqueLines(rules)}, i.conn.WriteOptions(ctx))
 	} else if all := joinUniqueLines(append(strings.Split(strings.TrimSpace(old.Rules), "\n"), rules...)); all != old.Rules {
 		old.Rules = all
 		_, _, err = i.client.ACL().PolicyUpdate(old, i.conn.WriteOptions(ctx))
@@ -359,7 +360,7 @@ func joinUniqueLines(lines []string) string {
 }
 
 // ensureToken returns the known token with t's description, creating it if necessary.
-func (i *aclRollout) ensureToken(ctx context.Context, known map[string]agentToken, t api.ACLToken) (agentToken, error) {
+func (i *aclRollout) ensureToken(ctx context.Context, known map[string]agentToken, t consulapi.ACLToken) (agentToken, error) {
 	if found, ok := known[t.Description]; ok {
 		return found, nil
 	}
@@ -492,7 +493,7 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 
 // collectViolations returns the violations recorded by all agents, and the names of unreachable agents.
 func (i *aclRollout) collectViolations(ctx context.Context) (list []violation, unreached []string, err error) {
-	members, err := i.client.Agent().MembersOpts(api.MembersOpts{})
+	members, err := i.client.Agent().MembersOpts(consulapi.MembersOpts{})
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the members: %w", err)
 	}
@@ -516,7 +517,7 @@ func (i *aclRollout) collectViolations(ctx context.Context) (list []violation, u
 
 // fetchMemberViolations returns the violations recorded by a member's agent. localNode is the name of the queried
 // agent.
-func (i *aclRollout) fetchMemberViolations(ctx context.Context, m *api.AgentMember, localNode string) (list []violation, err error) {
+func (i *aclRollout) fetchMemberViolations(ctx context.Context, m *consulapi.AgentMember, localNode string) (list []violation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	agent, err := i.memberEndpoint(m, localNode)

@@ -12,17 +12,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
-)
-
-// serfCheckID identifies the check that shows whether a node's agent is alive. serverServiceID identifies the servers'
-// own service.
-const (
-	serfCheckID     = "serfHealth"
-	serverServiceID = "consul"
 )
 
 type pruneOptions struct {
@@ -139,11 +133,11 @@ func (o *pruneOptions) run(ctx context.Context) error {
 	return nil
 }
 
-func (o *pruneOptions) removeCandidate(ctx context.Context, client *api.Client, l *pruneCandidate) error {
+func (o *pruneOptions) removeCandidate(ctx context.Context, client *consulapi.Client, l *pruneCandidate) error {
 	if l.ServiceID == "" {
-		return client.Agent().ForceLeaveOptions(l.Node, api.ForceLeaveOpts{Prune: true}, o.conn.QueryOptions(ctx))
+		return client.Agent().ForceLeaveOptions(l.Node, consulapi.ForceLeaveOpts{Prune: true}, o.conn.QueryOptions(ctx))
 	}
-	_, err := client.Catalog().Deregister(&api.CatalogDeregistration{Node: l.Node, ServiceID: l.ServiceID}, o.conn.WriteOptions(ctx))
+	_, err := client.Catalog().Deregister(&consulapi.CatalogDeregistration{Node: l.Node, ServiceID: l.ServiceID}, o.conn.WriteOptions(ctx))
 	return err
 }
 
@@ -155,16 +149,16 @@ func (o *pruneOptions) findCandidates(ctx context.Context) ([]*pruneCandidate, e
 	}
 	dead, found := map[string]bool{}, map[string]*pruneCandidate{}
 	for _, c := range checks {
-		if c.CheckID == serfCheckID {
+		if c.CheckID == api.SerfHealthCheckID {
 			dead[c.Node] = true
 		}
 	}
 	for _, c := range checks {
 		l := &pruneCandidate{Node: c.Node, ServiceID: c.ServiceID, Since: c.Since, Seconds: c.Seconds}
 		switch {
-		case c.CheckID == serfCheckID:
+		case c.CheckID == api.SerfHealthCheckID:
 			l.Command = "ctl force-leave -prune " + shellquote.Quote(c.Node)
-		case c.ServiceID == "" || c.ServiceID == serverServiceID || dead[c.Node]:
+		case c.ServiceID == "" || c.ServiceID == api.ConsulService || dead[c.Node]:
 			continue // node checks other than serfCheckID are not about the agent
 		default:
 			l.Command = fmt.Sprintf("ctl services deregister -node=%s -id=%s", shellquote.Quote(c.Node), shellquote.Quote(c.ServiceID))

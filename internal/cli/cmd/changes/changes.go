@@ -14,12 +14,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -97,7 +98,7 @@ func (o *options) run(ctx context.Context) error {
 		return err
 	}
 	var started time.Time
-	_, err := cli.ReadDocument(ctx, o.watch, changesView, changeKey, func(q *api.QueryOptions) (cli.Document[change], *api.QueryMeta, error) {
+	_, err := cli.ReadDocument(ctx, o.watch, changesView, changeKey, func(q *consulapi.QueryOptions) (cli.Document[change], *consulapi.QueryMeta, error) {
 		since := o.since
 		if started.IsZero() {
 			started = time.Now()
@@ -105,7 +106,7 @@ func (o *options) run(ctx context.Context) error {
 			since += time.Since(started) // a watch does not drop old changes
 		}
 		history, meta, err := o.fetchHistory(since, q)
-		if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
+		if statusErr, ok := errors.AsType[consulapi.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
 			return cli.Document[change]{}, nil, cli.FailKindf(failure.Unsupported, "The servers keep no history: only those of this version of ctl or newer do.")
 		}
 		if err != nil {
@@ -130,7 +131,7 @@ type historyResponse struct {
 
 // fetchHistory returns the changes of the last since, or the whole history if since is 0. The official client has no
 // method with these parameters.
-func (o *options) fetchHistory(since time.Duration, q *api.QueryOptions) (*historyResponse, *api.QueryMeta, error) {
+func (o *options) fetchHistory(since time.Duration, q *consulapi.QueryOptions) (*historyResponse, *consulapi.QueryMeta, error) {
 	params := url.Values{}
 	if since > 0 {
 		params.Set("since", since.String())
@@ -148,8 +149,8 @@ func (o *options) fetchHistory(since time.Duration, q *api.QueryOptions) (*histo
 		return nil, nil, err
 	}
 	defer resp.Body.Close()
-	h, meta := &historyResponse{}, &api.QueryMeta{}
-	meta.LastIndex, _ = strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64) // with index 0, a watch polls every second
+	h, meta := &historyResponse{}, &consulapi.QueryMeta{}
+	meta.LastIndex, _ = strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64) // with index 0, a watch polls every second
 	return h, meta, json.NewDecoder(resp.Body).Decode(h)
 }
 
@@ -195,7 +196,7 @@ func describeChange(c change) string {
 		return "no longer leader"
 	case c.Kind == "service" && c.After == "":
 		return "deregistered"
-	case c.Before == "maintenance" && c.After == "":
+	case c.Before == api.Maintenance && c.After == "":
 		return "maintenance ended"
 	case c.Before == "":
 		return c.After
@@ -208,11 +209,11 @@ func describeChange(c change) string {
 
 func changeTone(c change) iostreams.Tone {
 	switch c.After {
-	case "passing", "alive":
+	case api.Passing, "alive":
 		return iostreams.Good
-	case "critical", "failed":
+	case api.Critical, "failed":
 		return iostreams.Bad
-	case "warning", "maintenance", "leaving":
+	case api.Warning, api.Maintenance, "leaving":
 		return iostreams.Warn
 	default:
 		return iostreams.Plain

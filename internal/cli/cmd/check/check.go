@@ -15,11 +15,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -187,7 +188,7 @@ func (o *options) run(cmd *cobra.Command) error {
 }
 
 // runChecks runs all checks. Without a leader, it allows stale reads.
-func (o *options) runChecks(client *api.Client, q *api.QueryOptions, services []serviceThresholds) []result {
+func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions, services []serviceThresholds) []result {
 	leader := checkLeader(client, q)
 	if leader.Status == critical {
 		q.AllowStale = true
@@ -247,7 +248,7 @@ func (o *options) runChecks(client *api.Client, q *api.QueryOptions, services []
 
 // reconcileLeaderResult corrects the leader reported by the agent with the servers' state. Right after a leader goes
 // down, the agent reports either the old leader or none.
-func reconcileLeaderResult(s *clusterhealth.Servers, reported result, members []*api.AgentMember) result {
+func reconcileLeaderResult(s *clusterhealth.Servers, reported result, members []*consulapi.AgentMember) result {
 	if reported.Status == unknown {
 		return reported
 	}
@@ -279,7 +280,7 @@ func floatPtr(n int) *float64 {
 	return &v
 }
 
-func checkLeader(client *api.Client, q *api.QueryOptions) result {
+func checkLeader(client *consulapi.Client, q *consulapi.QueryOptions) result {
 	address, err := client.Status().LeaderWithQueryOptions(q)
 	switch {
 	case err != nil:
@@ -292,9 +293,9 @@ func checkLeader(client *api.Client, q *api.QueryOptions) result {
 }
 
 // addressWithMemberName formats a server address as "name (address)" if a member matches it.
-func addressWithMemberName(address string, members []*api.AgentMember) string {
+func addressWithMemberName(address string, members []*consulapi.AgentMember) string {
 	for _, m := range members {
-		if m.Tags["role"] == "consul" && net.JoinHostPort(m.Addr, m.Tags["port"]) == address {
+		if m.Tags["role"] == api.RoleServer && net.JoinHostPort(m.Addr, m.Tags["port"]) == address {
 			return fmt.Sprintf("%s (%s)", m.Name, address)
 		}
 	}
@@ -407,7 +408,7 @@ func (o *options) checkReplicationLag(servers []*health.Server) result {
 
 // checkMembers checks for failed members and name conflicts. A node in maintenance mode is allowed to be down; services
 // is nil if those nodes are unknown.
-func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, nameConflicts []string, gaps health.Gaps) result {
+func checkMembers(members []*consulapi.AgentMember, services *clusterhealth.Services, nameConflicts []string, gaps health.Gaps) result {
 	var names, inMaintenance []string
 	up := 0
 	for _, m := range members {
@@ -442,7 +443,7 @@ func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, 
 	return r
 }
 
-func checkService(client *api.Client, q *api.QueryOptions, w serviceThresholds, gaps health.Gaps) result {
+func checkService(client *consulapi.Client, q *consulapi.QueryOptions, w serviceThresholds, gaps health.Gaps) result {
 	name := "service/" + w.name
 	instances, _, err := client.Health().Service(w.name, "", false, q)
 	if err != nil {
@@ -450,7 +451,7 @@ func checkService(client *api.Client, q *api.QueryOptions, w serviceThresholds, 
 	}
 	passing := 0
 	for _, i := range instances {
-		if i.Checks.AggregatedStatus() == api.HealthPassing {
+		if i.Checks.AggregatedStatus() == api.Passing {
 			passing++
 		}
 	}

@@ -13,9 +13,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/mesh/proxy"
@@ -137,7 +138,7 @@ func (o *proxyOptions) applyEnvDefaults() {
 
 // resolveProxyRegistration returns the proxy's ID and, with -register, the registration to maintain while the command
 // runs.
-func (o *proxyOptions) resolveProxyRegistration(consul *api.Client, unregistered *proxycfg.Registration) (id string, service *api.AgentServiceRegistration, err error) {
+func (o *proxyOptions) resolveProxyRegistration(consul *consulapi.Client, unregistered *proxycfg.Registration) (id string, service *consulapi.AgentServiceRegistration, err error) {
 	switch {
 	case o.gateway.kind != "" && o.register:
 		if err := o.gateway.checkAgentSupport(consul); err != nil {
@@ -147,13 +148,13 @@ func (o *proxyOptions) resolveProxyRegistration(consul *api.Client, unregistered
 			return "", nil, err
 		}
 	case o.register:
-		service = &api.AgentServiceRegistration{
-			Kind:    api.ServiceKindConnectProxy,
+		service = &consulapi.AgentServiceRegistration{
+			Kind:    consulapi.ServiceKindConnectProxy,
 			ID:      unregistered.ID,
 			Name:    unregistered.Service,
 			Address: unregistered.Address,
 			Port:    unregistered.Port,
-			Proxy:   &api.AgentServiceConnectProxyConfig{DestinationServiceName: unregistered.Proxy.DestinationServiceName},
+			Proxy:   &consulapi.AgentServiceConnectProxyConfig{DestinationServiceName: unregistered.Proxy.DestinationServiceName},
 		}
 	case o.proxyID != "" || unregistered != nil:
 		return o.proxyID, nil, nil
@@ -164,11 +165,11 @@ func (o *proxyOptions) resolveProxyRegistration(consul *api.Client, unregistered
 		id, err = findSidecarID(consul, o.sidecarFor)
 		return id, nil, err
 	}
-	service.Check = &api.AgentServiceCheck{
+	service.Check = &consulapi.AgentServiceCheck{
 		CheckID:                        ttlCheckID(service.ID),
 		Name:                           "proxy heartbeat",
 		TTL:                            heartbeatTTL.String(),
-		Status:                         api.HealthPassing,
+		Status:                         api.Passing,
 		Notes:                          "The proxy that ctl connect proxy runs",
 		DeregisterCriticalServiceAfter: o.gateway.formatDeregisterAfter(),
 	}
@@ -212,7 +213,7 @@ func (o *proxyOptions) registrationFromFlags(cmd *cobra.Command) (*proxycfg.Regi
 		return nil, cli.Usagef(cmd, "-register needs -listen, and -register-id needs -register")
 	}
 	name := o.service + "-proxy"
-	r := &proxycfg.Registration{ID: name, Service: name, Kind: proxycfg.Sidecar}
+	r := &proxycfg.Registration{ID: name, Service: name, Kind: api.KindConnectProxy}
 	if o.registerID != "" {
 		r.ID += "-" + o.registerID
 	}
@@ -264,13 +265,13 @@ const (
 
 // registrar keeps a proxy registered with the agent while the command runs.
 type registrar struct {
-	agent   *api.Agent
-	service *api.AgentServiceRegistration
+	agent   *consulapi.Agent
+	service *consulapi.AgentServiceRegistration
 	log     *slog.Logger
 }
 
 func (r *registrar) register(ctx context.Context) error {
-	return r.agent.ServiceRegisterOpts(r.service, api.ServiceRegisterOpts{}.WithContext(ctx))
+	return r.agent.ServiceRegisterOpts(r.service, consulapi.ServiceRegisterOpts{}.WithContext(ctx))
 }
 
 func ttlCheckID(id string) string { return id + "-ttl" }
@@ -286,12 +287,12 @@ func (r *registrar) run(ctx context.Context) {
 		case <-ctx.Done():
 			ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), deregisterTimeout)
 			defer stop()
-			if err := r.agent.ServiceDeregisterOpts(r.service.ID, new(api.QueryOptions).WithContext(ctx)); err != nil {
+			if err := r.agent.ServiceDeregisterOpts(r.service.ID, new(consulapi.QueryOptions).WithContext(ctx)); err != nil {
 				r.log.Warn("the registration of the proxy cannot be removed; its check will fail soon", logging.KeyError, err)
 			}
 			return
 		}
-		err := r.agent.UpdateTTLOpts(ttlCheckID(r.service.ID), "", api.HealthPassing, new(api.QueryOptions).WithContext(ctx))
+		err := r.agent.UpdateTTLOpts(ttlCheckID(r.service.ID), "", api.Passing, new(consulapi.QueryOptions).WithContext(ctx))
 		if err != nil {
 			err = r.register(ctx)
 		}

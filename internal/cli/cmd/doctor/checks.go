@@ -9,8 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 )
 
 // Serf member status codes.
@@ -99,7 +100,7 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 	if c.servers == nil || len(c.servers.Raft) == 0 {
 		servers, expect := 0, ""
 		for _, m := range c.localDCViews()[0].members {
-			if m.Tags["role"] == "consul" && m.Status == statusAlive {
+			if m.Tags["role"] == api.RoleServer && m.Status == statusAlive {
 				servers++
 				expect = max(expect, m.Tags["expect"])
 			}
@@ -153,13 +154,13 @@ func (c *clusterState) hasLeader() bool {
 	return (c.raftFrom.leader != "" || c.servers.Leader != nil) && !c.hasLostQuorum()
 }
 
-func isAlive(m *api.AgentMember) bool { return m != nil && m.Status == statusAlive }
+func isAlive(m *consulapi.AgentMember) bool { return m != nil && m.Status == statusAlive }
 
 // memberForPeer returns the member that corresponds to a Raft peer, or nil.
-func (c *clusterState) memberForPeer(s *health.Server) *api.AgentMember {
-	var byAddress *api.AgentMember
+func (c *clusterState) memberForPeer(s *health.Server) *consulapi.AgentMember {
+	var byAddress *consulapi.AgentMember
 	for _, m := range c.raftFrom.members {
-		if m.Tags["role"] != "consul" {
+		if m.Tags["role"] != api.RoleServer {
 			continue
 		}
 		if raftID(m) == s.ID {
@@ -173,19 +174,19 @@ func (c *clusterState) memberForPeer(s *health.Server) *api.AgentMember {
 }
 
 // raftID returns a server's Raft ID: its raft_id tag if set, otherwise its node ID.
-func raftID(m *api.AgentMember) string { return cmp.Or(m.Tags["raft_id"], m.Tags["id"]) }
+func raftID(m *consulapi.AgentMember) string { return cmp.Or(m.Tags["raft_id"], m.Tags["id"]) }
 
 // replacementForPeer returns the live server at the address of a Raft peer that is no longer a member, or nil.
-func (c *clusterState) replacementForPeer(s *health.Server) *api.AgentMember {
+func (c *clusterState) replacementForPeer(s *health.Server) *consulapi.AgentMember {
 	for _, m := range c.raftFrom.members {
-		if m.Tags["role"] == "consul" && isAlive(m) && net.JoinHostPort(m.Addr, m.Tags["port"]) == s.Address {
+		if m.Tags["role"] == api.RoleServer && isAlive(m) && net.JoinHostPort(m.Addr, m.Tags["port"]) == s.Address {
 			return m
 		}
 	}
 	return nil
 }
 
-func peerName(s *health.Server, m *api.AgentMember) string {
+func peerName(s *health.Server, m *consulapi.AgentMember) string {
 	switch {
 	case m != nil:
 		return m.Name
@@ -196,7 +197,7 @@ func peerName(s *health.Server, m *api.AgentMember) string {
 	}
 }
 
-func memberStatusName(m *api.AgentMember) string {
+func memberStatusName(m *consulapi.AgentMember) string {
 	if m == nil {
 		return "no member"
 	}
@@ -260,7 +261,7 @@ func checkMembers(c *clusterState) []finding {
 		for _, v := range o.failed {
 			f.Evidence = append(f.Evidence, fmt.Sprintf("%s reports %s (%s) as failed", v.nameAndAddress(), m.Name, m.Addr))
 		}
-		if m.Tags["role"] == "consul" {
+		if m.Tags["role"] == api.RoleServer {
 			f.Summary = fmt.Sprintf("The server %s has failed.", m.Name)
 			if c.servers == nil || !c.servers.HasQuorum() {
 				f.Severity = critical
@@ -282,7 +283,7 @@ func checkMembers(c *clusterState) []finding {
 			}
 		}
 		f.Fix += "."
-		if m.Tags["role"] != "consul" && c.services.InMaintenance(m.Name) {
+		if m.Tags["role"] != api.RoleServer && c.services.InMaintenance(m.Name) {
 			f.Severity, f.Summary = note, fmt.Sprintf("The client %s is off, in maintenance mode.", m.Name)
 			f.Fix = "None, if it was stopped for the maintenance. Otherwise: " + lowerFirst(f.Fix)
 		}
@@ -304,7 +305,7 @@ const neverContactedThreshold = 10 * 365 * day
 
 // isOnlyHeartbeatLate reports whether a server is unhealthy only because one message from the leader was late. That
 // happens occasionally on a busy host and is harmless.
-func isOnlyHeartbeatLate(s, leader api.AutopilotServer) bool {
+func isOnlyHeartbeatLate(s, leader consulapi.AutopilotServer) bool {
 	return s.LastContact != nil && s.LastContact.Duration() < maxLastContact &&
 		s.LastTerm == leader.LastTerm && leader.LastIndex <= s.LastIndex+maxTrailingLogs
 }

@@ -17,11 +17,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 )
 
 // clusterState holds all data read from the agents, as input for the checks.
@@ -33,7 +34,7 @@ type clusterState struct {
 
 	raftFrom     *agentView
 	servers      *clusterhealth.Servers // evaluated from the Raft configuration
-	autopilot    *api.AutopilotState
+	autopilot    *consulapi.AutopilotState
 	ca           *caState
 	services     *clusterhealth.Services
 	servicesFrom *agentView
@@ -41,7 +42,7 @@ type clusterState struct {
 	subsets      *subsetList
 
 	datacenters datacenterReports
-	peerings    []*api.Peering
+	peerings    []*consulapi.Peering
 
 	// exited maps members that are no longer running, although gossip may report them as alive, to the evidence; see
 	// detectExitedMembers.
@@ -75,7 +76,7 @@ type agentView struct {
 
 	self        agentSelf
 	settings    agentSettings
-	members     []*api.AgentMember
+	members     []*consulapi.AgentMember
 	filtered    bool            // ACLs hide some members, so that the absence of one proves nothing
 	memberNames map[string]bool // built lazily by hasMember
 	leader      string
@@ -283,7 +284,7 @@ func (c *clusterState) unqueriedMembers() []agentconn.Node {
 			continue
 		}
 		list := &clients
-		if m.Tags["role"] == "consul" {
+		if m.Tags["role"] == api.RoleServer {
 			list = &servers
 		}
 		*list = append(*list, agentconn.Node{Name: m.Name, Address: agentconn.APIAddressOnHost(first.address, m.Addr)})
@@ -295,7 +296,7 @@ func (c *clusterState) unqueriedMembers() []agentconn.Node {
 // indexViews prepares the data for the checks. Members that several agents report identically are interned, because
 // each of hundreds of agents may list thousands.
 func (c *clusterState) indexViews() {
-	shared := map[string]*api.AgentMember{}
+	shared := map[string]*consulapi.AgentMember{}
 	for _, v := range c.reachableViews() {
 		for i, m := range v.members {
 			if same := shared[m.Name]; same != nil && same.Status == m.Status && same.Addr == m.Addr && same.Port == m.Port && maps.Equal(same.Tags, m.Tags) {
@@ -406,7 +407,7 @@ func (o *options) updateLeaders(ctx context.Context, c *clusterState) {
 func (o *options) probeBrowserAccess(ctx context.Context, v *agentView) string {
 	var peers any
 	_, err := o.requestJSON(ctx, v, "/v1/status/peers", http.Header{"Accept-Language": {"en"}}, nil, &peers)
-	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusMisdirectedRequest {
+	if statusErr, ok := errors.AsType[consulapi.StatusError](err); ok && statusErr.Code == http.StatusMisdirectedRequest {
 		return statusErr.Body
 	}
 	return ""
@@ -488,7 +489,7 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 			}
 		}
 		if hasLeader := v.leader != "" || c.servers != nil && c.servers.Leader != nil; c.autopilot == nil && hasLeader && !c.hasLostQuorum() {
-			var state api.AutopilotState
+			var state consulapi.AutopilotState
 			quick, cancel := context.WithTimeout(ctx, quickTimeout) // a new leader may not be ready yet
 			_, err := o.getJSON(quick, v, "/v1/operator/autopilot/state", &state)
 			cancel()
@@ -545,7 +546,7 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 		}
 	}
 	for _, v := range c.views {
-		response, _ := errors.AsType[api.StatusError](v.err)
+		response, _ := errors.AsType[consulapi.StatusError](v.err)
 		switch {
 		case v.err == nil || v.explicit:
 		case response.Code == http.StatusForbidden:
@@ -598,7 +599,7 @@ func (o *options) requestJSON(ctx context.Context, v *agentView, path string, he
 	body := io.LimitReader(resp.Body, maxResponseBytes)
 	if resp.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(body, 4<<10)) // if reading fails, the part received is shown
-		return nil, api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
+		return nil, consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
 	}
 	if err := json.NewDecoder(body).Decode(out); err != nil {
 		return nil, fmt.Errorf("read the response to %s: %w", path, err)

@@ -10,7 +10,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // maxSubsets limits how many subsets are checked, because each takes a request.
@@ -74,7 +76,7 @@ func (o *options) readSubset(ctx context.Context, v *agentView, s *subset) error
 	hasInstances := func(filter string) (bool, error) {
 		var instances []struct{}
 		header, err := o.getJSON(ctx, v, path+filter, &instances)
-		return len(instances) > 0 || header.Get("X-Consul-Results-Filtered-By-ACLs") == "true", err
+		return len(instances) > 0 || header.Get(api.FilteredHeader) == "true", err
 	}
 	matched, filterErr := hasInstances("&filter=" + url.QueryEscape(s.filter))
 	if matched {
@@ -84,7 +86,7 @@ func (o *options) readSubset(ctx context.Context, v *agentView, s *subset) error
 	if err != nil {
 		return err // the filter is not the reason
 	}
-	if statusErr, ok := errors.AsType[api.StatusError](filterErr); ok {
+	if statusErr, ok := errors.AsType[consulapi.StatusError](filterErr); ok {
 		s.filterError = statusErr.Body
 	} else if filterErr != nil || !exists {
 		return filterErr

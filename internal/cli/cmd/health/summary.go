@@ -10,10 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 )
 
 // memberCounts counts the members of one role.
@@ -50,7 +51,7 @@ func (o *options) runClusterSummary(ctx context.Context) error {
 		return err
 	}
 	verdict := health.OK
-	_, err = cli.ReadDocument(ctx, o.watch, checkView, evaluatedCheck.key, func(q *api.QueryOptions) (cli.Document[evaluatedCheck], *api.QueryMeta, error) {
+	_, err = cli.ReadDocument(ctx, o.watch, checkView, evaluatedCheck.key, func(q *consulapi.QueryOptions) (cli.Document[evaluatedCheck], *consulapi.QueryMeta, error) {
 		s, meta, err := readSummary(client, o.newSendFunc(), q)
 		if err != nil {
 			return cli.Document[evaluatedCheck]{}, nil, err
@@ -76,7 +77,7 @@ const watchPollInterval = 2 * time.Second
 
 // readSummary reads the summary. With an index it first waits until checks have changed or watchPollInterval
 // has passed.
-func readSummary(client *api.Client, send clusterhealth.SendFunc, q *api.QueryOptions) (*summary, *api.QueryMeta, error) {
+func readSummary(client *consulapi.Client, send clusterhealth.SendFunc, q *consulapi.QueryOptions) (*summary, *consulapi.QueryMeta, error) {
 	s := &summary{
 		Servers: memberCounts{Failed: []string{}}, Clients: memberCounts{Failed: []string{}}, NotPassing: []evaluatedCheck{},
 	}
@@ -94,7 +95,7 @@ func readSummary(client *api.Client, send clusterhealth.SendFunc, q *api.QueryOp
 		// Without a leader, allow stale reads.
 		nonBlocking.AllowStale, blocking.AllowStale = true, true
 	}
-	all, meta, err := client.Health().State(api.HealthAny, &blocking)
+	all, meta, err := client.Health().State(consulapi.HealthAny, &blocking)
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading checks: %w", err)
 	}
@@ -116,7 +117,7 @@ func readSummary(client *api.Client, send clusterhealth.SendFunc, q *api.QueryOp
 		return nil, nil, cli.Failf("Error reading services: %w", err)
 	}
 	clientFailed := slices.ContainsFunc(s.Clients.Failed, func(node string) bool {
-		return !slices.ContainsFunc(checks, func(c evaluatedCheck) bool { return c.Node == node && c.CheckID == api.NodeMaint })
+		return !slices.ContainsFunc(checks, func(c evaluatedCheck) bool { return c.Node == node && c.CheckID == api.NodeMaintenanceCheckID })
 	})
 	seen := health.OK
 	if s.Leader == "" || s.Checks.Critical > 0 || len(s.Servers.Failed) > 0 || clientFailed {
@@ -130,7 +131,7 @@ func readSummary(client *api.Client, send clusterhealth.SendFunc, q *api.QueryOp
 func filterNotPassing(checks []evaluatedCheck) []evaluatedCheck {
 	list := []evaluatedCheck{}
 	for _, c := range checks {
-		if c.state != api.HealthPassing && c.state != stateUnknown {
+		if c.state != api.Passing && c.state != stateUnknown {
 			list = append(list, c)
 		}
 	}
@@ -144,14 +145,14 @@ const (
 	statusFailed = 4
 )
 
-func (s *summary) readMembers(client *api.Client, q *api.QueryOptions) error {
+func (s *summary) readMembers(client *consulapi.Client, q *consulapi.QueryOptions) error {
 	members, err := clusterhealth.ListMembers(client, q)
 	if err != nil {
 		return err
 	}
 	for _, m := range members {
 		g := &s.Clients
-		if m.Tags["role"] == "consul" {
+		if m.Tags["role"] == api.RoleServer {
 			g = &s.Servers
 			if net.JoinHostPort(m.Addr, m.Tags["port"]) == s.Leader {
 				s.LeaderName = m.Name
@@ -174,7 +175,7 @@ func (s *summary) readMembers(client *api.Client, q *api.QueryOptions) error {
 // readServices counts services by the worst state of their instances; a service is in maintenance if all of them are. A
 // node check applies to all services on the node. Services without checks of their own do not appear in checks, so it
 // queries the services of nodes with failing checks.
-func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks []evaluatedCheck) error {
+func (s *summary) readServices(client *consulapi.Client, q *consulapi.QueryOptions, checks []evaluatedCheck) error {
 	names, _, err := client.Catalog().Services(q)
 	if err != nil {
 		return err
@@ -185,7 +186,7 @@ func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks [
 		switch {
 		case c.ServiceName != "":
 			worst[c.ServiceName] = append(worst[c.ServiceName], c)
-		case c.state != api.HealthPassing && c.state != stateUnknown:
+		case c.state != api.Passing && c.state != stateUnknown:
 			byNode[c.Node] = append(byNode[c.Node], c)
 		}
 	}
@@ -203,17 +204,17 @@ func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks [
 	}
 	for name := range names {
 		state := worstState(worst[name])
-		if state == api.HealthMaint {
+		if state == api.Maintenance {
 			instances, _, err := client.Health().Service(name, "", false, q)
 			if err != nil {
 				return err
 			}
 			// The other instances are passing.
-			if slices.ContainsFunc(instances, func(i *api.ServiceEntry) bool { return i.Checks.AggregatedStatus() != api.HealthMaint }) {
-				state = api.HealthPassing
+			if slices.ContainsFunc(instances, func(i *consulapi.ServiceEntry) bool { return i.Checks.AggregatedStatus() != api.Maintenance }) {
+				state = api.Passing
 			}
 		}
-		if (state == api.HealthPassing || state == api.HealthMaint) && s.gaps.ForService(name).Any() {
+		if (state == api.Passing || state == api.Maintenance) && s.gaps.ForService(name).Any() {
 			state = stateUnknown
 		}
 		s.Services.add(state)
@@ -224,7 +225,7 @@ func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks [
 // worstState returns the worst state of checks, or passing if there are none.
 func worstState(checks []evaluatedCheck) string {
 	if len(checks) == 0 {
-		return api.HealthPassing
+		return api.Passing
 	}
 	return slices.MinFunc(checks, compareWorstFirst).state
 }

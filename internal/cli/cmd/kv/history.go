@@ -8,11 +8,12 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/linediff"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -26,7 +27,7 @@ type keyVersion struct {
 }
 
 // fetchVersions reads the versions of a key that query selects. The official client has no parameters for that.
-func fetchVersions(conn *cli.Conn, q *api.QueryOptions, key string, query url.Values) ([]keyVersion, *api.QueryMeta, error) {
+func fetchVersions(conn *cli.Conn, q *consulapi.QueryOptions, key string, query url.Values) ([]keyVersion, *consulapi.QueryMeta, error) {
 	if q.WaitIndex > 0 {
 		query.Set("index", strconv.FormatUint(q.WaitIndex, 10))
 	}
@@ -45,8 +46,8 @@ func fetchVersions(conn *cli.Conn, q *api.QueryOptions, key string, query url.Va
 	if err := json.NewDecoder(resp.Body).Decode(&versions); err != nil {
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
 	}
-	index, err := strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64)
-	return versions, &api.QueryMeta{LastIndex: index}, err
+	index, err := strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64)
+	return versions, &consulapi.QueryMeta{LastIndex: index}, err
 }
 
 func newHistoryCommand(f *cli.Factory) *cobra.Command {
@@ -84,7 +85,7 @@ ctl kv rollback config/limit 4711`,
 				return writeVersionDiffs(f.Streams.Out, versions)
 			}
 			index := func(v keyVersion) string { return strconv.FormatUint(v.ModifyIndex, 10) }
-			_, err = cli.Read(cmd.Context(), watch, keyVersionView, index, func(q *api.QueryOptions) ([]keyVersion, *api.QueryMeta, error) {
+			_, err = cli.Read(cmd.Context(), watch, keyVersionView, index, func(q *consulapi.QueryOptions) ([]keyVersion, *consulapi.QueryMeta, error) {
 				return fetchVersions(conn, q, key, url.Values{"history": {""}})
 			})
 			return err
@@ -173,7 +174,7 @@ ctl kv rollback config/limit 4711`,
 			if ok, err := change.Begin("write the version of index %d to key %s", target.ModifyIndex, key); !ok || err != nil {
 				return err
 			}
-			pair := &api.KVPair{Key: key, Value: target.Value, Flags: target.Flags}
+			pair := &consulapi.KVPair{Key: key, Value: target.Value, Flags: target.Flags}
 			if !versions[0].Deleted {
 				pair.ModifyIndex = versions[0].ModifyIndex
 			}

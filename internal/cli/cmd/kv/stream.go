@@ -10,14 +10,15 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 )
 
 // entry is a KV pair with its expiry time, if it has a TTL.
 type entry struct {
-	api.KVPair
+	consulapi.KVPair
 	// Expires is a Unix time in milliseconds, or 0.
 	Expires int64 `json:",omitempty"`
 }
@@ -31,7 +32,7 @@ func (e *entry) formatExpiry() string {
 }
 
 // fetchEntries reads keys with a blocking query. An empty result is not an error.
-func fetchEntries(conn *cli.Conn, q *api.QueryOptions, key string, query url.Values) ([]*entry, *api.QueryMeta, error) {
+func fetchEntries(conn *cli.Conn, q *consulapi.QueryOptions, key string, query url.Values) ([]*entry, *consulapi.QueryMeta, error) {
 	if q.WaitIndex > 0 {
 		query.Set("index", strconv.FormatUint(q.WaitIndex, 10))
 	}
@@ -54,8 +55,8 @@ func fetchEntries(conn *cli.Conn, q *api.QueryOptions, key string, query url.Val
 	if err != nil {
 		return nil, nil, cli.Failf("Error querying Consul agent: %w", err)
 	}
-	index, _ := strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64) // 0 is not a valid index
-	return list, &api.QueryMeta{LastIndex: index}, nil
+	index, _ := strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64) // 0 is not a valid index
+	return list, &consulapi.QueryMeta{LastIndex: index}, nil
 }
 
 // streamEntries calls fn for each key that begins with prefix as it arrives, so that memory use is constant. An empty
@@ -92,7 +93,7 @@ func streamPages[T any](ctx context.Context, conn *cli.Conn, prefix string, quer
 		}
 		err = decodePage(ctx, resp.Body, &n, bar, fn)
 		_ = resp.Body.Close() // fully read or abandoned
-		next := resp.Header.Get("X-Ctl-Next")
+		next := resp.Header.Get(api.NextHeader)
 		if err != nil || next == "" {
 			return err
 		}

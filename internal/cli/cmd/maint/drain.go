@@ -9,12 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -155,14 +156,14 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 // disableViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by removing
 // the maintenance check from the catalog. A restarted agent disables the mode too, because it drops what was removed
 // from the catalog. check is nil if the mode is off; subject names the node or service in messages.
-func (d *drainOptions) disableViaCatalog(ctx context.Context, client *api.Client, node *api.Node, check *api.HealthCheck, subject string) error {
+func (d *drainOptions) disableViaCatalog(ctx context.Context, client *consulapi.Client, node *consulapi.Node, check *consulapi.HealthCheck, subject string) error {
 	if check == nil {
 		return d.change.Record(node.Node, "%s was not in maintenance.", subject)
 	}
 	if ok, err := d.change.Begin("remove the check %s of node %s from the catalog, because no agent runs there", check.CheckID, node.Node); !ok {
 		return err
 	}
-	removal := &api.CatalogDeregistration{Node: node.Node, Datacenter: node.Datacenter, CheckID: check.CheckID}
+	removal := &consulapi.CatalogDeregistration{Node: node.Node, Datacenter: node.Datacenter, CheckID: check.CheckID}
 	if _, err := client.Catalog().Deregister(removal, d.conn.WriteOptions(ctx)); err != nil {
 		return cli.Failf("No agent runs on node %s, and the check %s cannot be removed from the catalog: %w", node.Node, check.CheckID, err)
 	}
@@ -170,17 +171,17 @@ func (d *drainOptions) disableViaCatalog(ctx context.Context, client *api.Client
 }
 
 // fetchMaintenanceCheck returns a node's maintenance check, or nil if it is not in maintenance mode.
-func (d *drainOptions) fetchMaintenanceCheck(ctx context.Context, client *api.Client, nodeName string) (*api.HealthCheck, error) {
-	return d.fetchNodeCheck(ctx, client, nodeName, nodeMaintCheckID)
+func (d *drainOptions) fetchMaintenanceCheck(ctx context.Context, client *consulapi.Client, nodeName string) (*consulapi.HealthCheck, error) {
+	return d.fetchNodeCheck(ctx, client, nodeName, api.NodeMaintenanceCheckID)
 }
 
 // fetchNodeCheck returns one of a node's checks, or nil.
-func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *api.Client, nodeName, checkID string) (*api.HealthCheck, error) {
+func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *consulapi.Client, nodeName, checkID string) (*consulapi.HealthCheck, error) {
 	checks, _, err := client.Health().Node(nodeName, d.conn.QueryOptions(ctx))
 	if err != nil {
 		return nil, cli.Failf("Error reading the checks of node %s: %w", nodeName, err)
 	}
-	if i := slices.IndexFunc(checks, func(c *api.HealthCheck) bool { return c.CheckID == checkID }); i >= 0 {
+	if i := slices.IndexFunc(checks, func(c *consulapi.HealthCheck) bool { return c.CheckID == checkID }); i >= 0 {
 		return checks[i], nil
 	}
 	return nil, nil
@@ -188,7 +189,7 @@ func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *api.Client, n
 
 // findNodeAndAgents returns a node, the queried agent and the node's agent, which may be the same. nodeAgent is nil if
 // no agent runs on the node and maintenance is being disabled, which works without one.
-func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *api.Client, nodeName string) (node *api.CatalogNode, queried, nodeAgent *agentconn.Agent, err error) {
+func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *consulapi.Client, nodeName string) (node *consulapi.CatalogNode, queried, nodeAgent *agentconn.Agent, err error) {
 	if node, _, err = client.Catalog().Node(nodeName, d.conn.QueryOptions(ctx)); err != nil {
 		return nil, nil, nil, cli.Failf("Error reading node %q: %w", nodeName, err)
 	}
@@ -225,7 +226,7 @@ func (d *drainOptions) setServiceMaintenance(ctx context.Context, nodeName, serv
 		return err
 	}
 	if nodeAgent == nil {
-		check, err := d.fetchNodeCheck(ctx, client, node.Node.Node, serviceMaintCheckPrefix+service)
+		check, err := d.fetchNodeCheck(ctx, client, node.Node.Node, api.ServiceMaintenanceCheckPrefix+service)
 		if err != nil {
 			return err
 		}
@@ -248,9 +249,9 @@ func (d *drainOptions) setServiceMaintenance(ctx context.Context, nodeName, serv
 const pollInterval = 100 * time.Millisecond
 
 // setNodeMaintenance changes the maintenance mode and waits until the catalog reflects it.
-func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *api.Client, nodeAgent *agentconn.Agent, nodeName string) error {
+func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *consulapi.Client, nodeAgent *agentconn.Agent, nodeName string) error {
 	if err := nodeAgent.SetMaintenance(ctx, "", !d.undo, d.reason); err != nil {
-		if status, ok := errors.AsType[api.StatusError](err); ok && (status.Code == http.StatusConflict || status.Code == http.StatusServiceUnavailable) {
+		if status, ok := errors.AsType[consulapi.StatusError](err); ok && (status.Code == http.StatusConflict || status.Code == http.StatusServiceUnavailable) {
 			return cli.FailKindf(failure.Unavailable, "The agent of node %s did not confirm the change: %s.", nodeName, status.Body)
 		}
 		return cli.Failf("Error setting the maintenance of node %s: %w", nodeName, err)
@@ -271,7 +272,7 @@ func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *api.Clien
 
 // findAffectedServices returns the node's services that DNS currently returns, and the names of those that have no
 // healthy instance on other nodes.
-func (d *drainOptions) findAffectedServices(ctx context.Context, client *api.Client, node *api.CatalogNode) (found []dnsService, lost []string, err error) {
+func (d *drainOptions) findAffectedServices(ctx context.Context, client *consulapi.Client, node *consulapi.CatalogNode) (found []dnsService, lost []string, err error) {
 	var names []string
 	for _, s := range node.Services {
 		names = append(names, s.Service)
@@ -296,7 +297,7 @@ func (d *drainOptions) findAffectedServices(ctx context.Context, client *api.Cli
 }
 
 // servicesWithoutOtherInstances returns the names of the services that have no healthy instance on other nodes.
-func (d *drainOptions) servicesWithoutOtherInstances(ctx context.Context, client *api.Client, node string, services []dnsService) (names []string, err error) {
+func (d *drainOptions) servicesWithoutOtherInstances(ctx context.Context, client *consulapi.Client, node string, services []dnsService) (names []string, err error) {
 	for _, s := range services {
 		_, others, err := d.fetchHealthyTargets(ctx, client, node, s.name)
 		if err != nil {
@@ -310,14 +311,14 @@ func (d *drainOptions) servicesWithoutOtherInstances(ctx context.Context, client
 }
 
 // fetchHealthyTargets returns the healthy instances of a service on the node and on others.
-func (d *drainOptions) fetchHealthyTargets(ctx context.Context, client *api.Client, node, service string) (onNode, others []dnsTarget, err error) {
+func (d *drainOptions) fetchHealthyTargets(ctx context.Context, client *consulapi.Client, node, service string) (onNode, others []dnsTarget, err error) {
 	entries, _, err := client.Health().Service(service, "", false, d.conn.QueryOptions(ctx))
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the health of service %q: %w", service, err)
 	}
 	for _, e := range entries {
 		switch {
-		case e.Checks.AggregatedStatus() == api.HealthCritical, e.Checks.AggregatedStatus() == api.HealthMaint:
+		case e.Checks.AggregatedStatus() == api.Critical, e.Checks.AggregatedStatus() == api.Maintenance:
 		case e.Node.Node == node:
 			onNode = append(onNode, srvTargetFor(e))
 		default:

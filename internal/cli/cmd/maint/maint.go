@@ -11,9 +11,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -86,7 +87,7 @@ func (o *maintOptions) runMaint(cmd *cobra.Command) error {
 }
 
 // setLocalMaintenance enables or disables maintenance mode on the queried agent, and prints Consul's message.
-func (o *maintOptions) setLocalMaintenance(agent *api.Agent, q *api.QueryOptions) error {
+func (o *maintOptions) setLocalMaintenance(agent *consulapi.Agent, q *consulapi.QueryOptions) error {
 	state, what := "disabled", "node maintenance"
 	if o.enable {
 		state = "enabled"
@@ -121,27 +122,21 @@ func (o *maintOptions) setLocalMaintenance(agent *api.Agent, q *api.QueryOptions
 	return o.change.Printf("Node maintenance is now %s", state)
 }
 
-// IDs of the checks that represent maintenance mode.
-const (
-	nodeMaintCheckID        = "_node_maintenance"
-	serviceMaintCheckPrefix = "_service_maintenance:"
-)
-
 // maintenanceView lists the node and the services that are in maintenance mode.
-var maintenanceView = cli.View[*api.AgentCheck]{
-	Columns: []cli.Column[*api.AgentCheck]{
-		{Name: "Kind", Value: func(c *api.AgentCheck) string {
-			if c.CheckID == nodeMaintCheckID {
+var maintenanceView = cli.View[*consulapi.AgentCheck]{
+	Columns: []cli.Column[*consulapi.AgentCheck]{
+		{Name: "Kind", Value: func(c *consulapi.AgentCheck) string {
+			if c.CheckID == api.NodeMaintenanceCheckID {
 				return "node"
 			}
 			return "service"
 		}},
 		{Name: "ID", Value: nodeOrServiceID},
-		{Name: "Reason", Value: func(c *api.AgentCheck) string { return c.Notes }},
+		{Name: "Reason", Value: func(c *consulapi.AgentCheck) string { return c.Notes }},
 	},
 	Name: nodeOrServiceID,
-	Line: func(w io.Writer, _ int, c *api.AgentCheck) {
-		if c.CheckID == nodeMaintCheckID {
+	Line: func(w io.Writer, _ int, c *consulapi.AgentCheck) {
+		if c.CheckID == api.NodeMaintenanceCheckID {
 			fmt.Fprintf(w, "Node:\n  Name:   %s\n  Reason: %s\n\n", c.Node, c.Notes)
 			return
 		}
@@ -149,21 +144,21 @@ var maintenanceView = cli.View[*api.AgentCheck]{
 	},
 }
 
-func nodeOrServiceID(c *api.AgentCheck) string {
-	if c.CheckID == nodeMaintCheckID {
+func nodeOrServiceID(c *consulapi.AgentCheck) string {
+	if c.CheckID == api.NodeMaintenanceCheckID {
 		return c.Node
 	}
 	return c.ServiceID
 }
 
-func (o *maintOptions) listMaintenance(client *api.Client, cmd *cobra.Command) error {
+func (o *maintOptions) listMaintenance(client *consulapi.Client, cmd *cobra.Command) error {
 	checks, err := client.Agent().ChecksWithFilterOpts("", o.conn.QueryOptions(cmd.Context()))
 	if err != nil {
 		return cli.Failf("Error getting checks: %w", err)
 	}
-	var found []*api.AgentCheck
+	var found []*consulapi.AgentCheck
 	for _, id := range slices.Sorted(maps.Keys(checks)) {
-		if id == nodeMaintCheckID || strings.HasPrefix(id, serviceMaintCheckPrefix) {
+		if api.IsMaintenanceCheck(id) {
 			found = append(found, checks[id])
 		}
 	}

@@ -14,9 +14,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -74,13 +75,13 @@ func (o *membersOptions) runMembers(ctx context.Context) error {
 	if o.detailed {
 		view = detailedMemberView
 	}
-	name := func(m *api.AgentMember) string { return m.Name }
-	found, err := cli.Read(ctx, o.watch, view, name, func(q *api.QueryOptions) ([]*api.AgentMember, *api.QueryMeta, error) {
+	name := func(m *consulapi.AgentMember) string { return m.Name }
+	found, err := cli.Read(ctx, o.watch, view, name, func(q *consulapi.QueryOptions) ([]*consulapi.AgentMember, *consulapi.QueryMeta, error) {
 		all, err := o.fetchMembers(q.Context())
 		if err != nil {
 			return nil, nil, cli.Failf("Error retrieving members: %w", err)
 		}
-		found := slices.DeleteFunc(all, func(m *api.AgentMember) bool { return !status.MatchString(statusName(m.Status)) })
+		found := slices.DeleteFunc(all, func(m *consulapi.AgentMember) bool { return !status.MatchString(statusName(m.Status)) })
 		slices.SortFunc(found, compareMembers)
 		return found, nil, nil
 	})
@@ -91,8 +92,8 @@ func (o *membersOptions) runMembers(ctx context.Context) error {
 }
 
 // fetchMembers queries all members. It does not use the official client's method, which cannot be canceled.
-func (o *membersOptions) fetchMembers(ctx context.Context) ([]*api.AgentMember, error) {
-	params := url.Values{"segment": {api.AllSegments}}
+func (o *membersOptions) fetchMembers(ctx context.Context) ([]*consulapi.AgentMember, error) {
+	params := url.Values{"segment": {consulapi.AllSegments}}
 	if o.wan {
 		params = url.Values{"segment": {""}, "wan": {"1"}} // the agent rejects a segment for the WAN pool
 	}
@@ -104,13 +105,13 @@ func (o *membersOptions) fetchMembers(ctx context.Context) ([]*api.AgentMember, 
 		return nil, err
 	}
 	defer resp.Body.Close()
-	var all []*api.AgentMember
+	var all []*consulapi.AgentMember
 	err = json.NewDecoder(resp.Body).Decode(&all)
 	return all, err
 }
 
 // compareMembers sorts servers first, then by segment, partition and name.
-func compareMembers(a, b *api.AgentMember) int {
+func compareMembers(a, b *consulapi.AgentMember) int {
 	return cmp.Or(
 		cmp.Compare(memberSegment(a), memberSegment(b)),
 		cmp.Compare(memberPartition(a), memberPartition(b)),
@@ -119,34 +120,34 @@ func compareMembers(a, b *api.AgentMember) int {
 }
 
 // memberView is the default table. For a member of unknown role, the agent-only columns are empty.
-var memberView = cli.View[*api.AgentMember]{
-	Columns: []cli.Column[*api.AgentMember]{
-		{Name: "Node", Value: func(m *api.AgentMember) string { return m.Name }},
+var memberView = cli.View[*consulapi.AgentMember]{
+	Columns: []cli.Column[*consulapi.AgentMember]{
+		{Name: "Node", Value: func(m *consulapi.AgentMember) string { return m.Name }},
 		{Name: "Address", Value: gossipAddress},
-		{Name: "Status", Value: func(m *api.AgentMember) string { return statusName(m.Status) }, Tone: statusTone},
+		{Name: "Status", Value: func(m *consulapi.AgentMember) string { return statusName(m.Status) }, Tone: statusTone},
 		{Name: "Type", Value: memberRole},
 		{Name: "Build", Value: blankForUnknownRole(buildVersion)},
-		{Name: "Protocol", Value: blankForUnknownRole(func(m *api.AgentMember) string { return m.Tags["vsn"] })},
-		{Name: "DC", Value: blankForUnknownRole(func(m *api.AgentMember) string { return m.Tags["dc"] })},
+		{Name: "Protocol", Value: blankForUnknownRole(func(m *consulapi.AgentMember) string { return m.Tags["vsn"] })},
+		{Name: "DC", Value: blankForUnknownRole(func(m *consulapi.AgentMember) string { return m.Tags["dc"] })},
 		{Name: "Partition", Value: blankForUnknownRole(memberPartition)},
 		{Name: "Segment", Value: blankForUnknownRole(memberSegment)},
-		{Name: "ID", Wide: true, Value: blankForUnknownRole(func(m *api.AgentMember) string { return m.Tags["id"] })},
+		{Name: "ID", Wide: true, Value: blankForUnknownRole(func(m *consulapi.AgentMember) string { return m.Tags["id"] })},
 		{Name: "Tags", Wide: true, Value: formatTags},
 	},
 }
 
 // detailedMemberView is the table for -detailed.
-var detailedMemberView = cli.View[*api.AgentMember]{
-	Columns: []cli.Column[*api.AgentMember]{
-		{Name: "Node", Value: func(m *api.AgentMember) string { return m.Name }},
+var detailedMemberView = cli.View[*consulapi.AgentMember]{
+	Columns: []cli.Column[*consulapi.AgentMember]{
+		{Name: "Node", Value: func(m *consulapi.AgentMember) string { return m.Name }},
 		{Name: "Address", Value: gossipAddress},
-		{Name: "Status", Value: func(m *api.AgentMember) string { return statusName(m.Status) }, Tone: statusTone},
+		{Name: "Status", Value: func(m *consulapi.AgentMember) string { return statusName(m.Status) }, Tone: statusTone},
 		{Name: "Tags", Value: formatTags},
 	},
 }
 
-func blankForUnknownRole(value func(*api.AgentMember) string) func(*api.AgentMember) string {
-	return func(m *api.AgentMember) string {
+func blankForUnknownRole(value func(*consulapi.AgentMember) string) func(*consulapi.AgentMember) string {
+	return func(m *consulapi.AgentMember) string {
 		if memberRole(m) == "unknown" {
 			return ""
 		}
@@ -154,12 +155,12 @@ func blankForUnknownRole(value func(*api.AgentMember) string) func(*api.AgentMem
 	}
 }
 
-func buildVersion(m *api.AgentMember) string {
+func buildVersion(m *consulapi.AgentMember) string {
 	number, _, _ := strings.Cut(m.Tags["build"], ":")
 	return number
 }
 
-func formatTags(m *api.AgentMember) string {
+func formatTags(m *consulapi.AgentMember) string {
 	list := []string{}
 	for k, v := range m.Tags {
 		list = append(list, k+"="+v)
@@ -171,7 +172,7 @@ func formatTags(m *api.AgentMember) string {
 	return strings.Join(list, ",")
 }
 
-func statusTone(m *api.AgentMember) iostreams.Tone {
+func statusTone(m *consulapi.AgentMember) iostreams.Tone {
 	switch statusName(m.Status) {
 	case "alive":
 		return iostreams.Good
@@ -184,22 +185,22 @@ func statusTone(m *api.AgentMember) iostreams.Tone {
 	}
 }
 
-func gossipAddress(m *api.AgentMember) string {
+func gossipAddress(m *consulapi.AgentMember) string {
 	return net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port)))
 }
 
-func memberRole(m *api.AgentMember) string {
+func memberRole(m *consulapi.AgentMember) string {
 	switch m.Tags["role"] {
-	case "consul":
+	case api.RoleServer:
 		return "server"
-	case "node":
+	case api.RoleClient:
 		return "client"
 	default:
 		return "unknown"
 	}
 }
 
-func memberSegment(m *api.AgentMember) string {
+func memberSegment(m *consulapi.AgentMember) string {
 	if s := m.Tags["segment"]; s != "" {
 		return s
 	}
@@ -209,7 +210,7 @@ func memberSegment(m *api.AgentMember) string {
 	return "<default>"
 }
 
-func memberPartition(m *api.AgentMember) string {
+func memberPartition(m *consulapi.AgentMember) string {
 	if p := m.Tags["ap"]; p != "" {
 		return p
 	}

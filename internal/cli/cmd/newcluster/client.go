@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
@@ -84,7 +85,7 @@ func (a *apiClient) doRequest(ctx context.Context, method, path string, body, ou
 		return err
 	}
 	if a.token != "" {
-		req.Header.Set("X-Consul-Token", a.token)
+		req.Header.Set(api.TokenHeader, a.token)
 	}
 	resp, err := a.http.Do(req)
 	if err != nil {

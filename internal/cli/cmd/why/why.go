@@ -17,13 +17,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
@@ -129,10 +130,10 @@ func (o *whyOptions) runWhyService(ctx context.Context, name string) error {
 	}
 	agent := fetchAgentInfo(client)
 	var verdict error
-	_, err = cli.ReadDocument(ctx, o.watch, instanceView, instanceKey, func(q *api.QueryOptions) (cli.Document[instanceReport], *api.QueryMeta, error) {
+	_, err = cli.ReadDocument(ctx, o.watch, instanceView, instanceKey, func(q *consulapi.QueryOptions) (cli.Document[instanceReport], *consulapi.QueryMeta, error) {
 		var (
-			entries []*api.ServiceEntry
-			meta    *api.QueryMeta
+			entries []*consulapi.ServiceEntry
+			meta    *consulapi.QueryMeta
 		)
 		gaps, err := clusterhealth.QueryWithGaps(o.newSendFunc(), clusterhealth.Scope{Service: name}, q, func() (err error) {
 			entries, meta, err = client.Health().Service(name, "", false, q)
@@ -180,7 +181,7 @@ func exitError(failed bool, gaps health.Gaps) error {
 }
 
 // explainInstances returns a report for each instance of the named service, fully excluded ones first.
-func (o *whyOptions) explainInstances(ctx context.Context, entries []*api.ServiceEntry, onlyPassing bool, name string) []instanceReport {
+func (o *whyOptions) explainInstances(ctx context.Context, entries []*consulapi.ServiceEntry, onlyPassing bool, name string) []instanceReport {
 	list := make([]instanceReport, 0, len(entries))
 	excluded := false
 	for _, e := range entries {
@@ -221,7 +222,7 @@ type agentInfo struct {
 
 // fetchAgentInfo returns the settings of the queried agent. If they cannot be read, for example because
 // the token lacks the permission, the defaults are returned.
-func fetchAgentInfo(client *api.Client) agentInfo {
+func fetchAgentInfo(client *consulapi.Client) agentInfo {
 	s := agentInfo{domain: "consul"}
 	info, err := client.Agent().Self()
 	if err != nil {
@@ -237,7 +238,7 @@ func fetchAgentInfo(client *api.Client) agentInfo {
 }
 
 // explainInstance applies the rules of DNS and of ?passing to one instance.
-func explainInstance(e *api.ServiceEntry, tag string, onlyPassing bool) instanceReport {
+func explainInstance(e *consulapi.ServiceEntry, tag string, onlyPassing bool) instanceReport {
 	i := instanceReport{
 		Node: e.Node.Node, ServiceID: e.Service.ID, Tags: e.Service.Tags,
 		Address: net.JoinHostPort(cmp.Or(e.Service.Address, e.Node.Address), strconv.Itoa(e.Service.Port)),
@@ -248,18 +249,18 @@ func explainInstance(e *api.ServiceEntry, tag string, onlyPassing bool) instance
 		i.Reasons = append(i.Reasons, exclusion{Kind: kindTag})
 	}
 	for _, c := range e.Checks {
-		if c.Status == api.HealthPassing {
+		if c.Status == api.Passing {
 			continue
 		}
 		i.Passing = false
-		i.DNS = i.DNS && c.Status == api.HealthWarning && !onlyPassing
+		i.DNS = i.DNS && c.Status == api.Warning && !onlyPassing
 		r := exclusion{Kind: kindCheck, Check: c.CheckID, State: c.Status, Output: strings.TrimSpace(c.Output)}
 		switch {
-		case c.CheckID == api.NodeMaint:
+		case c.CheckID == api.NodeMaintenanceCheckID:
 			r.Kind, r.Output = kindNodeMaint, c.Notes
-		case strings.HasPrefix(c.CheckID, api.ServiceMaintPrefix):
+		case strings.HasPrefix(c.CheckID, api.ServiceMaintenanceCheckPrefix):
 			r.Kind, r.Output = kindServiceMaint, c.Notes
-		case c.CheckID == "serfHealth":
+		case c.CheckID == api.SerfHealthCheckID:
 			r.Kind = kindNodeFailed
 		}
 		i.Reasons = append(i.Reasons, r)

@@ -9,6 +9,7 @@ import (
 	rbac "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
@@ -27,7 +28,7 @@ type object = map[string]any
 
 func TestMeshGateway(t *testing.T) {
 	s := snapshot("", 8443, nil, nil)
-	s.Registration.Kind = proxycfg.MeshGateway
+	s.Registration.Kind = api.KindMeshGateway
 	s.Gateway = &proxycfg.Gateway{EndpointsBySNI: map[string]*proxycfg.Endpoints{
 		"api.default.dc1.internal.td.consul": {Instances: instance(21000, true)},
 		"db.default.dc1.internal.td.consul":  {}, // it has no proxies

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
@@ -71,7 +72,7 @@ func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
 	}
 	base := x.newTranslation(s)
 	base.reportIgnoredSettings()
-	if s.Registration.Kind == proxycfg.Sidecar {
+	if s.Registration.Kind == api.KindConnectProxy {
 		base.addLocalAppCluster()
 		base.addPublicListener()
 		base.addExposedPathListeners()
@@ -105,9 +106,9 @@ func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
 		}
 		base.addGatewayListeners()
 		switch s.Registration.Kind {
-		case proxycfg.TerminatingGateway:
+		case api.KindTerminatingGateway:
 			base.addTerminatingListeners()
-		case proxycfg.MeshGateway:
+		case api.KindMeshGateway:
 			base.addMeshGatewayListeners()
 		}
 	}

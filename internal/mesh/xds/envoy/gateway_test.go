@@ -11,6 +11,7 @@ import (
 	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
@@ -24,7 +25,7 @@ func apiGateway(t *testing.T, route *entry.HTTPRoute) *proxycfg.Snapshot {
 	e := entries{}
 	e.put(t, "proxy-defaults", "global", `{"Config":{"protocol":"http"}}`)
 	s := snapshot("", 8443, nil, nil)
-	s.Registration.Kind, s.Registration.Service = proxycfg.APIGateway, "gw"
+	s.Registration.Kind, s.Registration.Service = api.KindAPIGateway, "gw"
 	s.Gateway = &proxycfg.Gateway{
 		Entry: &entry.APIGateway{Listeners: []entry.APIListener{{Name: "main", Hostname: "*.example.com"}}},
 		Listeners: []*proxycfg.GatewayListener{{
@@ -103,7 +104,7 @@ func TestPortsWithoutTheirProtectionStayClosed(t *testing.T) {
 		"SDS": &entry.IngressGateway{Listeners: []entry.IngressListener{{Port: 9000, Services: []entry.IngressService{{TLS: sds}}}}},
 	} {
 		s := snapshot("", 8443, nil, nil)
-		s.Registration.Kind = proxycfg.IngressGateway
+		s.Registration.Kind = api.KindIngressGateway
 		s.Gateway = &proxycfg.Gateway{Entry: e, Listeners: []*proxycfg.GatewayListener{{
 			Port: 9000, Protocol: "tcp", TLS: name == "SDS",
 			Upstreams: []*proxycfg.Upstream{upstream(t, entries{}, discochain.Overrides{}, nil)},
@@ -133,7 +134,7 @@ func TestTerminatingGatewayVerifiesTheName(t *testing.T) {
 func terminatingChains(t *testing.T, s *proxycfg.GatewayService) (map[string]map[string]any, xds.Resources) {
 	t.Helper()
 	gw := snapshot("", 8443, nil, nil)
-	gw.Registration.Kind, gw.Registration.Service = proxycfg.TerminatingGateway, "gw"
+	gw.Registration.Kind, gw.Registration.Service = api.KindTerminatingGateway, "gw"
 	s.Link.Name, s.Leaf, s.Rules = "api", gw.Leaf, &intention.Rules{Intentions: []intention.Intention{intentionFrom("web", "", pathPermission("allow", "/a"))}}
 	gw.Gateway = &proxycfg.Gateway{Entry: &entry.TerminatingGateway{}, Services: []*proxycfg.GatewayService{s}}
 	all := translate(t, gw)
@@ -213,7 +214,7 @@ func TestDestinations(t *testing.T) {
 
 func TestTCPPortOfAnIngressGateway(t *testing.T) {
 	s := snapshot("", 8443, nil, nil)
-	s.Registration.Kind = proxycfg.IngressGateway
+	s.Registration.Kind = api.KindIngressGateway
 	u := upstream(t, entries{}, discochain.Overrides{}, nil)
 	u.Config = map[string]any{"limits": map[string]any{"max_connections": 9.0}}
 	s.Gateway = &proxycfg.Gateway{

@@ -10,6 +10,7 @@ import (
 	rbac "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
@@ -17,7 +18,7 @@ import (
 
 // inboundPeers returns the peers that the proxied service is exported to, sorted by name.
 func (t *translation) inboundPeers() (all []*proxycfg.Peer) {
-	if t.Peers == nil || t.Registration.Kind != proxycfg.Sidecar {
+	if t.Peers == nil || t.Registration.Kind != api.KindConnectProxy {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Peers.ByName)) {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
@@ -100,7 +101,7 @@ func (p *Source) authorizeToken(ctx context.Context, token string, s *proxycfg.S
 		return nil // without permission, there will be no snapshot
 	}
 	service := s.Registration.Service
-	if s.Registration.Kind == proxycfg.Sidecar {
+	if s.Registration.Kind == api.KindConnectProxy {
 		service = s.Registration.Proxy.DestinationServiceName
 	}
 	_, err := p.API.Get(ctx, "/v1/agent/connect/ca/leaf/"+url.PathEscape(service), client.Options{Token: token}, nil)

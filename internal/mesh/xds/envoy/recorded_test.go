@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
@@ -196,7 +197,7 @@ func instance(port int, passing bool) []proxycfg.Endpoint {
 // snapshot returns the configuration of the sidecar of a service on port 8080.
 func snapshot(service string, port int, config map[string]any, rules *intention.Rules, upstreams ...*proxycfg.Upstream) *proxycfg.Snapshot {
 	return &proxycfg.Snapshot{
-		Registration: &proxycfg.Registration{Kind: proxycfg.Sidecar, Port: port, Proxy: proxycfg.Settings{
+		Registration: &proxycfg.Registration{Kind: api.KindConnectProxy, Port: port, Proxy: proxycfg.Settings{
 			DestinationServiceName: service, LocalServicePort: 8080, Config: config,
 		}},
 		Datacenter: "dc1",
@@ -405,7 +406,7 @@ func TestIngressGateway(t *testing.T) {
 	e.put(t, "proxy-defaults", "global", `{"Config":{"protocol":"http"}}`)
 	u := upstream(t, e, discochain.Overrides{}, nil)
 	s := snapshot("", 8443, nil, nil)
-	s.Registration.Kind, s.Registration.Service = proxycfg.IngressGateway, "gw"
+	s.Registration.Kind, s.Registration.Service = api.KindIngressGateway, "gw"
 	s.Gateway = &proxycfg.Gateway{
 		Entry:     &entry.IngressGateway{},
 		Listeners: []*proxycfg.GatewayListener{{Port: 8888, Protocol: "http", Upstreams: []*proxycfg.Upstream{u}}},
@@ -427,7 +428,7 @@ func TestIngressGateway(t *testing.T) {
 
 func TestTerminatingGateway(t *testing.T) {
 	s := snapshot("", 8443, nil, nil)
-	s.Registration.Kind, s.Registration.Service = proxycfg.TerminatingGateway, "gw"
+	s.Registration.Kind, s.Registration.Service = api.KindTerminatingGateway, "gw"
 	s.Gateway = &proxycfg.Gateway{Entry: &entry.TerminatingGateway{}, Services: []*proxycfg.GatewayService{{
 		Link: entry.LinkedService{Name: "nomesh"}, Leaf: s.Leaf, Rules: defaultAllow,
 		Endpoints: &proxycfg.Endpoints{Instances: []proxycfg.Endpoint{{Address: "db.example.com", Port: 5432, Passing: true}}},

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
@@ -66,11 +67,11 @@ func newPopulatedDB(t *testing.T) *store.DB {
 			ID: "consul", Service: "consul", Port: 8300, Tags: []string{"v1", "Blue"},
 			Meta: catalog.Labels{"version": "1.21.4"}, Weights: catalog.Weights{Passing: 1, Warning: 1},
 		},
-		Checks: []*catalog.Check{{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: catalog.Passing, Output: "Agent alive and reachable"}},
+		Checks: []*catalog.Check{{CheckID: api.SerfHealthCheckID, Name: "Serf Health Status", Status: api.Passing, Output: "Agent alive and reachable"}},
 	})
 	storetest.Apply(t, db, 7, catalog.TypeRegister, &catalog.Registration{
 		Node:   catalog.Node{ID: "id-2", Node: "n10", Address: "10.0.0.2", Datacenter: "dc1"},
-		Checks: []*catalog.Check{{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: catalog.Critical, Output: "Agent not live or unreachable"}},
+		Checks: []*catalog.Check{{CheckID: api.SerfHealthCheckID, Name: "Serf Health Status", Status: api.Critical, Output: "Agent not live or unreachable"}},
 	})
 	return db
 }
@@ -188,7 +189,7 @@ func (r broadAuthorizer) AllowBelow(of authz.Resource, _ string, a authz.Access)
 func TestImportedServices(t *testing.T) {
 	imported := []catalog.Health{{
 		Instance: catalog.Instance{Node: &catalog.Node{Node: "far", PeerName: "p"}, Service: &catalog.Service{ID: "web", Service: "web", Port: 80}},
-		Checks:   []*catalog.Check{{Node: "far", CheckID: "web:overall-check", Status: catalog.Passing}},
+		Checks:   []*catalog.Check{{Node: "far", CheckID: "web:overall-check", Status: api.Passing}},
 	}}
 	for _, c := range []struct {
 		name, target string
@@ -313,14 +314,14 @@ func TestOfficialClient(t *testing.T) {
 	db := newPopulatedDB(t)
 	srv := httptest.NewServer(newMux(t, newSetup(db)))
 	defer srv.Close()
-	client, err := api.NewClient(&api.Config{Address: srv.URL})
+	client, err := consulapi.NewClient(&consulapi.Config{Address: srv.URL})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got, err := client.Catalog().Datacenters(); err != nil || !slices.Equal(got, []string{"dc1", "dc2"}) {
 		t.Errorf("datacenters %q, error %v", got, err)
 	}
-	nodes, meta, err := client.Catalog().Nodes(&api.QueryOptions{RequireConsistent: true, NodeMeta: map[string]string{"rack": "r1"}})
+	nodes, meta, err := client.Catalog().Nodes(&consulapi.QueryOptions{RequireConsistent: true, NodeMeta: map[string]string{"rack": "r1"}})
 	if err != nil || len(nodes) != 1 || nodes[0].Node != "n1" || meta.LastIndex != 7 || !meta.KnownLeader {
 		t.Errorf("nodes %v, meta %+v, error %v", nodes, meta, err)
 	}
@@ -335,11 +336,11 @@ func TestOfficialClient(t *testing.T) {
 	if err != nil || len(instances) != 1 || instances[0].ServicePort != 8300 || instances[0].ServiceWeights.Passing != 1 {
 		t.Errorf("instances %v, error %v", instances, err)
 	}
-	checks, _, err := client.Health().State(api.HealthCritical, nil)
+	checks, _, err := client.Health().State(api.Critical, nil)
 	if err != nil || len(checks) != 1 || checks[0].Node != "n10" {
 		t.Errorf("checks %v, error %v", checks, err)
 	}
-	if checks, _, err = client.Health().Node("n1", nil); err != nil || checks.AggregatedStatus() != api.HealthPassing {
+	if checks, _, err = client.Health().Node("n1", nil); err != nil || checks.AggregatedStatus() != api.Passing {
 		t.Errorf("checks %v, error %v", checks, err)
 	}
 }
@@ -348,18 +349,18 @@ func TestNodeHealthBlockingQuery(t *testing.T) {
 	db := newPopulatedDB(t)
 	srv := httptest.NewServer(newMux(t, newSetup(db)))
 	defer srv.Close()
-	client, err := api.NewClient(&api.Config{Address: srv.URL})
+	client, err := consulapi.NewClient(&consulapi.Config{Address: srv.URL})
 	if err != nil {
 		t.Fatal(err)
 	}
 	type result struct {
-		checks api.HealthChecks
-		meta   *api.QueryMeta
+		checks consulapi.HealthChecks
+		meta   *consulapi.QueryMeta
 		err    error
 	}
 	returned := make(chan result, 1)
 	go func() {
-		checks, meta, err := client.Health().Node("n10", &api.QueryOptions{WaitIndex: 7, WaitTime: time.Minute})
+		checks, meta, err := client.Health().Node("n10", &consulapi.QueryOptions{WaitIndex: 7, WaitTime: time.Minute})
 		returned <- result{checks, meta, err}
 	}()
 	storetest.Apply(t, db, 9, catalog.TypeDeregister, &catalog.Removal{Node: "n10"})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -34,7 +35,7 @@ func (a *catalogAPI) handleDegradeCheck(ctx context.Context, r *httpapi.Request)
 		return nil, err
 	case body.Node == "" || body.CheckID == "":
 		return nil, failure.New(failure.BadRequest, "Node and CheckID are required")
-	case body.Status != catalog.Warning && body.Status != catalog.Critical:
+	case body.Status != api.Warning && body.Status != api.Critical:
 		return nil, failure.New(failure.BadRequest, `Status must be "warning" or "critical"`)
 	case !c.auth.Allow(authz.Node, body.Node, authz.Write):
 		return nil, authz.DeniedError(c.auth, authz.Node, body.Node, authz.Write)

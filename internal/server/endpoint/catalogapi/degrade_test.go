@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -85,7 +86,7 @@ func TestDegradeStartsMaintenanceOfAnExistingService(t *testing.T) {
 		w := doRequest(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade", body)
 		tx, _ := db.Read()
 		c, _ := catalog.CheckByID(tx, "n1", tt.check)
-		if got := c != nil && c.Status == catalog.Critical; w.Code != http.StatusOK || got != tt.want {
+		if got := c != nil && c.Status == api.Critical; w.Code != http.StatusOK || got != tt.want {
 			t.Errorf("%s: got %d %s and %+v, want 200 and a critical check: %t", body, w.Code, w.Body, c, tt.want)
 		}
 	}
@@ -96,9 +97,9 @@ func TestApplyOfDegradeNeverImprovesACheck(t *testing.T) {
 	t.Parallel()
 	a, db := newWritableSetup(t)
 	mustRegister(t, newMux(t, a), `{"Node":"n1","Address":"a","Check":{"CheckID":"c","Status":"critical"}}`)
-	storetest.Apply(t, db, 20, catalog.TypeDegradeCheck, &catalog.Check{Node: "n1", CheckID: "c", Status: catalog.Warning})
+	storetest.Apply(t, db, 20, catalog.TypeDegradeCheck, &catalog.Check{Node: "n1", CheckID: "c", Status: api.Warning})
 	tx, _ := db.Read()
-	if c, _ := catalog.CheckByID(tx, "n1", "c"); c.Status != catalog.Critical {
+	if c, _ := catalog.CheckByID(tx, "n1", "c"); c.Status != api.Critical {
 		t.Errorf("got %s, want critical", c.Status)
 	}
 }

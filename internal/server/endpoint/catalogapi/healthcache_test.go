@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
@@ -50,7 +51,7 @@ func TestOnlyChangedRowsAreReencoded(t *testing.T) {
 		t.Error("the same head was read again")
 	}
 	changed := rows[2]
-	changed.Checks = []*catalog.Check{{Node: "n3", Status: catalog.Critical}}
+	changed.Checks = []*catalog.Check{{Node: "n3", Status: api.Critical}}
 	second := get(&catalog.Head{Index: 1}, rows[1], changed)
 	if &second.health.json[0][0] != &first.health.json[1][0] {
 		t.Error("a row that is as it was was encoded again")

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/agent/auth"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -60,7 +61,7 @@ func TestCachedListsAreCurrent(t *testing.T) {
 			storetest.Apply(t, db, n+1, catalog.TypeRegister, &catalog.Registration{
 				Node:    catalog.Node{Node: node(), Address: "10.0.0.1", Datacenter: "dc1"},
 				Service: &catalog.Service{ID: name, Service: name, Tags: []string{fmt.Sprint(rng.IntN(3))}},
-				Checks:  []*catalog.Check{{CheckID: "c" + name, ServiceID: name, Status: []string{catalog.Passing, catalog.Critical}[rng.IntN(2)]}},
+				Checks:  []*catalog.Check{{CheckID: "c" + name, ServiceID: name, Status: []string{api.Passing, api.Critical}[rng.IntN(2)]}},
 			})
 		default: // no change
 		}
@@ -122,7 +123,7 @@ func BenchmarkLists(b *testing.B) {
 		storetest.Apply(b, db, uint64(i+1), catalog.TypeRegister, &catalog.Registration{
 			Node:    catalog.Node{Node: fmt.Sprint("node-", i%500), Address: "10.0.0.1", Datacenter: "dc1"},
 			Service: &catalog.Service{ID: name, Service: name, Tags: []string{"v1", "blue"}, Port: 8080},
-			Checks:  []*catalog.Check{{CheckID: "check-" + name, ServiceID: name, Status: catalog.Passing, Output: "HTTP GET http://10.0.0.1:8080/health: 200 OK"}},
+			Checks:  []*catalog.Check{{CheckID: "check-" + name, ServiceID: name, Status: api.Passing, Output: "HTTP GET http://10.0.0.1:8080/health: 200 OK"}},
 		})
 	}
 	mux := newMux(b, newSetup(db))

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/coordinate"
@@ -26,7 +27,7 @@ func newDBWithCoordinates(t testing.TB, n int) *store.DB {
 		storetest.Apply(t, db, uint64(i), catalog.TypeRegister, &catalog.Registration{
 			Node:    catalog.Node{Node: fmt.Sprint("n", i), Address: "10.0.0.1"},
 			Service: &catalog.Service{ID: "web", Service: "web", ConnectNative: true},
-			Checks:  []*catalog.Check{{CheckID: "c", Name: "c", ServiceID: "web", Status: catalog.Passing}},
+			Checks:  []*catalog.Check{{CheckID: "c", Name: "c", ServiceID: "web", Status: api.Passing}},
 		})
 	}
 	update := &coordinate.Update{}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -17,14 +18,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// reservedService is the ID and name of the servers' own service.
-const reservedService = "consul"
-
 // maxChecks limits the checks in one registration, since every server checks them against the scope in Apply. It is
 // above the agent's per-service limit.
 const maxChecks = 2048
 
-func isReserved(service string) bool { return strings.EqualFold(service, reservedService) }
+func isReserved(service string) bool { return strings.EqualFold(service, api.ConsulService) }
 
 var errReserved = failure.New(failure.BadRequest, `The service "consul" is reserved: the leader registers each server with this name`)
 

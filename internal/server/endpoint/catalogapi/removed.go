@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -77,7 +78,7 @@ func (a *catalogAPI) handleListCriticalChecks(ctx context.Context, r *httpapi.Re
 	}
 	var checks []*catalog.Check
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		checks, res, err = catalog.ChecksInState(ws, tx, catalog.Critical)
+		checks, res, err = catalog.ChecksInState(ws, tx, api.Critical)
 		return res, err
 	})
 	now := time.Now()

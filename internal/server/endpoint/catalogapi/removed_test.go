@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
@@ -43,7 +44,7 @@ func TestCriticalSince(t *testing.T) {
 		want("anew", "?for=0s", row("02:00:00", "0"))
 		// A check written by a version that did not record times.
 		storetest.Apply(t, db, 900, catalog.TypeRegister, &catalog.Registration{
-			Node: catalog.Node{Node: "old", Address: "10.0.0.2"}, Checks: []*catalog.Check{{CheckID: "x", Status: catalog.Critical}},
+			Node: catalog.Node{Node: "old", Address: "10.0.0.2"}, Checks: []*catalog.Check{{CheckID: "x", Status: api.Critical}},
 		})
 		want("of an unknown time", "", row("02:00:00", "0"))
 		if w := doRequest(mux, http.MethodGet, "/v1/ctl/critical?for=long", ""); w.Code != http.StatusBadRequest {

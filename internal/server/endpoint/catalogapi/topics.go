@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/stream"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -27,7 +28,7 @@ func parseTopic(name string) (stream.Topic, bool, error) {
 	case "checks":
 		return checksTopic(name, func(*catalog.Check) bool { return true }), true, nil
 	case "checks:failing":
-		return checksTopic(name, func(c *catalog.Check) bool { return c.Status != catalog.Passing }), true, nil
+		return checksTopic(name, func(c *catalog.Check) bool { return c.Status != api.Passing }), true, nil
 	}
 	kind, arg, has := strings.Cut(name, ":")
 	switch {

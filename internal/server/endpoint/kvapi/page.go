@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/kv"
@@ -14,9 +15,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
-
-// nextHeader contains the value of "after" for the next page, percent-encoded. The last page has none.
-const nextHeader = "X-Ctl-Next"
 
 // maxPageSize is the highest value of "limit".
 const maxPageSize = 10_000
@@ -64,7 +62,7 @@ func parseLimitParam(r *httpapi.Request) (int, error) {
 // writePage sets the body to the entries of a page, or to their names, and the header for the next page.
 func writePage(resp *httpapi.Response, page []*kv.Entry, more, keysOnly bool) {
 	if more {
-		resp.Header = http.Header{nextHeader: {url.QueryEscape(page[len(page)-1].Key)}}
+		resp.Header = http.Header{api.NextHeader: {url.QueryEscape(page[len(page)-1].Key)}}
 	}
 	if !keysOnly {
 		resp.Size = estimateEntriesSize(page)
@@ -78,9 +76,6 @@ func writePage(resp *httpapi.Response, page []*kv.Entry, more, keysOnly bool) {
 	resp.Size = estimateStringsSize(keys)
 	resp.Append = func(dst []byte) []byte { return jsonutil.AppendStrings(dst, keys) }
 }
-
-// totalHeader contains the number of all keys below the prefix, whether they have changed or not.
-const totalHeader = "X-Ctl-Total"
 
 // handleListChangedSince serves a list request with "since": the keys written after that index, for a client that
 // already has the others. Such a client deletes the keys that are missing, so a token that cannot read all keys is
@@ -112,7 +107,7 @@ func (a *kvAPI) handleListChangedSince(ctx context.Context, r *httpapi.Request, 
 	if resp.Header == nil {
 		resp.Header = http.Header{}
 	}
-	resp.Header.Set(totalHeader, strconv.Itoa(c.Total))
+	resp.Header.Set(api.TotalHeader, strconv.Itoa(c.Total))
 	return resp, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
@@ -200,7 +201,7 @@ func (g *Guard) verifyResponse(datacenter string, status int, header http.Header
 
 // pinFromHeader returns the pin for the cluster that sent a response. Its lineage is empty if the response has none.
 func pinFromHeader(datacenter string, header http.Header) lineage.Pin {
-	ids := splitLineage(header.Get(Header))
+	ids := splitLineage(header.Get(api.LineageHeader))
 	format, _ := strconv.ParseUint(header.Get(formatHeader), 10, 64)
 	return lineage.Pin{Datacenter: datacenter, Lineage: ids, Strict: len(ids) > 0 && format >= lineage.Format}
 }

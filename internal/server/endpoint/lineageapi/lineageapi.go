@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
@@ -28,13 +29,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Headers of responses to requests with httpapi.LineageParam.
-const (
-	// Header contains the lineage of the responding cluster, separated by commas.
-	Header = "X-Ctl-Lineage"
-	// formatHeader contains its log format.
-	formatHeader = "X-Ctl-Log-Format"
-)
+// formatHeader contains the log format of the responding cluster. Like api.LineageHeader, it is set in responses to
+// requests with httpapi.LineageParam.
+const formatHeader = "X-Ctl-Log-Format"
 
 func splitLineage(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
@@ -59,7 +56,7 @@ func Precondition(db *store.DB, barrier func(context.Context) error) func(ctx co
 		if err != nil {
 			return nil, err
 		}
-		header := http.Header{Header: {strings.Join(info.Lineage(), ",")}, formatHeader: {strconv.FormatUint(info.Format, 10)}}
+		header := http.Header{api.LineageHeader: {strings.Join(info.Lineage(), ",")}, formatHeader: {strconv.FormatUint(info.Format, 10)}}
 		if !lineage.Matches(want, info.Lineage()) {
 			return header, failure.Newf(failure.Conflict, "cluster %q does not descend from cluster %.36q", info.ID, want[0])
 		}

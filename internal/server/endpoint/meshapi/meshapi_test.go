@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
@@ -240,7 +241,7 @@ func TestVirtualAddresses(t *testing.T) {
 func TestVirtualIPsForConfigEntries(t *testing.T) {
 	s := newServer(t)
 	s.writeConfigEntries(`{"Kind":"service-resolver","Name":"early"}`)
-	old := &catalog.Service{Kind: catalog.KindConnectProxy, Service: "old-proxy", Port: 1, Destination: "old"}
+	old := &catalog.Service{Kind: api.KindConnectProxy, Service: "old-proxy", Port: 1, Destination: "old"}
 	if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "n1", Address: "192.0.2.1"}, Service: old}); err != nil {
 		t.Fatal(err)
 	}

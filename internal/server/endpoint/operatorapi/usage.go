@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -40,14 +41,11 @@ type usageResponse struct {
 // connectNative is the kind that the public API reports for instances that implement the mesh protocol themselves.
 const connectNative = "connect-native"
 
-// serverServiceName is the service under which the servers are registered.
-const serverServiceName = "consul"
-
 func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 	u := &usage{
 		ServiceInstances: len(services), Nodes: len(nodes),
 		ConnectServiceInstances: map[string]int{
-			connectNative: 0, catalog.KindConnectProxy: 0, "api-gateway": 0, "ingress-gateway": 0, "mesh-gateway": 0, "terminating-gateway": 0,
+			connectNative: 0, api.KindConnectProxy: 0, api.KindAPIGateway: 0, api.KindIngressGateway: 0, api.KindMeshGateway: 0, api.KindTerminatingGateway: 0,
 		},
 	}
 	names := make(map[string]bool)
@@ -61,7 +59,7 @@ func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 		if s.ConnectNative {
 			u.ConnectServiceInstances[connectNative]++
 		}
-		if name != serverServiceName {
+		if name != api.ConsulService {
 			u.BillableServiceInstances++
 		}
 	}

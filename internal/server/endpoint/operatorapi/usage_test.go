@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
@@ -17,7 +18,7 @@ func TestUsage(t *testing.T) {
 		{Node: "n1", ID: "consul", Service: "consul"},
 		{Node: "n1", ID: "redis1", Service: "redis"},
 		{Node: "n2", ID: "redis2", Service: "Redis"},
-		{Node: "n2", ID: "proxy", Service: "redis-proxy", Kind: catalog.KindConnectProxy, Destination: "redis"},
+		{Node: "n2", ID: "proxy", Service: "redis-proxy", Kind: api.KindConnectProxy, Destination: "redis"},
 		{Node: "n2", ID: "native", Service: "web", ConnectNative: true},
 		{Node: "n2", ID: "gateway", Service: "gateway", Kind: "mesh-gateway"},
 	} {

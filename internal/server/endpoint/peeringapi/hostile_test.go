@@ -18,6 +18,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
 	"github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -54,7 +55,7 @@ func (c *cluster) dialPeer() *peerlink.Conn {
 func encodeInstance(t *testing.T, service, id, proxy string, tags ...string) msgp.Raw {
 	t.Helper()
 	b, err := codec.Encode(&peering.Instance{
-		Node: catalog.Node{Node: "n"}, Service: catalog.Service{ID: id, Service: service, Proxy: []byte(proxy), Tags: tags}, Status: catalog.Passing,
+		Node: catalog.Node{Node: "n"}, Service: catalog.Service{ID: id, Service: service, Proxy: []byte(proxy), Tags: tags}, Status: api.Passing,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +139,7 @@ func TestImportedServicesAreLimited(t *testing.T) {
 func TestUntrustedClientsLearnNothing(t *testing.T) {
 	t.Parallel()
 	a, b, _, _ := newPeeredClusters(t)
-	a.registerInstance("n1", "web", catalog.Passing)
+	a.registerInstance("n1", "web", api.Passing)
 	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	tx, _ := b.db.Read()
@@ -283,7 +284,7 @@ func TestInternalInstanceAddressesAreRemoved(t *testing.T) {
 	t.Parallel()
 	a, b, _, stopB := newPeeredClusters(t)
 	stopB()
-	a.registerInstance("n1", "db", catalog.Passing)
+	a.registerInstance("n1", "db", api.Passing)
 	a.servers.Store(&[]string{"10.0.0.9:8503"})
 	conn := b.dialPeer()
 	defer conn.Close()
@@ -327,7 +328,7 @@ func TestInternalServersAreNotDialed(t *testing.T) {
 	a, b := startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc1", idB, authz.Open{})
 	a.becomeLeader()
 	b.becomeLeader()
-	b.registerInstance("n1", "db", catalog.Passing)
+	b.registerInstance("n1", "db", api.Passing)
 	b.servers.Store(&[]string{"10.0.0.9:8503"})
 	a.servers.Store(&[]string{a.address, "169.254.169.254:80", "ip6-localhost:22", "inner.test:22", "mixed.test:22", ":22"})
 	if status, body := b.establish("a", a.generateToken("b")); status == 200 || !strings.Contains(body, "only valid on one host") {
@@ -343,7 +344,7 @@ func TestInternalServersAreNotDialed(t *testing.T) {
 func TestAnnouncedInternalServersAreIgnored(t *testing.T) {
 	t.Parallel()
 	a, b, _, _ := newPeeredClusters(t)
-	b.registerInstance("n1", "db", catalog.Passing)
+	b.registerInstance("n1", "db", api.Passing)
 	b.servers.Store(&[]string{"10.0.0.9:8503"})
 	a.servers.Store(&[]string{"10.0.0.1:22", "169.254.169.254:80", "192.0.2.1:8503"})
 	b.await("new servers", func(tx *store.Txn) bool {
@@ -363,7 +364,7 @@ func TestInternalGatewaysAreIgnored(t *testing.T) {
 	t.Parallel()
 	a, b, _, stopB := newPeeredClusters(t)
 	stopB()
-	a.registerInstance("n1", "web", catalog.Passing) // the node has the address 10.0.0.1
+	a.registerInstance("n1", "web", api.Passing) // the node has the address 10.0.0.1
 	a.servers.Store(&[]string{"10.0.0.9:8503"})
 	conn := b.dialPeer()
 	defer conn.Close()

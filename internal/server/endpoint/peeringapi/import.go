@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
-	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/batch"
@@ -322,9 +322,9 @@ func decodeServiceUpdate(s *peerlink.Service) (*peering.ReceivedUpdate, error) {
 		return nil, failure.Newf(failure.Invalid, "the other cluster exports a service with the invalid name %.100q", s.Name)
 	}
 	switch s.Proxies {
-	case "", catalog.Passing, catalog.Warning:
+	case "", api.Passing, api.Warning:
 	default:
-		u.Proxies = catalog.Critical
+		u.Proxies = api.Critical
 	}
 	for _, encoded := range s.Put {
 		in := &peering.Instance{}
@@ -332,8 +332,8 @@ func decodeServiceUpdate(s *peerlink.Service) (*peering.ReceivedUpdate, error) {
 			return nil, failure.Newf(failure.Invalid, "the other cluster sent an invalid instance of service %.100q", s.Name)
 		}
 		in.Service.Proxy = nil
-		if in.Status != catalog.Passing && in.Status != catalog.Warning {
-			in.Status = catalog.Critical
+		if in.Status != api.Passing && in.Status != api.Warning {
+			in.Status = api.Critical
 		}
 		u.Put = append(u.Put, in)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/peering"
@@ -50,7 +51,7 @@ func (c *cluster) startMeshGateway(server string) string {
 	})
 	port := ln.Addr().(*net.TCPAddr).Port
 	r := &catalog.Registration{
-		Node: catalog.Node{Node: "gw", Address: "127.0.0.1"}, Service: &catalog.Service{ID: "gw", Service: "gw", Kind: catalog.KindMeshGateway, Port: port},
+		Node: catalog.Node{Node: "gw", Address: "127.0.0.1"}, Service: &catalog.Service{ID: "gw", Service: "gw", Kind: api.KindMeshGateway, Port: port},
 	}
 	if _, err := c.Apply(c.t.Context(), catalog.TypeRegister, r); err != nil {
 		c.t.Fatal(err)
@@ -81,7 +82,7 @@ func TestThroughMeshGateways(t *testing.T) {
 	}
 	a.awaitState("b", peering.Active)
 	b.awaitState("a", peering.Active)
-	a.registerInstance("n1", "web", catalog.Passing)
+	a.registerInstance("n1", "web", api.Passing)
 	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	b.dialed.Range(func(address, _ any) bool {
@@ -100,7 +101,7 @@ func TestServersOfHostileClusters(t *testing.T) {
 	t.Parallel()
 	a := startCluster(t, "dc1", idA, authz.Open{})
 	a.writeConfigEntry("mesh", "mesh", `{"Kind":"mesh","Peering":{"PeerThroughMeshGateways":true}}`)
-	a.registerInstance("n1", "web", catalog.Passing) // the node has the address 10.0.0.1
+	a.registerInstance("n1", "web", api.Passing) // the node has the address 10.0.0.1
 	a.servers.Store(&[]string{"10.0.0.9:8503"})
 	const own = "server.dc1.peering." + idA + ".consul"
 	for _, p := range []struct {

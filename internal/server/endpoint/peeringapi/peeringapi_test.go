@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/peeringapi"
@@ -303,20 +304,20 @@ func newPeeredClusters(t testing.TB) (a, b *cluster, stopA, stopB func()) {
 func TestExportedServicesAreImported(t *testing.T) {
 	t.Parallel()
 	a, b, _, _ := newPeeredClusters(t)
-	a.registerInstance("n1", "web", catalog.Passing)
-	a.registerInstance("n1", "secret", catalog.Passing)
+	a.registerInstance("n1", "web", api.Passing)
+	a.registerInstance("n1", "secret", api.Passing)
 	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
-	a.registerInstance("n1", "web", catalog.Critical)
+	a.registerInstance("n1", "web", api.Critical)
 	b.awaitStatus("a", "web", "critical")
-	a.registerInstance("n2", "web", catalog.Warning)
+	a.registerInstance("n2", "web", api.Warning)
 	b.awaitStatus("a", "web", "critical warning")
 	if _, err := a.Apply(t.Context(), catalog.TypeDeregister, &catalog.Removal{Node: "n1"}); err != nil {
 		t.Fatal(err)
 	}
 	b.awaitStatus("a", "web", "warning")
 	b.awaitStatus("a", "secret", "none")
-	b.registerInstance("m1", "db", catalog.Passing)
+	b.registerInstance("m1", "db", api.Passing)
 	b.exportServices("a", "db")
 	a.awaitStatus("b", "db", "passing")
 	if _, body := b.do("GET /v1/peering/a"); !strings.Contains(body, `"ImportedServices":["web"],"ExportedServices":["db"]`) {
@@ -356,18 +357,18 @@ func TestMeshReachesExportedServices(t *testing.T) {
 			return got == want
 		})
 	}
-	proxy := catalog.Service{Service: "web-proxy", Kind: catalog.KindConnectProxy, Destination: "web"}
-	gateway := catalog.Service{Service: "gw", Kind: catalog.KindMeshGateway, Port: 8443, TaggedAddresses: catalog.Addresses{"wan": {Address: "192.0.2.1", Port: 443}}}
-	add(catalog.Service{Service: "web"}, catalog.Passing)
-	add(gateway, catalog.Passing)
+	proxy := catalog.Service{Service: "web-proxy", Kind: api.KindConnectProxy, Destination: "web"}
+	gateway := catalog.Service{Service: "gw", Kind: api.KindMeshGateway, Port: 8443, TaggedAddresses: catalog.Addresses{"wan": {Address: "192.0.2.1", Port: 443}}}
+	add(catalog.Service{Service: "web"}, api.Passing)
+	add(gateway, api.Passing)
 	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	reached("") // it has no proxy
-	add(proxy, catalog.Passing)
+	add(proxy, api.Passing)
 	reached("192.0.2.1:443 for web is passing;")
-	add(proxy, catalog.Critical)
+	add(proxy, api.Critical)
 	reached("192.0.2.1:443 for web is critical;")
-	add(gateway, catalog.Critical)
+	add(gateway, api.Critical)
 	reached("")
 
 	trusted := func(c *cluster, service string) (all []peering.Trusted) {
@@ -390,7 +391,7 @@ func TestProxySettingsAreNotSent(t *testing.T) {
 	a, b, _, _ := newPeeredClusters(t)
 	r := &catalog.Registration{
 		Node:    catalog.Node{Node: "n1", Address: "10.0.0.1"},
-		Service: &catalog.Service{ID: "p", Service: "web-proxy", Kind: catalog.KindConnectProxy, Destination: "web", Proxy: []byte(`{"Config":{"key":"secret"}}`)},
+		Service: &catalog.Service{ID: "p", Service: "web-proxy", Kind: api.KindConnectProxy, Destination: "web", Proxy: []byte(`{"Config":{"key":"secret"}}`)},
 	}
 	if _, err := a.Apply(t.Context(), catalog.TypeRegister, r); err != nil {
 		t.Fatal(err)
@@ -405,7 +406,7 @@ func TestProxySettingsAreNotSent(t *testing.T) {
 func TestDeletedPeeringLeavesNothing(t *testing.T) {
 	t.Parallel()
 	a, b, _, _ := newPeeredClusters(t)
-	a.registerInstance("n1", "web", catalog.Passing)
+	a.registerInstance("n1", "web", api.Passing)
 	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	for range 2 {
@@ -455,13 +456,13 @@ func TestRebuiltOrRestoredClusterTerminatesNoPeering(t *testing.T) {
 func TestReconnectAfterLeaderChanges(t *testing.T) {
 	t.Parallel()
 	a, b, stopA, stopB := newPeeredClusters(t)
-	a.registerInstance("n1", "web", catalog.Passing)
+	a.registerInstance("n1", "web", api.Passing)
 	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	stopA()
 	b.awaitState("a", peering.Failing)
 	b.awaitStatus("a", "web", "passing") // the last known state stays
-	a.registerInstance("n1", "web", catalog.Critical)
+	a.registerInstance("n1", "web", api.Critical)
 	a.becomeLeader()
 	b.awaitStatus("a", "web", "critical")
 	b.awaitState("a", peering.Active)
@@ -520,7 +521,7 @@ func TestTokensWorkOnce(t *testing.T) {
 		t.Errorf("with a used token: %d %s", status, body)
 	}
 	// A new token may be used by another cluster. The first one is cut off then.
-	a.registerInstance("n1", "web", catalog.Passing)
+	a.registerInstance("n1", "web", api.Passing)
 	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	if status, body := other.establish("a", a.generateToken("b")); status != 200 {

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -247,7 +248,7 @@ func (a *preparedQueryAPI) listInstanceHealth(tx *store.Txn, s *preparedquery.Se
 func instanceMatches(s *preparedquery.Service, h *catalog.Health) bool {
 	for _, c := range h.Checks {
 		ignored := slices.Contains(s.IgnoreCheckIDs, c.CheckID)
-		if !ignored && (c.Status == catalog.Critical || s.OnlyPassing && c.Status != catalog.Passing) {
+		if !ignored && (c.Status == api.Critical || s.OnlyPassing && c.Status != api.Passing) {
 			return false
 		}
 	}

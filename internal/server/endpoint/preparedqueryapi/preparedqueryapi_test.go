@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/preparedqueryapi"
@@ -80,8 +81,8 @@ func lookupImported(_ store.WatchSet, _ *store.Txn, peer, service string) (*cata
 	}
 	return &catalog.Head{}, func() []catalog.Health {
 		return []catalog.Health{
-			{Instance: catalog.Instance{Node: &catalog.Node{Node: "e1"}, Service: &catalog.Service{Service: "api"}}, Checks: []*catalog.Check{{Status: catalog.Critical}}},
-			{Instance: catalog.Instance{Node: &catalog.Node{Node: "e2"}, Service: &catalog.Service{Service: "api"}}, Checks: []*catalog.Check{{Status: catalog.Passing}}},
+			{Instance: catalog.Instance{Node: &catalog.Node{Node: "e1"}, Service: &catalog.Service{Service: "api"}}, Checks: []*catalog.Check{{Status: api.Critical}}},
+			{Instance: catalog.Instance{Node: &catalog.Node{Node: "e2"}, Service: &catalog.Service{Service: "api"}}, Checks: []*catalog.Check{{Status: api.Passing}}},
 		}
 	}, query.Result{}, nil
 }

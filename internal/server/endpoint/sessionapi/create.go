@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -21,8 +22,6 @@ import (
 const (
 	defaultLockDelay = 15 * time.Second
 	maxTTL           = 24 * time.Hour
-	// serfHealth is the check of a node's membership, on which sessions depend by default.
-	serfHealth = "serfHealth"
 	// maxChecks limits the checks of a session, which servers search whenever a check on its node fails.
 	maxChecks = 1024
 )
@@ -85,7 +84,7 @@ func (a *sessionAPI) parseCreateRequest(r *httpapi.Request) (*session.Session, e
 	}
 	s := &session.Session{
 		Name: c.Name, Node: cmp.Or(c.Node, r.Agent), LockDelay: time.Duration(c.LockDelay),
-		Behavior: cmp.Or(c.Behavior, session.Release), TTL: c.TTL, ServiceChecks: c.ServiceChecks, NodeChecks: []string{serfHealth},
+		Behavior: cmp.Or(c.Behavior, session.Release), TTL: c.TTL, ServiceChecks: c.ServiceChecks, NodeChecks: []string{api.SerfHealthCheckID},
 	}
 	switch {
 	case c.Checks.present && len(c.Checks.value) == 0:
@@ -128,7 +127,7 @@ func (a *sessionAPI) authorizeCreate(ctx context.Context, r *httpapi.Request, s 
 	}
 	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		for id := range s.CheckIDs {
-			if id == serfHealth {
+			if id == api.SerfHealthCheckID {
 				continue
 			}
 			check, err := catalog.CheckByID(tx, s.Node, id)

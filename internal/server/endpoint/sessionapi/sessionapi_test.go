@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
@@ -219,16 +220,16 @@ func TestSessionChecks(t *testing.T) {
 			}
 			all := []string{"serfHealth", "new", "old", "service"}
 			for _, check := range all {
-				setStatus(check, catalog.Passing)
+				setStatus(check, api.Passing)
 			}
 			var got []string
 			for _, check := range all {
 				id := s.createSession(body)
-				setStatus(check, catalog.Critical)
+				setStatus(check, api.Critical)
 				if _, info := s.do("GET", "session/info/"+id, ""); !strings.Contains(info, id) {
 					got = append(got, check)
 				}
-				setStatus(check, catalog.Passing)
+				setStatus(check, api.Passing)
 			}
 			if want := strings.Fields(c.want + more); !slices.Equal(got, want) {
 				t.Errorf("%s: the session ends with %q, want %q", body, got, want)

@@ -25,6 +25,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -120,8 +121,8 @@ func (a *snapshotAPI) handleSaveSnapshot(ctx context.Context, r *httpapi.Request
 		return nil, stripStatusFromError(err)
 	}
 	header := http.Header{
-		"X-Consul-Index": {strconv.FormatUint(b.Index, 10)}, "X-Consul-Knownleader": {strconv.FormatBool(b.KnownLeader)},
-		"X-Consul-Lastcontact": {strconv.FormatInt(b.LastContact.Milliseconds(), 10)},
+		api.IndexHeader: {strconv.FormatUint(b.Index, 10)}, api.KnownLeaderHeader: {strconv.FormatBool(b.KnownLeader)},
+		api.LastContactHeader: {strconv.FormatInt(b.LastContact.Milliseconds(), 10)},
 	}
 	return &httpapi.Response{Header: header, ContentType: httpapi.GzipType, Stream: func(ctx context.Context, w io.Writer) error {
 		for offset := 0; ; {

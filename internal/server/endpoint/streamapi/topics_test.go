@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
@@ -122,7 +123,7 @@ func randomCommand(rnd *rand.Rand) (uint8, codec.Message) {
 	node := pick("n1", "N1", "n2", "a/b")
 	id := pick("web1", "web2", "x")
 	check := func(id, service string) *catalog.Check {
-		return &catalog.Check{Node: node, CheckID: id, Status: pick(catalog.Passing, catalog.Warning, catalog.Critical), Output: pick("", "text"), ServiceID: service}
+		return &catalog.Check{Node: node, CheckID: id, Status: pick(api.Passing, api.Warning, api.Critical), Output: pick("", "text"), ServiceID: service}
 	}
 	switch rnd.IntN(12) {
 	case 0:
@@ -130,7 +131,7 @@ func randomCommand(rnd *rand.Rand) (uint8, codec.Message) {
 	case 1:
 		return catalog.TypeDeregister, &catalog.Removal{Node: node, ServiceID: id}
 	case 2:
-		return catalog.TypeDeregister, &catalog.Removal{Node: node, CheckID: pick("c1", "c2", catalog.NodeMaintenance)}
+		return catalog.TypeDeregister, &catalog.Removal{Node: node, CheckID: pick("c1", "c2", api.NodeMaintenanceCheckID)}
 	case 3, 4:
 		return kv.TypeChange, &kv.Change{Op: kv.Set, Key: pick("a", "a/", "a/b", "a/b/c", "a/b/d", "b/c", "z"), Value: []byte(pick("1", "2"))}
 	case 5:
@@ -143,7 +144,7 @@ func randomCommand(rnd *rand.Rand) (uint8, codec.Message) {
 		r.Service = &catalog.Service{Node: node, ID: id, Service: pick("web", "Web", "db"), Tags: []string{pick("a", "b")}, Port: rnd.IntN(3)}
 	}
 	if rnd.IntN(3) > 0 {
-		r.Checks = append(r.Checks, check(pick("c1", "c2", catalog.NodeMaintenance), ""))
+		r.Checks = append(r.Checks, check(pick("c1", "c2", api.NodeMaintenanceCheckID), ""))
 	}
 	if r.Service != nil && rnd.IntN(2) > 0 {
 		r.Checks = append(r.Checks, check("s-"+id, id))
@@ -214,7 +215,7 @@ func TestOnlyWhatChangedIsSent(t *testing.T) {
 			apply(catalog.TypeRegister, &catalog.Registration{
 				Node:    catalog.Node{Node: fmt.Sprintf("n%d", i%10), Address: "10.0.0.1"},
 				Service: &catalog.Service{Node: fmt.Sprintf("n%d", i%10), ID: name, Service: name},
-				Checks:  []*catalog.Check{{Node: fmt.Sprintf("n%d", i%10), CheckID: name, ServiceID: name, Status: catalog.Passing}},
+				Checks:  []*catalog.Check{{Node: fmt.Sprintf("n%d", i%10), CheckID: name, ServiceID: name, Status: api.Passing}},
 			})
 		}
 		h := watchTopics(t, db, authz.Open{}, "services", "nodes", "checks", "checks:failing", "level:", "service:s1")
@@ -226,8 +227,8 @@ func TestOnlyWhatChangedIsSent(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		set(catalog.Critical, "down")
-		set(catalog.Critical, "still down")
+		set(api.Critical, "down")
+		set(api.Critical, "still down")
 		apply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k/a", Value: []byte("1")})
 		apply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k/a", Value: []byte("2")})
 		apply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k/b", Value: []byte("2")})
@@ -266,7 +267,7 @@ func TestRowsAreFilteredByACLs(t *testing.T) {
 			storetest.Apply(t, db, uint64(10+i), catalog.TypeRegister, &catalog.Registration{
 				Node:    catalog.Node{Node: "n-" + name, Address: "10.0.0.1"},
 				Service: &catalog.Service{Node: "n-" + name, ID: name, Service: name},
-				Checks:  []*catalog.Check{{Node: "n-" + name, CheckID: "c", ServiceID: name, Status: catalog.Critical}},
+				Checks:  []*catalog.Check{{Node: "n-" + name, CheckID: "c", ServiceID: name, Status: api.Critical}},
 			})
 			storetest.Apply(t, db, uint64(20+i), kv.TypeChange, &kv.Change{Op: kv.Set, Key: name, Value: []byte("1")})
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/configentry"
@@ -126,7 +127,7 @@ func (r *topologyReader) checkImportedService(c *Connection) ([]Step, error) {
 		s.Text = peerName + " has no healthy mesh gateway, through which it would accept the calls"
 	case found.Proxies == "":
 		s.Text = c.To + " has no proxy in " + peerName
-	case found.Proxies == catalog.Critical:
+	case found.Proxies == api.Critical:
 		s.Text = "no proxy of " + c.To + " in " + peerName + " is healthy"
 	default:
 		s.OK, s.Text = true, c.To+" is healthy in "+peerName+", whose intentions decide about the calls"

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -188,7 +189,7 @@ func (r *topologyReader) readUpstreams() error {
 		return err
 	}
 	for _, s := range services {
-		if s.Kind != catalog.KindConnectProxy {
+		if s.Kind != api.KindConnectProxy {
 			continue
 		}
 		isSelf := strings.EqualFold(s.Destination, r.service)
@@ -405,13 +406,13 @@ func describeProxy(h *catalog.Health) Proxy {
 	s := h.Service
 	p := Proxy{
 		Node: h.Node.Node, ID: s.ID, Service: s.Service, Address: cmp.Or(s.Address, h.Node.Address), Port: s.Port,
-		Native: s.ConnectNative, Transparent: parseProxySettings(s).Mode == proxydefaults.ModeTransparent, Status: catalog.Passing,
+		Native: s.ConnectNative, Transparent: parseProxySettings(s).Mode == proxydefaults.ModeTransparent, Status: api.Passing,
 	}
 	for _, c := range h.Checks {
-		if c.Status == catalog.Passing || p.Status != catalog.Passing && c.Status == catalog.Warning {
+		if c.Status == api.Passing || p.Status != api.Passing && c.Status == api.Warning {
 			continue
 		}
-		if p.Status == catalog.Passing || p.Status == catalog.Warning {
+		if p.Status == api.Passing || p.Status == api.Warning {
 			p.Status, p.Reason = c.Status, reason.ForCheck(c.CheckID, c.Output, c.Notes)
 		}
 	}

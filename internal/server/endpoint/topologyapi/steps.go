@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
@@ -268,7 +269,7 @@ func (r *topologyReader) countWorkingEndpoints(service string, to *serviceInstan
 	for i := range to.endpoints {
 		h := &to.endpoints[i]
 		usable, isReached := reached[h]
-		isProxy := h.Service.Kind == catalog.KindConnectProxy
+		isProxy := h.Service.Kind == api.KindConnectProxy
 		instanceUp, registered := up[place{h.Node.Node, parseProxySettings(h.Service).DestinationServiceID}]
 		switch {
 		case !isReached, isProxy && registered && !instanceUp:

@@ -1,6 +1,9 @@
 package topologyapi
 
-import "github.com/ctl-sh/ctl/internal/state/catalog"
+import (
+	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+)
 
 // Topology describes the connections to and from a service, as far as the catalog and the configuration entries
 // determine them.
@@ -139,7 +142,7 @@ func (t *Target) isRemote() bool { return t.Datacenter != "" || t.Peer != "" }
 // isHealthy reports whether proxies send traffic to an instance: none of its checks is critical.
 func isHealthy(h *catalog.Health) bool {
 	for _, c := range h.Checks {
-		if c.Status != catalog.Passing && c.Status != catalog.Warning {
+		if c.Status != api.Passing && c.Status != api.Warning {
 			return false
 		}
 	}

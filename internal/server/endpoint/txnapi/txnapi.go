@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
@@ -173,8 +174,8 @@ func (a *txnAPI) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth 
 	// Consul always reports index 1 here, because transactions cannot be watched.
 	body := txnResponse{Errors: failed, Metadata: &httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader}}
 	resp := &httpapi.Response{Header: http.Header{
-		"X-Consul-Knownleader": {strconv.FormatBool(meta.KnownLeader)},
-		"X-Consul-Lastcontact": {strconv.FormatInt(meta.LastContact.Milliseconds(), 10)},
+		api.KnownLeaderHeader: {strconv.FormatBool(meta.KnownLeader)},
+		api.LastContactHeader: {strconv.FormatInt(meta.LastContact.Milliseconds(), 10)},
 	}}
 	if len(failed) > 0 {
 		resp.Status = http.StatusConflict

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxy"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
@@ -61,7 +62,7 @@ func runProxy(ctx context.Context, host, role, dir string) error {
 	s := &proxycfg.Snapshot{
 		Registration: &proxycfg.Registration{
 			ID:      role,
-			Kind:    proxycfg.Sidecar,
+			Kind:    api.KindConnectProxy,
 			Address: host,
 			Proxy:   proxycfg.Settings{DestinationServiceName: role, LocalServiceAddress: host, LocalServicePort: serverPort},
 		},

@@ -1,0 +1,35 @@
+package api
+
+import "strings"
+
+// Statuses of a check.
+const (
+	Passing  = "passing"
+	Warning  = "warning"
+	Critical = "critical"
+)
+
+// Maintenance is the aggregated status of a node or an instance in maintenance mode. No check has it: the check that
+// marks maintenance mode is critical.
+const Maintenance = "maintenance"
+
+// Reserved checks.
+const (
+	// SerfHealthCheckID and SerfHealthCheckName identify the check that the leader maintains for every member of the
+	// gossip pool.
+	SerfHealthCheckID   = "serfHealth"
+	SerfHealthCheckName = "Serf Health Status"
+	// NodeMaintenanceCheckID identifies the check that puts a node in maintenance mode.
+	NodeMaintenanceCheckID = "_node_maintenance"
+	// ServiceMaintenanceCheckPrefix, followed by a service ID, identifies the check that puts that instance in
+	// maintenance mode.
+	ServiceMaintenanceCheckPrefix = "_service_maintenance:"
+	// CheckTypeMaintenance is the Type of both maintenance checks.
+	CheckTypeMaintenance = "maintenance"
+)
+
+// IsMaintenanceCheck reports whether id identifies the maintenance check of a node or an instance. The notes of such a
+// check contain the reason for the maintenance.
+func IsMaintenanceCheck(id string) bool {
+	return id == NodeMaintenanceCheckID || strings.HasPrefix(id, ServiceMaintenanceCheckPrefix)
+}

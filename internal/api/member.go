@@ -1,0 +1,7 @@
+package api
+
+// Values of the tag "role" of a member of the gossip pool.
+const (
+	RoleServer = "consul"
+	RoleClient = "node"
+)
