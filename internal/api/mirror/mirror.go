@@ -23,8 +23,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
@@ -81,11 +81,11 @@ type Mirror struct {
 	state      watchable.Value[State]
 }
 
-// New returns a mirror whose target is the datacenter of api's agent. With dryRun, it only counts the changes that it
+// New returns a mirror whose target is the datacenter of c's agent. With dryRun, it only counts the changes that it
 // would make.
-func New(spec Spec, api *client.Client, dryRun bool, log *slog.Logger) *Mirror {
+func New(spec Spec, c *client.Client, dryRun bool, log *slog.Logger) *Mirror {
 	m := &Mirror{log: log.With("datacenter", spec.Datacenter, "prefix", spec.Prefix, "target", spec.Target)}
-	m.replicator = replicator{Spec: spec, api: api, log: m.log, dryRun: dryRun, seed: maphash.MakeSeed(), onSourceChange: m.markBehind}
+	m.replicator = replicator{Spec: spec, api: c, log: m.log, dryRun: dryRun, seed: maphash.MakeSeed(), onSourceChange: m.markBehind}
 	m.state.Set(State{Spec: spec, Behind: time.Now()})
 	return m
 }
@@ -163,7 +163,7 @@ func (m *Mirror) syncLoop(ctx context.Context) {
 				m.log.Warn("could not copy the keys of another datacenter; will retry", logging.KeyError, err)
 			}
 			last = err.Error()
-			backoff.Sleep(ctx, lineageapi.RetryDelay(err, retry.Next()))
+			backoff.Sleep(ctx, api.ReplicationRetryDelay(err, retry.Next()))
 			continue
 		}
 		if first || last != "" {
@@ -195,8 +195,8 @@ type Manager struct {
 }
 
 // NewManager returns a Manager with no mirrors.
-func NewManager(api client.Transport, log *slog.Logger) *Manager {
-	return &Manager{api: client.New(api), log: log.With(logging.KeyComponent, "agent.kv_mirrors")}
+func NewManager(transport client.Transport, log *slog.Logger) *Manager {
+	return &Manager{api: client.New(transport), log: log.With(logging.KeyComponent, "agent.kv_mirrors")}
 }
 
 // SetSpecs replaces the set of mirrors. Unchanged mirrors keep running.

@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
-	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/batch"
@@ -87,7 +87,7 @@ func (noBackoff) Reset()              {}
 // another request.
 func (c *replicationTask) syncWithBackoff(ctx context.Context, index uint64) (map[string]store.Index, uint64, error) {
 	if c.err != nil {
-		backoff.SleepUntilSignal(ctx, c.primaryResponded, lineageapi.RetryDelay(c.err, c.retry.Next()))
+		backoff.SleepUntilSignal(ctx, c.primaryResponded, api.ReplicationRetryDelay(c.err, c.retry.Next()))
 	}
 	_, c.primaryResponded = c.cfg.Progress.primaryResponses.Watch()
 	c.began = time.Now()

@@ -2,7 +2,6 @@ package lineageapi
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -23,42 +22,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
-
-// ForeignError reports that a datacenter is a different cluster from the one its data was replicated from. It is always
-// wrapped with the kind failure.Conflict.
-type ForeignError struct {
-	// Datacenter is the name of the source.
-	Datacenter string
-	// Pinned is the ID of the cluster that the replicas came from.
-	Pinned string
-	// Found is the ID of the cluster that responds now; empty if its version does not report it.
-	Found string
-	// Command is the command that accepts the new cluster; empty if the pins are not stored.
-	Command string
-}
-
-// Error implements error.
-func (e *ForeignError) Error() string {
-	found, accept := "cluster "+e.Found, "run this command again"
-	if e.Found == "" {
-		found = "a cluster of an older version"
-	}
-	if e.Command != "" {
-		accept = "run `" + e.Command + "`"
-	}
-	return fmt.Sprintf("datacenter %[1]s is now %[2]s, but its data was replicated from cluster %[3]s; the replicas are kept. "+
-		"Restore a snapshot of that cluster in %[1]s, or %[4]s to replace them with the new cluster's data",
-		e.Datacenter, found, e.Pinned, accept)
-}
-
-// RetryDelay returns how long to wait before retrying a request that failed with err: delay, but at most a second for a
-// ForeignError. Such requests are cheap, and replication should resume right after a restore.
-func RetryDelay(err error, delay time.Duration) time.Duration {
-	if _, foreign := errors.AsType[*ForeignError](err); foreign {
-		return min(delay, time.Second)
-	}
-	return delay
-}
 
 // GuardConfig contains the dependencies of a Guard.
 type GuardConfig struct {
@@ -83,7 +46,7 @@ type Guard struct {
 
 // foreignResponse records a response from a foreign cluster.
 type foreignResponse struct {
-	ForeignError
+	api.ForeignError
 	at time.Time
 }
 
@@ -97,7 +60,7 @@ func NewGuard(cfg GuardConfig) *Guard {
 }
 
 // PinningTransport returns a transport for leader tasks that store what they read. A request with the parameter dc fails with a
-// ForeignError unless the pinned cluster serves it. The transport stores the source's lineage before it returns a response,
+// api.ForeignError unless the pinned cluster serves it. The transport stores the source's lineage before it returns a response,
 // so no replica exists without its pin. Requests without dc pass through.
 func (g *Guard) PinningTransport(next client.Transport) client.Transport {
 	return &guardedTransport{g, next, true}
@@ -246,7 +209,7 @@ func (g *Guard) storePin(ctx context.Context, c *lineage.Change) error {
 
 // recordForeign records that the cluster got has responded instead of pin, and returns the error. It logs each cluster once.
 func (g *Guard) recordForeign(pin, got lineage.Pin) error {
-	e := ForeignError{Datacenter: got.Datacenter, Pinned: clusterID(pin), Found: clusterID(got)}
+	e := api.ForeignError{Datacenter: got.Datacenter, Pinned: clusterID(pin), Found: clusterID(got)}
 	if g.cfg.State != nil {
 		e.Command = "ctl operator replication accept -datacenter " + g.cfg.Datacenter + " " + e.Datacenter
 	}
@@ -271,16 +234,16 @@ func (g *Guard) clearForeign(datacenter string) {
 }
 
 // ForeignClusters returns the datacenters that have recently responded as a foreign cluster, sorted by name.
-func (g *Guard) ForeignClusters() []ForeignError {
+func (g *Guard) ForeignClusters() []api.ForeignError {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	list := []ForeignError{}
+	list := []api.ForeignError{}
 	for _, s := range g.foreign {
 		if time.Since(s.at) < foreignResponseTTL {
 			list = append(list, s.ForeignError)
 		}
 	}
-	slices.SortFunc(list, func(a, b ForeignError) int { return strings.Compare(a.Datacenter, b.Datacenter) })
+	slices.SortFunc(list, func(a, b api.ForeignError) int { return strings.Compare(a.Datacenter, b.Datacenter) })
 	return list
 }
 
