@@ -7,7 +7,7 @@ import (
 	"unicode"
 
 	"github.com/ctl-sh/ctl/internal/api"
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
@@ -56,7 +56,7 @@ func (r *registry) setStatus(id, status, output string) bool {
 func (r *registry) logStatus(c *mustParseCheck, status, output string) {
 	args := []any{logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID}
 	if status != api.Passing {
-		args = append(args, logging.KeyReason, reason.Summarize(output))
+		args = append(args, logging.KeyReason, health.ShortReason(output))
 	}
 	r.cfg.Logger.Info("check is now "+status, args...)
 }

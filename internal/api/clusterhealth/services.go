@@ -10,7 +10,6 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/api/reason"
 )
 
 // Services is the state of the services, with the reasons for failures.
@@ -31,7 +30,7 @@ type Failure struct {
 
 // String returns the reason in a few words, such as "web on n1: refused for 4 min".
 func (f Failure) String() string {
-	text := cmp.Or(f.ServiceName, f.Name, f.CheckID) + " on " + f.Node + ": " + cmp.Or(reason.Summarize(f.Output), "critical")
+	text := cmp.Or(f.ServiceName, f.Name, f.CheckID) + " on " + f.Node + ": " + cmp.Or(health.ShortReason(f.Output), "critical")
 	return text + DurationSuffix(time.Duration(f.Seconds)*time.Second)
 }
 

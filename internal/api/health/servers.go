@@ -1,5 +1,5 @@
 // Package health evaluates the health of a cluster: whether the servers have a quorum and what their failure tolerance
-// is, which services have no healthy instance, and whether the data permits a verdict at all.
+// is, which services have no healthy instance, why a check fails, and whether the data permits a verdict at all.
 //
 // `ctl health`, `check`, `doctor` and `why`, the dashboard and the web UI take their verdicts from it. Data with [Gaps]
 // is never OK. The package works on plain values; package clusterhealth reads them.

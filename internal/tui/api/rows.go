@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -87,7 +86,7 @@ func (j *Check) IsMaintenance() bool {
 
 // ToRow converts it for display. A maintenance check gets the status maintenance, with the reason as its output.
 func (j *Check) ToRow() *source.Check {
-	short := reason.Summarize(j.Output)
+	short := health.ShortReason(j.Output)
 	if j.IsMaintenance() {
 		as := *j
 		as.Status, as.Output = source.MaintenanceState, cmp.Or(j.Output, j.Notes)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -216,7 +216,7 @@ func (h *clusterHistory) checkBeforeChange(i int, later *source.Check, status st
 	}
 	row.Reason = row.Output
 	if status != source.MaintenanceState {
-		row.Reason = reason.Summarize(row.Output)
+		row.Reason = health.ShortReason(row.Output)
 	}
 	row.Name = cmp.Or(row.Name, row.ID)
 	return row

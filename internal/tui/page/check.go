@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
@@ -91,7 +91,7 @@ func entryReason(e *source.HistoryEntry) string {
 	if e.Status == source.Passing {
 		return format.FirstLine(e.Output)
 	}
-	return cmp.Or(reason.Summarize(e.Output), format.FirstLine(e.Output))
+	return cmp.Or(health.ShortReason(e.Output), format.FirstLine(e.Output))
 }
 
 // CheckStatusAge returns how long a check has had its status, such as "4 min", or "" if that is unknown. If the change
@@ -110,7 +110,7 @@ func CheckStatusAge(env *Env, c *source.Check) string {
 // CheckTarget returns what a check requests and how often, such as "HTTP GET http://10.0.0.7/health
 // every 10s, timeout 1s".
 func CheckTarget(c *source.Check) string {
-	text := cmp.Or(reason.ExtractTarget(c.Output), c.Type)
+	text := cmp.Or(health.CheckTarget(c.Output), c.Type)
 	if c.Interval != "" && c.Interval != "0s" {
 		text += " every " + c.Interval
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -183,7 +183,7 @@ var changesView = cli.View[change]{
 		{Name: "Service", Value: func(c change) string { return c.Service }},
 		{Name: "Check", Value: func(c change) string { return c.Check }},
 		{Name: "Change", Value: describeChange, Tone: changeTone},
-		{Name: "Reason", Fit: true, Value: func(c change) string { return reason.Summarize(c.Reason) }},
+		{Name: "Reason", Fit: true, Value: func(c change) string { return health.ShortReason(c.Reason) }},
 		{Name: "Output", Wide: true, Value: func(c change) string { return c.Reason }},
 	},
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
@@ -49,7 +49,7 @@ func TestReasons(t *testing.T) {
 			w := httptest.NewRecorder()
 			tt.health(&shop{client: client}, w, httptest.NewRequest(http.MethodGet, "/health", nil))
 			output := "HTTP GET http://a/health: " + w.Result().Status + " Output: " + w.Body.String()
-			if got := reason.Summarize(output); got != tt.want {
+			if got := health.ShortReason(output); got != tt.want {
 				t.Errorf("reason of %q = %q, want %q", output, got, tt.want)
 			}
 		})

@@ -15,7 +15,6 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -243,7 +242,9 @@ func evaluateChecks(list api.HealthChecks, gaps health.Gaps) []evaluatedCheck {
 	return checks
 }
 
-func checkReason(c evaluatedCheck) string { return reason.ForCheck(c.CheckID, c.Output, c.Notes) }
+func checkReason(c evaluatedCheck) string {
+	return health.ShortCheckReason(c.CheckID, c.Output, c.Notes)
+}
 
 // statesBySeverity lists the states of checks in descending order of severity.
 var statesBySeverity = []string{api.HealthCritical, api.HealthWarning, stateUnknown, api.HealthMaint, api.HealthPassing}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -125,7 +125,7 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 		return err
 	}
 	if before != nil { // the agent keeps the first reason
-		if err := d.change.Printf("Node %s was already in maintenance, and its reason remains: %s", name, reason.ForCheck(before.CheckID, before.Output, before.Notes)); err != nil {
+		if err := d.change.Printf("Node %s was already in maintenance, and its reason remains: %s", name, health.ShortCheckReason(before.CheckID, before.Output, before.Notes)); err != nil {
 			return err
 		}
 	}

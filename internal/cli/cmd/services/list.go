@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -328,7 +328,7 @@ func formatFailingChecks(e *api.ServiceEntry) string {
 			continue
 		}
 		text := c.CheckID
-		if why := reason.ForCheck(c.CheckID, c.Output, c.Notes); why != "" {
+		if why := health.ShortCheckReason(c.CheckID, c.Output, c.Notes); why != "" {
 			text += ": " + why
 		}
 		list = append(list, text)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -55,7 +54,7 @@ func (o *whyOptions) annotateFailingProxies(ctx context.Context, service string,
 		for i := range list {
 			in := &list[i]
 			if in.DNS && in.Node == e.Node.Node && cmp.Or(e.Service.Proxy.DestinationServiceID, in.ServiceID) == in.ServiceID {
-				in.FailingProxy = &failingProxy{e.Service.ID, c.CheckID, reason.ForCheck(c.CheckID, c.Output, c.Notes)}
+				in.FailingProxy = &failingProxy{e.Service.ID, c.CheckID, health.ShortCheckReason(c.CheckID, c.Output, c.Notes)}
 			}
 		}
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -397,7 +396,7 @@ func (r *exclusion) firstOutputLine() string {
 // summarizeOutput returns the part of the output that explains the state.
 func (r *exclusion) summarizeOutput() string {
 	if r.Kind == kindCheck {
-		return reason.Summarize(r.Output)
+		return health.ShortReason(r.Output)
 	}
 	return r.firstOutputLine()
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
@@ -147,7 +147,7 @@ func shortErrorReason(err error) string {
 	if _, dialing, ok := strings.Cut(text, "Error while dialing: "); ok {
 		text = strings.TrimSuffix(dialing, `"`)
 	}
-	return reason.Summarize(text)
+	return health.ShortReason(text)
 }
 
 // fetchKVMirrors returns a datacenter's KV mirrors, or none if its version is too old to report them.

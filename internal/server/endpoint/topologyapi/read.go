@@ -10,7 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/configentry"
@@ -413,7 +413,7 @@ func describeProxy(h *catalog.Health) Proxy {
 			continue
 		}
 		if p.Status == api.Passing || p.Status == api.Warning {
-			p.Status, p.Reason = c.Status, reason.ForCheck(c.CheckID, c.Output, c.Notes)
+			p.Status, p.Reason = c.Status, health.ShortCheckReason(c.CheckID, c.Output, c.Notes)
 		}
 	}
 	return p

@@ -5,7 +5,7 @@ import { problemOf, type Datacenter } from './datacenters.ts';
 import { roundTrip } from './distance.ts';
 import { arrange, dig, explain, subject, type Answer, type Context } from './lookup.ts';
 import { lastInstances } from './maintenance.ts';
-import reasons from '../../../../api/reason/testdata/short.json';
+import reasons from '../../../../api/health/testdata/reasons.json';
 import { reasonFor, short } from './reason.ts';
 import { loss, servers, type Judged } from './servers.ts';
 import { milliseconds, pairs, took } from './text.ts';

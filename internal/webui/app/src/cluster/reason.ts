@@ -1,4 +1,4 @@
-// Short reasons from the outputs of checks, for tables. The rules are those of the Go package reason, which the dashboard uses; both
+// Short reasons from the outputs of checks, for tables. The rules are those of the Go package health, which the dashboard uses; both
 // are tested with the same outputs.
 import type { Check } from '../api/types.ts';
 

@@ -1,4 +1,4 @@
-package reason
+package health
 
 import (
 	"encoding/json"
@@ -7,9 +7,9 @@ import (
 )
 
 // The web UI has the same rules in another language: its tests read the same file.
-func TestSummarize(t *testing.T) {
+func TestShortReason(t *testing.T) {
 	t.Parallel()
-	file, err := os.ReadFile("testdata/short.json")
+	file, err := os.ReadFile("testdata/reasons.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -18,13 +18,13 @@ func TestSummarize(t *testing.T) {
 		t.Fatal(err)
 	}
 	for output, want := range cases {
-		if got := Summarize(output); got != want {
+		if got := ShortReason(output); got != want {
 			t.Errorf("Short(%q) = %q, want %q", output, got, want)
 		}
 	}
 }
 
-func TestExtractTarget(t *testing.T) {
+func TestCheckTarget(t *testing.T) {
 	t.Parallel()
 	for output, want := range map[string]string{
 		"HTTP GET http://a/h: 500 Internal Server Error Output: no: such thing": "HTTP GET http://a/h",
@@ -34,13 +34,13 @@ func TestExtractTarget(t *testing.T) {
 		"CRITICAL: the queue is full":                                           "",
 		"":                                                                      "",
 	} {
-		if got := ExtractTarget(output); got != want {
+		if got := CheckTarget(output); got != want {
 			t.Errorf("Target(%q) = %q, want %q", output, got, want)
 		}
 	}
 }
 
-func TestForCheck(t *testing.T) {
+func TestShortCheckReason(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct{ id, output, notes, want string }{
 		{"service:web", "WARNING: slow", "checks the front page", "slow"},
@@ -49,7 +49,7 @@ func TestForCheck(t *testing.T) {
 		{"_service_maintenance:web", "", "new release", "new release"},
 		{"_node_maintenance", "", "Maintenance mode is enabled for this node, but no reason was provided.", "no reason given"},
 	} {
-		if got := ForCheck(x.id, x.output, x.notes); got != x.want {
+		if got := ShortCheckReason(x.id, x.output, x.notes); got != x.want {
 			t.Errorf("OfCheck(%q, %q, %q) = %q, want %q", x.id, x.output, x.notes, got, x.want)
 		}
 	}

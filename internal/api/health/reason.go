@@ -1,9 +1,4 @@
-// Package reason derives a short reason from the output of a health check, for tables and logs: "500 connection pool
-// exhausted" from an HTTP response, "connection refused" from a failed connection.
-//
-// It recognizes the output of the agent's built-in checks and of common check scripts. It removes what the reader
-// already knows, such as the address, and does not truncate the rest.
-package reason
+package health
 
 import (
 	"cmp"
@@ -18,26 +13,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// ForCheck returns the short reason for a check's state. Maintenance checks have no output: their notes contain the
-// reason that the operator gave.
-func ForCheck(id, output, notes string) string {
+// ShortCheckReason returns the short reason for a check's state. Maintenance checks have no output: their notes
+// contain the reason that the operator gave.
+func ShortCheckReason(id, output, notes string) string {
 	if api.IsMaintenanceCheck(id) {
-		return Summarize(cmp.Or(output, notes))
+		return ShortReason(cmp.Or(output, notes))
 	}
-	return Summarize(output)
+	return ShortReason(output)
 }
 
-// Summarize reduces a check's output to a one-line reason. It returns "" only for blank output.
-func Summarize(output string) string {
+// ShortReason reduces a check's output to a one-line reason for tables and logs: "500 connection pool exhausted" from
+// an HTTP response, "connection refused" from a failed connection. It returns "" only for blank output.
+//
+// It recognizes the output of the agent's built-in checks and of common check scripts. It removes what the reader
+// already knows, such as the address, and does not truncate the rest.
+func ShortReason(output string) string {
 	output = strings.TrimSpace(output)
 	if inner, ok := cutAfterMarkers(output, `Aliased check "`, `" failing: `); ok && inner != "" {
-		return Summarize(inner)
+		return ShortReason(inner)
 	}
 	if end, ok := cutAfterMarkers(output, "Captured ", " bytes\n...\n"); ok {
 		_, output, _ = strings.Cut(end, "\n") // its first line is incomplete
 	}
 	if m := httpOutput().FindStringSubmatch(output); m != nil {
-		return fromHTTPResponse(m[1], m[2])
+		return reasonFromHTTPResponse(m[1], m[2])
 	}
 	if m := scriptTimeout().FindStringSubmatch(output); m != nil {
 		return "timed out after " + spaceDurationUnit(m[1])
@@ -48,10 +47,10 @@ func Summarize(output string) string {
 	if strings.HasPrefix(output, "Maintenance mode is enabled for this") {
 		return "no reason given"
 	}
-	if text := fromConnError(output); text != "" {
+	if text := reasonFromConnError(output); text != "" {
 		return text
 	}
-	return fromPlainText(output)
+	return reasonFromPlainText(output)
 }
 
 var (
@@ -66,9 +65,9 @@ var (
 	requestPrefixRegexp = lazyregexp.New(`^(?:[A-Z][a-z]+ "[^"]*"|(?:dial|read|write) (?:tcp|udp|unix)\S*(?: \S+)?|connect): `)
 )
 
-// ExtractTarget returns the request and the address in an output, such as "HTTP GET http://10.0.0.7/health" or
+// CheckTarget returns the request and the address in an output, such as "HTTP GET http://10.0.0.7/health" or
 // "TCP connect 10.0.0.7:80", or "" if the output does not name them.
-func ExtractTarget(output string) string {
+func CheckTarget(output string) string {
 	m := targetRegexp().FindStringSubmatch(output)
 	if m == nil {
 		return ""
@@ -96,11 +95,11 @@ func spaceDurationUnit(text string) string {
 	return number + " " + text[len(number):]
 }
 
-// fromHTTPResponse returns the reason in an HTTP response: its code, and the body if that contains more than
+// reasonFromHTTPResponse returns the reason in an HTTP response: its code, and the body if that contains more than
 // the code.
-func fromHTTPResponse(status, body string) string {
+func reasonFromHTTPResponse(status, body string) string {
 	code, text, _ := strings.Cut(status, " ")
-	message := fromPlainText(body)
+	message := reasonFromPlainText(body)
 	number, _ := strconv.Atoi(code) // three digits
 	for _, known := range []string{code, text, http.StatusText(number), "page"} {
 		if rest, ok := cutPrefixFold(message, known); ok {
@@ -137,8 +136,8 @@ var connErrorReasons = []struct{ text, reason string }{
 	{"NOT_SERVING", "not serving"},
 }
 
-// fromConnError returns the reason in a connection error, or "" if output is not one.
-func fromConnError(output string) string {
+// reasonFromConnError returns the reason in a connection error, or "" if output is not one.
+func reasonFromConnError(output string) string {
 	rest := connectPrefixRegexp().ReplaceAllString(output, "")
 	known := rest != output
 	if description, ok := cutAfterMarkers(rest, "rpc error: code = ", " desc = "); ok {
@@ -169,13 +168,13 @@ func fromConnError(output string) string {
 	case strings.Contains(rest, "x509: "):
 		return rest[strings.Index(rest, "x509: ")+len("x509: "):]
 	}
-	return fromPlainText(rest)
+	return reasonFromPlainText(rest)
 }
 
-// fromPlainText returns the line of a text that contains the reason.
-func fromPlainText(text string) string {
+// reasonFromPlainText returns the line of a text that contains the reason.
+func reasonFromPlainText(text string) string {
 	text = strings.TrimSpace(text)
-	if message := fromJSON(text); message != "" {
+	if message := reasonFromJSON(text); message != "" {
 		text = message
 	}
 	if m := htmlTitleRegexp().FindStringSubmatch(text); m != nil {
@@ -203,9 +202,9 @@ var (
 // messageKeys are the JSON fields that usually contain the reason, in order of preference.
 var messageKeys = []string{"error", "message", "reason", "detail", "details", "description", "errors", "title"}
 
-// fromJSON returns the message in a JSON object, or "" if text is not one. An object without a common message field may
+// reasonFromJSON returns the message in a JSON object, or "" if text is not one. An object without a common message field may
 // report the state of several components: the longest string is most likely the reason.
-func fromJSON(text string) string {
+func reasonFromJSON(text string) string {
 	if !strings.HasPrefix(text, "{") && !strings.HasPrefix(text, "[") {
 		return ""
 	}
