@@ -1,6 +1,6 @@
 // The hub reads one change stream for all tabs. It runs in the SharedWorker, or in the tab if there are none.
 import { parse } from './json.ts';
-import type { State } from './live.ts';
+import type { State } from './rows.ts';
 
 /** A topic that a tab shows. */
 export interface Want {

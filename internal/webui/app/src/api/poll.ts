@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { Failure, request } from './http.ts';
-import type { Live, State } from './live.ts';
+import type { Live, State } from './rows.ts';
 import { readsOf } from './rights.ts';
 import { unknownToken } from './session.ts';
 import { agentNow } from './store.ts';

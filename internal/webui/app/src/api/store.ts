@@ -2,7 +2,7 @@
 import { batch, signal, type Signal } from '@preact/signals';
 import { apiRoot } from './http.ts';
 import { Hub, type FromTab, type ToTab, type Want } from './hub.ts';
-import type { Live, State } from './live.ts';
+import type { Live, State } from './rows.ts';
 import { readsOf } from './rights.ts';
 import { refused } from './session.ts';
 

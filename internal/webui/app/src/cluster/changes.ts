@@ -2,7 +2,7 @@
 import { computed, signal, type Signal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import { request, type Failure } from '../api/http.ts';
-import type { Live, State as Connection } from '../api/live.ts';
+import type { Live, State as Connection } from '../api/rows.ts';
 import { token, unknownToken } from '../api/session.ts';
 import { agentNow } from '../api/store.ts';
 import { place } from '../ui/router.ts';

@@ -2,7 +2,8 @@
 import { useState } from 'preact/hooks';
 import type { Check } from '../api/types.ts';
 import { link } from '../ui/router.ts';
-import { copy, healthOf, plain, State } from '../ui/words.tsx';
+import { healthOf, plain, State } from '../ui/words.tsx';
+import { copy } from '../ui/toast.tsx';
 import { plural } from './text.ts';
 
 /** The number of checks that are shown at first. */

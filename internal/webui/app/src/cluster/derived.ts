@@ -1,7 +1,7 @@
 // Rows that are computed from those of topics.
 import { computed } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
-import type { Live } from '../api/live.ts';
+import type { Live } from '../api/rows.ts';
 
 /**
  * Rows computed from sources. The first source that is not live determines how current they are. needs are the permissions without which

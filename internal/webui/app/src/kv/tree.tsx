@@ -1,7 +1,7 @@
 // The tree of keys. Each open level follows its own topic; a filter searches everything below the current prefix.
 import { computed, useSignal } from '@preact/signals';
 import { useEffect, useLayoutEffect, useMemo, useState } from 'preact/hooks';
-import type { Live, State } from '../api/live.ts';
+import type { Live, State } from '../api/rows.ts';
 import { token } from '../api/session.ts';
 import { follow } from '../api/store.ts';
 import type { LevelRow } from '../api/types.ts';

@@ -6,7 +6,8 @@ import { authorize, controlled, ruleFor, type Need } from '../api/rights.ts';
 import { arrange, dig, explain, subject, type Answer, type Context, type Reason, type Subject } from '../cluster/lookup.ts';
 import { plural, took } from '../cluster/text.ts';
 import { param, setParams } from '../ui/router.ts';
-import { Command, Facts, plain } from '../ui/words.tsx';
+import { Facts, plain } from '../ui/words.tsx';
+import { Command } from '../ui/commandline.tsx';
 
 const types = ['A', 'AAAA', 'SRV', 'TXT', 'ANY', 'CNAME', 'NS', 'PTR', 'SOA'];
 

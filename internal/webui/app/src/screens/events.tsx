@@ -1,7 +1,8 @@
 // The timeline: changes of health, services, members and servers, and the agent's log. It begins before the page was opened.
 import { computed, signal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
-import { useTopic, type Live } from '../api/live.ts';
+import { useTopic } from '../api/live.ts';
+import type { Live } from '../api/rows.ts';
 import { agentNow } from '../api/store.ts';
 import { past, useChanges } from '../cluster/changes.ts';
 import { ofLine, timeOf, type Entry } from '../cluster/timeline.ts';
@@ -10,7 +11,8 @@ import { keyOf, useKeys } from '../ui/keys.ts';
 import { Notice } from '../ui/notice.tsx';
 import { link, param, setParams } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { copy, Signed } from '../ui/words.tsx';
+import { Signed } from '../ui/words.tsx';
+import { copy } from '../ui/toast.tsx';
 
 const levels = ['', 'trace', 'debug', 'info', 'warn', 'error'];
 

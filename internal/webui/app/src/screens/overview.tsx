@@ -1,6 +1,7 @@
 // What is wrong now, the worst first; the state of the cluster in a line; the latest changes.
 import { useMemo } from 'preact/hooks';
-import { useTopic, type Live } from '../api/live.ts';
+import { useTopic } from '../api/live.ts';
+import type { Live } from '../api/rows.ts';
 import { lacking } from '../api/rights.ts';
 import { useChanges } from '../cluster/changes.ts';
 import { useDerived } from '../cluster/derived.ts';
@@ -12,7 +13,8 @@ import { troubles, type Trouble } from '../cluster/troubles.ts';
 import { ServersVerdict, verdict } from '../cluster/verdict.tsx';
 import { link } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { Command, Facts, healthOf, plain, Signed, stale, State } from '../ui/words.tsx';
+import { Facts, healthOf, plain, Signed, stale, State } from '../ui/words.tsx';
+import { Command } from '../ui/commandline.tsx';
 
 /** The number of changes below the table. */
 const latest = 10;

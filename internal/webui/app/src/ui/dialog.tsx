@@ -4,7 +4,8 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { signOuts } from '../api/session.ts';
 import { around, focusNearest } from './focus.ts';
-import { Command, plain } from './words.tsx';
+import { plain } from './words.tsx';
+import { Command } from './commandline.tsx';
 
 interface Open {
   id: number;

@@ -1,11 +1,12 @@
 // What is shown in place of rows, or beside old ones.
-import type { Live } from '../api/live.ts';
+import type { Live } from '../api/rows.ts';
 import { identity } from '../api/identity.ts';
 import { lacking, missingIn, ruleFor, type Need } from '../api/rights.ts';
 import { expired } from '../api/session.ts';
 import { askToken } from './account.tsx';
 import { place } from './router.ts';
-import { Ago, copy, plain } from './words.tsx';
+import { Ago, plain } from './words.tsx';
+import { copy } from './toast.tsx';
 
 /** Why there is no answer. The agent may respond itself, and be without a leader or unable to reach another datacenter. */
 function lostText(text: string): string {

@@ -69,24 +69,28 @@ export function withQuery(href: string, params: Record<string, string>): string 
   return url.href;
 }
 
-/** Functions that are asked before the screen is left; the text says what would be lost. */
-const guards = new Set<() => string>();
+/** Protects unsaved work from navigation. */
+export interface NavigationGuard {
+  hasUnsavedChanges(): boolean;
+  /** Asks the user; resolves to true if the screen may be left. */
+  confirmLeave(): Promise<boolean>;
+}
 
-/** Asks before the screen is left, or the tab closed, while unsaved returns a text: "unsaved changes of app/config". Returns the end. */
-export function guard(unsaved: () => string): () => void {
-  guards.add(unsaved);
-  return () => guards.delete(unsaved);
+const guards = new Set<NavigationGuard>();
+const blockingGuard = () => [...guards].find(g => g.hasUnsavedChanges());
+
+/** Prompts before the screen is left or the tab is closed with unsaved changes. Returns a function that removes the guard. */
+export function guard(g: NavigationGuard): () => void {
+  guards.add(g);
+  return () => guards.delete(g);
 }
 
 /** Opens an address of this UI. */
 export async function go(href: string, o: { replace?: boolean; force?: boolean } = {}): Promise<void> {
   const to = read(href);
   if (!o.force && (to.dc !== place.value.dc || to.path.join('\n') !== place.value.path.join('\n'))) {
-    const lost = [...guards].map(g => g()).find(Boolean);
-    if (lost) {
-      const { ask } = await import('./dialog.tsx');
-      if (!await ask({ title: 'Leave this page?', text: `You would lose ${lost}.`, act: 'Leave' })) return;
-    }
+    const blocking = blockingGuard();
+    if (blocking && !await blocking.confirmLeave()) return;
   }
   const before = (history.state as number | null) ?? 0;
   if (o.replace) history.replaceState(before, '', href);
@@ -117,7 +121,7 @@ export function start(): void {
   const base = document.querySelector('base');
   if (base) base.href = root;
   addEventListener('popstate', () => (current.value = read(location.href)));
-  addEventListener('beforeunload', e => [...guards].some(g => g()) && e.preventDefault());
+  addEventListener('beforeunload', e => blockingGuard() && e.preventDefault());
   document.addEventListener('click', e => {
     const a = (e.target as Element).closest?.('a');
     if (!a || e.defaultPrevented || e.button !== 0 || e.ctrlKey || e.metaKey || e.shiftKey || e.altKey) return;

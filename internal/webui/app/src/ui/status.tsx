@@ -6,7 +6,8 @@ import { agentName, heldBack } from '../api/store.ts';
 import { useActs } from './acts.tsx';
 import { commandOf } from './command.ts';
 import { ownDC, place } from './router.ts';
-import { Ago, copy, plain } from './words.tsx';
+import { Ago, plain } from './words.tsx';
+import { copy } from './toast.tsx';
 
 /** The status line; the shell shows it. */
 export function Status() {

@@ -2,7 +2,7 @@
 import { Component, type ComponentChildren } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { stringify } from '../api/json.ts';
-import type { Live } from '../api/live.ts';
+import type { Live } from '../api/rows.ts';
 import { lacking } from '../api/rights.ts';
 import { Buttons, useActs, type Act } from './acts.tsx';
 import { csv } from './csv.ts';
@@ -11,7 +11,8 @@ import { dialog, modal } from './dialog.tsx';
 import { keyOf, useKeys } from './keys.ts';
 import { Notice } from './notice.tsx';
 import { go, param, setParams } from './router.ts';
-import { copy, plain } from './words.tsx';
+import { plain } from './words.tsx';
+import { copy } from './toast.tsx';
 
 export interface Column<Row> {
   /** Heading; also the name in filters (`tags:v1`) and in the address. */

@@ -1,6 +1,6 @@
 // Short messages about what was done.
 import { signal } from '@preact/signals';
-import { copy, plain } from './words.tsx';
+import { plain } from './words.tsx';
 
 interface Toast {
   id: number;
@@ -56,6 +56,20 @@ export function undoLast(): boolean {
   const t = toasts.value.findLast(t => t.undo);
   if (t) void undo(t);
   return !!t;
+}
+
+/** Copies a text. On plain http away from loopback there is no clipboard API. */
+export async function copy(text: string): Promise<void> {
+  if (navigator.clipboard) await navigator.clipboard.writeText(text);
+  else {
+    const t = document.createElement('textarea');
+    t.value = text;
+    (document.querySelector('dialog[open]') ?? document.body).append(t);
+    t.select();
+    document.execCommand('copy');
+    t.remove();
+  }
+  say('Copied', { remark: true });
 }
 
 /** The messages; the shell shows them. */

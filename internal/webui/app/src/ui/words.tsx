@@ -3,7 +3,6 @@ import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { agentNow } from '../api/store.ts';
 import type { Check, Health } from '../api/types.ts';
-import { say } from './toast.tsx';
 
 const signs: Record<Health, string> = { passing: '✓', warning: '!', critical: '✕', maintenance: '○' };
 
@@ -64,20 +63,6 @@ export function Ago({ at, word = ' ago' }: { at: number | string; word?: string 
   return <time dateTime={new Date(ms).toISOString()} title={exact}>{span(now.value - ms)}{word}</time>;
 }
 
-/** Copies a text. On plain http away from loopback there is no clipboard API. */
-export async function copy(text: string): Promise<void> {
-  if (navigator.clipboard) await navigator.clipboard.writeText(text);
-  else {
-    const t = document.createElement('textarea');
-    t.value = text;
-    (document.querySelector('dialog[open]') ?? document.body).append(t);
-    t.select();
-    document.execCommand('copy');
-    t.remove();
-  }
-  say('Copied', { remark: true });
-}
-
 /**
  * A word as an argument of a command line: quoted if a shell would change it. Control characters are escaped, because a terminal acts
  * on them while the command is pasted, quoted or not.
@@ -90,11 +75,6 @@ export function arg(s: string): string {
 
 /** Names as the last arguments of a `ctl` command. One that begins with "-" would otherwise be an option, such as -http-addr. */
 export const args = (...names: string[]): string => [...(names.some(n => n.startsWith('-')) ? ['--'] : []), ...names.map(arg)].join(' ');
-
-/** A command line to copy. Pass names through `arg`. */
-export const Command = ({ text }: { text: string }) => (
-  <span class="command"><code>{plain(text)}</code><button type="button" onClick={() => void copy(text)}>Copy</button></span>
-);
 
 /** Pairs of names and values. Pairs without a value are left out. */
 export const Facts = ({ of }: { of: [name: string, value: ComponentChildren][] }) => (

@@ -8,7 +8,9 @@ import { authorize, hasName, needText, ruleFor, type Need, type Verdict } from '
 import { token } from '../../api/session.ts';
 import { Choice, Field } from '../../ui/form.tsx';
 import { param, setParams } from '../../ui/router.ts';
-import { arg, Command, copy, plain } from '../../ui/words.tsx';
+import { arg, plain } from '../../ui/words.tsx';
+import { Command } from '../../ui/commandline.tsx';
+import { copy } from '../../ui/toast.tsx';
 import { resources } from './policies.tsx';
 
 /** The question is in the address, so that a link shows others the same. */

@@ -6,7 +6,7 @@ import type { Need } from '../../api/rights.ts';
 import type { Uint } from '../../api/types.ts';
 import { link } from '../../ui/router.ts';
 import { Tabs } from '../../ui/tabs.tsx';
-import { Command } from '../../ui/words.tsx';
+import { Command } from '../../ui/commandline.tsx';
 
 /** What changes of tokens, policies, roles and auth methods need. */
 export const writesACL: Need[] = [{ resource: 'acl', access: 'write' }];

@@ -7,7 +7,8 @@ import { Buttons, useActs } from '../../ui/acts.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { link, withQuery } from '../../ui/router.ts';
 import { useName } from '../../ui/screen.ts';
-import { Ago, copy, Facts, plain } from '../../ui/words.tsx';
+import { Ago, Facts, plain } from '../../ui/words.tsx';
+import { copy } from '../../ui/toast.tsx';
 import { Expires, tokenActs, toTokens } from './tokens.tsx';
 
 interface Expanded extends Token {

@@ -10,8 +10,8 @@ import { ask, dialog } from '../../ui/dialog.tsx';
 import { Check, Field, Form } from '../../ui/form.tsx';
 import { go, link } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
-import { say } from '../../ui/toast.tsx';
-import { Ago, copy, plain, span } from '../../ui/words.tsx';
+import { copy, say } from '../../ui/toast.tsx';
+import { Ago, plain, span } from '../../ui/words.tsx';
 import { unchanged, writesACL } from './frame.tsx';
 import { GrantsField, grantsIn } from './grants.tsx';
 

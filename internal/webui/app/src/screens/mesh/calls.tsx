@@ -1,12 +1,14 @@
 // Who calls a service, whom it calls, where the calls go, and why some fail.
-import { useQuery, type Live } from '../../api/live.ts';
+import { useQuery } from '../../api/live.ts';
+import type { Live } from '../../api/rows.ts';
 import { useDerived } from '../../cluster/derived.ts';
 import { allServices } from '../../mesh/calls.ts';
 import { callsBetween, problemOf, type Call, type Chain, type Proxy, type Target, type Topology } from '../../mesh/topology.ts';
 import { Notice } from '../../ui/notice.tsx';
 import { link, withQuery } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
-import { Command, plain, Signed, State } from '../../ui/words.tsx';
+import { plain, Signed, State } from '../../ui/words.tsx';
+import { Command } from '../../ui/commandline.tsx';
 import { ServiceTabs } from '../servicetabs.tsx';
 import { serviceName } from './intentions.tsx';
 

@@ -7,6 +7,7 @@ import { documentOf, kinds, needsOf, newDocument, sameEntry, withLine, type Entr
 import { Conflict } from '../../kv/conflict.tsx';
 import { check } from '../../kv/format.ts';
 import { Buttons, useActs, type Act } from '../../ui/acts.tsx';
+import { ask } from '../../ui/dialog.tsx';
 import { Lines } from '../../ui/lines.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { go, guard, link, place } from '../../ui/router.ts';
@@ -84,7 +85,10 @@ export default function OneEntry({ args: [kind = '', name = ''] }: { args: strin
   const typed = unsaved && draft.text !== newDocument(kind, name);
   const latest = useRef(typed);
   latest.current = typed;
-  useEffect(() => guard(() => (latest.current ? `the changes of ${kind} ${plain(name)}` : '')), [kind, name]);
+  useEffect(() => guard({
+    hasUnsavedChanges: () => latest.current,
+    confirmLeave: () => ask({ title: 'Leave this page?', text: `You would lose the changes of ${kind} ${plain(name)}.`, act: 'Leave' }),
+  }), [kind, name]);
   const problem = useCheck(unsaved ? draft.text : undefined, kind, name);
   const changed = !!draft && BigInt(draft.index) !== BigInt(now?.ModifyIndex ?? 0) && draft.base !== current;
 

@@ -21,7 +21,8 @@ import { Choice, Field, Form } from '../../ui/form.tsx';
 import { link, param, setParams } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { say } from '../../ui/toast.tsx';
-import { args, Command, plain } from '../../ui/words.tsx';
+import { args, plain } from '../../ui/words.tsx';
+import { Command } from '../../ui/commandline.tsx';
 
 /** The key of an intention. */
 const idOf = (i: Pick<Intention, 'SourceName' | 'SourcePeer' | 'DestinationName'>) =>
