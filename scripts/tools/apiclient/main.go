@@ -30,7 +30,7 @@ func run(address string) error {
 	if err != nil {
 		return err
 	}
-	if err := keys(ctx, client); err != nil {
+	if err := roundTripKey(ctx, client); err != nil {
 		return err
 	}
 	name, port, tags := "web", 8080, []string{"primary"}
@@ -69,7 +69,7 @@ func run(address string) error {
 }
 
 // keys writes a binary value to a key with slashes, and reads it back.
-func keys(ctx context.Context, client *ClientWithResponses) error {
+func roundTripKey(ctx context.Context, client *ClientWithResponses) error {
 	const key = "app/a b/é"
 	value, recurse := []byte{0, 0xff, '\n'}, true
 	written, err := client.WriteKeyWithBodyWithResponse(ctx, key, nil, "application/octet-stream", bytes.NewReader(value))

@@ -93,7 +93,7 @@ func checkManifest(schemas string, manifest []byte) error {
 		} else if err != nil {
 			return err
 		}
-		schema, err := schemaOf(schemas, fmt.Sprint(document["apiVersion"]), fmt.Sprint(document["kind"]))
+		schema, err := compileSchema(schemas, fmt.Sprint(document["apiVersion"]), fmt.Sprint(document["kind"]))
 		if err == nil {
 			err = schema.Validate(document)
 		}
@@ -104,7 +104,7 @@ func checkManifest(schemas string, manifest []byte) error {
 }
 
 // schemaOf returns the schema of a kind, which refuses unknown fields.
-func schemaOf(schemas, apiVersion, kind string) (*jsonschema.Schema, error) {
+func compileSchema(schemas, apiVersion, kind string) (*jsonschema.Schema, error) {
 	path := filepath.Join(schemas, "apis", apiVersion+".json")
 	if !strings.Contains(apiVersion, "/") { // the oldest kinds have no group
 		path = filepath.Join(schemas, "api", apiVersion+".json")

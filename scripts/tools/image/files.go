@@ -19,14 +19,14 @@ const (
 )
 
 // files returns the content of the image. There is no shell and no other program.
-func files(dir, licences string) ([]file, error) {
-	programs := map[string][]byte{}
+func imageFiles(dir, licenses string) ([]file, error) {
+	binaries := map[string][]byte{}
 	for _, name := range []string{"ctl", "entrypoint"} {
 		b, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			return nil, err
 		}
-		programs[name] = b
+		binaries[name] = b
 	}
 	list := []file{
 		{name: "bin", target: "usr/bin"}, // scripts and health checks may name /bin/consul
@@ -39,19 +39,19 @@ func files(dir, licences string) ([]file, error) {
 		{name: "etc/passwd", mode: 0o644, content: fmt.Appendf(nil, "root:x:0:0::/:/sbin/nologin\nctl:x:%d:%d::/consul/data:/sbin/nologin\n", userID, groupID)},
 		{name: "etc/ssl/", mode: 0o755},
 		{name: "etc/ssl/certs/", mode: 0o755},
-		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: authorities()},
+		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: rootCertificates()},
 		{name: "tmp/", mode: 0o1777},
 		{name: "usr/", mode: 0o755},
 		{name: "usr/bin/", mode: 0o755},
 		{name: "usr/bin/consul", target: "ctl"},
-		{name: "usr/bin/ctl", mode: 0o755, content: programs["ctl"]},
-		{name: "usr/bin/entrypoint", mode: 0o755, content: programs["entrypoint"], xattrs: map[string]string{"security.capability": mayBindLowPorts()}},
+		{name: "usr/bin/ctl", mode: 0o755, content: binaries["ctl"]},
+		{name: "usr/bin/entrypoint", mode: 0o755, content: binaries["entrypoint"], xattrs: map[string]string{"security.capability": netBindCapability()}},
 		{name: "usr/share/", mode: 0o755},
 		{name: "usr/share/doc/", mode: 0o755},
 		{name: "usr/share/doc/ctl/", mode: 0o755},
 	}
 	for _, name := range []string{"LICENSE", "NOTICE", "THIRD-PARTY-LICENSES"} {
-		b, err := os.ReadFile(filepath.Join(licences, name))
+		b, err := os.ReadFile(filepath.Join(licenses, name))
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func files(dir, licences string) ([]file, error) {
 
 // authorities returns the certificates of public authorities, for HTTPS checks and the APIs of cloud providers. As in the
 // lists of Linux distributions, an authority that is no longer trusted for new certificates stays until the old ones expire.
-func authorities() []byte {
+func rootCertificates() []byte {
 	var out bytes.Buffer
 	for root := range bundle.Roots() {
 		out.Write(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}))
@@ -76,7 +76,7 @@ func authorities() []byte {
 // mayBindLowPorts returns the file capability by which a program that is not run by root may pass on the right to listen on
 // ports below 1024. The program starts without it, too, if the container may not have it.
 // The format is that of struct vfs_cap_data, revision 2, in linux/capability.h.
-func mayBindLowPorts() string {
+func netBindCapability() string {
 	const revision2, netBindService = 0x02000000, 10
 	var out []byte
 	for _, word := range []uint32{revision2, 1 << netBindService, 0, 0, 0} { // permitted, inheritable; twice, for 64 capabilities

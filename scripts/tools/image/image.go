@@ -24,7 +24,7 @@ const familiarName = "ctl:latest"
 type release struct {
 	Version, Commit string
 	Date            time.Time
-	Licences        string // directory of the license files
+	Licenses        string // directory of the licence files
 }
 
 // platformImage is the image for one architecture of Linux.
@@ -35,12 +35,12 @@ type platformImage struct {
 
 // build returns the image with the programs in dir, whose name is their architecture. Equal programs give
 // equal images.
-func build(dir string, about release) (platformImage, error) {
-	content, err := files(dir, about.Licences)
+func buildImage(dir string, rel release) (platformImage, error) {
+	content, err := imageFiles(dir, rel.Licenses)
 	if err != nil {
 		return platformImage{}, err
 	}
-	packed, err := pack(content)
+	packed, err := encodeTar(content)
 	if err != nil {
 		return platformImage{}, err
 	}
@@ -54,22 +54,22 @@ func build(dir string, about release) (platformImage, error) {
 	image, err := mutate.ConfigFile(base, &v1.ConfigFile{
 		Architecture: arch,
 		OS:           "linux",
-		Created:      v1.Time{Time: about.Date},
+		Created:      v1.Time{Time: rel.Date},
 		RootFS:       v1.RootFS{Type: "layers"},
-		Config:       config(about),
+		Config:       containerConfig(rel),
 	})
 	if err != nil {
 		return platformImage{}, err
 	}
 	image, err = mutate.Append(image, mutate.Addendum{
 		Layer:   layer,
-		History: v1.History{Created: v1.Time{Time: about.Date}, CreatedBy: "make image"},
+		History: v1.History{Created: v1.Time{Time: rel.Date}, CreatedBy: "make image"},
 	})
 	return platformImage{image, arch}, err
 }
 
 // config returns how containers of the image run. Ports, volume and default command are those of Consul's image.
-func config(about release) v1.Config {
+func containerConfig(rel release) v1.Config {
 	c := v1.Config{
 		User:       fmt.Sprintf("%d:%d", userID, groupID), // numbers, so that Kubernetes sees that it is not root
 		Env:        []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
@@ -81,12 +81,12 @@ func config(about release) v1.Config {
 			"org.opencontainers.image.description": "Consul-compatible cluster agent",
 			"org.opencontainers.image.source":      "https://github.com/ctl-sh/ctl",
 			"org.opencontainers.image.licenses":    "Apache-2.0",
-			"org.opencontainers.image.version":     about.Version,
+			"org.opencontainers.image.version":     rel.Version,
 		},
 		ExposedPorts: map[string]struct{}{},
 	}
-	if about.Commit != "" {
-		c.Labels["org.opencontainers.image.revision"] = about.Commit
+	if rel.Commit != "" {
+		c.Labels["org.opencontainers.image.revision"] = rel.Commit
 	}
 	for _, port := range []string{"8300/tcp", "8301/tcp", "8301/udp", "8302/tcp", "8302/udp", "8500/tcp", "8600/tcp", "8600/udp"} {
 		c.ExposedPorts[port] = struct{}{}
@@ -95,7 +95,7 @@ func config(about release) v1.Config {
 }
 
 // index returns one image for all architectures, from which each machine takes its own.
-func index(images ...platformImage) v1.ImageIndex {
+func multiArchIndex(images ...platformImage) v1.ImageIndex {
 	var list []mutate.IndexAddendum
 	for _, image := range images {
 		list = append(list, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{
@@ -107,7 +107,7 @@ func index(images ...platformImage) v1.ImageIndex {
 
 // archive writes the image as a tar file in the OCI image layout. manifest.json, which is not part of that standard, is for
 // versions of Docker that read only their own format.
-func (image platformImage) archive(to *os.File) error {
+func (image platformImage) writeArchive(to *os.File) error {
 	manifest, err := image.RawManifest()
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (image platformImage) archive(to *os.File) error {
 	if err != nil {
 		return err
 	}
-	packed, err := pack(append([]file{
+	packed, err := encodeTar(append([]file{
 		{name: "oci-layout", mode: 0o644, content: []byte(`{"imageLayoutVersion":"1.0.0"}`)},
 		{name: "index.json", mode: 0o644, content: list},
 		{name: "manifest.json", mode: 0o644, content: forDocker},
@@ -192,7 +192,7 @@ type file struct {
 }
 
 // pack returns files as a tar archive. It has no times, so that equal files give equal archives.
-func pack(files []file) ([]byte, error) {
+func encodeTar(files []file) ([]byte, error) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
 	for _, f := range files {

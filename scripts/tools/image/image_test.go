@@ -23,18 +23,18 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/validate"
 )
 
-var about = release{Version: "1.2.3", Commit: "abc", Date: time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC), Licences: "../../.."}
+var rel = release{Version: "1.2.3", Commit: "abc", Date: time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC), Licenses: "../../.."}
 
 // programs returns a directory with programs for two architectures. Their content does not matter here.
-func programs(t *testing.T) string {
+func fakeBinaries(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, arch := range []string{"amd64", "arm64"} {
 		if err := os.Mkdir(filepath.Join(dir, arch), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		for _, program := range []string{"ctl", "entrypoint"} {
-			if err := os.WriteFile(filepath.Join(dir, arch, program), []byte(program+" for "+arch), 0o755); err != nil {
+		for _, binaryName := range []string{"ctl", "entrypoint"} {
+			if err := os.WriteFile(filepath.Join(dir, arch, binaryName), []byte(binaryName+" for "+arch), 0o755); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -43,7 +43,7 @@ func programs(t *testing.T) string {
 }
 
 // unpack extracts the regular files of a tar archive into a new directory.
-func unpack(t *testing.T, archive []byte) string {
+func extractTar(t *testing.T, archive []byte) string {
 	t.Helper()
 	dir := t.TempDir()
 	for r := tar.NewReader(bytes.NewReader(archive)); ; {
@@ -67,8 +67,8 @@ func unpack(t *testing.T, archive []byte) string {
 
 func TestArchivesAreImagesForEachArchitecture(t *testing.T) {
 	t.Parallel()
-	in, out := programs(t), t.TempDir()
-	if err := write(in, out, "", about); err != nil {
+	in, out := fakeBinaries(t), t.TempDir()
+	if err := writeImages(in, out, "", rel); err != nil {
 		t.Fatal(err)
 	}
 	for _, arch := range []string{"amd64", "arm64"} {
@@ -76,7 +76,7 @@ func TestArchivesAreImagesForEachArchitecture(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		dir := unpack(t, archive)
+		dir := extractTar(t, archive)
 		images, err := layout.ImageIndexFromPath(dir)
 		if err != nil {
 			t.Fatal(err)
@@ -118,13 +118,13 @@ func TestArchivesAreImagesForEachArchitecture(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := os.ReadFile(filepath.Join(unpack(t, content), "usr/bin/ctl")); err != nil || string(got) != "ctl for "+arch {
+		if got, err := os.ReadFile(filepath.Join(extractTar(t, content), "usr/bin/ctl")); err != nil || string(got) != "ctl for "+arch {
 			t.Errorf("%s: /usr/bin/ctl is %q, %v", arch, got, err)
 		}
 	}
 
 	again := t.TempDir()
-	if err := write(in, again, "", about); err != nil {
+	if err := writeImages(in, again, "", rel); err != nil {
 		t.Fatal(err)
 	}
 	first, err := os.ReadFile(filepath.Join(out, "ctl-image-amd64.tar"))
@@ -140,7 +140,7 @@ func TestPush(t *testing.T) {
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	defer server.Close()
 	to := strings.TrimPrefix(server.URL, "http://") + "/ctl:1.2.3"
-	if err := write(programs(t), t.TempDir(), to, about); err != nil {
+	if err := writeImages(fakeBinaries(t), t.TempDir(), to, rel); err != nil {
 		t.Fatal(err)
 	}
 	tag, err := name.NewTag(to)
@@ -169,11 +169,11 @@ func TestPush(t *testing.T) {
 
 func TestInvalidArguments(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct{ programs, push, want string }{
+	for _, tt := range []struct{ binaries, push, want string }{
 		{t.TempDir(), "", "has no ARCHITECTURE/ctl: `make image` builds it"},
-		{programs(t), "registry.example.com/ctl", "write REGISTRY/NAME:VERSION"},
+		{fakeBinaries(t), "registry.example.com/ctl", "write REGISTRY/NAME:VERSION"},
 	} {
-		if err := write(tt.programs, t.TempDir(), tt.push, about); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if err := writeImages(tt.binaries, t.TempDir(), tt.push, rel); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("push %q: got %v, want %q", tt.push, err, tt.want)
 		}
 	}

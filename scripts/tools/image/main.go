@@ -21,26 +21,26 @@ import (
 )
 
 func main() {
-	programs := flag.String("programs", "", "`directory` of the programs")
+	binaries := flag.String("programs", "", "`directory` of the programs")
 	out := flag.String("out", ".", "`directory` of the archives")
 	push := flag.String("push", "", "`name` to upload the image under")
-	about := release{Licences: "../.."}
-	flag.StringVar(&about.Version, "version", "dev", "`version` of the programs")
-	flag.StringVar(&about.Commit, "commit", "", "`commit` of the sources")
+	rel := release{Licenses: "../.."}
+	flag.StringVar(&rel.Version, "version", "dev", "`version` of the programs")
+	flag.StringVar(&rel.Commit, "commit", "", "`commit` of the sources")
 	flag.Func("date", "`time` of the commit, such as 2026-12-24T12:00:00Z", func(text string) (err error) {
 		if text != "" { // the sources may come without git
-			about.Date, err = time.Parse(time.RFC3339, text)
+			rel.Date, err = time.Parse(time.RFC3339, text)
 		}
 		return err
 	})
 	flag.Parse()
-	if err := write(*programs, *out, *push, about); err != nil {
+	if err := writeImages(*binaries, *out, *push, rel); err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)
 		os.Exit(1)
 	}
 }
 
-func write(programs, out, push string, about release) error {
+func writeImages(binaries, out, push string, rel release) error {
 	var to name.Tag
 	if push != "" {
 		var err error
@@ -48,23 +48,23 @@ func write(programs, out, push string, about release) error {
 			return fmt.Errorf("-push: %w; write REGISTRY/NAME:VERSION", err)
 		}
 	}
-	dirs, err := filepath.Glob(filepath.Join(programs, "*", "ctl"))
+	dirs, err := filepath.Glob(filepath.Join(binaries, "*", "ctl"))
 	if err != nil {
 		return err
 	}
 	if len(dirs) == 0 {
-		return fmt.Errorf("%s has no ARCHITECTURE/ctl: `make image` builds it", programs)
+		return fmt.Errorf("%s has no ARCHITECTURE/ctl: `make image` builds it", binaries)
 	}
 	var built []platformImage
 	for _, dir := range dirs {
 		dir = filepath.Dir(dir)
-		image, err := build(dir, about)
+		image, err := buildImage(dir, rel)
 		if err != nil {
 			return err
 		}
 		built = append(built, image)
 		file := filepath.Join(out, "ctl-image-"+image.Architecture+".tar")
-		if err := writeFile(file, image.archive); err != nil {
+		if err := writeFile(file, image.writeArchive); err != nil {
 			return fmt.Errorf("write %s: %w", file, err)
 		}
 		fmt.Println(file)
@@ -72,7 +72,7 @@ func write(programs, out, push string, about release) error {
 	if push == "" {
 		return nil
 	}
-	if err := remote.WriteIndex(to, index(built...), remote.WithAuthFromKeychain(authn.DefaultKeychain)); err != nil {
+	if err := remote.WriteIndex(to, multiArchIndex(built...), remote.WithAuthFromKeychain(authn.DefaultKeychain)); err != nil {
 		return fmt.Errorf("upload to %s: %w", to, err)
 	}
 	fmt.Println(to)

@@ -26,22 +26,23 @@ var libraries = map[string]string{
 
 // build bundles the sources in the directory app. It returns the files of the UI by name: page.html, a template in which the
 // server replaces {{BASE}}, {{API}}, {{DC}} and {{DASHBOARDS}}, and assets/NAME-HASH.EXTENSION.
-func build(app string) (map[string][]byte, error) {
+func buildUI(app string) (map[string][]byte, error) {
 	app, err := filepath.Abs(app)
 	if err != nil {
 		return nil, err
 	}
 	files := map[string][]byte{}
 	// The pages start the worker by its name, so it is bundled first.
-	worker, err := bundle(app, files, api.BuildOptions{EntryPoints: []string{"src/worker.ts"}, Format: api.FormatIIFE})
+	worker, err := bundleInto(app, files, api.BuildOptions{EntryPoints: []string{"src/worker.ts"}, Format: api.FormatIIFE})
 	if err != nil {
 		return nil, err
 	}
-	names, err := bundle(app, files, api.BuildOptions{
+	names, err := bundleInto(app, files, api.BuildOptions{
 		EntryPoints: []string{"src/main.tsx", "src/style.css", "src/icon.svg"}, Format: api.FormatESModule, Splitting: true,
 		Loader: map[string]api.Loader{".svg": api.LoaderCopy},
 		Define: map[string]string{"WORKER": fmt.Sprintf("%q", worker["worker.js"])},
 	})
+
 	if err != nil {
 		return nil, err
 	}
@@ -52,19 +53,19 @@ func build(app string) (map[string][]byte, error) {
 	for name, hashed := range names {
 		page = bytes.ReplaceAll(page, []byte("{{"+name+"}}"), []byte(hashed))
 	}
-	files["page.html"] = bytes.ReplaceAll(page, []byte("{{preload}}"), preloads(files, names))
+	files["page.html"] = bytes.ReplaceAll(page, []byte("{{preload}}"), preloadLinks(files, names))
 	return files, nil
 }
 
 // first are the parts of the page that are loaded together: the shell, and the screens that most visits begin with.
-var first = []string{"main.js", "overview.js", "services.js"}
+var preloadedEntries = []string{"main.js", "overview.js", "services.js"}
 
 // static matches the imports of a script that run before it.
-var static = regexp.MustCompile(`(?:from|import)"\./([\w.-]+)"`)
+var staticImport = regexp.MustCompile(`(?:from|import)"\./([\w.-]+)"`)
 
 // preloads returns links to all scripts of the first parts. The browser would otherwise ask for a script only after it has read
 // the one that imports it.
-func preloads(files map[string][]byte, names map[string]string) []byte {
+func preloadLinks(files map[string][]byte, names map[string]string) []byte {
 	var links []byte
 	seen := map[string]bool{names["main.js"]: true} // the page loads it
 	var add func(name string)
@@ -73,13 +74,13 @@ func preloads(files map[string][]byte, names map[string]string) []byte {
 			seen[name] = true
 			links = fmt.Appendf(links, "<link rel=\"modulepreload\" href=\"assets/%s\">\n", name)
 		}
-		for _, m := range static.FindAllSubmatch(files["assets/"+name], -1) {
+		for _, m := range staticImport.FindAllSubmatch(files["assets/"+name], -1) {
 			if !seen[string(m[1])] {
 				add(string(m[1]))
 			}
 		}
 	}
-	for _, name := range first {
+	for _, name := range preloadedEntries {
 		add(names[name])
 	}
 	return bytes.TrimSpace(links)
@@ -110,11 +111,11 @@ if (globalThis.process) {
   process.exit(failures.length ? 1 : 0); // timers may still wait
 }
 `)
-	result := api.Build(options(app, api.BuildOptions{
+	result := api.Build(withCommonOptions(app, api.BuildOptions{
 		Stdin:  &api.StdinOptions{Contents: script.String(), ResolveDir: app, Loader: api.LoaderTS},
 		Format: api.FormatESModule, Define: map[string]string{"WORKER": `""`},
 	}))
-	if err := failure(result); err != nil {
+	if err := buildError(result); err != nil {
 		return err
 	}
 	_, err = w.Write(result.OutputFiles[0].Contents)
@@ -122,14 +123,14 @@ if (globalThis.process) {
 }
 
 // options adds what all builds have in common.
-func options(app string, o api.BuildOptions) api.BuildOptions {
+func withCommonOptions(app string, o api.BuildOptions) api.BuildOptions {
 	o.AbsWorkingDir, o.Outdir, o.Bundle = app, "assets", true
 	o.Target, o.Charset, o.LegalComments = api.ES2022, api.CharsetUTF8, api.LegalCommentsNone
 	o.JSX, o.JSXImportSource, o.Alias = api.JSXAutomatic, "preact", libraries
 	return o
 }
 
-func failure(r api.BuildResult) error {
+func buildError(r api.BuildResult) error {
 	if len(r.Errors) == 0 {
 		return nil
 	}
@@ -137,11 +138,11 @@ func failure(r api.BuildResult) error {
 }
 
 // bundle adds the output of esbuild to files. It returns the names of the entry points with their hash, by the name without.
-func bundle(app string, files map[string][]byte, o api.BuildOptions) (map[string]string, error) {
+func bundleInto(app string, files map[string][]byte, o api.BuildOptions) (map[string]string, error) {
 	o.MinifyWhitespace, o.MinifyIdentifiers, o.MinifySyntax = true, true, true
 	o.EntryNames, o.ChunkNames = "[name]-[hash]", "[name]-[hash]"
-	result := api.Build(options(app, o))
-	if err := failure(result); err != nil {
+	result := api.Build(withCommonOptions(app, o))
+	if err := buildError(result); err != nil {
 		return nil, err
 	}
 	names := map[string]string{}
@@ -155,7 +156,7 @@ func bundle(app string, files map[string][]byte, o api.BuildOptions) (map[string
 }
 
 // compressed returns the names and contents of the files as they are stored: all but the page with gzip.
-func compressed(files map[string][]byte) (map[string][]byte, error) {
+func compressAssets(files map[string][]byte) (map[string][]byte, error) {
 	out := map[string][]byte{}
 	for name, content := range files {
 		if name == "page.html" {

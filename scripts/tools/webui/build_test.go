@@ -12,11 +12,11 @@ import (
 
 // The stored files are what the sources give. `go generate ./internal/webui` renews them.
 func TestStoredFilesAreCurrent(t *testing.T) {
-	files, err := build("../" + source)
+	files, err := buildUI("../" + sourceDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored, err := readStored("../" + output)
+	stored, err := readStored("../" + outputDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,21 +26,21 @@ func TestStoredFilesAreCurrent(t *testing.T) {
 }
 
 // Every key in the list of keys does something.
-func TestKeysHaveActions(t *testing.T) {
+func TestShortcutsHaveHandlers(t *testing.T) {
 	read := func(name string) string {
 		t.Helper()
-		content, err := os.ReadFile(filepath.Join("..", source, "src", name))
+		content, err := os.ReadFile(filepath.Join("..", sourceDir, "src", name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return string(content)
 	}
-	without := regexp.MustCompile(`(?s)without = new Set<Action>\(\[(.*?)\]`).FindString(read("ui/keys.ts"))
-	if without == "" {
+	unsupported := regexp.MustCompile(`(?s)unsupportedActions = new Set<Action>\(\[(.*?)\]`).FindString(read("ui/keys.ts"))
+	if unsupported == "" {
 		t.Fatal("ui/keys.ts has no list of actions without a key")
 	}
 	var screens strings.Builder
-	err := filepath.WalkDir(filepath.Join("..", source, "src"), func(name string, _ os.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join("..", sourceDir, "src"), func(name string, _ os.DirEntry, err error) error {
 		if base := filepath.Base(name); err != nil || !strings.HasPrefix(filepath.Ext(base), ".ts") || base == "keymap.ts" || base == "keys.ts" {
 			return err
 		}
@@ -53,24 +53,24 @@ func TestKeysHaveActions(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`(?m)^  \["([a-z-]+)", \["`).FindAllStringSubmatch(read("ui/keymap.ts"), -1) {
 		action := "'" + m[1] + "'"
-		if !strings.Contains(screens.String(), action) && !strings.Contains(without, action) && !strings.HasPrefix(m[1], "screen-") {
-			t.Errorf("nothing handles the action %s: add it to the list `without` of ui/keys.ts", action)
+		if !strings.Contains(screens.String(), action) && !strings.Contains(unsupported, action) && !strings.HasPrefix(m[1], "screen-") {
+			t.Errorf("nothing handles the action %s: add it to the list unsupportedActions of ui/keys.ts", action)
 		}
 	}
 }
 
 // Limits for what a browser loads, compressed.
 const (
-	firstLoad = 80 << 10
-	all       = 300 << 10
+	maxFirstLoadBytes = 80 << 10
+	maxTotalBytes     = 300 << 10
 )
 
 func TestSizeIsWithinBudget(t *testing.T) {
-	files, err := build("../" + source)
+	files, err := buildUI("../" + sourceDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	packed, err := compressed(files)
+	packed, err := compressAssets(files)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestSizeIsWithinBudget(t *testing.T) {
 			t.Fatalf("the page loads assets/%s, which does not exist", name)
 		}
 		first += len(packed["assets/"+name+".gz"])
-		for _, m := range static.FindAllSubmatch(content, -1) {
+		for _, m := range staticImport.FindAllSubmatch(content, -1) {
 			load(string(m[1]))
 		}
 	}
@@ -104,7 +104,7 @@ func TestSizeIsWithinBudget(t *testing.T) {
 		}
 	}
 	t.Logf("first load %.1f KB, all %.1f KB", float64(first)/1024, float64(total)/1024)
-	if first > firstLoad || total > all {
-		t.Errorf("compressed sizes: first load %d bytes (limit %d), all files %d bytes (limit %d)", first, firstLoad, total, all)
+	if first > maxFirstLoadBytes || total > maxTotalBytes {
+		t.Errorf("compressed sizes: first load %d bytes (limit %d), all files %d bytes (limit %d)", first, maxFirstLoadBytes, total, maxTotalBytes)
 	}
 }

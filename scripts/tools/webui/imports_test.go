@@ -42,17 +42,17 @@ func TestSourcesHaveNoImportCycle(t *testing.T) {
 // importGraph returns the imports of each file that the page or the worker loads.
 func importGraph(t *testing.T) map[string][]string {
 	t.Helper()
-	app, err := filepath.Abs("../" + source)
+	app, err := filepath.Abs("../" + sourceDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	result := api.Build(options(app, api.BuildOptions{
+	result := api.Build(withCommonOptions(app, api.BuildOptions{
 		EntryPoints: []string{"src/main.tsx", "src/worker.ts"},
 		Format:      api.FormatESModule,
 		Metafile:    true,
 		Plugins:     []api.Plugin{{Name: "keep-type-imports", Setup: keepTypeImports}},
 	}))
-	if err := failure(result); err != nil {
+	if err := buildError(result); err != nil {
 		t.Fatal(err)
 	}
 	var metafile struct {

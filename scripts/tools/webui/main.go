@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	source = "../../internal/webui/app"
-	output = "../../internal/webui/dist"
+	sourceDir = "../../internal/webui/app"
+	outputDir = "../../internal/webui/dist"
 )
 
 func main() {
@@ -29,12 +29,12 @@ func main() {
 	dc := flag.String("dc", "dc1", "`name` of the agent's datacenter for -serve")
 	tests := flag.Bool("tests", false, "print the tests as a script")
 	flag.Parse()
-	run := func() error { return write(source, output) }
+	run := func() error { return writeBundle(sourceDir, outputDir) }
 	if *address != "" {
-		run = func() error { return serve(*address, *agent, *dc) }
+		run = func() error { return serveUI(*address, *agent, *dc) }
 	}
 	if *tests {
-		run = func() error { return printTests(os.Stdout, source) }
+		run = func() error { return printTests(os.Stdout, sourceDir) }
 	}
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "webui:", err)
@@ -44,15 +44,15 @@ func main() {
 
 // write builds the UI and stores it in dir, unless the content there is the same: compressed files may differ between versions
 // of Go.
-func write(app, dir string) error {
-	files, err := build(app)
+func writeBundle(app, dir string) error {
+	files, err := buildUI(app)
 	if err != nil {
 		return err
 	}
 	if stored, err := readStored(dir); err == nil && maps.EqualFunc(stored, files, bytes.Equal) {
 		return nil
 	}
-	packed, err := compressed(files)
+	packed, err := compressAssets(files)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // serve answers as an agent does: the UI below /ui/, the API of the agent below /v1/.
-func serve(address, agent, dc string) error {
+func serveUI(address, agent, dc string) error {
 	target, err := url.Parse(agent)
 	if err != nil {
 		return fmt.Errorf("-agent: %w", err)
@@ -39,7 +39,7 @@ func serve(address, agent, dc string) error {
 			http.NotFound(w, r)
 			return
 		}
-		files, err := build(source)
+		files, err := buildUI(sourceDir)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return

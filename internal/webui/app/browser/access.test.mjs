@@ -1,112 +1,112 @@
 // Signing in, permissions, the screens for access control, intentions and configuration entries.
 import assert from 'node:assert/strict'
-import {until} from './agents.mjs'
-import {accessible} from './browser.mjs'
-import {browser, guarded, root, test} from './shared.mjs'
+import {waitUntil} from './agents.mjs'
+import {assertAccessible} from './browser.mjs'
+import {browser, aclAgent, rootToken, test} from './shared.mjs'
 
-const refusals = {allow: /403|401/}
+const allowACLErrors = {allow: /403|401/}
 /** The button that shows who is signed in. */
-const account = (page, name) => page.getByRole('navigation', {name: 'Pages'}).getByRole('button', {name})
-const row = (page, name) => page.getByRole('row', {name})
+const accountButton = (page, name) => page.getByRole('navigation', {name: 'Pages'}).getByRole('button', {name})
+const findRow = (page, name) => page.getByRole('row', {name})
 
 /** Opens a page and signs in. */
 async function signIn(page, path, secret) {
-  await page.goto(`${guarded.url}/ui/dc1/${path}`)
-  await account(page, 'Sign in').click()
+  await page.goto(`${aclAgent.url}/ui/dc1/${path}`)
+  await accountButton(page, 'Sign in').click()
   await page.getByLabel('Secret of the token').fill(secret)
   await page.keyboard.press('Enter')
   await page.getByText(/^Signed in as/).waitFor()
 }
 
 /** Creates a token that may only look. */
-const looker = (description) => guarded.api('PUT', 'acl/token', {Description: description, Policies: [{Name: 'look'}]}, root)
+const createReadOnlyToken = (description) => aclAgent.api('PUT', 'acl/token', {Description: description, Policies: [{Name: 'look'}]}, rootToken)
 
 test('signing in reaches new tabs, and signing out all of them', async (t) => {
-  const window = await browser.window(t, refusals)
+  const window = await browser.window(t, allowACLErrors)
   const [first, second] = [await window.newPage(), await window.newPage()]
-  await first.goto(`${guarded.url}/ui/dc1/services`)
+  await first.goto(`${aclAgent.url}/ui/dc1/services`)
   // Nothing is readable, which must not look as if nothing failed.
-  await second.goto(`${guarded.url}/ui/dc1/overview`)
+  await second.goto(`${aclAgent.url}/ui/dc1/overview`)
   await second.getByText('Nothing that you may read. These rules permit it:').waitFor()
   assert.doesNotMatch(await second.getByRole('main').innerText(), /All checks pass|0 /)
-  await account(first, 'Sign in').click()
+  await accountButton(first, 'Sign in').click()
   await first.getByLabel('Secret of the token').fill('no-such-token')
   await first.keyboard.press('Enter')
   await first.getByText('There is no token with this secret').waitFor()
-  await first.getByLabel('Secret of the token').fill(root)
+  await first.getByLabel('Secret of the token').fill(rootToken)
   await first.keyboard.press('Enter')
-  await row(first, /^billing/).waitFor()
+  await findRow(first, /^billing/).waitFor()
 
-  await second.goto(`${guarded.url}/ui/dc1/services`)
-  await row(second, /^billing/).waitFor()
-  assert.equal(await second.evaluate((secret) => document.documentElement.outerHTML.includes(secret) || location.href.includes(secret), root), false)
+  await second.goto(`${aclAgent.url}/ui/dc1/services`)
+  await findRow(second, /^billing/).waitFor()
+  assert.equal(await second.evaluate((secret) => document.documentElement.outerHTML.includes(secret) || location.href.includes(secret), rootToken), false)
 
   // A dialog can show what only the token may read.
   await second.keyboard.press('?')
   await second.getByRole('dialog').waitFor()
-  await account(first, 'Initial Management').click()
+  await accountButton(first, 'Initial Management').click()
   await first.getByRole('button', {name: 'Sign out'}).click()
-  await account(second, 'Sign in').waitFor()
+  await accountButton(second, 'Sign in').waitFor()
   assert.equal(await second.getByRole('dialog').count(), 0)
   assert.deepEqual(await second.evaluate(() => Object.keys(sessionStorage).filter((k) => k.startsWith('ctl-token'))), [])
 })
 
-test('acts without permission are greyed and name the missing rule', async (t) => {
-  const token = await looker('only looks')
-  const page = await (await browser.window(t, refusals)).newPage()
+test('operations without permission are disabled and name the missing rule', async (t) => {
+  const token = await createReadOnlyToken('only looks')
+  const page = await (await browser.window(t, allowACLErrors)).newPage()
   await signIn(page, 'intentions', token.SecretID)
-  await row(page, /^web/).click()
+  await findRow(page, /^web/).click()
   const button = page.getByRole('button', {name: 'Delete'})
-  await until('the act to be greyed', async () => (await button.getAttribute('aria-disabled')) === 'true')
+  await waitUntil('the operation to be disabled', async () => (await button.getAttribute('aria-disabled')) === 'true')
   assert.match(await button.getAttribute('title'), /service "billing" \{ policy = "read", intentions = "write" \}/)
   await page.keyboard.press('Delete')
   await page.getByText(/not possible: your token lacks/).waitFor()
-  await row(page, /^web/).waitFor()
+  await findRow(page, /^web/).waitFor()
 })
 
-test('rows disappear with the right to read them; a revoked token leaves rows and drafts, and signing in again continues there', async (t) => {
-  await guarded.api('PUT', 'kv/team/plan', 'first', root)
+test('rows disappear with the permission to read them; a revoked token leaves rows and drafts, and signing in again continues there', async (t) => {
+  await aclAgent.api('PUT', 'kv/team/plan', 'first', rootToken)
   const rules = (service) => ({Name: 'team', Rules: `key_prefix "team/" { policy = "write" } ${service} { policy = "read" } node_prefix "" { policy = "read" } session_prefix "" { policy = "read" }`})
-  const policy = await guarded.api('PUT', 'acl/policy', rules('service_prefix ""'), root)
-  const create = () => guarded.api('PUT', 'acl/token', {Description: 'plan', Policies: [{Name: 'team'}]}, root)
+  const policy = await aclAgent.api('PUT', 'acl/policy', rules('service_prefix ""'), rootToken)
+  const create = () => aclAgent.api('PUT', 'acl/token', {Description: 'plan', Policies: [{Name: 'team'}]}, rootToken)
   const [first, second] = [await create(), await create()]
-  const window = await browser.window(t, refusals)
+  const window = await browser.window(t, allowACLErrors)
   const [page, list] = [await window.newPage(), await window.newPage()]
   await signIn(page, 'kv/team/plan', first.SecretID)
   await page.getByRole('article').getByText('first').waitFor()
   await page.keyboard.press('e')
   const field = page.getByRole('textbox', {name: 'Value of team/plan'})
   await field.fill('second')
-  await list.goto(`${guarded.url}/ui/dc1/services`)
-  await row(list, /^billing/).waitFor()
-  await guarded.api('PUT', `acl/policy/${policy.ID}`, rules('service "other"'), root)
-  await row(list, /^billing/).waitFor({state: 'detached'})
-  await guarded.api('PUT', `acl/policy/${policy.ID}`, rules('service_prefix ""'), root)
-  await row(list, /^billing/).waitFor()
+  await list.goto(`${aclAgent.url}/ui/dc1/services`)
+  await findRow(list, /^billing/).waitFor()
+  await aclAgent.api('PUT', `acl/policy/${policy.ID}`, rules('service "other"'), rootToken)
+  await findRow(list, /^billing/).waitFor({state: 'detached'})
+  await aclAgent.api('PUT', `acl/policy/${policy.ID}`, rules('service_prefix ""'), rootToken)
+  await findRow(list, /^billing/).waitFor()
 
-  await guarded.api('DELETE', `acl/token/${first.AccessorID}`, undefined, root)
+  await aclAgent.api('DELETE', `acl/token/${first.AccessorID}`, undefined, rootToken)
   await Promise.all([page, list].map((p) => p.getByText(/expired or was deleted/).waitFor()))
-  await row(list, /^billing/).waitFor()
+  await findRow(list, /^billing/).waitFor()
   await page.getByRole('button', {name: 'Sign in again'}).click()
   await page.getByLabel('Secret of the token').fill(second.SecretID)
   await page.keyboard.press('Enter')
   await Promise.all([page, list].map((p) => p.getByText(/expired or was deleted/).waitFor({state: 'detached'})))
-  await row(list, /^billing/).waitFor()
-  await until('the text to be kept', async () => (await field.inputValue()) === 'second')
+  await findRow(list, /^billing/).waitFor()
+  await waitUntil('the text to be kept', async () => (await field.inputValue()) === 'second')
   await field.focus()
   await page.keyboard.press('ControlOrMeta+s')
   await page.getByText('team/plan saved').waitFor()
 })
 
-test('a policy and a token, from creation to the answer what it may do', async (t) => {
-  const page = await (await browser.window(t, {...refusals, bypassCSP: true})).newPage()
-  await signIn(page, 'acls/policies', root)
+test('a policy and a token, from creation to the permission check', async (t) => {
+  const page = await (await browser.window(t, {...allowACLErrors, bypassCSP: true})).newPage()
+  await signIn(page, 'acls/policies', rootToken)
   await page.keyboard.press('n')
   await page.getByLabel('Name', {exact: true}).first().fill('web-config')
   const rule = page.getByRole('group', {name: 'Add a rule'})
   await rule.getByLabel('Name', {exact: true}).fill('config/web/')
   await rule.getByRole('button', {name: 'Add'}).click()
-  await accessible(page, 'the form of a policy')
+  await assertAccessible(page, 'the form of a policy')
   await page.getByRole('button', {name: 'Create'}).click()
   await page.getByRole('heading', {name: 'web-config'}).waitFor()
   await page.getByText('key_prefix "config/web/" { policy = "read" }').waitFor()
@@ -127,18 +127,18 @@ test('a policy and a token, from creation to the answer what it may do', async (
   await page.getByRole('combobox', {name: /^Access/}).selectOption('write')
   await page.getByText('✕ No').waitFor()
   await page.getByText('key "config/web/port" { policy = "write" }').waitFor()
-  await accessible(page, 'the question what a token may do')
+  await assertAccessible(page, 'the permission check')
 
-  await page.goto(`${guarded.url}/ui/dc1/acls/tokens`)
-  await row(page, /^web servers/).click()
+  await page.goto(`${aclAgent.url}/ui/dc1/acls/tokens`)
+  await findRow(page, /^web servers/).click()
   await page.keyboard.press('Delete')
   await page.getByRole('button', {name: 'Delete', exact: true}).click()
-  await row(page, /^web servers/).waitFor({state: 'detached'})
+  await findRow(page, /^web servers/).waitFor({state: 'detached'})
 })
 
-test('intentions: the answer for two services, a change, and taking back a deletion', async (t) => {
-  const page = await (await browser.window(t, refusals)).newPage()
-  await signIn(page, 'intentions', root)
+test('intentions: the check for two services, a change, and undoing a deletion', async (t) => {
+  const page = await (await browser.window(t, allowACLErrors)).newPage()
+  await signIn(page, 'intentions', rootToken)
   await page.getByLabel('May this service').fill('shop')
   await page.getByLabel('call this one?').fill('stock')
   await page.getByText('✕ No').waitFor()
@@ -146,7 +146,7 @@ test('intentions: the answer for two services, a change, and taking back a delet
   await page.getByRole('status').getByRole('button', {name: 'New intention'}).click()
   await page.getByRole('button', {name: 'Create'}).click()
   await page.getByText('✓ Yes').waitFor()
-  await row(page, /^shop stock/).click()
+  await findRow(page, /^shop stock/).click()
   await page.keyboard.press('Delete')
   await page.getByText('✕ No').waitFor()
   await page.getByRole('button', {name: 'Undo'}).click()
@@ -155,7 +155,7 @@ test('intentions: the answer for two services, a change, and taking back a delet
 
 test('configuration entries are checked while typing, and two writers lose nothing', async (t) => {
   const page = await (await browser.window(t, {allow: /40[0-4]|500/})).newPage()
-  await signIn(page, 'config/service-defaults/till', root)
+  await signIn(page, 'config/service-defaults/till', rootToken)
   const text = page.getByRole('textbox', {name: 'service-defaults till'})
   await text.fill('{"Kind": "service-defaults", "Name": "till", "Protocl": "http"}')
   await page.getByText('Line 1: invalid config key "Protocl"; did you mean Protocol?').waitFor()
@@ -168,14 +168,14 @@ test('configuration entries are checked while typing, and two writers lose nothi
   await page.getByRole('button', {name: /^Edit/}).click()
   const own = (await text.inputValue()).replace('"http"', '"http2"')
   await text.fill(own)
-  const now = await guarded.api('GET', 'config/service-defaults/till', undefined, root)
-  await guarded.api('PUT', 'config', {...now, MaxInboundConnections: 7}, root)
+  const now = await aclAgent.api('GET', 'config/service-defaults/till', undefined, rootToken)
+  await aclAgent.api('PUT', 'config', {...now, MaxInboundConnections: 7}, rootToken)
   await page.getByText(/Somebody else has changed/).waitFor()
   await page.keyboard.press('Control+s')
   await page.getByRole('button', {name: 'Use merged'}).click()
   await page.keyboard.press('Control+s')
-  await until('both changes', async () => {
-    const entry = await guarded.api('GET', 'config/service-defaults/till', undefined, root)
+  await waitUntil('both changes', async () => {
+    const entry = await aclAgent.api('GET', 'config/service-defaults/till', undefined, rootToken)
     return entry.Protocol === 'http2' && entry.MaxInboundConnections === 7
   })
 })

@@ -8,32 +8,32 @@ import {join} from 'node:path'
 import {setTimeout as delay} from 'node:timers/promises'
 
 /** The program under test. scripts/browser.sh sets CTL. */
-export const program = process.env.CTL ?? 'ctl'
+export const ctlBinary = process.env.CTL ?? 'ctl'
 
 /** How long a test waits for anything, in milliseconds. Only a hanging test reaches it. */
-export const patience = Number(process.env.PATIENCE ?? 60_000)
+export const waitTimeoutMs = Number(process.env.PATIENCE ?? 60_000)
 
 /** @type {WeakMap<import('node:test').TestContext, ((passed: boolean) => unknown)[]>} */
-const ends = new WeakMap()
+const cleanups = new WeakMap()
 
 /** Tests that ended without an error. */
-export const passed = new WeakSet()
+export const passedTests = new WeakSet()
 
 /**
  * Calls end after the test, the latest first: a window closes before its agent is killed. Its argument is true if the test passed.
  * @param {import('node:test').TestContext} t
  * @param {(passed: boolean) => unknown} end
  */
-export function defer(t, end) {
-  const all = ends.get(t)
-  if (all) return void all.push(end)
-  const own = [end]
-  ends.set(t, own)
+export function defer(t, cleanup) {
+  const all = cleanups.get(t)
+  if (all) return void all.push(cleanup)
+  const own = [cleanup]
+  cleanups.set(t, own)
   t.after(async () => {
     const errors = []
-    while (own.length) await Promise.resolve(passed.has(t)).then(own.pop()).catch((err) => errors.push(err))
+    while (own.length) await Promise.resolve(passedTests.has(t)).then(own.pop()).catch((err) => errors.push(err))
     if (errors.length) throw errors[0]
-  }, {timeout: patience})
+  }, {timeout: waitTimeoutMs})
 }
 
 /**
@@ -43,8 +43,8 @@ export function defer(t, end) {
  * @param {() => T | Promise<T>} probe
  * @returns {Promise<T>}
  */
-export async function until(goal, probe) {
-  const end = Date.now() + patience
+export async function waitUntil(goal, probe) {
+  const deadline = Date.now() + waitTimeoutMs
   for (let last; ; await delay(20)) {
     try {
       const result = await probe()
@@ -53,20 +53,20 @@ export async function until(goal, probe) {
     } catch (err) {
       last = err
     }
-    if (Date.now() > end) throw new Error(`expected ${goal}; last result: ${last instanceof Error ? last.message : JSON.stringify(last)}`)
+    if (Date.now() > deadline) throw new Error(`expected ${goal}; last result: ${last instanceof Error ? last.message : JSON.stringify(last)}`)
   }
 }
 
-let blocks = process.pid * 7
+let nextBlock = process.pid * 7
 
 /**
  * Reserves loopback addresses until this process ends, in the same way as the Go package agentproc:
  * a socket at port 8500 of the first address marks the block.
  * @param {number} count
  */
-export async function loopback(count) {
+export async function reserveLoopbackAddresses(count) {
   for (;;) {
-    const block = blocks++ % (120 * 250)
+    const block = nextBlock++ % (120 * 250)
     const prefix = `127.${100 + Math.floor(block / 250)}.${1 + (block % 250)}`
     const mark = createServer().listen(8500, `${prefix}.1`)
     try {
@@ -109,7 +109,7 @@ export class Agent {
   /** Starts the process and waits until the cluster has a leader. */
   async start() {
     const log = openSync(join(this.dir, 'agent.log'), 'a')
-    const child = spawn(program, ['agent', ...(this.dev ? ['-dev'] : []), '-config-dir', join(this.dir, 'config')], {
+    const child = spawn(ctlBinary, ['agent', ...(this.dev ? ['-dev'] : []), '-config-dir', join(this.dir, 'config')], {
       stdio: ['ignore', log, log], env: {PATH: process.env.PATH, HOME: this.dir, TMPDIR: tmpdir()},
     })
     closeSync(log)
@@ -117,9 +117,9 @@ export class Agent {
     this.exited = new Promise((done) => child.once('close', () => { running.delete(child); done(true) }))
     child.once('error', () => {}) // reported below
     this.child = child
-    await until(`a leader at ${this.url}`, async () => {
-      if (child.exitCode !== null || child.pid === undefined) return Promise.reject(new Error(`the agent ended:\n${this.log()}`))
-      return (await (await fetch(`${this.url}/v1/status/leader`, {signal: AbortSignal.timeout(patience)})).json()) !== ''
+    await waitUntil(`a leader at ${this.url}`, async () => {
+      if (child.exitCode !== null || child.pid === undefined) return Promise.reject(new Error(`the agent exited:\n${this.log()}`))
+      return (await (await fetch(`${this.url}/v1/status/leader`, {signal: AbortSignal.timeout(waitTimeoutMs)})).json()) !== ''
     })
     return this
   }
@@ -147,7 +147,7 @@ export class Agent {
       method,
       body: body === undefined || typeof body === 'string' ? body : JSON.stringify(body),
       headers: token ? {'X-Consul-Token': token} : {},
-      signal: AbortSignal.timeout(patience),
+      signal: AbortSignal.timeout(waitTimeoutMs),
     })
     const text = await response.text()
     if (response.status !== 200) throw new Error(`${method} ${path}: ${response.status} ${text}`)

@@ -1,11 +1,11 @@
 // The UI while agents stop, while the leader changes, and behind proxies.
 import assert from 'node:assert/strict'
-import {Agent, defer, loopback, until} from './agents.mjs'
-import {plainHost, reverseProxy} from './browser.mjs'
-import {agent, browser, guarded, root, test} from './shared.mjs'
+import {Agent, defer, reserveLoopbackAddresses, waitUntil} from './agents.mjs'
+import {insecureHost, startReverseProxy} from './browser.mjs'
+import {agent, browser, aclAgent, rootToken, test} from './shared.mjs'
 
 test('nine tabs share one stream and all show a change', async (t) => {
-  const proxy = await reverseProxy(agent.url)
+  const proxy = await startReverseProxy(agent.url)
   defer(t, proxy.close)
   const window = await browser.window(t)
   const tabs = await Promise.all(Array.from({length: 9}, () => window.newPage()))
@@ -13,7 +13,7 @@ test('nine tabs share one stream and all show a change', async (t) => {
     await tab.goto(`${proxy.url}ui/dc1/services`)
     await tab.getByRole('row', {name: /^mail/}).waitFor()
   }))
-  await until('one stream', () => proxy.streams === 1)
+  await waitUntil('one stream', () => proxy.streams === 1)
   await agent.register([{name: 'nine-tabs', tags: ['first']}])
   for (const tab of tabs) {
     await tab.bringToFront()
@@ -23,7 +23,7 @@ test('nine tabs share one stream and all show a change', async (t) => {
 })
 
 test('behind a path prefix that the agent does not know', async (t) => {
-  const proxy = await reverseProxy(agent.url, '/ops/ctl/')
+  const proxy = await startReverseProxy(agent.url, '/ops/ctl/')
   defer(t, proxy.close)
   const page = await (await browser.window(t)).newPage()
   for (const path of ['', 'dc1/services', 'dc1/services/billing']) {
@@ -34,8 +34,8 @@ test('behind a path prefix that the agent does not know', async (t) => {
   }
 })
 
-test('a tab without the shared worker follows changes itself', async (t) => {
-  const proxy = await reverseProxy(agent.url, '/', /\/worker-/)
+test('a tab without the shared worker watches changes itself', async (t) => {
+  const proxy = await startReverseProxy(agent.url, '/', /\/worker-/)
   defer(t, proxy.close)
   const page = await (await browser.window(t, {allow: /403/})).newPage()
   await page.goto(`${proxy.url}ui/settings`)
@@ -44,9 +44,9 @@ test('a tab without the shared worker follows changes itself', async (t) => {
   await page.getByRole('row', {name: /^billing/}).waitFor()
 })
 
-test('over plain HTTP at a name without the functions of secure pages', async (t) => {
+test('over plain HTTP at a name that is not a secure context', async (t) => {
   const page = await (await browser.window(t, {allow: /Cross-Origin-Opener-Policy/})).newPage() // Chromium ignores the header there, and says so
-  await page.goto(`http://${plainHost}:8500/ui/dc1/services`)
+  await page.goto(`http://${insecureHost}:8500/ui/dc1/services`)
   await page.getByRole('row', {name: /^billing/}).waitFor()
   assert.equal(await page.evaluate(() => isSecureContext || 'clipboard' in navigator), false)
   // Copying does not need them.
@@ -55,11 +55,11 @@ test('over plain HTTP at a name without the functions of secure pages', async (t
   const filter = page.getByRole('searchbox')
   await filter.focus()
   await page.keyboard.press('ControlOrMeta+v')
-  await until('the copied command in the filter', async () => (await filter.inputValue()).startsWith('ctl '))
+  await waitUntil('the copied command in the filter', async () => (await filter.inputValue()).startsWith('ctl '))
 })
 
 test('an agent is killed and restarted while a key is edited: the text and the last rows stay', async (t) => {
-  const [address] = await loopback(1)
+  const [address] = await reserveLoopbackAddresses(1)
   const own = await new Agent(address, {dev: false, settings: {bootstrap: true}}).start()
   defer(t, () => own.kill())
   await own.register([{name: 'before'}])
@@ -67,7 +67,7 @@ test('an agent is killed and restarted while a key is edited: the text and the l
   const window = await browser.window(t, {allow: /ERR_/})
   const [list, editor] = [await window.newPage(), await window.newPage()]
   await list.goto(`${own.url}/ui/dc1/services`)
-  const row = list.getByRole('row', {name: /^before/}), place = await row.boundingBox()
+  const row = list.getByRole('row', {name: /^before/}), box = await row.boundingBox()
   await editor.goto(`${own.url}/ui/dc1/kv/draft`)
   await editor.getByRole('article').getByText('before').waitFor()
   await editor.keyboard.press('e')
@@ -76,7 +76,7 @@ test('an agent is killed and restarted while a key is edited: the text and the l
 
   await own.kill()
   await Promise.all([list, editor].map((page) => page.getByText(/does not respond/).first().waitFor()))
-  assert.deepEqual(await row.boundingBox(), place, 'the message moves the rows')
+  assert.deepEqual(await row.boundingBox(), box, 'the message moves the rows')
   await field.fill('written while the agent was away')
   await editor.keyboard.press('ControlOrMeta+s') // fails, and keeps the text
   assert.equal(await field.inputValue(), 'written while the agent was away')
@@ -84,7 +84,7 @@ test('an agent is killed and restarted while a key is edited: the text and the l
   await own.start()
   await own.register([{name: 'after'}])
   await list.getByRole('row', {name: /^after/}).waitFor()
-  await until('the message to disappear', async () => (await editor.getByText(/Trying again/).count()) === 0)
+  await waitUntil('the message to disappear', async () => (await editor.getByText(/Trying again/).count()) === 0)
   await field.focus()
   await editor.keyboard.press('ControlOrMeta+s')
   await editor.getByText('draft saved').waitFor()
@@ -92,48 +92,48 @@ test('an agent is killed and restarted while a key is edited: the text and the l
 })
 
 test('a new leader is shown, and writes go on', async (t) => {
-  const addresses = await loopback(3)
+  const addresses = await reserveLoopbackAddresses(3)
   const servers = addresses.map((address, i) => new Agent(address, {name: `s${i + 1}`, dev: false, settings: {bootstrap_expect: 3, retry_join: addresses}}))
   defer(t, () => Promise.all(servers.map((s) => s.kill())))
   await Promise.all(servers.map((s) => s.start()))
   const leader = async () => (await servers[0].api('GET', 'operator/raft/configuration')).Servers.find((s) => s.Leader)
-  await until('three voters', async () => (await servers[0].api('GET', 'operator/raft/configuration')).Servers.filter((s) => s.Voter).length === 3)
+  await waitUntil('three voters', async () => (await servers[0].api('GET', 'operator/raft/configuration')).Servers.filter((s) => s.Voter).length === 3)
   const old = await leader()
   const next = servers.find((s) => s.name !== old.Node)
   const page = await (await browser.window(t)).newPage()
   await page.goto(`${servers[0].url}/ui/dc1/raft`)
-  const led = (name) => page.getByRole('row', {name: new RegExp(`^${name} leader`)})
-  await led(old.Node).waitFor()
-  const place = await page.getByRole('grid').boundingBox()
+  const leaderRow = (name) => page.getByRole('row', {name: new RegExp(`^${name} leader`)})
+  await leaderRow(old.Node).waitFor()
+  const box = await page.getByRole('grid').boundingBox()
 
   // By keyboard: select the server, transfer, confirm.
   await page.getByRole('grid').focus()
-  await until('the next leader to be selected', async () => {
+  await waitUntil('the next leader to be selected', async () => {
     if (await page.getByRole('row', {name: new RegExp(`^${next.name} `), selected: true}).count()) return true
     await page.keyboard.press('ArrowDown')
   })
-  assert.deepEqual(await page.getByRole('grid').boundingBox(), place, 'the buttons for a selected row move the rows')
+  assert.deepEqual(await page.getByRole('grid').boundingBox(), box, 'the buttons for a selected row move the rows')
   await page.keyboard.press('Shift+T')
   await page.getByRole('dialog').getByText(`Transfer leadership to ${next.name}?`).waitFor()
   await page.keyboard.press('Enter')
-  await led(next.name).waitFor()
+  await leaderRow(next.name).waitFor()
 })
 
-test('another datacenter has its own rights, and the footer of every page tells whether the agent responds', async (t) => {
-  const [address] = await loopback(1)
-  const near = new Agent(address, {name: 'near', settings: {datacenter: 'near', retry_join_wan: [guarded.address]}})
+test('another datacenter has its own permissions, and the footer of every page tells whether the agent responds', async (t) => {
+  const [address] = await reserveLoopbackAddresses(1)
+  const near = new Agent(address, {name: 'near', settings: {datacenter: 'near', retry_join_wan: [aclAgent.address]}})
   defer(t, () => near.kill())
   await near.start()
-  await guarded.api('PUT', 'catalog/register', {Node: 'box', Address: '10.9.9.9', Service: {Service: 'ledger', Port: 80}}, root)
-  await guarded.api('PUT', 'acl/policy', {Name: 'readers', Rules: 'service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }'}, root)
-  const reader = await guarded.api('PUT', 'acl/token', {Policies: [{Name: 'readers'}]}, root)
-  await until('the other datacenter', async () => (await near.api('GET', 'catalog/datacenters')).length === 2)
+  await aclAgent.api('PUT', 'catalog/register', {Node: 'box', Address: '10.9.9.9', Service: {Service: 'ledger', Port: 80}}, rootToken)
+  await aclAgent.api('PUT', 'acl/policy', {Name: 'readers', Rules: 'service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }'}, rootToken)
+  const reader = await aclAgent.api('PUT', 'acl/token', {Policies: [{Name: 'readers'}]}, rootToken)
+  await waitUntil('the other datacenter', async () => (await near.api('GET', 'catalog/datacenters')).length === 2)
 
   const window = await browser.window(t, {allow: /ERR_/})
   await window.addInitScript(([name, secret]) => location.protocol === 'http:' && sessionStorage.setItem(name, secret), [`ctl-token ${near.url}/ui/`, reader.SecretID])
   const page = await window.newPage()
   await page.goto(`${near.url}/ui/dc1/services/ledger/instances/box/ledger`)
-  await until('the act to be greyed', () => page.locator('button[aria-disabled=true]', {hasText: 'Deregister'}).getAttribute('title').then((why) => why?.includes('your token lacks service "ledger"')))
+  await waitUntil('the operation to be disabled', () => page.locator('button[aria-disabled=true]', {hasText: 'Deregister'}).getAttribute('title').then((why) => why?.includes('your token lacks service "ledger"')))
 
   await page.goto(`${near.url}/ui/near/dns`)
   await page.getByText('connected to near').waitFor()

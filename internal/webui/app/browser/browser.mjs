@@ -6,13 +6,13 @@ import {once} from 'node:events'
 import {createRequire} from 'node:module'
 import {delimiter, join} from 'node:path'
 import {chromium} from 'playwright-core'
-import {defer, patience} from './agents.mjs'
+import {defer, waitTimeoutMs} from './agents.mjs'
 
 /** A host name for which browsers do not offer the functions of secure contexts, as for addresses other than loopback. */
-export const plainHost = 'ctl.internal'
+export const insecureHost = 'ctl.internal'
 
 /** The path of Chromium: CHROMIUM, or the program in PATH. */
-function executable() {
+function findChromium() {
   if (process.env.CHROMIUM) return process.env.CHROMIUM
   for (const dir of (process.env.PATH ?? '').split(delimiter)) {
     for (const name of ['chromium', 'chromium-browser', 'google-chrome']) {
@@ -27,16 +27,16 @@ function executable() {
 
 /** Fails with all of the faults.
  * @param {string[]} faults @param {string} title */
-function none(faults, title) {
-  if (faults.length > 0) throw new Error([`${title}:`, ...faults].join('\n'))
+function assertNoProblems(problems, title) {
+  if (problems.length > 0) throw new Error([`${title}:`, ...problems].join('\n'))
 }
 
 /** Hosts that Chromium itself asks: for updates, the time, how to fill in forms, who is signed in to the browser, and for its search field. */
-const ofChromium = /^(https?:\/\/)?((update|content-autofill|optimizationguide-pa|safebrowsing)\.googleapis|(accounts|www|clients\d)\.google)\.com[:/]/
+const chromiumInternalHosts = /^(https?:\/\/)?((update|content-autofill|optimizationguide-pa|safebrowsing)\.googleapis|(accounts|www|clients\d)\.google)\.com[:/]/
 
 /** Chromium opens pages of its own for the suggestions below its address bar with each window, which take as long as the page to test. The
  * others are those that playwright turns off, because only the last list counts. */
-const withoutFeatures = ['WebUIOmniboxPopup', 'WebUIOmniboxAimPopup', 'AvoidUnnecessaryBeforeUnloadCheckSync', 'DestroyProfileOnBrowserClose', 'HttpsUpgrades',
+const disabledFeatures = ['WebUIOmniboxPopup', 'WebUIOmniboxAimPopup', 'AvoidUnnecessaryBeforeUnloadCheckSync', 'DestroyProfileOnBrowserClose', 'HttpsUpgrades',
   'HttpsFirstBalancedModeAutoEnable', 'LensOverlay', 'MediaRouter', 'PaintHolding', 'ThirdPartyStoragePartitioning', 'OptimizationHints', 'NetworkTimeServiceQuerying',
   'AimEnabled', 'PreconnectToSearch']
 
@@ -48,16 +48,16 @@ export class Browser {
   /** @param {{plain?: string, args?: string[]}} [options] plain is the address to which plainHost leads */
   async start({plain = '127.0.0.1', args = []} = {}) {
     // Requests to other hosts go to this proxy, also those of workers. Chromium never uses a proxy for loopback addresses.
-    const note = (req) => void (ofChromium.test(req.url) || this.foreign.push(`${req.method} ${req.url}`))
-    const trap = createServer((req, res) => { note(req); res.writeHead(403).end() })
-    trap.on('connect', (req, socket) => { note(req); socket.end('HTTP/1.1 403 Forbidden\r\n\r\n') })
+    const recordRequest = (req) => void (chromiumInternalHosts.test(req.url) || this.foreign.push(`${req.method} ${req.url}`))
+    const trap = createServer((req, res) => { recordRequest(req); res.writeHead(403).end() })
+    trap.on('connect', (req, socket) => { recordRequest(req); socket.end('HTTP/1.1 403 Forbidden\r\n\r\n') })
     trap.listen(0, '127.0.0.1').unref()
     await once(trap, 'listening')
     this.chromium = await chromium.launch({
-      executablePath: executable(), timeout: patience,
-      args: [`--proxy-server=http://127.0.0.1:${trap.address().port}`, `--proxy-bypass-list=${plainHost}`, `--host-resolver-rules=MAP ${plainHost} ${plain}`,
+      executablePath: findChromium(), timeout: waitTimeoutMs,
+      args: [`--proxy-server=http://127.0.0.1:${trap.address().port}`, `--proxy-bypass-list=${insecureHost}`, `--host-resolver-rules=MAP ${insecureHost} ${plain}`,
         '--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync',
-        `--disable-features=${withoutFeatures}`, ...args],
+        `--disable-features=${disabledFeatures}`, ...args],
     })
     return this
   }
@@ -111,7 +111,7 @@ export class Browser {
   /** @param {import('playwright-core').BrowserContextOptions} options */
   async #open(options) {
     const context = await this.chromium.newContext({viewport: {width: 1280, height: 800}, ...options})
-    context.setDefaultTimeout(patience)
+    context.setDefaultTimeout(waitTimeoutMs)
     /** @type {{page: import('playwright-core').Page | null, text: string}[]} */
     const problems = []
     context.on('console', (m) => {
@@ -126,8 +126,8 @@ export class Browser {
     const before = this.foreign.length
     defer(t, async (passed) => {
       await close(passed)
-      none(problems().map((p) => p.text).filter((text) => !allow?.test(text)), 'the pages caused errors')
-      none(this.foreign.slice(before), 'the pages sent requests to other hosts')
+      assertNoProblems(problems().map((p) => p.text).filter((text) => !allow?.test(text)), 'the pages caused errors')
+      assertNoProblems(this.foreign.slice(before), 'the pages sent requests to other hosts')
     })
   }
 }
@@ -140,13 +140,13 @@ const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core/
  * @param {string} name
  * @param {string[]} [rules] only these
  */
-export async function accessible(page, name, rules) {
+export async function assertAccessible(page, name, rules) {
   if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axeSource)
   const found = await page.evaluate(async (rules) => {
     const result = await window.axe.run(document, {resultTypes: ['violations'], ...(rules ? {runOnly: {type: 'rule', values: rules}} : {})})
     return result.violations.flatMap((v) => v.nodes.map((n) => `${v.impact} ${v.id}: ${n.target.join(' ')}: ${n.failureSummary?.split('\n').slice(1).join('; ') ?? v.help}`))
   }, rules)
-  none(found, `accessibility of ${name}`)
+  assertNoProblems(found, `accessibility of ${name}`)
 }
 
 /**
@@ -155,16 +155,16 @@ export async function accessible(page, name, rules) {
  * @param {string} [prefix] begins and ends with a slash
  * @param {RegExp} [refused] addresses that it refuses
  */
-export async function reverseProxy(target, prefix = '/', refused = /^$/) {
+export async function startReverseProxy(target, prefix = '/', blocked = /^$/) {
   const state = {streams: 0, most: 0, connections: 0, url: '', close: () => {}}
   const server = createServer((req, res) => {
     if (!req.url?.startsWith(prefix)) return res.writeHead(404).end('not below the prefix')
-    if (refused.test(req.url)) return res.writeHead(403).end()
+    if (blocked.test(req.url)) return res.writeHead(403).end()
     const stream = req.url.includes('/v1/ctl/stream')
     if (stream) state.most = Math.max(state.most, ++state.streams)
-    const upstream = request(new URL(`/${req.url.slice(prefix.length)}`, target), {method: req.method, headers: req.headers}, (answer) => {
-      res.writeHead(answer.statusCode ?? 502, answer.headers)
-      answer.pipe(res)
+    const upstream = request(new URL(`/${req.url.slice(prefix.length)}`, target), {method: req.method, headers: req.headers}, (response) => {
+      res.writeHead(response.statusCode ?? 502, response.headers)
+      response.pipe(res)
     })
     upstream.on('error', () => res.destroy())
     res.on('close', () => { if (stream) state.streams--; upstream.destroy() })

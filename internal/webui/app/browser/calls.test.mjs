@@ -1,7 +1,7 @@
 // Calls between services of the mesh.
 import {agent, browser, test} from './shared.mjs'
 
-test('calls: why they fail, until they work', async (t) => {
+test('topology: why traffic fails, until it works', async (t) => {
   const register = (name, upstreams = []) => agent.api('PUT', 'catalog/register', {
     Node: 'shop1', Address: '10.0.0.9', Service: {Service: `${name}-proxy`, Kind: 'connect-proxy', Port: 21000, Proxy: {DestinationServiceName: name, Upstreams: upstreams}},
   })

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict'
 import {execFile} from 'node:child_process'
 import {promisify} from 'node:util'
-import {patience} from './agents.mjs'
+import {waitTimeoutMs} from './agents.mjs'
 import {agent, browser, test} from './shared.mjs'
 
-test('functions', async (t) => {
+test('unit tests', async (t) => {
   const tools = new URL('../../../../scripts/tools', import.meta.url).pathname
   // The time includes downloading and compiling esbuild on a new machine.
-  const {stdout: script} = await promisify(execFile)(process.env.GO ?? 'go', ['run', '-C', tools, './webui', '-tests'], {maxBuffer: 1 << 26, timeout: 4 * patience})
+  const {stdout: script} = await promisify(execFile)(process.env.GO ?? 'go', ['run', '-C', tools, './webui', '-tests'], {maxBuffer: 1 << 26, timeout: 4 * waitTimeoutMs})
   const page = await browser.page(t, {allow: /favicon/})
   await page.goto(`${agent.url}/v1/status/leader`)
   await page.addScriptTag({type: 'module', content: script})
@@ -16,5 +16,5 @@ test('functions', async (t) => {
   const {passed, failures} = await page.evaluate(() => window.tested)
   assert.deepEqual(failures, [])
   assert.ok(passed > 0, 'there are no tests')
-  t.diagnostic(`${passed} tests of functions passed`)
+  t.diagnostic(`${passed} unit tests passed`)
 })

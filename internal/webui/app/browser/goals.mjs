@@ -4,19 +4,19 @@
 import {loadavg} from 'node:os'
 import {parseArgs} from 'node:util'
 import {setTimeout as delay} from 'node:timers/promises'
-import {Agent, loopback} from './agents.mjs'
-import {Browser, reverseProxy} from './browser.mjs'
+import {Agent, reserveLoopbackAddresses} from './agents.mjs'
+import {Browser, startReverseProxy} from './browser.mjs'
 
 const {values: options} = parseArgs({args: process.argv.slice(2).map((a) => a.replace(/^-(?=\w\w)/, '--')), options: {minutes: {type: 'string', default: '1'}}})
 const count = 5000
-const name = (i) => `service-${String(i).padStart(4, '0')}`
+const serviceName = (i) => `service-${String(i).padStart(4, '0')}`
 
 /** @param {number[]} values @param {number} share */
 const quantile = (values, share) => values.toSorted((a, b) => a - b)[Math.ceil(values.length * share) - 1]
 const median = (values) => quantile(values, 0.5)
 
 /** Calls measure five times, and returns the results. @template T @param {(run: number) => Promise<T>} measure */
-async function five(measure) {
+async function measureFiveTimes(measure) {
   const results = []
   for (let run = 0; run < 5; run++) results.push(await measure(run))
   return results
@@ -24,7 +24,7 @@ async function five(measure) {
 
 let missed = false
 /** Prints a result, with all values of which it is the median. */
-function report(what, values, goal, unit = '') {
+function reportResult(what, values, goal, unit = '') {
   const value = median(values), met = value <= goal, text = (v) => v.toFixed(unit === 'MB' ? 1 : 0)
   missed ||= !met
   console.log(`${met ? '✓' : '✕'} ${what.padEnd(44)} ${text(value).padStart(5)} ${unit.padEnd(2)}  goal ${String(goal).padEnd(4)} ${values.length > 1 ? `of ${values.map(text).join(' ')}` : ''}`)
@@ -36,89 +36,89 @@ function report(what, values, goal, unit = '') {
  * @param {string} text
  * @param {string} [gone]
  */
-const painted = (page, text, gone) => page.evaluate(([text, gone]) => new Promise((done) => {
+const waitForPaint = (page, text, absent) => page.evaluate(([text, absent]) => new Promise((done) => {
   const look = () => {
     const shown = document.querySelector('main')?.textContent ?? ''
-    if (shown.includes(text) && !(gone && shown.includes(gone))) requestAnimationFrame(() => done(performance.timeOrigin + performance.now()))
+    if (shown.includes(text) && !(absent && shown.includes(absent))) requestAnimationFrame(() => done(performance.timeOrigin + performance.now()))
     else requestAnimationFrame(look)
   }
   look()
-}), [text, gone])
+}), [text, absent])
 
 /** Opens a window that notes when a key is pressed. */
-async function open(browser) {
+async function openWindow(browser) {
   const context = await browser.chromium.newContext({viewport: {width: 1280, height: 800}})
   await context.addInitScript(() => addEventListener('keydown', (e) => (window.pressed = performance.timeOrigin + e.timeStamp), true))
   return {context, page: await context.newPage()}
 }
 
 /** Presses a key, and returns the time until the page shows a text. */
-async function press(page, key, text, gone) {
-  const shown = painted(page, text, gone)
+async function measureKeyPress(page, key, text, absent) {
+  const shown = waitForPaint(page, text, absent)
   await page.keyboard.press(key)
   return (await shown) - (await page.evaluate(() => window.pressed))
 }
 
-const [address] = await loopback(1)
+const [address] = await reserveLoopbackAddresses(1)
 const agent = await new Agent(address, {dev: true}).start()
 const browser = await new Browser().start()
 try {
-  await agent.register(Array.from({length: count}, (_, i) => ({name: name(i), node: `node-${i % 50}`, tags: ['v1'], status: i % 100 ? 'passing' : 'critical', output: 'HTTP 200'})))
+  await agent.register(Array.from({length: count}, (_, i) => ({name: serviceName(i), node: `node-${i % 50}`, tags: ['v1'], status: i % 100 ? 'passing' : 'critical', output: 'HTTP 200'})))
   console.log(`${count} services, load average ${loadavg()[0].toFixed(1)}`)
 
-  report('first visit until the rows are shown', await five(async () => {
-    const {context, page} = await open(browser)
+  reportResult('first visit until the rows are shown', await measureFiveTimes(async () => {
+    const {context, page} = await openWindow(browser)
     await page.goto(`${agent.url}/ui/dc1/services`, {waitUntil: 'commit'})
-    const time = (await painted(page, name(0))) - (await page.evaluate(() => performance.timeOrigin))
+    const time = (await waitForPaint(page, serviceName(0))) - (await page.evaluate(() => performance.timeOrigin))
     await context.close()
     return time
   }), 500, 'ms')
 
-  const proxy = await reverseProxy(agent.url)
-  const {context, page} = await open(browser)
+  const proxy = await startReverseProxy(agent.url)
+  const {context, page} = await openWindow(browser)
   await page.goto(`${proxy.url}ui/dc1/services`)
-  await painted(page, name(0))
+  await waitForPaint(page, serviceName(0))
   await delay(3000) // until the other pages are loaded
 
-  const writes = await five(async (run) => {
+  const writes = await measureFiveTimes(async (run) => {
     const times = []
     for (let i = 0; i < 100; i++) {
-      const tag = `<${run}-${i}>`, shown = painted(page, tag)
+      const tag = `<${run}-${i}>`, shown = waitForPaint(page, tag)
       await page.evaluate(() => 0) // now the page looks for the tag
       const start = Date.now()
-      await agent.register([{name: name(0), node: 'node-0', tags: [tag], status: 'critical'}])
+      await agent.register([{name: serviceName(0), node: 'node-0', tags: [tag], status: 'critical'}])
       times.push((await shown) - start)
     }
     return times
   })
-  report('write to pixels, median of 100', writes.map(median), 50, 'ms')
-  report('write to pixels, 99 % of 100', writes.map((times) => quantile(times, 0.99)), 150, 'ms')
+  reportResult('write to pixels, median of 100', writes.map(median), 50, 'ms')
+  reportResult('write to pixels, 99 % of 100', writes.map((times) => quantile(times, 0.99)), 150, 'ms')
 
-  report('key to pixels in the filter', await five(async () => {
+  reportResult('key to pixels in the filter', await measureFiveTimes(async () => {
     await page.keyboard.press('/')
     await page.keyboard.insertText('service-49')
-    await painted(page, name(4900), name(0))
-    const time = await press(page, '9', name(4990), name(4900))
+    await waitForPaint(page, serviceName(4900), serviceName(0))
+    const time = await measureKeyPress(page, '9', serviceName(4990), serviceName(4900))
     await page.keyboard.press('ControlOrMeta+a')
     await page.keyboard.press('Delete')
-    await painted(page, name(0))
+    await waitForPaint(page, serviceName(0))
     await page.keyboard.press('Escape')
     return time
   }), 50, 'ms')
 
   const nodes = [], services = []
   for (let run = 0; run < 5; run++) {
-    nodes.push(await press(page, '4', 'node-1', name(1000)))
-    services.push(await press(page, '3', name(1000)))
+    nodes.push(await measureKeyPress(page, '4', 'node-1', serviceName(1000)))
+    services.push(await measureKeyPress(page, '3', serviceName(1000)))
   }
-  report('services to nodes', nodes, 50, 'ms')
-  report('nodes to services', services, 50, 'ms')
+  reportResult('services to nodes', nodes, 50, 'ms')
+  reportResult('nodes to services', services, 50, 'ms')
 
   const tabs = await Promise.all(Array.from({length: 8}, () => context.newPage()))
   for (const tab of tabs) await tab.goto(`${proxy.url}ui/dc1/services`)
   await delay(8000) // until the connections of the first requests are closed
-  report('streams of 9 tabs', [proxy.streams], 1)
-  report('connections of 9 tabs', [proxy.connections], 2)
+  reportResult('streams of 9 tabs', [proxy.streams], 1)
+  reportResult('connections of 9 tabs', [proxy.connections], 2)
   for (const tab of tabs) await tab.close()
 
   // Heap of the tab after a garbage collection, before and after many changes.
@@ -133,7 +133,7 @@ try {
     const end = Date.now() + minutes * 60_000
     for (let i = 0; Date.now() < end; i++) {
       const next = Date.now() + 1000
-      await agent.register(Array.from({length: 100}, (_, j) => ({name: name((i * 100 + j) % count), node: `node-${((i * 100 + j) % count) % 50}`, tags: [`change-${i}`]})))
+      await agent.register(Array.from({length: 100}, (_, j) => ({name: serviceName((i * 100 + j) % count), node: `node-${((i * 100 + j) % count) % 50}`, tags: [`change-${i}`]})))
       await delay(Math.max(0, next - Date.now()))
     }
   }
@@ -141,8 +141,8 @@ try {
   const before = await heap()
   await churn(Number(options.minutes))
   const after = await heap()
-  report(`memory after ${options.minutes} min of 100 changes/s`, [after], 150, 'MB')
-  report('growth of the memory in this time', [after - before], 5, 'MB')
+  reportResult(`memory after ${options.minutes} min of 100 changes/s`, [after], 150, 'MB')
+  reportResult('growth of the memory in this time', [after - before], 5, 'MB')
   proxy.close()
 } finally {
   await browser.stop()

@@ -1,20 +1,20 @@
 // Keys: the tree, the editor, acts on several keys, and writers that meet.
 import assert from 'node:assert/strict'
 import {readFileSync} from 'node:fs'
-import {until} from './agents.mjs'
+import {waitUntil} from './agents.mjs'
 import {agent, browser, hostile, test} from './shared.mjs'
 
-const address = (key) => `${agent.url}/ui/dc1/kv/${encodeURIComponent(key)}/edit`
-const put = (key, value) => agent.api('PUT', `kv/${encodeURIComponent(key)}`, value)
+const editURL = (key) => `${agent.url}/ui/dc1/kv/${encodeURIComponent(key)}/edit`
+const putKey = (key, value) => agent.api('PUT', `kv/${encodeURIComponent(key)}`, value)
 
 /** Returns the value of a key. */
-async function value(key) {
+async function readValue(key) {
   const [row] = await agent.api('GET', `kv/${encodeURIComponent(key)}`)
   return Buffer.from(row.Value ?? '', 'base64').toString()
 }
 
 test('a key is found in the tree, edited and saved with the keyboard alone', async (t) => {
-  await put('tree/app/mode', 'slow\r\nsafe\r\n')
+  await putKey('tree/app/mode', 'slow\r\nsafe\r\n')
   const page = await browser.page(t)
   await page.goto(`${agent.url}/ui/dc1/kv/`)
   await page.getByRole('row', {name: /tree\/$/}).waitFor()
@@ -30,7 +30,7 @@ test('a key is found in the tree, edited and saved with the keyboard alone', asy
   await page.keyboard.press('Control+Home')
   await page.keyboard.type('very ')
   await page.keyboard.press('Control+s')
-  await until('the saved value', async () => (await value('tree/app/mode')) === 'very slow\r\nsafe\r\n')
+  await waitUntil('the saved value', async () => (await readValue('tree/app/mode')) === 'very slow\r\nsafe\r\n')
   await page.keyboard.press('Escape')
   await field.waitFor({state: 'detached'})
   await page.keyboard.press('Escape')
@@ -39,10 +39,10 @@ test('a key is found in the tree, edited and saved with the keyboard alone', asy
 
 test('two windows change a key: no line is lost', async (t) => {
   const lines = (changed = {}) => ['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((line, i) => changed[i] ?? line).join('\n')
-  await put('conflict', lines())
+  await putKey('conflict', lines())
   const [first, second] = await Promise.all([browser.window(t), browser.window(t)].map(async (window) => (await window).newPage()))
   const edit = async (page) => {
-    await page.goto(address('conflict'))
+    await page.goto(editURL('conflict'))
     await page.getByRole('button', {name: /^Edit/}).click()
     return page.getByRole('textbox', {name: 'Value of conflict'})
   }
@@ -58,20 +58,20 @@ test('two windows change a key: no line is lost', async (t) => {
   await merged.waitFor()
   assert.equal(await merged.isDisabled(), true)
   assert.equal(await first.getByRole('button', {name: /^Save/}).getAttribute('aria-disabled'), 'true')
-  assert.equal(await value('conflict'), lines({0: 'their a', 3: 'their d'}), 'nothing is written before the choice')
+  assert.equal(await readValue('conflict'), lines({0: 'their a', 3: 'their d'}), 'nothing is written before the choice')
   await first.getByRole('button', {name: 'Both', exact: true}).click()
   await merged.click()
   const all = lines({0: 'their a\nmy a', 3: 'their d', 6: 'my g'})
   assert.equal(await mine.inputValue(), all)
   await mine.press('Control+s')
-  await until('the merged value', async () => (await value('conflict')) === all)
-  await until('the other window to follow', async () => (await theirs.inputValue()) === all)
+  await waitUntil('the merged value', async () => (await readValue('conflict')) === all)
+  await waitUntil('the other window to follow', async () => (await theirs.inputValue()) === all)
 })
 
 test('a change that the page does not know yet is not overwritten', async (t) => {
-  await put('unknown', 'first\n')
+  await putKey('unknown', 'first\n')
   const page = await browser.page(t, {allow: /409/})
-  await page.goto(address('unknown'))
+  await page.goto(editURL('unknown'))
   await page.getByRole('button', {name: /^Edit/}).click()
   const field = page.getByRole('textbox', {name: 'Value of unknown'})
   await field.fill('mine\n')
@@ -83,19 +83,19 @@ test('a change that the page does not know yet is not overwritten', async (t) =>
     field.dispatchEvent(new KeyboardEvent('keydown', {key: 's', ctrlKey: true, bubbles: true, cancelable: true}))
   }, `${agent.url}/v1/kv/unknown`)
   await page.getByRole('button', {name: 'Use merged'}).waitFor()
-  assert.equal(await value('unknown'), 'theirs\n')
+  assert.equal(await readValue('unknown'), 'theirs\n')
 })
 
 test('a deleted key can be restored, with its flags', async (t) => {
   await agent.api('PUT', 'kv/undo%2Fone?flags=18446744073709551615', 'value')
   const page = await browser.page(t)
-  await page.goto(address('undo/one'))
+  await page.goto(editURL('undo/one'))
   await page.getByRole('button', {name: 'Delete', exact: true}).click()
-  await until('the deletion', async () => (await fetch(`${agent.url}/v1/kv/undo/one`)).status === 404)
+  await waitUntil('the deletion', async () => (await fetch(`${agent.url}/v1/kv/undo/one`)).status === 404)
   await page.getByRole('button', {name: /^Undo/}).click()
   // Not parsed: JSON.parse would round the flags.
   const restored = async () => /"Flags": ?18446744073709551615,/.test(await (await fetch(`${agent.url}/v1/kv/undo/one`)).text())
-  await until('the key with its flags', restored)
+  await waitUntil('the key with its flags', restored)
 
   // Deleted in the tree, where it was the last key of its prefix: no other prefix is selected. The list of deleted keys has it.
   await page.goto(`${agent.url}/ui/dc1/kv/undo%2F`)
@@ -106,7 +106,7 @@ test('a deleted key can be restored, with its flags', async (t) => {
   assert.equal(await page.getByRole('row', {selected: true}).count(), 0)
   await page.getByRole('button', {name: 'Deleted keys…'}).click()
   await page.getByRole('listitem').filter({hasText: 'undo/one'}).getByRole('button', {name: 'Restore'}).click()
-  await until('the restored key', restored)
+  await waitUntil('the restored key', restored)
 })
 
 test('a key whose name browsers resolve in paths is edited, deleted and restored', async (t) => {
@@ -120,20 +120,20 @@ test('a key whose name browsers resolve in paths is edited, deleted and restored
     await page.keyboard.press('e')
     await page.getByRole('textbox', {name: `Value of ${key}`}).fill('second')
     await page.keyboard.press('Control+s')
-    await until('the saved value', async () => (await read()).Value === Buffer.from('second').toString('base64'))
+    await waitUntil('the saved value', async () => (await read()).Value === Buffer.from('second').toString('base64'))
     await page.keyboard.press('Escape')
     await page.getByRole('button', {name: 'Delete', exact: true}).click()
-    await until('the deletion', async () => !(await read()).CreateIndex)
+    await waitUntil('the deletion', async () => !(await read()).CreateIndex)
     await page.goto(`${agent.url}/ui/dc1/kv/`)
     await page.getByRole('button', {name: 'Deleted keys…'}).click()
     await page.getByRole('listitem').filter({has: page.getByRole('link', {name: key, exact: true})}).getByRole('button', {name: 'Restore'}).click()
-    await until('the restored value', async () => (await read()).Value === Buffer.from('second').toString('base64'))
+    await waitUntil('the restored value', async () => (await read()).Value === Buffer.from('second').toString('base64'))
   }
 })
 
-test('a prefix is renamed as a whole, and leaves its neighbours alone', async (t) => {
+test('a prefix is renamed as a whole, and leaves its neighbors alone', async (t) => {
   // The first prefix of all: keys of other tests would move its rows.
-  for (const key of ['+names/old/a', '+names/old/b/c', '+names/older']) await put(key, key)
+  for (const key of ['+names/old/a', '+names/old/b/c', '+names/older']) await putKey(key, key)
   const page = await browser.page(t, {allow: /404/}) // of the question whether there are keys below +names/new/
   await page.goto(`${agent.url}/ui/dc1/kv/%2Bnames%2F`)
   await page.getByRole('row', {name: /config\/$/}).waitFor() // the last level to arrive
@@ -146,13 +146,13 @@ test('a prefix is renamed as a whole, and leaves its neighbours alone', async (t
   await page.keyboard.press('Enter')
   await page.getByRole('dialog').getByText('ctl kv mv -recurse +names/old/ +names/new/').waitFor()
   await page.getByRole('dialog').getByRole('button', {name: 'Rename'}).click()
-  await until('the new names', async () => (await agent.api('GET', 'kv/%2Bnames/new/?keys')).length === 2)
+  await waitUntil('the new names', async () => (await agent.api('GET', 'kv/%2Bnames/new/?keys')).length === 2)
   assert.deepEqual(await agent.api('GET', 'kv/%2Bnames/old?keys'), ['+names/older'])
 })
 
 test('exported keys can be imported', async (t) => {
-  await put('copies/a', 'one')
-  await put('copies/b', '\u0000binary')
+  await putKey('copies/a', 'one')
+  await putKey('copies/b', '\u0000binary')
   const page = await browser.page(t)
   let file = ''
   page.on('filechooser', (chooser) => chooser.setFiles(file))
@@ -163,22 +163,22 @@ test('exported keys can be imported', async (t) => {
   file = await (await downloading).path()
   assert.equal(JSON.parse(readFileSync(file, 'utf8')).length, 2)
   await agent.api('DELETE', 'kv/copies/a')
-  await put('copies/b', 'changed')
+  await putKey('copies/b', 'changed')
   await page.keyboard.press('I')
   await page.getByText('1 existing key overwritten').waitFor()
   await page.getByRole('dialog').getByRole('button', {name: 'Import'}).click()
-  await until('the imported keys', async () => (await value('copies/b')) === '\u0000binary' && (await value('copies/a')) === 'one')
+  await waitUntil('the imported keys', async () => (await readValue('copies/b')) === '\u0000binary' && (await readValue('copies/a')) === 'one')
 })
 
 test('keys with difficult names and values are shown as they are', async (t) => {
   const names = ['..', 'a//b', `hostile/${hostile.markup}`, `hostile/${hostile.direction}`, 'hostile/100%']
   for (const Key of names) await agent.api('PUT', 'txn', [{KV: {Verb: 'set', Key, Value: Buffer.from(hostile.script).toString('base64')}}])
-  await put('hostile/binary', '\u0000\u0001')
-  await put('hostile/password', 'hunter2')
-  await put('hostile/', 'the value of a prefix')
+  await putKey('hostile/binary', '\u0000\u0001')
+  await putKey('hostile/password', 'hunter2')
+  await putKey('hostile/', 'the value of a prefix')
   const page = await browser.page(t)
   for (const key of names) {
-    await page.goto(key === '..' ? `${agent.url}/ui/dc1/kv?key=..` : address(key))
+    await page.goto(key === '..' ? `${agent.url}/ui/dc1/kv?key=..` : editURL(key))
     await page.getByRole('article').getByText(hostile.script).waitFor()
     await page.keyboard.press('e')
     assert.equal(await page.getByRole('article').getByRole('textbox').inputValue(), hostile.script, key)
@@ -187,10 +187,10 @@ test('keys with difficult names and values are shown as they are', async (t) => 
   await page.goto(`${agent.url}/ui/dc1/kv/hostile%2F`)
   await page.getByRole('link', {name: 'Show it'}).click()
   await page.getByRole('article').getByText('the value of a prefix').waitFor()
-  await page.goto(address('hostile/binary'))
+  await page.goto(editURL('hostile/binary'))
   await page.getByText('00000000  00 01').waitFor()
   assert.equal(await page.getByRole('button', {name: /^Edit/}).getAttribute('aria-disabled'), 'true')
-  await page.goto(address('hostile/password'))
+  await page.goto(editURL('hostile/password'))
   await page.getByText('The value is covered').waitFor()
   assert.equal(await page.getByText('hunter2').count(), 0)
   await page.getByRole('button', {name: 'Show it'}).click()

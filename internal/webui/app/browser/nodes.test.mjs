@@ -1,6 +1,6 @@
 // Acts on nodes, and the answers of DNS.
 import assert from 'node:assert/strict'
-import {until} from './agents.mjs'
+import {waitUntil} from './agents.mjs'
 import {agent, browser, test} from './shared.mjs'
 
 test('a node is put into maintenance with a reason, and undo ends it', async (t) => {
@@ -12,9 +12,9 @@ test('a node is put into maintenance with a reason, and undo ends it', async (t)
   await page.getByRole('dialog').getByRole('textbox').fill('new disk')
   await page.keyboard.press('Enter')
   await page.getByRole('row', {name: /^n1 .*new disk/}).waitFor()
-  await until('the check of the maintenance mode', maintained)
+  await waitUntil('the check of the maintenance mode', maintained)
   await page.getByRole('button', {name: 'Undo'}).click()
-  await until('the end of the maintenance', async () => !(await maintained()))
+  await waitUntil('the end of the maintenance', async () => !(await maintained()))
   await page.getByRole('row', {name: /^n1 .*new disk/}).waitFor({state: 'detached'})
 
   // A message about the end replaces that about the beginning.
@@ -40,7 +40,7 @@ test('a node without an agent is deregistered, one with an agent is not', async 
 
   await page.goto(`${agent.url}/ui/dc1/nodes/n1`)
   const button = page.getByRole('button', {name: /^Deregister…/})
-  await until('the button to be greyed', async () => (await button.getAttribute('aria-disabled')) === 'true')
+  await waitUntil('the button to be disabled', async () => (await button.getAttribute('aria-disabled')) === 'true')
   assert.match(await button.getAttribute('title'), /is alive and would register it again/)
 })
 

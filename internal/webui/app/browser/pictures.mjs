@@ -2,12 +2,12 @@
 //   ctl demo scripts/browser.sh pictures docs/images
 import {writeFile} from 'node:fs/promises'
 import {join} from 'node:path'
-import {until} from './agents.mjs'
+import {waitUntil} from './agents.mjs'
 import {Browser} from './browser.mjs'
 
 /** What a picture shows: a path below /ui/demo/, a text that appears when its data has arrived, its height, and further steps.
  * @type {{name: string, path: string, shows: string, height: number, then?: (page: import('playwright-core').Page) => Promise<unknown>}[]} */
-const pictures = [
+const screenshots = [
   {name: 'overview', path: 'overview', shows: 'fraud-detection', height: 720},
   {name: 'services', path: 'services', shows: 'recommendations', height: 520},
   {name: 'instance', path: 'services/orders/instances/app1/orders', shows: 'pool exhausted', height: 520},
@@ -31,20 +31,20 @@ try {
     const context = await browser.chromium.newContext({colorScheme, reducedMotion: 'reduce'})
     const page = await context.newPage()
     const session = await context.newCDPSession(page)
-    for (const picture of pictures) {
-      await page.setViewportSize({width: 1200, height: picture.height})
-      await page.goto(`${agent}/ui/demo/${picture.path}`)
-      await page.locator('main').getByText(picture.shows).first().waitFor()
-      await picture.then?.(page)
+    for (const screenshot of screenshots) {
+      await page.setViewportSize({width: 1200, height: screenshot.height})
+      await page.goto(`${agent}/ui/demo/${screenshot.path}`)
+      await page.locator('main').getByText(screenshot.shows).first().waitFor()
+      await screenshot.then?.(page)
       // The text must not change for a second, apart from its digits.
       let last = '', since = 0
-      await until(`${picture.name} without changes`, async () => {
+      await waitUntil(`${screenshot.name} without changes`, async () => {
         const text = (await page.locator('body').innerText()).replace(/\d/g, '0')
         if (text !== last) [last, since] = [text, Date.now()]
         return Date.now() - since > 1000
       })
       const {data} = await session.send('Page.captureScreenshot', {format: 'webp', quality: 90})
-      await writeFile(join(dir, `ui-${picture.name}-${colorScheme}.webp`), Buffer.from(data, 'base64'))
+      await writeFile(join(dir, `ui-${screenshot.name}-${colorScheme}.webp`), Buffer.from(data, 'base64'))
     }
     await context.close()
   }

@@ -1,10 +1,10 @@
 // Prints each test with its seconds, and the errors of failed ones.
 import {inspect} from 'node:util'
 
-const seconds = (ms) => `${(ms / 1000).toFixed(1).padStart(5)} s`
+const formatSeconds = (ms) => `${(ms / 1000).toFixed(1).padStart(5)} s`
 
 export default async function* (events) {
-  const begun = Date.now()
+  const startedAt = Date.now()
   let passed = 0
   const failed = []
   for await (const {type, data} of events) {
@@ -12,15 +12,15 @@ export default async function* (events) {
     const suite = data.details?.type === 'suite'
     if (type === 'test:pass' && !suite) {
       passed++
-      yield `✔ ${seconds(data.details.duration_ms)}  ${data.name}\n`
+      yield `✔ ${formatSeconds(data.details.duration_ms)}  ${data.name}\n`
     }
     if (type !== 'test:fail') continue
     const {error} = data.details
     // If the agents or the browser do not start, that is the error of the suite, and its tests are cancelled.
     if (error.failureType === 'subtestsFailed' || error.failureType === 'cancelledByParent') continue
     failed.push(data.name)
-    yield `✖ ${seconds(data.details.duration_ms)}  ${data.name}\n${inspect(error.cause ?? error).replace(/^/gm, '    ')}\n`
+    yield `✖ ${formatSeconds(data.details.duration_ms)}  ${data.name}\n${inspect(error.cause ?? error).replace(/^/gm, '    ')}\n`
   }
-  yield `${passed} passed, ${failed.length} failed, in ${seconds(Date.now() - begun).trim()}\n`
+  yield `${passed} passed, ${failed.length} failed, in ${formatSeconds(Date.now() - startedAt).trim()}\n`
   for (const name of failed) yield `failed: ${name}\n`
 }

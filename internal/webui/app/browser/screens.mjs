@@ -5,7 +5,7 @@
  * @property {string} name
  * @property {string} path below /ui/; {NAME} stands for an ID of shared.mjs
  * @property {string | RegExp} shows a text that appears when the data has arrived
- * @property {boolean} [guarded] the agent has access control
+ * @property {boolean} [acl] use the agent with ACLs enabled
  * @property {RegExp} [allow] errors in the console that are expected
  */
 
@@ -21,7 +21,7 @@ export const screens = [
   {name: 'nodes', path: 'dc1/nodes', shows: 'app1'},
   {name: 'node', path: 'dc1/nodes/app2', shows: 'HTTP 500'},
   {name: 'events', path: 'dc1/events', shows: 'mail'},
-  {name: 'raft', path: 'dc1/raft', shows: /^leader$/, guarded: true},
+  {name: 'raft', path: 'dc1/raft', shows: /^leader$/, acl: true},
   {name: 'DNS', path: 'dc1/dns?name=billing.service.consul', shows: 'dig @'},
   {name: 'datacenters', path: 'dc1/datacenters', shows: 'dc1'},
   {name: 'settings', path: 'settings', shows: 'Stored in this browser'},
@@ -30,16 +30,16 @@ export const screens = [
   {name: 'keys', path: 'dc1/kv', shows: 'config'},
   {name: 'key', path: 'dc1/kv/config/billing/limits.json', shows: 'invoices'},
   {name: 'access control, off', path: 'dc1/acls/tokens', shows: 'Access control is off'},
-  {name: 'tokens', path: 'dc1/acls/tokens', shows: 'deploy', guarded: true},
-  {name: 'policies', path: 'dc1/acls/policies', shows: 'builders', guarded: true},
-  {name: 'roles', path: 'dc1/acls/roles', shows: 'operators', guarded: true},
-  {name: 'auth methods', path: 'dc1/acls/auth-methods', shows: 'ci', guarded: true},
-  {name: 'may this token do that', path: 'dc1/acls/check', shows: 'May this token do that?', guarded: true},
-  {name: 'token', path: 'dc1/acls/tokens/{token}', shows: 'key_prefix "build/"', guarded: true},
-  {name: 'policy', path: 'dc1/acls/policies/{policy}', shows: 'key_prefix "build/"', guarded: true},
-  {name: 'role', path: 'dc1/acls/roles/{role}', shows: 'service web', guarded: true},
-  {name: 'auth method', path: 'dc1/acls/auth-methods/ci', shows: 'role operators', guarded: true},
-  {name: 'answer of an intention', path: 'dc1/intentions?from=web&to=billing', shows: 'because of the intention', guarded: true},
-  {name: 'configuration entry', path: 'dc1/config/service-defaults/web', shows: '"http"', guarded: true},
-  {name: 'new configuration entry', path: 'dc1/config/service-resolver/none', shows: 'does not exist yet', guarded: true, allow: /404/},
+  {name: 'tokens', path: 'dc1/acls/tokens', shows: 'deploy', acl: true},
+  {name: 'policies', path: 'dc1/acls/policies', shows: 'builders', acl: true},
+  {name: 'roles', path: 'dc1/acls/roles', shows: 'operators', acl: true},
+  {name: 'auth methods', path: 'dc1/acls/auth-methods', shows: 'ci', acl: true},
+  {name: 'may this token do that', path: 'dc1/acls/check', shows: 'May this token do that?', acl: true},
+  {name: 'token', path: 'dc1/acls/tokens/{token}', shows: 'key_prefix "build/"', acl: true},
+  {name: 'policy', path: 'dc1/acls/policies/{policy}', shows: 'key_prefix "build/"', acl: true},
+  {name: 'role', path: 'dc1/acls/roles/{role}', shows: 'service web', acl: true},
+  {name: 'auth method', path: 'dc1/acls/auth-methods/ci', shows: 'role operators', acl: true},
+  {name: 'answer of an intention', path: 'dc1/intentions?from=web&to=billing', shows: 'because of the intention', acl: true},
+  {name: 'configuration entry', path: 'dc1/config/service-defaults/web', shows: '"http"', acl: true},
+  {name: 'new configuration entry', path: 'dc1/config/service-resolver/none', shows: 'does not exist yet', acl: true, allow: /404/},
 ]

@@ -1,11 +1,11 @@
 // What holds for every screen.
 import assert from 'node:assert/strict'
-import {accessible} from './browser.mjs'
-import {agent, browser, guarded, hostile, ids, root, test} from './shared.mjs'
+import {assertAccessible} from './browser.mjs'
+import {agent, browser, aclAgent, hostile, ids, rootToken, test} from './shared.mjs'
 import {screens} from './screens.mjs'
 
 /** Traces of texts that the page used as HTML or shows as they are. */
-const traces = () => [
+const findInjectionTraces = () => [
   document.title === 'ran' && 'a script ran',
   document.querySelector('img[src="x"]') && 'a name became an element',
   document.querySelector('a[href^="javascript:" i]') && 'a link runs a script',
@@ -27,7 +27,7 @@ test('hostile names stay text on the pages of what has them', async (t) => {
   for (const path of [`services/${name}`, `services/${name}/instances/app3/${name}`, `services/${name}/calls`, `services/${name}/calls/billing`, `nodes/${name}`, `intentions?from=${name}&to=billing`, `services?filter=${name}`]) {
     await page.goto(`${agent.url}/ui/dc1/${path}`)
     await page.locator('main').getByText(hostile.markup).first().waitFor()
-    assert.deepEqual(await page.evaluate(traces), [], path)
+    assert.deepEqual(await page.evaluate(findInjectionTraces), [], path)
   }
 
   // Browsers resolve this name in paths.
@@ -40,15 +40,15 @@ test('hostile names stay text on the pages of what has them', async (t) => {
   await page.getByRole('row', {name: /:7009/}).waitFor()
 })
 
-test('the policy of the pages refuses scripts, pictures and requests from elsewhere', async (t) => {
+test('the content security policy blocks scripts, images and requests from elsewhere', async (t) => {
   const page = await (await browser.window(t, {allow: /Content Security Policy|Trusted/})).newPage()
   await page.goto(`${agent.url}/ui/dc1/services`)
-  const refused = await page.evaluate(async () => {
-    const refused = new Set()
-    addEventListener('securitypolicyviolation', (e) => refused.add(e.effectiveDirective))
-    const picture = new Image()
-    const failed = new Promise((done) => { picture.onerror = done })
-    picture.src = 'http://example.com/'
+  const blocked = await page.evaluate(async () => {
+    const blocked = new Set()
+    addEventListener('securitypolicyviolation', (e) => blocked.add(e.effectiveDirective))
+    const image = new Image()
+    const failed = new Promise((done) => { image.onerror = done })
+    image.src = 'http://example.com/'
     const script = document.createElement('script')
     document.body.append(script)
     script.append('document.title = "ran"')
@@ -56,22 +56,22 @@ test('the policy of the pages refuses scripts, pictures and requests from elsewh
       document.body.innerHTML = '<p>'
     } catch {}
     await Promise.all([failed, fetch('http://example.com/').catch(() => {})])
-    return [...refused].sort()
+    return [...blocked].sort()
   })
-  assert.deepEqual(refused, ['connect-src', 'img-src', 'require-trusted-types-for'])
+  assert.deepEqual(blocked, ['connect-src', 'img-src', 'require-trusted-types-for'])
   assert.notEqual(await page.title(), 'ran')
 })
 
 for (const screen of screens) {
   test(`screen ${screen.name}`, async (t) => {
-    const page = await browser.page(t, {allow: screen.allow, ...(screen.guarded && {agent: guarded, secret: root})})
+    const page = await browser.page(t, {allow: screen.allow, ...(screen.acl && {agent: aclAgent, secret: rootToken})})
     const path = screen.path.replace(/\{(\w+)\}/, (_, name) => ids[name])
-    await page.goto(`${(screen.guarded ? guarded : agent).url}/ui/${path}`)
+    await page.goto(`${(screen.acl ? aclAgent : agent).url}/ui/${path}`)
     await page.locator('main').getByText(screen.shows).first().waitFor()
-    assert.deepEqual(await page.evaluate(traces), [])
-    await accessible(page, `${screen.name}, light`)
+    assert.deepEqual(await page.evaluate(findInjectionTraces), [])
+    await assertAccessible(page, `${screen.name}, light`)
     await page.emulateMedia({colorScheme: 'dark'})
-    await accessible(page, `${screen.name}, dark`, ['color-contrast'])
+    await assertAccessible(page, `${screen.name}, dark`, ['color-contrast'])
 
     // The Tab key goes through everything once, and then to the first element again.
     await page.evaluate(() => {

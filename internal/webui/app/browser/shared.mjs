@@ -1,6 +1,6 @@
 // Two agents and one Chromium that the tests share, because starting them takes longer than a test.
 import {generateKeyPairSync} from 'node:crypto'
-import {Agent, loopback, passed, until} from './agents.mjs'
+import {Agent, reserveLoopbackAddresses, passedTests, waitUntil} from './agents.mjs'
 import {Browser} from './browser.mjs'
 
 /** Texts that would run a script, or load a picture, if a page used them as HTML. */
@@ -18,7 +18,7 @@ export const tests = []
  * @param {string} name
  * @param {(t: import('node:test').TestContext) => Promise<void>} run */
 export function test(name, run) {
-  tests.push({name, run: async (t) => { await run(t); passed.add(t) }})
+  tests.push({name, run: async (t) => { await run(t); passedTests.add(t) }})
 }
 
 export const browser = new Browser()
@@ -29,35 +29,35 @@ export let agent
 
 /** An agent with access control.
  * @type {Agent} */
-export let guarded
+export let aclAgent
 
 /** The secret of its first token, which may do everything. */
-export const root = 'aaaaaaaa-0000-0000-0000-000000000001'
+export const rootToken = 'aaaaaaaa-0000-0000-0000-000000000001'
 
 /** Settings of an agent with access control. */
-const guard = {acl: {enabled: true, default_policy: 'deny', tokens: {initial_management: root}}}
+const aclConfig = {acl: {enabled: true, default_policy: 'deny', tokens: {initial_management: rootToken}}}
 
 /** Starts the agents and the browser. */
-export async function start() {
-  const [open, closed] = await loopback(2)
+export async function startFixtures() {
+  const [open, closed] = await reserveLoopbackAddresses(2)
   agent = new Agent(open)
-  guarded = new Agent(closed, {name: 'server-eu-central-1a', settings: guard})
-  await Promise.all([agent.start(), guarded.start(), browser.start({plain: open})])
-  await Promise.all([fill(agent), fillGuarded(guarded)])
+  aclAgent = new Agent(closed, {name: 'server-eu-central-1a', settings: aclConfig})
+  await Promise.all([agent.start(), aclAgent.start(), browser.start({plain: open})])
+  await Promise.all([seedAgent(agent), seedACLAgent(aclAgent)])
 }
 
-export async function stop() {
+export async function stopFixtures() {
   await browser.stop()
-  await Promise.all([agent?.kill(), guarded?.kill()])
+  await Promise.all([agent?.kill(), aclAgent?.kill()])
 }
 
 /** IDs of objects of the agent with access control, for addresses. */
 export const ids = {token: '', policy: '', role: ''}
 
 /** @param {Agent} agent */
-async function fillGuarded(agent) {
-  await until('the first token', () => agent.api('GET', 'acl/token/self', undefined, root))
-  const put = (path, body) => agent.api('PUT', path, body, root)
+async function seedACLAgent(agent) {
+  await waitUntil('the first token', () => agent.api('GET', 'acl/token/self', undefined, rootToken))
+  const put = (path, body) => agent.api('PUT', path, body, rootToken)
   await put('catalog/register', {Node: 'app1', Address: '10.0.0.1', Service: {Service: 'billing', Port: 80}})
   await put('config', {Kind: 'service-intentions', Name: 'billing', Sources: [{Name: 'web', Action: 'allow'}]})
   await put('config', {Kind: 'service-defaults', Name: 'web', Protocol: 'http'})
@@ -71,7 +71,7 @@ async function fillGuarded(agent) {
 }
 
 /** @param {Agent} agent */
-async function fill(agent) {
+async function seedAgent(agent) {
   await agent.register([
     {name: 'billing', id: 'billing-1', node: 'app1', port: 7001, tags: ['v1', hostile.markup], status: 'passing', output: 'HTTP 200'},
     {name: 'billing', id: 'billing-2', node: 'app2', port: 7001, tags: ['v2'], status: 'critical', output: `HTTP 500 ${hostile.script}`},

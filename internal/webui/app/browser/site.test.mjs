@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict'
 import {execFile} from 'node:child_process'
 import {promisify} from 'node:util'
-import {accessible} from './browser.mjs'
-import {patience} from './agents.mjs'
+import {assertAccessible} from './browser.mjs'
+import {waitTimeoutMs} from './agents.mjs'
 import {browser, test} from './shared.mjs'
 
 // Questions of newcomers, and the page that must be among the first three results.
-const answers = {
+const expectedResults = {
   'how to upgrade': 'how-to/upgrade',
   'move from consul': 'how-to/move-from-consul',
   'replace a dead server': 'how-to/replace-a-server',
@@ -23,7 +23,7 @@ const answers = {
 test('documentation site', async (t) => {
   const root = new URL('../../../../', import.meta.url)
   // The time includes compiling Hugo on a machine without it.
-  await promisify(execFile)('make', ['--no-print-directory', 'site'], {cwd: root, timeout: 4 * patience})
+  await promisify(execFile)('make', ['--no-print-directory', 'site'], {cwd: root, timeout: 4 * waitTimeoutMs})
   const page = await browser.page(t, {allow: /site\.css|preload assets/}) // Axe tries to fetch the styles, which fails on a disk.
   for (const [file, checked] of /** @type {const} */ ([['index.html', true], ['docs/how-to/doctor.html', true], ['docs/reference/configuration.html', false]])) {
     for (const [width, colorScheme] of /** @type {const} */ ([[1280, 'light'], [390, 'dark']])) {
@@ -31,13 +31,13 @@ test('documentation site', async (t) => {
       await page.setViewportSize({width, height: 800})
       await page.goto(new URL(`build/site/${file}`, root).href)
       assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${file} scrolls sideways at ${width} px`)
-      if (checked) await accessible(page, `${file} at ${width} px`)
+      if (checked) await assertAccessible(page, `${file} at ${width} px`)
     }
   }
   await page.keyboard.press('/')
   await page.keyboard.type('gossip key')
   await page.getByRole('link', {name: 'Rotate the gossip key'}).first().waitFor()
-  for (const [query, wanted] of Object.entries(answers)) {
+  for (const [query, wanted] of Object.entries(expectedResults)) {
     await page.getByRole('searchbox').fill(query)
     const found = await page.locator('.results a').evaluateAll(links => links.slice(0, 3).map(link => link.getAttribute('href') ?? ''))
     assert.ok(found.some(address => address.includes(`/${wanted}.html`)), `the first results for "${query}" are ${found.join(', ')}, want ${wanted}`)

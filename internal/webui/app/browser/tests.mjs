@@ -3,8 +3,8 @@
 // browser and agents.
 import {after, before, describe, it} from 'node:test'
 import {readdirSync} from 'node:fs'
-import {patience} from './agents.mjs'
-import {start, stop, tests} from './shared.mjs'
+import {waitTimeoutMs} from './agents.mjs'
+import {startFixtures, stopFixtures, tests} from './shared.mjs'
 
 for (const file of readdirSync(new URL('.', import.meta.url)).sort()) {
   if (file.endsWith('.test.mjs')) await import(`./${file}`)
@@ -17,8 +17,8 @@ if (chosen.length === 0) {
 }
 
 describe('web UI', {concurrency: 3}, () => {
-  before(start, {timeout: 2 * patience})
-  after(stop, {timeout: 2 * patience})
+  before(startFixtures, {timeout: 2 * waitTimeoutMs})
+  after(stopFixtures, {timeout: 2 * waitTimeoutMs})
   // Each wait in a test ends after the time patience. The limit is for what has no end of its own, and names the test.
-  for (const {name, run} of chosen) it(name, {timeout: 5 * patience}, run)
+  for (const {name, run} of chosen) it(name, {timeout: 5 * waitTimeoutMs}, run)
 })

@@ -4,40 +4,40 @@ import { Component, render, type ComponentChildren, type ComponentType } from 'p
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import { menu, screens } from './screens/index.ts';
 import { watchIdentity } from './api/identity.ts';
-import { signOuts } from './api/session.ts';
+import { signOutCount } from './api/session.ts';
 import { VerdictBanner } from './cluster/verdict.tsx';
-import { AccessNote, Account } from './ui/account.tsx';
-import { offered, perform } from './ui/acts.tsx';
-import { Dialogs, modal } from './ui/dialog.tsx';
-import { keepFocus } from './ui/focus.ts';
-import { help } from './ui/help.tsx';
+import { ACLNotice, AccountButton } from './ui/account.tsx';
+import { availableOperations, runOperation } from './ui/acts.tsx';
+import { Dialogs, isDialogOpen } from './ui/dialog.tsx';
+import { startFocusRecovery } from './ui/focus.ts';
+import { showShortcutHelp } from './ui/help.tsx';
 import './ui/look.ts';
-import { actionOf, handle, singleKeys, typing } from './ui/keys.ts';
-import { palette } from './ui/palette.tsx';
-import { back, go, link, place, start } from './ui/router.ts';
+import { actionForEvent, dispatchAction, singleKeyShortcuts, isTypingEvent } from './ui/keys.ts';
+import { openPalette } from './ui/palette.tsx';
+import { navigateBack, navigate, screenURL, route, startRouter } from './ui/router.ts';
 import { objectName, type Screen } from './ui/screen.ts';
-import { Status } from './ui/status.tsx';
-import { compare, connection, outdated, startWorker } from './api/store.ts';
-import { closeErrors, Toasts, undoLast } from './ui/toast.tsx';
-import { plain } from './ui/words.tsx';
+import { StatusBar } from './ui/status.tsx';
+import { checkPageVersion, connectionState, pageOutdated, startWorker } from './api/store.ts';
+import { closeErrorToasts, Toasts, undoLast } from './ui/toast.tsx';
+import { escapeInvisible } from './ui/words.tsx';
 
 /** Matches a path with a screen's pattern; returns the values of its variable segments. */
-function match(pattern: string, path: string[]): string[] | undefined {
+function matchPath(pattern: string, path: string[]): string[] | undefined {
   const parts = pattern.split('/'), args: string[] = [];
   for (const [i, part] of parts.entries()) {
     if (part === '*') return [...args, path.slice(i).join('/')];
-    const is = path[i];
-    if (is === undefined || (part.startsWith(':') ? is === '' : is !== part)) return undefined;
-    if (part.startsWith(':')) args.push(is);
+    const segment = path[i];
+    if (segment === undefined || (part.startsWith(':') ? segment === '' : segment !== part)) return undefined;
+    if (part.startsWith(':')) args.push(segment);
   }
   return path.length === parts.length || (path.length === parts.length + 1 && path.at(-1) === '') ? args : undefined;
 }
 
 /** The screen of a path. Consul has addresses of parts of a screen, such as services/web/topology: they lead to the screen. */
-function find(path: string[]): { screen: Screen; args: string[] } | undefined {
+function findScreen(path: string[]): { screen: Screen; args: string[] } | undefined {
   for (let n = path.length; n > 0; n--) {
     for (const screen of screens) {
-      const args = match(screen.path, path.slice(0, n));
+      const args = matchPath(screen.path, path.slice(0, n));
       if (args && (n === path.length || args.length > 0)) return { screen, args };
     }
   }
@@ -45,57 +45,57 @@ function find(path: string[]): { screen: Screen; args: string[] } | undefined {
 }
 
 /** Shows an error of what it contains in its place, so that the rest of the page goes on. On another page it tries again. */
-class Contained extends Component<{ on: string; children: ComponentChildren }, { error?: Error }> {
+class ErrorBoundary extends Component<{ resetKey: string; children: ComponentChildren }, { error?: Error }> {
   static override getDerivedStateFromError = (error: Error) => ({ error });
 
   override componentDidCatch(error: Error): void {
     console.error(error);
   }
 
-  override componentDidUpdate({ on }: { on: string }): void {
-    if (on !== this.props.on && this.state.error) this.setState({ error: undefined });
+  override componentDidUpdate({ resetKey }: { resetKey: string }): void {
+    if (resetKey !== this.props.resetKey && this.state.error) this.setState({ error: undefined });
   }
 
   override render() {
     const { error } = this.state;
     return error
-      ? <p class="notice" role="alert">This page has an error: {plain(error.message)} <button type="button" onClick={() => this.setState({ error: undefined })}>Try again</button></p>
+      ? <p class="notice" role="alert">This page has an error: {escapeInvisible(error.message)} <button type="button" onClick={() => this.setState({ error: undefined })}>Try again</button></p>
       : this.props.children;
   }
 }
 
-const loaded = signal(new Map<Screen, ComponentType<{ args: string[] }>>());
+const loadedScreens = signal(new Map<Screen, ComponentType<{ args: string[] }>>());
 
-function Current() {
-  const { path, dc } = place.value;
+function CurrentScreen() {
+  const { path, dc } = route.value;
   const main = useRef<HTMLElement>(null);
-  const found = find(path);
-  const Content = found && loaded.value.get(found.screen), lost = connection.value.kind === 'lost';
+  const found = findScreen(path);
+  const Content = found && loadedScreens.value.get(found.screen), lost = connectionState.value.kind === 'lost';
   useLayoutEffect(() => { // not after the first painting: the code should be on its way
     if (!found || Content) return;
     void found.screen.load().then(
-      m => (loaded.value = new Map(loaded.value).set(found.screen, m.default)),
-      compare); // a new version of ctl has other files
+      m => (loadedScreens.value = new Map(loadedScreens.value).set(found.screen, m.default)),
+      checkPageVersion); // a new version of ctl has other files
   }, [found?.screen, Content, lost]);
-  const where = found?.screen.stays ? `${dc}/${found.screen.path}` : `${dc}/${path.join('/')}`;
-  const title = [...(objectName.value ? [objectName.value] : (found?.args ?? []).filter(Boolean)).map(plain), found?.screen.title ?? 'Unknown page'].join(' · ');
+  const mountKey = found?.screen.keepMounted ? `${dc}/${found.screen.path}` : `${dc}/${path.join('/')}`;
+  const title = [...(objectName.value ? [objectName.value] : (found?.args ?? []).filter(Boolean)).map(escapeInvisible), found?.screen.title ?? 'Unknown page'].join(' · ');
   useEffect(() => void (document.title = `${title} – ${dc}`), [dc, title]);
-  useEffect(() => void closeErrors(), [dc, path.join('/')]);
-  const first = useRef(where);
+  useEffect(() => void closeErrorToasts(), [dc, path.join('/')]);
+  const first = useRef(mountKey);
   useLayoutEffect(() => { // before the effects of the page, which may scroll to a row
     main.current!.scrollTop = 0;
-    if (where !== first.current && document.activeElement === document.body) main.current!.focus();
+    if (mountKey !== first.current && document.activeElement === document.body) main.current!.focus();
     first.current = '';
-  }, [where]);
+  }, [mountKey]);
   return (
     <main ref={main} id="main" tabIndex={-1}>
       <p class="hidden" role="status">{title}</p>
-      {outdated.value && <p class="notice">The agent has a new version of this page. <button type="button" onClick={() => location.reload()}>Reload</button></p>}
-      <AccessNote />
-      <Contained on={where}><VerdictBanner /></Contained>
+      {pageOutdated.value && <p class="notice">The agent has a new version of this page. <button type="button" onClick={() => location.reload()}>Reload</button></p>}
+      <ACLNotice />
+      <ErrorBoundary resetKey={mountKey}><VerdictBanner /></ErrorBoundary>
       {found && !Content && lost && <p class="notice lost">The agent does not respond. This page opens when it does.</p>}
-      {found && !found.screen.headed && (found.screen.key || found.args.length === 0) && <h1 class="hidden">{found.screen.title}</h1>}
-      {Content ? <Contained on={where} key={`${where}\n${signOuts.value}`}><Content args={found!.args} /></Contained> : !found && <p class="notice">There is no page at this address. <a href={link(screens[0]!.path)}>{screens[0]!.title}</a></p>}
+      {found && !found.screen.hasHeading && (found.screen.key || found.args.length === 0) && <h1 class="hidden">{found.screen.title}</h1>}
+      {Content ? <ErrorBoundary resetKey={mountKey} key={`${mountKey}\n${signOutCount.value}`}><Content args={found!.args} /></ErrorBoundary> : !found && <p class="notice">There is no page at this address. <a href={screenURL(screens[0]!.path)}>{screens[0]!.title}</a></p>}
     </main>
   );
 }
@@ -104,65 +104,65 @@ function Current() {
 const menuOpen = signal(false);
 
 function Menu() {
-  const { dc, path } = place.value, current = menu.find(s => s.path.split('/')[0] === path[0]);
+  const { dc, path } = route.value, current = menu.find(s => s.path.split('/')[0] === path[0]);
   useEffect(() => void (menuOpen.value = false), [dc, path.join('/')]);
   return (
     <nav aria-label="Pages" class={menuOpen.value ? 'open' : ''} onKeyDown={e => e.key === 'Escape' && menuOpen.value && (e.preventDefault(), menuOpen.value = false)}>
       <button type="button" class="pages" aria-expanded={menuOpen.value} onClick={() => (menuOpen.value = !menuOpen.value)}>
-        <i aria-hidden="true">☰</i><b>{current?.title ?? 'Pages'}</b><span>{plain(dc)}</span>
+        <i aria-hidden="true">☰</i><b>{current?.title ?? 'Pages'}</b><span>{escapeInvisible(dc)}</span>
       </button>
-      <strong><a href={link('datacenters')} title={`${dc}: all datacenters`}>{plain(dc)}</a></strong>
+      <strong><a href={screenURL('datacenters')} title={`${dc}: all datacenters`}>{escapeInvisible(dc)}</a></strong>
       {menu.map(s => (
-        <a key={s.path} href={link(...s.path.split('/').filter(x => x !== '*'))} aria-current={s === current ? 'page' : undefined} aria-keyshortcuts={s.key}>
-          {s.title}{singleKeys.value && <kbd>{s.key}</kbd>}
+        <a key={s.path} href={screenURL(...s.path.split('/').filter(x => x !== '*'))} aria-current={s === current ? 'page' : undefined} aria-keyshortcuts={s.key}>
+          {s.title}{singleKeyShortcuts.value && <kbd>{s.key}</kbd>}
         </a>
       ))}
-      <Account />
-      <button type="button" onClick={() => void palette()}>Search<kbd>ctrl+k</kbd></button>
+      <AccountButton />
+      <button type="button" onClick={() => void openPalette()}>Search<kbd>ctrl+k</kbd></button>
     </nav>
   );
 }
 
-let prefix = 0; // when g was pressed
+let prefixKeyTime = 0; // when g was pressed
 
-function pressed(e: KeyboardEvent): void {
+function handleKeyDown(e: KeyboardEvent): void {
   if (e.defaultPrevented) return;
-  const free = !typing(e);
+  const notTyping = !isTypingEvent(e);
   if ((e.ctrlKey || e.metaKey) && e.key === 'k') {
     e.preventDefault();
-    return void palette();
+    return void openPalette();
   }
-  if (modal()) return;
-  if (free && !e.ctrlKey && !e.metaKey && !e.altKey && singleKeys.value) {
-    const name = Date.now() - prefix < 1500 ? `g ${e.key}` : e.key;
-    prefix = e.key === 'g' ? Date.now() : 0;
+  if (isDialogOpen()) return;
+  if (notTyping && !e.ctrlKey && !e.metaKey && !e.altKey && singleKeyShortcuts.value) {
+    const name = Date.now() - prefixKeyTime < 1500 ? `g ${e.key}` : e.key;
+    prefixKeyTime = e.key === 'g' ? Date.now() : 0;
     const screen = screens.find(s => s.key === name);
     if (screen) {
       e.preventDefault();
-      return void go(link(...screen.path.split('/').filter(x => x !== '*')));
+      return void navigate(screenURL(...screen.path.split('/').filter(x => x !== '*')));
     }
   }
-  const action = actionOf(e);
-  if (action === 'back' && closeErrors()) return e.preventDefault();
-  if (action === 'back' && !free) {
+  const action = actionForEvent(e);
+  if (action === 'back' && closeErrorToasts()) return e.preventDefault();
+  if (action === 'back' && !notTyping) {
     // Leaves the field, so that the keys of the page work again.
     document.getElementById('main')!.focus({ preventScroll: true });
     return e.preventDefault();
   }
-  if (!action || (!free && !e.ctrlKey && !e.metaKey)) return;
-  if (handle(action, e)) return e.preventDefault();
-  const act = offered().find(a => a.action === action);
-  if (act) {
+  if (!action || (!notTyping && !e.ctrlKey && !e.metaKey)) return;
+  if (dispatchAction(action, e)) return e.preventDefault();
+  const operation = availableOperations().find(a => a.action === action);
+  if (operation) {
     e.preventDefault();
-    return void perform(act);
+    return void runOperation(operation);
   }
   switch (action) {
-    case 'command': case 'search': case 'screens': void palette(); break;
-    case 'help': help(); break;
-    case 'switch': void go(link('datacenters')); break;
-    case 'back': case 'last-view': back(); break;
+    case 'command': case 'search': case 'screens': void openPalette(); break;
+    case 'help': showShortcutHelp(); break;
+    case 'switch': void navigate(screenURL('datacenters')); break;
+    case 'back': case 'last-view': navigateBack(); break;
     case 'suspend':
-      if (!free || !undoLast()) return;
+      if (!notTyping || !undoLast()) return;
       break;
     default: return;
   }
@@ -172,14 +172,14 @@ function pressed(e: KeyboardEvent): void {
 function App() {
   useSignalEffect(() => {
     // The UI's root leads to the first screen.
-    if (place.value.path.every(s => s === '')) void go(link(screens[0]!.path), { replace: true });
+    if (route.value.path.every(s => s === '')) void navigate(screenURL(screens[0]!.path), { replace: true });
   });
   return (
     <>
       <a class="skip" href="#main" onClick={e => (e.preventDefault(), document.getElementById('main')!.focus())}>Skip to content</a>
       <Menu />
-      <Current />
-      <Contained on={place.value.path.join('/')}><Status /></Contained>
+      <CurrentScreen />
+      <ErrorBoundary resetKey={route.value.path.join('/')}><StatusBar /></ErrorBoundary>
       <Toasts />
       <Dialogs />
     </>
@@ -187,27 +187,27 @@ function App() {
 }
 
 /** Loads the other screens while the browser has nothing to do, so that they open at once. */
-async function prefetch(): Promise<void> {
+async function prefetchScreens(): Promise<void> {
   for (const screen of screens) {
     await new Promise(done => (globalThis.requestIdleCallback ?? setTimeout)(done));
-    await screen.load().then(m => loaded.value.has(screen) || (loaded.value = new Map(loaded.value).set(screen, m.default)), () => {});
+    await screen.load().then(m => loadedScreens.value.has(screen) || (loadedScreens.value = new Map(loadedScreens.value).set(screen, m.default)), () => {});
   }
 }
 
 /** Gives a text that is cut off its full length as a tooltip. */
-function complete(e: Event): void {
-  const cut = e.target instanceof Element ? e.target.closest<HTMLElement>('[role=gridcell], .cut > *, nav a') : null;
-  if (!cut || cut.querySelector('[title]')) return;
-  if (cut.scrollWidth > cut.clientWidth) cut.title = cut.innerText;
-  else cut.removeAttribute('title');
+function addOverflowTooltip(e: Event): void {
+  const cell = e.target instanceof Element ? e.target.closest<HTMLElement>('[role=gridcell], .cut > *, nav a') : null;
+  if (!cell || cell.querySelector('[title]')) return;
+  if (cell.scrollWidth > cell.clientWidth) cell.title = cell.innerText;
+  else cell.removeAttribute('title');
 }
 
-start();
+startRouter();
 startWorker();
 watchIdentity();
-keepFocus();
-addEventListener('keydown', pressed);
-addEventListener('pointerover', complete);
-addEventListener('focusin', complete);
+startFocusRecovery();
+addEventListener('keydown', handleKeyDown);
+addEventListener('pointerover', addOverflowTooltip);
+addEventListener('focusin', addOverflowTooltip);
 render(<App />, document.getElementById('app')!);
-setTimeout(() => void prefetch(), 1500);
+setTimeout(() => void prefetchScreens(), 1500);

@@ -1,6 +1,6 @@
 // Tests of functions without a page. `make browser` runs them in Chromium; while writing:
 //   go run -C scripts/tools ./webui -tests | node --input-type=module -
-import { stringify } from './api/json.ts';
+import { stringifyJSON } from './api/json.ts';
 
 const tests: { name: string; run(): unknown }[] = [];
 
@@ -10,13 +10,13 @@ export function test(name: string, run: () => unknown): void {
 }
 
 /** Fails unless both values have the same JSON. */
-export function same(got: unknown, want: unknown, what = ''): void {
-  const [a, b] = [stringify(got), stringify(want)];
-  if (a !== b) throw new Error(`${what ? `${what}: ` : ''}got ${a}, want ${b}`);
+export function assertEqual(got: unknown, want: unknown, label = ''): void {
+  const [a, b] = [stringifyJSON(got), stringifyJSON(want)];
+  if (a !== b) throw new Error(`${label ? `${label}: ` : ''}got ${a}, want ${b}`);
 }
 
 /** Random integers below n, the same ones for each seed: mention the seed in failures. */
-export function random(seed: number): (n: number) => number {
+export function seededRandom(seed: number): (n: number) => number {
   return n => {
     seed = (seed + 0x6d2b79f5) | 0;
     let t = Math.imul(seed ^ (seed >>> 15), 1 | seed);
@@ -26,10 +26,10 @@ export function random(seed: number): (n: number) => number {
 }
 
 /** Fails if a result takes more than 10 seconds. Time in which the machine pauses or is busy counts little: a late timer fires once. */
-function limited(result: unknown): Promise<unknown> {
+function withTimeout(result: unknown): Promise<unknown> {
   let left = 100, timer: ReturnType<typeof setInterval>;
   const limit = new Promise((_, fail) => {
-    timer = setInterval(() => --left || fail(new Error('the test does not end')), 100);
+    timer = setInterval(() => --left || fail(new Error('the test timed out')), 100);
   });
   return Promise.race([result, limit]).finally(() => clearInterval(timer));
 }
@@ -39,7 +39,7 @@ export async function runAll(): Promise<{ passed: number; failures: string[] }> 
   const failures: string[] = [];
   for (const t of tests) {
     try {
-      await limited(t.run());
+      await withTimeout(t.run());
     } catch (e) {
       failures.push(`${t.name}: ${(e as Error).stack ?? e}`);
     }

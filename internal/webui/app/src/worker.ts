@@ -1,5 +1,5 @@
 // The SharedWorker: one change stream for all tabs of this browser.
-import { Hub, type ToTab } from './api/hub.ts';
+import { Hub, type HubMessage } from './api/hub.ts';
 
 const hub = new Hub();
 const ports = new Set<MessagePort>();
@@ -7,18 +7,18 @@ const ports = new Set<MessagePort>();
 addEventListener('connect', e => {
   const port = (e as MessageEvent).ports[0]!;
   ports.add(port);
-  port.postMessage({} satisfies ToTab); // confirms to the tab that the worker has started
+  port.postMessage({} satisfies HubMessage); // confirms to the tab that the worker has started
   port.onmessage = m => {
     if (m.data === 'bye') {
-      hub.receive(port, { api: hub.api, want: [] });
+      hub.handleMessage(port, { api: hub.api, subscriptions: [] });
       ports.delete(port);
       port.close();
-    } else hub.receive(port, m.data);
+    } else hub.handleMessage(port, m.data);
   };
 });
 
-const report = (text: string) => {
-  for (const port of ports) port.postMessage({ error: text } satisfies ToTab);
+const reportErrorToTabs = (text: string) => {
+  for (const port of ports) port.postMessage({ error: text } satisfies HubMessage);
 };
-addEventListener('error', e => report(`${e.message} (${e.filename}:${e.lineno})`));
-addEventListener('unhandledrejection', e => report(String(e.reason?.stack ?? e.reason)));
+addEventListener('error', e => reportErrorToTabs(`${e.message} (${e.filename}:${e.lineno})`));
+addEventListener('unhandledrejection', e => reportErrorToTabs(String(e.reason?.stack ?? e.reason)));

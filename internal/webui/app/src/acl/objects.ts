@@ -85,16 +85,16 @@ export interface BindingRule {
 export const withoutSecrets = (all: Token[]): Token[] => all.map(t => ({ ...t, SecretID: undefined }));
 
 /** Accessor of the token of requests without a token. */
-export const anonymousAccessor = '00000000-0000-0000-0000-000000000002';
+export const anonymousAccessorID = '00000000-0000-0000-0000-000000000002';
 /** ID of the policy that permits everything. */
-export const managementPolicy = '00000000-0000-0000-0000-000000000001';
+export const managementPolicyID = '00000000-0000-0000-0000-000000000001';
 
 /** Reports whether a token has the policy that permits everything, itself; roles are not searched. */
-export const isManagement = (g: Grants): boolean => !!g.Policies?.some(p => p.ID === managementPolicy || p.Name === 'global-management');
+export const isManagement = (g: Grants): boolean => !!g.Policies?.some(p => p.ID === managementPolicyID || p.Name === 'global-management');
 
 /** Returns what people call a token: its description, or the beginning of its accessor. */
 export const tokenTitle = (t: Pick<Token, 'AccessorID' | 'Description'>): string =>
-  t.Description || (t.AccessorID === anonymousAccessor ? 'anonymous' : 'token ' + t.AccessorID.slice(0, 8));
+  t.Description || (t.AccessorID === anonymousAccessorID ? 'anonymous' : 'token ' + t.AccessorID.slice(0, 8));
 
 /** Returns the names of everything from which a token or role has its rights. */
 export function grantNames(g: Grants): string[] {
@@ -108,13 +108,13 @@ export function grantNames(g: Grants): string[] {
 }
 
 /** Time before its expiry in which a token is marked, in ms. */
-const soon = 24 * 3600_000;
+const expiryWarningMs = 24 * 3600_000;
 
 /** Returns the state of an expiry time for the agent's time `now`. */
-export function expiry(time: string | undefined, now: number): 'never' | 'expired' | 'soon' | 'later' {
+export function expiryState(time: string | undefined, now: number): 'never' | 'expired' | 'soon' | 'later' {
   if (!time) return 'never';
-  const left = Date.parse(time) - now;
-  return left <= 0 ? 'expired' : left < soon ? 'soon' : 'later';
+  const remaining = Date.parse(time) - now;
+  return remaining <= 0 ? 'expired' : remaining < expiryWarningMs ? 'soon' : 'later';
 }
 
 /**
@@ -123,7 +123,7 @@ export function expiry(time: string | undefined, now: number): 'never' | 'expire
  *
  * Lines that `formatGrants` wrote for `old` stand for the grant there, with the members that the line does not show.
  */
-export function parseGrants(text: string, datacenter: string, old: Grants = {}): { grants: Required<Grants>; wrong?: string } {
+export function parseGrants(text: string, datacenter: string, old: Grants = {}): { grants: Required<Grants>; invalidLine?: string } {
   const g: Required<Grants> = { Policies: [], Roles: [], ServiceIdentities: [], NodeIdentities: [], TemplatedPolicies: [] };
   const kept = new Map(grantLines(old));
   for (const line of text
@@ -132,17 +132,17 @@ export function parseGrants(text: string, datacenter: string, old: Grants = {}):
     .filter(Boolean)) {
     const before = kept.get(line);
     if (before) {
-      (g[before.member] as unknown[]).push(before.grant);
+      (g[before.field] as unknown[]).push(before.grant);
       continue;
     }
     const [kind, name, more, ...rest] = line.split(' ');
-    if (!name || rest.length || (more && kind !== 'node' && kind !== 'template')) return { grants: g, wrong: line };
+    if (!name || rest.length || (more && kind !== 'node' && kind !== 'template')) return { grants: g, invalidLine: line };
     if (kind === 'policy') g.Policies.push({ Name: name });
     else if (kind === 'role') g.Roles.push({ Name: name });
     else if (kind === 'service') g.ServiceIdentities.push({ ServiceName: name });
     else if (kind === 'node') g.NodeIdentities.push({ NodeName: name, Datacenter: more ?? datacenter });
     else if (kind === 'template') g.TemplatedPolicies.push({ TemplateName: name, ...(more && { TemplateVariables: { Name: more } }) });
-    else return { grants: g, wrong: line };
+    else return { grants: g, invalidLine: line };
   }
   return { grants: g };
 }
@@ -153,9 +153,9 @@ export const formatGrants = (g: Grants): string =>
     .map(([line]) => line)
     .join('\n');
 
-function grantLines(g: Grants): [string, { member: keyof Grants; grant: unknown }][] {
-  const lines = <T>(member: keyof Grants, all: T[] | undefined, line: (grant: T) => string) =>
-    (all ?? []).map((grant): [string, { member: keyof Grants; grant: unknown }] => [line(grant), { member, grant }]);
+function grantLines(g: Grants): [string, { field: keyof Grants; grant: unknown }][] {
+  const lines = <T>(field: keyof Grants, all: T[] | undefined, line: (grant: T) => string) =>
+    (all ?? []).map((grant): [string, { field: keyof Grants; grant: unknown }] => [line(grant), { field, grant }]);
   return [
     ...lines('Policies', g.Policies, p => `policy ${p.Name ?? p.ID}`),
     ...lines('Roles', g.Roles, r => `role ${r.Name ?? r.ID}`),

@@ -1,9 +1,9 @@
 // The hub reads one change stream for all tabs. It runs in the SharedWorker, or in the tab if there are none.
-import { parse } from './json.ts';
-import type { State } from './rows.ts';
+import { parseJSON } from './json.ts';
+import type { LoadState } from './rows.ts';
 
 /** A topic that a tab shows. */
-export interface Want {
+export interface Subscription {
   dc: string;
   token: string;
   topic: string;
@@ -12,53 +12,53 @@ export interface Want {
 }
 
 /** Message of a tab: everything that it shows now. It is repeated, because a worker does not notice that a tab has crashed. */
-export interface FromTab {
+export interface TabMessage {
   api: string;
-  want: Want[];
+  subscriptions: Subscription[];
 }
 
 /** Changes of one topic. */
-export interface Change {
-  want: Want;
+export interface TopicUpdate {
+  subscription: Subscription;
   /** True if `put` contains all rows. */
   full?: boolean;
   put: [key: string, row: unknown][];
   del: string[];
-  state: State;
+  state: LoadState;
   /** Identifies the rows after this change. */
   version: number;
 }
 
 /** Message to a tab. */
-export interface ToTab {
-  changes?: Change[];
+export interface HubMessage {
+  changes?: TopicUpdate[];
   /** Milliseconds that the agent's clock is ahead of the browser's. */
-  ahead?: number;
+  clockOffset?: number;
   /** The agent's name, sent with each new stream. */
   node?: string;
   /** True if the previous stream was lost: the agent may have been replaced by a new version. */
-  again?: boolean;
+  reconnected?: boolean;
   /** True if a proxy holds back the stream, so that changes arrive every few seconds. */
-  sliced?: boolean;
+  proxyBuffers?: boolean;
   /** An error in the worker, which no tab's console shows. */
   error?: string;
 }
 
 export interface Port {
-  postMessage(m: ToTab): void;
+  postMessage(m: HubMessage): void;
 }
 
-const collect = 16; // ms between two messages of changes
-const keep = 20_000; // ms for which a topic is followed that no tab shows
-const mostTopics = 64; // of a stream, by the agent's limit
-const patience = 4000; // ms without the first frame after which a proxy is assumed to hold back the stream
-const slice = 2; // seconds that a stream through such a proxy takes
-const mostSlice = 64; // the same if the first rows need longer
-const silence = 15_000; // ms without a frame after which a stream counts as lost
-const maxLines = 2000; // of a log
-const tabSilence = 60_000; // ms without a message after which a tab counts as closed
+const batchIntervalMs = 16; // ms between two messages of changes
+const idleTopicTTLMs = 20_000; // ms for which a topic is followed that no tab shows
+const maxTopicsPerStream = 64; // of a stream, by the agent's limit
+const firstFrameTimeoutMs = 4000; // ms without the first frame after which a proxy is assumed to hold back the stream
+const minPollSeconds = 2; // seconds that a stream through such a proxy takes
+const maxPollSeconds = 64; // the same if the first rows need longer
+const streamIdleTimeoutMs = 15_000; // ms without a frame after which a stream counts as lost
+const maxLogLines = 2000; // of a log
+const tabTimeoutMs = 60_000; // ms without a message after which a tab counts as closed
 
-const idOf = (w: Want) => `${w.dc}\n${w.token}\n${w.topic}`;
+const subscriptionID = (w: Subscription) => `${w.dc}\n${w.token}\n${w.topic}`;
 
 interface Frame {
   type: string;
@@ -73,16 +73,16 @@ interface Frame {
   time?: string;
 }
 
-interface Held {
+interface IndexedRow {
   row: unknown;
   index: number;
 }
 
 class Topic {
-  rows = new Map<string, Held>();
+  rows = new Map<string, IndexedRow>();
   /** The rows after a reset, until they are complete. */
-  next: Map<string, Held> | undefined;
-  state: State = { kind: 'loading' };
+  pendingRows: Map<string, IndexedRow> | undefined;
+  state: LoadState = { kind: 'loading' };
   /** The rows are complete, and complete at the stream's position. */
   ready = false;
   atPosition = false;
@@ -94,24 +94,24 @@ class Topic {
   version = Math.random();
   ports = new Set<Port>();
   /** The agent does not know the topic. */
-  impossible = false;
+  invalid = false;
   /** The number of lines that were received, for their keys. */
-  private lines = 0;
-  unshown: ReturnType<typeof setTimeout> | undefined;
+  private lineCount = 0;
+  idleTimer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(readonly want: Want) {}
+  constructor(readonly subscription: Subscription) {}
 
-  apply(f: Frame): void {
+  applyFrame(f: Frame): void {
     switch (f.type) {
       case 'reset':
-        this.next = new Map();
+        this.pendingRows = new Map();
         this.ready = this.atPosition = false;
         break;
       case 'line': {
-        const key = String(++this.lines);
+        const key = String(++this.lineCount);
         this.rows.set(key, { row: f.text, index: 0 });
         this.changed.add(key);
-        if (this.rows.size > maxLines) {
+        if (this.rows.size > maxLogLines) {
           const oldest = this.rows.keys().next().value!;
           this.rows.delete(oldest);
           this.changed.add(oldest);
@@ -120,20 +120,20 @@ class Topic {
       }
       case 'put':
       case 'del': {
-        const rows = this.next ?? this.rows;
+        const rows = this.pendingRows ?? this.rows;
         const key = f.key!, index = f.index ?? 0;
         // After a change of topics, the new stream repeats what the previous one has already sent.
         if (index && index < (rows.get(key)?.index ?? 0)) return;
         if (f.type === 'del') rows.delete(key);
         else rows.set(key, { row: f.row, index });
-        if (this.next) return;
+        if (this.pendingRows) return;
         this.changed.add(key);
         break;
       }
       case 'ready':
-        if (this.next) {
-          this.rows = this.next;
-          this.next = undefined;
+        if (this.pendingRows) {
+          this.rows = this.pendingRows;
+          this.pendingRows = undefined;
           this.full = true;
         }
         this.ready = true;
@@ -148,28 +148,28 @@ class Topic {
 
   clear(): void {
     this.rows = new Map();
-    this.next = undefined;
+    this.pendingRows = undefined;
     this.full = true;
     this.ready = this.atPosition = false;
   }
 
   /** All rows, or the changes since the last call. */
-  change(full: boolean): Change {
-    const c: Change = { want: this.want, put: [], del: [], state: this.state, version: this.version };
+  buildUpdate(full: boolean): TopicUpdate {
+    const c: TopicUpdate = { subscription: this.subscription, put: [], del: [], state: this.state, version: this.version };
     if (full) {
       c.full = true;
-      for (const [key, held] of this.rows) c.put.push([key, held.row]);
+      for (const [key, entry] of this.rows) c.put.push([key, entry.row]);
       return c;
     }
     for (const key of this.changed) {
-      const held = this.rows.get(key);
-      if (held) c.put.push([key, held.row]);
+      const entry = this.rows.get(key);
+      if (entry) c.put.push([key, entry.row]);
       else c.del.push(key);
     }
     return c;
   }
 
-  sent(): void {
+  markSent(): void {
     this.changed.clear();
     this.full = this.dirty = false;
   }
@@ -181,75 +181,75 @@ class Stream {
   private position = '';
   private established: AbortController | undefined;
   private opening: AbortController | undefined;
-  private retry: ReturnType<typeof setTimeout> | undefined;
-  private pause = 250;
+  private retryTimer: ReturnType<typeof setTimeout> | undefined;
+  private backoffMs = 250;
   private lostAt = 0;
   /** A proxy forwards only complete responses, so each stream is short. */
-  private sliced = false;
-  private slice = slice;
+  private proxyBuffers = false;
+  private pollSeconds = minPollSeconds;
 
   constructor(private readonly hub: Hub, readonly dc: string, readonly token: string) {}
 
   /** Opens a new stream for the current topics. The previous one continues until it responds. */
   open(): void {
-    clearTimeout(this.retry);
-    this.retry = undefined;
+    clearTimeout(this.retryTimer);
+    this.retryTimer = undefined;
     this.opening?.abort();
     this.opening = undefined;
-    if (![...this.topics.values()].some(t => !t.impossible)) {
+    if (![...this.topics.values()].some(t => !t.invalid)) {
       this.established?.abort();
       this.established = undefined;
       this.position = '';
       return;
     }
     const c = (this.opening = new AbortController());
-    void this.read(c).then(
-      text => this.ended(c, text),
-      e => this.ended(c, c.signal.aborted ? '' : e instanceof TypeError ? '' : String(e?.message ?? e)));
+    void this.readFrames(c).then(
+      text => this.handleClose(c, text),
+      e => this.handleClose(c, c.signal.aborted ? '' : e instanceof TypeError ? '' : String(e?.message ?? e)));
   }
 
   /** Reports whether there is space for a topic, if one that no tab shows is forgotten. */
-  hasSpace(): boolean {
-    return this.topics.size < mostTopics || [...this.topics.values()].some(t => t.ports.size === 0);
+  hasCapacity(): boolean {
+    return this.topics.size < maxTopicsPerStream || [...this.topics.values()].some(t => t.ports.size === 0);
   }
 
   /** Forgets topics that no tab shows, the oldest first, if there are too many. */
-  limit(): void {
+  evictIdleTopics(): void {
     for (const [name, t] of this.topics) {
-      if (this.topics.size <= mostTopics) return;
+      if (this.topics.size <= maxTopicsPerStream) return;
       if (t.ports.size > 0) continue;
-      clearTimeout(t.unshown);
+      clearTimeout(t.idleTimer);
       this.topics.delete(name);
     }
   }
 
   /** Tries again now, if the stream is lost. */
-  hurry(): void {
-    if (this.retry) this.open();
+  retryNow(): void {
+    if (this.retryTimer) this.open();
   }
 
-  private async read(c: AbortController): Promise<string> {
+  private async readFrames(c: AbortController): Promise<string> {
     const url = new URL('ctl/stream', this.hub.api);
     if (this.dc) url.searchParams.set('dc', this.dc);
-    for (const [name, t] of this.topics) if (!t.impossible) url.searchParams.append(this.position && t.atPosition ? 'have' : 'topic', name);
+    for (const [name, t] of this.topics) if (!t.invalid) url.searchParams.append(this.position && t.atPosition ? 'have' : 'topic', name);
     if (this.position) url.searchParams.set('from', this.position);
-    const sliced = this.sliced, begun = Date.now();
-    if (sliced) url.searchParams.set('for', `${this.slice}s`);
+    const proxyBuffers = this.proxyBuffers, startedAt = Date.now();
+    if (proxyBuffers) url.searchParams.set('for', `${this.pollSeconds}s`);
     let timer = setTimeout(() => {
-      if (!sliced) this.sliced = true;
+      if (!proxyBuffers) this.proxyBuffers = true;
       c.abort();
-    }, sliced ? silence + this.slice * 1000 : patience);
+    }, proxyBuffers ? streamIdleTimeoutMs + this.pollSeconds * 1000 : firstFrameTimeoutMs);
     try {
       const response = await fetch(url, { cache: 'no-store', signal: c.signal, headers: this.token ? { 'X-Consul-Token': this.token } : {} });
       if (!response.ok) {
         const text = (await response.text()).trim();
         if (response.status === 400) {
           // A name in an address can be impossible. The other topics must go on without it.
-          for (const t of this.topics.values()) if (!t.ready) t.impossible = true;
+          for (const t of this.topics.values()) if (!t.ready) t.invalid = true;
         }
         if (response.status === 400 || response.status === 401 || response.status === 403) {
-          for (const t of this.topics.values()) if (response.status !== 400 || t.impossible) t.apply({ type: 'error', text });
-          this.hub.soon();
+          for (const t of this.topics.values()) if (response.status !== 400 || t.invalid) t.applyFrame({ type: 'error', text });
+          this.hub.scheduleFlush();
         }
         return text || `the agent answered with status ${response.status}`;
       }
@@ -257,36 +257,36 @@ class Stream {
       for (let rest = ''; ;) {
         const { value, done } = await reader.read();
         if (done) {
-          if (sliced && this.established === c) {
+          if (proxyBuffers && this.established === c) {
             // Rows that are not complete start from the beginning in the next stream, which would never end.
-            const complete = [...this.topics.values()].every(t => t.ready || t.impossible || t.state.kind === 'refused');
-            this.slice = complete ? slice : Math.min(this.slice * 2, mostSlice);
+            const complete = [...this.topics.values()].every(t => t.ready || t.invalid || t.state.kind === 'refused');
+            this.pollSeconds = complete ? minPollSeconds : Math.min(this.pollSeconds * 2, maxPollSeconds);
             this.open();
           }
           return '';
         }
-        if (sliced && Date.now() - begun < 1000) this.sliced = false; // the agent was only slow
+        if (proxyBuffers && Date.now() - startedAt < 1000) this.proxyBuffers = false; // the agent was only slow
         clearTimeout(timer);
-        timer = setTimeout(() => c.abort(), silence);
+        timer = setTimeout(() => c.abort(), streamIdleTimeoutMs);
         const lines = (rest + value).split('\n');
         rest = lines.pop()!;
-        for (const line of lines) this.apply(parse(line), c);
+        for (const line of lines) this.handleFrame(parseJSON(line), c);
       }
     } finally {
       clearTimeout(timer);
     }
   }
 
-  private apply(f: Frame, c: AbortController): void {
+  private handleFrame(f: Frame, c: AbortController): void {
     if (c.signal.aborted) return;
-    if (f.time) this.hub.clock(Date.parse(f.time));
+    if (f.time) this.hub.syncClock(Date.parse(f.time));
     switch (f.type) {
       case 'hello':
         this.opening = undefined;
         this.established?.abort();
         this.established = c;
-        this.pause = 250;
-        const again = this.lostAt > 0 && !this.sliced;
+        this.backoffMs = 250;
+        const reconnected = this.lostAt > 0 && !this.proxyBuffers;
         this.lostAt = 0;
         for (const t of this.topics.values()) {
           if (t.state.kind === 'lost' && t.ready) {
@@ -294,8 +294,8 @@ class Stream {
             t.dirty = true;
           }
         }
-        this.hub.soon();
-        this.hub.tell({ node: f.node, sliced: this.sliced, again });
+        this.hub.scheduleFlush();
+        this.hub.broadcast({ node: f.node, proxyBuffers: this.proxyBuffers, reconnected });
         return;
       case 'at':
         this.position = f.position!;
@@ -307,29 +307,29 @@ class Stream {
     }
     const t = this.topics.get(f.topic ?? '');
     if (!t) return;
-    t.apply(f);
+    t.applyFrame(f);
     if (f.type === 'error') t.clear(); // the token may no longer read them
-    this.hub.soon();
+    this.hub.scheduleFlush();
   }
 
-  private ended(c: AbortController, text: string): void {
+  private handleClose(c: AbortController, text: string): void {
     if (this.opening !== c && this.established !== c) return; // replaced
     if (this.opening === c) this.opening = undefined;
     if (this.established === c) {
       this.established = undefined;
-      this.lostAt = this.hub.now();
+      this.lostAt = this.hub.agentNow();
       if (this.opening) return;
     } else if (!this.established) {
       // The first attempt after a loss usually succeeds, so only a failed one is shown.
       for (const t of this.topics.values()) {
-        if (t.state.kind === 'lost' || (t.state.kind === 'refused' && (text || t.impossible))) continue;
-        t.state = { kind: 'lost', since: this.lostAt || this.hub.now(), text };
+        if (t.state.kind === 'lost' || (t.state.kind === 'refused' && (text || t.invalid))) continue;
+        t.state = { kind: 'lost', since: this.lostAt || this.hub.agentNow(), text };
         t.dirty = true;
       }
-      this.hub.soon();
+      this.hub.scheduleFlush();
     }
-    this.retry = setTimeout(() => this.open(), this.pause * (0.75 + Math.random() / 2));
-    this.pause = Math.min(this.pause * 2, 10_000);
+    this.retryTimer = setTimeout(() => this.open(), this.backoffMs * (0.75 + Math.random() / 2));
+    this.backoffMs = Math.min(this.backoffMs * 2, 10_000);
   }
 }
 
@@ -337,107 +337,107 @@ class Stream {
 export class Hub {
   api = '';
   private streams = new Set<Stream>();
-  private shown = new Map<Port, { topics: Map<string, Topic>; heard: number }>();
+  private tabs = new Map<Port, { topics: Map<string, Topic>; lastSeen: number }>();
   private timer: ReturnType<typeof setTimeout> | undefined;
   private sentAt = 0;
-  private ahead: number | undefined;
+  private clockOffset: number | undefined;
 
   constructor() {
-    globalThis.addEventListener?.('online', () => this.hurry());
+    globalThis.addEventListener?.('online', () => this.retryNow());
     setInterval(() => {
-      for (const [port, { heard }] of this.shown) {
-        if (Date.now() - heard > tabSilence) this.receive(port, { api: this.api, want: [] });
+      for (const [port, { lastSeen }] of this.tabs) {
+        if (Date.now() - lastSeen > tabTimeoutMs) this.handleMessage(port, { api: this.api, subscriptions: [] });
       }
-    }, tabSilence / 2);
+    }, tabTimeoutMs / 2);
   }
 
   /** Handles a message of a tab. */
-  receive(port: Port, m: FromTab): void {
+  handleMessage(port: Port, m: TabMessage): void {
     this.api = m.api;
-    const before = this.shown.get(port)?.topics ?? new Map<string, Topic>();
+    const before = this.tabs.get(port)?.topics ?? new Map<string, Topic>();
     const after = new Map<string, Topic>();
     const opened = new Set<Stream>();
-    const full: Change[] = [];
-    for (const want of m.want) {
-      const id = idOf(want);
-      const stream = this.stream(want);
-      let t = before.get(id) ?? stream.topics.get(want.topic);
+    const full: TopicUpdate[] = [];
+    for (const subscription of m.subscriptions) {
+      const id = subscriptionID(subscription);
+      const stream = this.streamFor(subscription);
+      let t = before.get(id) ?? stream.topics.get(subscription.topic);
       if (!t) {
-        stream.topics.set(want.topic, (t = new Topic(want)));
+        stream.topics.set(subscription.topic, (t = new Topic(subscription)));
         opened.add(stream);
       }
       after.set(id, t);
       if (before.has(id)) continue;
-      clearTimeout(t.unshown);
-      if (t.state.kind !== 'loading' && t.version !== want.version) full.push(t.change(true));
+      clearTimeout(t.idleTimer);
+      if (t.state.kind !== 'loading' && t.version !== subscription.version) full.push(t.buildUpdate(true));
       t.ports.add(port);
     }
     for (const [id, t] of before) {
       if (after.has(id)) continue;
       t.ports.delete(port);
       // After a change of the token, no page needs the rows of the old one again. Each stream needs one of the browser's connections.
-      const left = m.want.length > 0 && m.want.every(w => w.token !== t.want.token);
-      if (t.ports.size === 0) t.unshown = setTimeout(() => this.drop(t), left ? 0 : keep);
+      const tokenChanged = m.subscriptions.length > 0 && m.subscriptions.every(w => w.token !== t.subscription.token);
+      if (t.ports.size === 0) t.idleTimer = setTimeout(() => this.dropTopic(t), tokenChanged ? 0 : idleTopicTTLMs);
     }
-    if (after.size > 0) this.shown.set(port, { topics: after, heard: Date.now() });
-    else this.shown.delete(port);
-    if (full.length > 0) port.postMessage({ changes: full, ahead: this.ahead });
-    if (before.size === 0) this.hurry();
+    if (after.size > 0) this.tabs.set(port, { topics: after, lastSeen: Date.now() });
+    else this.tabs.delete(port);
+    if (full.length > 0) port.postMessage({ changes: full, clockOffset: this.clockOffset });
+    if (before.size === 0) this.retryNow();
     for (const stream of opened) {
-      stream.limit();
+      stream.evictIdleTopics();
       stream.open();
     }
   }
 
   /** The stream of a topic. Several windows may show more topics than one stream can have. */
-  private stream({ dc, token, topic }: Want): Stream {
+  private streamFor({ dc, token, topic }: Subscription): Stream {
     const all = [...this.streams].filter(s => s.dc === dc && s.token === token);
-    let s = all.find(s => s.topics.has(topic)) ?? all.find(s => s.hasSpace());
+    let s = all.find(s => s.topics.has(topic)) ?? all.find(s => s.hasCapacity());
     if (!s) this.streams.add((s = new Stream(this, dc, token)));
     return s;
   }
 
-  private drop(t: Topic): void {
-    const s = this.stream(t.want);
-    s.topics.delete(t.want.topic);
+  private dropTopic(t: Topic): void {
+    const s = this.streamFor(t.subscription);
+    s.topics.delete(t.subscription.topic);
     s.open();
     if (s.topics.size === 0) this.streams.delete(s);
   }
 
-  private hurry(): void {
-    for (const s of this.streams) s.hurry();
+  private retryNow(): void {
+    for (const s of this.streams) s.retryNow();
   }
 
   /** The time of the agent's clock. */
-  now(): number {
-    return Date.now() + (this.ahead ?? 0);
+  agentNow(): number {
+    return Date.now() + (this.clockOffset ?? 0);
   }
 
-  clock(agent: number): void {
-    this.ahead = agent - Date.now();
-    this.tell({ ahead: this.ahead });
+  syncClock(agentTime: number): void {
+    this.clockOffset = agentTime - Date.now();
+    this.broadcast({ clockOffset: this.clockOffset });
   }
 
-  tell(m: ToTab): void {
-    for (const port of this.shown.keys()) port.postMessage(m);
+  broadcast(m: HubMessage): void {
+    for (const port of this.tabs.keys()) port.postMessage(m);
   }
 
   /** Sends all changes, but not more often than tabs draw, so that a burst is few messages. */
-  soon(): void {
+  scheduleFlush(): void {
     this.timer ??= setTimeout(() => {
       this.timer = undefined;
       this.sentAt = Date.now();
-      const messages = new Map<Port, Change[]>();
+      const messages = new Map<Port, TopicUpdate[]>();
       for (const s of this.streams) {
         for (const t of s.topics.values()) {
           if (!t.dirty) continue;
           t.version = Math.random();
-          const c = t.ports.size > 0 ? t.change(t.full) : undefined;
+          const c = t.ports.size > 0 ? t.buildUpdate(t.full) : undefined;
           for (const port of t.ports) messages.set(port, [...(messages.get(port) ?? []), c!]);
-          t.sent();
+          t.markSent();
         }
       }
       for (const [port, changes] of messages) port.postMessage({ changes });
-    }, Math.min(collect, Math.max(0, this.sentAt + collect - Date.now())));
+    }, Math.min(batchIntervalMs, Math.max(0, this.sentAt + batchIntervalMs - Date.now())));
   }
 }

@@ -1,12 +1,12 @@
 // JSON with exact integers. JSON.parse rounds integers above 2^53, such as flags of keys, which would then be written back rounded.
 
-const exact = 'rawJSON' in JSON; // newer browsers also show the source of a number to revivers
+const hasRawJSON = 'rawJSON' in JSON; // newer browsers also show the source of a number to revivers
 
 /** Parses JSON. Integers that a number cannot hold become a bigint. */
-export function parse(text: string): any {
+export function parseJSON(text: string): any {
   // Most texts have no such integers, and a reviver makes parsing several times slower.
   if (!/\d{16}/.test(text)) return JSON.parse(text);
-  if (exact) {
+  if (hasRawJSON) {
     return (JSON.parse as any)(text, (_: string, value: unknown, context?: { source?: string }) =>
       typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(context?.source ?? '') ? BigInt(context!.source!) : value);
   }
@@ -20,8 +20,8 @@ export function parse(text: string): any {
 }
 
 /** Writes JSON, indented by a number of spaces. A bigint becomes an integer. */
-export function stringify(value: unknown, indent = 0): string {
-  if (exact) return JSON.stringify(value, (_, v) => (typeof v === 'bigint' ? (JSON as any).rawJSON(v.toString()) : v), indent);
+export function stringifyJSON(value: unknown, indent = 0): string {
+  if (hasRawJSON) return JSON.stringify(value, (_, v) => (typeof v === 'bigint' ? (JSON as any).rawJSON(v.toString()) : v), indent);
   const text = JSON.stringify(value, (_, v) => (typeof v === 'bigint' ? `\0${v}` : v), indent);
   return text?.replace(/"\\u0000(-?\d+)"/g, '$1');
 }

@@ -1,8 +1,8 @@
 // The types of live rows, shared by streams and blocking queries.
 import type { ReadonlySignal } from '@preact/signals';
-import type { Need } from './rights.ts';
+import type { Permission } from './rights.ts';
 
-export type State =
+export type LoadState =
   /** The first rows are on their way. */
   | { kind: 'loading' }
   /** `rows` are complete and follow every change. */
@@ -16,10 +16,10 @@ export type State =
   | { kind: 'refused'; text: string };
 
 /** Rows by their key, and how current they are. */
-export interface Live<Row> {
+export interface LiveRows<Row> {
   /** A new map after each batch of changes. Unchanged rows are the same objects, and must not be modified. */
   readonly rows: ReadonlySignal<ReadonlyMap<string, Row>>;
-  readonly state: ReadonlySignal<State>;
+  readonly state: ReadonlySignal<LoadState>;
   /** The permissions without which rows are missing. */
-  readonly needs?: readonly Need[];
+  readonly permissions?: readonly Permission[];
 }

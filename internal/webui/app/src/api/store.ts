@@ -1,165 +1,165 @@
 // The topics of this tab.
 import { batch, signal, type Signal } from '@preact/signals';
 import { apiRoot } from './http.ts';
-import { Hub, type FromTab, type ToTab, type Want } from './hub.ts';
-import type { Live, State } from './rows.ts';
-import { readsOf } from './rights.ts';
-import { refused } from './session.ts';
+import { Hub, type TabMessage, type HubMessage, type Subscription } from './hub.ts';
+import type { LiveRows, LoadState } from './rows.ts';
+import { readPermissionsFor } from './rights.ts';
+import { noteACLError } from './session.ts';
 
 /** The file name of the worker, which contains a hash of its code. Set by scripts/tools/webui. */
 declare const WORKER: string;
 
-interface Followed extends Live<unknown> {
+interface TopicWatch extends LiveRows<unknown> {
   rows: Signal<ReadonlyMap<string, unknown>>;
-  state: Signal<State>;
+  state: Signal<LoadState>;
   version?: number;
   /** Follows the topic until the returned function is called. */
-  show(): () => void;
+  subscribe(): () => void;
 }
 
-const held = new Map<string, Followed>();
-const shown = new Map<string, { want: Want; times: number }>();
-const idOf = (w: Want) => `${w.dc}\n${w.token}\n${w.topic}`;
+const watches = new Map<string, TopicWatch>();
+const subscriptions = new Map<string, { subscription: Subscription; refCount: number }>();
+const subscriptionID = (w: Subscription) => `${w.dc}\n${w.token}\n${w.topic}`;
 
-let ahead = 0;
+let clockOffset = 0;
 /** The time of the agent's clock, in milliseconds. The browser's may be wrong. */
-export const agentNow = (): number => Date.now() + ahead;
+export const agentNow = (): number => Date.now() + clockOffset;
 
 /** The name of the agent that sends the stream. */
 export const agentName = signal('');
 /** Whether the agent responds: the state of the topics that were last received. */
-export const connection = signal<State>({ kind: 'loading' });
+export const connectionState = signal<LoadState>({ kind: 'loading' });
 /** True if a proxy forwards only complete responses: changes arrive every few seconds. */
-export const heldBack = signal(false);
+export const proxyBuffers = signal(false);
 /** True if the agent has another version of this page, which a reload shows. */
-export const outdated = signal(false);
+export const pageOutdated = signal(false);
 /** Errors of the worker, which the browser's console does not show. */
 export const workerErrors = signal<string[]>([]);
 
 /** Returns the rows of a topic; the screens use useTopic. */
-export function follow(topic: string, dc: string, token: string): Followed {
-  const want = { dc, token, topic }, id = idOf(want);
-  const known = held.get(id);
-  if (known) return known;
-  const followed: Followed = {
+export function watchTopic(topic: string, dc: string, token: string): TopicWatch {
+  const subscription = { dc, token, topic }, id = subscriptionID(subscription);
+  const existing = watches.get(id);
+  if (existing) return existing;
+  const watch: TopicWatch = {
     rows: signal(new Map()),
     state: signal({ kind: 'loading' }),
-    needs: readsOf(topic),
-    show() {
-      held.set(id, followed);
-      const s = shown.get(id);
-      if (s) s.times++;
-      else shown.set(id, { want, times: 1 });
-      announce();
+    permissions: readPermissionsFor(topic),
+    subscribe() {
+      watches.set(id, watch);
+      const s = subscriptions.get(id);
+      if (s) s.refCount++;
+      else subscriptions.set(id, { subscription, refCount: 1 });
+      syncSubscriptions();
       return () => {
-        const s = shown.get(id)!;
-        if (--s.times > 0) return;
-        shown.delete(id);
-        announce();
+        const s = subscriptions.get(id)!;
+        if (--s.refCount > 0) return;
+        subscriptions.delete(id);
+        syncSubscriptions();
         // The rows stay for a while, so that the way back shows them at once.
-        setTimeout(() => shown.has(id) || held.delete(id), 20_000);
+        setTimeout(() => subscriptions.has(id) || watches.delete(id), 20_000);
       };
     },
   };
-  held.set(id, followed);
-  return followed;
+  watches.set(id, watch);
+  return watch;
 }
 
-const patience = 5000; // ms without a message after which the worker's script counts as not loaded
+const workerStartTimeoutMs = 5000; // ms without a message after which the worker's script counts as not loaded
 
-let port: { postMessage(m: FromTab | 'bye'): void } | undefined;
-let announced = false;
+let port: { postMessage(m: TabMessage | 'bye'): void } | undefined;
+let syncScheduled = false;
 
 /** Tells the worker what this tab shows, once for all changes of a screen. */
-function announce(): void {
-  if (announced) return;
-  announced = true;
+function syncSubscriptions(): void {
+  if (syncScheduled) return;
+  syncScheduled = true;
   queueMicrotask(() => {
-    announced = false;
+    syncScheduled = false;
     startWorker();
-    port!.postMessage({ api: apiRoot, want: document.hidden ? [] : [...shown].map(([id, s]) => ({ ...s.want, version: held.get(id)?.version })) });
+    port!.postMessage({ api: apiRoot, subscriptions: document.hidden ? [] : [...subscriptions].map(([id, s]) => ({ ...s.subscription, version: watches.get(id)?.version })) });
   });
 }
 
 /** Starts the worker, so that it loads at the same time as the first screen. */
 export function startWorker(): void {
-  port ??= connect();
+  port ??= connectToHub();
 }
 
-function connect(): typeof port {
-  document.addEventListener('visibilitychange', announce);
-  setInterval(() => document.hidden || announce(), 15_000);
-  if (typeof SharedWorker === 'undefined') return ownHub();
-  const url = scriptURL(WORKER) as string;
+function connectToHub(): typeof port {
+  document.addEventListener('visibilitychange', syncSubscriptions);
+  setInterval(() => document.hidden || syncSubscriptions(), 15_000);
+  if (typeof SharedWorker === 'undefined') return startInTabHub();
+  const url = trustedScriptURL(WORKER) as string;
   // Browsers refuse the script of a worker for reasons for which they show the page, such as a certificate that the user has accepted.
-  const alone = () => {
+  const fallBackToTabHub = () => {
     workerErrors.value = ['The browser has not loaded the script that follows changes for all tabs, so each tab needs a connection of its own. ' +
       'A usual reason is a certificate that the browser does not trust.'];
-    return ownHub();
+    return startInTabHub();
   };
   const start = (): NonNullable<typeof port> => {
     let worker: SharedWorker;
     try {
       worker = new SharedWorker(url, { name: 'ctl' });
     } catch {
-      return alone();
+      return fallBackToTabHub();
     }
-    const own = worker.port;
-    const leave = () => {
-      if (current !== own) return;
-      own.postMessage('bye');
-      own.onmessage = null;
-      current = alone();
-      announce();
+    const workerPort = worker.port;
+    const abandonWorker = () => {
+      if (current !== workerPort) return;
+      workerPort.postMessage('bye');
+      workerPort.onmessage = null;
+      current = fallBackToTabHub();
+      syncSubscriptions();
     };
-    worker.addEventListener('error', leave);
+    worker.addEventListener('error', abandonWorker);
     // Chromium does not report each script that it has not loaded.
-    const silent = setTimeout(leave, patience);
-    own.onmessage = m => {
-      clearTimeout(silent);
-      receive(m.data);
+    const startTimer = setTimeout(abandonWorker, workerStartTimeoutMs);
+    workerPort.onmessage = m => {
+      clearTimeout(startTimer);
+      handleHubMessage(m.data);
     };
-    return own;
+    return workerPort;
   };
   let current = start();
   addEventListener('pagehide', () => current.postMessage('bye'));
   addEventListener('pageshow', e => {
     if (!e.persisted) return;
     current = start();
-    announce();
+    syncSubscriptions();
   });
   return { postMessage: m => current.postMessage(m) };
 }
 
 /** Follows the topics of this tab alone. */
-function ownHub(): NonNullable<typeof port> {
-  const hub = new Hub(), here = { postMessage: receive };
-  return { postMessage: m => m !== 'bye' && hub.receive(here, m) };
+function startInTabHub(): NonNullable<typeof port> {
+  const hub = new Hub(), tabPort = { postMessage: handleHubMessage };
+  return { postMessage: m => m !== 'bye' && hub.handleMessage(tabPort, m) };
 }
 
 /** Returns the address of the worker. The page's policy accepts no other script, and can be created only once. */
-function scriptURL(name: string): unknown {
+function trustedScriptURL(name: string): unknown {
   const url = new URL(`assets/${name}`, document.baseURI).href;
   const types = (globalThis as any).trustedTypes;
   return types ? types.createPolicy('ctl', { createScriptURL: (s: string) => (s === url ? s : '') }).createScriptURL(url) : url;
 }
 
 /** Compares the page with that of the agent, and sets `outdated`. */
-export async function compare(): Promise<void> {
+export async function checkPageVersion(): Promise<void> {
   const page = await fetch(document.baseURI, { cache: 'no-cache' }).then(r => (r.ok ? r.text() : ''), () => '');
   const script = document.querySelector<HTMLScriptElement>('script[src]')?.getAttribute('src');
-  if (page && script && !page.includes(script)) outdated.value = true;
+  if (page && script && !page.includes(script)) pageOutdated.value = true;
 }
 
-function receive(m: ToTab): void {
-  if (m.ahead !== undefined) ahead = m.ahead;
+function handleHubMessage(m: HubMessage): void {
+  if (m.clockOffset !== undefined) clockOffset = m.clockOffset;
   batch(() => {
-    if (m.sliced !== undefined) heldBack.value = m.sliced;
+    if (m.proxyBuffers !== undefined) proxyBuffers.value = m.proxyBuffers;
     if (m.node) agentName.value = m.node;
-    if (m.again) void compare();
+    if (m.reconnected) void checkPageVersion();
     if (m.error) workerErrors.value = [...workerErrors.value, m.error];
     for (const c of m.changes ?? []) {
-      const f = held.get(idOf(c.want));
+      const f = watches.get(subscriptionID(c.subscription));
       if (!f) continue;
       if (c.full || c.put.length > 0 || c.del.length > 0) {
         const rows = new Map(c.full ? undefined : f.rows.value);
@@ -169,8 +169,8 @@ function receive(m: ToTab): void {
       }
       f.state.value = c.state;
       f.version = c.version;
-      if (c.state.kind === 'live' || c.state.kind === 'lost') connection.value = c.state;
-      if (c.state.kind === 'refused') refused(c.want.token, c.state.text);
+      if (c.state.kind === 'live' || c.state.kind === 'lost') connectionState.value = c.state;
+      if (c.state.kind === 'refused') noteACLError(c.subscription.token, c.state.text);
     }
   });
 }

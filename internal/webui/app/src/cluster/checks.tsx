@@ -1,42 +1,42 @@
 // Checks with their output in full.
 import { useState } from 'preact/hooks';
 import type { Check } from '../api/types.ts';
-import { link } from '../ui/router.ts';
-import { healthOf, plain, State } from '../ui/words.tsx';
-import { copy } from '../ui/toast.tsx';
-import { plural } from './text.ts';
+import { screenURL } from '../ui/router.ts';
+import { checkHealth, escapeInvisible, HealthBadge } from '../ui/words.tsx';
+import { copyToClipboard } from '../ui/toast.tsx';
+import { pluralize } from './text.ts';
 
 /** The number of checks that are shown at first. */
-const firstChecks = 50;
+const initialCheckLimit = 50;
 
 /** Checks with their output; that of failing ones is open. of is the service that the page is about. */
-export function Checks({ all, of = '', none }: { all: Check[]; of?: string; none: string }) {
+export function CheckList({ checks, pageService = '', emptyText }: { checks: Check[]; pageService?: string; emptyText: string }) {
   const [more, setMore] = useState(false);
-  if (all.length === 0) return <p class="notice">{none}</p>;
+  if (checks.length === 0) return <p class="notice">{emptyText}</p>;
   return (
     <div class="checks">
-      {(more ? all : all.slice(0, firstChecks)).map(c => <Output key={c.CheckID} of={c} known={of} />)}
-      {!more && all.length > firstChecks && <button type="button" onClick={() => setMore(true)}>Show {plural(all.length - firstChecks, 'more check')}</button>}
+      {(more ? checks : checks.slice(0, initialCheckLimit)).map(c => <CheckDetails key={c.CheckID} check={c} pageService={pageService} />)}
+      {!more && checks.length > initialCheckLimit && <button type="button" onClick={() => setMore(true)}>Show {pluralize(checks.length - initialCheckLimit, 'more check')}</button>}
     </div>
   );
 }
 
-function Output({ of: c, known }: { of: Check; known: string }) {
-  const health = healthOf(c), text = c.Output || c.Notes, service = c.ServiceName === known ? '' : c.ServiceName;
+function CheckDetails({ check: c, pageService }: { check: Check; pageService: string }) {
+  const health = checkHealth(c), text = c.Output || c.Notes, service = c.ServiceName === pageService ? '' : c.ServiceName;
   return (
     <details open={health === 'critical' || health === 'warning'}>
       <summary class="cut">
-        <State of={health} />
-        <span class={service ? '' : 'both'}>{plain(c.Name || c.CheckID)}</span>
-        {service && <span>{plain(service)}</span>}
-        <small>{plain([c.Type, c.Interval && c.Interval !== '0s' && `every ${c.Interval}`].filter(Boolean).join(' '))}</small>
+        <HealthBadge health={health} />
+        <span class={service ? '' : 'both'}>{escapeInvisible(c.Name || c.CheckID)}</span>
+        {service && <span>{escapeInvisible(service)}</span>}
+        <small>{escapeInvisible([c.Type, c.Interval && c.Interval !== '0s' && `every ${c.Interval}`].filter(Boolean).join(' '))}</small>
       </summary>
-      {text && <pre tabIndex={0}>{plain(text)}</pre>}
+      {text && <pre tabIndex={0}>{escapeInvisible(text)}</pre>}
       <p>
-        {text ? <button type="button" onClick={() => void copy(text)}>Copy</button> : <span>No output.</span>}
-        <span>Check <code>{plain(c.CheckID)}</code></span>
-        {service && <span>Service <a href={link('services', service)}>{plain(service)}</a></span>}
-        {c.Notes && c.Output && <span>{plain(c.Notes)}</span>}
+        {text ? <button type="button" onClick={() => void copyToClipboard(text)}>Copy</button> : <span>No output.</span>}
+        <span>Check <code>{escapeInvisible(c.CheckID)}</code></span>
+        {service && <span>Service <a href={screenURL('services', service)}>{escapeInvisible(service)}</a></span>}
+        {c.Notes && c.Output && <span>{escapeInvisible(c.Notes)}</span>}
       </p>
     </details>
   );

@@ -1,41 +1,41 @@
 // Tests of the functions for members, servers, nodes, DNS and the timeline.
 import type { Check, Instance, Member, RaftRow } from '../api/types.ts';
-import { same, test } from '../testing.ts';
-import { problemOf, type Datacenter } from './datacenters.ts';
-import { roundTrip } from './distance.ts';
-import { arrange, dig, explain, subject, type Answer, type Context } from './lookup.ts';
-import { lastInstances } from './maintenance.ts';
+import { assertEqual, test } from '../testing.ts';
+import { datacenterProblem, type Datacenter } from './datacenters.ts';
+import { estimateRTT } from './distance.ts';
+import { partitionRecords, digCommand, explainEmptyResponse, parseDNSName, type DNSResponse, type CatalogInfo } from './lookup.ts';
+import { servicesLosingLastInstance } from './maintenance.ts';
 import reasons from '../../../../api/health/testdata/reasons.json';
-import { reasonFor, short } from './reason.ts';
-import { loss, servers, type Judged } from './servers.ts';
-import { milliseconds, pairs, took } from './text.ts';
-import { troubles } from './troubles.ts';
-import { insert, maxEntries, ofChange, ofChanges, ofLine, type Change, type Entry } from './timeline.ts';
+import { checkReason, summarizeOutput } from './reason.ts';
+import { impactOfLosing, mergeServerInfo, type AutopilotServer } from './servers.ts';
+import { parseDurationMs, formatMetadata, formatLatency } from './text.ts';
+import { findProblems } from './troubles.ts';
+import { insertEntries, maxEntries, entryFromChange, entriesFromChanges, entryFromLogLine, type Change, type TimelineEntry } from './timeline.ts';
 
-const member = (Name: string, Status: number): Member => ({ Name, Status, Addr: '10.0.0.1', Port: 8301, Tags: { role: 'consul' } });
+const newMember = (Name: string, Status: number): Member => ({ Name, Status, Addr: '10.0.0.1', Port: 8301, Tags: { role: 'consul' } });
 
-function raft(n: number, leader: string): RaftRow {
+function newRaftRow(n: number, leader: string): RaftRow {
   const Servers = Array.from({ length: n }, (_, i) => ({ ID: `id${i + 1}`, Node: `s${i + 1}`, Address: `10.0.0.${i + 1}:8300`, Leader: `s${i + 1}` === leader, Voter: true }));
   return { Leader: '', LeaderAddr: '', Term: 3, Commit: 9, Applied: 9, LastLog: 9, Snapshot: 0, Servers };
 }
 
-const judged = (i: number, Healthy: boolean, LastIndex: number): Judged =>
+const newAutopilotServer = (i: number, Healthy: boolean, LastIndex: number): AutopilotServer =>
   ({ ID: `node${i}`, Name: `s${i}`, Address: `10.0.0.${i}:8300`, Version: '1', Healthy, LastContact: '5ms', LastTerm: 3, LastIndex, StableSince: '' });
 
 test('the loss of a server', () => {
-  const three = servers(raft(3, 's1'), [member('s1', 1), member('s2', 1), member('s3', 1)], [judged(1, true, 100), judged(2, true, 97), judged(3, true, 100)]);
-  same(three.map(s => s.behind), [0, 3, 0], 'entries behind');
-  same(three.map(s => loss({ Alive: 3, Needed: 2, Missing: [] }, s).text), ['a new leader', 'quorum stays', 'quorum stays'], 'three healthy servers');
+  const three = mergeServerInfo(newRaftRow(3, 's1'), [newMember('s1', 1), newMember('s2', 1), newMember('s3', 1)], [newAutopilotServer(1, true, 100), newAutopilotServer(2, true, 97), newAutopilotServer(3, true, 100)]);
+  assertEqual(three.map(s => s.behind), [0, 3, 0], 'entries behind');
+  assertEqual(three.map(s => impactOfLosing({ Alive: 3, Needed: 2, Missing: [] }, s).text), ['a new leader', 'quorum stays', 'quorum stays'], 'three healthy servers');
   const failed = { Alive: 2, Needed: 2, Missing: [three[1]!.ID] };
-  same(three.map(s => loss(failed, s).text), ['quorum is lost', 'quorum stays', 'quorum is lost'], 'one of three failed');
-  same(loss(undefined, three[0]!).text, 'unknown', 'no verdict');
-  same(servers(undefined, [], []), [], 'Raft has not started');
+  assertEqual(three.map(s => impactOfLosing(failed, s).text), ['quorum is lost', 'quorum stays', 'quorum is lost'], 'one of three failed');
+  assertEqual(impactOfLosing(undefined, three[0]!).text, 'unknown', 'no verdict');
+  assertEqual(mergeServerInfo(undefined, [], []), [], 'Raft has not started');
 });
 
 test('services that lose their last healthy instance', () => {
   const row = (Name: string, Passing: number, Warning = 0) => ({ Name, Kind: '', Tags: null, Instances: 3, Passing, Warning, Critical: 0 });
-  const gone = [{ Service: 'web', healthy: true }, { Service: 'web', healthy: true }, { Service: 'db', healthy: true }, { Service: 'old', healthy: false }];
-  same(lastInstances(gone, [row('web', 2), row('db', 1, 1), row('old', 0), row('other', 1)]), ['web']);
+  const removed = [{ Service: 'web', healthy: true }, { Service: 'web', healthy: true }, { Service: 'db', healthy: true }, { Service: 'old', healthy: false }];
+  assertEqual(servicesLosingLastInstance(removed, [row('web', 2), row('db', 1, 1), row('old', 0), row('other', 1)]), ['web']);
 });
 
 test('names in DNS', () => {
@@ -53,36 +53,36 @@ test('names in DNS', () => {
     ['web.consul', 'other', 'web.consul', '', ''],
     ['consul', 'other', 'consul', '', ''],
   ];
-  for (const [name, kind, of, tag, dc] of cases) same(subject(name, domains), { kind, name: of, tag, dc }, name);
+  for (const [name, kind, of, tag, dc] of cases) assertEqual(parseDNSName(name, domains), { kind, name: of, tag, dc }, name);
 });
 
 test('reasons for empty answers', () => {
   const instance = (status: string, ...Tags: string[]) => ({ Service: { Tags }, Checks: [{ Status: status }] }) as unknown as Instance;
-  const ask = (Name: string, Code: string, known: Context = {}, Type = 'A') => {
-    const a: Answer = { Name, Type, Code, Domains: ['consul'], Seconds: 0, Size: 0, Answers: [], Authority: [], Additional: [] };
-    return explain(a, subject(Name, a.Domains), known).text;
+  const explainFor = (Name: string, Code: string, known: CatalogInfo = {}, Type = 'A') => {
+    const a: DNSResponse = { Name, Type, Code, Domains: ['consul'], Seconds: 0, Size: 0, Answers: [], Authority: [], Additional: [] };
+    return explainEmptyResponse(a, parseDNSName(Name, a.Domains), known).text;
   };
   const instances = [instance('passing', 'v1')], datacenters = ['dc1'];
   const cases: [string, string][] = [
-    [ask('web.service.consul', 'NXDOMAIN', { instances: [] }), 'The catalog has no service web.'],
-    [ask('v2.web.service.consul', 'NXDOMAIN', { instances }), 'web has 1 instance, none with the tag v2.'],
-    [ask('web.service.consul', 'NXDOMAIN', { instances: [instance('critical'), instance('critical')] }), 'web has 2 instances, but all are critical. DNS leaves out critical instances.'],
-    [ask('web.service.consul', 'NOERROR', { instances }, 'AAAA'), 'web has 1 instance, but no record of type AAAA.'],
-    [ask('web.service.dc2.consul', 'NXDOMAIN', { datacenters }), 'There is no datacenter dc2. There is dc1.'],
-    [ask('n1.node.dc2.consul', 'NXDOMAIN', { datacenters }), 'There is no datacenter dc2. There is dc1.'],
-    [ask('web.service.consul', 'NXDOMAIN', { instances: [], lacks: 'service "web" { policy = "read" }' }), 'Your token may not read the service web, so this page cannot tell why. This rule permits it: service "web" { policy = "read" }'],
-    [ask('n9.node.consul', 'NXDOMAIN', { node: false }), 'There is no node n9.'],
-    [ask('n1.node.consul', 'NXDOMAIN', { node: true }), "The node n1 exists. The agent's DNS token may lack node:read."],
-    [ask('web.consul', 'NXDOMAIN'), 'Names have the form web.service.consul or n1.node.consul.'],
-    [ask('example.com', 'REFUSED'), 'The name is not below consul, and the agent has no recursors to ask for others (recursors).'],
+    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [] }), 'The catalog has no service web.'],
+    [explainFor('v2.web.service.consul', 'NXDOMAIN', { instances }), 'web has 1 instance, none with the tag v2.'],
+    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [instance('critical'), instance('critical')] }), 'web has 2 instances, but all are critical. DNS leaves out critical instances.'],
+    [explainFor('web.service.consul', 'NOERROR', { instances }, 'AAAA'), 'web has 1 instance, but no record of type AAAA.'],
+    [explainFor('web.service.dc2.consul', 'NXDOMAIN', { datacenters }), 'There is no datacenter dc2. There is dc1.'],
+    [explainFor('n1.node.dc2.consul', 'NXDOMAIN', { datacenters }), 'There is no datacenter dc2. There is dc1.'],
+    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [], missingRule: 'service "web" { policy = "read" }' }), 'Your token may not read the service web, so this page cannot tell why. This rule permits it: service "web" { policy = "read" }'],
+    [explainFor('n9.node.consul', 'NXDOMAIN', { node: false }), 'There is no node n9.'],
+    [explainFor('n1.node.consul', 'NXDOMAIN', { node: true }), "The node n1 exists. The agent's DNS token may lack node:read."],
+    [explainFor('web.consul', 'NXDOMAIN'), 'Names have the form web.service.consul or n1.node.consul.'],
+    [explainFor('example.com', 'REFUSED'), 'The name is not below consul, and the agent has no recursors to ask for others (recursors).'],
   ];
-  for (const [got, want] of cases) same(got, want, want);
+  for (const [got, want] of cases) assertEqual(got, want, want);
 });
 
-test('the dig command asks the agent that answered', () => {
-  const a = { Name: 'web.service.consul', Server: '10.0.0.1:8600' } as Answer;
-  same(dig(a, 'SRV'), 'dig @10.0.0.1 -p 8600 web.service.consul SRV');
-  same(dig({ ...a, Server: '[::1]:53', Name: '-x.consul' }, ''), 'dig @::1 -p 53 -q -x.consul');
+test('the dig command queries the agent that responded', () => {
+  const a = { Name: 'web.service.consul', Server: '10.0.0.1:8600' } as DNSResponse;
+  assertEqual(digCommand(a, 'SRV'), 'dig @10.0.0.1 -p 8600 web.service.consul SRV');
+  assertEqual(digCommand({ ...a, Server: '[::1]:53', Name: '-x.consul' }, ''), 'dig @::1 -p 53 -q -x.consul');
 });
 
 test('services without a healthy instance are listed, also because of maintenance', () => {
@@ -90,23 +90,23 @@ test('services without a healthy instance are listed, also because of maintenanc
     ({ Node, CheckID, Name: CheckID, Status: 'critical', Notes, Output: '', ServiceID: ServiceName, ServiceName }) as Check;
   const row = (Name: string, Passing: number, Critical: number, Maintenance = 0) => ({ Name, Kind: '', Tags: null, Instances: Passing + Critical, Passing, Warning: 0, Critical, Maintenance });
   const list = (checks: Check[], ...rows: ReturnType<typeof row>[]) =>
-    [...troubles(checks, new Map(rows.map(r => [r.Name, r]))).values()].sort((a, b) => a.rank - b.rank).map(t => `${t.rank} ${t.name} ${t.check.Node} ${t.healthy}`.trim());
+    [...findProblems(checks, new Map(rows.map(r => [r.Name, r]))).values()].sort((a, b) => a.rank - b.rank).map(t => `${t.rank} ${t.name} ${t.check.Node} ${t.healthy}`.trim());
   const node = check('c1', '_node_maintenance', '', 'disk');
-  same(list([node, check('c1', 'tcp', 'payments')], row('payments', 0, 1, 1), row('web', 2, 1, 1)), ['0 payments c1 none of 1', '4 c1 c1'], 'a node');
-  same(list([node, check('c2', '_node_maintenance')], row('payments', 0, 2, 2))[0], '0 payments  none of 2', 'two nodes');
-  same(list([check('c1', '_service_maintenance:web', 'web')], row('web', 0, 1, 1)), ['0 web c1 none of 1'], 'a service');
-  same(list([check('c1', '_service_maintenance:web', 'web')], row('web', 1, 1, 1)), ['4 web c1 1 of 2'], 'an instance');
-  same(list([check('c1', 'tcp', 'web')], row('web', 0, 1)), ['0 web c1 none of 1'], 'a failure');
+  assertEqual(list([node, check('c1', 'tcp', 'payments')], row('payments', 0, 1, 1), row('web', 2, 1, 1)), ['0 payments c1 none of 1', '4 c1 c1'], 'a node');
+  assertEqual(list([node, check('c2', '_node_maintenance')], row('payments', 0, 2, 2))[0], '0 payments  none of 2', 'two nodes');
+  assertEqual(list([check('c1', '_service_maintenance:web', 'web')], row('web', 0, 1, 1)), ['0 web c1 none of 1'], 'a service');
+  assertEqual(list([check('c1', '_service_maintenance:web', 'web')], row('web', 1, 1, 1)), ['4 web c1 1 of 2'], 'an instance');
+  assertEqual(list([check('c1', 'tcp', 'web')], row('web', 0, 1)), ['0 web c1 none of 1'], 'a failure');
 });
 
 test('the order of DNS records', () => {
   const records = (...types: string[]) => types.map(Type => ({ Name: '', Type, TTL: 0, Data: '' }));
-  const a = { Type: 'SRV', Answers: records('SRV', 'SRV'), Additional: records('TXT', 'A', 'TXT', 'A'), Authority: records('SOA') } as Answer;
-  const types = (a: Answer) => Object.values(arrange(a)).map(all => all.map(r => r.Type).join(' '));
-  same(types(a), ['SRV SRV A A', 'TXT TXT SOA'], 'a service');
-  same(types({ ...a, Type: 'ANY', Answers: records('A', 'TXT'), Additional: [] }), ['A', 'TXT SOA'], 'a node');
-  same(types({ ...a, Type: 'TXT', Answers: records('TXT'), Additional: [] }), ['TXT', 'SOA'], 'its metadata');
-  same(arrange({ ...a, Answers: Array(300).fill(0).flatMap(() => records('A')) }).first.length, 20, 'many');
+  const a = { Type: 'SRV', Answers: records('SRV', 'SRV'), Additional: records('TXT', 'A', 'TXT', 'A'), Authority: records('SOA') } as DNSResponse;
+  const types = (a: DNSResponse) => Object.values(partitionRecords(a)).map(all => all.map(r => r.Type).join(' '));
+  assertEqual(types(a), ['SRV SRV A A', 'TXT TXT SOA'], 'a service');
+  assertEqual(types({ ...a, Type: 'ANY', Answers: records('A', 'TXT'), Additional: [] }), ['A', 'TXT SOA'], 'a node');
+  assertEqual(types({ ...a, Type: 'TXT', Answers: records('TXT'), Additional: [] }), ['TXT', 'SOA'], 'its metadata');
+  assertEqual(partitionRecords({ ...a, Answers: Array(300).fill(0).flatMap(() => records('A')) }).first.length, 20, 'many');
 });
 
 test('entries of the timeline', () => {
@@ -122,41 +122,41 @@ test('entries of the timeline', () => {
     [{ Kind: 'service', Service: 'web', ServiceID: 'web-1', Before: '', After: 'registered' }, 'web instance web-1 on n1 was registered'],
   ];
   for (const [c, want] of cases) {
-    const e = ofChange(change(c));
-    same(`${e.object} ${e.text}`, want, JSON.stringify(c));
+    const e = entryFromChange(change(c));
+    assertEqual(`${e.object} ${e.text}`, want, JSON.stringify(c));
   }
   const handover = [change({ Kind: 'leader', Before: 'leader', After: '' }), change({ Kind: 'leader', Node: 'n2', Before: '', After: 'leader', Time: '2026-01-31T08:00:00.2Z' })];
-  same(ofChanges(handover).map(e => e.text), ['n2 leads'], 'a handover');
-  same(ofChanges(handover.slice(0, 1)).map(e => e.text), ['n1 no longer leads'], 'no new leader');
-  const line = ofLine('2026-01-31T08:00:00.500Z [WARN]  agent.server: lost contact: n2', 'x', 0);
-  same([line.time, line.health, line.object, line.text], [Date.parse('2026-01-31T08:00:00.500Z'), 'warning', 'agent.server', 'lost contact: n2'], 'a line');
-  same(ofLine('panic', 'x', 7).time, 7, 'a line without a time');
+  assertEqual(entriesFromChanges(handover).map(e => e.text), ['n2 leads'], 'a handover');
+  assertEqual(entriesFromChanges(handover.slice(0, 1)).map(e => e.text), ['n1 no longer leads'], 'no new leader');
+  const line = entryFromLogLine('2026-01-31T08:00:00.500Z [WARN]  agent.server: lost contact: n2', 'x', 0);
+  assertEqual([line.time, line.health, line.object, line.text], [Date.parse('2026-01-31T08:00:00.500Z'), 'warning', 'agent.server', 'lost contact: n2'], 'a line');
+  assertEqual(entryFromLogLine('panic', 'x', 7).time, 7, 'a line without a time');
 });
 
 test('the timeline keeps the newest entries, each once', () => {
-  const entry = (n: number): Entry => ({ id: String(n), time: n, health: '', kind: 'log', object: '', text: 'x' });
-  const list = insert(insert([], [entry(2), entry(1)]), [entry(2), entry(3)]);
-  same(list.map(e => e.time), [3, 2, 1], 'an entry that is received again');
-  const all = insert(list, Array.from({ length: maxEntries }, (_, i) => entry(i + 10)));
-  same([all.length, all.at(-1)!.time], [maxEntries, 10], 'more than the maximum');
-  if (insert(all, []) !== all) throw new Error('nothing new: the list must be the same');
+  const entry = (n: number): TimelineEntry => ({ id: String(n), time: n, health: '', kind: 'log', object: '', text: 'x' });
+  const list = insertEntries(insertEntries([], [entry(2), entry(1)]), [entry(2), entry(3)]);
+  assertEqual(list.map(e => e.time), [3, 2, 1], 'an entry that is received again');
+  const all = insertEntries(list, Array.from({ length: maxEntries }, (_, i) => entry(i + 10)));
+  assertEqual([all.length, all.at(-1)!.time], [maxEntries, 10], 'more than the maximum');
+  if (insertEntries(all, []) !== all) throw new Error('nothing new: the list must be the same');
 });
 
 test('short reasons and numbers', () => {
-  for (const [output, want] of Object.entries(reasons)) same(short(output), want, output);
-  const check = (CheckID: string, Output: string, Notes: string) => reasonFor({ CheckID, Output, Notes });
-  same([check('service:web', '', 'checks the front page'), check('_node_maintenance', '', 'new disk')], ['', 'new disk'], 'notes');
-  same(['1m2.5s', '12.5ms', '-1s', '80µs', ''].map(milliseconds), [62500, 12.5, -1000, 0.08, null], 'durations');
-  same([0.42, 3.14, 120.4, 12_000, undefined].map(took), ['0.42 ms', '3.1 ms', '120 ms', '12 s', ''], 'durations');
-  same(pairs({ b: '2', a: '1', none: '' }), 'a=1 b=2', 'metadata');
+  for (const [output, want] of Object.entries(reasons)) assertEqual(summarizeOutput(output), want, output);
+  const check = (CheckID: string, Output: string, Notes: string) => checkReason({ CheckID, Output, Notes });
+  assertEqual([check('service:web', '', 'checks the front page'), check('_node_maintenance', '', 'new disk')], ['', 'new disk'], 'notes');
+  assertEqual(['1m2.5s', '12.5ms', '-1s', '80µs', ''].map(parseDurationMs), [62500, 12.5, -1000, 0.08, null], 'durations');
+  assertEqual([0.42, 3.14, 120.4, 12_000, undefined].map(formatLatency), ['0.42 ms', '3.1 ms', '120 ms', '12 s', ''], 'durations');
+  assertEqual(formatMetadata({ b: '2', a: '1', none: '' }), 'a=1 b=2', 'metadata');
   const at = (...Vec: number[]) => ({ Node: '', Coord: { Vec, Adjustment: 0, Height: 0.001 } });
-  same(Math.round(roundTrip(at(0, 0), at(0.003, 0.004))!), 7, 'coordinates');
-  same(roundTrip(at(0, 0), at(1)), undefined, 'coordinates of other dimensions');
+  assertEqual(Math.round(estimateRTT(at(0, 0), at(0.003, 0.004))!), 7, 'coordinates');
+  assertEqual(estimateRTT(at(0, 0), at(1)), undefined, 'coordinates of other dimensions');
 });
 
 test('problems of datacenters', () => {
   const dc = (d: Partial<Datacenter>): Datacenter => ({ Name: 'dc2', Leader: 's1', RoundTrip: 0.01, Servers: [], Failing: 0, Copies: [], Error: '', ...d });
-  same(problemOf(dc({})), { health: 'passing', text: '' }, 'none');
-  same(problemOf(dc({ RoundTrip: null, Leader: '' })).text, 'does not answer', 'silent');
-  same(problemOf(dc({ Copies: [{ What: 'tokens', From: 'dc1', Lag: 90, Error: '' }, { What: 'keys', From: 'dc1', Lag: 5, Error: 'refused' }] })).text, 'copy of keys from dc1: refused', 'copies');
+  assertEqual(datacenterProblem(dc({})), { health: 'passing', text: '' }, 'none');
+  assertEqual(datacenterProblem(dc({ RoundTrip: null, Leader: '' })).text, 'does not answer', 'silent');
+  assertEqual(datacenterProblem(dc({ Copies: [{ What: 'tokens', From: 'dc1', Lag: 90, Error: '' }, { What: 'keys', From: 'dc1', Lag: 5, Error: 'refused' }] })).text, 'copy of keys from dc1: refused', 'copies');
 });

@@ -1,90 +1,90 @@
 // Instances of services, and what can be done with them.
-import { path, put } from '../api/http.ts';
+import { encodePath, put } from '../api/http.ts';
 import type { Health, Instance } from '../api/types.ts';
-import type { Act } from '../ui/acts.tsx';
-import { ask } from '../ui/dialog.tsx';
-import { say } from '../ui/toast.tsx';
-import { arg, badness, healthOf, worst } from '../ui/words.tsx';
-import { reasonFor } from './reason.ts';
-import { plural } from './text.ts';
+import type { Operation } from '../ui/acts.tsx';
+import { confirmDialog } from '../ui/dialog.tsx';
+import { showToast } from '../ui/toast.tsx';
+import { shellQuote, healthSeverity, checkHealth, worstHealth } from '../ui/words.tsx';
+import { checkReason } from './reason.ts';
+import { pluralize } from './text.ts';
 
 /** The address at which clients reach an instance. */
-export function addressOf({ Service: s, Node: n }: Instance): string {
+export function instanceAddress({ Service: s, Node: n }: Instance): string {
   if (s.SocketPath) return s.SocketPath;
   const host = s.Address || n.Address;
   return s.Port ? `${host.includes(':') ? `[${host}]` : host}:${s.Port}` : host;
 }
 
 /** The reason of the worst check; '' if all pass. */
-export function reasonOf(i: Instance): string {
-  const [first] = [...(i.Checks ?? [])].sort((a, b) => badness(healthOf(b)) - badness(healthOf(a)));
+export function instanceFailureReason(i: Instance): string {
+  const [first] = [...(i.Checks ?? [])].sort((a, b) => healthSeverity(checkHealth(b)) - healthSeverity(checkHealth(a)));
   if (!first || first.Status === 'passing') return '';
-  return reasonFor(first) || `${first.Name || first.CheckID} is ${first.Status}`;
+  return checkReason(first) || `${first.Name || first.CheckID} is ${first.Status}`;
 }
 
 /** "2 passing, 1 in maintenance". */
-export function tally(all: Instance[]): string {
+export function summarizeHealth(all: Instance[]): string {
   const n = new Map<Health, number>();
-  for (const i of all) n.set(worst(i.Checks), (n.get(worst(i.Checks)) ?? 0) + 1);
+  for (const i of all) n.set(worstHealth(i.Checks), (n.get(worstHealth(i.Checks)) ?? 0) + 1);
   return (['passing', 'warning', 'critical', 'maintenance'] as const).filter(h => n.has(h)).map(h => `${n.get(h)} ${h === 'maintenance' ? 'in maintenance' : h}`).join(', ');
 }
 
 /** What is left of a service without some of its instances, for questions. */
-export function remaining(gone: Instance[], all: Iterable<Instance>): string {
-  const rest = [...all].filter(i => !gone.includes(i));
-  return rest.length === 0 ? 'No instance is left.' : `${plural(rest.length, 'instance')} left: ${tally(rest)}.`;
+export function describeRemaining(removed: Instance[], all: Iterable<Instance>): string {
+  const rest = [...all].filter(i => !removed.includes(i));
+  return rest.length === 0 ? 'No instance is left.' : `${pluralize(rest.length, 'instance')} left: ${summarizeHealth(rest)}.`;
 }
 
 /** The commands for all instances; none if they are too many to read. */
-const commands = (rows: Instance[], one: (i: Instance) => string): string | undefined => (rows.length <= 3 ? rows.map(one).join(' && ') : undefined);
+const joinCommands = (rows: Instance[], commandFor: (i: Instance) => string): string | undefined => (rows.length <= 3 ? rows.map(commandFor).join(' && ') : undefined);
 
 /** What messages about the maintenance of instances are about. */
-const aboutMaintenance = (rows: Instance[]): string => ['maintenance of', ...rows.map(i => `${i.Node.Node}/${i.Service.ID}`).sort()].join('\n');
+const maintenanceToastSubject = (rows: Instance[]): string => ['maintenance of', ...rows.map(i => `${i.Node.Node}/${i.Service.ID}`).sort()].join('\n');
 
-const maintain = (i: Instance, enable: boolean, reason: string) =>
-  put(path`ctl/node/${i.Node.Node}/maintenance`, undefined, { query: { enable: String(enable), reason, service: i.Service.ID } });
+const setInstanceMaintenance = (i: Instance, enable: boolean, reason: string) =>
+  put(encodePath`ctl/node/${i.Node.Node}/maintenance`, undefined, { query: { enable: String(enable), reason, service: i.Service.ID } });
 
 async function startMaintenance(rows: Instance[], all: Iterable<Instance>): Promise<void> {
   const names = rows.map(i => `${i.Service.ID} on ${i.Node.Node}`);
-  const reason = await ask({
-    title: `Maintenance of ${rows.length === 1 ? names[0] : plural(rows.length, 'instance')}`, list: rows.length > 1 ? names : undefined,
-    text: `Clients no longer get ${rows.length === 1 ? 'it' : 'them'} until maintenance ends. ${remaining(rows, all)}`,
-    reason: 'Reason, for other operators (may be empty)', act: 'Start maintenance',
-    command: commands(rows, i => `ctl maint -enable -node ${arg(i.Node.Node)} -service ${arg(i.Service.ID)}`),
+  const reason = await confirmDialog({
+    title: `Maintenance of ${rows.length === 1 ? names[0] : pluralize(rows.length, 'instance')}`, list: rows.length > 1 ? names : undefined,
+    text: `Clients no longer get ${rows.length === 1 ? 'it' : 'them'} until maintenance ends. ${describeRemaining(rows, all)}`,
+    reasonLabel: 'Reason, for other operators (may be empty)', confirmLabel: 'Start maintenance',
+    command: joinCommands(rows, i => `ctl maint -enable -node ${shellQuote(i.Node.Node)} -service ${shellQuote(i.Service.ID)}`),
     run: async why => {
-      for (const i of rows) await maintain(i, true, why);
+      for (const i of rows) await setInstanceMaintenance(i, true, why);
     },
   });
   if (reason === false) return;
-  say(`${rows.length === 1 ? names[0] : plural(rows.length, 'instance')} in maintenance`, { about: aboutMaintenance(rows), undo: () => Promise.all(rows.map(i => maintain(i, false, ''))) });
+  showToast(`${rows.length === 1 ? names[0] : pluralize(rows.length, 'instance')} in maintenance`, { subject: maintenanceToastSubject(rows), undo: () => Promise.all(rows.map(i => setInstanceMaintenance(i, false, ''))) });
 }
 
 async function endMaintenance(rows: Instance[]): Promise<void> {
-  for (const i of rows) await maintain(i, false, '');
-  say(`${rows.length === 1 ? rows[0]!.Service.ID : plural(rows.length, 'instance')} out of maintenance`, { about: aboutMaintenance(rows) });
+  for (const i of rows) await setInstanceMaintenance(i, false, '');
+  showToast(`${rows.length === 1 ? rows[0]!.Service.ID : pluralize(rows.length, 'instance')} out of maintenance`, { subject: maintenanceToastSubject(rows) });
 }
 
-async function deregister(rows: Instance[], all: Iterable<Instance>): Promise<void> {
-  const names = rows.map(i => `${i.Service.ID} on ${i.Node.Node} (${worst(i.Checks)})`);
-  if (!await ask({
-    title: `Deregister ${plural(rows.length, 'instance')} of ${rows[0]!.Service.Service}?`, list: names, act: 'Deregister',
-    text: `${remaining(rows, all)} An instance that is defined in a file returns when its agent is reloaded or restarted.`,
-    command: commands(rows, i => `ctl services deregister -node=${arg(i.Node.Node)} -id=${arg(i.Service.ID)}`),
+async function deregisterInstances(rows: Instance[], all: Iterable<Instance>): Promise<void> {
+  const names = rows.map(i => `${i.Service.ID} on ${i.Node.Node} (${worstHealth(i.Checks)})`);
+  if (!await confirmDialog({
+    title: `Deregister ${pluralize(rows.length, 'instance')} of ${rows[0]!.Service.Service}?`, list: names, confirmLabel: 'Deregister',
+    text: `${describeRemaining(rows, all)} An instance that is defined in a file returns when its agent is reloaded or restarted.`,
+    command: joinCommands(rows, i => `ctl services deregister -node=${shellQuote(i.Node.Node)} -id=${shellQuote(i.Service.ID)}`),
   })) return;
   for (const i of rows) await put('catalog/deregister', { Datacenter: i.Node.Datacenter, Node: i.Node.Node, ServiceID: i.Service.ID });
-  say(`${plural(rows.length, 'instance')} deregistered`);
+  showToast(`${pluralize(rows.length, 'instance')} deregistered`);
 }
 
 /** Reports whether the instance itself, not only its node, is in maintenance. */
-const maintained = (i: Instance): boolean => (i.Checks ?? []).some(c => c.CheckID === `_service_maintenance:${i.Service.ID}`);
+const isInMaintenance = (i: Instance): boolean => (i.Checks ?? []).some(c => c.CheckID === `_service_maintenance:${i.Service.ID}`);
 
 /** The acts on instances of a service. all are those that it has now. */
-export function instanceActs(rows: Instance[], all: Iterable<Instance>): Act[] {
-  const needs = [...new Set(rows.map(i => i.Service.Service))].map(name => ({ resource: 'service', name, access: 'write' as const }));
-  const ending = rows.every(maintained);
+export function instanceOperations(rows: Instance[], all: Iterable<Instance>): Operation[] {
+  const permissions = [...new Set(rows.map(i => i.Service.Service))].map(name => ({ resource: 'service', name, access: 'write' as const }));
+  const allInMaintenance = rows.every(isInMaintenance);
   return [
-    ending ? { action: 'maintenance', label: 'End maintenance', needs, run: () => endMaintenance(rows) }
-      : { action: 'maintenance', label: 'Maintenance…', needs, run: () => startMaintenance(rows.filter(i => !maintained(i)), all) },
-    { action: 'delete', label: 'Deregister…', needs, run: () => deregister(rows, all) },
+    allInMaintenance ? { action: 'maintenance', label: 'End maintenance', permissions, run: () => endMaintenance(rows) }
+      : { action: 'maintenance', label: 'Maintenance…', permissions, run: () => startMaintenance(rows.filter(i => !isInMaintenance(i)), all) },
+    { action: 'delete', label: 'Deregister…', permissions, run: () => deregisterInstances(rows, all) },
   ];
 }

@@ -1,10 +1,10 @@
 // DNS queries, and why they have no result.
 import type { Instance } from '../api/types.ts';
-import { arg } from '../ui/words.tsx';
-import { plural } from './text.ts';
+import { shellQuote } from '../ui/words.tsx';
+import { pluralize } from './text.ts';
 
 /** The response of ctl/dns. */
-export interface Answer {
+export interface DNSResponse {
   /** Where the DNS server listens, such as 127.0.0.1:8600. */
   Server?: string;
   Name: string;
@@ -26,20 +26,20 @@ export interface DNSRecord {
 }
 
 /** The largest number of records that are shown at first. */
-const firstRecords = 20;
+const initialRecordLimit = 20;
 
-const addresses = new Set(['A', 'AAAA', 'CNAME']);
+const addressTypes = new Set(['A', 'AAAA', 'CNAME']);
 
 /** Separates the records that the question was about, with the addresses for them, from the others, such as metadata of nodes. */
-export function arrange(a: Answer): { first: DNSRecord[]; others: DNSRecord[] } {
-  const asked = a.Type === 'TXT' || a.Answers.every(r => r.Type === 'TXT') ? a.Answers : a.Answers.filter(r => r.Type !== 'TXT');
-  const first = [...asked, ...a.Additional.filter(r => addresses.has(r.Type))].slice(0, firstRecords);
+export function partitionRecords(a: DNSResponse): { first: DNSRecord[]; others: DNSRecord[] } {
+  const relevant = a.Type === 'TXT' || a.Answers.every(r => r.Type === 'TXT') ? a.Answers : a.Answers.filter(r => r.Type !== 'TXT');
+  const first = [...relevant, ...a.Additional.filter(r => addressTypes.has(r.Type))].slice(0, initialRecordLimit);
   const shown = new Set(first);
   return { first, others: [...a.Answers, ...a.Additional, ...a.Authority].filter(r => !shown.has(r)) };
 }
 
 /** The parts of a name in a domain of the agent, such as v1.web.service.dc2.consul. */
-export interface Subject {
+export interface ParsedName {
   kind: 'service' | 'node' | 'query' | 'other' | 'foreign';
   name: string;
   tag: string;
@@ -47,16 +47,16 @@ export interface Subject {
   dc: string;
 }
 
-const kinds = new Set(['service', 'connect', 'ingress', 'virtual', 'node', 'query', 'addr']);
+const kindLabels = new Set(['service', 'connect', 'ingress', 'virtual', 'node', 'query', 'addr']);
 
 /** Parses a name: `tag.NAME.service.dc.consul`, `_NAME._tag.service.consul`, `NAME.node.consul`. */
-export function subject(name: string, domains: string[]): Subject {
+export function parseDNSName(name: string, domains: string[]): ParsedName {
   const lower = name.toLowerCase().replace(/\.$/, '');
   const domain = domains.find(d => lower === d || lower.endsWith('.' + d));
   if (domain === undefined) return { kind: 'foreign', name, tag: '', dc: '' };
   const labels = lower.slice(0, -domain.length - 1).split('.');
   let at = labels.length - 1;
-  while (at > 0 && !kinds.has(labels[at]!)) at--;
+  while (at > 0 && !kindLabels.has(labels[at]!)) at--;
   if (at <= 0) return { kind: 'other', name: lower, tag: '', dc: '' };
   const kind = labels[at]!, dc = labels.slice(at + 1).join('.').replace(/\.dc$/, '');
   if (kind === 'node') return { kind, name: labels.slice(0, at).join('.'), tag: '', dc };
@@ -70,13 +70,13 @@ export function subject(name: string, domains: string[]): Subject {
 }
 
 /** The worst state of an instance's checks. */
-function worst(i: Instance): string {
+function worstCheckStatus(i: Instance): string {
   const all = (i.Checks ?? []).map(c => c.Status);
   return all.includes('critical') ? 'critical' : all.includes('warning') ? 'warning' : 'passing';
 }
 
 /** What the catalog says about the name of a query, as far as the token of the page may read it. */
-export interface Context {
+export interface CatalogInfo {
   /** The instances of the service; undefined if the name is not that of a service, or they could not be read. */
   instances?: Instance[];
   /** Whether the node exists; undefined if the name is not that of a node, or that could not be read. */
@@ -84,17 +84,17 @@ export interface Context {
   /** All datacenters, if the name contains one. */
   datacenters?: string[];
   /** The rule without which the token does not see the object in the catalog. */
-  lacks?: string;
+  missingRule?: string;
 }
 
 /** Why a response has no records. With token, the agent's DNS token may lack permissions. */
-export interface Reason {
+export interface Explanation {
   text: string;
-  token?: boolean;
+  suspectToken?: boolean;
 }
 
 /** Explains a response without records. */
-export function explain(a: Answer, s: Subject, { instances, node, datacenters, lacks }: Context = {}): Reason {
+export function explainEmptyResponse(a: DNSResponse, s: ParsedName, { instances, node, datacenters, missingRule }: CatalogInfo = {}): Explanation {
   const domain = a.Domains[0]!;
   if (s.kind === 'foreign') {
     return {
@@ -105,29 +105,29 @@ export function explain(a: Answer, s: Subject, { instances, node, datacenters, l
   }
   if (s.dc && datacenters && !datacenters.includes(s.dc)) return { text: `There is no datacenter ${s.dc}. There is ${datacenters.join(', ')}.` };
   const where = s.dc && ` in ${s.dc}`;
-  if (lacks) return { text: `Your token may not read the ${s.kind} ${s.name}${where}, so this page cannot tell why. This rule permits it: ${lacks}` };
+  if (missingRule) return { text: `Your token may not read the ${s.kind} ${s.name}${where}, so this page cannot tell why. This rule permits it: ${missingRule}` };
   if (s.kind === 'node') {
     if (a.Code === 'NOERROR') return { text: `The node ${s.name} has no record of type ${a.Type}.` };
-    return node ? { text: `The node ${s.name} exists${where}. The agent's DNS token may lack node:read.`, token: true } : { text: `There is no node ${s.name}${where}.` };
+    return node ? { text: `The node ${s.name} exists${where}. The agent's DNS token may lack node:read.`, suspectToken: true } : { text: `There is no node ${s.name}${where}.` };
   }
   if (s.kind === 'query') return { text: `There is no prepared query ${s.name}, or it found no healthy instance.` };
   if (s.kind !== 'service') return { text: `Names have the form web.service.${domain} or n1.node.${domain}.` };
   if (!instances) return { text: `The service ${s.name}${where} could not be read from the catalog.` };
   if (instances.length === 0) return { text: `The catalog has no service ${s.name}${where}.` };
   const tagged = s.tag ? instances.filter(i => i.Service.Tags?.some(t => t.toLowerCase() === s.tag)) : instances;
-  if (tagged.length === 0) return { text: `${s.name} has ${plural(instances.length, 'instance')}, none with the tag ${s.tag}.` };
-  const found = tagged.filter(i => worst(i) !== 'critical').length;
-  const which = `${s.name} has ${plural(tagged.length, 'instance')}${s.tag && ` with the tag ${s.tag}`}`;
+  if (tagged.length === 0) return { text: `${s.name} has ${pluralize(instances.length, 'instance')}, none with the tag ${s.tag}.` };
+  const found = tagged.filter(i => worstCheckStatus(i) !== 'critical').length;
+  const which = `${s.name} has ${pluralize(tagged.length, 'instance')}${s.tag && ` with the tag ${s.tag}`}`;
   if (found === 0) return { text: `${which}, but ${tagged.length === 1 ? 'it is critical' : 'all are critical'}. DNS leaves out critical instances.` };
   if (a.Code === 'NOERROR') return { text: `${which}, but no record of type ${a.Type}.` };
   return {
     text: `${which}, of which ${found} ${found === 1 ? 'is' : 'are'} not critical. The agent's DNS token may lack service:read on "${s.name}" and node:read, or only_passing leaves out those with a warning.`,
-    token: true,
+    suspectToken: true,
   };
 }
 
 /** The dig command for the same query. */
-export function dig(a: Answer, type: string): string {
+export function digCommand(a: DNSResponse, type: string): string {
   const [, host = '127.0.0.1', port = '8600'] = /^\[?(.+?)\]?:(\d+)$/.exec(a.Server ?? '') ?? [];
-  return [`dig @${host} -p ${port}`, /^[-+@]/.test(a.Name) && '-q', arg(a.Name), type].filter(Boolean).join(' ');
+  return [`dig @${host} -p ${port}`, /^[-+@]/.test(a.Name) && '-q', shellQuote(a.Name), type].filter(Boolean).join(' ');
 }

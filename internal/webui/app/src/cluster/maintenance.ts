@@ -1,100 +1,100 @@
 // Maintenance mode of nodes and instances, and the removal of nodes.
-import { get, path, put } from '../api/http.ts';
+import { get, encodePath, put } from '../api/http.ts';
 import type { Check, Member, NodeRow, Service, ServiceRow } from '../api/types.ts';
-import type { Act } from '../ui/acts.tsx';
-import { ask } from '../ui/dialog.tsx';
-import { ownDC } from '../ui/router.ts';
-import { say } from '../ui/toast.tsx';
-import { arg, args, worst } from '../ui/words.tsx';
-import { stateOf } from './members.tsx';
-import { plural } from './text.ts';
+import type { Operation } from '../ui/acts.tsx';
+import { confirmDialog } from '../ui/dialog.tsx';
+import { localDC } from '../ui/router.ts';
+import { showToast } from '../ui/toast.tsx';
+import { shellQuote, formatPositionalArgs, worstHealth } from '../ui/words.tsx';
+import { memberStatus } from './members.tsx';
+import { pluralize } from './text.ts';
 
 /** Starts or ends the maintenance mode of a node or, with its id, of an instance. The node's own agent does it. */
 const setMaintenance = (node: string, enable: boolean, reason: string, service = '') =>
-  put(path`ctl/node/${node}/maintenance`, undefined, { query: { enable: String(enable), reason, service } });
+  put(encodePath`ctl/node/${node}/maintenance`, undefined, { query: { enable: String(enable), reason, service } });
 
 /** The services that would have no healthy instance without these. */
-export function lastInstances(gone: { Service: string; healthy: boolean }[], services: Iterable<ServiceRow>): string[] {
+export function servicesLosingLastInstance(removed: { Service: string; healthy: boolean }[], services: Iterable<ServiceRow>): string[] {
   const healthy = new Map<string, number>();
-  for (const i of gone) if (i.healthy) healthy.set(i.Service, (healthy.get(i.Service) ?? 0) + 1);
+  for (const i of removed) if (i.healthy) healthy.set(i.Service, (healthy.get(i.Service) ?? 0) + 1);
   return [...services].filter(s => healthy.has(s.Name) && s.Passing + s.Warning <= healthy.get(s.Name)!).map(s => s.Name).sort();
 }
 
 /** The instances of a node, with their health. */
-async function instancesOn(node: string): Promise<{ Service: string; healthy: boolean }[]> {
+async function fetchNodeInstances(node: string): Promise<{ Service: string; healthy: boolean }[]> {
   const [{ Services }, checks] = await Promise.all([
-    get<{ Services: Service[] | null }>(path`catalog/node-services/${node}`),
-    get<Check[]>(path`health/node/${node}`),
+    get<{ Services: Service[] | null }>(encodePath`catalog/node-services/${node}`),
+    get<Check[]>(encodePath`health/node/${node}`),
   ]);
   return (Services ?? []).map(s => {
-    const health = worst(checks.filter(c => !c.ServiceID || c.ServiceID === s.ID));
+    const health = worstHealth(checks.filter(c => !c.ServiceID || c.ServiceID === s.ID));
     return { Service: s.Service, healthy: health === 'passing' || health === 'warning' };
   });
 }
 
 /** Asks for the reason and starts the maintenance mode of a node, or ends it. running tells whether an agent runs on it. */
-async function maintainNode(n: NodeRow, running: boolean): Promise<void> {
-  const about = `maintenance of ${n.Node}`;
+async function toggleNodeMaintenance(n: NodeRow, running: boolean): Promise<void> {
+  const subject = `maintenance of ${n.Node}`;
   if (n.Maintenance && !running) {
     // An agent that starts again drops what was removed from the catalog.
     await put('catalog/deregister', { Datacenter: n.Datacenter, Node: n.Node, CheckID: '_node_maintenance' });
-    return say(`${n.Node} is out of maintenance; no agent runs on it, so the check was removed from the catalog`, { about });
+    return showToast(`${n.Node} is out of maintenance; no agent runs on it, so the check was removed from the catalog`, { subject });
   }
   if (n.Maintenance) {
     const reason = n.MaintenanceReason;
     await setMaintenance(n.Node, false, '');
-    return say(`${n.Node} is out of maintenance`, { about, undo: () => setMaintenance(n.Node, true, reason) });
+    return showToast(`${n.Node} is out of maintenance`, { subject, undo: () => setMaintenance(n.Node, true, reason) });
   }
-  const [on, services] = await Promise.all([instancesOn(n.Node), get<ServiceRow[]>('ctl/services')]);
-  const lost = lastInstances(on, services);
-  const healthy = on.filter(i => i.healthy).length; // DNS leaves out the others already
-  const effect = on.length === 0 ? 'There are no services on it.'
+  const [instances, services] = await Promise.all([fetchNodeInstances(n.Node), get<ServiceRow[]>('ctl/services')]);
+  const lost = servicesLosingLastInstance(instances, services);
+  const healthy = instances.filter(i => i.healthy).length; // DNS leaves out the others already
+  const effect = instances.length === 0 ? 'There are no services on it.'
     : healthy === 0 ? 'No instance on it is healthy, so DNS leaves them out already.'
-    : lost.length === 0 ? `DNS leaves out ${plural(healthy, 'healthy instance')} until maintenance ends. No service loses its last healthy instance.`
-    : `DNS leaves out ${plural(healthy, 'healthy instance')} until maintenance ends. No healthy instance would be left of:`;
-  const reason = await ask({
+    : lost.length === 0 ? `DNS leaves out ${pluralize(healthy, 'healthy instance')} until maintenance ends. No service loses its last healthy instance.`
+    : `DNS leaves out ${pluralize(healthy, 'healthy instance')} until maintenance ends. No healthy instance would be left of:`;
+  const reason = await confirmDialog({
     title: `Maintenance of node ${n.Node}`, text: effect, list: lost.length > 0 ? lost : undefined,
-    reason: 'Reason, for other operators (may be empty)', command: `ctl drain ${args(n.Node)}`, act: 'Start maintenance',
+    reasonLabel: 'Reason, for other operators (may be empty)', command: `ctl drain ${formatPositionalArgs(n.Node)}`, confirmLabel: 'Start maintenance',
     run: why => setMaintenance(n.Node, true, why),
   });
   if (reason === false) return;
-  say(`${n.Node} is in maintenance`, { about, undo: () => setMaintenance(n.Node, false, '') });
+  showToast(`${n.Node} is in maintenance`, { subject, undo: () => setMaintenance(n.Node, false, '') });
 }
 
 /** Removes a node: by force-leave if it was a member, otherwise from the catalog. */
 async function removeNode(n: NodeRow, member: Member | undefined): Promise<void> {
-  const list = [`node ${n.Node} (${n.Address})`, `${plural(n.Services, 'instance')} on it`];
-  if (member && stateOf(member) === 'failed') {
+  const list = [`node ${n.Node} (${n.Address})`, `${pluralize(n.Services, 'instance')} on it`];
+  if (member && memberStatus(member) === 'failed') {
     const text = 'Its agent has failed. It is marked as left, so that it is no longer expected to return.' + (member.Tags.role === 'consul' ? ' It is a server: it leaves Raft, too.' : '');
-    if (!await ask({ title: `Force ${n.Node} to leave?`, text, list, command: `ctl force-leave ${args(n.Node)}`, act: 'Force leave' })) return;
-    await put(path`agent/force-leave/${n.Node}`);
-    return say(`${n.Node} is marked as left`);
+    if (!await confirmDialog({ title: `Force ${n.Node} to leave?`, text, list, command: `ctl force-leave ${formatPositionalArgs(n.Node)}`, confirmLabel: 'Force leave' })) return;
+    await put(encodePath`agent/force-leave/${n.Node}`);
+    return showToast(`${n.Node} is marked as left`);
   }
-  if (!await ask({
-    title: `Deregister ${n.Node}?`, text: 'No agent runs on it, so it does not return by itself.', list, act: 'Deregister',
-    command: `curl -X PUT -d ${arg(JSON.stringify({ Node: n.Node }))} "\${CONSUL_HTTP_ADDR:-127.0.0.1:8500}/v1/catalog/deregister"`,
+  if (!await confirmDialog({
+    title: `Deregister ${n.Node}?`, text: 'No agent runs on it, so it does not return by itself.', list, confirmLabel: 'Deregister',
+    command: `curl -X PUT -d ${shellQuote(JSON.stringify({ Node: n.Node }))} "\${CONSUL_HTTP_ADDR:-127.0.0.1:8500}/v1/catalog/deregister"`,
   })) return;
   await put('catalog/deregister', { Datacenter: n.Datacenter, Node: n.Node });
-  say(`${n.Node} is deregistered`);
+  showToast(`${n.Node} is deregistered`);
 }
 
 /** Why agents of a datacenter cannot be reached from this page, or ''. */
-export const elsewhereText = (dc: string): string => (dc && dc !== ownDC ? `use the UI of an agent in ${dc}` : '');
+export const remoteDCReason = (dc: string): string => (dc && dc !== localDC ? `use the UI of an agent in ${dc}` : '');
 
 /** The acts on a node. member is its member of the gossip pool, if it has an agent. */
-export function nodeActs(n: NodeRow, member: Member | undefined): Act[] {
-  const state = member && stateOf(member), running = state === 'alive' || state === 'leaving';
-  const elsewhere = elsewhereText(n.Datacenter);
+export function nodeOperations(n: NodeRow, member: Member | undefined): Operation[] {
+  const state = member && memberStatus(member), running = state === 'alive' || state === 'leaving';
+  const remoteReason = remoteDCReason(n.Datacenter);
   return [
     {
-      action: 'maintenance', label: n.Maintenance ? 'End maintenance' : 'Maintenance…', needs: [{ resource: 'node', name: n.Node, access: 'write' }],
-      blocked: elsewhere || (running || n.Maintenance ? '' : `no agent runs on ${n.Node}`),
-      run: () => maintainNode(n, running),
+      action: 'maintenance', label: n.Maintenance ? 'End maintenance' : 'Maintenance…', permissions: [{ resource: 'node', name: n.Node, access: 'write' }],
+      disabledReason: remoteReason || (running || n.Maintenance ? '' : `no agent runs on ${n.Node}`),
+      run: () => toggleNodeMaintenance(n, running),
     },
     {
       action: 'delete', label: state === 'failed' ? 'Force leave…' : 'Deregister…',
-      needs: [state === 'failed' ? { resource: 'operator', access: 'write' } : { resource: 'node', name: n.Node, access: 'write' }],
-      blocked: elsewhere || (running ? `the agent on ${n.Node} is ${state} and would register it again; run ctl leave there` : ''),
+      permissions: [state === 'failed' ? { resource: 'operator', access: 'write' } : { resource: 'node', name: n.Node, access: 'write' }],
+      disabledReason: remoteReason || (running ? `the agent on ${n.Node} is ${state} and would register it again; run ctl leave there` : ''),
       run: () => removeNode(n, member),
     },
   ];

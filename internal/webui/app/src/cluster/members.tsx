@@ -1,16 +1,16 @@
 // Members of the gossip pools.
 import type { Health, Member } from '../api/types.ts';
-import { State } from '../ui/words.tsx';
+import { HealthBadge } from '../ui/words.tsx';
 
-const states = ['none', 'alive', 'leaving', 'left', 'failed'];
+const statusNames = ['none', 'alive', 'leaving', 'left', 'failed'];
 
 /** The state of a member in words. */
-export const stateOf = (m: Member): string => states[m.Status] ?? 'unknown';
+export const memberStatus = (m: Member): string => statusNames[m.Status] ?? 'unknown';
 
-const healths: Record<string, Health> = { alive: 'passing', leaving: 'warning', failed: 'critical' };
+const healthByStatus: Record<string, Health> = { alive: 'passing', leaving: 'warning', failed: 'critical' };
 
 /** The colour and sign of a member's state. */
-export const healthOfState = (state: string): Health => healths[state] ?? 'maintenance';
+export const healthForStatus = (state: string): Health => healthByStatus[state] ?? 'maintenance';
 
 /** A member of the LAN or WAN pool. */
 export interface PoolMember extends Member {
@@ -23,10 +23,10 @@ export interface PoolMember extends Member {
 }
 
 /** roles are those of the servers by node name, as far as they are known. */
-export function poolMember(m: Member, pool: 'LAN' | 'WAN', roles?: ReadonlyMap<string, string>): PoolMember {
+export function toPoolMember(m: Member, pool: 'LAN' | 'WAN', roles?: ReadonlyMap<string, string>): PoolMember {
   const role = m.Tags.role === 'consul' ? (pool === 'LAN' && roles?.get(m.Name)) || 'server' : 'client';
-  return { ...m, pool, state: stateOf(m), role, build: (m.Tags.build ?? '').split(':')[0]! };
+  return { ...m, pool, state: memberStatus(m), role, build: (m.Tags.build ?? '').split(':')[0]! };
 }
 
 /** The state of a member: sign, word and colour. */
-export const GossipState = ({ of }: { of: string }) => <State of={healthOfState(of)} word={of} />;
+export const MemberStatusBadge = ({ status }: { status: string }) => <HealthBadge health={healthForStatus(status)} label={status} />;

@@ -19,7 +19,7 @@ export function foldProxies(rows: ReadonlyMap<string, ServiceRow>): ReadonlyMap<
 }
 
 /** Reports whether the proxies are in a worse state than the instances. Instances in maintenance explain as many critical proxies. */
-export function proxyFails({ proxy: p, Critical, Warning, Maintenance = 0 }: MeshService): boolean {
+export function isProxyLessHealthy({ proxy: p, Critical, Warning, Maintenance = 0 }: MeshService): boolean {
   if (!p || Critical > Maintenance) return false;
   const critical = p.Critical - (p.Maintenance ?? 0);
   return critical > Maintenance || (p.Warning > 0 && critical === 0 && Warning === 0);

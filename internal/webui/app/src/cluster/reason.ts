@@ -2,45 +2,45 @@
 // are tested with the same outputs.
 import type { Check } from '../api/types.ts';
 
-const response = /^HTTP [A-Z]+ \S+: (\d{3}[^\n]*?) Output: ?(.*)$/s;
-const connecting = /^(?:TCP connect|UDP connect|gRPC check|HTTP2 ping) \S+: /;
-const request = /^(?:[A-Z][a-z]+ "[^"]*"|(?:dial|read|write) (?:tcp|udp|unix)\S*(?: \S+)?|connect): /;
+const httpResponsePattern = /^HTTP [A-Z]+ \S+: (\d{3}[^\n]*?) Output: ?(.*)$/s;
+const connectPrefix = /^(?:TCP connect|UDP connect|gRPC check|HTTP2 ping) \S+: /;
+const requestPrefix = /^(?:[A-Z][a-z]+ "[^"]*"|(?:dial|read|write) (?:tcp|udp|unix)\S*(?: \S+)?|connect): /;
 
 /** The reason for a check's state. The checks that stand for maintenance have no output: their notes contain the operator's reason. */
-export function reasonFor(c: Pick<Check, 'CheckID' | 'Output' | 'Notes'>): string {
+export function checkReason(c: Pick<Check, 'CheckID' | 'Output' | 'Notes'>): string {
   const maintenance = c.CheckID === '_node_maintenance' || c.CheckID.startsWith('_service_maintenance:');
-  return short(maintenance ? c.Output || c.Notes : c.Output);
+  return summarizeOutput(maintenance ? c.Output || c.Notes : c.Output);
 }
 
 /** The reason in the output of a check, in one line: "500 pool exhausted", "connection refused". */
-export function short(output: string): string {
+export function summarizeOutput(output: string): string {
   output = output.trim();
-  const inner = between(output, 'Aliased check "', '" failing: ');
-  if (inner) return short(inner);
-  const end = between(output, 'Captured ', ' bytes\n...\n');
+  const inner = textAfterMarkers(output, 'Aliased check "', '" failing: ');
+  if (inner) return summarizeOutput(inner);
+  const end = textAfterMarkers(output, 'Captured ', ' bytes\n...\n');
   if (end !== undefined) output = end.slice(end.indexOf('\n') + 1); // its first line is incomplete
-  let m = response.exec(output);
-  if (m) return ofResponse(m[1]!, m[2]!);
+  let m = httpResponsePattern.exec(output);
+  if (m) return reasonFromHTTPResponse(m[1]!, m[2]!);
   m = /^Timed out \((\S+)\) running check/.exec(output);
-  if (m) return `timed out after ${spaced(m[1]!)}`;
+  if (m) return `timed out after ${addSpaceBeforeUnit(m[1]!)}`;
   if (output.startsWith('TTL expired')) return 'TTL expired';
   if (output.startsWith('Maintenance mode is enabled for this')) return 'no reason given';
-  return ofFailure(output) || ofText(output);
+  return reasonFromNetworkError(output) || reasonFromText(output);
 }
 
 /** The text after the second of two marks; undefined unless the text begins with the first one. */
-function between(text: string, first: string, second: string): string | undefined {
+function textAfterMarkers(text: string, first: string, second: string): string | undefined {
   const at = text.startsWith(first) ? text.indexOf(second, first.length) : -1;
   return at < 0 ? undefined : text.slice(at + second.length);
 }
 
 /** "1 s" for "1s"; "1m30s" stays as it is. */
-const spaced = (duration: string): string => duration.replace(/^([\d.]+)([a-zµ]+)$/, '$1 $2');
+const addSpaceBeforeUnit = (duration: string): string => duration.replace(/^([\d.]+)([a-zµ]+)$/, '$1 $2');
 
 /** The code, and the body if it contains more than the code. */
-function ofResponse(status: string, body: string): string {
+function reasonFromHTTPResponse(status: string, body: string): string {
   const [, code = '', text = ''] = /^(\S+) ?(.*)$/.exec(status) ?? [];
-  let message = ofText(body);
+  let message = reasonFromText(body);
   for (const known of [code, text, 'page']) {
     const rest = message.slice(known.length);
     if (message.toLowerCase().startsWith(known.toLowerCase()) && (rest === '' || ' :-'.includes(rest[0]!))) message = rest.replace(/^[ :-]+/, '');
@@ -50,7 +50,7 @@ function ofResponse(status: string, body: string): string {
 }
 
 /** Texts in errors of connections, and the reasons that they stand for. */
-const failures: [text: string, reason: string][] = [
+const networkErrors: [text: string, reason: string][] = [
   ['connection refused', 'connection refused'], ['actively refused', 'connection refused'], ['connection reset by peer', 'connection reset'], ['no such host', 'unknown host'],
   ['server misbehaving', 'DNS does not answer'], ['no route to host', 'no route to host'], ['network is unreachable', 'network unreachable'],
   ['context deadline exceeded', 'no answer'], ['i/o timeout', 'no answer'], ['Client.Timeout exceeded', 'no answer'], ['TLS handshake timeout', 'no answer'],
@@ -58,23 +58,23 @@ const failures: [text: string, reason: string][] = [
 ];
 
 /** The reason in an error of a connection, or '' if the output is not one. */
-function ofFailure(output: string): string {
-  let rest = output.replace(connecting, '');
-  rest = between(rest, 'rpc error: code = ', ' desc = ') ?? rest;
-  for (let next; (next = rest.replace(request, '')) !== rest;) rest = next;
+function reasonFromNetworkError(output: string): string {
+  let rest = output.replace(connectPrefix, '');
+  rest = textAfterMarkers(rest, 'rpc error: code = ', ' desc = ') ?? rest;
+  for (let next; (next = rest.replace(requestPrefix, '')) !== rest;) rest = next;
   if (rest === output && !rest.startsWith('context deadline exceeded')) return ''; // a program's output may contain these words, too
-  const reason = failures.find(([text]) => rest.includes(text))?.[1];
+  const reason = networkErrors.find(([text]) => rest.includes(text))?.[1];
   const within = reason === 'no answer' && /no answer within (\S+)\)/.exec(output);
-  if (reason) return within ? `${reason} in ${spaced(within[1]!)}` : reason;
+  if (reason) return within ? `${reason} in ${addSpaceBeforeUnit(within[1]!)}` : reason;
   if (rest === 'EOF' || rest === 'unexpected EOF') return 'connection closed';
   const certificate = rest.indexOf('x509: ');
-  return certificate < 0 ? ofText(rest) : rest.slice(certificate + 'x509: '.length);
+  return certificate < 0 ? reasonFromText(rest) : rest.slice(certificate + 'x509: '.length);
 }
 
 /** The line of a text that contains the reason. */
-function ofText(text: string): string {
+function reasonFromText(text: string): string {
   text = text.trim();
-  text = ofJSON(text) || text;
+  text = reasonFromJSON(text) || text;
   text = /^<(?:!doctype|html|head).*?<title>\s*(.*?)\s*<\/title>/is.exec(text)?.[1] ?? text;
   const lines = text.split(/[\r\n]+/).filter(line => line.trim());
   let line = lines[0] ?? '';
@@ -84,25 +84,25 @@ function ofText(text: string): string {
 }
 
 /** Members of JSON objects that usually contain the reason, the best one first. */
-const messages = ['error', 'message', 'reason', 'detail', 'details', 'description', 'errors', 'title'];
+const messageFields = ['error', 'message', 'reason', 'detail', 'details', 'description', 'errors', 'title'];
 
-function ofJSON(text: string): string {
+function reasonFromJSON(text: string): string {
   if (!/^[{[]/.test(text)) return '';
   try {
-    return messageIn(JSON.parse(text));
+    return findMessage(JSON.parse(text));
   } catch {
     return '';
   }
 }
 
 /** The message in a value. An object without a usual member may report the state of several parts: the longest text is most likely it. */
-function messageIn(value: unknown): string {
+function findMessage(value: unknown): string {
   if (typeof value === 'string') return value;
   if (typeof value !== 'object' || value === null) return '';
-  const of = value as Record<string, unknown>;
-  for (const key of Array.isArray(value) ? [] : messages) {
-    const message = messageIn(of[key]);
+  const fields = value as Record<string, unknown>;
+  for (const key of Array.isArray(value) ? [] : messageFields) {
+    const message = findMessage(fields[key]);
     if (message) return message;
   }
-  return Object.keys(of).sort().map(key => messageIn(of[key])).reduce((a, b) => (b.length > a.length ? b : a), '');
+  return Object.keys(fields).sort().map(key => findMessage(fields[key])).reduce((a, b) => (b.length > a.length ? b : a), '');
 }

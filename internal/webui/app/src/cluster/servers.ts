@@ -1,9 +1,9 @@
 // The servers of Raft, from the topics `raft` and `members` and from autopilot, and what their loss would mean.
 import type { Member, RaftRow, RaftServer } from '../api/types.ts';
-import { stateOf } from './members.tsx';
+import { memberStatus } from './members.tsx';
 
 /** A server in the response of operator/autopilot/state. */
-export interface Judged {
+export interface AutopilotServer {
   ID: string;
   Name: string;
   Address: string;
@@ -23,26 +23,26 @@ export interface Server extends RaftServer {
   /** The agent's verdict is that it does not run. */
   missing: boolean;
   /** The result of autopilot; undefined if there is none, as without a leader. */
-  judged?: Judged;
+  judged?: AutopilotServer;
   /** Entries that its log lacks in comparison with the leader's; undefined if it is unknown. */
   behind?: number;
 }
 
 /** Combines the sources. Servers of the Raft configuration that gossip or autopilot does not know have a row, too. */
-export function servers(raft: RaftRow | undefined, members: Iterable<Member>, judged: Iterable<Judged>, q?: Quorum | null): Server[] {
-  const byAddress = new Map([...judged].map(j => [j.Address, j]));
+export function mergeServerInfo(raft: RaftRow | undefined, members: Iterable<Member>, autopilot: Iterable<AutopilotServer>, q?: Quorum | null): Server[] {
+  const byAddress = new Map([...autopilot].map(j => [j.Address, j]));
   const byName = new Map([...members].map(m => [m.Name, m]));
   const newest = Math.max(0, ...[...byAddress.values()].map(j => j.LastIndex));
   return (raft?.Servers ?? []).map(s => {
     const j = byAddress.get(s.Address);
     const name = s.Node || j?.Name || s.ID;
     const member = byName.get(name);
-    return { ...s, name, gossip: member ? stateOf(member) : '', missing: !!q?.Missing.includes(s.ID), judged: j, behind: j && Math.max(0, newest - j.LastIndex) };
+    return { ...s, name, gossip: member ? memberStatus(member) : '', missing: !!q?.Missing.includes(s.ID), judged: j, behind: j && Math.max(0, newest - j.LastIndex) };
   });
 }
 
 /** Reports whether a server is a healthy one according to autopilot or, without its result, to gossip. */
-export function healthy(s: Server): boolean {
+export function isServerHealthy(s: Server): boolean {
   if (s.missing || s.gossip === 'failed' || s.gossip === 'left') return false;
   return s.judged ? s.judged.Healthy : s.gossip !== 'leaving';
 }
@@ -57,7 +57,7 @@ export interface Quorum {
 }
 
 /** The consequence of losing a server, with the health that stands for it. */
-export function loss(q: Quorum | null | undefined, s: Server): { text: string; health: 'passing' | 'critical' | '' } {
+export function impactOfLosing(q: Quorum | null | undefined, s: Server): { text: string; health: 'passing' | 'critical' | '' } {
   if (!s.Voter) return { text: 'no vote is lost', health: '' };
   if (!q?.Needed) return { text: 'unknown', health: '' };
   if (q.Alive - (q.Missing.includes(s.ID) ? 0 : 1) < q.Needed) return { text: 'quorum is lost', health: 'critical' };

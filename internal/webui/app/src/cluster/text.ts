@@ -1,21 +1,21 @@
 /** "1 node", "3 nodes". */
-export const plural = (n: number, noun: string): string => `${n} ${noun}${n === 1 ? '' : 's'}`;
+export const pluralize = (n: number, noun: string): string => `${n} ${noun}${n === 1 ? '' : 's'}`;
 
 /** A short duration: "0.42 ms", "3.1 ms", "120 ms", "12 s". '' if it is unknown. */
-export function took(ms: number | undefined): string {
+export function formatLatency(ms: number | undefined): string {
   if (ms === undefined || ms < 0) return '';
   if (ms < 0.01) return '< 0.01 ms';
   return ms < 1 ? `${ms.toFixed(2)} ms` : ms < 10 ? `${ms.toFixed(1)} ms` : ms < 10_000 ? `${Math.round(ms)} ms` : `${Math.round(ms / 1000)} s`;
 }
 
-const units: Record<string, number> = { ns: 1e-6, µs: 1e-3, us: 1e-3, ms: 1, s: 1e3, m: 6e4, h: 3.6e6 };
+const msPerUnit: Record<string, number> = { ns: 1e-6, µs: 1e-3, us: 1e-3, ms: 1, s: 1e3, m: 6e4, h: 3.6e6 };
 
 /** Milliseconds of a duration of the API, such as "1m2.5s"; undefined if it is none. */
-export function milliseconds(duration: string): number | undefined {
+export function parseDurationMs(duration: string): number | undefined {
   const parts = [...duration.matchAll(/([\d.]+)(ns|µs|us|ms|s|m|h)/g)];
-  return parts.length === 0 ? undefined : (duration.startsWith('-') ? -1 : 1) * parts.reduce((sum, [, n, unit]) => sum + Number(n) * units[unit!]!, 0);
+  return parts.length === 0 ? undefined : (duration.startsWith('-') ? -1 : 1) * parts.reduce((sum, [, n, unit]) => sum + Number(n) * msPerUnit[unit!]!, 0);
 }
 
 /** Metadata as "key=value" pairs, sorted; empty values are left out. */
-export const pairs = (meta: Record<string, string> | null | undefined): string =>
+export const formatMetadata = (meta: Record<string, string> | null | undefined): string =>
   Object.entries(meta ?? {}).filter(([, v]) => v).map(([k, v]) => `${k}=${v}`).sort().join(' ');

@@ -1,8 +1,8 @@
 // The timeline of changes: rows of ctl/changes and lines of the agent's log.
 
 import { agentNow } from '../api/store.ts';
-import { byName } from '../ui/names.ts';
-import { short } from './reason.ts';
+import { withoutPrototype } from '../ui/names.ts';
+import { summarizeOutput } from './reason.ts';
 
 /** A change in the response of ctl/changes. '' as a state means that the object did not exist. */
 export interface Change {
@@ -18,7 +18,7 @@ export interface Change {
   Reason?: string;
 }
 
-export interface Entry {
+export interface TimelineEntry {
   /** Unique, and the same if the same change is received again. */
   id: string;
   /** Milliseconds. */
@@ -31,15 +31,15 @@ export interface Entry {
   to?: string[];
 }
 
-const clock = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' });
-const weekday = new Intl.DateTimeFormat('en-GB', { weekday: 'short', hour: '2-digit', minute: '2-digit' });
+const timeFormat = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' });
+const weekdayFormat = new Intl.DateTimeFormat('en-GB', { weekday: 'short', hour: '2-digit', minute: '2-digit' });
 
 /** The time of day, with the day of the week if it is not today. */
-export const timeOf = (ms: number): string => (new Date(ms).toDateString() === new Date(agentNow()).toDateString() ? clock : weekday).format(ms);
+export const formatEntryTime = (ms: number): string => (new Date(ms).toDateString() === new Date(agentNow()).toDateString() ? timeFormat : weekdayFormat).format(ms);
 
 /** Describes a change in the words of the dashboard. text is '' if the change is not worth an entry. */
-export function ofChange(c: Change): Entry {
-  const e: Entry = { id: [c.Time, c.Kind, c.Node, c.ServiceID, c.Check, c.After].join('\0'), time: Date.parse(c.Time), health: '', kind: c.Kind, object: c.Node, text: '' };
+export function entryFromChange(c: Change): TimelineEntry {
+  const e: TimelineEntry = { id: [c.Time, c.Kind, c.Node, c.ServiceID, c.Check, c.After].join('\0'), time: Date.parse(c.Time), health: '', kind: c.Kind, object: c.Node, text: '' };
   switch (c.Kind) {
     case 'health': {
       if (c.Service) e.object = `${c.Service} on ${c.Node}`;
@@ -50,8 +50,8 @@ export function ofChange(c: Change): Entry {
         e.health = 'maintenance';
         e.text = `is in maintenance: ${c.Reason || 'no reason given'}`;
       } else if (c.After && c.After !== 'passing') {
-        e.health = c.After as Entry['health'];
-        e.text = `is ${c.After}${c.Reason ? `: ${short(c.Reason)}` : ''}${check}`;
+        e.health = c.After as TimelineEntry['health'];
+        e.text = `is ${c.After}${c.Reason ? `: ${summarizeOutput(c.Reason)}` : ''}${check}`;
       } else if (c.Before) {
         e.health = 'passing';
         e.text = c.Before === 'maintenance' ? 'is out of maintenance' : `no longer fails${check}`;
@@ -84,20 +84,20 @@ export function ofChange(c: Change): Entry {
   return e;
 }
 
-const severities = byName<Entry['health']>({ ERROR: 'critical', WARN: 'warning' });
+const severities = withoutPrototype<TimelineEntry['health']>({ ERROR: 'critical', WARN: 'warning' });
 
 /** The time without a leader that is worth an entry, in milliseconds. */
-const noLeaderTime = 1000;
+const minLeaderlessMs = 1000;
 
 /** Describes changes. The end of a leadership is left out if the next one follows at once. */
-export function ofChanges(all: Change[]): Entry[] {
-  const led = all.filter(c => c.Kind === 'leader' && c.After).map(c => Date.parse(c.Time));
-  const brief = (c: Change) => c.Kind === 'leader' && !c.After && led.some(t => Math.abs(t - Date.parse(c.Time)) < noLeaderTime);
-  return all.filter(c => !brief(c)).map(ofChange);
+export function entriesFromChanges(all: Change[]): TimelineEntry[] {
+  const electionTimes = all.filter(c => c.Kind === 'leader' && c.After).map(c => Date.parse(c.Time));
+  const isBriefGap = (c: Change) => c.Kind === 'leader' && !c.After && electionTimes.some(t => Math.abs(t - Date.parse(c.Time)) < minLeaderlessMs);
+  return all.filter(c => !isBriefGap(c)).map(entryFromChange);
 }
 
 /** Parses a line of the agent's log: `2026-01-31T08:00:00.000Z [INFO]  agent.server: text`. */
-export function ofLine(line: string, id: string, now: number): Entry {
+export function entryFromLogLine(line: string, id: string, now: number): TimelineEntry {
   const m = /^(\S+) \[(\w+)\]\s+(?:([^\s:]+): )?(.*)$/s.exec(line);
   if (!m) return { id, time: now, health: '', kind: 'log', object: '', text: line };
   return { id, time: Date.parse(m[1]!) || now, health: severities[m[2]!] ?? '', kind: 'log', object: m[3] ?? '', text: m[4]! };
@@ -107,7 +107,7 @@ export function ofLine(line: string, id: string, now: number): Entry {
 export const maxEntries = 5000;
 
 /** Adds entries to a list whose newest entry is first. Entries that it already contains are left out. */
-export function insert(list: Entry[], more: Entry[]): Entry[] {
+export function insertEntries(list: TimelineEntry[], more: TimelineEntry[]): TimelineEntry[] {
   const known = new Set(list.map(e => e.id));
   const fresh = more.filter(e => e.text && !known.has(e.id));
   if (fresh.length === 0) return list;

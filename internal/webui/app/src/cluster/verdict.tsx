@@ -1,11 +1,11 @@
 // The agent's verdict about the cluster, from GET /v1/ctl/verdict. The Go code of `ctl check` computes it; the UI only displays it.
 import { computed, signal } from '@preact/signals';
 import { useEffect, useLayoutEffect, useMemo } from 'preact/hooks';
-import { get, type Failure } from '../api/http.ts';
+import { get, type APIError } from '../api/http.ts';
 import { useTopic } from '../api/live.ts';
-import { expired, token } from '../api/session.ts';
-import { place } from '../ui/router.ts';
-import { plain, stale, State } from '../ui/words.tsx';
+import { isTokenExpired, token } from '../api/session.ts';
+import { route } from '../ui/router.ts';
+import { escapeInvisible, healthIsStale, HealthBadge } from '../ui/words.tsx';
 import type { Quorum } from './servers.ts';
 
 export interface Verdict {
@@ -20,35 +20,35 @@ export interface Verdict {
 export const verdict = signal<Verdict | undefined>(undefined);
 
 /** The minimum interval between requests, in ms. It grows with the time that they take. */
-const interval = 3000;
+const minPollIntervalMs = 3000;
 
 /** The pages that show health data, which ACLs may filter. */
 const healthPages = ['overview', 'members', 'services', 'nodes'];
 
 /** Keeps `verdict` current, and shows on every page why its data cannot be trusted. The shell renders it once. */
 export function VerdictBanner() {
-  const { dc, path: [page = '', name] } = place.value, secret = token.value, signedOut = expired();
+  const { dc, path: [page = '', name] } = route.value, secret = token.value, signedOut = isTokenExpired();
   const service = page === 'services' ? name : undefined, node = page === 'nodes' ? name : undefined;
   const raft = useTopic('raft');
   const leader = useMemo(() => computed(() => raft.rows.value.get('raft')?.LeaderAddr), [raft]).value;
   const lost = raft.state.value.kind === 'lost';
   useLayoutEffect(() => void (verdict.value = undefined), [dc, secret, service, node]);
-  useLayoutEffect(() => void (stale.value = leader === ''), [dc, leader]);
+  useLayoutEffect(() => void (healthIsStale.value = leader === ''), [dc, leader]);
   useEffect(() => {
     if (signedOut) return;
     const stop = new AbortController();
     let timer: ReturnType<typeof setTimeout> | undefined;
     async function read() {
-      const began = Date.now();
+      const startedAt = Date.now();
       if (!document.hidden || !verdict.peek()) {
         const v = await get<Verdict>('ctl/verdict', { dc, token: secret, signal: stop.signal, query: { stale: true, service, node } })
-          .catch((e: Failure): Verdict => ({ Unknown: [e.message], Stale: stale.peek(), Servers: null }));
+          .catch((e: APIError): Verdict => ({ Unknown: [e.message], Stale: healthIsStale.peek(), Servers: null }));
         if (stop.signal.aborted) return;
         v.Stale ||= leader === '';
         if (JSON.stringify(v) !== JSON.stringify(verdict.peek())) verdict.value = v;
-        stale.value = v.Stale;
+        healthIsStale.value = v.Stale;
       }
-      timer = setTimeout(() => void read(), Math.min(30_000, Math.max(interval, 5 * (Date.now() - began))));
+      timer = setTimeout(() => void read(), Math.min(30_000, Math.max(minPollIntervalMs, 5 * (Date.now() - startedAt))));
     }
     void read();
     return () => (stop.abort(), clearTimeout(timer));
@@ -56,8 +56,8 @@ export function VerdictBanner() {
   const causes = verdict.value?.Unknown ?? [];
   return (
     <>
-      {stale.value && <p class="notice critical" role="alert">✕ The cluster has no leader. All data is stale, and nothing can be changed. Run <code>ctl doctor</code> to find the cause.</p>}
-      {causes.length > 0 && !lost && healthPages.includes(page) && <p class="notice warning">? Health is unknown: {plain(causes.join('; '))}.</p>}
+      {healthIsStale.value && <p class="notice critical" role="alert">✕ The cluster has no leader. All data is stale, and nothing can be changed. Run <code>ctl doctor</code> to find the cause.</p>}
+      {causes.length > 0 && !lost && healthPages.includes(page) && <p class="notice warning">? Health is unknown: {escapeInvisible(causes.join('; '))}.</p>}
     </>
   );
 }
@@ -66,6 +66,6 @@ export function VerdictBanner() {
 export function ServersVerdict() {
   const s = verdict.value?.Servers;
   if (!s) return <>{verdict.value && 'unknown'}</>;
-  if (s.Status === 'UNKNOWN') return <>unknown: {plain(s.Message)}</>;
-  return <State of={s.Status === 'OK' ? 'passing' : s.Status === 'WARNING' ? 'warning' : 'critical'} word={s.Message} wrap />;
+  if (s.Status === 'UNKNOWN') return <>unknown: {escapeInvisible(s.Message)}</>;
+  return <HealthBadge health={s.Status === 'OK' ? 'passing' : s.Status === 'WARNING' ? 'warning' : 'critical'} label={s.Message} wrap />;
 }

@@ -1,79 +1,79 @@
 // Acts on keys and prefixes: create, rename, copy, delete, export, import, compare. Those that change keys can be undone.
 import { signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
-import { del, path } from '../api/http.ts';
-import { missing, refusal, type Need } from '../api/rights.ts';
-import { perform as act, type Act } from '../ui/acts.tsx';
-import { ask, dialog, type Question } from '../ui/dialog.tsx';
-import { go, link, place, withQuery } from '../ui/router.ts';
-import { copy, say } from '../ui/toast.tsx';
-import { Ago, arg, args, plain } from '../ui/words.tsx';
-import { Command } from '../ui/commandline.tsx';
-import { compared } from './diff.ts';
-import { keepDraft } from './drafts.ts';
-import { firstOf, looksSecret, nameFault, parent, plural, size } from './keys.ts';
-import { deletePlan, exportText, importPlan, inverse, maxOps, moveFault, movePlan, parseExport, type Entry, type Op, type Plan } from './plan.ts';
-import { below, deleted, names, read, versions, write, type Deletion } from './store.ts';
-import { bytesOf, editable, textOf } from './text.ts';
+import { del, encodePath } from '../api/http.ts';
+import { missingRuleSignal, fetchMissingRule, type Permission } from '../api/rights.ts';
+import { runOperation as act, type Operation } from '../ui/acts.tsx';
+import { confirmDialog, showDialog, type ConfirmOptions } from '../ui/dialog.tsx';
+import { navigate, screenURL, route, withQuery } from '../ui/router.ts';
+import { copyToClipboard, showToast } from '../ui/toast.tsx';
+import { TimeAgo, shellQuote, formatPositionalArgs, escapeInvisible } from '../ui/words.tsx';
+import { CopyableCommand } from '../ui/commandline.tsx';
+import { unifiedDiff } from './diff.ts';
+import { storeDraft } from './drafts.ts';
+import { summarizeKeys, looksSecret, validateKeyName, parentPrefix, pluralize, formatBytes } from './keys.ts';
+import { planDelete, formatExport, planImport, invertOps, maxTxnOps, validateMove, planMove, parseExport, type KVEntry, type Op, type Plan } from './plan.ts';
+import { readPrefix, fetchDeletedKeys, listKeyNames, readKeys, fetchVersions, applyOps, type Deletion } from './store.ts';
+import { decodeBase64, normalizeLineEndings, decodeText } from './text.ts';
 
 /** most is the maximum number of keys that are read for one act. For more, ctl kv is better, because it shows its progress. */
-const most = 5000;
+const maxKeysPerOperation = 5000;
 
 /** hrefOf returns the address of a key or prefix. Browsers resolve "." and ".." in paths, so these two are parameters. */
-export function hrefOf(key: string): string {
-  if (key === '') return link('kv');
-  if (key === '.' || key === '..') return withQuery(link('kv'), { key });
-  return key.endsWith('/') ? link('kv', key) : link('kv', key, 'edit');
+export function keyURL(key: string): string {
+  if (key === '') return screenURL('kv');
+  if (key === '.' || key === '..') return withQuery(screenURL('kv'), { key });
+  return key.endsWith('/') ? screenURL('kv', key) : screenURL('kv', key, 'edit');
 }
 
 /** hrefOfValue returns the address of the value of a key whose name ends with a slash, like that of a prefix. */
-export const hrefOfValue = (key: string): string => withQuery(link('kv'), { key });
+export const prefixValueURL = (key: string): string => withQuery(screenURL('kv'), { key });
 
 /** writes is the permission to write a key, or all keys with a prefix. */
-export const writes = (key: string): Need[] => [{ resource: 'key', name: key, access: 'write' }];
+export const keyWritePermissions = (key: string): Permission[] => [{ resource: 'key', name: key, access: 'write' }];
 
 /** all returns a key, or all keys with a prefix. */
-async function all(key: string): Promise<Entry[]> {
-  if (!key.endsWith('/')) return read([key]);
-  const n = (await names(key)).length;
-  if (n > most) throw new Error(`${plain(key)} contains ${plural(n, 'key')}, more than the limit of ${plural(most, 'key')}: use ctl kv`);
-  return below(key);
+async function readKeyOrPrefix(key: string): Promise<KVEntry[]> {
+  if (!key.endsWith('/')) return readKeys([key]);
+  const n = (await listKeyNames(key)).length;
+  if (n > maxKeysPerOperation) throw new Error(`${escapeInvisible(key)} contains ${pluralize(n, 'key')}, more than the limit of ${pluralize(maxKeysPerOperation, 'key')}: use ctl kv`);
+  return readPrefix(key);
 }
 
 /** perform executes a plan and offers to undo it. `before` are the affected keys as they were. */
-export async function perform(groups: readonly Op[][], before: readonly Entry[], done: string, undone = 'Undone'): Promise<void> {
-  const after = await write(groups);
-  say(done, {
+export async function applyWithUndo(groups: readonly Op[][], before: readonly KVEntry[], doneMessage: string, undoneMessage = 'Undone'): Promise<void> {
+  const after = await applyOps(groups);
+  showToast(doneMessage, {
     undo: async () => {
-      await write(inverse(groups, before, after));
-      say(undone);
+      await applyOps(invertOps(groups, before, after));
+      showToast(undoneMessage);
     },
   });
 }
 
 /** inParts warns that a change is not applied as a whole. */
-const inParts = (groups: readonly Op[][]) =>
-  groups.reduce((n, g) => n + g.length, 0) > maxOps ? 'These are too many for one transaction: it stops at the first key that has changed, and the keys before it stay changed.' : '';
+const nonAtomicWarning = (groups: readonly Op[][]) =>
+  groups.reduce((n, g) => n + g.length, 0) > maxTxnOps ? 'These are too many for one transaction: it stops at the first key that has changed, and the keys before it stay changed.' : '';
 
 /** nameDialog asks for the name of a key or prefix. If it will be written, the token must permit that. */
-function nameDialog(title: string, hint: string, initial: string, act: string, fault: (name: string) => string, written = true): Promise<string | undefined> {
-  return dialog<string>(title, close => <NameForm {...{ hint, initial, act, fault, written, close }} />);
+function promptForName(title: string, hint: string, initial: string, submitLabel: string, validate: (name: string) => string, needsWrite = true): Promise<string | undefined> {
+  return showDialog<string>(title, close => <NameForm {...{ hint, initial, submitLabel, validate, needsWrite, close }} />);
 }
 
 interface NameProps {
   hint: string;
   initial: string;
-  act: string;
-  fault(name: string): string;
-  written: boolean;
+  submitLabel: string;
+  validate(name: string): string;
+  needsWrite: boolean;
   close(name?: string): void;
 }
 
-function NameForm({ hint, initial, act, fault, written, close }: NameProps) {
+function NameForm({ hint, initial, submitLabel, validate, needsWrite, close }: NameProps) {
   const [name, setName] = useState(initial);
   const [tried, setTried] = useState(false);
-  const own = fault(name), rule = !own && written ? missing(writes(name)).value : '';
-  const problem = own || (rule && `Your token may not write this key. It lacks ${plain(rule)}`);
+  const nameError = validate(name), rule = !nameError && needsWrite ? missingRuleSignal(keyWritePermissions(name)).value : '';
+  const problem = nameError || (rule && `Your token may not write this key. It lacks ${escapeInvisible(rule)}`);
   const submit = (e: Event) => {
     e.preventDefault();
     setTried(true);
@@ -88,105 +88,105 @@ function NameForm({ hint, initial, act, fault, written, close }: NameProps) {
       <p class="fault" role="status">{tried || name !== initial ? problem : ''}</p>
       <footer>
         <button type="button" onClick={() => close()}>Cancel</button>
-        <button type="submit" class="main">{act}</button>
+        <button type="submit" class="main">{submitLabel}</button>
       </footer>
     </form>
   );
 }
 
 /** create asks for a name and opens the editor. */
-export async function create(at: string): Promise<void> {
-  const name = await nameDialog('New key', 'Name; a slash begins a level', at, 'Write value', name => nameFault(name) || (name.endsWith('/') ? 'Add a name after the slash.' : ''));
+export async function createKey(prefix: string): Promise<void> {
+  const name = await promptForName('New key', 'Name; a slash begins a level', prefix, 'Write value', name => validateKeyName(name) || (name.endsWith('/') ? 'Add a name after the slash.' : ''));
   if (name === undefined) return;
-  const [existing] = await read([name]);
-  if (existing) say(`${plain(name)} exists already`);
-  else keepDraft(place.value.dc, name, { text: '', base: null, flags: 0, index: 0, at: Date.now() });
-  await go(hrefOf(name));
+  const [existing] = await readKeys([name]);
+  if (existing) showToast(`${escapeInvisible(name)} exists already`);
+  else storeDraft(route.value.dc, name, { text: '', base: null, flags: 0, index: 0, at: Date.now() });
+  await navigate(keyURL(name));
 }
 
 /** move renames or copies a key, or all keys with a prefix. */
-export async function move(from: string, rename: boolean): Promise<void> {
+export async function renameOrCopy(from: string, rename: boolean): Promise<void> {
   const verb = rename ? 'Rename' : 'Copy';
-  const to = await nameDialog(`${verb} ${plain(from)}`, rename ? 'New name' : 'Name of the copy', from, verb, name => moveFault(from, name));
+  const to = await promptForName(`${verb} ${escapeInvisible(from)}`, rename ? 'New name' : 'Name of the copy', from, verb, name => validateMove(from, name));
   if (to === undefined) return;
-  const [entries, there] = await Promise.all([all(from), all(to)]);
-  if (entries.length === 0) throw new Error(`${plain(from)} no longer exists`);
-  const p = movePlan(entries, from, to, there, rename);
-  if (p.groups.length === 0) return say(`${plain(to)} has the same values already`);
-  const command = `ctl kv ${rename ? 'mv' : 'cp'}${from.endsWith('/') ? ' -recurse' : ''}${p.overwritten.length > 0 || p.locked.length > 0 ? ' -force' : ''} ${args(from, to)}`;
-  const question = { title: `${verb} ${plain(from)} to ${plain(to)}?`, act: verb, command, undoable: true };
-  if ((entries.length > 1 || p.overwritten.length > 0 || p.locked.length > 0) && !(await confirm(question, p, entries.map(e => e.key)))) return;
-  await perform(p.groups, [...entries, ...there], `${plain(from)} ${rename ? 'renamed' : 'copied'} to ${plain(to)}`);
-  if (rename) await go(hrefOf(to), { replace: true });
+  const [entries, targetEntries] = await Promise.all([readKeyOrPrefix(from), readKeyOrPrefix(to)]);
+  if (entries.length === 0) throw new Error(`${escapeInvisible(from)} no longer exists`);
+  const p = planMove(entries, from, to, targetEntries, rename);
+  if (p.groups.length === 0) return showToast(`${escapeInvisible(to)} has the same values already`);
+  const command = `ctl kv ${rename ? 'mv' : 'cp'}${from.endsWith('/') ? ' -recurse' : ''}${p.overwritten.length > 0 || p.locked.length > 0 ? ' -force' : ''} ${formatPositionalArgs(from, to)}`;
+  const options = { title: `${verb} ${escapeInvisible(from)} to ${escapeInvisible(to)}?`, confirmLabel: verb, command, undoable: true };
+  if ((entries.length > 1 || p.overwritten.length > 0 || p.locked.length > 0) && !(await confirmPlan(options, p, entries.map(e => e.key)))) return;
+  await applyWithUndo(p.groups, [...entries, ...targetEntries], `${escapeInvisible(from)} ${rename ? 'renamed' : 'copied'} to ${escapeInvisible(to)}`);
+  if (rename) await navigate(keyURL(to), { replace: true });
 }
 
 /** confirm shows the effects of a plan. */
-function confirm(question: Omit<Question, 'text' | 'list'>, p: Plan, keys: string[]): Promise<boolean> {
+function confirmPlan(options: Omit<ConfirmOptions, 'text' | 'list'>, p: Plan, keys: string[]): Promise<boolean> {
   const old = p.overwritten.map(e => e.key);
-  return ask({
-    ...question,
+  return confirmDialog({
+    ...options,
     text: (
       <>
-        {plural(keys.length, 'key')}.
-        {old.length > 0 && <> <b>{plural(old.length, 'existing key')} overwritten:</b> {plain(firstOf(old))}.</>}
-        {p.same.length > 0 && ` ${plural(p.same.length, 'key')} with the same value already.`}
-        {p.locked.length > 0 && ` The locks of ${plural(p.locked.length, 'key')} are lost.`} {inParts(p.groups)}
+        {pluralize(keys.length, 'key')}.
+        {old.length > 0 && <> <b>{pluralize(old.length, 'existing key')} overwritten:</b> {escapeInvisible(summarizeKeys(old))}.</>}
+        {p.unchanged.length > 0 && ` ${pluralize(p.unchanged.length, 'key')} with the same value already.`}
+        {p.locked.length > 0 && ` The locks of ${pluralize(p.locked.length, 'key')} are lost.`} {nonAtomicWarning(p.groups)}
       </>
     ),
-    list: keys.map(plain),
+    list: keys.map(escapeInvisible),
   });
 }
 
 /** remove deletes keys and prefixes. A single key is deleted at once, because it can be restored. */
-export async function remove(targets: string[]): Promise<void> {
+export async function deleteKeys(targets: string[]): Promise<void> {
   // Keys below a prefix that is deleted, too, are not counted twice.
   const roots = targets.filter(t => !targets.some(p => p !== t && p.endsWith('/') && t.startsWith(p)));
-  const listed = await Promise.all(roots.map(async t => (t.endsWith('/') ? names(t) : [t])));
+  const listed = await Promise.all(roots.map(async t => (t.endsWith('/') ? listKeyNames(t) : [t])));
   const count = listed.reduce((n, l) => n + l.length, 0);
-  const title = roots.length === 1 ? (roots[0]!.endsWith('/') ? `all keys below ${plain(roots[0]!)}` : plain(roots[0]!)) : `${plural(roots.length, 'selected item')}`;
-  const command = roots.map(t => `ctl kv delete ${t.endsWith('/') ? '-recurse ' : ''}${args(t)}`).join(' && ');
-  if (count > most) {
-    const text = `${plural(count, 'key')} are too many to be restored: this cannot be undone.`;
-    if (!(await ask({ title: `Delete ${title}?`, text, list: listed.flat().slice(0, 1000).map(plain), command, act: 'Delete', typed: roots[0] }))) return;
-    for (const t of roots) await del(path`kv/${t}`, { query: { recurse: t.endsWith('/') } });
-    return say(`${plural(count, 'key')} deleted`);
+  const title = roots.length === 1 ? (roots[0]!.endsWith('/') ? `all keys below ${escapeInvisible(roots[0]!)}` : escapeInvisible(roots[0]!)) : `${pluralize(roots.length, 'selected item')}`;
+  const command = roots.map(t => `ctl kv delete ${t.endsWith('/') ? '-recurse ' : ''}${formatPositionalArgs(t)}`).join(' && ');
+  if (count > maxKeysPerOperation) {
+    const text = `${pluralize(count, 'key')} are too many to be restored: this cannot be undone.`;
+    if (!(await confirmDialog({ title: `Delete ${title}?`, text, list: listed.flat().slice(0, 1000).map(escapeInvisible), command, confirmLabel: 'Delete', typeToConfirm: roots[0] }))) return;
+    for (const t of roots) await del(encodePath`kv/${t}`, { query: { recurse: t.endsWith('/') } });
+    return showToast(`${pluralize(count, 'key')} deleted`);
   }
-  const entries = (await Promise.all(roots.map(all))).flat();
+  const entries = (await Promise.all(roots.map(readKeyOrPrefix))).flat();
   if (entries.length === 0) throw new Error(`${title} no longer exists`);
-  const p = deletePlan(entries);
+  const p = planDelete(entries);
   const keys = entries.map(e => e.key);
   if (roots.length > 1 || roots[0]!.endsWith('/') || p.locked.length > 0) {
-    if (!(await confirm({ title: `Delete ${title}?`, act: 'Delete', command }, p, keys))) return;
+    if (!(await confirmPlan({ title: `Delete ${title}?`, confirmLabel: 'Delete', command }, p, keys))) return;
   }
-  await perform(p.groups, entries, keys.length === 1 ? `${plain(keys[0]!)} deleted` : `${plural(keys.length, 'key')} deleted`, 'Restored');
-  const open = place.value.path.slice(1).join('/').replace(/\/edit$/, '');
-  if (keys.includes(open)) await go(hrefOf(parent(open)), { replace: true });
+  await applyWithUndo(p.groups, entries, keys.length === 1 ? `${escapeInvisible(keys[0]!)} deleted` : `${pluralize(keys.length, 'key')} deleted`, 'Restored');
+  const open = route.value.path.slice(1).join('/').replace(/\/edit$/, '');
+  if (keys.includes(open)) await navigate(keyURL(parentPrefix(open)), { replace: true });
 }
 
 /** restore writes the last value of a deleted key again. */
-export async function restore(key: string): Promise<void> {
-  const last = (await versions(key)).find(v => !v.Deleted);
-  if (!last) throw new Error(`The servers no longer keep a value of ${plain(key)}`);
-  await perform([[{ verb: 'cas', key, value: bytesOf(last.Value), flags: last.Flags, index: 0 }]], [], `${plain(key)} restored`);
+export async function restoreKey(key: string): Promise<void> {
+  const last = (await fetchVersions(key)).find(v => !v.Deleted);
+  if (!last) throw new Error(`The servers no longer keep a value of ${escapeInvisible(key)}`);
+  await applyWithUndo([[{ verb: 'cas', key, value: decodeBase64(last.Value), flags: last.Flags, index: 0 }]], [], `${escapeInvisible(key)} restored`);
 }
 
 /** showDeleted lists the keys below a prefix that were deleted, so that they can be restored. */
-export async function showDeleted(prefix: string): Promise<void> {
-  const all = await deleted(prefix);
-  await dialog<void>(prefix ? `Deleted keys below ${plain(prefix)}` : 'Deleted keys', close => <DeletedKeys all={all} close={() => close()} />);
+export async function showDeletedKeys(prefix: string): Promise<void> {
+  const all = await fetchDeletedKeys(prefix);
+  await showDialog<void>(prefix ? `Deleted keys below ${escapeInvisible(prefix)}` : 'Deleted keys', close => <DeletedKeys deletions={all} close={() => close()} />);
 }
 
-function DeletedKeys({ all, close }: { all: Deletion[]; close(): void }) {
-  const [back, setBack] = useState<readonly string[]>([]);
+function DeletedKeys({ deletions, close }: { deletions: Deletion[]; close(): void }) {
+  const [restored, setRestored] = useState<readonly string[]>([]);
   return (
     <>
-      {all.length === 0 && <p>There are none. The servers keep the last values of deleted keys for a while.</p>}
+      {deletions.length === 0 && <p>There are none. The servers keep the last values of deleted keys for a while.</p>}
       <ul class="deleted">
-        {all.map(d => (
+        {deletions.map(d => (
           <li key={d.Key}>
-            <a href={hrefOf(d.Key)} onClick={close}>{plain(d.Key)}</a> <span class="faint">{d.Time ? <Ago at={Date.parse(d.Time)} /> : `index ${d.ModifyIndex}`}</span>
-            {back.includes(d.Key) ? <span>restored</span> : (
-              <button type="button" onClick={() => void act({ action: 'new', label: 'Restore', needs: writes(d.Key), run: async () => (await restore(d.Key), setBack(b => [...b, d.Key])) })}>Restore</button>
+            <a href={keyURL(d.Key)} onClick={close}>{escapeInvisible(d.Key)}</a> <span class="faint">{d.Time ? <TimeAgo at={Date.parse(d.Time)} /> : `index ${d.ModifyIndex}`}</span>
+            {restored.includes(d.Key) ? <span>restored</span> : (
+              <button type="button" onClick={() => void act({ action: 'new', label: 'Restore', permissions: keyWritePermissions(d.Key), run: async () => (await restoreKey(d.Key), setRestored(b => [...b, d.Key])) })}>Restore</button>
             )}
           </li>
         ))}
@@ -197,15 +197,15 @@ function DeletedKeys({ all, close }: { all: Deletion[]; close(): void }) {
 }
 
 /** removeValue deletes a key whose name ends with a slash, and not the keys below it. */
-export async function removeValue(key: string): Promise<void> {
-  const entries = await read([key]);
-  if (entries.length === 0) throw new Error(`${plain(key)} no longer has a value`);
-  await perform(deletePlan(entries).groups, entries, `The value of ${plain(key)} deleted`, 'Restored');
-  await go(hrefOf(key), { replace: true });
+export async function deletePrefixValue(key: string): Promise<void> {
+  const entries = await readKeys([key]);
+  if (entries.length === 0) throw new Error(`${escapeInvisible(key)} no longer has a value`);
+  await applyWithUndo(planDelete(entries).groups, entries, `The value of ${escapeInvisible(key)} deleted`, 'Restored');
+  await navigate(keyURL(key), { replace: true });
 }
 
 /** download saves a file with the browser. */
-export function download(name: string, content: BlobPart, type = 'application/octet-stream'): void {
+export function downloadFile(name: string, content: BlobPart, type = 'application/octet-stream'): void {
   const a = document.createElement('a');
   a.href = URL.createObjectURL(new Blob([content], { type }));
   a.download = name;
@@ -214,7 +214,7 @@ export function download(name: string, content: BlobPart, type = 'application/oc
 }
 
 /** pick lets the user select a file. It returns undefined if there is none. */
-export function pick(accept = ''): Promise<File | undefined> {
+export function pickFile(accept = ''): Promise<File | undefined> {
   return new Promise(done => {
     const input = document.createElement('input');
     input.type = 'file';
@@ -225,70 +225,70 @@ export function pick(accept = ''): Promise<File | undefined> {
   });
 }
 
-async function save(targets: string[]): Promise<void> {
-  const entries = (await Promise.all(targets.map(all))).flat();
+async function exportKeys(targets: string[]): Promise<void> {
+  const entries = (await Promise.all(targets.map(readKeyOrPrefix))).flat();
   const name = targets.length === 1 ? targets[0]!.replace(/^\/+|\/+$/g, '').replaceAll('/', '-') : 'keys';
-  download(`${name || 'keys'}.json`, exportText(entries), 'application/json');
-  say(`${plural(entries.length, 'key')} exported`);
+  downloadFile(`${name || 'keys'}.json`, formatExport(entries), 'application/json');
+  showToast(`${pluralize(entries.length, 'key')} exported`);
 }
 
 /** importKeys writes the keys of a file, after showing which ones will change. */
 export async function importKeys(): Promise<void> {
-  const file = await pick('.json,application/json');
+  const file = await pickFile('.json,application/json');
   if (!file) return;
   let keys;
   try {
     keys = parseExport(await file.text());
   } catch (e) {
-    throw new Error(`${plain(file.name)}: ${(e as Error).message}. Nothing was written.`);
+    throw new Error(`${escapeInvisible(file.name)}: ${(e as Error).message}. Nothing was written.`);
   }
-  if (keys.length > most) throw new Error(`${plain(file.name)} contains ${plural(keys.length, 'key')}, more than the limit of ${plural(most, 'key')}: use ctl kv import`);
-  const existing = await read(keys.map(k => k.key));
-  const p = importPlan(keys, existing);
-  if (p.groups.length === 0) return say(`Nothing to do: ${plural(keys.length, 'key')} of ${plain(file.name)} exist with the same values`);
+  if (keys.length > maxKeysPerOperation) throw new Error(`${escapeInvisible(file.name)} contains ${pluralize(keys.length, 'key')}, more than the limit of ${pluralize(maxKeysPerOperation, 'key')}: use ctl kv import`);
+  const existing = await readKeys(keys.map(k => k.key));
+  const p = planImport(keys, existing);
+  if (p.groups.length === 0) return showToast(`Nothing to do: ${pluralize(keys.length, 'key')} of ${escapeInvisible(file.name)} exist with the same values`);
   const written = p.groups.flat().map(o => o.key);
-  const rule = await refusal(written.flatMap(writes));
+  const rule = await fetchMissingRule(written.flatMap(keyWritePermissions));
   if (rule) throw new Error(`Nothing was written. Your token lacks ${rule}`);
-  const question = { title: `Import ${plain(file.name)}?`, act: 'Import', command: `ctl kv import ${arg(`@${file.name}`)}`, undoable: true };
-  if (await confirm(question, p, written)) await perform(p.groups, existing, `${plural(written.length, 'key')} imported`);
+  const options = { title: `Import ${escapeInvisible(file.name)}?`, confirmLabel: 'Import', command: `ctl kv import ${shellQuote(`@${file.name}`)}`, undoable: true };
+  if (await confirmPlan(options, p, written)) await applyWithUndo(p.groups, existing, `${pluralize(written.length, 'key')} imported`);
 }
 
 /** compare shows the lines in which the values of two keys or prefixes differ. */
-export async function compare(a: string, b?: string): Promise<void> {
-  const other = b ?? (await nameDialog(`Compare ${plain(a)} with`, 'Name', a, 'Compare', name => (name === a ? 'Enter another name.' : nameFault(name)), false));
+export async function compareKeys(a: string, b?: string): Promise<void> {
+  const other = b ?? (await promptForName(`Compare ${escapeInvisible(a)} with`, 'Name', a, 'Compare', name => (name === a ? 'Enter another name.' : validateKeyName(name)), false));
   if (other === undefined) return;
-  const [here, there] = await Promise.all([all(a), all(other)]);
-  const pairs = new Map<string, [Entry?, Entry?]>();
-  for (const e of here) pairs.set(e.key.slice(a.length), [e]);
-  for (const e of there) pairs.set(e.key.slice(other.length), [pairs.get(e.key.slice(other.length))?.[0], e]);
-  const differing = [...pairs].filter(([, [x, y]]) => !x || !y || x.flags !== y.flags || movePlan([x], x.key, y.key, [y], false).same.length === 0);
-  if (differing.length === 0) return say(`No difference: ${plural(pairs.size, 'key')}`);
-  await dialog<void>(`${plain(a)} and ${plain(other)}`, close => (
+  const [sourceEntries, targetEntries] = await Promise.all([readKeyOrPrefix(a), readKeyOrPrefix(other)]);
+  const pairs = new Map<string, [KVEntry?, KVEntry?]>();
+  for (const e of sourceEntries) pairs.set(e.key.slice(a.length), [e]);
+  for (const e of targetEntries) pairs.set(e.key.slice(other.length), [pairs.get(e.key.slice(other.length))?.[0], e]);
+  const differing = [...pairs].filter(([, [x, y]]) => !x || !y || x.flags !== y.flags || planMove([x], x.key, y.key, [y], false).unchanged.length === 0);
+  if (differing.length === 0) return showToast(`No difference: ${pluralize(pairs.size, 'key')}`);
+  await showDialog<void>(`${escapeInvisible(a)} and ${escapeInvisible(other)}`, close => (
     <>
-      <p>{differing.length} of {plural(pairs.size, 'key')} differ. − is {plain(a)}, + is {plain(other)}.</p>
+      <p>{differing.length} of {pluralize(pairs.size, 'key')} differ. − is {escapeInvisible(a)}, + is {escapeInvisible(other)}.</p>
       <div class="diffs" tabIndex={0}>
         {differing.sort().map(([name, [x, y]]) => (
           <section key={name}>
-            {name && <h3>{plain(name)}</h3>}
-            {!x ? <p>only in {plain(other)}</p> : !y ? <p>only in {plain(a)}</p> : x.flags !== y.flags && <p>flags {String(x.flags)} and {String(y.flags)}</p>}
-            <Difference before={x?.value} after={y?.value} covered={looksSecret((x ?? y)!.key)} />
+            {name && <h3>{escapeInvisible(name)}</h3>}
+            {!x ? <p>only in {escapeInvisible(other)}</p> : !y ? <p>only in {escapeInvisible(a)}</p> : x.flags !== y.flags && <p>flags {String(x.flags)} and {String(y.flags)}</p>}
+            <ValueDiff before={x?.value} after={y?.value} masked={looksSecret((x ?? y)!.key)} />
           </section>
         ))}
       </div>
-      <Command text={`ctl kv diff -values ${args(a, other)}`} />
+      <CopyableCommand text={`ctl kv diff -values ${formatPositionalArgs(a, other)}`} />
       <footer><button type="button" class="main" onClick={() => close()} autoFocus>Close</button></footer>
     </>
   ));
 }
 
 /** Difference shows the lines in which two values differ. */
-export function Difference({ before, after, covered }: { before?: Uint8Array; after?: Uint8Array; covered?: boolean }) {
+export function ValueDiff({ before, after, masked }: { before?: Uint8Array; after?: Uint8Array; masked?: boolean }) {
   const none = new Uint8Array();
-  const a = textOf(before ?? none), b = textOf(after ?? none);
-  if (covered) return <p class="faint">The values are covered, because they look like secrets.</p>;
-  if (a === null || b === null) return <p class="faint">{size(before?.length ?? 0)} → {size(after?.length ?? 0)}, not text</p>;
-  const split = (s: string) => (s === '' ? [] : editable(s).split('\n'));
-  const lines = compared(split(a), split(b));
+  const a = decodeText(before ?? none), b = decodeText(after ?? none);
+  if (masked) return <p class="faint">The values are covered, because they look like secrets.</p>;
+  if (a === null || b === null) return <p class="faint">{formatBytes(before?.length ?? 0)} → {formatBytes(after?.length ?? 0)}, not text</p>;
+  const split = (s: string) => (s === '' ? [] : normalizeLineEndings(s).split('\n'));
+  const lines = unifiedDiff(split(a), split(b));
   if (lines.length === 0) return <p class="faint">the same text</p>;
   return (
     <pre class="diff" tabIndex={0} aria-label="Difference">
@@ -300,28 +300,28 @@ export function Difference({ before, after, covered }: { before?: Uint8Array; af
 }
 
 /** toEdit is the key whose page opens the editor as soon as its value is known. */
-export const toEdit = signal('');
+export const keyToEdit = signal('');
 
 /** actsOn returns the acts for keys and prefixes, as the dashboard offers them. */
-export function actsOn(targets: string[]): Act[] {
+export function keyOperations(targets: string[]): Operation[] {
   const [key] = targets;
   const one = targets.length === 1;
-  const needs = targets.flatMap(writes);
-  const acts: Act[] = [];
+  const permissions = targets.flatMap(keyWritePermissions);
+  const operations: Operation[] = [];
   if (one) {
-    acts.push(
-      { action: 'rename', label: 'Rename…', needs, run: () => move(key!, true) },
-      { action: 'copy-to', label: 'Copy to…', run: () => move(key!, false) },
+    operations.push(
+      { action: 'rename', label: 'Rename…', permissions, run: () => renameOrCopy(key!, true) },
+      { action: 'copy-to', label: 'Copy to…', run: () => renameOrCopy(key!, false) },
     );
   }
-  if (targets.length <= 2) acts.push({ action: 'compare', label: one ? 'Compare…' : 'Compare', run: () => compare(key!, targets[1]) });
-  acts.push(
-    { action: 'export', label: 'Export', run: () => save(targets) },
-    { action: 'delete', label: one && !key!.endsWith('/') ? 'Delete' : 'Delete…', needs, run: () => remove(targets) },
+  if (targets.length <= 2) operations.push({ action: 'compare', label: one ? 'Compare…' : 'Compare', run: () => compareKeys(key!, targets[1]) });
+  operations.push(
+    { action: 'export', label: 'Export', run: () => exportKeys(targets) },
+    { action: 'delete', label: one && !key!.endsWith('/') ? 'Delete' : 'Delete…', permissions, run: () => deleteKeys(targets) },
   );
-  return acts;
+  return operations;
 }
 
 /** copyCommand copies the command that reads a key or prefix. */
-export const copyCommand = (key: string) => copy(key.endsWith('/') ? `ctl kv get -recurse ${args(key)}` : `ctl kv get ${args(key)}`);
+export const copyGetCommand = (key: string) => copyToClipboard(key.endsWith('/') ? `ctl kv get -recurse ${formatPositionalArgs(key)}` : `ctl kv get ${formatPositionalArgs(key)}`);
 

@@ -1,6 +1,6 @@
 // The choice between two texts that were written at the same time.
 import { useState } from 'preact/hooks';
-import { choose, conflicts, merge, merged, type Choice, type Part } from './merge.ts';
+import { resolveWithSides, countConflicts, mergeThreeWay, mergedLines, type Resolution, type Hunk } from './merge.ts';
 
 interface Props {
   /** The three texts: as the draft began, as the key is now, and the draft. */
@@ -8,25 +8,25 @@ interface Props {
   theirs: string;
   mine: string;
   /** Gets the chosen text, which is not saved yet. */
-  choose(text: string, what: 'theirs' | 'mine' | 'merged'): void;
+  onResolve(text: string, what: 'theirs' | 'mine' | 'merged'): void;
 }
 
 /** around is the number of common lines shown before and after a change. */
-const around = 3;
+const contextLines = 3;
 
-export function Conflict({ base, theirs, mine, choose: done }: Props) {
-  const [parts] = useState(() => merge(base.split('\n'), mine.split('\n'), theirs.split('\n')));
-  const [choices, setChoices] = useState<(Choice | undefined)[]>([]);
-  const result = merged(parts, choices);
-  const open = parts.filter((p, i) => p.kind === 'conflict' && !choices[i]).length;
-  const set = (i: number, c: Choice) => setChoices(Object.assign([...choices], { [i]: c }));
+export function ConflictResolver({ base, theirs, mine, onResolve: done }: Props) {
+  const [parts] = useState(() => mergeThreeWay(base.split('\n'), mine.split('\n'), theirs.split('\n')));
+  const [choices, setChoices] = useState<(Resolution | undefined)[]>([]);
+  const result = mergedLines(parts, choices);
+  const unresolved = parts.filter((p, i) => p.kind === 'conflict' && !choices[i]).length;
+  const set = (i: number, c: Resolution) => setChoices(Object.assign([...choices], { [i]: c }));
   return (
     <section class="conflict" aria-label="Conflict">
       <p role="status">
-        {conflicts(parts) === 0
+        {countConflicts(parts) === 0
           ? 'Your changes and theirs are in different lines. The merged text contains both.'
-          : open > 0
-            ? `Both changed the same lines in ${open === 1 ? 'one place' : `${open} places`}. Select the lines that remain.`
+          : unresolved > 0
+            ? `Both changed the same lines in ${unresolved === 1 ? 'one place' : `${unresolved} places`}. Select the lines that remain.`
             : 'All lines are selected.'}
       </p>
       <div class="three" role="table" aria-label="The three versions" tabIndex={0}>
@@ -36,7 +36,7 @@ export function Conflict({ base, theirs, mine, choose: done }: Props) {
           <b role="columnheader">Yours</b>
         </div>
         {parts.map((p, i) => (
-          <Row key={i} part={p} first={i === 0} last={i === parts.length - 1} choice={choices[i]} set={c => set(i, c)} />
+          <HunkRow key={i} part={p} first={i === 0} last={i === parts.length - 1} choice={choices[i]} set={c => set(i, c)} />
         ))}
       </div>
       <footer>
@@ -55,10 +55,10 @@ export function Conflict({ base, theirs, mine, choose: done }: Props) {
   );
 }
 
-function Row({ part, first, last, choice, set }: { part: Part; first: boolean; last: boolean; choice?: Choice; set(c: Choice): void }) {
+function HunkRow({ part, first, last, choice, set }: { part: Hunk; first: boolean; last: boolean; choice?: Resolution; set(c: Resolution): void }) {
   if (part.kind === 'same') {
-    const head = first ? 0 : around;
-    const tail = last ? 0 : around;
+    const head = first ? 0 : contextLines;
+    const tail = last ? 0 : contextLines;
     const n = part.base.length - head - tail;
     const text = n > 1 ? [...part.base.slice(0, head), `… ${n} equal lines`, ...part.base.slice(part.base.length - tail)] : part.base;
     return (
@@ -74,17 +74,17 @@ function Row({ part, first, last, choice, set }: { part: Part; first: boolean; l
   if (part.kind !== 'conflict') {
     return (
       <div role="row" class={part.kind}>
-        <pre role="cell">{lines(part.base)}</pre>
+        <pre role="cell">{joinLines(part.base)}</pre>
         <pre role="cell" class={part.kind !== 'mine' ? 'new' : undefined}>
-          {lines(part.theirs)}
+          {joinLines(part.theirs)}
         </pre>
         <pre role="cell" class={part.kind !== 'theirs' ? 'new' : undefined}>
-          {lines(part.mine)}
+          {joinLines(part.mine)}
         </pre>
       </div>
     );
   }
-  const now = choice ?? choose(part, false, false);
+  const now = choice ?? resolveWithSides(part, false, false);
   const side = (which: 'theirs' | 'mine', name: string) => (
     <div role="cell" class="choice">
       {part[which].map((line, n) => (
@@ -104,15 +104,15 @@ function Row({ part, first, last, choice, set }: { part: Part; first: boolean; l
   return (
     <div role="row" class={choice ? 'conflicting chosen' : 'conflicting'}>
       <div role="cell">
-        <pre>{lines(part.base)}</pre>
+        <pre>{joinLines(part.base)}</pre>
         <span class="buttons">
-          <button type="button" onClick={() => set(choose(part, true, false))}>
+          <button type="button" onClick={() => set(resolveWithSides(part, true, false))}>
             Theirs
           </button>
-          <button type="button" onClick={() => set(choose(part, false, true))}>
+          <button type="button" onClick={() => set(resolveWithSides(part, false, true))}>
             Mine
           </button>
-          <button type="button" onClick={() => set(choose(part, true, true))}>
+          <button type="button" onClick={() => set(resolveWithSides(part, true, true))}>
             Both
           </button>
         </span>
@@ -123,4 +123,4 @@ function Row({ part, first, last, choice, set }: { part: Part; first: boolean; l
   );
 }
 
-const lines = (all: readonly string[]) => all.map(l => `${l}\n`).join('');
+const joinLines = (all: readonly string[]) => all.map(l => `${l}\n`).join('');

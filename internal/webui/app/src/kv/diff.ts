@@ -19,7 +19,7 @@ export interface Change {
 const maxEdits = 1500;
 
 /** changes returns the shortest list of changes that turns a into b, in the order of the lines. */
-export function changes(a: readonly string[], b: readonly string[]): Change[] {
+export function diffLines(a: readonly string[], b: readonly string[]): Change[] {
   let start = 0;
   while (start < a.length && start < b.length && a[start] === b[start]) start++;
   let endA = a.length;
@@ -30,11 +30,11 @@ export function changes(a: readonly string[], b: readonly string[]): Change[] {
   }
   if (start === endA && start === endB) return [];
   if (start === endA || start === endB) return [{ a0: start, a1: endA, b0: start, b1: endB }];
-  return shortest(a, b, start, endA, endB);
+  return myersDiff(a, b, start, endA, endB);
 }
 
 /** shortest compares a[start:endA] with b[start:endB]. */
-function shortest(a: readonly string[], b: readonly string[], start: number, endA: number, endB: number): Change[] {
+function myersDiff(a: readonly string[], b: readonly string[], start: number, endA: number, endB: number): Change[] {
   const n = endA - start;
   const m = endB - start;
   const limit = Math.min(n + m, maxEdits);
@@ -49,14 +49,14 @@ function shortest(a: readonly string[], b: readonly string[], start: number, end
       let x = d === 0 ? 0 : added ? reach[zero + k + 1]! : reach[zero + k - 1]! + 1;
       while (x < n && x - k < m && a[start + x] === b[start + x - k]) x++;
       reach[zero + k] = x;
-      if (x >= n && x - k >= m) return retrace(steps, n, m, start);
+      if (x >= n && x - k >= m) return backtrackEdits(steps, n, m, start);
     }
   }
   return [{ a0: start, a1: endA, b0: start, b1: endB }];
 }
 
 /** retrace follows the steps from the end of both texts to their beginning, and joins adjacent edits. */
-function retrace(steps: Int32Array[], n: number, m: number, start: number): Change[] {
+function backtrackEdits(steps: Int32Array[], n: number, m: number, start: number): Change[] {
   const back: Change[] = [];
   let x = n;
   let y = m;
@@ -95,11 +95,11 @@ export interface Gap {
 }
 
 /** compared returns the lines of both texts, with at most `around` common lines before and after each change. */
-export function compared(a: readonly string[], b: readonly string[], around = 3): (Line | Gap)[] {
+export function unifiedDiff(a: readonly string[], b: readonly string[], contextLines = 3): (Line | Gap)[] {
   const out: (Line | Gap)[] = [];
   const common = (from: number, to: number, first: boolean, last: boolean) => {
-    const head = first ? 0 : around;
-    const tail = last ? 0 : around;
+    const head = first ? 0 : contextLines;
+    const tail = last ? 0 : contextLines;
     if (to - from <= head + tail + 1) {
       for (let i = from; i < to; i++) out.push({ mark: ' ', text: a[i]! });
       return;
@@ -109,7 +109,7 @@ export function compared(a: readonly string[], b: readonly string[], around = 3)
     for (let i = to - tail; i < to; i++) out.push({ mark: ' ', text: a[i]! });
   };
   let at = 0;
-  const all = changes(a, b);
+  const all = diffLines(a, b);
   all.forEach((c, i) => {
     common(at, c.a0, i === 0, false);
     for (let i = c.a0; i < c.a1; i++) out.push({ mark: '-', text: a[i]! });

@@ -1,8 +1,8 @@
 // Unsaved texts of this tab. They survive a reload or a crash, and end with the tab or by signing out.
 import type { Uint } from '../api/types.ts';
-import { root } from '../ui/router.ts';
-import { storage, store } from '../ui/storage.ts';
-import { editable } from './text.ts';
+import { uiRoot } from '../ui/router.ts';
+import { getStorage, setStorageItem } from '../ui/storage.ts';
+import { normalizeLineEndings } from './text.ts';
 
 /** Draft is an edited text, with the version of the key that it began with. */
 export interface Draft {
@@ -17,7 +17,7 @@ export interface Draft {
 }
 
 /** Now is a key as it is at present. Its text is null if the key does not exist or is not text. */
-export interface Now {
+export interface KeyState {
   exists: boolean;
   text: string | null;
   flags: Uint;
@@ -25,75 +25,75 @@ export interface Now {
 }
 
 /** begin returns a draft that equals the present value. */
-export function begin(now: Now): Draft {
-  return { text: editable(now.text ?? ''), base: now.text, flags: now.flags, index: now.index, at: Date.now() };
+export function newDraft(current: KeyState): Draft {
+  return { text: normalizeLineEndings(current.text ?? ''), base: current.text, flags: current.flags, index: current.index, at: Date.now() };
 }
 
 /** changed returns whether a draft differs from the value that it began with. */
-export function changed(d: Draft): boolean {
-  return d.base === null || d.text !== editable(d.base);
+export function isDraftModified(d: Draft): boolean {
+  return d.base === null || d.text !== normalizeLineEndings(d.base);
 }
 
 /**
  * follow adapts a draft to the present key. `sent` is the text that this page has written last. It returns null if another writer
  * changed the value, too, so that the texts must be merged.
  */
-export function follow(d: Draft, now: Now, sent?: string): Draft | null {
-  const same = now.text === d.base && (now.flags === d.flags || !now.exists);
-  if (same) return now.index === d.index ? d : { ...d, index: now.index }; // the key was locked, for example
-  if (now.text === null) return null;
-  if (now.text === sent || editable(now.text) === d.text) return { ...d, base: now.text, flags: now.flags, index: now.index };
-  return changed(d) ? null : begin(now);
+export function rebaseDraft(d: Draft, current: KeyState, lastWritten?: string): Draft | null {
+  const same = current.text === d.base && (current.flags === d.flags || !current.exists);
+  if (same) return current.index === d.index ? d : { ...d, index: current.index }; // the key was locked, for example
+  if (current.text === null) return null;
+  if (current.text === lastWritten || normalizeLineEndings(current.text) === d.text) return { ...d, base: current.text, flags: current.flags, index: current.index };
+  return isDraftModified(d) ? null : newDraft(current);
 }
 
 /** Aside is a text that lost against another one: nothing that was typed disappears without a trace. */
-export interface Aside {
+export interface DiscardedText {
   text: string;
   at: number;
 }
 
 /** stored begins the names in the storage. Signing out removes all that begin with "ctl-". */
-const stored = `ctl-keys ${root} `;
+const storagePrefix = `ctl-keys ${uiRoot} `;
 
-const nameOf = (kind: 'draft' | 'aside', dc: string, key: string) => stored + JSON.stringify([kind, dc, key]);
+const draftStorageKey = (kind: 'draft' | 'aside', dc: string, key: string) => storagePrefix + JSON.stringify([kind, dc, key]);
 
 /** uint parses an unsigned integer, as the API's JSON is parsed. */
-const uint = (text: string): Uint => (Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text));
+const parseUint = (text: string): Uint => (Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text));
 
 /** draftOf returns the draft of a key. */
-export function draftOf(dc: string, key: string): Draft | undefined {
-  const text = storage('sessionStorage')?.getItem(nameOf('draft', dc, key));
+export function loadDraft(dc: string, key: string): Draft | undefined {
+  const text = getStorage('sessionStorage')?.getItem(draftStorageKey('draft', dc, key));
   if (!text) return undefined;
   const d = JSON.parse(text);
-  return { ...d, flags: uint(d.flags), index: uint(d.index) };
+  return { ...d, flags: parseUint(d.flags), index: parseUint(d.index) };
 }
 
 /** keepDraft stores a draft, or removes it. It returns false if the browser has no space left. */
-export function keepDraft(dc: string, key: string, d: Draft | undefined): boolean {
-  return keep(nameOf('draft', dc, key), d && { ...d, flags: `${d.flags}`, index: `${d.index}` });
+export function storeDraft(dc: string, key: string, d: Draft | undefined): boolean {
+  return storeJSON(draftStorageKey('draft', dc, key), d && { ...d, flags: `${d.flags}`, index: `${d.index}` });
 }
 
-function keep(name: string, value: unknown): boolean {
-  store('sessionStorage', name, undefined); // otherwise an old draft would remain if there is no space for the new one
-  return value === undefined || store('sessionStorage', name, JSON.stringify(value));
+function storeJSON(name: string, value: unknown): boolean {
+  setStorageItem('sessionStorage', name, undefined); // otherwise an old draft would remain if there is no space for the new one
+  return value === undefined || setStorageItem('sessionStorage', name, JSON.stringify(value));
 }
 
 /** asides returns the texts that were set aside, the newest first. */
-export function asides(dc: string, key: string): Aside[] {
-  return JSON.parse(storage('sessionStorage')?.getItem(nameOf('aside', dc, key)) ?? '[]');
+export function loadDiscardedTexts(dc: string, key: string): DiscardedText[] {
+  return JSON.parse(getStorage('sessionStorage')?.getItem(draftStorageKey('aside', dc, key)) ?? '[]');
 }
 
 /** setAside adds a text to the history of this tab, which contains the last ten of a key, or as many as there is space for. */
-export function setAside(dc: string, key: string, text: string): void {
-  const all = [{ text, at: Date.now() }, ...asides(dc, key).filter(a => a.text !== text)].slice(0, 10);
-  while (all.length > 0 && !keep(nameOf('aside', dc, key), all)) all.pop();
+export function storeDiscardedText(dc: string, key: string, text: string): void {
+  const all = [{ text, at: Date.now() }, ...loadDiscardedTexts(dc, key).filter(a => a.text !== text)].slice(0, 10);
+  while (all.length > 0 && !storeJSON(draftStorageKey('aside', dc, key), all)) all.pop();
 }
 
 /** drafts returns the keys with drafts in a datacenter. */
-export function drafts(dc: string): string[] {
-  return Object.keys(storage('sessionStorage') ?? {})
-    .filter(n => n.startsWith(stored))
-    .map(n => JSON.parse(n.slice(stored.length)) as [string, string, string])
+export function keysWithDrafts(dc: string): string[] {
+  return Object.keys(getStorage('sessionStorage') ?? {})
+    .filter(n => n.startsWith(storagePrefix))
+    .map(n => JSON.parse(n.slice(storagePrefix.length)) as [string, string, string])
     .filter(([kind, d]) => kind === 'draft' && d === dc)
     .map(([, , key]) => key)
     .sort();

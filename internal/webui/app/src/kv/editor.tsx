@@ -1,8 +1,8 @@
 // The editor of a text: a field with line numbers, and a line with its format, line ends and size.
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { check, formats, type Fault, type Format } from './format.ts';
-import { maxValueBytes, size } from './keys.ts';
-import { byteLength, lineEnds } from './text.ts';
+import { checkSyntax, formats, type ParseError, type Format } from './format.ts';
+import { maxValueBytes, formatBytes } from './keys.ts';
+import { byteLength, describeLineEndings } from './text.ts';
 
 interface Props {
   name: string;
@@ -11,27 +11,27 @@ interface Props {
   raw: string | null;
   format: Format;
   setFormat(f: Format): void;
-  change(text: string): void;
-  save(): void;
-  leave(): void;
+  onChange(text: string): void;
+  onSave(): void;
+  onEscape(): void;
 }
 
-const pause = 250; // ms without a key after which the document is checked
+const validateDelayMs = 250; // ms without a key after which the document is checked
 
-export function Editor({ name, text, raw, format, setFormat, change, save, leave }: Props) {
+export function ValueEditor({ name, text, raw, format, setFormat, onChange, onSave, onEscape }: Props) {
   const field = useRef<HTMLTextAreaElement>(null);
   const numbers = useRef<HTMLPreElement>(null);
-  const [fault, setFault] = useState<Fault | null>(null);
+  const [syntaxError, setSyntaxError] = useState<ParseError | null>(null);
   useLayoutEffect(() => field.current!.focus({ preventScroll: true }), []); // before the field is visible, so that the first keys reach it
   useEffect(() => {
-    const timer = setTimeout(() => setFault(check(format, text)), pause);
+    const timer = setTimeout(() => setSyntaxError(checkSyntax(format, text)), validateDelayMs);
     return () => clearTimeout(timer);
   }, [text, format]);
   const count = useMemo(() => text.split('\n').length, [text]);
-  const jump = () => {
+  const jumpToError = () => {
     let at = 0;
-    for (let line = 1; line < fault!.line; line++) at = text.indexOf('\n', at) + 1;
-    at += [...text.slice(at).split('\n', 1)[0]!].slice(0, fault!.column - 1).join('').length;
+    for (let line = 1; line < syntaxError!.line; line++) at = text.indexOf('\n', at) + 1;
+    at += [...text.slice(at).split('\n', 1)[0]!].slice(0, syntaxError!.column - 1).join('').length;
     field.current!.focus();
     field.current!.setSelectionRange(at, at + 1);
   };
@@ -41,17 +41,17 @@ export function Editor({ name, text, raw, format, setFormat, change, save, leave
         <pre ref={numbers} aria-hidden="true">{useMemo(() => Array.from({ length: count }, (_, i) => i + 1).join('\n'), [count])}</pre>
         <textarea ref={field} value={text} aria-label={`Value of ${name}`} spellcheck={false} autocapitalize="off" autocomplete="off" wrap="off"
           aria-describedby="value-status"
-          onInput={e => change(e.currentTarget.value)}
+          onInput={e => onChange(e.currentTarget.value)}
           onScroll={e => (numbers.current!.scrollTop = e.currentTarget.scrollTop)}
           onKeyDown={e => {
-            if (e.key === 'Escape') leave();
-            else if ((e.ctrlKey || e.metaKey) && e.key.toLowerCase() === 's') save();
+            if (e.key === 'Escape') onEscape();
+            else if ((e.ctrlKey || e.metaKey) && e.key.toLowerCase() === 's') onSave();
             else return;
             e.preventDefault();
             e.stopPropagation();
           }} />
       </div>
-      <Status id="value-status" text={text} raw={raw ?? ''} format={format} setFormat={setFormat} fault={fault} jump={jump} />
+      <EditorStatusBar id="value-status" text={text} raw={raw ?? ''} format={format} setFormat={setFormat} syntaxError={syntaxError} jumpToError={jumpToError} />
     </div>
   );
 }
@@ -62,22 +62,22 @@ interface StatusProps {
   raw: string;
   format: Format;
   setFormat(f: Format): void;
-  fault: Fault | null;
-  jump?(): void;
+  syntaxError: ParseError | null;
+  jumpToError?(): void;
 }
 
 /** Status shows what an editor does not: the format and its first error, the line ends, and the size with its limit. */
-export function Status({ id, text, raw, format, setFormat, fault, jump }: StatusProps) {
+export function EditorStatusBar({ id, text, raw, format, setFormat, syntaxError, jumpToError }: StatusProps) {
   const bytes = useMemo(() => byteLength(text), [text]);
-  const where = fault && `line ${fault.line}, column ${fault.column}: ${fault.text}`;
+  const where = syntaxError && `line ${syntaxError.line}, column ${syntaxError.column}: ${syntaxError.text}`;
   return (
     <p class="status" id={id}>
       <select aria-label="Format" value={format} onChange={e => setFormat(e.currentTarget.value as Format)}>
         {formats.map(f => <option key={f}>{f}</option>)}
       </select>
-      <span>{lineEnds(raw, text)}</span>
-      <span class={bytes > maxValueBytes ? 'over' : ''}>{bytes > maxValueBytes / 2 ? `${size(bytes)} of ${size(maxValueBytes)}` : size(bytes)}</span>
-      <span role="status">{where && (jump ? <button type="button" class="fault" onClick={jump}>{where}</button> : <span class="fault">{where}</span>)}</span>
+      <span>{describeLineEndings(raw, text)}</span>
+      <span class={bytes > maxValueBytes ? 'over' : ''}>{bytes > maxValueBytes / 2 ? `${formatBytes(bytes)} of ${formatBytes(maxValueBytes)}` : formatBytes(bytes)}</span>
+      <span role="status">{where && (jumpToError ? <button type="button" class="fault" onClick={jumpToError}>{where}</button> : <span class="fault">{where}</span>)}</span>
     </p>
   );
 }

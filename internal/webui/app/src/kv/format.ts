@@ -4,9 +4,9 @@ export type Format = 'JSON' | 'YAML' | 'HCL' | 'TOML' | 'text';
 export const formats: readonly Format[] = ['JSON', 'YAML', 'HCL', 'TOML', 'text'];
 
 /** guess returns the format that the name of a key declares, otherwise the one that its value looks like. */
-export function guess(key: string, text: string): Format {
-  const ending = /\.(json|ya?ml|hcl|tf|nomad|toml|txt|md|conf|ini|properties)$/i.exec(key)?.[1]?.toLowerCase();
-  switch (ending) {
+export function guessFormat(key: string, text: string): Format {
+  const extension = /\.(json|ya?ml|hcl|tf|nomad|toml|txt|md|conf|ini|properties)$/i.exec(key)?.[1]?.toLowerCase();
+  switch (extension) {
     case undefined:
       break;
     case 'json':
@@ -39,7 +39,7 @@ export function guess(key: string, text: string): Format {
 }
 
 /** Fault is the first error of a document. Lines and columns begin with 1. */
-export interface Fault {
+export interface ParseError {
   line: number;
   column: number;
   text: string;
@@ -49,7 +49,7 @@ export interface Fault {
  * check returns the first error of a document, or null. JSON is parsed completely. Of the other formats only quotes, brackets
  * and tabs are checked, so that no correct document is called broken.
  */
-export function check(format: Format, text: string): Fault | null {
+export function checkSyntax(format: Format, text: string): ParseError | null {
   if (text.trim() === '') return null;
   switch (format) {
     case 'JSON':
@@ -65,16 +65,16 @@ export function check(format: Format, text: string): Fault | null {
 }
 
 /** fault converts a position in the text. */
-function fault(text: string, at: number, what: string): Fault {
+function parseErrorAt(text: string, at: number, message: string): ParseError {
   const before = text.slice(0, at);
   const begin = before.lastIndexOf('\n') + 1;
   let line = 1;
   for (let i = before.indexOf('\n'); i >= 0; i = before.indexOf('\n', i + 1)) line++;
-  return { line, column: [...before.slice(begin)].length + 1, text: what };
+  return { line, column: [...before.slice(begin)].length + 1, text: message };
 }
 
 /** checkJSON returns the same result in all browsers, whose own messages differ and often have no position. */
-function checkJSON(text: string): Fault | null {
+function checkJSON(text: string): ParseError | null {
   try {
     JSON.parse(text);
     return null;
@@ -82,14 +82,14 @@ function checkJSON(text: string): Fault | null {
     // The position is found below.
   }
   let at = 0;
-  const fail = (what: string, where = at): never => {
-    throw fault(text, where, what);
+  const fail = (message: string, where = at): never => {
+    throw parseErrorAt(text, where, message);
   };
-  const space = () => {
+  const skipSpace = () => {
     while (at < text.length && ' \t\n\r'.includes(text[at]!)) at++;
   };
-  const shown = () => (at < text.length ? JSON.stringify(String.fromCodePoint(text.codePointAt(at)!)) : 'the end');
-  const string = () => {
+  const describeCurrent = () => (at < text.length ? JSON.stringify(String.fromCodePoint(text.codePointAt(at)!)) : 'the end');
+  const scanString = () => {
     const from = at++;
     for (; text[at] !== '"'; at++) {
       if (at >= text.length || text[at] === '\n') fail('this string has no closing quote', from);
@@ -103,49 +103,49 @@ function checkJSON(text: string): Fault | null {
   };
   // The open brackets are a list instead of calls, because a document may be nested more deeply than calls can be.
   const open: string[] = [];
-  const value = (): boolean => {
-    space();
+  const scanValue = (): boolean => {
+    skipSpace();
     const c = text[at];
     if (c === '{' || c === '[') {
       open.push(c);
       at++;
-      space();
+      skipSpace();
       if (text[at] === (c === '{' ? '}' : ']')) {
         at++;
         open.pop();
         return true;
       }
-      if (c === '{') name();
+      if (c === '{') scanName();
       return false;
     }
     if (c === '"') {
-      string();
+      scanString();
       return true;
     }
     const word = /^(true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?)(?![\w.+-])/.exec(text.slice(at, at + 400));
-    if (!word) fail(c === "'" ? 'strings need double quotes' : `expected a value, found ${shown()}`);
+    if (!word) fail(c === "'" ? 'strings need double quotes' : `expected a value, found ${describeCurrent()}`);
     at += word![0].length;
     return true;
   };
-  const name = () => {
-    space();
-    if (text[at] !== '"') fail(text[at] === '}' ? 'no comma is allowed before }' : `expected a name in double quotes, found ${shown()}`);
-    string();
-    space();
-    if (text[at] !== ':') fail(`expected a colon after the name, found ${shown()}`);
+  const scanName = () => {
+    skipSpace();
+    if (text[at] !== '"') fail(text[at] === '}' ? 'no comma is allowed before }' : `expected a name in double quotes, found ${describeCurrent()}`);
+    scanString();
+    skipSpace();
+    if (text[at] !== ':') fail(`expected a colon after the name, found ${describeCurrent()}`);
     at++;
   };
   try {
-    let complete = value();
+    let complete = scanValue();
     for (;;) {
       if (!complete) {
-        complete = value();
+        complete = scanValue();
         continue;
       }
-      space();
+      skipSpace();
       const inside = open[open.length - 1];
       if (!inside) {
-        if (at < text.length) fail(`expected the end, found ${shown()}`);
+        if (at < text.length) fail(`expected the end, found ${describeCurrent()}`);
         return null;
       }
       const close = inside === '{' ? '}' : ']';
@@ -154,21 +154,21 @@ function checkJSON(text: string): Fault | null {
         open.pop();
       } else if (text[at] === ',') {
         at++;
-        space();
+        skipSpace();
         if (text[at] === close) fail(`no comma is allowed before ${close}`);
-        if (inside === '{') name();
+        if (inside === '{') scanName();
         complete = false;
       } else {
-        fail(`expected a comma or ${close}, found ${shown()}`);
+        fail(`expected a comma or ${close}, found ${describeCurrent()}`);
       }
     }
   } catch (e) {
     if (e instanceof Error) throw e;
-    return e as Fault;
+    return e as ParseError;
   }
 }
 
-function checkYAML(text: string): Fault | null {
+function checkYAML(text: string): ParseError | null {
   let at = 0;
   let block = -1; // indentation of the line that began a block of text, in which everything is allowed
   for (const line of text.split('\n')) {
@@ -177,7 +177,7 @@ function checkYAML(text: string): Fault | null {
     if (!blank && block >= 0 && indent <= block) block = -1;
     if (!blank && block < 0) {
       if (line[indent] === '\t' && !/^[\t ]*[#\]}"']/.test(line) && /^[\t ]*(- |[\w."/-]+:(\s|$))/.test(line)) {
-        return fault(text, at + indent, 'YAML does not allow tabs in indentation');
+        return parseErrorAt(text, at + indent, 'YAML does not allow tabs in indentation');
       }
       if (/(^|[:\-]\s+)[|>][+-]?\d?[+-]?\s*(#.*)?$/.test(line)) block = indent;
     }
@@ -187,17 +187,17 @@ function checkYAML(text: string): Fault | null {
 }
 
 /** checkBrackets finds unclosed strings and brackets that do not match, outside of comments and strings of several lines. */
-function checkBrackets(format: 'HCL' | 'TOML', text: string): Fault | null {
+function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null {
   const open: { bracket: string; at: number }[] = [];
   const closing: Record<string, string> = { '}': '{', ']': '[', ')': '(' };
   for (let at = 0; at < text.length; at++) {
     const c = text[at]!;
     const rest = (n: number) => text.slice(at, at + n);
     if (c === '#' || (format === 'HCL' && rest(2) === '//')) {
-      at = end(text, '\n', at);
+      at = indexOrEnd(text, '\n', at);
     } else if (format === 'HCL' && rest(2) === '/*') {
       const to = text.indexOf('*/', at + 2);
-      if (to < 0) return fault(text, at, 'this comment has no end');
+      if (to < 0) return parseErrorAt(text, at, 'this comment has no end');
       at = to + 1;
     } else if (format === 'HCL' && rest(2) === '<<') {
       const word = /^<<[-~]?\s*"?(\w+)"?[^\n]*\n/.exec(text.slice(at, at + 200));
@@ -205,11 +205,11 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): Fault | null {
       const close = new RegExp(`^[ \\t]*${word[1]}[ \\t]*$`, 'm');
       const body = text.slice(at + word[0].length);
       const found = close.exec(body);
-      if (!found) return fault(text, at, `this text has no end: ${word[1]} on a line of its own is missing`);
+      if (!found) return parseErrorAt(text, at, `this text has no end: ${word[1]} on a line of its own is missing`);
       at += word[0].length + found.index + found[0].length - 1;
     } else if (format === 'TOML' && (rest(3) === '"""' || rest(3) === "'''")) {
       const to = text.indexOf(rest(3), at + 3);
-      if (to < 0) return fault(text, at, 'this string has no closing quotes');
+      if (to < 0) return parseErrorAt(text, at, 'this string has no closing quotes');
       at = to + 2;
       while (text[at + 1] === c) at++;
     } else if (c === '"' || (format === 'TOML' && c === "'")) {
@@ -221,27 +221,27 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): Fault | null {
         else if (braces > 0 && text[at] === '}') braces--;
         else if (text[at] === c && braces === 0) break;
       }
-      if (text[at] !== c) return fault(text, from, 'this string has no closing quote');
+      if (text[at] !== c) return parseErrorAt(text, from, 'this string has no closing quote');
     } else if (c === '{' || c === '[' || c === '(') {
       open.push({ bracket: c, at });
     } else if (closing[c]) {
       const last = open.pop();
-      if (!last) return fault(text, at, `${c} without ${closing[c]}`);
+      if (!last) return parseErrorAt(text, at, `${c} without ${closing[c]}`);
       if (last.bracket !== closing[c])
-        return fault(text, at, `${c} does not close ${last.bracket} of line ${fault(text, last.at, '').line}`);
+        return parseErrorAt(text, at, `${c} does not close ${last.bracket} of line ${parseErrorAt(text, last.at, '').line}`);
     }
   }
   const last = open.pop();
-  return last ? fault(text, last.at, `${last.bracket} is not closed`) : null;
+  return last ? parseErrorAt(text, last.at, `${last.bracket} is not closed`) : null;
 }
 
-function end(text: string, what: string, from: number): number {
-  const to = text.indexOf(what, from);
+function indexOrEnd(text: string, needle: string, from: number): number {
+  const to = text.indexOf(needle, from);
   return to < 0 ? text.length : to;
 }
 
 /** pretty returns JSON with indentation, with all numbers unchanged, or null if the text is not JSON. */
-export function pretty(text: string): string | null {
+export function indentJSON(text: string): string | null {
   if (checkJSON(text)) return null;
   let out = '';
   let depth = 0;

@@ -1,29 +1,29 @@
 // One key: its value, the editor, and what to do if others write at the same time.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { get, path, put } from '../api/http.ts';
+import { get, encodePath, put } from '../api/http.ts';
 import { useTopic } from '../api/live.ts';
-import { missing } from '../api/rights.ts';
+import { missingRuleSignal } from '../api/rights.ts';
 import { token } from '../api/session.ts';
 import { agentNow } from '../api/store.ts';
 import type { Uint } from '../api/types.ts';
-import { Buttons, perform, useActs, type Act } from '../ui/acts.tsx';
-import { ask } from '../ui/dialog.tsx';
-import { useKeys } from '../ui/keys.ts';
-import { Notice } from '../ui/notice.tsx';
-import { go, place } from '../ui/router.ts';
-import { copy, say } from '../ui/toast.tsx';
-import { Ago, Facts, plain, span } from '../ui/words.tsx';
-import { actsOn, copyCommand, download, hrefOf, pick, removeValue, restore, toEdit, writes } from './acts.tsx';
-import { Conflict } from './conflict.tsx';
-import { begin, changed, draftOf, follow, keepDraft, setAside, type Draft, type Now } from './drafts.ts';
-import { Editor, Status } from './editor.tsx';
-import { check, guess, pretty, type Format } from './format.ts';
-import { leaf, looksSecret, maxValueBytes, parent, size } from './keys.ts';
-import { Past } from './past.tsx';
-import { read, save, Stale, type Row } from './store.ts';
-import { bytesOf, editable, encode, hexLines, restored, textOf } from './text.ts';
+import { OperationButtons, runOperation, useOperations, type Operation } from '../ui/acts.tsx';
+import { confirmDialog } from '../ui/dialog.tsx';
+import { useShortcuts } from '../ui/keys.ts';
+import { LoadNotice } from '../ui/notice.tsx';
+import { navigate, route } from '../ui/router.ts';
+import { copyToClipboard, showToast } from '../ui/toast.tsx';
+import { TimeAgo, PropertyList, escapeInvisible, formatDuration } from '../ui/words.tsx';
+import { keyOperations, copyGetCommand, downloadFile, keyURL, pickFile, deletePrefixValue, restoreKey, keyToEdit, keyWritePermissions } from './acts.tsx';
+import { ConflictResolver } from './conflict.tsx';
+import { newDraft, isDraftModified, loadDraft, rebaseDraft, storeDraft, storeDiscardedText, type Draft, type KeyState } from './drafts.ts';
+import { ValueEditor, EditorStatusBar } from './editor.tsx';
+import { checkSyntax, guessFormat, indentJSON, type Format } from './format.ts';
+import { baseName, looksSecret, maxValueBytes, parentPrefix, formatBytes } from './keys.ts';
+import { KeyHistory } from './past.tsx';
+import { readKeys, saveKey, StaleIndexError, type Row } from './store.ts';
+import { decodeBase64, normalizeLineEndings, encodeText, formatHexDump, restoreLineEndings, decodeText } from './text.ts';
 
-const partBytes = 64 * 1024; // longer values are shown in part, because browsers lay out long texts slowly
+const previewBytes = 64 * 1024; // longer values are shown in part, because browsers lay out long texts slowly
 
 interface Session {
   ID: string;
@@ -33,150 +33,150 @@ interface Session {
 }
 
 export function KeyPage({ name, active }: { name: string; active: boolean }) {
-  const dc = place.value.dc;
+  const dc = route.value.dc;
   const live = useTopic(`key:${name}`);
   const row = live.rows.value.get(name) as Row | undefined;
-  const known = live.state.value.kind !== 'loading' || live.rows.value.size > 0;
-  const refused = live.state.value.kind === 'refused';
-  const value = useMemo(() => row && bytesOf(row.Value), [row]);
-  const now = useMemo((): Now => ({ exists: !!row, text: value ? textOf(value) : null, flags: row?.Flags ?? 0, index: row?.ModifyIndex ?? 0 }), [row]);
+  const loaded = live.state.value.kind !== 'loading' || live.rows.value.size > 0;
+  const denied = live.state.value.kind === 'refused';
+  const value = useMemo(() => row && decodeBase64(row.Value), [row]);
+  const now = useMemo((): KeyState => ({ exists: !!row, text: value ? decodeText(value) : null, flags: row?.Flags ?? 0, index: row?.ModifyIndex ?? 0 }), [row]);
 
-  const [draft, setDraft] = useState<Draft | undefined>(() => draftOf(dc, name));
-  const [editing, setEditing] = useState(() => draftOf(dc, name)?.base === null);
+  const [draft, setDraft] = useState<Draft | undefined>(() => loadDraft(dc, name));
+  const [editing, setEditing] = useState(() => loadDraft(dc, name)?.base === null);
   const [merging, setMerging] = useState(false);
   const [saving, setSaving] = useState(false);
-  const [covered, setCovered] = useState(() => looksSecret(name));
-  const [chosen, setFormat] = useState<Format | undefined>();
-  const sent = useRef<string | undefined>(undefined);
-  const [ahead, setAhead] = useState<Uint>(0); // the index of the last save, for a short time in which the stream may be older
-  const guessed = useMemo(() => guess(name, draft?.text ?? now.text ?? ''), [name, now]);
-  const format = chosen ?? guessed;
+  const [masked, setMasked] = useState(() => looksSecret(name));
+  const [chosenFormat, setFormat] = useState<Format | undefined>();
+  const lastWritten = useRef<string | undefined>(undefined);
+  const [savedIndex, setSavedIndex] = useState<Uint>(0); // the index of the last save, for a short time in which the stream may be older
+  const guessed = useMemo(() => guessFormat(name, draft?.text ?? now.text ?? ''), [name, now]);
+  const format = chosenFormat ?? guessed;
 
-  const followed = draft && known && !refused && now.index >= ahead ? follow(draft, now, sent.current) : draft;
-  const conflict = followed === null;
-  const current = followed ?? draft;
-  const unsaved = !!current && changed(current);
+  const rebased = draft && loaded && !denied && now.index >= savedIndex ? rebaseDraft(draft, now, lastWritten.current) : draft;
+  const conflict = rebased === null;
+  const current = rebased ?? draft;
+  const unsaved = !!current && isDraftModified(current);
   const dirty = unsaved && !(current.base === null && current.text === ''); // an empty new key is no loss
   useEffect(() => {
-    if (followed && followed !== draft) setDraft(followed);
-  }, [followed?.index, followed?.text]);
-  useStored(dc, name, dirty ? current : undefined);
+    if (rebased && rebased !== draft) setDraft(rebased);
+  }, [rebased?.index, rebased?.text]);
+  usePersistedDraft(dc, name, dirty ? current : undefined);
   useEffect(() => {
     if (!dirty) return;
-    const closing = (e: Event) => e.preventDefault();
-    addEventListener('beforeunload', closing);
-    return () => removeEventListener('beforeunload', closing);
+    const warnOnUnload = (e: Event) => e.preventDefault();
+    addEventListener('beforeunload', warnOnUnload);
+    return () => removeEventListener('beforeunload', warnOnUnload);
   }, [dirty]);
 
   const edit = async () => {
-    if (!draft) setDraft(begin(now));
-    setCovered(false);
+    if (!draft) setDraft(newDraft(now));
+    setMasked(false);
     setEditing(true);
   };
   useEffect(() => {
-    if (!known || toEdit.value !== name) return;
-    toEdit.value = '';
-    void perform({ action: 'edit', label: 'Edit', blocked, run: edit });
-  }, [known, toEdit.value]);
+    if (!loaded || keyToEdit.value !== name) return;
+    keyToEdit.value = '';
+    void runOperation({ action: 'edit', label: 'Edit', disabledReason, run: edit });
+  }, [loaded, keyToEdit.value]);
   const page = useRef<HTMLElement>(null);
   useEffect(() => {
     if (!page.current?.contains(document.activeElement)) page.current?.focus({ preventScroll: true });
-  }, [known]);
-  const leave = () => {
+  }, [loaded]);
+  const closeEditor = () => {
     setEditing(false);
     setMerging(false);
     if (!dirty) setDraft(undefined);
   };
   const discard = () => {
-    if (current && current.text) setAside(dc, name, current.text);
+    if (current && current.text) storeDiscardedText(dc, name, current.text);
     setDraft(undefined);
     setEditing(false);
     setMerging(false);
   };
-  const store = async () => {
+  const saveDraft = async () => {
     if (!current || saving) return;
     if (conflict) return setMerging(true);
-    if (!unsaved) return say('Nothing has changed');
-    const raw = restored(current.text, current.base ?? ''), bytes = encode(raw);
-    if (bytes.length > maxValueBytes) return say(`Not saved: the value is ${size(bytes.length - maxValueBytes)} longer than the limit of ${size(maxValueBytes)}`, { failed: true });
+    if (!unsaved) return showToast('Nothing has changed');
+    const raw = restoreLineEndings(current.text, current.base ?? ''), bytes = encodeText(raw);
+    if (bytes.length > maxValueBytes) return showToast(`Not saved: the value is ${formatBytes(bytes.length - maxValueBytes)} longer than the limit of ${formatBytes(maxValueBytes)}`, { failed: true });
     setSaving(true);
-    sent.current = raw;
+    lastWritten.current = raw;
     const before = value, flags = current.flags, expires = row?.Expires;
     try {
-      const index = await save(name, bytes, flags, current.index, expires);
-      setAhead(index);
-      setTimeout(setAhead, 2000, 0);
-      const undo = before && index ? async () => void (await save(name, before, flags, index, expires)) : undefined;
-      say(`${plain(name)} saved`, { undo });
+      const index = await saveKey(name, bytes, flags, current.index, expires);
+      setSavedIndex(index);
+      setTimeout(setSavedIndex, 2000, 0);
+      const undo = before && index ? async () => void (await saveKey(name, before, flags, index, expires)) : undefined;
+      showToast(`${escapeInvisible(name)} saved`, { undo });
       setDraft(d => d && { ...d, base: raw, index: index || d.index });
     } catch (e) {
-      if (!(e instanceof Stale)) throw e;
-      sent.current = undefined;
+      if (!(e instanceof StaleIndexError)) throw e;
+      lastWritten.current = undefined;
       setMerging(true);
     } finally {
       setSaving(false);
     }
   };
-  const choose = (text: string, what: 'theirs' | 'mine' | 'merged') => {
-    if (what !== 'mine' && current) setAside(dc, name, current.text);
-    if (what === 'mine' && now.text !== null) setAside(dc, name, editable(now.text));
+  const resolveConflict = (text: string, what: 'theirs' | 'mine' | 'merged') => {
+    if (what !== 'mine' && current) storeDiscardedText(dc, name, current.text);
+    if (what === 'mine' && now.text !== null) storeDiscardedText(dc, name, normalizeLineEndings(now.text));
     setMerging(false);
-    setDraft({ ...begin(now), text });
-    if (what === 'merged') say('Merged. Look at the text, then save it');
+    setDraft({ ...newDraft(now), text });
+    if (what === 'merged') showToast('Merged. Look at the text, then save it');
   };
   const upload = async () => {
-    const file = await pick();
+    const file = await pickFile();
     if (!file) return;
     const bytes = new Uint8Array(await file.arrayBuffer());
-    if (bytes.length > maxValueBytes) throw new Error(`${plain(file.name)} is ${size(bytes.length - maxValueBytes)} longer than the limit of ${size(maxValueBytes)}`);
-    const index = await save(name, bytes, now.flags, now.index, row?.Expires), before = value;
+    if (bytes.length > maxValueBytes) throw new Error(`${escapeInvisible(file.name)} is ${formatBytes(bytes.length - maxValueBytes)} longer than the limit of ${formatBytes(maxValueBytes)}`);
+    const index = await saveKey(name, bytes, now.flags, now.index, row?.Expires), before = value;
     setDraft(undefined);
     setEditing(false);
-    say(`${plain(file.name)} written to ${plain(name)}`, { undo: before && index ? () => save(name, before, now.flags, index, row?.Expires) : undefined });
+    showToast(`${escapeInvisible(file.name)} written to ${escapeInvisible(name)}`, { undo: before && index ? () => saveKey(name, before, now.flags, index, row?.Expires) : undefined });
   };
 
   const session = useSession(row?.Session);
   const unlock = async () => {
     const s = session!;
     const deletes = s.Behavior === 'delete' ? 'its locked keys are deleted' : 'its other locks are released, too';
-    const title = `Break the lock of ${plain(name)}?`;
-    const text = `This ends the session ${plain(s.Name || s.ID)} on ${plain(s.Node)}: ${deletes}. The holder may continue to work until it notices.`;
-    if (await ask({ title, text, act: 'Break lock', command: `ctl session destroy ${s.ID}` })) await put(path`session/destroy/${s.ID}`);
+    const title = `Break the lock of ${escapeInvisible(name)}?`;
+    const text = `This ends the session ${escapeInvisible(s.Name || s.ID)} on ${escapeInvisible(s.Node)}: ${deletes}. The holder may continue to work until it notices.`;
+    if (await confirmDialog({ title, text, confirmLabel: 'Break lock', command: `ctl session destroy ${s.ID}` })) await put(encodePath`session/destroy/${s.ID}`);
   };
 
   const binary = !!value && now.text === null;
-  const hidden = !row && missing([{ resource: 'key', name, access: 'read' }]).value !== '';
-  const blocked = refused || hidden ? 'you may not read this key' : binary ? 'the value is not text' : '';
-  const acts: Act[] = editing
-    ? [{ action: 'save', label: 'Save', needs: writes(name), blocked: saving ? 'it is being saved' : merging ? 'choose a version first' : '', run: store }]
-    : [{ action: 'edit', label: row || !known ? 'Edit' : 'Create', needs: writes(name), blocked, run: edit }];
-  const more: Act[] = !row || editing ? [] : [
-    { action: 'copy', label: 'Copy', blocked, run: () => copy(now.text ?? '') },
-    ...(name.endsWith('/') ? [{ action: 'delete', label: 'Delete', needs: writes(name), run: () => removeValue(name) } as Act] : actsOn([name])),
-    ...(session ? [{ action: 'unlock', label: 'Break lock…', needs: [{ resource: 'session', name: session.Node, access: 'write' }], run: unlock } as Act] : []),
+  const hidden = !row && missingRuleSignal([{ resource: 'key', name, access: 'read' }]).value !== '';
+  const disabledReason = denied || hidden ? 'you may not read this key' : binary ? 'the value is not text' : '';
+  const operations: Operation[] = editing
+    ? [{ action: 'save', label: 'Save', permissions: keyWritePermissions(name), disabledReason: saving ? 'it is being saved' : merging ? 'choose a version first' : '', run: saveDraft }]
+    : [{ action: 'edit', label: row || !loaded ? 'Edit' : 'Create', permissions: keyWritePermissions(name), disabledReason, run: edit }];
+  const extraOperations: Operation[] = !row || editing ? [] : [
+    { action: 'copy', label: 'Copy', disabledReason, run: () => copyToClipboard(now.text ?? '') },
+    ...(name.endsWith('/') ? [{ action: 'delete', label: 'Delete', permissions: keyWritePermissions(name), run: () => deletePrefixValue(name) } as Operation] : keyOperations([name])),
+    ...(session ? [{ action: 'unlock', label: 'Break lock…', permissions: [{ resource: 'session', name: session.Node, access: 'write' }], run: unlock } as Operation] : []),
   ];
-  useActs(active ? [...acts, ...more, { action: 'copy-command', label: 'Copy command', run: () => copyCommand(name) }] : editing ? acts : []);
-  useKeys(action => {
+  useOperations(active ? [...operations, ...extraOperations, { action: 'copy-command', label: 'Copy command', run: () => copyGetCommand(name) }] : editing ? operations : []);
+  useShortcuts(action => {
     if (action !== 'back' || !active) return false;
-    if (editing) leave();
-    else void go(hrefOf(parent(name)));
+    if (editing) closeEditor();
+    else void navigate(keyURL(parentPrefix(name)));
     return true;
   });
 
-  if (!known) return <Notice of={live} />;
+  if (!loaded) return <LoadNotice source={live} />;
   return (
     <article ref={page} class="key" aria-label={name} tabIndex={-1}>
       <header>
-        <h1>{plain(leaf(name))}</h1>
-        <Buttons acts={[...acts, ...more]} />
-        {editing && <button type="button" onClick={leave}>{dirty ? 'Close editor' : 'Close'}<kbd>esc</kbd></button>}
+        <h1>{escapeInvisible(baseName(name))}</h1>
+        <OperationButtons operations={[...operations, ...extraOperations]} />
+        {editing && <button type="button" onClick={closeEditor}>{dirty ? 'Close editor' : 'Close'}<kbd>esc</kbd></button>}
         {editing && dirty && <button type="button" onClick={discard}>Discard</button>}
       </header>
-      <Notice of={live} none={editing ? undefined : `There is no key ${plain(name)}.`} />
-      {row && <About row={row} value={value!} session={session} />}
+      <LoadNotice source={live} emptyText={editing ? undefined : `There is no key ${escapeInvisible(name)}.`} />
+      {row && <KeyProperties row={row} value={value!} session={session} />}
       {!editing && dirty && (
         <p class="notice" role="status">
-          You have an unsaved text from <Ago at={current!.at} />. <button type="button" onClick={() => void edit()}>Continue</button> <button type="button" onClick={discard}>Discard</button>
+          You have an unsaved text from <TimeAgo at={current!.at} />. <button type="button" onClick={() => void edit()}>Continue</button> <button type="button" onClick={discard}>Discard</button>
         </p>
       )}
       {editing && conflict && !merging && (
@@ -186,66 +186,66 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
       )}
       {editing && merging && current ? (
         now.text !== null && conflict ? (
-          <Conflict key={`${now.index}`} base={editable(current.base ?? '')} theirs={editable(now.text)} mine={current.text} choose={choose} />
+          <ConflictResolver key={`${now.index}`} base={normalizeLineEndings(current.base ?? '')} theirs={normalizeLineEndings(now.text)} mine={current.text} onResolve={resolveConflict} />
         ) : conflict ? (
           <p class="notice" role="alert">
             {now.exists ? 'The key now has a value that is not text.' : 'The key no longer exists.'}{' '}
-            <button type="button" onClick={() => choose(current.text, 'mine')}>{now.exists ? 'Use mine' : 'Create it again'}</button>{' '}
+            <button type="button" onClick={() => resolveConflict(current.text, 'mine')}>{now.exists ? 'Use mine' : 'Create it again'}</button>{' '}
             <button type="button" onClick={discard}>Discard mine</button>
           </p>
         ) : (
-          <Waiting again={store} wait={() => setMerging(false)} name={name} index={current.index} />
+          <AwaitNewValue retrySave={saveDraft} stopWaiting={() => setMerging(false)} name={name} index={current.index} />
         )
       ) : editing && current ? (
-        <Editor name={name} text={current.text} raw={current.base} format={format} setFormat={setFormat} save={() => void store().catch((e: Error) => say(e.message, { failed: true }))}
-          leave={leave} change={text => setDraft({ ...current, text, at: agentNow() })} />
-      ) : !row ? null : covered ? (
-        <p class="notice">The value is covered, because the name looks like that of a secret. <button type="button" onClick={() => setCovered(false)}>Show it</button></p>
+        <ValueEditor name={name} text={current.text} raw={current.base} format={format} setFormat={setFormat} onSave={() => void saveDraft().catch((e: Error) => showToast(e.message, { failed: true }))}
+          onEscape={closeEditor} onChange={text => setDraft({ ...current, text, at: agentNow() })} />
+      ) : !row ? null : masked ? (
+        <p class="notice">The value is covered, because the name looks like that of a secret. <button type="button" onClick={() => setMasked(false)}>Show it</button></p>
       ) : (
-        <Value value={value!} text={now.text} format={format} setFormat={setFormat} />
+        <ValueViewer value={value!} text={now.text} format={format} setFormat={setFormat} />
       )}
       {(binary || (editing && current?.base === null && current.text === '')) && (
         <p class="buttons">
-          {binary && <button type="button" onClick={() => download(leaf(name), value as Uint8Array<ArrayBuffer>)}>Download</button>}
-          <button type="button" onClick={() => void upload().catch((e: Error) => say(e.message, { failed: true }))}>Upload a file…</button>
+          {binary && <button type="button" onClick={() => downloadFile(baseName(name), value as Uint8Array<ArrayBuffer>)}>Download</button>}
+          <button type="button" onClick={() => void upload().catch((e: Error) => showToast(e.message, { failed: true }))}>Upload a file…</button>
         </p>
       )}
-      {!refused && !merging && <Past name={name} index={now.index} value={value} covered={covered}
-        restore={row || !known || editing ? undefined : () => void perform({ action: 'new', label: 'Restore', needs: writes(name), run: () => restore(name) })}
-        use={text => (setDraft({ ...(current ?? begin(now)), text }), void edit())} />}
+      {!denied && !merging && <KeyHistory name={name} index={now.index} value={value} masked={masked}
+        onRestore={row || !loaded || editing ? undefined : () => void runOperation({ action: 'new', label: 'Restore', permissions: keyWritePermissions(name), run: () => restoreKey(name) })}
+        onEdit={text => (setDraft({ ...(current ?? newDraft(now)), text }), void edit())} />}
     </article>
   );
 }
 
 /** useStored keeps a copy of the draft for a reload, shortly after the last key and when the page is left. Signing out removes it. */
-function useStored(dc: string, name: string, draft: Draft | undefined): void {
+function usePersistedDraft(dc: string, name: string, draft: Draft | undefined): void {
   const latest = useRef(draft), secret = useRef(token.value), warned = useRef(false);
   latest.current = draft;
-  const store = () => {
+  const persist = () => {
     if (secret.current && !token.value) return;
-    if (keepDraft(dc, name, latest.current) || warned.current) return;
+    if (storeDraft(dc, name, latest.current) || warned.current) return;
     warned.current = true;
-    say('The browser has no space for a copy of this text: save it before you reload', { failed: true });
+    showToast('The browser has no space for a copy of this text: save it before you reload', { failed: true });
   };
   useEffect(() => {
-    const timer = setTimeout(store, 300);
+    const timer = setTimeout(persist, 300);
     return () => clearTimeout(timer);
   }, [draft]);
   useEffect(() => {
-    addEventListener('pagehide', store);
+    addEventListener('pagehide', persist);
     return () => {
-      removeEventListener('pagehide', store);
-      store();
+      removeEventListener('pagehide', persist);
+      persist();
     };
   }, []);
 }
 
 /** Waiting is shown after a write was refused, until the change stream delivers the other value. */
-function Waiting({ again, wait, name, index }: { again(): Promise<void>; wait(): void; name: string; index: unknown }) {
+function AwaitNewValue({ retrySave, stopWaiting, name, index }: { retrySave(): Promise<void>; stopWaiting(): void; name: string; index: unknown }) {
   useEffect(() => {
     const timer = setTimeout(async () => {
-      const [e] = await read([name]).catch(() => []);
-      if ((e?.index ?? 0) === index) (wait(), void again());
+      const [e] = await readKeys([name]).catch(() => []);
+      if ((e?.index ?? 0) === index) (stopWaiting(), void retrySave());
     }, 1000);
     return () => clearTimeout(timer);
   }, [index]);
@@ -258,7 +258,7 @@ function useSession(id: string | undefined): Session | undefined {
   useEffect(() => {
     set(undefined);
     if (!id) return;
-    get<Session[]>(path`session/info/${id}`).then(
+    get<Session[]>(encodePath`session/info/${id}`).then(
       s => set(s[0]),
       () => {}, // without the permission to read sessions, only the ID is known
     );
@@ -266,49 +266,49 @@ function useSession(id: string | undefined): Session | undefined {
   return session;
 }
 
-function About({ row, value, session }: { row: Row; value: Uint8Array; session?: Session }) {
+function KeyProperties({ row, value, session }: { row: Row; value: Uint8Array; session?: Session }) {
   return (
-    <Facts of={[
-      ['Size', textOf(value) === null && size(value.length)],
+    <PropertyList items={[
+      ['Size', decodeText(value) === null && formatBytes(value.length)],
       ['Index', String(row.ModifyIndex)],
       ['Created', String(row.CreateIndex)],
       ['Flags', Number(row.Flags) !== 0 && String(row.Flags)],
-      ['Locked by', row.Session && <>{session ? `${plain(session.Name || session.ID)} on ${plain(session.Node)}` : row.Session}; saving does not need the lock</>],
-      ['Deleted in', row.Expires && <time title={new Date(row.Expires).toISOString()}>{span(row.Expires - agentNow())}</time>],
+      ['Locked by', row.Session && <>{session ? `${escapeInvisible(session.Name || session.ID)} on ${escapeInvisible(session.Node)}` : row.Session}; saving does not need the lock</>],
+      ['Deleted in', row.Expires && <time title={new Date(row.Expires).toISOString()}>{formatDuration(row.Expires - agentNow())}</time>],
     ]} />
   );
 }
 
-type Form = 'Text' | 'Indented' | 'Hex';
+type DisplayMode = 'Text' | 'Indented' | 'Hex';
 
 /** Value shows a value without changing it. */
-function Value({ value, text, format, setFormat }: { value: Uint8Array; text: string | null; format: Format; setFormat(f: Format): void }) {
-  const [wanted, setForm] = useState<Form>('Text');
-  const [whole, setWhole] = useState(false);
-  const form = text === null ? 'Hex' : wanted === 'Indented' && format !== 'JSON' ? 'Text' : wanted;
-  const forms: Form[] = text === null ? ['Hex'] : format === 'JSON' ? ['Text', 'Indented', 'Hex'] : ['Text', 'Hex'];
-  useKeys(action => {
-    if (action !== 'wide' || forms.length < 2) return false;
-    setForm(forms[(forms.indexOf(form) + 1) % forms.length]!);
+function ValueViewer({ value, text, format, setFormat }: { value: Uint8Array; text: string | null; format: Format; setFormat(f: Format): void }) {
+  const [requestedMode, setMode] = useState<DisplayMode>('Text');
+  const [showAll, setShowAll] = useState(false);
+  const mode = text === null ? 'Hex' : requestedMode === 'Indented' && format !== 'JSON' ? 'Text' : requestedMode;
+  const modes: DisplayMode[] = text === null ? ['Hex'] : format === 'JSON' ? ['Text', 'Indented', 'Hex'] : ['Text', 'Hex'];
+  useShortcuts(action => {
+    if (action !== 'wide' || modes.length < 2) return false;
+    setMode(modes[(modes.indexOf(mode) + 1) % modes.length]!);
     return true;
   });
   const shown = useMemo(() => {
-    if (form === 'Hex') return hexLines(value, 0, whole ? value.length : Math.min(value.length, partBytes / 4)).join('\n');
-    const all = editable(text!), out = form === 'Indented' ? (pretty(all) ?? all) : all;
-    return whole ? out : out.slice(0, partBytes);
-  }, [value, form, whole]);
-  const more = !whole && value.length > (form === 'Hex' ? partBytes / 4 : partBytes);
-  const fault = useMemo(() => (text !== null && text.length <= partBytes ? check(format, editable(text)) : null), [text, format]);
+    if (mode === 'Hex') return formatHexDump(value, 0, showAll ? value.length : Math.min(value.length, previewBytes / 4)).join('\n');
+    const all = normalizeLineEndings(text!), out = mode === 'Indented' ? (indentJSON(all) ?? all) : all;
+    return showAll ? out : out.slice(0, previewBytes);
+  }, [value, mode, showAll]);
+  const more = !showAll && value.length > (mode === 'Hex' ? previewBytes / 4 : previewBytes);
+  const syntaxError = useMemo(() => (text !== null && text.length <= previewBytes ? checkSyntax(format, normalizeLineEndings(text)) : null), [text, format]);
   return (
     <div class="value">
-      {forms.length > 1 && (
+      {modes.length > 1 && (
         <span class="buttons" role="group" aria-label="Display">
-          {forms.map(f => <button type="button" key={f} aria-pressed={f === form} onClick={() => setForm(f)}>{f}</button>)}
+          {modes.map(f => <button type="button" key={f} aria-pressed={f === mode} onClick={() => setMode(f)}>{f}</button>)}
         </span>
       )}
-      {value.length === 0 ? <p class="notice">The value is empty.</p> : <pre tabIndex={0} aria-label="Value">{plain(shown)}</pre>}
-      {more && <p class="notice">This is the beginning of {size(value.length)}. <button type="button" onClick={() => setWhole(true)}>Show all</button></p>}
-      {text !== null && value.length > 0 && <Status text={text} raw={text} format={format} setFormat={setFormat} fault={fault} />}
+      {value.length === 0 ? <p class="notice">The value is empty.</p> : <pre tabIndex={0} aria-label="Value">{escapeInvisible(shown)}</pre>}
+      {more && <p class="notice">This is the beginning of {formatBytes(value.length)}. <button type="button" onClick={() => setShowAll(true)}>Show all</button></p>}
+      {text !== null && value.length > 0 && <EditorStatusBar text={text} raw={text} format={format} setFormat={setFormat} syntaxError={syntaxError} />}
     </div>
   );
 }

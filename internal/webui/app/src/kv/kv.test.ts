@@ -1,20 +1,20 @@
 // Tests of the functions for keys.
-import { changes, compared } from './diff.ts';
-import { begin, follow, type Draft, type Now } from './drafts.ts';
-import { check, guess, pretty, type Format } from './format.ts';
-import { above, leaf, looksSecret, neighbour, parent } from './keys.ts';
-import { choose, equal, merge, merged } from './merge.ts';
-import { exportText, importPlan, inverse, maxBytes, movePlan, parseExport, transactions, type Entry, type Op } from './plan.ts';
-import { base64Of, byteLength, bytesOf, editable, encode, hexLines, lineEnds, restored, textOf } from './text.ts';
-import { parse, stringify } from '../api/json.ts';
-import { random, same as equalJSON, test } from '../testing.ts';
+import { diffLines, unifiedDiff } from './diff.ts';
+import { newDraft, rebaseDraft, type Draft, type KeyState } from './drafts.ts';
+import { checkSyntax, guessFormat, indentJSON, type Format } from './format.ts';
+import { ancestorPrefixes, baseName, looksSecret, selectionAfterRemoval, parentPrefix } from './keys.ts';
+import { resolveWithSides, equalLines, mergeThreeWay, mergedLines } from './merge.ts';
+import { formatExport, planImport, invertOps, maxTxnBytes, planMove, parseExport, splitIntoTransactions, type KVEntry, type Op } from './plan.ts';
+import { encodeBase64, byteLength, decodeBase64, normalizeLineEndings, encodeText, formatHexDump, describeLineEndings, restoreLineEndings, decodeText } from './text.ts';
+import { parseJSON, stringifyJSON } from '../api/json.ts';
+import { seededRandom, assertEqual as equalJSON, test } from '../testing.ts';
 import type { Uint } from '../api/types.ts';
 
 /** same compares a result for an input, which a failure shows. */
-const same = (got: unknown, want: unknown, input: unknown) => equalJSON(got, want, stringify(input));
+const assertEqualFor = (got: unknown, want: unknown, input: unknown) => equalJSON(got, want, stringifyJSON(input));
 
 /** edited returns a text after some random insertions, deletions and replacements of lines. */
-function edited(r: (n: number) => number, lines: string[], mark: string): string[] {
+function editRandomly(r: (n: number) => number, lines: string[], mark: string): string[] {
   const out = [...lines];
   for (let n = r(5); n > 0; n--) {
     const added = Array.from({ length: r(3) }, () => (r(4) === 0 ? 'common' : `${mark}${r(20)}`));
@@ -23,106 +23,106 @@ function edited(r: (n: number) => number, lines: string[], mark: string): string
   return out;
 }
 
-const some = (r: (n: number) => number, most: number) => Array.from({ length: r(most) }, () => `line ${r(6)}`);
+const randomLines = (r: (n: number) => number, maxCount: number) => Array.from({ length: r(maxCount) }, () => `line ${r(6)}`);
 
 test('changes turn the first text into the second', () => {
-  const r = random(1);
+  const r = seededRandom(1);
   for (let i = 0; i < 3000; i++) {
-    const a = some(r, 12);
-    const b = r(3) === 0 ? some(r, 12) : edited(r, a, 'new ');
+    const a = randomLines(r, 12);
+    const b = r(3) === 0 ? randomLines(r, 12) : editRandomly(r, a, 'new ');
     const out = [...a];
-    for (const c of changes(a, b).reverse()) out.splice(c.a0, c.a1 - c.a0, ...b.slice(c.b0, c.b1));
-    same(out, b, a);
+    for (const c of diffLines(a, b).reverse()) out.splice(c.a0, c.a1 - c.a0, ...b.slice(c.b0, c.b1));
+    assertEqualFor(out, b, a);
   }
 });
 
 test('changes are the shortest', () => {
-  const r = random(2);
+  const r = seededRandom(2);
   for (let i = 0; i < 1000; i++) {
-    const a = some(r, 9), b = some(r, 9);
+    const a = randomLines(r, 9), b = randomLines(r, 9);
     const common = (x: number, y: number): number =>
       x === a.length || y === b.length ? 0 : a[x] === b[y] ? 1 + common(x + 1, y + 1) : Math.max(common(x + 1, y), common(x, y + 1));
-    const edits = changes(a, b).reduce((n, c) => n + c.a1 - c.a0 + c.b1 - c.b0, 0);
-    same(edits, a.length + b.length - 2 * common(0, 0), [a, b]);
+    const edits = diffLines(a, b).reduce((n, c) => n + c.a1 - c.a0 + c.b1 - c.b0, 0);
+    assertEqualFor(edits, a.length + b.length - 2 * common(0, 0), [a, b]);
   }
 });
 
 test('after a deletion no other prefix is selected', () => {
   const lines = ['app/', 'app/db/', 'app/db/host', 'app/one', 'app/two', 'secret/', 'zone'];
-  const after = (gone: string) => neighbour(gone, lines.filter(k => !k.startsWith(gone)), lines.indexOf(gone));
-  same(lines.map(after), ['', 'app/', 'app/db/', 'app/two', 'app/one', '', ''], lines);
-  same(neighbour('app/one', ['secret/', 'zone'], 1), '', 'the last key of a prefix');
+  const after = (removed: string) => selectionAfterRemoval(removed, lines.filter(k => !k.startsWith(removed)), lines.indexOf(removed));
+  assertEqualFor(lines.map(after), ['', 'app/', 'app/db/', 'app/two', 'app/one', '', ''], lines);
+  assertEqualFor(selectionAfterRemoval('app/one', ['secret/', 'zone'], 1), '', 'the last key of a prefix');
 });
 
 test('a comparison hides distant common lines', () => {
   const a = Array.from({ length: 20 }, (_, i) => `${i}`);
-  same(compared(a, a.with(10, 'x'), 1), [
+  assertEqualFor(unifiedDiff(a, a.with(10, 'x'), 1), [
     { mark: '…', hidden: 9 }, { mark: ' ', text: '9' }, { mark: '-', text: '10' }, { mark: '+', text: 'x' }, { mark: ' ', text: '11' }, { mark: '…', hidden: 8 },
   ], 'x');
-  same(compared(a, a), [], 'equal');
+  assertEqualFor(unifiedDiff(a, a), [], 'equal');
 });
 
 test('a merge contains all three texts', () => {
-  const r = random(3);
+  const r = seededRandom(3);
   for (let i = 0; i < 5000; i++) {
-    const base = some(r, 15), mine = edited(r, base, 'mine '), theirs = edited(r, base, 'theirs ');
-    const parts = merge(base, mine, theirs);
+    const base = randomLines(r, 15), mine = editRandomly(r, base, 'mine '), theirs = editRandomly(r, base, 'theirs ');
+    const parts = mergeThreeWay(base, mine, theirs);
     const input = { base, mine, theirs };
-    same(parts.flatMap(p => p.base), base, input);
-    same(parts.flatMap(p => p.mine), mine, input);
-    same(parts.flatMap(p => p.theirs), theirs, input);
+    assertEqualFor(parts.flatMap(p => p.base), base, input);
+    assertEqualFor(parts.flatMap(p => p.mine), mine, input);
+    assertEqualFor(parts.flatMap(p => p.theirs), theirs, input);
   }
 });
 
 test('a merge loses no line', () => {
-  const r = random(4);
+  const r = seededRandom(4);
   const count = (lines: string[], line: string) => lines.filter(l => l === line).length;
   for (let i = 0; i < 5000; i++) {
-    const base = some(r, 15).map((l, i) => `${l}, ${i}`), mine = edited(r, base, 'mine '), theirs = edited(r, base, 'theirs ');
-    const parts = merge(base, mine, theirs);
-    const all = merged(parts, parts.map(p => choose(p, true, true)))!;
+    const base = randomLines(r, 15).map((l, i) => `${l}, ${i}`), mine = editRandomly(r, base, 'mine '), theirs = editRandomly(r, base, 'theirs ');
+    const parts = mergeThreeWay(base, mine, theirs);
+    const all = mergedLines(parts, parts.map(p => resolveWithSides(p, true, true)))!;
     const input = { base, mine, theirs, all };
     for (const line of new Set([...mine, ...theirs])) {
       const before = count(base, line);
       // A line added by one side is there; one that was there is, unless one side deleted it.
-      const least = before === 0 ? Math.max(count(mine, line), count(theirs, line)) : Math.min(count(mine, line), count(theirs, line));
-      if (count(all, line) < least) throw new Error(`${JSON.stringify(input)}: the line ${line} was lost`);
+      const minCount = before === 0 ? Math.max(count(mine, line), count(theirs, line)) : Math.min(count(mine, line), count(theirs, line));
+      if (count(all, line) < minCount) throw new Error(`${JSON.stringify(input)}: the line ${line} was lost`);
     }
-    for (const p of parts) if (p.kind === 'conflict' && equal(p.mine, p.theirs)) throw new Error(`${JSON.stringify(input)}: equal changes conflict`);
+    for (const p of parts) if (p.kind === 'conflict' && equalLines(p.mine, p.theirs)) throw new Error(`${JSON.stringify(input)}: equal changes conflict`);
   }
 });
 
 test('a merge is the same from both sides', () => {
-  const r = random(5);
+  const r = seededRandom(5);
   for (let i = 0; i < 2000; i++) {
-    const base = some(r, 15), mine = edited(r, base, 'mine '), theirs = edited(r, base, 'theirs ');
-    const turned = merge(base, theirs, mine).map(p => ({ ...p, kind: p.kind === 'mine' ? 'theirs' : p.kind === 'theirs' ? 'mine' : p.kind, mine: p.theirs, theirs: p.mine }));
-    same(merge(base, mine, theirs), turned, { base, mine, theirs });
+    const base = randomLines(r, 15), mine = editRandomly(r, base, 'mine '), theirs = editRandomly(r, base, 'theirs ');
+    const swapped = mergeThreeWay(base, theirs, mine).map(p => ({ ...p, kind: p.kind === 'mine' ? 'theirs' : p.kind === 'theirs' ? 'mine' : p.kind, mine: p.theirs, theirs: p.mine }));
+    assertEqualFor(mergeThreeWay(base, mine, theirs), swapped, { base, mine, theirs });
   }
 });
 
 test('a merge joins distant changes and leaves close ones to choose', () => {
   const base = ['a', 'b', 'c', 'd', 'e'];
-  same(merged(merge(base, base.with(0, 'A'), base.with(4, 'E'))), ['A', 'b', 'c', 'd', 'E'], 'distant');
-  same(merged(merge(base, base.with(1, 'X'), base.with(1, 'X'))), ['a', 'X', 'c', 'd', 'e'], 'equal');
-  same(merged(merge(base, base.with(1, 'B'), base.with(2, 'C'))), ['a', 'B', 'C', 'd', 'e'], 'adjacent');
-  same(merged(merge(base, base.toSpliced(1, 1, 'B', 'B2'), base.with(2, 'C'))), null, 'adjacent, and one is longer');
-  const parts = merge(base, base.with(1, 'M'), base.with(1, 'T'));
+  assertEqualFor(mergedLines(mergeThreeWay(base, base.with(0, 'A'), base.with(4, 'E'))), ['A', 'b', 'c', 'd', 'E'], 'distant');
+  assertEqualFor(mergedLines(mergeThreeWay(base, base.with(1, 'X'), base.with(1, 'X'))), ['a', 'X', 'c', 'd', 'e'], 'equal');
+  assertEqualFor(mergedLines(mergeThreeWay(base, base.with(1, 'B'), base.with(2, 'C'))), ['a', 'B', 'C', 'd', 'e'], 'adjacent');
+  assertEqualFor(mergedLines(mergeThreeWay(base, base.toSpliced(1, 1, 'B', 'B2'), base.with(2, 'C'))), null, 'adjacent, and one is longer');
+  const parts = mergeThreeWay(base, base.with(1, 'M'), base.with(1, 'T'));
   const at = parts.findIndex(p => p.kind === 'conflict');
-  const choice = (theirs: boolean, mine: boolean) => merged(parts, parts.map((p, i) => (i === at ? choose(p, theirs, mine) : undefined)));
-  same([choice(true, false), choice(false, true), choice(true, true), choice(false, false)].map(l => l!.join('')), ['aTcde', 'aMcde', 'aTMcde', 'acde'], 'choices');
+  const choice = (theirs: boolean, mine: boolean) => mergedLines(parts, parts.map((p, i) => (i === at ? resolveWithSides(p, theirs, mine) : undefined)));
+  assertEqualFor([choice(true, false), choice(false, true), choice(true, true), choice(false, false)].map(l => l!.join('')), ['aTcde', 'aMcde', 'aTMcde', 'acde'], 'choices');
 });
 
 test('an unchanged text keeps its bytes', () => {
-  const r = random(6);
+  const r = seededRandom(6);
   const pieces = ['\n', '\r\n', '\r', 'a', 'ß', '😀', '', 'b'];
   for (let i = 0; i < 5000; i++) {
     const raw = (r(5) === 0 ? '\ufeff' : '') + Array.from({ length: r(12) }, () => pieces[r(pieces.length)]).join('');
-    same(restored(editable(raw), raw), raw, raw);
-    same(textOf(encode(raw)), raw, raw);
-    same(byteLength(raw), encode(raw).length, raw);
+    assertEqualFor(restoreLineEndings(normalizeLineEndings(raw), raw), raw, raw);
+    assertEqualFor(decodeText(encodeText(raw)), raw, raw);
+    assertEqualFor(byteLength(raw), encodeText(raw).length, raw);
   }
-  same(byteLength('\ud800a\udc00'), encode('\ud800a\udc00').length, 'single surrogates');
+  assertEqualFor(byteLength('\ud800a\udc00'), encodeText('\ud800a\udc00').length, 'single surrogates');
 });
 
 test('edited texts keep their line ends', () => {
@@ -132,16 +132,16 @@ test('edited texts keep their line ends', () => {
     ['\ufeffa', 'b\nc', '\ufeffb\nc'],
     ['', 'a\n', 'a\n'],
     ['a\r\nb', 'a', 'a'],
-  ] as const) same(restored(text, raw), want, [raw, text]);
-  same(['a', 'a\n', 'a\r\n', 'a\r\nb\n', '\ufeffa\n'].map(raw => lineEnds(raw)), ['one line', 'LF', 'CRLF', 'mixed CRLF, LF', 'LF, byte order mark'], 'names');
-  same([lineEnds('a', 'a\nb'), lineEnds('', 'a\nb'), lineEnds('a\r\nb', 'a\nb\nc'), lineEnds('a\nb', 'ab')], ['LF', 'LF', 'CRLF', 'one line'], 'while the text is edited');
+  ] as const) assertEqualFor(restoreLineEndings(text, raw), want, [raw, text]);
+  assertEqualFor(['a', 'a\n', 'a\r\n', 'a\r\nb\n', '\ufeffa\n'].map(raw => describeLineEndings(raw)), ['one line', 'LF', 'CRLF', 'mixed CRLF, LF', 'LF, byte order mark'], 'names');
+  assertEqualFor([describeLineEndings('a', 'a\nb'), describeLineEndings('', 'a\nb'), describeLineEndings('a\r\nb', 'a\nb\nc'), describeLineEndings('a\nb', 'ab')], ['LF', 'LF', 'CRLF', 'one line'], 'while the text is edited');
 });
 
 test('bytes that are not text are recognized', () => {
-  for (const bytes of [[0xff], [0x61, 0], [0xc3], [0xed, 0xa0, 0x80]]) same(textOf(new Uint8Array(bytes)), null, bytes);
+  for (const bytes of [[0xff], [0x61, 0], [0xc3], [0xed, 0xa0, 0x80]]) assertEqualFor(decodeText(new Uint8Array(bytes)), null, bytes);
   const all = Uint8Array.from({ length: 70_000 }, (_, i) => i * 7);
-  same(base64Of(bytesOf(base64Of(all))), base64Of(all), 'all');
-  same(hexLines(encode('0123456789abcdef\n')), [
+  assertEqualFor(encodeBase64(decodeBase64(encodeBase64(all))), encodeBase64(all), 'all');
+  assertEqualFor(formatHexDump(encodeText('0123456789abcdef\n')), [
     '00000000  30 31 32 33 34 35 36 37  38 39 61 62 63 64 65 66  |0123456789abcdef|',
     `00000010  0a${' '.repeat(47)} |.|`,
   ], 'hex');
@@ -154,7 +154,7 @@ test('formats are guessed', () => {
     ['a', '[server]\nport = 1\n', 'TOML'], ['a', '# x\na = 1\n[[b]]\nc = 2\n', 'TOML'],
     ['a', 'service "web" {\n  port = 80\n}\n', 'HCL'], ['a', 'server {\n  listen 80;\n}\n', 'text'],
     ['a', '10', 'text'], ['a', '', 'text'], ['a.json', 'x', 'JSON'], ['a.YML', '', 'YAML'], ['a.conf', '{}', 'text'],
-  ] as const) same(guess(key, text), want, [key, text]);
+  ] as const) assertEqualFor(guessFormat(key, text), want, [key, text]);
 });
 
 test('the position of an error is reported', () => {
@@ -164,8 +164,8 @@ test('the position of an error is reported', () => {
     ['JSON', '['.repeat(50_000), [1, 50_001]], ['JSON', '[01]', [1, 2]], ['JSON', '[1,]', [1, 4]],
     ['YAML', 'a:\n\tb: 1', [2, 1]], ['HCL', 'a {\n  b = "x\n}', [2, 7]], ['HCL', 'a {\n', [1, 3]], ['HCL', 'a = [1)', [1, 7]], ['TOML', 'a = """\nb', [1, 5]],
   ] as [Format, string, [number, number]][]) {
-    const f = check(format, text);
-    same(f && [f.line, f.column], want, [format, text.slice(0, 40), f?.text]);
+    const f = checkSyntax(format, text);
+    assertEqualFor(f && [f.line, f.column], want, [format, text.slice(0, 40), f?.text]);
   }
 });
 
@@ -174,11 +174,11 @@ test('correct documents have no error', () => {
     ['JSON', ' {"a": [1, -2.5e3, "\\u00e4\\n", {}, []], "b": null} '], ['JSON', ''], ['JSON', '1'],
     ['YAML', 'a: |\n  x\n\ty\nb: {c: [1]}\n'], ['YAML', 'run: |\n  all:\n  \tcc: x\n'], ['HCL', 'a = "${b["c"]}" # }\nd = <<EOT\n}}}"\nEOT\n/* { */ // (\n'],
     ['TOML', "a = '\\'\nb = '''\n'x''''\nc = \"\\\"\" # [\n[d]\n"],
-  ] as [Format, string][]) same(check(format, text), null, [format, text]);
+  ] as [Format, string][]) assertEqualFor(checkSyntax(format, text), null, [format, text]);
 });
 
 test('the JSON checker agrees with the parser', () => {
-  const r = random(7);
+  const r = seededRandom(7);
   const pieces = ['{', '}', '[', ']', ',', ':', '"a"', '"', '1', '-', 'true', ' ', '\n', '0.', 'e1', '\\'];
   for (let i = 0; i < 5000; i++) {
     const text = Array.from({ length: 1 + r(8) }, () => pieces[r(pieces.length)]).join('');
@@ -189,80 +189,80 @@ test('the JSON checker agrees with the parser', () => {
     } catch {
       // valid remains false.
     }
-    same(check('JSON', text) === null, valid, text);
+    assertEqualFor(checkSyntax('JSON', text) === null, valid, text);
   }
 });
 
 test('JSON is indented without changing its values', () => {
-  same(pretty('{"a":[1,{"b":18446744073709551615}],"c":{},"d":[ ],"e":"{,:"}'),
+  assertEqualFor(indentJSON('{"a":[1,{"b":18446744073709551615}],"c":{},"d":[ ],"e":"{,:"}'),
     '{\n  "a": [\n    1,\n    {\n      "b": 18446744073709551615\n    }\n  ],\n  "c": {},\n  "d": [],\n  "e": "{,:"\n}', 'pretty');
-  same([pretty('{'), pretty('1'), pretty('["["]')], [null, '1', '[\n  "["\n]'], 'others');
+  assertEqualFor([indentJSON('{'), indentJSON('1'), indentJSON('["["]')], [null, '1', '[\n  "["\n]'], 'others');
 });
 
 test('keys have parents', () => {
-  same(['a', 'a/', 'a/b', 'a/b/', 'a//b', '/'].map(parent), ['', '', 'a/', 'a/', 'a//', ''], 'parent');
-  same(['a', 'a/b', 'a/b/'].map(leaf), ['a', 'b', 'b/'], 'leaf');
-  same(above('a/b//c'), ['a/', 'a/b/', 'a/b//'], 'above');
-  same(above('a/b/'), ['a/'], 'above a prefix');
+  assertEqualFor(['a', 'a/', 'a/b', 'a/b/', 'a//b', '/'].map(parentPrefix), ['', '', 'a/', 'a/', 'a//', ''], 'parent');
+  assertEqualFor(['a', 'a/b', 'a/b/'].map(baseName), ['a', 'b', 'b/'], 'leaf');
+  assertEqualFor(ancestorPrefixes('a/b//c'), ['a/', 'a/b/', 'a/b//'], 'above');
+  assertEqualFor(ancestorPrefixes('a/b/'), ['a/'], 'above a prefix');
 });
 
 test('names of secrets are recognized', () => {
   const secret = ['db/password', 'app/API_KEY', 'app/apiToken', 'secrets/db/url', 'tls/server.key', 'auth-token'];
   const open = ['monkey', 'keys/list', 'tokenizer/mode', 'config/limit', 'keyboard', 'key/value'];
-  same([...secret, ...open].filter(looksSecret), secret, 'all');
+  assertEqualFor([...secret, ...open].filter(looksSecret), secret, 'all');
 });
 
 test('renaming keeps what belongs together in one transaction', () => {
-  const entries = Array.from({ length: 200 }, (_, i): Entry => ({ key: `a/${i}`, value: encode(`${i}`), flags: 0, index: i + 1, session: '' }));
-  const there: Entry[] = [{ ...entries[0]!, key: 'b/0', index: 900 }, { ...entries[1]!, key: 'b/1', value: encode('x'), index: 901 }];
-  const p = movePlan(entries, 'a/', 'b/', there, true);
-  same([p.same, p.overwritten.map(e => e.key), p.created.length], [['b/0'], ['b/1'], 198], 'plan');
-  const all = transactions(p.groups);
-  same(all.map(t => t.ops.length), [127, 128, 128, 16], 'sizes');
+  const entries = Array.from({ length: 200 }, (_, i): KVEntry => ({ key: `a/${i}`, value: encodeText(`${i}`), flags: 0, index: i + 1, session: '' }));
+  const existing: KVEntry[] = [{ ...entries[0]!, key: 'b/0', index: 900 }, { ...entries[1]!, key: 'b/1', value: encodeText('x'), index: 901 }];
+  const p = planMove(entries, 'a/', 'b/', existing, true);
+  assertEqualFor([p.unchanged, p.overwritten.map(e => e.key), p.created.length], [['b/0'], ['b/1'], 198], 'plan');
+  const all = splitIntoTransactions(p.groups);
+  assertEqualFor(all.map(t => t.ops.length), [127, 128, 128, 16], 'sizes');
   const ops = all.flatMap(t => t.ops);
-  same(ops.slice(0, 3), [{ verb: 'delete-cas', key: 'a/0', index: 1 }, { verb: 'cas', key: 'b/1', value: encode('1'), flags: 0, index: 901 }, { verb: 'delete-cas', key: 'a/1', index: 2 }], 'first');
+  assertEqualFor(ops.slice(0, 3), [{ verb: 'delete-cas', key: 'a/0', index: 1 }, { verb: 'cas', key: 'b/1', value: encodeText('1'), flags: 0, index: 901 }, { verb: 'delete-cas', key: 'a/1', index: 2 }], 'first');
 });
 
 test('transactions stay below the limit of their size', () => {
   const groups = Array.from({ length: 10 }, (_, i): Op[] => [{ verb: 'cas', key: `${i}`, value: new Uint8Array(100_000), flags: 2n ** 64n - 1n, index: 0 }]);
-  const all = transactions(groups);
-  for (const t of all) if (t.body.length > maxBytes) throw new Error(`a body has ${t.body.length} bytes`);
-  same(all.flatMap(t => parse(t.body)).map((o: any) => [o.KV.Key, o.KV.Flags]), groups.map((_, i) => [`${i}`, 2n ** 64n - 1n]), 'operations');
+  const all = splitIntoTransactions(groups);
+  for (const t of all) if (t.body.length > maxTxnBytes) throw new Error(`a body has ${t.body.length} bytes`);
+  assertEqualFor(all.flatMap(t => parseJSON(t.body)).map((o: any) => [o.KV.Key, o.KV.Flags]), groups.map((_, i) => [`${i}`, 2n ** 64n - 1n]), 'operations');
 });
 
 test('undoing a change restores everything', () => {
-  const r = random(8);
+  const r = seededRandom(8);
   for (let i = 0; i < 500; i++) {
     let index = 100;
-    const store = new Map<string, Entry>();
-    const entry = (key: string, value: Uint8Array): Entry => ({ key, value, flags: 0, index: ++index, session: '' });
-    for (const key of ['a/1', 'a/2', 'a/3', 'b/1', 'b/2', 'b/4']) if (r(2)) store.set(key, entry(key, encode(`${r(3)}`)));
+    const store = new Map<string, KVEntry>();
+    const entry = (key: string, value: Uint8Array): KVEntry => ({ key, value, flags: 0, index: ++index, session: '' });
+    for (const key of ['a/1', 'a/2', 'a/3', 'b/1', 'b/2', 'b/4']) if (r(2)) store.set(key, entry(key, encodeText(`${r(3)}`)));
     const written = new Map<string, Uint>();
     const apply = (groups: Op[][]) => {
       for (const o of groups.flat()) {
-        same(store.get(o.key)?.index ?? 0, o.index, [o, 'index']);
+        assertEqualFor(store.get(o.key)?.index ?? 0, o.index, [o, 'index']);
         if (o.verb === 'delete-cas') store.delete(o.key);
         else store.set(o.key, entry(o.key, o.value)), written.set(o.key, index);
       }
     };
-    const values = () => [...store.values()].map(e => `${e.key}=${textOf(e.value)}`).sort();
+    const values = () => [...store.values()].map(e => `${e.key}=${decodeText(e.value)}`).sort();
     const before = [...store.values()], was = values();
-    const p = movePlan(before.filter(e => e.key.startsWith('a/')), 'a/', 'b/', before, r(2) === 0);
+    const p = planMove(before.filter(e => e.key.startsWith('a/')), 'a/', 'b/', before, r(2) === 0);
     apply(p.groups);
-    apply(inverse(p.groups, before, written));
-    same(values(), was, p);
+    apply(invertOps(p.groups, before, written));
+    assertEqualFor(values(), was, p);
   }
 });
 
 test('an export can be imported', () => {
   const keys = [{ key: 'a"b', flags: 18446744073709551615n, value: new Uint8Array([0, 255]) }, { key: 'ü/', flags: 0, value: new Uint8Array() }];
-  same(parseExport(exportText(keys)), keys, 'keys');
-  const there: Entry[] = [{ ...keys[0]!, index: 3, session: '' }];
-  const p = importPlan(keys, there);
-  same([p.same, p.created, p.groups.length], [['a"b'], ['ü/'], 1], 'plan');
+  assertEqualFor(parseExport(formatExport(keys)), keys, 'keys');
+  const existing: KVEntry[] = [{ ...keys[0]!, index: 3, session: '' }];
+  const p = planImport(keys, existing);
+  assertEqualFor([p.unchanged, p.created, p.groups.length], [['a"b'], ['ü/'], 1], 'plan');
 });
 
-test('faulty files are refused', () => {
+test('invalid files are rejected', () => {
   for (const [text, want] of [
     ['', 'it contains no keys'], ['[]', 'it contains no keys'], ['{}', 'expected a list'], ['[\n{"key": }]', 'line 2, column 9'], ['[{}]', 'entry 1 has no key'],
     ['[{"key": "a"}, {"key": "a"}]', 'entry 2 (a): the key occurs twice'], ['[{"key": "a", "flags": -1}]', 'flags must be'],
@@ -278,18 +278,18 @@ test('faulty files are refused', () => {
   }
 });
 
-test('a draft follows the key until another writer changes the value', () => {
-  const now = (text: string | null, index: number, flags = 0): Now => ({ exists: index > 0, text, flags, index });
-  const read = begin(now('a\r\nb', 5)), typed = { ...read, text: 'a\nc' }, fresh = { ...begin(now(null, 0)), text: 'new' };
+test('a draft is rebased until another writer changes the value', () => {
+  const now = (text: string | null, index: number, flags = 0): KeyState => ({ exists: index > 0, text, flags, index });
+  const read = newDraft(now('a\r\nb', 5)), typed = { ...read, text: 'a\nc' }, fresh = { ...newDraft(now(null, 0)), text: 'new' };
   const at = (d: Draft | null) => d && [d.text, d.base, d.index];
-  same(at(follow(typed, now('a\r\nb', 6))), ['a\nc', 'a\r\nb', 6], 'locked in the meantime');
-  same(at(follow(typed, now('x', 6))), null, 'another value');
-  same(at(follow(typed, now('a\r\nb', 6, 1))), null, 'other flags');
-  same(at(follow(typed, now(null, 0))), null, 'deleted');
-  same(at(follow(typed, now(null, 6))), null, 'no longer text');
-  same(at(follow(typed, now('a\nc', 6))), ['a\nc', 'a\nc', 6], 'the same change');
-  same(at(follow({ ...typed, text: 'a\ncd' }, now('a\r\nc', 6), 'a\r\nc')), ['a\ncd', 'a\r\nc', 6], 'typed while it was saved');
-  same(at(follow(read, now('x', 6))), ['x', 'x', 6], 'nothing typed yet');
-  same(at(follow(fresh, now(null, 0))), ['new', null, 0], 'a new key');
-  same(at(follow(fresh, now('other', 7))), null, 'created by another writer');
+  assertEqualFor(at(rebaseDraft(typed, now('a\r\nb', 6))), ['a\nc', 'a\r\nb', 6], 'locked in the meantime');
+  assertEqualFor(at(rebaseDraft(typed, now('x', 6))), null, 'another value');
+  assertEqualFor(at(rebaseDraft(typed, now('a\r\nb', 6, 1))), null, 'other flags');
+  assertEqualFor(at(rebaseDraft(typed, now(null, 0))), null, 'deleted');
+  assertEqualFor(at(rebaseDraft(typed, now(null, 6))), null, 'no longer text');
+  assertEqualFor(at(rebaseDraft(typed, now('a\nc', 6))), ['a\nc', 'a\nc', 6], 'the same change');
+  assertEqualFor(at(rebaseDraft({ ...typed, text: 'a\ncd' }, now('a\r\nc', 6), 'a\r\nc')), ['a\ncd', 'a\r\nc', 6], 'typed while it was saved');
+  assertEqualFor(at(rebaseDraft(read, now('x', 6))), ['x', 'x', 6], 'nothing typed yet');
+  assertEqualFor(at(rebaseDraft(fresh, now(null, 0))), ['new', null, 0], 'a new key');
+  assertEqualFor(at(rebaseDraft(fresh, now('other', 7))), null, 'created by another writer');
 });

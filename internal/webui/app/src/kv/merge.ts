@@ -1,5 +1,5 @@
 // Three-way merge of texts that two writers changed at the same time.
-import { changes, type Change } from './diff.ts';
+import { diffLines, type Change } from './diff.ts';
 
 /**
  * Part is a section of the three texts. The parts contain all lines of all three texts in their order, so that each text
@@ -10,7 +10,7 @@ import { changes, type Change } from './diff.ts';
  * - `both`: both sides made the same change
  * - `conflict`: both sides changed it in different ways
  */
-export interface Part {
+export interface Hunk {
   kind: 'same' | 'mine' | 'theirs' | 'both' | 'conflict';
   base: string[];
   mine: string[];
@@ -18,14 +18,14 @@ export interface Part {
 }
 
 /** merge compares the two changed texts with the one they began with. */
-export function merge(base: readonly string[], mine: readonly string[], theirs: readonly string[]): Part[] {
-  const left = changes(base, mine);
-  const right = changes(base, theirs);
-  const parts: Part[] = [];
+export function mergeThreeWay(base: readonly string[], mine: readonly string[], theirs: readonly string[]): Hunk[] {
+  const left = diffLines(base, mine);
+  const right = diffLines(base, theirs);
+  const parts: Hunk[] = [];
   let at = 0; // line of base
   let shiftMine = 0; // line of mine minus line of base, after the changes so far
   let shiftTheirs = 0;
-  const same = (to: number) => {
+  const pushUnchanged = (to: number) => {
     if (to === at) return;
     const lines = base.slice(at, to);
     parts.push({ kind: 'same', base: lines, mine: lines, theirs: lines });
@@ -41,36 +41,36 @@ export function merge(base: readonly string[], mine: readonly string[], theirs: 
     // Changes that overlap or touch the section belong to it, and may enlarge it.
     for (let grown = true; grown;) {
       grown = false;
-      while (touches(left[i], from, to, i === i0 && j === j0)) {
+      while (touchesRange(left[i], from, to, i === i0 && j === j0)) {
         to = Math.max(to, left[i++]!.a1);
         grown = true;
       }
-      while (touches(right[j], from, to, i === i0 && j === j0)) {
+      while (touchesRange(right[j], from, to, i === i0 && j === j0)) {
         to = Math.max(to, right[j++]!.a1);
         grown = true;
       }
     }
-    same(from);
-    const part: Part = {
+    pushUnchanged(from);
+    const part: Hunk = {
       kind: i === i0 ? 'theirs' : j === j0 ? 'mine' : 'conflict',
       base: base.slice(from, to),
-      mine: mine.slice(from + shiftMine, to + shiftMine + growth(left, i0, i)),
-      theirs: theirs.slice(from + shiftTheirs, to + shiftTheirs + growth(right, j0, j)),
+      mine: mine.slice(from + shiftMine, to + shiftMine + lineDelta(left, i0, i)),
+      theirs: theirs.slice(from + shiftTheirs, to + shiftTheirs + lineDelta(right, j0, j)),
     };
-    parts.push(...(part.kind === 'conflict' ? byLine(part) : [part]));
-    shiftMine += growth(left, i0, i);
-    shiftTheirs += growth(right, j0, j);
+    parts.push(...(part.kind === 'conflict' ? splitConflictByLine(part) : [part]));
+    shiftMine += lineDelta(left, i0, i);
+    shiftTheirs += lineDelta(right, j0, j);
     at = to;
   }
-  same(base.length);
+  pushUnchanged(base.length);
   return parts;
 }
 
 /** byLine divides a conflict into its lines if all sides have the same number, as after changes of lines next to each other. */
-function byLine(p: Part): Part[] {
-  if (equal(p.mine, p.theirs)) return [{ ...p, kind: 'both' }];
+function splitConflictByLine(p: Hunk): Hunk[] {
+  if (equalLines(p.mine, p.theirs)) return [{ ...p, kind: 'both' }];
   if (p.base.length !== p.mine.length || p.base.length !== p.theirs.length) return [p];
-  const out: Part[] = [];
+  const out: Hunk[] = [];
   p.base.forEach((base, i) => {
     const mine = p.mine[i]!, theirs = p.theirs[i]!;
     const kind = mine === theirs ? (mine === base ? 'same' : 'both') : theirs === base ? 'mine' : mine === base ? 'theirs' : 'conflict';
@@ -81,34 +81,34 @@ function byLine(p: Part): Part[] {
   return out;
 }
 
-function touches(c: Change | undefined, from: number, to: number, first: boolean): boolean {
+function touchesRange(c: Change | undefined, from: number, to: number, first: boolean): boolean {
   return c !== undefined && (first ? c.a0 === from : c.a0 <= to);
 }
 
 /** growth returns by how many lines the changes i0 to i lengthen the text. */
-function growth(all: Change[], i0: number, i: number): number {
+function lineDelta(all: Change[], i0: number, i: number): number {
   let n = 0;
   for (const c of all.slice(i0, i)) n += c.b1 - c.b0 - (c.a1 - c.a0);
   return n;
 }
 
-export function equal(a: readonly string[], b: readonly string[]): boolean {
+export function equalLines(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((line, i) => line === b[i]);
 }
 
 /** Choice contains the lines of a conflict that are kept: for each line of theirs and mine, whether it is. */
-export interface Choice {
+export interface Resolution {
   theirs: boolean[];
   mine: boolean[];
 }
 
 /** choose returns the choice of all lines of the given sides. */
-export function choose(p: Part, theirs: boolean, mine: boolean): Choice {
+export function resolveWithSides(p: Hunk, theirs: boolean, mine: boolean): Resolution {
   return { theirs: p.theirs.map(() => theirs), mine: p.mine.map(() => mine) };
 }
 
 /** conflicts returns the number of parts that need a choice. */
-export function conflicts(parts: readonly Part[]): number {
+export function countConflicts(parts: readonly Hunk[]): number {
   return parts.filter(p => p.kind === 'conflict').length;
 }
 
@@ -116,7 +116,7 @@ export function conflicts(parts: readonly Part[]): number {
  * merged returns the lines of the merged text, or null as long as a conflict has no choice. `choices` belong to the parts
  * by their position. Within a conflict, their lines come first.
  */
-export function merged(parts: readonly Part[], choices: readonly (Choice | undefined)[] = []): string[] | null {
+export function mergedLines(parts: readonly Hunk[], choices: readonly (Resolution | undefined)[] = []): string[] | null {
   const out: string[] = [];
   for (const [i, p] of parts.entries()) {
     if (p.kind !== 'conflict') {

@@ -1,16 +1,16 @@
 // The tree of keys. Each open level follows its own topic; a filter searches everything below the current prefix.
 import { computed, useSignal } from '@preact/signals';
 import { useEffect, useLayoutEffect, useMemo, useState } from 'preact/hooks';
-import type { Live, State } from '../api/rows.ts';
+import type { LiveRows, LoadState } from '../api/rows.ts';
 import { token } from '../api/session.ts';
-import { follow } from '../api/store.ts';
+import { watchTopic } from '../api/store.ts';
 import type { LevelRow } from '../api/types.ts';
-import { above, leaf, looksSecret } from './keys.ts';
-import { below, names } from './store.ts';
-import { textOf } from './text.ts';
+import { ancestorPrefixes, baseName, looksSecret } from './keys.ts';
+import { readPrefix, listKeyNames } from './store.ts';
+import { decodeText } from './text.ts';
 
 /** Node is a line of the tree. */
-export interface Node {
+export interface TreeNode {
   /** The full key; prefixes end with a slash. */
   key: string;
   label: string;
@@ -26,84 +26,84 @@ export interface Node {
 }
 
 /** maxOpen is the maximum number of open levels, each of which is a topic of the change stream. */
-const maxOpen = 24;
+const maxOpenLevels = 24;
 
 /** The open branches of each datacenter, the latest last, and the place for which they were opened. They stay open when the page is left. */
-const opened = new Map<string, { at?: string; branches: string[] }>();
+const expandedByDC = new Map<string, { at?: string; branches: string[] }>();
 
 /** useOpened returns the open branches, and a function that opens or closes one. A new place opens the branches above it. */
-export function useOpened(dc: string, at: string): [string[], (prefix: string, open: boolean) => void] {
-  const [, draw] = useState(0);
-  const set = (branches: string[]) => void opened.set(dc, { at, branches: branches.slice(-maxOpen) });
-  const before = opened.get(dc) ?? { branches: [] };
+export function useExpandedBranches(dc: string, at: string): [string[], (prefix: string, open: boolean) => void] {
+  const [, rerender] = useState(0);
+  const set = (branches: string[]) => void expandedByDC.set(dc, { at, branches: branches.slice(-maxOpenLevels) });
+  const before = expandedByDC.get(dc) ?? { branches: [] };
   if (before.at !== at) {
-    const wanted = at.endsWith('/') ? [...above(at), at] : above(at);
+    const wanted = at.endsWith('/') ? [...ancestorPrefixes(at), at] : ancestorPrefixes(at);
     set([...before.branches.filter(p => !wanted.includes(p)), ...wanted]);
   }
-  const { branches } = opened.get(dc)!;
+  const { branches } = expandedByDC.get(dc)!;
   return [
     branches,
     (prefix, open) => {
       const others = branches.filter(p => (open ? p !== prefix : !p.startsWith(prefix)));
       set(open ? [...others, prefix] : others);
-      draw(n => n + 1);
+      rerender(n => n + 1);
     },
   ];
 }
 
 /** useTree returns the lines of the tree with these open branches. */
-export function useTree(dc: string, open: string[], at: string): Live<Node> {
+export function useKeyTree(dc: string, open: string[], at: string): LiveRows<TreeNode> {
   const shown = useSignal(at);
   useLayoutEffect(() => void (shown.value = at), [at]);
   const secret = token.value;
-  const levels = ['', ...open.filter(p => above(p).every(a => open.includes(a)))].sort();
+  const levels = ['', ...open.filter(p => ancestorPrefixes(p).every(a => open.includes(a)))].sort();
   const id = levels.join('\n');
   const tree = useMemo(() => {
-    const followed = new Map(levels.map(p => [p, follow(`level:${p}`, dc, secret)]));
-    const known = new Map<string, Node>();
+    const watches = new Map(levels.map(p => [p, watchTopic(`level:${p}`, dc, secret)]));
+    const known = new Map<string, TreeNode>();
     /** node returns the same object for an unchanged line, so that it is not drawn again. */
-    const node = (n: Node): Node => {
+    const node = (n: TreeNode): TreeNode => {
       const old = known.get(n.key);
       if (old && old.open === n.open && old.branch === n.branch && old.note === n.note && old.current === n.current) return old;
       known.set(n.key, n);
       return n;
     };
     const rows = computed(() => {
-      const out = new Map<string, Node>();
-      for (const [prefix, f] of followed) {
-        const depth = above(`${prefix}x`).length;
+      const out = new Map<string, TreeNode>();
+      for (const [prefix, f] of watches) {
+        const depth = ancestorPrefixes(`${prefix}x`).length;
         for (const row of f.rows.value.values() as Iterable<LevelRow>) {
           const key = row.Key;
-          out.set(key, node({ key, label: leaf(key), depth, branch: !!row.Dir, open: followed.has(key), current: key === shown.value }));
+          out.set(key, node({ key, label: baseName(key), depth, branch: !!row.Dir, open: watches.has(key), current: key === shown.value }));
         }
-        const state: State = f.state.value;
+        const state: LoadState = f.state.value;
         const note = state.kind === 'refused' ? `not permitted: key:list on ${JSON.stringify(prefix)}` : '';
         if (note && prefix !== '') out.set(`${prefix}\u0000`, node({ key: `${prefix}\u0000`, label: '', depth, branch: false, open: false, note }));
       }
       return out;
     });
-    return { rows, state: followed.get('')!.state, needs: followed.get('')!.needs, followed };
+    return { rows, state: watches.get('')!.state, permissions: watches.get('')!.permissions, watches };
   }, [dc, secret, id]);
   useEffect(() => {
-    const ends = [...tree.followed.values()].map(f => f.show());
-    return () => ends.forEach(end => end());
+    const unsubscribes = [...tree.watches.values()].map(f => f.subscribe());
+    return () => unsubscribes.forEach(unsubscribe => unsubscribe());
   }, [tree]);
   return tree;
 }
 
 /** useSearch returns all keys below a prefix, with their values if wanted. It reads them again after `changed` has changed. */
-export function useSearch(prefix: string, active: boolean, values: boolean, changed: unknown): Live<Node> | undefined {
-  const [found, set] = useState<{ id: string; rows: ReadonlyMap<string, Node>; state: State }>();
+export function useKeySearch(prefix: string, active: boolean, values: boolean, version: unknown): LiveRows<TreeNode> | undefined {
+  const [found, set] = useState<{ id: string; rows: ReadonlyMap<string, TreeNode>; state: LoadState }>();
   const id = JSON.stringify([prefix, values]);
   useEffect(() => {
     if (!active) return set(undefined);
     const stop = new AbortController();
-    const node = (key: string, value?: string): [string, Node] => [key, { key, label: key.slice(prefix.length), depth: 0, branch: false, open: false, value }];
+    const node = (key: string, value?: string): [string, TreeNode] => [key, { key, label: key.slice(prefix.length), depth: 0, branch: false, open: false, value }];
     const read = async () => {
       try {
         const rows = values
-          ? (await below(prefix, stop.signal)).map(e => node(e.key, looksSecret(e.key) ? '' : (textOf(e.value) ?? '')))
-          : (await names(prefix, stop.signal)).map(key => node(key));
+          ? (await readPrefix(prefix, stop.signal)).map(e => node(e.key, looksSecret(e.key) ? '' : (decodeText(e.value) ?? '')))
+          : (await listKeyNames(prefix, stop.signal)).map(key => node(key));
         set({ id, rows: new Map(rows), state: { kind: 'live' } });
       } catch (e) {
         if (!stop.signal.aborted) set({ id, rows: new Map(), state: { kind: 'refused', text: (e as Error).message } });
@@ -111,14 +111,14 @@ export function useSearch(prefix: string, active: boolean, values: boolean, chan
     };
     const timer = setTimeout(read, found?.id === id ? 500 : 0); // after a change others often follow
     return () => (clearTimeout(timer), stop.abort());
-  }, [active, id, changed]);
+  }, [active, id, version]);
   return useMemo(() => {
     if (!active) return undefined;
-    const f = found?.id === id ? found : { rows: new Map<string, Node>(), state: { kind: 'loading' } as State };
+    const f = found?.id === id ? found : { rows: new Map<string, TreeNode>(), state: { kind: 'loading' } as LoadState };
     return { rows: computed(() => f.rows), state: computed(() => f.state) };
   }, [active, found, id]);
 }
 
 /** order sorts lines so that those below a branch follow it. */
-export const order = (n: Node): string => n.key.replaceAll('/', '\u0001').replace(/\d+/g, d => d.padStart(12, '0'));
+export const treeSortKey = (n: TreeNode): string => n.key.replaceAll('/', '\u0001').replace(/\d+/g, d => d.padStart(12, '0'));
 

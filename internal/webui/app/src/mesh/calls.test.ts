@@ -1,7 +1,7 @@
-import { same, test } from '../testing.ts';
-import { sameSource, sourceOf, withSource, type IntentionsEntry } from './calls.ts';
+import { assertEqual, test } from '../testing.ts';
+import { equalSources, findSource, withSource, type IntentionsEntry } from './calls.ts';
 
-test('a change of one source keeps all others, with members that the page does not know', () => {
+test('a change of one source keeps all others, with fields that the page does not know', () => {
   const e: IntentionsEntry = {
     Kind: 'service-intentions',
     Name: 'db',
@@ -12,18 +12,18 @@ test('a change of one source keeps all others, with members that the page does n
       { Name: 'b', Action: 'deny' },
     ],
   };
-  same(withSource(e, 'a', 'x', { Name: 'a', Peer: 'x', Action: 'allow' }), {
+  assertEqual(withSource(e, 'a', 'x', { Name: 'a', Peer: 'x', Action: 'allow' }), {
     ...e,
     Sources: [e.Sources![0], { Name: 'a', Peer: 'x', Action: 'allow' }, e.Sources![2]],
   });
-  same(withSource(e, 'b', '', undefined).Sources, e.Sources!.slice(0, 2));
-  same(withSource(e, 'c', '', { Name: 'c', Action: 'deny' }).Sources, [...e.Sources!, { Name: 'c', Action: 'deny' }]);
-  same(sourceOf(e, 'a'), e.Sources![0]);
-  same(
+  assertEqual(withSource(e, 'b', '', undefined).Sources, e.Sources!.slice(0, 2));
+  assertEqual(withSource(e, 'c', '', { Name: 'c', Action: 'deny' }).Sources, [...e.Sources!, { Name: 'c', Action: 'deny' }]);
+  assertEqual(findSource(e, 'a'), e.Sources![0]);
+  assertEqual(
     [
-      sameSource(e.Sources![0], { Name: 'a', Action: 'allow', Description: '' }),
-      sameSource(undefined, e.Sources![0]),
-      sameSource(undefined, undefined),
+      equalSources(e.Sources![0], { Name: 'a', Action: 'allow', Description: '' }),
+      equalSources(undefined, e.Sources![0]),
+      equalSources(undefined, undefined),
     ],
     [true, false, true],
   );

@@ -17,16 +17,16 @@ export interface Intention {
 }
 
 /** Name that stands for all services. */
-export const allServices = '*';
+export const wildcard = '*';
 
 /** Orders intentions by precedence, the deciding ones first. */
 export const byPrecedence = (a: Intention, b: Intention): number =>
   b.Precedence - a.Precedence ||
-  compare(a.SourceName, b.SourceName) ||
-  compare(a.DestinationName, b.DestinationName) ||
-  compare(a.SourcePeer ?? '', b.SourcePeer ?? '');
+  compareStrings(a.SourceName, b.SourceName) ||
+  compareStrings(a.DestinationName, b.DestinationName) ||
+  compareStrings(a.SourcePeer ?? '', b.SourcePeer ?? '');
 
-const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
+const compareStrings = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
 
 /** A source of a configuration entry of the kind service-intentions. Members that this page does not know are kept. */
 export interface Source {
@@ -47,21 +47,21 @@ export interface IntentionsEntry {
   [member: string]: unknown;
 }
 
-const isFrom = (s: Source, source: string, peer: string): boolean => s.Name === source && (s.Peer ?? '') === peer;
+const matchesSource = (s: Source, source: string, peer: string): boolean => s.Name === source && (s.Peer ?? '') === peer;
 
 /** Finds the rule for a source in an entry. */
-export const sourceOf = (e: IntentionsEntry | undefined, source: string, peer = ''): Source | undefined =>
-  e?.Sources?.find(s => isFrom(s, source, peer));
+export const findSource = (e: IntentionsEntry | undefined, source: string, peer = ''): Source | undefined =>
+  e?.Sources?.find(s => matchesSource(s, source, peer));
 
 /** Reports whether two rules mean the same to people: action, permissions and description. */
-export const sameSource = (a: Source | undefined, b: Source | undefined): boolean =>
+export const equalSources = (a: Source | undefined, b: Source | undefined): boolean =>
   JSON.stringify([a?.Action, a?.Permissions ?? [], a?.Description ?? '', !a]) ===
   JSON.stringify([b?.Action, b?.Permissions ?? [], b?.Description ?? '', !b]);
 
 /** Returns an entry in which the rule for a source is replaced, added, or removed if `rule` is absent. All others stay. */
 export function withSource(e: IntentionsEntry, source: string, peer: string, rule: Source | undefined): IntentionsEntry {
   const all = e.Sources ?? [];
-  const at = all.findIndex(s => isFrom(s, source, peer));
+  const at = all.findIndex(s => matchesSource(s, source, peer));
   const next = at < 0 ? (rule ? [...all, rule] : all) : all.flatMap((s, n) => (n !== at ? [s] : rule ? [rule] : []));
   return { ...e, Sources: next };
 }

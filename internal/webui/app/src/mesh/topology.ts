@@ -10,7 +10,7 @@ export interface Step {
 }
 
 /** The calls from one service to another; `allServices` stands for those that no other call names. */
-export interface Call {
+export interface Edge {
   From: string;
   To: string;
   /** Cluster of the other service; absent for this one. */
@@ -60,18 +60,18 @@ export interface Proxy {
 export interface Topology {
   Service: string;
   Proxies: Proxy[];
-  Calls: Call[];
+  Calls: Edge[];
   Chains: Record<string, Chain>;
 }
 
 /** The first condition that is not met. */
-export const problemOf = (c: Call): Step | undefined => c.Steps.find(s => !s.OK);
+export const firstFailedStep = (c: Edge): Step | undefined => c.Steps.find(s => !s.OK);
 
-const same = (a: string | undefined, b: string): boolean => a?.toLowerCase() === b.toLowerCase();
+const equalFold = (a: string | undefined, b: string): boolean => a?.toLowerCase() === b.toLowerCase();
 
 /** The calls from one service that go to another, or use its name. If there are upstreams for them, they say which calls are meant. */
-export function callsBetween(all: Call[], from: string, to: string): Call[] {
-  const found = all.filter(c => same(c.From, from) && (same(c.To, to) || same(c.Upstream, to)));
-  const wanted = found.filter(c => c.Proxies);
-  return wanted.length > 0 ? wanted : found;
+export function edgesBetween(all: Edge[], from: string, to: string): Edge[] {
+  const found = all.filter(c => equalFold(c.From, from) && (equalFold(c.To, to) || equalFold(c.Upstream, to)));
+  const withUpstream = found.filter(c => c.Proxies);
+  return withUpstream.length > 0 ? withUpstream : found;
 }

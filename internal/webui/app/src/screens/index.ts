@@ -2,7 +2,7 @@
 import type { Screen } from '../ui/screen.ts';
 
 /** The screens of access control share most of their code, and one file. */
-const acls = async (name: 'Tokens' | 'OneToken' | 'Policies' | 'OnePolicy' | 'Roles' | 'OneRole' | 'Methods' | 'OneMethod' | 'CheckScreen') =>
+const loadACLScreen = async (name: 'Tokens' | 'TokenScreen' | 'Policies' | 'PolicyScreen' | 'Roles' | 'RoleScreen' | 'AuthMethods' | 'AuthMethodScreen' | 'CheckScreen') =>
   ({ default: (await import('./acls/index.ts'))[name] });
 
 export const screens: Screen[] = [
@@ -11,34 +11,34 @@ export const screens: Screen[] = [
   { path: 'services', title: 'Services', key: '3', load: () => import('./services.tsx') },
   { path: 'services/:name', title: 'Services', load: () => import('./service.tsx') },
   { path: 'services/:name/calls', title: 'Services', load: () => import('./mesh/calls.tsx') },
-  { path: 'services/:name/calls/:to', title: 'Services', load: async () => ({ default: (await import('./mesh/calls.tsx')).CallsBetween }) },
-  { path: 'services/:name/intentions', title: 'Services', load: async () => ({ default: (await import('./mesh/intention.tsx')).ServiceCalls }) },
-  { path: 'services/:name/topology', title: 'Services', load: async () => ({ default: (await import('./mesh/intention.tsx')).ServiceCalls }) },
-  { path: 'services/:name/routing', title: 'Services', load: async () => ({ default: (await import('./mesh/intention.tsx')).ServiceCalls }) },
+  { path: 'services/:name/calls/:to', title: 'Services', load: async () => ({ default: (await import('./mesh/calls.tsx')).ConnectivityCheck }) },
+  { path: 'services/:name/intentions', title: 'Services', load: async () => ({ default: (await import('./mesh/intention.tsx')).RedirectToTopology }) },
+  { path: 'services/:name/topology', title: 'Services', load: async () => ({ default: (await import('./mesh/intention.tsx')).RedirectToTopology }) },
+  { path: 'services/:name/routing', title: 'Services', load: async () => ({ default: (await import('./mesh/intention.tsx')).RedirectToTopology }) },
   { path: 'services/:name/instances/:node/:id', title: 'Services', load: () => import('./instance.tsx') },
   { path: 'nodes', title: 'Nodes', key: '4', load: () => import('./nodes.tsx') },
   { path: 'nodes/:name', title: 'Nodes', load: () => import('./node.tsx') },
-  { path: 'kv/*', title: 'Keys', key: '5', stays: true, load: () => import('./kv.tsx') },
+  { path: 'kv/*', title: 'Keys', key: '5', keepMounted: true, load: () => import('./kv.tsx') },
   { path: 'events', title: 'Events', key: '6', load: () => import('./events.tsx') },
   { path: 'raft', title: 'Raft', key: '7', load: () => import('./raft.tsx') },
   { path: 'dns', title: 'DNS', key: '8', load: () => import('./dns.tsx') },
   { path: 'datacenters', title: 'Datacenters', key: 'g d', load: () => import('./datacenters.tsx') },
-  { path: 'settings', title: 'Settings', key: '9', headed: true, load: () => import('./settings.tsx') },
+  { path: 'settings', title: 'Settings', key: '9', hasHeading: true, load: () => import('./settings.tsx') },
   { path: 'intentions', title: 'Intentions', key: 'g i', load: () => import('./mesh/intentions.tsx') },
   { path: 'intentions/:id', title: 'Intentions', load: () => import('./mesh/intention.tsx') },
   { path: 'config', title: 'Configuration', key: 'g c', load: () => import('./mesh/config.tsx') },
   { path: 'config/:kind/:name', title: 'Configuration', load: () => import('./mesh/entry.tsx') },
-  { path: 'acls/tokens', title: 'Access control', key: 'g a', load: () => acls('Tokens') },
-  { path: 'acls/tokens/:id', title: 'Token', load: () => acls('OneToken') },
-  { path: 'acls/policies', title: 'Policies', load: () => acls('Policies') },
-  { path: 'acls/policies/:id', title: 'Policy', load: () => acls('OnePolicy') },
-  { path: 'acls/roles', title: 'Roles', load: () => acls('Roles') },
-  { path: 'acls/roles/:id', title: 'Role', load: () => acls('OneRole') },
-  { path: 'acls/auth-methods', title: 'Auth methods', load: () => acls('Methods') },
-  { path: 'acls/auth-methods/:name', title: 'Auth method', load: () => acls('OneMethod') },
-  { path: 'acls/check', title: 'May this token do that?', headed: true, load: () => acls('CheckScreen') },
+  { path: 'acls/tokens', title: 'Access control', key: 'g a', load: () => loadACLScreen('Tokens') },
+  { path: 'acls/tokens/:id', title: 'Token', load: () => loadACLScreen('TokenScreen') },
+  { path: 'acls/policies', title: 'Policies', load: () => loadACLScreen('Policies') },
+  { path: 'acls/policies/:id', title: 'Policy', load: () => loadACLScreen('PolicyScreen') },
+  { path: 'acls/roles', title: 'Roles', load: () => loadACLScreen('Roles') },
+  { path: 'acls/roles/:id', title: 'Role', load: () => loadACLScreen('RoleScreen') },
+  { path: 'acls/auth-methods', title: 'Auth methods', load: () => loadACLScreen('AuthMethods') },
+  { path: 'acls/auth-methods/:name', title: 'Auth method', load: () => loadACLScreen('AuthMethodScreen') },
+  { path: 'acls/check', title: 'May this token do that?', hasHeading: true, load: () => loadACLScreen('CheckScreen') },
 ];
 
 /** Screens with a key, in the order of their keys; the settings last. */
-const order = (s: Screen) => (s.key === '9' ? 'z' : s.key!.length > 1 ? 'g' : s.key!);
-export const menu: Screen[] = screens.filter(s => s.key).sort((a, b) => (order(a) < order(b) ? -1 : order(a) > order(b) ? 1 : 0));
+const menuSortKey = (s: Screen) => (s.key === '9' ? 'z' : s.key!.length > 1 ? 'g' : s.key!);
+export const menu: Screen[] = screens.filter(s => s.key).sort((a, b) => (menuSortKey(a) < menuSortKey(b) ? -1 : menuSortKey(a) > menuSortKey(b) ? 1 : 0));

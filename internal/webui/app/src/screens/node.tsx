@@ -1,18 +1,18 @@
 // One node: its checks with their output in full, and its services.
 import { useTopic } from '../api/live.ts';
 import type { Check, NodeInfo, NodeRow, Service } from '../api/types.ts';
-import { Checks } from '../cluster/checks.tsx';
-import { useDerived } from '../cluster/derived.ts';
-import { useDistances } from '../cluster/distance.ts';
-import { nodeActs } from '../cluster/maintenance.ts';
-import { GossipState, poolMember } from '../cluster/members.tsx';
-import { reasonFor } from '../cluster/reason.ts';
-import { pairs, plural, took } from '../cluster/text.ts';
-import { Buttons, useActs } from '../ui/acts.tsx';
-import { Notice } from '../ui/notice.tsx';
-import { link } from '../ui/router.ts';
+import { CheckList } from '../cluster/checks.tsx';
+import { useDerivedRows } from '../cluster/derived.ts';
+import { useRTTs } from '../cluster/distance.ts';
+import { nodeOperations } from '../cluster/maintenance.ts';
+import { MemberStatusBadge, toPoolMember } from '../cluster/members.tsx';
+import { checkReason } from '../cluster/reason.ts';
+import { formatMetadata, pluralize, formatLatency } from '../cluster/text.ts';
+import { OperationButtons, useOperations } from '../ui/acts.tsx';
+import { LoadNotice } from '../ui/notice.tsx';
+import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { badness, Facts, healthOf, plain, State, Tags, worst } from '../ui/words.tsx';
+import { healthSeverity, PropertyList, checkHealth, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/words.tsx';
 
 /** A service of the node with its checks. */
 interface Instance extends Service {
@@ -20,59 +20,59 @@ interface Instance extends Service {
 }
 
 const columns: Column<Instance>[] = [
-  { title: 'Service', text: i => i.Service, width: 'minmax(16ch, 1fr)', fit: true },
-  { title: 'Health', text: i => worst(i.checks), by: i => -badness(worst(i.checks)), cell: i => <State of={worst(i.checks)} />, width: '13ch' },
-  { title: 'ID', text: i => i.ID, width: 'minmax(12ch, 1fr)', fit: true },
-  { title: 'Address', text: i => (i.SocketPath || (i.Port ? `${i.Address}:${i.Port}` : i.Address)), width: 'minmax(21ch, 1fr)', fit: true },
-  { title: 'Tags', text: i => (i.Tags ?? []).join(' '), cell: i => <Tags of={i.Tags} />, width: 'minmax(10ch, 2fr)' },
-  { title: 'Meta', text: i => pairs(i.Meta), width: 'minmax(16ch, 2fr)', wide: true },
+  { title: 'Service', text: i => i.Service, width: 'minmax(16ch, 1fr)', fitContent: true },
+  { title: 'Health', text: i => worstHealth(i.checks), sortValue: i => -healthSeverity(worstHealth(i.checks)), cell: i => <HealthBadge health={worstHealth(i.checks)} />, width: '13ch' },
+  { title: 'ID', text: i => i.ID, width: 'minmax(12ch, 1fr)', fitContent: true },
+  { title: 'Address', text: i => (i.SocketPath || (i.Port ? `${i.Address}:${i.Port}` : i.Address)), width: 'minmax(21ch, 1fr)', fitContent: true },
+  { title: 'Tags', text: i => (i.Tags ?? []).join(' '), cell: i => <Tags tags={i.Tags} />, width: 'minmax(10ch, 2fr)' },
+  { title: 'Meta', text: i => formatMetadata(i.Meta), width: 'minmax(16ch, 2fr)', wideOnly: true },
 ];
 
 export default function Node({ args: [name = ''] }: { args: string[] }) {
   const topic = useTopic(`node:${name}`), members = useTopic('members');
-  const distances = useDistances(true);
+  const rtts = useRTTs(true);
   const rows = topic.rows.value as ReadonlyMap<string, NodeInfo & Service & Check>;
   const info: NodeInfo | undefined = rows.get('node');
   const checks = [...rows].filter(([key]) => key.startsWith('check/')).map(([, c]) => c as Check)
-    .sort((a, b) => badness(healthOf(b)) - badness(healthOf(a)) || a.Name.localeCompare(b.Name));
-  const services = useDerived<Instance>([topic], () => {
-    const all = topic.rows.value as typeof rows, own: Check[] = [], found = new Map<string, Instance>();
-    for (const [key, row] of all) if (key.startsWith('check/')) own.push(row);
+    .sort((a, b) => healthSeverity(checkHealth(b)) - healthSeverity(checkHealth(a)) || a.Name.localeCompare(b.Name));
+  const services = useDerivedRows<Instance>([topic], () => {
+    const all = topic.rows.value as typeof rows, nodeChecks: Check[] = [], found = new Map<string, Instance>();
+    for (const [key, row] of all) if (key.startsWith('check/')) nodeChecks.push(row);
     for (const [key, row] of all) {
       if (!key.startsWith('service/')) continue;
-      found.set(key, { ...row, Address: row.Address || all.get('node')?.Address || '', checks: own.filter(c => !c.ServiceID || c.ServiceID === row.ID) });
+      found.set(key, { ...row, Address: row.Address || all.get('node')?.Address || '', checks: nodeChecks.filter(c => !c.ServiceID || c.ServiceID === row.ID) });
     }
     return found;
   }, [{ resource: 'service', name: '', access: 'read' }]);
-  const failing = new Set(checks.filter(c => c.ServiceID && (healthOf(c) === 'warning' || healthOf(c) === 'critical')).map(c => c.ServiceID)).size;
+  const failing = new Set(checks.filter(c => c.ServiceID && (checkHealth(c) === 'warning' || checkHealth(c) === 'critical')).map(c => c.ServiceID)).size;
   const member = members.rows.value.get(info?.Node ?? name);
   const maintenance = checks.find(c => c.CheckID === '_node_maintenance');
-  const acts = info ? nodeActs({
+  const operations = info ? nodeOperations({
     ...info, Services: services.rows.value.size, Passing: 0, Warning: 0, Critical: 0,
-    Maintenance: !!maintenance, MaintenanceReason: maintenance ? reasonFor(maintenance) : '',
+    Maintenance: !!maintenance, MaintenanceReason: maintenance ? checkReason(maintenance) : '',
   } satisfies NodeRow, member) : [];
-  useActs(acts);
-  const m = member && poolMember(member, 'LAN');
+  useOperations(operations);
+  const m = member && toPoolMember(member, 'LAN');
   return (
     <>
       <header class="title">
-        <h1>{plain(name)}</h1>
-        {info && <State of={worst(checks.filter(c => !c.ServiceID))} />}
-        {failing > 0 && <span class="count">{failing} of {plural(services.rows.value.size, 'service')} failing</span>}
-        <Buttons acts={acts} />
+        <h1>{escapeInvisible(name)}</h1>
+        {info && <HealthBadge health={worstHealth(checks.filter(c => !c.ServiceID))} />}
+        {failing > 0 && <span class="count">{failing} of {pluralize(services.rows.value.size, 'service')} failing</span>}
+        <OperationButtons operations={operations} />
       </header>
-      <Notice of={topic} none={`There is no node ${name} in the catalog.`} />
+      <LoadNotice source={topic} emptyText={`There is no node ${name} in the catalog.`} />
       {info && <>
-        <Facts of={[
-          ['Address', plain(info.Address)], ['Gossip', m ? <GossipState of={m.state} /> : 'not a member'], ['Version', m?.build], ['Role', m?.role],
-          ['Round trip', took(distances.value.get(info.Node))], ['Maintenance', maintenance && plain(reasonFor(maintenance))],
-          ['ID', info.ID && <code>{info.ID}</code>], ['Meta', plain(pairs(info.Meta))],
+        <PropertyList items={[
+          ['Address', escapeInvisible(info.Address)], ['Gossip', m ? <MemberStatusBadge status={m.state} /> : 'not a member'], ['Version', m?.build], ['Role', m?.role],
+          ['Round trip', formatLatency(rtts.value.get(info.Node))], ['Maintenance', maintenance && escapeInvisible(checkReason(maintenance))],
+          ['ID', info.ID && <code>{info.ID}</code>], ['Meta', escapeInvisible(formatMetadata(info.Meta))],
         ]} />
         <h2>Checks</h2>
-        <Checks all={checks} none="The node has no checks." />
+        <CheckList checks={checks} emptyText="The node has no checks." />
         <h2>Services</h2>
-        <Table id="services" label="services" of={services} columns={columns} sort="Health" href={i => link('services', i.Service, 'instances', info.Node, i.ID)}
-          problem={i => worst(i.checks) !== 'passing'} none="The node has no services." />
+        <Table id="services" label="services" source={services} columns={columns} sort="Health" href={i => screenURL('services', i.Service, 'instances', info.Node, i.ID)}
+          isProblem={i => worstHealth(i.checks) !== 'passing'} emptyText="The node has no services." />
       </>}
     </>
   );

@@ -3,17 +3,17 @@ import { computed, type ReadonlySignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
 import type { Check, Health, NodeRow } from '../api/types.ts';
-import { useDerived } from '../cluster/derived.ts';
-import { useDistances } from '../cluster/distance.ts';
-import { nodeActs } from '../cluster/maintenance.ts';
-import { reasonFor, short } from '../cluster/reason.ts';
-import { pairs, plural, took } from '../cluster/text.ts';
-import { link, param } from '../ui/router.ts';
+import { useDerivedRows } from '../cluster/derived.ts';
+import { useRTTs } from '../cluster/distance.ts';
+import { nodeOperations } from '../cluster/maintenance.ts';
+import { checkReason, summarizeOutput } from '../cluster/reason.ts';
+import { formatMetadata, pluralize, formatLatency } from '../cluster/text.ts';
+import { screenURL, queryParam } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { badness, healthOf, plain, State, worst } from '../ui/words.tsx';
+import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, worstHealth } from '../ui/words.tsx';
 
 /** Text that changes without the row. */
-const Changing = ({ text }: { text: ReadonlySignal<string> }) => <span title={text.value}>{plain(text.value)}</span>;
+const SignalText = ({ text }: { text: ReadonlySignal<string> }) => <span title={text.value}>{escapeInvisible(text.value)}</span>;
 
 /** A node with the failing checks of its own, and with those of its services. */
 interface Row extends NodeRow {
@@ -22,52 +22,52 @@ interface Row extends NodeRow {
 }
 
 /** Adds the failing checks to the nodes. */
-function withFailures(nodes: ReadonlyMap<string, NodeRow>, failing: Iterable<Check>): Map<string, Row> {
+function withFailingChecks(nodes: ReadonlyMap<string, NodeRow>, failing: Iterable<Check>): Map<string, Row> {
   const rows = new Map<string, Row>([...nodes].map(([key, n]) => [key, { ...n, own: [], ofServices: [] }]));
-  for (const c of [...failing].sort((a, b) => badness(healthOf(b)) - badness(healthOf(a)))) {
-    if (healthOf(c) !== 'maintenance') rows.get(c.Node.toLowerCase())?.[c.ServiceID ? 'ofServices' : 'own'].push(c);
+  for (const c of [...failing].sort((a, b) => healthSeverity(checkHealth(b)) - healthSeverity(checkHealth(a)))) {
+    if (checkHealth(c) !== 'maintenance') rows.get(c.Node.toLowerCase())?.[c.ServiceID ? 'ofServices' : 'own'].push(c);
   }
   return rows;
 }
 
 /** The state of a node's own checks: a failing service does not make its node unhealthy. They do not count in maintenance. */
-const health = (n: Row): Health => (n.Maintenance ? 'maintenance' : worst(n.own));
+const nodeHealth = (n: Row): Health => (n.Maintenance ? 'maintenance' : worstHealth(n.own));
 
 /** Orders nodes: the worst first, those in maintenance before healthy ones. */
-const weight = (n: Row) => -(n.Maintenance ? 1 : { critical: 3e6, warning: 2e6, maintenance: 0, passing: 0 }[health(n)] + 2 * n.ofServices.length);
+const nodeSortRank = (n: Row) => -(n.Maintenance ? 1 : { critical: 3e6, warning: 2e6, maintenance: 0, passing: 0 }[nodeHealth(n)] + 2 * n.ofServices.length);
 
-function reason(n: Row): string {
-  if (n.Maintenance) return short(n.MaintenanceReason) || 'no reason given';
+function nodeFailureReason(n: Row): string {
+  if (n.Maintenance) return summarizeOutput(n.MaintenanceReason) || 'no reason given';
   const c = n.own[0] ?? n.ofServices[0], failing = new Set(n.ofServices.map(c => c.ServiceID)).size;
-  const count = n.own.length === 0 ? `${failing} of ${plural(n.Services, 'service')} failing; ` : '';
-  return c ? `${count}${c.ServiceName || c.Name}: ${reasonFor(c) || c.Status}` : '';
+  const count = n.own.length === 0 ? `${failing} of ${pluralize(n.Services, 'service')} failing; ` : '';
+  return c ? `${count}${c.ServiceName || c.Name}: ${checkReason(c) || c.Status}` : '';
 }
 
 export default function Nodes() {
   const nodes = useTopic('nodes'), failing = useTopic('checks:failing'), members = useTopic('members');
-  const rows = useDerived([nodes, failing], () => withFailures(nodes.rows.value, failing.rows.value.values()));
-  const distances = useDistances(param('wide').value === '1');
+  const rows = useDerivedRows([nodes, failing], () => withFailingChecks(nodes.rows.value, failing.rows.value.values()));
+  const rtts = useRTTs(queryParam('wide').value === '1');
   const columns = useMemo(() => {
     const all: Column<Row>[] = [
-      { title: 'Node', text: n => n.Node, width: 'minmax(16ch, 1fr)', fit: true, phone: 1 },
+      { title: 'Node', text: n => n.Node, width: 'minmax(16ch, 1fr)', fitContent: true, phoneSlot: 1 },
       {
-        title: 'Health', width: '13ch', by: weight, phone: 2, text: health, cell: n => <State of={health(n)} />,
+        title: 'Health', width: '13ch', sortValue: nodeSortRank, phoneSlot: 2, text: nodeHealth, cell: n => <HealthBadge health={nodeHealth(n)} />,
       },
-      { title: 'Checks', text: n => `${n.Passing}/${n.Passing + n.Warning + n.Critical}`, by: n => -n.Warning - n.Critical, width: '8ch', right: true },
-      { title: 'Services', text: n => String(n.Services), by: n => -n.Services, width: '9ch', right: true },
-      { title: 'Address', text: n => n.Address, width: 'minmax(15ch, 1fr)', phone: 3 },
-      { title: 'Reason', text: reason, width: 'minmax(18ch, 4fr)', phone: 4 },
+      { title: 'Checks', text: n => `${n.Passing}/${n.Passing + n.Warning + n.Critical}`, sortValue: n => -n.Warning - n.Critical, width: '8ch', alignRight: true },
+      { title: 'Services', text: n => String(n.Services), sortValue: n => -n.Services, width: '9ch', alignRight: true },
+      { title: 'Address', text: n => n.Address, width: 'minmax(15ch, 1fr)', phoneSlot: 3 },
+      { title: 'Reason', text: nodeFailureReason, width: 'minmax(18ch, 4fr)', phoneSlot: 4 },
       {
-        title: 'RTT', text: n => took(distances.value.get(n.Node)), by: n => distances.value.get(n.Node) ?? Infinity,
-        cell: n => <Changing text={computed(() => took(distances.value.get(n.Node)))} />, width: '9ch', right: true, wide: true,
+        title: 'RTT', text: n => formatLatency(rtts.value.get(n.Node)), sortValue: n => rtts.value.get(n.Node) ?? Infinity,
+        cell: n => <SignalText text={computed(() => formatLatency(rtts.value.get(n.Node)))} />, width: '9ch', alignRight: true, wideOnly: true,
       },
-      { title: 'Meta', text: n => pairs(n.Meta), width: 'minmax(16ch, 2fr)', wide: true },
+      { title: 'Meta', text: n => formatMetadata(n.Meta), width: 'minmax(16ch, 2fr)', wideOnly: true },
     ];
     return all;
-  }, [distances]);
+  }, [rtts]);
   return (
-    <Table label="nodes" of={rows} columns={columns} sort="Health" problem={n => !n.Maintenance && n.Warning + n.Critical > 0}
-      href={n => link('nodes', n.Node)} none="No nodes: agents appear when they join."
-      acts={([n, ...more]) => (n && more.length === 0 ? nodeActs(n, members.rows.value.get(n.Node)) : [])} />
+    <Table label="nodes" source={rows} columns={columns} sort="Health" isProblem={n => !n.Maintenance && n.Warning + n.Critical > 0}
+      href={n => screenURL('nodes', n.Node)} emptyText="No nodes: agents appear when they join."
+      operations={([n, ...more]) => (n && more.length === 0 ? nodeOperations(n, members.rows.value.get(n.Node)) : [])} />
   );
 }

@@ -3,35 +3,35 @@ import { computed } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
 import type { Check, Health, ServiceRow } from '../api/types.ts';
-import { useDerived } from '../cluster/derived.ts';
-import { foldProxies, proxyFails, type MeshService } from '../cluster/proxies.ts';
-import { reasonFor } from '../cluster/reason.ts';
-import { link } from '../ui/router.ts';
+import { useDerivedRows } from '../cluster/derived.ts';
+import { foldProxies, isProxyLessHealthy, type MeshService } from '../cluster/proxies.ts';
+import { checkReason } from '../cluster/reason.ts';
+import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { badness, healthOf, plain, State, Tags } from '../ui/words.tsx';
+import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, Tags } from '../ui/words.tsx';
 
 /** The instances of a service by state. Those in maintenance also count as critical in the row. */
-const counts = (s: ServiceRow): [Health, number][] => [
+const instanceCounts = (s: ServiceRow): [Health, number][] => [
   ['critical', s.Critical - (s.Maintenance ?? 0)], ['warning', s.Warning], ['maintenance', s.Maintenance ?? 0], ['passing', s.Passing],
 ];
 
 /** The worst state of the instances and their proxies; maintenance only if all instances are in it. */
-const health = (s: MeshService): Health =>
-  proxyFails(s) ? health(s.proxy!) : s.Critical > (s.Maintenance ?? 0) ? 'critical' : s.Warning > 0 ? 'warning' : s.Maintenance && s.Maintenance === s.Instances ? 'maintenance' : 'passing';
+const serviceHealth = (s: MeshService): Health =>
+  isProxyLessHealthy(s) ? serviceHealth(s.proxy!) : s.Critical > (s.Maintenance ?? 0) ? 'critical' : s.Warning > 0 ? 'warning' : s.Maintenance && s.Maintenance === s.Instances ? 'maintenance' : 'passing';
 
 /** Orders services: first those without a healthy instance, then by state. */
-function weight(s: MeshService): number {
-  if (proxyFails(s)) return weight(s.proxy!);
+function serviceSortRank(s: MeshService): number {
+  if (isProxyLessHealthy(s)) return serviceSortRank(s.proxy!);
   const critical = s.Critical - (s.Maintenance ?? 0);
   if (critical > 0) return s.Passing + s.Warning === 0 ? 0 : 1;
-  return s.Warning > 0 ? 2 : health(s) === 'maintenance' ? 3 : 4;
+  return s.Warning > 0 ? 2 : serviceHealth(s) === 'maintenance' ? 3 : 4;
 }
 
 /** How many instances are healthy, as a number and as a bar. */
-function Healthy({ of: s }: { of: ServiceRow }) {
+function HealthBar({ service: s }: { service: ServiceRow }) {
   return (
     <span class="share">
-      <span class="bar" aria-hidden="true">{counts(s).reverse().map(([health, n]) => n > 0 && <i key={health} class={health} style={{ flexGrow: n }} />)}</span>
+      <span class="bar" aria-hidden="true">{instanceCounts(s).reverse().map(([health, n]) => n > 0 && <i key={health} class={health} style={{ flexGrow: n }} />)}</span>
       {s.Passing + s.Warning || 'none'} of {s.Instances}
     </span>
   );
@@ -39,41 +39,41 @@ function Healthy({ of: s }: { of: ServiceRow }) {
 
 export default function Services() {
   const failing = useTopic('checks:failing'), services = useTopic('services');
-  const rows = useDerived([services], () => foldProxies(services.rows.value));
+  const rows = useDerivedRows([services], () => foldProxies(services.rows.value));
   const columns = useMemo(() => {
-    const worst = computed(() => {
+    const worstChecks = computed(() => {
       const by = new Map<string, Check>();
       for (const c of failing.rows.value.values()) {
         if (!c.ServiceName) continue;
         const known = by.get(c.ServiceName);
-        if (!known || badness(healthOf(c)) % 3 > badness(healthOf(known)) % 3) by.set(c.ServiceName, c); // maintenance explains least
+        if (!known || healthSeverity(checkHealth(c)) % 3 > healthSeverity(checkHealth(known)) % 3) by.set(c.ServiceName, c); // maintenance explains least
       }
       return by;
     });
     const reason = (s: MeshService): string => {
-      if (proxyFails(s)) return `proxy: ${reason(s.proxy!)}`;
+      if (isProxyLessHealthy(s)) return `proxy: ${reason(s.proxy!)}`;
       if (s.Critical + s.Warning === 0) return '';
-      const c = worst.value.get(s.Name);
-      if (c) return healthOf(c) === 'maintenance' ? `in maintenance: ${reasonFor(c)}` : reasonFor(c) || c.Status;
+      const c = worstChecks.value.get(s.Name);
+      if (c) return checkHealth(c) === 'maintenance' ? `in maintenance: ${checkReason(c)}` : checkReason(c) || c.Status;
       return s.FailingNode ? `node ${s.FailingNode} fails` : s.Maintenance ? `${s.Maintenance} in maintenance` : '';
     };
-    const Reason = ({ of }: { of: ServiceRow }) => <span title={reason(of)}>{plain(reason(of))}</span>;
+    const Reason = ({ service }: { service: ServiceRow }) => <span title={reason(service)}>{escapeInvisible(reason(service))}</span>;
     const all: Column<MeshService>[] = [
-      { title: 'Service', text: s => s.Name, width: 'minmax(16ch, 1fr)', fit: true },
+      { title: 'Service', text: s => s.Name, width: 'minmax(16ch, 1fr)', fitContent: true },
       {
-        title: 'Health', width: '13ch', by: weight, text: health,
-        cell: s => <State of={health(s)} />,
+        title: 'Health', width: '13ch', sortValue: serviceSortRank, text: serviceHealth,
+        cell: s => <HealthBadge health={serviceHealth(s)} />,
       },
-      { title: 'Healthy', text: s => `${s.Passing + s.Warning || 'none'} of ${s.Instances}`, by: s => s.Passing + s.Warning, cell: s => <Healthy of={s} />, width: '18ch' },
-      { title: 'Reason', text: reason, cell: s => <Reason of={s} />, width: 'minmax(24ch, 4fr)' },
-      { title: 'Tags', text: s => (s.Tags ?? []).join(' '), cell: s => <Tags of={s.Tags} />, width: 'minmax(8ch, 2fr)' },
-      { title: 'Proxies', text: ({ proxy: p }) => (p ? `${p.Passing + p.Warning || 'none'} of ${p.Instances}` : ''), width: '11ch', wide: true },
-      { title: 'Kind', text: s => s.Kind || 'typical', width: '20ch', wide: true },
+      { title: 'Healthy', text: s => `${s.Passing + s.Warning || 'none'} of ${s.Instances}`, sortValue: s => s.Passing + s.Warning, cell: s => <HealthBar service={s} />, width: '18ch' },
+      { title: 'Reason', text: reason, cell: s => <Reason service={s} />, width: 'minmax(24ch, 4fr)' },
+      { title: 'Tags', text: s => (s.Tags ?? []).join(' '), cell: s => <Tags tags={s.Tags} />, width: 'minmax(8ch, 2fr)' },
+      { title: 'Proxies', text: ({ proxy: p }) => (p ? `${p.Passing + p.Warning || 'none'} of ${p.Instances}` : ''), width: '11ch', wideOnly: true },
+      { title: 'Kind', text: s => s.Kind || 'typical', width: '20ch', wideOnly: true },
     ];
     return all;
   }, [failing]);
   return (
-    <Table label="services" of={rows} columns={columns} sort="Health" problem={s => proxyFails(s) || s.Warning + s.Critical > (s.Maintenance ?? 0)}
-      href={s => link('services', s.Name)} none="No services are registered. Register one: ctl services register -name=web -port=8080" />
+    <Table label="services" source={rows} columns={columns} sort="Health" isProblem={s => isProxyLessHealthy(s) || s.Warning + s.Critical > (s.Maintenance ?? 0)}
+      href={s => screenURL('services', s.Name)} emptyText="No services are registered. Register one: ctl services register -name=web -port=8080" />
   );
 }

@@ -3,54 +3,54 @@ import { useEffect, useState } from 'preact/hooks';
 import { get } from '../api/http.ts';
 import { signOut } from '../api/session.ts';
 import { agentName, workerErrors } from '../api/store.ts';
-import { ask } from '../ui/dialog.tsx';
-import { setSingleKeys, singleKeys } from '../ui/keys.ts';
-import { choices, choose } from '../ui/look.ts';
-import { ownDC } from '../ui/router.ts';
-import { storage } from '../ui/storage.ts';
-import { Facts, plain } from '../ui/words.tsx';
+import { confirmDialog } from '../ui/dialog.tsx';
+import { setSingleKeyShortcuts, singleKeyShortcuts } from '../ui/keys.ts';
+import { preferences, setPreference } from '../ui/look.ts';
+import { localDC } from '../ui/router.ts';
+import { getStorage } from '../ui/storage.ts';
+import { PropertyList, escapeInvisible } from '../ui/words.tsx';
 
 /** Everything that this page has stored in the browser: names and sizes, never values. */
-function stored(): { name: string; size: number; where: string }[] {
-  const of = (s: Storage | undefined, where: string) => Object.keys(s ?? {}).filter(k => k.startsWith('ctl')).map(name => ({ name, size: s!.getItem(name)!.length, where }));
-  return [...of(storage('localStorage'), 'all tabs, until it is deleted'), ...of(storage('sessionStorage'), 'this tab, until it is closed')];
+function listStoredItems(): { name: string; size: number; where: string }[] {
+  const itemsIn = (s: Storage | undefined, where: string) => Object.keys(s ?? {}).filter(k => k.startsWith('ctl')).map(name => ({ name, size: s!.getItem(name)!.length, where }));
+  return [...itemsIn(getStorage('localStorage'), 'all tabs, until it is deleted'), ...itemsIn(getStorage('sessionStorage'), 'this tab, until it is closed')];
 }
 
-async function forget(): Promise<void> {
-  const all = stored();
-  if (!await ask({
+async function clearStoredData(): Promise<void> {
+  const all = listStoredItems();
+  if (!await confirmDialog({
     title: 'Forget everything?', text: 'Signs out, returns to the default settings, and deletes unsaved drafts of keys in this tab. The cluster is not changed.',
-    list: all.map(s => s.name), act: 'Forget all',
+    list: all.map(s => s.name), confirmLabel: 'Forget all',
   })) return;
   signOut();
-  for (const s of [storage('localStorage'), storage('sessionStorage')]) for (const key of Object.keys(s ?? {})) if (key.startsWith('ctl')) s!.removeItem(key);
+  for (const s of [getStorage('localStorage'), getStorage('sessionStorage')]) for (const key of Object.keys(s ?? {})) if (key.startsWith('ctl')) s!.removeItem(key);
   location.reload();
 }
 
 export default function Settings() {
   const [version, setVersion] = useState('');
   useEffect(() => void get<{ CtlVersion: string }>('agent/version').then(v => setVersion(v.CtlVersion), () => {}), []);
-  const all = stored();
+  const all = listStoredItems();
   return (
     <>
       <h1>Settings</h1>
-      {Object.entries(choices).map(([name, c]) => (
+      {Object.entries(preferences).map(([name, c]) => (
         <fieldset key={name}>
           <legend>{c.title}</legend>
-          {c.values.map(([value, text]) => <label key={value}><input type="radio" name={name} checked={c.now.value === value} onChange={() => choose(name, value)} /> {text}</label>)}
+          {c.values.map(([value, text]) => <label key={value}><input type="radio" name={name} checked={c.current.value === value} onChange={() => setPreference(name, value)} /> {text}</label>)}
         </fieldset>
       ))}
       <fieldset>
         <legend>Keys</legend>
-        <label><input type="checkbox" checked={singleKeys.value} onChange={e => setSingleKeys(e.currentTarget.checked)} /> Keys of a single character, such as <kbd>3</kbd> for services. Turn them off if you dictate.</label>
+        <label><input type="checkbox" checked={singleKeyShortcuts.value} onChange={e => setSingleKeyShortcuts(e.currentTarget.checked)} /> Keys of a single character, such as <kbd>3</kbd> for services. Turn them off if you dictate.</label>
       </fieldset>
       <h2>Stored in this browser</h2>
       {all.length === 0 ? <p class="notice">Nothing.</p> : <>
-        <ul>{all.map(s => <li key={s.where + s.name}><code>{plain(s.name)}</code> {s.size} characters; {s.where}</li>)}</ul>
-        <button type="button" onClick={() => void forget()}>Forget all…</button>
+        <ul>{all.map(s => <li key={s.where + s.name}><code>{escapeInvisible(s.name)}</code> {s.size} characters; {s.where}</li>)}</ul>
+        <button type="button" onClick={() => void clearStoredData()}>Forget all…</button>
       </>}
       <h2>Agent</h2>
-      <Facts of={[['Name', plain(agentName.value)], ['Datacenter', plain(ownDC)], ['Version', plain(version)]]} />
+      <PropertyList items={[['Name', escapeInvisible(agentName.value)], ['Datacenter', escapeInvisible(localDC)], ['Version', escapeInvisible(version)]]} />
       {workerErrors.value.length > 0 && <>
         <h2>Errors of this page</h2>
         <pre tabIndex={0}>{workerErrors.value.join('\n')}</pre>

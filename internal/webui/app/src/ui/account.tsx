@@ -2,25 +2,25 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useId } from 'preact/hooks';
 import { grantNames } from '../acl/objects.ts';
-import { post, type Failure } from '../api/http.ts';
-import { identify, identity, permissive, type Identity } from '../api/identity.ts';
-import { expired, signIn, signOut, token } from '../api/session.ts';
-import { useActs } from './acts.tsx';
-import { dialog } from './dialog.tsx';
-import { link, ownDC } from './router.ts';
-import { storage, store } from './storage.ts';
-import { say } from './toast.tsx';
-import { Ago, Facts, plain } from './words.tsx';
+import { post, type APIError } from '../api/http.ts';
+import { resolveIdentity, identity, permissiveMode, type Identity } from '../api/identity.ts';
+import { isTokenExpired, signIn, signOut, token } from '../api/session.ts';
+import { useOperations } from './acts.tsx';
+import { showDialog } from './dialog.tsx';
+import { screenURL, localDC } from './router.ts';
+import { getStorage, setStorageItem } from './storage.ts';
+import { showToast } from './toast.tsx';
+import { TimeAgo, PropertyList, escapeInvisible } from './words.tsx';
 
 /** Asks for a token. The screen below stays as it is, with everything that was typed there. */
-export const askToken = (): Promise<boolean | undefined> => dialog<boolean>('Sign in', close => <SignIn close={close} />);
+export const openSignInDialog = (): Promise<boolean | undefined> => showDialog<boolean>('Sign in', close => <SignInForm close={close} />);
 
-function SignIn({ close }: { close: (done?: boolean) => void }) {
+function SignInForm({ close }: { close: (done?: boolean) => void }) {
   const id = useId();
   const method = useSignal('');
-  const by = useSignal<'token' | 'method'>('token');
+  const mode = useSignal<'token' | 'method'>('token');
   const secret = useSignal('');
-  const stay = useSignal(false);
+  const persist = useSignal(false);
   const problem = useSignal('');
   const busy = useSignal(false);
   const submit = async () => {
@@ -29,28 +29,28 @@ function SignIn({ close }: { close: (done?: boolean) => void }) {
     problem.value = '';
     try {
       let next = secret.value.trim();
-      if (by.value === 'method') {
+      if (mode.value === 'method') {
         next = (
           await post<{ SecretID: string }>('acl/login', { AuthMethod: method.value.trim(), BearerToken: next }, { token: '', dc: '' })
         ).SecretID;
       }
       // Text that was copied from a chat may contain invisible characters, which a request cannot carry.
-      const odd = /[^\x21-\x7e]/.exec(next);
-      if (odd) throw new Error(`A secret has only letters, digits and signs, but this one contains ${odd[0] === ' ' ? 'a space' : plain(odd[0])}`);
-      const who = await identify(next);
-      if (who.kind === 'invalid') problem.value = 'There is no token with this secret, or it has expired.';
-      else if (who.kind === 'open') problem.value = 'Access control is off: no token is necessary.';
+      const invalidChar = /[^\x21-\x7e]/.exec(next);
+      if (invalidChar) throw new Error(`A secret has only letters, digits and signs, but this one contains ${invalidChar[0] === ' ' ? 'a space' : escapeInvisible(invalidChar[0])}`);
+      const account = await resolveIdentity(next);
+      if (account.kind === 'invalid') problem.value = 'There is no token with this secret, or it has expired.';
+      else if (account.kind === 'open') problem.value = 'Access control is off: no token is necessary.';
       else {
-        const manages = who.kind === 'token' && who.manages;
-        signIn(next, stay.value && !manages);
-        say(
-          `Signed in as ${who.kind === 'token' ? who.title : 'anonymous'}${stay.value && manages ? ', until the browser is closed: this token may do everything' : ''}`,
+        const canWriteACL = account.kind === 'token' && account.canWriteACL;
+        signIn(next, persist.value && !canWriteACL);
+        showToast(
+          `Signed in as ${account.kind === 'token' ? account.title : 'anonymous'}${persist.value && canWriteACL ? ', until the browser is closed: this token may do everything' : ''}`,
         );
         close(true);
       }
     } catch (e) {
       problem.value =
-        by.value === 'method' && (e as Failure).status === 403
+        mode.value === 'method' && (e as APIError).status === 403
           ? `The agent refuses the login: ${(e as Error).message}`
           : (e as Error).message;
     } finally {
@@ -62,13 +62,13 @@ function SignIn({ close }: { close: (done?: boolean) => void }) {
       <fieldset class="choice">
         <legend class="hidden">Sign in with</legend>
         <label>
-          <input type="radio" name={`${id}by`} checked={by.value === 'token'} onChange={() => (by.value = 'token')} /> Token
+          <input type="radio" name={`${id}by`} checked={mode.value === 'token'} onChange={() => (mode.value = 'token')} /> Token
         </label>
         <label>
-          <input type="radio" name={`${id}by`} checked={by.value === 'method'} onChange={() => (by.value = 'method')} /> Auth method
+          <input type="radio" name={`${id}by`} checked={mode.value === 'method'} onChange={() => (mode.value = 'method')} /> Auth method
         </label>
       </fieldset>
-      {by.value === 'method' && (
+      {mode.value === 'method' && (
         <label>
           Name of the auth method
           <input
@@ -80,11 +80,11 @@ function SignIn({ close }: { close: (done?: boolean) => void }) {
           />
         </label>
       )}
-      {by.value === 'token' && (
-        <input class="hidden" type="text" autocomplete="username" value={`ctl ${ownDC}`} readOnly tabIndex={-1} aria-hidden="true" />
+      {mode.value === 'token' && (
+        <input class="hidden" type="text" autocomplete="username" value={`ctl ${localDC}`} readOnly tabIndex={-1} aria-hidden="true" />
       )}
       <label>
-        {by.value === 'token' ? 'Secret of the token' : 'Token of the other system (JWT)'}
+        {mode.value === 'token' ? 'Secret of the token' : 'Token of the other system (JWT)'}
         <input
           type="password"
           value={secret.value}
@@ -97,7 +97,7 @@ function SignIn({ close }: { close: (done?: boolean) => void }) {
         />
       </label>
       <label class="check">
-        <input type="checkbox" checked={stay.value} onChange={e => (stay.value = e.currentTarget.checked)} /> Stay signed in after the
+        <input type="checkbox" checked={persist.value} onChange={e => (persist.value = e.currentTarget.checked)} /> Stay signed in after the
         browser is closed
       </label>
       <p class="problem" id={`${id}problem`} role="alert">
@@ -116,39 +116,39 @@ function SignIn({ close }: { close: (done?: boolean) => void }) {
 }
 
 /** Ends the use of the token. One that a login has created is deleted. */
-async function leave(who: Identity): Promise<void> {
+async function signOutAndLogOut(account: Identity): Promise<void> {
   const secret = token.value;
   signOut();
-  if (who.kind === 'token' && who.token.AuthMethod) await post('acl/logout', undefined, { token: secret, dc: '' }).catch(() => undefined); // it expires by itself
-  say('Signed out');
+  if (account.kind === 'token' && account.token.AuthMethod) await post('acl/logout', undefined, { token: secret, dc: '' }).catch(() => undefined); // it expires by itself
+  showToast('Signed out');
 }
 
-function Who({ who, close }: { who: Identity & { kind: 'token' }; close: () => void }) {
-  const t = who.token;
+function AccountDetails({ account, close }: { account: Identity & { kind: 'token' }; close: () => void }) {
+  const t = account.token;
   const names = grantNames(t);
   return (
     <>
-      <Facts
-        of={[
-          ['Token', plain(who.title)],
+      <PropertyList
+        items={[
+          ['Token', escapeInvisible(account.title)],
           ['Accessor ID', <code>{t.AccessorID}</code>],
-          ['Rights from', names.length ? plain(names.join(', ')) : 'nothing: it has no policies or roles'],
-          ['Logged in with', t.AuthMethod && plain(t.AuthMethod)],
+          ['Rights from', names.length ? escapeInvisible(names.join(', ')) : 'nothing: it has no policies or roles'],
+          ['Logged in with', t.AuthMethod && escapeInvisible(t.AuthMethod)],
           ['Expires', t.ExpirationTime && new Date(t.ExpirationTime).toLocaleString()],
-          ['Created', <Ago at={t.CreateTime} />],
-          ['Source', who.given && 'a proxy in front of the agent, or the agent’s configuration'],
-          ['Enforced', permissive.value && 'not yet: requests without rights are only recorded'],
+          ['Created', <TimeAgo at={t.CreateTime} />],
+          ['Source', account.implicit && 'a proxy in front of the agent, or the agent’s configuration'],
+          ['Enforced', permissiveMode.value && 'not yet: requests without rights are only recorded'],
         ]}
       />
       <footer>
-        <a class="button" href={link('acls', 'check')} onClick={close}>
+        <a class="button" href={screenURL('acls', 'check')} onClick={close}>
           What may it do?
         </a>
-        <button type="button" onClick={() => (close(), void askToken())}>
+        <button type="button" onClick={() => (close(), void openSignInDialog())}>
           Use another token
         </button>
-        {!who.given && (
-          <button type="button" class="main" onClick={() => (close(), void leave(who))}>
+        {!account.implicit && (
+          <button type="button" class="main" onClick={() => (close(), void signOutAndLogOut(account))}>
             Sign out
           </button>
         )}
@@ -158,14 +158,14 @@ function Who({ who, close }: { who: Identity & { kind: 'token' }; close: () => v
 }
 
 /** The button in the header: who is signed in, or "Sign in". Without access control there is none. */
-export function Account() {
-  const who = identity.value;
-  const off = who.kind === 'open' || who.kind === 'loading';
-  useActs(off ? [] : [{ action: 'token', label: 'Use another token', run: askToken }]);
+export function AccountButton() {
+  const account = identity.value;
+  const off = account.kind === 'open' || account.kind === 'loading';
+  useOperations(off ? [] : [{ action: 'token', label: 'Use another token', run: openSignInDialog }]);
   if (off) return null;
-  if (who.kind !== 'token' || expired())
+  if (account.kind !== 'token' || isTokenExpired())
     return (
-      <button type="button" class="account" onClick={() => void askToken()}>
+      <button type="button" class="account" onClick={() => void openSignInDialog()}>
         Sign in
       </button>
     );
@@ -173,31 +173,31 @@ export function Account() {
     <button
       type="button"
       class="account"
-      title={`Signed in as ${who.title}`}
-      onClick={() => void dialog('Signed in', close => <Who who={who} close={() => close()} />)}>
-      {plain(who.title)}
+      title={`Signed in as ${account.title}`}
+      onClick={() => void showDialog('Signed in', close => <AccountDetails account={account} close={() => close()} />)}>
+      {escapeInvisible(account.title)}
     </button>
   );
 }
 
-const local = /^(localhost|127(\.\d+){3}|\[::1\]|.*\.localhost)$/;
-const dismissed = 'ctl-open-noted';
+const loopbackHost = /^(localhost|127(\.\d+){3}|\[::1\]|.*\.localhost)$/;
+const dismissedKey = 'ctl-open-noted';
 
 /** A line below the header if the token has ended, or if everybody who reaches the agent may change the cluster. */
-export function AccessNote() {
+export function ACLNotice() {
   const closed = useSignal(true);
-  useEffect(() => void (closed.value = !!storage('sessionStorage')?.getItem(dismissed)), []);
-  if (expired()) {
+  useEffect(() => void (closed.value = !!getStorage('sessionStorage')?.getItem(dismissedKey)), []);
+  if (isTokenExpired()) {
     return (
       <p class="note warning" role="alert">
         Your token has expired or was deleted. What is shown may be out of date.{' '}
-        <button type="button" onClick={() => void askToken()}>
+        <button type="button" onClick={() => void openSignInDialog()}>
           Sign in again
         </button>
       </p>
     );
   }
-  if (identity.value.kind !== 'open' || closed.value || local.test(location.hostname)) return null;
+  if (identity.value.kind !== 'open' || closed.value || loopbackHost.test(location.hostname)) return null;
   return (
     <p class="note">
       Access control is off: everybody who reaches this agent may change the cluster. <code>ctl acl init</code> introduces it without
@@ -206,7 +206,7 @@ export function AccessNote() {
         type="button"
         onClick={() => {
           closed.value = true;
-          store('sessionStorage', dismissed, '1');
+          setStorageItem('sessionStorage', dismissedKey, '1');
         }}>
         Close
       </button>

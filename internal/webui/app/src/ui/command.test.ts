@@ -1,6 +1,6 @@
-import { same, test } from '../testing.ts';
-import { commandOf } from './command.ts';
-import { arg, args, plain } from './words.tsx';
+import { assertEqual, test } from '../testing.ts';
+import { commandForPath } from './command.ts';
+import { shellQuote, formatPositionalArgs, escapeInvisible } from './words.tsx';
 
 test('screens have the command of the dashboard', () => {
   for (const [path, want] of Object.entries({
@@ -20,18 +20,18 @@ test('screens have the command of the dashboard', () => {
     constructor: '',
     'acls/constructor/1': '',
     'kv/-http-addr=evil/edit': 'ctl kv get -detailed -- -http-addr=evil',
-  })) same(commandOf(path.split('/')), want, path);
+  })) assertEqual(commandForPath(path.split('/')), want, path);
 });
 
 test('names cannot change a command that is pasted into a terminal', () => {
-  same(arg("it's"), `'it'\\''s'`);
-  same(arg('a\x03\nrm -rf ~\n'), `$'a\\x03\\x0arm -rf ~\\x0a'`);
-  same(arg("\x1b'\\"), `$'\\x1b\\'\\\\'`);
-  same(args('web', '-token=x'), '-- web -token=x');
+  assertEqual(shellQuote("it's"), `'it'\\''s'`);
+  assertEqual(shellQuote('a\x03\nrm -rf ~\n'), `$'a\\x03\\x0arm -rf ~\\x0a'`);
+  assertEqual(shellQuote("\x1b'\\"), `$'\\x1b\\'\\\\'`);
+  assertEqual(formatPositionalArgs('web', '-token=x'), '-- web -token=x');
 });
 
-test('invisible characters are shown as codes, except within pictures', () => {
+test('invisible characters are shown as codes, except within emoji', () => {
   for (const [text, want] of [
     ['pay\u202egnp', 'pay⟨U+202E⟩gnp'], ['a\u3164\u2800', 'a⟨U+3164⟩⟨U+2800⟩'], ['a\ufe0f', 'a⟨U+FE0F⟩'], ['👨‍👩‍👧 ❤️ 👍🏽', '👨‍👩‍👧 ❤️ 👍🏽'], ['👍\u200b', '👍⟨U+200B⟩'], ['line\n\tnext', 'line\n\tnext'],
-  ] as const) same(plain(text), want);
+  ] as const) assertEqual(escapeInvisible(text), want);
 });

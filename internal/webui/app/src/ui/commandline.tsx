@@ -1,7 +1,7 @@
-import { copy } from './toast.tsx';
-import { plain } from './words.tsx';
+import { copyToClipboard } from './toast.tsx';
+import { escapeInvisible } from './words.tsx';
 
 /** A command line to copy. Pass names through `arg`. */
-export const Command = ({ text }: { text: string }) => (
-  <span class="command"><code>{plain(text)}</code><button type="button" onClick={() => void copy(text)}>Copy</button></span>
+export const CopyableCommand = ({ text }: { text: string }) => (
+  <span class="command"><code>{escapeInvisible(text)}</code><button type="button" onClick={() => void copyToClipboard(text)}>Copy</button></span>
 );

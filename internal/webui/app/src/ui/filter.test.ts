@@ -1,5 +1,5 @@
-import { same, test } from '../testing.ts';
-import { compile } from './filter.ts';
+import { assertEqual, test } from '../testing.ts';
+import { compileFilter } from './filter.ts';
 
 const rows = [
   { name: 'web', tags: 'v1 blue' },
@@ -22,8 +22,8 @@ test('filters have the words of the dashboard', () => {
     'a:b': [],
     'v1 blue web': ['web'],
   })) {
-    const matches = compile(filter, columns)!;
-    same(rows.filter(matches).map(r => r.name), want, filter);
+    const matches = compileFilter(filter, columns)!;
+    assertEqual(rows.filter(matches).map(r => r.name), want, filter);
   }
-  same(compile('  ', columns), undefined);
+  assertEqual(compileFilter('  ', columns), undefined);
 });

@@ -1,7 +1,7 @@
 // The filter language of the dashboard: words that must all occur, !word, ~word, column:word, and /pattern/.
 
 /** Returns whether the letters of word occur in text in this order. */
-function fuzzy(text: string, word: string): boolean {
+function matchesFuzzy(text: string, word: string): boolean {
   let at = 0;
   for (const c of word) {
     at = text.indexOf(c, at) + 1;
@@ -10,29 +10,29 @@ function fuzzy(text: string, word: string): boolean {
   return true;
 }
 
-export interface Searched<Row> {
+export interface FilterColumn<Row> {
   /** Name before a colon; its beginning suffices. */
   title: string;
   text(row: Row): string;
 }
 
 /** Compiles a filter for rows with these columns. The result is undefined for an empty filter. */
-export function compile<Row>(filter: string, columns: readonly Searched<Row>[]): ((row: Row) => boolean) | undefined {
+export function compileFilter<Row>(filter: string, columns: readonly FilterColumn<Row>[]): ((row: Row) => boolean) | undefined {
   const tests = filter.split(/\s+/).filter(Boolean).map(word => {
-    const not = word.length > 1 && word.startsWith('!');
-    if (not) word = word.slice(1);
+    const negated = word.length > 1 && word.startsWith('!');
+    if (negated) word = word.slice(1);
     const colon = word.indexOf(':');
     const title = word.slice(0, colon).toLowerCase();
     const named = colon > 0 ? columns.filter(c => c.title.toLowerCase().startsWith(title)) : [];
     if (named.length > 0) word = word.slice(colon + 1);
-    const among = named.length > 0 ? named : columns;
-    const test = matcher(word);
-    return (row: Row) => among.some(c => test(c.text(row))) !== not;
+    const searched = named.length > 0 ? named : columns;
+    const test = compileTerm(word);
+    return (row: Row) => searched.some(c => test(c.text(row))) !== negated;
   });
   return tests.length === 0 ? undefined : row => tests.every(test => test(row));
 }
 
-function matcher(word: string): (text: string) => boolean {
+function compileTerm(word: string): (text: string) => boolean {
   if (word.length > 2 && word.startsWith('/') && word.endsWith('/')) {
     try {
       const pattern = new RegExp(word.slice(1, -1), 'i');
@@ -42,6 +42,6 @@ function matcher(word: string): (text: string) => boolean {
     }
   }
   const lower = word.toLowerCase();
-  if (lower.length > 1 && lower.startsWith('~')) return text => fuzzy(text.toLowerCase(), lower.slice(1));
+  if (lower.length > 1 && lower.startsWith('~')) return text => matchesFuzzy(text.toLowerCase(), lower.slice(1));
   return text => text.toLowerCase().includes(lower);
 }

@@ -1,7 +1,7 @@
 // The focus is never lost: if its element disappears, the focus moves to the nearest one that is still there.
 
 /** An element and those that contain it. */
-export function around(e: Element | null): HTMLElement[] {
+export function selfAndAncestors(e: Element | null): HTMLElement[] {
   const all: HTMLElement[] = [];
   for (; e && e !== document.body; e = e.parentElement) all.push(e as HTMLElement);
   return all;
@@ -18,13 +18,13 @@ export function focusNearest(elements: HTMLElement[]): void {
 }
 
 /** Watches the page. The shell calls it once. */
-export function keepFocus(): void {
+export function startFocusRecovery(): void {
   let last: HTMLElement[] = [];
-  const note = () => void (last = around(document.activeElement));
-  addEventListener('focusin', note);
+  const rememberFocus = () => void (last = selfAndAncestors(document.activeElement));
+  addEventListener('focusin', rememberFocus);
   // A click beside everything takes the focus away intentionally.
   addEventListener('pointerdown', () => void (last = []));
-  addEventListener('pointerup', note);
+  addEventListener('pointerup', rememberFocus);
   let timer: ReturnType<typeof setTimeout> | undefined;
   new MutationObserver(() => {
     // Later, because nothing has the focus while it moves from one element to the next.

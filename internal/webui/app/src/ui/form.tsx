@@ -5,16 +5,16 @@ import { useId } from 'preact/hooks';
 
 /** A form. submit may fail: its error is shown, and everything that was typed stays. */
 export function Form({
-  act,
-  submit,
-  cancel,
+  submitLabel,
+  onSubmit,
+  onCancel,
   children,
   wide,
 }: {
   /** The verb on the button: "Create". */
-  act: string;
-  submit(): unknown;
-  cancel?: () => void;
+  submitLabel: string;
+  onSubmit(): unknown;
+  onCancel?: () => void;
   children: ComponentChildren;
   wide?: boolean;
 }) {
@@ -25,7 +25,7 @@ export function Form({
     busy.value = true;
     problem.value = '';
     try {
-      await submit();
+      await onSubmit();
     } catch (e) {
       problem.value = (e as Error).message;
     } finally {
@@ -47,13 +47,13 @@ export function Form({
         {problem.value}
       </p>
       <footer>
-        {cancel && (
-          <button type="button" class="cancel" onClick={cancel}>
+        {onCancel && (
+          <button type="button" class="cancel" onClick={onCancel}>
             Cancel
           </button>
         )}
         <button type="submit" class="main" aria-disabled={busy.value}>
-          {act}
+          {submitLabel}
         </button>
       </footer>
     </form>
@@ -62,7 +62,7 @@ export function Form({
 
 interface FieldProps {
   label: string;
-  of: Signal<string>;
+  model: Signal<string>;
   hint?: ComponentChildren;
   placeholder?: string;
   required?: boolean;
@@ -75,7 +75,7 @@ interface FieldProps {
 }
 
 /** A field with its label, for one line of text. */
-export function Field({ label, of, hint, ...input }: FieldProps) {
+export function TextField({ label, model, hint, ...input }: FieldProps) {
   const id = useId();
   return (
     <label>
@@ -85,8 +85,8 @@ export function Field({ label, of, hint, ...input }: FieldProps) {
         spellcheck={false}
         autocomplete="off"
         {...input}
-        value={of.value}
-        onInput={e => (of.value = e.currentTarget.value)}
+        value={model.value}
+        onInput={e => (model.value = e.currentTarget.value)}
         aria-describedby={hint ? id : undefined}
       />
       {hint && <small id={id}>{hint}</small>}
@@ -95,7 +95,7 @@ export function Field({ label, of, hint, ...input }: FieldProps) {
 }
 
 /** A field for several lines of text, in the font of programs. */
-export function Text({ label, of, hint, rows = 6 }: { label: string; of: Signal<string>; hint?: ComponentChildren; rows?: number }) {
+export function TextArea({ label, model, hint, rows = 6 }: { label: string; model: Signal<string>; hint?: ComponentChildren; rows?: number }) {
   const id = useId();
   return (
     <label>
@@ -103,8 +103,8 @@ export function Text({ label, of, hint, rows = 6 }: { label: string; of: Signal<
       <textarea
         spellcheck={false}
         rows={rows}
-        value={of.value}
-        onInput={e => (of.value = e.currentTarget.value)}
+        value={model.value}
+        onInput={e => (model.value = e.currentTarget.value)}
         aria-describedby={hint ? id : undefined}
       />
       {hint && <small id={id}>{hint}</small>}
@@ -113,24 +113,24 @@ export function Text({ label, of, hint, rows = 6 }: { label: string; of: Signal<
 }
 
 /** A choice between a few words. */
-export function Choice({
+export function SelectField({
   label,
-  of,
-  words,
-  texts = {},
+  model,
+  options,
+  labels = {},
 }: {
   label: string;
-  of: Signal<string>;
-  words: readonly string[];
-  texts?: Record<string, string>;
+  model: Signal<string>;
+  options: readonly string[];
+  labels?: Record<string, string>;
 }) {
   return (
     <label>
       {label}
-      <select value={of.value} onChange={e => (of.value = e.currentTarget.value)}>
-        {words.map(w => (
+      <select value={model.value} onChange={e => (model.value = e.currentTarget.value)}>
+        {options.map(w => (
           <option key={w} value={w}>
-            {texts[w] ?? w}
+            {labels[w] ?? w}
           </option>
         ))}
       </select>
@@ -139,8 +139,8 @@ export function Choice({
 }
 
 /** A field that is on or off. */
-export const Check = ({ label, of }: { label: ComponentChildren; of: Signal<boolean> }) => (
+export const Checkbox = ({ label, model }: { label: ComponentChildren; model: Signal<boolean> }) => (
   <label class="check">
-    <input type="checkbox" checked={of.value} onChange={e => (of.value = e.currentTarget.checked)} /> {label}
+    <input type="checkbox" checked={model.value} onChange={e => (model.value = e.currentTarget.checked)} /> {label}
   </label>
 );

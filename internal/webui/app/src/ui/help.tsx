@@ -1,17 +1,17 @@
 // The list of all keys.
 import { menu } from '../screens/index.ts';
-import { dialog } from './dialog.tsx';
+import { showDialog } from './dialog.tsx';
 import { bindings } from './keys.ts';
 
 /** Shows all keys. */
-export function help(): void {
+export function showShortcutHelp(): void {
   const groups = new Map<string, { keys: readonly string[]; help: string }[]>();
   groups.set('Pages', menu.map(s => ({ keys: [s.key!], help: s.title })));
   for (const b of bindings) {
     if (b.group === 'Pages' || b.keys.length === 0) continue;
     groups.set(b.group, [...(groups.get(b.group) ?? []), b]);
   }
-  void dialog('Keys', () => (
+  void showDialog('Keys', () => (
     <div class="keys" tabIndex={0} role="group" aria-label="Keys">
       <div>
         {[...groups].map(([group, all]) => (

@@ -2,7 +2,7 @@
 import { useLayoutEffect, useMemo, useRef } from 'preact/hooks';
 
 /** A field for a document. The shell's keys for saving work in it; Escape calls leave. */
-export function Lines({ label, text, change, leave }: { label: string; text: string; change(text: string): void; leave(): void }) {
+export function CodeEditor({ label, text, onChange, onEscape }: { label: string; text: string; onChange(text: string): void; onEscape(): void }) {
   const field = useRef<HTMLTextAreaElement>(null);
   const numbers = useRef<HTMLPreElement>(null);
   useLayoutEffect(() => field.current!.focus({ preventScroll: true }), []); // before the field is visible, so that the first keys reach it
@@ -20,8 +20,8 @@ export function Lines({ label, text, change, leave }: { label: string; text: str
         autocapitalize="off"
         autocomplete="off"
         wrap="off"
-        onInput={e => change(e.currentTarget.value)}
-        onKeyDown={e => e.key === 'Escape' && (e.stopPropagation(), leave())}
+        onInput={e => onChange(e.currentTarget.value)}
+        onKeyDown={e => e.key === 'Escape' && (e.stopPropagation(), onEscape())}
         onScroll={e => (numbers.current!.scrollTop = e.currentTarget.scrollTop)}
       />
     </div>

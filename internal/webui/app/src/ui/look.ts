@@ -1,38 +1,38 @@
 // How the page looks, as the user chose it. The browser keeps the choices for all tabs.
 import { effect, signal, type Signal } from '@preact/signals';
-import { storage, store } from './storage.ts';
+import { getStorage, setStorageItem } from './storage.ts';
 
 /** A choice; its first value is the default. */
-export interface Choice {
+export interface Preference {
   title: string;
   /** Value and its description. */
   values: [value: string, text: string][];
-  now: Signal<string>;
+  current: Signal<string>;
 }
 
-function choice(name: string, title: string, values: [string, string][]): Choice {
-  const stored = `ctl-${name}`, read = () => storage('localStorage')?.getItem(stored) ?? '';
-  const now = signal(values.some(([v]) => v === read()) ? read() : values[0]![0]);
+function definePreference(name: string, title: string, values: [string, string][]): Preference {
+  const storageKey = `ctl-${name}`, read = () => getStorage('localStorage')?.getItem(storageKey) ?? '';
+  const current = signal(values.some(([v]) => v === read()) ? read() : values[0]![0]);
   if (globalThis.document) {
     effect(() => {
       // The style sheet selects by these attributes; the default has none.
-      if (now.value === values[0]![0]) delete document.documentElement.dataset[name];
-      else document.documentElement.dataset[name] = now.value;
+      if (current.value === values[0]![0]) delete document.documentElement.dataset[name];
+      else document.documentElement.dataset[name] = current.value;
     });
-    addEventListener('storage', e => (e.key === stored || e.key === null) && (now.value = read() || values[0]![0]));
+    addEventListener('storage', e => (e.key === storageKey || e.key === null) && (current.value = read() || values[0]![0]));
   }
-  return { title, values, now };
+  return { title, values, current };
 }
 
-export const choices: Record<string, Choice> = {
-  scheme: choice('scheme', 'Colours', [['system', 'as the system'], ['light', 'light'], ['dark', 'dark']]),
-  states: choice('states', 'States', [['usual', 'green and red'], ['blind', 'blue and orange, for colour blindness']]),
-  density: choice('density', 'Rows', [['usual', 'usual'], ['dense', 'dense'], ['wide', 'wide']]),
+export const preferences: Record<string, Preference> = {
+  scheme: definePreference('scheme', 'Colours', [['system', 'as the system'], ['light', 'light'], ['dark', 'dark']]),
+  states: definePreference('states', 'States', [['usual', 'green and red'], ['blind', 'blue and orange, for colour blindness']]),
+  density: definePreference('density', 'Rows', [['usual', 'usual'], ['dense', 'dense'], ['wide', 'wide']]),
 };
 
 /** Changes a choice in all tabs. */
-export function choose(name: string, value: string): void {
-  const c = choices[name]!;
-  store('localStorage', `ctl-${name}`, value === c.values[0]![0] ? undefined : value);
-  c.now.value = value;
+export function setPreference(name: string, value: string): void {
+  const c = preferences[name]!;
+  setStorageItem('localStorage', `ctl-${name}`, value === c.values[0]![0] ? undefined : value);
+  c.current.value = value;
 }

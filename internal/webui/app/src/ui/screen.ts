@@ -6,7 +6,7 @@ import { useEffect } from 'preact/hooks';
 export const objectName = signal('');
 
 /** Names the page while the component is mounted, in the tab's title and for screen readers. */
-export function useName(name: string): void {
+export function useObjectName(name: string): void {
   useEffect(() => {
     objectName.value = name;
     return () => void (objectName.value = '');
@@ -22,9 +22,9 @@ export interface Screen {
   /** Screens with a key are in the menu. The key is that of the dashboard: '3', or 'g i'. */
   key?: string;
   /** Keeps the component and its scroll position when only the arguments change. The default is a new component. */
-  stays?: boolean;
+  keepMounted?: boolean;
   /** The screen has a visible heading. Other lists get one for screen readers; screens of one object always have theirs. */
-  headed?: boolean;
+  hasHeading?: boolean;
   /** Loads the code when the screen is opened first. The component gets the values of ':name' and '*', in their order. */
   load(): Promise<{ default: ComponentType<{ args: string[] }> }>;
 }

@@ -2,28 +2,28 @@
 import { computed } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
-import { agentName, heldBack } from '../api/store.ts';
-import { useActs } from './acts.tsx';
-import { commandOf } from './command.ts';
-import { ownDC, place } from './router.ts';
-import { Ago, plain } from './words.tsx';
-import { copy } from './toast.tsx';
+import { agentName, proxyBuffers } from '../api/store.ts';
+import { useOperations } from './acts.tsx';
+import { commandForPath } from './command.ts';
+import { localDC, route } from './router.ts';
+import { TimeAgo, escapeInvisible } from './words.tsx';
+import { copyToClipboard } from './toast.tsx';
 
 /** The status line; the shell shows it. */
-export function Status() {
-  const { dc, path } = place.value;
+export function StatusBar() {
+  const { dc, path } = route.value;
   // Pages without rows of their own have a stream, too, so that each knows whether the agent responds.
   const raft = useTopic('raft'), state = raft.state.value;
   const leaderless = useMemo(() => computed(() => raft.rows.value.get('raft')?.LeaderAddr === ''), [raft]).value;
-  const base = commandOf(path), command = base && dc !== ownDC ? `${base} -datacenter=${dc}` : base;
-  useActs(command ? [{ action: 'copy-command', label: 'Copy the command for this page', run: () => copy(command) }] : []);
+  const base = commandForPath(path), command = base && dc !== localDC ? `${base} -datacenter=${dc}` : base;
+  useOperations(command ? [{ action: 'copy-command', label: 'Copy the command for this page', run: () => copyToClipboard(command) }] : []);
   return (
     <footer class="page">
-      {state.kind === 'lost' ? <span class="warning">! no connection{(dc !== ownDC || agentName.value) && ` to ${plain(dc !== ownDC ? dc : agentName.value)}`} for <Ago at={state.since} word="" /></span>
+      {state.kind === 'lost' ? <span class="warning">! no connection{(dc !== localDC || agentName.value) && ` to ${escapeInvisible(dc !== localDC ? dc : agentName.value)}`} for <TimeAgo at={state.since} suffix="" /></span>
         : !agentName.value ? <span>connecting</span>
-        : leaderless ? <span class="critical">✕ no leader{dc !== ownDC && ` in ${plain(dc)}`}: nothing can be changed</span>
-        : <span>connected to {plain(agentName.value)}{heldBack.value && ', changes every 2 s: a proxy holds back the stream'}</span>}
-      {command && <button type="button" title="Copy the command" onClick={() => void copy(command)}><code>{plain(command)}</code></button>}
+        : leaderless ? <span class="critical">✕ no leader{dc !== localDC && ` in ${escapeInvisible(dc)}`}: nothing can be changed</span>
+        : <span>connected to {escapeInvisible(agentName.value)}{proxyBuffers.value && ', changes every 2 s: a proxy holds back the stream'}</span>}
+      {command && <button type="button" title="Copy the command" onClick={() => void copyToClipboard(command)}><code>{escapeInvisible(command)}</code></button>}
     </footer>
   );
 }

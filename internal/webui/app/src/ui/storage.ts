@@ -1,5 +1,5 @@
 /** A storage of the browser, or undefined where the user has switched it off, and in workers. */
-export function storage(kind: 'sessionStorage' | 'localStorage'): Storage | undefined {
+export function getStorage(kind: 'sessionStorage' | 'localStorage'): Storage | undefined {
   try {
     return globalThis[kind];
   } catch {
@@ -8,9 +8,9 @@ export function storage(kind: 'sessionStorage' | 'localStorage'): Storage | unde
 }
 
 /** Stores a text; undefined removes it. Returns false if there is no space, or no storage. */
-export function store(kind: 'sessionStorage' | 'localStorage', name: string, text: string | undefined): boolean {
+export function setStorageItem(kind: 'sessionStorage' | 'localStorage', name: string, text: string | undefined): boolean {
   try {
-    if (text === undefined) storage(kind)?.removeItem(name);
+    if (text === undefined) getStorage(kind)?.removeItem(name);
     else globalThis[kind].setItem(name, text);
     return true;
   } catch {

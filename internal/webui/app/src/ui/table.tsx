@@ -1,18 +1,18 @@
 // Tables of any length: only visible rows are in the page, and a row never moves away under the pointer or the focus.
 import { Component, type ComponentChildren } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { stringify } from '../api/json.ts';
-import type { Live } from '../api/rows.ts';
-import { lacking } from '../api/rights.ts';
-import { Buttons, useActs, type Act } from './acts.tsx';
-import { csv } from './csv.ts';
-import { compile } from './filter.ts';
-import { dialog, modal } from './dialog.tsx';
-import { keyOf, useKeys } from './keys.ts';
-import { Notice } from './notice.tsx';
-import { go, param, setParams } from './router.ts';
-import { plain } from './words.tsx';
-import { copy } from './toast.tsx';
+import { stringifyJSON } from '../api/json.ts';
+import type { LiveRows } from '../api/rows.ts';
+import { deniedPermissions } from '../api/rights.ts';
+import { OperationButtons, useOperations, type Operation } from './acts.tsx';
+import { formatCSV } from './csv.ts';
+import { compileFilter } from './filter.ts';
+import { showDialog, isDialogOpen } from './dialog.tsx';
+import { shortcutFor, useShortcuts } from './keys.ts';
+import { LoadNotice } from './notice.tsx';
+import { navigate, queryParam, setQueryParams } from './router.ts';
+import { escapeInvisible } from './words.tsx';
+import { copyToClipboard } from './toast.tsx';
 
 export interface Column<Row> {
   /** Heading; also the name in filters (`tags:v1`) and in the address. */
@@ -22,102 +22,102 @@ export interface Column<Row> {
   /** What is shown, if it is more than the text. */
   cell?(row: Row): ComponentChildren;
   /** Value for sorting, if the text does not order correctly. Larger values of health are worse, and first. */
-  by?(row: Row): number | string;
+  sortValue?(row: Row): number | string;
   /** Width as a track of a CSS grid; the default is minmax(8ch, 1fr). */
   width?: string;
   /** For names: as wide as they are, if there is room. It stays so while rows change. `width` is the least. */
-  fit?: boolean;
+  fitContent?: boolean;
   /** Aligns to the right: numbers. */
-  right?: boolean;
+  alignRight?: boolean;
   /** Changes all the time, so that changes are not highlighted. */
-  measured?: boolean;
+  noHighlight?: boolean;
   /** Only shown with more columns (key w). */
-  wide?: boolean;
+  wideOnly?: boolean;
   /** Contains the link to the address that the row opens; the default is the first column. */
   link?: boolean;
   /**
    * Place on a telephone, where a row has two lines: 1 and 2 in the first, 3 and 4 in the second. If no column has one, the first four
    * columns are shown. Without a fourth, the third has the whole line.
    */
-  phone?: 1 | 2 | 3 | 4;
+  phoneSlot?: 1 | 2 | 3 | 4;
 }
 
 export interface TableProps<Row> {
   /** Name for screen readers and in counts, in the plural: "services". */
   label: string;
-  of: Live<Row>;
+  source: LiveRows<Row>;
   columns: Column<Row>[];
   /** Title of the column by which rows are sorted at first; with a minus in reverse order. The default is the first column. */
   sort?: string;
   /** The address that a row opens; '' if it opens none. */
   href?(row: Row): string;
   /** Acts for the selected row, or for all marked ones. */
-  acts?(rows: Row[]): Act[];
+  operations?(rows: Row[]): Operation[];
   /** Rows that remain with "only problems" (key !). */
-  problem?(row: Row): boolean;
+  isProblem?(row: Row): boolean;
   /** The row that is selected after another one, which was at a position, has disappeared; '' is none. The default is the next one. */
-  next?(gone: string, keys: readonly string[], at: number): string;
+  nextSelection?(removed: string, keys: readonly string[], at: number): string;
   /** The row that is selected when the list gets the focus; the default is the first one. */
-  first?: string;
+  initialSelection?: string;
   /** False hides the number of rows, for rows that are not all what the label says. */
-  counted?: boolean;
+  showCount?: boolean;
   /** Shown if there are no rows at all: "No services are registered." */
-  none: string;
+  emptyText: string;
   /** For screens with several tables: begins the names of this one's parameters in the address. */
   id?: string;
   /** New rows appear in their place at once, for rows that only users move: branches of a tree. */
-  placed?: boolean;
+  reorderImmediately?: boolean;
   /** The number of rows that are shown until the user asks for all. */
-  most?: number;
+  initialLimit?: number;
   /** Buttons at the end of the line of the filter, for acts that need no row. */
-  tools?: ComponentChildren;
+  toolbar?: ComponentChildren;
 }
 
 /** "1 policy", "2 policies". */
-const counted = (n: number, label: string): string => `${n} ${n === 1 ? label.replace(/ies$/, 'y').replace(/([^s])s$/, '$1') : label}`;
+const formatCount = (n: number, label: string): string => `${n} ${n === 1 ? label.replace(/ies$/, 'y').replace(/([^s])s$/, '$1') : label}`;
 
 /** The classes of cells that determine their places on a telephone. */
-function places(columns: Column<any>[]): string[] {
-  const own = columns.some(c => c.phone), place = (c: Column<any>, i: number) => (own ? c.phone : i < 4 && i + 1);
-  const whole = !columns.some((c, i) => place(c, i) === 4);
-  return columns.map((c, i) => (!place(c, i) ? 'off' : place(c, i) === 3 && whole ? 'p3 whole' : `p${place(c, i)}`));
+function phoneCellClasses(columns: Column<any>[]): string[] {
+  const hasSlots = columns.some(c => c.phoneSlot), slotOf = (c: Column<any>, i: number) => (hasSlots ? c.phoneSlot : i < 4 && i + 1);
+  const whole = !columns.some((c, i) => slotOf(c, i) === 4);
+  return columns.map((c, i) => (!slotOf(c, i) ? 'off' : slotOf(c, i) === 3 && whole ? 'p3 whole' : `p${slotOf(c, i)}`));
 }
 
 /** The track of a column in the grid. */
-function track<Row>(c: Column<Row>, rows: Iterable<Row>): string {
-  if (!c.fit) return c.width ?? 'minmax(8ch, 1fr)';
+function gridTrackFor<Row>(c: Column<Row>, rows: Iterable<Row>): string {
+  if (!c.fitContent) return c.width ?? 'minmax(8ch, 1fr)';
   const lengths = Array.from(rows, row => c.text(row).length).sort((a, b) => a - b);
-  const usual = Math.max(c.title.length + 2, lengths[Math.floor(lengths.length * 0.98)] ?? 0) + 1; // a few may be much longer
-  const least = Number(/\d+/.exec(c.width ?? '')?.[0] ?? 12);
-  return `minmax(${Math.min(least, usual)}ch, min(${usual}ch, 24vw))`;
+  const typicalWidth = Math.max(c.title.length + 2, lengths[Math.floor(lengths.length * 0.98)] ?? 0) + 1; // a few may be much longer
+  const minWidth = Number(/\d+/.exec(c.width ?? '')?.[0] ?? 12);
+  return `minmax(${Math.min(minWidth, typicalWidth)}ch, min(${typicalWidth}ch, 24vw))`;
 }
 
 /** The selected rows by place in the history: on the way back the same row is selected again. */
-const chosenAt = new Map<string, string>();
+const selectionByHistoryEntry = new Map<string, string>();
 
-const rest = 2000; // ms without pointer or key after which rows may move again
+const reorderDelayMs = 2000; // ms without pointer or key after which rows may move again
 
 /** Natural order as plain strings: numbers in names by value. */
-const natural = (s: string) => s.toLowerCase().replace(/\d+/g, n => n.padStart(12, '0'));
+const naturalSortKey = (s: string) => s.toLowerCase().replace(/\d+/g, n => n.padStart(12, '0'));
 
 export function Table<Row extends object>(p: TableProps<Row>) {
-  const name = (s: string) => (p.id ? `${p.id}-${s}` : s);
-  const filter = param(name('filter')).value, sorted = param(name('sort')).value || p.sort || p.columns[0]!.title;
-  const wide = param(name('wide')).value === '1', problems = param(name('problems')).value === '1';
-  const set = (key: string, value: string) => setParams({ [name(key)]: value });
-  const reverse = sorted.startsWith('-'), by = p.columns.find(c => c.title === sorted.replace(/^-/, '')) ?? p.columns[0]!;
-  const columns = p.columns.filter(c => wide || !c.wide);
-  const rows = p.of.rows.value;
+  const paramName = (s: string) => (p.id ? `${p.id}-${s}` : s);
+  const filter = queryParam(paramName('filter')).value, sorted = queryParam(paramName('sort')).value || p.sort || p.columns[0]!.title;
+  const wide = queryParam(paramName('wide')).value === '1', problems = queryParam(paramName('problems')).value === '1';
+  const setParam = (key: string, value: string) => setQueryParams({ [paramName(key)]: value });
+  const reverse = sorted.startsWith('-'), sortColumn = p.columns.find(c => c.title === sorted.replace(/^-/, '')) ?? p.columns[0]!;
+  const columns = p.columns.filter(c => wide || !c.wideOnly);
+  const rows = p.source.rows.value;
 
   // Rows in their ideal order.
   const values = useRef({ by: '', of: new WeakMap<Row, string | number>() });
-  if (values.current.by !== by.title) values.current = { by: by.title, of: new WeakMap() };
+  if (values.current.by !== sortColumn.title) values.current = { by: sortColumn.title, of: new WeakMap() };
   const order = useRef<string[]>([]);
   const all = useMemo(() => {
     const known = values.current.of;
     const value = (row: Row) => {
       let v = known.get(row);
-      if (v === undefined) known.set(row, (v = by.by ? by.by(row) : natural(by.text(row))));
+      if (v === undefined) known.set(row, (v = sortColumn.sortValue ? sortColumn.sortValue(row) : naturalSortKey(sortColumn.text(row))));
       return v;
     };
     // Sorting starts from the previous order: that is much faster after a change of few rows.
@@ -131,50 +131,50 @@ export function Table<Row extends object>(p: TableProps<Row>) {
     list.sort((a, b) => (a.value < b.value ? -sign : a.value > b.value ? sign : a.key < b.key ? -1 : 1));
     order.current = list.map(r => r.key);
     return list;
-  }, [rows, by.title, reverse]);
-  const ideal = useMemo(() => {
-    const matches = compile(filter, p.columns);
-    const shown = matches || problems ? all.filter(({ row }) => (!problems || !p.problem || p.problem(row)) && (!matches || matches(row))) : all;
+  }, [rows, sortColumn.title, reverse]);
+  const sortedKeys = useMemo(() => {
+    const matches = compileFilter(filter, p.columns);
+    const shown = matches || problems ? all.filter(({ row }) => (!problems || !p.isProblem || p.isProblem(row)) && (!matches || matches(row))) : all;
     return shown.map(r => r.key);
   }, [all, filter, problems]);
 
   // While someone points at the table or moves in it, rows keep their places.
-  const aimed = useRef(0), placed = useRef({ keys: ideal, view: '', last: new Map<string, Row>() });
-  const [, settle] = useState(0);
+  const lastInteraction = useRef(0), displayed = useRef({ keys: sortedKeys, view: '', last: new Map<string, Row>() });
+  const [, rerender] = useState(0);
   const view = `${filter}\n${sorted}\n${problems}`;
-  const resting = p.placed || Date.now() - aimed.current >= rest || placed.current.view !== view;
-  if (resting) placed.current.keys = ideal;
+  const canReorder = p.reorderImmediately || Date.now() - lastInteraction.current >= reorderDelayMs || displayed.current.view !== view;
+  if (canReorder) displayed.current.keys = sortedKeys;
   else {
-    const now = new Set(ideal), before = new Set(placed.current.keys);
-    placed.current.keys = [...placed.current.keys.filter(k => now.has(k) || placed.current.last.has(k)), ...ideal.filter(k => !before.has(k))];
+    const now = new Set(sortedKeys), before = new Set(displayed.current.keys);
+    displayed.current.keys = [...displayed.current.keys.filter(k => now.has(k) || displayed.current.last.has(k)), ...sortedKeys.filter(k => !before.has(k))];
   }
-  placed.current.view = view;
-  const limited = !!p.most && !filter && !problems && param(name('all')).value !== '1' && placed.current.keys.length > p.most;
-  const keys = limited ? placed.current.keys.slice(0, p.most) : placed.current.keys;
-  const last = placed.current.last;
-  const moved = !resting && (placed.current.keys.length !== ideal.length || placed.current.keys.some((k, i) => k !== ideal[i]));
+  displayed.current.view = view;
+  const limited = !!p.initialLimit && !filter && !problems && queryParam(paramName('all')).value !== '1' && displayed.current.keys.length > p.initialLimit;
+  const keys = limited ? displayed.current.keys.slice(0, p.initialLimit) : displayed.current.keys;
+  const last = displayed.current.last;
+  const reorderPending = !canReorder && (displayed.current.keys.length !== sortedKeys.length || displayed.current.keys.some((k, i) => k !== sortedKeys[i]));
   useEffect(() => {
-    if (!moved) return;
-    const timer = setTimeout(() => settle(n => n + 1), Math.max(50, aimed.current + rest - Date.now() + 10));
+    if (!reorderPending) return;
+    const timer = setTimeout(() => rerender(n => n + 1), Math.max(50, lastInteraction.current + reorderDelayMs - Date.now() + 10));
     return () => clearTimeout(timer);
   });
 
-  const here = useRef(`${history.state ?? 0} ${location.pathname} ${p.id ?? ''}`).current, returned = useRef(chosenAt.has(here));
-  const [selected, select] = useState(() => chosenAt.get(here));
+  const historyKey = useRef(`${history.state ?? 0} ${location.pathname} ${p.id ?? ''}`).current, restoreFocus = useRef(selectionByHistoryEntry.has(historyKey));
+  const [selected, select] = useState(() => selectionByHistoryEntry.get(historyKey));
   // Not useEffect: that never runs if the row is opened before the next frame.
-  useLayoutEffect(() => void (selected !== undefined && chosenAt.set(here, selected)), [selected]);
-  const [chosen, mark] = useState<ReadonlySet<string>>(new Set());
-  const marked = chosen.size === 0 ? chosen : new Set([...chosen].filter(key => rows.has(key)));
+  useLayoutEffect(() => void (selected !== undefined && selectionByHistoryEntry.set(historyKey, selected)), [selected]);
+  const [markedKeys, setMarkedKeys] = useState<ReadonlySet<string>>(new Set());
+  const marked = markedKeys.size === 0 ? markedKeys : new Set([...markedKeys].filter(key => rows.has(key)));
   useEffect(() => {
-    if (marked.size < chosen.size) mark(marked); // a row that returns is not marked again
+    if (marked.size < markedKeys.size) setMarkedKeys(marked); // a row that returns is not marked again
   });
   const at = selected === undefined ? -1 : keys.indexOf(selected);
   const previous = useRef(0);
   if (at >= 0) previous.current = at;
-  else if (selected && keys.length > 0) select(p.next ? p.next(selected, keys, previous.current) : keys[Math.min(previous.current, keys.length - 1)]); // it is gone
+  else if (selected && keys.length > 0) select(p.nextSelection ? p.nextSelection(selected, keys, previous.current) : keys[Math.min(previous.current, keys.length - 1)]); // it is gone
 
   const grid = useRef<HTMLDivElement>(null), body = useRef<HTMLDivElement>(null);
-  const [seen, setSeen] = useState(() => ({ from: 0, to: Math.ceil(innerHeight / 28), height: 28 }));
+  const [viewport, setViewport] = useState(() => ({ from: 0, to: Math.ceil(innerHeight / 28), height: 28 }));
   useLayoutEffect(() => {
     const scroller = grid.current!.closest('main')!;
     const measure = () => {
@@ -182,7 +182,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
       const top = scroller.getBoundingClientRect().top - body.current!.getBoundingClientRect().top;
       const first = Math.max(0, Math.floor(top / height)), end = Math.ceil((top + scroller.clientHeight) / height);
       // A few rows more are drawn, so that most scrolling needs no drawing.
-      setSeen(s => (s.from <= first && s.to >= end && s.height === height ? s : { from: Math.max(0, first - 10), to: end + 10, height }));
+      setViewport(s => (s.from <= first && s.to >= end && s.height === height ? s : { from: Math.max(0, first - 10), to: end + 10, height }));
     };
     // The observer calls measure before the first painting, when the layout is known.
     const resized = new ResizeObserver(measure);
@@ -192,72 +192,72 @@ export function Table<Row extends object>(p: TableProps<Row>) {
     return () => (resized.disconnect(), scroller.removeEventListener('scroll', measure));
   }, []);
 
-  const move = (to: number) => {
-    aimed.current = Date.now();
+  const moveSelection = (to: number) => {
+    lastInteraction.current = Date.now();
     if (keys.length === 0) return;
     to = Math.max(0, Math.min(keys.length - 1, to));
     select(keys[to]);
     grid.current!.focus({ preventScroll: true });
     const scroller = grid.current!.closest('main')!, box = scroller.getBoundingClientRect();
-    const top = body.current!.getBoundingClientRect().top + to * seen.height, head = body.current!.previousElementSibling!.clientHeight;
+    const top = body.current!.getBoundingClientRect().top + to * viewport.height, head = body.current!.previousElementSibling!.clientHeight;
     if (top < box.top + head) scroller.scrollTop += top - box.top - head - (to === 0 ? 1000 : 0);
-    else if (top + seen.height > box.bottom) scroller.scrollTop += top + seen.height - box.bottom;
+    else if (top + viewport.height > box.bottom) scroller.scrollTop += top + viewport.height - box.bottom;
   };
   useEffect(() => {
-    if (!returned.current || keys.length === 0) return;
-    returned.current = false;
-    if (selected && document.activeElement?.contains(grid.current)) move(at);
+    if (!restoreFocus.current || keys.length === 0) return;
+    restoreFocus.current = false;
+    if (selected && document.activeElement?.contains(grid.current)) moveSelection(at);
   });
   const current = selected === undefined ? undefined : rows.get(selected);
   const targets = marked.size > 0 ? keys.filter(k => marked.has(k)).flatMap(k => rows.get(k) ?? []) : current ? [current] : [];
   const list = useRef<HTMLElement>(null);
-  const acts = p.acts && targets.length > 0 ? p.acts(targets) : [];
+  const operations = p.operations && targets.length > 0 ? p.operations(targets) : [];
   // Buttons that appear only with a selected row would be hard to find. These are those of the last row: most lists begin with problems.
-  const idle = p.acts && targets.length !== 1 && acts.length === 0 ? p.acts(keys.slice(-1).flatMap(k => rows.get(k) ?? [])).map(a => ({ ...a, blocked: `select one of the ${p.label} first` })) : [];
-  const arrange = {
-    sort: () => set('sort', columns[(columns.indexOf(by) + 1) % columns.length]!.title),
-    reverse: () => set('sort', (reverse ? '' : '-') + by.title),
-    wide: () => set('wide', wide ? '' : '1'),
+  const disabledOperations = p.operations && targets.length !== 1 && operations.length === 0 ? p.operations(keys.slice(-1).flatMap(k => rows.get(k) ?? [])).map(a => ({ ...a, disabledReason: `select one of the ${p.label} first` })) : [];
+  const viewCommands = {
+    sort: () => setParam('sort', columns[(columns.indexOf(sortColumn) + 1) % columns.length]!.title),
+    reverse: () => setParam('sort', (reverse ? '' : '-') + sortColumn.title),
+    wide: () => setParam('wide', wide ? '' : '1'),
   };
-  const more = p.columns.some(c => c.wide);
+  const hasWideColumns = p.columns.some(c => c.wideOnly);
   // The palette offers them, too: there are no buttons for them, and keys of a single character can be off.
-  useActs([
-    ...acts,
-    ...(columns.length > 1 ? [{ action: 'sort', label: 'Sort by the next column', run: arrange.sort }, { action: 'reverse', label: 'Reverse the order', run: arrange.reverse }] as Act[] : []),
-    ...(more ? [{ action: 'wide', label: wide ? 'Show fewer columns' : 'Show more columns', run: arrange.wide } as Act] : []),
-    ...(current ? [{ action: 'json', label: 'Show the row as JSON', run: () => showRow(current) } as Act] : []),
-    { action: 'save', label: 'Export the list…', yields: true, run: () => save(p.label, columns, keys.flatMap(k => rows.get(k) ?? [])) },
+  useOperations([
+    ...operations,
+    ...(columns.length > 1 ? [{ action: 'sort', label: 'Sort by the next column', run: viewCommands.sort }, { action: 'reverse', label: 'Reverse the order', run: viewCommands.reverse }] as Operation[] : []),
+    ...(hasWideColumns ? [{ action: 'wide', label: wide ? 'Show fewer columns' : 'Show more columns', run: viewCommands.wide } as Operation] : []),
+    ...(current ? [{ action: 'json', label: 'Show the row as JSON', run: () => showRowJSON(current) } as Operation] : []),
+    { action: 'save', label: 'Export the list…', lowPriority: true, run: () => exportRows(p.label, columns, keys.flatMap(k => rows.get(k) ?? [])) },
   ], list);
 
   const search = useRef<HTMLInputElement>(null);
-  useKeys((action, e) => {
+  useShortcuts((action, e) => {
     const focus = document.activeElement;
     if (focus !== grid.current && focus?.closest('[role=grid]')) return false; // another table's
-    const page = Math.max(1, Math.floor(grid.current!.closest('main')!.clientHeight / seen.height) - 2);
+    const page = Math.max(1, Math.floor(grid.current!.closest('main')!.clientHeight / viewport.height) - 2);
     switch (action) {
-      case 'up': return void move(at - 1);
-      case 'down': return void move(at + 1);
-      case 'page-up': return void move(at - page);
-      case 'page-down': return void move(at + page);
-      case 'first': return void move(0);
-      case 'last': return void move(keys.length - 1);
+      case 'up': return void moveSelection(at - 1);
+      case 'down': return void moveSelection(at + 1);
+      case 'page-up': return void moveSelection(at - page);
+      case 'page-down': return void moveSelection(at + page);
+      case 'first': return void moveSelection(0);
+      case 'last': return void moveSelection(keys.length - 1);
       case 'open':
         const to = current && p.href?.(current);
         if (focus?.matches('a, button, summary') || !to) return false;
-        return void go(to);
+        return void navigate(to);
       case 'mark':
-        if (!p.acts || selected === undefined || focus?.matches('a, button, summary')) return false;
-        mark(flip(marked, selected));
-        return void move(at + 1);
+        if (!p.operations || selected === undefined || focus?.matches('a, button, summary')) return false;
+        setMarkedKeys(toggleInSet(marked, selected));
+        return void moveSelection(at + 1);
       case 'filter': return void search.current?.focus();
-      case 'problems': return p.problem ? set('problems', problems ? '' : '1') : false;
-      case 'sort': return columns.length > 1 && arrange.sort();
-      case 'reverse': return arrange.reverse();
-      case 'wide': return more && arrange.wide();
-      case 'json': return current ? showRow(current) : false;
+      case 'problems': return p.isProblem ? setParam('problems', problems ? '' : '1') : false;
+      case 'sort': return columns.length > 1 && viewCommands.sort();
+      case 'reverse': return viewCommands.reverse();
+      case 'wide': return hasWideColumns && viewCommands.wide();
+      case 'json': return current ? showRowJSON(current) : false;
       case 'back':
-        if (marked.size > 0) return mark(new Set());
-        if (filter) return set('filter', '');
+        if (marked.size > 0) return setMarkedKeys(new Set());
+        if (filter) return setParam('filter', '');
         return false;
     }
     void e;
@@ -265,90 +265,90 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   });
 
   // Screen readers hear one sentence for many changes.
-  const spoken = useRef({ rows, at: 0, changed: new Set<string>() }), [news, setNews] = useState('');
+  const announced = useRef({ rows, at: 0, changed: new Set<string>() }), [announcement, setAnnouncement] = useState('');
   useEffect(() => {
-    const s = spoken.current, before = s.rows;
+    const s = announced.current, before = s.rows;
     s.rows = rows;
-    if (before.size === 0 || before === rows || p.of.state.value.kind !== 'live') return;
+    if (before.size === 0 || before === rows || p.source.state.value.kind !== 'live') return;
     for (const [key, row] of rows) if (before.get(key) !== row) s.changed.add(key);
     for (const key of before.keys()) if (!rows.has(key)) s.changed.add(key);
     const timer = setTimeout(() => {
       s.at = Date.now();
-      setNews(`${s.changed.size} ${p.label} changed`);
+      setAnnouncement(`${s.changed.size} ${p.label} changed`);
       s.changed.clear();
     }, Math.max(500, s.at + 5000 - Date.now()));
     return () => clearTimeout(timer);
   }, [rows]);
 
   // Without permission there may be rows: "0 services" would be wrong.
-  const known = rows.size > 0 || (p.of.state.value.kind === 'live' && lacking(p.of.needs ?? [])?.length === 0), old = p.of.state.value.kind === 'lost' && rows.size > 0;
-  const shown = keys.slice(seen.from, seen.to);
-  const tracks = useMemo(() => columns.map(c => track(c, rows.values())).join(' '), [rows.size > 0, p.of.state.value.kind === 'loading', columns.length, p.columns]);
+  const known = rows.size > 0 || (p.source.state.value.kind === 'live' && deniedPermissions(p.source.permissions ?? [])?.length === 0), isStale = p.source.state.value.kind === 'lost' && rows.size > 0;
+  const shown = keys.slice(viewport.from, viewport.to);
+  const tracks = useMemo(() => columns.map(c => gridTrackFor(c, rows.values())).join(' '), [rows.size > 0, p.source.state.value.kind === 'loading', columns.length, p.columns]);
   const id = `${p.id ?? 'table'}-row-`;
   for (const key of shown) if (rows.has(key)) last.set(key, rows.get(key)!);
-  if (resting) for (const key of last.keys()) if (!rows.has(key)) last.delete(key);
+  if (canReorder) for (const key of last.keys()) if (!rows.has(key)) last.delete(key);
 
   return (
-    <section ref={list} class={`list ${p.of.state.value.kind}`}>
+    <section ref={list} class={`list ${p.source.state.value.kind}`}>
       <div class="tools">
         <input ref={search} type="search" placeholder={`Filter: word !not ${p.columns[0]!.title.toLowerCase()}:word`} aria-label={`Filter ${p.label}`} aria-keyshortcuts="/" value={filter} spellcheck={false}
           title="word  !not  ~fuzzy  column:word  /pattern/"
-          onInput={e => set('filter', e.currentTarget.value)}
+          onInput={e => setParam('filter', e.currentTarget.value)}
           onKeyDown={e => {
-            if (e.key === 'Enter' || e.key === 'ArrowDown') (e.preventDefault(), e.stopPropagation(), move(0));
-            if (e.key === 'Escape') (e.stopPropagation(), filter ? set('filter', '') : grid.current!.focus());
+            if (e.key === 'Enter' || e.key === 'ArrowDown') (e.preventDefault(), e.stopPropagation(), moveSelection(0));
+            if (e.key === 'Escape') (e.stopPropagation(), filter ? setParam('filter', '') : grid.current!.focus());
           }} />
-        {p.problem && <button type="button" aria-pressed={problems} onClick={() => set('problems', problems ? '' : '1')}>Problems{keyOf('problems') && <kbd>!</kbd>}</button>}
-        <span class="count">{known && p.counted !== false && (ideal.length === rows.size ? counted(rows.size, p.label) : `${ideal.length} of ${counted(rows.size, p.label)}`)}{marked.size > 0 && `, ${marked.size} marked`}</span>
-        {old && <Notice of={p.of} />}
-        {acts.length + idle.length > 0 && <span class="acts"><Buttons acts={acts.length > 0 ? acts : idle} /></span>}
-        {p.tools && <span class="end">{p.tools}</span>}
+        {p.isProblem && <button type="button" aria-pressed={problems} onClick={() => setParam('problems', problems ? '' : '1')}>Problems{shortcutFor('problems') && <kbd>!</kbd>}</button>}
+        <span class="count">{known && p.showCount !== false && (sortedKeys.length === rows.size ? formatCount(rows.size, p.label) : `${sortedKeys.length} of ${formatCount(rows.size, p.label)}`)}{marked.size > 0 && `, ${marked.size} marked`}</span>
+        {isStale && <LoadNotice source={p.source} />}
+        {operations.length + disabledOperations.length > 0 && <span class="acts"><OperationButtons operations={operations.length > 0 ? operations : disabledOperations} /></span>}
+        {p.toolbar && <span class="end">{p.toolbar}</span>}
       </div>
-      <span class="hidden" role="status">{news}</span>
-      {!old && <Notice of={p.of} none={p.none} />}
-      {rows.size > 0 && ideal.length === 0 && keys.length === 0 && (
-        <p class="notice">No {p.label} match{problems ? ': no problems' : ''}. <button type="button" onClick={() => setParams({ [name('filter')]: '', [name('problems')]: '' })}>Show all {rows.size}</button></p>
+      <span class="hidden" role="status">{announcement}</span>
+      {!isStale && <LoadNotice source={p.source} emptyText={p.emptyText} />}
+      {rows.size > 0 && sortedKeys.length === 0 && keys.length === 0 && (
+        <p class="notice">No {p.label} match{problems ? ': no problems' : ''}. <button type="button" onClick={() => setQueryParams({ [paramName('filter')]: '', [paramName('problems')]: '' })}>Show all {rows.size}</button></p>
       )}
-      <div ref={grid} role="grid" aria-label={p.label} aria-rowcount={keys.length + 1} aria-multiselectable={!!p.acts} tabIndex={0} class={columns.length > 2 ? 'table' : 'table short'}
-        aria-activedescendant={at >= seen.from && at < seen.to ? id + at : undefined} hidden={keys.length === 0}
+      <div ref={grid} role="grid" aria-label={p.label} aria-rowcount={keys.length + 1} aria-multiselectable={!!p.operations} tabIndex={0} class={columns.length > 2 ? 'table' : 'table short'}
+        aria-activedescendant={at >= viewport.from && at < viewport.to ? id + at : undefined} hidden={keys.length === 0}
         style={{ '--tracks': tracks }}
-        onFocus={() => !modal() && select(now => now ?? (!p.first ? keys[0] : rows.has(p.first) ? p.first : undefined))}
-        onPointerMove={() => (aimed.current = Date.now())} onPointerLeave={() => (aimed.current = 0)}>
+        onFocus={() => !isDialogOpen() && select(now => now ?? (!p.initialSelection ? keys[0] : rows.has(p.initialSelection) ? p.initialSelection : undefined))}
+        onPointerMove={() => (lastInteraction.current = Date.now())} onPointerLeave={() => (lastInteraction.current = 0)}>
         <div role="row" aria-rowindex={1} class="head">
           {columns.map(c => (
-            <div role="columnheader" key={c.title} class={c.right ? 'right' : ''} aria-sort={c === by ? (reverse ? 'descending' : 'ascending') : 'none'}
-              onClick={() => set('sort', (c === by && !reverse ? '-' : '') + c.title)}>
-              {c.title}{c === by && <span aria-hidden="true">{reverse ? ' ↓' : ' ↑'}</span>}
+            <div role="columnheader" key={c.title} class={c.alignRight ? 'right' : ''} aria-sort={c === sortColumn ? (reverse ? 'descending' : 'ascending') : 'none'}
+              onClick={() => setParam('sort', (c === sortColumn && !reverse ? '-' : '') + c.title)}>
+              {c.title}{c === sortColumn && <span aria-hidden="true">{reverse ? ' ↓' : ' ↑'}</span>}
             </div>
           ))}
         </div>
-        <div ref={body} role="rowgroup" style={{ height: `${keys.length * seen.height}px` }}>
+        <div ref={body} role="rowgroup" style={{ height: `${keys.length * viewport.height}px` }}>
           {shown.map((key, i) => {
-            const row = rows.get(key) ?? last.get(key)!, n = seen.from + i;
+            const row = rows.get(key) ?? last.get(key)!, n = viewport.from + i;
             return (
-              <Line key={key} id={id + n} row={row} n={n} top={n * seen.height} columns={columns} wide={wide} href={p.href} gone={!rows.has(key)}
-                selected={key === selected} marked={marked.has(key)} select={() => (select(key), (aimed.current = Date.now()))} />
+              <TableRow key={key} id={id + n} row={row} n={n} top={n * viewport.height} columns={columns} wide={wide} href={p.href} removed={!rows.has(key)}
+                selected={key === selected} marked={marked.has(key)} select={() => (select(key), (lastInteraction.current = Date.now()))} />
             );
           })}
         </div>
       </div>
-      {limited && <button type="button" class="more" onClick={() => set('all', '1')}>Show all {counted(ideal.length, p.label)}</button>}
+      {limited && <button type="button" class="more" onClick={() => setParam('all', '1')}>Show all {formatCount(sortedKeys.length, p.label)}</button>}
     </section>
   );
 }
 
 /** Shows a row as the agent sent it. */
-function showRow(row: object): void {
-  const text = stringify(row, 2);
-  void dialog('JSON', () => <>
-    <pre class="source" tabIndex={0}>{plain(text)}</pre>
-    <footer><button type="button" autoFocus onClick={() => void copy(text)}>Copy</button></footer>
+function showRowJSON(row: object): void {
+  const text = stringifyJSON(row, 2);
+  void showDialog('JSON', () => <>
+    <pre class="source" tabIndex={0}>{escapeInvisible(text)}</pre>
+    <footer><button type="button" autoFocus onClick={() => void copyToClipboard(text)}>Copy</button></footer>
   </>);
 }
 
 /** Offers the rows as a file. */
-async function save<Row>(label: string, columns: Column<Row>[], rows: Row[]): Promise<void> {
-  const format = await dialog<'csv' | 'json'>(`Export the list of ${label}`, close => (
+async function exportRows<Row>(label: string, columns: Column<Row>[], rows: Row[]): Promise<void> {
+  const format = await showDialog<'csv' | 'json'>(`Export the list of ${label}`, close => (
     <footer>
       <button type="button" onClick={() => close()}>Cancel</button>
       <button type="button" onClick={() => close('json')}>JSON</button>
@@ -356,8 +356,8 @@ async function save<Row>(label: string, columns: Column<Row>[], rows: Row[]): Pr
     </footer>
   ));
   if (!format) return;
-  const text = format === 'json' ? stringify(rows)
-    : csv([columns.map(c => c.title), ...rows.map(r => columns.map(c => c.text(r)))]);
+  const text = format === 'json' ? stringifyJSON(rows)
+    : formatCSV([columns.map(c => c.title), ...rows.map(r => columns.map(c => c.text(r)))]);
   const a = document.createElement('a');
   a.href = URL.createObjectURL(new Blob([text], { type: format === 'json' ? 'application/json' : 'text/csv' }));
   a.download = `${label.replaceAll(' ', '-')}.${format}`;
@@ -365,13 +365,13 @@ async function save<Row>(label: string, columns: Column<Row>[], rows: Row[]): Pr
   setTimeout(() => URL.revokeObjectURL(a.href), 10_000);
 }
 
-function flip(set: ReadonlySet<string>, key: string): ReadonlySet<string> {
+function toggleInSet(set: ReadonlySet<string>, key: string): ReadonlySet<string> {
   const next = new Set(set);
   if (!next.delete(key)) next.add(key);
   return next;
 }
 
-interface LineProps<Row> {
+interface TableRowProps<Row> {
   id: string;
   row: Row;
   n: number;
@@ -379,39 +379,39 @@ interface LineProps<Row> {
   columns: Column<Row>[];
   wide: boolean;
   href?(row: Row): string;
-  gone: boolean;
+  removed: boolean;
   selected: boolean;
   marked: boolean;
   select(): void;
 }
 
 /** A row, drawn again only if it changed. */
-class Line<Row extends object> extends Component<LineProps<Row>> {
-  override shouldComponentUpdate(next: LineProps<Row>): boolean {
+class TableRow<Row extends object> extends Component<TableRowProps<Row>> {
+  override shouldComponentUpdate(next: TableRowProps<Row>): boolean {
     const now = this.props;
     return next.row !== now.row || next.top !== now.top || next.n !== now.n || next.wide !== now.wide || next.columns.length !== now.columns.length ||
-      next.gone !== now.gone || next.selected !== now.selected || next.marked !== now.marked;
+      next.removed !== now.removed || next.selected !== now.selected || next.marked !== now.marked;
   }
 
   /** Highlights the cells whose text has changed. */
-  override componentDidUpdate(before: LineProps<Row>): void {
+  override componentDidUpdate(before: TableRowProps<Row>): void {
     const { row, columns } = this.props;
     if (before.row === row || matchMedia('(prefers-reduced-motion: reduce)').matches) return;
     const cells = document.getElementById(this.props.id)?.children;
     columns.forEach((c, i) => {
-      if (cells?.[i] && !c.measured && c.text(before.row) !== c.text(row)) cells[i].animate([{ background: 'var(--changed)' }, { background: 'transparent' }], 1200);
+      if (cells?.[i] && !c.noHighlight && c.text(before.row) !== c.text(row)) cells[i].animate([{ background: 'var(--changed)' }, { background: 'transparent' }], 1200);
     });
   }
 
-  override render({ id, row, n, top, columns, href, gone, selected, marked, select }: LineProps<Row>) {
-    const to = href?.(row), linked = Math.max(0, columns.findIndex(c => c.link)), at = places(columns);
+  override render({ id, row, n, top, columns, href, removed, selected, marked, select }: TableRowProps<Row>) {
+    const to = href?.(row), linked = Math.max(0, columns.findIndex(c => c.link)), at = phoneCellClasses(columns);
     // Pressing selects: until the click, the buttons for the selection may have moved the rows.
     return (
-      <div role="row" id={id} aria-rowindex={n + 2} aria-selected={selected || marked} class={`line${selected ? ' selected' : ''}${marked ? ' marked' : ''}${gone ? ' gone' : ''}`}
-        style={{ transform: `translateY(${top}px)` }} onPointerDown={select} onClick={select} onDblClick={() => to && void go(to)}>
+      <div role="row" id={id} aria-rowindex={n + 2} aria-selected={selected || marked} class={`line${selected ? ' selected' : ''}${marked ? ' marked' : ''}${removed ? ' gone' : ''}`}
+        style={{ transform: `translateY(${top}px)` }} onPointerDown={select} onClick={select} onDblClick={() => to && void navigate(to)}>
         {columns.map((c, i) => {
-          const content = c.cell ? c.cell(row) : plain(c.text(row));
-          return <div role="gridcell" key={c.title} class={c.right ? `right ${at[i]}` : at[i]}>{i === linked && to ? <a href={to} tabIndex={-1}>{content}</a> : content}</div>;
+          const content = c.cell ? c.cell(row) : escapeInvisible(c.text(row));
+          return <div role="gridcell" key={c.title} class={c.alignRight ? `right ${at[i]}` : at[i]}>{i === linked && to ? <a href={to} tabIndex={-1}>{content}</a> : content}</div>;
         })}
       </div>
     );

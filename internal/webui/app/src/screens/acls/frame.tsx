@@ -1,43 +1,43 @@
 // The common part of the screens for access control.
 import type { ComponentChildren, ComponentType } from 'preact';
-import { Failure, get } from '../../api/http.ts';
-import { identity, permissive } from '../../api/identity.ts';
-import type { Need } from '../../api/rights.ts';
+import { get } from '../../api/http.ts';
+import { identity, permissiveMode } from '../../api/identity.ts';
+import type { Permission } from '../../api/rights.ts';
 import type { Uint } from '../../api/types.ts';
-import { link } from '../../ui/router.ts';
+import { screenURL } from '../../ui/router.ts';
 import { Tabs } from '../../ui/tabs.tsx';
-import { Command } from '../../ui/commandline.tsx';
+import { CopyableCommand } from '../../ui/commandline.tsx';
 
 /** What changes of tokens, policies, roles and auth methods need. */
-export const writesACL: Need[] = [{ resource: 'acl', access: 'write' }];
+export const aclWritePermissions: Permission[] = [{ resource: 'acl', access: 'write' }];
 
 interface Props {
   args: string[];
 }
 
 /** Adds the tabs above a screen. Without access control the screen is not used: the agent would refuse its requests. */
-export const framed = (Content: ComponentType<Props>) => (props: Props) => (
-  <Frame>
+export const withACLLayout = (Content: ComponentType<Props>) => (props: Props) => (
+  <ACLLayout>
     <Content {...props} />
-  </Frame>
+  </ACLLayout>
 );
 
-function Frame({ children }: { children: ComponentChildren }) {
+function ACLLayout({ children }: { children: ComponentChildren }) {
   if (identity.value.kind === 'loading') return null;
   if (identity.value.kind === 'open') {
     return (
       <>
         <h2>Access control</h2>
         <p>Access control is off: every request is allowed. This command introduces it in the running cluster, and refuses nothing yet:</p>
-        <Command text="ctl acl init" />
+        <CopyableCommand text="ctl acl init" />
       </>
     );
   }
   const tabs = [['Tokens', 'tokens'], ['Policies', 'policies'], ['Roles', 'roles'], ['Auth methods', 'auth-methods'], ['May it do that?', 'check']] as const;
   return (
     <>
-      <Tabs label="Access control" of={tabs.map(([title, path]) => [title, link('acls', path)])} />
-      {permissive.value && <p class="note">Requests without rights are recorded, not refused, until you run <code>ctl acl enforce</code>. <code>ctl acl refused</code> lists them.</p>}
+      <Tabs label="Access control" tabs={tabs.map(([title, path]) => [title, screenURL('acls', path)])} />
+      {permissiveMode.value && <p class="note">Requests without rights are recorded, not refused, until you run <code>ctl acl enforce</code>. <code>ctl acl refused</code> lists them.</p>}
       {children}
     </>
   );
@@ -47,10 +47,7 @@ function Frame({ children }: { children: ComponentChildren }) {
  * Fails if an object is not as it was read. The API has no condition for writes of these objects, so that this is the best protection
  * against overwriting the work of others.
  */
-export async function unchanged(path: string, read: { ModifyIndex: Uint }): Promise<void> {
+export async function assertUnmodified(path: string, original: { ModifyIndex: Uint }): Promise<void> {
   const now = await get<{ ModifyIndex: Uint }>(path);
-  if (now.ModifyIndex !== read.ModifyIndex) throw new Error('Somebody else has changed this since you opened it. Copy your text, close this, and change it again.');
+  if (now.ModifyIndex !== original.ModifyIndex) throw new Error('Somebody else has changed this since you opened it. Copy your text, close this, and change it again.');
 }
-
-/** Text for people about a refusal; other errors stay as they are. */
-export const readable = (e: unknown): string => (e instanceof Failure && e.status === 404 ? 'It does not exist (any more).' : (e as Error).message);

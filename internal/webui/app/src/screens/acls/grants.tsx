@@ -3,30 +3,30 @@ import { useSignal, type Signal } from '@preact/signals';
 import type { Grants, Link } from '../../acl/objects.ts';
 import { parseGrants } from '../../acl/objects.ts';
 import { useQuery } from '../../api/live.ts';
-import { place } from '../../ui/router.ts';
-import { Text } from '../../ui/form.tsx';
-import { plain } from '../../ui/words.tsx';
+import { route } from '../../ui/router.ts';
+import { TextArea } from '../../ui/form.tsx';
+import { escapeInvisible } from '../../ui/words.tsx';
 
 const byID = (o: Link) => o.ID!;
 
 /** Rights, one a line. Names of policies and, for tokens, of roles can be selected. */
-export function GrantsField({ of, roles }: { of: Signal<string>; roles?: boolean }) {
+export function GrantsField({ model, roles }: { model: Signal<string>; roles?: boolean }) {
   const policies = useQuery<Link>('acl/policies', byID);
-  const others = useQuery<Link>('acl/roles', byID);
+  const allRoles = useQuery<Link>('acl/roles', byID);
   const names = [
     ...[...policies.rows.value.values()].map(p => `policy ${p.Name}`),
-    ...(roles ? [...others.rows.value.values()].map(r => `role ${r.Name}`) : []),
-  ].filter(line => !of.value.split('\n').includes(line));
+    ...(roles ? [...allRoles.rows.value.values()].map(r => `role ${r.Name}`) : []),
+  ].filter(line => !model.value.split('\n').includes(line));
   const chosen = useSignal('');
   const add = () => {
-    of.value = [of.value.trimEnd(), chosen.value].filter(Boolean).join('\n');
+    model.value = [model.value.trimEnd(), chosen.value].filter(Boolean).join('\n');
     chosen.value = '';
   };
   return (
     <>
-      <Text
+      <TextArea
         label="Rights from"
-        of={of}
+        model={model}
         rows={5}
         hint={
           <>
@@ -48,7 +48,7 @@ export function GrantsField({ of, roles }: { of: Signal<string>; roles?: boolean
               <option value="">Select…</option>
               {names.map(line => (
                 <option key={line} value={line}>
-                  {plain(line)}
+                  {escapeInvisible(line)}
                 </option>
               ))}
             </select>
@@ -64,8 +64,8 @@ export function GrantsField({ of, roles }: { of: Signal<string>; roles?: boolean
 }
 
 /** The grants of a form; fails for a line that is none. */
-export function grantsIn(text: string, old?: Grants): Grants {
-  const { grants, wrong } = parseGrants(text, place.value.dc, old);
-  if (wrong !== undefined) throw new Error(`"${wrong}" is no right. Write a line like "policy NAME" or "service NAME".`);
+export function parseGrantsOrThrow(text: string, old?: Grants): Grants {
+  const { grants, invalidLine } = parseGrants(text, route.value.dc, old);
+  if (invalidLine !== undefined) throw new Error(`"${invalidLine}" is no right. Write a line like "policy NAME" or "service NAME".`);
   return grants;
 }

@@ -1,7 +1,7 @@
 // The screens of access control.
 import check from './check.tsx';
-import { framed } from './frame.tsx';
-import methods, { OneMethod as method } from './methods.tsx';
+import { withACLLayout } from './frame.tsx';
+import methods, { AuthMethodScreen as method } from './methods.tsx';
 import policies from './policies.tsx';
 import policy from './policy.tsx';
 import role from './role.tsx';
@@ -9,12 +9,12 @@ import roles from './roles.tsx';
 import token from './token.tsx';
 import tokens from './tokens.tsx';
 
-export const Tokens = framed(tokens);
-export const OneToken = framed(token);
-export const Policies = framed(policies);
-export const OnePolicy = framed(policy);
-export const Roles = framed(roles);
-export const OneRole = framed(role);
-export const Methods = framed(methods);
-export const OneMethod = framed(method);
-export const CheckScreen = framed(check);
+export const Tokens = withACLLayout(tokens);
+export const TokenScreen = withACLLayout(token);
+export const Policies = withACLLayout(policies);
+export const PolicyScreen = withACLLayout(policy);
+export const Roles = withACLLayout(roles);
+export const RoleScreen = withACLLayout(role);
+export const AuthMethods = withACLLayout(methods);
+export const AuthMethodScreen = withACLLayout(method);
+export const CheckScreen = withACLLayout(check);

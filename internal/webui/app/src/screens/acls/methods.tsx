@@ -1,17 +1,17 @@
 // Auth methods: how tokens of other systems are exchanged for ones of this cluster, and the binding rules that give them rights.
 import { useSignal } from '@preact/signals';
 import type { AuthMethod, BindingRule } from '../../acl/objects.ts';
-import { del, get, path, put } from '../../api/http.ts';
+import { del, get, encodePath, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { Buttons, useActs, type Act } from '../../ui/acts.tsx';
-import { ask, dialog } from '../../ui/dialog.tsx';
-import { Choice, Field, Form, Text } from '../../ui/form.tsx';
-import { Notice } from '../../ui/notice.tsx';
-import { go, link } from '../../ui/router.ts';
+import { OperationButtons, useOperations, type Operation } from '../../ui/acts.tsx';
+import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
+import { SelectField, TextField, Form, TextArea } from '../../ui/form.tsx';
+import { LoadNotice } from '../../ui/notice.tsx';
+import { navigate, screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
-import { say } from '../../ui/toast.tsx';
-import { Facts, arg, plain } from '../../ui/words.tsx';
-import { unchanged, writesACL } from './frame.tsx';
+import { showToast } from '../../ui/toast.tsx';
+import { PropertyList, shellQuote, escapeInvisible } from '../../ui/words.tsx';
+import { assertUnmodified, aclWritePermissions } from './frame.tsx';
 
 const columns: Column<AuthMethod>[] = [
   { title: 'Auth method', text: m => m.Name, width: 'minmax(16ch, 1fr)' },
@@ -31,21 +31,21 @@ const templates: Record<string, object> = {
   kubernetes: { Host: 'https://10.0.0.1:6443', CACert: '-----BEGIN CERTIFICATE-----\n…', ServiceAccountJWT: '…' },
 };
 
-const pretty = (v: unknown) => JSON.stringify(v, null, 2);
+const formatJSON = (v: unknown) => JSON.stringify(v, null, 2);
 
-const editMethod = async (old?: AuthMethod) => {
-  const full = old && (await get<AuthMethod>(path`acl/auth-method/${old.Name}`));
-  await dialog(old ? `Change the auth method ${plain(old.Name)}` : 'New auth method', close => (
-    <MethodForm old={full} close={() => close()} />
+const editAuthMethod = async (old?: AuthMethod) => {
+  const full = old && (await get<AuthMethod>(encodePath`acl/auth-method/${old.Name}`));
+  await showDialog(old ? `Change the auth method ${escapeInvisible(old.Name)}` : 'New auth method', close => (
+    <AuthMethodForm old={full} close={() => close()} />
   ));
 };
 
-function MethodForm({ old, close }: { old?: AuthMethod; close: () => void }) {
+function AuthMethodForm({ old, close }: { old?: AuthMethod; close: () => void }) {
   const name = useSignal(old?.Name ?? '');
   const type = useSignal(old?.Type ?? 'jwt');
-  const about = useSignal(old?.Description ?? '');
+  const description = useSignal(old?.Description ?? '');
   const ttl = useSignal(old?.MaxTokenTTL ?? '');
-  const config = useSignal(pretty(old?.Config ?? templates.jwt));
+  const config = useSignal(formatJSON(old?.Config ?? templates.jwt));
   const submit = async () => {
     let settings: unknown;
     try {
@@ -56,35 +56,35 @@ function MethodForm({ old, close }: { old?: AuthMethod; close: () => void }) {
     const body = {
       Name: name.value.trim(),
       Type: type.value,
-      Description: about.value,
+      Description: description.value,
       MaxTokenTTL: ttl.value.trim() || '0s',
       Config: settings,
       DisplayName: old?.DisplayName,
       TokenLocality: old?.TokenLocality,
     };
-    if (old) await unchanged(path`acl/auth-method/${old.Name}`, old);
+    if (old) await assertUnmodified(encodePath`acl/auth-method/${old.Name}`, old);
     else if (
-      await get(path`acl/auth-method/${body.Name}`).then(
+      await get(encodePath`acl/auth-method/${body.Name}`).then(
         () => true,
         () => false,
       )
     )
       throw new Error('There is an auth method with this name.');
-    await put(old ? path`acl/auth-method/${old.Name}` : 'acl/auth-method', body);
+    await put(old ? encodePath`acl/auth-method/${old.Name}` : 'acl/auth-method', body);
     close();
-    say(old ? 'Auth method changed' : 'Auth method created. It gives no rights before it has a binding rule');
-    if (!old) void go(link('acls', 'auth-methods', body.Name));
+    showToast(old ? 'Auth method changed' : 'Auth method created. It gives no rights before it has a binding rule');
+    if (!old) void navigate(screenURL('acls', 'auth-methods', body.Name));
   };
   return (
-    <Form act={old ? 'Save' : 'Create'} submit={submit} cancel={close} wide>
-      {!old && <Field label="Name" of={name} required autoFocus />}
+    <Form submitLabel={old ? 'Save' : 'Create'} onSubmit={submit} onCancel={close} wide>
+      {!old && <TextField label="Name" model={name} required autoFocus />}
       {!old && (
         <label>
           Type
           <select
             value={type.value}
             onChange={e => {
-              if (config.value === pretty(templates[type.value])) config.value = pretty(templates[e.currentTarget.value]);
+              if (config.value === formatJSON(templates[type.value])) config.value = formatJSON(templates[e.currentTarget.value]);
               type.value = e.currentTarget.value;
             }}>
             {Object.keys(templates).map(t => (
@@ -93,65 +93,65 @@ function MethodForm({ old, close }: { old?: AuthMethod; close: () => void }) {
           </select>
         </label>
       )}
-      <Field label="Description" of={about} />
-      <Field label="Longest time of a login" of={ttl} placeholder="no end" hint="A time such as 1h" />
-      <Text label="Settings" of={config} rows={12} hint="JSON, with the names of Consul’s documentation" />
+      <TextField label="Description" model={description} />
+      <TextField label="Longest time of a login" model={ttl} placeholder="no end" hint="A time such as 1h" />
+      <TextArea label="Settings" model={config} rows={12} hint="JSON, with the names of Consul’s documentation" />
     </Form>
   );
 }
 
-function methodActs([one, ...others]: AuthMethod[], gone?: () => void): Act[] {
+function authMethodOperations([one, ...others]: AuthMethod[], onDeleted?: () => void): Operation[] {
   if (!one || others.length > 0) return [];
   return [
-    { action: 'edit', label: 'Change', needs: writesACL, run: () => editMethod(one) },
+    { action: 'edit', label: 'Change', permissions: aclWritePermissions, run: () => editAuthMethod(one) },
     {
       action: 'delete',
       label: 'Delete…',
-      needs: writesACL,
+      permissions: aclWritePermissions,
       async run() {
-        const sure = await ask({
-          title: `Delete the auth method ${plain(one.Name)}?`,
+        const confirmed = await confirmDialog({
+          title: `Delete the auth method ${escapeInvisible(one.Name)}?`,
           text: 'Its binding rules and all tokens that logins with it created are deleted, too.',
-          command: `ctl acl auth-method delete -name ${arg(one.Name)}`,
-          act: 'Delete',
+          command: `ctl acl auth-method delete -name ${shellQuote(one.Name)}`,
+          confirmLabel: 'Delete',
         });
-        if (!sure) return;
-        await del(path`acl/auth-method/${one.Name}`);
-        say('Auth method deleted');
-        gone?.();
+        if (!confirmed) return;
+        await del(encodePath`acl/auth-method/${one.Name}`);
+        showToast('Auth method deleted');
+        onDeleted?.();
       },
     },
   ];
 }
 
-export default function Methods() {
-  const add: Act[] = [{ action: 'new', label: 'New auth method', needs: writesACL, run: () => editMethod() }];
-  useActs(add);
+export default function AuthMethods() {
+  const add: Operation[] = [{ action: 'new', label: 'New auth method', permissions: aclWritePermissions, run: () => editAuthMethod() }];
+  useOperations(add);
   return (
     <Table
       label="auth methods"
-      of={useQuery<AuthMethod>('acl/auth-methods', m => m.Name)}
+      source={useQuery<AuthMethod>('acl/auth-methods', m => m.Name)}
       columns={columns}
-      href={m => link('acls', 'auth-methods', m.Name)}
-      acts={methodActs}
-      tools={<Buttons acts={add} />}
-      none="There are no auth methods. With one, people and programs log in with a token of another system."
+      href={m => screenURL('acls', 'auth-methods', m.Name)}
+      operations={authMethodOperations}
+      toolbar={<OperationButtons operations={add} />}
+      emptyText="There are no auth methods. With one, people and programs log in with a token of another system."
     />
   );
 }
 
 /** One auth method with its binding rules. */
-export function OneMethod({ args: [name = ''] }: { args: string[] }) {
-  const of = useQuery<AuthMethod>(
-    path`acl/auth-method/${name}`,
+export function AuthMethodScreen({ args: [name = ''] }: { args: string[] }) {
+  const query = useQuery<AuthMethod>(
+    encodePath`acl/auth-method/${name}`,
     m => m.Name,
     m => [m],
   );
-  const m = [...of.rows.value.values()][0];
+  const m = [...query.rows.value.values()][0];
   return (
     <>
-      <Notice of={of} none="This auth method does not exist, or no longer." />
-      {m && <Details m={m} />}
+      <LoadNotice source={query} emptyText="This auth method does not exist, or no longer." />
+      {m && <AuthMethodDetails m={m} />}
     </>
   );
 }
@@ -162,20 +162,20 @@ const ruleColumns: Column<BindingRule>[] = [
   { title: 'Description', text: r => r.Description, width: 'minmax(12ch, 1fr)' },
 ];
 
-function Details({ m }: { m: AuthMethod }) {
-  const acts = methodActs([m], () => void go(link('acls', 'auth-methods')));
-  const add: Act[] = [{ action: 'new', label: 'New binding rule', needs: writesACL, run: () => editRule(m.Name) }];
-  useActs([...acts, ...add]);
+function AuthMethodDetails({ m }: { m: AuthMethod }) {
+  const operations = authMethodOperations([m], () => void navigate(screenURL('acls', 'auth-methods')));
+  const add: Operation[] = [{ action: 'new', label: 'New binding rule', permissions: aclWritePermissions, run: () => editBindingRule(m.Name) }];
+  useOperations([...operations, ...add]);
   return (
     <>
       <header class="title">
-        <h1>{plain(m.Name)}</h1>
-        <Buttons acts={acts} />
+        <h1>{escapeInvisible(m.Name)}</h1>
+        <OperationButtons operations={operations} />
       </header>
-      <Facts
-        of={[
+      <PropertyList
+        items={[
           ['Type', m.Type],
-          ['Description', m.Description && plain(m.Description)],
+          ['Description', m.Description && escapeInvisible(m.Description)],
           ['Longest login', m.MaxTokenTTL ?? 'no end'],
           ['Tokens are valid in', m.TokenLocality === 'global' ? 'all datacenters' : 'this datacenter'],
         ]}
@@ -183,47 +183,47 @@ function Details({ m }: { m: AuthMethod }) {
       <h2>Binding rules</h2>
       <Table
         label="binding rules"
-        of={useQuery<BindingRule>(`acl/binding-rules?authmethod=${encodeURIComponent(m.Name)}`, r => r.ID)}
+        source={useQuery<BindingRule>(`acl/binding-rules?authmethod=${encodeURIComponent(m.Name)}`, r => r.ID)}
         columns={ruleColumns}
-        acts={ruleActs}
-        tools={<Buttons acts={add} />}
-        none="There are none: logins are refused."
+        operations={bindingRuleOperations}
+        toolbar={<OperationButtons operations={add} />}
+        emptyText="There are none: logins are refused."
       />
       <h2>Settings</h2>
-      <pre class="text">{plain(pretty(m.Config))}</pre>
+      <pre class="text">{escapeInvisible(formatJSON(m.Config))}</pre>
     </>
   );
 }
 
-const editRule = (method: string, old?: BindingRule) =>
-  dialog(old ? 'Change the binding rule' : 'New binding rule', close => <RuleForm method={method} old={old} close={() => close()} />);
+const editBindingRule = (method: string, old?: BindingRule) =>
+  showDialog(old ? 'Change the binding rule' : 'New binding rule', close => <BindingRuleForm method={method} old={old} close={() => close()} />);
 
-function RuleForm({ method, old, close }: { method: string; old?: BindingRule; close: () => void }) {
+function BindingRuleForm({ method, old, close }: { method: string; old?: BindingRule; close: () => void }) {
   const selector = useSignal(old?.Selector ?? '');
   const type = useSignal(old?.BindType ?? 'role');
   const name = useSignal(old?.BindName ?? '');
-  const about = useSignal(old?.Description ?? '');
+  const description = useSignal(old?.Description ?? '');
   const submit = async () => {
     const body = {
       AuthMethod: method,
       Selector: selector.value,
       BindType: type.value,
       BindName: name.value.trim(),
-      Description: about.value,
+      Description: description.value,
     };
     if (old) {
-      const at = path`acl/binding-rule/${old.ID}`;
-      await unchanged(at, old);
+      const at = encodePath`acl/binding-rule/${old.ID}`;
+      await assertUnmodified(at, old);
       await put(at, { ...old, ...body });
     } else await put('acl/binding-rule', body);
     close();
-    say(old ? 'Binding rule changed' : 'Binding rule created');
+    showToast(old ? 'Binding rule changed' : 'Binding rule created');
   };
   return (
-    <Form act={old ? 'Save' : 'Create'} submit={submit} cancel={close}>
-      <Field
+    <Form submitLabel={old ? 'Save' : 'Create'} onSubmit={submit} onCancel={close}>
+      <TextField
         label="For logins with"
-        of={selector}
+        model={selector}
         placeholder="all"
         hint={
           <>
@@ -232,10 +232,10 @@ function RuleForm({ method, old, close }: { method: string; old?: BindingRule; c
         }
         autoFocus
       />
-      <Choice label="Gives" of={type} words={['role', 'policy', 'service', 'node', 'templated-policy']} />
-      <Field
+      <SelectField label="Gives" model={type} options={['role', 'policy', 'service', 'node', 'templated-policy']} />
+      <TextField
         label="Name"
-        of={name}
+        model={name}
         required
         hint={
           <>
@@ -243,22 +243,22 @@ function RuleForm({ method, old, close }: { method: string; old?: BindingRule; c
           </>
         }
       />
-      <Field label="Description" of={about} />
+      <TextField label="Description" model={description} />
     </Form>
   );
 }
 
-function ruleActs([one, ...others]: BindingRule[]): Act[] {
+function bindingRuleOperations([one, ...others]: BindingRule[]): Operation[] {
   if (!one || others.length > 0) return [];
   return [
-    { action: 'edit', label: 'Change rule', needs: writesACL, run: () => editRule(one.AuthMethod, one) },
+    { action: 'edit', label: 'Change rule', permissions: aclWritePermissions, run: () => editBindingRule(one.AuthMethod, one) },
     {
       action: 'delete',
       label: 'Delete rule',
-      needs: writesACL,
+      permissions: aclWritePermissions,
       async run() {
-        await del(path`acl/binding-rule/${one.ID}`);
-        say('Binding rule deleted', { undo: () => put('acl/binding-rule', { ...one, ID: undefined }) });
+        await del(encodePath`acl/binding-rule/${one.ID}`);
+        showToast('Binding rule deleted', { undo: () => put('acl/binding-rule', { ...one, ID: undefined }) });
       },
     },
   ];

@@ -1,58 +1,58 @@
 // One policy, its rules, and who has it.
 import { useEffect, useState } from 'preact/hooks';
 import type { Policy } from '../../acl/objects.ts';
-import { path } from '../../api/http.ts';
+import { encodePath } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { Buttons, useActs } from '../../ui/acts.tsx';
-import { Notice } from '../../ui/notice.tsx';
-import { go, link } from '../../ui/router.ts';
-import { useName } from '../../ui/screen.ts';
-import { Facts, plain } from '../../ui/words.tsx';
-import { policyActs, usersOf } from './policies.tsx';
+import { OperationButtons, useOperations } from '../../ui/acts.tsx';
+import { LoadNotice } from '../../ui/notice.tsx';
+import { navigate, screenURL } from '../../ui/router.ts';
+import { useObjectName } from '../../ui/screen.ts';
+import { PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { policyOperations, fetchReferrers } from './policies.tsx';
 
-export default function OnePolicy({ args: [id = ''] }: { args: string[] }) {
-  const of = useQuery<Policy>(
-    path`acl/policy/${id}`,
+export default function PolicyScreen({ args: [id = ''] }: { args: string[] }) {
+  const query = useQuery<Policy>(
+    encodePath`acl/policy/${id}`,
     p => p.ID,
     p => [p],
   );
-  const p = of.rows.value.get(id);
+  const p = query.rows.value.get(id);
   return (
     <>
-      <Notice of={of} none="This policy does not exist, or no longer." />
-      {p && <Details p={p} />}
+      <LoadNotice source={query} emptyText="This policy does not exist, or no longer." />
+      {p && <PolicyDetails p={p} />}
     </>
   );
 }
 
-function Details({ p }: { p: Policy }) {
-  const acts = policyActs([p], () => void go(link('acls', 'policies')));
-  useActs(acts);
-  useName(p.Name);
+function PolicyDetails({ p }: { p: Policy }) {
+  const operations = policyOperations([p], () => void navigate(screenURL('acls', 'policies')));
+  useOperations(operations);
+  useObjectName(p.Name);
   return (
     <>
       <header class="title">
-        <h1>{plain(p.Name)}</h1>
-        <Buttons acts={acts} />
+        <h1>{escapeInvisible(p.Name)}</h1>
+        <OperationButtons operations={operations} />
       </header>
-      <Facts
-        of={[
-          ['Description', plain(p.Description)],
-          ['Valid in', plain((p.Datacenters ?? []).join(', ')) || 'all datacenters'],
+      <PropertyList
+        items={[
+          ['Description', escapeInvisible(p.Description)],
+          ['Valid in', escapeInvisible((p.Datacenters ?? []).join(', ')) || 'all datacenters'],
           ['ID', <code>{p.ID}</code>],
         ]}
       />
       <h2>Rules</h2>
-      <pre class="text">{plain((p.Rules ?? '').trim()) || 'no rules'}</pre>
-      <Users query={{ policy: p.ID }} />
+      <pre class="text">{escapeInvisible((p.Rules ?? '').trim()) || 'no rules'}</pre>
+      <UsedBy query={{ policy: p.ID }} />
     </>
   );
 }
 
 /** Who has a policy or role. */
-export function Users({ query }: { query: { policy?: string; role?: string } }) {
+export function UsedBy({ query }: { query: { policy?: string; role?: string } }) {
   const [users, set] = useState<string[]>();
-  useEffect(() => void usersOf(query).then(set, () => set(undefined)), [query.policy, query.role]);
+  useEffect(() => void fetchReferrers(query).then(set, () => set(undefined)), [query.policy, query.role]);
   return (
     users && (
       <>
@@ -62,7 +62,7 @@ export function Users({ query }: { query: { policy?: string; role?: string } }) 
         ) : (
           <ul class="plain">
             {users.map(u => (
-              <li key={u}>{plain(u)}</li>
+              <li key={u}>{escapeInvisible(u)}</li>
             ))}
           </ul>
         )}

@@ -1,34 +1,34 @@
 // One role, and who has it.
 import type { Role } from '../../acl/objects.ts';
-import { path } from '../../api/http.ts';
+import { encodePath } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { Buttons, useActs } from '../../ui/acts.tsx';
-import { Notice } from '../../ui/notice.tsx';
-import { go, link } from '../../ui/router.ts';
-import { useName } from '../../ui/screen.ts';
-import { Facts, plain } from '../../ui/words.tsx';
-import { Users } from './policy.tsx';
-import { roleActs } from './roles.tsx';
+import { OperationButtons, useOperations } from '../../ui/acts.tsx';
+import { LoadNotice } from '../../ui/notice.tsx';
+import { navigate, screenURL } from '../../ui/router.ts';
+import { useObjectName } from '../../ui/screen.ts';
+import { PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { UsedBy } from './policy.tsx';
+import { roleOperations } from './roles.tsx';
 
-export default function OneRole({ args: [id = ''] }: { args: string[] }) {
-  const of = useQuery<Role>(
-    path`acl/role/${id}`,
+export default function RoleScreen({ args: [id = ''] }: { args: string[] }) {
+  const query = useQuery<Role>(
+    encodePath`acl/role/${id}`,
     r => r.ID,
     r => [r],
   );
-  const r = of.rows.value.get(id);
+  const r = query.rows.value.get(id);
   return (
     <>
-      <Notice of={of} none="This role does not exist, or no longer." />
-      {r && <Details r={r} />}
+      <LoadNotice source={query} emptyText="This role does not exist, or no longer." />
+      {r && <RoleDetails r={r} />}
     </>
   );
 }
 
-function Details({ r }: { r: Role }) {
-  const acts = roleActs([r], () => void go(link('acls', 'roles')));
-  useActs(acts);
-  useName(r.Name);
+function RoleDetails({ r }: { r: Role }) {
+  const operations = roleOperations([r], () => void navigate(screenURL('acls', 'roles')));
+  useOperations(operations);
+  useObjectName(r.Name);
   const identities = [
     ...(r.ServiceIdentities ?? []).map(s => `service ${s.ServiceName}`),
     ...(r.NodeIdentities ?? []).map(n => `node ${n.NodeName} in ${n.Datacenter}`),
@@ -37,12 +37,12 @@ function Details({ r }: { r: Role }) {
   return (
     <>
       <header class="title">
-        <h1>{plain(r.Name)}</h1>
-        <Buttons acts={acts} />
+        <h1>{escapeInvisible(r.Name)}</h1>
+        <OperationButtons operations={operations} />
       </header>
-      <Facts
-        of={[
-          ['Description', plain(r.Description)],
+      <PropertyList
+        items={[
+          ['Description', escapeInvisible(r.Description)],
           ['ID', <code>{r.ID}</code>],
         ]}
       />
@@ -51,14 +51,14 @@ function Details({ r }: { r: Role }) {
       <ul class="plain">
         {(r.Policies ?? []).map(p => (
           <li key={p.ID}>
-            policy <a href={link('acls', 'policies', p.ID!)}>{plain(p.Name ?? p.ID!)}</a>
+            policy <a href={screenURL('acls', 'policies', p.ID!)}>{escapeInvisible(p.Name ?? p.ID!)}</a>
           </li>
         ))}
         {identities.map(i => (
-          <li key={i}>{plain(i)}</li>
+          <li key={i}>{escapeInvisible(i)}</li>
         ))}
       </ul>
-      <Users query={{ role: r.ID }} />
+      <UsedBy query={{ role: r.ID }} />
     </>
   );
 }

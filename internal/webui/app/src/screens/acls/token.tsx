@@ -1,91 +1,91 @@
 // One token: what it may do, and from where it has its rights.
 import { useSignal } from '@preact/signals';
 import { grantNames, tokenTitle, type Policy, type Token } from '../../acl/objects.ts';
-import { path } from '../../api/http.ts';
+import { encodePath } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { Buttons, useActs } from '../../ui/acts.tsx';
-import { Notice } from '../../ui/notice.tsx';
-import { link, withQuery } from '../../ui/router.ts';
-import { useName } from '../../ui/screen.ts';
-import { Ago, Facts, plain } from '../../ui/words.tsx';
-import { copy } from '../../ui/toast.tsx';
-import { Expires, tokenActs, toTokens } from './tokens.tsx';
+import { OperationButtons, useOperations } from '../../ui/acts.tsx';
+import { LoadNotice } from '../../ui/notice.tsx';
+import { screenURL, withQuery } from '../../ui/router.ts';
+import { useObjectName } from '../../ui/screen.ts';
+import { TimeAgo, PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { copyToClipboard } from '../../ui/toast.tsx';
+import { TokenExpiry, tokenOperations, navigateToTokens } from './tokens.tsx';
 
-interface Expanded extends Token {
+interface ExpandedToken extends Token {
   ExpandedPolicies: Policy[] | null;
   AgentACLDefaultPolicy: string;
 }
 
-export default function OneToken({ args: [id = ''] }: { args: string[] }) {
-  const of = useQuery<Expanded>(
-    path`acl/token/${id}` + '?expanded',
+export default function TokenScreen({ args: [id = ''] }: { args: string[] }) {
+  const query = useQuery<ExpandedToken>(
+    encodePath`acl/token/${id}` + '?expanded',
     t => t.AccessorID,
     t => [t],
   );
-  const t = of.rows.value.get(id);
+  const t = query.rows.value.get(id);
   return (
     <>
-      <Notice of={of} none="This token does not exist, or no longer." />
-      {t && <Details t={t} />}
+      <LoadNotice source={query} emptyText="This token does not exist, or no longer." />
+      {t && <TokenDetails t={t} />}
     </>
   );
 }
 
-function Details({ t }: { t: Expanded }) {
-  const acts = tokenActs([t], toTokens);
-  const shown = useSignal(false);
+function TokenDetails({ t }: { t: ExpandedToken }) {
+  const operations = tokenOperations([t], navigateToTokens);
+  const secretVisible = useSignal(false);
   const policies = t.ExpandedPolicies ?? [];
-  useActs(acts);
-  useName(tokenTitle(t));
+  useOperations(operations);
+  useObjectName(tokenTitle(t));
   return (
     <>
       <header class="title">
-        <h1>{plain(tokenTitle(t))}</h1>
-        <Buttons acts={acts} />
+        <h1>{escapeInvisible(tokenTitle(t))}</h1>
+        <OperationButtons operations={operations} />
       </header>
-      <Facts
-        of={[
+      <PropertyList
+        items={[
           ['Accessor ID', <code>{t.AccessorID}</code>],
           [
             'Secret',
             t.SecretID === '<hidden>' ? (
               'only shown to those who may write tokens'
-            ) : shown.value ? (
+            ) : secretVisible.value ? (
               <code>{t.SecretID}</code>
             ) : (
-              <button type="button" onClick={() => (shown.value = true)}>
+              <button type="button" onClick={() => (secretVisible.value = true)}>
                 Show
               </button>
             ),
           ],
-          ['Rights from', plain(grantNames(t).join(', ')) || 'nothing'],
-          ['Expires', <Expires of={t} />],
-          ['Created', <Ago at={t.CreateTime} />],
-          ['Logged in with', t.AuthMethod && plain(t.AuthMethod)],
+          ['Rights from', escapeInvisible(grantNames(t).join(', ')) || 'nothing'],
+          ['Expires', <TokenExpiry token={t} />],
+          ['Created', <TimeAgo at={t.CreateTime} />],
+          ['Logged in with', t.AuthMethod && escapeInvisible(t.AuthMethod)],
           ['Valid in', t.Local ? 'this datacenter' : 'all datacenters'],
         ]}
       />
-      {shown.value && (
+      {secretVisible.value && (
         <p>
-          <button type="button" onClick={() => void copy(t.SecretID!)}>
+          <button type="button" onClick={() => void copyToClipboard(t.SecretID!)}>
             Copy the secret
           </button>
         </p>
       )}
       <p>
-        <a href={withQuery(link('acls', 'check'), { accessor: t.AccessorID })}>What may it do?</a>
+        <a href={withQuery(screenURL('acls', 'check'), { accessor: t.AccessorID })}>What may it do?</a>
       </p>
       <h2>Rules</h2>
       {policies.map(p => (
         <section key={p.Name}>
           <h3>
             {p.Name.startsWith('synthetic-policy-') ? (
-              plain(p.Description.replace('synthetic policy for ', ''))
+              escapeInvisible(p.Description.replace('synthetic policy for ', ''))
             ) : (
-              <a href={link('acls', 'policies', p.ID)}>{plain(p.Name)}</a>
+              <a href={screenURL('acls', 'policies', p.ID)}>{escapeInvisible(p.Name)}</a>
             )}
           </h3>
-          <pre class="text">{plain((p.Rules ?? '').trim()) || 'no rules'}</pre>
+          <pre class="text">{escapeInvisible((p.Rules ?? '').trim()) || 'no rules'}</pre>
         </section>
       ))}
       <p class="quiet">

@@ -1,20 +1,20 @@
 // One configuration entry: a document that the servers check while it is typed.
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { type Failure, post, put } from '../../api/http.ts';
+import { type APIError, post, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
 import type { Uint } from '../../api/types.ts';
-import { documentOf, kinds, needsOf, newDocument, sameEntry, withLine, type Entry } from '../../config/entry.ts';
-import { Conflict } from '../../kv/conflict.tsx';
-import { check } from '../../kv/format.ts';
-import { Buttons, useActs, type Act } from '../../ui/acts.tsx';
-import { ask } from '../../ui/dialog.tsx';
-import { Lines } from '../../ui/lines.tsx';
-import { Notice } from '../../ui/notice.tsx';
-import { go, guard, link, place } from '../../ui/router.ts';
-import { storage, store } from '../../ui/storage.ts';
-import { say } from '../../ui/toast.tsx';
-import { Facts, plain } from '../../ui/words.tsx';
-import { remove } from './config.tsx';
+import { formatEntry, entryKinds, entryWritePermissions, newEntryDocument, assertSameEntry, addLineNumber, type ConfigEntry } from '../../config/entry.ts';
+import { ConflictResolver } from '../../kv/conflict.tsx';
+import { checkSyntax } from '../../kv/format.ts';
+import { OperationButtons, useOperations, type Operation } from '../../ui/acts.tsx';
+import { confirmDialog } from '../../ui/dialog.tsx';
+import { CodeEditor } from '../../ui/lines.tsx';
+import { LoadNotice } from '../../ui/notice.tsx';
+import { navigate, addNavigationGuard, screenURL, route } from '../../ui/router.ts';
+import { getStorage, setStorageItem } from '../../ui/storage.ts';
+import { showToast } from '../../ui/toast.tsx';
+import { PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { deleteEntry } from './config.tsx';
 
 /** An unsaved document, with the version that it began with; index 0 is a new entry. */
 interface Draft {
@@ -23,110 +23,110 @@ interface Draft {
   index: Uint;
 }
 
-const nameOf = (kind: string, name: string) => `ctl-drafts ${JSON.stringify([place.peek().dc, kind, name])}`;
+const draftStorageKey = (kind: string, name: string) => `ctl-drafts ${JSON.stringify([route.peek().dc, kind, name])}`;
 
-function stored(at: string): Draft | undefined {
-  const text = storage('sessionStorage')?.getItem(at);
+function loadDraft(storageKey: string): Draft | undefined {
+  const text = getStorage('sessionStorage')?.getItem(storageKey);
   if (!text) return undefined;
   const d = JSON.parse(text) as Draft;
   return { ...d, index: BigInt(d.index) };
 }
 
-function keep(at: string, d: Draft | undefined): void {
-  store('sessionStorage', at, d && JSON.stringify({ ...d, index: String(d.index) }));
+function storeDraft(storageKey: string, d: Draft | undefined): void {
+  setStorageItem('sessionStorage', storageKey, d && JSON.stringify({ ...d, index: String(d.index) }));
 }
 
-const pause = 300; // ms without a key after which the servers check the document
+const validateDelayMs = 300; // ms without a key after which the servers check the document
 
 /** What is wrong with a document, or '': found here, or by the servers, which also know the other entries. */
-async function faultOf(text: string, kind: string, name: string): Promise<string> {
-  const fault = check('JSON', text);
-  if (fault) return `Line ${fault.line}, column ${fault.column}: ${fault.text}`;
+async function validateEntry(text: string, kind: string, name: string): Promise<string> {
+  const error = checkSyntax('JSON', text);
+  if (error) return `Line ${error.line}, column ${error.column}: ${error.text}`;
   try {
-    sameEntry(text, kind, name);
+    assertSameEntry(text, kind, name);
     await post('ctl/config/check', text);
   } catch (e) {
     // Without this path, on servers of an older version, the write itself reports what is wrong.
-    if ((e as Failure).status !== 404 && (e as Failure).status !== 0)
-      return withLine((e as Error).message.replace(/^Request decoding failed: (1 error occurred:\s*\* )?/, ''), text);
+    if ((e as APIError).status !== 404 && (e as APIError).status !== 0)
+      return addLineNumber((e as Error).message.replace(/^Request decoding failed: (1 error occurred:\s*\* )?/, ''), text);
   }
   return '';
 }
 
 /** What is wrong with the document as it is typed. */
-function useCheck(text: string | undefined, kind: string, name: string): string {
+function useEntryValidation(text: string | undefined, kind: string, name: string): string {
   const [problem, set] = useState('');
   useEffect(() => {
     if (text === undefined) return set('');
     let current = true;
     const timer = setTimeout(async () => {
-      const found = await faultOf(text, kind, name);
+      const found = await validateEntry(text, kind, name);
       if (current) set(found);
-    }, pause);
+    }, validateDelayMs);
     return () => (clearTimeout(timer), (current = false));
   }, [text, kind, name]);
   return problem;
 }
 
-export default function OneEntry({ args: [kind = '', name = ''] }: { args: string[] }) {
-  const live = useQuery<Entry>(`config/${encodeURIComponent(kind)}`, e => e.Name.toLowerCase());
-  const now = live.rows.value.get(name.toLowerCase());
-  const known = live.state.value.kind === 'live' || !!now;
-  const at = nameOf(kind, name);
-  const [draft, setDraft] = useState<Draft | undefined>(() => stored(at));
+export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { args: string[] }) {
+  const live = useQuery<ConfigEntry>(`config/${encodeURIComponent(kind)}`, e => e.Name.toLowerCase());
+  const entry = live.rows.value.get(name.toLowerCase());
+  const loaded = live.state.value.kind === 'live' || !!entry;
+  const storageKey = draftStorageKey(kind, name);
+  const [draft, setDraft] = useState<Draft | undefined>(() => loadDraft(storageKey));
   const [merging, setMerging] = useState(false);
-  const current = now ? documentOf(now) : '';
+  const current = entry ? formatEntry(entry) : '';
   const unsaved = !!draft && draft.text !== draft.base;
-  const change = (d: Draft | undefined) => (setDraft(d), keep(at, d));
+  const change = (d: Draft | undefined) => (setDraft(d), storeDraft(storageKey, d));
   // A new entry is edited at once.
   useEffect(() => {
-    if (known && !now && !draft && kinds[kind]) setDraft({ text: newDocument(kind, name), base: '', index: 0 });
-  }, [known, !now]);
-  const typed = unsaved && draft.text !== newDocument(kind, name);
+    if (loaded && !entry && !draft && entryKinds[kind]) setDraft({ text: newEntryDocument(kind, name), base: '', index: 0 });
+  }, [loaded, !entry]);
+  const typed = unsaved && draft.text !== newEntryDocument(kind, name);
   const latest = useRef(typed);
   latest.current = typed;
-  useEffect(() => guard({
+  useEffect(() => addNavigationGuard({
     hasUnsavedChanges: () => latest.current,
-    confirmLeave: () => ask({ title: 'Leave this page?', text: `You would lose the changes of ${kind} ${plain(name)}.`, act: 'Leave' }),
+    confirmLeave: () => confirmDialog({ title: 'Leave this page?', text: `You would lose the changes of ${kind} ${escapeInvisible(name)}.`, confirmLabel: 'Leave' }),
   }), [kind, name]);
-  const problem = useCheck(unsaved ? draft.text : undefined, kind, name);
-  const changed = !!draft && BigInt(draft.index) !== BigInt(now?.ModifyIndex ?? 0) && draft.base !== current;
+  const problem = useEntryValidation(unsaved ? draft.text : undefined, kind, name);
+  const changed = !!draft && BigInt(draft.index) !== BigInt(entry?.ModifyIndex ?? 0) && draft.base !== current;
 
   const save = async () => {
     if (!draft || !unsaved) return;
-    const fault = await faultOf(draft.text, kind, name);
-    if (fault) throw new Error(fault);
+    const error = await validateEntry(draft.text, kind, name);
+    if (error) throw new Error(error);
     if (!(await put('config', draft.text, { query: { cas: String(draft.index) } }))) return setMerging(true);
     change(undefined);
-    say('Entry written');
+    showToast('Entry written');
   };
-  const edit: Act = {
+  const edit: Operation = {
     action: 'edit',
     label: 'Edit',
-    needs: needsOf(kind, name),
-    run: () => change({ text: current, base: current, index: now!.ModifyIndex }),
+    permissions: entryWritePermissions(kind, name),
+    run: () => change({ text: current, base: current, index: entry!.ModifyIndex }),
   };
   const close = useRef<HTMLButtonElement>(null);
   const discard = () => {
     change(undefined);
     setMerging(false);
-    if (typed) say('Changes discarded', { undo: () => (keep(at, draft), now ? setDraft(draft) : go(link('config', kind, name))) });
-    if (!now) void go(link('config'), { force: true });
+    if (typed) showToast('Changes discarded', { undo: () => (storeDraft(storageKey, draft), entry ? setDraft(draft) : navigate(screenURL('config', kind, name))) });
+    if (!entry) void navigate(screenURL('config'), { force: true });
   };
-  const acts: Act[] = draft
-    ? [{ action: 'save', label: 'Save', needs: needsOf(kind, name), blocked: merging ? 'choose a version first' : unsaved ? '' : 'nothing has changed', run: save }]
-    : now && kinds[kind]
-      ? [edit, { action: 'delete', label: 'Delete…', needs: needsOf(kind, name), run: () => remove(now, () => void go(link('config'))) }]
+  const operations: Operation[] = draft
+    ? [{ action: 'save', label: 'Save', permissions: entryWritePermissions(kind, name), disabledReason: merging ? 'choose a version first' : unsaved ? '' : 'nothing has changed', run: save }]
+    : entry && entryKinds[kind]
+      ? [edit, { action: 'delete', label: 'Delete…', permissions: entryWritePermissions(kind, name), run: () => deleteEntry(entry, () => void navigate(screenURL('config'))) }]
       : [];
-  useActs(acts);
+  useOperations(operations);
   return (
     <>
       <header class="title">
         <h1>
-          {kind} {plain(name)}
+          {kind} {escapeInvisible(name)}
         </h1>
         <span class="buttons">
-          <Buttons acts={acts} />
+          <OperationButtons operations={operations} />
           {draft && (
             <button type="button" ref={close} onClick={discard}>
               {typed ? 'Discard' : 'Close'}
@@ -134,16 +134,16 @@ export default function OneEntry({ args: [kind = '', name = ''] }: { args: strin
           )}
         </span>
       </header>
-      <Notice of={live} />
-      {known && !now && !kinds[kind] && (
+      <LoadNotice source={live} />
+      {loaded && !entry && !entryKinds[kind] && (
         <p class="notice">
-          There is no such entry. <a href={link('config')}>All entries</a>
+          There is no such entry. <a href={screenURL('config')}>All entries</a>
         </p>
       )}
-      {kinds[kind] && (
+      {entryKinds[kind] && (
         <p class="quiet">
-          {kinds[kind].use[0]!.toUpperCase() + kinds[kind].use.slice(1)}
-          {!now && known && '. It does not exist yet'}.
+          {entryKinds[kind].purpose[0]!.toUpperCase() + entryKinds[kind].purpose.slice(1)}
+          {!entry && loaded && '. It does not exist yet'}.
         </p>
       )}
       {changed && !merging && (
@@ -155,28 +155,28 @@ export default function OneEntry({ args: [kind = '', name = ''] }: { args: strin
         </p>
       )}
       {draft && merging ? (
-        <Conflict
+        <ConflictResolver
           base={draft.base}
           theirs={current}
           mine={draft.text}
-          choose={text => (change({ text, base: current, index: now?.ModifyIndex ?? 0 }), setMerging(false))}
+          onResolve={text => (change({ text, base: current, index: entry?.ModifyIndex ?? 0 }), setMerging(false))}
         />
       ) : draft ? (
         <>
-          <Lines label={`${kind} ${name}`} text={draft.text} change={text => change({ ...draft, text })}
-            leave={() => (typed ? close.current!.focus() : discard())} />
+          <CodeEditor label={`${kind} ${name}`} text={draft.text} onChange={text => change({ ...draft, text })}
+            onEscape={() => (typed ? close.current!.focus() : discard())} />
           <p class="problem" role="status">
-            {plain(problem)}
+            {escapeInvisible(problem)}
           </p>
         </>
       ) : (
-        now && <pre class="text">{plain(current)}</pre>
+        entry && <pre class="text">{escapeInvisible(current)}</pre>
       )}
-      {now && (
-        <Facts
-          of={[
-            ['Index', String(now.ModifyIndex)],
-            ['Created at index', String(now.CreateIndex)],
+      {entry && (
+        <PropertyList
+          items={[
+            ['Index', String(entry.ModifyIndex)],
+            ['Created at index', String(entry.CreateIndex)],
           ]}
         />
       )}

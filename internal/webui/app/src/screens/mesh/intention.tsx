@@ -1,14 +1,14 @@
 // Consul's addresses of intentions, which are in alerts and bookmarks.
 import { useEffect } from 'preact/hooks';
-import { go, link, withQuery } from '../../ui/router.ts';
+import { navigate, screenURL, withQuery } from '../../ui/router.ts';
 
 /** Leads from intentions/default:web:default:billing to the question about the two services. The names follow those of their namespaces, and in some versions of partitions. */
-export default function OneIntention({ args: [id = ''] }: { args: string[] }) {
+export default function RedirectToIntentionCheck({ args: [id = ''] }: { args: string[] }) {
   const names = id.split(':');
   const half = names.length / 2;
   useEffect(
     () =>
-      void go(withQuery(link('intentions'), { from: names[half - 1] ?? '', to: names.at(-1)! === id ? '' : names.at(-1)! }), {
+      void navigate(withQuery(screenURL('intentions'), { from: names[half - 1] ?? '', to: names.at(-1)! === id ? '' : names.at(-1)! }), {
         replace: true,
       }),
     [id],
@@ -17,7 +17,7 @@ export default function OneIntention({ args: [id = ''] }: { args: string[] }) {
 }
 
 /** Leads from services/web/intentions, topology and routing to the calls of the service. */
-export function ServiceCalls({ args: [name = ''] }: { args: string[] }) {
-  useEffect(() => void go(link('services', name, 'calls'), { replace: true }), [name]);
+export function RedirectToTopology({ args: [name = ''] }: { args: string[] }) {
+  useEffect(() => void navigate(screenURL('services', name, 'calls'), { replace: true }), [name]);
   return null;
 }

@@ -2,52 +2,52 @@
 import { useSignal, type Signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { useQuery, useTopic } from '../../api/live.ts';
-import { del, get, path, put } from '../../api/http.ts';
-import { lacking, type Need } from '../../api/rights.ts';
+import { del, get, encodePath, put } from '../../api/http.ts';
+import { deniedPermissions, type Permission } from '../../api/rights.ts';
 import { token } from '../../api/session.ts';
 import {
-  allServices,
+  wildcard,
   byPrecedence,
-  sameSource,
-  sourceOf,
+  equalSources,
+  findSource,
   withSource,
   type Intention,
   type IntentionsEntry,
   type Source,
 } from '../../mesh/calls.ts';
-import { Buttons, useActs, type Act } from '../../ui/acts.tsx';
-import { dialog } from '../../ui/dialog.tsx';
-import { Choice, Field, Form } from '../../ui/form.tsx';
-import { link, param, setParams } from '../../ui/router.ts';
+import { OperationButtons, useOperations, type Operation } from '../../ui/acts.tsx';
+import { showDialog } from '../../ui/dialog.tsx';
+import { SelectField, TextField, Form } from '../../ui/form.tsx';
+import { screenURL, queryParam, setQueryParams } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
-import { say } from '../../ui/toast.tsx';
-import { args, plain } from '../../ui/words.tsx';
-import { Command } from '../../ui/commandline.tsx';
+import { showToast } from '../../ui/toast.tsx';
+import { formatPositionalArgs, escapeInvisible } from '../../ui/words.tsx';
+import { CopyableCommand } from '../../ui/commandline.tsx';
 
 /** The key of an intention. */
-const idOf = (i: Pick<Intention, 'SourceName' | 'SourcePeer' | 'DestinationName'>) =>
+const intentionID = (i: Pick<Intention, 'SourceName' | 'SourcePeer' | 'DestinationName'>) =>
   JSON.stringify([i.SourceName, i.SourcePeer ?? '', i.DestinationName]);
 
 /** A service in sentences and lists. */
-export const serviceName = (name: string, peer?: string): string =>
-  (name === allServices ? 'all services' : plain(name)) + (peer ? ` of ${plain(peer)}` : '');
+export const formatServiceName = (name: string, peer?: string): string =>
+  (name === wildcard ? 'all services' : escapeInvisible(name)) + (peer ? ` of ${escapeInvisible(peer)}` : '');
 
 type Decision = Pick<Intention, 'Action' | 'Permissions'>;
 
 /** The result of an intention as text; undefined is an unknown default. */
-function resultText(of: Decision | undefined): string {
-  const n = of?.Permissions?.length ?? 0;
+function formatDecision(decision: Decision | undefined): string {
+  const n = decision?.Permissions?.length ?? 0;
   if (n > 0) return n === 1 ? '1 permission' : `${n} permissions`;
-  return { allow: 'allowed', deny: 'denied', '': 'unknown' }[of?.Action ?? ''];
+  return { allow: 'allowed', deny: 'denied', '': 'unknown' }[decision?.Action ?? ''];
 }
 
 /** The result of an intention: sign, word and colour. */
-function Result({ of }: { of: Decision | undefined }) {
-  const kind = of?.Permissions?.length ? 'some' : (of?.Action ?? '');
-  const [sign, look] = { some: ['!', 'warning'], allow: ['✓', 'passing'], deny: ['✕', 'critical'], '': ['?', 'quiet'] }[kind];
+function DecisionBadge({ decision }: { decision: Decision | undefined }) {
+  const kind = decision?.Permissions?.length ? 'some' : (decision?.Action ?? '');
+  const [sign, className] = { some: ['!', 'warning'], allow: ['✓', 'passing'], deny: ['✕', 'critical'], '': ['?', 'quiet'] }[kind];
   return (
-    <span class={`state ${look}`}>
-      <i aria-hidden="true">{sign}</i> {resultText(of)}
+    <span class={`state ${className}`}>
+      <i aria-hidden="true">{sign}</i> {formatDecision(decision)}
     </span>
   );
 }
@@ -55,27 +55,27 @@ function Result({ of }: { of: Decision | undefined }) {
 const columns: Column<Intention>[] = [
   {
     title: 'From',
-    text: i => (i.SourceName === allServices ? 'all services *' : i.SourceName) + (i.SourcePeer ? ` of ${i.SourcePeer}` : ''),
-    cell: i => serviceName(i.SourceName, i.SourcePeer),
+    text: i => (i.SourceName === wildcard ? 'all services *' : i.SourceName) + (i.SourcePeer ? ` of ${i.SourcePeer}` : ''),
+    cell: i => formatServiceName(i.SourceName, i.SourcePeer),
     width: 'minmax(16ch, 1fr)',
   },
   {
     title: 'To',
-    text: i => (i.DestinationName === allServices ? 'all services *' : i.DestinationName),
-    cell: i => serviceName(i.DestinationName),
+    text: i => (i.DestinationName === wildcard ? 'all services *' : i.DestinationName),
+    cell: i => formatServiceName(i.DestinationName),
     width: 'minmax(16ch, 1fr)',
   },
-  { title: 'Calls', text: resultText, cell: i => <Result of={i} />, width: '15ch' },
+  { title: 'Calls', text: formatDecision, cell: i => <DecisionBadge decision={i} />, width: '15ch' },
   // The deciding ones first; equal ones in the agents' order.
-  { title: 'Precedence', text: i => String(i.Precedence), by: i => -i.Precedence, width: '11ch', right: true },
+  { title: 'Precedence', text: i => String(i.Precedence), sortValue: i => -i.Precedence, width: '11ch', alignRight: true },
   { title: 'Description', text: i => i.Description ?? '', width: 'minmax(12ch, 2fr)' },
 ];
 
 /** Permissions for changes of who may call a service. */
-const writes = (destination: string): Need[] => [{ resource: 'intention', name: destination, access: 'write' }];
+const intentionWritePermissions = (destination: string): Permission[] => [{ resource: 'intention', name: destination, access: 'write' }];
 
 /** Reads the entry with all intentions for a destination. Letter case does not distinguish names of entries. */
-const read = async (destination: string): Promise<IntentionsEntry> =>
+const fetchIntentionsEntry = async (destination: string): Promise<IntentionsEntry> =>
   (await get<IntentionsEntry[]>('config/service-intentions')).find(e => e.Name.toLowerCase() === destination.toLowerCase()) ?? {
     Kind: 'service-intentions',
     Name: destination,
@@ -85,7 +85,7 @@ const read = async (destination: string): Promise<IntentionsEntry> =>
  * Replaces the rule for a source, removes it if `next` is absent, or adds it. `before` is the rule as it was read: if somebody else has changed
  * it since, nothing is written. Changes of the destination's other rules do not matter.
  */
-async function write(
+async function writeIntention(
   destination: string,
   source: string,
   peer: string,
@@ -93,9 +93,9 @@ async function write(
   next: Source | undefined,
 ): Promise<void> {
   for (;;) {
-    const now = await read(destination);
-    const at = sourceOf(now, source, peer);
-    if (!sameSource(at, before)) {
+    const now = await fetchIntentionsEntry(destination);
+    const at = findSource(now, source, peer);
+    if (!equalSources(at, before)) {
       throw new Error(
         before
           ? `Somebody else has ${at ? 'changed' : 'deleted'} this intention. Close this to see it as it is now.`
@@ -103,15 +103,15 @@ async function write(
       );
     }
     const entry = withSource(now, source, peer, next);
-    const only = { query: { cas: now.ModifyIndex ?? 0 } };
-    if (entry.Sources!.length > 0 ? await put('config', entry, only) : await del(path`config/service-intentions/${destination}`, only))
+    const casOptions = { query: { cas: now.ModifyIndex ?? 0 } };
+    if (entry.Sources!.length > 0 ? await put('config', entry, casOptions) : await del(encodePath`config/service-intentions/${destination}`, casOptions))
       return;
   }
 }
 
-const edit = (old?: Intention, from = '', to = '') =>
-  dialog(
-    old ? `Calls from ${serviceName(old.SourceName, old.SourcePeer)} to ${serviceName(old.DestinationName)}` : 'New intention',
+const editIntention = (old?: Intention, from = '', to = '') =>
+  showDialog(
+    old ? `Calls from ${formatServiceName(old.SourceName, old.SourcePeer)} to ${formatServiceName(old.DestinationName)}` : 'New intention',
     close => <IntentionForm old={old} from={from} to={to} close={() => close()} />,
   );
 
@@ -119,7 +119,7 @@ function IntentionForm({ old, from, to, close }: { old?: Intention; from: string
   const source = useSignal(old?.SourceName ?? from);
   const destination = useSignal(old?.DestinationName ?? to);
   const action = useSignal<string>(old?.Action ?? 'allow');
-  const about = useSignal(old?.Description ?? '');
+  const description = useSignal(old?.Description ?? '');
   const services = useTopic('services');
   const permissions = old?.Permissions?.length ?? 0;
   const before: Source | undefined = old && {
@@ -133,13 +133,13 @@ function IntentionForm({ old, from, to, close }: { old?: Intention; from: string
     const peer = old?.SourcePeer ?? '';
     const name = source.value.trim();
     const at = destination.value.trim();
-    const now = old && sourceOf(await read(at), name, peer);
-    await write(at, name, peer, before, { ...now, Name: name, ...(permissions ? {} : { Action: action.value }), Description: about.value });
+    const now = old && findSource(await fetchIntentionsEntry(at), name, peer);
+    await writeIntention(at, name, peer, before, { ...now, Name: name, ...(permissions ? {} : { Action: action.value }), Description: description.value });
     close();
-    say(old ? 'Intention changed' : 'Intention created');
+    showToast(old ? 'Intention changed' : 'Intention created');
   };
   return (
-    <Form act={old ? 'Save' : 'Create'} submit={submit} cancel={close}>
+    <Form submitLabel={old ? 'Save' : 'Create'} onSubmit={submit} onCancel={close}>
       {!old && (
         <>
           <datalist id="intention-services">
@@ -148,59 +148,59 @@ function IntentionForm({ old, from, to, close }: { old?: Intention; from: string
               <option key={s.Name} value={s.Name} />
             ))}
           </datalist>
-          <Field label="From" of={source} required list="intention-services" autoFocus hint="A service, or * for all" />
-          <Field label="To" of={destination} required list="intention-services" />
+          <TextField label="From" model={source} required list="intention-services" autoFocus hint="A service, or * for all" />
+          <TextField label="To" model={destination} required list="intention-services" />
         </>
       )}
       {permissions > 0 ? (
         <p>
           Its permissions decide about each HTTP request.{' '}
-          <a href={link('config', 'service-intentions', old!.DestinationName)} onClick={close}>
+          <a href={screenURL('config', 'service-intentions', old!.DestinationName)} onClick={close}>
             Change them
           </a>
         </p>
       ) : (
-        <Choice label="Calls are" of={action} words={['allow', 'deny']} texts={{ allow: 'allowed', deny: 'denied' }} />
+        <SelectField label="Calls are" model={action} options={['allow', 'deny']} labels={{ allow: 'allowed', deny: 'denied' }} />
       )}
-      <Field label="Description" of={about} />
+      <TextField label="Description" model={description} />
     </Form>
   );
 }
 
-function actsOf(all: Intention[]): Act[] {
-  const needs = all.flatMap(i => writes(i.DestinationName));
+function intentionOperations(all: Intention[]): Operation[] {
+  const permissions = all.flatMap(i => intentionWritePermissions(i.DestinationName));
   const [one] = all;
-  const remove: Act = {
+  const remove: Operation = {
     action: 'delete',
     label: 'Delete',
-    needs,
+    permissions,
     async run() {
-      const gone: [Intention, Source][] = [];
+      const deleted: [Intention, Source][] = [];
       for (const i of all) {
-        const rule = sourceOf(await read(i.DestinationName), i.SourceName, i.SourcePeer ?? '');
+        const rule = findSource(await fetchIntentionsEntry(i.DestinationName), i.SourceName, i.SourcePeer ?? '');
         if (!rule) continue;
-        await write(i.DestinationName, i.SourceName, i.SourcePeer ?? '', rule, undefined);
-        gone.push([i, rule]);
+        await writeIntention(i.DestinationName, i.SourceName, i.SourcePeer ?? '', rule, undefined);
+        deleted.push([i, rule]);
       }
-      say(gone.length === 1 ? 'Intention deleted' : `${gone.length} intentions deleted`, {
+      showToast(deleted.length === 1 ? 'Intention deleted' : `${deleted.length} intentions deleted`, {
         undo: async () => {
-          for (const [i, rule] of gone) await write(i.DestinationName, i.SourceName, i.SourcePeer ?? '', undefined, rule);
+          for (const [i, rule] of deleted) await writeIntention(i.DestinationName, i.SourceName, i.SourcePeer ?? '', undefined, rule);
         },
       });
     },
   };
-  return all.length === 1 ? [{ action: 'edit', label: 'Change', needs, run: () => edit(one) }, remove] : [remove];
+  return all.length === 1 ? [{ action: 'edit', label: 'Change', permissions, run: () => editIntention(one) }, remove] : [remove];
 }
 
 /**
  * Whether calls are allowed without an intention; null until there is an answer, undefined if it is not known. An intention for all calls
  * hides the default, and then it is not shown.
  */
-function useDefault(intentions: unknown): Signal<boolean | undefined | null> {
+function useDefaultAllow(intentions: unknown): Signal<boolean | undefined | null> {
   const byDefault = useSignal<boolean | undefined | null>(null);
   useEffect(
     () =>
-      void get<{ Allowed: boolean }>('connect/intentions/check', { query: { source: allServices, destination: allServices } }).then(
+      void get<{ Allowed: boolean }>('connect/intentions/check', { query: { source: wildcard, destination: wildcard } }).then(
         a => (byDefault.value = a.Allowed),
         () => (byDefault.value = undefined),
       ),
@@ -210,44 +210,44 @@ function useDefault(intentions: unknown): Signal<boolean | undefined | null> {
 }
 
 /** The answer of /v1/connect/intentions/check?explain. */
-interface Answer {
+interface CheckResponse {
   Allowed: boolean;
   Reason: string;
   Intention?: Intention;
 }
 
-const everyService: Need = { resource: 'service', access: 'read' };
+const readAllServices: Permission = { resource: 'service', access: 'read' };
 
 /** "May A call B?" The services are in the address. */
-function Question({ intentions }: { intentions: unknown }) {
-  const from = useSignal(param('from').peek());
-  const to = useSignal(param('to').peek());
-  const answer = useSignal<Answer | undefined>(undefined);
+function IntentionCheck({ intentions }: { intentions: unknown }) {
+  const from = useSignal(queryParam('from').peek());
+  const to = useSignal(queryParam('to').peek());
+  const response = useSignal<CheckResponse | undefined>(undefined);
   const problem = useSignal('');
   const services = useTopic('services');
   const a = from.value.trim();
   const b = to.value.trim();
-  useEffect(() => setParams({ from: a, to: b }), [a, b]);
+  useEffect(() => setQueryParams({ from: a, to: b }), [a, b]);
   useEffect(() => {
-    answer.value = undefined;
+    response.value = undefined;
     problem.value = '';
     if (!a || !b) return;
     const stop = new AbortController();
     const timer = setTimeout(
       () =>
-        void get<Answer>('connect/intentions/check', { query: { source: a, destination: b, explain: true }, signal: stop.signal }).then(
-          x => (answer.value = x),
+        void get<CheckResponse>('connect/intentions/check', { query: { source: a, destination: b, explain: true }, signal: stop.signal }).then(
+          x => (response.value = x),
           e => !stop.signal.aborted && (problem.value = (e as Error).message),
         ),
       150,
     );
     return () => (clearTimeout(timer), stop.abort());
   }, [a, b, token.value, intentions]);
-  const r = answer.value;
+  const r = response.value;
   const i = r?.Intention;
   // Whoever may not read all services does not know whether one is registered.
-  const all = services.state.value.kind === 'live' && lacking([everyService])?.length === 0;
-  const unregistered = all && r ? [...new Set([a, b])].filter(s => s !== allServices && !services.rows.value.has(s)) : [];
+  const all = services.state.value.kind === 'live' && deniedPermissions([readAllServices])?.length === 0;
+  const unregistered = all && r ? [...new Set([a, b])].filter(s => s !== wildcard && !services.rows.value.has(s)) : [];
   return (
     <section class="question" aria-label="May one service call another?">
       <datalist id="all-services">
@@ -256,10 +256,10 @@ function Question({ intentions }: { intentions: unknown }) {
         ))}
       </datalist>
       <div class="row">
-        <Field label="May this service" of={from} list="all-services" placeholder="service" />
-        <Field label="call this one?" of={to} list="all-services" placeholder="service" />
+        <TextField label="May this service" model={from} list="all-services" placeholder="service" />
+        <TextField label="call this one?" model={to} list="all-services" placeholder="service" />
         <div role="status" class="answer">
-          {problem.value && <span class="problem">{plain(problem.value)}</span>}
+          {problem.value && <span class="problem">{escapeInvisible(problem.value)}</span>}
           {r && (
             <>
               {i?.Permissions?.length ? (
@@ -272,7 +272,7 @@ function Question({ intentions }: { intentions: unknown }) {
               )}{' '}
               {i ? (
                 <>
-                  because of the intention from {serviceName(i.SourceName)} to {serviceName(i.DestinationName)}
+                  because of the intention from {formatServiceName(i.SourceName)} to {formatServiceName(i.DestinationName)}
                 </>
               ) : (
                 `because the default of the cluster ${r.Allowed ? 'allows' : 'denies'} calls: no intention is about this one`
@@ -280,7 +280,7 @@ function Question({ intentions }: { intentions: unknown }) {
               {!i && (
                 <>
                   {' '}
-                  <button type="button" onClick={() => void edit(undefined, a, b)}>
+                  <button type="button" onClick={() => void editIntention(undefined, a, b)}>
                     New intention
                   </button>
                 </>
@@ -291,35 +291,35 @@ function Question({ intentions }: { intentions: unknown }) {
       </div>
       {unregistered.length > 0 && (
         <p class="warning" role="status">
-          ! {unregistered.map(plain).join(' and ')} {unregistered.length > 1 ? 'are' : 'is'} not registered. Is the name right?
+          ! {unregistered.map(escapeInvisible).join(' and ')} {unregistered.length > 1 ? 'are' : 'is'} not registered. Is the name right?
         </p>
       )}
-      {r && a !== allServices && b !== allServices && (
+      {r && a !== wildcard && b !== wildcard && (
         <p>
-          <a href={link('services', a, 'calls', b)}>All conditions for these calls</a>
+          <a href={screenURL('services', a, 'calls', b)}>All conditions for these calls</a>
         </p>
       )}
-      {r && <Command text={`ctl intention check ${args(a, b)}`} />}
+      {r && <CopyableCommand text={`ctl intention check ${formatPositionalArgs(a, b)}`} />}
     </section>
   );
 }
 
 export default function Intentions() {
-  const add: Act[] = [{ action: 'new', label: 'New intention', run: () => edit(undefined, param('from').peek(), param('to').peek()) }];
-  useActs(add);
-  const all = useQuery<Intention>('connect/intentions', idOf, rows => rows.toSorted(byPrecedence));
-  const byDefault = useDefault(all.rows.value).value;
+  const add: Operation[] = [{ action: 'new', label: 'New intention', run: () => editIntention(undefined, queryParam('from').peek(), queryParam('to').peek()) }];
+  useOperations(add);
+  const all = useQuery<Intention>('connect/intentions', intentionID, rows => rows.toSorted(byPrecedence));
+  const byDefault = useDefaultAllow(all.rows.value).value;
   return (
     <>
-      <Question intentions={all.rows.value} />
+      <IntentionCheck intentions={all.rows.value} />
       <Table
         label="intentions"
-        of={all}
+        source={all}
         columns={columns}
         sort="Precedence"
-        acts={actsOf}
-        tools={<Buttons acts={add} />}
-        none={`There are no intentions: the default of the cluster ${byDefault === undefined || byDefault === null ? 'decides about' : byDefault ? 'allows' : 'denies'} all calls.`}
+        operations={intentionOperations}
+        toolbar={<OperationButtons operations={add} />}
+        emptyText={`There are no intentions: the default of the cluster ${byDefault === undefined || byDefault === null ? 'decides about' : byDefault ? 'allows' : 'denies'} all calls.`}
       />
     </>
   );
