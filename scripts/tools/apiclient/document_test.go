@@ -6,7 +6,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 )
 
-// TestDocumentIsValid checks the description of the HTTP API with the library that oapi-codegen uses.
+// TestDocumentIsValid validates the OpenAPI document with the library that oapi-codegen uses.
 func TestDocumentIsValid(t *testing.T) {
 	document, err := openapi3.NewLoader().LoadFromFile("../../../internal/httpapi/openapi/openapi.json")
 	if err != nil {

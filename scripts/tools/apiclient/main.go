@@ -1,7 +1,8 @@
 //go:build generated
 
-// Command apiclient writes a key, registers a service at an agent and reads both back, with a client that oapi-codegen
-// generates from the description of the HTTP API. The test in internal/test/compat/apiclient generates the client and runs the program.
+// Command apiclient writes a key, registers a service with an agent and reads both back, using a client that
+// oapi-codegen generates from the OpenAPI document. The test in internal/test/compat/apiclient generates the client and
+// runs this command.
 package main
 
 import (
@@ -68,7 +69,7 @@ func run(address string) error {
 	return nil
 }
 
-// keys writes a binary value to a key with slashes, and reads it back.
+// roundTripKey writes a binary value to a key with slashes, and reads it back.
 func roundTripKey(ctx context.Context, client *ClientWithResponses) error {
 	const key = "app/a b/é"
 	value, recurse := []byte{0, 0xff, '\n'}, true

@@ -19,7 +19,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// TestComposeExample reads the example with the library of Docker Compose, which checks it.
+// TestComposeExample validates the example with Docker Compose's library.
 func TestComposeExample(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../../configs/deploy/compose.yaml")
@@ -46,7 +46,7 @@ func TestComposeExample(t *testing.T) {
 	}
 }
 
-// TestKubernetesExample compares the example with the schemas of Kubernetes' API.
+// TestKubernetesExample validates the example against the Kubernetes API schemas.
 func TestKubernetesExample(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../../configs/deploy/kubernetes.yaml")
@@ -70,8 +70,8 @@ func TestKubernetesExample(t *testing.T) {
 	}
 }
 
-// kubernetesSchemas returns the directory of the schemas in the sources of kubectl-validate. They are only downloaded: compiling
-// that program takes minutes.
+// kubernetesSchemas returns the schema directory in the kubectl-validate module. The module is only downloaded:
+// compiling it takes minutes.
 func kubernetesSchemas(t *testing.T) string {
 	t.Helper()
 	const module, kubernetes = "sigs.k8s.io/kubectl-validate@v0.0.4", "1.30"
@@ -103,7 +103,7 @@ func checkManifest(schemas string, manifest []byte) error {
 	}
 }
 
-// schemaOf returns the schema of a kind, which refuses unknown fields.
+// compileSchema returns a kind's schema, changed to reject unknown fields.
 func compileSchema(schemas, apiVersion, kind string) (*jsonschema.Schema, error) {
 	path := filepath.Join(schemas, "apis", apiVersion+".json")
 	if !strings.Contains(apiVersion, "/") { // the oldest kinds have no group

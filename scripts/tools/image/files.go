@@ -11,14 +11,14 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// The user of the agent has the same numbers as in Consul's image, so that existing settings for volumes are right.
-// cmd/entrypoint has them, too.
+// The agent's user has the same IDs as in Consul's image, so that existing volume settings keep working. cmd/entrypoint
+// has them, too.
 const (
 	userID  = 100
 	groupID = 1000
 )
 
-// files returns the content of the image. There is no shell and no other program.
+// imageFiles returns the image's files. There is no shell and no other binary.
 func imageFiles(dir, licenses string) ([]file, error) {
 	binaries := map[string][]byte{}
 	for _, name := range []string{"ctl", "entrypoint"} {
@@ -34,7 +34,7 @@ func imageFiles(dir, licenses string) ([]file, error) {
 		{name: "consul/config/", mode: 0o755, uid: userID, gid: groupID},
 		{name: "consul/data/", mode: 0o755, uid: userID, gid: groupID},
 		{name: "etc/", mode: 0o755},
-		{name: "etc/ctl.d", target: "../consul/config"}, // the directories of the packages
+		{name: "etc/ctl.d", target: "../consul/config"}, // the directory that the OS packages use
 		{name: "etc/group", mode: 0o644, content: fmt.Appendf(nil, "root:x:0:\nctl:x:%d:\n", groupID)},
 		{name: "etc/passwd", mode: 0o644, content: fmt.Appendf(nil, "root:x:0:0::/:/sbin/nologin\nctl:x:%d:%d::/consul/data:/sbin/nologin\n", userID, groupID)},
 		{name: "etc/ssl/", mode: 0o755},
@@ -63,8 +63,8 @@ func imageFiles(dir, licenses string) ([]file, error) {
 		file{name: "var/lib/ctl", target: "../../consul/data"}), nil
 }
 
-// authorities returns the certificates of public authorities, for HTTPS checks and the APIs of cloud providers. As in the
-// lists of Linux distributions, an authority that is no longer trusted for new certificates stays until the old ones expire.
+// rootCertificates returns the public root CA certificates, for HTTPS checks and cloud provider APIs. As in Linux
+// distributions, a CA that is distrusted for new certificates stays until the old ones expire.
 func rootCertificates() []byte {
 	var out bytes.Buffer
 	for root := range bundle.Roots() {
@@ -73,9 +73,9 @@ func rootCertificates() []byte {
 	return out.Bytes()
 }
 
-// mayBindLowPorts returns the file capability by which a program that is not run by root may pass on the right to listen on
-// ports below 1024. The program starts without it, too, if the container may not have it.
-// The format is that of struct vfs_cap_data, revision 2, in linux/capability.h.
+// netBindCapability returns the file capability that lets a non-root binary pass on CAP_NET_BIND_SERVICE, to listen on
+// ports below 1024. The binary also starts if the container is denied it. The format is struct vfs_cap_data, revision
+// 2, in linux/capability.h.
 func netBindCapability() string {
 	const revision2, netBindService = 0x02000000, 10
 	var out []byte

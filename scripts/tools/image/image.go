@@ -17,24 +17,24 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// familiarName is the name of the image after it was loaded from an archive.
+// familiarName is the image's name after it is loaded from an archive.
 const familiarName = "ctl:latest"
 
-// release describes the programs in an image.
+// release describes the binaries in an image.
 type release struct {
 	Version, Commit string
 	Date            time.Time
-	Licenses        string // directory of the licence files
+	Licenses        string // directory of the license files
 }
 
-// platformImage is the image for one architecture of Linux.
+// platformImage is the image for one Linux architecture.
 type platformImage struct {
 	v1.Image
 	Architecture string
 }
 
-// build returns the image with the programs in dir, whose name is their architecture. Equal programs give
-// equal images.
+// buildImage returns the image with the binaries in dir, which is named after their architecture. The build is
+// reproducible.
 func buildImage(dir string, rel release) (platformImage, error) {
 	content, err := imageFiles(dir, rel.Licenses)
 	if err != nil {
@@ -68,10 +68,11 @@ func buildImage(dir string, rel release) (platformImage, error) {
 	return platformImage{image, arch}, err
 }
 
-// config returns how containers of the image run. Ports, volume and default command are those of Consul's image.
+// containerConfig returns the image's runtime configuration. The ports, volume and default command match Consul's
+// image.
 func containerConfig(rel release) v1.Config {
 	c := v1.Config{
-		User:       fmt.Sprintf("%d:%d", userID, groupID), // numbers, so that Kubernetes sees that it is not root
+		User:       fmt.Sprintf("%d:%d", userID, groupID), // numeric, so that Kubernetes can verify that it is not root
 		Env:        []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
 		Entrypoint: []string{"entrypoint"},
 		Cmd:        []string{"agent", "-dev", "-client", "0.0.0.0"},
@@ -94,7 +95,7 @@ func containerConfig(rel release) v1.Config {
 	return c
 }
 
-// index returns one image for all architectures, from which each machine takes its own.
+// multiArchIndex returns the image index from which each host pulls the image for its architecture.
 func multiArchIndex(images ...platformImage) v1.ImageIndex {
 	var list []mutate.IndexAddendum
 	for _, image := range images {
@@ -105,8 +106,8 @@ func multiArchIndex(images ...platformImage) v1.ImageIndex {
 	return mutate.AppendManifests(mutate.IndexMediaType(empty.Index, types.OCIImageIndex), list...)
 }
 
-// archive writes the image as a tar file in the OCI image layout. manifest.json, which is not part of that standard, is for
-// versions of Docker that read only their own format.
+// writeArchive writes the image as a tar file in the OCI image layout. manifest.json, which is not part of that
+// standard, is for Docker versions that read only their own format.
 func (image platformImage) writeArchive(to *os.File) error {
 	manifest, err := image.RawManifest()
 	if err != nil {
@@ -191,7 +192,7 @@ type file struct {
 	xattrs   map[string]string // extended attributes
 }
 
-// pack returns files as a tar archive. It has no times, so that equal files give equal archives.
+// encodeTar returns files as a tar archive. It omits timestamps, so that the archive is reproducible.
 func encodeTar(files []file) ([]byte, error) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)

@@ -25,7 +25,7 @@ import (
 
 var rel = release{Version: "1.2.3", Commit: "abc", Date: time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC), Licenses: "../../.."}
 
-// programs returns a directory with programs for two architectures. Their content does not matter here.
+// fakeBinaries returns a directory with placeholder binaries for two architectures.
 func fakeBinaries(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -42,7 +42,7 @@ func fakeBinaries(t *testing.T) string {
 	return dir
 }
 
-// unpack extracts the regular files of a tar archive into a new directory.
+// extractTar extracts the regular files of a tar archive into a new directory.
 func extractTar(t *testing.T, archive []byte) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -134,7 +134,7 @@ func TestArchivesAreImagesForEachArchitecture(t *testing.T) {
 	}
 }
 
-// Registries get one image, from which each machine takes that of its architecture.
+// Registries get one multi-architecture image.
 func TestPush(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))

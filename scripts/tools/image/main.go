@@ -1,10 +1,10 @@
-// Command image writes the container image of ctl, without a container engine. `make image` builds its programs and calls it:
+// Command image writes ctl's container image without a container engine. `make image` builds the binaries and runs it:
 //
 //	go run -C scripts/tools ./image -programs ../../build/image -out ../../build [-version 1.0.0] [-push registry.example.com/ctl:1.0.0]
 //
-// The directory of programs has one directory for each architecture, such as amd64, with ctl and entrypoint. For each of them
-// the command writes ctl-image-ARCH.tar, which Docker, Podman, skopeo and containerd read. With -push it also uploads the
-// images of all architectures under one name, with the credentials of `docker login`.
+// The -programs directory has a subdirectory for each architecture, such as amd64, with ctl and entrypoint. For each of
+// them the command writes ctl-image-ARCH.tar, which Docker, Podman, skopeo and containerd read. With -push it also
+// uploads the images of all architectures under one name, with the credentials of `docker login`.
 package main
 
 import (
@@ -79,7 +79,7 @@ func writeImages(binaries, out, push string, rel release) error {
 	return nil
 }
 
-// writeFile creates a file. After an error there is none.
+// writeFile creates a file, and removes it again on error.
 func writeFile(file string, content func(*os.File) error) error {
 	f, err := os.Create(file)
 	if err != nil {

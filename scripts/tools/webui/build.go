@@ -15,7 +15,7 @@ import (
 	"github.com/evanw/esbuild/pkg/api"
 )
 
-// libraries are the modules that the sources import by name, and their files.
+// libraries maps the modules that the sources import by name to their files.
 var libraries = map[string]string{
 	"preact":               "./lib/preact.js",
 	"preact/hooks":         "./lib/hooks.js",
@@ -24,15 +24,15 @@ var libraries = map[string]string{
 	"@preact/signals-core": "./lib/signals-core.js",
 }
 
-// build bundles the sources in the directory app. It returns the files of the UI by name: page.html, a template in which the
-// server replaces {{BASE}}, {{API}}, {{DC}} and {{DASHBOARDS}}, and assets/NAME-HASH.EXTENSION.
+// buildUI bundles the sources in the directory app. It returns the UI's files by name: page.html, a template in which
+// the server replaces {{BASE}}, {{API}}, {{DC}} and {{DASHBOARDS}}, and assets/NAME-HASH.EXTENSION.
 func buildUI(app string) (map[string][]byte, error) {
 	app, err := filepath.Abs(app)
 	if err != nil {
 		return nil, err
 	}
 	files := map[string][]byte{}
-	// The pages start the worker by its name, so it is bundled first.
+	// The page refers to the worker by its hashed name, so the worker is bundled first.
 	worker, err := bundleInto(app, files, api.BuildOptions{EntryPoints: []string{"src/worker.ts"}, Format: api.FormatIIFE})
 	if err != nil {
 		return nil, err
@@ -57,14 +57,14 @@ func buildUI(app string) (map[string][]byte, error) {
 	return files, nil
 }
 
-// first are the parts of the page that are loaded together: the shell, and the screens that most visits begin with.
+// preloadedEntries are loaded together: the app shell, and the screens that most visits begin with.
 var preloadedEntries = []string{"main.js", "overview.js", "services.js"}
 
-// static matches the imports of a script that run before it.
+// staticImport matches a script's static imports.
 var staticImport = regexp.MustCompile(`(?:from|import)"\./([\w.-]+)"`)
 
-// preloads returns links to all scripts of the first parts. The browser would otherwise ask for a script only after it has read
-// the one that imports it.
+// preloadLinks returns modulepreload links for preloadedEntries and their imports. The browser would otherwise request
+// a script only after parsing its importer.
 func preloadLinks(files map[string][]byte, names map[string]string) []byte {
 	var links []byte
 	seen := map[string]bool{names["main.js"]: true} // the page loads it
@@ -86,8 +86,8 @@ func preloadLinks(files map[string][]byte, names map[string]string) []byte {
 	return bytes.TrimSpace(links)
 }
 
-// printTests writes a script with all files named NAME.test.ts below app. In a browser it sets the variable tested to a promise
-// of the result; node prints it, with exit code 1 if a test failed.
+// printTests writes a script that runs all NAME.test.ts files under app. In a browser it sets the variable tested to a
+// promise of the result; node prints the result, and exits with code 1 if a test failed.
 func printTests(w io.Writer, app string) error {
 	app, err := filepath.Abs(app)
 	if err != nil {
@@ -122,7 +122,7 @@ if (globalThis.process) {
 	return err
 }
 
-// options adds what all builds have in common.
+// withCommonOptions adds the options that all builds share.
 func withCommonOptions(app string, o api.BuildOptions) api.BuildOptions {
 	o.AbsWorkingDir, o.Outdir, o.Bundle = app, "assets", true
 	o.Target, o.Charset, o.LegalComments = api.ES2022, api.CharsetUTF8, api.LegalCommentsNone
@@ -137,7 +137,7 @@ func buildError(r api.BuildResult) error {
 	return errors.New(strings.Join(api.FormatMessages(r.Errors, api.FormatMessagesOptions{Kind: api.ErrorMessage}), ""))
 }
 
-// bundle adds the output of esbuild to files. It returns the names of the entry points with their hash, by the name without.
+// bundleInto adds esbuild's output to files. It returns a map from the entry points' plain names to their hashed names.
 func bundleInto(app string, files map[string][]byte, o api.BuildOptions) (map[string]string, error) {
 	o.MinifyWhitespace, o.MinifyIdentifiers, o.MinifySyntax = true, true, true
 	o.EntryNames, o.ChunkNames = "[name]-[hash]", "[name]-[hash]"
@@ -155,7 +155,7 @@ func bundleInto(app string, files map[string][]byte, o api.BuildOptions) (map[st
 	return names, nil
 }
 
-// compressed returns the names and contents of the files as they are stored: all but the page with gzip.
+// compressAssets returns the files as they are stored: everything but the page is gzipped.
 func compressAssets(files map[string][]byte) (map[string][]byte, error) {
 	out := map[string][]byte{}
 	for name, content := range files {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// The stored files are what the sources give. `go generate ./internal/webui` renews them.
+// The committed bundle must match the sources. `go generate ./internal/webui` regenerates it.
 func TestStoredFilesAreCurrent(t *testing.T) {
 	files, err := buildUI("../" + sourceDir)
 	if err != nil {
@@ -25,7 +25,7 @@ func TestStoredFilesAreCurrent(t *testing.T) {
 	}
 }
 
-// Every key in the list of keys does something.
+// Every shortcut in the help has a handler.
 func TestShortcutsHaveHandlers(t *testing.T) {
 	read := func(name string) string {
 		t.Helper()
@@ -59,7 +59,7 @@ func TestShortcutsHaveHandlers(t *testing.T) {
 	}
 }
 
-// Limits for what a browser loads, compressed.
+// Limits on the compressed size of what a browser loads.
 const (
 	maxFirstLoadBytes = 80 << 10
 	maxTotalBytes     = 300 << 10

@@ -42,8 +42,8 @@ func main() {
 	}
 }
 
-// write builds the UI and stores it in dir, unless the content there is the same: compressed files may differ between versions
-// of Go.
+// writeBundle builds the UI and stores it in dir, unless the content there is the same: compressed bytes may differ
+// between Go versions.
 func writeBundle(app, dir string) error {
 	files, err := buildUI(app)
 	if err != nil {

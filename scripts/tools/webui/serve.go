@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 )
 
-// serve answers as an agent does: the UI below /ui/, the API of the agent below /v1/.
+// serveUI serves the UI under /ui/ and proxies /v1/ to the agent.
 func serveUI(address, agent, dc string) error {
 	target, err := url.Parse(agent)
 	if err != nil {

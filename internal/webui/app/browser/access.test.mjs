@@ -1,4 +1,4 @@
-// Signing in, permissions, the screens for access control, intentions and configuration entries.
+// Sign-in, permissions, and the screens for ACLs, intentions and configuration entries.
 import assert from 'node:assert/strict'
 import {waitUntil} from './agents.mjs'
 import {assertAccessible} from './browser.mjs'
@@ -18,7 +18,6 @@ async function signIn(page, path, secret) {
   await page.getByText(/^Signed in as/).waitFor()
 }
 
-/** Creates a token that may only look. */
 const createReadOnlyToken = (description) => aclAgent.api('PUT', 'acl/token', {Description: description, Policies: [{Name: 'look'}]}, rootToken)
 
 test('signing in reaches new tabs, and signing out all of them', async (t) => {
@@ -41,7 +40,7 @@ test('signing in reaches new tabs, and signing out all of them', async (t) => {
   await findRow(second, /^billing/).waitFor()
   assert.equal(await second.evaluate((secret) => document.documentElement.outerHTML.includes(secret) || location.href.includes(secret), rootToken), false)
 
-  // A dialog can show what only the token may read.
+  // A dialog can show data that only the token can read.
   await second.keyboard.press('?')
   await second.getByRole('dialog').waitFor()
   await accountButton(first, 'Initial Management').click()

@@ -1,10 +1,10 @@
-// Acts with the keyboard alone: where the focus is before, during and after them.
+// Keyboard-only operations: where the focus is before, during and after them.
 import assert from 'node:assert/strict'
 import {generateKeyPairSync} from 'node:crypto'
 import {waitUntil} from './agents.mjs'
 import {agent, browser, aclAgent, rootToken, test} from './shared.mjs'
 
-/** What has the focus: its role or element, its name, and the selected row of a table. */
+/** Describes the focused element: its role or tag, its name, and a table's selected row. */
 const describeFocus = (page) => page.evaluate(() => {
   const e = document.activeElement
   const row = document.getElementById(e.getAttribute('aria-activedescendant') ?? '')
@@ -66,14 +66,14 @@ test('shortcuts apply to the row that has the focus, and lists add only what was
   await page.keyboard.type('keyboard')
   const list = page.getByLabel('Add a policy')
   await list.focus()
-  await page.keyboard.type('policy builders') // passes other policies that begin so
+  await page.keyboard.type('policy builders') // passes other policies with the same prefix
   await page.keyboard.press('Tab')
   await page.keyboard.press('Enter')
   assert.equal(await page.getByLabel('Rights from').inputValue(), 'policy builders')
   await page.keyboard.press('Control+Enter')
   await page.getByRole('row', {name: /^keyboard/}).waitFor()
 
-  // The page of an auth method has acts for it, and for its rules.
+  // An auth method's page has operations for the method and for its rules.
   await page.goto(`${aclAgent.url}/ui/dc1/acls/auth-methods/builds`)
   const rule = page.getByRole('row', {name: /role operators/})
   await rule.waitFor()

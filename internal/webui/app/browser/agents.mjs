@@ -7,22 +7,22 @@ import {tmpdir} from 'node:os'
 import {join} from 'node:path'
 import {setTimeout as delay} from 'node:timers/promises'
 
-/** The program under test. scripts/browser.sh sets CTL. */
+/** The binary under test. scripts/browser.sh sets CTL. */
 export const ctlBinary = process.env.CTL ?? 'ctl'
 
-/** How long a test waits for anything, in milliseconds. Only a hanging test reaches it. */
+/** How long a test waits for anything. Only a hanging test reaches it. */
 export const waitTimeoutMs = Number(process.env.PATIENCE ?? 60_000)
 
 /** @type {WeakMap<import('node:test').TestContext, ((passed: boolean) => unknown)[]>} */
 const cleanups = new WeakMap()
 
-/** Tests that ended without an error. */
 export const passedTests = new WeakSet()
 
 /**
- * Calls end after the test, the latest first: a window closes before its agent is killed. Its argument is true if the test passed.
+ * Runs cleanup after the test, last registered first, so that a window closes before its agent is killed. Its argument
+ * is true if the test passed.
  * @param {import('node:test').TestContext} t
- * @param {(passed: boolean) => unknown} end
+ * @param {(passed: boolean) => unknown} cleanup
  */
 export function defer(t, cleanup) {
   const all = cleanups.get(t)
@@ -60,8 +60,8 @@ export async function waitUntil(goal, probe) {
 let nextBlock = process.pid * 7
 
 /**
- * Reserves loopback addresses until this process ends, in the same way as the Go package agentproc:
- * a socket at port 8500 of the first address marks the block.
+ * Reserves loopback addresses until this process exits, as the Go package agentproc does: a socket on port 8500 of the
+ * first address marks the block.
  * @param {number} count
  */
 export async function reserveLoopbackAddresses(count) {
@@ -124,12 +124,12 @@ export class Agent {
     return this
   }
 
-  /** The end of the agent's log. */
+  /** Returns the tail of the agent's log. */
   log() {
     return readFileSync(join(this.dir, 'agent.log'), 'utf8').slice(-3000)
   }
 
-  /** Ends the process as a power failure would. */
+  /** Kills the process, as a power failure would. */
   async kill() {
     this.child?.kill('SIGKILL')
     await this.exited

@@ -45,7 +45,7 @@ test('a tab without the shared worker watches changes itself', async (t) => {
 })
 
 test('over plain HTTP at a name that is not a secure context', async (t) => {
-  const page = await (await browser.window(t, {allow: /Cross-Origin-Opener-Policy/})).newPage() // Chromium ignores the header there, and says so
+  const page = await (await browser.window(t, {allow: /Cross-Origin-Opener-Policy/})).newPage() // Chromium ignores the header there and logs a warning
   await page.goto(`http://${insecureHost}:8500/ui/dc1/services`)
   await page.getByRole('row', {name: /^billing/}).waitFor()
   assert.equal(await page.evaluate(() => isSecureContext || 'clipboard' in navigator), false)

@@ -1,5 +1,4 @@
-// Chromium for the browser tests. Each page that a test opens is checked at the end of the test: it must
-// have sent no request to another host, and must have caused no error.
+// Chromium for the browser tests. A test fails if one of its pages sent a request to another host or caused an error.
 import {accessSync, constants, readFileSync} from 'node:fs'
 import {createServer, request} from 'node:http'
 import {once} from 'node:events'
@@ -8,10 +7,10 @@ import {delimiter, join} from 'node:path'
 import {chromium} from 'playwright-core'
 import {defer, waitTimeoutMs} from './agents.mjs'
 
-/** A host name for which browsers do not offer the functions of secure contexts, as for addresses other than loopback. */
+/** A host name that browsers do not treat as a secure context, like any address other than loopback. */
 export const insecureHost = 'ctl.internal'
 
-/** The path of Chromium: CHROMIUM, or the program in PATH. */
+/** Returns Chromium's path: CHROMIUM, or the binary in PATH. */
 function findChromium() {
   if (process.env.CHROMIUM) return process.env.CHROMIUM
   for (const dir of (process.env.PATH ?? '').split(delimiter)) {
@@ -25,17 +24,22 @@ function findChromium() {
   throw new Error('there is no chromium in PATH: install it, or set CHROMIUM to its path')
 }
 
-/** Fails with all of the faults.
- * @param {string[]} faults @param {string} title */
+/**
+ * Throws an error that lists all problems, if there are any.
+ * @param {string[]} problems
+ * @param {string} title
+ */
 function assertNoProblems(problems, title) {
   if (problems.length > 0) throw new Error([`${title}:`, ...problems].join('\n'))
 }
 
-/** Hosts that Chromium itself asks: for updates, the time, how to fill in forms, who is signed in to the browser, and for its search field. */
+/** Hosts that Chromium itself contacts: for updates, the time, autofill, browser sign-in and search. */
 const chromiumInternalHosts = /^(https?:\/\/)?((update|content-autofill|optimizationguide-pa|safebrowsing)\.googleapis|(accounts|www|clients\d)\.google)\.com[:/]/
 
-/** Chromium opens pages of its own for the suggestions below its address bar with each window, which take as long as the page to test. The
- * others are those that playwright turns off, because only the last list counts. */
+/**
+ * The first two make Chromium open internal pages for address bar suggestions with each window, which take as long as
+ * the page under test. The rest are those that Playwright disables, because only the last list counts.
+ */
 const disabledFeatures = ['WebUIOmniboxPopup', 'WebUIOmniboxAimPopup', 'AvoidUnnecessaryBeforeUnloadCheckSync', 'DestroyProfileOnBrowserClose', 'HttpsUpgrades',
   'HttpsFirstBalancedModeAutoEnable', 'LensOverlay', 'MediaRouter', 'PaintHolding', 'ThirdPartyStoragePartitioning', 'OptimizationHints', 'NetworkTimeServiceQuerying',
   'AimEnabled', 'PreconnectToSearch']
@@ -45,7 +49,7 @@ export class Browser {
   /** @type {string[]} */
   foreign = []
 
-  /** @param {{plain?: string, args?: string[]}} [options] plain is the address to which plainHost leads */
+  /** @param {{plain?: string, args?: string[]}} [options] plain is the address to which insecureHost resolves */
   async start({plain = '127.0.0.1', args = []} = {}) {
     // Requests to other hosts go to this proxy, also those of workers. Chromium never uses a proxy for loopback addresses.
     const recordRequest = (req) => void (chromiumInternalHosts.test(req.url) || this.foreign.push(`${req.method} ${req.url}`))
@@ -67,8 +71,8 @@ export class Browser {
   }
 
   /**
-   * Opens a window: an own session with its own worker and storage. The test fails at its end if a page
-   * caused an error that allow does not match, or a request to another host.
+   * Opens a window: a separate session with its own worker and storage. The test fails if a page caused an error that
+   * allow does not match, or sent a request to another host.
    * @param {import('node:test').TestContext} t
    * @param {import('playwright-core').BrowserContextOptions & {allow?: RegExp}} [options]
    */
@@ -98,7 +102,7 @@ export class Browser {
     const close = async (passed) => {
       if (!passed) return page.close()
       page.removeAllListeners('filechooser')
-      await page.goto('about:blank') // ends requests that wait for changes: there are six connections to a host
+      await page.goto('about:blank') // aborts blocking queries: browsers allow six connections per host
       free.push(page)
     }
     this.#check(t, close, () => problems.slice(before).filter((p) => p.page === page), allow)
@@ -150,10 +154,10 @@ export async function assertAccessible(page, name, rules) {
 }
 
 /**
- * Starts a reverse proxy that serves an agent below a path prefix that the agent does not know. It counts the streams that are open.
- * @param {string} target URL of the agent
+ * Starts a reverse proxy that serves an agent under a path prefix unknown to the agent, and counts the open streams.
+ * @param {string} target the agent's URL
  * @param {string} [prefix] begins and ends with a slash
- * @param {RegExp} [refused] addresses that it refuses
+ * @param {RegExp} [blocked] URLs that get status 403
  */
 export async function startReverseProxy(target, prefix = '/', blocked = /^$/) {
   const state = {streams: 0, most: 0, connections: 0, url: '', close: () => {}}

@@ -1,4 +1,4 @@
-// Calls between services of the mesh.
+// The mesh topology screens.
 import {agent, browser, test} from './shared.mjs'
 
 test('topology: why traffic fails, until it works', async (t) => {

@@ -1,6 +1,6 @@
-// Measures the speed of the web UI with 5,000 services and prints it beside the goals.
-// usage: scripts/browser.sh goals [-minutes N]      N minutes of 100 changes per second for the memory, 1 by default.
-// The exit code is 1 if a goal is missed. Results count only on an otherwise idle machine.
+// Benchmarks the web UI with 5,000 services and prints the results next to the goals.
+// usage: scripts/browser.sh goals [-minutes N]      N minutes of 100 changes per second for the memory test, 1 by default
+// The exit code is 1 if a goal is missed. Results are meaningful only on an idle host.
 import {loadavg} from 'node:os'
 import {parseArgs} from 'node:util'
 import {setTimeout as delay} from 'node:timers/promises'
@@ -23,18 +23,19 @@ async function measureFiveTimes(measure) {
 }
 
 let missed = false
-/** Prints a result, with all values of which it is the median. */
+/** Prints the median of the values next to its goal, followed by the values. */
 function reportResult(what, values, goal, unit = '') {
   const value = median(values), met = value <= goal, text = (v) => v.toFixed(unit === 'MB' ? 1 : 0)
   missed ||= !met
   console.log(`${met ? '✓' : '✕'} ${what.padEnd(44)} ${text(value).padStart(5)} ${unit.padEnd(2)}  goal ${String(goal).padEnd(4)} ${values.length > 1 ? `of ${values.map(text).join(' ')}` : ''}`)
 }
 
-/** Waits until the page shows a text, and another one no more. It returns the time of the frame after that, by the page's clock: then the
- * browser has drawn the text.
+/**
+ * Waits until the page shows `text` and no longer shows `absent`. Returns the time of the next frame by the page's
+ * clock, when the browser has painted the text.
  * @param {import('playwright-core').Page} page
  * @param {string} text
- * @param {string} [gone]
+ * @param {string} [absent]
  */
 const waitForPaint = (page, text, absent) => page.evaluate(([text, absent]) => new Promise((done) => {
   const look = () => {
@@ -45,7 +46,7 @@ const waitForPaint = (page, text, absent) => page.evaluate(([text, absent]) => n
   look()
 }), [text, absent])
 
-/** Opens a window that notes when a key is pressed. */
+/** Opens a window that records the time of each key press. */
 async function openWindow(browser) {
   const context = await browser.chromium.newContext({viewport: {width: 1280, height: 800}})
   await context.addInitScript(() => addEventListener('keydown', (e) => (window.pressed = performance.timeOrigin + e.timeStamp), true))
@@ -137,7 +138,7 @@ try {
       await delay(Math.max(0, next - Date.now()))
     }
   }
-  await churn(1) // all rows have changed once: what came with later changes takes a little more than the first rows
+  await churn(1) // warm up: updated rows take a little more memory than the initial ones
   const before = await heap()
   await churn(Number(options.minutes))
   const after = await heap()

@@ -1,4 +1,4 @@
-// Keys: the tree, the editor, acts on several keys, and writers that meet.
+// The KV screen: the tree, the editor, multi-key operations and concurrent writers.
 import assert from 'node:assert/strict'
 import {readFileSync} from 'node:fs'
 import {waitUntil} from './agents.mjs'
@@ -7,7 +7,6 @@ import {agent, browser, hostile, test} from './shared.mjs'
 const editURL = (key) => `${agent.url}/ui/dc1/kv/${encodeURIComponent(key)}/edit`
 const putKey = (key, value) => agent.api('PUT', `kv/${encodeURIComponent(key)}`, value)
 
-/** Returns the value of a key. */
 async function readValue(key) {
   const [row] = await agent.api('GET', `kv/${encodeURIComponent(key)}`)
   return Buffer.from(row.Value ?? '', 'base64').toString()
@@ -51,7 +50,7 @@ test('two windows change a key: no line is lost', async (t) => {
   await theirs.fill(lines({0: 'their a', 3: 'their d'}))
   await theirs.press('Control+s')
 
-  // The first window learns of it before it saves. It merges what does not touch, and asks for the rest.
+  // The first window sees the change before it saves. It merges separate edits, and prompts for the conflicting ones.
   await first.getByText('Another writer has changed this key').waitFor()
   await mine.press('Control+s')
   const merged = first.getByRole('button', {name: 'Use merged'})
@@ -134,7 +133,7 @@ test('a key whose name browsers resolve in paths is edited, deleted and restored
 test('a prefix is renamed as a whole, and leaves its neighbors alone', async (t) => {
   // The first prefix of all: keys of other tests would move its rows.
   for (const key of ['+names/old/a', '+names/old/b/c', '+names/older']) await putKey(key, key)
-  const page = await browser.page(t, {allow: /404/}) // of the question whether there are keys below +names/new/
+  const page = await browser.page(t, {allow: /404/}) // from checking whether there are keys under +names/new/
   await page.goto(`${agent.url}/ui/dc1/kv/%2Bnames%2F`)
   await page.getByRole('row', {name: /config\/$/}).waitFor() // the last level to arrive
   const row = page.getByRole('row', {name: /old\/$/}), before = await row.boundingBox()

@@ -1,4 +1,4 @@
-// Acts on nodes, and the answers of DNS.
+// Node operations and the DNS screen.
 import assert from 'node:assert/strict'
 import {waitUntil} from './agents.mjs'
 import {agent, browser, test} from './shared.mjs'
@@ -17,7 +17,7 @@ test('a node is put into maintenance with a reason, and undo ends it', async (t)
   await waitUntil('the end of the maintenance', async () => !(await maintained()))
   await page.getByRole('row', {name: /^n1 .*new disk/}).waitFor({state: 'detached'})
 
-  // A message about the end replaces that about the beginning.
+  // The toast about the end of maintenance replaces the one about its start.
   await page.getByRole('button', {name: /^Maintenance…/}).click()
   await page.getByRole('dialog').getByRole('button', {name: 'Start maintenance'}).click()
   await page.getByText('n1 is in maintenance').waitFor()
@@ -60,7 +60,7 @@ test('DNS shows the records of a name, or why there are none', async (t) => {
   await page.getByText('There is no datacenter dc9.').waitFor()
   await ask('v9.billing.service.consul')
   await page.getByText('billing has 2 instances, none with the tag v9.').waitFor()
-  // Escape leaves the field, so that keys work again.
+  // Escape leaves the field, so that shortcuts work again.
   await page.keyboard.press('Escape')
   await page.keyboard.press('7')
   const transfer = page.getByRole('button', {name: /^Transfer leadership/})

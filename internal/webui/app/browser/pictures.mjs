@@ -1,12 +1,14 @@
-// Takes pictures of the web UI for the documentation, light and dark, from the cluster of `ctl demo`:
+// Takes light and dark screenshots of the web UI for the documentation, from the `ctl demo` cluster:
 //   ctl demo scripts/browser.sh pictures docs/images
 import {writeFile} from 'node:fs/promises'
 import {join} from 'node:path'
 import {waitUntil} from './agents.mjs'
 import {Browser} from './browser.mjs'
 
-/** What a picture shows: a path below /ui/demo/, a text that appears when its data has arrived, its height, and further steps.
- * @type {{name: string, path: string, shows: string, height: number, then?: (page: import('playwright-core').Page) => Promise<unknown>}[]} */
+/**
+ * Each screenshot's path under /ui/demo/, a text that appears once its data has loaded, its height, and further steps.
+ * @type {{name: string, path: string, shows: string, height: number, then?: (page: import('playwright-core').Page) => Promise<unknown>}[]}
+ */
 const screenshots = [
   {name: 'overview', path: 'overview', shows: 'fraud-detection', height: 720},
   {name: 'services', path: 'services', shows: 'recommendations', height: 520},

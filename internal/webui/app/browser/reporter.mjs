@@ -1,4 +1,4 @@
-// Prints each test with its seconds, and the errors of failed ones.
+// Prints each test with its duration, and the errors of failed ones.
 import {inspect} from 'node:util'
 
 const formatSeconds = (ms) => `${(ms / 1000).toFixed(1).padStart(5)} s`
@@ -16,7 +16,7 @@ export default async function* (events) {
     }
     if (type !== 'test:fail') continue
     const {error} = data.details
-    // If the agents or the browser do not start, that is the error of the suite, and its tests are cancelled.
+    // If the agents or the browser do not start, the suite has the error and its tests are canceled.
     if (error.failureType === 'subtestsFailed' || error.failureType === 'cancelledByParent') continue
     failed.push(data.name)
     yield `✖ ${formatSeconds(data.details.duration_ms)}  ${data.name}\n${inspect(error.cause ?? error).replace(/^/gm, '    ')}\n`

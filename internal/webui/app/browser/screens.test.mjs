@@ -1,10 +1,10 @@
-// What holds for every screen.
+// Invariants of every screen.
 import assert from 'node:assert/strict'
 import {assertAccessible} from './browser.mjs'
 import {agent, browser, aclAgent, hostile, ids, rootToken, test} from './shared.mjs'
 import {screens} from './screens.mjs'
 
-/** Traces of texts that the page used as HTML or shows as they are. */
+/** Returns evidence that the page interpreted a name as HTML or displayed it unescaped. */
 const findInjectionTraces = () => [
   document.title === 'ran' && 'a script ran',
   document.querySelector('img[src="x"]') && 'a name became an element',
@@ -73,7 +73,7 @@ for (const screen of screens) {
     await page.emulateMedia({colorScheme: 'dark'})
     await assertAccessible(page, `${screen.name}, dark`, ['color-contrast'])
 
-    // The Tab key goes through everything once, and then to the first element again.
+    // Tab visits every element once, and then returns to the first.
     await page.evaluate(() => {
       const targets = []
       window.stops = []
@@ -94,7 +94,7 @@ for (const screen of screens) {
     assert.ok(last > 10, `the keyboard reaches only ${last} elements`)
     assert.deepEqual(stops.filter((s) => !s.visible).map((s) => s.html), [], 'the focus is on an invisible element')
 
-    // Nothing is cut off on a small screen and on a telephone.
+    // Nothing overflows on a small screen or a phone.
     for (const width of [1024, 320]) {
       await page.setViewportSize({width, height: 640})
       assert.ok(await page.evaluate(() => [document.documentElement, document.querySelector('main')].every((e) => e.scrollWidth <= e.clientWidth)),

@@ -3,7 +3,7 @@ import {generateKeyPairSync} from 'node:crypto'
 import {Agent, reserveLoopbackAddresses, passedTests, waitUntil} from './agents.mjs'
 import {Browser} from './browser.mjs'
 
-/** Texts that would run a script, or load a picture, if a page used them as HTML. */
+/** Texts that would run a script or load an image if a page interpreted them as HTML. */
 export const hostile = {
   markup: '<img src=x onerror="document.title=\'ran\'">',
   script: '</textarea></script><script>document.title="ran"</script>',
@@ -27,14 +27,12 @@ export const browser = new Browser()
  * @type {Agent} */
 export let agent
 
-/** An agent with access control.
- * @type {Agent} */
+/** An agent with ACLs enabled. @type {Agent} */
 export let aclAgent
 
-/** The secret of its first token, which may do everything. */
+/** The secret of its initial management token. */
 export const rootToken = 'aaaaaaaa-0000-0000-0000-000000000001'
 
-/** Settings of an agent with access control. */
 const aclConfig = {acl: {enabled: true, default_policy: 'deny', tokens: {initial_management: rootToken}}}
 
 /** Starts the agents and the browser. */
@@ -51,7 +49,7 @@ export async function stopFixtures() {
   await Promise.all([agent?.kill(), aclAgent?.kill()])
 }
 
-/** IDs of objects of the agent with access control, for addresses. */
+/** The IDs of aclAgent's objects, for URLs. */
 export const ids = {token: '', policy: '', role: ''}
 
 /** @param {Agent} agent */

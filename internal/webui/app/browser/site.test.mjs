@@ -6,7 +6,7 @@ import {assertAccessible} from './browser.mjs'
 import {waitTimeoutMs} from './agents.mjs'
 import {browser, test} from './shared.mjs'
 
-// Questions of newcomers, and the page that must be among the first three results.
+// Typical search queries, and the page that must be among the first three results.
 const expectedResults = {
   'how to upgrade': 'how-to/upgrade',
   'move from consul': 'how-to/move-from-consul',
@@ -22,7 +22,7 @@ const expectedResults = {
 
 test('documentation site', async (t) => {
   const root = new URL('../../../../', import.meta.url)
-  // The time includes compiling Hugo on a machine without it.
+  // The timeout includes compiling Hugo on a host without it.
   await promisify(execFile)('make', ['--no-print-directory', 'site'], {cwd: root, timeout: 4 * waitTimeoutMs})
   const page = await browser.page(t, {allow: /site\.css|preload assets/}) // Axe tries to fetch the styles, which fails on a disk.
   for (const [file, checked] of /** @type {const} */ ([['index.html', true], ['docs/how-to/doctor.html', true], ['docs/reference/configuration.html', false]])) {

@@ -19,6 +19,6 @@ if (chosen.length === 0) {
 describe('web UI', {concurrency: 3}, () => {
   before(startFixtures, {timeout: 2 * waitTimeoutMs})
   after(stopFixtures, {timeout: 2 * waitTimeoutMs})
-  // Each wait in a test ends after the time patience. The limit is for what has no end of its own, and names the test.
+  // Each wait in a test times out after waitTimeoutMs. This limit catches everything else, and names the test.
   for (const {name, run} of chosen) it(name, {timeout: 5 * waitTimeoutMs}, run)
 })

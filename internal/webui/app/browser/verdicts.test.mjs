@@ -76,7 +76,7 @@ const surfaces = [
     const seen = verdictFromScreen(screen.text, screen.out.includes('✗'))
     return json.out && (JSON.parse(json.out).Status === 'OK') === (seen.verdict === 'green') ? seen : {verdict: `${seen.verdict}, but the outputs disagree`, text: screen.text + json.text}
   }},
-  // The page stays open, so it has to follow the changes.
+  // The page stays open, so it has to pick up the changes.
   {name: 'web UI', needs: catalog, counts: true, live: true, async see({page}) {
     const text = await page.getByRole('main').innerText(), [present] = text.split('Recent changes')
     return verdictFromScreen(present, /✕|\d critical/.test(present))
@@ -118,7 +118,10 @@ test('verdicts: no command and no UI shows a false green or a false red', async 
     callers.push({token, agent, secret, page})
   }
 
-  /** Checks all cells of a state. A cell may take time to get right, but a command is never green too early. */
+  /**
+   * Checks every token and surface in a state. A verdict may take time to converge, but a command is never green too
+   * early.
+   */
   async function assertAllVerdicts(state) {
     const wrong = [], end = Date.now() + waitTimeoutMs
     await Promise.all([0, 1, 2].map(async (lane) => {

@@ -1,4 +1,4 @@
-// The page: menu, screen, messages, dialogs.
+// The app shell: menu, current screen, toasts and dialogs.
 import { signal, useSignalEffect } from '@preact/signals';
 import { Component, render, type ComponentChildren, type ComponentType } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
@@ -21,7 +21,7 @@ import { checkPageVersion, connectionState, pageOutdated, startWorker } from './
 import { closeErrorToasts, Toasts, undoLast } from './ui/toast.tsx';
 import { escapeInvisible } from './ui/words.tsx';
 
-/** Matches a path with a screen's pattern; returns the values of its variable segments. */
+/** Matches a path against a screen's pattern, and returns the values of its variable segments. */
 function matchPath(pattern: string, path: string[]): string[] | undefined {
   const parts = pattern.split('/'), args: string[] = [];
   for (const [i, part] of parts.entries()) {
@@ -33,7 +33,10 @@ function matchPath(pattern: string, path: string[]): string[] | undefined {
   return path.length === parts.length || (path.length === parts.length + 1 && path.at(-1) === '') ? args : undefined;
 }
 
-/** The screen of a path. Consul has addresses of parts of a screen, such as services/web/topology: they lead to the screen. */
+/**
+ * Returns the screen for a path. Consul's URLs for parts of a screen, such as services/web/topology, lead to that
+ * screen.
+ */
 function findScreen(path: string[]): { screen: Screen; args: string[] } | undefined {
   for (let n = path.length; n > 0; n--) {
     for (const screen of screens) {
@@ -44,7 +47,10 @@ function findScreen(path: string[]): { screen: Screen; args: string[] } | undefi
   return undefined;
 }
 
-/** Shows an error of what it contains in its place, so that the rest of the page goes on. On another page it tries again. */
+/**
+ * Shows an error in place of its children, so that the rest of the page keeps working. It retries when resetKey
+ * changes.
+ */
 class ErrorBoundary extends Component<{ resetKey: string; children: ComponentChildren }, { error?: Error }> {
   static override getDerivedStateFromError = (error: Error) => ({ error });
 
@@ -71,18 +77,18 @@ function CurrentScreen() {
   const main = useRef<HTMLElement>(null);
   const found = findScreen(path);
   const Content = found && loadedScreens.value.get(found.screen), lost = connectionState.value.kind === 'lost';
-  useLayoutEffect(() => { // not after the first painting: the code should be on its way
+  useLayoutEffect(() => { // before the first paint, so that loading starts early
     if (!found || Content) return;
     void found.screen.load().then(
       m => (loadedScreens.value = new Map(loadedScreens.value).set(found.screen, m.default)),
-      checkPageVersion); // a new version of ctl has other files
+      checkPageVersion); // a new ctl version has different file names
   }, [found?.screen, Content, lost]);
   const mountKey = found?.screen.keepMounted ? `${dc}/${found.screen.path}` : `${dc}/${path.join('/')}`;
   const title = [...(objectName.value ? [objectName.value] : (found?.args ?? []).filter(Boolean)).map(escapeInvisible), found?.screen.title ?? 'Unknown page'].join(' · ');
   useEffect(() => void (document.title = `${title} – ${dc}`), [dc, title]);
   useEffect(() => void closeErrorToasts(), [dc, path.join('/')]);
   const first = useRef(mountKey);
-  useLayoutEffect(() => { // before the effects of the page, which may scroll to a row
+  useLayoutEffect(() => { // before the page's effects, which may scroll to a row
     main.current!.scrollTop = 0;
     if (mountKey !== first.current && document.activeElement === document.body) main.current!.focus();
     first.current = '';
@@ -100,7 +106,7 @@ function CurrentScreen() {
   );
 }
 
-/** True while the menu is open on a telephone, where it is behind a button. */
+/** True while the menu is open on a phone, where it is behind a button. */
 const menuOpen = signal(false);
 
 function Menu() {
@@ -145,7 +151,7 @@ function handleKeyDown(e: KeyboardEvent): void {
   const action = actionForEvent(e);
   if (action === 'back' && closeErrorToasts()) return e.preventDefault();
   if (action === 'back' && !notTyping) {
-    // Leaves the field, so that the keys of the page work again.
+    // Leave the field, so that the page's shortcuts work again.
     document.getElementById('main')!.focus({ preventScroll: true });
     return e.preventDefault();
   }
@@ -171,7 +177,7 @@ function handleKeyDown(e: KeyboardEvent): void {
 
 function App() {
   useSignalEffect(() => {
-    // The UI's root leads to the first screen.
+    // Redirect the UI's root to the first screen.
     if (route.value.path.every(s => s === '')) void navigate(screenURL(screens[0]!.path), { replace: true });
   });
   return (
@@ -186,7 +192,7 @@ function App() {
   );
 }
 
-/** Loads the other screens while the browser has nothing to do, so that they open at once. */
+/** Loads the other screens while the browser is idle, so that they open immediately. */
 async function prefetchScreens(): Promise<void> {
   for (const screen of screens) {
     await new Promise(done => (globalThis.requestIdleCallback ?? setTimeout)(done));
@@ -194,7 +200,7 @@ async function prefetchScreens(): Promise<void> {
   }
 }
 
-/** Gives a text that is cut off its full length as a tooltip. */
+/** Adds the full text as a tooltip to an element that is truncated. */
 function addOverflowTooltip(e: Event): void {
   const cell = e.target instanceof Element ? e.target.closest<HTMLElement>('[role=gridcell], .cut > *, nav a') : null;
   if (!cell || cell.querySelector('[title]')) return;

@@ -1,4 +1,4 @@
-// Tests of functions without a page. `make browser` runs them in Chromium; while writing:
+// A minimal unit test runner. `make browser` runs the tests in Chromium; during development:
 //   go run -C scripts/tools ./webui -tests | node --input-type=module -
 import { stringifyJSON } from './api/json.ts';
 
@@ -9,13 +9,13 @@ export function test(name: string, run: () => unknown): void {
   tests.push({ name, run });
 }
 
-/** Fails unless both values have the same JSON. */
+/** Throws unless both values have the same JSON encoding. */
 export function assertEqual(got: unknown, want: unknown, label = ''): void {
   const [a, b] = [stringifyJSON(got), stringifyJSON(want)];
   if (a !== b) throw new Error(`${label ? `${label}: ` : ''}got ${a}, want ${b}`);
 }
 
-/** Random integers below n, the same ones for each seed: mention the seed in failures. */
+/** Returns a deterministic generator of integers below n. Mention the seed in failures. */
 export function seededRandom(seed: number): (n: number) => number {
   return n => {
     seed = (seed + 0x6d2b79f5) | 0;
@@ -25,7 +25,9 @@ export function seededRandom(seed: number): (n: number) => number {
   };
 }
 
-/** Fails if a result takes more than 10 seconds. Time in which the machine pauses or is busy counts little: a late timer fires once. */
+/**
+ * Rejects if a result takes more than 10 seconds. Time in which the host stalls counts little: a late timer fires once.
+ */
 function withTimeout(result: unknown): Promise<unknown> {
   let left = 100, timer: ReturnType<typeof setInterval>;
   const limit = new Promise((_, fail) => {

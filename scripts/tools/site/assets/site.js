@@ -4,7 +4,8 @@ import MiniSearch from 'minisearch'
 const root = document.currentScript.dataset.root
 const field = document.querySelector('input[type=search]')
 const results = document.querySelector('.results')
-// Pages to look something up contain most words, so that others would rarely come first. The first pattern counts.
+// Reference pages contain most words and would crowd out the others, so they rank lower. The first matching pattern
+// applies.
 const ranks = [[/changelog|decisions|development/i, 0.3], [/options$|openapi|rights/, 0.4], [/reference/, 0.7]]
 const fillers = new Set('a an and do for have how i in is my no of on the to what with'.split(' '))
 let index
@@ -27,13 +28,13 @@ window.searchable = entries => {
   show()
 }
 
-// find returns the entries that match best, at most three of a page.
+// search returns the best matches, at most three per page.
 function find(query) {
   const shown = {}
   return index.search(query).filter(({title}) => (shown[title] = (shown[title] ?? 0) + 1) <= 3).slice(0, 20)
 }
 
-// marked returns text as nodes, with the words marked.
+// highlightWords returns text as nodes, with the words highlighted.
 function marked(text, words) {
   const any = new RegExp(`(${words.map(word => word.replace(/[^a-z0-9]/g, '\\$&')).join('|')})`, 'i')
   return text.split(any).map((part, i) => i % 2 ? Object.assign(document.createElement('mark'), {textContent: part}) : part)
@@ -78,7 +79,7 @@ document.addEventListener('keydown', event => {
   event.preventDefault()
 })
 
-// In a long list of pages, the current one is visible.
+// Scroll the current page's link into view.
 const current = document.querySelector('nav [aria-current]')
 if (current) current.closest('nav').scrollTop = current.offsetTop - innerHeight / 2
 
@@ -91,5 +92,5 @@ for (const table of [...document.querySelectorAll('main table')].filter(tooWide)
     if (cell.cellIndex > 0) cell.dataset.label = columns[cell.cellIndex]
   }
 }
-// Long lines are scrolled with the keyboard, too.
+// Let the keyboard scroll long lines.
 for (const box of [...document.querySelectorAll('main pre')].filter(tooWide)) box.tabIndex = 0

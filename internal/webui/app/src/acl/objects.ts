@@ -1,4 +1,4 @@
-// Tokens, policies, roles and auth methods, as in /v1/acl, and their short forms for lists.
+// Tokens, policies, roles and auth methods as in /v1/acl, and their summaries for lists.
 
 export interface Link {
   ID?: string;
@@ -18,7 +18,7 @@ export interface TemplatedPolicy {
   Datacenters?: string[];
 }
 
-/** What a token or role may do. */
+/** The sources of a token's or role's permissions. */
 export interface Grants {
   Policies?: Link[];
   Roles?: Link[];
@@ -29,7 +29,7 @@ export interface Grants {
 
 export interface Token extends Grants {
   AccessorID: string;
-  /** "<hidden>" unless the reader may write ACLs. Lists do not keep it, because they can be saved. */
+  /** "<hidden>" unless the reader has acl:write. Lists drop it because they can be exported. */
   SecretID?: string;
   Description: string;
   Local?: boolean;
@@ -81,22 +81,22 @@ export interface BindingRule {
   ModifyIndex: number;
 }
 
-/** The tokens of a response without their secrets. */
+/** Returns the tokens without their secrets. */
 export const withoutSecrets = (all: Token[]): Token[] => all.map(t => ({ ...t, SecretID: undefined }));
 
-/** Accessor of the token of requests without a token. */
+/** The accessor ID of the anonymous token. */
 export const anonymousAccessorID = '00000000-0000-0000-0000-000000000002';
-/** ID of the policy that permits everything. */
+/** The ID of the global-management policy. */
 export const managementPolicyID = '00000000-0000-0000-0000-000000000001';
 
-/** Reports whether a token has the policy that permits everything, itself; roles are not searched. */
+/** Reports whether the global-management policy is attached directly; roles are not searched. */
 export const isManagement = (g: Grants): boolean => !!g.Policies?.some(p => p.ID === managementPolicyID || p.Name === 'global-management');
 
-/** Returns what people call a token: its description, or the beginning of its accessor. */
+/** Returns a token's display name: its description, or the start of its accessor ID. */
 export const tokenTitle = (t: Pick<Token, 'AccessorID' | 'Description'>): string =>
   t.Description || (t.AccessorID === anonymousAccessorID ? 'anonymous' : 'token ' + t.AccessorID.slice(0, 8));
 
-/** Returns the names of everything from which a token or role has its rights. */
+/** Returns the names of everything that grants a token or role its permissions. */
 export function grantNames(g: Grants): string[] {
   return [
     ...(g.Roles ?? []).map(r => r.Name ?? r.ID ?? ''),
@@ -107,10 +107,10 @@ export function grantNames(g: Grants): string[] {
   ];
 }
 
-/** Time before its expiry in which a token is marked, in ms. */
+/** How long before its expiry a token is flagged. */
 const expiryWarningMs = 24 * 3600_000;
 
-/** Returns the state of an expiry time for the agent's time `now`. */
+/** Classifies an expiration time relative to the agent's time `now`. */
 export function expiryState(time: string | undefined, now: number): 'never' | 'expired' | 'soon' | 'later' {
   if (!time) return 'never';
   const remaining = Date.parse(time) - now;
@@ -118,10 +118,10 @@ export function expiryState(time: string | undefined, now: number): 'never' | 'e
 }
 
 /**
- * Reads the grants of a form, one a line: `policy NAME`, `role NAME`, `service NAME`, `node NAME [DATACENTER]`,
- * `template NAME [VALUE]`. The first line that is none of these is returned as `wrong`.
+ * Parses a form's grants, one per line: `policy NAME`, `role NAME`, `service NAME`, `node NAME [DATACENTER]`, `template
+ * NAME [VALUE]`. The first line that is none of these is returned as `invalidLine`.
  *
- * Lines that `formatGrants` wrote for `old` stand for the grant there, with the members that the line does not show.
+ * A line that `formatGrants` wrote for `old` yields the original grant, including fields that the line omits.
  */
 export function parseGrants(text: string, datacenter: string, old: Grants = {}): { grants: Required<Grants>; invalidLine?: string } {
   const g: Required<Grants> = { Policies: [], Roles: [], ServiceIdentities: [], NodeIdentities: [], TemplatedPolicies: [] };
@@ -147,7 +147,7 @@ export function parseGrants(text: string, datacenter: string, old: Grants = {}):
   return { grants: g };
 }
 
-/** Writes grants in the form that `parseGrants` reads. */
+/** Formats grants as `parseGrants` reads them. */
 export const formatGrants = (g: Grants): string =>
   grantLines(g)
     .map(([line]) => line)

@@ -1,49 +1,52 @@
-// Requests to the HTTP API of the agent that sent the page.
+// Client for the HTTP API of the agent that served the page.
 import { route } from '../ui/router.ts';
 import { parseJSON, stringifyJSON } from './json.ts';
 import { noteACLError, token } from './session.ts';
 
-/** A response with an error, or no response (status 0). Its message is text for people. */
+/** An error response, or a network failure (status 0). The message is shown to the user. */
 export class APIError extends Error {
   constructor(readonly status: number, message: string) {
-    // The agents' lists of errors, usually with one.
+    // Unwrap the agent's multi-error format, which usually holds a single error.
     super(message.trim().replace(/^\d+ errors? occurred:\s*\* /, '').replace(/\n\s*\* /g, '\n') || `the agent answered with status ${status}`);
   }
 }
 
 export interface RequestOptions {
-  /** Parameters; undefined, false and '' are left out, true has no value. */
+  /** Query parameters. undefined, false and '' are omitted; true is sent without a value. */
   query?: Record<string, string | number | bigint | boolean | undefined>;
-  /** Sent as it is if it is a string or bytes, otherwise as JSON. */
+  /** Strings and bytes are sent verbatim, anything else as JSON. */
   body?: unknown;
-  /** Ends the request. */
+  /** Aborts the request. */
   signal?: AbortSignal;
-  /** The default is the datacenter of the current screen. */
+  /** Defaults to the current screen's datacenter. */
   dc?: string;
-  /** The default is the token of this tab. */
+  /** Defaults to this tab's token. */
   token?: string;
 }
 
 export interface APIResponse<T> {
   data: T;
-  /** Value of X-Consul-Index, for the next blocking read. */
+  /** The X-Consul-Index header, for the next blocking query. */
   index: string;
   headers: Headers;
 }
 
-/** The address of the API, ending with "/v1/". The server writes it, because it may be behind a path prefix. */
+/** The API's base URL, ending in "/v1/". The server writes it into the page because there may be a path prefix. */
 export const apiRoot = globalThis.document
   ? new URL(document.querySelector<HTMLMetaElement>('meta[name=ctl-api]')?.content ?? '../v1/', document.baseURI).href
   : '';
 
-/** Encodes names in a path: path`health/service/${name}`. Browsers resolve "." and "..", so that one of them is a parameter. */
+/**
+ * Template tag that URL-encodes names in a path: encodePath`health/service/${name}`. Browsers resolve "." and "..", so
+ * such a name is sent as a query parameter.
+ */
 export function encodePath(parts: TemplateStringsArray, ...names: (string | number)[]): string {
   const dots = names.find(n => n === '.' || n === '..');
   const encoded = parts.reduce((encoded, part, i) => encoded + (names[i - 1] === dots ? ':' : encodeURIComponent(names[i - 1]!)) + part);
   return dots ? `${encoded}?dots=${dots}` : encoded;
 }
 
-/** Sends a request to a path below /v1/ and returns the response as it is. Fails with a [Failure], also for status 404. */
+/** Sends a request to a path under /v1/ and returns the raw response. Throws an APIError, also for status 404. */
 export async function sendRequest(method: string, path: string, options: RequestOptions = {}): Promise<Response> {
   const url = new URL(path, apiRoot);
   const dc = options.dc ?? route.value.dc;
@@ -57,7 +60,7 @@ export async function sendRequest(method: string, path: string, options: Request
   const raw = options.body === undefined || typeof options.body === 'string' || options.body instanceof Uint8Array || options.body instanceof Blob;
   let response: Response;
   try {
-    // no-store: Firefox delays a request while another tab's request for the same address has not ended.
+    // no-store: otherwise Firefox delays a request while another tab's request for the same URL is in flight.
     response = await fetch(url, { method, headers, body: (raw ? options.body : stringifyJSON(options.body)) as BodyInit, signal: options.signal, cache: 'no-store' });
   } catch (e) {
     if (options.signal?.aborted) throw e;
@@ -71,7 +74,7 @@ export async function sendRequest(method: string, path: string, options: Request
   return response;
 }
 
-/** Sends a request and parses the response's JSON. */
+/** Sends a request and parses the JSON response. */
 export async function requestJSON<T>(method: string, path: string, options: RequestOptions = {}): Promise<APIResponse<T>> {
   const r = await sendRequest(method, path, options);
   const text = await r.text();

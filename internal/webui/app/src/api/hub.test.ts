@@ -1,9 +1,9 @@
 import { assertEqual, test } from '../testing.ts';
 import { Hub, type TopicUpdate, type Port, type HubMessage } from './hub.ts';
 
-// The hub gives up a stream that is silent for seconds, and asks again. Here that would only happen when the machine pauses, and the
-// test, which answers each request once, would not end. So timers of seconds never fire.
-/** The latest timer of the time after which a proxy is assumed to hold back the stream. */
+// The hub abandons a stream that is idle for seconds and reconnects. Here that would only happen when the host stalls,
+// and the test, which responds to each request once, would hang. So long timers never fire.
+/** Fires the latest timer after which the hub assumes that a proxy buffers the stream. */
 let fireFirstFrameTimeout = () => {};
 for (const name of ['setTimeout', 'setInterval'] as const) {
   const original: (run: () => void, ms?: number) => any = globalThis[name].bind(globalThis);
@@ -33,7 +33,7 @@ class FakeAgent {
       };
       init.signal!.addEventListener('abort', () => {
         r.aborted = true;
-        try { out.error(new DOMException('aborted', 'AbortError')); } catch { /* it has ended */ }
+        try { out.error(new DOMException('aborted', 'AbortError')); } catch { /* already closed */ }
       });
       this.requests.push(r);
       this.waiting.splice(0).forEach(done => done());
@@ -48,12 +48,12 @@ class FakeAgent {
   }
 }
 
-/** A tab that collects what it is sent. */
+/** A tab that records the messages it receives. */
 class FakeTab implements Port {
   rows = new Map<string, Map<string, any>>();
   states = new Map<string, string>();
   versions = new Map<string, number>();
-  /** How often all rows of a topic were sent. */
+  /** The number of updates that contained all rows of a topic. */
   fullUpdates = 0;
   private waiting: (() => void)[] = [];
 
@@ -93,7 +93,7 @@ test('a new topic continues the others where they are', async () => {
   hub.handleMessage(tab, subscribeMessage('services', 'nodes'));
   const second = await agent.waitForRequest(1);
   assertEqual([second.query.getAll('topic'), second.query.getAll('have'), second.query.get('from')], [['nodes'], ['services'], 'p6']);
-  // Until the new stream responds, the first one goes on. The new one repeats its change.
+  // The first stream stays open until the new one responds. The new one repeats its change.
   first.send({ type: 'put', topic: 'services', key: 'web', index: 9, row: 'new' });
   await tab.waitUntil(() => tab.rows.get('services')?.get('web') === 'new');
   second.send(hello, { type: 'put', topic: 'services', key: 'web', index: 8, row: 'between' }, { type: 'del', topic: 'services', key: 'db', index: 9 }, ...snapshotFrames('nodes', ['n1', 1, 1]));

@@ -1,23 +1,24 @@
-// The hub reads one change stream for all tabs. It runs in the SharedWorker, or in the tab if there are none.
+// The hub multiplexes one change stream for all tabs. It runs in the SharedWorker, or in the tab if the browser has
+// none.
 import { parseJSON } from './json.ts';
 import type { LoadState } from './rows.ts';
 
-/** A topic that a tab shows. */
+/** A tab's subscription to a topic. */
 export interface Subscription {
   dc: string;
   token: string;
   topic: string;
-  /** That of the rows that the tab still holds from an earlier visit. */
+  /** The version of the rows that the tab has cached from an earlier visit. */
   version?: number;
 }
 
-/** Message of a tab: everything that it shows now. It is repeated, because a worker does not notice that a tab has crashed. */
+/** A tab's current subscriptions. Tabs resend it as a heartbeat because a worker cannot detect a crashed tab. */
 export interface TabMessage {
   api: string;
   subscriptions: Subscription[];
 }
 
-/** Changes of one topic. */
+/** The changes to one topic. */
 export interface TopicUpdate {
   subscription: Subscription;
   /** True if `put` contains all rows. */
@@ -25,22 +26,22 @@ export interface TopicUpdate {
   put: [key: string, row: unknown][];
   del: string[];
   state: LoadState;
-  /** Identifies the rows after this change. */
+  /** Identifies the state of the rows after this update. */
   version: number;
 }
 
-/** Message to a tab. */
+/** A message from the hub to a tab. */
 export interface HubMessage {
   changes?: TopicUpdate[];
   /** Milliseconds that the agent's clock is ahead of the browser's. */
   clockOffset?: number;
   /** The agent's name, sent with each new stream. */
   node?: string;
-  /** True if the previous stream was lost: the agent may have been replaced by a new version. */
+  /** True if the previous stream was lost: the agent may have been upgraded. */
   reconnected?: boolean;
-  /** True if a proxy holds back the stream, so that changes arrive every few seconds. */
+  /** True if a proxy buffers the stream, so that changes arrive only every few seconds. */
   proxyBuffers?: boolean;
-  /** An error in the worker, which no tab's console shows. */
+  /** An error in the worker, which appears in no tab's console. */
   error?: string;
 }
 
@@ -48,15 +49,15 @@ export interface Port {
   postMessage(m: HubMessage): void;
 }
 
-const batchIntervalMs = 16; // ms between two messages of changes
-const idleTopicTTLMs = 20_000; // ms for which a topic is followed that no tab shows
-const maxTopicsPerStream = 64; // of a stream, by the agent's limit
-const firstFrameTimeoutMs = 4000; // ms without the first frame after which a proxy is assumed to hold back the stream
-const minPollSeconds = 2; // seconds that a stream through such a proxy takes
-const maxPollSeconds = 64; // the same if the first rows need longer
-const streamIdleTimeoutMs = 15_000; // ms without a frame after which a stream counts as lost
-const maxLogLines = 2000; // of a log
-const tabTimeoutMs = 60_000; // ms without a message after which a tab counts as closed
+const batchIntervalMs = 16; // minimum time between two update messages
+const idleTopicTTLMs = 20_000; // how long a topic without subscribers is still watched
+const maxTopicsPerStream = 64; // the agent's limit
+const firstFrameTimeoutMs = 4000; // after this, a proxy is assumed to buffer the stream
+const minPollSeconds = 2; // duration of a stream through such a proxy
+const maxPollSeconds = 64; // its limit if the initial rows take longer
+const streamIdleTimeoutMs = 15_000; // a stream without frames for this long is considered lost
+const maxLogLines = 2000;
+const tabTimeoutMs = 60_000; // a tab without messages for this long is considered closed
 
 const subscriptionID = (w: Subscription) => `${w.dc}\n${w.token}\n${w.topic}`;
 
@@ -80,22 +81,22 @@ interface IndexedRow {
 
 class Topic {
   rows = new Map<string, IndexedRow>();
-  /** The rows after a reset, until they are complete. */
+  /** The rows received since a reset, until they are complete. */
   pendingRows: Map<string, IndexedRow> | undefined;
   state: LoadState = { kind: 'loading' };
-  /** The rows are complete, and complete at the stream's position. */
+  /** ready: the rows are complete. atPosition: they are also current at the stream's position. */
   ready = false;
   atPosition = false;
-  /** Changes that were not sent yet. */
+  /** The keys of changes that have not been sent yet. */
   changed = new Set<string>();
   full = false;
   dirty = false;
-  /** Another number after each message of changes. */
+  /** Changes with each update message. */
   version = Math.random();
   ports = new Set<Port>();
-  /** The agent does not know the topic. */
+  /** The agent rejected the topic's name. */
   invalid = false;
-  /** The number of lines that were received, for their keys. */
+  /** The number of log lines received, used as their keys. */
   private lineCount = 0;
   idleTimer: ReturnType<typeof setTimeout> | undefined;
 
@@ -122,7 +123,7 @@ class Topic {
       case 'del': {
         const rows = this.pendingRows ?? this.rows;
         const key = f.key!, index = f.index ?? 0;
-        // After a change of topics, the new stream repeats what the previous one has already sent.
+        // After the set of topics changes, the new stream repeats what the previous one already sent.
         if (index && index < (rows.get(key)?.index ?? 0)) return;
         if (f.type === 'del') rows.delete(key);
         else rows.set(key, { row: f.row, index });
@@ -153,7 +154,7 @@ class Topic {
     this.ready = this.atPosition = false;
   }
 
-  /** All rows, or the changes since the last call. */
+  /** Returns all rows, or the changes since the last markSent. */
   buildUpdate(full: boolean): TopicUpdate {
     const c: TopicUpdate = { subscription: this.subscription, put: [], del: [], state: this.state, version: this.version };
     if (full) {
@@ -175,7 +176,7 @@ class Topic {
   }
 }
 
-/** One change stream: that of a datacenter with a token. */
+/** The change stream for one datacenter and token. */
 class Stream {
   topics = new Map<string, Topic>();
   private position = '';
@@ -184,13 +185,13 @@ class Stream {
   private retryTimer: ReturnType<typeof setTimeout> | undefined;
   private backoffMs = 250;
   private lostAt = 0;
-  /** A proxy forwards only complete responses, so each stream is short. */
+  /** A proxy forwards only complete responses, so each stream must be short. */
   private proxyBuffers = false;
   private pollSeconds = minPollSeconds;
 
   constructor(private readonly hub: Hub, readonly dc: string, readonly token: string) {}
 
-  /** Opens a new stream for the current topics. The previous one continues until it responds. */
+  /** Opens a new stream for the current topics. The previous one stays open until the new one responds. */
   open(): void {
     clearTimeout(this.retryTimer);
     this.retryTimer = undefined;
@@ -208,12 +209,12 @@ class Stream {
       e => this.handleClose(c, c.signal.aborted ? '' : e instanceof TypeError ? '' : String(e?.message ?? e)));
   }
 
-  /** Reports whether there is space for a topic, if one that no tab shows is forgotten. */
+  /** Reports whether another topic fits, if necessary by evicting one without subscribers. */
   hasCapacity(): boolean {
     return this.topics.size < maxTopicsPerStream || [...this.topics.values()].some(t => t.ports.size === 0);
   }
 
-  /** Forgets topics that no tab shows, the oldest first, if there are too many. */
+  /** Evicts topics without subscribers, oldest first, while there are too many. */
   evictIdleTopics(): void {
     for (const [name, t] of this.topics) {
       if (this.topics.size <= maxTopicsPerStream) return;
@@ -223,7 +224,7 @@ class Stream {
     }
   }
 
-  /** Tries again now, if the stream is lost. */
+  /** Skips the backoff if the stream is lost. */
   retryNow(): void {
     if (this.retryTimer) this.open();
   }
@@ -244,7 +245,7 @@ class Stream {
       if (!response.ok) {
         const text = (await response.text()).trim();
         if (response.status === 400) {
-          // A name in an address can be impossible. The other topics must go on without it.
+          // A name from a URL can be invalid. The other topics must continue without it.
           for (const t of this.topics.values()) if (!t.ready) t.invalid = true;
         }
         if (response.status === 400 || response.status === 401 || response.status === 403) {
@@ -258,7 +259,7 @@ class Stream {
         const { value, done } = await reader.read();
         if (done) {
           if (proxyBuffers && this.established === c) {
-            // Rows that are not complete start from the beginning in the next stream, which would never end.
+            // Incomplete rows restart from scratch in the next stream, so they need more time or never finish.
             const complete = [...this.topics.values()].every(t => t.ready || t.invalid || t.state.kind === 'refused');
             this.pollSeconds = complete ? minPollSeconds : Math.min(this.pollSeconds * 2, maxPollSeconds);
             this.open();
@@ -308,7 +309,7 @@ class Stream {
     const t = this.topics.get(f.topic ?? '');
     if (!t) return;
     t.applyFrame(f);
-    if (f.type === 'error') t.clear(); // the token may no longer read them
+    if (f.type === 'error') t.clear(); // the token is no longer allowed to read the rows
     this.hub.scheduleFlush();
   }
 
@@ -320,7 +321,7 @@ class Stream {
       this.lostAt = this.hub.agentNow();
       if (this.opening) return;
     } else if (!this.established) {
-      // The first attempt after a loss usually succeeds, so only a failed one is shown.
+      // The first reconnect usually succeeds, so the loss is reported only after a failed one.
       for (const t of this.topics.values()) {
         if (t.state.kind === 'lost' || (t.state.kind === 'refused' && (text || t.invalid))) continue;
         t.state = { kind: 'lost', since: this.lostAt || this.hub.agentNow(), text };
@@ -351,7 +352,7 @@ export class Hub {
     }, tabTimeoutMs / 2);
   }
 
-  /** Handles a message of a tab. */
+  /** Replaces a tab's subscriptions with those in its message. */
   handleMessage(port: Port, m: TabMessage): void {
     this.api = m.api;
     const before = this.tabs.get(port)?.topics ?? new Map<string, Topic>();
@@ -375,7 +376,7 @@ export class Hub {
     for (const [id, t] of before) {
       if (after.has(id)) continue;
       t.ports.delete(port);
-      // After a change of the token, no page needs the rows of the old one again. Each stream needs one of the browser's connections.
+      // After a token change, no page needs the old token's rows, and each stream occupies a browser connection.
       const tokenChanged = m.subscriptions.length > 0 && m.subscriptions.every(w => w.token !== t.subscription.token);
       if (t.ports.size === 0) t.idleTimer = setTimeout(() => this.dropTopic(t), tokenChanged ? 0 : idleTopicTTLMs);
     }
@@ -389,7 +390,7 @@ export class Hub {
     }
   }
 
-  /** The stream of a topic. Several windows may show more topics than one stream can have. */
+  /** Returns the stream for a topic. Several windows may subscribe to more topics than one stream can carry. */
   private streamFor({ dc, token, topic }: Subscription): Stream {
     const all = [...this.streams].filter(s => s.dc === dc && s.token === token);
     let s = all.find(s => s.topics.has(topic)) ?? all.find(s => s.hasCapacity());
@@ -408,7 +409,7 @@ export class Hub {
     for (const s of this.streams) s.retryNow();
   }
 
-  /** The time of the agent's clock. */
+  /** Returns the current time by the agent's clock. */
   agentNow(): number {
     return Date.now() + (this.clockOffset ?? 0);
   }
@@ -422,7 +423,7 @@ export class Hub {
     for (const port of this.tabs.keys()) port.postMessage(m);
   }
 
-  /** Sends all changes, but not more often than tabs draw, so that a burst is few messages. */
+  /** Schedules sending all changes, at most once per frame, so that a burst results in few messages. */
   scheduleFlush(): void {
     this.timer ??= setTimeout(() => {
       this.timer = undefined;

@@ -1,4 +1,4 @@
-// Whose requests those of this tab are.
+// The identity behind this tab's requests.
 import { effect, signal, type ReadonlySignal } from '@preact/signals';
 import { anonymousAccessorID, tokenTitle, type Token } from '../acl/objects.ts';
 import { APIError, get } from './http.ts';
@@ -8,7 +8,7 @@ import { agentNow } from './store.ts';
 
 export type Identity =
   | { kind: 'loading' }
-  /** Access control is off: everybody may do everything. */
+  /** ACLs are disabled: everything is allowed. */
   | { kind: 'open' }
   /** Requests have no token. */
   | { kind: 'anonymous' }
@@ -18,26 +18,26 @@ export type Identity =
     title: string;
     /** The token comes from a proxy in front of the agent, or from the agent's configuration. */
     implicit: boolean;
-    /** It may write tokens, and so do everything. */
+    /** The token has acl:write, which amounts to full access. */
     canWriteACL: boolean;
   }
-  /** The agent does not know the token (any more). */
+  /** The token is unknown to the agent: wrong, deleted or expired. */
   | { kind: 'invalid'; text: string };
 
 const current = signal<Identity>({ kind: 'loading' });
 
-/** Whose requests those of this tab are. */
+/** The identity behind this tab's requests. */
 export const identity: ReadonlySignal<Identity> = current;
 
-/** True if nothing is refused yet: `ctl acl enforce` has not been run. */
+/** True if ACLs are not enforced yet: `ctl acl enforce` has not been run. */
 export const permissiveMode = signal(false);
 
-/** Finds out whose a secret is; '' is that of requests without a token. Fails if the agent does not respond. */
+/** Resolves a secret to its identity; '' stands for requests without a token. Throws if the agent is unreachable. */
 export async function resolveIdentity(secret: string): Promise<Identity> {
   const localOptions = { token: secret, dc: '' }; // tokens of other datacenters may be unknown here
   try {
     const phase = await get<{ Phase: string }>('ctl/acl/phase', localOptions).catch((e: APIError) => {
-      if (e.status === 404) return undefined; // an agent of Consul
+      if (e.status === 404) return undefined; // a Consul agent
       throw e;
     });
     permissiveMode.value = phase?.Phase === 'permissive';
@@ -54,7 +54,7 @@ export async function resolveIdentity(secret: string): Promise<Identity> {
   }
 }
 
-/** Keeps `identity` current. The shell calls it once. */
+/** Keeps `identity` up to date. The app shell calls it once. */
 export function watchIdentity(): void {
   let timer: ReturnType<typeof setTimeout> | undefined;
   effect(() => {
@@ -73,7 +73,7 @@ export function watchIdentity(): void {
       aclsEnabled.value = next.kind !== 'open';
       if (next.kind === 'invalid') markTokenExpired(secret);
       const expiresAt = next.kind === 'token' && next.token.ExpirationTime;
-      // Longer times do not fit into a timer; the agent refuses the token then, too.
+      // Longer delays overflow a timer. The agent rejects the expired token in any case.
       if (expiresAt) timer = setTimeout(refresh, Math.min(Math.max(Date.parse(expiresAt) - agentNow(), 0) + 1000, 2 ** 31 - 1), 250);
     };
     void refresh(250);

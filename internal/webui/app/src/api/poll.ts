@@ -5,7 +5,7 @@ import { readPermissionsFor } from './rights.ts';
 import { isUnknownTokenError } from './session.ts';
 import { agentNow } from './store.ts';
 
-/** Follows a list by blocking queries between show() and the call of its result. */
+/** Watches a list with blocking queries, from subscribe() until the function that it returns is called. */
 export function watchQuery<Row>(path: string, dc: string, token: string, rowKey: (row: Row) => string, toRows = (data: any): Row[] => data ?? []): LiveRows<Row> & { subscribe(): () => void } {
   const rows = signal<ReadonlyMap<string, Row>>(new Map());
   const state = signal<LoadState>({ kind: 'loading' });
@@ -14,13 +14,13 @@ export function watchQuery<Row>(path: string, dc: string, token: string, rowKey:
     while (!stop.aborted) {
       try {
         const response = await requestJSON<unknown>('GET', path, { dc, token, signal: stop, query: { index, wait: '5m' } });
-        // An index that decreased belongs to a restored state.
+        // The index goes backward after a snapshot restore.
         index = response.index && BigInt(response.index) >= BigInt(index || 0) ? response.index : '';
         rows.value = new Map(toRows(response.data).map(row => [rowKey(row), row]));
         state.value = { kind: 'live' };
         backoffMs = 250;
         if (index) continue;
-        backoffMs = 2000; // the path does not block
+        backoffMs = 2000; // the endpoint does not support blocking
       } catch (e) {
         if (stop.aborted) return;
         const f = e as APIError;
@@ -29,7 +29,7 @@ export function watchQuery<Row>(path: string, dc: string, token: string, rowKey:
           rows.value = new Map(); // the object does not exist
           state.value = { kind: 'live' };
         } else if (f.status === 401 || f.status === 403) {
-          // After the end of the token the rows remain until the next sign-in. Others are no longer permitted.
+          // If the token has expired, the rows remain until the next sign-in. Otherwise access was revoked.
           if (!isUnknownTokenError(f.message)) rows.value = new Map();
           state.value = { kind: 'refused', text: f.message };
         } else if (state.value.kind !== 'lost') state.value = { kind: 'lost', since: agentNow(), text: f.status ? f.message : '' };

@@ -1,31 +1,32 @@
-// What the token may do.
+// ACL permission checks for the current token.
 import { computed, effect, signal, type ReadonlySignal } from '@preact/signals';
 import { localDC, route } from '../ui/router.ts';
 import { apiRoot, get } from './http.ts';
 import { parseJSON, stringifyJSON } from './json.ts';
 import { token } from './session.ts';
 
-/** A permission that an act needs, as in POST /v1/internal/acl/authorize. docs/reference/rights.md lists those of each request. */
+/**
+ * A permission, as in POST /v1/internal/acl/authorize. docs/reference/rights.md lists those that each request requires.
+ */
 export interface Permission {
-  /** 'key', 'service', 'node', 'operator', 'acl', …; 'intention' is who may call a service. */
+  /** 'key', 'service', 'node', 'operator', 'acl', …; 'intention' stands for a service's intentions. */
   resource: string;
   /** The name or key; '' for resources without one. */
   name?: string;
   access: 'read' | 'write' | 'list';
 }
 
-/** Resources whose rules have no name. */
 const unnamedResources = new Set(['acl', 'keyring', 'mesh', 'operator', 'peering']);
 
-/** Reports whether rules for a resource have a name. */
+/** Reports whether the rules for a resource type include a name. */
 export const isNamedResource = (resource: string): boolean => !unnamedResources.has(resource);
 
-/** A permission in the form of `ctl acl explain`: "key:write app/colour". */
+/** Formats a permission as `ctl acl explain` does: "key:write app/color". */
 export const formatPermission = (n: Permission): string => `${n.resource}:${n.access}${n.name ? ` ${n.name}` : ''}`;
 
 /**
- * The rule of a policy that gives a permission: `key "app/colour" { policy = "write" }`. For a key that ends with a slash, it is one for
- * all keys below it. With begins, the rule is for all names that begin with that of the permission.
+ * Returns the policy rule that grants a permission: `key "app/color" { policy = "write" }`. It is a prefix rule if
+ * asPrefix is set or the name is a KV prefix that ends with a slash.
  */
 export function policyRuleFor(n: Permission, asPrefix = false): string {
   if (!isNamedResource(n.resource)) return `${n.resource} = "${n.access}"`;
@@ -35,18 +36,20 @@ export function policyRuleFor(n: Permission, asPrefix = false): string {
   return isIntention ? `${head} { policy = "read", intentions = "${n.access}" }` : `${head} { policy = "${n.access}" }`;
 }
 
-/** The missing permission in a refusal of the agent: `… lacks permission 'key:write' on "app/"`; undefined if it names none. */
+/** Extracts the permission from an ACL error such as `… lacks permission 'key:write' on "app/"`, if it names one. */
 export function parseMissingPermission(errorText: string): Permission | undefined {
   const found = /lacks permission '([a-z]+):(read|write|list)'(?: on ("(?:[^"\\]|\\.)*"))?/.exec(errorText);
   if (!found) return undefined;
   try {
     return { resource: found[1]!, name: found[3] ? JSON.parse(found[3]) : '', access: found[2] as Permission['access'] };
   } catch {
-    return undefined; // an escape that only Go knows
+    return undefined; // a Go escape sequence that is not valid JSON
   }
 }
 
-/** The permissions without which a topic or the list at a path does not have all of its rows. The agent leaves the others out. */
+/**
+ * Returns the permissions required to see all rows of a topic or list endpoint. The agent filters out the other rows.
+ */
 export function readPermissionsFor(source: string): Permission[] {
   const [, head = '', name = ''] = /^([a-z/-]+):?(.*)/.exec(source) ?? [], access = 'read', node: Permission = { resource: 'node', name: '', access };
   if (head.startsWith('acl/')) return [{ resource: 'acl', access }];
@@ -56,18 +59,18 @@ export function readPermissionsFor(source: string): Permission[] {
   return head === 'service' || head === 'checks' ? [primary, node] : [primary]; // instances and checks belong to a service and to a node
 }
 
-/** An answer about a permission, with whose rule it is. */
+/** The decision for a permission, with the rule that made it. */
 export interface ACLDecision extends Permission {
   allow: boolean;
-  /** The policy and its rule that decided; '' if the default did. */
+  /** The deciding policy and rule; '' if the default policy decided. */
   policy: string;
   rule: string;
 }
 
-/** The largest number of questions that the agent answers at once. */
+/** The agent's limit on permissions per authorize request. */
 const maxBatchSize = 64;
 
-/** Asks what a token may do in the datacenter of the screen: that of this tab, or that with an accessor. */
+/** Checks permissions in the current datacenter, for this tab's token or the one with the given accessor. */
 export async function checkPermissions(permissions: Permission[], options: { accessor?: string; token?: string; dc?: string } = {}): Promise<ACLDecision[]> {
   const all: ACLDecision[] = [];
   for (let i = 0; i < permissions.length; i += maxBatchSize) {
@@ -75,7 +78,7 @@ export async function checkPermissions(permissions: Permission[], options: { acc
     const secret = options.token ?? token.value;
     const url = new URL('internal/acl/authorize?explain', apiRoot), dc = options.dc ?? route.peek().dc;
     if (dc) url.searchParams.set('dc', dc);
-    // Not by send(): a refusal there may lead to a question here.
+    // Not through sendRequest: an ACL error there may trigger a check here.
     const r = await fetch(url, {
       method: 'POST', body: stringifyJSON(body), cache: 'no-store', headers: secret ? { 'X-Consul-Token': secret } : {},
     });
@@ -86,12 +89,13 @@ export async function checkPermissions(permissions: Permission[], options: { acc
   return all;
 }
 
-/** Time for which an answer is used, because policies may change, in ms. */
+/** How long a decision is cached. Policies may change. */
 const decisionTTLMs = 30_000;
 
 /**
- * What is known of one token. Unknown permissions count as given: the agent decides about each request anyway, and a greyed act that is
- * permitted would be worse than a refusal that names the rule. All questions of one moment are sent together.
+ * Caches the decisions for one token. Unknown permissions count as granted: the agent authorizes each request anyway,
+ * and disabling an allowed operation would be worse than an error that names the rule. Lookups in the same tick are
+ * batched.
  */
 export class PermissionCache {
   private decisions = new Map<string, { allow: boolean; expiresAt: number }>();
@@ -104,7 +108,7 @@ export class PermissionCache {
     private readonly now: () => number = Date.now,
   ) {}
 
-  /** Returns whether the token lacks a permission, and asks if this is unknown or old. */
+  /** Reports whether a permission is denied. It fetches the decision if that is missing or expired. */
   isDenied(n: Permission): boolean {
     const id = formatPermission(n), v = this.decisions.get(id);
     if ((!v || v.expiresAt < this.now()) && !this.inFlight.has(id)) {
@@ -114,7 +118,7 @@ export class PermissionCache {
     return v?.allow === false;
   }
 
-  /** Returns whether it is known if the token has a permission, and asks if not. */
+  /** Reports whether a decision is cached, and fetches it if not. */
   isKnown(n: Permission): boolean {
     this.isDenied(n);
     return this.decisions.has(formatPermission(n));
@@ -127,7 +131,7 @@ export class PermissionCache {
     try {
       results = await this.fetchDecisions(permissions);
     } catch {
-      // The permissions stay as they were, and are asked for again later.
+      // Keep the previous decisions; they are fetched again later.
     }
     let changed = false;
     permissions.forEach((n, i) => {
@@ -140,10 +144,9 @@ export class PermissionCache {
   }
 }
 
-/** Whether access control is on; undefined until identity.ts has found out. */
+/** Whether ACLs are enabled; undefined until identity.ts has determined it. */
 export const aclsEnabled = signal<boolean | undefined>(undefined);
 
-/** Reports whether a datacenter has access control. */
 async function areACLsEnabledIn(dc: string): Promise<boolean> {
   if (dc !== localDC) return (await get<{ Phase: string }>('ctl/acl/phase', { dc })).Phase !== 'off';
   let stop = () => {};
@@ -154,14 +157,17 @@ async function areACLsEnabledIn(dc: string): Promise<boolean> {
 
 const cacheVersion = signal(0);
 const datacenter = computed(() => route.value.dc);
-/** Only those of the current token in the current datacenter, which may have its own tokens and policies. */
+/** The cache for the current token and datacenter. Each datacenter may have its own tokens and policies. */
 const permissionCache = computed(() => {
   const dc = datacenter.value, secret = token.value;
-  // Without access control the agent would refuse the question.
+  // With ACLs disabled the agent would reject the check.
   return new PermissionCache(async permissions => (await areACLsEnabledIn(dc) ? checkPermissions(permissions, { dc, token: secret }) : permissions.map(() => ({ allow: true }))), () => cacheVersion.value++);
 });
 
-/** '' if the token has all permissions or they are not known yet, otherwise the missing rule: `key "app/" { policy = "write" }`. */
+/**
+ * Returns the first rule that the token lacks, such as `key "app/" { policy = "write" }`; '' if it has all permissions
+ * or they are not known yet.
+ */
 export function missingRuleSignal(permissions: Permission[]): ReadonlySignal<string> {
   return computed(() => {
     void cacheVersion.value;
@@ -170,14 +176,14 @@ export function missingRuleSignal(permissions: Permission[]): ReadonlySignal<str
   });
 }
 
-/** Asks now for the first rule that the token lacks; '' if it has all permissions. */
+/** Returns the first rule that the token lacks, bypassing the cache; '' if it has all permissions. */
 export async function fetchMissingRule(permissions: Permission[]): Promise<string> {
   if (!(await areACLsEnabledIn(route.peek().dc))) return '';
   const denied = (await checkPermissions(permissions)).find(v => !v.allow);
   return denied ? policyRuleFor(denied) : '';
 }
 
-/** Those of the permissions that the token lacks; undefined until this is known. */
+/** Returns the permissions that the token lacks; undefined until all decisions are known. */
 export function deniedPermissions(permissions: readonly Permission[]): Permission[] | undefined {
   void cacheVersion.value;
   const all = permissions.map(n => permissionCache.value.isKnown(n));

@@ -3,23 +3,20 @@ import type { ReadonlySignal } from '@preact/signals';
 import type { Permission } from './rights.ts';
 
 export type LoadState =
-  /** The first rows are on their way. */
+  /** The initial rows have not arrived yet. */
   | { kind: 'loading' }
-  /** `rows` are complete and follow every change. */
+  /** `rows` are complete and up to date. */
   | { kind: 'live' }
-  /**
-   * The agent does not respond, or with an error, which is then `text`. `rows` are those of `since`, in milliseconds of the agent's
-   * clock.
-   */
+  /** The agent is unreachable, or returned the error `text`. `rows` are as of `since`, in ms by the agent's clock. */
   | { kind: 'lost'; since: number; text: string }
-  /** The agent refuses the rows, usually because of a missing permission. */
+  /** The agent rejected the request, usually because of a missing permission. */
   | { kind: 'refused'; text: string };
 
-/** Rows by their key, and how current they are. */
+/** Rows by key, with their load state. */
 export interface LiveRows<Row> {
-  /** A new map after each batch of changes. Unchanged rows are the same objects, and must not be modified. */
+  /** A new map after each batch of changes. Unchanged rows keep their identity and must not be modified. */
   readonly rows: ReadonlySignal<ReadonlyMap<string, Row>>;
   readonly state: ReadonlySignal<LoadState>;
-  /** The permissions without which rows are missing. */
+  /** The permissions required to see all rows. */
   readonly permissions?: readonly Permission[];
 }

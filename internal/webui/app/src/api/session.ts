@@ -1,42 +1,42 @@
-// The token of this tab.
+// This tab's ACL token.
 import { signal, type ReadonlySignal } from '@preact/signals';
 import { uiRoot } from '../ui/router.ts';
 import { getStorage, setStorageItem } from '../ui/storage.ts';
 
-/** Name in the storages and of the channel. A proxy can serve several clusters from one host, each below its own path. */
+/** Also the channel's name. A proxy can serve several clusters from one host, each under its own path. */
 const storageKey = `ctl-token ${uiRoot}`;
 
 const secret = signal(getStorage('sessionStorage')?.getItem(storageKey) ?? getStorage('localStorage')?.getItem(storageKey) ?? '');
 
-/** The secret that requests carry; '' is the anonymous token, or that of a proxy in front of the agent. */
+/** The secret sent with requests; '' means the anonymous token, or the token of a proxy in front of the agent. */
 export const token: ReadonlySignal<string> = secret;
 
-/** The latest secret that the agent refused as unknown: deleted or expired. */
+/** The latest secret that the agent rejected as unknown: deleted or expired. */
 const rejectedSecret = signal('');
 
-/** True while the agent does not know the token of this tab (any more). */
+/** Reports whether the agent has rejected this tab's token as unknown. */
 export const isTokenExpired = (): boolean => rejectedSecret.value !== '' && rejectedSecret.value === secret.value;
 
-/** Notes that the agent does not know a token. */
+/** Records that a token is unknown to the agent. */
 export const markTokenExpired = (tokenSecret: string): void => void (rejectedSecret.value = tokenSecret);
 
-/** Notes the agent's refusal of a request with a token. Refusals about other tokens have more text. */
+/** Marks a token as expired if an ACL error says that it is unknown. Errors about other tokens have a longer text. */
 export function noteACLError(tokenSecret: string, text: string): void {
   if (tokenSecret && isUnknownTokenError(text)) markTokenExpired(tokenSecret);
 }
 
-/** Reports whether a refusal says that the token of the request does not exist. */
+/** Reports whether an ACL error says that the request's token does not exist. */
 export const isUnknownTokenError = (errorText: string): boolean => /^(rpc error making call: )*ACL not found/.test(errorText.trim());
 
-/** How often a token has ended in this tab by signing out. What it could read must not remain on the screen. */
+/** The number of sign-outs in this tab. Data that the token could read must not stay on the screen after one. */
 export const signOutCount = signal(0);
 
-/** The answer to a question has its number: only the new tab takes the token, not one that is signed out. */
+/** A reply carries the request's ID, so that only the new tab takes the token and a signed-out one does not. */
 type Message = { ask: number } | { have: string; asked: number } | { end: string } | { old: string; next: string };
 
 const requestID = Math.random();
 
-/** Other tabs of the same UI. A new tab gets the token from them, and signing out ends it in all. */
+/** Connects the tabs of one UI. A new tab gets the token from the others, and a sign-out applies to all. */
 const tabChannel = globalThis.document && globalThis.BroadcastChannel ? new BroadcastChannel(storageKey) : undefined;
 if (tabChannel) {
   tabChannel.onmessage = ({ data }: MessageEvent<Message>) => {
@@ -53,7 +53,7 @@ function setToken(next: string): void {
   secret.value = next;
 }
 
-/** Ends the use of the token in this tab, and deletes unsaved texts, which may be secrets that only the token could read. */
+/** Drops this tab's token and deletes its drafts, which may hold secrets that only the token could read. */
 function clearSession(): void {
   const s = getStorage('sessionStorage');
   for (const item of Object.keys(s ?? {})) if (item.startsWith('ctl-')) s!.removeItem(item);
@@ -61,15 +61,15 @@ function clearSession(): void {
   signOutCount.value++;
 }
 
-/** Uses a token in this tab and in those that open later. With stay, also after the browser was closed. */
+/** Uses a token in this tab and in tabs opened later. With persist, it also survives a browser restart. */
 export function signIn(next: string, persist = false): void {
   setStorageItem('localStorage', storageKey, persist ? next : undefined);
-  // Tabs whose token has ended, too, go on with this one.
+  // Other tabs with the same expired token switch to the new one.
   if (isTokenExpired()) tabChannel?.postMessage({ old: secret.value, next } satisfies Message);
   setToken(next);
 }
 
-/** Ends the use of the token in all tabs. */
+/** Signs out in all tabs. */
 export function signOut(): void {
   const old = secret.value;
   if (getStorage('localStorage')?.getItem(storageKey) === old) setStorageItem('localStorage', storageKey, undefined);

@@ -1,4 +1,4 @@
-// The topics of this tab.
+// This tab's topic subscriptions.
 import { batch, signal, type Signal } from '@preact/signals';
 import { apiRoot } from './http.ts';
 import { Hub, type TabMessage, type HubMessage, type Subscription } from './hub.ts';
@@ -6,14 +6,14 @@ import type { LiveRows, LoadState } from './rows.ts';
 import { readPermissionsFor } from './rights.ts';
 import { noteACLError } from './session.ts';
 
-/** The file name of the worker, which contains a hash of its code. Set by scripts/tools/webui. */
+/** The worker's file name, which contains a content hash. Set by scripts/tools/webui. */
 declare const WORKER: string;
 
 interface TopicWatch extends LiveRows<unknown> {
   rows: Signal<ReadonlyMap<string, unknown>>;
   state: Signal<LoadState>;
   version?: number;
-  /** Follows the topic until the returned function is called. */
+  /** Watches the topic until the returned function is called. */
   subscribe(): () => void;
 }
 
@@ -22,21 +22,21 @@ const subscriptions = new Map<string, { subscription: Subscription; refCount: nu
 const subscriptionID = (w: Subscription) => `${w.dc}\n${w.token}\n${w.topic}`;
 
 let clockOffset = 0;
-/** The time of the agent's clock, in milliseconds. The browser's may be wrong. */
+/** Returns the time by the agent's clock, in milliseconds. The browser's clock may be wrong. */
 export const agentNow = (): number => Date.now() + clockOffset;
 
 /** The name of the agent that sends the stream. */
 export const agentName = signal('');
-/** Whether the agent responds: the state of the topics that were last received. */
+/** Whether the agent is reachable: the state of the most recently updated topics. */
 export const connectionState = signal<LoadState>({ kind: 'loading' });
-/** True if a proxy forwards only complete responses: changes arrive every few seconds. */
+/** True if a proxy buffers responses, so that changes arrive only every few seconds. */
 export const proxyBuffers = signal(false);
-/** True if the agent has another version of this page, which a reload shows. */
+/** True if the agent serves a different version of this page, which a reload would load. */
 export const pageOutdated = signal(false);
-/** Errors of the worker, which the browser's console does not show. */
+/** The worker's errors, which do not appear in the browser's console. */
 export const workerErrors = signal<string[]>([]);
 
-/** Returns the rows of a topic; the screens use useTopic. */
+/** Returns the watch for a topic. Screens call useTopic instead. */
 export function watchTopic(topic: string, dc: string, token: string): TopicWatch {
   const subscription = { dc, token, topic }, id = subscriptionID(subscription);
   const existing = watches.get(id);
@@ -56,7 +56,7 @@ export function watchTopic(topic: string, dc: string, token: string): TopicWatch
         if (--s.refCount > 0) return;
         subscriptions.delete(id);
         syncSubscriptions();
-        // The rows stay for a while, so that the way back shows them at once.
+        // Cache the rows for a while, so that navigating back shows them immediately.
         setTimeout(() => subscriptions.has(id) || watches.delete(id), 20_000);
       };
     },
@@ -65,12 +65,12 @@ export function watchTopic(topic: string, dc: string, token: string): TopicWatch
   return watch;
 }
 
-const workerStartTimeoutMs = 5000; // ms without a message after which the worker's script counts as not loaded
+const workerStartTimeoutMs = 5000; // without a message by then, the worker's script is assumed not to have loaded
 
 let port: { postMessage(m: TabMessage | 'bye'): void } | undefined;
 let syncScheduled = false;
 
-/** Tells the worker what this tab shows, once for all changes of a screen. */
+/** Sends this tab's subscriptions to the hub, once per tick. */
 function syncSubscriptions(): void {
   if (syncScheduled) return;
   syncScheduled = true;
@@ -81,7 +81,7 @@ function syncSubscriptions(): void {
   });
 }
 
-/** Starts the worker, so that it loads at the same time as the first screen. */
+/** Starts the worker early, so that it loads in parallel with the first screen. */
 export function startWorker(): void {
   port ??= connectToHub();
 }
@@ -91,7 +91,7 @@ function connectToHub(): typeof port {
   setInterval(() => document.hidden || syncSubscriptions(), 15_000);
   if (typeof SharedWorker === 'undefined') return startInTabHub();
   const url = trustedScriptURL(WORKER) as string;
-  // Browsers refuse the script of a worker for reasons for which they show the page, such as a certificate that the user has accepted.
+  // Browsers may block a worker's script although they show the page, for example with a manually accepted certificate.
   const fallBackToTabHub = () => {
     workerErrors.value = ['The browser has not loaded the script that follows changes for all tabs, so each tab needs a connection of its own. ' +
       'A usual reason is a certificate that the browser does not trust.'];
@@ -113,7 +113,7 @@ function connectToHub(): typeof port {
       syncSubscriptions();
     };
     worker.addEventListener('error', abandonWorker);
-    // Chromium does not report each script that it has not loaded.
+    // Chromium does not always report a script that failed to load.
     const startTimer = setTimeout(abandonWorker, workerStartTimeoutMs);
     workerPort.onmessage = m => {
       clearTimeout(startTimer);
@@ -131,20 +131,20 @@ function connectToHub(): typeof port {
   return { postMessage: m => current.postMessage(m) };
 }
 
-/** Follows the topics of this tab alone. */
+/** Starts a hub that serves only this tab. */
 function startInTabHub(): NonNullable<typeof port> {
   const hub = new Hub(), tabPort = { postMessage: handleHubMessage };
   return { postMessage: m => m !== 'bye' && hub.handleMessage(tabPort, m) };
 }
 
-/** Returns the address of the worker. The page's policy accepts no other script, and can be created only once. */
+/** Returns the worker's URL. The Trusted Types policy accepts no other script and can be created only once. */
 function trustedScriptURL(name: string): unknown {
   const url = new URL(`assets/${name}`, document.baseURI).href;
   const types = (globalThis as any).trustedTypes;
   return types ? types.createPolicy('ctl', { createScriptURL: (s: string) => (s === url ? s : '') }).createScriptURL(url) : url;
 }
 
-/** Compares the page with that of the agent, and sets `outdated`. */
+/** Sets `pageOutdated` if the agent serves a different version of the page. */
 export async function checkPageVersion(): Promise<void> {
   const page = await fetch(document.baseURI, { cache: 'no-cache' }).then(r => (r.ok ? r.text() : ''), () => '');
   const script = document.querySelector<HTMLScriptElement>('script[src]')?.getAttribute('src');

@@ -1,6 +1,6 @@
-// Rows and answers of the HTTP API, with the members that the screens use.
+// Rows and responses of the HTTP API, with the fields that the screens use.
 
-/** An unsigned integer of the API. Numbers that JavaScript would round are a bigint. */
+/** An unsigned integer in the API. Values that a number would round are a bigint. */
 export type Uint = number | bigint;
 
 export type Health = 'passing' | 'warning' | 'critical' | 'maintenance';
@@ -124,7 +124,7 @@ export interface RaftServer {
   Voter: boolean;
 }
 
-/** The type of the rows of a topic, by its name up to the colon. */
+/** Maps a topic's name, up to the colon, to its row type. */
 export interface TopicRows {
   services: ServiceRow;
   service: Instance;

@@ -1,4 +1,4 @@
-// The history of the servers: it begins before the page was opened.
+// The servers' change history, which reaches back to before the page was opened.
 import { computed, signal, type Signal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import { requestJSON, type APIError } from '../api/http.ts';
@@ -8,17 +8,17 @@ import { agentNow } from '../api/store.ts';
 import { route } from '../ui/router.ts';
 import { insertEntries, entriesFromChanges, type Change, type TimelineEntry } from './timeline.ts';
 
-/** The period before the page was opened that the list contains. */
+/** How far back the list reaches when the page is opened. */
 export const historyPeriod = '24h';
 
 interface History extends LiveRows<TimelineEntry> {
   list: Signal<TimelineEntry[]>;
   state: Signal<Connection>;
-  /** The beginning of the next request. */
+  /** The start time for the next request. */
   since: string;
 }
 
-/** The last history, so that only its continuation is read when it is shown again. */
+/** The most recent history, cached so that only new changes are fetched when it is shown again. */
 let lastHistory: { cacheKey: string; history: History } | undefined;
 
 function cachedHistory(dc: string, secret: string): History {
@@ -30,7 +30,7 @@ function cachedHistory(dc: string, secret: string): History {
   return lastHistory.history;
 }
 
-/** Follows the history of the servers while the component is mounted. */
+/** Watches the servers' change history while the component is mounted. */
 export function useChanges(): LiveRows<TimelineEntry> & { list: { value: TimelineEntry[] } } {
   const dc = route.value.dc, secret = token.value;
   const live = useMemo(() => cachedHistory(dc, secret), [dc, secret]);
@@ -44,7 +44,7 @@ export function useChanges(): LiveRows<TimelineEntry> & { list: { value: Timelin
           const changes = response.data.Changes ?? [];
           live.list.value = insertEntries(live.list.value, entriesFromChanges(changes));
           live.state.value = { kind: 'live' };
-          // The last change is received again, because others may have the same time.
+          // Fetch the last change again, because others may share its timestamp.
           if (changes.length > 0) live.since = new Date(Date.parse(changes.at(-1)!.Time) - 1000).toISOString().replace(/\.\d+/, '');
           index = response.index;
           backoffMs = 250;

@@ -1,4 +1,4 @@
-// Checks with their output in full.
+// Health checks with their full output.
 import { useState } from 'preact/hooks';
 import type { Check } from '../api/types.ts';
 import { screenURL } from '../ui/router.ts';
@@ -6,10 +6,9 @@ import { checkHealth, escapeInvisible, HealthBadge } from '../ui/words.tsx';
 import { copyToClipboard } from '../ui/toast.tsx';
 import { pluralize } from './text.ts';
 
-/** The number of checks that are shown at first. */
 const initialCheckLimit = 50;
 
-/** Checks with their output; that of failing ones is open. of is the service that the page is about. */
+/** Lists checks with their output, expanded for failing ones. pageService is the service that the page shows. */
 export function CheckList({ checks, pageService = '', emptyText }: { checks: Check[]; pageService?: string; emptyText: string }) {
   const [more, setMore] = useState(false);
   if (checks.length === 0) return <p class="notice">{emptyText}</p>;

@@ -1,4 +1,4 @@
-// The state of all datacenters, as a server of the agent's own sees them.
+// The state of all datacenters, as seen by a server in the local one.
 import type { Health } from '../api/types.ts';
 import { pluralize } from './text.ts';
 
@@ -7,7 +7,7 @@ export interface Datacenter {
   Name: string;
   /** '' if there is none. */
   Leader: string;
-  /** Seconds in which the nearest server answers; null if none does. */
+  /** The round-trip time to the nearest server in seconds; null if none responds. */
   RoundTrip: number | null;
   Servers: { Name: string; Address: string; Status: string; Error: string }[];
   /** The number of critical checks; null if it is unknown. */
@@ -16,21 +16,21 @@ export interface Datacenter {
   Error: string;
 }
 
-/** A copy of data of another datacenter. */
+/** The replication of data from another datacenter. */
 export interface Replication {
   What: string;
   From: string;
-  /** Seconds since which it may differ. */
+  /** The replication lag in seconds. */
   Lag: number;
   Error: string;
 }
 
-/** The copy that fails or lags behind most, or undefined if all are up to date. */
+/** Returns the replication that fails or lags most, or undefined if all are up to date. */
 export function worstReplication(d: Datacenter): Replication | undefined {
   return d.Copies.filter(c => c.Error || c.Lag >= 1).sort((a, b) => Number(!!b.Error) - Number(!!a.Error) || b.Lag - a.Lag)[0];
 }
 
-/** What is wrong with a datacenter, the most important first; '' if nothing is known to be. */
+/** Returns a datacenter's most important problem; the text is '' if none is known. */
 export function datacenterProblem(d: Datacenter): { health: Health; text: string } {
   const unreachable = d.Servers.filter(s => s.Error), replication = worstReplication(d);
   if (d.RoundTrip === null) return { health: 'critical', text: d.Error || unreachable[0]?.Error || 'does not answer' };

@@ -1,11 +1,11 @@
-// Rows that are computed from those of topics.
+// Rows derived from live rows.
 import { computed } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import type { LiveRows } from '../api/rows.ts';
 
 /**
- * Rows computed from sources. The first source that is not live determines how current they are. needs are the permissions without which
- * rows are missing.
+ * Derives rows from sources. The first source that is not live determines the load state. permissions are those
+ * required to see all rows.
  */
 export function useDerivedRows<Row>(sources: LiveRows<any>[], computeRows: () => ReadonlyMap<string, Row>, permissions = sources[0]!.permissions): LiveRows<Row> {
   return useMemo(() => ({

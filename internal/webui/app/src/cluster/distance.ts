@@ -10,7 +10,7 @@ export interface Coordinate {
   Coord: { Vec: number[]; Adjustment: number; Height: number };
 }
 
-/** The estimated round-trip time between two nodes in milliseconds, or undefined if the coordinates cannot be compared. */
+/** Returns the estimated RTT between two nodes in milliseconds, or undefined if their coordinates are incompatible. */
 export function estimateRTT(a: Coordinate | undefined, b: Coordinate | undefined): number | undefined {
   if (!a || !b || a.Coord.Vec.length !== b.Coord.Vec.length) return undefined;
   const x = a.Coord, y = b.Coord;
@@ -19,7 +19,7 @@ export function estimateRTT(a: Coordinate | undefined, b: Coordinate | undefined
   return (adjusted > 0 ? adjusted : unadjusted) * 1000;
 }
 
-/** Round-trip times from the agent to all nodes, in milliseconds. They are read once, when wanted is true first. */
+/** Returns the RTTs from the agent to all nodes, in milliseconds. They are fetched once, when enabled becomes true. */
 export function useRTTs(enabled: boolean): ReadonlySignal<ReadonlyMap<string, number>> {
   const rtts = useMemo(() => signal<ReadonlyMap<string, number>>(new Map()), []);
   const from = agentName.value;
@@ -32,7 +32,7 @@ export function useRTTs(enabled: boolean): ReadonlySignal<ReadonlyMap<string, nu
         if (ms !== undefined) found.set(c.Node, ms);
       }
       rtts.value = found;
-    }, () => {}); // an addition that the token may not be allowed to read
+    }, () => {}); // optional data that the token may not be allowed to read
   }, [enabled, from]);
   return rtts;
 }

@@ -1,4 +1,4 @@
-// Instances of services, and what can be done with them.
+// Service instances and their operations.
 import { encodePath, put } from '../api/http.ts';
 import type { Health, Instance } from '../api/types.ts';
 import type { Operation } from '../ui/acts.tsx';
@@ -8,37 +8,36 @@ import { shellQuote, healthSeverity, checkHealth, worstHealth } from '../ui/word
 import { checkReason } from './reason.ts';
 import { pluralize } from './text.ts';
 
-/** The address at which clients reach an instance. */
+/** Returns the address at which clients reach an instance. */
 export function instanceAddress({ Service: s, Node: n }: Instance): string {
   if (s.SocketPath) return s.SocketPath;
   const host = s.Address || n.Address;
   return s.Port ? `${host.includes(':') ? `[${host}]` : host}:${s.Port}` : host;
 }
 
-/** The reason of the worst check; '' if all pass. */
+/** Returns the reason of the worst check, or '' if all pass. */
 export function instanceFailureReason(i: Instance): string {
   const [first] = [...(i.Checks ?? [])].sort((a, b) => healthSeverity(checkHealth(b)) - healthSeverity(checkHealth(a)));
   if (!first || first.Status === 'passing') return '';
   return checkReason(first) || `${first.Name || first.CheckID} is ${first.Status}`;
 }
 
-/** "2 passing, 1 in maintenance". */
+/** Counts instances by health: "2 passing, 1 in maintenance". */
 export function summarizeHealth(all: Instance[]): string {
   const n = new Map<Health, number>();
   for (const i of all) n.set(worstHealth(i.Checks), (n.get(worstHealth(i.Checks)) ?? 0) + 1);
   return (['passing', 'warning', 'critical', 'maintenance'] as const).filter(h => n.has(h)).map(h => `${n.get(h)} ${h === 'maintenance' ? 'in maintenance' : h}`).join(', ');
 }
 
-/** What is left of a service without some of its instances, for questions. */
+/** Describes the instances that remain after some are removed, for confirmation dialogs. */
 export function describeRemaining(removed: Instance[], all: Iterable<Instance>): string {
   const rest = [...all].filter(i => !removed.includes(i));
   return rest.length === 0 ? 'No instance is left.' : `${pluralize(rest.length, 'instance')} left: ${summarizeHealth(rest)}.`;
 }
 
-/** The commands for all instances; none if they are too many to read. */
+/** Joins the commands for all instances; undefined if there are too many to read. */
 const joinCommands = (rows: Instance[], commandFor: (i: Instance) => string): string | undefined => (rows.length <= 3 ? rows.map(commandFor).join(' && ') : undefined);
 
-/** What messages about the maintenance of instances are about. */
 const maintenanceToastSubject = (rows: Instance[]): string => ['maintenance of', ...rows.map(i => `${i.Node.Node}/${i.Service.ID}`).sort()].join('\n');
 
 const setInstanceMaintenance = (i: Instance, enable: boolean, reason: string) =>
@@ -78,7 +77,7 @@ async function deregisterInstances(rows: Instance[], all: Iterable<Instance>): P
 /** Reports whether the instance itself, not only its node, is in maintenance. */
 const isInMaintenance = (i: Instance): boolean => (i.Checks ?? []).some(c => c.CheckID === `_service_maintenance:${i.Service.ID}`);
 
-/** The acts on instances of a service. all are those that it has now. */
+/** Returns the operations for some of a service's instances. all are its current instances. */
 export function instanceOperations(rows: Instance[], all: Iterable<Instance>): Operation[] {
   const permissions = [...new Set(rows.map(i => i.Service.Service))].map(name => ({ resource: 'service', name, access: 'write' as const }));
   const allInMaintenance = rows.every(isInMaintenance);

@@ -1,4 +1,4 @@
-// DNS queries, and why they have no result.
+// DNS queries, and explanations of empty responses.
 import type { Instance } from '../api/types.ts';
 import { shellQuote } from '../ui/words.tsx';
 import { pluralize } from './text.ts';
@@ -25,12 +25,11 @@ export interface DNSRecord {
   Data: string;
 }
 
-/** The largest number of records that are shown at first. */
 const initialRecordLimit = 20;
 
 const addressTypes = new Set(['A', 'AAAA', 'CNAME']);
 
-/** Separates the records that the question was about, with the addresses for them, from the others, such as metadata of nodes. */
+/** Separates the records that answer the question, with their addresses, from the rest, such as node metadata. */
 export function partitionRecords(a: DNSResponse): { first: DNSRecord[]; others: DNSRecord[] } {
   const relevant = a.Type === 'TXT' || a.Answers.every(r => r.Type === 'TXT') ? a.Answers : a.Answers.filter(r => r.Type !== 'TXT');
   const first = [...relevant, ...a.Additional.filter(r => addressTypes.has(r.Type))].slice(0, initialRecordLimit);
@@ -38,12 +37,12 @@ export function partitionRecords(a: DNSResponse): { first: DNSRecord[]; others: 
   return { first, others: [...a.Answers, ...a.Additional, ...a.Authority].filter(r => !shown.has(r)) };
 }
 
-/** The parts of a name in a domain of the agent, such as v1.web.service.dc2.consul. */
+/** The parts of a name in one of the agent's domains, such as v1.web.service.dc2.consul. */
 export interface ParsedName {
   kind: 'service' | 'node' | 'query' | 'other' | 'foreign';
   name: string;
   tag: string;
-  /** '' is that of the agent. */
+  /** '' is the local datacenter. */
   dc: string;
 }
 
@@ -69,25 +68,24 @@ export function parseDNSName(name: string, domains: string[]): ParsedName {
   return { kind, name: labels[at - 1]!, tag: labels.slice(0, at - 1).join('.'), dc };
 }
 
-/** The worst state of an instance's checks. */
 function worstCheckStatus(i: Instance): string {
   const all = (i.Checks ?? []).map(c => c.Status);
   return all.includes('critical') ? 'critical' : all.includes('warning') ? 'warning' : 'passing';
 }
 
-/** What the catalog says about the name of a query, as far as the token of the page may read it. */
+/** What the catalog holds for a queried name, as far as the page's token can read it. */
 export interface CatalogInfo {
-  /** The instances of the service; undefined if the name is not that of a service, or they could not be read. */
+  /** The service's instances; undefined if the name is not a service's, or they could not be read. */
   instances?: Instance[];
-  /** Whether the node exists; undefined if the name is not that of a node, or that could not be read. */
+  /** Whether the node exists; undefined if the name is not a node's, or it could not be read. */
   node?: boolean;
   /** All datacenters, if the name contains one. */
   datacenters?: string[];
-  /** The rule without which the token does not see the object in the catalog. */
+  /** The rule that the token needs to see the object in the catalog. */
   missingRule?: string;
 }
 
-/** Why a response has no records. With token, the agent's DNS token may lack permissions. */
+/** Why a response has no records. suspectToken means that the agent's DNS token may lack permissions. */
 export interface Explanation {
   text: string;
   suspectToken?: boolean;
@@ -126,7 +124,7 @@ export function explainEmptyResponse(a: DNSResponse, s: ParsedName, { instances,
   };
 }
 
-/** The dig command for the same query. */
+/** Returns the dig command for the same query. */
 export function digCommand(a: DNSResponse, type: string): string {
   const [, host = '127.0.0.1', port = '8600'] = /^\[?(.+?)\]?:(\d+)$/.exec(a.Server ?? '') ?? [];
   return [`dig @${host} -p ${port}`, /^[-+@]/.test(a.Name) && '-q', shellQuote(a.Name), type].filter(Boolean).join(' ');

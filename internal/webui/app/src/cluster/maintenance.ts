@@ -1,4 +1,4 @@
-// Maintenance mode of nodes and instances, and the removal of nodes.
+// Maintenance mode for nodes and instances, and node removal.
 import { get, encodePath, put } from '../api/http.ts';
 import type { Check, Member, NodeRow, Service, ServiceRow } from '../api/types.ts';
 import type { Operation } from '../ui/acts.tsx';
@@ -9,18 +9,18 @@ import { shellQuote, formatPositionalArgs, worstHealth } from '../ui/words.tsx';
 import { memberStatus } from './members.tsx';
 import { pluralize } from './text.ts';
 
-/** Starts or ends the maintenance mode of a node or, with its id, of an instance. The node's own agent does it. */
+/** Enables or disables maintenance mode for a node or, given its ID, an instance. The node's agent applies it. */
 const setMaintenance = (node: string, enable: boolean, reason: string, service = '') =>
   put(encodePath`ctl/node/${node}/maintenance`, undefined, { query: { enable: String(enable), reason, service } });
 
-/** The services that would have no healthy instance without these. */
+/** Returns the services that would have no healthy instance after these are removed. */
 export function servicesLosingLastInstance(removed: { Service: string; healthy: boolean }[], services: Iterable<ServiceRow>): string[] {
   const healthy = new Map<string, number>();
   for (const i of removed) if (i.healthy) healthy.set(i.Service, (healthy.get(i.Service) ?? 0) + 1);
   return [...services].filter(s => healthy.has(s.Name) && s.Passing + s.Warning <= healthy.get(s.Name)!).map(s => s.Name).sort();
 }
 
-/** The instances of a node, with their health. */
+/** Fetches a node's instances with their health. */
 async function fetchNodeInstances(node: string): Promise<{ Service: string; healthy: boolean }[]> {
   const [{ Services }, checks] = await Promise.all([
     get<{ Services: Service[] | null }>(encodePath`catalog/node-services/${node}`),
@@ -32,11 +32,13 @@ async function fetchNodeInstances(node: string): Promise<{ Service: string; heal
   });
 }
 
-/** Asks for the reason and starts the maintenance mode of a node, or ends it. running tells whether an agent runs on it. */
+/**
+ * Prompts for a reason and enables a node's maintenance mode, or disables it. running is true if its agent is running.
+ */
 async function toggleNodeMaintenance(n: NodeRow, running: boolean): Promise<void> {
   const subject = `maintenance of ${n.Node}`;
   if (n.Maintenance && !running) {
-    // An agent that starts again drops what was removed from the catalog.
+    // A restarted agent drops what was removed from the catalog.
     await put('catalog/deregister', { Datacenter: n.Datacenter, Node: n.Node, CheckID: '_node_maintenance' });
     return showToast(`${n.Node} is out of maintenance; no agent runs on it, so the check was removed from the catalog`, { subject });
   }
@@ -47,7 +49,7 @@ async function toggleNodeMaintenance(n: NodeRow, running: boolean): Promise<void
   }
   const [instances, services] = await Promise.all([fetchNodeInstances(n.Node), get<ServiceRow[]>('ctl/services')]);
   const lost = servicesLosingLastInstance(instances, services);
-  const healthy = instances.filter(i => i.healthy).length; // DNS leaves out the others already
+  const healthy = instances.filter(i => i.healthy).length; // DNS already omits the others
   const effect = instances.length === 0 ? 'There are no services on it.'
     : healthy === 0 ? 'No instance on it is healthy, so DNS leaves them out already.'
     : lost.length === 0 ? `DNS leaves out ${pluralize(healthy, 'healthy instance')} until maintenance ends. No service loses its last healthy instance.`
@@ -78,10 +80,10 @@ async function removeNode(n: NodeRow, member: Member | undefined): Promise<void>
   showToast(`${n.Node} is deregistered`);
 }
 
-/** Why agents of a datacenter cannot be reached from this page, or ''. */
+/** Returns why a remote datacenter's agents cannot be reached from this page; '' for the local one. */
 export const remoteDCReason = (dc: string): string => (dc && dc !== localDC ? `use the UI of an agent in ${dc}` : '');
 
-/** The acts on a node. member is its member of the gossip pool, if it has an agent. */
+/** Returns a node's operations. member is its gossip member, if it has an agent. */
 export function nodeOperations(n: NodeRow, member: Member | undefined): Operation[] {
   const state = member && memberStatus(member), running = state === 'alive' || state === 'leaving';
   const remoteReason = remoteDCReason(n.Datacenter);

@@ -4,29 +4,29 @@ import { HealthBadge } from '../ui/words.tsx';
 
 const statusNames = ['none', 'alive', 'leaving', 'left', 'failed'];
 
-/** The state of a member in words. */
+/** Returns the name of a member's status. */
 export const memberStatus = (m: Member): string => statusNames[m.Status] ?? 'unknown';
 
 const healthByStatus: Record<string, Health> = { alive: 'passing', leaving: 'warning', failed: 'critical' };
 
-/** The colour and sign of a member's state. */
+/** Maps a member's status to the health that determines its color and icon. */
 export const healthForStatus = (state: string): Health => healthByStatus[state] ?? 'maintenance';
 
 /** A member of the LAN or WAN pool. */
 export interface PoolMember extends Member {
   pool: 'LAN' | 'WAN';
   state: string;
-  /** 'client', 'server' or, if the token may read Raft, 'leader', 'voter', 'non-voter'. */
+  /** 'client', 'server' or, if the token can read the Raft configuration, 'leader', 'voter' or 'non-voter'. */
   role: string;
-  /** Version of the program, without the revision. */
+  /** The binary's version, without the revision. */
   build: string;
 }
 
-/** roles are those of the servers by node name, as far as they are known. */
+/** Adds the pool, status and role to a member. roles maps the servers' node names to their roles, if known. */
 export function toPoolMember(m: Member, pool: 'LAN' | 'WAN', roles?: ReadonlyMap<string, string>): PoolMember {
   const role = m.Tags.role === 'consul' ? (pool === 'LAN' && roles?.get(m.Name)) || 'server' : 'client';
   return { ...m, pool, state: memberStatus(m), role, build: (m.Tags.build ?? '').split(':')[0]! };
 }
 
-/** The state of a member: sign, word and colour. */
+/** Shows a member's status as icon, label and color. */
 export const MemberStatusBadge = ({ status }: { status: string }) => <HealthBadge health={healthForStatus(status)} label={status} />;

@@ -6,7 +6,10 @@ export interface MeshService extends ServiceRow {
   proxy?: ServiceRow;
 }
 
-/** Moves the row of each proxy into that of its destination. A proxy keeps its row if its destination has no row, or another proxy. */
+/**
+ * Folds each proxy's row into its destination's. A proxy keeps its row if the destination has no row or has another
+ * proxy.
+ */
 export function foldProxies(rows: ReadonlyMap<string, ServiceRow>): ReadonlyMap<string, MeshService> {
   let folded: Map<string, MeshService> | undefined;
   for (const [key, proxy] of rows) {
@@ -18,7 +21,10 @@ export function foldProxies(rows: ReadonlyMap<string, ServiceRow>): ReadonlyMap<
   return folded ?? rows;
 }
 
-/** Reports whether the proxies are in a worse state than the instances. Instances in maintenance explain as many critical proxies. */
+/**
+ * Reports whether the proxies are less healthy than the instances. Each instance in maintenance accounts for one
+ * critical proxy.
+ */
 export function isProxyLessHealthy({ proxy: p, Critical, Warning, Maintenance = 0 }: MeshService): boolean {
   if (!p || Critical > Maintenance) return false;
   const critical = p.Critical - (p.Maintenance ?? 0);

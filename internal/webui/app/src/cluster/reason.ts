@@ -1,4 +1,4 @@
-// Short reasons from the outputs of checks, for tables. The rules are those of the Go package health, which the dashboard uses; both
+// Summarizes check output for tables. The rules match those of the Go package reason, which the dashboard uses; both
 // are tested with the same outputs.
 import type { Check } from '../api/types.ts';
 
@@ -6,13 +6,15 @@ const httpResponsePattern = /^HTTP [A-Z]+ \S+: (\d{3}[^\n]*?) Output: ?(.*)$/s;
 const connectPrefix = /^(?:TCP connect|UDP connect|gRPC check|HTTP2 ping) \S+: /;
 const requestPrefix = /^(?:[A-Z][a-z]+ "[^"]*"|(?:dial|read|write) (?:tcp|udp|unix)\S*(?: \S+)?|connect): /;
 
-/** The reason for a check's state. The checks that stand for maintenance have no output: their notes contain the operator's reason. */
+/**
+ * Returns the reason for a check's status. Maintenance checks have no output: their notes hold the operator's reason.
+ */
 export function checkReason(c: Pick<Check, 'CheckID' | 'Output' | 'Notes'>): string {
   const maintenance = c.CheckID === '_node_maintenance' || c.CheckID.startsWith('_service_maintenance:');
   return summarizeOutput(maintenance ? c.Output || c.Notes : c.Output);
 }
 
-/** The reason in the output of a check, in one line: "500 pool exhausted", "connection refused". */
+/** Summarizes a check's output in one line: "500 pool exhausted", "connection refused". */
 export function summarizeOutput(output: string): string {
   output = output.trim();
   const inner = textAfterMarkers(output, 'Aliased check "', '" failing: ');
@@ -28,7 +30,7 @@ export function summarizeOutput(output: string): string {
   return reasonFromNetworkError(output) || reasonFromText(output);
 }
 
-/** The text after the second of two marks; undefined unless the text begins with the first one. */
+/** Returns the text after the second marker; undefined unless the text begins with the first. */
 function textAfterMarkers(text: string, first: string, second: string): string | undefined {
   const at = text.startsWith(first) ? text.indexOf(second, first.length) : -1;
   return at < 0 ? undefined : text.slice(at + second.length);
@@ -37,7 +39,7 @@ function textAfterMarkers(text: string, first: string, second: string): string |
 /** "1 s" for "1s"; "1m30s" stays as it is. */
 const addSpaceBeforeUnit = (duration: string): string => duration.replace(/^([\d.]+)([a-zµ]+)$/, '$1 $2');
 
-/** The code, and the body if it contains more than the code. */
+/** Returns the status code, and the body if it says more than the code. */
 function reasonFromHTTPResponse(status: string, body: string): string {
   const [, code = '', text = ''] = /^(\S+) ?(.*)$/.exec(status) ?? [];
   let message = reasonFromText(body);
@@ -49,7 +51,7 @@ function reasonFromHTTPResponse(status: string, body: string): string {
   return `${code} ${message}`.trim();
 }
 
-/** Texts in errors of connections, and the reasons that they stand for. */
+/** Substrings of network errors, with the reasons that they map to. */
 const networkErrors: [text: string, reason: string][] = [
   ['connection refused', 'connection refused'], ['actively refused', 'connection refused'], ['connection reset by peer', 'connection reset'], ['no such host', 'unknown host'],
   ['server misbehaving', 'DNS does not answer'], ['no route to host', 'no route to host'], ['network is unreachable', 'network unreachable'],
@@ -57,12 +59,12 @@ const networkErrors: [text: string, reason: string][] = [
   ['NOT_SERVING', 'not serving'],
 ];
 
-/** The reason in an error of a connection, or '' if the output is not one. */
+/** Returns the reason in a network error, or '' if the output is not one. */
 function reasonFromNetworkError(output: string): string {
   let rest = output.replace(connectPrefix, '');
   rest = textAfterMarkers(rest, 'rpc error: code = ', ' desc = ') ?? rest;
   for (let next; (next = rest.replace(requestPrefix, '')) !== rest;) rest = next;
-  if (rest === output && !rest.startsWith('context deadline exceeded')) return ''; // a program's output may contain these words, too
+  if (rest === output && !rest.startsWith('context deadline exceeded')) return ''; // a script's output may contain these words, too
   const reason = networkErrors.find(([text]) => rest.includes(text))?.[1];
   const within = reason === 'no answer' && /no answer within (\S+)\)/.exec(output);
   if (reason) return within ? `${reason} in ${addSpaceBeforeUnit(within[1]!)}` : reason;
@@ -71,7 +73,7 @@ function reasonFromNetworkError(output: string): string {
   return certificate < 0 ? reasonFromText(rest) : rest.slice(certificate + 'x509: '.length);
 }
 
-/** The line of a text that contains the reason. */
+/** Returns the line of the text that contains the reason. */
 function reasonFromText(text: string): string {
   text = text.trim();
   text = reasonFromJSON(text) || text;
@@ -83,7 +85,7 @@ function reasonFromText(text: string): string {
   return line.replace(/^(?:CRITICAL|WARNING|ERROR|FATAL)(?: - |: )\s*/, '') || line;
 }
 
-/** Members of JSON objects that usually contain the reason, the best one first. */
+/** The JSON fields that usually contain the reason, best first. */
 const messageFields = ['error', 'message', 'reason', 'detail', 'details', 'description', 'errors', 'title'];
 
 function reasonFromJSON(text: string): string {
@@ -95,7 +97,10 @@ function reasonFromJSON(text: string): string {
   }
 }
 
-/** The message in a value. An object without a usual member may report the state of several parts: the longest text is most likely it. */
+/**
+ * Finds the message in a JSON value. An object without a known field may report the status of several components; the
+ * longest string is then the most likely message.
+ */
 function findMessage(value: unknown): string {
   if (typeof value === 'string') return value;
   if (typeof value !== 'object' || value === null) return '';

@@ -1,4 +1,4 @@
-// The servers of Raft, from the topics `raft` and `members` and from autopilot, and what their loss would mean.
+// Raft servers, merged from the `raft` and `members` topics and autopilot, and the impact of losing each.
 import type { Member, RaftRow, RaftServer } from '../api/types.ts';
 import { memberStatus } from './members.tsx';
 
@@ -20,15 +20,15 @@ export interface Server extends RaftServer {
   name: string;
   /** Its state in the gossip pool; '' if it is not a member. */
   gossip: string;
-  /** The agent's verdict is that it does not run. */
+  /** The agent's verdict is that it is down. */
   missing: boolean;
-  /** The result of autopilot; undefined if there is none, as without a leader. */
+  /** Autopilot's view of the server; undefined if there is none, as without a leader. */
   judged?: AutopilotServer;
-  /** Entries that its log lacks in comparison with the leader's; undefined if it is unknown. */
+  /** The number of log entries that it lags behind the leader; undefined if unknown. */
   behind?: number;
 }
 
-/** Combines the sources. Servers of the Raft configuration that gossip or autopilot does not know have a row, too. */
+/** Merges the sources. Raft servers that gossip or autopilot does not know also get a row. */
 export function mergeServerInfo(raft: RaftRow | undefined, members: Iterable<Member>, autopilot: Iterable<AutopilotServer>, q?: Quorum | null): Server[] {
   const byAddress = new Map([...autopilot].map(j => [j.Address, j]));
   const byName = new Map([...members].map(m => [m.Name, m]));
@@ -41,7 +41,7 @@ export function mergeServerInfo(raft: RaftRow | undefined, members: Iterable<Mem
   });
 }
 
-/** Reports whether a server is a healthy one according to autopilot or, without its result, to gossip. */
+/** Reports whether a server is healthy according to autopilot or, failing that, gossip. */
 export function isServerHealthy(s: Server): boolean {
   if (s.missing || s.gossip === 'failed' || s.gossip === 'left') return false;
   return s.judged ? s.judged.Healthy : s.gossip !== 'leaving';
@@ -52,11 +52,11 @@ export interface Quorum {
   Alive: number;
   /** 0 if the servers cannot be read. */
   Needed: number;
-  /** The IDs of the voters that do not run. */
+  /** The IDs of the voters that are down. */
   Missing: string[];
 }
 
-/** The consequence of losing a server, with the health that stands for it. */
+/** Returns the impact of losing a server, with the health to display for it. */
 export function impactOfLosing(q: Quorum | null | undefined, s: Server): { text: string; health: 'passing' | 'critical' | '' } {
   if (!s.Voter) return { text: 'no vote is lost', health: '' };
   if (!q?.Needed) return { text: 'unknown', health: '' };

@@ -1,4 +1,4 @@
-// The timeline of changes: rows of ctl/changes and lines of the agent's log.
+// The timeline: rows of ctl/changes and lines of the agent's log.
 
 import { agentNow } from '../api/store.ts';
 import { withoutPrototype } from '../ui/names.ts';
@@ -27,17 +27,17 @@ export interface TimelineEntry {
   kind: string;
   object: string;
   text: string;
-  /** Parts of the path of the screen that shows the object. */
+  /** The path segments of the object's screen. */
   to?: string[];
 }
 
 const timeFormat = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' });
 const weekdayFormat = new Intl.DateTimeFormat('en-GB', { weekday: 'short', hour: '2-digit', minute: '2-digit' });
 
-/** The time of day, with the day of the week if it is not today. */
+/** Formats the time of day, with the weekday unless it is today. */
 export const formatEntryTime = (ms: number): string => (new Date(ms).toDateString() === new Date(agentNow()).toDateString() ? timeFormat : weekdayFormat).format(ms);
 
-/** Describes a change in the words of the dashboard. text is '' if the change is not worth an entry. */
+/** Describes a change as the dashboard does. text is '' if the change is not worth an entry. */
 export function entryFromChange(c: Change): TimelineEntry {
   const e: TimelineEntry = { id: [c.Time, c.Kind, c.Node, c.ServiceID, c.Check, c.After].join('\0'), time: Date.parse(c.Time), health: '', kind: c.Kind, object: c.Node, text: '' };
   switch (c.Kind) {
@@ -86,10 +86,10 @@ export function entryFromChange(c: Change): TimelineEntry {
 
 const severities = withoutPrototype<TimelineEntry['health']>({ ERROR: 'critical', WARN: 'warning' });
 
-/** The time without a leader that is worth an entry, in milliseconds. */
+/** Shorter periods without a leader get no entry. */
 const minLeaderlessMs = 1000;
 
-/** Describes changes. The end of a leadership is left out if the next one follows at once. */
+/** Describes changes, omitting a loss of leadership if a new leader is elected immediately. */
 export function entriesFromChanges(all: Change[]): TimelineEntry[] {
   const electionTimes = all.filter(c => c.Kind === 'leader' && c.After).map(c => Date.parse(c.Time));
   const isBriefGap = (c: Change) => c.Kind === 'leader' && !c.After && electionTimes.some(t => Math.abs(t - Date.parse(c.Time)) < minLeaderlessMs);
@@ -106,7 +106,7 @@ export function entryFromLogLine(line: string, id: string, now: number): Timelin
 /** The maximum number of entries that a tab keeps. */
 export const maxEntries = 5000;
 
-/** Adds entries to a list whose newest entry is first. Entries that it already contains are left out. */
+/** Adds entries to a newest-first list, skipping duplicates. */
 export function insertEntries(list: TimelineEntry[], more: TimelineEntry[]): TimelineEntry[] {
   const known = new Set(list.map(e => e.id));
   const fresh = more.filter(e => e.text && !known.has(e.id));

@@ -1,8 +1,8 @@
-// What is wrong now, for the overview.
+// The cluster's current problems, for the overview.
 import type { Check, ServiceRow } from '../api/types.ts';
 import { checkHealth } from '../ui/words.tsx';
 
-/** Something that fails: a service on a node, or a node. */
+/** A failing service instance or node. */
 export interface Problem {
   /** 0 a service without a healthy instance, 1 an instance, 2 a node, 3 a warning, 4 maintenance. */
   rank: number;
@@ -15,8 +15,8 @@ export interface Problem {
 const hasNoHealthyInstance = (s: ServiceRow) => s.Instances > 0 && s.Passing + s.Warning === 0;
 
 /**
- * Finds what fails. Checks of objects in maintenance are expected to fail, so they are left out, but not the services of which no healthy
- * instance remains: whoever started the maintenance may not have intended that.
+ * Finds the current problems. Checks of objects in maintenance are expected to fail and are omitted, but services
+ * without a healthy instance are not: whoever started the maintenance may not have intended that.
  */
 export function findProblems(failing: Iterable<Check>, services: ReadonlyMap<string, ServiceRow>): Map<string, Problem> {
   const all = [...failing], out = new Map<string, Problem>(), explained = new Set<string>();

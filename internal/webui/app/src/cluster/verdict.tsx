@@ -9,7 +9,7 @@ import { escapeInvisible, healthIsStale, HealthBadge } from '../ui/words.tsx';
 import type { Quorum } from './servers.ts';
 
 export interface Verdict {
-  /** The reasons why health data may be incomplete or wrong. Nothing may claim that all is well unless it is empty. */
+  /** The reasons why health data may be incomplete or wrong. The UI must not report "healthy" unless this is empty. */
   Unknown: string[];
   /** The cluster has no leader or no quorum. */
   Stale: boolean;
@@ -19,13 +19,15 @@ export interface Verdict {
 /** The verdict about the data of the current page; undefined until it has been read. */
 export const verdict = signal<Verdict | undefined>(undefined);
 
-/** The minimum interval between requests, in ms. It grows with the time that they take. */
+/** The actual interval grows with the requests' latency. */
 const minPollIntervalMs = 3000;
 
 /** The pages that show health data, which ACLs may filter. */
 const healthPages = ['overview', 'members', 'services', 'nodes'];
 
-/** Keeps `verdict` current, and shows on every page why its data cannot be trusted. The shell renders it once. */
+/**
+ * Keeps `verdict` up to date, and shows on every page why its data cannot be trusted. The app shell renders it once.
+ */
 export function VerdictBanner() {
   const { dc, path: [page = '', name] } = route.value, secret = token.value, signedOut = isTokenExpired();
   const service = page === 'services' ? name : undefined, node = page === 'nodes' ? name : undefined;
@@ -62,7 +64,7 @@ export function VerdictBanner() {
   );
 }
 
-/** The verdict about the servers, such as "3 of 3 servers, 1 may fail". */
+/** Shows the verdict about the servers, such as "3 of 3 servers, 1 may fail". */
 export function ServersVerdict() {
   const s = verdict.value?.Servers;
   if (!s) return <>{verdict.value && 'unknown'}</>;

@@ -1,4 +1,4 @@
-// Configuration entries as documents.
+// Configuration entries as JSON documents.
 import type { Permission } from '../api/rights.ts';
 import { parseJSON, stringifyJSON } from '../api/json.ts';
 import { withoutPrototype } from '../ui/names.ts';
@@ -13,7 +13,7 @@ export interface ConfigEntry {
   [field: string]: unknown;
 }
 
-/** The kinds that can be written, with their purpose and the members with which a new entry begins. */
+/** The writable kinds, with their purpose and the template for a new entry. */
 export const entryKinds = withoutPrototype<{ purpose: string; name?: string; template: Record<string, unknown> }>({
   'service-defaults': { purpose: 'protocol and limits of a service', template: { Protocol: 'http' } },
   'service-resolver': {
@@ -69,23 +69,23 @@ export const entryKinds = withoutPrototype<{ purpose: string; name?: string; tem
   },
 });
 
-/** The permission to write an entry. */
+/** Returns the permissions required to write an entry. */
 export function entryWritePermissions(kind: string, name: string): Permission[] {
   if (kind === 'service-intentions') return [{ resource: 'intention', name, access: 'write' }];
   const isServiceKind = ['service-defaults', 'service-resolver', 'service-splitter', 'service-router'].includes(kind);
   return [isServiceKind ? { resource: 'service', name, access: 'write' } : { resource: 'mesh', access: 'write' }];
 }
 
-/** Writes an entry as a document, without what the servers add. */
+/** Formats an entry as a document, without the fields that the servers add. */
 export function formatEntry(e: Partial<ConfigEntry>): string {
   const { Hash: _, CreateIndex: __, ModifyIndex: ___, ...writable } = e as Record<string, unknown>;
   return `${stringifyJSON(writable, 2)}\n`;
 }
 
-/** The document with which a new entry begins. */
+/** Returns the initial document for a new entry. */
 export const newEntryDocument = (kind: string, name: string): string => formatEntry({ Kind: kind, Name: name, ...entryKinds[kind]?.template });
 
-/** A short form of an entry for lists: members that are set, with their values or the length of lists. */
+/** Summarizes an entry for lists: the fields that are set, with their values or list lengths. */
 export function summarizeEntry(e: ConfigEntry): string {
   const parts: string[] = [];
   let length = 0;
@@ -105,10 +105,10 @@ export function summarizeEntry(e: ConfigEntry): string {
   return parts.join(', ');
 }
 
-/** The line of a document at which the member with a path of the servers begins: "Splits[0].Weight"; 0 if it is not found. */
+/** Returns the line of the field with a path from a server error, such as "Splits[0].Weight"; 0 if it is not found. */
 export function findFieldLine(text: string, target: string): number {
   const normalize = (s: string) => s.toLowerCase().replaceAll('_', '');
-  const levels: { at: string; n: number; list: boolean }[] = []; // the objects and lists around the current place
+  const levels: { at: string; n: number; list: boolean }[] = []; // the enclosing objects and lists
   let here = '', field = '', found: number | undefined;
   for (const token of text.matchAll(/"(?:[^"\\]|\\.)*"(\s*:)?|[{}[\],]/g)) {
     const outer = levels.at(-1);
@@ -125,14 +125,14 @@ export function findFieldLine(text: string, target: string): number {
   return found === undefined ? 0 : text.slice(0, found).split('\n').length;
 }
 
-/** Adds its line to the error of a member that an entry cannot have. */
+/** Prefixes an unknown-field error with the field's line number. */
 export function addLineNumber(problem: string, text: string): string {
   const key = /^invalid config key ("(?:[^"\\]|\\.)*")/.exec(problem)?.[1];
   const line = key ? findFieldLine(text, key.slice(1, -1)) : 0;
   return line > 0 ? `Line ${line}: ${problem}` : problem;
 }
 
-/** Fails if a document is about another entry than the one that is open: it would be written under its own name. */
+/** Throws if a document's kind or name differs from the open entry's, because it would be written as another entry. */
 export function assertSameEntry(text: string, kind: string, name: string): void {
   const e = parseJSON(text) as Record<string, unknown>;
   const field = (target: string) => Object.entries(e ?? {}).find(([m]) => m.toLowerCase() === target)?.[1];

@@ -1,4 +1,4 @@
-// Acts on keys and prefixes: create, rename, copy, delete, export, import, compare. Those that change keys can be undone.
+// Operations on keys and prefixes: create, rename, copy, delete, export, import, compare. Writes can be undone.
 import { signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import { del, encodePath } from '../api/http.ts';
@@ -16,23 +16,23 @@ import { planDelete, formatExport, planImport, invertOps, maxTxnOps, validateMov
 import { readPrefix, fetchDeletedKeys, listKeyNames, readKeys, fetchVersions, applyOps, type Deletion } from './store.ts';
 import { decodeBase64, normalizeLineEndings, decodeText } from './text.ts';
 
-/** most is the maximum number of keys that are read for one act. For more, ctl kv is better, because it shows its progress. */
+/** For more keys ctl kv is better, because it shows progress. */
 const maxKeysPerOperation = 5000;
 
-/** hrefOf returns the address of a key or prefix. Browsers resolve "." and ".." in paths, so these two are parameters. */
+/** Returns the URL of a key or prefix. Browsers resolve "." and ".." in paths, so these go in a query parameter. */
 export function keyURL(key: string): string {
   if (key === '') return screenURL('kv');
   if (key === '.' || key === '..') return withQuery(screenURL('kv'), { key });
   return key.endsWith('/') ? screenURL('kv', key) : screenURL('kv', key, 'edit');
 }
 
-/** hrefOfValue returns the address of the value of a key whose name ends with a slash, like that of a prefix. */
+/** Returns the URL of a key whose name ends with a slash, like a prefix. */
 export const prefixValueURL = (key: string): string => withQuery(screenURL('kv'), { key });
 
-/** writes is the permission to write a key, or all keys with a prefix. */
+/** Returns the permission to write a key, or all keys with a prefix. */
 export const keyWritePermissions = (key: string): Permission[] => [{ resource: 'key', name: key, access: 'write' }];
 
-/** all returns a key, or all keys with a prefix. */
+/** Reads a key, or all keys with a prefix. */
 async function readKeyOrPrefix(key: string): Promise<KVEntry[]> {
   if (!key.endsWith('/')) return readKeys([key]);
   const n = (await listKeyNames(key)).length;
@@ -40,7 +40,7 @@ async function readKeyOrPrefix(key: string): Promise<KVEntry[]> {
   return readPrefix(key);
 }
 
-/** perform executes a plan and offers to undo it. `before` are the affected keys as they were. */
+/** Applies a plan and offers to undo it. `before` holds the affected keys' previous state. */
 export async function applyWithUndo(groups: readonly Op[][], before: readonly KVEntry[], doneMessage: string, undoneMessage = 'Undone'): Promise<void> {
   const after = await applyOps(groups);
   showToast(doneMessage, {
@@ -51,11 +51,11 @@ export async function applyWithUndo(groups: readonly Op[][], before: readonly KV
   });
 }
 
-/** inParts warns that a change is not applied as a whole. */
+/** Returns a warning if a change does not fit in one transaction. */
 const nonAtomicWarning = (groups: readonly Op[][]) =>
   groups.reduce((n, g) => n + g.length, 0) > maxTxnOps ? 'These are too many for one transaction: it stops at the first key that has changed, and the keys before it stay changed.' : '';
 
-/** nameDialog asks for the name of a key or prefix. If it will be written, the token must permit that. */
+/** Prompts for the name of a key or prefix. With needsWrite, the token must be allowed to write it. */
 function promptForName(title: string, hint: string, initial: string, submitLabel: string, validate: (name: string) => string, needsWrite = true): Promise<string | undefined> {
   return showDialog<string>(title, close => <NameForm {...{ hint, initial, submitLabel, validate, needsWrite, close }} />);
 }
@@ -94,7 +94,7 @@ function NameForm({ hint, initial, submitLabel, validate, needsWrite, close }: N
   );
 }
 
-/** create asks for a name and opens the editor. */
+/** Prompts for a name and opens the editor. */
 export async function createKey(prefix: string): Promise<void> {
   const name = await promptForName('New key', 'Name; a slash begins a level', prefix, 'Write value', name => validateKeyName(name) || (name.endsWith('/') ? 'Add a name after the slash.' : ''));
   if (name === undefined) return;
@@ -104,7 +104,7 @@ export async function createKey(prefix: string): Promise<void> {
   await navigate(keyURL(name));
 }
 
-/** move renames or copies a key, or all keys with a prefix. */
+/** Renames or copies a key, or all keys with a prefix. */
 export async function renameOrCopy(from: string, rename: boolean): Promise<void> {
   const verb = rename ? 'Rename' : 'Copy';
   const to = await promptForName(`${verb} ${escapeInvisible(from)}`, rename ? 'New name' : 'Name of the copy', from, verb, name => validateMove(from, name));
@@ -120,7 +120,7 @@ export async function renameOrCopy(from: string, rename: boolean): Promise<void>
   if (rename) await navigate(keyURL(to), { replace: true });
 }
 
-/** confirm shows the effects of a plan. */
+/** Shows a plan's effects and prompts for confirmation. */
 function confirmPlan(options: Omit<ConfirmOptions, 'text' | 'list'>, p: Plan, keys: string[]): Promise<boolean> {
   const old = p.overwritten.map(e => e.key);
   return confirmDialog({
@@ -137,9 +137,9 @@ function confirmPlan(options: Omit<ConfirmOptions, 'text' | 'list'>, p: Plan, ke
   });
 }
 
-/** remove deletes keys and prefixes. A single key is deleted at once, because it can be restored. */
+/** Deletes keys and prefixes. A single key needs no confirmation, because it can be restored. */
 export async function deleteKeys(targets: string[]): Promise<void> {
-  // Keys below a prefix that is deleted, too, are not counted twice.
+  // Do not count keys twice if their prefix is also deleted.
   const roots = targets.filter(t => !targets.some(p => p !== t && p.endsWith('/') && t.startsWith(p)));
   const listed = await Promise.all(roots.map(async t => (t.endsWith('/') ? listKeyNames(t) : [t])));
   const count = listed.reduce((n, l) => n + l.length, 0);
@@ -163,14 +163,14 @@ export async function deleteKeys(targets: string[]): Promise<void> {
   if (keys.includes(open)) await navigate(keyURL(parentPrefix(open)), { replace: true });
 }
 
-/** restore writes the last value of a deleted key again. */
+/** Rewrites the last value of a deleted key. */
 export async function restoreKey(key: string): Promise<void> {
   const last = (await fetchVersions(key)).find(v => !v.Deleted);
   if (!last) throw new Error(`The servers no longer keep a value of ${escapeInvisible(key)}`);
   await applyWithUndo([[{ verb: 'cas', key, value: decodeBase64(last.Value), flags: last.Flags, index: 0 }]], [], `${escapeInvisible(key)} restored`);
 }
 
-/** showDeleted lists the keys below a prefix that were deleted, so that they can be restored. */
+/** Lists the deleted keys under a prefix, so that they can be restored. */
 export async function showDeletedKeys(prefix: string): Promise<void> {
   const all = await fetchDeletedKeys(prefix);
   await showDialog<void>(prefix ? `Deleted keys below ${escapeInvisible(prefix)}` : 'Deleted keys', close => <DeletedKeys deletions={all} close={() => close()} />);
@@ -196,7 +196,7 @@ function DeletedKeys({ deletions, close }: { deletions: Deletion[]; close(): voi
   );
 }
 
-/** removeValue deletes a key whose name ends with a slash, and not the keys below it. */
+/** Deletes a key whose name ends with a slash, but not the keys under it. */
 export async function deletePrefixValue(key: string): Promise<void> {
   const entries = await readKeys([key]);
   if (entries.length === 0) throw new Error(`${escapeInvisible(key)} no longer has a value`);
@@ -204,7 +204,7 @@ export async function deletePrefixValue(key: string): Promise<void> {
   await navigate(keyURL(key), { replace: true });
 }
 
-/** download saves a file with the browser. */
+/** Saves content as a browser download. */
 export function downloadFile(name: string, content: BlobPart, type = 'application/octet-stream'): void {
   const a = document.createElement('a');
   a.href = URL.createObjectURL(new Blob([content], { type }));
@@ -213,7 +213,7 @@ export function downloadFile(name: string, content: BlobPart, type = 'applicatio
   setTimeout(() => URL.revokeObjectURL(a.href), 10_000);
 }
 
-/** pick lets the user select a file. It returns undefined if there is none. */
+/** Opens the file picker. Resolves to undefined if the user cancels. */
 export function pickFile(accept = ''): Promise<File | undefined> {
   return new Promise(done => {
     const input = document.createElement('input');
@@ -232,7 +232,7 @@ async function exportKeys(targets: string[]): Promise<void> {
   showToast(`${pluralize(entries.length, 'key')} exported`);
 }
 
-/** importKeys writes the keys of a file, after showing which ones will change. */
+/** Writes the keys from a file, after showing which ones will change. */
 export async function importKeys(): Promise<void> {
   const file = await pickFile('.json,application/json');
   if (!file) return;
@@ -253,7 +253,7 @@ export async function importKeys(): Promise<void> {
   if (await confirmPlan(options, p, written)) await applyWithUndo(p.groups, existing, `${pluralize(written.length, 'key')} imported`);
 }
 
-/** compare shows the lines in which the values of two keys or prefixes differ. */
+/** Shows a diff of the values of two keys or prefixes. */
 export async function compareKeys(a: string, b?: string): Promise<void> {
   const other = b ?? (await promptForName(`Compare ${escapeInvisible(a)} with`, 'Name', a, 'Compare', name => (name === a ? 'Enter another name.' : validateKeyName(name)), false));
   if (other === undefined) return;
@@ -281,7 +281,7 @@ export async function compareKeys(a: string, b?: string): Promise<void> {
   ));
 }
 
-/** Difference shows the lines in which two values differ. */
+/** Shows a line diff of two values. */
 export function ValueDiff({ before, after, masked }: { before?: Uint8Array; after?: Uint8Array; masked?: boolean }) {
   const none = new Uint8Array();
   const a = decodeText(before ?? none), b = decodeText(after ?? none);
@@ -299,10 +299,10 @@ export function ValueDiff({ before, after, masked }: { before?: Uint8Array; afte
   );
 }
 
-/** toEdit is the key whose page opens the editor as soon as its value is known. */
+/** The key whose page opens the editor as soon as its value has loaded. */
 export const keyToEdit = signal('');
 
-/** actsOn returns the acts for keys and prefixes, as the dashboard offers them. */
+/** Returns the operations for keys and prefixes, the same as in the dashboard. */
 export function keyOperations(targets: string[]): Operation[] {
   const [key] = targets;
   const one = targets.length === 1;
@@ -322,6 +322,6 @@ export function keyOperations(targets: string[]): Operation[] {
   return operations;
 }
 
-/** copyCommand copies the command that reads a key or prefix. */
+/** Copies the command that reads a key or prefix. */
 export const copyGetCommand = (key: string) => copyToClipboard(key.endsWith('/') ? `ctl kv get -recurse ${formatPositionalArgs(key)}` : `ctl kv get ${formatPositionalArgs(key)}`);
 

@@ -1,17 +1,17 @@
-// The choice between two texts that were written at the same time.
+// Conflict resolution for concurrent edits.
 import { useState } from 'preact/hooks';
 import { resolveWithSides, countConflicts, mergeThreeWay, mergedLines, type Resolution, type Hunk } from './merge.ts';
 
 interface Props {
-  /** The three texts: as the draft began, as the key is now, and the draft. */
+  /** The three versions: the draft's base, the key's current value, and the draft. */
   base: string;
   theirs: string;
   mine: string;
-  /** Gets the chosen text, which is not saved yet. */
+  /** Receives the chosen text, which is not saved yet. */
   onResolve(text: string, what: 'theirs' | 'mine' | 'merged'): void;
 }
 
-/** around is the number of common lines shown before and after a change. */
+/** The number of unchanged lines shown before and after a change. */
 const contextLines = 3;
 
 export function ConflictResolver({ base, theirs, mine, onResolve: done }: Props) {

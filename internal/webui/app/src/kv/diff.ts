@@ -13,12 +13,12 @@ export interface Change {
 }
 
 /**
- * maxEdits limits time and memory, which grow with the square of the number of edits. Texts that differ more are one
- * change as a whole, without the lines that they have in common at the beginning and the end.
+ * Limits time and memory, which are quadratic in the number of edits. Texts that differ more yield a single change,
+ * apart from their common prefix and suffix.
  */
 const maxEdits = 1500;
 
-/** changes returns the shortest list of changes that turns a into b, in the order of the lines. */
+/** Returns the shortest list of changes that turns a into b, in line order. */
 export function diffLines(a: readonly string[], b: readonly string[]): Change[] {
   let start = 0;
   while (start < a.length && start < b.length && a[start] === b[start]) start++;
@@ -33,7 +33,7 @@ export function diffLines(a: readonly string[], b: readonly string[]): Change[] 
   return myersDiff(a, b, start, endA, endB);
 }
 
-/** shortest compares a[start:endA] with b[start:endB]. */
+/** Compares a[start:endA] with b[start:endB]. */
 function myersDiff(a: readonly string[], b: readonly string[], start: number, endA: number, endB: number): Change[] {
   const n = endA - start;
   const m = endB - start;
@@ -55,7 +55,7 @@ function myersDiff(a: readonly string[], b: readonly string[], start: number, en
   return [{ a0: start, a1: endA, b0: start, b1: endB }];
 }
 
-/** retrace follows the steps from the end of both texts to their beginning, and joins adjacent edits. */
+/** Walks the steps back from the end of both texts, and joins adjacent edits. */
 function backtrackEdits(steps: Int32Array[], n: number, m: number, start: number): Change[] {
   const back: Change[] = [];
   let x = n;
@@ -82,19 +82,19 @@ function backtrackEdits(steps: Int32Array[], n: number, m: number, start: number
   return back.reverse();
 }
 
-/** Line is a line of a comparison: common to both texts, only in the first (removed) or only in the second (added). */
+/** A diff line: common to both texts, removed from the first, or added in the second. */
 export interface Line {
   mark: ' ' | '-' | '+';
   text: string;
 }
 
-/** Gap is a number of common lines that are not shown. */
+/** A run of unchanged lines that are hidden. */
 export interface Gap {
   mark: '…';
   hidden: number;
 }
 
-/** compared returns the lines of both texts, with at most `around` common lines before and after each change. */
+/** Returns the diff of two texts, with at most contextLines unchanged lines before and after each change. */
 export function unifiedDiff(a: readonly string[], b: readonly string[], contextLines = 3): (Line | Gap)[] {
   const out: (Line | Gap)[] = [];
   const common = (from: number, to: number, first: boolean, last: boolean) => {

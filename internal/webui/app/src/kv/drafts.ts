@@ -1,14 +1,14 @@
-// Unsaved texts of this tab. They survive a reload or a crash, and end with the tab or by signing out.
+// This tab's unsaved drafts. They survive a reload or crash, and are deleted when the tab closes or the user signs out.
 import type { Uint } from '../api/types.ts';
 import { uiRoot } from '../ui/router.ts';
 import { getStorage, setStorageItem } from '../ui/storage.ts';
 import { normalizeLineEndings } from './text.ts';
 
-/** Draft is an edited text, with the version of the key that it began with. */
+/** An edited text, with the version of the key that it is based on. */
 export interface Draft {
-  /** Text with "\n" at the end of lines. */
+  /** The text, with "\n" line endings. */
   text: string;
-  /** The value as it was read, with its line ends; null for a new key. */
+  /** The value as it was read, with its line endings; null for a new key. */
   base: string | null;
   flags: Uint;
   index: Uint;
@@ -16,7 +16,7 @@ export interface Draft {
   at: number;
 }
 
-/** Now is a key as it is at present. Its text is null if the key does not exist or is not text. */
+/** A key's current state. text is null if the key does not exist or is binary. */
 export interface KeyState {
   exists: boolean;
   text: string | null;
@@ -24,19 +24,19 @@ export interface KeyState {
   index: Uint;
 }
 
-/** begin returns a draft that equals the present value. */
+/** Returns a draft that equals the current value. */
 export function newDraft(current: KeyState): Draft {
   return { text: normalizeLineEndings(current.text ?? ''), base: current.text, flags: current.flags, index: current.index, at: Date.now() };
 }
 
-/** changed returns whether a draft differs from the value that it began with. */
+/** Reports whether a draft differs from its base. */
 export function isDraftModified(d: Draft): boolean {
   return d.base === null || d.text !== normalizeLineEndings(d.base);
 }
 
 /**
- * follow adapts a draft to the present key. `sent` is the text that this page has written last. It returns null if another writer
- * changed the value, too, so that the texts must be merged.
+ * Rebases a draft on the key's current state. lastWritten is the text that this page wrote last. Returns null if
+ * another writer also changed the value, so that the texts must be merged.
  */
 export function rebaseDraft(d: Draft, current: KeyState, lastWritten?: string): Draft | null {
   const same = current.text === d.base && (current.flags === d.flags || !current.exists);
@@ -46,21 +46,21 @@ export function rebaseDraft(d: Draft, current: KeyState, lastWritten?: string): 
   return isDraftModified(d) ? null : newDraft(current);
 }
 
-/** Aside is a text that lost against another one: nothing that was typed disappears without a trace. */
+/** A text that lost a conflict or was discarded. It is kept so that no input is ever lost. */
 export interface DiscardedText {
   text: string;
   at: number;
 }
 
-/** stored begins the names in the storage. Signing out removes all that begin with "ctl-". */
+/** Signing out removes all storage items that begin with "ctl-". */
 const storagePrefix = `ctl-keys ${uiRoot} `;
 
 const draftStorageKey = (kind: 'draft' | 'aside', dc: string, key: string) => storagePrefix + JSON.stringify([kind, dc, key]);
 
-/** uint parses an unsigned integer, as the API's JSON is parsed. */
+/** Parses an unsigned integer the way parseJSON does. */
 const parseUint = (text: string): Uint => (Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text));
 
-/** draftOf returns the draft of a key. */
+/** Returns a key's stored draft, if any. */
 export function loadDraft(dc: string, key: string): Draft | undefined {
   const text = getStorage('sessionStorage')?.getItem(draftStorageKey('draft', dc, key));
   if (!text) return undefined;
@@ -68,7 +68,7 @@ export function loadDraft(dc: string, key: string): Draft | undefined {
   return { ...d, flags: parseUint(d.flags), index: parseUint(d.index) };
 }
 
-/** keepDraft stores a draft, or removes it. It returns false if the browser has no space left. */
+/** Stores a draft, or removes it. Returns false if the storage is full. */
 export function storeDraft(dc: string, key: string, d: Draft | undefined): boolean {
   return storeJSON(draftStorageKey('draft', dc, key), d && { ...d, flags: `${d.flags}`, index: `${d.index}` });
 }
@@ -78,18 +78,18 @@ function storeJSON(name: string, value: unknown): boolean {
   return value === undefined || setStorageItem('sessionStorage', name, JSON.stringify(value));
 }
 
-/** asides returns the texts that were set aside, the newest first. */
+/** Returns a key's discarded texts, newest first. */
 export function loadDiscardedTexts(dc: string, key: string): DiscardedText[] {
   return JSON.parse(getStorage('sessionStorage')?.getItem(draftStorageKey('aside', dc, key)) ?? '[]');
 }
 
-/** setAside adds a text to the history of this tab, which contains the last ten of a key, or as many as there is space for. */
+/** Adds a text to this tab's history, which keeps the last ten per key, or as many as fit. */
 export function storeDiscardedText(dc: string, key: string, text: string): void {
   const all = [{ text, at: Date.now() }, ...loadDiscardedTexts(dc, key).filter(a => a.text !== text)].slice(0, 10);
   while (all.length > 0 && !storeJSON(draftStorageKey('aside', dc, key), all)) all.pop();
 }
 
-/** drafts returns the keys with drafts in a datacenter. */
+/** Returns the keys that have drafts in a datacenter. */
 export function keysWithDrafts(dc: string): string[] {
   return Object.keys(getStorage('sessionStorage') ?? {})
     .filter(n => n.startsWith(storagePrefix))

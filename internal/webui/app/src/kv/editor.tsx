@@ -1,4 +1,4 @@
-// The editor of a text: a field with line numbers, and a line with its format, line ends and size.
+// The value editor: a text field with line numbers, and a status bar with the format, line endings and size.
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { checkSyntax, formats, type ParseError, type Format } from './format.ts';
 import { maxValueBytes, formatBytes } from './keys.ts';
@@ -7,7 +7,7 @@ import { byteLength, describeLineEndings } from './text.ts';
 interface Props {
   name: string;
   text: string;
-  /** The value with its line ends, which are shown and kept. */
+  /** The original value, whose line endings are shown and preserved. */
   raw: string | null;
   format: Format;
   setFormat(f: Format): void;
@@ -16,13 +16,13 @@ interface Props {
   onEscape(): void;
 }
 
-const validateDelayMs = 250; // ms without a key after which the document is checked
+const validateDelayMs = 250; // idle time after which the syntax is checked
 
 export function ValueEditor({ name, text, raw, format, setFormat, onChange, onSave, onEscape }: Props) {
   const field = useRef<HTMLTextAreaElement>(null);
   const numbers = useRef<HTMLPreElement>(null);
   const [syntaxError, setSyntaxError] = useState<ParseError | null>(null);
-  useLayoutEffect(() => field.current!.focus({ preventScroll: true }), []); // before the field is visible, so that the first keys reach it
+  useLayoutEffect(() => field.current!.focus({ preventScroll: true }), []); // before the first paint, so that no keystroke is lost
   useEffect(() => {
     const timer = setTimeout(() => setSyntaxError(checkSyntax(format, text)), validateDelayMs);
     return () => clearTimeout(timer);
@@ -66,7 +66,7 @@ interface StatusProps {
   jumpToError?(): void;
 }
 
-/** Status shows what an editor does not: the format and its first error, the line ends, and the size with its limit. */
+/** Shows the format and its first syntax error, the line endings, and the size with its limit. */
 export function EditorStatusBar({ id, text, raw, format, setFormat, syntaxError, jumpToError }: StatusProps) {
   const bytes = useMemo(() => byteLength(text), [text]);
   const where = syntaxError && `line ${syntaxError.line}, column ${syntaxError.column}: ${syntaxError.text}`;

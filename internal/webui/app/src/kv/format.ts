@@ -1,9 +1,9 @@
-// Formats of documents in values: guessed from the content and the key, and checked while typing.
+// Document formats in KV values: guessed from the key and content, and checked while typing.
 export type Format = 'JSON' | 'YAML' | 'HCL' | 'TOML' | 'text';
 
 export const formats: readonly Format[] = ['JSON', 'YAML', 'HCL', 'TOML', 'text'];
 
-/** guess returns the format that the name of a key declares, otherwise the one that its value looks like. */
+/** Returns the format that the key's extension declares, or else the one that its value resembles. */
 export function guessFormat(key: string, text: string): Format {
   const extension = /\.(json|ya?ml|hcl|tf|nomad|toml|txt|md|conf|ini|properties)$/i.exec(key)?.[1]?.toLowerCase();
   switch (extension) {
@@ -38,7 +38,7 @@ export function guessFormat(key: string, text: string): Format {
   return 'text';
 }
 
-/** Fault is the first error of a document. Lines and columns begin with 1. */
+/** A document's first syntax error. Lines and columns start at 1. */
 export interface ParseError {
   line: number;
   column: number;
@@ -46,8 +46,8 @@ export interface ParseError {
 }
 
 /**
- * check returns the first error of a document, or null. JSON is parsed completely. Of the other formats only quotes, brackets
- * and tabs are checked, so that no correct document is called broken.
+ * Returns a document's first syntax error, or null. JSON is parsed completely. For the other formats only quotes,
+ * brackets and tabs are checked, to avoid false positives.
  */
 export function checkSyntax(format: Format, text: string): ParseError | null {
   if (text.trim() === '') return null;
@@ -64,7 +64,7 @@ export function checkSyntax(format: Format, text: string): ParseError | null {
   }
 }
 
-/** fault converts a position in the text. */
+/** Returns an error with the line and column of an offset in the text. */
 function parseErrorAt(text: string, at: number, message: string): ParseError {
   const before = text.slice(0, at);
   const begin = before.lastIndexOf('\n') + 1;
@@ -73,7 +73,7 @@ function parseErrorAt(text: string, at: number, message: string): ParseError {
   return { line, column: [...before.slice(begin)].length + 1, text: message };
 }
 
-/** checkJSON returns the same result in all browsers, whose own messages differ and often have no position. */
+/** Gives the same result in all browsers, whose own messages differ and often lack a position. */
 function checkJSON(text: string): ParseError | null {
   try {
     JSON.parse(text);
@@ -101,7 +101,7 @@ function checkJSON(text: string): ParseError | null {
     }
     at++;
   };
-  // The open brackets are a list instead of calls, because a document may be nested more deeply than calls can be.
+  // An explicit stack instead of recursion, because a document may be nested deeper than the call stack allows.
   const open: string[] = [];
   const scanValue = (): boolean => {
     skipSpace();
@@ -170,7 +170,7 @@ function checkJSON(text: string): ParseError | null {
 
 function checkYAML(text: string): ParseError | null {
   let at = 0;
-  let block = -1; // indentation of the line that began a block of text, in which everything is allowed
+  let block = -1; // indentation of the line that began a block scalar, in which anything is allowed
   for (const line of text.split('\n')) {
     const indent = /^ */.exec(line)![0].length;
     const blank = line.trim() === '';
@@ -186,7 +186,7 @@ function checkYAML(text: string): ParseError | null {
   return null;
 }
 
-/** checkBrackets finds unclosed strings and brackets that do not match, outside of comments and strings of several lines. */
+/** Finds unclosed strings and mismatched brackets outside of comments and multiline strings. */
 function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null {
   const open: { bracket: string; at: number }[] = [];
   const closing: Record<string, string> = { '}': '{', ']': '[', ')': '(' };
@@ -214,7 +214,7 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null 
       while (text[at + 1] === c) at++;
     } else if (c === '"' || (format === 'TOML' && c === "'")) {
       const from = at;
-      let braces = 0; // in ${…} of HCL, strings may contain quotes
+      let braces = 0; // inside HCL's ${…}, strings may contain quotes
       for (at++; at < text.length && text[at] !== '\n'; at++) {
         if (text[at] === '\\' && c === '"') at++;
         else if (format === 'HCL' && (text[at] === '$' || text[at] === '%') && text[at + 1] === '{') braces++;
@@ -240,7 +240,7 @@ function indexOrEnd(text: string, needle: string, from: number): number {
   return to < 0 ? text.length : to;
 }
 
-/** pretty returns JSON with indentation, with all numbers unchanged, or null if the text is not JSON. */
+/** Indents JSON without changing any number. Returns null if the text is not JSON. */
 export function indentJSON(text: string): string | null {
   if (checkJSON(text)) return null;
   let out = '';

@@ -1,4 +1,4 @@
-// One key: its value, the editor, and what to do if others write at the same time.
+// A key's page: its value, the editor, and the handling of concurrent writes.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { get, encodePath, put } from '../api/http.ts';
 import { useTopic } from '../api/live.ts';
@@ -23,7 +23,7 @@ import { KeyHistory } from './past.tsx';
 import { readKeys, saveKey, StaleIndexError, type Row } from './store.ts';
 import { decodeBase64, normalizeLineEndings, encodeText, formatHexDump, restoreLineEndings, decodeText } from './text.ts';
 
-const previewBytes = 64 * 1024; // longer values are shown in part, because browsers lay out long texts slowly
+const previewBytes = 64 * 1024; // longer values are truncated, because browsers lay out long texts slowly
 
 interface Session {
   ID: string;
@@ -48,7 +48,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
   const [masked, setMasked] = useState(() => looksSecret(name));
   const [chosenFormat, setFormat] = useState<Format | undefined>();
   const lastWritten = useRef<string | undefined>(undefined);
-  const [savedIndex, setSavedIndex] = useState<Uint>(0); // the index of the last save, for a short time in which the stream may be older
+  const [savedIndex, setSavedIndex] = useState<Uint>(0); // kept briefly after a save, while the stream may lag behind
   const guessed = useMemo(() => guessFormat(name, draft?.text ?? now.text ?? ''), [name, now]);
   const format = chosenFormat ?? guessed;
 
@@ -217,7 +217,9 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
   );
 }
 
-/** useStored keeps a copy of the draft for a reload, shortly after the last key and when the page is left. Signing out removes it. */
+/**
+ * Stores the draft for a reload, shortly after the last keystroke and when the page is left. Signing out removes it.
+ */
 function usePersistedDraft(dc: string, name: string, draft: Draft | undefined): void {
   const latest = useRef(draft), secret = useRef(token.value), warned = useRef(false);
   latest.current = draft;
@@ -240,7 +242,7 @@ function usePersistedDraft(dc: string, name: string, draft: Draft | undefined): 
   }, []);
 }
 
-/** Waiting is shown after a write was refused, until the change stream delivers the other value. */
+/** Shown after a check-and-set write was rejected, until the change stream delivers the new value. */
 function AwaitNewValue({ retrySave, stopWaiting, name, index }: { retrySave(): Promise<void>; stopWaiting(): void; name: string; index: unknown }) {
   useEffect(() => {
     const timer = setTimeout(async () => {
@@ -252,7 +254,7 @@ function AwaitNewValue({ retrySave, stopWaiting, name, index }: { retrySave(): P
   return <p class="notice" role="status">The key has changed. Reading the new value…</p>;
 }
 
-/** useSession returns the session that holds the lock of the key. */
+/** Returns the session that holds the key's lock. */
 function useSession(id: string | undefined): Session | undefined {
   const [session, set] = useState<Session>();
   useEffect(() => {
@@ -281,7 +283,7 @@ function KeyProperties({ row, value, session }: { row: Row; value: Uint8Array; s
 
 type DisplayMode = 'Text' | 'Indented' | 'Hex';
 
-/** Value shows a value without changing it. */
+/** Shows a value read-only. */
 function ValueViewer({ value, text, format, setFormat }: { value: Uint8Array; text: string | null; format: Format; setFormat(f: Format): void }) {
   const [requestedMode, setMode] = useState<DisplayMode>('Text');
   const [showAll, setShowAll] = useState(false);

@@ -1,4 +1,4 @@
-// Tests of the functions for keys.
+// Unit tests for the KV helpers.
 import { diffLines, unifiedDiff } from './diff.ts';
 import { newDraft, rebaseDraft, type Draft, type KeyState } from './drafts.ts';
 import { checkSyntax, guessFormat, indentJSON, type Format } from './format.ts';
@@ -10,10 +10,10 @@ import { parseJSON, stringifyJSON } from '../api/json.ts';
 import { seededRandom, assertEqual as equalJSON, test } from '../testing.ts';
 import type { Uint } from '../api/types.ts';
 
-/** same compares a result for an input, which a failure shows. */
+/** Compares a result and shows the input on failure. */
 const assertEqualFor = (got: unknown, want: unknown, input: unknown) => equalJSON(got, want, stringifyJSON(input));
 
-/** edited returns a text after some random insertions, deletions and replacements of lines. */
+/** Returns the lines after some random insertions, deletions and replacements. */
 function editRandomly(r: (n: number) => number, lines: string[], mark: string): string[] {
   const out = [...lines];
   for (let n = r(5); n > 0; n--) {
@@ -84,7 +84,7 @@ test('a merge loses no line', () => {
     const input = { base, mine, theirs, all };
     for (const line of new Set([...mine, ...theirs])) {
       const before = count(base, line);
-      // A line added by one side is there; one that was there is, unless one side deleted it.
+      // A line that one side added must be present, and so must a base line unless one side deleted it.
       const minCount = before === 0 ? Math.max(count(mine, line), count(theirs, line)) : Math.min(count(mine, line), count(theirs, line));
       if (count(all, line) < minCount) throw new Error(`${JSON.stringify(input)}: the line ${line} was lost`);
     }

@@ -1,11 +1,11 @@
-// Three-way merge of texts that two writers changed at the same time.
+// Three-way merge of concurrently edited texts.
 import { diffLines, type Change } from './diff.ts';
 
 /**
- * Part is a section of the three texts. The parts contain all lines of all three texts in their order, so that each text
- * can be put together again from them: nothing is lost, whatever is chosen.
+ * A section of the three texts. Together the hunks contain all lines of all three in order, so that each text can be
+ * reassembled from them and no resolution loses data.
  *
- * - `same`: no side changed it
+ * - `same`: neither side changed it
  * - `mine`, `theirs`: one side changed it
  * - `both`: both sides made the same change
  * - `conflict`: both sides changed it in different ways
@@ -17,7 +17,7 @@ export interface Hunk {
   theirs: string[];
 }
 
-/** merge compares the two changed texts with the one they began with. */
+/** Compares two edited texts with their common base. */
 export function mergeThreeWay(base: readonly string[], mine: readonly string[], theirs: readonly string[]): Hunk[] {
   const left = diffLines(base, mine);
   const right = diffLines(base, theirs);
@@ -66,7 +66,7 @@ export function mergeThreeWay(base: readonly string[], mine: readonly string[], 
   return parts;
 }
 
-/** byLine divides a conflict into its lines if all sides have the same number, as after changes of lines next to each other. */
+/** Splits a conflict by line if all sides have equally many lines, as after edits to adjacent lines. */
 function splitConflictByLine(p: Hunk): Hunk[] {
   if (equalLines(p.mine, p.theirs)) return [{ ...p, kind: 'both' }];
   if (p.base.length !== p.mine.length || p.base.length !== p.theirs.length) return [p];
@@ -85,7 +85,7 @@ function touchesRange(c: Change | undefined, from: number, to: number, first: bo
   return c !== undefined && (first ? c.a0 === from : c.a0 <= to);
 }
 
-/** growth returns by how many lines the changes i0 to i lengthen the text. */
+/** Returns the number of lines by which changes i0 to i lengthen the text. */
 function lineDelta(all: Change[], i0: number, i: number): number {
   let n = 0;
   for (const c of all.slice(i0, i)) n += c.b1 - c.b0 - (c.a1 - c.a0);
@@ -96,25 +96,25 @@ export function equalLines(a: readonly string[], b: readonly string[]): boolean 
   return a.length === b.length && a.every((line, i) => line === b[i]);
 }
 
-/** Choice contains the lines of a conflict that are kept: for each line of theirs and mine, whether it is. */
+/** The resolution of a conflict: for each line of theirs and mine, whether it is kept. */
 export interface Resolution {
   theirs: boolean[];
   mine: boolean[];
 }
 
-/** choose returns the choice of all lines of the given sides. */
+/** Returns the resolution that keeps all lines of the given sides. */
 export function resolveWithSides(p: Hunk, theirs: boolean, mine: boolean): Resolution {
   return { theirs: p.theirs.map(() => theirs), mine: p.mine.map(() => mine) };
 }
 
-/** conflicts returns the number of parts that need a choice. */
+/** Returns the number of hunks that need a resolution. */
 export function countConflicts(parts: readonly Hunk[]): number {
   return parts.filter(p => p.kind === 'conflict').length;
 }
 
 /**
- * merged returns the lines of the merged text, or null as long as a conflict has no choice. `choices` belong to the parts
- * by their position. Within a conflict, their lines come first.
+ * Returns the merged lines, or null while a conflict is unresolved. `choices` is indexed like the hunks. Within a
+ * conflict, their lines come first.
  */
 export function mergedLines(parts: readonly Hunk[], choices: readonly (Resolution | undefined)[] = []): string[] | null {
   const out: string[] = [];

@@ -1,4 +1,4 @@
-// Earlier versions of a key, and texts of this tab that were not saved.
+// A key's history: previous versions, and this tab's unsaved texts.
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { Uint } from '../api/types.ts';
 import { route } from '../ui/router.ts';
@@ -10,11 +10,11 @@ import { decodeBase64, encodeText, decodeText } from './text.ts';
 
 interface Props {
   name: string;
-  /** The present index and value: the list is read again when they change. */
+  /** The current index and value. The list is fetched again when they change. */
   index: Uint;
   value: Uint8Array | undefined;
   masked: boolean;
-  /** Writes the last value of a deleted key again. */
+  /** Restores the last value of a deleted key. */
   onRestore?(): void;
   /** Opens the editor with a text. */
   onEdit(text: string): void;

@@ -1,38 +1,38 @@
-// Changes of several keys, planned before the first write: rename, copy, import, delete and its undo.
+// Multi-key changes, planned before the first write: rename, copy, import, delete and undo.
 import { parseJSON } from '../api/json.ts';
 import type { Uint } from '../api/types.ts';
 import { checkSyntax } from './format.ts';
 import { encodeBase64, decodeBase64 } from './text.ts';
 
-/** Entry is a key as it was read. */
+/** A key as it was read. */
 export interface KVEntry {
   key: string;
   value: Uint8Array;
   flags: Uint;
-  /** index is the ModifyIndex. */
+  /** The ModifyIndex. */
   index: Uint;
-  /** session holds the lock of the key, or is "". */
+  /** The session that holds the key's lock, or "". */
   session: string;
 }
 
 /**
- * Op is an operation on a key. Each one only succeeds if the key is as it was read: a write with index 0 creates a key that
- * must not exist, other writes and deletions require the index.
+ * A check-and-set operation, which succeeds only if the key is unchanged since it was read. A write with index 0
+ * creates a key that must not exist; other writes and deletions require the index.
  */
 export type Op =
   { verb: 'cas'; key: string; value: Uint8Array; flags: Uint; index: Uint } | { verb: 'delete-cas'; key: string; index: Uint };
 
-/** maxOps and maxBytes are the limits of a transaction (limits.txn_max_ops, limits.txn_max_req_len). */
+/** The limits of a transaction (limits.txn_max_ops, limits.txn_max_req_len). */
 export const maxTxnOps = 128;
 export const maxTxnBytes = 512 * 1024;
 
-/** Transaction is a body of PUT /v1/txn. */
+/** A request body for PUT /v1/txn, with its operations. */
 export interface Transaction {
   body: string;
   ops: Op[];
 }
 
-/** transaction returns the body for operations. Flags are written with all their digits. */
+/** Encodes operations as a transaction. Flags keep all their digits. */
 export function encodeTransaction(ops: Op[]): Transaction {
   const texts = ops.map(o => {
     const key = JSON.stringify(o.key);
@@ -44,8 +44,8 @@ export function encodeTransaction(ops: Op[]): Transaction {
 }
 
 /**
- * transactions distributes groups of operations, each of which must succeed as a whole, to as few transactions as their limits
- * allow. One transaction means that all is written or nothing.
+ * Packs atomic groups of operations into as few transactions as the limits allow. With a single transaction the whole
+ * change is atomic.
  */
 export function splitIntoTransactions(groups: readonly Op[][]): Transaction[] {
   const out: Transaction[] = [];
@@ -65,14 +65,14 @@ export function splitIntoTransactions(groups: readonly Op[][]): Transaction[] {
   return out;
 }
 
-/** Plan is a change with its effects, as they are confirmed. */
+/** A change with the effects that the user confirms. */
 export interface Plan {
   groups: Op[][];
-  /** created, overwritten and same are the target keys: new ones, existing ones with another value, and those that need no write. */
+  /** The target keys: new ones, existing ones with a different value, and those that need no write. */
   created: string[];
   overwritten: KVEntry[];
   unchanged: string[];
-  /** locked are keys whose lock is lost. */
+  /** The keys that lose their lock. */
   locked: string[];
 }
 
@@ -80,7 +80,7 @@ function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && a.every((x, i) => x === b[i]);
 }
 
-/** writing adds the write of an entry to a plan, unless the key has this value already, and returns its operations. */
+/** Records a write in the plan and returns its operations: none if the key already has this value. */
 function planWrite(p: Plan, key: string, value: Uint8Array, flags: Uint, existing: KVEntry | undefined): Op[] {
   if (existing && existing.flags === flags && equalBytes(existing.value, value)) {
     p.unchanged.push(key);
@@ -93,7 +93,7 @@ function planWrite(p: Plan, key: string, value: Uint8Array, flags: Uint, existin
 
 const emptyPlan = (): Plan => ({ groups: [], created: [], overwritten: [], unchanged: [], locked: [] });
 
-/** moveFault returns why keys cannot be copied or renamed from one name or prefix to another, or "". */
+/** Returns why keys cannot be copied or renamed from one name or prefix to another, or "". */
 export function validateMove(from: string, to: string): string {
   if (to === '') return 'Enter a name.';
   if (to.startsWith('/')) return 'A key does not begin with a slash.';
@@ -105,7 +105,7 @@ export function validateMove(from: string, to: string): string {
   return '';
 }
 
-/** movePlan copies or renames a key, or all keys with a prefix. `existing` are the keys at the new place. */
+/** Plans copying or renaming a key, or all keys with a prefix. `existing` are the keys at the destination. */
 export function planMove(entries: readonly KVEntry[], from: string, to: string, existing: readonly KVEntry[], rename: boolean): Plan {
   const p = emptyPlan();
   const existingByKey = new Map(existing.map(e => [e.key, e]));
@@ -119,7 +119,7 @@ export function planMove(entries: readonly KVEntry[], from: string, to: string, 
   return p;
 }
 
-/** deletePlan deletes keys, each only if it has not changed since it was read. */
+/** Plans deleting keys, each only if it is unchanged since it was read. */
 export function planDelete(entries: readonly KVEntry[]): Plan {
   const p = emptyPlan();
   p.groups = entries.map(e => [{ verb: 'delete-cas', key: e.key, index: e.index }]);
@@ -128,8 +128,8 @@ export function planDelete(entries: readonly KVEntry[]): Plan {
 }
 
 /**
- * inverse returns the operations that undo others, which were applied. `before` are the keys as they were, `after` the indexes of the
- * written ones. Keys that have changed since then are newer work: the operations fail and change nothing.
+ * Returns the operations that undo applied ones. `before` holds the keys' previous state, `after` the indexes of the
+ * written keys. If a key has changed since, the operations fail and change nothing.
  */
 export function invertOps(groups: readonly Op[][], before: readonly KVEntry[], after: ReadonlyMap<string, Uint>): Op[][] {
   const previous = new Map(before.map(e => [e.key, e]));
@@ -141,14 +141,14 @@ export function invertOps(groups: readonly Op[][], before: readonly KVEntry[], a
   return groups.map(g => g.map(undo).reverse()).reverse();
 }
 
-/** Exported is a key in a file of `ctl kv export`, which has the format of Consul. */
+/** A key in a `ctl kv export` file, which has Consul's format. */
 export interface ExportedKey {
   key: string;
   value: Uint8Array;
   flags: Uint;
 }
 
-/** importPlan writes the keys of a file. */
+/** Plans writing the keys from a file. */
 export function planImport(keys: readonly ExportedKey[], existing: readonly KVEntry[]): Plan {
   const p = emptyPlan();
   const existingByKey = new Map(existing.map(e => [e.key, e]));
@@ -159,7 +159,7 @@ export function planImport(keys: readonly ExportedKey[], existing: readonly KVEn
   return p;
 }
 
-/** exportText returns a file that `ctl kv import` reads. */
+/** Formats keys as a file that `ctl kv import` reads. */
 export function formatExport(entries: readonly ExportedKey[]): string {
   const rows = entries.map(
     e => `\t{\n\t\t"key": ${JSON.stringify(e.key)},\n\t\t"flags": ${e.flags},\n\t\t"value": "${encodeBase64(e.value)}"\n\t}`,
@@ -167,7 +167,7 @@ export function formatExport(entries: readonly ExportedKey[]): string {
   return rows.length > 0 ? `[\n${rows.join(',\n')}\n]\n` : '[]\n';
 }
 
-/** parseExport parses and validates a file completely. It throws an Error that names the entry. */
+/** Parses and validates a whole export file. Throws an Error that names the invalid entry. */
 export function parseExport(text: string): ExportedKey[] {
   const syntaxError = checkSyntax('JSON', text);
   if (syntaxError) throw new Error(`line ${syntaxError.line}, column ${syntaxError.column}: ${syntaxError.text}`);

@@ -1,22 +1,22 @@
-// Keys of the agent: reads of whole subtrees, and writes that never overwrite what was not read.
+// The KV API client: reads of whole subtrees, and check-and-set writes.
 import { APIError, get, encodePath, put, sendRequest } from '../api/http.ts';
 import { agentNow } from '../api/store.ts';
 import type { KeyRow, Uint } from '../api/types.ts';
 import { maxTxnBytes, encodeTransaction, splitIntoTransactions, type KVEntry, type Op } from './plan.ts';
 import { decodeBase64 } from './text.ts';
 
-/** Row is a key as the agent returns it. */
+/** A key as the agent returns it. */
 export interface Row extends KeyRow {
-  /** Time at which the key is deleted, in milliseconds of Unix time. */
+  /** When the key expires, in Unix milliseconds. */
   Expires?: number;
 }
 
-/** entryOf converts a row. */
+/** Converts an API row to an entry with a decoded value. */
 export function entryFromRow(r: KeyRow): KVEntry {
   return { key: r.Key, value: decodeBase64(r.Value), flags: r.Flags, index: r.ModifyIndex, session: r.Session ?? '' };
 }
 
-/** none turns status 404, which a list without keys has, into an empty list. */
+/** Turns status 404, which an empty prefix returns, into an empty list. */
 async function emptyIfNotFound<T>(list: Promise<T[]>): Promise<T[]> {
   try {
     return (await list) ?? [];
@@ -26,17 +26,17 @@ async function emptyIfNotFound<T>(list: Promise<T[]>): Promise<T[]> {
   }
 }
 
-/** names returns the names of all keys that begin with a prefix. */
+/** Returns the names of all keys with a prefix. */
 export function listKeyNames(prefix: string, signal?: AbortSignal): Promise<string[]> {
   return emptyIfNotFound(get<string[]>(encodePath`kv/${prefix}`, { query: { keys: true }, signal }));
 }
 
-/** below returns all keys that begin with a prefix, with their values. */
+/** Returns all keys with a prefix, with their values. */
 export async function readPrefix(prefix: string, signal?: AbortSignal): Promise<KVEntry[]> {
   return (await emptyIfNotFound(get<Row[]>(encodePath`kv/${prefix}`, { query: { recurse: true }, signal }))).map(entryFromRow);
 }
 
-/** read returns the keys that exist, in transactions of 64. */
+/** Returns those of the keys that exist, reading 64 per transaction. */
 export async function readKeys(keys: readonly string[]): Promise<KVEntry[]> {
   const out: KVEntry[] = [];
   for (let i = 0; i < keys.length; i += 64) {
@@ -47,7 +47,7 @@ export async function readKeys(keys: readonly string[]): Promise<KVEntry[]> {
   return out;
 }
 
-/** Version is an earlier version of a key that the servers keep. */
+/** A previous version of a key that the servers retain. */
 export interface Version {
   ModifyIndex: Uint;
   Time?: string;
@@ -56,23 +56,23 @@ export interface Version {
   Deleted?: boolean;
 }
 
-/** versions returns the kept versions of a key, the newest first. */
+/** Returns a key's retained versions, newest first. */
 export function fetchVersions(key: string, signal?: AbortSignal): Promise<Version[]> {
-  if (/\p{C}/u.test(key)) return Promise.resolve([]); // the agent refuses invisible characters in paths
+  if (/\p{C}/u.test(key)) return Promise.resolve([]); // the agent rejects invisible characters in paths
   return emptyIfNotFound(get<Version[]>(encodePath`kv/${key}`, { query: { history: true }, signal }));
 }
 
-/** Deletion is a deleted key of which the servers keep versions. */
+/** A deleted key whose versions the servers retain. */
 export interface Deletion {
   Key: string;
   ModifyIndex: Uint;
   Time?: string;
 }
 
-/** deleted returns the deleted keys that begin with a prefix, the latest deletion first. */
+/** Returns the deleted keys with a prefix, most recently deleted first. */
 export const fetchDeletedKeys = (prefix: string): Promise<Deletion[]> => emptyIfNotFound(get<Deletion[]>(encodePath`kv/${prefix}`, { query: { deleted: true } }));
 
-/** Stale is the error of a write that was refused because keys have changed since they were read. */
+/** The error for a write that was rejected because keys have changed since they were read. */
 export class StaleIndexError extends Error {
   constructor(readonly keys: string[], written: number) {
     const others = keys.length > 1 ? ` and ${keys.length - 1} more` : '';
@@ -80,7 +80,7 @@ export class StaleIndexError extends Error {
   }
 }
 
-/** apply performs one transaction and returns the indexes of the keys that it wrote. */
+/** Applies one transaction and returns the indexes of the keys that it wrote. */
 async function applyTransaction(ops: Op[], body: string, opsDone: number): Promise<Map<string, Uint>> {
   try {
     const response = await put<{ Results: { KV: Row }[] | null }>('txn', body);
@@ -94,8 +94,8 @@ async function applyTransaction(ops: Op[], body: string, opsDone: number): Promi
 }
 
 /**
- * write performs the operations of a plan, in several transactions if they do not fit in one, and returns the indexes of the written
- * keys. It stops at the first error.
+ * Applies a plan's operations, in several transactions if necessary, and returns the indexes of the written keys. It
+ * stops at the first error.
  */
 export async function applyOps(groups: readonly Op[][]): Promise<Map<string, Uint>> {
   const written = new Map<string, Uint>();
@@ -108,12 +108,12 @@ export async function applyOps(groups: readonly Op[][]): Promise<Map<string, Uin
 }
 
 /**
- * save writes a key that has not changed since `index`; 0 creates it. It returns the new index. A key that expires still does so at
- * the same time.
+ * Writes a key if it is unchanged since `index` (0 creates it), and returns the new index. An expiring key keeps its
+ * expiration time.
  */
 export async function saveKey(key: string, value: Uint8Array, flags: Uint, index: Uint, expires?: number): Promise<Uint> {
   const op: Op = { verb: 'cas', key, value, flags, index };
-  // A value near the limit is longer in base64 than a transaction may be, and a transaction cannot set a time.
+  // A value near the limit exceeds the transaction size in base64, and a transaction cannot set a TTL.
   if (!expires && value.length < (maxTxnBytes * 3) / 4 - 2048) return (await applyTransaction([op], encodeTransaction([op]).body, 0)).get(key) ?? 0;
   const ttl = expires ? `${Math.max(1, Math.ceil((expires - agentNow()) / 1000))}s` : undefined;
   const response = await sendRequest('PUT', encodePath`kv/${key}`, { body: value, query: { cas: index, flags, ttl } });

@@ -1,7 +1,7 @@
-// Values as text for an editor that only knows "\n", and back to the same bytes.
+// Lossless conversion between KV values and text for an editor that supports only "\n".
 import { diffLines } from './diff.ts';
 
-/** bytesOf decodes base64, the form of values in the HTTP API. null is an empty value. */
+/** Decodes a value from the HTTP API. null is an empty value. */
 export function decodeBase64(base64: string | null | undefined): Uint8Array {
   const s = atob(base64 ?? '');
   const out = new Uint8Array(s.length);
@@ -9,7 +9,7 @@ export function decodeBase64(base64: string | null | undefined): Uint8Array {
   return out;
 }
 
-/** base64Of is the reverse of bytesOf. */
+/** The inverse of decodeBase64. */
 export function encodeBase64(bytes: Uint8Array): string {
   let s = '';
   for (let i = 0; i < bytes.length; i += 0x2000) s += String.fromCharCode(...bytes.subarray(i, i + 0x2000));
@@ -17,8 +17,8 @@ export function encodeBase64(bytes: Uint8Array): string {
 }
 
 /**
- * textOf decodes a value, with its byte order mark and line ends unchanged. It returns null if the value is not text: if it
- * is not valid UTF-8 or contains a zero byte.
+ * Decodes a value, keeping its byte order mark and line endings. Returns null if the value is binary: invalid UTF-8, or
+ * containing a zero byte.
  */
 export function decodeText(bytes: Uint8Array): string | null {
   if (bytes.includes(0)) return null;
@@ -29,7 +29,7 @@ export function decodeText(bytes: Uint8Array): string | null {
   }
 }
 
-/** encode returns the bytes of a text. */
+/** Encodes text as UTF-8. */
 export function encodeText(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
@@ -37,14 +37,14 @@ export function encodeText(text: string): Uint8Array {
 const byteOrderMark = '\ufeff';
 const lineEnd = /\r\n|\r|\n/g;
 
-/** editable returns a text as a textarea shows it: without a byte order mark, and with "\n" at the end of each line. */
+/** Returns text as a textarea shows it: without a byte order mark, and with "\n" line endings. */
 export function normalizeLineEndings(raw: string): string {
   return (raw.startsWith(byteOrderMark) ? raw.slice(1) : raw).replace(lineEnd, '\n');
 }
 
 /**
- * restored returns an edited text with the byte order mark and the line ends of the original. If the original mixes line ends,
- * unchanged lines keep theirs, and new lines have the one that is used most.
+ * Restores the original's byte order mark and line endings in an edited text. If the original mixes line endings,
+ * unchanged lines keep theirs and new lines get the most common one.
  */
 export function restoreLineEndings(edited: string, original: string): string {
   const bom = original.startsWith(byteOrderMark) ? byteOrderMark : '';
@@ -75,8 +75,8 @@ function dominantLineEnding(ends: readonly string[]): string {
 }
 
 /**
- * lineEnds names the line ends of a value for the status line, with what else an editor does not show. `edited` is the text in the
- * editor, which always has "\n".
+ * Describes a value's line endings and byte order mark for the status bar. `edited` is the editor's text, which always
+ * has "\n".
  */
 export function describeLineEndings(raw: string, edited = raw): string {
   const found = raw.match(lineEnd) ?? ['\n'];
@@ -87,13 +87,13 @@ export function describeLineEndings(raw: string, edited = raw): string {
   return raw.startsWith(byteOrderMark) ? `${text}, byte order mark` : text;
 }
 
-/** byteLength returns the size of a text in UTF-8. */
+/** Returns the size of a text in UTF-8. */
 export function byteLength(text: string): number {
   let n = text.length;
   for (let i = 0; i < text.length; i++) {
     const c = text.charCodeAt(i);
     if (c < 0x80) continue;
-    // Each half of a pair of surrogates counts two of the four bytes; a half without its other is encoded in three.
+    // Each half of a surrogate pair counts for two of its four bytes; a lone surrogate is encoded in three.
     const pair = c >= 0xd800 && c < 0xdc00 && (text.charCodeAt(i + 1) & 0xfc00) === 0xdc00;
     if (pair) {
       n += 2;
@@ -105,7 +105,7 @@ export function byteLength(text: string): number {
   return n;
 }
 
-/** hexLines returns lines with the position, 16 bytes and their characters, as `hexdump -C` prints them. */
+/** Formats bytes as `hexdump -C` does: the offset, 16 bytes and their characters per line. */
 export function formatHexDump(bytes: Uint8Array, from = 0, to = bytes.length): string[] {
   const out: string[] = [];
   for (let at = from; at < to; at += 16) {

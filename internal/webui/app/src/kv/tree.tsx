@@ -1,4 +1,4 @@
-// The tree of keys. Each open level follows its own topic; a filter searches everything below the current prefix.
+// The key tree. Each expanded level watches its own topic; a filter searches everything under the current prefix.
 import { computed, useSignal } from '@preact/signals';
 import { useEffect, useLayoutEffect, useMemo, useState } from 'preact/hooks';
 import type { LiveRows, LoadState } from '../api/rows.ts';
@@ -9,7 +9,7 @@ import { ancestorPrefixes, baseName, looksSecret } from './keys.ts';
 import { readPrefix, listKeyNames } from './store.ts';
 import { decodeText } from './text.ts';
 
-/** Node is a line of the tree. */
+/** A row of the tree. */
 export interface TreeNode {
   /** The full key; prefixes end with a slash. */
   key: string;
@@ -19,19 +19,22 @@ export interface TreeNode {
   open: boolean;
   /** True for the key or prefix that the page shows. */
   current?: boolean;
-  /** The reason why the rows of a branch are missing. */
+  /** Why a branch's rows are missing. */
   note?: string;
   /** The value, if values are searched. */
   value?: string;
 }
 
-/** maxOpen is the maximum number of open levels, each of which is a topic of the change stream. */
+/** Each expanded level is a topic of the change stream. */
 const maxOpenLevels = 24;
 
-/** The open branches of each datacenter, the latest last, and the place for which they were opened. They stay open when the page is left. */
+/**
+ * Each datacenter's expanded branches, latest last, and the key or prefix they were expanded for. They outlive the
+ * page.
+ */
 const expandedByDC = new Map<string, { at?: string; branches: string[] }>();
 
-/** useOpened returns the open branches, and a function that opens or closes one. A new place opens the branches above it. */
+/** Returns the expanded branches, and a function that expands or collapses one. A new `at` expands its ancestors. */
 export function useExpandedBranches(dc: string, at: string): [string[], (prefix: string, open: boolean) => void] {
   const [, rerender] = useState(0);
   const set = (branches: string[]) => void expandedByDC.set(dc, { at, branches: branches.slice(-maxOpenLevels) });
@@ -51,7 +54,7 @@ export function useExpandedBranches(dc: string, at: string): [string[], (prefix:
   ];
 }
 
-/** useTree returns the lines of the tree with these open branches. */
+/** Returns the tree's rows with these branches expanded. */
 export function useKeyTree(dc: string, open: string[], at: string): LiveRows<TreeNode> {
   const shown = useSignal(at);
   useLayoutEffect(() => void (shown.value = at), [at]);
@@ -61,7 +64,7 @@ export function useKeyTree(dc: string, open: string[], at: string): LiveRows<Tre
   const tree = useMemo(() => {
     const watches = new Map(levels.map(p => [p, watchTopic(`level:${p}`, dc, secret)]));
     const known = new Map<string, TreeNode>();
-    /** node returns the same object for an unchanged line, so that it is not drawn again. */
+    /** Reuse the object for an unchanged row, so that it is not rendered again. */
     const node = (n: TreeNode): TreeNode => {
       const old = known.get(n.key);
       if (old && old.open === n.open && old.branch === n.branch && old.note === n.note && old.current === n.current) return old;
@@ -91,7 +94,7 @@ export function useKeyTree(dc: string, open: string[], at: string): LiveRows<Tre
   return tree;
 }
 
-/** useSearch returns all keys below a prefix, with their values if wanted. It reads them again after `changed` has changed. */
+/** Returns all keys under a prefix, optionally with their values. It fetches them again when `version` changes. */
 export function useKeySearch(prefix: string, active: boolean, values: boolean, version: unknown): LiveRows<TreeNode> | undefined {
   const [found, set] = useState<{ id: string; rows: ReadonlyMap<string, TreeNode>; state: LoadState }>();
   const id = JSON.stringify([prefix, values]);
@@ -109,7 +112,7 @@ export function useKeySearch(prefix: string, active: boolean, values: boolean, v
         if (!stop.signal.aborted) set({ id, rows: new Map(), state: { kind: 'refused', text: (e as Error).message } });
       }
     };
-    const timer = setTimeout(read, found?.id === id ? 500 : 0); // after a change others often follow
+    const timer = setTimeout(read, found?.id === id ? 500 : 0); // debounce: changes often come in bursts
     return () => (clearTimeout(timer), stop.abort());
   }, [active, id, version]);
   return useMemo(() => {
@@ -119,6 +122,6 @@ export function useKeySearch(prefix: string, active: boolean, values: boolean, v
   }, [active, found, id]);
 }
 
-/** order sorts lines so that those below a branch follow it. */
+/** Returns a sort key that places a branch's children right after it. */
 export const treeSortKey = (n: TreeNode): string => n.key.replaceAll('/', '\u0001').replace(/\d+/g, d => d.padStart(12, '0'));
 

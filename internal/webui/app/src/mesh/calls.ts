@@ -1,25 +1,25 @@
-// Intentions, which decide who may call whom, and the entries that contain them.
+// Intentions and the configuration entries that contain them.
 
 /** An intention as in /v1/connect/intentions. */
 export interface Intention {
   SourceName: string;
-  /** Cluster of the source; absent for this one. */
+  /** The source's peer cluster; absent for the local one. */
   SourcePeer?: string;
   DestinationName: string;
-  /** Absent if `Permissions` decide about each request. */
+  /** Absent if `Permissions` authorize each request. */
   Action?: 'allow' | 'deny';
   Permissions?: unknown[];
   Description?: string;
   Precedence: number;
   CreateIndex: number;
-  /** Index of the configuration entry that contains all intentions of the destination. */
+  /** The index of the configuration entry that contains all of the destination's intentions. */
   ModifyIndex: number;
 }
 
-/** Name that stands for all services. */
+/** The name that matches all services. */
 export const wildcard = '*';
 
-/** Orders intentions by precedence, the deciding ones first. */
+/** Orders intentions by precedence, highest first. */
 export const byPrecedence = (a: Intention, b: Intention): number =>
   b.Precedence - a.Precedence ||
   compareStrings(a.SourceName, b.SourceName) ||
@@ -28,7 +28,7 @@ export const byPrecedence = (a: Intention, b: Intention): number =>
 
 const compareStrings = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
 
-/** A source of a configuration entry of the kind service-intentions. Members that this page does not know are kept. */
+/** A source in a service-intentions entry. Unknown fields are preserved. */
 export interface Source {
   Name: string;
   Peer?: string;
@@ -38,7 +38,7 @@ export interface Source {
   [member: string]: unknown;
 }
 
-/** A configuration entry of the kind service-intentions. */
+/** A service-intentions configuration entry. */
 export interface IntentionsEntry {
   Kind: string;
   Name: string;
@@ -53,12 +53,12 @@ const matchesSource = (s: Source, source: string, peer: string): boolean => s.Na
 export const findSource = (e: IntentionsEntry | undefined, source: string, peer = ''): Source | undefined =>
   e?.Sources?.find(s => matchesSource(s, source, peer));
 
-/** Reports whether two rules mean the same to people: action, permissions and description. */
+/** Reports whether two rules have the same action, permissions and description. */
 export const equalSources = (a: Source | undefined, b: Source | undefined): boolean =>
   JSON.stringify([a?.Action, a?.Permissions ?? [], a?.Description ?? '', !a]) ===
   JSON.stringify([b?.Action, b?.Permissions ?? [], b?.Description ?? '', !b]);
 
-/** Returns an entry in which the rule for a source is replaced, added, or removed if `rule` is absent. All others stay. */
+/** Returns an entry with one source's rule replaced, added, or removed if `rule` is absent. The others are kept. */
 export function withSource(e: IntentionsEntry, source: string, peer: string, rule: Source | undefined): IntentionsEntry {
   const all = e.Sources ?? [];
   const at = all.findIndex(s => matchesSource(s, source, peer));

@@ -1,33 +1,33 @@
-// The calls to and from a service, as in /v1/ctl/topology.
+// A service's upstreams and downstreams, as in /v1/ctl/topology.
 
-/** A condition for calls. */
+/** A condition that traffic must meet. */
 export interface Step {
   Check: 'source' | 'upstream' | 'intention' | 'destination';
   OK: boolean;
   Text: string;
-  /** Changes the condition, or shows more about it. */
+  /** A command that fixes the condition, or shows details. */
   Command?: string;
 }
 
-/** The calls from one service to another; `allServices` stands for those that no other call names. */
+/** The traffic from one service to another. `wildcard` stands for the services that no other edge names. */
 export interface Edge {
   From: string;
   To: string;
-  /** Cluster of the other service; absent for this one. */
+  /** The other service's peer cluster; absent for the local one. */
   Peer?: string;
-  /** The name that the caller uses, if it is known. */
+  /** The upstream name that the downstream uses, if known. */
   Upstream?: string;
   Datacenter?: string;
-  /** Number of proxies with the upstream; absent if no registration asks for these calls. */
+  /** The number of proxies with this upstream; absent if no registration declares it. */
   Proxies?: number;
-  /** Where the caller connects. */
+  /** The address that the downstream connects to. */
   Address?: string;
   /** Absent if another cluster decides. */
   Result?: 'allow' | 'deny' | 'permissions';
   Steps: Step[];
 }
 
-/** Instances to which calls go. Those in another datacenter or cluster are not counted. */
+/** The instances that receive traffic. Those in another datacenter or cluster are not counted. */
 export interface Target {
   Service: string;
   Subset?: string;
@@ -38,7 +38,7 @@ export interface Target {
   Problem?: string;
 }
 
-/** Where the calls to a service go: each group of requests has shares, and each share a target with those that replace it. */
+/** A service's discovery chain: each route has splits, and each split has a target followed by its failover targets. */
 export interface Chain {
   Protocol: string;
   Rules: { Requests: string; Shares: { Percent: number; Targets: Target[] }[] }[];
@@ -64,12 +64,15 @@ export interface Topology {
   Chains: Record<string, Chain>;
 }
 
-/** The first condition that is not met. */
+/** Returns the first condition that is not met. */
 export const firstFailedStep = (c: Edge): Step | undefined => c.Steps.find(s => !s.OK);
 
 const equalFold = (a: string | undefined, b: string): boolean => a?.toLowerCase() === b.toLowerCase();
 
-/** The calls from one service that go to another, or use its name. If there are upstreams for them, they say which calls are meant. */
+/**
+ * Returns the edges from one service to another, by destination or upstream name. Edges with declared upstreams take
+ * precedence.
+ */
 export function edgesBetween(all: Edge[], from: string, to: string): Edge[] {
   const found = all.filter(c => equalFold(c.From, from) && (equalFold(c.To, to) || equalFold(c.Upstream, to)));
   const withUpstream = found.filter(c => c.Proxies);

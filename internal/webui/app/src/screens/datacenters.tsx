@@ -1,4 +1,4 @@
-// All datacenters: how far they are, who leads, what fails. A row opens the datacenter.
+// The datacenter list, with RTT, leader and failures. A row opens its datacenter.
 import { useQuery } from '../api/live.ts';
 import { datacenterProblem, type Datacenter } from '../cluster/datacenters.ts';
 import { pluralize, formatLatency } from '../cluster/text.ts';

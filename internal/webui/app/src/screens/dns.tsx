@@ -1,4 +1,4 @@
-// A query to the DNS server of the agent, and why it has no result.
+// The DNS screen, which queries the agent's DNS server and explains empty responses.
 import { useEffect, useState } from 'preact/hooks';
 import { get, encodePath } from '../api/http.ts';
 import type { Instance } from '../api/types.ts';
@@ -23,7 +23,7 @@ async function queryDNS(name: string, type: string, signal: AbortSignal): Promis
   return { response, explanation: explainEmptyResponse(response, s, await fetchCatalogInfo(s, signal)) };
 }
 
-/** Reads what explains an answer without records. The token may not be allowed to. */
+/** Fetches the catalog data that explains an empty response, as far as the token can read it. */
 async function fetchCatalogInfo(s: ParsedName, signal: AbortSignal): Promise<CatalogInfo> {
   if (s.kind !== 'service' && s.kind !== 'node') return {};
   const read = <T,>(path: string, dc: string) => get<T>(path, { dc, signal }).catch(() => undefined);
@@ -38,7 +38,7 @@ async function fetchCatalogInfo(s: ParsedName, signal: AbortSignal): Promise<Cat
   return { datacenters, instances, node, missingRule };
 }
 
-/** The records that matter, and the others on request. */
+/** Shows the relevant records, and the others on request. */
 function RecordTable({ response }: { response: DNSResponse }) {
   const [all, setAll] = useState(false), { first, others } = partitionRecords(response);
   const rows = all ? [...first, ...others] : first;
@@ -67,7 +67,7 @@ export default function DNS() {
     return () => stop.abort();
   }, [name, type, queryCount]);
   const a = result?.response;
-  // Without a type, the agent tries several; only one with records is worth its name.
+  // Without a type the agent tries several; show the type only if it had records.
   const queriedType = type || (a && a.Answers.length > 0 ? a.Type : '');
   return (
     <>

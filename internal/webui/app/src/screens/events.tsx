@@ -1,4 +1,4 @@
-// The timeline: changes of health, services, members and servers, and the agent's log. It begins before the page was opened.
+// The timeline screen: health, service, member and server changes, including earlier ones, and the agent's log.
 import { computed, signal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
@@ -28,7 +28,7 @@ function eventOperations(rows: TimelineEntry[]): Operation[] {
   return rows.length === 0 ? [] : [{ action: 'copy', label: 'Copy', run: () => copyToClipboard(text()) }];
 }
 
-/** The lines of the agent's log. They are a component of their own, because the topic depends on the level. */
+/** Watches the agent's log. It is a separate component because the topic depends on the level. */
 function LogWatcher({ level, onLines }: { level: string; onLines(lines: ReadonlyMap<string, string>): void }) {
   const lines = useTopic(`log:${level}`);
   useEffect(() => lines.rows.subscribe(onLines), [lines]);

@@ -1,7 +1,7 @@
-// All screens. A screen that does not exist is not listed: there are no dead entries in the menu.
+// The screen registry. It lists only screens that exist, so the menu has no dead entries.
 import type { Screen } from '../ui/screen.ts';
 
-/** The screens of access control share most of their code, and one file. */
+/** The ACL screens share most of their code, so they are bundled together. */
 const loadACLScreen = async (name: 'Tokens' | 'TokenScreen' | 'Policies' | 'PolicyScreen' | 'Roles' | 'RoleScreen' | 'AuthMethods' | 'AuthMethodScreen' | 'CheckScreen') =>
   ({ default: (await import('./acls/index.ts'))[name] });
 
@@ -39,6 +39,6 @@ export const screens: Screen[] = [
   { path: 'acls/check', title: 'May this token do that?', hasHeading: true, load: () => loadACLScreen('CheckScreen') },
 ];
 
-/** Screens with a key, in the order of their keys; the settings last. */
+/** Orders screens by shortcut, with the settings last. */
 const menuSortKey = (s: Screen) => (s.key === '9' ? 'z' : s.key!.length > 1 ? 'g' : s.key!);
 export const menu: Screen[] = screens.filter(s => s.key).sort((a, b) => (menuSortKey(a) < menuSortKey(b) ? -1 : menuSortKey(a) > menuSortKey(b) ? 1 : 0));

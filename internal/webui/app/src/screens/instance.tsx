@@ -1,4 +1,4 @@
-// One instance of a service: its checks with their output in full.
+// A service instance's screen: its checks with their full output.
 import { useTopic } from '../api/live.ts';
 import { CheckList } from '../cluster/checks.tsx';
 import { instanceAddress, instanceOperations } from '../cluster/instances.ts';

@@ -1,4 +1,4 @@
-// Keys: the tree on the left, the open key on the right.
+// The KV screen: the tree on the left, the open key on the right.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { keyOperations, copyGetCommand, createKey, keyURL, prefixValueURL, importKeys, showDeletedKeys, keyToEdit, keyWritePermissions } from '../kv/acts.tsx';
 import { keysWithDrafts } from '../kv/drafts.ts';
@@ -14,7 +14,7 @@ import { navigate, queryParam, route, setQueryParams, withQuery } from '../ui/ro
 import { Table, type Column } from '../ui/table.tsx';
 import { escapeInvisible } from '../ui/words.tsx';
 
-/** where returns the prefix or key of an address: kv/app/ and kv/app%2F are prefixes, kv/app/db/edit is a key. */
+/** Returns the prefix or key in a URL path: kv/app/ and kv/app%2F are prefixes, kv/app/db/edit is a key. */
 function parseKVPath(rest: string): { at: string; key?: string } {
   const named = route.value.query.get('key');
   if (named !== null) return { at: named, key: named };
@@ -23,7 +23,7 @@ function parseKVPath(rest: string): { at: string; key?: string } {
   return { at: key, key };
 }
 
-/** What the tree does not show of a prefix: that it is empty or may not be read, and that it has a value itself. */
+/** Shows what the tree does not: that a prefix is empty or unreadable, or has a value itself. */
 function PrefixNotices({ name }: { name: string }) {
   return (
     <>
@@ -41,14 +41,14 @@ export default function Keys({ args }: { args: string[] }) {
 
   const filter = queryParam('filter').value, values = queryParam('values').value === '1';
   const searching = filter !== '' || values;
-  // A key that is opened from the results leaves the searched prefix as it is.
+  // Opening a key from the results does not change the searched prefix.
   const searched = useRef('');
   if (!searching || key === undefined) searched.current = key === undefined ? at : parentPrefix(at);
   const prefix = searched.current;
   const found = useKeySearch(prefix, searching, values, tree.rows.value);
 
   const [inTree, setInTree] = useState(false);
-  const active = key === undefined || inTree; // acts and keys are for the selected line, otherwise for the open key
+  const active = key === undefined || inTree; // if so, operations and shortcuts apply to the selected row instead of the open key
   const selected = useRef<TreeNode[]>([]);
 
   const createOperations: Operation[] = [
@@ -74,7 +74,7 @@ export default function Keys({ args }: { args: string[] }) {
     return [...(one && !one.endsWith('/') ? [edit] : []), ...keyOperations(keys)];
   };
 
-  // Lines are only drawn again if they change, so what a click does is looked up when it happens.
+  // Rows rerender only when they change, so the click handler is looked up at click time.
   const onNodeClick = useRef<(n: TreeNode) => boolean>(() => false);
   onNodeClick.current = n => {
     if (!n.branch || !n.open) return false;
@@ -103,7 +103,7 @@ export default function Keys({ args }: { args: string[] }) {
 
   const panes = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    // The focus was on the page of a key that is closed now.
+    // The focus was on a key's page, which is now closed.
     if (key === undefined && document.activeElement?.contains(panes.current)) panes.current!.querySelector<HTMLElement>('[role=grid]')?.focus({ preventScroll: true });
   }, [key === undefined]);
 

@@ -13,10 +13,10 @@ import { Table, type Column } from '../ui/table.tsx';
 import { showToast } from '../ui/toast.tsx';
 import { formatPositionalArgs } from '../ui/words.tsx';
 
-/** States, the worst first. */
+/** Member statuses, worst first. */
 const statusOrder = ['failed', 'leaving', 'unknown', 'left', 'alive'];
 
-/** The page of a member's node. Names in the WAN pool end with the datacenter. */
+/** Returns the URL of a member's node. Names in the WAN pool end with the datacenter. */
 function memberNodeURL(m: PoolMember): string {
   const dc = m.Tags.dc ?? '';
   return m.pool === 'LAN' ? screenURL('nodes', m.Name) : screenURLInDC(dc, 'nodes', m.Name.endsWith(`.${dc}`) ? m.Name.slice(0, -dc.length - 1) : m.Name);

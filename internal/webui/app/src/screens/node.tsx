@@ -1,4 +1,4 @@
-// One node: its checks with their output in full, and its services.
+// A node's screen: its checks with their full output, and its services.
 import { useTopic } from '../api/live.ts';
 import type { Check, NodeInfo, NodeRow, Service } from '../api/types.ts';
 import { CheckList } from '../cluster/checks.tsx';

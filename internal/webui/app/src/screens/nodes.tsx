@@ -1,4 +1,4 @@
-// The nodes of the catalog, with the health of their checks.
+// The node list, with the health of each node's checks.
 import { computed, type ReadonlySignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
@@ -12,10 +12,10 @@ import { screenURL, queryParam } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, worstHealth } from '../ui/words.tsx';
 
-/** Text that changes without the row. */
+/** Renders text that changes independently of its row. */
 const SignalText = ({ text }: { text: ReadonlySignal<string> }) => <span title={text.value}>{escapeInvisible(text.value)}</span>;
 
-/** A node with the failing checks of its own, and with those of its services. */
+/** A node with its own failing checks and those of its services. */
 interface Row extends NodeRow {
   own: Check[];
   ofServices: Check[];
@@ -30,10 +30,13 @@ function withFailingChecks(nodes: ReadonlyMap<string, NodeRow>, failing: Iterabl
   return rows;
 }
 
-/** The state of a node's own checks: a failing service does not make its node unhealthy. They do not count in maintenance. */
+/**
+ * Returns the health of a node's own checks, which maintenance overrides. A failing service does not make its node
+ * unhealthy.
+ */
 const nodeHealth = (n: Row): Health => (n.Maintenance ? 'maintenance' : worstHealth(n.own));
 
-/** Orders nodes: the worst first, those in maintenance before healthy ones. */
+/** Ranks nodes worst first, with those in maintenance before healthy ones. */
 const nodeSortRank = (n: Row) => -(n.Maintenance ? 1 : { critical: 3e6, warning: 2e6, maintenance: 0, passing: 0 }[nodeHealth(n)] + 2 * n.ofServices.length);
 
 function nodeFailureReason(n: Row): string {

@@ -1,4 +1,4 @@
-// What is wrong now, the worst first; the state of the cluster in a line; the latest changes.
+// The overview: current problems, worst first; a cluster summary; and recent changes.
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
 import type { LiveRows } from '../api/rows.ts';
@@ -16,10 +16,9 @@ import { Table, type Column } from '../ui/table.tsx';
 import { PropertyList, checkHealth, escapeInvisible, HealthText, healthIsStale, HealthBadge } from '../ui/words.tsx';
 import { CopyableCommand } from '../ui/commandline.tsx';
 
-/** The number of changes below the table. */
 const maxRecentChanges = 10;
 
-/** The number of failing checks that leaves room for the changes. */
+/** Leaves room for the recent changes under the table. */
 const initialProblemLimit = 12;
 
 const problemReason = ({ check: c }: Problem): string => checkReason(c) || (checkHealth(c) === 'maintenance' ? 'no reason given' : c.Status);
@@ -33,13 +32,13 @@ const columns: Column<Problem>[] = [
   { title: 'Check', text: t => t.check.Name || t.check.CheckID, width: 'minmax(14ch, 1fr)', wideOnly: true },
 ];
 
-/** The latest change of each object, so that one that fails again and again does not hide the others. */
+/** Returns each object's latest change, so that a flapping one does not hide the others. */
 function latestPerObject(list: TimelineEntry[]): TimelineEntry[] {
   const seen = new Set<string>();
   return list.filter(e => e.text && !seen.has(`${e.kind} ${e.object}`) && seen.add(`${e.kind} ${e.object}`));
 }
 
-/** "12 services, 2 critical", as a link; undefined if the token may not read them. */
+/** Renders a link such as "12 services, 2 critical"; undefined if the token cannot read the rows. */
 function renderCountLink<Row>(live: LiveRows<Row>, noun: string, isFailing: (row: Row) => boolean, failingLabel: string, screen: string) {
   const rows = [...live.rows.value.values()], n = rows.filter(isFailing).length;
   if (live.state.value.kind === 'refused' || (rows.length === 0 && deniedPermissions(live.permissions ?? [])?.length !== 0)) return undefined;
@@ -53,7 +52,7 @@ export default function Overview() {
   const row = raft.rows.value.get('raft');
   const leader = row?.Servers?.find(s => s.Leader);
   const complete = verdict.value?.Unknown.length === 0 && !healthIsStale.value;
-  // Rules for single names may cover the whole catalog.
+  // Rules for individual names may cover the whole catalog.
   const shown = useMemo(() => (complete ? { ...rows, permissions: [] } : rows), [rows, complete]);
   const recent = latestPerObject(changes.list.value).slice(0, maxRecentChanges);
   return (

@@ -1,4 +1,4 @@
-// The servers of Raft: who leads, who votes, who lags behind, and what the loss of each would mean.
+// The Raft screen: the servers' roles and lag, and the impact of losing each.
 import { del, post } from '../api/http.ts';
 import { useQuery, useTopic } from '../api/live.ts';
 import { useDerivedRows } from '../cluster/derived.ts';
@@ -12,7 +12,7 @@ import { Table, type Column } from '../ui/table.tsx';
 import { showToast } from '../ui/toast.tsx';
 import { TimeAgo, shellQuote, PropertyList, escapeInvisible, healthIsStale, HealthBadge } from '../ui/words.tsx';
 
-/** A server with what its loss would mean. */
+/** A server with the impact of losing it. */
 interface Row extends Server {
   loss: ReturnType<typeof impactOfLosing>;
 }
@@ -69,7 +69,7 @@ export default function Raft() {
   const raft = useTopic('raft'), members = useTopic('members');
   const autopilot = useQuery<AutopilotServer>('operator/autopilot/state', j => j.ID, data => Object.values(data.Servers ?? {}));
   const rows = useDerivedRows<Row>([raft], () => {
-    const known = autopilot.state.value.kind === 'live' ? autopilot.rows.value : new Map<string, AutopilotServer>(); // without a leader autopilot does not answer
+    const known = autopilot.state.value.kind === 'live' ? autopilot.rows.value : new Map<string, AutopilotServer>(); // autopilot does not respond without a leader
     const q = verdict.value?.Servers, all = mergeServerInfo(raft.rows.value.get('raft'), members.rows.value.values(), known.values(), q);
     return new Map(all.map(s => [s.ID, { ...s, loss: impactOfLosing(q, s) }]));
   });

@@ -1,4 +1,4 @@
-// One service: its instances.
+// A service's screen: its instances.
 import { useTopic } from '../api/live.ts';
 import type { Instance } from '../api/types.ts';
 import { instanceAddress, instanceOperations, instanceFailureReason, summarizeHealth } from '../cluster/instances.ts';

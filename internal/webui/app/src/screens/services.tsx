@@ -1,4 +1,4 @@
-// All services, with the health of their instances.
+// The service list, with the health of each service's instances.
 import { computed } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
@@ -10,16 +10,16 @@ import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, Tags } from '../ui/words.tsx';
 
-/** The instances of a service by state. Those in maintenance also count as critical in the row. */
+/** Counts a service's instances by health. The row also counts those in maintenance as critical. */
 const instanceCounts = (s: ServiceRow): [Health, number][] => [
   ['critical', s.Critical - (s.Maintenance ?? 0)], ['warning', s.Warning], ['maintenance', s.Maintenance ?? 0], ['passing', s.Passing],
 ];
 
-/** The worst state of the instances and their proxies; maintenance only if all instances are in it. */
+/** Returns the worst health of the instances and their proxies; maintenance only if all instances are in it. */
 const serviceHealth = (s: MeshService): Health =>
   isProxyLessHealthy(s) ? serviceHealth(s.proxy!) : s.Critical > (s.Maintenance ?? 0) ? 'critical' : s.Warning > 0 ? 'warning' : s.Maintenance && s.Maintenance === s.Instances ? 'maintenance' : 'passing';
 
-/** Orders services: first those without a healthy instance, then by state. */
+/** Ranks services: first those without a healthy instance, then by health. */
 function serviceSortRank(s: MeshService): number {
   if (isProxyLessHealthy(s)) return serviceSortRank(s.proxy!);
   const critical = s.Critical - (s.Maintenance ?? 0);
@@ -27,7 +27,7 @@ function serviceSortRank(s: MeshService): number {
   return s.Warning > 0 ? 2 : serviceHealth(s) === 'maintenance' ? 3 : 4;
 }
 
-/** How many instances are healthy, as a number and as a bar. */
+/** Shows how many instances are healthy, as a number and a bar. */
 function HealthBar({ service: s }: { service: ServiceRow }) {
   return (
     <span class="share">

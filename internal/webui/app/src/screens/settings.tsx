@@ -1,4 +1,4 @@
-// Settings of this browser, what it stores, and errors of the page's worker.
+// The settings screen: preferences, stored data and worker errors.
 import { useEffect, useState } from 'preact/hooks';
 import { get } from '../api/http.ts';
 import { signOut } from '../api/session.ts';
@@ -10,7 +10,7 @@ import { localDC } from '../ui/router.ts';
 import { getStorage } from '../ui/storage.ts';
 import { PropertyList, escapeInvisible } from '../ui/words.tsx';
 
-/** Everything that this page has stored in the browser: names and sizes, never values. */
+/** Lists everything that this page has stored in the browser: names and sizes, never values. */
 function listStoredItems(): { name: string; size: number; where: string }[] {
   const itemsIn = (s: Storage | undefined, where: string) => Object.keys(s ?? {}).filter(k => k.startsWith('ctl')).map(name => ({ name, size: s!.getItem(name)!.length, where }));
   return [...itemsIn(getStorage('localStorage'), 'all tabs, until it is deleted'), ...itemsIn(getStorage('sessionStorage'), 'this tab, until it is closed')];

@@ -1,4 +1,4 @@
-// Signing in and out, and who is signed in.
+// Signing in and out, and the current account.
 import { useSignal } from '@preact/signals';
 import { useEffect, useId } from 'preact/hooks';
 import { grantNames } from '../acl/objects.ts';
@@ -12,7 +12,7 @@ import { getStorage, setStorageItem } from './storage.ts';
 import { showToast } from './toast.tsx';
 import { TimeAgo, PropertyList, escapeInvisible } from './words.tsx';
 
-/** Asks for a token. The screen below stays as it is, with everything that was typed there. */
+/** Prompts for a token. The screen behind the dialog keeps its state, including unsaved input. */
 export const openSignInDialog = (): Promise<boolean | undefined> => showDialog<boolean>('Sign in', close => <SignInForm close={close} />);
 
 function SignInForm({ close }: { close: (done?: boolean) => void }) {
@@ -115,7 +115,7 @@ function SignInForm({ close }: { close: (done?: boolean) => void }) {
   );
 }
 
-/** Ends the use of the token. One that a login has created is deleted. */
+/** Signs out, and deletes the token if a login created it. */
 async function signOutAndLogOut(account: Identity): Promise<void> {
   const secret = token.value;
   signOut();
@@ -157,7 +157,7 @@ function AccountDetails({ account, close }: { account: Identity & { kind: 'token
   );
 }
 
-/** The button in the header: who is signed in, or "Sign in". Without access control there is none. */
+/** The header button that shows the current account, or "Sign in". It is hidden if ACLs are disabled. */
 export function AccountButton() {
   const account = identity.value;
   const off = account.kind === 'open' || account.kind === 'loading';
@@ -183,7 +183,7 @@ export function AccountButton() {
 const loopbackHost = /^(localhost|127(\.\d+){3}|\[::1\]|.*\.localhost)$/;
 const dismissedKey = 'ctl-open-noted';
 
-/** A line below the header if the token has ended, or if everybody who reaches the agent may change the cluster. */
+/** A banner shown if the token has expired, or if ACLs are disabled on an agent that is not local. */
 export function ACLNotice() {
   const closed = useSignal(true);
   useEffect(() => void (closed.value = !!getStorage('sessionStorage')?.getItem(dismissedKey)), []);

@@ -1,4 +1,4 @@
-// Acts: what can be done on a screen, by button, key and palette.
+// Operations: what the user can do on a screen through buttons, shortcuts and the palette.
 import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { missingRuleSignal, type Permission } from '../api/rights.ts';
@@ -6,30 +6,33 @@ import { shortcutFor, type Action } from './keys.ts';
 import { showToast } from './toast.tsx';
 
 export interface Operation {
-  /** The action of the dashboard's key map that this is, which also determines the key: 'delete', 'maintenance', 'edit'. */
+  /** The action in the dashboard's keymap, which determines the shortcut: 'delete', 'maintenance', 'edit'. */
   action: Action;
-  /** Text of the button: "Deregister", or "Deregister…" if it asks something first. */
+  /** The button's text: "Deregister", or "Deregister…" if it opens a dialog first. */
   label: string;
-  /** Permissions. Without them the act is greyed and names the missing rule. */
+  /** Without these permissions the operation is disabled and names the missing rule. */
   permissions?: Permission[];
-  /** Why it is not possible now: "the cluster has no leader". '' or undefined if it is. */
+  /** Why the operation is unavailable: "the cluster has no leader". '' or undefined if it is available. */
   disabledReason?: string;
-  /** Leaves its key to another act with the same action: the list as a file to an editor that saves. */
+  /** Cedes its shortcut to another operation with the same action, as exporting a list does to an editor's Save. */
   lowPriority?: boolean;
-  /** Does it. An error is shown to the user. */
+  /** Runs the operation. An error is shown to the user. */
   run(): unknown;
 }
 
 interface OperationGroup {
   operations: Operation[];
-  /** The list to which the acts belong: while it has the focus, its acts come first. */
+  /** The list that owns the operations. They take precedence while it has the focus. */
   list?: { current: HTMLElement | null };
 }
 
-/** The acts of all mounted components, the latest last. */
+/** The operations of all mounted components, in mount order. */
 const groups = signal<OperationGroup[]>([]);
 
-/** Offers acts while the component is mounted: their keys work, and the palette lists them. Buttons are separate: <Buttons>. */
+/**
+ * Registers operations with their shortcuts and the palette while the component is mounted. <OperationButtons> renders
+ * their buttons.
+ */
 export function useOperations(operations: Operation[], list?: OperationGroup['list']): void {
   const group = useRef<OperationGroup>({ operations, list });
   group.current.operations = operations;
@@ -40,17 +43,17 @@ export function useOperations(operations: Operation[], list?: OperationGroup['li
   }, []);
 }
 
-/** All offered acts: those of the list with the focus, then those of the component that was mounted last. */
+/** Returns all registered operations: the focused list's first, then in reverse mount order. */
 export function availableOperations(): Operation[] {
   const hasFocus = (h: OperationGroup) => !!h.list?.current?.contains(document.activeElement);
   return groups.value.toReversed().sort((a, b) => Number(hasFocus(b)) - Number(hasFocus(a))).flatMap(h => h.operations)
     .sort((a, b) => Number(!!a.lowPriority) - Number(!!b.lowPriority));
 }
 
-/** Why an act is impossible, or ''. */
+/** Returns why an operation is disabled, or ''. */
 export const disabledReasonFor = (op: Operation): string => op.disabledReason || (op.permissions ? missingRuleSignal(op.permissions).value && `your token lacks ${missingRuleSignal(op.permissions).value}` : '');
 
-/** Does an act, unless it is impossible, and shows its error. */
+/** Runs an operation unless it is disabled, and shows its error. */
 export async function runOperation(op: Operation): Promise<void> {
   const why = disabledReasonFor(op);
   if (why) return showToast(`${op.label.replace('…', '')} is not possible: ${why}`, { neutral: true, copyText: op.disabledReason || !op.permissions ? undefined : missingRuleSignal(op.permissions).value });
@@ -61,7 +64,7 @@ export async function runOperation(op: Operation): Promise<void> {
   }
 }
 
-/** Buttons for acts. Impossible ones are greyed and say why. */
+/** Renders a button for each operation. A disabled one shows the reason as a tooltip. */
 export function OperationButtons({ operations }: { operations: Operation[] }) {
   return (
     <span class="buttons">

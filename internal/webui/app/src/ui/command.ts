@@ -1,4 +1,4 @@
-// The ctl command that shows the same as a screen.
+// The ctl command that is equivalent to a screen.
 import { withoutPrototype } from './names.ts';
 import { shellQuote, formatPositionalArgs } from './words.tsx';
 
@@ -8,7 +8,7 @@ const staticCommands = withoutPrototype({
   'acls/tokens': 'ctl acl token list', 'acls/policies': 'ctl acl policy list', 'acls/roles': 'ctl acl role list', 'acls/auth-methods': 'ctl acl auth-method list',
 });
 
-/** The command for the path of a screen, or '' if there is none. */
+/** Returns the command for a screen's path, or '' if there is none. */
 export function commandForPath(path: string[]): string {
   const [first = '', ...rest] = path.filter(Boolean);
   const known = staticCommands[[first, ...rest].join('/')];

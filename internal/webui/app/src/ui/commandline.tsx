@@ -1,7 +1,7 @@
 import { copyToClipboard } from './toast.tsx';
 import { escapeInvisible } from './words.tsx';
 
-/** A command line to copy. Pass names through `arg`. */
+/** Shows a command line with a Copy button. Pass names through shellQuote. */
 export const CopyableCommand = ({ text }: { text: string }) => (
   <span class="command"><code>{escapeInvisible(text)}</code><button type="button" onClick={() => void copyToClipboard(text)}>Copy</button></span>
 );

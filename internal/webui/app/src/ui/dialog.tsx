@@ -1,4 +1,4 @@
-// Dialogs. The browser keeps the focus inside and closes them with Escape. Afterwards the focus is where it was.
+// Modal dialogs. The browser traps the focus and closes them on Escape; the focus is then restored.
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
@@ -17,10 +17,10 @@ interface OpenDialog {
 const openDialogs = signal<OpenDialog[]>([]);
 let lastID = 0;
 
-// A dialog may show what only the token could read, such as the secret of a new one.
+// A dialog may show data that only the token could read, such as a new token's secret.
 signOutCount.subscribe(n => n > 0 && openDialogs.peek().forEach(d => d.close()));
 
-/** Opens a dialog. content gets the function that closes it; Escape closes it with undefined. */
+/** Opens a dialog. content receives the function that closes it; Escape closes it with undefined. */
 export function showDialog<T>(title: string, content: (close: (value?: T) => void) => ComponentChildren): Promise<T | undefined> {
   return new Promise(done => {
     const id = ++lastID;
@@ -35,25 +35,28 @@ export function showDialog<T>(title: string, content: (close: (value?: T) => voi
 export interface ConfirmOptions {
   /** "Deregister web-1 from n3?" */
   title: string;
-  /** What happens, with consequences that people do not expect. */
+  /** What will happen, including consequences that the user may not expect. */
   text?: ComponentChildren;
-  /** What goes, one a line: "3 keys below app/". Long lists scroll. */
+  /** The affected objects, one per line: "3 keys below app/". Long lists scroll. */
   list?: string[];
-  /** The ctl command that does the same. */
+  /** The equivalent ctl command. */
   command?: string;
   /** The verb on the button: "Deregister". */
   confirmLabel: string;
-  /** It can be undone, so the button has the focus and Enter confirms. Otherwise "Cancel" has it. */
+  /** If true, the confirm button has the focus, so that Enter confirms. Otherwise "Cancel" has it. */
   undoable?: boolean;
-  /** If set, this text must be typed: for acts on very much at once. */
+  /** If set, the user must type this text to confirm: for bulk operations. */
   typeToConfirm?: string;
-  /** If set, asks for a reason, which `ask` returns. */
+  /** If set, the label of a field for a reason, which confirmDialog returns. */
   reasonLabel?: string;
-  /** Does it. If it fails, the dialog stays open with what was typed, and shows the error. */
+  /** Runs the operation. If it fails, the dialog stays open with its input and shows the error. */
   run?(reason: string): unknown;
 }
 
-/** Asks for confirmation. Returns false, or true or the reason. What can be undone is not asked: see `say`. */
+/**
+ * Prompts for confirmation. Resolves to false if canceled, otherwise to true or the reason. For operations that can be
+ * undone, use showToast with `undo` instead.
+ */
 export async function confirmDialog(options: ConfirmOptions & { reasonLabel: string }): Promise<string | false>;
 export async function confirmDialog(options: ConfirmOptions): Promise<boolean>;
 export async function confirmDialog(options: ConfirmOptions): Promise<boolean | string> {
@@ -102,7 +105,7 @@ function DialogWindow({ d }: { d: OpenDialog }) {
       focusNearest(before);
     };
   }, []);
-  // Escape, or a click beside the dialog, closes a form with typed text only the second time.
+  // If a form has input, only the second Escape or click outside the dialog closes it.
   const requestClose = () => {
     const cancel = ref.current!.querySelector<HTMLElement>('form[data-typed] .cancel');
     if (cancel && document.activeElement !== cancel) cancel.focus();
@@ -118,8 +121,8 @@ function DialogWindow({ d }: { d: OpenDialog }) {
   );
 }
 
-/** The open dialogs; the shell shows them. */
+/** Renders the open dialogs, for the app shell. */
 export const Dialogs = () => <>{openDialogs.value.map(d => <DialogWindow d={d} key={d.id} />)}</>;
 
-/** True while a dialog is open: keys of the screen below do nothing. */
+/** Reports whether a dialog is open, which disables the screen's shortcuts. */
 export const isDialogOpen = (): boolean => openDialogs.value.length > 0;

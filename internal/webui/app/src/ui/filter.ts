@@ -1,6 +1,6 @@
-// The filter language of the dashboard: words that must all occur, !word, ~word, column:word, and /pattern/.
+// The dashboard's filter language: words that must all match, !word, ~word, column:word and /pattern/.
 
-/** Returns whether the letters of word occur in text in this order. */
+/** Reports whether word is a subsequence of text. */
 function matchesFuzzy(text: string, word: string): boolean {
   let at = 0;
   for (const c of word) {
@@ -11,7 +11,7 @@ function matchesFuzzy(text: string, word: string): boolean {
 }
 
 export interface FilterColumn<Row> {
-  /** Name before a colon; its beginning suffices. */
+  /** The name before the colon in a filter; a prefix is enough. */
   title: string;
   text(row: Row): string;
 }
@@ -38,7 +38,7 @@ function compileTerm(word: string): (text: string) => boolean {
       const pattern = new RegExp(word.slice(1, -1), 'i');
       return text => pattern.test(text);
     } catch {
-      // Incomplete while typing: searched as text.
+      // The pattern may be incomplete while the user types: match it as text.
     }
   }
   const lower = word.toLowerCase();

@@ -1,13 +1,13 @@
-// The focus is never lost: if its element disappears, the focus moves to the nearest one that is still there.
+// Focus recovery: if the focused element disappears, the focus moves to its nearest remaining ancestor.
 
-/** An element and those that contain it. */
+/** Returns an element and its ancestors, innermost first. */
 export function selfAndAncestors(e: Element | null): HTMLElement[] {
   const all: HTMLElement[] = [];
   for (; e && e !== document.body; e = e.parentElement) all.push(e as HTMLElement);
   return all;
 }
 
-/** Focuses the first of these elements that can have the focus; in a list that is the table, in a dialog a field or button. */
+/** Focuses the first focusable element of these. In a list that is the table, in a dialog a field or button. */
 export function focusNearest(elements: HTMLElement[]): void {
   for (const e of [...elements, document.getElementById('main')]) {
     if (!e?.isConnected) continue;
@@ -17,17 +17,17 @@ export function focusNearest(elements: HTMLElement[]): void {
   }
 }
 
-/** Watches the page. The shell calls it once. */
+/** Restores the focus whenever the focused element disappears. The app shell calls it once. */
 export function startFocusRecovery(): void {
   let last: HTMLElement[] = [];
   const rememberFocus = () => void (last = selfAndAncestors(document.activeElement));
   addEventListener('focusin', rememberFocus);
-  // A click beside everything takes the focus away intentionally.
+  // A click on the background drops the focus intentionally.
   addEventListener('pointerdown', () => void (last = []));
   addEventListener('pointerup', rememberFocus);
   let timer: ReturnType<typeof setTimeout> | undefined;
   new MutationObserver(() => {
-    // Later, because nothing has the focus while it moves from one element to the next.
+    // Deferred, because nothing has the focus while it moves between elements.
     if (last.length > 0 && document.activeElement === document.body) timer ??= setTimeout(() => {
       timer = undefined;
       if (last.length > 0 && document.activeElement === document.body) focusNearest(last);

@@ -1,9 +1,9 @@
-// Forms in dialogs: fields, the error of the last attempt, and buttons.
+// Forms in dialogs, and their fields.
 import { useSignal, type Signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useId } from 'preact/hooks';
 
-/** A form. submit may fail: its error is shown, and everything that was typed stays. */
+/** A form with buttons. If onSubmit fails, the error is shown and the input is kept. */
 export function Form({
   submitLabel,
   onSubmit,
@@ -69,12 +69,12 @@ interface FieldProps {
   autoFocus?: boolean;
   /** The id of a datalist with suggestions. */
   list?: string;
-  /** A regular expression for the whole text, and its meaning. */
+  /** A regular expression that the whole input must match; title describes it. */
   pattern?: string;
   title?: string;
 }
 
-/** A field with its label, for one line of text. */
+/** A labeled single-line text input. */
 export function TextField({ label, model, hint, ...input }: FieldProps) {
   const id = useId();
   return (
@@ -94,7 +94,7 @@ export function TextField({ label, model, hint, ...input }: FieldProps) {
   );
 }
 
-/** A field for several lines of text, in the font of programs. */
+/** A labeled multiline text input in a monospace font. */
 export function TextArea({ label, model, hint, rows = 6 }: { label: string; model: Signal<string>; hint?: ComponentChildren; rows?: number }) {
   const id = useId();
   return (
@@ -112,7 +112,7 @@ export function TextArea({ label, model, hint, rows = 6 }: { label: string; mode
   );
 }
 
-/** A choice between a few words. */
+/** A labeled drop-down list. */
 export function SelectField({
   label,
   model,
@@ -138,7 +138,7 @@ export function SelectField({
   );
 }
 
-/** A field that is on or off. */
+/** A labeled checkbox. */
 export const Checkbox = ({ label, model }: { label: ComponentChildren; model: Signal<boolean> }) => (
   <label class="check">
     <input type="checkbox" checked={model.value} onChange={e => (model.value = e.currentTarget.checked)} /> {label}

@@ -1,9 +1,9 @@
-// The list of all keys.
+// The keyboard shortcut help.
 import { menu } from '../screens/index.ts';
 import { showDialog } from './dialog.tsx';
 import { bindings } from './keys.ts';
 
-/** Shows all keys. */
+/** Opens a dialog that lists all shortcuts. */
 export function showShortcutHelp(): void {
   const groups = new Map<string, { keys: readonly string[]; help: string }[]>();
   groups.set('Pages', menu.map(s => ({ keys: [s.key!], help: s.title })));

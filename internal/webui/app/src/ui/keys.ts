@@ -1,13 +1,13 @@
-// Keys: the dashboard's map, with other keys where the browser needs them itself.
+// Keyboard shortcuts: the dashboard's keymap, with overrides where the browser reserves a key.
 import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { keymap } from './keymap.ts';
 import { getStorage, setStorageItem } from './storage.ts';
 
-/** An action of the dashboard, which has the same key here. */
+/** A dashboard action, which has the same shortcut here. */
 export type Action = (typeof keymap)[number][0];
 
-/** Keys that differ from the dashboard's, because browsers use those of the terminal. */
+/** Shortcuts that differ from the dashboard's because browsers reserve its keys. */
 const browserKeys: Partial<Record<Action, string[]>> = {
   delete: ['Delete'],
   'page-up': ['pgup'],
@@ -15,17 +15,17 @@ const browserKeys: Partial<Record<Action, string[]>> = {
   search: ['ctrl+k'],
   help: ['?'],
   back: ['esc'],
-  // g begins the keys of further screens, so that home alone leads to the first line.
+  // g is the prefix for screen shortcuts, so only home goes to the first row.
   first: ['home'],
   save: ['ctrl+s'],
 };
 
-/** Actions that only the dashboard has, or that the browser does itself. */
+/** Actions that only the dashboard has, or that the browser handles itself. */
 const unsupportedActions = new Set<Action>([
   'mouse', 'redraw', 'quit', 'retry', 'history-back', 'history-forward', 'details', 'describe', 'yaml', 'follow', 'older', 'newer', 'rewind', 'now',
 ]);
 
-/** Descriptions that differ from the dashboard's. */
+/** Help texts that differ from the dashboard's. */
 const browserHelp: Partial<Record<Action, string>> = {
   edit: 'edit', save: 'save the list as a file, or the value that you edit', 'screens': 'find a page', command: 'find pages, objects and actions', 'last-view': 'previous page',
   search: 'find pages, objects and actions', json: 'show as JSON', switch: 'other datacenters', suspend: 'undo the last change', compare: 'compare the values of two keys or prefixes', left: 'close a branch', right: 'open a branch',
@@ -44,16 +44,16 @@ const actionsByKey = new Map(bindings.flatMap(b => b.keys.map(key => [key, b.act
 
 const singleKeysStorageKey = 'ctl-single-keys';
 
-/** False turns off all keys of a single character (WCAG 2.1.4). */
+/** False disables all single-character shortcuts (WCAG 2.1.4). */
 export const singleKeyShortcuts = signal(getStorage('localStorage')?.getItem(singleKeysStorageKey) !== 'off');
 
-/** Turns the keys of a single character on or off. */
+/** Enables or disables single-character shortcuts. */
 export function setSingleKeyShortcuts(on: boolean): void {
   setStorageItem('localStorage', singleKeysStorageKey, on ? undefined : 'off');
   singleKeyShortcuts.value = on;
 }
 
-/** The key of an action, as shown on buttons; '' if it has none. */
+/** Returns an action's shortcut as shown on buttons, or '' if it has none. */
 export function shortcutFor(action: Action): string {
   const key = bindings.find(b => b.action === action)?.keys[0] ?? '';
   return key.length > 1 || singleKeyShortcuts.value ? key : '';
@@ -64,19 +64,19 @@ const keyNames: Record<string, string> = {
   Enter: 'enter', Escape: 'esc', Backspace: 'backspace', ' ': 'space', F1: 'f1',
 };
 
-/** The name of a pressed key in the dashboard's form: 'j', 'J', 'ctrl+s', 'pgup'. */
+/** Returns the pressed key's name in the dashboard's notation: 'j', 'J', 'ctrl+s', 'pgup'. */
 export function keyNameForEvent(e: KeyboardEvent): string {
   const name = keyNames[e.key] ?? e.key;
   return e.ctrlKey || e.metaKey ? `ctrl+${name.toLowerCase()}` : name;
 }
 
-/** True if the event belongs to a field in which the user types. */
+/** Reports whether the event's target is a field that takes typed input. */
 export function isTypingEvent(e: Event): boolean {
   const t = e.target as HTMLElement;
   return t.matches?.('input:not([type=checkbox],[type=radio]), textarea, select, [contenteditable]') ?? false;
 }
 
-/** The action of a pressed key, or undefined. */
+/** Returns the action bound to the pressed key, if any. */
 export function actionForEvent(e: KeyboardEvent): Action | undefined {
   if (e.altKey || e.isComposing) return undefined;
   const name = keyNameForEvent(e);
@@ -84,12 +84,12 @@ export function actionForEvent(e: KeyboardEvent): Action | undefined {
   return actionsByKey.get(name);
 }
 
-/** Handles an action; returns false if it does not apply, so that the next handler gets it. */
+/** Handles an action, or returns false to pass it to the next handler. */
 export type ShortcutHandler = (action: Action, e: KeyboardEvent) => boolean | void;
 
 const handlers: { current: ShortcutHandler }[] = [];
 
-/** Handles keys while the component is mounted, before all components mounted earlier. For acts use useActs. */
+/** Handles shortcuts while the component is mounted, ahead of components mounted earlier. See also useOperations. */
 export function useShortcuts(handler: ShortcutHandler): void {
   const ref = useRef(handler);
   ref.current = handler;
@@ -99,5 +99,5 @@ export function useShortcuts(handler: ShortcutHandler): void {
   }, []);
 }
 
-/** Offers an action to the components; reports whether one handled it. */
+/** Passes an action to the handlers, and reports whether one handled it. */
 export const dispatchAction = (action: Action, e: KeyboardEvent): boolean => handlers.some(h => h.current(action, e) !== false);

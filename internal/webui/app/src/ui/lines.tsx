@@ -1,11 +1,11 @@
-// A field for documents, with the numbers of its lines.
+// A text editor with line numbers.
 import { useLayoutEffect, useMemo, useRef } from 'preact/hooks';
 
-/** A field for a document. The shell's keys for saving work in it; Escape calls leave. */
+/** Edits a document. The app's save shortcut works inside it. */
 export function CodeEditor({ label, text, onChange, onEscape }: { label: string; text: string; onChange(text: string): void; onEscape(): void }) {
   const field = useRef<HTMLTextAreaElement>(null);
   const numbers = useRef<HTMLPreElement>(null);
-  useLayoutEffect(() => field.current!.focus({ preventScroll: true }), []); // before the field is visible, so that the first keys reach it
+  useLayoutEffect(() => field.current!.focus({ preventScroll: true }), []); // before the first paint, so that no keystroke is lost
   const count = useMemo(() => text.split('\n').length, [text]);
   return (
     <div class="lines">

@@ -1,11 +1,11 @@
-// How the page looks, as the user chose it. The browser keeps the choices for all tabs.
+// The user's appearance preferences, stored in the browser for all tabs.
 import { effect, signal, type Signal } from '@preact/signals';
 import { getStorage, setStorageItem } from './storage.ts';
 
-/** A choice; its first value is the default. */
+/** A preference; its first value is the default. */
 export interface Preference {
   title: string;
-  /** Value and its description. */
+  /** The values with their labels. */
   values: [value: string, text: string][];
   current: Signal<string>;
 }
@@ -30,7 +30,7 @@ export const preferences: Record<string, Preference> = {
   density: definePreference('density', 'Rows', [['usual', 'usual'], ['dense', 'dense'], ['wide', 'wide']]),
 };
 
-/** Changes a choice in all tabs. */
+/** Sets a preference in all tabs. */
 export function setPreference(name: string, value: string): void {
   const c = preferences[name]!;
   setStorageItem('localStorage', `ctl-${name}`, value === c.values[0]![0] ? undefined : value);

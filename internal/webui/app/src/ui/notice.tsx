@@ -1,4 +1,4 @@
-// What is shown in place of rows, or beside old ones.
+// Notices shown instead of rows, or next to stale ones.
 import type { LiveRows } from '../api/rows.ts';
 import { identity } from '../api/identity.ts';
 import { deniedPermissions, parseMissingPermission, policyRuleFor, type Permission } from '../api/rights.ts';
@@ -8,7 +8,7 @@ import { route } from './router.ts';
 import { TimeAgo, escapeInvisible } from './words.tsx';
 import { copyToClipboard } from './toast.tsx';
 
-/** Why there is no answer. The agent may respond itself, and be without a leader or unable to reach another datacenter. */
+/** Describes a lost connection. The agent may be up but have no leader, or be unable to reach another datacenter. */
 function formatConnectionError(text: string): string {
   if (!text) return 'The agent does not respond';
   if (/Remote DC|No path to datacenter/.test(text)) return `No server of ${escapeInvisible(route.value.dc)} responds`;
@@ -16,8 +16,8 @@ function formatConnectionError(text: string): string {
 }
 
 /**
- * Says why rows are missing or old: still loading, not permitted, the agent does not respond. Shows nothing while they are live,
- * except `none` if there are none: "No services are registered."
+ * Explains why rows are missing or stale: loading, access denied, or agent unreachable. While they are live it renders
+ * nothing, or `emptyText` if there are none: "No services are registered."
  */
 export function LoadNotice({ source, emptyText }: { source: LiveRows<unknown>; emptyText?: string }) {
   const state = source.state.value, empty = source.rows.value.size === 0;
@@ -25,7 +25,7 @@ export function LoadNotice({ source, emptyText }: { source: LiveRows<unknown>; e
     case 'loading':
       return empty ? <p class="notice slow" role="status">Loading…</p> : null;
     case 'refused':
-      // The sign-in replaces the text about a token that has ended.
+      // For an expired token, the sign-in banner replaces this notice.
       return isTokenExpired() ? null : <p class="notice" role="status">{escapeInvisible(state.text) || 'You may not read this.'} <PermissionHint permissions={permissionsInError(state.text) ?? source.permissions} /></p>;
     case 'lost':
       return <p class="notice lost" role="status">{formatConnectionError(state.text)}{!empty && <>: this is the state of <TimeAgo at={state.since} /></>}. Trying again.</p>;
@@ -36,13 +36,13 @@ export function LoadNotice({ source, emptyText }: { source: LiveRows<unknown>; e
   return missing ? <p class="notice">{missing.length > 0 ? <>Nothing that you may read. <PermissionHint permissions={missing} /></> : emptyText}</p> : null;
 }
 
-/** The permission that a refusal names, as a list. */
+/** Returns the permission that an ACL error names, as a list. */
 function permissionsInError(text: string): Permission[] | undefined {
   const permission = parseMissingPermission(text);
   return permission && [permission];
 }
 
-/** What permits something: rules, or another token. */
+/** Shows how to get access: the missing rules, or signing in with another token. */
 function PermissionHint({ permissions = [] }: { permissions?: readonly Permission[] }) {
   const rule = permissions.map(n => policyRuleFor(n)).join(' ');
   return (

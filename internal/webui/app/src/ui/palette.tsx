@@ -1,4 +1,4 @@
-// The palette: finds screens, acts and names, and opens or does them.
+// The command palette, which searches screens, operations and object names.
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { get } from '../api/http.ts';
 import { watchTopic } from '../api/store.ts';
@@ -18,13 +18,13 @@ interface SearchResult {
   run(): unknown;
 }
 
-/** Topics whose rows can be found by name, and the screen that a row opens. */
+/** The topics whose rows can be found by name, with the screen that a row opens. */
 const searchableTopics: { kind: string; topic: string; name(key: string, row: any): string; to(name: string): string[]; screen: string }[] = [
   { kind: 'service', topic: 'services', name: (_, row) => row.Name, to: name => ['services', name], screen: 'services/:name' },
   { kind: 'node', topic: 'nodes', name: (_, row) => row.Node, to: name => ['nodes', name], screen: 'nodes/:name' },
 ];
 
-/** Names that begin with the words come first, then those with a word that begins with them, then all others. */
+/** Ranks a match: 0 at the start of the text, 1 at the start of a word, 2 elsewhere; -1 if a word is missing. */
 function rankMatch(text: string, words: string[]): number {
   const t = text.toLowerCase();
   let worst = 0;
@@ -48,13 +48,13 @@ export async function openPalette(): Promise<void> {
   await result?.run();
 }
 
-/** The names of keys, up to the largest number that one request returns. They are read when the user searches for something. */
+/** Returns KV key names, up to one request's limit. They are fetched once the user starts searching. */
 function useKeyNames(enabled: boolean): string[] {
   const [names, set] = useState<string[]>([]);
   useEffect(() => {
     if (!enabled) return;
     const stop = new AbortController();
-    get<string[]>('kv/', { query: { keys: true, limit: 10_000 }, signal: stop.signal }).then(set, () => {}); // not permitted: none are found
+    get<string[]>('kv/', { query: { keys: true, limit: 10_000 }, signal: stop.signal }).then(set, () => {}); // access denied: no keys are found
     return () => stop.abort();
   }, [enabled]);
   return names;

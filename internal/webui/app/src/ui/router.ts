@@ -1,8 +1,8 @@
-// Addresses of screens: ROOT/DATACENTER/SCREEN/…?filter=… below the UI's root, which the server writes as the page's base.
+// Client-side routing. URLs are ROOT/DATACENTER/SCREEN/…?filter=…, where the server sets ROOT as the page's base.
 import { computed, signal, type ReadonlySignal } from '@preact/signals';
 
 export interface Route {
-  /** The datacenter; '' only before the agent's own is known. */
+  /** The datacenter; '' only until the local one is known. */
   dc: string;
   /** The decoded segments after the datacenter. "kv/a%2Fb/edit" is ['kv', 'a/b', 'edit']. */
   path: string[];
@@ -11,20 +11,20 @@ export interface Route {
 
 const readMetaTag = (name: string) => globalThis.document?.querySelector<HTMLMetaElement>(`meta[name=${name}]`)?.content ?? '';
 
-/** The datacenter of the agent that sent the page. */
+/** The datacenter of the agent that served the page. */
 export const localDC = readMetaTag('ctl-dc');
 
-/** The address of the UI, ending with a slash. */
+/** The UI's base URL, ending in a slash. */
 export const uiRoot = globalThis.document ? new URL('.', document.baseURI).href : '';
 
-/** Screens without a datacenter in their address. */
+/** Screens without a datacenter in their URL. */
 const globalScreens = new Set(['settings']);
 
 function decodeSegment(segment: string): string {
   try {
     return decodeURIComponent(segment);
   } catch {
-    return segment; // written by hand: "100%"
+    return segment; // typed by hand: "100%"
   }
 }
 
@@ -37,29 +37,33 @@ function parseRoute(href: string): Route {
   return { dc: segments[0] || localDC, path: segments.slice(1), query: url.searchParams };
 }
 
-/** Stands for a name that is in the parameter "name", because browsers resolve "." and ".." in paths. */
+/**
+ * Stands for a segment that is passed in the query parameter "name", because browsers resolve "." and ".." in paths.
+ */
 const dotsPlaceholder = ':';
 
 const current = signal<Route>(globalThis.document ? parseRoute(location.href) : { dc: '', path: [], query: new URLSearchParams() });
 
-/** Where this tab is. */
+/** This tab's current route. */
 export const route: ReadonlySignal<Route> = current;
 
-/** The address of a screen in the current datacenter, for <a href>: link('services', name). Names are encoded. */
+/**
+ * Returns a screen's URL in the current datacenter, for <a href>: screenURL('services', name). It encodes the names.
+ */
 export function screenURL(...path: string[]): string {
   return screenURLInDC(route.value.dc, ...path);
 }
 
 const isDotSegment = (s: string) => s === '.' || s === '..';
 
-/** The address of a screen in a datacenter. */
+/** Returns a screen's URL in the given datacenter. */
 export function screenURLInDC(dc: string, ...path: string[]): string {
   const dots = path.filter(isDotSegment), encoded = path.map(s => (isDotSegment(s) ? dotsPlaceholder : encodeURIComponent(s))).join('/');
   const query = dots.length > 0 ? `?${new URLSearchParams(dots.map(d => ['name', d]))}` : '';
   return uiRoot + (globalScreens.has(path[0]!) ? encoded : `${encodeURIComponent(dc)}/${encoded}`) + query;
 }
 
-/** Adds parameters to an address; '' removes one. */
+/** Sets query parameters on a URL; '' removes one. */
 export function withQuery(href: string, params: Record<string, string>): string {
   const url = new URL(href);
   for (const [key, value] of Object.entries(params)) {
@@ -85,7 +89,7 @@ export function addNavigationGuard(g: NavigationGuard): () => void {
   return () => guards.delete(g);
 }
 
-/** Opens an address of this UI. */
+/** Navigates to a URL of this UI. */
 export async function navigate(href: string, options: { replace?: boolean; force?: boolean } = {}): Promise<void> {
   const to = parseRoute(href);
   if (!options.force && (to.dc !== route.value.dc || to.path.join('\n') !== route.value.path.join('\n'))) {
@@ -98,26 +102,26 @@ export async function navigate(href: string, options: { replace?: boolean; force
   current.value = to;
 }
 
-/** Returns to the previous page of this UI. After a link from elsewhere it opens the list that contains the object. */
+/** Goes back one page in this UI. After an external link, it opens the list that contains the object. */
 export function navigateBack(): void {
   const { path } = route.value;
   if (history.state) history.back();
   else if (path.length > 1) void navigate(screenURL(path[0]!));
 }
 
-/** A parameter of the address, such as a filter: links and reloads keep it. */
+/** Returns a query parameter, such as a filter. Links and reloads preserve it. */
 export function queryParam(name: string): ReadonlySignal<string> {
   return computed(() => route.value.query.get(name) ?? '');
 }
 
-/** Changes parameters of the address; '' removes one. */
+/** Sets query parameters on the current URL; '' removes one. */
 export function setQueryParams(params: Record<string, string>): void {
   void navigate(withQuery(location.href, params), { replace: true, force: true });
 }
 
-/** Starts following links and the browser's buttons. */
+/** Starts handling link clicks and the browser's history buttons. */
 export function startRouter(): void {
-  // The browser would otherwise apply a relative base again after each change of the address.
+  // Otherwise the browser would resolve a relative base again after each navigation.
   const base = document.querySelector('base');
   if (base) base.href = uiRoot;
   addEventListener('popstate', () => (current.value = parseRoute(location.href)));

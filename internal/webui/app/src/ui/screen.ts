@@ -2,10 +2,10 @@ import { signal } from '@preact/signals';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
 
-/** The name of the object that the page shows, if its address has only an ID. */
+/** The name of the object on the page, if its URL has only an ID. */
 export const objectName = signal('');
 
-/** Names the page while the component is mounted, in the tab's title and for screen readers. */
+/** Sets the name in the tab's title and for screen readers while the component is mounted. */
 export function useObjectName(name: string): void {
   useEffect(() => {
     objectName.value = name;
@@ -15,16 +15,18 @@ export function useObjectName(name: string): void {
 
 /** A screen of the UI. screens/index.ts lists them all. */
 export interface Screen {
-  /** Segments after the datacenter: 'services/:name'. ':name' is any segment, a last '*' all others, joined with slashes. */
+  /**
+   * The segments after the datacenter: 'services/:name'. ':name' matches one segment, a final '*' all remaining ones.
+   */
   path: string;
-  /** Name in the menu, the palette and the tab's title; screens about one object add its name, from the address or by useName. */
+  /** The title in the menu, palette and tab. Detail screens add their object's name, from the URL or useObjectName. */
   title: string;
-  /** Screens with a key are in the menu. The key is that of the dashboard: '3', or 'g i'. */
+  /** The shortcut, as in the dashboard: '3' or 'g i'. Screens with one appear in the menu. */
   key?: string;
-  /** Keeps the component and its scroll position when only the arguments change. The default is a new component. */
+  /** Keeps the component and its scroll position when only the arguments change. By default it is remounted. */
   keepMounted?: boolean;
-  /** The screen has a visible heading. Other lists get one for screen readers; screens of one object always have theirs. */
+  /** The screen has a visible heading. Other lists get one for screen readers; detail screens always have their own. */
   hasHeading?: boolean;
-  /** Loads the code when the screen is opened first. The component gets the values of ':name' and '*', in their order. */
+  /** Loads the screen's code on first use. The component receives the values of ':name' and '*' in order. */
   load(): Promise<{ default: ComponentType<{ args: string[] }> }>;
 }

@@ -1,4 +1,4 @@
-// The line at the bottom of every page: whether the agent responds, and the ctl command for the same page.
+// The status bar at the bottom of every page: the connection state and the equivalent ctl command.
 import { computed } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
@@ -9,10 +9,10 @@ import { localDC, route } from './router.ts';
 import { TimeAgo, escapeInvisible } from './words.tsx';
 import { copyToClipboard } from './toast.tsx';
 
-/** The status line; the shell shows it. */
+/** Renders the status bar, for the app shell. */
 export function StatusBar() {
   const { dc, path } = route.value;
-  // Pages without rows of their own have a stream, too, so that each knows whether the agent responds.
+  // Pages without live rows also keep a stream open, so that each knows whether the agent is reachable.
   const raft = useTopic('raft'), state = raft.state.value;
   const leaderless = useMemo(() => computed(() => raft.rows.value.get('raft')?.LeaderAddr === ''), [raft]).value;
   const base = commandForPath(path), command = base && dc !== localDC ? `${base} -datacenter=${dc}` : base;

@@ -1,4 +1,4 @@
-/** A storage of the browser, or undefined where the user has switched it off, and in workers. */
+/** Returns a Web Storage area; undefined if the user has disabled it, and in workers. */
 export function getStorage(kind: 'sessionStorage' | 'localStorage'): Storage | undefined {
   try {
     return globalThis[kind];
@@ -7,7 +7,7 @@ export function getStorage(kind: 'sessionStorage' | 'localStorage'): Storage | u
   }
 }
 
-/** Stores a text; undefined removes it. Returns false if there is no space, or no storage. */
+/** Stores an item; undefined removes it. Returns false if the storage is full or unavailable. */
 export function setStorageItem(kind: 'sessionStorage' | 'localStorage', name: string, text: string | undefined): boolean {
   try {
     if (text === undefined) getStorage(kind)?.removeItem(name);

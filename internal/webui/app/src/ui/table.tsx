@@ -1,4 +1,4 @@
-// Tables of any length: only visible rows are in the page, and a row never moves away under the pointer or the focus.
+// Virtualized tables: only visible rows are in the DOM, and rows never move under the pointer or the focus.
 import { Component, type ComponentChildren } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { stringifyJSON } from '../api/json.ts';
@@ -15,75 +15,83 @@ import { escapeInvisible } from './words.tsx';
 import { copyToClipboard } from './toast.tsx';
 
 export interface Column<Row> {
-  /** Heading; also the name in filters (`tags:v1`) and in the address. */
+  /** The heading, and the column's name in filters (`tags:v1`) and in the URL. */
   title: string;
-  /** Text for the filter, for sorting, and for display without `cell`. */
+  /** The text to filter and sort by, and to display if there is no `cell`. */
   text(row: Row): string;
-  /** What is shown, if it is more than the text. */
+  /** Renders the cell if plain text is not enough. */
   cell?(row: Row): ComponentChildren;
-  /** Value for sorting, if the text does not order correctly. Larger values of health are worse, and first. */
+  /** The value to sort by if the text does not sort correctly. For health, worse sorts first. */
   sortValue?(row: Row): number | string;
-  /** Width as a track of a CSS grid; the default is minmax(8ch, 1fr). */
+  /** A CSS grid track size; the default is minmax(8ch, 1fr). */
   width?: string;
-  /** For names: as wide as they are, if there is room. It stays so while rows change. `width` is the least. */
+  /**
+   * For names: sizes the column to its content if there is room, and keeps that size while rows change. `width` is the
+   * minimum.
+   */
   fitContent?: boolean;
-  /** Aligns to the right: numbers. */
+  /** Right-aligns the column, for numbers. */
   alignRight?: boolean;
-  /** Changes all the time, so that changes are not highlighted. */
+  /** Disables highlighting of changes, for values that change constantly. */
   noHighlight?: boolean;
-  /** Only shown with more columns (key w). */
+  /** Shown only in wide mode (shortcut w). */
   wideOnly?: boolean;
-  /** Contains the link to the address that the row opens; the default is the first column. */
+  /** This column holds the row's link; the default is the first column. */
   link?: boolean;
   /**
-   * Place on a telephone, where a row has two lines: 1 and 2 in the first, 3 and 4 in the second. If no column has one, the first four
-   * columns are shown. Without a fourth, the third has the whole line.
+   * The position on a phone, where a row has two lines: 1 and 2 on the first, 3 and 4 on the second. If no column sets
+   * it, the first four columns are shown. Without a fourth, the third takes the whole line.
    */
   phoneSlot?: 1 | 2 | 3 | 4;
 }
 
 export interface TableProps<Row> {
-  /** Name for screen readers and in counts, in the plural: "services". */
+  /** The plural name for screen readers and counts: "services". */
   label: string;
   source: LiveRows<Row>;
   columns: Column<Row>[];
-  /** Title of the column by which rows are sorted at first; with a minus in reverse order. The default is the first column. */
+  /**
+   * The title of the initial sort column, with a leading minus for descending order. The default is the first column.
+   */
   sort?: string;
-  /** The address that a row opens; '' if it opens none. */
+  /** Returns the URL that a row opens, or ''. */
   href?(row: Row): string;
-  /** Acts for the selected row, or for all marked ones. */
+  /** Returns the operations for the selected row, or for all marked rows. */
   operations?(rows: Row[]): Operation[];
-  /** Rows that remain with "only problems" (key !). */
+  /** Selects the rows that the "Problems" filter (shortcut !) keeps. */
   isProblem?(row: Row): boolean;
-  /** The row that is selected after another one, which was at a position, has disappeared; '' is none. The default is the next one. */
+  /**
+   * Returns the row to select after the selected one, at index `at`, was removed; '' selects none. The default is the
+   * next row.
+   */
   nextSelection?(removed: string, keys: readonly string[], at: number): string;
   /** The row that is selected when the list gets the focus; the default is the first one. */
   initialSelection?: string;
-  /** False hides the number of rows, for rows that are not all what the label says. */
+  /** False hides the row count, for rows that are not all what the label says. */
   showCount?: boolean;
   /** Shown if there are no rows at all: "No services are registered." */
   emptyText: string;
-  /** For screens with several tables: begins the names of this one's parameters in the address. */
+  /** Prefixes this table's query parameters, for screens with several tables. */
   id?: string;
-  /** New rows appear in their place at once, for rows that only users move: branches of a tree. */
+  /** Inserts new rows in order immediately, for rows that only the user moves, such as tree branches. */
   reorderImmediately?: boolean;
-  /** The number of rows that are shown until the user asks for all. */
+  /** The number of rows shown until the user requests all. */
   initialLimit?: number;
-  /** Buttons at the end of the line of the filter, for acts that need no row. */
+  /** Buttons at the end of the filter bar, for operations that need no row. */
   toolbar?: ComponentChildren;
 }
 
 /** "1 policy", "2 policies". */
 const formatCount = (n: number, label: string): string => `${n} ${n === 1 ? label.replace(/ies$/, 'y').replace(/([^s])s$/, '$1') : label}`;
 
-/** The classes of cells that determine their places on a telephone. */
+/** Returns the CSS classes that position the cells on a phone. */
 function phoneCellClasses(columns: Column<any>[]): string[] {
   const hasSlots = columns.some(c => c.phoneSlot), slotOf = (c: Column<any>, i: number) => (hasSlots ? c.phoneSlot : i < 4 && i + 1);
   const whole = !columns.some((c, i) => slotOf(c, i) === 4);
   return columns.map((c, i) => (!slotOf(c, i) ? 'off' : slotOf(c, i) === 3 && whole ? 'p3 whole' : `p${slotOf(c, i)}`));
 }
 
-/** The track of a column in the grid. */
+/** Returns a column's CSS grid track size. */
 function gridTrackFor<Row>(c: Column<Row>, rows: Iterable<Row>): string {
   if (!c.fitContent) return c.width ?? 'minmax(8ch, 1fr)';
   const lengths = Array.from(rows, row => c.text(row).length).sort((a, b) => a - b);
@@ -92,12 +100,12 @@ function gridTrackFor<Row>(c: Column<Row>, rows: Iterable<Row>): string {
   return `minmax(${Math.min(minWidth, typicalWidth)}ch, min(${typicalWidth}ch, 24vw))`;
 }
 
-/** The selected rows by place in the history: on the way back the same row is selected again. */
+/** The selected row for each history entry, so that navigating back restores the selection. */
 const selectionByHistoryEntry = new Map<string, string>();
 
-const reorderDelayMs = 2000; // ms without pointer or key after which rows may move again
+const reorderDelayMs = 2000; // idle time after which rows may be reordered again
 
-/** Natural order as plain strings: numbers in names by value. */
+/** Returns a string that sorts in natural order, with numbers compared by value. */
 const naturalSortKey = (s: string) => s.toLowerCase().replace(/\d+/g, n => n.padStart(12, '0'));
 
 export function Table<Row extends object>(p: TableProps<Row>) {
@@ -109,7 +117,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   const columns = p.columns.filter(c => wide || !c.wideOnly);
   const rows = p.source.rows.value;
 
-  // Rows in their ideal order.
+  // The rows in sorted order.
   const values = useRef({ by: '', of: new WeakMap<Row, string | number>() });
   if (values.current.by !== sortColumn.title) values.current = { by: sortColumn.title, of: new WeakMap() };
   const order = useRef<string[]>([]);
@@ -120,7 +128,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
       if (v === undefined) known.set(row, (v = sortColumn.sortValue ? sortColumn.sortValue(row) : naturalSortKey(sortColumn.text(row))));
       return v;
     };
-    // Sorting starts from the previous order: that is much faster after a change of few rows.
+    // Sort from the previous order, which is much faster when few rows have changed.
     const keys = order.current.filter(key => rows.has(key));
     if (keys.length < rows.size) {
       const before = new Set(keys);
@@ -138,7 +146,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
     return shown.map(r => r.key);
   }, [all, filter, problems]);
 
-  // While someone points at the table or moves in it, rows keep their places.
+  // While the user points at or navigates the table, rows keep their positions.
   const lastInteraction = useRef(0), displayed = useRef({ keys: sortedKeys, view: '', last: new Map<string, Row>() });
   const [, rerender] = useState(0);
   const view = `${filter}\n${sorted}\n${problems}`;
@@ -166,12 +174,12 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   const [markedKeys, setMarkedKeys] = useState<ReadonlySet<string>>(new Set());
   const marked = markedKeys.size === 0 ? markedKeys : new Set([...markedKeys].filter(key => rows.has(key)));
   useEffect(() => {
-    if (marked.size < markedKeys.size) setMarkedKeys(marked); // a row that returns is not marked again
+    if (marked.size < markedKeys.size) setMarkedKeys(marked); // a row that reappears is not marked again
   });
   const at = selected === undefined ? -1 : keys.indexOf(selected);
   const previous = useRef(0);
   if (at >= 0) previous.current = at;
-  else if (selected && keys.length > 0) select(p.nextSelection ? p.nextSelection(selected, keys, previous.current) : keys[Math.min(previous.current, keys.length - 1)]); // it is gone
+  else if (selected && keys.length > 0) select(p.nextSelection ? p.nextSelection(selected, keys, previous.current) : keys[Math.min(previous.current, keys.length - 1)]); // the selected row was removed
 
   const grid = useRef<HTMLDivElement>(null), body = useRef<HTMLDivElement>(null);
   const [viewport, setViewport] = useState(() => ({ from: 0, to: Math.ceil(innerHeight / 28), height: 28 }));
@@ -181,10 +189,10 @@ export function Table<Row extends object>(p: TableProps<Row>) {
       const height = parseFloat(getComputedStyle(grid.current!).getPropertyValue('--row')) || 28;
       const top = scroller.getBoundingClientRect().top - body.current!.getBoundingClientRect().top;
       const first = Math.max(0, Math.floor(top / height)), end = Math.ceil((top + scroller.clientHeight) / height);
-      // A few rows more are drawn, so that most scrolling needs no drawing.
+      // Render a few extra rows, so that most scrolling needs no rendering.
       setViewport(s => (s.from <= first && s.to >= end && s.height === height ? s : { from: Math.max(0, first - 10), to: end + 10, height }));
     };
-    // The observer calls measure before the first painting, when the layout is known.
+    // The observer calls measure before the first paint, once the layout is known.
     const resized = new ResizeObserver(measure);
     resized.observe(scroller);
     resized.observe(grid.current!);
@@ -212,7 +220,8 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   const targets = marked.size > 0 ? keys.filter(k => marked.has(k)).flatMap(k => rows.get(k) ?? []) : current ? [current] : [];
   const list = useRef<HTMLElement>(null);
   const operations = p.operations && targets.length > 0 ? p.operations(targets) : [];
-  // Buttons that appear only with a selected row would be hard to find. These are those of the last row: most lists begin with problems.
+  // Buttons that appear only with a selection would be hard to discover, so show them disabled. They are the last
+  // row's, because most lists begin with problems.
   const disabledOperations = p.operations && targets.length !== 1 && operations.length === 0 ? p.operations(keys.slice(-1).flatMap(k => rows.get(k) ?? [])).map(a => ({ ...a, disabledReason: `select one of the ${p.label} first` })) : [];
   const viewCommands = {
     sort: () => setParam('sort', columns[(columns.indexOf(sortColumn) + 1) % columns.length]!.title),
@@ -220,7 +229,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
     wide: () => setParam('wide', wide ? '' : '1'),
   };
   const hasWideColumns = p.columns.some(c => c.wideOnly);
-  // The palette offers them, too: there are no buttons for them, and keys of a single character can be off.
+  // Also register them with the palette: they have no buttons, and single-character shortcuts can be disabled.
   useOperations([
     ...operations,
     ...(columns.length > 1 ? [{ action: 'sort', label: 'Sort by the next column', run: viewCommands.sort }, { action: 'reverse', label: 'Reverse the order', run: viewCommands.reverse }] as Operation[] : []),
@@ -232,7 +241,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   const search = useRef<HTMLInputElement>(null);
   useShortcuts((action, e) => {
     const focus = document.activeElement;
-    if (focus !== grid.current && focus?.closest('[role=grid]')) return false; // another table's
+    if (focus !== grid.current && focus?.closest('[role=grid]')) return false; // another table has the focus
     const page = Math.max(1, Math.floor(grid.current!.closest('main')!.clientHeight / viewport.height) - 2);
     switch (action) {
       case 'up': return void moveSelection(at - 1);
@@ -264,7 +273,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
     return false;
   });
 
-  // Screen readers hear one sentence for many changes.
+  // Announce many changes to screen readers in one sentence.
   const announced = useRef({ rows, at: 0, changed: new Set<string>() }), [announcement, setAnnouncement] = useState('');
   useEffect(() => {
     const s = announced.current, before = s.rows;
@@ -280,7 +289,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
     return () => clearTimeout(timer);
   }, [rows]);
 
-  // Without permission there may be rows: "0 services" would be wrong.
+  // ACLs may hide rows, so "0 services" could be wrong.
   const known = rows.size > 0 || (p.source.state.value.kind === 'live' && deniedPermissions(p.source.permissions ?? [])?.length === 0), isStale = p.source.state.value.kind === 'lost' && rows.size > 0;
   const shown = keys.slice(viewport.from, viewport.to);
   const tracks = useMemo(() => columns.map(c => gridTrackFor(c, rows.values())).join(' '), [rows.size > 0, p.source.state.value.kind === 'loading', columns.length, p.columns]);
@@ -346,7 +355,7 @@ function showRowJSON(row: object): void {
   </>);
 }
 
-/** Offers the rows as a file. */
+/** Downloads the rows as a CSV or JSON file. */
 async function exportRows<Row>(label: string, columns: Column<Row>[], rows: Row[]): Promise<void> {
   const format = await showDialog<'csv' | 'json'>(`Export the list of ${label}`, close => (
     <footer>
@@ -385,7 +394,7 @@ interface TableRowProps<Row> {
   select(): void;
 }
 
-/** A row, drawn again only if it changed. */
+/** A table row that rerenders only if it changed. */
 class TableRow<Row extends object> extends Component<TableRowProps<Row>> {
   override shouldComponentUpdate(next: TableRowProps<Row>): boolean {
     const now = this.props;
@@ -405,7 +414,7 @@ class TableRow<Row extends object> extends Component<TableRowProps<Row>> {
 
   override render({ id, row, n, top, columns, href, removed, selected, marked, select }: TableRowProps<Row>) {
     const to = href?.(row), linked = Math.max(0, columns.findIndex(c => c.link)), at = phoneCellClasses(columns);
-    // Pressing selects: until the click, the buttons for the selection may have moved the rows.
+    // Select on pointer down: by the time of the click, the selection's buttons may have moved the rows.
     return (
       <div role="row" id={id} aria-rowindex={n + 2} aria-selected={selected || marked} class={`line${selected ? ' selected' : ''}${marked ? ' marked' : ''}${removed ? ' gone' : ''}`}
         style={{ transform: `translateY(${top}px)` }} onPointerDown={select} onClick={select} onDblClick={() => to && void navigate(to)}>

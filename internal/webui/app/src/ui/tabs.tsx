@@ -1,7 +1,7 @@
-// Links between screens about one subject.
+// Tab navigation between related screens.
 import { route } from './router.ts';
 
-/** Links to the screens of one subject. The current one is marked, or that above it. */
+/** Renders links to related screens and marks the current one, or its closest parent. */
 export function Tabs({ label, tabs }: { label: string; tabs: [title: string, href: string][] }) {
   void route.value;
   const here = location.origin + location.pathname;

@@ -1,4 +1,4 @@
-// Short messages about what was done.
+// Toast notifications.
 import { signal } from '@preact/signals';
 import { escapeInvisible } from './words.tsx';
 
@@ -7,9 +7,9 @@ interface Toast {
   text: string;
   failed?: boolean;
   undo?: () => unknown;
-  /** A rule of a policy that a button copies. */
+  /** A policy rule that a button copies. */
   copyText?: string;
-  /** What it is about, such as "maintenance of n1": a later message about the same replaces it. */
+  /** For example "maintenance of n1". A later toast with the same subject replaces this one. */
   subject?: string;
 }
 
@@ -17,9 +17,9 @@ const toasts = signal<Toast[]>([]);
 let lastID = 0;
 
 /**
- * Shows a message, in place of earlier ones that offer nothing. With undo it offers to take the act back for 10 s: use `cas` there, so
- * that it cannot overwrite newer work. Errors stay until they are closed, the page is left, or something succeeds. A remark is neither
- * an error nor a success.
+ * Shows a toast, replacing earlier ones that offer no action. With `undo` it offers to revert the operation for 10 s;
+ * use check-and-set there, so that it cannot overwrite newer changes. Errors stay until they are closed, the page is
+ * left, or something succeeds. A neutral toast is neither an error nor a success.
  */
 export function showToast(text: string, { neutral, ...o }: { failed?: boolean; neutral?: boolean; undo?: () => unknown; copyText?: string; subject?: string } = {}): void {
   const id = ++lastID, survives = (t: Toast) => (t.failed ? o.failed || neutral : t.undo) && t.text !== text && (!o.subject || t.subject !== o.subject);
@@ -29,13 +29,13 @@ export function showToast(text: string, { neutral, ...o }: { failed?: boolean; n
 
 const closeToast = (id: number) => void (toasts.value = toasts.value.filter(t => t.id !== id));
 
-/** Closes a message, but not while somebody points at it or has the focus in it. */
+/** Closes a toast, but not while it is hovered or has the focus. */
 function expireToast(id: number): void {
   if (document.getElementById(`toast-${id}`)?.matches(':hover, :focus-within')) setTimeout(expireToast, 1000, id);
   else closeToast(id);
 }
 
-/** Closes all errors; reports whether there was one. */
+/** Closes all error toasts, and reports whether there were any. */
 export function closeErrorToasts(): boolean {
   const others = toasts.value.filter(t => !t.failed), some = others.length < toasts.value.length;
   if (some) toasts.value = others;
@@ -51,14 +51,14 @@ async function runUndo(t: Toast): Promise<void> {
   }
 }
 
-/** Takes back the latest act that offers it; reports whether there was one. */
+/** Reverts the latest operation that offers undo, and reports whether there was one. */
 export function undoLast(): boolean {
   const t = toasts.value.findLast(t => t.undo);
   if (t) void runUndo(t);
   return !!t;
 }
 
-/** Copies a text. On plain http away from loopback there is no clipboard API. */
+/** Copies text and shows a toast. Plain HTTP has no clipboard API except on loopback. */
 export async function copyToClipboard(text: string): Promise<void> {
   if (navigator.clipboard) await navigator.clipboard.writeText(text);
   else {
@@ -72,7 +72,7 @@ export async function copyToClipboard(text: string): Promise<void> {
   showToast('Copied', { neutral: true });
 }
 
-/** The messages; the shell shows them. */
+/** Renders the toasts, for the app shell. */
 export function Toasts() {
   const latestUndoable = toasts.value.findLast(t => t.undo);
   return (

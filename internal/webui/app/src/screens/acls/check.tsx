@@ -1,4 +1,4 @@
-// "May this token do that?", answered with the rule that decides.
+// The permission check screen, which shows whether a token is allowed an access and which rule decides.
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { tokenTitle, withoutSecrets, type Token } from '../../acl/objects.ts';
@@ -13,7 +13,7 @@ import { CopyableCommand } from '../../ui/commandline.tsx';
 import { copyToClipboard } from '../../ui/toast.tsx';
 import { resources } from './policies.tsx';
 
-/** The question is in the address, so that a link shows others the same. */
+/** The query is kept in the URL, so that it can be shared as a link. */
 export default function CheckScreen() {
   const accessor = queryParam('accessor').value;
   const permission: Permission = {

@@ -1,4 +1,4 @@
-// The common part of the screens for access control.
+// The layout and helpers shared by the ACL screens.
 import type { ComponentChildren, ComponentType } from 'preact';
 import { get } from '../../api/http.ts';
 import { identity, permissiveMode } from '../../api/identity.ts';
@@ -8,14 +8,16 @@ import { screenURL } from '../../ui/router.ts';
 import { Tabs } from '../../ui/tabs.tsx';
 import { CopyableCommand } from '../../ui/commandline.tsx';
 
-/** What changes of tokens, policies, roles and auth methods need. */
+/** The permissions required to change tokens, policies, roles and auth methods. */
 export const aclWritePermissions: Permission[] = [{ resource: 'acl', access: 'write' }];
 
 interface Props {
   args: string[];
 }
 
-/** Adds the tabs above a screen. Without access control the screen is not used: the agent would refuse its requests. */
+/**
+ * Adds the ACL tabs above a screen. With ACLs disabled the screen is not rendered: the agent would reject its requests.
+ */
 export const withACLLayout = (Content: ComponentType<Props>) => (props: Props) => (
   <ACLLayout>
     <Content {...props} />
@@ -44,8 +46,8 @@ function ACLLayout({ children }: { children: ComponentChildren }) {
 }
 
 /**
- * Fails if an object is not as it was read. The API has no condition for writes of these objects, so that this is the best protection
- * against overwriting the work of others.
+ * Throws if an object has changed since it was read. The API has no check-and-set for these objects, so this is the
+ * best available protection against lost updates.
  */
 export async function assertUnmodified(path: string, original: { ModifyIndex: Uint }): Promise<void> {
   const now = await get<{ ModifyIndex: Uint }>(path);

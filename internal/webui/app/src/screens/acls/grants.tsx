@@ -1,4 +1,4 @@
-// The part of the forms for tokens and roles that gives them rights.
+// The grants field of the token and role forms.
 import { useSignal, type Signal } from '@preact/signals';
 import type { Grants, Link } from '../../acl/objects.ts';
 import { parseGrants } from '../../acl/objects.ts';
@@ -9,7 +9,7 @@ import { escapeInvisible } from '../../ui/words.tsx';
 
 const byID = (o: Link) => o.ID!;
 
-/** Rights, one a line. Names of policies and, for tokens, of roles can be selected. */
+/** Edits grants, one per line. Policies and, for tokens, roles can be picked from a list. */
 export function GrantsField({ model, roles }: { model: Signal<string>; roles?: boolean }) {
   const policies = useQuery<Link>('acl/policies', byID);
   const allRoles = useQuery<Link>('acl/roles', byID);
@@ -53,7 +53,7 @@ export function GrantsField({ model, roles }: { model: Signal<string>; roles?: b
               ))}
             </select>
           </label>
-          {/* Not at each change of the selection: the keys that move through the list would add all lines on the way. */}
+          {/* Not on each selection change: moving through the list with the keyboard would add every line on the way. */}
           <button type="button" onClick={add}>
             Add
           </button>
@@ -63,7 +63,7 @@ export function GrantsField({ model, roles }: { model: Signal<string>; roles?: b
   );
 }
 
-/** The grants of a form; fails for a line that is none. */
+/** Parses a form's grants, and throws for an invalid line. */
 export function parseGrantsOrThrow(text: string, old?: Grants): Grants {
   const { grants, invalidLine } = parseGrants(text, route.value.dc, old);
   if (invalidLine !== undefined) throw new Error(`"${invalidLine}" is no right. Write a line like "policy NAME" or "service NAME".`);

@@ -1,4 +1,4 @@
-// The screens of access control.
+// The ACL screens.
 import check from './check.tsx';
 import { withACLLayout } from './frame.tsx';
 import methods, { AuthMethodScreen as method } from './methods.tsx';

@@ -1,4 +1,4 @@
-// Auth methods: how tokens of other systems are exchanged for ones of this cluster, and the binding rules that give them rights.
+// Auth methods, which exchange other systems' credentials for ACL tokens, and their binding rules.
 import { useSignal } from '@preact/signals';
 import type { AuthMethod, BindingRule } from '../../acl/objects.ts';
 import { del, get, encodePath, put } from '../../api/http.ts';
@@ -20,7 +20,7 @@ const columns: Column<AuthMethod>[] = [
   { title: 'Longest login', text: m => m.MaxTokenTTL ?? '', width: '14ch' },
 ];
 
-/** The settings with which a new auth method begins, by its type. */
+/** The initial configuration of a new auth method, by type. */
 const templates: Record<string, object> = {
   jwt: {
     JWTValidationPubKeys: ['-----BEGIN PUBLIC KEY-----\n…'],
@@ -140,7 +140,7 @@ export default function AuthMethods() {
   );
 }
 
-/** One auth method with its binding rules. */
+/** Shows one auth method with its binding rules. */
 export function AuthMethodScreen({ args: [name = ''] }: { args: string[] }) {
   const query = useQuery<AuthMethod>(
     encodePath`acl/auth-method/${name}`,

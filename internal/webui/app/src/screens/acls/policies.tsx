@@ -1,4 +1,4 @@
-// All policies, and the acts for one.
+// The policy list and policy operations.
 import { useSignal, type Signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { anonymousAccessorID, managementPolicyID, tokenTitle, type Policy, type Role, type Token } from '../../acl/objects.ts';
@@ -21,7 +21,7 @@ const columns: Column<Policy>[] = [
   { title: 'ID', text: p => p.ID, cell: p => <code>{p.ID}</code>, width: '38ch', wideOnly: true },
 ];
 
-/** Resources for which rules exist, the frequent ones first. */
+/** The ACL resource types, most common first. */
 export const resources = [
   'key',
   'service',
@@ -38,7 +38,10 @@ export const resources = [
   'acl',
 ];
 
-/** Adds a rule to a text, so that nobody has to remember the language. `pending` is a rule that was entered and not added yet. */
+/**
+ * Builds a rule from fields, so that users need not remember the syntax. `pending` is a rule that was entered but not
+ * yet added.
+ */
 function RuleBuilder({ add, pending }: { add(rule: string): void; pending: Signal<string> }) {
   const resource = useSignal('key');
   const name = useSignal('');
@@ -77,7 +80,7 @@ export async function editPolicy(old?: Policy, clone = false): Promise<void> {
   ));
 }
 
-/** What is probably a mistake in a policy, though the servers accept it; '' if there is nothing. */
+/** Describes likely mistakes in a policy that the servers would accept; '' if there are none. */
 async function policyWarnings(p: { Rules: string; Datacenters: string[] }): Promise<string> {
   const known = p.Datacenters.length > 0 ? await get<string[]>('catalog/datacenters').catch(() => p.Datacenters) : [];
   const unknown = p.Datacenters.filter(dc => !known.includes(dc));
@@ -95,7 +98,7 @@ function PolicyForm({ old, clone, close }: { old?: Policy; clone: boolean; close
   const rules = useSignal(old?.Rules ?? '');
   const datacenters = useSignal((old?.Datacenters ?? []).join(' '));
   const pending = useSignal('');
-  const clear = useSignal(0); // a new number empties the fields for a rule
+  const clear = useSignal(0); // incrementing it resets the rule builder
   const submitLabel = old && !clone ? 'Save' : 'Create';
   const add = (rule: string) => (rules.value = [rules.value.trimEnd(), rule].filter(Boolean).join('\n') + '\n');
   const shownWarnings = useRef('');
@@ -140,7 +143,7 @@ function PolicyForm({ old, clone, close }: { old?: Policy; clone: boolean; close
   );
 }
 
-/** Who has a policy, for lists. */
+/** Returns the names of the roles and tokens that use a policy or role. */
 export async function fetchReferrers(query: { policy?: string; role?: string }): Promise<string[]> {
   const tokens = await get<Token[]>('acl/tokens', { query });
   const roles = query.policy ? await get<Role[]>('acl/roles', { query }) : [];
@@ -150,7 +153,7 @@ export async function fetchReferrers(query: { policy?: string; role?: string }):
   ];
 }
 
-/** What can be done with a policy. gone is called after it was deleted. */
+/** Returns the operations for a policy. */
 export function policyOperations([one, ...others]: Policy[], onDeleted?: () => void): Operation[] {
   if (!one || others.length > 0) return [];
   const builtIn = one.ID === managementPolicyID || one.ID === '00000000-0000-0000-0000-000000000002';

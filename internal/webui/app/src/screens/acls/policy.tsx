@@ -1,4 +1,4 @@
-// One policy, its rules, and who has it.
+// A policy's screen: its rules, and the tokens and roles that use it.
 import { useEffect, useState } from 'preact/hooks';
 import type { Policy } from '../../acl/objects.ts';
 import { encodePath } from '../../api/http.ts';
@@ -49,7 +49,7 @@ function PolicyDetails({ p }: { p: Policy }) {
   );
 }
 
-/** Who has a policy or role. */
+/** Lists the tokens and roles that use a policy or role. */
 export function UsedBy({ query }: { query: { policy?: string; role?: string } }) {
   const [users, set] = useState<string[]>();
   useEffect(() => void fetchReferrers(query).then(set, () => set(undefined)), [query.policy, query.role]);

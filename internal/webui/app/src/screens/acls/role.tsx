@@ -1,4 +1,4 @@
-// One role, and who has it.
+// A role's screen: its grants, and the tokens that use it.
 import type { Role } from '../../acl/objects.ts';
 import { encodePath } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';

@@ -1,4 +1,4 @@
-// All roles, and the acts for one.
+// The role list and role operations.
 import { useSignal } from '@preact/signals';
 import { formatGrants, grantNames, type Role } from '../../acl/objects.ts';
 import { del, encodePath, put } from '../../api/http.ts';
@@ -49,7 +49,7 @@ function RoleForm({ old, clone, close }: { old?: Role; clone: boolean; close: ()
   );
 }
 
-/** What can be done with a role. gone is called after it was deleted. */
+/** Returns the operations for a role. */
 export function roleOperations([one, ...others]: Role[], onDeleted?: () => void): Operation[] {
   if (!one || others.length > 0) return [];
   return [

@@ -1,4 +1,4 @@
-// One token: what it may do, and from where it has its rights.
+// A token's screen: its permissions and where they come from.
 import { useSignal } from '@preact/signals';
 import { grantNames, tokenTitle, type Policy, type Token } from '../../acl/objects.ts';
 import { encodePath } from '../../api/http.ts';

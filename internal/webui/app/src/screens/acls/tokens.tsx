@@ -1,4 +1,4 @@
-// All tokens, and the acts for one.
+// The token list and token operations.
 import { useSignal } from '@preact/signals';
 import { anonymousAccessorID, expiryState, formatGrants, grantNames, tokenTitle, withoutSecrets, type Token } from '../../acl/objects.ts';
 import { del, encodePath, put } from '../../api/http.ts';
@@ -17,7 +17,7 @@ import { GrantsField, parseGrantsOrThrow } from './grants.tsx';
 
 const isCurrentToken = (t: Token) => identity.value.kind === 'token' && identity.value.token.AccessorID === t.AccessorID;
 
-/** The time that a token has left. */
+/** Shows the time until a token expires. */
 export function TokenExpiry({ token }: { token: Token }) {
   switch (expiryState(token.ExpirationTime, agentNow())) {
     case 'never':
@@ -53,7 +53,7 @@ const columns: Column<Token>[] = [
   { title: 'Accessor', text: t => t.AccessorID, cell: t => <code>{t.AccessorID}</code>, width: '38ch', wideOnly: true },
 ];
 
-/** Shows the secret of a new token, for whom it is created. */
+/** Shows a new token's secret, so that it can be handed over. */
 function showCreatedToken(t: Token): void {
   void showDialog('Token created', close => (
     <>
@@ -113,7 +113,7 @@ function TokenForm({ old, close }: { old?: Token; close: () => void }) {
   );
 }
 
-/** What can be done with tokens. gone is called after they were deleted. */
+/** Returns the operations for tokens. */
 export function tokenOperations(tokens: Token[], onDeleted?: () => void): Operation[] {
   const [one] = tokens;
   const several = tokens.length > 1;
@@ -166,5 +166,5 @@ export default function Tokens() {
   );
 }
 
-/** Leads back to the list. */
+/** Navigates to the token list. */
 export const navigateToTokens = () => void navigate(screenURL('acls', 'tokens'));

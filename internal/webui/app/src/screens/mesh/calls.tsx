@@ -1,4 +1,4 @@
-// Who calls a service, whom it calls, where the calls go, and why some fail.
+// A service's topology: its upstreams, downstreams and discovery chain, and why traffic fails.
 import { useQuery } from '../../api/live.ts';
 import type { LiveRows } from '../../api/rows.ts';
 import { useDerivedRows } from '../../cluster/derived.ts';
@@ -12,22 +12,22 @@ import { CopyableCommand } from '../../ui/commandline.tsx';
 import { ServiceTabs } from '../servicetabs.tsx';
 import { formatServiceName } from './intentions.tsx';
 
-/** A call with its services as text, and its place in the agent's order. */
+/** An edge with its services' display names and its position in the agent's order. */
 type EdgeRow = Edge & { from: string; to: string; n: number };
 
 const edgeID = (c: Edge) => JSON.stringify([c.From, c.To, c.Peer, c.Upstream, c.Datacenter]);
 
-/** The decision of the intentions: sign, word and colour. */
+/** Shows the intentions' decision as icon, label and color. */
 function IntentionDecision({ edge }: { edge: Edge }) {
   if (edge.Result === 'allow') return <HealthBadge health="passing" label="allowed" />;
   if (edge.Result === 'deny') return <HealthBadge health="critical" label="denied" />;
   return edge.Result ? <HealthBadge health="warning" label="some requests" /> : <span class="quiet">? unknown</span>;
 }
 
-/** The condition that calls with an upstream do not meet, or what decides about them. */
+/** Returns the failed condition of an edge with an upstream, or else the intention that decides. */
 const edgeReason = (c: Edge): string => ((c.Proxies && firstFailedStep(c)) || c.Steps.find(s => s.Check === 'intention'))?.Text ?? '';
 
-/** Whether a registration asks for the calls, and where the caller connects. */
+/** Describes whether a registration declares the upstream, and where the downstream connects. */
 const describeUpstream = (c: Edge): string =>
   !c.Proxies ? 'none' : c.Upstream !== c.To ? `as ${c.Upstream}` : c.Address || (c.Proxies === 1 ? '1 proxy' : `${c.Proxies} proxies`);
 
@@ -53,17 +53,16 @@ const proxyColumns: Column<Proxy>[] = [
   { title: 'Reason', text: p => p.Reason ?? '', width: 'minmax(12ch, 2fr)' },
 ];
 
-/** Follows the topology of a service. */
+/** Watches a service's topology. */
 function useTopology(service: string, to = ''): [LiveRows<Topology>, Topology | undefined] {
   const names = new URLSearchParams({ service, ...(to && { to }) });
   const all = useQuery<Topology>(`ctl/topology?${names}`, t => t.Service, data => (data ? [data] : []));
   return [all, [...all.rows.value.values()][0]];
 }
 
-/** Rows with the services as text. */
 function toEdgeRows(t: Topology): Map<string, EdgeRow> {
   const all = new Map<string, EdgeRow>();
-  const named = new Set<boolean>(); // whether there are calls to named services, and from them
+  const named = new Set<boolean>(); // the directions (incoming or not) for which an edge was already seen
   t.Calls.forEach((c, n) => {
     const incoming = c.To === t.Service;
     const name = (s: string, other: boolean) =>
@@ -74,7 +73,7 @@ function toEdgeRows(t: Topology): Map<string, EdgeRow> {
   return all;
 }
 
-/** A set of instances, with how many are healthy. */
+/** Shows a target with its number of healthy instances. */
 function TargetSummary({ target: t }: { target: Target }) {
   const remoteLocation = t.Peer ? `in the cluster ${escapeInvisible(t.Peer)}` : t.Datacenter && `in datacenter ${escapeInvisible(t.Datacenter)}`;
   return (
@@ -86,7 +85,7 @@ function TargetSummary({ target: t }: { target: Target }) {
   );
 }
 
-/** Where the calls to a service go: requests, their shares, and the targets with those that replace them. */
+/** Shows a service's routes, splits, targets and failover targets. */
 function DiscoveryChain({ chain: c }: { chain: Chain }) {
   if (c.Problem) return <p class="problem">{escapeInvisible(c.Problem)}</p>;
   return (
@@ -120,7 +119,7 @@ function DiscoveryChain({ chain: c }: { chain: Chain }) {
   );
 }
 
-/** The calls of one service in both directions, where calls to it go, and its proxies. */
+/** Shows a service's upstreams and downstreams, its discovery chain and its proxies. */
 export default function ServiceTopology({ args: [name = ''] }: { args: string[] }) {
   const [all, t] = useTopology(name);
   const edges = useDerivedRows<EdgeRow>([all], () => toEdgeRows([...all.rows.value.values()][0] ?? { Service: name, Proxies: [], Calls: [], Chains: {} }));
@@ -168,7 +167,7 @@ export default function ServiceTopology({ args: [name = ''] }: { args: string[] 
   );
 }
 
-/** Whether one service can call another, with all conditions and what to do about those that are not met. */
+/** Shows whether one service can reach another, with all conditions and fixes for those that fail. */
 export function ConnectivityCheck({ args: [from = '', to = ''] }: { args: string[] }) {
   const [all, t] = useTopology(from, to);
   const edges = t ? edgesBetween(t.Calls, from, to) : [];

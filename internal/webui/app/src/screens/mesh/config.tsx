@@ -1,4 +1,4 @@
-// All configuration entries.
+// The configuration entry list.
 import { useSignal } from '@preact/signals';
 import { del, encodePath, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
@@ -18,7 +18,7 @@ const columns: Column<ConfigEntry>[] = [
   { title: 'Index', text: e => String(e.ModifyIndex), sortValue: e => Number(e.ModifyIndex), width: '10ch', alignRight: true, wideOnly: true },
 ];
 
-/** Asks for the kind and the name of a new entry, and opens its editor. Nothing is written before it is saved there. */
+/** Prompts for a new entry's kind and name, and opens its editor. Nothing is written until it is saved there. */
 const promptForNewEntry = (kind = 'service-defaults') => showDialog('New configuration entry', close => <NewEntryForm kind={kind} close={() => close()} />);
 
 function NewEntryForm({ kind: first, close }: { kind: string; close: () => void }) {
@@ -42,7 +42,7 @@ function NewEntryForm({ kind: first, close }: { kind: string; close: () => void 
   );
 }
 
-/** Deletes an entry that has not changed since it was shown. */
+/** Deletes an entry if it is unchanged since it was shown. */
 export async function deleteEntry(e: ConfigEntry, onDeleted?: () => void): Promise<void> {
   const confirmed = await confirmDialog({
     title: `Delete ${e.Kind} ${escapeInvisible(e.Name)}?`,

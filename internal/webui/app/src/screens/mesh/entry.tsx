@@ -1,4 +1,4 @@
-// One configuration entry: a document that the servers check while it is typed.
+// A configuration entry's screen: a document that the servers validate while the user types.
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { type APIError, post, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
@@ -16,7 +16,7 @@ import { showToast } from '../../ui/toast.tsx';
 import { PropertyList, escapeInvisible } from '../../ui/words.tsx';
 import { deleteEntry } from './config.tsx';
 
-/** An unsaved document, with the version that it began with; index 0 is a new entry. */
+/** An unsaved document, with the version that it is based on; index 0 is a new entry. */
 interface Draft {
   text: string;
   base: string;
@@ -36,9 +36,12 @@ function storeDraft(storageKey: string, d: Draft | undefined): void {
   setStorageItem('sessionStorage', storageKey, d && JSON.stringify({ ...d, index: String(d.index) }));
 }
 
-const validateDelayMs = 300; // ms without a key after which the servers check the document
+const validateDelayMs = 300; // idle time after which the servers validate the document
 
-/** What is wrong with a document, or '': found here, or by the servers, which also know the other entries. */
+/**
+ * Returns a document's validation error, or ''. It checks locally first, then on the servers, which know the other
+ * entries.
+ */
 async function validateEntry(text: string, kind: string, name: string): Promise<string> {
   const error = checkSyntax('JSON', text);
   if (error) return `Line ${error.line}, column ${error.column}: ${error.text}`;
@@ -46,14 +49,14 @@ async function validateEntry(text: string, kind: string, name: string): Promise<
     assertSameEntry(text, kind, name);
     await post('ctl/config/check', text);
   } catch (e) {
-    // Without this path, on servers of an older version, the write itself reports what is wrong.
+    // Older servers lack this endpoint; the write itself then reports the error.
     if ((e as APIError).status !== 404 && (e as APIError).status !== 0)
       return addLineNumber((e as Error).message.replace(/^Request decoding failed: (1 error occurred:\s*\* )?/, ''), text);
   }
   return '';
 }
 
-/** What is wrong with the document as it is typed. */
+/** Validates the document while the user types. */
 function useEntryValidation(text: string | undefined, kind: string, name: string): string {
   const [problem, set] = useState('');
   useEffect(() => {
@@ -78,7 +81,7 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
   const current = entry ? formatEntry(entry) : '';
   const unsaved = !!draft && draft.text !== draft.base;
   const change = (d: Draft | undefined) => (setDraft(d), storeDraft(storageKey, d));
-  // A new entry is edited at once.
+  // A new entry opens in the editor immediately.
   useEffect(() => {
     if (loaded && !entry && !draft && entryKinds[kind]) setDraft({ text: newEntryDocument(kind, name), base: '', index: 0 });
   }, [loaded, !entry]);

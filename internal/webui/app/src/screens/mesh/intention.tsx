@@ -1,8 +1,11 @@
-// Consul's addresses of intentions, which are in alerts and bookmarks.
+// Redirects for Consul's intention URLs, which appear in alerts and bookmarks.
 import { useEffect } from 'preact/hooks';
 import { navigate, screenURL, withQuery } from '../../ui/router.ts';
 
-/** Leads from intentions/default:web:default:billing to the question about the two services. The names follow those of their namespaces, and in some versions of partitions. */
+/**
+ * Redirects intentions/default:web:default:billing to the intention check for the two services. Each name follows its
+ * namespace and, in some versions, its partition.
+ */
 export default function RedirectToIntentionCheck({ args: [id = ''] }: { args: string[] }) {
   const names = id.split(':');
   const half = names.length / 2;
@@ -16,7 +19,7 @@ export default function RedirectToIntentionCheck({ args: [id = ''] }: { args: st
   return null;
 }
 
-/** Leads from services/web/intentions, topology and routing to the calls of the service. */
+/** Redirects services/web/intentions, topology and routing to the service's topology screen. */
 export function RedirectToTopology({ args: [name = ''] }: { args: string[] }) {
   useEffect(() => void navigate(screenURL('services', name, 'calls'), { replace: true }), [name]);
   return null;

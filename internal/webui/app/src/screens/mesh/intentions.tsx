@@ -1,4 +1,4 @@
-// Who may call whom: intentions in the order in which they decide, and the answer for two services.
+// The intention list, in precedence order, and the intention check for two services.
 import { useSignal, type Signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { useQuery, useTopic } from '../../api/live.ts';
@@ -24,24 +24,23 @@ import { showToast } from '../../ui/toast.tsx';
 import { formatPositionalArgs, escapeInvisible } from '../../ui/words.tsx';
 import { CopyableCommand } from '../../ui/commandline.tsx';
 
-/** The key of an intention. */
 const intentionID = (i: Pick<Intention, 'SourceName' | 'SourcePeer' | 'DestinationName'>) =>
   JSON.stringify([i.SourceName, i.SourcePeer ?? '', i.DestinationName]);
 
-/** A service in sentences and lists. */
+/** Returns a service's display name. */
 export const formatServiceName = (name: string, peer?: string): string =>
   (name === wildcard ? 'all services' : escapeInvisible(name)) + (peer ? ` of ${escapeInvisible(peer)}` : '');
 
 type Decision = Pick<Intention, 'Action' | 'Permissions'>;
 
-/** The result of an intention as text; undefined is an unknown default. */
+/** Formats an intention's decision; undefined is an unknown default. */
 function formatDecision(decision: Decision | undefined): string {
   const n = decision?.Permissions?.length ?? 0;
   if (n > 0) return n === 1 ? '1 permission' : `${n} permissions`;
   return { allow: 'allowed', deny: 'denied', '': 'unknown' }[decision?.Action ?? ''];
 }
 
-/** The result of an intention: sign, word and colour. */
+/** Shows an intention's decision as icon, label and color. */
 function DecisionBadge({ decision }: { decision: Decision | undefined }) {
   const kind = decision?.Permissions?.length ? 'some' : (decision?.Action ?? '');
   const [sign, className] = { some: ['!', 'warning'], allow: ['✓', 'passing'], deny: ['✕', 'critical'], '': ['?', 'quiet'] }[kind];
@@ -66,15 +65,14 @@ const columns: Column<Intention>[] = [
     width: 'minmax(16ch, 1fr)',
   },
   { title: 'Calls', text: formatDecision, cell: i => <DecisionBadge decision={i} />, width: '15ch' },
-  // The deciding ones first; equal ones in the agents' order.
+  // Highest precedence first; ties keep the agent's order.
   { title: 'Precedence', text: i => String(i.Precedence), sortValue: i => -i.Precedence, width: '11ch', alignRight: true },
   { title: 'Description', text: i => i.Description ?? '', width: 'minmax(12ch, 2fr)' },
 ];
 
-/** Permissions for changes of who may call a service. */
 const intentionWritePermissions = (destination: string): Permission[] => [{ resource: 'intention', name: destination, access: 'write' }];
 
-/** Reads the entry with all intentions for a destination. Letter case does not distinguish names of entries. */
+/** Fetches the entry with all of a destination's intentions. Entry names are case-insensitive. */
 const fetchIntentionsEntry = async (destination: string): Promise<IntentionsEntry> =>
   (await get<IntentionsEntry[]>('config/service-intentions')).find(e => e.Name.toLowerCase() === destination.toLowerCase()) ?? {
     Kind: 'service-intentions',
@@ -82,8 +80,8 @@ const fetchIntentionsEntry = async (destination: string): Promise<IntentionsEntr
   };
 
 /**
- * Replaces the rule for a source, removes it if `next` is absent, or adds it. `before` is the rule as it was read: if somebody else has changed
- * it since, nothing is written. Changes of the destination's other rules do not matter.
+ * Replaces or adds a source's rule, or removes it if `next` is absent. `before` is the rule as it was read: if someone
+ * else has changed it since, nothing is written. Changes to the destination's other rules do not conflict.
  */
 async function writeIntention(
   destination: string,
@@ -193,8 +191,8 @@ function intentionOperations(all: Intention[]): Operation[] {
 }
 
 /**
- * Whether calls are allowed without an intention; null until there is an answer, undefined if it is not known. An intention for all calls
- * hides the default, and then it is not shown.
+ * Returns whether traffic is allowed without an intention: null while loading, undefined if unknown. A wildcard
+ * intention hides the default, which is then not shown.
  */
 function useDefaultAllow(intentions: unknown): Signal<boolean | undefined | null> {
   const byDefault = useSignal<boolean | undefined | null>(null);
@@ -209,7 +207,7 @@ function useDefaultAllow(intentions: unknown): Signal<boolean | undefined | null
   return byDefault;
 }
 
-/** The answer of /v1/connect/intentions/check?explain. */
+/** The response of /v1/connect/intentions/check?explain. */
 interface CheckResponse {
   Allowed: boolean;
   Reason: string;
@@ -218,7 +216,7 @@ interface CheckResponse {
 
 const readAllServices: Permission = { resource: 'service', access: 'read' };
 
-/** "May A call B?" The services are in the address. */
+/** Checks whether intentions allow one service to connect to another. The names are kept in the URL. */
 function IntentionCheck({ intentions }: { intentions: unknown }) {
   const from = useSignal(queryParam('from').peek());
   const to = useSignal(queryParam('to').peek());
@@ -245,7 +243,7 @@ function IntentionCheck({ intentions }: { intentions: unknown }) {
   }, [a, b, token.value, intentions]);
   const r = response.value;
   const i = r?.Intention;
-  // Whoever may not read all services does not know whether one is registered.
+  // A token that cannot read all services cannot tell whether one is registered.
   const all = services.state.value.kind === 'live' && deniedPermissions([readAllServices])?.length === 0;
   const unregistered = all && r ? [...new Set([a, b])].filter(s => s !== wildcard && !services.rows.value.has(s)) : [];
   return (
