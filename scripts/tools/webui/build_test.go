@@ -35,13 +35,13 @@ func TestShortcutsHaveHandlers(t *testing.T) {
 		}
 		return string(content)
 	}
-	unsupported := regexp.MustCompile(`(?s)unsupportedActions = new Set<Action>\(\[(.*?)\]`).FindString(read("ui/keys.ts"))
+	unsupported := regexp.MustCompile(`(?s)unsupportedActions = new Set<Action>\(\[(.*?)\]`).FindString(read("ui/shortcuts.ts"))
 	if unsupported == "" {
-		t.Fatal("ui/keys.ts has no list of actions without a key")
+		t.Fatal("ui/shortcuts.ts has no list of actions without a key")
 	}
 	var screens strings.Builder
 	err := filepath.WalkDir(filepath.Join("..", sourceDir, "src"), func(name string, _ os.DirEntry, err error) error {
-		if base := filepath.Base(name); err != nil || !strings.HasPrefix(filepath.Ext(base), ".ts") || base == "keymap.ts" || base == "keys.ts" {
+		if base := filepath.Base(name); err != nil || !strings.HasPrefix(filepath.Ext(base), ".ts") || base == "keymap.ts" || base == "shortcuts.ts" {
 			return err
 		}
 		content, err := os.ReadFile(name)
@@ -54,7 +54,7 @@ func TestShortcutsHaveHandlers(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^  \["([a-z-]+)", \["`).FindAllStringSubmatch(read("ui/keymap.ts"), -1) {
 		action := "'" + m[1] + "'"
 		if !strings.Contains(screens.String(), action) && !strings.Contains(unsupported, action) && !strings.HasPrefix(m[1], "screen-") {
-			t.Errorf("nothing handles the action %s: add it to the list unsupportedActions of ui/keys.ts", action)
+			t.Errorf("nothing handles the action %s: add it to the list unsupportedActions of ui/shortcuts.ts", action)
 		}
 	}
 }

@@ -7,19 +7,19 @@ import { watchIdentity } from './api/identity.ts';
 import { signOutCount } from './api/session.ts';
 import { VerdictBanner } from './cluster/verdict.tsx';
 import { ACLNotice, AccountButton } from './ui/account.tsx';
-import { availableOperations, runOperation } from './ui/acts.tsx';
+import { availableOperations, runOperation } from './ui/operations.tsx';
 import { Dialogs, isDialogOpen } from './ui/dialog.tsx';
 import { startFocusRecovery } from './ui/focus.ts';
 import { showShortcutHelp } from './ui/help.tsx';
-import './ui/look.ts';
-import { actionForEvent, dispatchAction, singleKeyShortcuts, isTypingEvent } from './ui/keys.ts';
+import './ui/appearance.ts';
+import { actionForEvent, dispatchAction, singleKeyShortcuts, isTypingEvent } from './ui/shortcuts.ts';
 import { openPalette } from './ui/palette.tsx';
 import { navigateBack, navigate, screenURL, route, startRouter } from './ui/router.ts';
 import { objectName, type Screen } from './ui/screen.ts';
 import { StatusBar } from './ui/status.tsx';
 import { checkPageVersion, connectionState, pageOutdated, startWorker } from './api/store.ts';
 import { closeErrorToasts, Toasts, undoLast } from './ui/toast.tsx';
-import { escapeInvisible } from './ui/words.tsx';
+import { escapeInvisible } from './ui/display.tsx';
 
 /** Matches a path against a screen's pattern, and returns the values of its variable segments. */
 function matchPath(pattern: string, path: string[]): string[] | undefined {

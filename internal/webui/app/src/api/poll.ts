@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { APIError, requestJSON } from './http.ts';
 import type { LiveRows, LoadState } from './rows.ts';
-import { readPermissionsFor } from './rights.ts';
+import { readPermissionsFor } from './permissions.ts';
 import { isUnknownTokenError } from './session.ts';
 import { agentNow } from './store.ts';
 

@@ -1,6 +1,6 @@
 // The types of live rows, shared by streams and blocking queries.
 import type { ReadonlySignal } from '@preact/signals';
-import type { Permission } from './rights.ts';
+import type { Permission } from './permissions.ts';
 
 export type LoadState =
   /** The initial rows have not arrived yet. */

@@ -3,7 +3,7 @@ import { batch, signal, type Signal } from '@preact/signals';
 import { apiRoot } from './http.ts';
 import { Hub, type TabMessage, type HubMessage, type Subscription } from './hub.ts';
 import type { LiveRows, LoadState } from './rows.ts';
-import { readPermissionsFor } from './rights.ts';
+import { readPermissionsFor } from './permissions.ts';
 import { noteACLError } from './session.ts';
 
 /** The worker's file name, which contains a content hash. Set by scripts/tools/webui. */

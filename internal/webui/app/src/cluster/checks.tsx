@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import type { Check } from '../api/types.ts';
 import { screenURL } from '../ui/router.ts';
-import { checkHealth, escapeInvisible, HealthBadge } from '../ui/words.tsx';
+import { checkHealth, escapeInvisible, HealthBadge } from '../ui/display.tsx';
 import { copyToClipboard } from '../ui/toast.tsx';
 import { pluralize } from './text.ts';
 

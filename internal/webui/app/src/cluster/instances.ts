@@ -1,10 +1,10 @@
 // Service instances and their operations.
 import { encodePath, put } from '../api/http.ts';
 import type { Health, Instance } from '../api/types.ts';
-import type { Operation } from '../ui/acts.tsx';
+import type { Operation } from '../ui/operations.tsx';
 import { confirmDialog } from '../ui/dialog.tsx';
 import { showToast } from '../ui/toast.tsx';
-import { shellQuote, healthSeverity, checkHealth, worstHealth } from '../ui/words.tsx';
+import { shellQuote, healthSeverity, checkHealth, worstHealth } from '../ui/display.tsx';
 import { checkReason } from './reason.ts';
 import { pluralize } from './text.ts';
 

@@ -1,6 +1,6 @@
 // Members of the gossip pools.
 import type { Health, Member } from '../api/types.ts';
-import { HealthBadge } from '../ui/words.tsx';
+import { HealthBadge } from '../ui/display.tsx';
 
 const statusNames = ['none', 'alive', 'leaving', 'left', 'failed'];
 

@@ -1,7 +1,7 @@
 // The timeline: rows of ctl/changes and lines of the agent's log.
 
 import { agentNow } from '../api/store.ts';
-import { withoutPrototype } from '../ui/names.ts';
+import { withoutPrototype } from '../ui/dictionary.ts';
 import { summarizeOutput } from './reason.ts';
 
 /** A change in the response of ctl/changes. '' as a state means that the object did not exist. */

@@ -5,7 +5,7 @@ import { get, type APIError } from '../api/http.ts';
 import { useTopic } from '../api/live.ts';
 import { isTokenExpired, token } from '../api/session.ts';
 import { route } from '../ui/router.ts';
-import { escapeInvisible, healthIsStale, HealthBadge } from '../ui/words.tsx';
+import { escapeInvisible, healthIsStale, HealthBadge } from '../ui/display.tsx';
 import type { Quorum } from './servers.ts';
 
 export interface Verdict {

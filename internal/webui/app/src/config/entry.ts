@@ -1,7 +1,7 @@
 // Configuration entries as JSON documents.
-import type { Permission } from '../api/rights.ts';
+import type { Permission } from '../api/permissions.ts';
 import { parseJSON, stringifyJSON } from '../api/json.ts';
-import { withoutPrototype } from '../ui/names.ts';
+import { withoutPrototype } from '../ui/dictionary.ts';
 import type { Uint } from '../api/types.ts';
 
 /** A configuration entry as in /v1/config. */

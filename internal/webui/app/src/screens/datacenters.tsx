@@ -4,7 +4,7 @@ import { datacenterProblem, type Datacenter } from '../cluster/datacenters.ts';
 import { pluralize, formatLatency } from '../cluster/text.ts';
 import { screenURLInDC, localDC, route } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { healthSeverity, escapeInvisible, HealthBadge } from '../ui/words.tsx';
+import { healthSeverity, escapeInvisible, HealthBadge } from '../ui/display.tsx';
 
 const formatReplicationCount = (d: Datacenter): string => (d.Copies.length === 0 ? '' : pluralize(d.Copies.length, 'copy').replace('copys', 'copies'));
 

@@ -2,11 +2,11 @@
 import { useEffect, useState } from 'preact/hooks';
 import { get, encodePath } from '../api/http.ts';
 import type { Instance } from '../api/types.ts';
-import { checkPermissions, aclsEnabled, policyRuleFor, type Permission } from '../api/rights.ts';
-import { partitionRecords, digCommand, explainEmptyResponse, parseDNSName, type DNSResponse, type CatalogInfo, type Explanation, type ParsedName } from '../cluster/lookup.ts';
+import { checkPermissions, aclsEnabled, policyRuleFor, type Permission } from '../api/permissions.ts';
+import { partitionRecords, digCommand, explainEmptyResponse, parseDNSName, type DNSResponse, type CatalogInfo, type Explanation, type ParsedName } from '../cluster/dns.ts';
 import { pluralize, formatLatency } from '../cluster/text.ts';
 import { queryParam, setQueryParams } from '../ui/router.ts';
-import { PropertyList, escapeInvisible } from '../ui/words.tsx';
+import { PropertyList, escapeInvisible } from '../ui/display.tsx';
 import { CopyableCommand } from '../ui/commandline.tsx';
 
 const recordTypes = ['A', 'AAAA', 'SRV', 'TXT', 'ANY', 'CNAME', 'NS', 'PTR', 'SOA'];

@@ -6,12 +6,12 @@ import type { LiveRows } from '../api/rows.ts';
 import { agentNow } from '../api/store.ts';
 import { historyPeriod, useChanges } from '../cluster/changes.ts';
 import { entryFromLogLine, formatEntryTime, type TimelineEntry } from '../cluster/timeline.ts';
-import type { Operation } from '../ui/acts.tsx';
-import { shortcutFor, useShortcuts } from '../ui/keys.ts';
+import type { Operation } from '../ui/operations.tsx';
+import { shortcutFor, useShortcuts } from '../ui/shortcuts.ts';
 import { LoadNotice } from '../ui/notice.tsx';
 import { screenURL, queryParam, setQueryParams } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { HealthText } from '../ui/words.tsx';
+import { HealthText } from '../ui/display.tsx';
 import { copyToClipboard } from '../ui/toast.tsx';
 
 const logLevels = ['', 'trace', 'debug', 'info', 'warn', 'error'];

@@ -3,10 +3,10 @@ import { useTopic } from '../api/live.ts';
 import { CheckList } from '../cluster/checks.tsx';
 import { instanceAddress, instanceOperations } from '../cluster/instances.ts';
 import { formatMetadata } from '../cluster/text.ts';
-import { OperationButtons, useOperations } from '../ui/acts.tsx';
+import { OperationButtons, useOperations } from '../ui/operations.tsx';
 import { LoadNotice } from '../ui/notice.tsx';
 import { screenURL } from '../ui/router.ts';
-import { healthSeverity, PropertyList, checkHealth, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/words.tsx';
+import { healthSeverity, PropertyList, checkHealth, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/display.tsx';
 
 export default function Instance({ args: [name = '', node = '', id = ''] }: { args: string[] }) {
   const instances = useTopic(`service:${name}`), all = [...instances.rows.value.values()];

@@ -1,18 +1,18 @@
 // The KV screen: the tree on the left, the open key on the right.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { keyOperations, copyGetCommand, createKey, keyURL, prefixValueURL, importKeys, showDeletedKeys, keyToEdit, keyWritePermissions } from '../kv/acts.tsx';
+import { keyOperations, copyGetCommand, createKey, keyURL, prefixValueURL, importKeys, showDeletedKeys, keyToEdit, keyWritePermissions } from '../kv/operations.tsx';
 import { keysWithDrafts } from '../kv/drafts.ts';
 import { KeyPage } from '../kv/key.tsx';
 import { ancestorPrefixes, baseName, selectionAfterRemoval, parentPrefix } from '../kv/keys.ts';
 import { treeSortKey, useExpandedBranches, useKeySearch, useKeyTree, type TreeNode } from '../kv/tree.tsx';
 import { useTopic } from '../api/live.ts';
 import { token } from '../api/session.ts';
-import { OperationButtons, runOperation, useOperations, type Operation } from '../ui/acts.tsx';
-import { useShortcuts } from '../ui/keys.ts';
+import { OperationButtons, runOperation, useOperations, type Operation } from '../ui/operations.tsx';
+import { useShortcuts } from '../ui/shortcuts.ts';
 import { LoadNotice } from '../ui/notice.tsx';
 import { navigate, queryParam, route, setQueryParams, withQuery } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { escapeInvisible } from '../ui/words.tsx';
+import { escapeInvisible } from '../ui/display.tsx';
 
 /** Returns the prefix or key in a URL path: kv/app/ and kv/app%2F are prefixes, kv/app/db/edit is a key. */
 function parseKVPath(rest: string): { at: string; key?: string } {

@@ -6,12 +6,12 @@ import { useDerivedRows } from '../cluster/derived.ts';
 import { remoteDCReason } from '../cluster/maintenance.ts';
 import { MemberStatusBadge, toPoolMember, type PoolMember } from '../cluster/members.tsx';
 import { formatMetadata } from '../cluster/text.ts';
-import { OperationButtons, useOperations, type Operation } from '../ui/acts.tsx';
+import { OperationButtons, useOperations, type Operation } from '../ui/operations.tsx';
 import { confirmDialog } from '../ui/dialog.tsx';
 import { screenURL, screenURLInDC, route } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { showToast } from '../ui/toast.tsx';
-import { formatPositionalArgs } from '../ui/words.tsx';
+import { formatPositionalArgs } from '../ui/display.tsx';
 
 /** Member statuses, worst first. */
 const statusOrder = ['failed', 'leaving', 'unknown', 'left', 'alive'];

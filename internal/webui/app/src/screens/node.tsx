@@ -3,16 +3,16 @@ import { useTopic } from '../api/live.ts';
 import type { Check, NodeInfo, NodeRow, Service } from '../api/types.ts';
 import { CheckList } from '../cluster/checks.tsx';
 import { useDerivedRows } from '../cluster/derived.ts';
-import { useRTTs } from '../cluster/distance.ts';
+import { useRTTs } from '../cluster/rtt.ts';
 import { nodeOperations } from '../cluster/maintenance.ts';
 import { MemberStatusBadge, toPoolMember } from '../cluster/members.tsx';
 import { checkReason } from '../cluster/reason.ts';
 import { formatMetadata, pluralize, formatLatency } from '../cluster/text.ts';
-import { OperationButtons, useOperations } from '../ui/acts.tsx';
+import { OperationButtons, useOperations } from '../ui/operations.tsx';
 import { LoadNotice } from '../ui/notice.tsx';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { healthSeverity, PropertyList, checkHealth, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/words.tsx';
+import { healthSeverity, PropertyList, checkHealth, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/display.tsx';
 
 /** A service of the node with its checks. */
 interface Instance extends Service {

@@ -2,18 +2,18 @@
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
 import type { LiveRows } from '../api/rows.ts';
-import { deniedPermissions } from '../api/rights.ts';
+import { deniedPermissions } from '../api/permissions.ts';
 import { useChanges } from '../cluster/changes.ts';
 import { useDerivedRows } from '../cluster/derived.ts';
 import { memberStatus } from '../cluster/members.tsx';
 import { checkReason } from '../cluster/reason.ts';
 import { pluralize } from '../cluster/text.ts';
 import { formatEntryTime, type TimelineEntry } from '../cluster/timeline.ts';
-import { findProblems, type Problem } from '../cluster/troubles.ts';
+import { findProblems, type Problem } from '../cluster/problems.ts';
 import { ServersVerdict, verdict } from '../cluster/verdict.tsx';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { PropertyList, checkHealth, escapeInvisible, HealthText, healthIsStale, HealthBadge } from '../ui/words.tsx';
+import { PropertyList, checkHealth, escapeInvisible, HealthText, healthIsStale, HealthBadge } from '../ui/display.tsx';
 import { CopyableCommand } from '../ui/commandline.tsx';
 
 const maxRecentChanges = 10;

@@ -7,7 +7,7 @@ import { externalDashboardURL } from '../ui/dashboard.ts';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { ServiceTabs } from './servicetabs.tsx';
-import { healthSeverity, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/words.tsx';
+import { healthSeverity, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/display.tsx';
 
 const columns: Column<Instance>[] = [
   { title: 'Node', text: i => i.Node.Node, width: 'minmax(12ch, 1fr)', fitContent: true },

@@ -8,7 +8,7 @@ import { foldProxies, isProxyLessHealthy, type MeshService } from '../cluster/pr
 import { checkReason } from '../cluster/reason.ts';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, Tags } from '../ui/words.tsx';
+import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, Tags } from '../ui/display.tsx';
 
 /** Counts a service's instances by health. The row also counts those in maintenance as critical. */
 const instanceCounts = (s: ServiceRow): [Health, number][] => [

@@ -4,11 +4,11 @@ import { get } from '../api/http.ts';
 import { signOut } from '../api/session.ts';
 import { agentName, workerErrors } from '../api/store.ts';
 import { confirmDialog } from '../ui/dialog.tsx';
-import { setSingleKeyShortcuts, singleKeyShortcuts } from '../ui/keys.ts';
-import { preferences, setPreference } from '../ui/look.ts';
+import { setSingleKeyShortcuts, singleKeyShortcuts } from '../ui/shortcuts.ts';
+import { preferences, setPreference } from '../ui/appearance.ts';
 import { localDC } from '../ui/router.ts';
 import { getStorage } from '../ui/storage.ts';
-import { PropertyList, escapeInvisible } from '../ui/words.tsx';
+import { PropertyList, escapeInvisible } from '../ui/display.tsx';
 
 /** Lists everything that this page has stored in the browser: names and sizes, never values. */
 function listStoredItems(): { name: string; size: number; where: string }[] {

@@ -5,12 +5,12 @@ import { grantNames } from '../acl/objects.ts';
 import { post, type APIError } from '../api/http.ts';
 import { resolveIdentity, identity, permissiveMode, type Identity } from '../api/identity.ts';
 import { isTokenExpired, signIn, signOut, token } from '../api/session.ts';
-import { useOperations } from './acts.tsx';
+import { useOperations } from './operations.tsx';
 import { showDialog } from './dialog.tsx';
 import { screenURL, localDC } from './router.ts';
 import { getStorage, setStorageItem } from './storage.ts';
 import { showToast } from './toast.tsx';
-import { TimeAgo, PropertyList, escapeInvisible } from './words.tsx';
+import { TimeAgo, PropertyList, escapeInvisible } from './display.tsx';
 
 /** Prompts for a token. The screen behind the dialog keeps its state, including unsaved input. */
 export const openSignInDialog = (): Promise<boolean | undefined> => showDialog<boolean>('Sign in', close => <SignInForm close={close} />);

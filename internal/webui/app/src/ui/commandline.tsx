@@ -1,5 +1,5 @@
 import { copyToClipboard } from './toast.tsx';
-import { escapeInvisible } from './words.tsx';
+import { escapeInvisible } from './display.tsx';
 
 /** Shows a command line with a Copy button. Pass names through shellQuote. */
 export const CopyableCommand = ({ text }: { text: string }) => (

@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { signOutCount } from '../api/session.ts';
 import { selfAndAncestors, focusNearest } from './focus.ts';
-import { escapeInvisible } from './words.tsx';
+import { escapeInvisible } from './display.tsx';
 import { CopyableCommand } from './commandline.tsx';
 
 interface OpenDialog {

@@ -1,7 +1,7 @@
 // The keyboard shortcut help.
 import { menu } from '../screens/index.ts';
 import { showDialog } from './dialog.tsx';
-import { bindings } from './keys.ts';
+import { bindings } from './shortcuts.ts';
 
 /** Opens a dialog that lists all shortcuts. */
 export function showShortcutHelp(): void {

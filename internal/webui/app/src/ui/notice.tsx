@@ -1,11 +1,11 @@
 // Notices shown instead of rows, or next to stale ones.
 import type { LiveRows } from '../api/rows.ts';
 import { identity } from '../api/identity.ts';
-import { deniedPermissions, parseMissingPermission, policyRuleFor, type Permission } from '../api/rights.ts';
+import { deniedPermissions, parseMissingPermission, policyRuleFor, type Permission } from '../api/permissions.ts';
 import { isTokenExpired } from '../api/session.ts';
 import { openSignInDialog } from './account.tsx';
 import { route } from './router.ts';
-import { TimeAgo, escapeInvisible } from './words.tsx';
+import { TimeAgo, escapeInvisible } from './display.tsx';
 import { copyToClipboard } from './toast.tsx';
 
 /** Describes a lost connection. The agent may be up but have no leader, or be unable to reach another datacenter. */

@@ -3,10 +3,10 @@ import { computed } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { useTopic } from '../api/live.ts';
 import { agentName, proxyBuffers } from '../api/store.ts';
-import { useOperations } from './acts.tsx';
+import { useOperations } from './operations.tsx';
 import { commandForPath } from './command.ts';
 import { localDC, route } from './router.ts';
-import { TimeAgo, escapeInvisible } from './words.tsx';
+import { TimeAgo, escapeInvisible } from './display.tsx';
 import { copyToClipboard } from './toast.tsx';
 
 /** Renders the status bar, for the app shell. */

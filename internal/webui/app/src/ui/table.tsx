@@ -3,15 +3,15 @@ import { Component, type ComponentChildren } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { stringifyJSON } from '../api/json.ts';
 import type { LiveRows } from '../api/rows.ts';
-import { deniedPermissions } from '../api/rights.ts';
-import { OperationButtons, useOperations, type Operation } from './acts.tsx';
+import { deniedPermissions } from '../api/permissions.ts';
+import { OperationButtons, useOperations, type Operation } from './operations.tsx';
 import { formatCSV } from './csv.ts';
 import { compileFilter } from './filter.ts';
 import { showDialog, isDialogOpen } from './dialog.tsx';
-import { shortcutFor, useShortcuts } from './keys.ts';
+import { shortcutFor, useShortcuts } from './shortcuts.ts';
 import { LoadNotice } from './notice.tsx';
 import { navigate, queryParam, setQueryParams } from './router.ts';
-import { escapeInvisible } from './words.tsx';
+import { escapeInvisible } from './display.tsx';
 import { copyToClipboard } from './toast.tsx';
 
 export interface Column<Row> {

@@ -1,6 +1,6 @@
 // Toast notifications.
 import { signal } from '@preact/signals';
-import { escapeInvisible } from './words.tsx';
+import { escapeInvisible } from './display.tsx';
 
 interface Toast {
   id: number;

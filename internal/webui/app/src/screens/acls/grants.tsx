@@ -5,7 +5,7 @@ import { parseGrants } from '../../acl/objects.ts';
 import { useQuery } from '../../api/live.ts';
 import { route } from '../../ui/router.ts';
 import { TextArea } from '../../ui/form.tsx';
-import { escapeInvisible } from '../../ui/words.tsx';
+import { escapeInvisible } from '../../ui/display.tsx';
 
 const byID = (o: Link) => o.ID!;
 

@@ -1,6 +1,6 @@
 // The ACL screens.
 import check from './check.tsx';
-import { withACLLayout } from './frame.tsx';
+import { withACLLayout } from './layout.tsx';
 import methods, { AuthMethodScreen as method } from './methods.tsx';
 import policies from './policies.tsx';
 import policy from './policy.tsx';

@@ -4,15 +4,15 @@ import { useEffect, useRef } from 'preact/hooks';
 import { anonymousAccessorID, managementPolicyID, tokenTitle, type Policy, type Role, type Token } from '../../acl/objects.ts';
 import { del, get, encodePath, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { isNamedResource, policyRuleFor, type Permission } from '../../api/rights.ts';
-import { OperationButtons, useOperations, type Operation } from '../../ui/acts.tsx';
+import { isNamedResource, policyRuleFor, type Permission } from '../../api/permissions.ts';
+import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
 import { Checkbox, SelectField, TextField, Form, TextArea } from '../../ui/form.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { showToast } from '../../ui/toast.tsx';
-import { escapeInvisible } from '../../ui/words.tsx';
-import { assertUnmodified, aclWritePermissions } from './frame.tsx';
+import { escapeInvisible } from '../../ui/display.tsx';
+import { assertUnmodified, aclWritePermissions } from './layout.tsx';
 
 const columns: Column<Policy>[] = [
   { title: 'Policy', text: p => p.Name, width: 'minmax(20ch, 1fr)' },

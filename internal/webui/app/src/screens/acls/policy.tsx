@@ -3,11 +3,11 @@ import { useEffect, useState } from 'preact/hooks';
 import type { Policy } from '../../acl/objects.ts';
 import { encodePath } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { OperationButtons, useOperations } from '../../ui/acts.tsx';
+import { OperationButtons, useOperations } from '../../ui/operations.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { useObjectName } from '../../ui/screen.ts';
-import { PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { PropertyList, escapeInvisible } from '../../ui/display.tsx';
 import { policyOperations, fetchReferrers } from './policies.tsx';
 
 export default function PolicyScreen({ args: [id = ''] }: { args: string[] }) {

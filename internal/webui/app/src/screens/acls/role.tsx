@@ -2,11 +2,11 @@
 import type { Role } from '../../acl/objects.ts';
 import { encodePath } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { OperationButtons, useOperations } from '../../ui/acts.tsx';
+import { OperationButtons, useOperations } from '../../ui/operations.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { useObjectName } from '../../ui/screen.ts';
-import { PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { PropertyList, escapeInvisible } from '../../ui/display.tsx';
 import { UsedBy } from './policy.tsx';
 import { roleOperations } from './roles.tsx';
 

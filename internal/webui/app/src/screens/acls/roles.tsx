@@ -3,14 +3,14 @@ import { useSignal } from '@preact/signals';
 import { formatGrants, grantNames, type Role } from '../../acl/objects.ts';
 import { del, encodePath, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { OperationButtons, useOperations, type Operation } from '../../ui/acts.tsx';
+import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
 import { TextField, Form } from '../../ui/form.tsx';
 import { screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { showToast } from '../../ui/toast.tsx';
-import { escapeInvisible } from '../../ui/words.tsx';
-import { assertUnmodified, aclWritePermissions } from './frame.tsx';
+import { escapeInvisible } from '../../ui/display.tsx';
+import { assertUnmodified, aclWritePermissions } from './layout.tsx';
 import { GrantsField, parseGrantsOrThrow } from './grants.tsx';
 import { fetchReferrers } from './policies.tsx';
 

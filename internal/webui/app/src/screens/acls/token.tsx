@@ -3,11 +3,11 @@ import { useSignal } from '@preact/signals';
 import { grantNames, tokenTitle, type Policy, type Token } from '../../acl/objects.ts';
 import { encodePath } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { OperationButtons, useOperations } from '../../ui/acts.tsx';
+import { OperationButtons, useOperations } from '../../ui/operations.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { screenURL, withQuery } from '../../ui/router.ts';
 import { useObjectName } from '../../ui/screen.ts';
-import { TimeAgo, PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { TimeAgo, PropertyList, escapeInvisible } from '../../ui/display.tsx';
 import { copyToClipboard } from '../../ui/toast.tsx';
 import { TokenExpiry, tokenOperations, navigateToTokens } from './tokens.tsx';
 

@@ -5,14 +5,14 @@ import { del, encodePath, put } from '../../api/http.ts';
 import { identity } from '../../api/identity.ts';
 import { useQuery } from '../../api/live.ts';
 import { agentNow } from '../../api/store.ts';
-import { OperationButtons, useOperations, type Operation } from '../../ui/acts.tsx';
+import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
 import { Checkbox, TextField, Form } from '../../ui/form.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { copyToClipboard, showToast } from '../../ui/toast.tsx';
-import { TimeAgo, escapeInvisible, formatDuration } from '../../ui/words.tsx';
-import { assertUnmodified, aclWritePermissions } from './frame.tsx';
+import { TimeAgo, escapeInvisible, formatDuration } from '../../ui/display.tsx';
+import { assertUnmodified, aclWritePermissions } from './layout.tsx';
 import { GrantsField, parseGrantsOrThrow } from './grants.tsx';
 
 const isCurrentToken = (t: Token) => identity.value.kind === 'token' && identity.value.token.AccessorID === t.AccessorID;

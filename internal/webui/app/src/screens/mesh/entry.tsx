@@ -6,14 +6,14 @@ import type { Uint } from '../../api/types.ts';
 import { formatEntry, entryKinds, entryWritePermissions, newEntryDocument, assertSameEntry, addLineNumber, type ConfigEntry } from '../../config/entry.ts';
 import { ConflictResolver } from '../../kv/conflict.tsx';
 import { checkSyntax } from '../../kv/format.ts';
-import { OperationButtons, useOperations, type Operation } from '../../ui/acts.tsx';
+import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog } from '../../ui/dialog.tsx';
-import { CodeEditor } from '../../ui/lines.tsx';
+import { CodeEditor } from '../../ui/codeeditor.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { navigate, addNavigationGuard, screenURL, route } from '../../ui/router.ts';
 import { getStorage, setStorageItem } from '../../ui/storage.ts';
 import { showToast } from '../../ui/toast.tsx';
-import { PropertyList, escapeInvisible } from '../../ui/words.tsx';
+import { PropertyList, escapeInvisible } from '../../ui/display.tsx';
 import { deleteEntry } from './config.tsx';
 
 /** An unsaved document, with the version that it is based on; index 0 is a new entry. */

@@ -1,0 +1,55 @@
+// The layout and helpers shared by the ACL screens.
+import type { ComponentChildren, ComponentType } from 'preact';
+import { get } from '../../api/http.ts';
+import { identity, permissiveMode } from '../../api/identity.ts';
+import type { Permission } from '../../api/permissions.ts';
+import type { Uint } from '../../api/types.ts';
+import { screenURL } from '../../ui/router.ts';
+import { Tabs } from '../../ui/tabs.tsx';
+import { CopyableCommand } from '../../ui/commandline.tsx';
+
+/** The permissions required to change tokens, policies, roles and auth methods. */
+export const aclWritePermissions: Permission[] = [{ resource: 'acl', access: 'write' }];
+
+interface Props {
+  args: string[];
+}
+
+/**
+ * Adds the ACL tabs above a screen. With ACLs disabled the screen is not rendered: the agent would reject its requests.
+ */
+export const withACLLayout = (Content: ComponentType<Props>) => (props: Props) => (
+  <ACLLayout>
+    <Content {...props} />
+  </ACLLayout>
+);
+
+function ACLLayout({ children }: { children: ComponentChildren }) {
+  if (identity.value.kind === 'loading') return null;
+  if (identity.value.kind === 'open') {
+    return (
+      <>
+        <h2>Access control</h2>
+        <p>Access control is off: every request is allowed. This command introduces it in the running cluster, and refuses nothing yet:</p>
+        <CopyableCommand text="ctl acl init" />
+      </>
+    );
+  }
+  const tabs = [['Tokens', 'tokens'], ['Policies', 'policies'], ['Roles', 'roles'], ['Auth methods', 'auth-methods'], ['May it do that?', 'check']] as const;
+  return (
+    <>
+      <Tabs label="Access control" tabs={tabs.map(([title, path]) => [title, screenURL('acls', path)])} />
+      {permissiveMode.value && <p class="note">Requests without rights are recorded, not refused, until you run <code>ctl acl enforce</code>. <code>ctl acl refused</code> lists them.</p>}
+      {children}
+    </>
+  );
+}
+
+/**
+ * Throws if an object has changed since it was read. The API has no check-and-set for these objects, so this is the
+ * best available protection against lost updates.
+ */
+export async function assertUnmodified(path: string, original: { ModifyIndex: Uint }): Promise<void> {
+  const now = await get<{ ModifyIndex: Uint }>(path);
+  if (now.ModifyIndex !== original.ModifyIndex) throw new Error('Somebody else has changed this since you opened it. Copy your text, close this, and change it again.');
+}
