@@ -1,5 +1,5 @@
 # The documentation site: Hugo renders the Markdown files of the tree as they are. `make site` writes it to build/site.
-# All addresses are relative and have the names of the files, so that the site works below any path and from a disk.
+# All links are relative and name files, so that the site works under any path and from disk.
 title: ctl
 uglyURLs: true
 publishDir: build/site
@@ -9,7 +9,7 @@ disablePathToLower: true
 disableKinds: [section, taxonomy, term, sitemap, RSS]
 markup:
   goldmark:
-    renderer: {unsafe: true} # <picture> with a picture for the dark scheme
+    renderer: {unsafe: true} # <picture> with an image for the dark scheme
     extensions: {typographer: false} # it changes --option to –option
   highlight: {codeFences: false}
   tableOfContents: {endLevel: 3}

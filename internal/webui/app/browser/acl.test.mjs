@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import {waitUntil} from './agents.mjs'
 import {assertAccessible} from './browser.mjs'
-import {browser, aclAgent, rootToken, test} from './shared.mjs'
+import {aclAgent, browser, rootToken, test} from './shared.mjs'
 
 const allowACLErrors = {allow: /403|401/}
 /** The button that shows who is signed in. */
@@ -67,8 +67,8 @@ test('rows disappear with the permission to read them; a revoked token leaves ro
   await aclAgent.api('PUT', 'kv/team/plan', 'first', rootToken)
   const rules = (service) => ({Name: 'team', Rules: `key_prefix "team/" { policy = "write" } ${service} { policy = "read" } node_prefix "" { policy = "read" } session_prefix "" { policy = "read" }`})
   const policy = await aclAgent.api('PUT', 'acl/policy', rules('service_prefix ""'), rootToken)
-  const create = () => aclAgent.api('PUT', 'acl/token', {Description: 'plan', Policies: [{Name: 'team'}]}, rootToken)
-  const [first, second] = [await create(), await create()]
+  const createToken = () => aclAgent.api('PUT', 'acl/token', {Description: 'plan', Policies: [{Name: 'team'}]}, rootToken)
+  const [first, second] = [await createToken(), await createToken()]
   const window = await browser.window(t, allowACLErrors)
   const [page, list] = [await window.newPage(), await window.newPage()]
   await signIn(page, 'kv/team/plan', first.SecretID)

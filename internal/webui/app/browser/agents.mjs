@@ -1,6 +1,6 @@
 // Real agents for the browser tests, as child processes with their own loopback addresses.
 import {spawn} from 'node:child_process'
-import {mkdtempSync, mkdirSync, openSync, closeSync, readFileSync, rmSync, writeFileSync} from 'node:fs'
+import {closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync} from 'node:fs'
 import {createServer} from 'node:net'
 import {once} from 'node:events'
 import {tmpdir} from 'node:os'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import {Agent, defer, reserveLoopbackAddresses, waitUntil} from './agents.mjs'
 import {insecureHost, startReverseProxy} from './browser.mjs'
-import {agent, browser, aclAgent, rootToken, test} from './shared.mjs'
+import {aclAgent, agent, browser, rootToken, test} from './shared.mjs'
 
 test('nine tabs share one stream and all show a change', async (t) => {
   const proxy = await startReverseProxy(agent.url)

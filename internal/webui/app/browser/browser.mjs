@@ -160,12 +160,12 @@ export async function assertAccessible(page, name, rules) {
  * @param {RegExp} [blocked] URLs that get status 403
  */
 export async function startReverseProxy(target, prefix = '/', blocked = /^$/) {
-  const state = {streams: 0, most: 0, connections: 0, url: '', close: () => {}}
+  const state = {streams: 0, maxStreams: 0, connections: 0, url: '', close: () => {}}
   const server = createServer((req, res) => {
     if (!req.url?.startsWith(prefix)) return res.writeHead(404).end('not below the prefix')
     if (blocked.test(req.url)) return res.writeHead(403).end()
     const stream = req.url.includes('/v1/ctl/stream')
-    if (stream) state.most = Math.max(state.most, ++state.streams)
+    if (stream) state.maxStreams = Math.max(state.maxStreams, ++state.streams)
     const upstream = request(new URL(`/${req.url.slice(prefix.length)}`, target), {method: req.method, headers: req.headers}, (response) => {
       res.writeHead(response.statusCode ?? 502, response.headers)
       response.pipe(res)

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import {generateKeyPairSync} from 'node:crypto'
 import {waitUntil} from './agents.mjs'
-import {agent, browser, aclAgent, rootToken, test} from './shared.mjs'
+import {aclAgent, agent, browser, rootToken, test} from './shared.mjs'
 
 /** Describes the focused element: its role or tag, its name, and a table's selected row. */
 const describeFocus = (page) => page.evaluate(() => {

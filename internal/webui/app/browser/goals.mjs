@@ -38,12 +38,12 @@ function reportResult(what, values, goal, unit = '') {
  * @param {string} [absent]
  */
 const waitForPaint = (page, text, absent) => page.evaluate(([text, absent]) => new Promise((done) => {
-  const look = () => {
+  const checkFrame = () => {
     const shown = document.querySelector('main')?.textContent ?? ''
     if (shown.includes(text) && !(absent && shown.includes(absent))) requestAnimationFrame(() => done(performance.timeOrigin + performance.now()))
-    else requestAnimationFrame(look)
+    else requestAnimationFrame(checkFrame)
   }
-  look()
+  checkFrame()
 }), [text, absent])
 
 /** Opens a window that records the time of each key press. */
@@ -125,7 +125,7 @@ try {
   // Heap of the tab after a garbage collection, before and after many changes.
   const session = await context.newCDPSession(page)
   await session.send('Performance.enable')
-  const heap = async () => {
+  const measureHeap = async () => {
     await session.send('HeapProfiler.collectGarbage')
     const {metrics} = await session.send('Performance.getMetrics')
     return metrics.find((m) => m.name === 'JSHeapUsedSize').value / 1e6
@@ -139,9 +139,9 @@ try {
     }
   }
   await churn(1) // warm up: updated rows take a little more memory than the initial ones
-  const before = await heap()
+  const before = await measureHeap()
   await churn(Number(options.minutes))
-  const after = await heap()
+  const after = await measureHeap()
   reportResult(`memory after ${options.minutes} min of 100 changes/s`, [after], 150, 'MB')
   reportResult('growth of the memory in this time', [after - before], 5, 'MB')
   proxy.close()

@@ -64,7 +64,7 @@ test('two windows change a key: no line is lost', async (t) => {
   assert.equal(await mine.inputValue(), all)
   await mine.press('Control+s')
   await waitUntil('the merged value', async () => (await readValue('conflict')) === all)
-  await waitUntil('the other window to follow', async () => (await theirs.inputValue()) === all)
+  await waitUntil('the other window to update', async () => (await theirs.inputValue()) === all)
 })
 
 test('a change that the page does not know yet is not overwritten', async (t) => {

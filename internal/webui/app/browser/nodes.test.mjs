@@ -5,16 +5,16 @@ import {agent, browser, test} from './shared.mjs'
 
 test('a node is put into maintenance with a reason, and undo ends it', async (t) => {
   const page = await browser.page(t)
-  const maintained = async () => (await agent.api('GET', 'health/node/n1')).find((c) => c.CheckID === '_node_maintenance')
+  const findMaintenanceCheck = async () => (await agent.api('GET', 'health/node/n1')).find((c) => c.CheckID === '_node_maintenance')
   await page.goto(`${agent.url}/ui/dc1/nodes`)
   await page.getByRole('row', {name: /^n1 /}).click()
   await page.keyboard.press('Shift+M')
   await page.getByRole('dialog').getByRole('textbox').fill('new disk')
   await page.keyboard.press('Enter')
   await page.getByRole('row', {name: /^n1 .*new disk/}).waitFor()
-  await waitUntil('the check of the maintenance mode', maintained)
+  await waitUntil('the check of the maintenance mode', findMaintenanceCheck)
   await page.getByRole('button', {name: 'Undo'}).click()
-  await waitUntil('the end of the maintenance', async () => !(await maintained()))
+  await waitUntil('the end of the maintenance', async () => !(await findMaintenanceCheck()))
   await page.getByRole('row', {name: /^n1 .*new disk/}).waitFor({state: 'detached'})
 
   // The toast about the end of maintenance replaces the one about its start.
@@ -46,19 +46,19 @@ test('a node without an agent is deregistered, one with an agent is not', async 
 
 test('DNS shows the records of a name, or why there are none', async (t) => {
   const page = await browser.page(t)
-  const ask = async (name) => {
+  const queryName = async (name) => {
     await page.getByRole('textbox', {name: 'Name'}).fill(name)
     await page.keyboard.press('Enter')
   }
   await page.goto(`${agent.url}/ui/dc1/dns`)
-  await ask('billing.service.consul')
+  await queryName('billing.service.consul')
   await page.getByRole('cell', {name: '1 1 7001 app1.node.dc1.consul.'}).waitFor()
-  await ask('none.service.consul')
+  await queryName('none.service.consul')
   await page.getByText('The catalog has no service none.').waitFor()
   await page.getByText(`dig @${agent.address} -p 8600`).waitFor()
-  await ask('billing.service.dc9.consul')
+  await queryName('billing.service.dc9.consul')
   await page.getByText('There is no datacenter dc9.').waitFor()
-  await ask('v9.billing.service.consul')
+  await queryName('v9.billing.service.consul')
   await page.getByText('billing has 2 instances, none with the tag v9.').waitFor()
   // Escape leaves the field, so that shortcuts work again.
   await page.keyboard.press('Escape')

@@ -39,7 +39,7 @@ export const screens = [
   {name: 'policy', path: 'dc1/acls/policies/{policy}', shows: 'key_prefix "build/"', acl: true},
   {name: 'role', path: 'dc1/acls/roles/{role}', shows: 'service web', acl: true},
   {name: 'auth method', path: 'dc1/acls/auth-methods/ci', shows: 'role operators', acl: true},
-  {name: 'answer of an intention', path: 'dc1/intentions?from=web&to=billing', shows: 'because of the intention', acl: true},
+  {name: 'intention check', path: 'dc1/intentions?from=web&to=billing', shows: 'because of the intention', acl: true},
   {name: 'configuration entry', path: 'dc1/config/service-defaults/web', shows: '"http"', acl: true},
   {name: 'new configuration entry', path: 'dc1/config/service-resolver/none', shows: 'does not exist yet', acl: true, allow: /404/},
 ]

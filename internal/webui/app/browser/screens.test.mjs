@@ -1,7 +1,7 @@
 // Invariants of every screen.
 import assert from 'node:assert/strict'
 import {assertAccessible} from './browser.mjs'
-import {agent, browser, aclAgent, hostile, ids, rootToken, test} from './shared.mjs'
+import {aclAgent, agent, browser, hostile, ids, rootToken, test} from './shared.mjs'
 import {screens} from './screens.mjs'
 
 /** Returns evidence that the page interpreted a name as HTML or displayed it unescaped. */

@@ -1,6 +1,6 @@
 // Two agents and one Chromium that the tests share, because starting them takes longer than a test.
 import {generateKeyPairSync} from 'node:crypto'
-import {Agent, reserveLoopbackAddresses, passedTests, waitUntil} from './agents.mjs'
+import {Agent, passedTests, reserveLoopbackAddresses, waitUntil} from './agents.mjs'
 import {Browser} from './browser.mjs'
 
 /** Texts that would run a script or load an image if a page interpreted them as HTML. */

@@ -5,7 +5,7 @@ import {existsSync, mkdtempSync, rmSync} from 'node:fs'
 import {tmpdir} from 'node:os'
 import {join} from 'node:path'
 import {setTimeout as delay} from 'node:timers/promises'
-import {Agent, defer, reserveLoopbackAddresses, waitTimeoutMs, ctlBinary, waitUntil} from './agents.mjs'
+import {Agent, ctlBinary, defer, reserveLoopbackAddresses, waitTimeoutMs, waitUntil} from './agents.mjs'
 import {browser, rootToken, test} from './shared.mjs'
 
 const rule = {

@@ -1,5 +1,13 @@
 import { assertEqual, test } from '../testing.ts';
-import { expiryState, formatGrants, grantNames, isManagement, parseGrants, tokenTitle, type Grants } from './objects.ts';
+import {
+  expiryState,
+  formatGrants,
+  grantNames,
+  isManagement,
+  parseGrants,
+  tokenTitle,
+  type Grants,
+} from './objects.ts';
 
 const all: Grants = {
   Policies: [{ ID: '1', Name: 'read-all' }],

@@ -1,5 +1,5 @@
 import { assertEqual, test } from '../testing.ts';
-import { Hub, type TopicUpdate, type Port, type HubMessage } from './hub.ts';
+import { Hub, type HubMessage, type Port, type TopicUpdate } from './hub.ts';
 
 // The hub abandons a stream that is idle for seconds and reconnects. Here that would only happen when the host stalls,
 // and the test, which responds to each request once, would hang. So long timers never fire.

@@ -2,7 +2,7 @@
 import { effect, signal, type ReadonlySignal } from '@preact/signals';
 import { anonymousAccessorID, tokenTitle, type Token } from '../acl/objects.ts';
 import { APIError, get } from './http.ts';
-import { checkPermissions, aclsEnabled } from './permissions.ts';
+import { aclsEnabled, checkPermissions } from './permissions.ts';
 import { markTokenExpired, token } from './session.ts';
 import { agentNow } from './store.ts';
 

@@ -1,5 +1,11 @@
-import { seededRandom, assertEqual, test } from '../testing.ts';
-import { PermissionCache, parseMissingPermission, formatPermission, policyRuleFor, type Permission } from './permissions.ts';
+import { assertEqual, seededRandom, test } from '../testing.ts';
+import {
+  formatPermission,
+  parseMissingPermission,
+  PermissionCache,
+  policyRuleFor,
+  type Permission,
+} from './permissions.ts';
 
 test('rules give the permission that they are named for', () => {
   const cases: [Permission, string][] = [

@@ -1,7 +1,7 @@
 // This tab's topic subscriptions.
 import { batch, signal, type Signal } from '@preact/signals';
 import { apiRoot } from './http.ts';
-import { Hub, type TabMessage, type HubMessage, type Subscription } from './hub.ts';
+import { Hub, type HubMessage, type Subscription, type TabMessage } from './hub.ts';
 import type { LiveRows, LoadState } from './rows.ts';
 import { readPermissionsFor } from './permissions.ts';
 import { noteACLError } from './session.ts';
@@ -97,7 +97,7 @@ function connectToHub(): typeof port {
       'A usual reason is a certificate that the browser does not trust.'];
     return startInTabHub();
   };
-  const start = (): NonNullable<typeof port> => {
+  const openWorkerPort = (): NonNullable<typeof port> => {
     let worker: SharedWorker;
     try {
       worker = new SharedWorker(url, { name: 'ctl' });
@@ -121,11 +121,11 @@ function connectToHub(): typeof port {
     };
     return workerPort;
   };
-  let current = start();
+  let current = openWorkerPort();
   addEventListener('pagehide', () => current.postMessage('bye'));
   addEventListener('pageshow', e => {
     if (!e.persisted) return;
-    current = start();
+    current = openWorkerPort();
     syncSubscriptions();
   });
   return { postMessage: m => current.postMessage(m) };

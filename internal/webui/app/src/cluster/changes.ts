@@ -3,10 +3,10 @@ import { computed, signal, type Signal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import { requestJSON, type APIError } from '../api/http.ts';
 import type { LiveRows, LoadState as Connection } from '../api/rows.ts';
-import { token, isUnknownTokenError } from '../api/session.ts';
+import { isUnknownTokenError, token } from '../api/session.ts';
 import { agentNow } from '../api/store.ts';
 import { route } from '../ui/router.ts';
-import { insertEntries, entriesFromChanges, type Change, type TimelineEntry } from './timeline.ts';
+import { entriesFromChanges, insertEntries, type Change, type TimelineEntry } from './timeline.ts';
 
 /** How far back the list reaches when the page is opened. */
 export const historyPeriod = '24h';

@@ -3,14 +3,29 @@ import type { Check, Instance, Member, RaftRow } from '../api/types.ts';
 import { assertEqual, test } from '../testing.ts';
 import { datacenterProblem, type Datacenter } from './datacenters.ts';
 import { estimateRTT } from './rtt.ts';
-import { partitionRecords, digCommand, explainEmptyResponse, parseDNSName, type DNSResponse, type CatalogInfo } from './dns.ts';
+import {
+  digCommand,
+  explainEmptyResponse,
+  parseDNSName,
+  partitionRecords,
+  type CatalogInfo,
+  type DNSResponse,
+} from './dns.ts';
 import { servicesLosingLastInstance } from './maintenance.ts';
 import reasons from '../../../../api/health/testdata/reasons.json';
 import { checkReason, summarizeOutput } from './reason.ts';
 import { impactOfLosing, mergeServerInfo, type AutopilotServer } from './servers.ts';
-import { parseDurationMs, formatMetadata, formatLatency } from './text.ts';
+import { formatLatency, formatMetadata, parseDurationMs } from './text.ts';
 import { findProblems } from './problems.ts';
-import { insertEntries, maxEntries, entryFromChange, entriesFromChanges, entryFromLogLine, type Change, type TimelineEntry } from './timeline.ts';
+import {
+  entriesFromChanges,
+  entryFromChange,
+  entryFromLogLine,
+  insertEntries,
+  maxEntries,
+  type Change,
+  type TimelineEntry,
+} from './timeline.ts';
 
 const newMember = (Name: string, Status: number): Member => ({ Name, Status, Addr: '10.0.0.1', Port: 8301, Tags: { role: 'consul' } });
 

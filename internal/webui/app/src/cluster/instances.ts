@@ -4,7 +4,7 @@ import type { Health, Instance } from '../api/types.ts';
 import type { Operation } from '../ui/operations.tsx';
 import { confirmDialog } from '../ui/dialog.tsx';
 import { showToast } from '../ui/toast.tsx';
-import { shellQuote, healthSeverity, checkHealth, worstHealth } from '../ui/display.tsx';
+import { checkHealth, healthSeverity, shellQuote, worstHealth } from '../ui/display.tsx';
 import { checkReason } from './reason.ts';
 import { pluralize } from './text.ts';
 

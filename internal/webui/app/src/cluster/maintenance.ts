@@ -1,11 +1,11 @@
 // Maintenance mode for nodes and instances, and node removal.
-import { get, encodePath, put } from '../api/http.ts';
+import { encodePath, get, put } from '../api/http.ts';
 import type { Check, Member, NodeRow, Service, ServiceRow } from '../api/types.ts';
 import type { Operation } from '../ui/operations.tsx';
 import { confirmDialog } from '../ui/dialog.tsx';
 import { localDC } from '../ui/router.ts';
 import { showToast } from '../ui/toast.tsx';
-import { shellQuote, formatPositionalArgs, worstHealth } from '../ui/display.tsx';
+import { formatPositionalArgs, shellQuote, worstHealth } from '../ui/display.tsx';
 import { memberStatus } from './members.tsx';
 import { pluralize } from './text.ts';
 

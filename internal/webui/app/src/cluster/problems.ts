@@ -21,20 +21,20 @@ const hasNoHealthyInstance = (s: ServiceRow) => s.Instances > 0 && s.Passing + s
 export function findProblems(failing: Iterable<Check>, services: ReadonlyMap<string, ServiceRow>): Map<string, Problem> {
   const all = [...failing], out = new Map<string, Problem>(), explained = new Set<string>();
   const maintenanceChecks = all.filter(c => checkHealth(c) === 'maintenance'), inMaintenance = new Set(maintenanceChecks.map(c => `${c.Node}\n${c.ServiceID}`));
-  const healthy = (s: ServiceRow | undefined) => (s ? `${s.Passing + s.Warning || 'none'} of ${s.Instances}` : '');
+  const formatHealthy = (s: ServiceRow | undefined) => (s ? `${s.Passing + s.Warning || 'none'} of ${s.Instances}` : '');
   for (const c of all) {
     const health = checkHealth(c), s = services.get(c.ServiceName.toLowerCase());
     if (health !== 'maintenance' && (inMaintenance.has(`${c.Node}\n`) || inMaintenance.has(`${c.Node}\n${c.ServiceID}`))) continue;
     const rank = s && hasNoHealthyInstance(s) ? 0 : health === 'maintenance' ? 4 : health === 'warning' ? 3 : c.ServiceID ? 1 : 2;
     if (rank === 0) explained.add(s!.Name);
-    out.set(`${c.Node}/${c.CheckID}`, { rank, name: c.ServiceName || c.Node, check: c, healthy: healthy(s) });
+    out.set(`${c.Node}/${c.CheckID}`, { rank, name: c.ServiceName || c.Node, check: c, healthy: formatHealthy(s) });
   }
   const nodes = maintenanceChecks.filter(c => !c.ServiceID);
   for (const s of services.values()) {
     if (!hasNoHealthyInstance(s) || explained.has(s.Name)) continue;
     // Only its nodes fail or are in maintenance. Which ones have instances is known only if there is one.
     const c = all.find(c => c.Node === s.FailingNode && !c.ServiceID && c.Status === 'critical') ?? (nodes.length > 1 ? { ...nodes[0]!, Node: '', Notes: 'its nodes are in maintenance' } : nodes[0]);
-    if (c) out.set(`service/${s.Name}`, { rank: 0, name: s.Name, check: { ...c, ServiceName: s.Name }, healthy: healthy(s) });
+    if (c) out.set(`service/${s.Name}`, { rank: 0, name: s.Name, check: { ...c, ServiceName: s.Name }, healthy: formatHealthy(s) });
   }
   return out;
 }

@@ -1,4 +1,4 @@
-// Summarizes check output for tables. The rules match those of the Go package reason, which the dashboard uses; both
+// Summarizes check output for tables. The rules match those of the Go package health, which the dashboard uses; both
 // are tested with the same outputs.
 import type { Check } from '../api/types.ts';
 

@@ -5,7 +5,7 @@ import { get, type APIError } from '../api/http.ts';
 import { useTopic } from '../api/live.ts';
 import { isTokenExpired, token } from '../api/session.ts';
 import { route } from '../ui/router.ts';
-import { escapeInvisible, healthIsStale, HealthBadge } from '../ui/display.tsx';
+import { escapeInvisible, HealthBadge, healthIsStale } from '../ui/display.tsx';
 import type { Quorum } from './servers.ts';
 
 export interface Verdict {
@@ -40,7 +40,7 @@ export function VerdictBanner() {
     if (signedOut) return;
     const stop = new AbortController();
     let timer: ReturnType<typeof setTimeout> | undefined;
-    async function read() {
+    async function pollVerdict() {
       const startedAt = Date.now();
       if (!document.hidden || !verdict.peek()) {
         const v = await get<Verdict>('ctl/verdict', { dc, token: secret, signal: stop.signal, query: { stale: true, service, node } })
@@ -50,9 +50,9 @@ export function VerdictBanner() {
         if (JSON.stringify(v) !== JSON.stringify(verdict.peek())) verdict.value = v;
         healthIsStale.value = v.Stale;
       }
-      timer = setTimeout(() => void read(), Math.min(30_000, Math.max(minPollIntervalMs, 5 * (Date.now() - startedAt))));
+      timer = setTimeout(() => void pollVerdict(), Math.min(30_000, Math.max(minPollIntervalMs, 5 * (Date.now() - startedAt))));
     }
-    void read();
+    void pollVerdict();
     return () => (stop.abort(), clearTimeout(timer));
   }, [dc, secret, service, node, leader === '', lost, signedOut]);
   const causes = verdict.value?.Unknown ?? [];

@@ -1,6 +1,16 @@
 import { parseJSON } from '../api/json.ts';
 import { assertEqual, test } from '../testing.ts';
-import { formatEntry, entryKinds, findFieldLine, entryWritePermissions, newEntryDocument, assertSameEntry, summarizeEntry, addLineNumber, type ConfigEntry } from './entry.ts';
+import {
+  addLineNumber,
+  assertSameEntry,
+  entryKinds,
+  entryWritePermissions,
+  findFieldLine,
+  formatEntry,
+  newEntryDocument,
+  summarizeEntry,
+  type ConfigEntry,
+} from './entry.ts';
 
 const entry = parseJSON(
   '{"Kind":"service-defaults","Name":"web","Protocol":"http","MaxInboundConnections":0,"Meta":{"a":"b"},"X":18446744073709551615,"Hash":12345678901234567890,"CreateIndex":4,"ModifyIndex":9}',

@@ -89,10 +89,10 @@ export const newEntryDocument = (kind: string, name: string): string => formatEn
 export function summarizeEntry(e: ConfigEntry): string {
   const parts: string[] = [];
   let length = 0;
-  const add = (name: string, v: unknown): void => {
+  const addField = (name: string, v: unknown): void => {
     if (v === null || v === undefined || v === '' || v === 0 || v === false || length > 200) return;
     if (typeof v === 'object' && !Array.isArray(v)) {
-      for (const [field, value] of Object.entries(v)) add(`${name}.${field}`, value);
+      for (const [field, value] of Object.entries(v)) addField(`${name}.${field}`, value);
       return;
     }
     if (Array.isArray(v) && v.length === 0) return;
@@ -101,7 +101,7 @@ export function summarizeEntry(e: ConfigEntry): string {
     parts.push(text);
   };
   for (const [field, value] of Object.entries(e))
-    if (!['Kind', 'Name', 'Hash', 'CreateIndex', 'ModifyIndex', 'Partition', 'Namespace'].includes(field)) add(field, value);
+    if (!['Kind', 'Name', 'Hash', 'CreateIndex', 'ModifyIndex', 'Partition', 'Namespace'].includes(field)) addField(field, value);
   return parts.join(', ');
 }
 
@@ -135,9 +135,9 @@ export function addLineNumber(problem: string, text: string): string {
 /** Throws if a document's kind or name differs from the open entry's, because it would be written as another entry. */
 export function assertSameEntry(text: string, kind: string, name: string): void {
   const e = parseJSON(text) as Record<string, unknown>;
-  const field = (target: string) => Object.entries(e ?? {}).find(([m]) => m.toLowerCase() === target)?.[1];
+  const getField = (target: string) => Object.entries(e ?? {}).find(([m]) => m.toLowerCase() === target)?.[1];
   const fixed = entryKinds[kind]?.name;
-  if (field('kind') !== kind || (field('name') ?? fixed) !== name) {
+  if (getField('kind') !== kind || (getField('name') ?? fixed) !== name) {
     throw new Error(`This document must keep the kind "${kind}" and the name "${name}". For another entry, select "Clone".`);
   }
 }

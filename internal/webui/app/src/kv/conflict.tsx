@@ -1,6 +1,6 @@
 // Conflict resolution for concurrent edits.
 import { useState } from 'preact/hooks';
-import { resolveWithSides, countConflicts, mergeThreeWay, mergedLines, type Resolution, type Hunk } from './merge.ts';
+import { countConflicts, mergedLines, mergeThreeWay, resolveWithSides, type Hunk, type Resolution } from './merge.ts';
 
 interface Props {
   /** The three versions: the draft's base, the key's current value, and the draft. */
@@ -85,7 +85,7 @@ function HunkRow({ part, first, last, choice, set }: { part: Hunk; first: boolea
     );
   }
   const now = choice ?? resolveWithSides(part, false, false);
-  const side = (which: 'theirs' | 'mine', name: string) => (
+  const renderSide = (which: 'theirs' | 'mine', name: string) => (
     <div role="cell" class="choice">
       {part[which].map((line, n) => (
         <label key={n}>
@@ -117,8 +117,8 @@ function HunkRow({ part, first, last, choice, set }: { part: Hunk; first: boolea
           </button>
         </span>
       </div>
-      {side('theirs', 'theirs')}
-      {side('mine', 'yours')}
+      {renderSide('theirs', 'theirs')}
+      {renderSide('mine', 'yours')}
     </div>
   );
 }

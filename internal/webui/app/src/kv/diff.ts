@@ -63,10 +63,10 @@ function backtrackEdits(steps: Int32Array[], n: number, m: number, start: number
   for (let d = steps.length - 1; d > 0; d--) {
     const step = steps[d]!; // from diagonal -d-1 to d+1
     const k = x - y;
-    const before = (k: number) => step[k + d + 1]!;
-    const added = k === -d || (k !== d && before(k - 1) < before(k + 1));
+    const previousReach = (k: number) => step[k + d + 1]!;
+    const added = k === -d || (k !== d && previousReach(k - 1) < previousReach(k + 1));
     const fromK = added ? k + 1 : k - 1;
-    const fromX = before(fromK);
+    const fromX = previousReach(fromK);
     const fromY = fromX - fromK;
     const edit = { a0: start + fromX, a1: start + fromX + (added ? 0 : 1), b0: start + fromY, b1: start + fromY + (added ? 1 : 0) };
     const next = back[back.length - 1];
@@ -97,7 +97,7 @@ export interface Gap {
 /** Returns the diff of two texts, with at most contextLines unchanged lines before and after each change. */
 export function unifiedDiff(a: readonly string[], b: readonly string[], contextLines = 3): (Line | Gap)[] {
   const out: (Line | Gap)[] = [];
-  const common = (from: number, to: number, first: boolean, last: boolean) => {
+  const pushContext = (from: number, to: number, first: boolean, last: boolean) => {
     const head = first ? 0 : contextLines;
     const tail = last ? 0 : contextLines;
     if (to - from <= head + tail + 1) {
@@ -111,11 +111,11 @@ export function unifiedDiff(a: readonly string[], b: readonly string[], contextL
   let at = 0;
   const all = diffLines(a, b);
   all.forEach((c, i) => {
-    common(at, c.a0, i === 0, false);
+    pushContext(at, c.a0, i === 0, false);
     for (let i = c.a0; i < c.a1; i++) out.push({ mark: '-', text: a[i]! });
     for (let i = c.b0; i < c.b1; i++) out.push({ mark: '+', text: b[i]! });
     at = c.a1;
   });
-  if (all.length > 0) common(at, a.length, false, true);
+  if (all.length > 0) pushContext(at, a.length, false, true);
   return out;
 }

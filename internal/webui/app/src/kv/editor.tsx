@@ -1,7 +1,7 @@
 // The value editor: a text field with line numbers, and a status bar with the format, line endings and size.
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { checkSyntax, formats, type ParseError, type Format } from './format.ts';
-import { maxValueBytes, formatBytes } from './keys.ts';
+import { checkSyntax, formats, type Format, type ParseError } from './format.ts';
+import { formatBytes, maxValueBytes } from './keys.ts';
 import { byteLength, describeLineEndings } from './text.ts';
 
 interface Props {

@@ -192,14 +192,14 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null 
   const closing: Record<string, string> = { '}': '{', ']': '[', ')': '(' };
   for (let at = 0; at < text.length; at++) {
     const c = text[at]!;
-    const rest = (n: number) => text.slice(at, at + n);
-    if (c === '#' || (format === 'HCL' && rest(2) === '//')) {
+    const peek = (n: number) => text.slice(at, at + n);
+    if (c === '#' || (format === 'HCL' && peek(2) === '//')) {
       at = indexOrEnd(text, '\n', at);
-    } else if (format === 'HCL' && rest(2) === '/*') {
+    } else if (format === 'HCL' && peek(2) === '/*') {
       const to = text.indexOf('*/', at + 2);
       if (to < 0) return parseErrorAt(text, at, 'this comment has no end');
       at = to + 1;
-    } else if (format === 'HCL' && rest(2) === '<<') {
+    } else if (format === 'HCL' && peek(2) === '<<') {
       const word = /^<<[-~]?\s*"?(\w+)"?[^\n]*\n/.exec(text.slice(at, at + 200));
       if (!word) continue;
       const close = new RegExp(`^[ \\t]*${word[1]}[ \\t]*$`, 'm');
@@ -207,8 +207,8 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null 
       const found = close.exec(body);
       if (!found) return parseErrorAt(text, at, `this text has no end: ${word[1]} on a line of its own is missing`);
       at += word[0].length + found.index + found[0].length - 1;
-    } else if (format === 'TOML' && (rest(3) === '"""' || rest(3) === "'''")) {
-      const to = text.indexOf(rest(3), at + 3);
+    } else if (format === 'TOML' && (peek(3) === '"""' || peek(3) === "'''")) {
+      const to = text.indexOf(peek(3), at + 3);
       if (to < 0) return parseErrorAt(text, at, 'this string has no closing quotes');
       at = to + 2;
       while (text[at + 1] === c) at++;
@@ -245,16 +245,16 @@ export function indentJSON(text: string): string | null {
   if (checkJSON(text)) return null;
   let out = '';
   let depth = 0;
-  const line = () => `\n${'  '.repeat(depth)}`;
+  const newline = () => `\n${'  '.repeat(depth)}`;
   for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g)) {
     if (token === '}' || token === ']') {
       depth--;
-      out = /[{[]$/.test(out.trimEnd()) ? out.trimEnd() + token : out + line() + token;
+      out = /[{[]$/.test(out.trimEnd()) ? out.trimEnd() + token : out + newline() + token;
       continue;
     }
-    if (/[{[]\s*$/.test(out.slice(-1)) && depth > 0) out += line();
+    if (/[{[]\s*$/.test(out.slice(-1)) && depth > 0) out += newline();
     if (token === '{' || token === '[') depth++;
-    out += token === ',' ? `,${line()}` : token === ':' ? ': ' : token;
+    out += token === ',' ? `,${newline()}` : token === ':' ? ': ' : token;
   }
   return out;
 }

@@ -6,7 +6,7 @@ import { TimeAgo } from '../ui/display.tsx';
 import { ValueDiff } from './operations.tsx';
 import { loadDiscardedTexts } from './drafts.ts';
 import { fetchVersions, type Version } from './store.ts';
-import { decodeBase64, encodeText, decodeText } from './text.ts';
+import { decodeBase64, decodeText, encodeText } from './text.ts';
 
 interface Props {
   name: string;

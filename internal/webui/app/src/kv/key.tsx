@@ -1,6 +1,6 @@
 // A key's page: its value, the editor, and the handling of concurrent writes.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { get, encodePath, put } from '../api/http.ts';
+import { encodePath, get, put } from '../api/http.ts';
 import { useTopic } from '../api/live.ts';
 import { missingRuleSignal } from '../api/permissions.ts';
 import { token } from '../api/session.ts';
@@ -12,16 +12,42 @@ import { useShortcuts } from '../ui/shortcuts.ts';
 import { LoadNotice } from '../ui/notice.tsx';
 import { navigate, route } from '../ui/router.ts';
 import { copyToClipboard, showToast } from '../ui/toast.tsx';
-import { TimeAgo, PropertyList, escapeInvisible, formatDuration } from '../ui/display.tsx';
-import { keyOperations, copyGetCommand, downloadFile, keyURL, pickFile, deletePrefixValue, restoreKey, keyToEdit, keyWritePermissions } from './operations.tsx';
+import { escapeInvisible, formatDuration, PropertyList, TimeAgo } from '../ui/display.tsx';
+import {
+  copyGetCommand,
+  deletePrefixValue,
+  downloadFile,
+  keyOperations,
+  keyToEdit,
+  keyURL,
+  keyWritePermissions,
+  pickFile,
+  restoreKey,
+} from './operations.tsx';
 import { ConflictResolver } from './conflict.tsx';
-import { newDraft, isDraftModified, loadDraft, rebaseDraft, storeDraft, storeDiscardedText, type Draft, type KeyState } from './drafts.ts';
-import { ValueEditor, EditorStatusBar } from './editor.tsx';
+import {
+  isDraftModified,
+  loadDraft,
+  newDraft,
+  rebaseDraft,
+  storeDiscardedText,
+  storeDraft,
+  type Draft,
+  type KeyState,
+} from './drafts.ts';
+import { EditorStatusBar, ValueEditor } from './editor.tsx';
 import { checkSyntax, guessFormat, indentJSON, type Format } from './format.ts';
-import { baseName, looksSecret, maxValueBytes, parentPrefix, formatBytes } from './keys.ts';
+import { baseName, formatBytes, looksSecret, maxValueBytes, parentPrefix } from './keys.ts';
 import { KeyHistory } from './history.tsx';
 import { readKeys, saveKey, StaleIndexError, type Row } from './store.ts';
-import { decodeBase64, normalizeLineEndings, encodeText, formatHexDump, restoreLineEndings, decodeText } from './text.ts';
+import {
+  decodeBase64,
+  decodeText,
+  encodeText,
+  formatHexDump,
+  normalizeLineEndings,
+  restoreLineEndings,
+} from './text.ts';
 
 const previewBytes = 64 * 1024; // longer values are truncated, because browsers lay out long texts slowly
 
@@ -68,7 +94,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
     return () => removeEventListener('beforeunload', warnOnUnload);
   }, [dirty]);
 
-  const edit = async () => {
+  const startEditing = async () => {
     if (!draft) setDraft(newDraft(now));
     setMasked(false);
     setEditing(true);
@@ -76,7 +102,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
   useEffect(() => {
     if (!loaded || keyToEdit.value !== name) return;
     keyToEdit.value = '';
-    void runOperation({ action: 'edit', label: 'Edit', disabledReason, run: edit });
+    void runOperation({ action: 'edit', label: 'Edit', disabledReason, run: startEditing });
   }, [loaded, keyToEdit.value]);
   const page = useRef<HTMLElement>(null);
   useEffect(() => {
@@ -87,7 +113,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
     setMerging(false);
     if (!dirty) setDraft(undefined);
   };
-  const discard = () => {
+  const discardDraft = () => {
     if (current && current.text) storeDiscardedText(dc, name, current.text);
     setDraft(undefined);
     setEditing(false);
@@ -124,7 +150,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
     setDraft({ ...newDraft(now), text });
     if (what === 'merged') showToast('Merged. Look at the text, then save it');
   };
-  const upload = async () => {
+  const uploadFile = async () => {
     const file = await pickFile();
     if (!file) return;
     const bytes = new Uint8Array(await file.arrayBuffer());
@@ -136,7 +162,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
   };
 
   const session = useSession(row?.Session);
-  const unlock = async () => {
+  const breakLock = async () => {
     const s = session!;
     const deletes = s.Behavior === 'delete' ? 'its locked keys are deleted' : 'its other locks are released, too';
     const title = `Break the lock of ${escapeInvisible(name)}?`;
@@ -149,11 +175,11 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
   const disabledReason = denied || hidden ? 'you may not read this key' : binary ? 'the value is not text' : '';
   const operations: Operation[] = editing
     ? [{ action: 'save', label: 'Save', permissions: keyWritePermissions(name), disabledReason: saving ? 'it is being saved' : merging ? 'choose a version first' : '', run: saveDraft }]
-    : [{ action: 'edit', label: row || !loaded ? 'Edit' : 'Create', permissions: keyWritePermissions(name), disabledReason, run: edit }];
+    : [{ action: 'edit', label: row || !loaded ? 'Edit' : 'Create', permissions: keyWritePermissions(name), disabledReason, run: startEditing }];
   const extraOperations: Operation[] = !row || editing ? [] : [
     { action: 'copy', label: 'Copy', disabledReason, run: () => copyToClipboard(now.text ?? '') },
     ...(name.endsWith('/') ? [{ action: 'delete', label: 'Delete', permissions: keyWritePermissions(name), run: () => deletePrefixValue(name) } as Operation] : keyOperations([name])),
-    ...(session ? [{ action: 'unlock', label: 'Break lock…', permissions: [{ resource: 'session', name: session.Node, access: 'write' }], run: unlock } as Operation] : []),
+    ...(session ? [{ action: 'unlock', label: 'Break lock…', permissions: [{ resource: 'session', name: session.Node, access: 'write' }], run: breakLock } as Operation] : []),
   ];
   useOperations(active ? [...operations, ...extraOperations, { action: 'copy-command', label: 'Copy command', run: () => copyGetCommand(name) }] : editing ? operations : []);
   useShortcuts(action => {
@@ -170,13 +196,13 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
         <h1>{escapeInvisible(baseName(name))}</h1>
         <OperationButtons operations={[...operations, ...extraOperations]} />
         {editing && <button type="button" onClick={closeEditor}>{dirty ? 'Close editor' : 'Close'}<kbd>esc</kbd></button>}
-        {editing && dirty && <button type="button" onClick={discard}>Discard</button>}
+        {editing && dirty && <button type="button" onClick={discardDraft}>Discard</button>}
       </header>
       <LoadNotice source={live} emptyText={editing ? undefined : `There is no key ${escapeInvisible(name)}.`} />
       {row && <KeyProperties row={row} value={value!} session={session} />}
       {!editing && dirty && (
         <p class="notice" role="status">
-          You have an unsaved text from <TimeAgo at={current!.at} />. <button type="button" onClick={() => void edit()}>Continue</button> <button type="button" onClick={discard}>Discard</button>
+          You have an unsaved text from <TimeAgo at={current!.at} />. <button type="button" onClick={() => void startEditing()}>Continue</button> <button type="button" onClick={discardDraft}>Discard</button>
         </p>
       )}
       {editing && conflict && !merging && (
@@ -191,7 +217,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
           <p class="notice" role="alert">
             {now.exists ? 'The key now has a value that is not text.' : 'The key no longer exists.'}{' '}
             <button type="button" onClick={() => resolveConflict(current.text, 'mine')}>{now.exists ? 'Use mine' : 'Create it again'}</button>{' '}
-            <button type="button" onClick={discard}>Discard mine</button>
+            <button type="button" onClick={discardDraft}>Discard mine</button>
           </p>
         ) : (
           <AwaitNewValue retrySave={saveDraft} stopWaiting={() => setMerging(false)} name={name} index={current.index} />
@@ -207,12 +233,12 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
       {(binary || (editing && current?.base === null && current.text === '')) && (
         <p class="buttons">
           {binary && <button type="button" onClick={() => downloadFile(baseName(name), value as Uint8Array<ArrayBuffer>)}>Download</button>}
-          <button type="button" onClick={() => void upload().catch((e: Error) => showToast(e.message, { failed: true }))}>Upload a file…</button>
+          <button type="button" onClick={() => void uploadFile().catch((e: Error) => showToast(e.message, { failed: true }))}>Upload a file…</button>
         </p>
       )}
       {!denied && !merging && <KeyHistory name={name} index={now.index} value={value} masked={masked}
         onRestore={row || !loaded || editing ? undefined : () => void runOperation({ action: 'new', label: 'Restore', permissions: keyWritePermissions(name), run: () => restoreKey(name) })}
-        onEdit={text => (setDraft({ ...(current ?? newDraft(now)), text }), void edit())} />}
+        onEdit={text => (setDraft({ ...(current ?? newDraft(now)), text }), void startEditing())} />}
     </article>
   );
 }

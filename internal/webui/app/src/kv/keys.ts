@@ -40,12 +40,12 @@ const secretWords = /^(password|passwd|passphrase|token|secret|credential|apikey
 
 /** Reports whether a key's name suggests that its value is a secret. */
 export function looksSecret(key: string): boolean {
-  const words = (part: string) =>
+  const splitWords = (part: string) =>
     part
       .replace(/([a-z\d])([A-Z])/g, '$1 $2')
       .toLowerCase()
       .split(/[^a-z\d]+/);
-  return words(key).some(w => secretWords.test(w)) || words(baseName(key)).includes('key');
+  return splitWords(key).some(w => secretWords.test(w)) || splitWords(baseName(key)).includes('key');
 }
 
 /** Formats a size in bytes, KiB or MiB. */

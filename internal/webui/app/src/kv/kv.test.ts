@@ -2,12 +2,32 @@
 import { diffLines, unifiedDiff } from './diff.ts';
 import { newDraft, rebaseDraft, type Draft, type KeyState } from './drafts.ts';
 import { checkSyntax, guessFormat, indentJSON, type Format } from './format.ts';
-import { ancestorPrefixes, baseName, looksSecret, selectionAfterRemoval, parentPrefix } from './keys.ts';
-import { resolveWithSides, equalLines, mergeThreeWay, mergedLines } from './merge.ts';
-import { formatExport, planImport, invertOps, maxTxnBytes, planMove, parseExport, splitIntoTransactions, type KVEntry, type Op } from './plan.ts';
-import { encodeBase64, byteLength, decodeBase64, normalizeLineEndings, encodeText, formatHexDump, describeLineEndings, restoreLineEndings, decodeText } from './text.ts';
+import { ancestorPrefixes, baseName, looksSecret, parentPrefix, selectionAfterRemoval } from './keys.ts';
+import { equalLines, mergedLines, mergeThreeWay, resolveWithSides } from './merge.ts';
+import {
+  formatExport,
+  invertOps,
+  maxTxnBytes,
+  parseExport,
+  planImport,
+  planMove,
+  splitIntoTransactions,
+  type KVEntry,
+  type Op,
+} from './plan.ts';
+import {
+  byteLength,
+  decodeBase64,
+  decodeText,
+  describeLineEndings,
+  encodeBase64,
+  encodeText,
+  formatHexDump,
+  normalizeLineEndings,
+  restoreLineEndings,
+} from './text.ts';
 import { parseJSON, stringifyJSON } from '../api/json.ts';
-import { seededRandom, assertEqual as equalJSON, test } from '../testing.ts';
+import { assertEqual as equalJSON, seededRandom, test } from '../testing.ts';
 import type { Uint } from '../api/types.ts';
 
 /** Compares a result and shows the input on failure. */

@@ -2,19 +2,39 @@
 import { signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import { del, encodePath } from '../api/http.ts';
-import { missingRuleSignal, fetchMissingRule, type Permission } from '../api/permissions.ts';
-import { runOperation as act, type Operation } from '../ui/operations.tsx';
+import { fetchMissingRule, missingRuleSignal, type Permission } from '../api/permissions.ts';
+import { runOperation, type Operation } from '../ui/operations.tsx';
 import { confirmDialog, showDialog, type ConfirmOptions } from '../ui/dialog.tsx';
-import { navigate, screenURL, route, withQuery } from '../ui/router.ts';
+import { navigate, route, screenURL, withQuery } from '../ui/router.ts';
 import { copyToClipboard, showToast } from '../ui/toast.tsx';
-import { TimeAgo, shellQuote, formatPositionalArgs, escapeInvisible } from '../ui/display.tsx';
+import { escapeInvisible, formatPositionalArgs, shellQuote, TimeAgo } from '../ui/display.tsx';
 import { CopyableCommand } from '../ui/commandline.tsx';
 import { unifiedDiff } from './diff.ts';
 import { storeDraft } from './drafts.ts';
-import { summarizeKeys, looksSecret, validateKeyName, parentPrefix, pluralize, formatBytes } from './keys.ts';
-import { planDelete, formatExport, planImport, invertOps, maxTxnOps, validateMove, planMove, parseExport, type KVEntry, type Op, type Plan } from './plan.ts';
-import { readPrefix, fetchDeletedKeys, listKeyNames, readKeys, fetchVersions, applyOps, type Deletion } from './store.ts';
-import { decodeBase64, normalizeLineEndings, decodeText } from './text.ts';
+import { formatBytes, looksSecret, parentPrefix, pluralize, summarizeKeys, validateKeyName } from './keys.ts';
+import {
+  formatExport,
+  invertOps,
+  maxTxnOps,
+  parseExport,
+  planDelete,
+  planImport,
+  planMove,
+  validateMove,
+  type KVEntry,
+  type Op,
+  type Plan,
+} from './plan.ts';
+import {
+  applyOps,
+  fetchDeletedKeys,
+  fetchVersions,
+  listKeyNames,
+  readKeys,
+  readPrefix,
+  type Deletion,
+} from './store.ts';
+import { decodeBase64, decodeText, normalizeLineEndings } from './text.ts';
 
 /** For more keys ctl kv is better, because it shows progress. */
 const maxKeysPerOperation = 5000;
@@ -186,7 +206,7 @@ function DeletedKeys({ deletions, close }: { deletions: Deletion[]; close(): voi
           <li key={d.Key}>
             <a href={keyURL(d.Key)} onClick={close}>{escapeInvisible(d.Key)}</a> <span class="faint">{d.Time ? <TimeAgo at={Date.parse(d.Time)} /> : `index ${d.ModifyIndex}`}</span>
             {restored.includes(d.Key) ? <span>restored</span> : (
-              <button type="button" onClick={() => void act({ action: 'new', label: 'Restore', permissions: keyWritePermissions(d.Key), run: async () => (await restoreKey(d.Key), setRestored(b => [...b, d.Key])) })}>Restore</button>
+              <button type="button" onClick={() => void runOperation({ action: 'new', label: 'Restore', permissions: keyWritePermissions(d.Key), run: async () => (await restoreKey(d.Key), setRestored(b => [...b, d.Key])) })}>Restore</button>
             )}
           </li>
         ))}
@@ -287,8 +307,8 @@ export function ValueDiff({ before, after, masked }: { before?: Uint8Array; afte
   const a = decodeText(before ?? none), b = decodeText(after ?? none);
   if (masked) return <p class="faint">The values are covered, because they look like secrets.</p>;
   if (a === null || b === null) return <p class="faint">{formatBytes(before?.length ?? 0)} → {formatBytes(after?.length ?? 0)}, not text</p>;
-  const split = (s: string) => (s === '' ? [] : normalizeLineEndings(s).split('\n'));
-  const lines = unifiedDiff(split(a), split(b));
+  const splitLines = (s: string) => (s === '' ? [] : normalizeLineEndings(s).split('\n'));
+  const lines = unifiedDiff(splitLines(a), splitLines(b));
   if (lines.length === 0) return <p class="faint">the same text</p>;
   return (
     <pre class="diff" tabIndex={0} aria-label="Difference">

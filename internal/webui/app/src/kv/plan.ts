@@ -2,7 +2,7 @@
 import { parseJSON } from '../api/json.ts';
 import type { Uint } from '../api/types.ts';
 import { checkSyntax } from './format.ts';
-import { encodeBase64, decodeBase64 } from './text.ts';
+import { decodeBase64, encodeBase64 } from './text.ts';
 
 /** A key as it was read. */
 export interface KVEntry {
@@ -133,12 +133,12 @@ export function planDelete(entries: readonly KVEntry[]): Plan {
  */
 export function invertOps(groups: readonly Op[][], before: readonly KVEntry[], after: ReadonlyMap<string, Uint>): Op[][] {
   const previous = new Map(before.map(e => [e.key, e]));
-  const undo = (o: Op): Op => {
+  const invertOp = (o: Op): Op => {
     const old = previous.get(o.key);
     const index = o.verb === 'cas' ? after.get(o.key)! : 0;
     return old ? { verb: 'cas', key: o.key, value: old.value, flags: old.flags, index } : { verb: 'delete-cas', key: o.key, index };
   };
-  return groups.map(g => g.map(undo).reverse()).reverse();
+  return groups.map(g => g.map(invertOp).reverse()).reverse();
 }
 
 /** A key in a `ctl kv export` file, which has Consul's format. */

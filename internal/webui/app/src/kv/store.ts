@@ -1,8 +1,8 @@
 // The KV API client: reads of whole subtrees, and check-and-set writes.
-import { APIError, get, encodePath, put, sendRequest } from '../api/http.ts';
+import { APIError, encodePath, get, put, sendRequest } from '../api/http.ts';
 import { agentNow } from '../api/store.ts';
 import type { KeyRow, Uint } from '../api/types.ts';
-import { maxTxnBytes, encodeTransaction, splitIntoTransactions, type KVEntry, type Op } from './plan.ts';
+import { encodeTransaction, maxTxnBytes, splitIntoTransactions, type KVEntry, type Op } from './plan.ts';
 import { decodeBase64 } from './text.ts';
 
 /** A key as the agent returns it. */

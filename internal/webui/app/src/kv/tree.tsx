@@ -6,7 +6,7 @@ import { token } from '../api/session.ts';
 import { watchTopic } from '../api/store.ts';
 import type { LevelRow } from '../api/types.ts';
 import { ancestorPrefixes, baseName, looksSecret } from './keys.ts';
-import { readPrefix, listKeyNames } from './store.ts';
+import { listKeyNames, readPrefix } from './store.ts';
 import { decodeText } from './text.ts';
 
 /** A row of the tree. */
@@ -37,18 +37,18 @@ const expandedByDC = new Map<string, { at?: string; branches: string[] }>();
 /** Returns the expanded branches, and a function that expands or collapses one. A new `at` expands its ancestors. */
 export function useExpandedBranches(dc: string, at: string): [string[], (prefix: string, open: boolean) => void] {
   const [, rerender] = useState(0);
-  const set = (branches: string[]) => void expandedByDC.set(dc, { at, branches: branches.slice(-maxOpenLevels) });
+  const setBranches = (branches: string[]) => void expandedByDC.set(dc, { at, branches: branches.slice(-maxOpenLevels) });
   const before = expandedByDC.get(dc) ?? { branches: [] };
   if (before.at !== at) {
     const wanted = at.endsWith('/') ? [...ancestorPrefixes(at), at] : ancestorPrefixes(at);
-    set([...before.branches.filter(p => !wanted.includes(p)), ...wanted]);
+    setBranches([...before.branches.filter(p => !wanted.includes(p)), ...wanted]);
   }
   const { branches } = expandedByDC.get(dc)!;
   return [
     branches,
     (prefix, open) => {
       const others = branches.filter(p => (open ? p !== prefix : !p.startsWith(prefix)));
-      set(open ? [...others, prefix] : others);
+      setBranches(open ? [...others, prefix] : others);
       rerender(n => n + 1);
     },
   ];
@@ -65,7 +65,7 @@ export function useKeyTree(dc: string, open: string[], at: string): LiveRows<Tre
     const watches = new Map(levels.map(p => [p, watchTopic(`level:${p}`, dc, secret)]));
     const known = new Map<string, TreeNode>();
     /** Reuse the object for an unchanged row, so that it is not rendered again. */
-    const node = (n: TreeNode): TreeNode => {
+    const internNode = (n: TreeNode): TreeNode => {
       const old = known.get(n.key);
       if (old && old.open === n.open && old.branch === n.branch && old.note === n.note && old.current === n.current) return old;
       known.set(n.key, n);
@@ -77,11 +77,11 @@ export function useKeyTree(dc: string, open: string[], at: string): LiveRows<Tre
         const depth = ancestorPrefixes(`${prefix}x`).length;
         for (const row of f.rows.value.values() as Iterable<LevelRow>) {
           const key = row.Key;
-          out.set(key, node({ key, label: baseName(key), depth, branch: !!row.Dir, open: watches.has(key), current: key === shown.value }));
+          out.set(key, internNode({ key, label: baseName(key), depth, branch: !!row.Dir, open: watches.has(key), current: key === shown.value }));
         }
         const state: LoadState = f.state.value;
         const note = state.kind === 'refused' ? `not permitted: key:list on ${JSON.stringify(prefix)}` : '';
-        if (note && prefix !== '') out.set(`${prefix}\u0000`, node({ key: `${prefix}\u0000`, label: '', depth, branch: false, open: false, note }));
+        if (note && prefix !== '') out.set(`${prefix}\u0000`, internNode({ key: `${prefix}\u0000`, label: '', depth, branch: false, open: false, note }));
       }
       return out;
     });
@@ -96,23 +96,23 @@ export function useKeyTree(dc: string, open: string[], at: string): LiveRows<Tre
 
 /** Returns all keys under a prefix, optionally with their values. It fetches them again when `version` changes. */
 export function useKeySearch(prefix: string, active: boolean, values: boolean, version: unknown): LiveRows<TreeNode> | undefined {
-  const [found, set] = useState<{ id: string; rows: ReadonlyMap<string, TreeNode>; state: LoadState }>();
+  const [found, setState] = useState<{ id: string; rows: ReadonlyMap<string, TreeNode>; state: LoadState }>();
   const id = JSON.stringify([prefix, values]);
   useEffect(() => {
-    if (!active) return set(undefined);
+    if (!active) return setState(undefined);
     const stop = new AbortController();
-    const node = (key: string, value?: string): [string, TreeNode] => [key, { key, label: key.slice(prefix.length), depth: 0, branch: false, open: false, value }];
-    const read = async () => {
+    const toEntry = (key: string, value?: string): [string, TreeNode] => [key, { key, label: key.slice(prefix.length), depth: 0, branch: false, open: false, value }];
+    const fetchRows = async () => {
       try {
         const rows = values
-          ? (await readPrefix(prefix, stop.signal)).map(e => node(e.key, looksSecret(e.key) ? '' : (decodeText(e.value) ?? '')))
-          : (await listKeyNames(prefix, stop.signal)).map(key => node(key));
-        set({ id, rows: new Map(rows), state: { kind: 'live' } });
+          ? (await readPrefix(prefix, stop.signal)).map(e => toEntry(e.key, looksSecret(e.key) ? '' : (decodeText(e.value) ?? '')))
+          : (await listKeyNames(prefix, stop.signal)).map(key => toEntry(key));
+        setState({ id, rows: new Map(rows), state: { kind: 'live' } });
       } catch (e) {
-        if (!stop.signal.aborted) set({ id, rows: new Map(), state: { kind: 'refused', text: (e as Error).message } });
+        if (!stop.signal.aborted) setState({ id, rows: new Map(), state: { kind: 'refused', text: (e as Error).message } });
       }
     };
-    const timer = setTimeout(read, found?.id === id ? 500 : 0); // debounce: changes often come in bursts
+    const timer = setTimeout(fetchRows, found?.id === id ? 500 : 0); // debounce: changes often come in bursts
     return () => (clearTimeout(timer), stop.abort());
   }, [active, id, version]);
   return useMemo(() => {

@@ -1,10 +1,10 @@
 // The datacenter list, with RTT, leader and failures. A row opens its datacenter.
 import { useQuery } from '../api/live.ts';
 import { datacenterProblem, type Datacenter } from '../cluster/datacenters.ts';
-import { pluralize, formatLatency } from '../cluster/text.ts';
-import { screenURLInDC, localDC, route } from '../ui/router.ts';
+import { formatLatency, pluralize } from '../cluster/text.ts';
+import { localDC, route, screenURLInDC } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { healthSeverity, escapeInvisible, HealthBadge } from '../ui/display.tsx';
+import { escapeInvisible, HealthBadge, healthSeverity } from '../ui/display.tsx';
 
 const formatReplicationCount = (d: Datacenter): string => (d.Copies.length === 0 ? '' : pluralize(d.Copies.length, 'copy').replace('copys', 'copies'));
 

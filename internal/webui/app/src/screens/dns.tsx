@@ -1,12 +1,21 @@
 // The DNS screen, which queries the agent's DNS server and explains empty responses.
 import { useEffect, useState } from 'preact/hooks';
-import { get, encodePath } from '../api/http.ts';
+import { encodePath, get } from '../api/http.ts';
 import type { Instance } from '../api/types.ts';
-import { checkPermissions, aclsEnabled, policyRuleFor, type Permission } from '../api/permissions.ts';
-import { partitionRecords, digCommand, explainEmptyResponse, parseDNSName, type DNSResponse, type CatalogInfo, type Explanation, type ParsedName } from '../cluster/dns.ts';
-import { pluralize, formatLatency } from '../cluster/text.ts';
+import { aclsEnabled, checkPermissions, policyRuleFor, type Permission } from '../api/permissions.ts';
+import {
+  digCommand,
+  explainEmptyResponse,
+  parseDNSName,
+  partitionRecords,
+  type CatalogInfo,
+  type DNSResponse,
+  type Explanation,
+  type ParsedName,
+} from '../cluster/dns.ts';
+import { formatLatency, pluralize } from '../cluster/text.ts';
 import { queryParam, setQueryParams } from '../ui/router.ts';
-import { PropertyList, escapeInvisible } from '../ui/display.tsx';
+import { escapeInvisible, PropertyList } from '../ui/display.tsx';
 import { CopyableCommand } from '../ui/commandline.tsx';
 
 const recordTypes = ['A', 'AAAA', 'SRV', 'TXT', 'ANY', 'CNAME', 'NS', 'PTR', 'SOA'];
@@ -26,11 +35,11 @@ async function queryDNS(name: string, type: string, signal: AbortSignal): Promis
 /** Fetches the catalog data that explains an empty response, as far as the token can read it. */
 async function fetchCatalogInfo(s: ParsedName, signal: AbortSignal): Promise<CatalogInfo> {
   if (s.kind !== 'service' && s.kind !== 'node') return {};
-  const read = <T,>(path: string, dc: string) => get<T>(path, { dc, signal }).catch(() => undefined);
-  const datacenters = s.dc ? await read<string[]>('catalog/datacenters', '') : undefined;
+  const tryGet = <T,>(path: string, dc: string) => get<T>(path, { dc, signal }).catch(() => undefined);
+  const datacenters = s.dc ? await tryGet<string[]>('catalog/datacenters', '') : undefined;
   if (datacenters && !datacenters.includes(s.dc)) return { datacenters };
-  const instances = s.kind === 'service' ? await read<Instance[]>(encodePath`health/service/${s.name}`, s.dc) : undefined;
-  const node = s.kind === 'node' ? !!(await read<{ Node: unknown } | null>(encodePath`catalog/node/${s.name}`, s.dc))?.Node : undefined;
+  const instances = s.kind === 'service' ? await tryGet<Instance[]>(encodePath`health/service/${s.name}`, s.dc) : undefined;
+  const node = s.kind === 'node' ? !!(await tryGet<{ Node: unknown } | null>(encodePath`catalog/node/${s.name}`, s.dc))?.Node : undefined;
   if (!aclsEnabled.value || node || instances?.length) return { datacenters, instances, node };
   const permissions: Permission[] = [{ resource: 'node', name: s.kind === 'node' ? s.name : '', access: 'read' }];
   if (s.kind === 'service') permissions.unshift({ resource: 'service', name: s.name, access: 'read' });

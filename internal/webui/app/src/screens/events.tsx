@@ -9,7 +9,7 @@ import { entryFromLogLine, formatEntryTime, type TimelineEntry } from '../cluste
 import type { Operation } from '../ui/operations.tsx';
 import { shortcutFor, useShortcuts } from '../ui/shortcuts.ts';
 import { LoadNotice } from '../ui/notice.tsx';
-import { screenURL, queryParam, setQueryParams } from '../ui/router.ts';
+import { queryParam, screenURL, setQueryParams } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { HealthText } from '../ui/display.tsx';
 import { copyToClipboard } from '../ui/toast.tsx';
@@ -45,7 +45,7 @@ export default function Events() {
   }), []);
   const togglePause = () => void (frozen.value = frozen.value ? undefined : shown.rows.value);
   const known = useMemo(() => new Map<string, TimelineEntry>(), [level]);
-  const add = (lines: ReadonlyMap<string, string>) => {
+  const onLogLines = (lines: ReadonlyMap<string, string>) => {
     for (const key of known.keys()) if (!lines.has(key)) known.delete(key);
     for (const [key, line] of lines) if (!known.has(key)) known.set(key, entryFromLogLine(line, `log ${level} ${key}`, agentNow()));
     log.value = [...known.values()];
@@ -57,7 +57,7 @@ export default function Events() {
   });
   return (
     <>
-      {level && <LogWatcher level={level} onLines={add} key={level} />}
+      {level && <LogWatcher level={level} onLines={onLogLines} key={level} />}
       <Table label="events" source={shown} columns={columns} sort="Time" isProblem={e => e.health === 'critical' || e.health === 'warning'} operations={eventOperations}
         href={e => (e.to ? screenURL(...e.to) : '')} emptyText={`No changes in the last ${historyPeriod.replace('h', ' hours')}.`}
         toolbar={<>

@@ -6,7 +6,15 @@ import { formatMetadata } from '../cluster/text.ts';
 import { OperationButtons, useOperations } from '../ui/operations.tsx';
 import { LoadNotice } from '../ui/notice.tsx';
 import { screenURL } from '../ui/router.ts';
-import { healthSeverity, PropertyList, checkHealth, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/display.tsx';
+import {
+  checkHealth,
+  escapeInvisible,
+  HealthBadge,
+  healthSeverity,
+  PropertyList,
+  Tags,
+  worstHealth,
+} from '../ui/display.tsx';
 
 export default function Instance({ args: [name = '', node = '', id = ''] }: { args: string[] }) {
   const instances = useTopic(`service:${name}`), all = [...instances.rows.value.values()];

@@ -1,9 +1,19 @@
 // The KV screen: the tree on the left, the open key on the right.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { keyOperations, copyGetCommand, createKey, keyURL, prefixValueURL, importKeys, showDeletedKeys, keyToEdit, keyWritePermissions } from '../kv/operations.tsx';
+import {
+  copyGetCommand,
+  createKey,
+  importKeys,
+  keyOperations,
+  keyToEdit,
+  keyURL,
+  keyWritePermissions,
+  prefixValueURL,
+  showDeletedKeys,
+} from '../kv/operations.tsx';
 import { keysWithDrafts } from '../kv/drafts.ts';
 import { KeyPage } from '../kv/key.tsx';
-import { ancestorPrefixes, baseName, selectionAfterRemoval, parentPrefix } from '../kv/keys.ts';
+import { ancestorPrefixes, baseName, parentPrefix, selectionAfterRemoval } from '../kv/keys.ts';
 import { treeSortKey, useExpandedBranches, useKeySearch, useKeyTree, type TreeNode } from '../kv/tree.tsx';
 import { useTopic } from '../api/live.ts';
 import { token } from '../api/session.ts';

@@ -1,5 +1,5 @@
 // The members of the gossip pools, with their role in Raft.
-import { put, encodePath } from '../api/http.ts';
+import { encodePath, put } from '../api/http.ts';
 import { useTopic } from '../api/live.ts';
 import { agentName } from '../api/store.ts';
 import { useDerivedRows } from '../cluster/derived.ts';
@@ -8,7 +8,7 @@ import { MemberStatusBadge, toPoolMember, type PoolMember } from '../cluster/mem
 import { formatMetadata } from '../cluster/text.ts';
 import { OperationButtons, useOperations, type Operation } from '../ui/operations.tsx';
 import { confirmDialog } from '../ui/dialog.tsx';
-import { screenURL, screenURLInDC, route } from '../ui/router.ts';
+import { route, screenURL, screenURLInDC } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { showToast } from '../ui/toast.tsx';
 import { formatPositionalArgs } from '../ui/display.tsx';

@@ -7,12 +7,20 @@ import { useRTTs } from '../cluster/rtt.ts';
 import { nodeOperations } from '../cluster/maintenance.ts';
 import { MemberStatusBadge, toPoolMember } from '../cluster/members.tsx';
 import { checkReason } from '../cluster/reason.ts';
-import { formatMetadata, pluralize, formatLatency } from '../cluster/text.ts';
+import { formatLatency, formatMetadata, pluralize } from '../cluster/text.ts';
 import { OperationButtons, useOperations } from '../ui/operations.tsx';
 import { LoadNotice } from '../ui/notice.tsx';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { healthSeverity, PropertyList, checkHealth, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/display.tsx';
+import {
+  checkHealth,
+  escapeInvisible,
+  HealthBadge,
+  healthSeverity,
+  PropertyList,
+  Tags,
+  worstHealth,
+} from '../ui/display.tsx';
 
 /** A service of the node with its checks. */
 interface Instance extends Service {

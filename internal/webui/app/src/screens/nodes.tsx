@@ -7,10 +7,10 @@ import { useDerivedRows } from '../cluster/derived.ts';
 import { useRTTs } from '../cluster/rtt.ts';
 import { nodeOperations } from '../cluster/maintenance.ts';
 import { checkReason, summarizeOutput } from '../cluster/reason.ts';
-import { formatMetadata, pluralize, formatLatency } from '../cluster/text.ts';
-import { screenURL, queryParam } from '../ui/router.ts';
+import { formatLatency, formatMetadata, pluralize } from '../cluster/text.ts';
+import { queryParam, screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, worstHealth } from '../ui/display.tsx';
+import { checkHealth, escapeInvisible, HealthBadge, healthSeverity, worstHealth } from '../ui/display.tsx';
 
 /** Renders text that changes independently of its row. */
 const SignalText = ({ text }: { text: ReadonlySignal<string> }) => <span title={text.value}>{escapeInvisible(text.value)}</span>;

@@ -13,7 +13,7 @@ import { findProblems, type Problem } from '../cluster/problems.ts';
 import { ServersVerdict, verdict } from '../cluster/verdict.tsx';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { PropertyList, checkHealth, escapeInvisible, HealthText, healthIsStale, HealthBadge } from '../ui/display.tsx';
+import { checkHealth, escapeInvisible, HealthBadge, healthIsStale, HealthText, PropertyList } from '../ui/display.tsx';
 import { CopyableCommand } from '../ui/commandline.tsx';
 
 const maxRecentChanges = 10;

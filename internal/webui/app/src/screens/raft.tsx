@@ -2,15 +2,21 @@
 import { del, post } from '../api/http.ts';
 import { useQuery, useTopic } from '../api/live.ts';
 import { useDerivedRows } from '../cluster/derived.ts';
-import { isServerHealthy, impactOfLosing, mergeServerInfo, type AutopilotServer, type Server } from '../cluster/servers.ts';
-import { parseDurationMs, formatLatency } from '../cluster/text.ts';
+import {
+  impactOfLosing,
+  isServerHealthy,
+  mergeServerInfo,
+  type AutopilotServer,
+  type Server,
+} from '../cluster/servers.ts';
+import { formatLatency, parseDurationMs } from '../cluster/text.ts';
 import { ServersVerdict, verdict } from '../cluster/verdict.tsx';
 import type { Operation } from '../ui/operations.tsx';
 import { confirmDialog } from '../ui/dialog.tsx';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { showToast } from '../ui/toast.tsx';
-import { TimeAgo, shellQuote, PropertyList, escapeInvisible, healthIsStale, HealthBadge } from '../ui/display.tsx';
+import { escapeInvisible, HealthBadge, healthIsStale, PropertyList, shellQuote, TimeAgo } from '../ui/display.tsx';
 
 /** A server with the impact of losing it. */
 interface Row extends Server {

@@ -1,13 +1,13 @@
 // A service's screen: its instances.
 import { useTopic } from '../api/live.ts';
 import type { Instance } from '../api/types.ts';
-import { instanceAddress, instanceOperations, instanceFailureReason, summarizeHealth } from '../cluster/instances.ts';
+import { instanceAddress, instanceFailureReason, instanceOperations, summarizeHealth } from '../cluster/instances.ts';
 import { formatMetadata } from '../cluster/text.ts';
 import { externalDashboardURL } from '../ui/dashboard.ts';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { ServiceTabs } from './servicetabs.tsx';
-import { healthSeverity, escapeInvisible, HealthBadge, Tags, worstHealth } from '../ui/display.tsx';
+import { escapeInvisible, HealthBadge, healthSeverity, Tags, worstHealth } from '../ui/display.tsx';
 
 const columns: Column<Instance>[] = [
   { title: 'Node', text: i => i.Node.Node, width: 'minmax(12ch, 1fr)', fitContent: true },

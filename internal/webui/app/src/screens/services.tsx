@@ -8,7 +8,7 @@ import { foldProxies, isProxyLessHealthy, type MeshService } from '../cluster/pr
 import { checkReason } from '../cluster/reason.ts';
 import { screenURL } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { healthSeverity, checkHealth, escapeInvisible, HealthBadge, Tags } from '../ui/display.tsx';
+import { checkHealth, escapeInvisible, HealthBadge, healthSeverity, Tags } from '../ui/display.tsx';
 
 /** Counts a service's instances by health. The row also counts those in maintenance as critical. */
 const instanceCounts = (s: ServiceRow): [Health, number][] => [
@@ -50,14 +50,14 @@ export default function Services() {
       }
       return by;
     });
-    const reason = (s: MeshService): string => {
-      if (isProxyLessHealthy(s)) return `proxy: ${reason(s.proxy!)}`;
+    const failureReason = (s: MeshService): string => {
+      if (isProxyLessHealthy(s)) return `proxy: ${failureReason(s.proxy!)}`;
       if (s.Critical + s.Warning === 0) return '';
       const c = worstChecks.value.get(s.Name);
       if (c) return checkHealth(c) === 'maintenance' ? `in maintenance: ${checkReason(c)}` : checkReason(c) || c.Status;
       return s.FailingNode ? `node ${s.FailingNode} fails` : s.Maintenance ? `${s.Maintenance} in maintenance` : '';
     };
-    const Reason = ({ service }: { service: ServiceRow }) => <span title={reason(service)}>{escapeInvisible(reason(service))}</span>;
+    const Reason = ({ service }: { service: ServiceRow }) => <span title={failureReason(service)}>{escapeInvisible(failureReason(service))}</span>;
     const all: Column<MeshService>[] = [
       { title: 'Service', text: s => s.Name, width: 'minmax(16ch, 1fr)', fitContent: true },
       {
@@ -65,7 +65,7 @@ export default function Services() {
         cell: s => <HealthBadge health={serviceHealth(s)} />,
       },
       { title: 'Healthy', text: s => `${s.Passing + s.Warning || 'none'} of ${s.Instances}`, sortValue: s => s.Passing + s.Warning, cell: s => <HealthBar service={s} />, width: '18ch' },
-      { title: 'Reason', text: reason, cell: s => <Reason service={s} />, width: 'minmax(24ch, 4fr)' },
+      { title: 'Reason', text: failureReason, cell: s => <Reason service={s} />, width: 'minmax(24ch, 4fr)' },
       { title: 'Tags', text: s => (s.Tags ?? []).join(' '), cell: s => <Tags tags={s.Tags} />, width: 'minmax(8ch, 2fr)' },
       { title: 'Proxies', text: ({ proxy: p }) => (p ? `${p.Passing + p.Warning || 'none'} of ${p.Instances}` : ''), width: '11ch', wideOnly: true },
       { title: 'Kind', text: s => s.Kind || 'typical', width: '20ch', wideOnly: true },

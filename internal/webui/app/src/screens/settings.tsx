@@ -8,7 +8,7 @@ import { setSingleKeyShortcuts, singleKeyShortcuts } from '../ui/shortcuts.ts';
 import { preferences, setPreference } from '../ui/appearance.ts';
 import { localDC } from '../ui/router.ts';
 import { getStorage } from '../ui/storage.ts';
-import { PropertyList, escapeInvisible } from '../ui/display.tsx';
+import { escapeInvisible, PropertyList } from '../ui/display.tsx';
 
 /** Lists everything that this page has stored in the browser: names and sizes, never values. */
 function listStoredItems(): { name: string; size: number; where: string }[] {

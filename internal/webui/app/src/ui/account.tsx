@@ -3,14 +3,14 @@ import { useSignal } from '@preact/signals';
 import { useEffect, useId } from 'preact/hooks';
 import { grantNames } from '../acl/objects.ts';
 import { post, type APIError } from '../api/http.ts';
-import { resolveIdentity, identity, permissiveMode, type Identity } from '../api/identity.ts';
+import { identity, permissiveMode, resolveIdentity, type Identity } from '../api/identity.ts';
 import { isTokenExpired, signIn, signOut, token } from '../api/session.ts';
 import { useOperations } from './operations.tsx';
 import { showDialog } from './dialog.tsx';
-import { screenURL, localDC } from './router.ts';
+import { localDC, screenURL } from './router.ts';
 import { getStorage, setStorageItem } from './storage.ts';
 import { showToast } from './toast.tsx';
-import { TimeAgo, PropertyList, escapeInvisible } from './display.tsx';
+import { escapeInvisible, PropertyList, TimeAgo } from './display.tsx';
 
 /** Prompts for a token. The screen behind the dialog keeps its state, including unsaved input. */
 export const openSignInDialog = (): Promise<boolean | undefined> => showDialog<boolean>('Sign in', close => <SignInForm close={close} />);

@@ -1,6 +1,6 @@
 import { assertEqual, test } from '../testing.ts';
 import { commandForPath } from './command.ts';
-import { shellQuote, formatPositionalArgs, escapeInvisible } from './display.tsx';
+import { escapeInvisible, formatPositionalArgs, shellQuote } from './display.tsx';
 
 test('screens have the command of the dashboard', () => {
   for (const [path, want] of Object.entries({

@@ -1,6 +1,6 @@
 // The ctl command that is equivalent to a screen.
 import { withoutPrototype } from './dictionary.ts';
-import { shellQuote, formatPositionalArgs } from './display.tsx';
+import { formatPositionalArgs, shellQuote } from './display.tsx';
 
 const staticCommands = withoutPrototype({
   overview: 'ctl dash overview --once', members: 'ctl members -detailed', services: 'ctl catalog services -tags', nodes: 'ctl catalog nodes',

@@ -3,7 +3,7 @@ import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { signOutCount } from '../api/session.ts';
-import { selfAndAncestors, focusNearest } from './focus.ts';
+import { focusNearest, selfAndAncestors } from './focus.ts';
 import { escapeInvisible } from './display.tsx';
 import { CopyableCommand } from './commandline.tsx';
 

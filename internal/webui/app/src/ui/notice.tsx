@@ -5,7 +5,7 @@ import { deniedPermissions, parseMissingPermission, policyRuleFor, type Permissi
 import { isTokenExpired } from '../api/session.ts';
 import { openSignInDialog } from './account.tsx';
 import { route } from './router.ts';
-import { TimeAgo, escapeInvisible } from './display.tsx';
+import { escapeInvisible, TimeAgo } from './display.tsx';
 import { copyToClipboard } from './toast.tsx';
 
 /** Describes a lost connection. The agent may be up but have no leader, or be unable to reach another datacenter. */

@@ -4,10 +4,10 @@ import { get } from '../api/http.ts';
 import { watchTopic } from '../api/store.ts';
 import { token } from '../api/session.ts';
 import { menu, screens } from '../screens/index.ts';
-import { disabledReasonFor, availableOperations, runOperation } from './operations.tsx';
+import { availableOperations, disabledReasonFor, runOperation } from './operations.tsx';
 import { showDialog } from './dialog.tsx';
 import { shortcutFor } from './shortcuts.ts';
-import { navigate, screenURL, route } from './router.ts';
+import { navigate, route, screenURL } from './router.ts';
 import { escapeInvisible } from './display.tsx';
 
 interface SearchResult {

@@ -6,7 +6,7 @@ import { agentName, proxyBuffers } from '../api/store.ts';
 import { useOperations } from './operations.tsx';
 import { commandForPath } from './command.ts';
 import { localDC, route } from './router.ts';
-import { TimeAgo, escapeInvisible } from './display.tsx';
+import { escapeInvisible, TimeAgo } from './display.tsx';
 import { copyToClipboard } from './toast.tsx';
 
 /** Renders the status bar, for the app shell. */

@@ -7,7 +7,7 @@ import { deniedPermissions } from '../api/permissions.ts';
 import { OperationButtons, useOperations, type Operation } from './operations.tsx';
 import { formatCSV } from './csv.ts';
 import { compileFilter } from './filter.ts';
-import { showDialog, isDialogOpen } from './dialog.tsx';
+import { isDialogOpen, showDialog } from './dialog.tsx';
 import { shortcutFor, useShortcuts } from './shortcuts.ts';
 import { LoadNotice } from './notice.tsx';
 import { navigate, queryParam, setQueryParams } from './router.ts';
@@ -185,7 +185,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   const [viewport, setViewport] = useState(() => ({ from: 0, to: Math.ceil(innerHeight / 28), height: 28 }));
   useLayoutEffect(() => {
     const scroller = grid.current!.closest('main')!;
-    const measure = () => {
+    const measureViewport = () => {
       const height = parseFloat(getComputedStyle(grid.current!).getPropertyValue('--row')) || 28;
       const top = scroller.getBoundingClientRect().top - body.current!.getBoundingClientRect().top;
       const first = Math.max(0, Math.floor(top / height)), end = Math.ceil((top + scroller.clientHeight) / height);
@@ -193,11 +193,11 @@ export function Table<Row extends object>(p: TableProps<Row>) {
       setViewport(s => (s.from <= first && s.to >= end && s.height === height ? s : { from: Math.max(0, first - 10), to: end + 10, height }));
     };
     // The observer calls measure before the first paint, once the layout is known.
-    const resized = new ResizeObserver(measure);
+    const resized = new ResizeObserver(measureViewport);
     resized.observe(scroller);
     resized.observe(grid.current!);
-    scroller.addEventListener('scroll', measure, { passive: true });
-    return () => (resized.disconnect(), scroller.removeEventListener('scroll', measure));
+    scroller.addEventListener('scroll', measureViewport, { passive: true });
+    return () => (resized.disconnect(), scroller.removeEventListener('scroll', measureViewport));
   }, []);
 
   const moveSelection = (to: number) => {

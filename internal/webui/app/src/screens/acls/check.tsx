@@ -4,11 +4,18 @@ import { useEffect } from 'preact/hooks';
 import { tokenTitle, withoutSecrets, type Token } from '../../acl/objects.ts';
 import { identity } from '../../api/identity.ts';
 import { useQuery } from '../../api/live.ts';
-import { checkPermissions, isNamedResource, formatPermission, policyRuleFor, type Permission, type ACLDecision } from '../../api/permissions.ts';
+import {
+  checkPermissions,
+  formatPermission,
+  isNamedResource,
+  policyRuleFor,
+  type ACLDecision,
+  type Permission,
+} from '../../api/permissions.ts';
 import { token } from '../../api/session.ts';
 import { SelectField, TextField } from '../../ui/form.tsx';
 import { queryParam, setQueryParams } from '../../ui/router.ts';
-import { shellQuote, escapeInvisible } from '../../ui/display.tsx';
+import { escapeInvisible, shellQuote } from '../../ui/display.tsx';
 import { CopyableCommand } from '../../ui/commandline.tsx';
 import { copyToClipboard } from '../../ui/toast.tsx';
 import { resources } from './policies.tsx';

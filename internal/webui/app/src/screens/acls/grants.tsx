@@ -18,7 +18,7 @@ export function GrantsField({ model, roles }: { model: Signal<string>; roles?: b
     ...(roles ? [...allRoles.rows.value.values()].map(r => `role ${r.Name}`) : []),
   ].filter(line => !model.value.split('\n').includes(line));
   const chosen = useSignal('');
-  const add = () => {
+  const addChosenLine = () => {
     model.value = [model.value.trimEnd(), chosen.value].filter(Boolean).join('\n');
     chosen.value = '';
   };
@@ -54,7 +54,7 @@ export function GrantsField({ model, roles }: { model: Signal<string>; roles?: b
             </select>
           </label>
           {/* Not on each selection change: moving through the list with the keyboard would add every line on the way. */}
-          <button type="button" onClick={add}>
+          <button type="button" onClick={addChosenLine}>
             Add
           </button>
         </div>

@@ -1,17 +1,17 @@
 // Auth methods, which exchange other systems' credentials for ACL tokens, and their binding rules.
 import { useSignal } from '@preact/signals';
 import type { AuthMethod, BindingRule } from '../../acl/objects.ts';
-import { del, get, encodePath, put } from '../../api/http.ts';
+import { del, encodePath, get, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
 import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
-import { SelectField, TextField, Form, TextArea } from '../../ui/form.tsx';
+import { Form, SelectField, TextArea, TextField } from '../../ui/form.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { showToast } from '../../ui/toast.tsx';
-import { PropertyList, shellQuote, escapeInvisible } from '../../ui/display.tsx';
-import { assertUnmodified, aclWritePermissions } from './layout.tsx';
+import { escapeInvisible, PropertyList, shellQuote } from '../../ui/display.tsx';
+import { aclWritePermissions, assertUnmodified } from './layout.tsx';
 
 const columns: Column<AuthMethod>[] = [
   { title: 'Auth method', text: m => m.Name, width: 'minmax(16ch, 1fr)' },

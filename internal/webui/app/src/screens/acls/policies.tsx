@@ -1,18 +1,25 @@
 // The policy list and policy operations.
 import { useSignal, type Signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
-import { anonymousAccessorID, managementPolicyID, tokenTitle, type Policy, type Role, type Token } from '../../acl/objects.ts';
-import { del, get, encodePath, put } from '../../api/http.ts';
+import {
+  anonymousAccessorID,
+  managementPolicyID,
+  tokenTitle,
+  type Policy,
+  type Role,
+  type Token,
+} from '../../acl/objects.ts';
+import { del, encodePath, get, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
 import { isNamedResource, policyRuleFor, type Permission } from '../../api/permissions.ts';
 import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
-import { Checkbox, SelectField, TextField, Form, TextArea } from '../../ui/form.tsx';
+import { Checkbox, Form, SelectField, TextArea, TextField } from '../../ui/form.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { showToast } from '../../ui/toast.tsx';
 import { escapeInvisible } from '../../ui/display.tsx';
-import { assertUnmodified, aclWritePermissions } from './layout.tsx';
+import { aclWritePermissions, assertUnmodified } from './layout.tsx';
 
 const columns: Column<Policy>[] = [
   { title: 'Policy', text: p => p.Name, width: 'minmax(20ch, 1fr)' },
@@ -52,7 +59,7 @@ function RuleBuilder({ add, pending }: { add(rule: string): void; pending: Signa
   const isKeyPrefix = resource.value === 'key' && name.value.endsWith('/');
   const rule = policyRuleFor({ resource: resource.value, name: named ? name.value : '', access: access.value as Permission['access'] }, prefix.value);
   useEffect(() => void (pending.value = touched.value ? rule : ''), [rule, touched.value]);
-  const done = () => {
+  const commitRule = () => {
     add(rule);
     name.value = '';
     touched.value = prefix.value = false;
@@ -64,7 +71,7 @@ function RuleBuilder({ add, pending }: { add(rule: string): void; pending: Signa
       {named && <TextField label="Name" model={name} placeholder="all" />}
       {named && name.value !== '' && (isKeyPrefix ? <span>All keys below it</span> : <Checkbox label="All names that begin so" model={prefix} />)}
       <SelectField label="Access" model={access} options={['read', 'write', 'deny']} />
-      <button type="button" onClick={done}>
+      <button type="button" onClick={commitRule}>
         Add
       </button>
       <code>{escapeInvisible(rule)}</code>

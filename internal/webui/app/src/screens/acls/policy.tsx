@@ -7,8 +7,8 @@ import { OperationButtons, useOperations } from '../../ui/operations.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { useObjectName } from '../../ui/screen.ts';
-import { PropertyList, escapeInvisible } from '../../ui/display.tsx';
-import { policyOperations, fetchReferrers } from './policies.tsx';
+import { escapeInvisible, PropertyList } from '../../ui/display.tsx';
+import { fetchReferrers, policyOperations } from './policies.tsx';
 
 export default function PolicyScreen({ args: [id = ''] }: { args: string[] }) {
   const query = useQuery<Policy>(

@@ -6,7 +6,7 @@ import { OperationButtons, useOperations } from '../../ui/operations.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { useObjectName } from '../../ui/screen.ts';
-import { PropertyList, escapeInvisible } from '../../ui/display.tsx';
+import { escapeInvisible, PropertyList } from '../../ui/display.tsx';
 import { UsedBy } from './policy.tsx';
 import { roleOperations } from './roles.tsx';
 

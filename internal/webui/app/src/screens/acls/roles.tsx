@@ -5,12 +5,12 @@ import { del, encodePath, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
 import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
-import { TextField, Form } from '../../ui/form.tsx';
+import { Form, TextField } from '../../ui/form.tsx';
 import { screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { showToast } from '../../ui/toast.tsx';
 import { escapeInvisible } from '../../ui/display.tsx';
-import { assertUnmodified, aclWritePermissions } from './layout.tsx';
+import { aclWritePermissions, assertUnmodified } from './layout.tsx';
 import { GrantsField, parseGrantsOrThrow } from './grants.tsx';
 import { fetchReferrers } from './policies.tsx';
 

@@ -7,9 +7,9 @@ import { OperationButtons, useOperations } from '../../ui/operations.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { screenURL, withQuery } from '../../ui/router.ts';
 import { useObjectName } from '../../ui/screen.ts';
-import { TimeAgo, PropertyList, escapeInvisible } from '../../ui/display.tsx';
+import { escapeInvisible, PropertyList, TimeAgo } from '../../ui/display.tsx';
 import { copyToClipboard } from '../../ui/toast.tsx';
-import { TokenExpiry, tokenOperations, navigateToTokens } from './tokens.tsx';
+import { navigateToTokens, TokenExpiry, tokenOperations } from './tokens.tsx';
 
 interface ExpandedToken extends Token {
   ExpandedPolicies: Policy[] | null;

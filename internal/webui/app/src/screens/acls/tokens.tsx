@@ -1,18 +1,26 @@
 // The token list and token operations.
 import { useSignal } from '@preact/signals';
-import { anonymousAccessorID, expiryState, formatGrants, grantNames, tokenTitle, withoutSecrets, type Token } from '../../acl/objects.ts';
+import {
+  anonymousAccessorID,
+  expiryState,
+  formatGrants,
+  grantNames,
+  tokenTitle,
+  withoutSecrets,
+  type Token,
+} from '../../acl/objects.ts';
 import { del, encodePath, put } from '../../api/http.ts';
 import { identity } from '../../api/identity.ts';
 import { useQuery } from '../../api/live.ts';
 import { agentNow } from '../../api/store.ts';
 import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
-import { Checkbox, TextField, Form } from '../../ui/form.tsx';
+import { Checkbox, Form, TextField } from '../../ui/form.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { copyToClipboard, showToast } from '../../ui/toast.tsx';
-import { TimeAgo, escapeInvisible, formatDuration } from '../../ui/display.tsx';
-import { assertUnmodified, aclWritePermissions } from './layout.tsx';
+import { escapeInvisible, formatDuration, TimeAgo } from '../../ui/display.tsx';
+import { aclWritePermissions, assertUnmodified } from './layout.tsx';
 import { GrantsField, parseGrantsOrThrow } from './grants.tsx';
 
 const isCurrentToken = (t: Token) => identity.value.kind === 'token' && identity.value.token.AccessorID === t.AccessorID;
@@ -117,7 +125,7 @@ function TokenForm({ old, close }: { old?: Token; close: () => void }) {
 export function tokenOperations(tokens: Token[], onDeleted?: () => void): Operation[] {
   const [one] = tokens;
   const several = tokens.length > 1;
-  const remove = async () => {
+  const deleteTokens = async () => {
     const includesCurrent = tokens.some(isCurrentToken);
     const confirmed = await confirmDialog({
       title: several ? `Delete ${tokens.length} tokens?` : `Delete ${escapeInvisible(tokenTitle(one!))}?`,
@@ -134,7 +142,7 @@ export function tokenOperations(tokens: Token[], onDeleted?: () => void): Operat
   const disabledReason = tokens.some(t => t.AccessorID === anonymousAccessorID)
     ? 'the anonymous token has the rights of requests without a token'
     : undefined;
-  const all: Operation[] = [{ action: 'delete', label: 'Delete…', permissions: aclWritePermissions, disabledReason, run: remove }];
+  const all: Operation[] = [{ action: 'delete', label: 'Delete…', permissions: aclWritePermissions, disabledReason, run: deleteTokens }];
   if (several || !one) return all;
   return [
     { action: 'edit', label: 'Change', permissions: aclWritePermissions, run: () => editToken(one) },

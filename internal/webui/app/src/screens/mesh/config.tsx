@@ -2,14 +2,20 @@
 import { useSignal } from '@preact/signals';
 import { del, encodePath, put } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
-import { formatEntry, entryKinds, entryWritePermissions, summarizeEntry, type ConfigEntry } from '../../config/entry.ts';
+import {
+  entryKinds,
+  entryWritePermissions,
+  formatEntry,
+  summarizeEntry,
+  type ConfigEntry,
+} from '../../config/entry.ts';
 import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog, showDialog } from '../../ui/dialog.tsx';
-import { TextField, Form } from '../../ui/form.tsx';
+import { Form, TextField } from '../../ui/form.tsx';
 import { navigate, screenURL } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { showToast } from '../../ui/toast.tsx';
-import { shellQuote, escapeInvisible } from '../../ui/display.tsx';
+import { escapeInvisible, shellQuote } from '../../ui/display.tsx';
 
 const columns: Column<ConfigEntry>[] = [
   { title: 'Kind', text: e => e.Kind, width: '24ch' },

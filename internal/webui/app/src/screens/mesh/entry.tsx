@@ -1,19 +1,27 @@
 // A configuration entry's screen: a document that the servers validate while the user types.
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { type APIError, post, put } from '../../api/http.ts';
+import { post, put, type APIError } from '../../api/http.ts';
 import { useQuery } from '../../api/live.ts';
 import type { Uint } from '../../api/types.ts';
-import { formatEntry, entryKinds, entryWritePermissions, newEntryDocument, assertSameEntry, addLineNumber, type ConfigEntry } from '../../config/entry.ts';
+import {
+  addLineNumber,
+  assertSameEntry,
+  entryKinds,
+  entryWritePermissions,
+  formatEntry,
+  newEntryDocument,
+  type ConfigEntry,
+} from '../../config/entry.ts';
 import { ConflictResolver } from '../../kv/conflict.tsx';
 import { checkSyntax } from '../../kv/format.ts';
 import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { confirmDialog } from '../../ui/dialog.tsx';
 import { CodeEditor } from '../../ui/codeeditor.tsx';
 import { LoadNotice } from '../../ui/notice.tsx';
-import { navigate, addNavigationGuard, screenURL, route } from '../../ui/router.ts';
+import { addNavigationGuard, navigate, route, screenURL } from '../../ui/router.ts';
 import { getStorage, setStorageItem } from '../../ui/storage.ts';
 import { showToast } from '../../ui/toast.tsx';
-import { PropertyList, escapeInvisible } from '../../ui/display.tsx';
+import { escapeInvisible, PropertyList } from '../../ui/display.tsx';
 import { deleteEntry } from './config.tsx';
 
 /** An unsaved document, with the version that it is based on; index 0 is a new entry. */
@@ -80,7 +88,7 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
   const [merging, setMerging] = useState(false);
   const current = entry ? formatEntry(entry) : '';
   const unsaved = !!draft && draft.text !== draft.base;
-  const change = (d: Draft | undefined) => (setDraft(d), storeDraft(storageKey, d));
+  const updateDraft = (d: Draft | undefined) => (setDraft(d), storeDraft(storageKey, d));
   // A new entry opens in the editor immediately.
   useEffect(() => {
     if (loaded && !entry && !draft && entryKinds[kind]) setDraft({ text: newEntryDocument(kind, name), base: '', index: 0 });
@@ -95,29 +103,29 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
   const problem = useEntryValidation(unsaved ? draft.text : undefined, kind, name);
   const changed = !!draft && BigInt(draft.index) !== BigInt(entry?.ModifyIndex ?? 0) && draft.base !== current;
 
-  const save = async () => {
+  const saveEntry = async () => {
     if (!draft || !unsaved) return;
     const error = await validateEntry(draft.text, kind, name);
     if (error) throw new Error(error);
     if (!(await put('config', draft.text, { query: { cas: String(draft.index) } }))) return setMerging(true);
-    change(undefined);
+    updateDraft(undefined);
     showToast('Entry written');
   };
   const edit: Operation = {
     action: 'edit',
     label: 'Edit',
     permissions: entryWritePermissions(kind, name),
-    run: () => change({ text: current, base: current, index: entry!.ModifyIndex }),
+    run: () => updateDraft({ text: current, base: current, index: entry!.ModifyIndex }),
   };
   const close = useRef<HTMLButtonElement>(null);
-  const discard = () => {
-    change(undefined);
+  const discardDraft = () => {
+    updateDraft(undefined);
     setMerging(false);
     if (typed) showToast('Changes discarded', { undo: () => (storeDraft(storageKey, draft), entry ? setDraft(draft) : navigate(screenURL('config', kind, name))) });
     if (!entry) void navigate(screenURL('config'), { force: true });
   };
   const operations: Operation[] = draft
-    ? [{ action: 'save', label: 'Save', permissions: entryWritePermissions(kind, name), disabledReason: merging ? 'choose a version first' : unsaved ? '' : 'nothing has changed', run: save }]
+    ? [{ action: 'save', label: 'Save', permissions: entryWritePermissions(kind, name), disabledReason: merging ? 'choose a version first' : unsaved ? '' : 'nothing has changed', run: saveEntry }]
     : entry && entryKinds[kind]
       ? [edit, { action: 'delete', label: 'Delete…', permissions: entryWritePermissions(kind, name), run: () => deleteEntry(entry, () => void navigate(screenURL('config'))) }]
       : [];
@@ -131,7 +139,7 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
         <span class="buttons">
           <OperationButtons operations={operations} />
           {draft && (
-            <button type="button" ref={close} onClick={discard}>
+            <button type="button" ref={close} onClick={discardDraft}>
               {typed ? 'Discard' : 'Close'}
             </button>
           )}
@@ -162,12 +170,12 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
           base={draft.base}
           theirs={current}
           mine={draft.text}
-          onResolve={text => (change({ text, base: current, index: entry?.ModifyIndex ?? 0 }), setMerging(false))}
+          onResolve={text => (updateDraft({ text, base: current, index: entry?.ModifyIndex ?? 0 }), setMerging(false))}
         />
       ) : draft ? (
         <>
-          <CodeEditor label={`${kind} ${name}`} text={draft.text} onChange={text => change({ ...draft, text })}
-            onEscape={() => (typed ? close.current!.focus() : discard())} />
+          <CodeEditor label={`${kind} ${name}`} text={draft.text} onChange={text => updateDraft({ ...draft, text })}
+            onEscape={() => (typed ? close.current!.focus() : discardDraft())} />
           <p class="problem" role="status">
             {escapeInvisible(problem)}
           </p>

@@ -2,14 +2,14 @@
 import { useSignal, type Signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { useQuery, useTopic } from '../../api/live.ts';
-import { del, get, encodePath, put } from '../../api/http.ts';
+import { del, encodePath, get, put } from '../../api/http.ts';
 import { deniedPermissions, type Permission } from '../../api/permissions.ts';
 import { token } from '../../api/session.ts';
 import {
-  wildcard,
   byPrecedence,
   equalSources,
   findSource,
+  wildcard,
   withSource,
   type Intention,
   type IntentionsEntry,
@@ -17,11 +17,11 @@ import {
 } from '../../mesh/intentions.ts';
 import { OperationButtons, useOperations, type Operation } from '../../ui/operations.tsx';
 import { showDialog } from '../../ui/dialog.tsx';
-import { SelectField, TextField, Form } from '../../ui/form.tsx';
-import { screenURL, queryParam, setQueryParams } from '../../ui/router.ts';
+import { Form, SelectField, TextField } from '../../ui/form.tsx';
+import { queryParam, screenURL, setQueryParams } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
 import { showToast } from '../../ui/toast.tsx';
-import { formatPositionalArgs, escapeInvisible } from '../../ui/display.tsx';
+import { escapeInvisible, formatPositionalArgs } from '../../ui/display.tsx';
 import { CopyableCommand } from '../../ui/commandline.tsx';
 
 const intentionID = (i: Pick<Intention, 'SourceName' | 'SourcePeer' | 'DestinationName'>) =>

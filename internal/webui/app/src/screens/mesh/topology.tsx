@@ -3,11 +3,19 @@ import { useQuery } from '../../api/live.ts';
 import type { LiveRows } from '../../api/rows.ts';
 import { useDerivedRows } from '../../cluster/derived.ts';
 import { wildcard } from '../../mesh/intentions.ts';
-import { edgesBetween, firstFailedStep, type Edge, type Chain, type Proxy, type Target, type Topology } from '../../mesh/topology.ts';
+import {
+  edgesBetween,
+  firstFailedStep,
+  type Chain,
+  type Edge,
+  type Proxy,
+  type Target,
+  type Topology,
+} from '../../mesh/topology.ts';
 import { LoadNotice } from '../../ui/notice.tsx';
 import { screenURL, withQuery } from '../../ui/router.ts';
 import { Table, type Column } from '../../ui/table.tsx';
-import { escapeInvisible, HealthText, HealthBadge } from '../../ui/display.tsx';
+import { escapeInvisible, HealthBadge, HealthText } from '../../ui/display.tsx';
 import { CopyableCommand } from '../../ui/commandline.tsx';
 import { ServiceTabs } from '../servicetabs.tsx';
 import { formatServiceName } from './intentions.tsx';
