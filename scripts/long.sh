@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 runs='
 schedules   go run ./internal/test/chaos/cmd -schedules 100         # operations and faults on real processes, as root on Linux
 locks       go run ./internal/test/chaos/cmd -schedules 1000 -locks 50 -handovers 1000    # the same with many locks, until 1,000 had a new holder
-handovers   go test ./internal/test/chaos/locks -count=1 -timeout=1h -run TestHandovers -v -handovers=200    # ctl lock under partitions, SIGSTOP and kills: no program runs beside its successor
+handovers   go test ./internal/test/chaos/locks -count=1 -timeout=1h -run TestIntegrationHandovers -v -handovers=200    # ctl lock under partitions, SIGSTOP and kills: no program runs beside its successor
 silences    go test ./internal/cluster/consensus -count=1 -timeout=1h -run TestSilentLeader -v -silences=2000    # leaders that become silent, under fake time
 simulation  go run ./internal/test/simulation/cmd -schedules 900    # the same on agents in one process under fake time
 recovery    go run ./internal/test/simulation/cmd -recovery -schedules 500    # restores and rebuilt clusters in two datacenters and a peer, under fake time
@@ -25,14 +25,14 @@ rights      go test ./internal/state/acl/rules -count=1 -timeout=1h -run Model -
 permissions go test ./internal/test/compat/tenants -count=1 -timeout=2h -v -requests=1000000 -seed=0    # mutated requests of one tenant against the objects of another
 intentions  go test ./internal/state/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random rules about calls and requests with hostile paths, compared with a slow model
 keys        go test ./internal/test/e2e/keys -count=20 -timeout=1h -within=1s -v    # ends and versions of keys under faults, on a quiet machine
-patroni     go test ./internal/test/compat/programs -run=TestPatroni -count=1 -timeout=2h -v -failovers=30    # a PostgreSQL cluster that loses its primary 30 times
+patroni     go test ./internal/test/compat/programs -run=TestIntegrationPatroni -count=1 -timeout=2h -v -failovers=30    # a PostgreSQL cluster that loses its primary 30 times
 migrate     go test ./internal/test/e2e/migrate -count=1 -timeout=1h -v -consul=consul    # a running Consul cluster, whose program must be in PATH, moves while clients use it
 containers  go test ./internal/test/e2e/container -count=1 -timeout=30m -v -docker    # the container image with Docker and Docker Compose 2, which must be installed, as root on Linux
 packages    ./scripts/packages.sh                             # deb, rpm and apk in clean root directories, with systemd and OpenRC, as root on Debian
-grpc        go test ./internal/test/compat/programs -run=TestGRPC -count=1 -v -languages    # gRPC programs in Go, Python and JavaScript that call each other without a proxy
+grpc        go test ./internal/test/compat/programs -run=TestIntegrationGRPC -count=1 -v -languages    # gRPC programs in Go, Python and JavaScript that call each other without a proxy
 browser     ./scripts/browser.sh goals                        # speed and memory of the web UI with 5,000 services, on an idle machine
 faults      go test ./internal/test/compat/programs -run=TestProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates replaced
-denial      go test ./internal/test/compat/programs -run=TestMySQLThroughProxies -count=5 -v -denial=1s    # an intention ends a connection to MariaDB within a second, on a quiet machine
+denial      go test ./internal/test/compat/programs -run=TestIntegrationMySQLThroughProxies -count=5 -v -denial=1s    # an intention ends a connection to MariaDB within a second, on a quiet machine
 proxy       go run ./internal/test/bench/proxy -rounds 5            # the built-in proxy beside HAProxy: streams, new connections and memory
 conformance go test ./internal/test/compat/conformance -count=1 -timeout=1h -all    # all tests of the official Go client, some minutes
 '

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"os/exec"
 	"strings"
 	"sync/atomic"
@@ -22,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ctl-sh/ctl/internal/agent/cache"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -415,14 +415,8 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-func TestDig(t *testing.T) {
-	dig, err := exec.LookPath("dig")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("dig is not installed: scripts/test-deps.sh installs it")
-		}
-		t.Skip("dig is not installed")
-	}
+func TestIntegrationDig(t *testing.T) {
+	dig := testenv.RequireProgram(t, "dig")
 	r := startServer(t, newTestCatalog(), nil)
 	host, port, _ := net.SplitHostPort(r.udp)
 	out, err := exec.Command(dig, "@"+host, "-p", port, "+short", "web.service.consul", "SRV").CombinedOutput()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // rules redirects connections to virtual addresses, and from source ports 50000 and up, to a transparent proxy.
@@ -24,20 +25,16 @@ const rules = `table ip test {
 	}
 }`
 
-// TestTransparent re-executes itself in a network namespace and redirects connections there.
-func TestTransparent(t *testing.T) {
+// TestIntegrationTransparent re-executes itself in a network namespace and redirects connections there.
+func TestIntegrationTransparent(t *testing.T) {
 	t.Parallel()
 	const inside = "CTL_TEST_IN_NAMESPACE"
 	if os.Getenv(inside) == "" {
-		if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-			t.Skip("needs root for a network namespace")
-		}
-		if _, err := exec.LookPath("nft"); err != nil && os.Getenv("CI") != "true" {
-			t.Skip("nft is not installed: scripts/test-deps.sh installs it")
-		}
-		cmd := exec.Command("unshare", "--net", os.Args[0], "-test.run=^TestTransparent$", "-test.v")
+		testenv.RequireNamespaces(t)
+		testenv.RequireProgram(t, "nft")
+		cmd := exec.Command("unshare", "--net", os.Args[0], "-test.run=^TestIntegrationTransparent$", "-test.v")
 		cmd.Env = append(os.Environ(), inside+"=1")
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: TestTransparent") {
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: TestIntegrationTransparent") {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		return

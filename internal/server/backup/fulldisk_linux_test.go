@@ -2,21 +2,20 @@ package backup
 
 import (
 	"crypto/rand"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestFullDisk saves a snapshot that does not fit on the disk: the previous one remains, and the next one is saved once
+// TestIntegrationFullDisk saves a snapshot that does not fit on the disk: the previous one remains, and the next one is saved once
 // there is space.
-func TestFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("mounting a disk needs root")
-	}
+func TestIntegrationFullDisk(t *testing.T) {
+	testenv.RequireRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("none", dir, "tmpfs", 0, "size=1m"); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/state/ca"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -58,10 +59,12 @@ func TestIntermediate(t *testing.T) {
 	if !c.NotAfter.Equal(now.Add(1000*time.Hour)) || !c.NotBefore.Equal(now.Add(-24*time.Hour)) || !s.NotAfter().Equal(c.NotAfter) {
 		t.Errorf("the intermediate is valid from %v to %v", c.NotBefore, c.NotAfter)
 	}
-	openssl, err := exec.LookPath("openssl")
-	if err != nil {
-		t.Fatal("openssl is needed: scripts/test-deps.sh installs it")
-	}
+}
+
+func TestIntegrationOpenSSLVerifiesIntermediate(t *testing.T) {
+	openssl := testenv.RequireProgram(t, "openssl")
+	root := mustSigner(t, ca.KeyEC, 256)
+	s := newSecondarySigner(t, root, "dc2")
 	dir := t.TempDir()
 	leaf, _ := mustLeaf(t, s, signer.Request{Identity: web}, 10)
 	file := writeFile(t, dir, "leaf.pem", leaf.PEM)

@@ -17,6 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/state/ca"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -257,12 +258,9 @@ func TestImportRoot(t *testing.T) {
 	}
 }
 
-// TestOpenSSLAgrees parses and verifies the certificates with openssl.
-func TestOpenSSLAgrees(t *testing.T) {
-	openssl, err := exec.LookPath("openssl")
-	if err != nil {
-		t.Fatal("openssl is needed: scripts/test-deps.sh installs it")
-	}
+// TestIntegrationOpenSSLAgrees parses and verifies the certificates with openssl.
+func TestIntegrationOpenSSLAgrees(t *testing.T) {
+	openssl := testenv.RequireProgram(t, "openssl")
 	old, s := mustSigner(t, ca.KeyEC, 256), mustSigner(t, ca.KeyEC, 256)
 	cross, err := old.CrossSign(s.Root, 3, now)
 	if err != nil {

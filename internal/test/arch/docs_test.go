@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"unicode"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // page is one page of the documentation.
@@ -323,17 +325,12 @@ func TestDecisionsAreNumbered(t *testing.T) {
 	}
 }
 
-// TestShellScripts runs shellcheck on every script. Without shellcheck it is skipped, except in CI.
-func TestShellScripts(t *testing.T) {
+// TestIntegrationShellScripts runs shellcheck on every script.
+func TestIntegrationShellScripts(t *testing.T) {
 	t.Parallel()
-	shellcheck, err := exec.LookPath("shellcheck")
-	if err != nil && os.Getenv("CI") == "true" {
-		t.Fatal("shellcheck is not installed: scripts/test-deps.sh installs it")
-	} else if err != nil {
-		t.Skip("shellcheck is not installed: scripts/test-deps.sh installs it")
-	}
+	shellcheck := testenv.RequireProgram(t, "shellcheck")
 	scripts := []string{".ci/run"}
-	err = filepath.WalkDir(filepath.Join(root, "scripts"), func(p string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(root, "scripts"), func(p string, d fs.DirEntry, err error) error {
 		if err == nil && strings.HasSuffix(p, ".sh") {
 			rel, _ := filepath.Rel(root, p) // cannot fail: p is below root
 			scripts = append(scripts, rel)

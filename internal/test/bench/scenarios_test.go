@@ -3,7 +3,6 @@ package bench
 import (
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 func TestWriteTable(t *testing.T) {
@@ -57,20 +57,14 @@ func TestScenariosWork(t *testing.T) {
 	c.runScenarios(ctx, t)
 }
 
-// TestScenariosWorkWithEtcd does the same with the scenarios that compare ctl with etcd.
-func TestScenariosWorkWithEtcd(t *testing.T) {
+// TestIntegrationScenariosWorkWithEtcd does the same with the scenarios that compare ctl with etcd.
+func TestIntegrationScenariosWorkWithEtcd(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c := smallConfig(t)
 	c.Kind = Etcd
-	var err error
-	if c.Binary, err = exec.LookPath("etcd"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip("etcd is missing: make test-deps installs it")
-	}
+	c.Binary = testenv.RequireProgram(t, "etcd")
 	c.runScenarios(ctx, t)
 }
 

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // timeoutFor returns how long to wait for a packet or connection that is expected or not.
@@ -20,10 +20,8 @@ func timeoutFor(expected bool) time.Duration {
 	return 300 * time.Millisecond
 }
 
-func TestIsolationCutsServersNotClients(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("network namespaces take root")
-	}
+func TestIntegrationIsolationCutsServersNotClients(t *testing.T) {
+	testenv.RequireNamespaces(t)
 	fabric, err := NewFabric(2)
 	if err != nil {
 		t.Fatal(err)
@@ -77,10 +75,8 @@ func TestIsolationCutsServersNotClients(t *testing.T) {
 	}
 }
 
-func TestCutIsOneWayAndPerPort(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("network namespaces take root")
-	}
+func TestIntegrationCutIsOneWayAndPerPort(t *testing.T) {
+	testenv.RequireNamespaces(t)
 	fabric, err := NewFabric(2)
 	if err != nil {
 		t.Fatal(err)
@@ -134,9 +130,9 @@ func TestCutIsOneWayAndPerPort(t *testing.T) {
 	}
 }
 
-// TestAddressMoves moves an address to another server. A host that has just connected to the
+// TestIntegrationAddressMoves moves an address to another server. A host that has just connected to the
 // old owner must reach the new one at once, and a link of the address stays cut.
-func TestAddressMoves(t *testing.T) {
+func TestIntegrationAddressMoves(t *testing.T) {
 	fabric := isolatingFabric(t, 3)
 	f := fabric.(*netnsFabric)
 	addr, client := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")

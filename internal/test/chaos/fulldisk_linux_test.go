@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // fillDisk writes to a file until the disk is full.
@@ -36,13 +37,11 @@ func fillDisk(t *testing.T, path string) {
 	}
 }
 
-// TestFullDisk fills the disk of a single server while it starts a new log file. The server must reject writes with
+// TestIntegrationFullDisk fills the disk of a single server while it starts a new log file. The server must reject writes with
 // status 507 and serve reads, also after a restart, and accept writes again without a restart when the disk has free
 // space.
-func TestFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("mounting a disk needs root")
-	}
+func TestIntegrationFullDisk(t *testing.T) {
+	testenv.RequireRoot(t)
 	dir := t.TempDir()
 	binary, err := agentproc.Build(t.Context(), dir, "")
 	if err != nil {

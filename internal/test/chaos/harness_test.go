@@ -123,21 +123,10 @@ func TestConfigValidate(t *testing.T) {
 	}
 }
 
-// runReal runs the real binary, with isolation if the host supports it.
+// runReal runs the real binary.
 func runReal(t *testing.T, change func(*Config)) Report {
 	t.Helper()
-	fabric, err := NewFabric(3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := fabric.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
-	if os.Getenv("CI") == "true" && !fabric.CanIsolate() {
-		t.Fatal("CI=true, and this machine cannot isolate a server: that needs Linux, root and iproute2")
-	}
+	fabric := isolatingFabric(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
@@ -157,8 +146,8 @@ func runReal(t *testing.T, change func(*Config)) Report {
 	return report
 }
 
-// TestServersUnderFaults is a short run of `make chaos`.
-func TestServersUnderFaults(t *testing.T) {
+// TestIntegrationServersUnderFaults is a short run of `make long chaos`.
+func TestIntegrationServersUnderFaults(t *testing.T) {
 	report := runReal(t, func(c *Config) {
 		c.Seed = uint64(time.Now().UnixNano()) % 1_000_000 // printed, so that the faults can be repeated
 		c.Duration = time.Minute

@@ -7,14 +7,15 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 func runPowerCutTest(t *testing.T, tags string, change func(*PowerCutConfig)) (PowerCutReport, error) {
 	t.Helper()
-	if _, err := os.Stat("/dev/loop-control"); (err != nil || os.Geteuid() != 0) && os.Getenv("CI") != "true" {
-		t.Skip("power cuts take root and loop devices")
-	}
+	testenv.RequireRoot(t)
+	_, err := os.Stat("/dev/loop-control")
+	testenv.Require(t, err)
 	dir, err := os.MkdirTemp("/dev/shm", "powercut-") //nolint:usetesting // tmpfs
 	if err != nil {
 		t.Fatal(err)
@@ -37,8 +38,8 @@ func runPowerCutTest(t *testing.T, tags string, change func(*PowerCutConfig)) (P
 	return report, err
 }
 
-// TestPowerCuts is a short run of `go run ./internal/test/chaos/cmd -powercuts 200`.
-func TestPowerCuts(t *testing.T) {
+// TestIntegrationPowerCuts is a short run of `go run ./internal/test/chaos/cmd -powercuts 200`.
+func TestIntegrationPowerCuts(t *testing.T) {
 	report, err := runPowerCutTest(t, "", func(*PowerCutConfig) {})
 	if err != nil {
 		t.Error(err)
@@ -51,9 +52,9 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// TestPowerCutsFindEarlyAcks proves that power cuts find a server that acknowledges a write before fsyncing it. The
+// TestIntegrationPowerCutsFindEarlyAcks proves that power cuts find a server that acknowledges a write before fsyncing it. The
 // servers may also notice the loss themselves; then they do not vote, and the cluster does not serve.
-func TestPowerCutsFindEarlyAcks(t *testing.T) {
+func TestIntegrationPowerCutsFindEarlyAcks(t *testing.T) {
 	report, err := runPowerCutTest(t, "failpoint", func(c *PowerCutConfig) {
 		c.Controls, c.Cuts, c.Seed, c.RecoverBound = 0, 6, 1, 20*time.Second
 		c.Env = []string{"CTL_FAILPOINTS=" + failpoint.EarlyAck}

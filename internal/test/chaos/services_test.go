@@ -144,10 +144,10 @@ func (w *changeDetector) stopAndReport(t *testing.T) {
 	t.Logf("%d reads, %d changes of other services and nodes", w.reads, len(w.seen))
 }
 
-// TestServicesTrackAgentHealth kills, restarts and isolates an agent. DNS must stop returning
+// TestIntegrationServicesTrackAgentHealth kills, restarts and isolates an agent. DNS must stop returning
 // its services when gossip reports the failure, and return them again without a new
 // registration, while all other services stay unchanged.
-func TestServicesTrackAgentHealth(t *testing.T) {
+func TestIntegrationServicesTrackAgentHealth(t *testing.T) {
 	t.Parallel() // it mostly waits
 	fabric := isolatingFabric(t, members)
 	dir := t.TempDir()

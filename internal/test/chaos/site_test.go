@@ -1,7 +1,6 @@
 package chaos
 
 import (
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -9,10 +8,11 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestSchedules is a short run of `make long schedules`: the same few schedules every time, with short delays.
-func TestSchedules(t *testing.T) {
+// TestIntegrationSchedules is a short run of `make long schedules`: the same few schedules every time, with short delays.
+func TestIntegrationSchedules(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	binary, err := agentproc.Build(t.Context(), dir, "")
@@ -49,9 +49,10 @@ func playSeed(t *testing.T, seed uint64, c ScheduleConfig, f Fabric) {
 	}
 }
 
-// isolatingFabric returns a fabric that can isolate its n servers, or skips the test.
+// isolatingFabric returns a fabric that can isolate its n servers.
 func isolatingFabric(t *testing.T, n int) Fabric {
 	t.Helper()
+	testenv.RequireNamespaces(t)
 	fabric, err := NewFabric(n)
 	if err != nil {
 		t.Fatal(err)
@@ -61,11 +62,5 @@ func isolatingFabric(t *testing.T, n int) Fabric {
 			t.Error(err)
 		}
 	})
-	const lacks = "isolating servers needs Linux, root and iproute2"
-	if !fabric.CanIsolate() && os.Getenv("CI") != "true" {
-		t.Skip(lacks)
-	} else if !fabric.CanIsolate() {
-		t.Fatal("CI=true, and " + lacks)
-	}
 	return fabric
 }

@@ -13,17 +13,13 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // stallDisk makes every fsync of a process hang until release. Unlike a stopped process, it still uses its network.
 func stallDisk(t *testing.T, pid int) (release func()) {
 	t.Helper()
-	strace, err := exec.LookPath("strace")
-	if err != nil && os.Getenv("CI") != "true" {
-		t.Skip(err)
-	} else if err != nil {
-		t.Fatal(err)
-	}
+	strace := testenv.RequireProgram(t, "strace")
 	const hour = "3600000000" // in microseconds
 	cmd := exec.Command(strace, "-f", "-p", strconv.Itoa(pid), "-o", os.DevNull,
 		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter="+hour)
@@ -49,10 +45,10 @@ func stallDisk(t *testing.T, pid int) (release func()) {
 	return nil
 }
 
-// TestStalledDisk stalls the leader's disk. Another server must become the leader and accept
+// TestIntegrationStalledDisk stalls the leader's disk. Another server must become the leader and accept
 // writes within 20 seconds, which is twice the usual time, and the stalled server must catch
 // up after its disk works again.
-func TestStalledDisk(t *testing.T) {
+func TestIntegrationStalledDisk(t *testing.T) {
 	fabric := loopbackFabric(t)
 	dir := t.TempDir()
 	binary, err := agentproc.Build(t.Context(), dir, "")

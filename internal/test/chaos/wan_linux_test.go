@@ -2,22 +2,21 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// testWAN returns two datacenters with one server each, or skips the test without root.
+// testWAN returns two datacenters with one server each.
 func testWAN(t *testing.T, delay time.Duration) WAN {
 	t.Helper()
+	testenv.RequireNamespaces(t)
 	w, err := NewWAN(2, 1, delay)
-	if errors.Is(err, ErrNoIsolation) && os.Getenv("CI") != "true" {
-		t.Skip(err)
-	} else if err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -28,8 +27,8 @@ func testWAN(t *testing.T, delay time.Duration) WAN {
 	return w
 }
 
-// TestWANDelaysAndCuts sends 1 MiB from one datacenter to the other, cuts one direction, and heals the cut.
-func TestWANDelaysAndCuts(t *testing.T) {
+// TestIntegrationWANDelaysAndCuts sends 1 MiB from one datacenter to the other, cuts one direction, and heals the cut.
+func TestIntegrationWANDelaysAndCuts(t *testing.T) {
 	const delay = 20 * time.Millisecond
 	w := testWAN(t, delay)
 	a, b := w.Site(0).(*netnsFabric), w.Site(1).(*netnsFabric)

@@ -26,6 +26,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // rotateRoot creates a new CA root and returns its ID.
@@ -203,15 +205,75 @@ func (m *mtlsProcess) waitForStats(t *testing.T, stop bool) (c handshakeStats) {
 	return c
 }
 
+func buildMTLSBinary(t *testing.T) string {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), "mutual")
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./mutual").CombinedOutput(); err != nil {
+		t.Fatalf("build: %v\n%s", err, out)
+	}
+	return binary
+}
+
+// TestIntegrationOpenSSL verifies a leaf certificate with openssl and connects with it.
+func TestIntegrationOpenSSL(t *testing.T) {
+	openssl := testenv.RequireProgram(t, "openssl")
+	w := agentsByRole(t)
+	awaitActiveRoot(t, w[0])
+	server, v := w[1], w[2]
+	address := server.proc.Spec.Bind + ":9444"
+	db := startMTLSProcess(t, buildMTLSBinary(t), "-agent", "http://"+server.proc.Spec.HTTPAddr(),
+		"-service", "db", "-accept", "web", "-listen", address)
+	db.expectLine(t, "listening")
+	leaf, _, err := v.api.Agent().ConnectCALeaf("web", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots, err := http.Get("http://" + v.proc.Spec.HTTPAddr() + "/v1/connect/ca/roots?pem=true")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer roots.Body.Close()
+	chain, err := io.ReadAll(roots.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	write := func(name string, data []byte) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	certFile, keyFile, rootFile := write("leaf.pem", []byte(leaf.CertPEM)), write("leaf.key", []byte(leaf.PrivateKeyPEM)), write("roots.pem", chain)
+	for _, c := range []struct {
+		args []string
+		want []string
+	}{
+		{[]string{"x509", "-in", certFile, "-noout", "-serial", "-dates", "-ext", "subjectAltName", "-dateopt", "iso_8601"}, []string{
+			"serial=" + strings.ToUpper(strings.ReplaceAll(leaf.SerialNumber, ":", "")) + "\n", "URI:" + leaf.ServiceURI + "\n",
+			"notAfter=" + leaf.ValidBefore.UTC().Format("2006-01-02 15:04:05Z"), "notBefore=" + leaf.ValidAfter.UTC().Format("2006-01-02 15:04:05Z"),
+		}},
+		{[]string{"verify", "-CAfile", rootFile, "-purpose", "sslclient", certFile}, []string{certFile + ": OK"}},
+		{[]string{"s_client", "-connect", address, "-CAfile", rootFile, "-cert", certFile, "-key", keyFile, "-verify_return_error", "-ign_eof"}, []string{"Verify return code: 0 (ok)", "hello from db"}},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		out, err := exec.CommandContext(ctx, openssl, c.args...).CombinedOutput()
+		cancel()
+		for _, want := range c.want {
+			if err != nil || !strings.Contains(string(out), want) {
+				t.Errorf("openssl %s says (%v)\n%s\nwant %q", c.args[0], err, out, want)
+			}
+		}
+	}
+}
+
 // TestMTLSDuringRootRotation runs one process next to a server and another next to the client agent. They connect to
 // each other continuously while the root is rotated, and every handshake must succeed.
 func TestMTLSDuringRootRotation(t *testing.T) {
 	w := agentsByRole(t)
 	awaitActiveRoot(t, w[0])
-	binary := filepath.Join(t.TempDir(), "mutual")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./mutual").CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
+	binary := buildMTLSBinary(t)
 	server, client := w[1], w[2]
 	address := server.proc.Spec.Bind + ":9443"
 	db := startMTLSProcess(t, binary, "-agent", "http://"+server.proc.Spec.HTTPAddr(), "-service", "db", "-accept", "web", "-listen", address)
@@ -224,7 +286,6 @@ func TestMTLSDuringRootRotation(t *testing.T) {
 		db.expectLine(t, line)
 	}
 	connected(1)
-	verifyWithOpenSSL(t, client, address)
 	for i, config := range []map[string]any{{}, {"PrivateKeyType": "rsa"}, {"PrivateKeyBits": 384}} {
 		rotateRoot(t, w[0], map[string]any{"Provider": "consul", "Config": config, "Rotate": true})
 		key := activeRootKeyID(t, w[0])
@@ -288,53 +349,6 @@ func activeRootKeyID(t *testing.T, v *testAgent) string {
 
 func colonHex(b []byte) string {
 	return strings.ReplaceAll(fmt.Sprintf("% x", b), " ", ":")
-}
-
-// verifyWithOpenSSL verifies a leaf certificate with openssl and connects with it.
-func verifyWithOpenSSL(t *testing.T, v *testAgent, address string) {
-	t.Helper()
-	leaf, _, err := v.api.Agent().ConnectCALeaf("web", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	roots, err := http.Get("http://" + v.proc.Spec.HTTPAddr() + "/v1/connect/ca/roots?pem=true")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer roots.Body.Close()
-	chain, err := io.ReadAll(roots.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	write := func(name string, data []byte) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	certFile, keyFile, rootFile := write("leaf.pem", []byte(leaf.CertPEM)), write("leaf.key", []byte(leaf.PrivateKeyPEM)), write("roots.pem", chain)
-	for _, c := range []struct {
-		args []string
-		want []string
-	}{
-		{[]string{"x509", "-in", certFile, "-noout", "-serial", "-dates", "-ext", "subjectAltName", "-dateopt", "iso_8601"}, []string{
-			"serial=" + strings.ToUpper(strings.ReplaceAll(leaf.SerialNumber, ":", "")) + "\n", "URI:" + leaf.ServiceURI + "\n",
-			"notAfter=" + leaf.ValidBefore.UTC().Format("2006-01-02 15:04:05Z"), "notBefore=" + leaf.ValidAfter.UTC().Format("2006-01-02 15:04:05Z"),
-		}},
-		{[]string{"verify", "-CAfile", rootFile, "-purpose", "sslclient", certFile}, []string{certFile + ": OK"}},
-		{[]string{"s_client", "-connect", address, "-CAfile", rootFile, "-cert", certFile, "-key", keyFile, "-verify_return_error", "-ign_eof"}, []string{"Verify return code: 0 (ok)", "hello from db"}},
-	} {
-		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-		out, err := exec.CommandContext(ctx, "openssl", c.args...).CombinedOutput()
-		cancel()
-		for _, want := range c.want {
-			if err != nil || !strings.Contains(string(out), want) {
-				t.Errorf("openssl %s says (%v)\n%s\nwant %q", c.args[0], err, out, want)
-			}
-		}
-	}
 }
 
 // TestPrivateKeysStaySecret configures a known private key, requests certificates and rotates the root, and

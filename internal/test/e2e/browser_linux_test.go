@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // attackPage is a page that tries to send requests to an agent: at AGENT, which is another origin,
@@ -40,15 +42,9 @@ addEventListener('load', async () => {
   await fetch('/report', {method: 'POST', body: JSON.stringify(seen)})
 })</script>`
 
-// TestBrowserAsAttacker opens an attacker's page in Chromium on an agent's host.
-func TestBrowserAsAttacker(t *testing.T) {
-	chromium, err := exec.LookPath("chromium")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("scripts/test-deps.sh installs chromium: ", err)
-		}
-		t.Skip("no chromium: ", err)
-	}
+// TestIntegrationBrowserAsAttacker opens an attacker's page in Chromium on an agent's host.
+func TestIntegrationBrowserAsAttacker(t *testing.T) {
+	chromium := testenv.RequireProgram(t, "chromium")
 	const another = "AQIDBAUGBwgJCgsMDQ4PEA=="
 	c := startCLIEnv(t, "")
 	agent := "http://" + net.JoinHostPort(c.address, "8500")

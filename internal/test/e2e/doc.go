@@ -40,6 +40,8 @@
 //	flip GLOB OFFSET        flip one bit of the file
 //	expand FILE...          replace ${NAME} in files with the script's variables
 //
+// Scripts that use a terminal need tmux, so they are integration tests and belong in testdata/terminal/<topic>.
+//
 // Additional condition: [root], true if the scripts run as root.
 //
 // TestHowTo runs the commands in the how-to pages about operating a cluster. Its file describes the format of such a

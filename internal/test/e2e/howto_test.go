@@ -104,7 +104,7 @@ var failingHowToCommands = map[string]int{
 
 // mentionedOnlyCommands maps commands that a page mentions only for cases outside this test to the reason.
 var mentionedOnlyCommands = map[string]string{
-	"ctl init":                     "TestNewCluster runs it",
+	"ctl init":                     "TestIntegrationNewCluster runs it",
 	"ctl monitor":                  "runs until it is stopped",
 	"ctl info":                     "the reader compares its numbers",
 	"ctl services list":            "for an agent whose registrations are damaged",
@@ -147,7 +147,7 @@ var otherPages = map[string]string{
 	"remove-a-service.md":       "script services/removed",
 	"rotate-certificates.md":    "TestCertificatesAreReplacedUnderWrites",
 	"rotate-the-root.md":        "script connect/authority",
-	"secure-cluster.md":         "TestNewCluster",
+	"secure-cluster.md":         "TestIntegrationNewCluster",
 	"tls-cluster.md":            "script tls/cluster, TestTLSIsIntroducedUnderWrites",
 	"tune-http-limits.md":       "settings of one agent",
 	"use-contexts.md":           "settings of commands",

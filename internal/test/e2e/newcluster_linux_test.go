@@ -9,18 +9,20 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestNewCluster runs `ctl init` and the scripts that it writes on five hosts, each with its own network and file
+// TestIntegrationNewCluster runs `ctl init` and the scripts that it writes on five hosts, each with its own network and file
 // system: see testdata/newcluster/test.sh.
-func TestNewCluster(t *testing.T) {
+func TestIntegrationNewCluster(t *testing.T) {
 	t.Parallel()
 	runOnNewCluster(t, "test.sh")
 }
 
-// TestDisasterRecovery runs the guide for a lost majority on a cluster from `ctl init`, while clients use a client
+// TestIntegrationDisasterRecovery runs the guide for a lost majority on a cluster from `ctl init`, while clients use a client
 // agent: see testdata/newcluster/recover.sh.
-func TestDisasterRecovery(t *testing.T) {
+func TestIntegrationDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	var guide strings.Builder
 	for _, c := range parseCommands(t, sectionBlocks(t, "recover.md", "A majority lost for good")) {
@@ -43,9 +45,7 @@ func TestDisasterRecovery(t *testing.T) {
 
 // runOnNewCluster runs a script from testdata/newcluster in its own namespaces, with extra environment variables.
 func runOnNewCluster(t *testing.T, script string, env ...string) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("machines with their own users take root")
-	}
+	testenv.RequireNamespaces(t)
 	binDir := binaryDir(t)
 	sources, err := filepath.Abs("testdata/newcluster")
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 var (
@@ -59,11 +60,26 @@ func binaryDir(t *testing.T) string {
 
 func TestScripts(t *testing.T) {
 	t.Parallel()
+	runScriptTree(t, "testdata/script")
+}
+
+// TestIntegrationScripts runs the scripts that use a terminal.
+func TestIntegrationScripts(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"tmux", "zsh", "fish"} {
+		testenv.RequireProgram(t, name)
+	}
+	runScriptTree(t, "testdata/terminal")
+}
+
+// runScriptTree runs the scripts in each subdirectory of root.
+func runScriptTree(t *testing.T, root string) {
+	t.Helper()
 	binDir := binaryDir(t)
 	if err := agentproc.CanListen(addresses.Loopback(1)[0]); err != nil {
 		t.Fatalf("scripts need the whole loopback block 127.0.0.0/8: %v", err)
 	}
-	dirs, err := filepath.Glob("testdata/script/*")
+	dirs, err := filepath.Glob(root + "/*")
 	if err != nil || len(dirs) == 0 {
 		t.Fatalf("no scripts: %v", err)
 	}

@@ -11,11 +11,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestTutorials runs the commands in the README and the tutorials verbatim, each page in a new directory, and compares
+// TestIntegrationTutorials runs the commands in the README and the tutorials verbatim, each page in a new directory, and compares
 // their output with the page. Long-running commands get their own terminal.
-func TestTutorials(t *testing.T) {
+func TestIntegrationTutorials(t *testing.T) {
 	t.Parallel()
 	binDir := binaryDir(t)
 	for _, x := range []struct{ page, shell string }{
@@ -63,6 +65,8 @@ var longRunningPattern = regexp.MustCompile(`(?m)^(make run|make demo|ctl demo|c
 // namespace, so that a page can kill processes by name.
 func openShell(t *testing.T, shellName, binDir string) *shellProcess {
 	t.Helper()
+	testenv.RequireProgram(t, "ip")
+	testenv.RequireProgram(t, shellName)
 	s := &shellProcess{T: t, dir: t.TempDir()}
 	root, err := filepath.Abs("../../..")
 	if err != nil {
@@ -180,9 +184,9 @@ func outputMatchesPage(page, output string, beginning bool) bool {
 	return page == "" || page == output || beginning && strings.HasPrefix(output, page)
 }
 
-// TestDemo checks what the pages do not show: a second demo reuses the first, and a demo leaves no processes or files
+// TestIntegrationDemo checks what the pages do not show: a second demo reuses the first, and a demo leaves no processes or files
 // behind when it exits.
-func TestDemo(t *testing.T) {
+func TestIntegrationDemo(t *testing.T) {
 	t.Parallel()
 	binDir := binaryDir(t)
 	s := openShell(t, "bash", binDir)

@@ -7,19 +7,28 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // TestCopyScript runs install.sh with a fake ssh that runs commands locally, and a stub for the per-host install
 // script. One host is unreachable, the installation fails on one, and none has ctl.
 func TestCopyScript(t *testing.T) {
 	t.Parallel()
+	checkCopyScript(t, "sh")
+}
+
+// TestIntegrationCopyScript does the same as root, with a login shell that has a different syntax.
+func TestIntegrationCopyScript(t *testing.T) {
+	t.Parallel()
+	testenv.RequireRoot(t)
+	checkCopyScript(t, testenv.RequireProgram(t, "fish"))
+}
+
+func checkCopyScript(t *testing.T, login string) {
 	dir, _ := createTestCluster(t, "-servers", "10.0.0.1,user@10.0.0.2,10.0.0.3", "-clients", "10.0.0.4")
 	tools, remote := t.TempDir(), t.TempDir()
 	script := "cd ${0%/*}; cat host; cat ctl; [ -h ctl ] && echo a link; stat -c %u:%a . ctl.d/secret.json; ! grep -q 10.0.0.3 host\n"
-	login := "sh"
-	if fish, err := exec.LookPath("fish"); err == nil { // has a different syntax
-		login = fish
-	}
 	for name, text := range map[string]string{
 		filepath.Join(tools, "program"): "the program\n",
 		filepath.Join(remote, "sudo"):   "#!/bin/sh\nshift\nexec \"$@\"\n",

@@ -10,13 +10,12 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/snapshot"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestSaveOnAFullDisk saves to a full disk. An existing file must stay unchanged.
-func TestSaveOnAFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("mounting a small file system needs root")
-	}
+// TestIntegrationSaveOnAFullDisk saves to a full disk. An existing file must stay unchanged.
+func TestIntegrationSaveOnAFullDisk(t *testing.T) {
+	testenv.RequireRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("none", dir, "tmpfs", 0, "size=4k"); err != nil {
 		t.Fatal(err)

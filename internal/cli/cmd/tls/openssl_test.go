@@ -10,15 +10,13 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // runOpenSSL runs openssl in the test's working directory.
 func runOpenSSL(t *testing.T, args ...string) string {
 	t.Helper()
-	path, err := exec.LookPath("openssl")
-	if err != nil {
-		t.Fatal("openssl is needed: scripts/test-deps.sh installs it")
-	}
+	path := testenv.RequireProgram(t, "openssl")
 	cmd := exec.CommandContext(t.Context(), path, args...)
 	cmd.Stdin = strings.NewReader("")
 	out, err := cmd.CombinedOutput()
@@ -44,9 +42,9 @@ func normalizeText(text string) string {
 	return strings.ToLower(strings.NewReplacer(":", "", " ", "", "\n", "").Replace(text))
 }
 
-// TestOpenSSLAgrees compares ctl's and openssl's descriptions of every certificate that ctl
+// TestIntegrationOpenSSLAgrees compares ctl's and openssl's descriptions of every certificate that ctl
 // creates, and verifies them with openssl.
-func TestOpenSSLAgrees(t *testing.T) {
+func TestIntegrationOpenSSLAgrees(t *testing.T) {
 	t.Chdir(t.TempDir())
 	mustRunTLS(t, "ca", "create")
 	mustRunTLS(t, "cert", "create", "-server", "-node", "n7", "-additional-dnsname", "more.example.com", "-additional-ipaddress", "10.1.2.3")
@@ -100,8 +98,8 @@ func TestOpenSSLAgrees(t *testing.T) {
 	}
 }
 
-// TestOpenSSLAgreesAboutAPort inspects a running server with both.
-func TestOpenSSLAgreesAboutAPort(t *testing.T) {
+// TestIntegrationOpenSSLAgreesAboutAPort inspects a running server with both.
+func TestIntegrationOpenSSLAgreesAboutAPort(t *testing.T) {
 	t.Chdir(t.TempDir())
 	mustRunTLS(t, "ca", "create")
 	mustRunTLS(t, "cert", "create", "-server")

@@ -11,16 +11,15 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 	"github.com/ctl-sh/ctl/internal/util/disk"
 )
 
-// TestFullDisk takes snapshots on a full disk. A failed one must leave no files, and the next one
+// TestIntegrationFullDisk takes snapshots on a full disk. A failed one must leave no files, and the next one
 // must succeed as soon as there is space.
-func TestFullDisk(t *testing.T) {
+func TestIntegrationFullDisk(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("mounting a small file system needs root")
-	}
+	testenv.RequireRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("none", dir, "tmpfs", 0, "size=1m,nr_inodes=100"); err != nil {
 		t.Fatal(err)

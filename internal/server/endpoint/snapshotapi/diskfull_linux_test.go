@@ -2,18 +2,17 @@ package snapshotapi_test
 
 import (
 	"math/rand/v2"
-	"os"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestRestoreOnAFullDisk restores an archive that does not fit on the leader's disk.
-func TestRestoreOnAFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("mounting a small file system needs root")
-	}
+// TestIntegrationRestoreOnAFullDisk restores an archive that does not fit on the leader's disk.
+func TestIntegrationRestoreOnAFullDisk(t *testing.T) {
+	testenv.RequireRoot(t)
 	s := newTestCluster(t)
 	random := make([]byte, 400<<10)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(random) // never fails

@@ -1,17 +1,16 @@
 package datacenters
 
 import (
-	"errors"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
-	"github.com/ctl-sh/ctl/internal/test/chaos"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestDatacentersUnderFaults is a short run of `make long datacenters`.
-func TestDatacentersUnderFaults(t *testing.T) {
+// TestIntegrationDatacentersUnderFaults is a short run of `make long datacenters`.
+func TestIntegrationDatacentersUnderFaults(t *testing.T) {
+	testenv.RequireNamespaces(t)
 	dir := t.TempDir()
 	binary, err := agentproc.Build(t.Context(), dir, "")
 	if err != nil {
@@ -24,9 +23,7 @@ func TestDatacentersUnderFaults(t *testing.T) {
 	c.MinHold, c.MaxHold = time.Second, 2*time.Second
 	c.ResponseBound, c.RecoverBound, c.WakeBound = time.Minute, 2*time.Minute, time.Minute
 	report, err := Run(t.Context(), c)
-	if errors.Is(err, chaos.ErrNoIsolation) && os.Getenv("CI") != "true" {
-		t.Skip(err)
-	} else if err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("%+v", report)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/chaos"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -30,6 +31,7 @@ type cluster struct {
 
 func startCluster(t *testing.T, servers, clients int) *cluster {
 	t.Helper()
+	testenv.RequireNamespaces(t)
 	c := &cluster{binary: *binary}
 	var err error
 	if c.binary == "" {

@@ -33,14 +33,11 @@ type lock struct {
 	holders, waiters []*contender
 }
 
-// TestHandovers takes many locks from their holders at the same time, and checks that no child overlaps with its
+// TestIntegrationHandovers takes many locks from their holders at the same time, and checks that no child overlaps with its
 // successor.
-func TestHandovers(t *testing.T) {
+func TestIntegrationHandovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 3)
-	if !c.fabric.CanIsolate() {
-		t.Log("partitions need root and iproute2; agents are stopped instead")
-	}
 	total, closest := 0, waitTimeout
 	for round := 0; !t.Failed() && (round == 0 || total < *handovers); round++ {
 		t.Run(fmt.Sprint("round", round), func(t *testing.T) {
@@ -159,7 +156,7 @@ func awaitSessions(t *testing.T, client *api.Client, locks []*lock) map[string]s
 
 // disconnectAgent isolates or stops an agent until the end of the test.
 func (c *cluster) disconnectAgent(t *testing.T, agent int, isolate bool) {
-	if isolate && c.fabric.CanIsolate() {
+	if isolate {
 		must(t, c.fabric.Isolate(agent))
 		t.Cleanup(func() { must(t, c.fabric.Heal(agent)) })
 		return
@@ -191,9 +188,9 @@ func (l *lock) checkOverlap(t *testing.T) time.Duration {
 	return closest
 }
 
-// TestOfficialClient passes a slot from `ctl lock` to the official client and back. The first child leaves a
+// TestIntegrationOfficialClient passes a slot from `ctl lock` to the official client and back. The first child leaves a
 // descendant.
-func TestOfficialClient(t *testing.T) {
+func TestIntegrationOfficialClient(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 0)
 	client := c.newAPIClient(t, 0)

@@ -14,11 +14,13 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/openapitest"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestGeneratedClient generates a client for the whole API and builds scripts/tools/apiclient with it, which registers
+// TestIntegrationGeneratedClient generates a client for the whole API and builds scripts/tools/apiclient with it, which registers
 // a service and reads it back.
-func TestGeneratedClient(t *testing.T) {
+func TestIntegrationGeneratedClient(t *testing.T) {
+	testenv.Require(t, nil) // builds oapi-codegen
 	t.Parallel()
 	root, err := filepath.Abs("../../../..")
 	if err != nil {

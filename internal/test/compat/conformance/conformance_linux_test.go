@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 var runAll = flag.Bool("all", false, "run every test of tests.txt, not only the quick ones")
@@ -28,9 +30,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestOfficialClient runs each test in its own process and network namespace. Some have timeouts that are too short for
+// TestIntegrationOfficialClient runs each test in its own process and network namespace. Some have timeouts that are too short for
 // a busy host, so a failed test is retried while no other test runs.
-func TestOfficialClient(t *testing.T) {
+func TestIntegrationOfficialClient(t *testing.T) {
 	s := prepareSuite(t)
 	var running sync.RWMutex
 	for _, l := range readTestList(t) {
@@ -101,15 +103,17 @@ func prepareSuite(t *testing.T) suite {
 	return s
 }
 
-// runOrSkip runs a command that needs network access or privileges. If it fails, the test is skipped, except in CI and
-// with -all, where the test fails.
+// runOrSkip runs a command that needs network access or privileges. With -all, a failure is never a reason to skip.
 func runOrSkip(t *testing.T, what string, cmd *exec.Cmd) {
 	t.Helper()
-	if out, err := cmd.CombinedOutput(); err != nil && !*runAll && os.Getenv("CI") != "true" {
-		t.Skipf("cannot %s: %v\n%s", what, err, out)
-	} else if err != nil {
-		t.Fatalf("cannot %s: %v\n%s", what, err, out)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("cannot %s: %w\n%s", what, err, out)
 	}
+	if *runAll {
+		must(t, err)
+	}
+	testenv.Require(t, err)
 }
 
 // workDir returns the tests' working directory.

@@ -46,9 +46,9 @@ func (p *process) awaitRendered(t *testing.T, path string, want ...string) {
 	})
 }
 
-// TestConsulTemplate tests docs/how-to/consul-template.md: the unmodified binary renders data from two datacenters and
+// TestIntegrationConsulTemplate tests docs/how-to/consul-template.md: the unmodified binary renders data from two datacenters and
 // watches it for changes.
-func TestConsulTemplate(t *testing.T) {
+func TestIntegrationConsulTemplate(t *testing.T) {
 	dir := t.TempDir()
 	path := buildBinaries(t, dir, "consultemplate", "github.com/hashicorp/consul-template")
 	near := shared.client()
@@ -85,8 +85,8 @@ func TestConsulTemplate(t *testing.T) {
 	p.awaitRendered(t, rendered, "# consul_cluster", here, "# dc2", "limit 20", "consul job ", "dc2-server ")
 }
 
-// TestConsulTemplatePeerings renders a cluster's peerings and an imported service.
-func TestConsulTemplatePeerings(t *testing.T) {
+// TestIntegrationConsulTemplatePeerings renders a cluster's peerings and an imported service.
+func TestIntegrationConsulTemplatePeerings(t *testing.T) {
 	dir := t.TempDir()
 	path := buildBinaries(t, dir, "consultemplate", "github.com/hashicorp/consul-template")
 	near := shared.client()

@@ -4,5 +4,5 @@
 //
 // It contains only tests. They share the cluster in configs/cluster (three servers and a client agent) on different
 // addresses. The applications come from Debian or are built from their Go modules, and use the configuration shown in
-// docs/how-to. If one is missing, its test is skipped, or fails with CI=true; scripts/test-deps.sh installs them.
+// docs/how-to. `make test-integration` installs them.
 package programs

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// TestEnvoy connects two services through real Envoy proxies. Debian does not package Envoy, so if the binary is
+// TestIntegrationEnvoy connects two services through real Envoy proxies. Debian does not package Envoy, so if the binary is
 // missing, the test logs that and takes the same steps with the built-in proxy.
-func TestEnvoy(t *testing.T) {
+func TestIntegrationEnvoy(t *testing.T) {
 	_, noEnvoy := exec.LookPath("envoy")
 	if noEnvoy != nil {
 		t.Log("no real Envoy is tested, because PATH contains no program envoy: the built-in proxy takes its place")

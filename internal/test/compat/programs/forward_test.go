@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestDnsmasq tests the section of docs/how-to/forward-dns.md about dnsmasq, which forwards queries
+// TestIntegrationDnsmasq tests the section of docs/how-to/forward-dns.md about dnsmasq, which forwards queries
 // for services, nodes and addresses to an agent.
-func TestDnsmasq(t *testing.T) {
+func TestIntegrationDnsmasq(t *testing.T) {
 	client := shared.client()
-	dig := requireTool(t, "dig")
+	dig := testenv.RequireProgram(t, "dig")
 	dir := t.TempDir()
 	registerService(t, client, &api.AgentServiceRegistration{Name: "forwarded", Port: 8080})
 	host := shared.alloc.Loopback(1)[0]
@@ -21,7 +23,7 @@ func TestDnsmasq(t *testing.T) {
 	// This block has no language on the page.
 	conf := writeFile(t, dir, "dnsmasq.conf", howToCodeBlock(t, "forward-dns.md", "", 1,
 		"127.0.0.1#8600", client.host()+"#8600", "192.168.16.0/23", network))
-	p := startProcess(t, dir, requireTool(t, "dnsmasq"), "--keep-in-foreground", "--conf-file="+conf, "--port=53", "--listen-address="+host,
+	p := startProcess(t, dir, testenv.RequireProgram(t, "dnsmasq"), "--keep-in-foreground", "--conf-file="+conf, "--port=53", "--listen-address="+host,
 		"--bind-interfaces", "--no-resolv", "--no-hosts", "--user=root", "--pid-file="+dir+"/pid", "--log-facility=-")
 	for _, q := range []struct{ kind, name, want string }{
 		{"A", "forwarded.service.consul", client.host()},

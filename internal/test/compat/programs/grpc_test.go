@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 var allLanguages = flag.Bool("languages", false, "test gRPC programs in Python and JavaScript, too, with packages from their registries")
@@ -52,11 +54,11 @@ func pythonApp(t *testing.T, dir string) grpcApp {
 func javaScriptApp(t *testing.T, dir string) grpcApp {
 	t.Helper()
 	path := writeFile(t, dir, "greeter.js", howToCodeBlock(t, "grpc.md", "js", 0))
-	if _, err := runCommand(requireTool(t, "npm"), "--prefix", dir, "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error",
+	if _, err := runCommand(testenv.RequireProgram(t, "npm"), "--prefix", dir, "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error",
 		"@grpc/grpc-js@1.14.7", "@grpc/grpc-js-xds@1.14.1"); err != nil {
 		t.Fatal(err)
 	}
-	return grpcApp{language: "JavaScript", argv: []string{requireTool(t, "node"), path}, env: []string{"GRPC_XDS_EXPERIMENTAL_RBAC=true"}}
+	return grpcApp{language: "JavaScript", argv: []string{testenv.RequireProgram(t, "node"), path}, env: []string{"GRPC_XDS_EXPERIMENTAL_RBAC=true"}}
 }
 
 // command returns the command that runs the application in the mesh.
@@ -178,9 +180,9 @@ func (s steadyClient) awaitBackends(t *testing.T, instances ...grpcInstance) {
 	})
 }
 
-// TestGRPC tests docs/how-to/grpc.md: unmodified gRPC applications reach each other by name without a proxy, intentions
+// TestIntegrationGRPC tests docs/how-to/grpc.md: unmodified gRPC applications reach each other by name without a proxy, intentions
 // apply per method, and no request fails while instances, certificates and the root certificate are replaced.
-func TestGRPC(t *testing.T) {
+func TestIntegrationGRPC(t *testing.T) {
 	dir := t.TempDir()
 	apps := []grpcApp{goApp(t, dir)}
 	if *allLanguages {

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // startGreeter starts a TCP service that sends its own address and closes the connection.
@@ -64,9 +66,9 @@ func backendServers(socket, backend string) (map[string]string, error) {
 	return out, nil
 }
 
-// TestHAProxy tests docs/how-to/haproxy-by-dns.md: a backend tracks a service's SRV records and receives traffic while
+// TestIntegrationHAProxy tests docs/how-to/haproxy-by-dns.md: a backend tracks a service's SRV records and receives traffic while
 // instances are added, removed and put in maintenance mode.
-func TestHAProxy(t *testing.T) {
+func TestIntegrationHAProxy(t *testing.T) {
 	const service, slots = "mysql", 10 // as on the page
 	client := shared.client()
 	dir := t.TempDir()
@@ -74,7 +76,7 @@ func TestHAProxy(t *testing.T) {
 	socket := filepath.Join(dir, "stats")
 	conf := writeFile(t, dir, "haproxy.cfg", "global\n    stats socket "+socket+"\n\ndefaults\n    timeout connect 2s\n    timeout client 5s\n    timeout server 5s\n\n"+
 		howToCodeBlock(t, "haproxy-by-dns.md", "haproxy", 0, "127.0.0.1:8600", client.host()+":8600", "127.0.0.1:3307", front))
-	p := startProcess(t, dir, requireTool(t, "haproxy"), "-f", conf, "-db")
+	p := startProcess(t, dir, testenv.RequireProgram(t, "haproxy"), "-f", conf, "-db")
 
 	// The instances are on every node; half of them have their own address.
 	type instance struct {

@@ -124,7 +124,7 @@ func (c *cluster) agentSpec(file, address string, replace ...string) (s agentpro
 	if conf["bind_addr"] != address || conf["client_addr"] != address {
 		return s, fmt.Errorf("the addresses of the file are not those expected: %v", conf)
 	}
-	conf["session_ttl_min"] = "1s" // TestPatroni does not wait for the default
+	conf["session_ttl_min"] = "1s" // TestIntegrationPatroni does not wait for the default
 	name, _ := conf["node_name"].(string)
 	return agentproc.Spec{Binary: c.binary, Dir: filepath.Join(c.dir, name), Name: name, Bind: address, Client: address, Extra: conf}, nil
 }

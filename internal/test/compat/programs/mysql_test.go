@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // mysql is a MariaDB server with its own data directory.
@@ -23,8 +25,8 @@ type mysql struct {
 // newMySQL creates the data directory.
 func newMySQL(t *testing.T) *mysql {
 	t.Helper()
-	m := &mysql{server: requireTool(t, "mariadbd"), dir: t.TempDir(), host: shared.client().host()}
-	_, err := runCommand(requireTool(t, "mariadb-install-db"), "--no-defaults", "--user=root", "--datadir="+m.dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db")
+	m := &mysql{server: testenv.RequireProgram(t, "mariadbd"), dir: t.TempDir(), host: shared.client().host()}
+	_, err := runCommand(testenv.RequireProgram(t, "mariadb-install-db"), "--no-defaults", "--user=root", "--datadir="+m.dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db")
 	must(t, err)
 	writeFile(t, m.dir, "init.sql", "CREATE USER IF NOT EXISTS app IDENTIFIED BY 'app';\nCREATE USER IF NOT EXISTS guest;\n")
 	return m
@@ -119,7 +121,7 @@ func (a *agent) checkDiscovery(dig, service, port string, want bool) error {
 // awaitDiscoveryOnAllAgents waits until checkDiscovery passes on every agent, and fails if any takes longer than limit.
 func awaitDiscoveryOnAllAgents(t *testing.T, from time.Time, limit time.Duration, service, port string, want bool) {
 	t.Helper()
-	dig := requireTool(t, "dig")
+	dig := testenv.RequireProgram(t, "dig")
 	took := make([]time.Duration, len(shared.agents))
 	var wg sync.WaitGroup
 	for i, a := range shared.agents {
@@ -151,9 +153,9 @@ func awaitDiscoveryOnAllAgents(t *testing.T, from time.Time, limit time.Duration
 	}
 }
 
-// TestMySQL tests docs/how-to/register-a-service.md with a real server: every agent returns it over
+// TestIntegrationMySQL tests docs/how-to/register-a-service.md with a real server: every agent returns it over
 // DNS and HTTP while it runs, and not after it has stopped.
-func TestMySQL(t *testing.T) {
+func TestIntegrationMySQL(t *testing.T) {
 	m := newMySQL(t)
 	client := shared.client()
 	const interval = 2 * time.Second // the check interval on the page
@@ -191,7 +193,7 @@ func TestMySQL(t *testing.T) {
 // queryViaDNS sends a query with the MySQL client to the server that DNS returns.
 func (m *mysql) queryViaDNS(t *testing.T, a *agent) {
 	t.Helper()
-	dig := requireTool(t, "dig")
+	dig := testenv.RequireProgram(t, "dig")
 	at := func(kind, name string) string {
 		out, err := runCommand(dig, "@"+a.host(), "-p", "8600", "+short", kind, name)
 		must(t, err)
@@ -201,7 +203,7 @@ func (m *mysql) queryViaDNS(t *testing.T, a *agent) {
 	if len(srv) != 4 {
 		t.Fatalf("SRV %q", srv)
 	}
-	got, err := runCommand(requireTool(t, "mariadb"), "--no-defaults", "--host="+at("A", srv[3]), "--port="+srv[2], "--user=app", "--password=app", "--batch", "--skip-column-names", "--execute=SELECT @@port + 1")
+	got, err := runCommand(testenv.RequireProgram(t, "mariadb"), "--no-defaults", "--host="+at("A", srv[3]), "--port="+srv[2], "--user=app", "--password=app", "--batch", "--skip-column-names", "--execute=SELECT @@port + 1")
 	if err != nil || got != "3307" {
 		t.Errorf("the client got %q, %v", got, err)
 	}

@@ -20,11 +20,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-var failovers = flag.Int("failovers", 1, "number of failovers in TestPatroni, each after the next fault")
+var failovers = flag.Int("failovers", 1, "number of failovers in TestIntegrationPatroni, each after the next fault")
 
-// stageTimeout bounds each stage of TestPatroni. On a busy host Patroni retries much of its work.
+// stageTimeout bounds each stage of TestIntegrationPatroni. On a busy host Patroni retries much of its work.
 const stageTimeout = 5 * waitTimeout
 
 // scope is the name of the PostgreSQL cluster on the page.
@@ -92,7 +94,7 @@ func newDatabase(t *testing.T, name string) *database {
 // startPatroni starts Patroni, which starts PostgreSQL.
 func (d *database) startPatroni(t *testing.T) {
 	t.Helper()
-	cmd := exec.Command(requireTool(t, "patroni"), "config.yml")
+	cmd := exec.Command(testenv.RequireProgram(t, "patroni"), "config.yml")
 	cmd.Dir = d.dir
 	cmd.Env = []string{"PATH=/usr/bin:/bin", "HOME=" + d.dir}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: d.owner}
@@ -477,12 +479,12 @@ func (p databasePair) primaryAndReplica() (primary, replica *database, err error
 	return nil, nil, err
 }
 
-// TestPatroni tests docs/how-to/patroni.md: Patroni elects one of two databases. If the primary fails, the other takes
+// TestIntegrationPatroni tests docs/how-to/patroni.md: Patroni elects one of two databases. If the primary fails, the other takes
 // over and is discoverable, and the failed one returns as its replica. There are never two primaries, and no accepted
 // write is lost.
-func TestPatroni(t *testing.T) {
-	requireTool(t, "patroni")
-	dig := requireTool(t, "dig")
+func TestIntegrationPatroni(t *testing.T) {
+	testenv.RequireProgram(t, "patroni")
+	dig := testenv.RequireProgram(t, "dig")
 	began := time.Now()
 	stage := func(what string, try func() error) {
 		t.Helper()

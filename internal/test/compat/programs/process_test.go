@@ -9,36 +9,19 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-)
 
-// requireTool returns the path of a binary from a Debian package. If it is missing, the test is skipped, except in CI.
-func requireTool(t *testing.T, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	for _, dir := range []string{"/usr/sbin", "/sbin"} {
-		if err == nil {
-			break
-		}
-		path, err = exec.LookPath(filepath.Join(dir, name))
-	}
-	if err != nil && os.Getenv("CI") == "true" {
-		t.Fatalf("%s is not installed: scripts/test-deps.sh installs it", name)
-	} else if err != nil {
-		t.Skipf("%s is not installed: scripts/test-deps.sh installs it", name)
-	}
-	return path
-}
+	"github.com/ctl-sh/ctl/internal/test/testenv"
+)
 
 // buildBinaries builds binaries that Debian lacks, or ships incomplete, into dir, and returns the path of the first.
 // module is the directory of a separate Go module.
 func buildBinaries(t *testing.T, dir, module string, pkgs ...string) string {
 	t.Helper()
+	testenv.Require(t, nil)
 	// Linking takes most of the time, and omitting debug information halves it.
 	build := exec.Command("go", append([]string{"build", "-ldflags=-s -w", "-o", dir + "/"}, pkgs...)...)
 	build.Dir = module
-	if out, err := build.CombinedOutput(); err != nil && os.Getenv("CI") != "true" {
-		t.Skipf("%s cannot be built: %v: %s", pkgs, err, out)
-	} else if err != nil {
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v: %s", pkgs, err, out)
 	}
 	if pkgs[0] == "." {

@@ -38,9 +38,9 @@ func (p *process) discoveredTargets() (map[target]bool, error) {
 	return out, nil
 }
 
-// TestPrometheus tests docs/how-to/prometheus.md: Prometheus service discovery tracks services using the page's
+// TestIntegrationPrometheus tests docs/how-to/prometheus.md: Prometheus service discovery tracks services using the page's
 // configuration and rules.
-func TestPrometheus(t *testing.T) {
+func TestIntegrationPrometheus(t *testing.T) {
 	client, server := shared.client(), shared.agents[0]
 	dir := t.TempDir()
 	// The page's command, with a different address.

@@ -9,12 +9,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-var denialTimeout = flag.Duration("denial", waitTimeout, "longest time until an intention ends a connection in TestMySQLThroughProxies")
+var denialTimeout = flag.Duration("denial", waitTimeout, "longest time until an intention ends a connection in TestIntegrationMySQLThroughProxies")
 
-// TestMySQLThroughProxies tests docs/how-to/connect-services.md with a real server and client.
-func TestMySQLThroughProxies(t *testing.T) {
+// TestIntegrationMySQLThroughProxies tests docs/how-to/connect-services.md with a real server and client.
+func TestIntegrationMySQLThroughProxies(t *testing.T) {
 	m := newMySQL(t)
 	client := shared.client()
 	api := "-http-addr=http://" + client.p.Spec.HTTPAddr()
@@ -40,7 +42,7 @@ func TestMySQLThroughProxies(t *testing.T) {
 	args := []string{
 		"--no-defaults", "--host=" + client.host(), "--port=3307", "--user=app", "--password=app", "--batch", "--skip-column-names",
 	}
-	mariadb := requireTool(t, "mariadb")
+	mariadb := testenv.RequireProgram(t, "mariadb")
 	query := func() error {
 		got, err := runCommand(mariadb, append(args, "--execute=SELECT @@port + 1")...)
 		if err == nil && got != "3307" {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/chaos"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 var useDocker = flag.Bool("docker", false, "run the containers with Docker")
@@ -50,9 +51,7 @@ type testEnv struct {
 
 // newTestEnv returns hosts without containers. Their docker command has the image.
 func newTestEnv(t *testing.T) *testEnv {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("needs root for network namespaces")
-	}
+	testenv.RequireNamespaces(t)
 	network, err := chaos.NewFabric(len(hosts))
 	if err != nil {
 		t.Fatal(err)
@@ -216,8 +215,8 @@ var (
 	stepPattern  = regexp.MustCompile(`(?m)^# on (\w+)\n((?:[^#].*\n)+)`)
 )
 
-// TestPage runs the page's commands and checks the cluster that they start.
-func TestPage(t *testing.T) {
+// TestIntegrationPage runs the page's commands and checks the cluster that they start.
+func TestIntegrationPage(t *testing.T) {
 	s := newTestEnv(t)
 	page, err := os.ReadFile("../../../../docs/how-to/containers.md")
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/chaos"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // waitTimeout bounds every wait.
@@ -90,9 +91,7 @@ func newCluster(t *testing.T, n int) *cluster {
 // APIs listen on the loopback interface of the namespace, and the test connects through tunnels.
 func newNetworkCluster(t *testing.T, n int) *cluster {
 	t.Helper()
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("network namespaces need root")
-	}
+	testenv.RequireNamespaces(t)
 	fabric, err := chaos.NewFabric(n)
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // mountSmallDisk mounts a file system of 192 MiB at dir.
@@ -44,12 +45,10 @@ func fillDisk(t *testing.T, dir string) {
 	}
 }
 
-// TestFullDisk fills a follower's disk. Its agent must keep running without acknowledging writes, while the other two
+// TestIntegrationFullDisk fills a follower's disk. Its agent must keep running without acknowledging writes, while the other two
 // servers accept writes. (A leader with a full disk steps down, and its agent exits.)
-func TestFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("mounting a small disk needs root")
-	}
+func TestIntegrationFullDisk(t *testing.T) {
+	testenv.RequireRoot(t)
 	t.Parallel()
 	w := newCluster(t, 3)
 	small := func(i int) agentproc.Spec {

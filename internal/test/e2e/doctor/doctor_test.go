@@ -45,7 +45,7 @@ func TestVersionSkew(t *testing.T) {
 	})
 }
 
-func TestOneWayGossip(t *testing.T) {
+func TestIntegrationOneWayGossip(t *testing.T) {
 	t.Parallel()
 	w := newNetworkCluster(t, 3)
 	w.startServers(3)
@@ -64,7 +64,7 @@ func TestOneWayGossip(t *testing.T) {
 	w.awaitHealthy()
 }
 
-func TestWrongGossipKey(t *testing.T) {
+func TestIntegrationWrongGossipKey(t *testing.T) {
 	t.Parallel()
 	w := newNetworkCluster(t, 2)
 	w.startServers(1)
@@ -77,7 +77,7 @@ func TestWrongGossipKey(t *testing.T) {
 	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/c2", evidence: []string{"s1 (" + w.apiURLs[0] + ") refused gossip from " + w.addrs[1], "c2 (" + w.apiURLs[1] + ") tried"}, fix: fix})
 }
 
-func TestOpenScriptChecks(t *testing.T) {
+func TestIntegrationOpenScriptChecks(t *testing.T) {
 	t.Parallel()
 	w := newNetworkCluster(t, 2)
 	w.startServers(1)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/chaos"
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 var (
@@ -73,11 +74,9 @@ type cluster struct {
 // a network namespace.
 func newCluster(t *testing.T, n int, isolate bool) *cluster {
 	t.Helper()
-	if isolate && os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("network namespaces need root")
-	}
 	create := chaos.NewLoopback
 	if isolate {
+		testenv.RequireNamespaces(t)
 		create = chaos.NewFabric
 	}
 	fabric, err := create(n)

@@ -78,9 +78,9 @@ func TestNoQuorum(t *testing.T) {
 	c.checkAfterFault("the end of two servers", began, without(allAgents, leader, other), noQuorumReports(), "no leader for ")
 }
 
-// TestPartitionedServers drops the packets of servers that keep running, so connections to them hang instead of being
+// TestIntegrationPartitionedServers drops the packets of servers that keep running, so connections to them hang instead of being
 // refused.
-func TestPartitionedServers(t *testing.T) {
+func TestIntegrationPartitionedServers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5, true)
 	for i, name := range []string{"s1", "s2", "s3"} {

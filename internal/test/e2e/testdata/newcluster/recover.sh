@@ -1,5 +1,5 @@
 #!/bin/sh
-# usage: TestDisasterRecovery runs it. The commands of the guide are in the file $GUIDE. The restore is delayed by
+# usage: TestIntegrationDisasterRecovery runs it. The commands of the guide are in the file $GUIDE. The restore is delayed by
 # $DELAY seconds.
 # shellcheck source=cluster.sh
 . "$SOURCES/cluster.sh"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# usage: TestNewCluster runs it.
+# usage: TestIntegrationNewCluster runs it.
 # shellcheck source=cluster.sh
 . "$SOURCES/cluster.sh"
 step "a secure cluster of four agents"
