@@ -5,10 +5,10 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 runs='
 schedules   go run ./internal/test/chaos/cmd -schedules 100         # operations and faults on real processes, as root on Linux
-locks       go run ./internal/test/chaos/cmd -schedules 1000 -locks 50 -handovers 1000    # the same with many locks, until 1,000 had a new holder
+locks       go run ./internal/test/chaos/cmd -schedules 1000 -locks 50 -handovers 1000    # schedules with many locks, until 1,000 had a new holder
 handovers   go test ./internal/test/chaos/locks -count=1 -timeout=1h -run TestIntegrationHandovers -v -handovers=200    # ctl lock under partitions, SIGSTOP and kills: no program runs beside its successor
 silences    go test ./internal/cluster/consensus -count=1 -timeout=1h -run TestSilentLeader -v -silences=2000    # leaders that become silent, under fake time
-simulation  go run ./internal/test/simulation/cmd -schedules 900    # the same on agents in one process under fake time
+simulation  go run ./internal/test/simulation/cmd -schedules 900    # operations and faults on agents in one process under fake time
 recovery    go run ./internal/test/simulation/cmd -recovery -schedules 500    # restores and rebuilt clusters in two datacenters and a peer, under fake time
 chaos       go run ./internal/test/chaos/cmd -cycles 200            # three servers until 200 rounds had a kill -9
 datacenters go run ./internal/test/chaos/datacenters/cmd -runs 10   # two and three datacenters, 40 ms apart, with cuts between them, as root on Linux
@@ -21,7 +21,7 @@ fleet       go run ./internal/test/bench/fleet/cmd                    # 5,000 ag
 growth      ./scripts/growth.sh                                # up to 1,000,000 keys and 10,000 services: draws the curves in docs/explanation/growth.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # elections in an hour of full load
 states      go test ./internal/agent -count=1 -run TestRandomStates -v -states=1000   # random states, saved and restored
-rights      go test ./internal/state/acl/rules -count=1 -timeout=1h -run Model -v -sets=10000000   # random rules and questions, compared with a slow model
+acl         go test ./internal/state/acl/rules -count=1 -timeout=1h -run Model -v -sets=10000000   # random ACL rules and requests, compared with a slow model
 permissions go test ./internal/test/compat/tenants -count=1 -timeout=2h -v -requests=1000000 -seed=0    # mutated requests of one tenant against the objects of another
 intentions  go test ./internal/state/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random rules about calls and requests with hostile paths, compared with a slow model
 keys        go test ./internal/test/e2e/keys -count=20 -timeout=1h -within=1s -v    # ends and versions of keys under faults, on a quiet machine
@@ -38,8 +38,9 @@ conformance go test ./internal/test/compat/conformance -count=1 -timeout=1h -all
 '
 command=$(sed -n "s/^${1:-none} \+\([^#]*\)#.*/\1/p" <<<"$runs")
 if [ -z "$command" ]; then
-  echo "the long tests are:$runs" >&2
-  exit 2
+  echo "usage: make long NAME [LONG='OPTION...']"
+  sed -E 's/^([a-z]+ +)[^#]*# /  \1/' <<<"$runs"
+  exit $(($# == 0 ? 0 : 2))
 fi
 case $1 in
   grpc) ./scripts/test-deps.sh python3-grpcio ;;

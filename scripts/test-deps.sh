@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# usage: scripts/test-deps.sh [PACKAGE...]      installs the programs that the tests use, and further packages of Debian;
+# usage: scripts/test-deps.sh [PACKAGE...]      installs the programs that integration tests use, and further packages of Debian;
 # without root it lists the missing ones.
 # ip, bridge and tc isolate servers in network namespaces, in which nft redirects connections; strace delays a disk; dig
 # queries DNS; openssl checks certificates; tmux is the terminal of the dashboard; zsh and fish test completion; shellcheck

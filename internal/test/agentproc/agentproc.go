@@ -2,8 +2,8 @@
 // signals.
 //
 // It uses only ctl's command line, configuration file, signals and HTTP API. An agent's output always goes to a file in
-// its directory, the caller of Start must stop the process, and an agent inherits only PATH from the caller's
-// environment.
+// its directory, the caller of Start must stop the process, and an agent inherits only PATH, TMPDIR and GORACE
+// from the caller's environment.
 package agentproc
 
 import (
@@ -126,7 +126,7 @@ func Start(s Spec) (*Process, error) {
 
 	cmd := exec.Command(s.Binary, args...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir, "TMPDIR=" + os.TempDir()}, s.Env...)
+	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir, "TMPDIR=" + os.TempDir(), RaceEnv()}, s.Env...)
 	p := &Process{Spec: s, Started: time.Now(), cmd: cmd, exited: make(chan struct{})}
 	if s.Spawn != nil {
 		err = s.Spawn(cmd)

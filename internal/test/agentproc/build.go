@@ -28,6 +28,10 @@ func BuildVersion(ctx context.Context, dir, version string) (string, error) {
 	return buildInto(ctx, dir, "", version)
 }
 
+// RaceEnv returns the environment entry that tells an agent built with RACE=1 where to report data races. Tests that
+// start agents with their own environment must include it.
+func RaceEnv() string { return "GORACE=" + os.Getenv("GORACE") }
+
 func buildInto(ctx context.Context, dir, tags, version string) (string, error) {
 	root, err := moduleRoot(ctx)
 	if err != nil {

@@ -44,7 +44,7 @@ func TestReleasesAreBuiltByTheSameCommand(t *testing.T) {
 	released := fmt.Sprintf("%s go build %s -ldflags '%s' -o bin/ %s",
 		strings.Join(b.Env, " "), strings.Join(b.Flags, " "), strings.Join(b.Ldflags, " "), b.Main)
 
-	cmd := exec.CommandContext(t.Context(), "make", "--dry-run", "--no-print-directory", "build", "GO=go", "BIN=bin",
+	cmd := exec.CommandContext(t.Context(), "make", "--dry-run", "--no-print-directory", "build", "GO=go", "BIN=bin", "RACE=",
 		"VERSION={{ .Version }}", "COMMIT={{ .FullCommit }}", "DATE={{ .CommitDate }}")
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "MAKEFLAGS=")

@@ -25,7 +25,7 @@ const screenPollInterval = 50 * time.Millisecond
 func runTmux(ts *testscript.TestScript, args ...string) (string, error) {
 	cmd := exec.Command("tmux", append([]string{"-S", ts.MkAbs("tmux"), "-f", "/dev/null"}, args...)...)
 	cmd.Dir = ts.MkAbs(".")
-	for _, name := range []string{"PATH", "HOME", "CTL_HTTP_ADDR", "EDITOR", "CTL", "A1", "A2", "A3", "A4"} {
+	for _, name := range []string{"PATH", "HOME", "CTL_HTTP_ADDR", "EDITOR", "GORACE", "CTL", "A1", "A2", "A3", "A4"} {
 		cmd.Env = append(cmd.Env, name+"="+ts.Getenv(name))
 	}
 	cmd.Env = append(cmd.Env, "LANG=C.UTF-8", "TERM=xterm-256color")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
@@ -82,6 +83,7 @@ func openShell(t *testing.T, shellName, binDir string) *shellProcess {
 	cmd := exec.CommandContext(t.Context(), "unshare", append(unshareArgs, shellName)...)
 	cmd.Dir = s.dir
 	cmd.Env = []string{"PATH=" + binDir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "TMPDIR=" + s.dir, "LANG=C.UTF-8", "SOURCES=" + root}
+	cmd.Env = append(cmd.Env, agentproc.RaceEnv())
 	if s.in, err = cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}

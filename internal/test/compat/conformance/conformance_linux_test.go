@@ -146,7 +146,7 @@ func (s suite) runTest(t *testing.T, l testEntry, lock sync.Locker) ([]byte, err
 	defer lock.Unlock()
 	cmd := isolatedCommand(filepath.Join(s.dir, l.pkg+".test"), "-test.v", "-test.run=^"+l.test+"$", "-test.timeout=1m")
 	cmd.Dir = s.workDir()
-	cmd.Env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir()}
+	cmd.Env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir(), agentproc.RaceEnv()}
 	out, err := cmd.CombinedOutput()
 	if bytes.Contains(out, []byte("no tests to run")) {
 		t.Fatalf("the suite has no test %s: correct tests.txt", l.test)
