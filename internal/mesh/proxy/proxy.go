@@ -163,8 +163,8 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 		problem = "the configuration of the gateway has not been read yet"
 	}
 	if problem != "" {
-		p.c.Logger.Warn("the proxy accepts no connections", logging.KeyReason, problem)
 		p.ports.reconcile(ctx, nil)
+		p.c.Logger.Warn("the proxy accepts no connections", logging.KeyReason, problem)
 		// New intentions could no longer close inbound connections. Outbound ones are checked by the upstream's proxy.
 		p.resetSessions(func(s *session) bool { return s.in != nil })
 		return
