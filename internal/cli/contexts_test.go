@@ -36,12 +36,7 @@ func writeContextsFile(t *testing.T, current string, contexts map[string]*contex
 // unusedAddress returns an address without a listener.
 func unusedAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return "http://" + l.Addr().String()
+	return "http://" + closedAddress(t)
 }
 
 // TestInvalidContextsFile checks that an invalid contexts file does not matter if the operator

@@ -97,10 +97,10 @@ func TestTCPConnectMatchesDialerErrors(t *testing.T) {
 		want    string
 	}{
 		{"somebody listens", listenTCP(t, "127.0.0.1:0").Addr().String(), ""},
-		{"no listener", closedPort(t, "127.0.0.1:0"), "connection refused"},
+		{"no listener", "127.0.0.1:1", "connection refused"},
 		{"an address without a host", "255.255.255.255:9", "connect: "},
 		{"IPv6", listenTCP(t, "[::1]:0").Addr().String(), ""},
-		{"IPv6, no listener", closedPort(t, "[::1]:0"), "connection refused"},
+		{"IPv6, no listener", "[::1]:1", "connection refused"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			k := newTCPConnector(test.address)
@@ -120,7 +120,7 @@ func TestTCPConnectMatchesDialerErrors(t *testing.T) {
 func TestTCPConnectLoopbackDoesNotBlock(t *testing.T) {
 	for _, test := range []struct{ name, address, want string }{
 		{"somebody listens", listenTCP(t, "127.0.0.1:0").Addr().String(), ""},
-		{"no listener", closedPort(t, "127.0.0.1:0"), "connection refused"},
+		{"no listener", "127.0.0.1:1", "connection refused"},
 	} {
 		k, waited := newTCPConnector(test.address), 0
 		for range 50 {
@@ -203,7 +203,7 @@ func TestTCPConnectToItself(t *testing.T) {
 }
 
 func TestTCPConnectLeaksNoFDs(t *testing.T) {
-	opened, refused := newTCPConnector(listenTCP(t, "127.0.0.1:0").Addr().String()), newTCPConnector(closedPort(t, "127.0.0.1:0"))
+	opened, refused := newTCPConnector(listenTCP(t, "127.0.0.1:0").Addr().String()), newTCPConnector("127.0.0.1:1")
 	address, _ := listenWithFullBacklog(t)
 	hung := newTCPConnector(address)
 	canceled, cancel := context.WithCancel(t.Context())

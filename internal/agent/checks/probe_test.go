@@ -208,7 +208,7 @@ func TestTCPAndUDP(t *testing.T) {
 	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
-	expectResult(t, Definition{TCP: addr}, api.Critical, "refused")
+	expectResult(t, Definition{TCP: "127.0.0.1:1"}, api.Critical, "refused")
 	pc, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -221,7 +221,7 @@ func TestTCPAndUDP(t *testing.T) {
 	if err := pc.Close(); err != nil {
 		t.Fatal(err)
 	}
-	expectResult(t, Definition{UDP: addr}, api.Critical, "refused")
+	expectResult(t, Definition{UDP: "127.0.0.1:1"}, api.Critical, "refused")
 }
 
 func TestGRPCAndH2Ping(t *testing.T) {

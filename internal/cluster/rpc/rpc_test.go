@@ -165,10 +165,11 @@ func TestHandlerPanicBecomesAnError(t *testing.T) {
 	}
 }
 
+// closedAddress refuses connections. The port of a closed listener would not do: another test may get it.
+const closedAddress = "127.0.0.1:1"
+
 func TestErrorsOfTheTransport(t *testing.T) {
 	addr, _ := startServer(t, ServerConfig{}, Handle(echo, echoHandler))
-	closed := listenLoopback(t)
-	closed.Close()
 	for _, c := range []struct {
 		name string
 		pool PoolConfig
@@ -177,8 +178,8 @@ func TestErrorsOfTheTransport(t *testing.T) {
 		body int
 		want failure.Kind
 	}{
-		{"closed port, read", PoolConfig{}, closed.Addr().String(), echo, 0, failure.Unavailable},
-		{"closed port, write", PoolConfig{}, closed.Addr().String(), echoWrite, 0, failure.Unavailable},
+		{"closed port, read", PoolConfig{}, closedAddress, echo, 0, failure.Unavailable},
+		{"closed port, write", PoolConfig{}, closedAddress, echoWrite, 0, failure.Unavailable},
 		{"older server without the method", PoolConfig{}, addr, unknown, 0, failure.Unsupported},
 		{"request over our limit", PoolConfig{MaxRequestBytes: 1000}, addr, echoWrite, 1001, failure.TooLarge},
 		{"answer over our limit", PoolConfig{MaxResponseBytes: 1000}, addr, echo, 2000, failure.TooLarge},

@@ -437,9 +437,7 @@ func TestExplainedErrorsKeepTheirCause(t *testing.T) {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); !ok {
 		t.Errorf("got %v", err)
 	}
-	l := listenLoopback(t)
-	l.Close()
-	_, err = p.newTLSStore(nil, nil).Dialer(tlsconf.ProtocolRPC, dialTCP)(t.Context(), l.Addr().String())
+	_, err = p.newTLSStore(nil, nil).Dialer(tlsconf.ProtocolRPC, dialTCP)(t.Context(), closedAddress)
 	if _, ok := errors.AsType[*net.OpError](err); !ok {
 		t.Errorf("got %v", err)
 	}

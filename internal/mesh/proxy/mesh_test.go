@@ -78,7 +78,7 @@ func (a testCA) leafValidFor(uri string, life time.Duration) *proxycfg.Leaf {
 // listen opens a port on the loopback interface until the end of the test.
 func listen(t testing.TB) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(freePort(t))) // no other test gets the port once it is closed
 	if err != nil {
 		t.Fatal(err)
 	}
