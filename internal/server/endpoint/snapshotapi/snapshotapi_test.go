@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -204,7 +205,10 @@ func TestRejectedArchivesChangeNothing(t *testing.T) {
 // TestRejectedArchiveErrorTexts compares the responses with Consul's.
 func TestRejectedArchiveErrorTexts(t *testing.T) {
 	s := newTestCluster(t)
-	s.putKey("a", "1")
+	// The error names the file in which an archive ends. This value does not compress, so the middle is in state.bin.
+	random := make([]byte, 64<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(random) // never fails
+	s.putKey("a", string(random))
 	good := s.saveSnapshot()
 	sum := func(b string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(b))) }
 	const meta, state = `{"Version":1,"Size":5}`, "state"
