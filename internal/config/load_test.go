@@ -238,7 +238,7 @@ func TestProblems(t *testing.T) {
 				t.Error("a configuration and an error")
 			}
 			for _, w := range warnings {
-				if strings.HasPrefix(c.name, "door") && w.Key != "ports.https" && strings.Contains(w.String(), "no effect") {
+				if strings.HasPrefix(c.name, "refused:") && strings.Contains(w.String(), "no effect") {
 					t.Errorf("refused, but a warning reports that it has no effect: %v", w)
 				}
 			}
