@@ -1,8 +1,11 @@
 // Package relay copies data between two connections, either of which may use TLS.
 //
 // It neither opens nor authorizes connections. Invariants: half-closes, resets and backpressure have the same effect as
-// without the relay; an idle connection holds no buffer; a TLS stream that ends without a close_notify alert may be
-// truncated, so the other side is reset.
+// without the relay; the relay holds no buffer for an idle connection; a TLS stream that ends without a close_notify
+// alert may be truncated, so the other side is reset.
+//
+// crypto/tls has a read buffer of its own, which grows to 18 to 36 KiB with the first large record and is kept until
+// the connection is closed.
 package relay
 
 import (
@@ -15,8 +18,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/ctl-sh/ctl/internal/mesh/proxy/tlsbuffer"
 )
 
 // bufferSize is the size of every buffer: two TLS records.
@@ -82,7 +83,7 @@ func Reset(raw net.Conn) {
 }
 
 // transport is the connection underneath TLS. After the handshake its reads do not block, so an idle connection holds
-// no buffer: they fail with errNoData, which crypto/tls treats like a timeout.
+// no pooled buffer: they fail with errNoData, which crypto/tls treats like a timeout.
 type transport Conn
 
 // noDataError is a temporary net.Error.
@@ -219,7 +220,6 @@ func (c *Conn) copyDecryptedTo(to *Conn) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err == errNoData: //nolint:errorlint // crypto/tls returns it unwrapped
-			tlsbuffer.Release(c.tls)
 			if err := c.in.fillBuffer(); err != nil {
 				return err // including io.EOF: the peer sent no close_notify
 			}
