@@ -1,6 +1,7 @@
 package openapi_test
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"strconv"
@@ -67,5 +68,21 @@ func TestConfigEntriesMatchSpec(t *testing.T) {
 	}
 	if compared < 50 {
 		t.Errorf("only %d entries were compared", compared)
+	}
+}
+
+func TestUndocumentedParameterIsReported(t *testing.T) {
+	t.Parallel()
+	d, err := openapitest.Load("openapi.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for target, want := range map[string]string{
+		"/v1/kv/a?recurse&dc=dc2&stale": "<nil>",
+		"/v1/kv/a?recurse&cas=1":        "GET /v1/kv/a?recurse&cas=1: the parameters [cas] are not described",
+	} {
+		if got := fmt.Sprint(d.ValidateRequest(http.MethodGet, target, nil)); got != want {
+			t.Errorf("ValidateRequest(GET %s) = %s, want %s", target, got, want)
+		}
 	}
 }

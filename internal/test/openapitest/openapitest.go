@@ -122,11 +122,15 @@ func joinPointer(parent string, names ...string) string {
 	return parent
 }
 
-// ValidateRequest returns an error if a request body does not match the spec.
+// ValidateRequest returns an error if a request has a query parameter that the spec lacks, or a body that does not
+// match it.
 func (d *Spec) ValidateRequest(method, target string, body []byte) error {
 	operation, pointer, err := d.findOperation(method, target)
 	if err != nil {
 		return err
+	}
+	if err := d.validateQuery(operation, target); err != nil {
+		return fmt.Errorf("%s %s: %w", method, target, err)
 	}
 	described, _ := operation["requestBody"].(map[string]any)
 	if len(body) == 0 {
@@ -143,6 +147,33 @@ func (d *Spec) ValidateRequest(method, target string, body []byte) error {
 		return fmt.Errorf("%s %s: the body %.300s: %w", method, target, body, err)
 	}
 	return nil
+}
+
+// validateQuery returns an error if target has a query parameter that the operation does not list.
+func (d *Spec) validateQuery(operation map[string]any, target string) error {
+	_, rawQuery, _ := strings.Cut(target, "?")
+	query, err := url.ParseQuery(rawQuery)
+	if err != nil {
+		return err
+	}
+	query.Del("dc") // every route accepts it; the document lists it only where it has an effect
+	parameters, _ := operation["parameters"].([]any)
+	for _, p := range parameters {
+		if ref, ok := lookupNested(p, "$ref").(string); ok {
+			p = d.resolveRef(ref)
+		}
+		name, _ := lookupNested(p, "name").(string)
+		query.Del(name)
+	}
+	if len(query) > 0 {
+		return fmt.Errorf("the parameters %v are not described", slices.Sorted(maps.Keys(query)))
+	}
+	return nil
+}
+
+// resolveRef returns the part of the document to which a $ref points.
+func (d *Spec) resolveRef(ref string) any {
+	return lookupNested(d.root, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
 }
 
 // ValidateResponse returns an error if a response does not match the spec.

@@ -53,7 +53,7 @@ func (d *Spec) sampleValues(schema any, ancestors []string) []any {
 		if slices.Contains(ancestors, ref) {
 			return []any{nil}
 		}
-		return d.sampleValues(lookupNested(d.root, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...), append(slices.Clone(ancestors), ref))
+		return d.sampleValues(d.resolveRef(ref), append(slices.Clone(ancestors), ref))
 	}
 	if list, ok := s["oneOf"].([]any); ok {
 		var all []any

@@ -206,7 +206,7 @@ func (a *agent) checkAgainstOpenAPI(req *http.Request, sent []byte, resp *http.R
 	a.Helper()
 	err := a.openAPI.ValidateResponse(req.Method, req.URL.EscapedPath(), resp.StatusCode, resp.Header, received)
 	if resp.StatusCode == http.StatusOK {
-		err = errors.Join(err, a.openAPI.ValidateRequest(req.Method, req.URL.EscapedPath(), sent))
+		err = errors.Join(err, a.openAPI.ValidateRequest(req.Method, req.URL.RequestURI(), sent))
 	}
 	if err != nil {
 		a.Errorf("change internal/httpapi/openapi/api.txt: %v", err)
