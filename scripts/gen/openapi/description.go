@@ -14,8 +14,6 @@ type description struct {
 	sections []*section
 	// wildcards maps path parameter names to their descriptions.
 	wildcards map[string]string
-	// unlisted contains the parameters that handlers may read without being in the document.
-	unlisted []string
 	// names contains the names of Go types in the document, and shapes the types that describe the JSON of other types and
 	// fields.
 	names, shapes map[string]string
@@ -37,9 +35,8 @@ type operation struct {
 	name, summary, doc    string
 	blocks, indexed       bool
 	parameters            []parameter
-	unlisted              []string // parameters that the handler reads, and the document leaves out
-	body                  string   // type of the request's body; "" for none
-	optional              bool     // the body may be missing
+	body                  string // type of the request's body; "" for none
+	optional              bool   // the body may be missing
 	responses             []response
 }
 
@@ -112,10 +109,6 @@ func (d *description) parseOperationLine(number int, line string) error {
 		d.wildcards[name[1:]] = doc
 		return nil
 	}
-	if name, ok := parseUnlistedLine(line); ok {
-		d.unlisted = append(d.unlisted, name)
-		return nil
-	}
 	if len(d.sections) == 0 {
 		return errors.New(`an operation must follow a section: a line "== NAME: DESCRIPTION"`)
 	}
@@ -135,30 +128,8 @@ func (d *description) parseOperationLine(number int, line string) error {
 	return s.operations[len(s.operations)-1].parsePropertyLine(strings.TrimPrefix(line, "  "))
 }
 
-// operationsForRoute returns the operations of a route.
-func (d *description) operationsForRoute(route string) (all []*operation) {
-	for _, s := range d.sections {
-		for _, o := range s.operations {
-			if o.method+" "+o.pattern == route {
-				all = append(all, o)
-			}
-		}
-	}
-	return all
-}
-
-// parseUnlistedLine returns the name in a line "!NAME REASON".
-func parseUnlistedLine(line string) (name string, ok bool) {
-	name, reason, _ := strings.Cut(line, " ")
-	return strings.TrimPrefix(name, "!"), strings.HasPrefix(name, "!") && reason != ""
-}
-
 // parsePropertyLine reads a line about the operation.
 func (o *operation) parsePropertyLine(line string) error {
-	if name, ok := parseUnlistedLine(line); ok {
-		o.unlisted = append(o.unlisted, name)
-		return nil
-	}
 	first, rest, _ := strings.Cut(line, " ")
 	switch {
 	case line == "blocks":

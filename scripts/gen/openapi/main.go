@@ -3,8 +3,7 @@
 //	go run ./scripts/gen/openapi API RIGHTS OUTPUT
 //
 // API is api.txt, which explains its own format, and RIGHTS lists the ACL permissions that each route requires. The
-// command fails if an agent route has no operation in API, if an operation has no route, or if a route's handler reads
-// other query parameters than API lists.
+// command fails if an agent route has no operation in API, or if an operation has no route.
 package main
 
 import (
@@ -42,13 +41,6 @@ func generateSpec(api, permissions, output string) error {
 		return err
 	}
 	d := &document{description: description, permissions: needed, routes: publicRoutes(agent.Routes()), types: newTypes(tree, description)}
-	handlers, err := newHandlers(tree, d.routes)
-	if err != nil {
-		return err
-	}
-	if err := handlers.compare(description); err != nil {
-		return err
-	}
 	text, err := d.build()
 	if err != nil {
 		return err

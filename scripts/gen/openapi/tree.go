@@ -30,14 +30,14 @@ type packageIndex struct {
 // listedPackage is a package as go list describes it.
 type listedPackage struct {
 	ImportPath, Name, Dir, Export string
-	GoFiles, Imports              []string
+	GoFiles                       []string
 	Standard                      bool
 	Module                        *struct{ Main bool }
 }
 
 // loadPackageIndex lists the packages on which root depends.
 func loadPackageIndex(root string) (*packageIndex, error) {
-	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Name,Dir,Export,GoFiles,Imports,Standard,Module", root)
+	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Name,Dir,Export,GoFiles,Standard,Module", root)
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
