@@ -54,9 +54,9 @@ func ForEachChild(tx *store.Txn, prefix, separator string, visit func(child stri
 		if err := visit(child); err != nil {
 			return err
 		}
-		if from = child + "\x00"; strings.HasSuffix(child, separator) {
-			last := len(child) - 1
-			from = child[:last] + string(child[last]+1)
+		var more bool
+		if from, more = nextSeekKey(child, prefix, separator); !more {
+			return nil
 		}
 	}
 }

@@ -85,7 +85,11 @@ func ListPage(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, sep
 	if ws != nil {
 		ws.Add(below.WatchCh())
 	}
-	first, err := iterateFrom(tx, max(prefix, nextSeekKey(after, prefix, separator)))
+	start, ok := nextSeekKey(after, prefix, separator)
+	if !ok {
+		return nil, false, query.Result{Index: tableIndex(tx)}, nil
+	}
+	first, err := iterateFrom(tx, max(prefix, start))
 	if err != nil {
 		return nil, false, res, err
 	}
@@ -103,13 +107,16 @@ func ListPage(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, sep
 		}
 		if separator != "" {
 			e = &Entry{Key: truncateAtSeparator(e.Key, len(prefix), separator)}
-			if strings.HasSuffix(e.Key, separator) { // skip the keys below it
-				if it.Iterator, err = iterateFrom(tx, nextSeekKey(e.Key, prefix, separator)); err != nil {
-					return nil, false, res, err
-				}
-			}
 		}
 		page, size = append(page, e), size+len(e.Value)
+		if separator != "" && strings.HasSuffix(e.Key, separator) { // skip the keys below it
+			if start, ok = nextSeekKey(e.Key, prefix, separator); !ok {
+				break
+			}
+			if it.Iterator, err = iterateFrom(tx, start); err != nil {
+				return nil, false, res, err
+			}
+		}
 	}
 	if ctx.Err() != nil {
 		return nil, false, res, context.Cause(ctx)
@@ -127,15 +134,20 @@ func iterateFrom(tx *store.Txn, first string) (store.Iterator, error) {
 }
 
 // nextSeekKey returns the first possible key after one that was listed: after all keys below it, if it was
-// truncated after the separator.
-func nextSeekKey(key, prefix, separator string) string {
-	if key == "" {
-		return ""
+// truncated after the separator. It reports false if no key can follow.
+func nextSeekKey(key, prefix, separator string) (string, bool) {
+	switch {
+	case key == "":
+		return "", true
+	case separator == "" || !strings.HasSuffix(strings.TrimPrefix(key, prefix), separator):
+		return key + "\x00", true
 	}
-	if last := len(key) - 1; separator != "" && key != prefix && strings.HasSuffix(key, separator) && key[last] < 0xff {
-		return key[:last] + string([]byte{key[last] + 1})
+	for last := len(key) - 1; last >= 0; last-- {
+		if key[last] < 0xff {
+			return key[:last] + string([]byte{key[last] + 1}), true
+		}
 	}
-	return key + "\x00"
+	return "", false
 }
 
 // truncateAtSeparator truncates key after the first separator at or after byte from.
