@@ -29,6 +29,9 @@ func (a *snapshotAPI) handleFinishRestore(ctx context.Context, r *httpapi.Reques
 		return nil, err
 	}
 	defer t.mu.Unlock()
+	if t.upload == nil {
+		return nil, failure.New(failure.BadRequest, "the transfer is not a restore")
+	}
 	if t.result == nil {
 		if err := a.acquireRestoreLock(); err != nil {
 			return nil, err

@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -329,4 +330,31 @@ func TestRestoreWaitsForABusyLog(t *testing.T) {
 	if status, body, _ := s.do("PUT", "snapshot", []byte(saved)); status != 200 || s.listKeys() != `["saved"]` {
 		t.Errorf("restore: %d %s, keys %s; want 200 and the saved key", status, body, s.listKeys())
 	}
+}
+
+// A save and a restore have IDs of the same form, and any agent with acl:write can send either to the other's routes.
+func TestTransferOfTheOtherKindIsRejected(t *testing.T) {
+	t.Parallel()
+	s := newTestCluster(t)
+	send := func(method, path string) *httpapi.WireResponse {
+		return s.mux.Do(t.Context(), &httpapi.WireRequest{
+			Method:   method,
+			Path:     "/v1/internal/snapshot/" + path,
+			RawQuery: "offset=0",
+		})
+	}
+	begin := func(kind string) string {
+		var transfer struct{ ID string }
+		if resp := send("PUT", kind); json.Unmarshal(resp.Body, &transfer) != nil || transfer.ID == "" {
+			t.Fatalf("begin %s: got %d %s, want an ID", kind, resp.Status, resp.Body)
+		}
+		return transfer.ID
+	}
+	save, restore := begin("save"), begin("restore")
+	for _, r := range [][2]string{{"GET", "save/" + restore}, {"PUT", "restore/" + save + "/finish"}} {
+		if resp := send(r[0], r[1]); resp.Status != 400 || !bytes.Contains(resp.Body, []byte("the transfer is not a")) {
+			t.Errorf("%s: got %d %s, want 400", r, resp.Status, resp.Body)
+		}
+	}
+	send("GET", "save/"+save) // lets the writer of the archive exit
 }

@@ -177,6 +177,9 @@ func (a *snapshotAPI) handleReadChunk(ctx context.Context, r *httpapi.Request) (
 		return nil, err
 	}
 	defer t.mu.Unlock()
+	if t.chunks == nil {
+		return nil, failure.New(failure.BadRequest, "the transfer is not a save")
+	}
 	switch at {
 	case t.offset - int64(len(t.lastChunk)):
 		if len(t.lastChunk) > 0 {
