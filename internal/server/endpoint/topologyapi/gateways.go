@@ -48,7 +48,7 @@ func (r *topologyReader) checkGatewayRoute(c *Connection, kind string) (Step, er
 func (r *topologyReader) supportsProxylessGRPC(c *Connection) (bool, error) {
 	to, err := r.loadServiceInstances(c.To)
 	if err != nil || to.native {
-		return to.native, err
+		return err == nil, err
 	}
 	chain, err := r.resolveChain(cmp.Or(c.Upstream, c.To), c.Datacenter)
 	return err == nil && chain.Protocol == "grpc", err
