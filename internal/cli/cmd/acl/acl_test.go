@@ -60,3 +60,14 @@ func TestExplainByAccessor(t *testing.T) {
 		},
 	})
 }
+
+func TestAuthMethodWithNullConfig(t *testing.T) {
+	t.Parallel()
+	clitest.Check(t, acl.NewCommand, []clitest.Case{{
+		Name:      "flags are added to a null configuration",
+		Args:      "acl auth-method create -name k -type kubernetes -config null -kubernetes-host https://k",
+		Responses: map[string]clitest.Response{"PUT /v1/acl/auth-method": {Status: 400, Body: "no CA"}},
+		Code:      1,
+		Err:       "Failed to create the auth method: Unexpected response code: 400 (no CA)",
+	}})
+}

@@ -125,9 +125,6 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 				set()
 			}
 		}
-		if m.Config == nil {
-			m.Config = map[string]any{}
-		}
 		if *config != "" {
 			data, err := f.ReadData(*config)
 			if err != nil {
@@ -137,6 +134,9 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 			if err := json.Unmarshal(data, &m.Config); err != nil {
 				return cli.Failf("The settings are not valid JSON: %w", err)
 			}
+		}
+		if m.Config == nil {
+			m.Config = map[string]any{}
 		}
 		for member, value := range map[string]string{"Host": *host, "CACert": *ca, "ServiceAccountJWT": *jwt} {
 			if value == "" {
