@@ -15,10 +15,6 @@ type Frame struct {
 
 // DecodeFrame decodes a line.
 func DecodeFrame(line []byte) (f Frame, err error) {
-	if f, ok := scanFrame(line); ok {
-		return f, nil
-	}
-	f = Frame{}
 	err = json.Unmarshal(line, &f)
 	return f, err
 }
@@ -41,9 +37,6 @@ func unmarshalOrNil[T any](row []byte) *T {
 
 // DecodeService decodes a row of the services topic. It returns nil if the row is invalid.
 func DecodeService(row []byte) *source.Service {
-	if j, ok := scanSummary(row); ok {
-		return j.ToRow()
-	}
 	return convertOrNil(unmarshalOrNil[ServiceSummary](row), (*ServiceSummary).ToRow)
 }
 

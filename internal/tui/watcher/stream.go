@@ -185,7 +185,7 @@ func (f *streamReader) consumeStream(ctx context.Context, topics []model.Topic, 
 		}
 		if len(long) > 0 {
 			long = append(long, line...)
-			line, long = long, nil // its rows are decoded after the buffer has been reused
+			line, long = long, nil
 		}
 		frame, err := api.DecodeFrame(line)
 		if err != nil {
