@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api/readonly"
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 // Audit records the requests that clients send to this agent, but not those forwarded by other agents, so each request
@@ -42,14 +42,14 @@ type auditRecord struct {
 // beginAuditRecord starts the audit record for r. It returns nil if r is not audited, because it is read-only or its
 // path is unknown.
 func (m *Mux) beginAuditRecord(r *http.Request, start time.Time) *auditRecord {
-	if m.cfg.Audit == nil || !m.cfg.Audit.Reads && readonly.IsSafeRequest(r.Method, "") {
+	if m.cfg.Audit == nil || !m.cfg.Audit.Reads && client.IsSafeRequest(r.Method, "") {
 		return nil // skip the route lookup
 	}
 	found := m.table.matchPath(requestPath{decoded: r.URL.Path, raw: r.URL.RawPath})
 	if found.endpoint == nil || found.endpoint.internal {
 		return nil
 	}
-	if !m.cfg.Audit.Reads && readonly.IsSafeRequest(r.Method, found.endpoint.pattern) {
+	if !m.cfg.Audit.Reads && client.IsSafeRequest(r.Method, found.endpoint.pattern) {
 		return nil
 	}
 	q := r.URL.Query()

@@ -85,31 +85,31 @@ func (p *parkedRoute) route() Route {
 	}}
 }
 
-// client is a connection for several requests.
-type client struct {
+// rawClient is a connection for several requests.
+type rawClient struct {
 	t testing.TB
 	net.Conn
 	r *bufio.Reader
 }
 
-func dialClient(t testing.TB, addr string) *client {
+func dialClient(t testing.TB, addr string) *rawClient {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	return &client{t, c, bufio.NewReader(c)}
+	return &rawClient{t, c, bufio.NewReader(c)}
 }
 
-func (c *client) send(path, name string) {
+func (c *rawClient) send(path, name string) {
 	c.t.Helper()
 	if _, err := fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: x\r\nX-Name: %s\r\n\r\n", path, name); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *client) want(status int, body string) {
+func (c *rawClient) want(status int, body string) {
 	c.t.Helper()
 	resp, err := http.ReadResponse(c.r, nil)
 	if err != nil {
@@ -127,7 +127,7 @@ func TestParkedReads(t *testing.T) {
 	l := listen(t)
 	stop := startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
 	const n = 50
-	var clients []*client
+	var clients []*rawClient
 	for i := range n {
 		c := dialClient(t, l.Addr().String())
 		c.send("/v1/x?index=1", fmt.Sprint(i))
@@ -369,7 +369,7 @@ func BenchmarkParkedReads(b *testing.B) {
 	m := newMux(b, Config{Routes: []Route{p.route()}})
 	l := listen(b)
 	startComponent(b, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
-	var clients []*client
+	var clients []*rawClient
 	for range n {
 		clients = append(clients, dialClient(b, l.Addr().String()))
 	}

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ctl-sh/ctl/internal/api"
-	"github.com/ctl-sh/ctl/internal/api/readonly"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	consulapi "github.com/hashicorp/consul/api"
 )
@@ -72,7 +72,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 // isWriteRequest reports whether req may modify state. The agent's address may add a path prefix before /v1/.
 func isWriteRequest(req *http.Request) bool {
 	_, path, _ := strings.Cut(req.URL.Path, "/v1/")
-	return !readonly.IsSafeRequest(req.Method, "/v1/"+path)
+	return !client.IsSafeRequest(req.Method, "/v1/"+path)
 }
 
 // outcomeUnknownError returns the error of a write that may or may not have been applied.

@@ -27,7 +27,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api/readonly"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
@@ -215,7 +215,7 @@ func (c *cluster) writeRequests() (all [][4]string) {
 			continue
 		}
 		request := append(strings.SplitN(strings.TrimSpace(columns[0]), " ", 3), "")
-		if readonly.IsSafeRequest(request[0], request[1]) {
+		if client.IsSafeRequest(request[0], request[1]) {
 			continue
 		}
 		route := strings.TrimSpace(columns[1])

@@ -19,7 +19,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/api/readonly"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
@@ -187,7 +187,7 @@ type request struct{ key, text string }
 func parseLoggedWrites(log []byte) (all []request) {
 	for _, m := range requestFinishedPattern().FindAllSubmatch(log, -1) {
 		method := string(m[1])
-		if readonly.IsSafeRequest(method, strings.Trim(string(m[2]), `"`)) || string(m[4]) == "307" || bytes.Contains(m[5], []byte("Invalid URL path")) {
+		if client.IsSafeRequest(method, strings.Trim(string(m[2]), `"`)) || string(m[4]) == "307" || bytes.Contains(m[5], []byte("Invalid URL path")) {
 			continue
 		}
 		all = append(all, request{fmt.Sprintf("%s %s %s", m[3], method, m[4]), string(m[0])})

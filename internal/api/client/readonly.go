@@ -1,6 +1,4 @@
-// Package readonly determines which HTTP API requests are read-only. Agents record the others in their audit log, and
-// commands reject them in read-only contexts.
-package readonly
+package client
 
 import (
 	"net/http"
@@ -8,7 +6,8 @@ import (
 )
 
 // IsSafeRequest reports whether a request with this method and path is read-only. The path begins with /v1/; it may
-// also be a route pattern. A few queries have a body, so clients send them with POST.
+// also be a route pattern. A few queries have a body, so clients send them with POST. Agents record all other
+// requests in their audit log, and commands reject them in read-only contexts.
 func IsSafeRequest(method, path string) bool {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:

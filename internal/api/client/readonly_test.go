@@ -1,9 +1,9 @@
-package readonly_test
+package client_test
 
 import (
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/api/readonly"
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 func TestIsSafeRequest(t *testing.T) {
@@ -22,7 +22,7 @@ func TestIsSafeRequest(t *testing.T) {
 		{"POST", "/v1/kv/v1/internal/acl/authorize"}:             false,
 		{"POST", "/v1/internal/acl/authorize/of-another-object"}: false,
 	} {
-		if got := readonly.IsSafeRequest(request[0], request[1]); got != want {
+		if got := client.IsSafeRequest(request[0], request[1]); got != want {
 			t.Errorf("%s %s changes nothing: %t, want %t", request[0], request[1], got, want)
 		}
 	}
