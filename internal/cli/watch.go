@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -159,31 +160,32 @@ type watcher[T any] struct {
 }
 
 func (s *watcher[T]) run(ctx context.Context, first Document[T], meta *api.QueryMeta) error {
-	if _, err := s.showIfChanged(first, lastIndex(meta)); err != nil {
+	index := lastIndex(meta)
+	if _, err := s.showIfChanged(first, index); err != nil {
 		return s.exitReasonIfCanceled(ctx, err)
 	}
-	index, wait, failed := lastIndex(meta), minRetryDelay, false
-	for {
-		if index == 0 && !failed && !backoff.Sleep(ctx, pollInterval) {
-			return s.exitReason(ctx)
-		}
+	if index == 0 {
+		backoff.Sleep(ctx, pollInterval)
+	}
+	// After a restore, the watch continues from the lower index, whose state it has just shown.
+	fetch := func(ctx context.Context, _ uint64) (Document[T], uint64, error) {
 		q := s.conn.QueryOptions(ctx)
 		q.WaitIndex = index
 		current, meta, err := s.source(q)
-		switch {
-		case ctx.Err() != nil:
-			return s.exitReason(ctx)
-		case err != nil:
-			fmt.Fprintf(s.f.Streams.Err, "%v; trying again in %v\n", err, wait)
-			if !backoff.Sleep(ctx, wait) {
-				return s.exitReason(ctx)
-			}
-			index, failed, wait = 0, true, min(2*wait, maxRetryDelay)
+		index = lastIndex(meta)
+		return current, index, err
+	}
+	pacer := &client.Pacer{
+		PollInterval:  pollInterval,
+		MinRetryDelay: minRetryDelay,
+		MaxRetryDelay: maxRetryDelay,
+	}
+	for current, err := range client.Watch(ctx, index, pacer, fetch) {
+		if pacer.Record(err); err != nil {
+			index = 0
+			fmt.Fprintf(s.f.Streams.Err, "%v; trying again in %v\n", err, pacer.Next())
 			continue
 		}
-		failed, wait = false, minRetryDelay
-		// A lower index means that the servers' state was reset, as by a restore.
-		index = lastIndex(meta)
 		changed, err := s.showIfChanged(current, index)
 		if err != nil {
 			return s.exitReasonIfCanceled(ctx, err)
@@ -192,6 +194,7 @@ func (s *watcher[T]) run(ctx context.Context, first Document[T], meta *api.Query
 			return nil
 		}
 	}
+	return s.exitReason(ctx)
 }
 
 // exitReason returns the error for a watch whose context is done. Ctrl-C is the normal way to exit; --timeout is a

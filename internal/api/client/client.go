@@ -49,7 +49,8 @@ type Options struct {
 	Query url.Values
 }
 
-func (o *Options) queryValues() url.Values {
+// Values returns the options as query parameters.
+func (o *Options) Values() url.Values {
 	q := make(url.Values, len(o.Query)+5)
 	maps.Copy(q, o.Query)
 	if o.Token != "" {
@@ -67,7 +68,7 @@ func (o *Options) queryValues() url.Values {
 	if o.Hash != "" {
 		q.Set("hash", o.Hash)
 	}
-	if o.Index > 0 || o.Hash != "" {
+	if o.Wait > 0 && (o.Index > 0 || o.Hash != "") {
 		q.Set("wait", o.Wait.String())
 	}
 	return q
@@ -135,7 +136,7 @@ func (c *Client) doJSON(ctx context.Context, method, path string, o Options, bod
 }
 
 func (c *Client) do(ctx context.Context, method, path string, o Options, body []byte, out any) (Response, error) {
-	query, clusters := o.queryValues(), clusterIDsFromContext(ctx)
+	query, clusters := o.Values(), clusterIDsFromContext(ctx)
 	if id := clusters.get(o.Datacenter); id != "" && o.Index > 0 {
 		query.Set(api.ClusterParam, id)
 	}

@@ -194,6 +194,32 @@ func TestWatch(t *testing.T) {
 	}
 }
 
+func TestPacer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		failed := errors.New("no leader")
+		outcomes := []error{failed, failed, failed, nil, failed, nil}
+		pacer := &client.Pacer{
+			PollInterval:  time.Minute,
+			MinRetryDelay: time.Second,
+			MaxRetryDelay: 3 * time.Second,
+		}
+		var delays []time.Duration
+		last := time.Now()
+		for _, err := range client.Watch(t.Context(), 0, pacer, func(context.Context, uint64) (int, uint64, error) {
+			delays, last = append(delays, time.Since(last)), time.Now()
+			return 0, 0, outcomes[len(delays)-1]
+		}) {
+			if pacer.Record(err); len(delays) == len(outcomes) {
+				break
+			}
+		}
+		if got, want := fmt.Sprint(delays), "[0s 1s 2s 3s 1m0s 1s]"; got != want {
+			t.Errorf("delays for the outcomes %v = %s, want %s", outcomes, got, want)
+		}
+	})
+}
+
 func TestWatchStopsDuringBackoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -15,6 +16,31 @@ type Backoff interface {
 	// Reset is called after a response with an index.
 	Reset()
 }
+
+// Pacer is a Backoff without jitter, for interactive callers. They must pass the error of every result to Record.
+type Pacer struct {
+	// PollInterval is the delay after a response without an index.
+	PollInterval time.Duration
+	// The delay after a failure doubles from MinRetryDelay to MaxRetryDelay.
+	MinRetryDelay, MaxRetryDelay time.Duration
+
+	retryDelay time.Duration // 0 after a success
+}
+
+// Record records the outcome of a query; err is nil for a success.
+func (p *Pacer) Record(err error) {
+	if err == nil {
+		p.Reset()
+		return
+	}
+	p.retryDelay = max(p.MinRetryDelay, min(2*p.retryDelay, p.MaxRetryDelay))
+}
+
+// Next implements Backoff. It does not change p.
+func (p *Pacer) Next() time.Duration { return cmp.Or(p.retryDelay, p.PollInterval) }
+
+// Reset implements Backoff.
+func (p *Pacer) Reset() { p.retryDelay = 0 }
 
 // Watch repeats a blocking query until ctx is done. It yields every result and every error, except errors caused by ctx
 // being done; the caller stops it by breaking out of the loop.

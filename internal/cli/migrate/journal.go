@@ -9,12 +9,12 @@ import (
 	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -176,21 +176,15 @@ func (j *journal) takeoverError(ctx context.Context) error {
 // waitForTakeover blocks until another process acquires the journal, which it returns as an error, or until ctx is
 // done.
 func (j *journal) waitForTakeover(ctx context.Context) error {
-	delays := backoff.New(minBackoff, maxBackoff)
-	for index := j.lockIndex; ctx.Err() == nil; {
+	fetch := func(ctx context.Context, index uint64) (bool, uint64, error) {
 		var keys []struct{ ModifyIndex uint64 }
-		reqCtx, cancel := context.WithTimeout(ctx, blockingWait+responseTimeout)
-		next, err := getJSON(reqCtx, j.to, "/v1/kv/"+processKey, url.Values{"index": {strconv.FormatUint(index, 10)}, "wait": {blockingWait.String()}}, &keys)
-		cancel()
-		switch {
-		case err != nil:
-			backoff.Sleep(ctx, delays.Next()) // the passes report the failure
-			continue
-		case len(keys) == 0 || keys[0].ModifyIndex != j.lockIndex:
+		index, err := getBlocking(ctx, j.to, "/v1/kv/"+processKey, nil, index, &keys)
+		return len(keys) == 0 || keys[0].ModifyIndex != j.lockIndex, index, err
+	}
+	for lost, err := range client.Watch(ctx, j.lockIndex, backoff.New(minBackoff, maxBackoff), fetch) {
+		if err == nil && lost { // the passes report failures
 			return j.takeoverError(ctx)
 		}
-		delays.Reset()
-		index = next
 	}
 	return nil
 }

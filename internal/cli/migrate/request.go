@@ -18,6 +18,7 @@ import (
 	consulapi "github.com/hashicorp/consul/api"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -85,6 +86,20 @@ func getJSON(ctx context.Context, a manifest.Agent, path string, query url.Value
 		err = nil
 	}
 	return index, err
+}
+
+// getBlocking is getJSON as a blocking query from index.
+func getBlocking(
+	ctx context.Context, a manifest.Agent, path string, query url.Values, index uint64, out any,
+) (newIndex uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, blockingWait+responseTimeout)
+	defer cancel()
+	o := client.Options{
+		Query: query,
+		Index: index,
+		Wait:  blockingWait,
+	}
+	return getJSON(ctx, a, path, o.Values(), out)
 }
 
 // statusCode returns the status of a response that was returned as an error, or 0.

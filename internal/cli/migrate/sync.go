@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"net/url"
-	"strconv"
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
@@ -93,27 +93,20 @@ func watchList(ctx context.Context, a manifest.Agent, list string, changed chan<
 	if err != nil {
 		panic("migrate: " + err.Error()) // lists are constants
 	}
-	delays, last := backoff.New(minBackoff, maxBackoff), uint64(0)
-	for ctx.Err() == nil {
-		query := u.Query()
-		query.Set("index", strconv.FormatUint(last, 10))
-		query.Set("wait", blockingWait.String())
-		reqCtx, cancel := context.WithTimeout(ctx, blockingWait+responseTimeout)
-		index, err := getJSON(reqCtx, a, u.Path, query, nil)
-		cancel()
+	fetch := func(ctx context.Context, last uint64) (bool, uint64, error) {
+		index, err := getBlocking(ctx, a, u.Path, u.Query(), last, nil)
+		return index != last, index, err
+	}
+	for hasChanged, err := range client.Watch(ctx, 0, backoff.New(minBackoff, maxBackoff), fetch) {
 		if err != nil {
-			backoff.Sleep(ctx, delays.Next()) // the pass reports the failure
-			last = 0
-			continue
+			continue // the pass reports the failure
 		}
-		delays.Reset()
-		if index != last {
+		if hasChanged {
 			select {
 			case changed <- struct{}{}:
 			default: // a pass that has not begun yet will see this change, too
 			}
 		}
-		last = index
 		backoff.Sleep(ctx, minPassDelay)
 	}
 }

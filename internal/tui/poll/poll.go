@@ -2,12 +2,11 @@ package poll
 
 import (
 	"context"
-	"maps"
 	"net/url"
-	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -108,61 +107,55 @@ const (
 // Watch runs blocking queries on path, at least minInterval apart, until ctx is canceled. onResult and onError are
 // called under the lock; onResult may retain its argument. If the object does not exist, it receives a zero T.
 func Watch[T any](ctx context.Context, a *Agent, path string, query url.Values, minInterval time.Duration, onError func(*source.Problem), onResult func(body T, stale bool)) {
-	var index uint64
-	for {
-		q := url.Values{}
-		maps.Copy(q, query)
-		stale := a.Leaderless.Load()
-		if stale {
-			q.Set("stale", "")
-		}
-		if index > 0 {
-			q.Set("index", strconv.FormatUint(index, 10))
-			wait := blockingWait
-			if stale {
-				wait = staleWait
-			}
-			q.Set("wait", wait.String())
-		}
-		var body T
-		m, err := a.blockingQuery(ctx, path, q, &body, index > 0)
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil {
-			index = 0
+	type result struct {
+		api.ResponseMeta
+		body           T
+		stale, changed bool
+	}
+	fetch := func(ctx context.Context, index uint64) (r result, _ uint64, err error) {
+		r.stale = a.Leaderless.Load()
+		r.ResponseMeta, err = a.blockingQuery(ctx, path, query, index, r.stale, &r.body)
+		r.changed = index == 0 || r.Index != index
+		return r, r.Index, err
+	}
+	pacer := &client.Pacer{
+		PollInterval:  SlowInterval,
+		MinRetryDelay: ErrorDelay,
+		MaxRetryDelay: ErrorDelay,
+	}
+	for r, err := range client.Watch(ctx, 0, pacer, fetch) {
+		if pacer.Record(err); err != nil {
 			a.HandleError(ctx, err, onError)
-			if !Sleep(ctx, ErrorDelay) {
-				return
-			}
 			continue
 		}
-		if m.Index != index || stale || index == 0 {
-			a.Update(func() { onResult(body, stale) })
+		if r.changed || r.stale {
+			a.Update(func() { onResult(r.body, r.stale) })
 		}
-		if m.Index < index {
-			m.Index = 0 // the index went backwards: a different or restored cluster
-		}
-		index = m.Index
-		delay := max(minInterval, readTimeFactor*m.ReadTime)
-		if index == 0 {
-			delay = SlowInterval // without an index, requests do not block
-		}
-		if !Sleep(ctx, delay) {
-			return
+		if r.Index > 0 {
+			Sleep(ctx, max(minInterval, readTimeFactor*r.ReadTime))
 		}
 	}
 }
 
-// blockingQuery sends one request that may block.
-func (a *Agent) blockingQuery(ctx context.Context, path string, q url.Values, into any, blocks bool) (api.ResponseMeta, error) {
+// blockingQuery sends one request, which blocks unless index is 0.
+func (a *Agent) blockingQuery(
+	ctx context.Context, path string, query url.Values, index uint64, stale bool, into any,
+) (api.ResponseMeta, error) {
+	o := client.Options{
+		Query: query,
+		Index: index,
+		Wait:  blockingWait,
+	}
+	if stale {
+		o.Stale, o.Wait = true, staleWait
+	}
 	timeout := api.RequestTimeout
-	if blocks {
+	if index > 0 {
 		timeout += blockingWait + blockingWait/8
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	m, err := a.GetBlocking(ctx, path, q, into)
+	m, err := a.GetBlocking(ctx, path, o.Values(), into)
 	if err != nil && source.KindOf(err) == source.Missing && m.Index > 0 {
 		return api.ResponseMeta{Index: m.Index}, nil
 	}

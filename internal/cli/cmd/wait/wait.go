@@ -16,9 +16,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
@@ -143,39 +143,34 @@ func (o *waitOptions) runWait(ctx context.Context, c condition) error {
 }
 
 // waitForCondition waits until c is true and returns the observed state.
-func (o *waitOptions) waitForCondition(ctx context.Context, client *api.Client, c condition) (string, error) {
-	state, index, delay := "no response yet", uint64(0), o.retryDelay
-	for {
+func (o *waitOptions) waitForCondition(ctx context.Context, agent *api.Client, c condition) (string, error) {
+	state := "no response yet"
+	fetch := func(ctx context.Context, index uint64) (bool, uint64, error) {
 		q := o.conn.QueryOptions(ctx)
 		q.WaitIndex = index
-		satisfied, current, next, err := c.queryAndEvaluate(client, q)
-		switch {
-		case err != nil && ctx.Err() != nil:
-			return "", o.timeoutError(c, state)
+		satisfied, current, newIndex, err := c.queryAndEvaluate(agent, q)
+		if err == nil {
+			state = current
+		}
+		return satisfied, newIndex, err
+	}
+	pacer := &client.Pacer{
+		PollInterval:  o.pollInterval,
+		MinRetryDelay: o.retryDelay,
+		MaxRetryDelay: maxRetryDelay,
+	}
+	for satisfied, err := range client.Watch(ctx, 0, pacer, fetch) {
+		switch pacer.Record(err); {
 		case err != nil && isPermanentError(err):
 			return "", cli.Failf("Error waiting for %s: %w", c, err)
 		case err != nil:
-			state, index = err.Error(), 0
-			if !backoff.Sleep(ctx, delay) {
-				return "", o.timeoutError(c, state)
-			}
-			delay = min(2*delay, max(maxRetryDelay, o.retryDelay))
-			continue
+			state = err.Error()
 		case satisfied:
-			return current, nil
-		}
-		state, delay = current, o.retryDelay
-		if next < index {
-			next = 0 // the servers' state was reset, as by a restore: start with a new index
-		}
-		if index = next; index == 0 && !backoff.Sleep(ctx, o.pollInterval) {
-			return "", o.timeoutError(c, state)
+			return state, nil
 		}
 	}
-}
-
-func (o *waitOptions) timeoutError(c condition, state string) error {
-	return cli.FailKindf(failure.Timeout, "Condition not true after %v (-timeout): %s. Last state: %s", o.timeout, c, state)
+	return "", cli.FailKindf(failure.Timeout,
+		"Condition not true after %v (-timeout): %s. Last state: %s", o.timeout, c, state)
 }
 
 // isPermanentError reports whether retrying cannot resolve err.
