@@ -1,14 +1,15 @@
-// Package client is a client for the local agent's HTTP API. Agent components use it to query the cluster.
+// Package client is the client for an agent's HTTP API. Agent components use it in process, commands and the dashboard
+// over HTTP; see [NewHTTP]. Commands use Consul's official Go client where that has a method.
 //
-// Commands and the dashboard use Consul's official Go client instead; only `ctl kv mirror` runs an agent component. Two
-// rules apply: an error keeps the failure kind that the server set, even if other agents forwarded it, so callers never
-// match on its text; and agent components use [Watch] for all blocking queries.
+// Routes under /v1/ctl/ have typed methods, such as [Client.ServiceSummaries]; [Client.Get] and [Client.Do] reach all
+// others. By default, an error keeps the failure kind that the server set, even if other agents forwarded it, so
+// callers never match on its text. [Watch] repeats a blocking query.
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -18,7 +19,6 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
-	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Transport sends a request to the HTTP API and returns the response, whatever its status. It fails only if there is no
@@ -28,10 +28,33 @@ type Transport interface {
 }
 
 // Client sends requests to the HTTP API. It is safe for concurrent use.
-type Client struct{ transport Transport }
+type Client struct {
+	transport Transport
+	errors    ErrorFormat
+	token     string
+	timeout   time.Duration
+}
 
-// New returns a client that sends its requests through t.
-func New(t Transport) *Client { return &Client{t} }
+// New returns a client that sends its requests through t. It reports a non-2xx response as a [StatusError].
+func New(t Transport) *Client { return &Client{transport: t, errors: agentErrors} }
+
+// WithErrors returns a copy of c that reports errors in the format f.
+func (c Client) WithErrors(f ErrorFormat) *Client {
+	c.errors = f
+	return &c
+}
+
+// WithToken returns a copy of c that sends token unless Options has one.
+func (c Client) WithToken(token string) *Client {
+	c.token = token
+	return &c
+}
+
+// WithTimeout returns a copy of c that limits each request to d.
+func (c Client) WithTimeout(d time.Duration) *Client {
+	c.timeout = d
+	return &c
+}
 
 // Options holds the parameters common to many routes. The zero value requests the latest state from the local
 // datacenter with the agent's token.
@@ -89,58 +112,45 @@ type Response struct {
 	Header http.Header
 }
 
-// StatusError is a non-2xx response. Errors from Get and Put that wrap one come from the API and carry the failure kind
-// that the server set. Any other error means that the response was missing or invalid.
-type StatusError struct {
-	Status int
-	Text   string
-}
-
-// Error implements error.
-func (e *StatusError) Error() string { return fmt.Sprintf("%d: %s", e.Status, e.Text) }
-
-// StripStatus reduces a StatusError in err to its text and kind, for relaying to a client that made the same request to
-// this agent. It returns other errors unchanged.
-func StripStatus(err error) error {
-	if statusErr, ok := errors.AsType[*StatusError](err); ok {
-		return failure.New(failure.KindOf(err), statusErr.Text)
-	}
-	return err
+// IsFiltered reports whether ACLs have hidden results.
+func (r Response) IsFiltered() bool {
+	return r.Header.Get(api.IncompleteHeader) != "" || r.Header.Get(api.FilteredHeader) == "true"
 }
 
 // Get requests path, which is percent-encoded, and decodes the JSON response into out. If out is nil, nothing is
 // decoded and the caller uses Body. The Response is also returned along with a StatusError.
 func (c *Client) Get(ctx context.Context, path string, o Options, out any) (Response, error) {
-	return c.do(ctx, http.MethodGet, path, o, nil, out)
+	return c.Do(ctx, http.MethodGet, path, o, nil, out)
 }
 
-// Put sends body to path as JSON; a json.RawMessage is sent unmodified. See Get for the response.
+// Put is Do with the PUT method.
 func (c *Client) Put(ctx context.Context, path string, o Options, body, out any) (Response, error) {
-	return c.doJSON(ctx, http.MethodPut, path, o, body, out)
+	return c.Do(ctx, http.MethodPut, path, o, body, out)
 }
 
-// Post is like Put but uses the POST method.
+// Post is Do with the POST method.
 func (c *Client) Post(ctx context.Context, path string, o Options, body, out any) (Response, error) {
-	return c.doJSON(ctx, http.MethodPost, path, o, body, out)
+	return c.Do(ctx, http.MethodPost, path, o, body, out)
 }
 
-func (c *Client) doJSON(ctx context.Context, method, path string, o Options, body, out any) (Response, error) {
-	encoded, ok := body.(json.RawMessage)
-	if !ok {
-		var err error
-		if encoded, err = json.Marshal(body); err != nil {
-			return Response{}, fmt.Errorf("encode the body for %s: %w", path, err)
-		}
+// Do sends a request with body as JSON. A []byte or json.RawMessage is sent unmodified, and nil is no body. See Get
+// for the response.
+func (c *Client) Do(ctx context.Context, method, path string, o Options, body, out any) (Response, error) {
+	encoded, err := encodeBody(body)
+	if err != nil {
+		return Response{}, fmt.Errorf("encode the body for %s: %w", path, err)
 	}
-	return c.do(ctx, method, path, o, encoded, out)
-}
-
-func (c *Client) do(ctx context.Context, method, path string, o Options, body []byte, out any) (Response, error) {
+	if c.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+	}
+	o.Token = cmp.Or(o.Token, c.token)
 	query, clusters := o.Values(), clusterIDsFromContext(ctx)
 	if id := clusters.get(o.Datacenter); id != "" && o.Index > 0 {
 		query.Set(api.ClusterParam, id)
 	}
-	status, header, respBody, err := c.transport.Do(ctx, method, path, query, body)
+	status, header, respBody, err := c.transport.Do(ctx, method, path, query, encoded)
 	if err != nil {
 		return Response{}, err
 	}
@@ -151,13 +161,27 @@ func (c *Client) do(ctx context.Context, method, path string, o Options, body []
 	if resp.Index > 0 {
 		clusters.set(o.Datacenter, header.Get(api.ClusterHeader))
 	}
-	if status < 200 || status > 299 {
-		return resp, failure.Wrap(failure.KindOfResponse(status, header.Get, string(respBody)), &StatusError{status, strings.TrimSpace(string(respBody))})
+	if !isSuccess(status) {
+		return resp, c.errors.Status(status, header, strings.TrimSpace(string(respBody)))
 	}
 	if out != nil {
-		if err := json.Unmarshal(respBody, out); err != nil {
-			return resp, failure.Newf(failure.Internal, "decode the response of %s: %w", path, err)
+		if err = json.Unmarshal(respBody, out); err != nil && c.errors.Decode != nil {
+			err = c.errors.Decode(method, path, err)
 		}
 	}
-	return resp, nil
+	return resp, err
 }
+
+func encodeBody(body any) ([]byte, error) {
+	switch body := body.(type) {
+	case nil:
+		return nil, nil
+	case []byte:
+		return body, nil
+	case json.RawMessage:
+		return body, nil
+	}
+	return json.Marshal(body)
+}
+
+func isSuccess(status int) bool { return status >= 200 && status <= 299 }

@@ -3,10 +3,8 @@ package compat
 import (
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -18,27 +16,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
-// httpTransport is a client.Transport to the agent at this address.
-type httpTransport string
-
-func (address httpTransport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+string(address)+path+"?"+query.Encode(), strings.NewReader(string(body)))
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	defer resp.Body.Close()
-	respBody, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, resp.Header, respBody, err
-}
-
 // watchProxyConfig watches a proxy's configuration until test cleanup. The returned function waits for a matching
 // snapshot.
 func watchProxyConfig(t *testing.T, v *testAgent, proxy string) (await func(what string, met func(*proxycfg.Snapshot) bool)) {
-	w := proxycfg.New(proxycfg.Config{API: client.New(httpTransport(v.proc.Spec.HTTPAddr())), ID: proxy, L4Only: true})
+	endpoint := client.Endpoint{URL: "http://" + v.proc.Spec.HTTPAddr(), HTTP: http.DefaultClient}
+	w := proxycfg.New(proxycfg.Config{API: client.New(client.SendFunc(endpoint.Send)), ID: proxy, L4Only: true})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
