@@ -86,11 +86,7 @@ func (s *Syncer) checkNodeOwner(ctx context.Context, remote *local.RemoteNode) e
 	if remote == nil || remote.ID == "" || strings.EqualFold(remote.ID, node.ID) {
 		return nil
 	}
-	var member struct {
-		ID, Address string
-		Alive       bool
-	}
-	_, err := s.getFromAPI(ctx, "/v1/ctl/member/"+url.PathEscape(node.Name), false, &member)
+	member, err := s.api.NodeMember(ctx, node.Name, client.Options{Datacenter: node.Datacenter})
 	if err == nil && member.Alive && !strings.EqualFold(member.ID, node.ID) {
 		s.cfg.NameTaken(member.Address)
 	}
@@ -101,8 +97,8 @@ func (s *Syncer) checkNodeOwner(ctx context.Context, remote *local.RemoteNode) e
 // fetchRemovals returns this node's services and checks that others removed and that were not registered again. Servers
 // without this feature return none.
 func (s *Syncer) fetchRemovals(ctx context.Context) (local.Removed, error) {
-	var rows []struct{ ServiceID, CheckID string }
-	_, err := s.getFromAPI(ctx, "/v1/ctl/removed/"+url.PathEscape(s.state.Node().Name), false, &rows)
+	node := s.state.Node()
+	rows, err := s.api.Removals(ctx, node.Name, client.Options{Datacenter: node.Datacenter})
 	switch {
 	case failure.Is(err, failure.NotFound):
 		return local.Removed{}, nil

@@ -66,8 +66,8 @@ func (w *catalogFixture) updateCheck(status string) *servers.Check {
 	return c
 }
 
-func (w *catalogFixture) listBlocked() []local.Blocked {
-	return w.state.Blocked(w.t.Context(), func(local.Blocked) bool { return true })
+func (w *catalogFixture) listBlocked() []api.Blocked {
+	return w.state.Blocked(w.t.Context(), func(api.Blocked) bool { return true })
 }
 
 const writesNode = `node "n1" { policy = "write" } `
@@ -114,17 +114,17 @@ func TestAgentTokenOnlyDeregistersAndReportsFailures(t *testing.T) {
 func TestRegistrationIsBlockedUntilItHasAValidToken(t *testing.T) {
 	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		w.withDeletedToken(writesNode + `service_prefix "" { policy = "read" }`)
-		service := local.Blocked{ServiceID: "web", ServiceName: "web", Reason: "ACL not found"}
+		service := api.Blocked{ServiceID: "web", ServiceName: "web", Reason: "ACL not found"}
 		check := service
 		check.CheckID = "service:web"
-		if got, want := w.listBlocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
+		if got, want := w.listBlocked(), []api.Blocked{service, check}; !slices.Equal(got, want) {
 			t.Errorf("before any change: blocked %+v, want %+v", got, want)
 		}
 		w.updateCheck(api.Critical)
 		w.updateCheck(api.Passing)
 		time.Sleep(10 * time.Minute)
 		check.Reason, check.OutOfSync = "403: ACL not found", true
-		if got, want := w.listBlocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
+		if got, want := w.listBlocked(), []api.Blocked{service, check}; !slices.Equal(got, want) {
 			t.Errorf("after a recovery: blocked %+v, want %+v", got, want)
 		}
 		w.registerService(`{"Name":"web","Token":"new","Check":{"TTL":"1000h"}}`)
@@ -141,7 +141,7 @@ func TestDeniedDeregistrationIsBlockedUntilTheCatalogLosesIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Minute)
-		if got := w.listBlocked(); !slices.ContainsFunc(got, func(b local.Blocked) bool { return b.ServiceID == "web" && b.Deregistered }) {
+		if got := w.listBlocked(); !slices.ContainsFunc(got, func(b api.Blocked) bool { return b.ServiceID == "web" && b.Deregistered }) {
 			t.Errorf("blocked %+v, want the deregistration of web", got)
 		}
 		w.putCatalog("deregister?token=other", `{"Node":"n1","ServiceID":"web"}`)
@@ -156,7 +156,7 @@ func TestDeniedDeregistrationIsBlockedUntilTheCatalogLosesIt(t *testing.T) {
 func wantAgentBlocked(t *testing.T, state *local.State, reason string) {
 	t.Helper()
 	got := ""
-	for _, b := range state.Blocked(t.Context(), func(local.Blocked) bool { return true }) {
+	for _, b := range state.Blocked(t.Context(), func(api.Blocked) bool { return true }) {
 		if b.ServiceID == "" && b.CheckID == "" && b.OutOfSync {
 			got = b.Reason
 		}

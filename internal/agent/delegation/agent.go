@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -53,13 +51,12 @@ func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string
 	case token == "" || !a.ACLsEnabled():
 		return "", nil
 	}
-	var resp issueResponse
-	query := url.Values{"node": {req.Node}, "method": {req.Method}, "uri": {req.URI}}
-	_, err := client.New(a.API).Get(ctx, Path, client.Options{Token: token, Stale: true, Query: query}, &resp)
-	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusNotFound {
+	issuer := client.New(a.API)
+	credential, err := issuer.IssueCredential(ctx, req.Node, req.Method, req.URI, client.Options{Token: token})
+	if client.StatusCode(err) == http.StatusNotFound {
 		return "", failure.New(failure.Unsupported, "it issues no credentials for requests to other nodes")
 	}
-	return resp.Credential, client.StripStatus(err)
+	return credential, client.StripStatus(err)
 }
 
 // Serve calls handle for a request to this agent. If token is a credential, handle's context makes the agent's resolver

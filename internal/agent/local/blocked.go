@@ -9,27 +9,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/local/syncstate"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
-
-// Blocked is a service, a check or the whole agent, whose changes do not reach the catalog.
-type Blocked struct {
-	// Node is the name of this node if the whole agent is blocked. The IDs are empty then.
-	Node string `json:",omitempty"`
-	// ServiceID and ServiceName are empty for a check of the node.
-	ServiceID   string
-	ServiceName string
-	// CheckID is empty for the service itself.
-	CheckID string
-	// Reason is the error of the rejected write, or of resolving the token.
-	Reason string
-	// OutOfSync is true if the catalog has rejected the last write, so that the catalog is outdated. Otherwise the
-	// token no longer exists, and the next write will be rejected.
-	OutOfSync bool
-	// Deregistered is true if the rejected write is a deregistration. Only ServiceID or only CheckID is then known.
-	Deregistered bool
-}
 
 // SetSyncError records why the agent cannot compare its registrations with the catalog, for [State.Blocked]; "" clears it.
 func (s *State) SetSyncError(reason string) {
@@ -47,14 +30,14 @@ const (
 // Blocked returns the blocked registrations for which visible is true, sorted by service and check ID; never nil. It
 // resolves their tokens with Config.Authz for up to two seconds, and assumes that a token exists if that fails.
 // visible is called for registrations that may turn out not to be blocked.
-func (s *State) Blocked(ctx context.Context, visible func(Blocked) bool) []Blocked {
+func (s *State) Blocked(ctx context.Context, visible func(api.Blocked) bool) []api.Blocked {
 	list, byToken := s.registry.blockedCandidates()
-	hidden := func(b Blocked) bool { return !visible(b) }
+	hidden := func(b api.Blocked) bool { return !visible(b) }
 	list = slices.DeleteFunc(list, hidden)
 	for token, candidates := range byToken {
 		byToken[token] = slices.DeleteFunc(candidates, hidden)
 	}
-	maps.DeleteFunc(byToken, func(_ string, candidates []Blocked) bool { return len(candidates) == 0 })
+	maps.DeleteFunc(byToken, func(_ string, candidates []api.Blocked) bool { return len(candidates) == 0 })
 
 	ctx, cancel := context.WithTimeout(authz.WithTrace(ctx, nil), resolveTimeout)
 	defer cancel()
@@ -80,7 +63,7 @@ func (s *State) Blocked(ctx context.Context, visible func(Blocked) bool) []Block
 		})
 	}
 	group.Wait()
-	slices.SortFunc(list, func(a, b Blocked) int {
+	slices.SortFunc(list, func(a, b api.Blocked) int {
 		return cmp.Or(cmp.Compare(a.ServiceID, b.ServiceID), cmp.Compare(a.CheckID, b.CheckID))
 	})
 	return list
@@ -88,12 +71,12 @@ func (s *State) Blocked(ctx context.Context, visible func(Blocked) bool) []Block
 
 // blockedCandidates returns the registrations whose last write was rejected, and the others by their token. The agent
 // token is listed once, for the node. It locks mu.
-func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][]Blocked) {
+func (r *registry) blockedCandidates() (rejected []api.Blocked, byToken map[string][]api.Blocked) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	rejected, byToken = []Blocked{}, map[string][]Blocked{}
+	rejected, byToken = []api.Blocked{}, map[string][]api.Blocked{}
 	reasons := r.sync.Rejected()
-	add := func(k syncstate.Key, token string, b Blocked) {
+	add := func(k syncstate.Key, token string, b api.Blocked) {
 		if b.Reason, b.OutOfSync = reasons[k]; b.OutOfSync {
 			rejected = append(rejected, b)
 			delete(reasons, k)
@@ -106,12 +89,12 @@ func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][
 	if r.syncError != "" {
 		reasons[node] = r.syncError
 	}
-	add(node, "", Blocked{Node: r.node.Name})
+	add(node, "", api.Blocked{Node: r.node.Name})
 	for id, i := range r.services {
-		add(serviceKey(id), i.token, Blocked{ServiceID: id, ServiceName: i.row.Service})
+		add(serviceKey(id), i.token, api.Blocked{ServiceID: id, ServiceName: i.row.Service})
 	}
 	for id, c := range r.checks {
-		add(checkKey(id), c.token, Blocked{
+		add(checkKey(id), c.token, api.Blocked{
 			ServiceID:   c.row.ServiceID,
 			ServiceName: c.row.ServiceName,
 			CheckID:     id,
@@ -120,9 +103,9 @@ func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][
 	for k := range reasons { // no longer registered here
 		switch k.Kind {
 		case syncstate.Service:
-			add(k, "", Blocked{ServiceID: k.ID, Deregistered: true})
+			add(k, "", api.Blocked{ServiceID: k.ID, Deregistered: true})
 		case syncstate.Check:
-			add(k, "", Blocked{CheckID: k.ID, Deregistered: true})
+			add(k, "", api.Blocked{CheckID: k.ID, Deregistered: true})
 		case syncstate.Node:
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 )
 
@@ -28,7 +28,7 @@ func TestBlockedIsFiltered(t *testing.T) {
 	} {
 		f.api.Authz = &rulestest.Policy{Rules: rules}
 		w := f.do(http.MethodGet, "/v1/ctl/blocked", "")
-		var list []local.Blocked
+		var list []api.Blocked
 		if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || list == nil {
 			t.Fatalf("rules %q: got %d %s, want a list", rules, w.Code, w.Body)
 		}

@@ -326,7 +326,7 @@ func (a *API) handleListBlocked(ctx context.Context, r *httpapi.Request) (*httpa
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Body: a.State.Blocked(ctx, func(b local.Blocked) bool {
+	return &httpapi.Response{Body: a.State.Blocked(ctx, func(b api.Blocked) bool {
 		var readable bool
 		switch {
 		case b.ServiceName != "":

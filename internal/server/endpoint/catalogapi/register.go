@@ -219,10 +219,7 @@ func (a *catalogAPI) handleGetMember(ctx context.Context, r *httpapi.Request) (*
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {
 		return nil, err
 	}
-	var member struct {
-		ID, Address string
-		Alive       bool
-	}
+	var member api.NodeMember
 	if a.Member != nil {
 		member.ID, member.Address, member.Alive = a.Member(name)
 	}

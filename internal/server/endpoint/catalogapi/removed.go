@@ -23,13 +23,6 @@ const (
 // originAgent is the value of ?origin= with which an agent removes its own services.
 const originAgent = "agent"
 
-// removalJSON is an entry in the list of removals.
-type removalJSON struct {
-	ServiceID string `json:",omitempty"`
-	CheckID   string `json:",omitempty"`
-	Removed   time.Time
-}
-
 // handleListRemovals tells a node's agent which of its services and checks were removed through the catalog API.
 func (a *catalogAPI) handleListRemovals(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
@@ -44,22 +37,15 @@ func (a *catalogAPI) handleListRemovals(ctx context.Context, r *httpapi.Request)
 		rows, res, err = catalog.NodeRemovals(ws, tx, name)
 		return res, err
 	})
-	body := make([]removalJSON, 0, len(rows))
+	body := make([]api.Removal, 0, len(rows))
 	for _, row := range rows {
-		body = append(body, removalJSON{row.ServiceID, row.CheckID, time.Unix(row.At, 0).UTC()})
+		body = append(body, api.Removal{
+			ServiceID: row.ServiceID,
+			CheckID:   row.CheckID,
+			Removed:   time.Unix(row.At, 0).UTC(),
+		})
 	}
 	return &httpapi.Response{Meta: &meta, Body: body}, err
-}
-
-// criticalCheckJSON is a critical check with the time at which it became critical.
-type criticalCheckJSON struct {
-	Node        string
-	CheckID     string
-	Name        string
-	ServiceID   string
-	ServiceName string
-	Since       time.Time
-	Seconds     int64 // time in this state
 }
 
 // handleListCriticalChecks returns the checks that have been critical for some time, if that time was
@@ -82,14 +68,22 @@ func (a *catalogAPI) handleListCriticalChecks(ctx context.Context, r *httpapi.Re
 		return res, err
 	})
 	now := time.Now()
-	body := []criticalCheckJSON{}
+	body := []api.CriticalCheck{}
 	for _, c := range checks {
 		since := time.Unix(c.Since, 0).UTC()
 		readable := auth.Allow(authz.Node, c.Node, authz.Read) && (c.ServiceName == "" || auth.Allow(authz.Service, c.ServiceName, authz.Read))
 		if !r.Visible(readable) || c.Since == 0 || now.Sub(since) < minDuration {
 			continue
 		}
-		body = append(body, criticalCheckJSON{c.Node, c.CheckID, c.Name, c.ServiceID, c.ServiceName, since, int64(now.Sub(since) / time.Second)})
+		body = append(body, api.CriticalCheck{
+			Node:        c.Node,
+			CheckID:     c.CheckID,
+			Name:        c.Name,
+			ServiceID:   c.ServiceID,
+			ServiceName: c.ServiceName,
+			Since:       since,
+			Seconds:     int64(now.Sub(since) / time.Second),
+		})
 	}
 	return &httpapi.Response{Meta: &meta, Body: body}, err
 }

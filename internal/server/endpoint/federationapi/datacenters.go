@@ -152,12 +152,9 @@ func shortErrorReason(err error) string {
 
 // fetchKVMirrors returns a datacenter's KV mirrors, or none if its version is too old to report them.
 func (a *federationAPI) fetchKVMirrors(ctx context.Context, o client.Options) []Replica {
-	var mirrors []struct {
-		Datacenter, TargetPrefix, Error string
-		Lag                             float64
-	}
 	replicas := []Replica{}
-	if _, err := a.client.Get(ctx, "/v1/ctl/kv-mirrors", o, &mirrors); err != nil {
+	mirrors, err := a.client.KVMirrors(ctx, o)
+	if err != nil {
 		return replicas
 	}
 	for _, m := range mirrors {

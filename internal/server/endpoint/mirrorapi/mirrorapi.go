@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
@@ -16,20 +17,6 @@ import (
 
 // Path is the route that lists the mirrors' status.
 const Path = "/v1/ctl/kv-mirrors"
-
-// mirrorStatus is a mirror's status in the response.
-type mirrorStatus struct {
-	// Datacenter is the source, Prefix the prefix of its keys, and TargetPrefix the prefix of the replicas.
-	Datacenter, Prefix, TargetPrefix string
-	Keys                             int
-	// Lag is how long, in seconds, the replicas may have differed from the source, as measured by the leader; 0 if they
-	// are in sync.
-	Lag float64
-	// Written and Deleted count the keys changed since the leader was elected.
-	Written, Deleted int
-	// Error is the reason why the last attempt failed; empty if it succeeded.
-	Error string
-}
 
 type mirrorAPI struct {
 	endpoint.Deps
@@ -49,10 +36,10 @@ func (a *mirrorAPI) handleListMirrors(ctx context.Context, r *httpapi.Request) (
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
-	list := []mirrorStatus{}
+	list := []api.MirrorStatus{}
 	now := time.Now()
 	for _, s := range a.mirrors.States() {
-		status := mirrorStatus{
+		status := api.MirrorStatus{
 			Datacenter: s.Datacenter, Prefix: s.Prefix, TargetPrefix: s.Target,
 			Keys: s.Keys, Lag: s.Lag(now).Seconds(), Written: s.Written, Deleted: s.Deleted,
 		}
