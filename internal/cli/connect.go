@@ -12,9 +12,6 @@ import (
 // Conn is a command's connection to an agent: Connect and ConnectServer return it.
 type Conn = agentconn.Conn
 
-// Transport lets agent components send their requests over a Conn.
-type Transport = agentconn.Transport
-
 // groupHTTP marks the flags of a Conn, which help lists in a separate group.
 const groupHTTP = "HTTP API Options"
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -90,7 +89,7 @@ func (c *Client) SetACLPhase(ctx context.Context, phase string) error {
 // its version does not report it.
 func (c *Client) AcceptSource(ctx context.Context, datacenter string) (clusterID string, err error) {
 	var accepted struct{ Cluster string }
-	_, err = c.Do(ctx, http.MethodPut, "/v1/ctl/replication/accept/"+url.PathEscape(datacenter), Options{}, nil, &accepted)
+	_, err = c.Put(ctx, "/v1/ctl/replication/accept/"+url.PathEscape(datacenter), Options{}, nil, &accepted)
 	return accepted.Cluster, err
 }
 
@@ -110,12 +109,12 @@ func (c *Client) IssueCredential(ctx context.Context, node, method, uri string, 
 
 // PurgeKeyHistory deletes the earlier versions of a key and returns their number.
 func (c *Client) PurgeKeyHistory(ctx context.Context, key string) (deleted int, err error) {
-	_, err = c.Do(ctx, http.MethodPost, EscapePath("/v1/ctl/kv-purge/"+key), Options{}, nil, &deleted)
+	_, err = c.Post(ctx, EscapePath("/v1/ctl/kv-purge/"+key), Options{}, nil, &deleted)
 	return deleted, err
 }
 
 // RedeemInvitation returns the encrypted content of an invitation, which can be read only once.
 func (c *Client) RedeemInvitation(ctx context.Context, id string) ([]byte, error) {
-	resp, err := c.Do(ctx, http.MethodPost, "/v1/ctl/invitation/"+id, Options{}, nil, nil)
+	resp, err := c.Post(ctx, "/v1/ctl/invitation/"+id, Options{}, nil, nil)
 	return resp.Body, err
 }

@@ -2,13 +2,15 @@ package clusterhealth
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/hashicorp/consul/api"
 )
@@ -16,15 +18,36 @@ import (
 // fakeAgent maps paths to JSON responses; all other paths return 404.
 type fakeAgent map[string]string
 
-func (a fakeAgent) get(_ context.Context, path string, out any) error {
+func (a fakeAgent) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
+	if len(query) > 0 {
+		path += "?" + strings.NewReplacer("stale=", "stale", "%2C", ",").Replace(query.Encode())
+	}
 	text, ok := a[path]
 	if !ok {
-		return api.StatusError{Code: 404}
+		return http.StatusNotFound, nil, nil, nil
 	}
 	if text == "" {
-		return errors.New("no answer in time")
+		return 0, nil, nil, errors.New("no answer in time")
 	}
-	return json.Unmarshal([]byte(text), out)
+	return http.StatusOK, nil, []byte(text), nil
+}
+
+func newClient(t client.Transport) *client.Client {
+	return client.New(t).WithErrors(client.ErrorFormat{Status: client.ConsulStatusError})
+}
+
+// electingAgent reports s1 as the leader until elected, and then s3.
+type electingAgent struct {
+	fakeAgent
+	elected time.Time
+}
+
+func (a electingAgent) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
+	a.fakeAgent["/v1/status/leader?stale"] = `"10.0.0.1:8300"`
+	if time.Now().After(a.elected) {
+		a.fakeAgent["/v1/status/leader?stale"] = `"10.0.0.3:8300"`
+	}
+	return a.fakeAgent.Do(ctx, method, path, q, body)
 }
 
 // TestDeadLeaderIsNotAwaited uses an agent that still reports the leader while the servers block consistent reads.
@@ -35,7 +58,7 @@ func TestDeadLeaderIsNotAwaited(t *testing.T) {
 	for _, name := range []string{"s1", "s2", "s3"} {
 		members = append(members, &api.AgentMember{Name: name, Status: statusAlive, Tags: map[string]string{"role": "consul"}})
 	}
-	s, err := ReadServers(t.Context(), fakeAgent{path: "", path + "?stale": raft}.get, members, false, true)
+	s, err := ReadServers(t.Context(), newClient(fakeAgent{path: "", path + "?stale": raft}), members, false, true)
 	if err != nil || s.HasQuorum() {
 		t.Errorf("got %v, %v", s, err)
 	}
@@ -68,7 +91,7 @@ func TestReadServices(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s, err := ReadServices(t.Context(), c.agent.get, health.Gaps{})
+			s, err := ReadServices(t.Context(), newClient(c.agent), health.Gaps{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -89,16 +112,7 @@ func TestTheNextLeaderIsAwaited(t *testing.T) {
 		for _, name := range []string{"s1", "s2", "s3"} {
 			members = append(members, &api.AgentMember{Name: name, Status: statusAlive, Tags: map[string]string{"role": "consul"}})
 		}
-		s, err := ReadServers(t.Context(), func(ctx context.Context, path string, out any) error {
-			if path != "/v1/status/leader?stale" {
-				return a.get(ctx, path, out)
-			}
-			leader := `"10.0.0.1:8300"`
-			if time.Since(began) > time.Second {
-				leader = `"10.0.0.3:8300"`
-			}
-			return json.Unmarshal([]byte(leader), out)
-		}, members, false, false)
+		s, err := ReadServers(t.Context(), newClient(electingAgent{a, began.Add(time.Second)}), members, false, false)
 		if took := time.Since(began); err != nil || s.Leader == nil || s.Leader.Node != "s3" || took > electionWait {
 			t.Errorf("after %v: leader %+v, %v; want s3", took, s.Leader, err)
 		}
@@ -124,7 +138,7 @@ func TestReadDurations(t *testing.T) {
 			t.Parallel()
 			s := &Servers{Leader: c.leader}
 			s.Missing = []*health.Server{server("s2")}
-			s.ReadDurations(t.Context(), fakeAgent{path: `{"Now":"2026-01-31T08:01:00Z","Changes":[` + c.changes + `]}`}.get)
+			s.ReadDurations(t.Context(), newClient(fakeAgent{path: `{"Now":"2026-01-31T08:01:00Z","Changes":[` + c.changes + `]}`}))
 			if got := strings.Join(s.DescribeMissing(), ", "); DurationSuffix(s.LeaderFor) != c.time || got != c.missing {
 				t.Errorf("leader%s, missing %s; want%s, %s", DurationSuffix(s.LeaderFor), got, c.time, c.missing)
 			}
@@ -136,10 +150,10 @@ func TestFailures(t *testing.T) {
 	const checks = `[{"Node":"n1","CheckID":"a","ServiceID":"a","ServiceName":"api","Output":"Timed out (1s) running check"},
 		{"Node":"n3","CheckID":"_node_maintenance"},{"Node":"n3","CheckID":"c","ServiceID":"c","ServiceName":"web"},
 		{"Node":"n2","CheckID":"disk","Name":"Disk"},{"Node":"n1","CheckID":"w","ServiceID":"w","ServiceName":"web","Output":"dial tcp 10.0.0.1:80: connect: connection refused"}]`
-	s, err := ReadServices(t.Context(), fakeAgent{
+	s, err := ReadServices(t.Context(), newClient(fakeAgent{
 		"/v1/health/state/critical?stale": checks, "/v1/ctl/services?stale": `[{"Name":"web","Critical":1}]`,
 		"/v1/ctl/critical?stale": `[{"Node":"n1","CheckID":"w","Seconds":245}]`,
-	}.get, health.Gaps{})
+	}), health.Gaps{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,31 +3,25 @@ package clusterhealth
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
-)
 
-// historyEvent is an entry in the cluster's change history.
-type historyEvent struct {
-	Time                      time.Time
-	Kind, Node, Before, After string
-}
+	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
+)
 
 // failureDetectionTime is the time within which gossip detects a failed member.
 const failureDetectionTime = 30 * time.Second
 
 // ReadDurations sets LeaderFor and MissingFor. Without a history, as with Consul agents, they remain unknown.
-func (s *Servers) ReadDurations(ctx context.Context, get GetFunc) {
-	var history struct {
-		// Now is the server's time: clocks may differ.
-		Now     time.Time
-		Changes []historyEvent // the oldest first
-	}
-	if get(ctx, "/v1/ctl/changes?kind=member,leader", &history) != nil || history.Now.IsZero() {
+func (s *Servers) ReadDurations(ctx context.Context, agent *client.Client) {
+	history, _, err := agent.History(ctx, client.Options{Query: url.Values{"kind": {"member,leader"}}})
+	if err != nil || history.Now.IsZero() {
 		return
 	}
 	s.MissingFor = map[string]time.Duration{}
-	var leader historyEvent
+	var leader api.Change
 	failed, deposed := map[string]time.Time{}, map[string]time.Time{}
 	for _, c := range history.Changes {
 		switch {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/hashicorp/consul/api"
 )
@@ -21,9 +22,9 @@ type Scope struct {
 
 // ReadGaps determines why the catalog data in scope may be incomplete or wrong. hasLeader is false if the cluster has
 // no leader. It needs neither permissions nor a leader. A failed request is itself a gap; see Gaps.Error.
-func ReadGaps(ctx context.Context, send SendFunc, scope Scope, hasLeader bool) health.Gaps {
-	visibility, err := readVisibility(ctx, send, scope)
-	unsynced, syncErr := readUnsynced(ctx, send.Get, scope)
+func ReadGaps(ctx context.Context, agent *client.Client, scope Scope, hasLeader bool) health.Gaps {
+	visibility, err := readVisibility(ctx, agent, scope)
+	unsynced, syncErr := readUnsynced(ctx, agent, scope)
 	gaps := health.Gaps{Unsynced: unsynced, NoLeader: !hasLeader}
 	if scope.Service != "" {
 		gaps = gaps.ForService(scope.Service)
@@ -36,12 +37,12 @@ func ReadGaps(ctx context.Context, send SendFunc, scope Scope, hasLeader bool) h
 }
 
 // ReadCurrentGaps is ReadGaps for callers that do not know whether there is a leader.
-func ReadCurrentGaps(ctx context.Context, send SendFunc, scope Scope) health.Gaps {
+func ReadCurrentGaps(ctx context.Context, agent *client.Client, scope Scope) health.Gaps {
 	var leader string
-	if err := send.Get(ctx, "/v1/status/leader", &leader); err != nil {
+	if _, err := agent.Get(ctx, "/v1/status/leader", client.Options{}, &leader); err != nil {
 		return health.Gaps{Error: err.Error()}
 	}
-	return ReadGaps(ctx, send, scope, leader != "")
+	return ReadGaps(ctx, agent, scope, leader != "")
 }
 
 // recheckInterval caps the wait of blocking queries while there are gaps, which can close without a catalog change.
@@ -49,9 +50,9 @@ const recheckInterval = 2 * time.Second
 
 // QueryWithGaps calls read, which reads the data in scope with q, and returns the gaps in that data along with read's
 // error. It modifies q to allow a stale read if there is no leader.
-func QueryWithGaps(send SendFunc, scope Scope, q *api.QueryOptions, read func() error) (health.Gaps, error) {
+func QueryWithGaps(agent *client.Client, scope Scope, q *api.QueryOptions, read func() error) (health.Gaps, error) {
 	scope.Datacenter = q.Datacenter
-	gaps := ReadCurrentGaps(q.Context(), send, scope)
+	gaps := ReadCurrentGaps(q.Context(), agent, scope)
 	q.AllowStale = q.AllowStale || gaps.NoLeader
 	if q.WaitIndex == 0 {
 		return gaps, read()
@@ -62,36 +63,36 @@ func QueryWithGaps(send SendFunc, scope Scope, q *api.QueryOptions, read func() 
 	if err := read(); err != nil {
 		return gaps, err
 	}
-	return ReadCurrentGaps(q.Context(), send, scope), nil
+	return ReadCurrentGaps(q.Context(), agent, scope), nil
 }
 
-func readVisibility(ctx context.Context, send SendFunc, scope Scope) (v health.Visibility, err error) {
-	path := "/v1/ctl/visibility?stale"
+func readVisibility(ctx context.Context, agent *client.Client, scope Scope) (v health.Visibility, err error) {
+	o := staleRead
 	switch {
 	case scope.Service != "":
-		path += "&service=" + url.QueryEscape(scope.Service)
+		o.Query = url.Values{"service": {scope.Service}}
 	case scope.Node != "":
-		path += "&node=" + url.QueryEscape(scope.Node)
+		o.Query = url.Values{"node": {scope.Node}}
 	}
-	if err = send.Get(ctx, path, &v); hasStatus(err, http.StatusNotFound) {
-		return inferVisibility(ctx, send, scope)
+	if v, err = agent.Visibility(ctx, o); isNotFound(err) {
+		return inferVisibility(ctx, agent, scope)
 	}
 	return v, err
 }
 
 // inferVisibility is readVisibility for Consul agents. They flag filtered results only if the request has a token, so
 // it also tests the ACL rules for the names in scope. The empty name matches only a rule for all names.
-func inferVisibility(ctx context.Context, send SendFunc, scope Scope) (v health.Visibility, err error) {
+func inferVisibility(ctx context.Context, agent *client.Client, scope Scope) (v health.Visibility, err error) {
 	type permission struct {
 		Resource, Segment, Access string
 		Allow                     bool `json:",omitempty"`
 	}
 	var allowed [2]permission
-	_, err = send(ctx, "/v1/internal/acl/authorize?stale", []permission{
+	_, err = agent.Post(ctx, "/v1/internal/acl/authorize", staleRead, []permission{
 		{Resource: "node", Segment: scope.Node, Access: "read"},
 		{Resource: "service", Segment: scope.Service, Access: "read"},
 	}, &allowed)
-	if hasStatus(err, http.StatusUnauthorized, http.StatusNotFound) { // ACLs are disabled
+	if client.StatusCode(err) == http.StatusUnauthorized || isNotFound(err) { // ACLs are disabled
 		return v, nil
 	}
 	if err != nil {
@@ -101,9 +102,9 @@ func inferVisibility(ctx context.Context, send SendFunc, scope Scope) (v health.
 	// A rule for all names may have exceptions.
 	probe := func(path string, hidden *bool) {
 		if err == nil && !*hidden {
-			var header http.Header
-			header, err = send(ctx, path+"?stale", nil, new(any))
-			*hidden = IsACLFiltered(header)
+			var resp client.Response
+			resp, err = agent.Get(ctx, path, staleRead, new(any))
+			*hidden = err == nil && resp.IsFiltered()
 		}
 	}
 	switch {
@@ -119,12 +120,9 @@ func inferVisibility(ctx context.Context, send SendFunc, scope Scope) (v health.
 }
 
 // readUnsynced returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
-func readUnsynced(ctx context.Context, get GetFunc, scope Scope) ([]health.Unsynced, error) {
-	var blocked []struct {
-		Node, ServiceID, ServiceName, CheckID, Reason string
-		OutOfSync                                     bool
-	}
-	if err := get(ctx, "/v1/ctl/blocked", &blocked); err != nil && !hasStatus(err, http.StatusNotFound) {
+func readUnsynced(ctx context.Context, agent *client.Client, scope Scope) ([]health.Unsynced, error) {
+	blocked, err := agent.BlockedRegistrations(ctx, client.Options{})
+	if err != nil && !isNotFound(err) {
 		return nil, err
 	}
 	var list []health.Unsynced
@@ -146,7 +144,7 @@ func readUnsynced(ctx context.Context, get GetFunc, scope Scope) ([]health.Unsyn
 		Config struct{ NodeName, Datacenter string }
 	}
 	differs := func(want, is string) bool { return want != "" && !strings.EqualFold(want, is) }
-	if get(ctx, "/v1/agent/self", &self) == nil &&
+	if _, err := agent.Get(ctx, "/v1/agent/self", client.Options{}, &self); err == nil &&
 		(differs(scope.Node, self.Config.NodeName) || differs(scope.Datacenter, self.Config.Datacenter)) {
 		return nil, nil
 	}

@@ -12,7 +12,7 @@ import (
 // responses maps paths to "STATUS BODY". The status 206 stands for 200 with Consul's header for filtered results.
 type responses map[string]string
 
-func (r responses) do(_ context.Context, _, path string, _ url.Values, _ []byte) (int, http.Header, []byte, error) {
+func (r responses) Do(_ context.Context, _, path string, _ url.Values, _ []byte) (int, http.Header, []byte, error) {
 	code, body, _ := strings.Cut(r[path], " ")
 	status, header := http.StatusNotFound, http.Header{}
 	_, _ = fmt.Sscan(code, &status)
@@ -50,7 +50,7 @@ func TestReadGaps(t *testing.T) {
 		{"that of another node", responses{"/v1/ctl/blocked": blocked, "/v1/agent/self": self}, Scope{Node: "c2"}, ""},
 		{"that of another datacenter", responses{"/v1/ctl/blocked": blocked, "/v1/agent/self": self}, Scope{Datacenter: "dc2"}, ""},
 	} {
-		if got := ReadGaps(t.Context(), NewSendFunc(c.agent.do), c.scope, true).String(); got != c.want {
+		if got := ReadGaps(t.Context(), newClient(c.agent), c.scope, true).String(); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -3,8 +3,10 @@ package clusterhealth
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -18,7 +20,7 @@ const (
 // ReadNameConflicts lists the node names used by two running agents, such as "c1 (10.0.0.7:8301 is a member,
 // 10.0.0.8:8301 was refused)". The queried agent knows only the conflicts that it rejected itself; a Consul agent
 // reports none.
-func ReadNameConflicts(ctx context.Context, get GetFunc, members []*api.AgentMember) []string {
+func ReadNameConflicts(ctx context.Context, agent *client.Client, members []*api.AgentMember) []string {
 	var diagnosis struct {
 		Gossip *struct {
 			NameConflicts []struct {
@@ -29,7 +31,8 @@ func ReadNameConflicts(ctx context.Context, get GetFunc, members []*api.AgentMem
 		}
 	}
 	// No member has this name, so that the agent does not probe any.
-	if get(ctx, "/v1/ctl/diagnose?member=-", &diagnosis) != nil || diagnosis.Gossip == nil {
+	o := client.Options{Query: url.Values{"member": {"-"}}}
+	if _, err := agent.Get(ctx, "/v1/ctl/diagnose", o, &diagnosis); err != nil || diagnosis.Gossip == nil {
 		return nil
 	}
 	var list []string

@@ -6,19 +6,17 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/hashicorp/consul/api"
 )
 
 // DescribeFailingProxies summarizes a service's sidecar proxies that have a critical check of their own, or returns ""
 // if it sees none. It only supplements a verdict about the instances, so it ignores proxies that it cannot read.
-func DescribeFailingProxies(ctx context.Context, get GetFunc, service string, gaps health.Gaps) string {
+func DescribeFailingProxies(ctx context.Context, agent *client.Client, service string, gaps health.Gaps) string {
 	path := "/v1/health/connect/" + url.PathEscape(service)
-	if gaps.NoLeader {
-		path += "?stale"
-	}
 	var proxies []*api.ServiceEntry
-	if get(ctx, path, &proxies) != nil {
+	if _, err := agent.Get(ctx, path, client.Options{Stale: gaps.NoLeader}, &proxies); err != nil {
 		return ""
 	}
 	proxies = slices.DeleteFunc(proxies, func(e *api.ServiceEntry) bool {

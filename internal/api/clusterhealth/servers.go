@@ -1,5 +1,5 @@
 // Package clusterhealth reads the cluster state that package health evaluates, from the HTTP API of a ctl or Consul
-// agent.
+// agent. Its functions take a client that reports errors with [client.ConsulStatusError].
 //
 // Gossip takes seconds to detect a failed server, and autopilot removes that server from Raft soon afterward. The
 // package therefore relies on the servers' own responses and on the expected cluster size.
@@ -7,10 +7,10 @@ package clusterhealth
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/hashicorp/consul/api"
@@ -52,19 +52,21 @@ const (
 // ReadServers reads and evaluates the state of the servers. members are those that the agent reports, filtered is true
 // if ACLs hide some of them, and hasLeader is false if the agent knows no leader. If the leader has just been lost,
 // ReadServers waits up to electionWait for the next one.
-func ReadServers(ctx context.Context, get GetFunc, members []*api.AgentMember, filtered, hasLeader bool) (*Servers, error) {
+func ReadServers(
+	ctx context.Context, agent *client.Client, members []*api.AgentMember, filtered, hasLeader bool,
+) (*Servers, error) {
 	deadline := time.Now().Add(electionWait)
 	var settings struct{ MinQuorum int }
 	// A cluster that has never had a leader has no autopilot configuration; bootstrap_expect applies then.
-	_ = get(ctx, "/v1/operator/autopilot/configuration?stale", &settings)
+	_, _ = agent.Get(ctx, "/v1/operator/autopilot/configuration", staleRead, &settings)
 
 	pool := make([]health.Member, len(members))
 	for i, m := range members {
 		pool[i] = health.Member{Name: m.Name, Alive: m.Status == statusAlive, Tags: m.Tags}
 	}
-	read := func(ctx context.Context, path string) (*Servers, error) {
+	read := func(ctx context.Context, o client.Options) (*Servers, error) {
 		var raft struct{ Servers []*health.Server }
-		if err := get(ctx, path, &raft); err != nil {
+		if _, err := agent.Get(ctx, "/v1/operator/raft/configuration", o, &raft); err != nil {
 			return nil, err
 		}
 		return newServers(health.EvaluateServers(raft.Servers, pool, settings.MinQuorum, filtered), raft.Servers), nil
@@ -75,7 +77,7 @@ func ReadServers(ctx context.Context, get GetFunc, members []*api.AgentMember, f
 	}
 	for s.HasQuorum() && s.Leader == nil && time.Now().Before(deadline) && ctx.Err() == nil {
 		var address string
-		if err := get(ctx, "/v1/status/leader?stale", &address); err != nil {
+		if _, err := agent.Get(ctx, "/v1/status/leader", staleRead, &address); err != nil {
 			return s, nil // the state is known, except for the leader
 		}
 		s.setLeader(func(p *health.Server) bool { return p.Address == address })
@@ -88,10 +90,11 @@ func ReadServers(ctx context.Context, get GetFunc, members []*api.AgentMember, f
 
 // readWithStaleFallback returns the state from a consistent read or, if that takes too long, from a stale read. The
 // agent may still report a leader that has just failed.
-func readWithStaleFallback(ctx context.Context, read func(context.Context, string) (*Servers, error), hasLeader bool) (*Servers, error) {
-	const path = "/v1/operator/raft/configuration"
+func readWithStaleFallback(
+	ctx context.Context, read func(context.Context, client.Options) (*Servers, error), hasLeader bool,
+) (*Servers, error) {
 	if !hasLeader {
-		return read(ctx, path+"?stale")
+		return read(ctx, staleRead)
 	}
 	type result struct {
 		*Servers
@@ -101,7 +104,7 @@ func readWithStaleFallback(ctx context.Context, read func(context.Context, strin
 	consistentCtx, cancel := context.WithTimeout(ctx, consistentReadTimeout)
 	defer cancel()
 	go func() { // exits when consistentCtx is done
-		s, err := read(consistentCtx, path)
+		s, err := read(consistentCtx, client.Options{})
 		confirmed <- result{s, err}
 	}()
 	timer := time.NewTimer(staleFallbackDelay)
@@ -109,7 +112,7 @@ func readWithStaleFallback(ctx context.Context, read func(context.Context, strin
 	var first *result
 	select {
 	case r := <-confirmed:
-		if statusErr, ok := errors.AsType[api.StatusError](r.err); ok && statusErr.Code < 500 {
+		if status := client.StatusCode(r.err); status != 0 && status < 500 {
 			return nil, r.err
 		}
 		if r.err == nil && r.HasQuorum() {
@@ -118,7 +121,7 @@ func readWithStaleFallback(ctx context.Context, read func(context.Context, strin
 		first = &r
 	case <-timer.C:
 	}
-	stale, err := read(ctx, path+"?stale")
+	stale, err := read(ctx, staleRead)
 	if err == nil && stale.HasQuorum() {
 		return stale, nil
 	}

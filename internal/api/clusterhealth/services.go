@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
@@ -36,21 +36,26 @@ func (f Failure) String() string {
 
 // ReadServices reads and evaluates the state of the services. It uses stale reads, because there may be no leader. gaps
 // are those of the whole datacenter.
-func ReadServices(ctx context.Context, get GetFunc, gaps health.Gaps) (*Services, error) {
+func ReadServices(ctx context.Context, agent *client.Client, gaps health.Gaps) (*Services, error) {
 	var failures []Failure
-	if err := get(ctx, "/v1/health/state/critical?stale", &failures); err != nil {
+	if _, err := agent.Get(ctx, "/v1/health/state/critical", staleRead, &failures); err != nil {
 		return nil, err
 	}
 	var down []string
 	if len(failures) > 0 {
-		var services []health.Service
-		err := get(ctx, "/v1/ctl/services?stale", &services)
+		services, _, err := agent.ServiceSummaries(ctx, staleRead)
 		// Consul's agents do not count instances.
-		if err != nil && !hasStatus(err, http.StatusNotFound) {
+		if err != nil && !isNotFound(err) {
 			return nil, err
 		}
 		for _, s := range services {
-			if s.IsDown() {
+			counts := health.Service{
+				Passing:     s.Passing,
+				Warning:     s.Warning,
+				Critical:    s.Critical,
+				Maintenance: s.Maintenance,
+			}
+			if counts.IsDown() {
 				down = append(down, s.Name)
 			}
 		}
@@ -62,7 +67,7 @@ func ReadServices(ctx context.Context, get GetFunc, gaps health.Gaps) (*Services
 	s := &Services{Services: *health.EvaluateServices(slices.Values(checks), gaps.ConfirmDown(down), gaps)}
 	if s.Failing > 0 {
 		s.Failures = s.orderFailures(failures)
-		readFailureDurations(ctx, get, s.Failures)
+		readFailureDurations(ctx, agent, s.Failures)
 	}
 	return s, nil
 }
@@ -85,9 +90,9 @@ func (s *Services) orderFailures(all []Failure) []Failure {
 }
 
 // readFailureDurations sets Failure.Seconds, which remains 0 with Consul agents.
-func readFailureDurations(ctx context.Context, get GetFunc, failures []Failure) {
-	var times []Failure
-	if get(ctx, "/v1/ctl/critical?stale", &times) != nil {
+func readFailureDurations(ctx context.Context, agent *client.Client, failures []Failure) {
+	times, err := agent.CriticalChecks(ctx, staleRead)
+	if err != nil {
 		return
 	}
 	seconds := make(map[[2]string]int64, len(times))

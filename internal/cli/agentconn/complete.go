@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/spf13/cobra"
 )
@@ -131,13 +132,9 @@ func (c *Conn) completionNames(ctx context.Context, kind NameKind, typed string)
 // fetchNames queries path and returns the names in the response, which may be a list of names, a list
 // of objects with a name, or an object whose fields are the names.
 func (c *Conn) fetchNames(ctx context.Context, path string, query url.Values) ([]string, error) {
-	resp, err := c.Get(ctx, path, query)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
 	var raw json.RawMessage
-	if err := json.NewDecoder(resp.Body).Decode(&raw); err != nil {
+	_, err := c.API().Get(ctx, client.EscapePath(path), client.Options{Query: query}, &raw)
+	if err != nil {
 		return nil, err
 	}
 	var list []string

@@ -1,5 +1,5 @@
 // Package agentconn connects commands to an agent: it resolves the settings from flags, environment variables and
-// contexts, and sends requests with Consul's official Go client.
+// contexts, and sends requests with Consul's official Go client or with package client.
 //
 // It defines no commands and prints nothing. Invariants: every setting keeps its source, so that errors and `ctl config
 // explain` can name it; a read-only context rejects writes before a request is sent; a request that may have arrived is
@@ -7,10 +7,9 @@
 package agentconn
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"net/http"
@@ -21,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/contextfile"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -166,89 +166,32 @@ func (c *Conn) Context() (context *contextfile.Context, name string) {
 	return context, name
 }
 
-// Get sends a GET request for path, such as /v1/kv/a, with query and the parameters of the
-// settings. It returns a response with status 200, whose body the caller must close; any other
-// status is returned as an api.StatusError. Use it for responses too large for memory and for
-// endpoints that the official client has no method for. Client must have been called.
-func (c *Conn) Get(ctx context.Context, path string, query url.Values) (*http.Response, error) {
-	resp, err := c.GetRaw(ctx, path, query)
-	if err != nil {
-		return nil, err
+// API returns the client for routes and parameters that the official client lacks. It reports a failed response as the
+// official client does. Client must have been called.
+func (c *Conn) API() *client.HTTPClient { return client.NewHTTP(c.Transport(), consulErrors) }
+
+var consulErrors = client.ErrorFormat{Status: client.ConsulStatusError}
+
+// Transport returns the transport for agent components that run inside a command. Client must have been called.
+func (c *Conn) Transport() client.SendFunc {
+	return func(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+		path, err := url.PathUnescape(path)
+		if err != nil {
+			return nil, err
+		}
+		return c.Do(ctx, method, path, query, body)
 	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, ResponseError(resp)
-	}
-	return resp, nil
 }
 
-// GetRaw is like Get but returns the response whatever its status.
-func (c *Conn) GetRaw(ctx context.Context, path string, query url.Values) (*http.Response, error) {
-	return c.sendRequest(ctx, http.MethodGet, path, query, nil)
-}
-
-// Do sends a request with a raw body, query and the parameters of the settings. It returns the response whatever its
-// status. Client must have been called.
+// Do sends a request for path, which is not percent-encoded, with query and the parameters of the settings. A token or
+// datacenter in query takes precedence. It returns the response whatever its status. Client must have been called.
 func (c *Conn) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	return c.sendRequest(ctx, method, path, query, bytes.NewReader(body))
-}
-
-// Transport is a client.Transport over a Conn, for agent components that run inside a command.
-type Transport struct{ *Conn }
-
-// Do sends a request whose path is percent-encoded, and returns the response, whatever its status. Client must have been
-// called.
-func (t Transport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
-	path, err := url.PathUnescape(path)
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	c := t.Conn
-	if dc := query.Get("dc"); dc != "" {
-		c = c.WithDatacenter(dc)
-	}
-	resp, err := c.sendRequest(ctx, method, path, query, bytes.NewReader(body))
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	defer resp.Body.Close()
-	respBody, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, resp.Header, respBody, err
-}
-
-// Put sends a PUT request with a raw body, for parameters that the official client lacks. It returns the response body;
-// a status other than 200 is an api.StatusError. Client must have been called.
-func (c *Conn) Put(ctx context.Context, path string, query url.Values, body []byte) (string, error) {
-	return c.sendWrite(ctx, http.MethodPut, path, query, body)
-}
-
-// Post is Put with the method POST.
-func (c *Conn) Post(ctx context.Context, path string, query url.Values, body []byte) (string, error) {
-	return c.sendWrite(ctx, http.MethodPost, path, query, body)
-}
-
-func (c *Conn) sendWrite(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
-	resp, err := c.sendRequest(ctx, method, path, query, bytes.NewReader(body))
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorText))
-	if resp.StatusCode != http.StatusOK {
-		return "", api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
-	}
-	return strings.TrimSpace(string(text)), err
-}
-
-func (c *Conn) sendRequest(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
-	u, err := url.Parse(c.agents.baseURL())
-	if err != nil {
-		return nil, err
-	}
-	u.Path = strings.TrimSuffix(u.Path, "/") + path
 	params := url.Values{}
 	maps.Copy(params, query)
 	for name, value := range map[string]string{
-		"dc": c.options.Datacenter, "ns": c.settings.getString("namespace"), "partition": c.settings.getString("partition"),
+		"dc":        cmp.Or(query.Get("dc"), c.options.Datacenter),
+		"ns":        c.settings.getString("namespace"),
+		"partition": c.settings.getString("partition"),
 	} {
 		if value != "" {
 			params.Set(name, value)
@@ -257,15 +200,21 @@ func (c *Conn) sendRequest(ctx context.Context, method, path string, query url.V
 	if c.options.AllowStale {
 		params.Set("stale", "")
 	}
-	u.RawQuery = params.Encode()
-	req, err := http.NewRequestWithContext(ctx, method, u.String(), body)
-	if err != nil {
-		return nil, err
+	t := *c.http.Transport.(*roundTripper)
+	t.token, t.auth = cmp.Or(query.Get("token"), t.token), c.settings.basicAuth()
+	endpoint := client.Endpoint{URL: c.agents.baseURL(), HTTP: &http.Client{Transport: &t}}
+	return endpoint.Send(ctx, method, client.EscapePath(path), params, body)
+}
+
+// ReadOptions converts the options of a read for [Conn.API], and adds the route's own parameters.
+func ReadOptions(q *api.QueryOptions, query url.Values) client.Options {
+	return client.Options{
+		Datacenter: q.Datacenter,
+		Stale:      q.AllowStale,
+		Index:      q.WaitIndex,
+		Wait:       q.WaitTime,
+		Query:      query,
 	}
-	if auth := c.settings.basicAuth(); auth != nil {
-		req.SetBasicAuth(auth.Username, auth.Password)
-	}
-	return c.http.Do(req)
 }
 
 // QueryJSON sends a GET request for path with q and the parameters of the settings, and decodes the

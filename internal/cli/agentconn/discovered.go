@@ -1,9 +1,7 @@
 package agentconn
 
 import (
-	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -97,14 +96,13 @@ func (t *credentialTransport) RoundTrip(req *http.Request) (*http.Response, erro
 	}
 	next := t.anonymous
 	var issueErr error // not fatal yet: the request may need no token
-	next.token, issueErr = t.getCredential(req.Context(), req.Method, req.URL.RequestURI())
+	next.token, issueErr = t.via.API().IssueCredential(
+		req.Context(), t.node.Name, req.Method, req.URL.RequestURI(), client.Options{Datacenter: t.node.Datacenter})
 	resp, err := next.RoundTrip(req)
 	if err != nil || resp.StatusCode != http.StatusForbidden {
 		return resp, err
 	}
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorText)) // if reading fails, the part received is shown
-	resp.Body.Close()
-	text := strings.TrimSpace(string(body))
+	text := client.ReadErrorText(resp)
 	const advice = "; the token itself is sent only to addresses that you give"
 	switch {
 	case IsNotFound(issueErr):
@@ -116,20 +114,4 @@ func (t *credentialTransport) RoundTrip(req *http.Request) (*http.Response, erro
 	}
 	resp.Body, resp.ContentLength = io.NopCloser(strings.NewReader(text)), int64(len(text))
 	return resp, nil
-}
-
-// getCredential returns the credential for a request, or "" if there is none for such requests. It needs no leader.
-func (t *credentialTransport) getCredential(ctx context.Context, method, uri string) (string, error) {
-	query := url.Values{"node": {t.node.Name}, "method": {method}, "uri": {uri}, "stale": {""}}
-	if t.node.Datacenter != "" {
-		query.Set("dc", t.node.Datacenter)
-	}
-	resp, err := t.via.Request(ctx, http.MethodGet, "/v1/ctl/credential?"+query.Encode())
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
-	var issued struct{ Credential string }
-	err = json.NewDecoder(resp.Body).Decode(&issued)
-	return issued.Credential, err
 }

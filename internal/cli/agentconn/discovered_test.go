@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/consul/api"
@@ -95,7 +96,7 @@ func TestDiscoveredAddressesNeverGetTheToken(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			resp, err := e.Request(t.Context(), http.MethodGet, self)
+			resp, err := e.API().Open(t.Context(), http.MethodGet, self, nil, nil)
 			if err == nil {
 				resp.Body.Close()
 			}
@@ -111,6 +112,19 @@ func TestDiscoveredAddressesNeverGetTheToken(t *testing.T) {
 
 // TestNodeAgentGetsNoToken covers drain, maint and logs. The node's address is that of the queried agent, whose port
 // is used, so only the token shows which way a request took.
+func TestTokenOfARequestIsNotInTheURL(t *testing.T) {
+	agent := startRecordingServer(t, nil, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, "%s %s", r.RequestURI, r.Header.Get("X-Consul-Token"))
+	})
+	conn := openTestConn(t, nil, "--http-addr="+agent.URL)
+	for token, want := range map[string]string{"": "/v1/a " + operatorToken, "other": "/v1/a other"} {
+		resp, err := conn.API().Get(t.Context(), "/v1/a", client.Options{Token: token}, nil)
+		if err != nil || string(resp.Body) != want {
+			t.Errorf("request with token %q = %s, %v, want %s", token, resp.Body, err, want)
+		}
+	}
+}
+
 func TestNodeAgentGetsNoToken(t *testing.T) {
 	host := startRecordingServer(t, nil, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/ctl/credential" {
@@ -188,7 +202,7 @@ func TestOnlyServerCertificateGetsTheToken(t *testing.T) {
 			host := startRecordingServer(t, c.cert, http.NotFound)
 			e, err := openTestConn(t, c.env, "--ca-file="+caFile, "--tls-server-name=localhost").ServerEndpoint(host.URL)
 			if err == nil {
-				_, err = e.Request(t.Context(), http.MethodGet, "/")
+				_, err = e.API().Open(t.Context(), http.MethodGet, "/", nil, nil)
 			}
 			if got := strings.Contains(strings.Join(host.requests(), ""), operatorToken); got != c.want {
 				t.Errorf("got the token = %t (%v), want %t", got, err, c.want)

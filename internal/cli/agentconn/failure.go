@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/hashicorp/consul/api"
 )
@@ -25,7 +26,7 @@ type Failure struct {
 
 // DescribeFailure describes an error of a request. c may be nil.
 func (c *Conn) DescribeFailure(err error) Failure {
-	f := Failure{Kind: c.errorKind(err), Status: statusCode(err)}
+	f := Failure{Kind: c.errorKind(err), Status: client.StatusCode(err)}
 	_, isUnreachable := errors.AsType[*unreachableError](err)
 	if c == nil || c.agents == nil || f.Status == 0 && !isUnreachable && f.Kind != failure.OutcomeUnknown {
 		return f
@@ -81,7 +82,7 @@ func (c *Conn) errorHint(kind failure.Kind, err error) string {
 		}
 		return "The token was taken from " + c.tokenSource + "."
 	case failure.Unavailable:
-		if statusCode(err) != 0 {
+		if client.StatusCode(err) != 0 {
 			return "Nothing was changed. Try again, or use another agent with --http-addr."
 		}
 	default:

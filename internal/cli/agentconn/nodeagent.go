@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -49,11 +50,10 @@ func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 func fetchAgent(ctx context.Context, e Endpoint) (*Agent, error) {
 	ctx, cancel := context.WithTimeout(ctx, selfTimeout)
 	defer cancel()
-	resp, err := e.Request(ctx, http.MethodGet, "/v1/agent/self")
+	resp, err := e.API().Get(ctx, "/v1/agent/self", client.Options{}, nil)
 	if err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close()
 	var self struct {
 		Config struct {
 			NodeName, Datacenter string
@@ -65,7 +65,7 @@ func fetchAgent(ctx context.Context, e Endpoint) (*Agent, error) {
 			RemoteActs *bool
 		}
 	}
-	if err := json.NewDecoder(resp.Body).Decode(&self); err != nil {
+	if err := json.Unmarshal(resp.Body, &self); err != nil {
 		return nil, fmt.Errorf("read the settings of the agent at %s: %w", e.Address, err)
 	}
 	return &Agent{
@@ -161,13 +161,8 @@ func (a *Agent) whyCannotForward(ctx context.Context, node *api.Node) (string, e
 
 // findMember returns the member of this agent's gossip pool with the name of node, or nil.
 func (a *Agent) findMember(ctx context.Context, node *api.Node) (*api.AgentMember, error) {
-	resp, err := a.Request(ctx, http.MethodGet, "/v1/agent/members")
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
 	var members []api.AgentMember
-	if err := json.NewDecoder(resp.Body).Decode(&members); err != nil {
+	if _, err := a.API().Get(ctx, "/v1/agent/members", client.Options{}, &members); err != nil {
 		return nil, err
 	}
 	if i := slices.IndexFunc(members, func(m api.AgentMember) bool { return strings.EqualFold(m.Name, node.Node) }); i >= 0 {
@@ -214,7 +209,7 @@ func (a *Agent) SetMaintenance(ctx context.Context, service string, enable bool,
 	case service != "":
 		path = "/v1/agent/service/maintenance/" + url.PathEscape(service)
 	}
-	resp, err := a.Request(ctx, http.MethodPut, path+"?"+query.Encode())
+	resp, err := a.API().Open(ctx, http.MethodPut, path, query, nil)
 	if err != nil {
 		return err
 	}
@@ -227,26 +222,9 @@ func (a *Agent) Monitor(ctx context.Context, level string, json bool) (*http.Res
 	if json {
 		query.Set("logjson", "true")
 	}
-	path := "/v1/agent/monitor?"
+	path := "/v1/agent/monitor"
 	if a.forwarded {
-		path = "/v1/ctl/node/" + url.PathEscape(a.Node) + "/monitor?"
+		path = "/v1/ctl/node/" + url.PathEscape(a.Node) + "/monitor"
 	}
-	return a.Request(ctx, http.MethodGet, path+query.Encode())
-}
-
-// Request sends a request without a body to this agent. path may contain a query. It returns a response
-// with status 200, whose body the caller must close; any other status is returned as an api.StatusError.
-func (e *Endpoint) Request(ctx context.Context, method, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(e.URL, "/")+path, nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := e.HTTP.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, ResponseError(resp)
-	}
-	return resp, nil
+	return a.API().Open(ctx, http.MethodGet, path, query, nil)
 }

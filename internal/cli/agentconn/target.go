@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -17,6 +18,11 @@ type Endpoint struct {
 	// HTTP sends requests to this agent only, with the token and the HTTP basic auth password. If the context is
 	// read-only, it rejects writes.
 	HTTP *http.Client
+}
+
+// API returns a client for this agent. It reports a failed response as the official client does.
+func (e Endpoint) API() *client.HTTPClient {
+	return client.NewHTTP(client.Endpoint{URL: e.URL, HTTP: e.HTTP}.Send, consulErrors)
 }
 
 // Target is a cluster as selected by flags, environment and context, for components that need more than a few requests,

@@ -2,7 +2,6 @@ package agentconn
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"net/http"
 	"strings"
@@ -59,10 +58,10 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	switch kind := failure.KindOfResponse(resp.StatusCode, resp.Header.Get, ""); {
 	case kind == failure.OutcomeUnknown:
-		return nil, outcomeUnknownError(ResponseError(resp))
+		return nil, outcomeUnknownError(responseError(resp))
 	case resp.Header.Get(failure.KindHeader) == "": // the status and the text determine the kind
 	case kind == failure.Unavailable || kind == failure.Timeout:
-		return nil, failure.Wrap(kind, ResponseError(resp))
+		return nil, failure.Wrap(kind, responseError(resp))
 	default:
 		t.tracker.recordKind(resp, kind)
 	}
@@ -116,23 +115,13 @@ func (k *responseTracker) lookupKind(statusErr consulapi.StatusError) failure.Ki
 // maxErrorText limits how much of an error's text is read.
 const maxErrorText = 64 << 10
 
-// ResponseError reads the body of a failed response and returns it as an error.
-func ResponseError(resp *http.Response) error {
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorText)) // if reading fails, the part received is shown
-	resp.Body.Close()
-	return consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
-}
-
-// statusCode returns the HTTP status behind the error, or zero.
-func statusCode(err error) int {
-	if status, ok := errors.AsType[consulapi.StatusError](err); ok {
-		return status.Code
-	}
-	return 0
+// responseError reads the body of a failed response and returns it as an error.
+func responseError(resp *http.Response) error {
+	return consulapi.StatusError{Code: resp.StatusCode, Body: client.ReadErrorText(resp)}
 }
 
 // IsNotFound reports whether err is an agent's response that the object does not exist.
-func IsNotFound(err error) bool { return statusCode(err) == http.StatusNotFound }
+func IsNotFound(err error) bool { return client.StatusCode(err) == http.StatusNotFound }
 
 // IsStatusError reports whether err is an HTTP error response from the agent, as opposed to no response.
-func IsStatusError(err error) bool { return statusCode(err) != 0 }
+func IsStatusError(err error) bool { return client.StatusCode(err) != 0 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -15,41 +14,33 @@ import (
 	"github.com/hashicorp/consul/api"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// sendJSON sends a request with body as JSON, if any, and decodes the response into out unless it is nil. A status
-// other than 200 is an api.StatusError.
+// sendJSON sends a request with body, as is if it is a []byte and otherwise as JSON, and decodes the response into out
+// unless it is nil. A failed response is an api.StatusError.
 func sendJSON(ctx context.Context, a Agent, method, path string, query url.Values, body, out any) error {
-	var sent []byte
-	if raw, ok := body.([]byte); ok {
-		sent = raw
-	} else if body != nil {
-		var err error
-		if sent, err = json.Marshal(body); err != nil {
-			return fmt.Errorf("encode the request for %s: %w", path, err)
-		}
-	}
-	resp, err := a.Do(ctx, method, path, query, sent)
-	if err != nil {
+	resp, err := NewClient(a).Do(ctx, method, path, client.Options{Query: query}, body, nil)
+	if err != nil || out == nil {
 		return err
 	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	switch {
-	case err != nil:
-		return fmt.Errorf("read the response to %s %s: %w", method, path, err)
-	case resp.StatusCode != http.StatusOK:
-		return api.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
-	case out == nil:
-		return nil
-	}
-	d := json.NewDecoder(bytes.NewReader(text))
+	d := json.NewDecoder(bytes.NewReader(resp.Body))
 	d.UseNumber() // preserve large numbers in untyped fields
 	if err := d.Decode(out); err != nil {
 		return fmt.Errorf("decode the response to %s %s: %w", method, path, err)
 	}
 	return nil
+}
+
+// NewClient returns a client for a. Like a, it takes paths that are not percent-encoded.
+func NewClient(a Agent) *client.HTTPClient {
+	return client.NewHTTP(a.Do, client.ErrorFormat{
+		Status: client.ConsulStatusError,
+		Decode: func(method, path string, err error) error {
+			return fmt.Errorf("decode the response to %s %s: %w", method, path, err)
+		},
+	})
 }
 
 // getJSON reads an object. found is false if the agent responds that it does not exist.
@@ -62,10 +53,7 @@ func getJSON(ctx context.Context, a Agent, path string, out any) (found bool, er
 }
 
 // isNotFound reports whether an agent responded that an object does not exist.
-func isNotFound(err error) bool {
-	statusErr, ok := errors.AsType[api.StatusError](err)
-	return ok && statusErr.Code == http.StatusNotFound
-}
+func isNotFound(err error) bool { return client.StatusCode(err) == http.StatusNotFound }
 
 // isACLDisabled reports whether an agent rejected a request because ACLs are disabled.
 func isACLDisabled(err error) bool {
@@ -80,7 +68,7 @@ func conflictError(d Document) error {
 
 // convertCASError converts a check-and-set rejection to conflictError and returns other errors unchanged.
 func convertCASError(err error, d Document) error {
-	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusConflict {
+	if client.StatusCode(err) == http.StatusConflict {
 		return conflictError(d)
 	}
 	return err

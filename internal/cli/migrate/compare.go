@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
@@ -270,7 +271,7 @@ func (m *Migration) applyChanges(ctx context.Context, c *comparison) (records ma
 	group.SetLimit(maxConcurrency)
 	for i, change := range tokens {
 		group.Go(func() error {
-			if errs[i] = applyTokenChange(reqCtx, m.To, change); statusCode(errs[i]) == 0 {
+			if errs[i] = applyTokenChange(reqCtx, m.To, change); client.StatusCode(errs[i]) == 0 {
 				return errs[i] // nil, or no response
 			}
 			return nil

@@ -152,7 +152,7 @@ func (j *journal) writeRecords(ctx context.Context, records map[uint64]copyRecor
 		group.Go(func() error {
 			key := fmt.Sprintf("%s%02d", journalPrefix, shard)
 			_, err := applyKVTxn(reqCtx, j.to, keyOperation{Verb: "check-index", Key: processKey, Index: j.lockIndex}, keyOperation{Verb: "set", Key: key, Value: value})
-			if statusCode(err) == http.StatusConflict {
+			if client.StatusCode(err) == http.StatusConflict {
 				return j.takeoverError(ctx)
 			}
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -53,7 +54,7 @@ func listKeys(ctx context.Context, a manifest.Agent) (found []manifest.Document,
 		found = append(found, manifest.Document{Kind: manifest.KindKey, Name: k.Key, Spec: spec, Index: k.ModifyIndex})
 		return nil
 	}
-	if _, err := getJSON(ctx, a, "/v1/kv/", url.Values{"recurse": {""}}, streamArray(add)); err != nil {
+	if err := streamList(ctx, a, "/v1/kv/", url.Values{"recurse": {""}}, add); err != nil {
 		return nil, nil, err
 	}
 	return found, append(omitted, snapshotOmissions(a, manifest.KindKey)...), nil
@@ -85,14 +86,14 @@ func writeKeys(ctx context.Context, to manifest.Agent, changes []manifest.Change
 		changes = changes[n:]
 		group.Go(func() error {
 			err := writeBatch(reqCtx, to, batch)
-			if err != nil && statusCode(err) == 0 {
+			if err != nil && client.StatusCode(err) == 0 {
 				return err // no response
 			}
 			for i, change := range batch {
 				reason := err
 				if err != nil && manifest.NeedsTransaction(change.Document().Name) {
 					reason = writeBatch(reqCtx, to, batch[i:i+1])
-					if statusCode(reason) == http.StatusConflict {
+					if client.StatusCode(reason) == http.StatusConflict {
 						reason = failure.New(failure.Conflict, "it was changed by another client in the meantime, and was not overwritten")
 					}
 				}

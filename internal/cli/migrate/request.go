@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,65 +23,50 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// sendJSON sends a request with body as JSON, if any, decodes the response into out unless it is nil, and returns the
-// response's index. out may also be a function returned by streamArray. A status other than 200 is an api.StatusError.
+// sendJSON sends a request with body, as is if it is a []byte and otherwise as JSON, decodes the response into out
+// unless it is nil, and returns the response's index. A failed response is a consulapi.StatusError.
 func sendJSON(ctx context.Context, a manifest.Agent, method, path string, query url.Values, body, out any) (index uint64, err error) {
-	sent, ok := body.([]byte)
-	if !ok && body != nil {
-		if sent, err = json.Marshal(body); err != nil {
-			return 0, fmt.Errorf("encode the request for %s: %w", path, err)
-		}
-	}
-	resp, err := a.Do(ctx, method, path, query, sent)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	index, _ = strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64) // 0 if there is none
-	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // if reading fails, the part received is shown
-		return index, consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
-	}
-	if out == nil {
-		return index, nil
-	}
-	d := json.NewDecoder(resp.Body)
-	if decode, ok := out.(func(*json.Decoder) error); ok {
-		err = decode(d)
-	} else {
-		err = d.Decode(out)
-	}
-	if err != nil {
-		return index, fmt.Errorf("decode the response to %s %s: %w", method, path, err)
-	}
-	return index, nil
+	resp, err := manifest.NewClient(a).Do(ctx, method, path, client.Options{Query: query}, body, out)
+	return resp.Index, err
 }
 
-// streamArray returns a decoder for sendJSON that passes each array element to use, so that the response need not fit
-// in memory.
-func streamArray[T any](use func(T) error) func(*json.Decoder) error {
-	return func(d *json.Decoder) error {
-		if begin, err := d.Token(); err != nil || begin != json.Delim('[') {
-			return cmp.Or(err, errors.New("a list is required"))
-		}
-		for d.More() {
-			var element T
-			if err := d.Decode(&element); err != nil {
-				return err
-			}
-			if err := use(element); err != nil {
-				return err
-			}
-		}
-		_, err := d.Token() // fails if the response was cut off
+// streamList is getJSON for a list that need not fit in memory: it passes each element to use.
+func streamList[T any](ctx context.Context, a manifest.Agent, path string, query url.Values, use func(T) error) error {
+	resp, err := manifest.NewClient(a).Open(ctx, http.MethodGet, path, query, nil)
+	if client.StatusCode(err) == http.StatusNotFound {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
+	defer resp.Body.Close()
+	if err := decodeArray(json.NewDecoder(resp.Body), use); err != nil {
+		return fmt.Errorf("decode the response to GET %s: %w", path, err)
+	}
+	return nil
+}
+
+func decodeArray[T any](d *json.Decoder, use func(T) error) error {
+	if begin, err := d.Token(); err != nil || begin != json.Delim('[') {
+		return cmp.Or(err, errors.New("a list is required"))
+	}
+	for d.More() {
+		var element T
+		if err := d.Decode(&element); err != nil {
+			return err
+		}
+		if err := use(element); err != nil {
+			return err
+		}
+	}
+	_, err := d.Token() // fails if the response was cut off
+	return err
 }
 
 // getJSON reads a list. A 404 response counts as an empty list.
 func getJSON(ctx context.Context, a manifest.Agent, path string, query url.Values, out any) (index uint64, err error) {
 	index, err = sendJSON(ctx, a, http.MethodGet, path, query, nil, out)
-	if statusCode(err) == http.StatusNotFound {
+	if client.StatusCode(err) == http.StatusNotFound {
 		err = nil
 	}
 	return index, err
@@ -100,12 +84,6 @@ func getBlocking(
 		Wait:  blockingWait,
 	}
 	return getJSON(ctx, a, path, o.Values(), out)
-}
-
-// statusCode returns the status of a response that was returned as an error, or 0.
-func statusCode(err error) int {
-	statusErr, _ := errors.AsType[consulapi.StatusError](err)
-	return statusErr.Code
 }
 
 // isACLDisabled reports whether an agent rejected a request because ACLs are disabled.
@@ -232,7 +210,7 @@ func UnsupportedFeatures(ctx context.Context, from manifest.Agent) (features []s
 			}
 		}
 	}
-	if _, err := getJSON(ctx, from, "/v1/config/service-intentions", nil, nil); statusCode(err) == 0 || statusCode(err) == http.StatusForbidden {
+	if _, err := getJSON(ctx, from, "/v1/config/service-intentions", nil, nil); client.StatusCode(err) == 0 || client.StatusCode(err) == http.StatusForbidden {
 		return features, nil // the comparison reports missing permissions
 	}
 	var intentions []struct{}

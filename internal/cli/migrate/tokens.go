@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -146,7 +147,7 @@ func applyTokenChange(ctx context.Context, to manifest.Agent, c manifest.Change)
 	name := c.Document().Name
 	if c.Want == nil {
 		_, err := sendJSON(ctx, to, http.MethodDelete, path+"/"+name, nil, nil, nil)
-		if statusCode(err) == http.StatusNotFound {
+		if client.StatusCode(err) == http.StatusNotFound {
 			return nil
 		}
 		return err

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -109,7 +110,7 @@ func deregisterFromCatalog(ctx context.Context, c *Client, fields map[string]str
 }
 
 // KeyPath returns the path of a key.
-func KeyPath(key string) string { return "/v1/kv/" + (&url.URL{Path: key}).EscapedPath() }
+func KeyPath(key string) string { return client.EscapePath("/v1/kv/" + key) }
 
 // changeKey writes or deletes a key. A response of false means that the check-and-set failed.
 func (c *Client) changeKey(ctx context.Context, method, key string, q url.Values, value []byte, successText string) (string, error) {

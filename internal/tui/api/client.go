@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
@@ -62,42 +62,35 @@ type ResponseMeta struct {
 // StreamPath is the path of the change stream; see docs/reference/stream.md.
 const StreamPath = "/v1/ctl/stream"
 
-// maxErrorText is the maximum length of an error body.
-const maxErrorText = 64 << 10
-
 // Request sends a request and returns its response, whose body the caller must close. If the status
-// is not 200 or there is no response, the error is a *Problem; the headers are returned in any
+// is not 2xx or there is no response, the error is a *Problem; the headers are returned in any
 // case.
 func (c *Client) Request(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	if c.dc != "" {
-		if query == nil {
-			query = url.Values{}
-		}
-		query.Set("dc", c.dc)
-	}
-	target := c.Endpoint.URL + path
-	if len(query) > 0 {
-		target += "?" + query.Encode()
-	}
+	return client.NewHTTP(c.send, client.ErrorFormat{Status: c.errorFromResponse}).Open(ctx, method, path, query, body)
+}
+
+// HealthClient returns a client for package clusterhealth.
+func (c *Client) HealthClient() *client.Client {
+	return client.NewHTTP(c.send, client.ErrorFormat{Status: client.ConsulStatusError}).WithTimeout(RequestTimeout)
+}
+
+// send is a client.SendFunc whose error is a *Problem.
+func (c *Client) send(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
 	var sent atomic.Bool
 	if method != http.MethodGet {
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
 	}
-	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
-	if err != nil {
+	endpoint := client.Endpoint{URL: c.Endpoint.URL, HTTP: c.Endpoint.HTTP}
+	if ip := net.ParseIP(hostFromURL(c.Endpoint.URL)); ip != nil && ip.IsLoopback() {
+		endpoint.Header = http.Header{"Accept-Encoding": {"identity"}} // compression costs more than it saves
+	}
+	o := client.Options{Datacenter: c.dc, Query: query}
+	resp, err := endpoint.Send(ctx, method, path, o.Values(), body)
+	if urlErr, ok := errors.AsType[*url.Error](err); ok && urlErr.Op == "parse" {
 		return nil, &source.Problem{Kind: source.Rejected, Text: err.Error(), At: c.Now()}
 	}
-	if ip := net.ParseIP(hostFromURL(c.Endpoint.URL)); ip != nil && ip.IsLoopback() {
-		req.Header.Set("Accept-Encoding", "identity") // compression costs more than it saves
-	}
-	resp, err := c.Endpoint.HTTP.Do(req)
 	if err != nil {
 		return nil, c.transportError(err, sent.Load())
-	}
-	if resp.StatusCode != http.StatusOK {
-		defer resp.Body.Close()
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorText)) // a partial body is still useful
-		return resp, c.errorFromResponse(resp, strings.TrimSpace(string(text)))
 	}
 	return resp, nil
 }
@@ -118,17 +111,17 @@ func (c *Client) transportError(err error, sent bool) *source.Problem {
 
 var missingPermissionPattern = lazyregexp.New(`lacks permission '([^']+)'(?: on ("[^"]*"|\S+))?`)
 
-func (c *Client) errorFromResponse(resp *http.Response, text string) *source.Problem {
-	p := &source.Problem{Kind: source.Rejected, Text: text, HTTP: resp.StatusCode, At: c.Now()}
+func (c *Client) errorFromResponse(status int, header http.Header, text string) error {
+	p := &source.Problem{Kind: source.Rejected, Text: text, HTTP: status, At: c.Now()}
 	if text == "" {
-		p.Text = resp.Status
+		p.Text = fmt.Sprintf("%d %s", status, http.StatusText(status))
 	}
-	switch kind := failure.KindOfResponse(resp.StatusCode, resp.Header.Get, text); kind {
+	switch kind := failure.KindOfResponse(status, header.Get, text); kind {
 	case failure.OutcomeUnknown:
 		p.Kind, p.Hint = source.Unknown, "check whether it was applied before repeating it"
 	case failure.PermissionDenied:
 		p = c.DeniedError(p.Text)
-		p.HTTP = resp.StatusCode
+		p.HTTP = status
 	case failure.NotFound:
 		p.Kind = source.Missing
 	case failure.NoServer:
@@ -136,7 +129,7 @@ func (c *Client) errorFromResponse(resp *http.Response, text string) *source.Pro
 	case failure.NoLeader:
 		p.Kind, p.Hint = source.NoLeader, "`ctl operator raft list-peers -stale` shows the servers"
 	default:
-		if kind == failure.RateLimited || resp.StatusCode >= 500 {
+		if kind == failure.RateLimited || status >= 500 {
 			p.Kind = source.Other
 		}
 	}
@@ -196,6 +189,9 @@ func responseIndex(resp *http.Response) uint64 {
 	return n
 }
 
+// maxWriteResponse limits how much of the response to a write is read.
+const maxWriteResponse = 64 << 10
+
 // sendWrite sends a write request and returns the response body.
 func (c *Client) sendWrite(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
 	resp, err := c.Request(ctx, method, path, query, body)
@@ -203,7 +199,7 @@ func (c *Client) sendWrite(ctx context.Context, method, path string, query url.V
 		return "", err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorText))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxWriteResponse))
 	if err != nil {
 		return "", c.transportError(err, true)
 	}

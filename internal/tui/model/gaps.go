@@ -2,15 +2,11 @@ package model
 
 import (
 	"context"
-	"io"
-	"net/http"
-	"net/url"
 	"reflect"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -35,22 +31,9 @@ func (s *gapsSection) readers(a *poll.Agent, _ source.Interest) []reader {
 }
 
 func (s *gapsSection) pollGaps(ctx context.Context, a *poll.Agent) {
-	send := clusterhealth.NewSendFunc(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
-		ctx, cancel := context.WithTimeout(ctx, api.RequestTimeout)
-		defer cancel()
-		resp, err := a.Request(ctx, method, path, query, body)
-		if resp == nil {
-			return 0, nil, nil, err
-		}
-		if err != nil {
-			return resp.StatusCode, resp.Header, []byte(source.AsProblem(err, a.Now()).Text), nil
-		}
-		defer resp.Body.Close()
-		text, err := io.ReadAll(resp.Body)
-		return resp.StatusCode, resp.Header, text, err
-	})
+	agent := a.HealthClient()
 	for {
-		cur := source.Gaps{Gaps: clusterhealth.ReadCurrentGaps(ctx, send, clusterhealth.Scope{Datacenter: a.Datacenter()})}
+		cur := source.Gaps{Gaps: clusterhealth.ReadCurrentGaps(ctx, agent, clusterhealth.Scope{Datacenter: a.Datacenter()})}
 		if ctx.Err() != nil {
 			return
 		}

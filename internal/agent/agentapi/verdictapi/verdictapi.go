@@ -73,30 +73,30 @@ func (a *API) handleGetVerdict(ctx context.Context, r *httpapi.Request) (*httpap
 	}
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
-	send := clusterhealth.NewSendFunc(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
-		// A forwarded request without a token must not get the default token of this agent.
-		query.Set("token", cmp.Or(r.Options.Token, "anonymous"))
-		return a.Self.Do(ctx, method, path, query, body)
-	})
+	// A forwarded request without a token must not get the default token of this agent.
+	self := client.New(a.Self).
+		WithToken(cmp.Or(r.Options.Token, "anonymous")).
+		WithErrors(client.ErrorFormat{Status: client.ConsulStatusError})
 	scope := clusterhealth.Scope{Service: r.Query.Get("service"), Node: r.Query.Get("node")}
-	gaps := clusterhealth.ReadCurrentGaps(ctx, send, scope)
+	gaps := clusterhealth.ReadCurrentGaps(ctx, self, scope)
 	var v verdictResponse
 	if scope == (clusterhealth.Scope{}) {
-		v.Servers = readServerHealth(ctx, send, gaps)
+		v.Servers = readServerHealth(ctx, self, gaps)
 		gaps.NoLeader = gaps.NoLeader || v.Servers.Alive < v.Servers.Needed
 	}
 	v.Unknown, v.Stale = append([]string{}, gaps.Causes()...), gaps.NoLeader
 	return &httpapi.Response{Body: v}, nil
 }
 
-func readServerHealth(ctx context.Context, send clusterhealth.SendFunc, gaps health.Gaps) *serverHealth {
+func readServerHealth(ctx context.Context, self *client.Client, gaps health.Gaps) *serverHealth {
 	var (
 		members []*api.AgentMember
 		state   *clusterhealth.Servers
 	)
-	header, err := send(ctx, "/v1/agent/members?filter="+url.QueryEscape(`Tags.role == "consul"`), nil, &members)
+	onlyServers := client.Options{Query: url.Values{"filter": {`Tags.role == "consul"`}}}
+	resp, err := self.Get(ctx, "/v1/agent/members", onlyServers, &members)
 	if err == nil {
-		state, err = clusterhealth.ReadServers(ctx, send.Get, members, clusterhealth.IsACLFiltered(header), !gaps.NoLeader)
+		state, err = clusterhealth.ReadServers(ctx, self, members, resp.IsFiltered(), !gaps.NoLeader)
 	}
 	if err != nil {
 		return &serverHealth{Status: health.Unknown.String(), Message: clusterhealth.DescribeError(err), Missing: []string{}}

@@ -2,6 +2,7 @@
 package acl
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/hashicorp/consul/api"
@@ -319,26 +321,23 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 		if len(args) == 2 {
 			q.Segment = args[1]
 		}
-		client, err := conn.Client()
+		consul, err := conn.Client()
 		if err != nil {
 			return err
 		}
 		if selected.id != "" {
-			if q.AccessorID, err = selected.resolveIDPrefix(client, conn.QueryOptions(cmd.Context())); err != nil {
+			if q.AccessorID, err = selected.resolveIDPrefix(consul, conn.QueryOptions(cmd.Context())); err != nil {
 				return err
 			}
 		}
-		body, err := json.Marshal([]authzCheck{q})
-		if err != nil {
-			return err
-		}
-		resp, err := conn.Post(cmd.Context(), "/v1/internal/acl/authorize", url.Values{"explain": {""}}, body)
+		explain := client.Options{Query: url.Values{"explain": {""}}}
+		resp, err := conn.API().Post(cmd.Context(), "/v1/internal/acl/authorize", explain, []authzCheck{q}, nil)
 		if err != nil {
 			return err
 		}
 		var results []authzCheck
-		if err := json.Unmarshal([]byte(resp), &results); err != nil || len(results) != 1 {
-			return cli.Failf("The agent did not answer the question: %s", resp)
+		if err := json.Unmarshal(resp.Body, &results); err != nil || len(results) != 1 {
+			return cli.Failf("The agent did not answer the question: %s", bytes.TrimSpace(resp.Body))
 		}
 		if results[0].AccessorID != q.AccessorID {
 			return cli.FailKindf(failure.Unsupported, "The servers explain only the token of the request: those of this version of ctl or newer know -accessor-id. Give the secret with -token.")

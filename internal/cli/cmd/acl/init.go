@@ -1,14 +1,12 @@
 package acl
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"io/fs"
 	"maps"
 	"net/http"
@@ -21,6 +19,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/outfile"
@@ -29,25 +28,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Paths of the ctl-specific API routes.
-const (
-	phasePath      = "/v1/ctl/acl/phase"
-	violationsPath = "/v1/ctl/acl/refused"
-)
-
-// phaseResponse reports how far the cluster's ACL rollout has progressed.
-type phaseResponse struct {
-	Phase      string // "off", "permissive" or "enforcing"
-	Configured bool
-}
-
-func (i *aclRollout) fetchPhase(ctx context.Context) (p phaseResponse, err error) {
-	resp, err := i.conn.GetRaw(ctx, phasePath, nil)
-	if err != nil {
+func (i *aclRollout) fetchPhase(ctx context.Context) (api.ACLPhase, error) {
+	p, err := i.conn.API().ACLPhase(ctx, client.Options{})
+	if _, noResponse := errors.AsType[*url.Error](err); noResponse {
 		return p, err
 	}
-	defer resp.Body.Close()
-	if err = json.NewDecoder(resp.Body).Decode(&p); err != nil {
+	if err != nil {
 		return p, cli.Failf("Error reading the phase of access control: %w", err)
 	}
 	if p.Configured {
@@ -111,7 +97,7 @@ func (i *aclRollout) run(ctx context.Context) (err error) {
 		return err
 	}
 	if phase.Phase == "off" {
-		if _, err := i.conn.Put(ctx, phasePath, nil, []byte(`{"Phase":"permissive"}`)); err != nil {
+		if err := i.conn.API().SetACLPhase(ctx, "permissive"); err != nil {
 			return cli.Failf("Error starting to check tokens: %w", err)
 		}
 		if err := i.change.Printf("The servers check tokens now, and refuse nothing yet."); err != nil {
@@ -405,28 +391,23 @@ func setAgentTokens(ctx context.Context, agent agentconn.Endpoint, tokens map[st
 // setAgentToken sets one agent token. An agent at an untrusted address receives only the accessor ID and fetches the
 // secret from a server, to which it must authenticate as the node.
 func setAgentToken(ctx context.Context, agent agentconn.Endpoint, name string, t agentToken, trustedAddress bool) (status int, err error) {
-	target := strings.TrimSuffix(agent.URL, "/") + "/v1/agent/token/" + name
+	query := url.Values{}
 	// This is not JSON, so that an agent that ignores the accessor fails instead of dropping its token.
 	body := []byte("the server has the secret")
 	if trustedAddress {
 		body, _ = json.Marshal(map[string]string{"Token": t.secret}) // marshaling strings cannot fail
 	} else {
-		target += "?accessor=" + url.QueryEscape(t.accessor)
+		query.Set("accessor", t.accessor)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, target, bytes.NewReader(body))
-	if err != nil {
+	resp, err := agent.API().Open(ctx, http.MethodPut, "/v1/agent/token/"+name, query, body)
+	switch {
+	case resp == nil:
 		return 0, err
+	case err != nil:
+		statusErr, _ := errors.AsType[consulapi.StatusError](err)
+		return resp.StatusCode, fmt.Errorf("status %d: %.1000s", resp.StatusCode, statusErr.Body)
 	}
-	resp, err := agent.HTTP.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000)) // only for the error message
-		return resp.StatusCode, fmt.Errorf("status %d: %s", resp.StatusCode, strings.TrimSpace(string(text)))
-	}
-	return resp.StatusCode, nil
+	return resp.StatusCode, resp.Body.Close()
 }
 
 // violation is a permission that a client's requests needed but its token lacks.
@@ -524,12 +505,8 @@ func (i *aclRollout) fetchMemberViolations(ctx context.Context, m *consulapi.Age
 	if err != nil {
 		return nil, err
 	}
-	resp, err := agent.Request(ctx, http.MethodGet, violationsPath)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	return list, json.NewDecoder(resp.Body).Decode(&list)
+	_, err = agent.API().Get(ctx, "/v1/ctl/acl/refused", client.Options{}, &list)
+	return list, err
 }
 
 func newEnforceCommand(f *cli.Factory) *cobra.Command {
@@ -574,7 +551,7 @@ until now, it asks for confirmation. With -undo they are allowed and recorded ag
 		if ok, err := i.change.Begin("%s", what); !ok || err != nil {
 			return err
 		}
-		if _, err := i.conn.Put(ctx, phasePath, nil, []byte(`{"Phase":"`+next+`"}`)); err != nil {
+		if err := i.conn.API().SetACLPhase(ctx, next); err != nil {
 			return cli.Failf("Error changing the phase of access control: %w", err)
 		}
 		return i.change.Printf("%s", result)

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 	consulapi "github.com/hashicorp/consul/api"
@@ -179,33 +179,20 @@ func (o *pruneOptions) findCandidates(ctx context.Context) ([]*pruneCandidate, e
 	return list, o.fillNodeServices(ctx, list)
 }
 
-type criticalCheck struct {
-	Node, CheckID, ServiceID string
-	Since                    time.Time
-	Seconds                  int64
-}
-
 // listCriticalChecks returns the checks that have been critical for at least -critical-for.
-func (o *pruneOptions) listCriticalChecks(ctx context.Context) (checks []criticalCheck, err error) {
+func (o *pruneOptions) listCriticalChecks(ctx context.Context) ([]api.CriticalCheck, error) {
 	if _, err := o.conn.Client(); err != nil { // reports configuration errors
 		return nil, err
 	}
-	resp, err := o.conn.GetRaw(ctx, "/v1/ctl/critical", url.Values{"for": {o.criticalFor.String()}})
-	if err != nil {
-		return nil, cli.Failf("Error listing critical checks: %w", err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
+	checks, err := o.conn.API().CriticalChecks(ctx, client.Options{Query: url.Values{"for": {o.criticalFor.String()}}})
+	status, ok := err.(consulapi.StatusError) //nolint:errorlint // a wrapped one has a kind and a hint to report
 	switch {
+	case status.Code == http.StatusNotFound:
+		return nil, cli.Failf("Error listing critical checks: the servers do not report how long checks have been critical; they are servers of Consul or of an older version of ctl")
+	case ok:
+		return nil, cli.Failf("Error listing critical checks: %d (%s)", status.Code, status.Body)
 	case err != nil:
 		return nil, cli.Failf("Error listing critical checks: %w", err)
-	case resp.StatusCode == http.StatusNotFound:
-		return nil, cli.Failf("Error listing critical checks: the servers do not report how long checks have been critical; they are servers of Consul or of an older version of ctl")
-	case resp.StatusCode != http.StatusOK:
-		return nil, cli.Failf("Error listing critical checks: %d (%s)", resp.StatusCode, strings.TrimSpace(string(body)))
-	}
-	if err := json.Unmarshal(body, &checks); err != nil {
-		return nil, cli.Failf("Error listing critical checks: read the response: %w", err)
 	}
 	return checks, nil
 }

@@ -4,13 +4,9 @@ package changes
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
@@ -23,8 +19,6 @@ import (
 	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
-
-const historyPath = "/v1/ctl/changes"
 
 type options struct {
 	conn    *cli.Conn
@@ -76,20 +70,6 @@ ctl changes -since 10m -o json`,
 	return cmd
 }
 
-// change is one entry of the history.
-type change struct {
-	Time      time.Time
-	Kind      string
-	Node      string
-	Service   string `json:",omitempty"`
-	ServiceID string `json:",omitempty"`
-	Check     string `json:",omitempty"`
-	CheckName string `json:",omitempty"`
-	Before    string
-	After     string
-	Reason    string `json:",omitempty"`
-}
-
 func (o *options) run(ctx context.Context) error {
 	if o.since <= 0 {
 		return cli.Failf("-since=%v: use a positive duration, such as 2h", o.since)
@@ -98,7 +78,7 @@ func (o *options) run(ctx context.Context) error {
 		return err
 	}
 	var started time.Time
-	_, err := cli.ReadDocument(ctx, o.watch, changesView, changeKey, func(q *consulapi.QueryOptions) (cli.Document[change], *consulapi.QueryMeta, error) {
+	_, err := cli.ReadDocument(ctx, o.watch, changesView, changeKey, func(q *consulapi.QueryOptions) (cli.Document[api.Change], *consulapi.QueryMeta, error) {
 		since := o.since
 		if started.IsZero() {
 			started = time.Now()
@@ -106,32 +86,26 @@ func (o *options) run(ctx context.Context) error {
 			since += time.Since(started) // a watch does not drop old changes
 		}
 		history, meta, err := o.fetchHistory(since, q)
-		if statusErr, ok := errors.AsType[consulapi.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
-			return cli.Document[change]{}, nil, cli.FailKindf(failure.Unsupported, "The servers keep no history: only those of this version of ctl or newer do.")
+		if agentconn.IsNotFound(err) {
+			return cli.Document[api.Change]{}, nil, cli.FailKindf(failure.Unsupported, "The servers keep no history: only those of this version of ctl or newer do.")
 		}
 		if err != nil {
-			return cli.Document[change]{}, nil, cli.Failf("Error reading changes: %w", err)
+			return cli.Document[api.Change]{}, nil, cli.Failf("Error reading changes: %w", err)
 		}
 		if len(history.Changes) == 0 && !o.watch.Enabled() { // a watch may wait for a new node
 			if err := o.checkFilterTargetsExist(q); err != nil {
-				return cli.Document[change]{}, nil, err
+				return cli.Document[api.Change]{}, nil, err
 			}
 		}
-		return cli.Document[change]{JSON: history.Changes, Rows: history.Changes, Text: func(w io.Writer) error {
+		return cli.Document[api.Change]{JSON: history.Changes, Rows: history.Changes, Text: func(w io.Writer) error {
 			return o.printChanges(w, history.Changes, history.Begin, time.Now().Add(-since))
 		}}, meta, nil
 	})
 	return err
 }
 
-type historyResponse struct {
-	Begin   time.Time
-	Changes []change
-}
-
-// fetchHistory returns the changes of the last since, or the whole history if since is 0. The official client has no
-// method with these parameters.
-func (o *options) fetchHistory(since time.Duration, q *consulapi.QueryOptions) (*historyResponse, *consulapi.QueryMeta, error) {
+// fetchHistory returns the changes of the last since, or the whole history if since is 0.
+func (o *options) fetchHistory(since time.Duration, q *consulapi.QueryOptions) (api.History, *consulapi.QueryMeta, error) {
 	params := url.Values{}
 	if since > 0 {
 		params.Set("since", since.String())
@@ -141,23 +115,14 @@ func (o *options) fetchHistory(since time.Duration, q *consulapi.QueryOptions) (
 			params.Set(name, value)
 		}
 	}
-	if q.WaitIndex > 0 {
-		params.Set("index", strconv.FormatUint(q.WaitIndex, 10))
-	}
-	resp, err := o.conn.Get(q.Context(), historyPath, params)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer resp.Body.Close()
-	h, meta := &historyResponse{}, &consulapi.QueryMeta{}
-	meta.LastIndex, _ = strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64) // with index 0, a watch polls every second
-	return h, meta, json.NewDecoder(resp.Body).Decode(h)
+	h, resp, err := o.conn.API().History(q.Context(), agentconn.ReadOptions(q, params))
+	return h, &consulapi.QueryMeta{LastIndex: resp.Index}, err
 }
 
 // clockSkewTolerance is how much later than requested the history may begin before the output mentions it.
 const clockSkewTolerance = 5 * time.Second
 
-func (o *options) printChanges(w io.Writer, changes []change, begin, since time.Time) error {
+func (o *options) printChanges(w io.Writer, changes []api.Change, begin, since time.Time) error {
 	if len(changes) == 0 {
 		fmt.Fprintln(w, "Nothing changed.")
 	} else if err := cli.WriteTable(w, o.out, changesView, changes); err != nil {
@@ -170,25 +135,25 @@ func (o *options) printChanges(w io.Writer, changes []change, begin, since time.
 	return nil
 }
 
-func changeKey(c change) string {
+func changeKey(c api.Change) string {
 	return strings.Join([]string{c.Time.Format(time.RFC3339Nano), c.Kind, c.Node, cmp.Or(c.Check, c.ServiceID), c.After}, "/")
 }
 
-var changesView = cli.View[change]{
+var changesView = cli.View[api.Change]{
 	Name: changeKey,
-	Columns: []cli.Column[change]{
-		{Name: "Time", Value: func(c change) string { return c.Time.Local().Format(time.DateTime) }},
-		{Name: "Kind", Value: func(c change) string { return c.Kind }},
-		{Name: "Node", Value: func(c change) string { return c.Node }},
-		{Name: "Service", Value: func(c change) string { return c.Service }},
-		{Name: "Check", Value: func(c change) string { return c.Check }},
+	Columns: []cli.Column[api.Change]{
+		{Name: "Time", Value: func(c api.Change) string { return c.Time.Local().Format(time.DateTime) }},
+		{Name: "Kind", Value: func(c api.Change) string { return c.Kind }},
+		{Name: "Node", Value: func(c api.Change) string { return c.Node }},
+		{Name: "Service", Value: func(c api.Change) string { return c.Service }},
+		{Name: "Check", Value: func(c api.Change) string { return c.Check }},
 		{Name: "Change", Value: describeChange, Tone: changeTone},
-		{Name: "Reason", Fit: true, Value: func(c change) string { return health.ShortReason(c.Reason) }},
-		{Name: "Output", Wide: true, Value: func(c change) string { return c.Reason }},
+		{Name: "Reason", Fit: true, Value: func(c api.Change) string { return health.ShortReason(c.Reason) }},
+		{Name: "Output", Wide: true, Value: func(c api.Change) string { return c.Reason }},
 	},
 }
 
-func describeChange(c change) string {
+func describeChange(c api.Change) string {
 	switch {
 	case c.Kind == "member" && c.Before == "":
 		return "joined"
@@ -207,7 +172,7 @@ func describeChange(c change) string {
 	}
 }
 
-func changeTone(c change) iostreams.Tone {
+func changeTone(c api.Change) iostreams.Tone {
 	switch c.After {
 	case api.Passing, "alive":
 		return iostreams.Good

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -39,9 +40,9 @@ const (
 )
 
 type options struct {
-	f    *cli.Factory
-	conn *cli.Conn
-	send clusterhealth.SendFunc
+	f     *cli.Factory
+	conn  *cli.Conn
+	agent *client.Client
 
 	format                  string
 	filter                  *cli.Filter
@@ -170,7 +171,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	if err != nil {
 		return cli.ExitWithCode(int(unknown), err)
 	}
-	o.send = clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
+	o.agent = o.conn.API().Client
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 	results := o.runChecks(client, o.conn.QueryOptions(ctx), services)
@@ -195,7 +196,7 @@ func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions,
 	}
 	results := []result{leader}
 	scope := clusterhealth.Scope{Datacenter: q.Datacenter}
-	gaps := clusterhealth.ReadGaps(q.Context(), o.send, scope, leader.Status != critical)
+	gaps := clusterhealth.ReadGaps(q.Context(), o.agent, scope, leader.Status != critical)
 	members, membersErr := clusterhealth.ListMembers(client, q)
 	var (
 		servers    *clusterhealth.Servers
@@ -203,13 +204,13 @@ func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions,
 	)
 	if membersErr == nil {
 		results[0].Message = addressWithMemberName(leader.Message, members)
-		servers, serversErr = clusterhealth.ReadServers(q.Context(), o.send.Get, members, gaps.NodesHidden || gaps.Error != "", leader.Status == ok)
+		servers, serversErr = clusterhealth.ReadServers(q.Context(), o.agent, members, gaps.NodesHidden || gaps.Error != "", leader.Status == ok)
 	}
 	if serversErr != nil {
 		results = append(results, unknownResult("servers", serversErr), unknownResult("gap", serversErr))
 	} else {
 		if servers.Level() != health.OK {
-			servers.ReadDurations(q.Context(), o.send.Get)
+			servers.ReadDurations(q.Context(), o.agent)
 		}
 		results[0] = reconcileLeaderResult(servers, results[0], members)
 		q.AllowStale = results[0].Status != ok
@@ -219,11 +220,11 @@ func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions,
 		}
 	}
 	gaps.NoLeader = results[0].Status == critical
-	all, err := clusterhealth.ReadServices(q.Context(), o.send.Get, gaps)
+	all, err := clusterhealth.ReadServices(q.Context(), o.agent, gaps)
 	if membersErr != nil {
 		results = append(results, unknownResult("members", membersErr))
 	} else {
-		results = append(results, checkMembers(members, all, clusterhealth.ReadNameConflicts(q.Context(), o.send.Get, members), gaps))
+		results = append(results, checkMembers(members, all, clusterhealth.ReadNameConflicts(q.Context(), o.agent, members), gaps))
 	}
 	switch {
 	case o.cluster:
@@ -237,8 +238,8 @@ func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions,
 	}
 	for _, w := range services {
 		scope.Service = w.name
-		r := checkService(client, q, w, clusterhealth.ReadGaps(q.Context(), o.send, scope, !gaps.NoLeader))
-		if note := clusterhealth.DescribeFailingProxies(q.Context(), o.send.Get, w.name, gaps); note != "" {
+		r := checkService(client, q, w, clusterhealth.ReadGaps(q.Context(), o.agent, scope, !gaps.NoLeader))
+		if note := clusterhealth.DescribeFailingProxies(q.Context(), o.agent, w.name, gaps); note != "" {
 			r.Message += "; " + note
 		}
 		results = append(results, r)
@@ -354,7 +355,7 @@ func checkServices(s *clusterhealth.Services) result {
 
 // checkSnapshots checks whether scheduled snapshots are saved. There is no result if none are scheduled.
 func (o *options) checkSnapshots(ctx context.Context) []result {
-	s, err := clusterhealth.ReadSnapshots(ctx, o.send.Get)
+	s, err := clusterhealth.ReadSnapshots(ctx, o.agent)
 	switch {
 	case err != nil:
 		return []result{unknownResult("snapshots", err)}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/api/entry/formats"
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -167,11 +168,12 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			if cas.enabled {
 				query.Set("cas", strconv.FormatUint(cas.index, 10))
 			}
-			resp, err := conn.Put(cmd.Context(), "/v1/config", query, body)
+			var written bool
+			_, err = conn.API().Put(cmd.Context(), "/v1/config", client.Options{Query: query}, body, &written)
 			if err != nil {
 				return cli.Failf("Error writing config entry %s: %w", title, err)
 			}
-			if resp != "true" {
+			if !written {
 				return cli.Failf("Config entry not updated: %s. Its index is not %d; ctl config read shows it", title, cas.index)
 			}
 			return change.Record(title, "Config entry written: %s", title)

@@ -103,7 +103,7 @@ func (o *grpcOptions) serveXDS(ctx context.Context, dir proxyless.Directory, ser
 		return cli.Failf("Error preparing the directory for the programs: %w", err)
 	}
 	w := proxycfg.New(proxycfg.Config{
-		API:          client.New(cli.Transport{Conn: o.conn}),
+		API:          client.New(o.conn.Transport()),
 		ID:           service,
 		Registration: &proxycfg.Registration{ID: service, Service: service},
 		Logger:       log,

@@ -118,7 +118,7 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 		}
 		running.Go(func() { r.run(ctx) })
 	}
-	w := proxycfg.New(proxycfg.Config{API: client.New(cli.Transport{Conn: o.conn}), ID: id, Registration: registration, L4Only: true, Logger: log})
+	w := proxycfg.New(proxycfg.Config{API: client.New(o.conn.Transport()), ID: id, Registration: registration, L4Only: true, Logger: log})
 	running.Go(func() { _ = w.Run(ctx) }) // never fails
 	err = proxy.New(proxy.Config{State: &w.State, RequestService: w.RequestService, Logger: log}).Run(ctx)
 	running.Wait()

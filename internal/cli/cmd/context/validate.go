@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -135,19 +136,14 @@ func (p *probeResult) queryAgent(ctx stdcontext.Context, e agentconn.Endpoint) e
 }
 
 func getJSON(ctx stdcontext.Context, e agentconn.Endpoint, path string, into any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.URL+path, nil)
+	resp, err := e.API().Get(ctx, path, client.Options{}, nil)
+	if status := client.StatusCode(err); status != 0 && resp.Header != nil {
+		return fmt.Errorf("%s answers %d %s", path, status, http.StatusText(status))
+	}
 	if err != nil {
 		return err
 	}
-	resp, err := e.HTTP.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers %s", path, resp.Status)
-	}
-	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
+	if err := json.Unmarshal(resp.Body, into); err != nil {
 		return fmt.Errorf("%s: the response is not from an agent: %w", path, err)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"os/signal"
@@ -349,7 +350,7 @@ func (o *options) fetchWithTimeout(ctx context.Context, limit int64, path string
 }
 
 func (o *options) fetchBody(ctx context.Context, limit int64, path string, query url.Values) ([]byte, error) {
-	resp, err := o.conn.Get(ctx, path, query)
+	resp, err := o.conn.API().Open(ctx, http.MethodGet, path, query, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -383,7 +384,7 @@ func (o *options) captureProfile(ctx context.Context, b *bundle, file, path stri
 
 // captureLog streams the agent's log into the bundle until ctx is done.
 func (o *options) captureLog(ctx context.Context, b *bundle) error {
-	resp, err := o.conn.Get(ctx, "/v1/agent/monitor", url.Values{"loglevel": {"TRACE"}})
+	resp, err := o.conn.API().Open(ctx, http.MethodGet, "/v1/agent/monitor", url.Values{"loglevel": {"TRACE"}}, nil)
 	if err != nil {
 		return err
 	}

@@ -5,13 +5,6 @@ import (
 	"fmt"
 )
 
-// blockedRegistration is an element of the /v1/ctl/blocked response.
-type blockedRegistration struct {
-	Node, ServiceID, CheckID string
-	Reason                   string
-	OutOfSync                bool
-}
-
 // checkBlockedRegistrations reports the agents that cannot sync, and the services and node checks that their agent cannot update in the catalog.
 func checkBlockedRegistrations(c *clusterState) []finding {
 	var list []finding

@@ -5,10 +5,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 // caRoots is the response of /v1/connect/ca/roots.
@@ -22,7 +23,7 @@ type caRoots struct {
 	}
 }
 
-const pathRoots = "/v1/connect/ca/roots?stale"
+const pathRoots = "/v1/connect/ca/roots"
 
 // caState is the state of the datacenter's CA.
 type caState struct {
@@ -37,12 +38,14 @@ type caState struct {
 // readCAState returns nil if Connect is disabled, in which case no certificate can expire.
 func (o *options) readCAState(ctx context.Context, v *agentView) *caState {
 	a := &caState{datacenter: v.self.Config.Datacenter, primary: v.self.Config.PrimaryDatacenter}
-	if _, err := o.getJSON(ctx, v, pathRoots, &a.caRoots); err != nil {
+	agent := o.clientFor(v, nil)
+	if _, err := agent.Get(ctx, pathRoots, staleRead, &a.caRoots); err != nil {
 		return nil
 	}
 	if a.isSecondary() {
 		primaryRoots := new(caRoots)
-		if _, a.primaryErr = o.getJSON(ctx, v, pathRoots+"&"+url.Values{"dc": {a.primary}}.Encode(), primaryRoots); a.primaryErr == nil {
+		inPrimary := client.Options{Stale: true, Datacenter: a.primary}
+		if _, a.primaryErr = agent.Get(ctx, pathRoots, inPrimary, primaryRoots); a.primaryErr == nil {
 			a.primaryRoots = primaryRoots
 		}
 	}

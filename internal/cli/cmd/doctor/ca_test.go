@@ -38,7 +38,7 @@ func secondaryRoots(t *testing.T, active string, left time.Duration) clitest.Res
 }
 
 func TestSecondaryDatacenterCA(t *testing.T) {
-	const primaryURL = rootsURL + "&dc=dc0"
+	const primaryURL = "GET /v1/connect/ca/roots?dc=dc0&stale="
 	primaryRoots := clitest.Response{Body: `{"ActiveRootID":"r1","TrustDomain":"t.consul","Roots":[]}`}
 	unreachable := clitest.Response{Status: 500, Body: "Remote DC has no server currently reachable"}
 	self := selfResponse("s1", "", "true")

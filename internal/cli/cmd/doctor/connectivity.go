@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 // gossipDiagnosis is the gossip section of an agent's diagnosis.
@@ -90,8 +92,8 @@ const maxProbesPerRequest = 16
 // kept.
 func (o *options) reprobeMembers(ctx context.Context, v *agentView, members []string) {
 	var d diagnosis
-	path := "/v1/ctl/diagnose?" + url.Values{"member": members}.Encode()
-	if _, err := o.getJSON(ctx, v, path, &d); err != nil || d.Gossip == nil {
+	probed := client.Options{Query: url.Values{"member": members}}
+	if _, err := o.clientFor(v, nil).Get(ctx, "/v1/ctl/diagnose", probed, &d); err != nil || d.Gossip == nil {
 		return
 	}
 	v.reprobes = map[string]probeResult{}

@@ -156,7 +156,7 @@ func TestGossipKeys(t *testing.T) {
 	}
 	alone := func(reason string) responses {
 		return responses{
-			membersURL: jsonArrayResponse(serverMemberJSON(1, 1)), leaderURL: {Body: `""`}, raftURL + "?stale": {Body: `{"Servers":[]}`},
+			membersURL: jsonArrayResponse(serverMemberJSON(1, 1)), leaderURL: {Body: `""`}, raftURL + "?stale=": {Body: `{"Servers":[]}`},
 			diagnoseURL: gossipDiagnosisResponse(nil, fmt.Sprintf(`"Refused":[],"Joins":[{"Pool":"lan","State":"trying","Attempts":4,"Failures":[{"Address":"10.0.0.2:8301","Error":"why\n\tnot","Reason":%q}]}]`, reason)),
 		}
 	}
@@ -183,8 +183,8 @@ func TestGossipKeys(t *testing.T) {
 		{"its name is kept for another", alone("name-kept"), "critical join/s1", "has just failed", "tried 4 times", "Wait"},
 		{
 			"a server with data that reaches nobody", mergeResponses(alone(""), responses{
-				membersURL:         jsonArrayResponse(strings.Replace(serverMemberJSON(1, 1), `"role"`, `"cluster":"red","role"`, 1)),
-				raftURL + "?stale": raftResponse(""),
+				membersURL:          jsonArrayResponse(strings.Replace(serverMemberJSON(1, 1), `"role"`, `"cluster":"red","role"`, 1)),
+				raftURL + "?stale=": raftResponse(""),
 			}),
 			"critical quorum, warning stale-peer/s2, warning stale-peer/s3, warning join/s1", "No quorum", "s2 (10.0.0.2:8300) is no member", "Check whether the other servers are running",
 		},

@@ -2,17 +2,16 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/hashicorp/consul/api"
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 )
 
 // datacenterReports describes all datacenters. It is empty if no agent reports them.
@@ -23,7 +22,7 @@ type datacenterReports struct {
 	reports map[string][]*health.Datacenter
 	err     error // reason why they are unknown
 	// suspended maps each datacenter to the sources that it no longer replicates.
-	suspended map[string][]suspendedSource
+	suspended map[string][]api.ForeignError
 	unknown   []string // reasons why suspended may be incomplete
 }
 
@@ -33,11 +32,12 @@ func (o *options) readDatacenters(ctx context.Context, views []*agentView) (d da
 	if i < 0 {
 		return d
 	}
-	_, err := o.getJSON(ctx, views[i], health.DatacentersPath, &d.known)
-	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
+	agent := o.clientFor(views[i], nil)
+	known, err := agent.Datacenters(ctx, client.Options{})
+	if agentconn.IsNotFound(err) {
 		return d // Consul's agents do not report them
 	}
-	d.err = err
+	d.known, d.err = known, err
 	d.suspended, d.unknown = o.readSuspendedReplication(ctx, views[i], d.known)
 	d.reports = map[string][]*health.Datacenter{}
 	var all sync.WaitGroup
@@ -47,9 +47,8 @@ func (o *options) readDatacenters(ctx context.Context, views []*agentView) (d da
 			continue
 		}
 		all.Go(func() {
-			var list []*health.Datacenter
 			// A datacenter with an older version, or where the token is not valid, reports nothing.
-			_, _ = o.getJSON(ctx, views[i], health.DatacentersPath+"?"+url.Values{"dc": {to.Name}}.Encode(), &list)
+			list, _ := agent.Datacenters(ctx, client.Options{Datacenter: to.Name})
 			mu.Lock()
 			defer mu.Unlock()
 			d.reports[to.Name] = list

@@ -24,12 +24,12 @@ const (
 	metricsURL  = "GET /v1/agent/metrics"
 	raftURL     = "GET /v1/operator/raft/configuration"
 	stateURL    = "GET /v1/operator/autopilot/state"
-	rootsURL    = "GET /v1/connect/ca/roots?stale"
-	criticalURL = "GET /v1/health/state/critical?stale"
-	servicesURL = "GET /v1/ctl/services?stale"
+	rootsURL    = "GET /v1/connect/ca/roots?stale="
+	criticalURL = "GET /v1/health/state/critical?stale="
+	servicesURL = "GET /v1/ctl/services?stale="
 
 	snapshotsURL = "GET /v1/ctl/snapshots"
-	resolversURL = "GET /v1/config/service-resolver?stale"
+	resolversURL = "GET /v1/config/service-resolver?stale="
 )
 
 // serverMemberJSON returns the member list entry of one of three servers.
@@ -221,13 +221,13 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"two of three servers gone: no quorum",
 			responses{
-				leaderURL: {Body: `""`}, raftURL + "?stale": raftResponse(""), membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 4), serverMemberJSON(3, 4)),
+				leaderURL: {Body: `""`}, raftURL + "?stale=": raftResponse(""), membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 4), serverMemberJSON(3, 4)),
 			},
 			"critical quorum, critical member/s2, critical member/s3", "s2 (10.0.0.2:8300) is failed according to s1", "Start 1 or more of the missing servers",
 		},
 		{
 			"two of three servers ended a moment ago: gossip and the agent do not know yet",
-			responses{raftURL: raftResponseWithIndexes(900, 0, 0), raftURL + "?stale": raftResponseWithIndexes(900, 0, 0)},
+			responses{raftURL: raftResponseWithIndexes(900, 0, 0), raftURL + "?stale=": raftResponseWithIndexes(900, 0, 0)},
 			"critical quorum", "s2 (10.0.0.2:8300) does not answer the other servers", "Start 1 or more of the missing servers",
 		},
 		{
@@ -263,13 +263,13 @@ func TestEveryFinding(t *testing.T) {
 			"subsets without instances, of which one receives calls",
 			responses{
 				resolversURL: {Body: `[{"Name":"web","Subsets":{"all":{},"v1":{"Filter":"a==1"},"v2":{"Filter":"a==2"},"v3":{"Filter":"a==3"}}},{"Name":"new","Subsets":{"v1":{"Filter":"a==1"}}}]`},
-				"GET /v1/health/service/web?stale&filter=a%3D%3D1": {Body: "[{}]"},
-				"GET /v1/health/service/web?stale&filter=a%3D%3D2": {Body: "[]"},
-				"GET /v1/health/service/web?stale&filter=a%3D%3D3": {Body: "[]"},
-				"GET /v1/health/service/web?stale":                 {Body: "[{},{}]"},
-				"GET /v1/discovery-chain/web?stale":                {Body: `{"Chain":{"Targets":{"x":{"Service":"web","ServiceSubset":"v3"}}}}`},
-				"GET /v1/health/service/new?stale&filter=a%3D%3D1": {Body: "[]"},
-				"GET /v1/health/service/new?stale":                 {Body: "[]"},
+				"GET /v1/health/service/web?filter=a%3D%3D1&stale=": {Body: "[{}]"},
+				"GET /v1/health/service/web?filter=a%3D%3D2&stale=": {Body: "[]"},
+				"GET /v1/health/service/web?filter=a%3D%3D3&stale=": {Body: "[]"},
+				"GET /v1/health/service/web?stale=":                 {Body: "[{},{}]"},
+				"GET /v1/discovery-chain/web?stale=":                {Body: `{"Chain":{"Targets":{"x":{"Service":"web","ServiceSubset":"v3"}}}}`},
+				"GET /v1/health/service/new?filter=a%3D%3D1&stale=": {Body: "[]"},
+				"GET /v1/health/service/new?stale=":                 {Body: "[]"},
 			},
 			"warning subset/web/v3, note subset/web/v2", "service-resolver/web has the filter a==3, read from s1", "`ctl config write`",
 		},
@@ -277,9 +277,9 @@ func TestEveryFinding(t *testing.T) {
 			"a subset with a filter that servers refuse",
 			responses{
 				resolversURL: {Body: `[{"Name":"web","Subsets":{"v1":{"Filter":"b==1"}}}]`},
-				"GET /v1/health/service/web?stale&filter=b%3D%3D1": {Status: http.StatusInternalServerError, Body: `Selector "b" is not valid`},
-				"GET /v1/health/service/web?stale":                 {Body: "[]"},
-				"GET /v1/discovery-chain/web?stale":                {Body: `{"Chain":{"Targets":{}}}`},
+				"GET /v1/health/service/web?filter=b%3D%3D1&stale=": {Status: http.StatusInternalServerError, Body: `Selector "b" is not valid`},
+				"GET /v1/health/service/web?stale=":                 {Body: "[]"},
+				"GET /v1/discovery-chain/web?stale=":                {Body: `{"Chain":{"Targets":{}}}`},
 			},
 			"note subset/web/v1", `Selector "b" is not valid`, "Correct the filter",
 		},
@@ -298,17 +298,17 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"no leader though enough servers are alive",
-			responses{leaderURL: {Body: `""`}, raftURL + "?stale": raftResponse("")},
+			responses{leaderURL: {Body: `""`}, raftURL + "?stale=": raftResponse("")},
 			"critical leader", "3 of 3 voting servers are alive", "8300",
 		},
 		{
 			"never bootstrapped",
-			responses{leaderURL: {Body: `""`}, raftURL + "?stale": {Body: `{"Servers":[]}`}, membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1))},
+			responses{leaderURL: {Body: `""`}, raftURL + "?stale=": {Body: `{"Servers":[]}`}, membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1))},
 			"critical leader", "bootstrap_expect is 3", "If these servers are to join an existing cluster, correct their retry_join",
 		},
 		{
 			"an agent that cannot ask for the leader",
-			responses{leaderURL: {Status: 500, Body: "No cluster leader"}, raftURL + "?stale": {Status: 500, Body: "No cluster leader"}},
+			responses{leaderURL: {Status: 500, Body: "No cluster leader"}, raftURL + "?stale=": {Status: 500, Body: "No cluster leader"}},
 			"critical leader", "No cluster leader", "bootstrap_expect",
 		},
 		{
@@ -329,7 +329,7 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"a raft peer without a leader is removed later",
 			responses{
-				leaderURL: {Body: `""`}, raftURL + "?stale": raftResponse(""), membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 3)),
+				leaderURL: {Body: `""`}, raftURL + "?stale=": raftResponse(""), membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 3)),
 			},
 			"critical leader, warning stale-peer/s3", "2 of 3", "election",
 		},

@@ -2,12 +2,12 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -17,8 +17,8 @@ func (o *options) readPeerings(ctx context.Context, views []*agentView) (list []
 	if i < 0 {
 		return nil, nil // other findings report that there is no leader
 	}
-	_, err = o.getJSON(ctx, views[i], "/v1/peerings", &list)
-	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusNotFound {
+	_, err = o.clientFor(views[i], nil).Get(ctx, "/v1/peerings", client.Options{}, &list)
+	if agentconn.IsNotFound(err) {
 		return nil, nil // an older version
 	}
 	return list, err

@@ -1,23 +1,23 @@
 package doctor
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -90,7 +90,7 @@ type agentView struct {
 	diagnosis    *diagnosis
 	diagnosisErr error
 	// blocked has the registrations that the agent cannot sync; nil if it does not report them.
-	blocked    []blockedRegistration
+	blocked    []api.Blocked
 	blockedErr error
 	// reprobes holds the repeated probes of members that this agent did not reach, or that did not reach it.
 	reprobes map[string]probeResult
@@ -347,9 +347,10 @@ func (o *options) queryAgents(ctx context.Context, views []*agentView) {
 
 // queryAgent fills in v. Optional endpoints that the agent lacks cause no error.
 func (o *options) queryAgent(ctx context.Context, v *agentView) error {
+	agent := o.clientFor(v, nil)
 	first, cancel := context.WithTimeout(ctx, quickTimeout)
 	defer cancel()
-	if _, err := o.getJSON(first, v, "/v1/agent/self", &v.self); err != nil {
+	if _, err := agent.Get(first, "/v1/agent/self", client.Options{}, &v.self); err != nil {
 		return err
 	}
 	if v.nodeName() == "" {
@@ -358,21 +359,21 @@ func (o *options) queryAgent(ctx context.Context, v *agentView) error {
 	v.settings = parseAgentSettings(v.self.DebugConfig)
 	// The connection is already open, so the Date header was written about halfway between sending and receiving.
 	sent := time.Now()
-	header, err := o.getJSON(ctx, v, "/v1/agent/members", &v.members)
+	resp, err := agent.Get(ctx, "/v1/agent/members", client.Options{}, &v.members)
 	if err != nil {
 		return err
 	}
-	v.filtered = clusterhealth.IsACLFiltered(header)
-	v.skew = estimateClockSkew(header.Get("Date"), sent, time.Now())
+	v.filtered = resp.IsFiltered()
+	v.skew = estimateClockSkew(resp.Header.Get("Date"), sent, time.Now())
 	// A client agent forwards the first requests to a server, and the last one waits for members; either may not
 	// respond.
 	var wg sync.WaitGroup
-	wg.Go(func() { _, v.leaderErr = o.getJSON(ctx, v, "/v1/status/leader", &v.leader) })
+	wg.Go(func() { _, v.leaderErr = agent.Get(ctx, "/v1/status/leader", client.Options{}, &v.leader) })
 	wg.Go(func() { v.browserRejection = o.probeBrowserAccess(ctx, v) })
-	wg.Go(func() { _, v.blockedErr = o.getJSON(ctx, v, "/v1/ctl/blocked", &v.blocked) })
+	wg.Go(func() { v.blocked, v.blockedErr = agent.BlockedRegistrations(ctx, client.Options{}) })
 	wg.Go(func() {
 		var d diagnosis
-		if _, v.diagnosisErr = o.getJSON(ctx, v, "/v1/ctl/diagnose", &d); v.diagnosisErr == nil {
+		if _, v.diagnosisErr = agent.Get(ctx, "/v1/ctl/diagnose", client.Options{}, &d); v.diagnosisErr == nil {
 			v.diagnosis = &d
 		}
 	})
@@ -396,7 +397,9 @@ func (o *options) updateLeaders(ctx context.Context, c *clusterState) {
 	var wg sync.WaitGroup
 	for _, v := range c.localDCViews() {
 		if v.leaderErr == nil && v.leader != c.servers.Leader.Address {
-			wg.Go(func() { _, v.leaderErr = o.getJSON(ctx, v, "/v1/status/leader", &v.leader) })
+			wg.Go(func() {
+				_, v.leaderErr = o.clientFor(v, nil).Get(ctx, "/v1/status/leader", client.Options{}, &v.leader)
+			})
 		}
 	}
 	wg.Wait()
@@ -405,8 +408,7 @@ func (o *options) updateLeaders(ctx context.Context, c *clusterState) {
 // probeBrowserAccess sends a browser-like request, which agents accept only for known host names
 // (http_config.allowed_hosts). It returns the reason if the request is rejected.
 func (o *options) probeBrowserAccess(ctx context.Context, v *agentView) string {
-	var peers any
-	_, err := o.requestJSON(ctx, v, "/v1/status/peers", http.Header{"Accept-Language": {"en"}}, nil, &peers)
+	_, err := o.clientFor(v, http.Header{"Accept-Language": {"en"}}).Get(ctx, "/v1/status/peers", client.Options{}, nil)
 	if statusErr, ok := errors.AsType[consulapi.StatusError](err); ok && statusErr.Code == http.StatusMisdirectedRequest {
 		return statusErr.Body
 	}
@@ -421,7 +423,7 @@ func (o *options) readCertExpiry(ctx context.Context, v *agentView) {
 			Value float64
 		}
 	}
-	if _, err := o.getJSON(ctx, v, "/v1/agent/metrics", &metrics); err != nil {
+	if _, err := o.clientFor(v, nil).Get(ctx, "/v1/agent/metrics", client.Options{}, &metrics); err != nil {
 		return
 	}
 	for _, g := range metrics.Gauges {
@@ -457,25 +459,22 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 			}
 			continue
 		}
-		send := clusterhealth.SendFunc(func(ctx context.Context, path string, body, out any) (http.Header, error) {
-			return o.requestJSON(ctx, v, path, nil, body, out)
-		})
-		get := send.Get
+		agent := o.clientFor(v, nil)
 		if c.servers == nil {
-			if servers, err := clusterhealth.ReadServers(ctx, get, v.members, v.filtered, v.leader != ""); err != nil {
+			if servers, err := clusterhealth.ReadServers(ctx, agent, v.members, v.filtered, v.leader != ""); err != nil {
 				reasons["raft peers"] = err
 			} else {
 				c.raftFrom, c.servers = v, servers
 				if servers.Level() != health.OK {
-					servers.ReadDurations(ctx, get)
+					servers.ReadDurations(ctx, agent)
 				}
 			}
 		}
 		if c.services == nil {
 			hasLeader := c.servers == nil && v.leader != "" || c.servers != nil && c.hasLeader()
-			gaps := clusterhealth.ReadGaps(ctx, send, clusterhealth.Scope{}, hasLeader)
+			gaps := clusterhealth.ReadGaps(ctx, agent, clusterhealth.Scope{}, hasLeader)
 			gaps.NodesHidden = gaps.NodesHidden || v.filtered
-			if services, err := clusterhealth.ReadServices(ctx, get, gaps); err != nil {
+			if services, err := clusterhealth.ReadServices(ctx, agent, gaps); err != nil {
 				reasons["services"] = err
 			} else {
 				c.services, c.servicesFrom = services, v
@@ -491,7 +490,7 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 		if hasLeader := v.leader != "" || c.servers != nil && c.servers.Leader != nil; c.autopilot == nil && hasLeader && !c.hasLostQuorum() {
 			var state consulapi.AutopilotState
 			quick, cancel := context.WithTimeout(ctx, quickTimeout) // a new leader may not be ready yet
-			_, err := o.getJSON(quick, v, "/v1/operator/autopilot/state", &state)
+			_, err := agent.Get(quick, "/v1/operator/autopilot/state", client.Options{}, &state)
 			cancel()
 			if err != nil {
 				reasons["health of servers"] = err
@@ -501,7 +500,7 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 		}
 		if c.snapshots == nil && v.leader != "" && !c.hasLostQuorum() {
 			quick, cancel := context.WithTimeout(ctx, quickTimeout)
-			snapshots, err := clusterhealth.ReadSnapshots(quick, get)
+			snapshots, err := clusterhealth.ReadSnapshots(quick, agent)
 			cancel()
 			if err != nil {
 				reasons["scheduled snapshots"] = err
@@ -568,43 +567,29 @@ func (c *clusterState) markUnchecked(what string, err error) {
 	c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v", what, err))
 }
 
+// staleRead allows a response without a leader.
+var staleRead = client.Options{Stale: true}
+
 const maxResponseBytes = 64 << 20
 
-// getJSON decodes a response into out and returns its header.
-func (o *options) getJSON(ctx context.Context, v *agentView, path string, out any) (http.Header, error) {
-	return o.requestJSON(ctx, v, path, nil, nil, out)
-}
-
-// requestJSON is like getJSON with request headers. If in is not nil, it is POSTed as JSON.
-func (o *options) requestJSON(ctx context.Context, v *agentView, path string, header http.Header, in, out any) (http.Header, error) {
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
-	defer cancel()
-	method, encoded := http.MethodGet, &bytes.Buffer{}
-	if in != nil {
-		method = http.MethodPost
-		if err := json.NewEncoder(encoded).Encode(in); err != nil {
-			return nil, err
+// clientFor returns a client for v's agent. header is added to its requests.
+func (o *options) clientFor(v *agentView, header http.Header) *client.Client {
+	endpoint := client.Endpoint{
+		URL:    v.url,
+		HTTP:   v.http,
+		Header: header,
+	}
+	send := func(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+		resp, err := endpoint.Send(ctx, method, path, query, body)
+		if err == nil {
+			resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 		}
+		return resp, err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(v.url, "/")+path, encoded)
-	if err != nil {
-		return nil, err
-	}
-	maps.Copy(req.Header, header)
-	resp, err := v.http.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	body := io.LimitReader(resp.Body, maxResponseBytes)
-	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(body, 4<<10)) // if reading fails, the part received is shown
-		return nil, consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
-	}
-	if err := json.NewDecoder(body).Decode(out); err != nil {
-		return nil, fmt.Errorf("read the response to %s: %w", path, err)
-	}
-	return resp.Header, nil
+	return client.NewHTTP(send, client.ErrorFormat{
+		Status: client.ConsulStatusError,
+		Decode: func(_, path string, err error) error { return fmt.Errorf("read the response to %s: %w", path, err) },
+	}).WithTimeout(o.timeout)
 }
 
 func parseAgentSettings(debug map[string]json.RawMessage) agentSettings {

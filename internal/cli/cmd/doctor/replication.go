@@ -5,34 +5,31 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 )
 
-// suspendedSource is an element of the /v1/ctl/replication/suspended response.
-type suspendedSource struct{ Datacenter, Pinned, Found, Command string }
-
 // readSuspendedReplication returns the sources that each reachable datacenter no longer replicates. The route needs no token, so the
 // local datacenter is queried even if the list of datacenters could not be read. unknown describes the failed reads.
-func (o *options) readSuspendedReplication(ctx context.Context, v *agentView, known []*health.Datacenter) (suspended map[string][]suspendedSource, unknown []string) {
+func (o *options) readSuspendedReplication(ctx context.Context, v *agentView, known []*health.Datacenter) (suspended map[string][]api.ForeignError, unknown []string) {
 	names := []string{v.self.Config.Datacenter}
 	for _, d := range known {
 		if d.RoundTrip != nil && d.Leader != "" && d.Name != names[0] {
 			names = append(names, d.Name)
 		}
 	}
-	suspended = map[string][]suspendedSource{}
+	suspended = map[string][]api.ForeignError{}
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	for _, name := range names {
 		all.Go(func() {
-			var list []suspendedSource
-			_, err := o.getJSON(ctx, v, "/v1/ctl/replication/suspended?"+url.Values{"dc": {name}}.Encode(), &list)
+			list, err := o.clientFor(v, nil).SuspendedSources(ctx, client.Options{Datacenter: name})
 			mu.Lock()
 			defer mu.Unlock()
 			suspended[name] = list
@@ -48,7 +45,7 @@ func (o *options) readSuspendedReplication(ctx context.Context, v *agentView, kn
 
 // isSuspended reports whether a datacenter has suspended the replication from source.
 func (d *datacenterReports) isSuspended(datacenter, source string) bool {
-	return slices.ContainsFunc(d.suspended[datacenter], func(f suspendedSource) bool { return strings.EqualFold(f.Datacenter, source) })
+	return slices.ContainsFunc(d.suspended[datacenter], func(f api.ForeignError) bool { return strings.EqualFold(f.Datacenter, source) })
 }
 
 // checkSuspendedReplication reports datacenters whose replication source has become a different cluster.

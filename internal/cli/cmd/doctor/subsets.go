@@ -13,6 +13,7 @@ import (
 	consulapi "github.com/hashicorp/consul/api"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 // maxSubsets limits how many subsets are checked, because each takes a request.
@@ -41,7 +42,7 @@ func (o *options) readSubsets(ctx context.Context, v *agentView) (*subsetList, e
 		Name    string
 		Subsets map[string]struct{ Filter string }
 	}
-	if _, err := o.getJSON(ctx, v, "/v1/config/service-resolver?stale", &resolvers); err != nil {
+	if _, err := o.clientFor(v, nil).Get(ctx, "/v1/config/service-resolver", staleRead, &resolvers); err != nil {
 		return nil, err
 	}
 	all := &subsetList{from: v}
@@ -72,17 +73,17 @@ func (o *options) readSubsets(ctx context.Context, v *agentView) (*subsetList, e
 
 // readSubset reads whether a subset has instances.
 func (o *options) readSubset(ctx context.Context, v *agentView, s *subset) error {
-	path := "/v1/health/service/" + url.PathEscape(s.service) + "?stale"
-	hasInstances := func(filter string) (bool, error) {
+	agent, path := o.clientFor(v, nil), "/v1/health/service/"+url.PathEscape(s.service)
+	hasInstances := func(query url.Values) (bool, error) {
 		var instances []struct{}
-		header, err := o.getJSON(ctx, v, path+filter, &instances)
-		return len(instances) > 0 || header.Get(api.FilteredHeader) == "true", err
+		resp, err := agent.Get(ctx, path, client.Options{Stale: true, Query: query}, &instances)
+		return len(instances) > 0 || resp.Header.Get(api.FilteredHeader) == "true", err
 	}
-	matched, filterErr := hasInstances("&filter=" + url.QueryEscape(s.filter))
+	matched, filterErr := hasInstances(url.Values{"filter": {s.filter}})
 	if matched {
 		return nil
 	}
-	exists, err := hasInstances("")
+	exists, err := hasInstances(nil)
 	if err != nil {
 		return err // the filter is not the reason
 	}
@@ -97,7 +98,7 @@ func (o *options) readSubset(ctx context.Context, v *agentView, s *subset) error
 			Targets map[string]struct{ Service, ServiceSubset string }
 		}
 	}
-	if _, err := o.getJSON(ctx, v, "/v1/discovery-chain/"+url.PathEscape(s.service)+"?stale", &chain); err != nil {
+	if _, err := agent.Get(ctx, "/v1/discovery-chain/"+url.PathEscape(s.service), staleRead, &chain); err != nil {
 		return nil // an invalid chain routes no traffic
 	}
 	for _, t := range chain.Chain.Targets {

@@ -119,7 +119,7 @@ func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetc
 			filtered bool
 		)
 		q.Peer = o.peer
-		gaps, err := clusterhealth.QueryWithGaps(o.newSendFunc(), scope, q, func() (err error) {
+		gaps, err := clusterhealth.QueryWithGaps(o.conn.API().Client, scope, q, func() (err error) {
 			o.conn.ClearIncomplete() // left by the requests that detect gaps
 			list, meta, err = fetch(client, cmp.Or(scope.Service, scope.Node), q)
 			filtered = o.conn.Incomplete()
@@ -136,7 +136,7 @@ func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetc
 			return nil, nil, err
 		}
 		if scope.Service != "" && o.peer == "" && q.WaitIndex == 0 {
-			if note := clusterhealth.DescribeFailingProxies(q.Context(), o.newSendFunc().Get, scope.Service, gaps); note != "" {
+			if note := clusterhealth.DescribeFailingProxies(q.Context(), o.conn.API().Client, scope.Service, gaps); note != "" {
 				fmt.Fprintf(o.errOut, "Warning: %s.\n", note)
 			}
 		}
@@ -153,10 +153,6 @@ func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetc
 		return checks, meta, nil
 	})
 	return cmp.Or(err, verdict)
-}
-
-func (o *options) newSendFunc() clusterhealth.SendFunc {
-	return clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 }
 
 // exitError maps a verdict to the error that sets the command's exit code.

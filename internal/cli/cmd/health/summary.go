@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -52,7 +53,7 @@ func (o *options) runClusterSummary(ctx context.Context) error {
 	}
 	verdict := health.OK
 	_, err = cli.ReadDocument(ctx, o.watch, checkView, evaluatedCheck.key, func(q *consulapi.QueryOptions) (cli.Document[evaluatedCheck], *consulapi.QueryMeta, error) {
-		s, meta, err := readSummary(client, o.newSendFunc(), q)
+		s, meta, err := readSummary(client, o.conn.API().Client, q)
 		if err != nil {
 			return cli.Document[evaluatedCheck]{}, nil, err
 		}
@@ -77,7 +78,9 @@ const watchPollInterval = 2 * time.Second
 
 // readSummary reads the summary. With an index it first waits until checks have changed or watchPollInterval
 // has passed.
-func readSummary(client *consulapi.Client, send clusterhealth.SendFunc, q *consulapi.QueryOptions) (*summary, *consulapi.QueryMeta, error) {
+func readSummary(
+	client *consulapi.Client, agent *client.Client, q *consulapi.QueryOptions,
+) (*summary, *consulapi.QueryMeta, error) {
 	s := &summary{
 		Servers: memberCounts{Failed: []string{}}, Clients: memberCounts{Failed: []string{}}, NotPassing: []evaluatedCheck{},
 	}
@@ -107,7 +110,7 @@ func readSummary(client *consulapi.Client, send clusterhealth.SendFunc, q *consu
 	if err := s.readMembers(client, &nonBlocking); err != nil {
 		return nil, nil, cli.Failf("Error reading members: %w", err)
 	}
-	s.gaps = clusterhealth.ReadGaps(q.Context(), send, clusterhealth.Scope{Datacenter: q.Datacenter}, s.Leader != "")
+	s.gaps = clusterhealth.ReadGaps(q.Context(), agent, clusterhealth.Scope{Datacenter: q.Datacenter}, s.Leader != "")
 	checks := evaluateChecks(all, s.gaps)
 	for _, c := range checks {
 		s.Checks.add(c.state)

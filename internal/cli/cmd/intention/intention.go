@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/hashicorp/consul/api"
@@ -192,12 +193,8 @@ as such. With -path, the command checks a request.`,
 }
 
 func fetchCheckResult(cmd *cobra.Command, conn *cli.Conn, query url.Values) (result checkResult, err error) {
-	resp, err := conn.Get(cmd.Context(), "/v1/connect/intentions/check", query)
-	if err != nil {
-		return result, err
-	}
-	defer resp.Body.Close()
-	return result, json.NewDecoder(resp.Body).Decode(&result)
+	_, err = conn.API().Get(cmd.Context(), "/v1/connect/intentions/check", client.Options{Query: query}, &result)
+	return result, err
 }
 
 // displayReason returns the reason for the decision. For the default policy it replaces the agent's text, which always

@@ -1,14 +1,12 @@
 package kv
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
 	"strconv"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -28,26 +26,15 @@ type keyVersion struct {
 
 // fetchVersions reads the versions of a key that query selects. The official client has no parameters for that.
 func fetchVersions(conn *cli.Conn, q *consulapi.QueryOptions, key string, query url.Values) ([]keyVersion, *consulapi.QueryMeta, error) {
-	if q.WaitIndex > 0 {
-		query.Set("index", strconv.FormatUint(q.WaitIndex, 10))
-	}
-	if q.WaitTime > 0 {
-		query.Set("wait", q.WaitTime.String())
-	}
-	resp, err := conn.Get(q.Context(), "/v1/kv/"+key, query)
+	var versions []keyVersion
+	resp, err := conn.API().Get(q.Context(), keyPath(key), agentconn.ReadOptions(q, query), &versions)
 	if err != nil {
 		if conn.DescribeFailure(err).Kind == failure.NotFound && query.Has("history") {
 			return nil, nil, cli.FailKindf(failure.NotFound, "Error! No version of %s is kept: the key has never existed, was purged, or kv_history_max is 0", key)
 		}
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
 	}
-	defer resp.Body.Close()
-	var versions []keyVersion
-	if err := json.NewDecoder(resp.Body).Decode(&versions); err != nil {
-		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
-	}
-	index, err := strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64)
-	return versions, &consulapi.QueryMeta{LastIndex: index}, err
+	return versions, &consulapi.QueryMeta{LastIndex: resp.Index}, nil
 }
 
 func newHistoryCommand(f *cli.Factory) *cobra.Command {
@@ -219,11 +206,11 @@ ctl kv purge config/password`,
 			if ok, err := change.Begin("delete the earlier versions of key %s", key); !ok {
 				return err
 			}
-			n, err := conn.Post(cmd.Context(), "/v1/ctl/kv-purge/"+key, nil, nil)
+			n, err := conn.API().PurgeKeyHistory(cmd.Context(), key)
 			if err != nil {
 				return cli.Failf("Error! Did not delete the earlier versions of %s: %w", key, err)
 			}
-			return change.Record(key, "Success! Earlier versions of %s deleted: %s", key, n)
+			return change.Record(key, "Success! Earlier versions of %s deleted: %d", key, n)
 		},
 	}
 	conn = f.ConnectServer(cmd)

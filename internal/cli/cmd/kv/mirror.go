@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	kvmirror "github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -66,37 +67,28 @@ ctl kv mirror -from dc2 config/ dc2/config/`,
 	return cmd
 }
 
-// mirrorStatus is a mirror's state as reported by the leader.
-type mirrorStatus struct {
-	Datacenter, Prefix, TargetPrefix string
-	Keys                             int
-	Lag                              float64 // in seconds
-	Written, Deleted                 int
-	Error                            string
-}
-
-func (m mirrorStatus) formatLag() string {
+func formatMirrorLag(m api.MirrorStatus) string {
 	if m.Lag == 0 {
 		return "none"
 	}
 	return time.Duration(m.Lag * float64(time.Second)).Round(time.Second).String()
 }
 
-var mirrorStatusView = cli.View[mirrorStatus]{
-	Name:  func(m mirrorStatus) string { return m.TargetPrefix },
+var mirrorStatusView = cli.View[api.MirrorStatus]{
+	Name:  func(m api.MirrorStatus) string { return m.TargetPrefix },
 	Empty: "No mirrors. kv_mirrors in the configuration of the servers defines them.",
-	Columns: []cli.Column[mirrorStatus]{
-		{Name: "From", Value: func(m mirrorStatus) string { return m.Datacenter }},
-		{Name: "Prefix", Value: func(m mirrorStatus) string { return m.Prefix }},
-		{Name: "Target", Value: func(m mirrorStatus) string { return m.TargetPrefix }},
-		{Name: "Keys", Value: func(m mirrorStatus) string { return strconv.Itoa(m.Keys) }},
-		{Name: "Lag", Value: mirrorStatus.formatLag, Tone: func(m mirrorStatus) iostreams.Tone {
+	Columns: []cli.Column[api.MirrorStatus]{
+		{Name: "From", Value: func(m api.MirrorStatus) string { return m.Datacenter }},
+		{Name: "Prefix", Value: func(m api.MirrorStatus) string { return m.Prefix }},
+		{Name: "Target", Value: func(m api.MirrorStatus) string { return m.TargetPrefix }},
+		{Name: "Keys", Value: func(m api.MirrorStatus) string { return strconv.Itoa(m.Keys) }},
+		{Name: "Lag", Value: formatMirrorLag, Tone: func(m api.MirrorStatus) iostreams.Tone {
 			if m.Lag > 0 {
 				return iostreams.Warn
 			}
 			return iostreams.Good
 		}},
-		{Name: "Error", Value: func(m mirrorStatus) string { return m.Error }, Tone: func(mirrorStatus) iostreams.Tone { return iostreams.Bad }},
+		{Name: "Error", Value: func(m api.MirrorStatus) string { return m.Error }, Tone: func(api.MirrorStatus) iostreams.Tone { return iostreams.Bad }},
 	},
 }
 
@@ -104,8 +96,8 @@ func (o *mirrorOptions) listMirrors(ctx context.Context) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	var list []mirrorStatus
-	if _, err := o.conn.QueryJSON("/v1/ctl/kv-mirrors", o.conn.QueryOptions(ctx), &list); err != nil {
+	list, err := o.conn.API().KVMirrors(ctx, client.Options{})
+	if err != nil {
 		return cli.Failf("Error reading the mirrors: %w", err)
 	}
 	return cli.Show(o.change.List(), mirrorStatusView, list)
@@ -120,7 +112,7 @@ func (o *mirrorOptions) runMirror(ctx context.Context, spec kvmirror.Spec) error
 		return err
 	}
 	log := slog.New(slog.DiscardHandler)
-	client := client.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).PinningTransport(cli.Transport{Conn: o.conn}))
+	client := client.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).PinningTransport(o.conn.Transport()))
 	plan := kvmirror.New(spec, client, true, log)
 	if err := plan.Sync(ctx); err != nil {
 		return mirrorError(spec, err)

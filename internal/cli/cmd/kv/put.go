@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/cli/argv"
@@ -137,11 +138,12 @@ func (o *putOptions) putWithTTL(ctx context.Context, entry *api.KVPair) error {
 	if o.cas {
 		query.Set("cas", strconv.FormatUint(entry.ModifyIndex, 10))
 	}
-	resp, err := o.conn.Put(ctx, "/v1/kv/"+entry.Key, query, entry.Value)
+	var written bool
+	_, err := o.conn.API().Put(ctx, keyPath(entry.Key), client.Options{Query: query}, entry.Value, &written)
 	switch {
 	case err != nil:
 		return cli.Failf("Error! Failed writing data: %w", err)
-	case resp != "true":
+	case !written:
 		return cli.FailKindf(failure.Conflict, "Error! Did not write to %s: CAS failed", entry.Key)
 	}
 	return o.printSuccess("Success! Data written to: %s\n", entry.Key)

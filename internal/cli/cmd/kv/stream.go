@@ -7,10 +7,10 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	consulapi "github.com/hashicorp/consul/api"
@@ -31,32 +31,17 @@ func (e *entry) formatExpiry() string {
 	return time.UnixMilli(e.Expires).UTC().Format(time.RFC3339)
 }
 
+// keyPath returns the percent-encoded path of a key.
+func keyPath(key string) string { return client.EscapePath("/v1/kv/" + key) }
+
 // fetchEntries reads keys with a blocking query. An empty result is not an error.
 func fetchEntries(conn *cli.Conn, q *consulapi.QueryOptions, key string, query url.Values) ([]*entry, *consulapi.QueryMeta, error) {
-	if q.WaitIndex > 0 {
-		query.Set("index", strconv.FormatUint(q.WaitIndex, 10))
-	}
-	if q.WaitTime > 0 {
-		query.Set("wait", q.WaitTime.String())
-	}
-	resp, err := conn.GetRaw(q.Context(), "/v1/kv/"+key, query)
-	if err != nil {
-		return nil, nil, cli.Failf("Error querying Consul agent: %w", err)
-	}
-	defer resp.Body.Close()
 	var list []*entry
-	switch resp.StatusCode {
-	case http.StatusOK:
-		err = json.NewDecoder(resp.Body).Decode(&list)
-	case http.StatusNotFound:
-	default:
-		err = agentconn.ResponseError(resp)
-	}
-	if err != nil {
+	resp, err := conn.API().Get(q.Context(), keyPath(key), agentconn.ReadOptions(q, query), &list)
+	if err != nil && !agentconn.IsNotFound(err) {
 		return nil, nil, cli.Failf("Error querying Consul agent: %w", err)
 	}
-	index, _ := strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64) // 0 is not a valid index
-	return list, &consulapi.QueryMeta{LastIndex: index}, nil
+	return list, &consulapi.QueryMeta{LastIndex: resp.Index}, nil
 }
 
 // streamEntries calls fn for each key that begins with prefix as it arrives, so that memory use is constant. An empty
@@ -84,7 +69,7 @@ const pageSize = "10000"
 func streamPages[T any](ctx context.Context, conn *cli.Conn, prefix string, query url.Values, bar *cli.Bar, fn func(*T) error) error {
 	query.Set("limit", pageSize)
 	for n := 0; ; {
-		resp, err := conn.Get(ctx, "/v1/kv/"+prefix, query)
+		resp, err := conn.API().Open(ctx, http.MethodGet, keyPath(prefix), query, nil)
 		if err != nil {
 			if agentconn.IsNotFound(err) {
 				return nil

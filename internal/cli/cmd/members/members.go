@@ -6,7 +6,6 @@ package members
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net"
 	"net/url"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	consulapi "github.com/hashicorp/consul/api"
@@ -100,13 +100,8 @@ func (o *membersOptions) fetchMembers(ctx context.Context) ([]*consulapi.AgentMe
 	if o.filter != "" {
 		params.Set("filter", o.filter)
 	}
-	resp, err := o.conn.Get(ctx, "/v1/agent/members", params)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
 	var all []*consulapi.AgentMember
-	err = json.NewDecoder(resp.Body).Decode(&all)
+	_, err := o.conn.API().Get(ctx, "/v1/agent/members", client.Options{Query: params}, &all)
 	return all, err
 }
 

@@ -1,22 +1,20 @@
 package newcluster
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
@@ -26,23 +24,17 @@ const connectTimeout = 5 * time.Second
 
 // apiClient sends requests to one of the cluster's servers. It ignores the connection settings of other commands, which
 // may be for another cluster.
-type apiClient struct {
-	http  *http.Client
-	url   string
-	token string
-}
+type apiClient struct{ *client.Client }
 
-// statusError is a non-200 response.
-type statusError struct {
-	code int
-	text string
-}
-
-func (e statusError) Error() string { return fmt.Sprintf("status %d: %s", e.code, e.text) }
-
-func hasStatusCode(err error, codes ...int) bool {
-	statusErr, ok := errors.AsType[statusError](err)
-	return ok && slices.Contains(codes, statusErr.code)
+func newAPIClient(endpoint client.Endpoint, token string) *apiClient {
+	return &apiClient{client.NewHTTP(endpoint.Send, client.ErrorFormat{
+		Status: func(status int, _ http.Header, text string) error {
+			return fmt.Errorf("status %w", &client.StatusError{Status: status, Text: text[:min(len(text), 1000)]})
+		},
+		Decode: func(method, path string, err error) error {
+			return fmt.Errorf("read the response to %s %s: %w", method, path, err)
+		},
+	}).WithToken(token)}
 }
 
 // connectToFirstServer returns a client for the first server that responds.
@@ -51,62 +43,17 @@ func connectToFirstServer(ctx context.Context, urls []string, conf *tls.Config, 
 	transport.TLSClientConfig = conf
 	// A redirect could lead to plain HTTP, where no certificate is verified, and would keep the token.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	a := &apiClient{http: &http.Client{Transport: transport, CheckRedirect: noRedirect}, token: token}
+	httpClient := &http.Client{Transport: transport, CheckRedirect: noRedirect}
 	var errs []error
-	for _, a.url = range urls {
-		attemptCtx, cancel := context.WithTimeout(ctx, connectTimeout)
-		err := a.doRequest(attemptCtx, http.MethodGet, "/v1/status/leader", nil, nil)
-		cancel()
+	for _, u := range urls {
+		a := newAPIClient(client.Endpoint{URL: u, HTTP: httpClient}, token)
+		_, err := a.WithTimeout(connectTimeout).Get(ctx, "/v1/status/leader", client.Options{}, nil)
 		if err == nil {
 			return a, nil
 		}
 		errs = append(errs, err)
 	}
 	return nil, cli.Failf("No server of the cluster answers: %w", errors.Join(errs...))
-}
-
-// doRequest sends body, as is if it is a []byte and otherwise as JSON, and decodes the response into out. A *[]byte
-// receives the raw response.
-func (a *apiClient) doRequest(ctx context.Context, method, path string, body, out any) error {
-	var reqBody io.Reader
-	switch b := body.(type) {
-	case nil:
-	case []byte:
-		reqBody = bytes.NewReader(b)
-	default:
-		text, err := json.Marshal(b)
-		if err != nil {
-			return err
-		}
-		reqBody = bytes.NewReader(text)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, a.url+path, reqBody)
-	if err != nil {
-		return err
-	}
-	if a.token != "" {
-		req.Header.Set(api.TokenHeader, a.token)
-	}
-	resp, err := a.http.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000)) // for the error
-		return statusError{resp.StatusCode, strings.TrimSpace(string(text))}
-	}
-	switch out := out.(type) {
-	case nil:
-		return nil
-	case *[]byte:
-		*out, err = io.ReadAll(resp.Body)
-		return err
-	}
-	if err := json.NewDecoder(resp.Body).Decode(out); err != nil {
-		return fmt.Errorf("read the response to %s %s: %w", method, path, err)
-	}
-	return nil
 }
 
 var errUnknownCA = errors.New("the certificate was not issued by the authority of the cluster")
@@ -144,7 +91,8 @@ func (a *apiClient) fetchGossipKey(ctx context.Context) (string, error) {
 	var rings []struct {
 		PrimaryKeys map[string]int
 	}
-	if err := a.doRequest(ctx, http.MethodGet, "/v1/operator/keyring?local-only", nil, &rings); err != nil {
+	localOnly := client.Options{Query: url.Values{"local-only": {""}}}
+	if _, err := a.Get(ctx, "/v1/operator/keyring", localOnly, &rings); err != nil {
 		return "", cli.Failf("Error reading the gossip key: %w", err)
 	}
 	key, agents := "", 0
@@ -178,7 +126,7 @@ func (a *apiClient) ensureAgentToken(ctx context.Context, datacenter, name strin
 		TemplatedPolicies: []map[string]string{{"TemplateName": "builtin/dns"}},
 	}
 	var all []aclToken
-	if err := a.doRequest(ctx, http.MethodGet, "/v1/acl/tokens", nil, &all); err != nil {
+	if _, err := a.Get(ctx, "/v1/acl/tokens", client.Options{}, &all); err != nil {
 		return "", cli.Failf("Error reading the tokens of agents: %w", err)
 	}
 	for _, t := range all {
@@ -194,7 +142,7 @@ func (a *apiClient) ensureAgentToken(ctx context.Context, datacenter, name strin
 
 func (a *apiClient) createToken(ctx context.Context, wanted aclToken) (string, error) {
 	var created aclToken
-	if err := a.doRequest(ctx, http.MethodPut, "/v1/acl/token", wanted, &created); err != nil {
+	if _, err := a.Put(ctx, "/v1/acl/token", client.Options{}, wanted, &created); err != nil {
 		return "", cli.Failf("Error creating the token %q: %w", wanted.Description, err)
 	}
 	return created.SecretID, nil

@@ -14,12 +14,14 @@ import (
 	"errors"
 	"hash/crc32"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/google/uuid"
 )
@@ -103,9 +105,11 @@ func (a *apiClient) createInvitation(ctx context.Context, urls []string, caCert 
 	if err != nil {
 		return nil, err
 	}
-	err = a.doRequest(ctx, http.MethodDelete, invitationKVPath+hostName+".?recurse", nil, nil)
+	recurse := client.Options{Query: url.Values{"recurse": {""}}}
+	_, err = a.Do(ctx, http.MethodDelete, invitationKVPath+hostName+".", recurse, nil, nil)
 	if err == nil {
-		err = a.doRequest(ctx, http.MethodPut, invitationKVPath+i.keyName()+"?ttl="+invitationTTL, aead.Seal(nil, nil, content, nil), nil)
+		expiring := client.Options{Query: url.Values{"ttl": {invitationTTL}}}
+		_, err = a.Put(ctx, invitationKVPath+i.keyName(), expiring, aead.Seal(nil, nil, content, nil), nil)
 	}
 	if err != nil {
 		return nil, cli.Failf("Error storing the invitation: %w", err)
@@ -122,8 +126,8 @@ func (i *invitation) redeemInto(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	var content []byte
-	if err := a.doRequest(ctx, http.MethodPost, "/v1/ctl/invitation/"+i.keyName(), nil, &content); hasStatusCode(err, http.StatusNotFound) {
+	content, err := a.RedeemInvitation(ctx, i.keyName())
+	if client.StatusCode(err) == http.StatusNotFound {
 		return cli.Failf("The invitation of %s has been used, or has expired. Create another one with `ctl init -add`. If you do not know who used it, delete the token \"Agent %[1]s\" and rotate the gossip key first", i.hostName)
 	} else if err != nil {
 		return cli.Failf("Error reading the files of %s: %w", i.hostName, err)

@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
@@ -292,21 +293,22 @@ func (o *initOptions) addHosts(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	client, err := connectToFirstServer(ctx, serverURLs, pinnedCATLSConfig(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
+	server, err := connectToFirstServer(ctx, serverURLs, pinnedCATLSConfig(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
 	if err != nil {
 		return err
 	}
-	if err := client.doRequest(ctx, http.MethodGet, "/v1/acl/token/self", nil, nil); hasStatusCode(err, http.StatusForbidden) {
+	_, err = server.Get(ctx, "/v1/acl/token/self", client.Options{}, nil)
+	if client.StatusCode(err) == http.StatusForbidden {
 		return cli.Failf("The cluster does not know the token in %s: %w. Write the secret of a management token into the file", tokenFile, err)
 	} else if err != nil {
 		return err
 	}
 	k := &clusterSecrets{agentTokens: map[string]string{}}
-	if k.gossipKey, err = client.fetchGossipKey(ctx); err != nil {
+	if k.gossipKey, err = server.fetchGossipKey(ctx); err != nil {
 		return err
 	}
 	for _, m := range added {
-		if k.agentTokens[m.Name], err = client.ensureAgentToken(ctx, c.Datacenter, m.Name); err != nil {
+		if k.agentTokens[m.Name], err = server.ensureAgentToken(ctx, c.Datacenter, m.Name); err != nil {
 			return err
 		}
 		hostFiles, err := k.generateHostFiles(c, m, ca)
@@ -325,7 +327,7 @@ func (o *initOptions) addHosts(ctx context.Context, dir string) error {
 		return err
 	}
 	for _, m := range added {
-		invitation, err := client.createInvitation(ctx, serverURLs, ca.Cert, m.Name, filepath.Join(dir, hostDir(m.Name)))
+		invitation, err := server.createInvitation(ctx, serverURLs, ca.Cert, m.Name, filepath.Join(dir, hostDir(m.Name)))
 		if err != nil {
 			return err
 		}

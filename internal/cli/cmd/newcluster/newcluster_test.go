@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
@@ -303,10 +304,10 @@ func TestGossipKeyWhileAServerIsDown(t *testing.T) {
 	t.Parallel()
 	agent := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/operator/keyring": {Status: http.StatusInternalServerError, Body: "WAN: the keys of 1 of 3 members are unknown: server1.dc1 (it did not answer)"},
-		"GET /v1/operator/keyring?local-only": {Body: `[{"WAN":false,"Datacenter":"dc1","Messages":{"server1":"its keys are unknown: it is failed"},` +
+		"GET /v1/operator/keyring?local-only=": {Body: `[{"WAN":false,"Datacenter":"dc1","Messages":{"server1":"its keys are unknown: it is failed"},` +
 			`"Keys":{"new":4,"old":4},"PrimaryKeys":{"new":3,"old":1},"NumNodes":4}]`},
 	})
-	a := &apiClient{http: http.DefaultClient, url: agent.URL}
+	a := newAPIClient(client.Endpoint{URL: agent.URL, HTTP: http.DefaultClient}, "")
 	if got, err := a.fetchGossipKey(t.Context()); got != "new" || err != nil {
 		t.Errorf("gossip key %q, %v, want \"new\"", got, err)
 	}
@@ -324,7 +325,7 @@ func TestAgentToken(t *testing.T) {
 			"GET /v1/acl/tokens": {Body: `[{"SecretID":"old","Description":"Agent web",` + c.permissions + `}]`},
 			"PUT /v1/acl/token":  {Body: `{"SecretID":"new"}`},
 		})
-		a := &apiClient{http: http.DefaultClient, url: agent.URL}
+		a := newAPIClient(client.Endpoint{URL: agent.URL, HTTP: http.DefaultClient}, "")
 		if got, err := a.ensureAgentToken(t.Context(), "dc1", "web"); got != c.want || err != nil {
 			t.Errorf("%s: token %q, %v, want %q", c.name, got, err, c.want)
 		}

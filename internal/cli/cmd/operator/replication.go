@@ -1,8 +1,6 @@
 package operator
 
 import (
-	"net/url"
-
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/spf13/cobra"
@@ -33,23 +31,21 @@ ctl operator replication accept -datacenter dc2 -yes dc1`,
 				return cli.Usagef(cmd, "Name the datacenter that was rebuilt; `ctl doctor` shows it.")
 			}
 			source := args[0]
-			client, err := conn.Client()
-			if err != nil {
+			if _, err := conn.Client(); err != nil {
 				return err
 			}
 			change.RequireConfirmation()
 			if ok, err := change.Begin("replace the data replicated from %s with that of its current cluster", source); !ok {
 				return err
 			}
-			var accepted struct{ Cluster string }
-			path := "/v1/ctl/replication/accept/" + url.PathEscape(source)
-			if _, err := client.Raw().Write(path, nil, &accepted, conn.WriteOptions(cmd.Context())); err != nil {
+			cluster, err := conn.API().AcceptSource(cmd.Context(), source)
+			if err != nil {
 				return cli.Failf("Error accepting datacenter %s: %w", source, err)
 			}
-			if accepted.Cluster == "" {
+			if cluster == "" {
 				return change.Printf("Accepted datacenter %s; its version does not report a cluster ID", source)
 			}
-			return change.Printf("Accepted cluster %s as datacenter %s", accepted.Cluster, source)
+			return change.Printf("Accepted cluster %s as datacenter %s", cluster, source)
 		},
 	}
 	conn = f.ConnectServer(cmd)

@@ -126,12 +126,7 @@ func (o *listOptions) fetchSummaries(client *api.Client, q *api.QueryOptions) ([
 		list, err := summarizeCatalogServices(client, q)
 		return list, nil, err
 	}
-	var rows []struct {
-		Name                                               string
-		Tags                                               []string
-		Instances, Passing, Warning, Critical, Maintenance int
-	}
-	meta, err := o.conn.QueryJSON("/v1/ctl/services", q, &rows)
+	rows, resp, err := o.conn.API().ServiceSummaries(q.Context(), agentconn.ReadOptions(q, nil))
 	if agentconn.IsNotFound(err) {
 		o.noSummaryEndpoint = true
 		return o.fetchSummaries(client, q)
@@ -140,7 +135,7 @@ func (o *listOptions) fetchSummaries(client *api.Client, q *api.QueryOptions) ([
 	for i, r := range rows {
 		list[i] = serviceSummary{r.Name, r.Instances, r.Passing, r.Warning, r.Critical - r.Maintenance, r.Maintenance, r.Tags}
 	}
-	return list, meta, err
+	return list, &api.QueryMeta{LastIndex: resp.Index}, err
 }
 
 // summarizeCatalogServices requests the names and then the instances of every service. Consul's API has no

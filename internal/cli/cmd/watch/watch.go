@@ -9,8 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"os/signal"
@@ -18,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/watch"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/argv"
@@ -92,7 +91,7 @@ func (o *watchOptions) runWatch(cmd *cobra.Command, args []string) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	transport := connTransport{o.conn}
+	transport := o.conn.Transport()
 	if o.postURL == "" && len(args) == 0 {
 		return o.printResultOnce(cmd.Context(), transport)
 	}
@@ -124,7 +123,7 @@ func (o *watchOptions) runWatch(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-func (o *watchOptions) printResultOnce(ctx context.Context, transport connTransport) error {
+func (o *watchOptions) printResultOnce(ctx context.Context, transport client.Transport) error {
 	c, err := o.plan.Get(ctx, transport)
 	if err != nil {
 		return cli.Failf("Error querying agent: %w", err)
@@ -146,22 +145,4 @@ func (o *watchOptions) newHandler(args []string) watch.Handler {
 		args = subprocess.ShellArgs(shell, strings.Join(args, " "))
 	}
 	return &watch.ExecHandler{Args: args, Stdout: o.f.Streams.Out, Stderr: o.f.Streams.Err}
-}
-
-// connTransport sends requests over the command's connection.
-type connTransport struct{ conn *cli.Conn }
-
-// Do implements client.Transport for GET.
-func (r connTransport) Do(ctx context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
-	plain, err := url.PathUnescape(path)
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	resp, err := r.conn.GetRaw(ctx, plain, query)
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, resp.Header, body, err
 }

@@ -3,7 +3,6 @@ package why
 import (
 	"cmp"
 	"context"
-	"net/url"
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/api/health"
@@ -17,12 +16,12 @@ const nodesPerRequest = 100
 // if that cannot be determined. Consul agents do not report it.
 func (o *whyOptions) excludeHiddenFromDNS(ctx context.Context, service string, list []instanceReport, gaps *health.Gaps) {
 	for chunk := range slices.Chunk(list, nodesPerRequest) {
-		query := url.Values{"service": {service}}
+		nodes := make([]string, len(chunk))
 		for i := range chunk {
-			query.Add("node", chunk[i].Node)
+			nodes[i] = chunk[i].Node
 		}
-		var hidden map[string]string
-		if err := o.newSendFunc().Get(ctx, "/v1/ctl/dns/hidden?"+query.Encode(), &hidden); err != nil {
+		hidden, err := o.conn.API().NodesHiddenFromDNS(ctx, service, nodes)
+		if err != nil {
 			if !agentconn.IsNotFound(err) {
 				gaps.Error = cmp.Or(gaps.Error, "read the permissions of the agent's DNS token: "+err.Error())
 			}

@@ -3,13 +3,12 @@ package why
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/hashicorp/consul/api"
 )
@@ -32,15 +31,12 @@ func (p *failingProxy) String() string {
 // them fail.
 func (o *whyOptions) annotateFailingProxies(ctx context.Context, service string, list []instanceReport, gaps *health.Gaps) (allFail bool) {
 	path := "/v1/health/connect/" + url.PathEscape(service)
-	if gaps.NoLeader {
-		path += "?stale"
-	}
 	var endpoints []*api.ServiceEntry
-	header, err := o.newSendFunc()(ctx, path, nil, &endpoints)
-	if response, ok := errors.AsType[api.StatusError](err); err != nil && (!ok || response.Code != http.StatusNotFound) {
+	resp, err := o.conn.API().Get(ctx, path, client.Options{Stale: gaps.NoLeader}, &endpoints)
+	if err != nil && client.StatusCode(err) != http.StatusNotFound {
 		gaps.Error = cmp.Or(gaps.Error, err.Error())
 	}
-	if clusterhealth.IsACLFiltered(header) && !gaps.IsFiltered() {
+	if err == nil && resp.IsFiltered() && !gaps.IsFiltered() {
 		gaps.ServicesHidden = true // a proxy has a service name of its own
 	}
 	failing := 0

@@ -3,11 +3,8 @@ package why
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -15,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/hashicorp/consul/api"
 )
@@ -97,7 +95,7 @@ func (o *whyOptions) runWhyTraffic(ctx context.Context, from, to string) error {
 	var verdict error
 	_, err := cli.ReadDocument(ctx, o.watch, trafficPathView, func(c trafficPath) string { return c.displayName() }, func(q *api.QueryOptions) (cli.Document[trafficPath], *api.QueryMeta, error) {
 		var list []trafficPath
-		gaps, err := clusterhealth.QueryWithGaps(o.newSendFunc(), clusterhealth.Scope{}, q, func() (err error) {
+		gaps, err := clusterhealth.QueryWithGaps(o.conn.API().Client, clusterhealth.Scope{}, q, func() (err error) {
 			list, err = o.fetchTrafficPaths(q, from, to)
 			return err
 		})
@@ -119,20 +117,12 @@ func (o *whyOptions) runWhyTraffic(ctx context.Context, from, to string) error {
 // fetchTrafficPaths returns the paths from a service whose destination or upstream name is to.
 func (o *whyOptions) fetchTrafficPaths(q *api.QueryOptions, from, to string) ([]trafficPath, error) {
 	query := url.Values{"service": {from}, "to": {to}}
-	if q.AllowStale {
-		query.Set("stale", "")
-	}
-	resp, err := o.conn.Get(q.Context(), "/v1/ctl/topology", query)
-	var status api.StatusError
-	if errors.As(err, &status) && status.Code == http.StatusNotFound {
+	var result struct{ Calls []trafficPath }
+	_, err := o.conn.API().Get(q.Context(), "/v1/ctl/topology", agentconn.ReadOptions(q, query), &result)
+	if agentconn.IsNotFound(err) {
 		return nil, cli.Failf("This agent cannot explain calls between services. Use `ctl intention check %s %s`, `ctl config chain %s` and `ctl why %s`", from, to, to, to)
 	}
 	if err != nil {
-		return nil, cli.Failf("Error reading the calls of service %q: %w", from, err)
-	}
-	defer resp.Body.Close()
-	var result struct{ Calls []trafficPath }
-	if err := json.NewDecoder(resp.Body).Decode(&result); err != nil {
 		return nil, cli.Failf("Error reading the calls of service %q: %w", from, err)
 	}
 	list := slices.DeleteFunc(result.Calls, func(c trafficPath) bool {

@@ -134,7 +134,7 @@ func (o *whyOptions) runWhyService(ctx context.Context, name string) error {
 			entries []*consulapi.ServiceEntry
 			meta    *consulapi.QueryMeta
 		)
-		gaps, err := clusterhealth.QueryWithGaps(o.newSendFunc(), clusterhealth.Scope{Service: name}, q, func() (err error) {
+		gaps, err := clusterhealth.QueryWithGaps(o.conn.API().Client, clusterhealth.Scope{Service: name}, q, func() (err error) {
 			entries, meta, err = client.Health().Service(name, "", false, q)
 			return err
 		})
@@ -161,10 +161,6 @@ func (o *whyOptions) runWhyService(ctx context.Context, name string) error {
 		return cli.Document[instanceReport]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeServiceReport(w, name, agent, list, time.Now()) }}, meta, nil
 	})
 	return cmp.Or(err, verdict)
-}
-
-func (o *whyOptions) newSendFunc() clusterhealth.SendFunc {
-	return clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 }
 
 // exitError returns the error with which the command exits. failed reports whether the data shows a failure.
