@@ -6,32 +6,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/disk"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
-
-// diagnosticsResponse is the response of /v1/ctl/diagnose: measurements that only the agent itself can make.
-// Consul has no such route.
-type diagnosticsResponse struct {
-	Time time.Time
-	// DataDir is null if the agent stores no data on disk.
-	DataDir *dataDirInfo
-	// Gossip is null if gossip is not running yet.
-	Gossip *gossipInfo
-}
-
-type dataDirInfo struct {
-	Path string
-	// FreeBytes is the space that is available to the agent's user.
-	FreeBytes, TotalBytes uint64
-	// FsyncSeconds is the time to write and fsync a 4 KiB block, the median of three runs; null if that failed.
-	FsyncSeconds *float64
-	// Error is the reason if a measurement failed.
-	Error string
-}
 
 // contextMutex is a mutex whose lock can be canceled. It allows one measurement at a time, because several would skew
 // each other and put load on other agents. The zero value is ready to use.
@@ -66,7 +47,7 @@ func (a *API) handleRunDiagnostics(ctx context.Context, r *httpapi.Request) (*ht
 		return nil, err
 	}
 	defer unlock()
-	d := diagnosticsResponse{Time: time.Now()}
+	d := api.Diagnosis{Time: time.Now()}
 	if a.DataDir != "" {
 		d.DataDir = describeDataDir(a.DataDir)
 	}
@@ -77,8 +58,8 @@ func (a *API) handleRunDiagnostics(ctx context.Context, r *httpapi.Request) (*ht
 }
 
 // describeDataDir measures the file system of dir. It writes and removes one small file.
-func describeDataDir(dir string) *dataDirInfo {
-	info := &dataDirInfo{Path: dir}
+func describeDataDir(dir string) *api.DataDirInfo {
+	info := &api.DataDirInfo{Path: dir}
 	usage, err := disk.UsageOf(dir)
 	if err == nil {
 		info.FreeBytes, info.TotalBytes = usage.Free, usage.Total

@@ -58,8 +58,8 @@ func (e Endpoint) Send(
 	query = maps.Clone(query)
 	query.Del("token")
 	target := strings.TrimSuffix(e.URL, "/") + path
-	if len(query) > 0 {
-		target += "?" + query.Encode()
+	if encoded := query.Encode(); encoded != "" {
+		target += "?" + encoded
 	}
 	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {

@@ -79,6 +79,11 @@ func (c *Client) ACLPhase(ctx context.Context, o Options) (api.ACLPhase, error) 
 	return getAs[api.ACLPhase](ctx, c, "/v1/ctl/acl/phase", o)
 }
 
+// Diagnose has the agent measure its disk and probe the named gossip members or, without names, a sample.
+func (c *Client) Diagnose(ctx context.Context, members ...string) (api.Diagnosis, error) {
+	return getAs[api.Diagnosis](ctx, c, "/v1/ctl/diagnose", Options{Query: url.Values{"member": members}})
+}
+
 // SetACLPhase changes the phase of the ACL rollout.
 func (c *Client) SetACLPhase(ctx context.Context, phase string) error {
 	_, err := c.Put(ctx, "/v1/ctl/acl/phase", Options{}, struct{ Phase string }{phase}, nil)

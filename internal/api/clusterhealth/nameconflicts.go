@@ -3,7 +3,6 @@ package clusterhealth
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
@@ -21,18 +20,9 @@ const (
 // 10.0.0.8:8301 was refused)". The queried agent knows only the conflicts that it rejected itself; a Consul agent
 // reports none.
 func ReadNameConflicts(ctx context.Context, agent *client.Client, members []*api.AgentMember) []string {
-	var diagnosis struct {
-		Gossip *struct {
-			NameConflicts []struct {
-				Name, Holder, Refused       string
-				SameNodeID                  bool
-				FirstSecondsAgo, SecondsAgo float64
-			}
-		}
-	}
 	// No member has this name, so that the agent does not probe any.
-	o := client.Options{Query: url.Values{"member": {"-"}}}
-	if _, err := agent.Get(ctx, "/v1/ctl/diagnose", o, &diagnosis); err != nil || diagnosis.Gossip == nil {
+	diagnosis, err := agent.Diagnose(ctx, "-")
+	if err != nil || diagnosis.Gossip == nil {
 		return nil
 	}
 	var list []string

@@ -4,43 +4,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/api"
 )
-
-// gossipDiagnosis is the gossip section of an agent's diagnosis.
-type gossipDiagnosis struct {
-	Encrypted bool
-	Probes    []probeResult
-	Refused   []struct {
-		Host, Reason string
-		Count        uint64
-		SecondsAgo   float64
-	}
-	NameConflicts []nameConflict
-	Joins         []struct {
-		Pool, State string
-		Attempts    int
-		Failures    []struct{ Address, Error, Reason string }
-	}
-}
-
-// probeResult is the result of an agent's probe of one member.
-type probeResult struct {
-	Member, Address string
-	Status          int
-	PingSeconds     *float64
-	PingError       string
-	StreamError     string
-	HeardSecondsAgo *float64
-}
-
-func (p *probeResult) hasFailed() bool { return p.PingError != "" || p.StreamError != "" }
 
 // reprobeRounds is the number of times a failed probe is repeated. A single packet may get lost, and an
 // agent can only report in a later round that it received the ping of an earlier one.
@@ -62,7 +32,7 @@ func (o *options) repeatFailedProbes(ctx context.Context, c *clusterState) {
 		}
 		for _, p := range v.gossipDiagnosis().Probes {
 			other := c.viewForNode(p.Member)
-			if !p.hasFailed() || other == nil && (p.Status != statusAlive || p.provesProcessExited()) {
+			if !p.Failed() || other == nil && (p.Status != statusAlive || provesProcessExited(p)) {
 				continue
 			}
 			want(v, p.Member)
@@ -91,19 +61,18 @@ const maxProbesPerRequest = 16
 // reprobeMembers has the agent probe members and stores the results. If it no longer responds, its previous results are
 // kept.
 func (o *options) reprobeMembers(ctx context.Context, v *agentView, members []string) {
-	var d diagnosis
-	probed := client.Options{Query: url.Values{"member": members}}
-	if _, err := o.clientFor(v, nil).Get(ctx, "/v1/ctl/diagnose", probed, &d); err != nil || d.Gossip == nil {
+	d, err := o.clientFor(v, nil).Diagnose(ctx, members...)
+	if err != nil || d.Gossip == nil {
 		return
 	}
-	v.reprobes = map[string]probeResult{}
+	v.reprobes = map[string]api.ProbeResult{}
 	for _, p := range d.Gossip.Probes {
 		v.reprobes[p.Member] = p
 	}
 }
 
 // gossipDiagnosis returns the gossip part of the agent's diagnosis, or nil if there is none.
-func (v *agentView) gossipDiagnosis() *gossipDiagnosis {
+func (v *agentView) gossipDiagnosis() *api.GossipInfo {
 	if v.diagnosis == nil {
 		return nil
 	}
@@ -130,7 +99,7 @@ const (
 type brokenLink struct {
 	from, to         *agentView // to is nil if it was not queried
 	name             string
-	forward, reverse probeResult
+	forward, reverse api.ProbeResult
 	state            linkState
 	evidence         []string
 	sender, target   string // names, in the blocked direction
@@ -190,7 +159,7 @@ func (c *clusterState) classifyLink(t *brokenLink) linkState {
 	}
 }
 
-func (c *clusterState) receivedSinceReprobe(p probeResult) bool {
+func (c *clusterState) receivedSinceReprobe(p api.ProbeResult) bool {
 	return p.HeardSecondsAgo != nil && *p.HeardSecondsAgo <= time.Since(c.reprobeStart).Seconds()
 }
 
@@ -203,7 +172,7 @@ func (c *clusterState) linkEvidence(t *brokenLink) []string {
 }
 
 // probeEvidence returns the observations of one agent that probed the other.
-func probeEvidence(reporter, target string, p probeResult) []string {
+func probeEvidence(reporter, target string, p api.ProbeResult) []string {
 	at := fmt.Sprintf("%s at %s", target, p.Address)
 	var list []string
 	if p.PingError != "" {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
@@ -282,7 +283,7 @@ func TestNameConflicts(t *testing.T) {
 
 func TestManyFailuresAreCounted(t *testing.T) {
 	text := `{"Joins":[{"Pool":"lan","State":"trying","Failures":[` + strings.TrimSuffix(strings.Repeat(`{"Address":"10.0.0.2:8301","Error":"no answer"},`, 1000), ",") + `]}]}`
-	v := &agentView{diagnosis: &diagnosis{}}
+	v := &agentView{diagnosis: &api.Diagnosis{}}
 	if err := json.Unmarshal([]byte(text), &v.diagnosis.Gossip); err != nil {
 		t.Fatal(err)
 	}

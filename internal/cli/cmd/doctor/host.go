@@ -3,6 +3,8 @@ package doctor
 import (
 	"fmt"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // Clock skew limits. The Date header is truncated to seconds, so smaller differences cannot be measured.
@@ -144,7 +146,7 @@ func (c *clusterState) diskErrorEvidence(v *agentView) []string {
 }
 
 // diskFindings checks the disk of a node's data directory, as measured by reporter.
-func diskFindings(node, reporter string, server bool, d *dataDir) []finding {
+func diskFindings(node, reporter string, server bool, d *api.DataDirInfo) []finding {
 	var list []finding
 	freeSpace := fmt.Sprintf("%s has %s of %s free at %s", reporter, formatBytes(d.FreeBytes), formatBytes(d.TotalBytes), d.Path)
 	loss := ""

@@ -5,18 +5,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // makeMembers returns a list of n members, of which the last five are servers.
-func makeMembers(n int) []*api.AgentMember {
-	list := make([]*api.AgentMember, n)
+func makeMembers(n int) []*consulapi.AgentMember {
+	list := make([]*consulapi.AgentMember, n)
 	for i := range list {
 		role := "node"
 		if i >= n-5 {
 			role = "consul"
 		}
-		list[i] = &api.AgentMember{
+		list[i] = &consulapi.AgentMember{
 			Name: fmt.Sprintf("n%d", i), Addr: fmt.Sprintf("10.0.%d.%d", i/250, i%250), Port: 8301, Status: statusAlive,
 			Tags: map[string]string{"role": role, "id": fmt.Sprintf("id%d", i), "build": "1.21.4:ctl"},
 		}
@@ -31,17 +33,17 @@ func makeLargeCluster(n, queried int) *clusterState {
 	for i := range queried {
 		v := &agentView{address: fmt.Sprintf("http://10.0.%d.%d:8500", i/250, i%250), members: makeMembers(n), leader: "10.0.0.1:8300"}
 		v.self.Config.NodeName, v.self.Config.Datacenter = fmt.Sprintf("n%d", i), "dc1"
-		g := &gossipDiagnosis{}
+		g := &api.GossipInfo{}
 		for k := range 16 {
 			seconds := 0.001
-			p := probeResult{Member: fmt.Sprintf("n%d", (i+k+1)%n), Status: statusAlive, PingSeconds: &seconds}
+			p := api.ProbeResult{Member: fmt.Sprintf("n%d", (i+k+1)%n), Status: statusAlive, PingSeconds: &seconds}
 			if k == 0 {
 				p.PingSeconds, p.PingError = nil, "no answer"
-				v.reprobes = map[string]probeResult{p.Member: p}
+				v.reprobes = map[string]api.ProbeResult{p.Member: p}
 			}
 			g.Probes = append(g.Probes, p)
 		}
-		v.diagnosis = &diagnosis{Gossip: g}
+		v.diagnosis = &api.Diagnosis{Gossip: g}
 		c.views = append(c.views, v)
 	}
 	return c

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
@@ -14,7 +15,7 @@ const recentContactSeconds = 60
 
 // provesProcessExited reports whether the probe proves that the member's process has exited: it sent a packet recently,
 // and now its host refuses connections to its port. A firewall would have blocked that packet too.
-func (p *probeResult) provesProcessExited() bool {
+func provesProcessExited(p api.ProbeResult) bool {
 	// The system error contains this word on both Unix and Windows.
 	return p.PingError != "" && strings.Contains(p.StreamError, "refused") && p.HeardSecondsAgo != nil && *p.HeardSecondsAgo < recentContactSeconds
 }
@@ -35,7 +36,7 @@ func (c *clusterState) detectExitedMembers() {
 			switch {
 			case p.PingError == "":
 				reached[p.Member] = true
-			case p.provesProcessExited():
+			case provesProcessExited(p):
 				c.exited[p.Member] = append(c.exited[p.Member], fmt.Sprintf("%s received a packet from %s %s ago, and now its host refuses connections to %s: the agent has ended",
 					v.nameAndAddress(), p.Member, formatSeconds(*p.HeardSecondsAgo), p.Address))
 			case c.isServerUnresponsive(p.Member):

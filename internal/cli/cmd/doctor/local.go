@@ -10,11 +10,12 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/validate"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/util/disk"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
 )
 
 // localHost is the state of this host, checked against its agent's configuration.
@@ -176,7 +177,7 @@ func (l *localHost) listenAddrs() []listenAddr {
 // unidentified process responds, the port is left unchecked.
 func (l *localHost) checkPorts(localAgent *agentView, c *clusterState) {
 	apiRejected := slices.ContainsFunc(c.views, func(v *agentView) bool {
-		var status api.StatusError
+		var status consulapi.StatusError
 		return errors.As(v.err, &status) && slices.Contains(l.httpAPIAddresses(), v.address)
 	})
 	for _, p := range l.listenAddrs() {
@@ -242,7 +243,7 @@ func (l *localHost) checkDataDir() {
 	if _, err := os.Stat(dir); l.rt.DevMode || dir == "" || errors.Is(err, fs.ErrNotExist) {
 		return // the agent creates it
 	}
-	d := &dataDir{Path: dir}
+	d := &api.DataDirInfo{Path: dir}
 	usage, err := disk.UsageOf(dir)
 	if err == nil {
 		d.FreeBytes, d.TotalBytes = usage.Free, usage.Total

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // addressChangeGraceSeconds is how long two agents with the same name and node ID are assumed to be one agent whose
@@ -14,10 +16,8 @@ const addressChangeGraceSeconds = 60
 
 // nameConflict is a name that two running agents claim, as reported by an agent.
 type nameConflict struct {
-	Name, Holder, Refused       string
-	SameNodeID                  bool
-	FirstSecondsAgo, SecondsAgo float64
-	evidence                    []string
+	api.NameConflict
+	evidence []string
 }
 
 func (c *clusterState) collectNameConflicts() {
@@ -43,7 +43,7 @@ func (c *clusterState) collectNameConflicts() {
 				known = reverse
 			}
 			if known == nil {
-				known = &n
+				known = &nameConflict{NameConflict: n}
 				byAddress[key] = known
 				c.nameConflicts = append(c.nameConflicts, known)
 			}

@@ -87,13 +87,13 @@ type agentView struct {
 	// expiry is the remaining validity of the agent's certificate; nil if unknown.
 	expiry *time.Duration
 	// diagnosis is nil if the agent does not support it; diagnosisErr is the reason.
-	diagnosis    *diagnosis
+	diagnosis    *api.Diagnosis
 	diagnosisErr error
 	// blocked has the registrations that the agent cannot sync; nil if it does not report them.
 	blocked    []api.Blocked
 	blockedErr error
 	// reprobes holds the repeated probes of members that this agent did not reach, or that did not reach it.
-	reprobes map[string]probeResult
+	reprobes map[string]api.ProbeResult
 	// excluded is true if the agent cannot join because of its gossip key or name, or because it is
 	// isolated.
 	excluded bool
@@ -131,21 +131,6 @@ func (s agentSettings) needsToken() bool { return s.acl && s.aclDefault.ACLDefau
 type tlsSettings struct {
 	CertFile       string
 	VerifyIncoming bool
-}
-
-// diagnosis is the response of /v1/ctl/diagnose.
-type diagnosis struct {
-	DataDir *dataDir
-	// Gossip is nil if the agent does not support it.
-	Gossip *gossipDiagnosis
-}
-
-// dataDir is a data directory with its disk.
-type dataDir struct {
-	Path                  string
-	FreeBytes, TotalBytes uint64
-	FsyncSeconds          *float64
-	Error                 string
 }
 
 func (v *agentView) nodeName() string { return v.self.Config.NodeName }
@@ -372,8 +357,8 @@ func (o *options) queryAgent(ctx context.Context, v *agentView) error {
 	wg.Go(func() { v.browserRejection = o.probeBrowserAccess(ctx, v) })
 	wg.Go(func() { v.blocked, v.blockedErr = agent.BlockedRegistrations(ctx, client.Options{}) })
 	wg.Go(func() {
-		var d diagnosis
-		if _, v.diagnosisErr = agent.Get(ctx, "/v1/ctl/diagnose", client.Options{}, &d); v.diagnosisErr == nil {
+		d, err := agent.Diagnose(ctx)
+		if v.diagnosisErr = err; err == nil {
 			v.diagnosis = &d
 		}
 	})
