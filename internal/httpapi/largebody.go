@@ -39,21 +39,10 @@ func (r *WireResponse) Segments() (head, body []byte, sent func()) {
 	if r.sending == nil {
 		return nil, nil, nil
 	}
-	fields := uint32(2)
-	if r.Header != "" {
-		fields++
-	}
-	if r.Kind != 0 {
-		fields++
-	}
-	head = msgp.AppendMapHeader(make([]byte, 0, 64+len(r.Header)), fields)
-	head = msgp.AppendInt(msgp.AppendString(head, "s"), r.Status)
-	if r.Header != "" {
-		head = msgp.AppendString(msgp.AppendString(head, "h"), r.Header)
-	}
-	if r.Kind != 0 {
-		head = msgp.AppendUint8(msgp.AppendString(head, "k"), r.Kind)
-	}
+	rest := *r
+	rest.Body = nil
+	head, _ = rest.MarshalMsg(nil) // none of the fields can fail
+	head[0]++                      // one more field, the body; the first byte counts up to 15
 	head = msgp.AppendBytesHeader(msgp.AppendString(head, "b"), uint32(len(r.Body)))
 	s := r.sending
 	return head, r.Body, func() { s.releaser.releaseOnce() }
@@ -78,6 +67,8 @@ func (r *WireResponse) Take(b []byte) error {
 			r.Kind, b, err = msgp.ReadUint8Bytes(b)
 		case "z":
 			r.Size, b, err = msgp.ReadInt64Bytes(b)
+		case "ob":
+			r.Object, b, err = msgp.ReadStringBytes(b)
 		default:
 			b, err = msgp.Skip(b)
 		}

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -14,11 +15,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
+// responseWithAllFields returns a response in which every exported field is set, including those added later.
+func responseWithAllFields(t *testing.T) (r WireResponse) {
+	t.Helper()
+	for field, v := range reflect.ValueOf(&r).Elem().Fields() {
+		switch {
+		case !field.IsExported():
+		case v.CanInt():
+			v.SetInt(7)
+		case v.CanUint():
+			v.SetUint(7)
+		case v.Kind() == reflect.String:
+			v.SetString(field.Name)
+		case v.Type() == reflect.TypeFor[[]byte]():
+			v.SetBytes([]byte(field.Name))
+		default:
+			t.Fatalf("cannot set the field %s of type %s", field.Name, field.Type)
+		}
+	}
+	return r
+}
+
 // TestSegmentsRoundTrip decodes a two-part message with both decoders.
 func TestSegmentsRoundTrip(t *testing.T) {
 	for _, r := range []WireResponse{
 		{Status: 200, Body: bytes.Repeat([]byte("x"), 70_000)},
 		{Status: 500, Header: "A: b\n", Kind: uint8(failure.NoLeader), Body: []byte("why")},
+		responseWithAllFields(t),
 	} {
 		u := newResponseBudget(1 << 20)
 		sent := r
@@ -32,7 +55,8 @@ func TestSegmentsRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !reflect.DeepEqual(decoded, r) || !reflect.DeepEqual(taken, r) {
-			t.Errorf("sent status %d, decoded status %d and %d, or another body", r.Status, decoded.Status, taken.Status)
+			t.Errorf("sent %.200s\nDecode got %.200s\nTake got %.200s",
+				fmt.Sprint(r), fmt.Sprint(decoded), fmt.Sprint(taken))
 		}
 		done()
 		done() // as when the connection is also closed
