@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"time"
@@ -153,4 +154,54 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	b.sawEOF = b.sawEOF || errors.Is(err, io.EOF)
 	return n, err
+}
+
+// Limits on the total size of in-flight bodies, excluding the first smallBodyBytes of each.
+const (
+	// maxClientBodyBytes applies to each client address. It allows 200 connections that write values of 512 KiB.
+	maxClientBodyBytes = 128 << 20
+	// maxDeniedBodyBytes is shared by all callers that have no relevant permission as far as this agent knows. They are
+	// not rejected immediately, because the agent that handles the request may know better.
+	maxDeniedBodyBytes = 16 << 20
+)
+
+// bodyQuota tracks the memory used by one in-flight request body.
+type bodyQuota struct {
+	mux   *Mux
+	route *boundRoute
+	req   *Request
+
+	caller        string // the key in Mux.bodies
+	deniedErr     error  // the permission that the caller lacks, or nil
+	reservedBytes int64
+}
+
+// reserveBytes accounts for n more bytes, or returns the error that rejects the request.
+func (q *bodyQuota) reserveBytes(ctx context.Context, n int64) error {
+	if q.reservedBytes == 0 {
+		if err := q.mux.requireRelevantPermission(ctx, q.route, q.req); failure.Is(err, failure.PermissionDenied) {
+			q.deniedErr = err
+		} else if q.caller, _, err = net.SplitHostPort(q.req.RemoteAddr); err != nil {
+			q.caller = "unix"
+		}
+	}
+	limit := max(maxClientBodyBytes, 2*q.route.maxBody())
+	if q.deniedErr != nil {
+		limit = maxDeniedBodyBytes
+	}
+	switch {
+	case q.mux.bodies.Acquire(q.caller, n, limit):
+		q.reservedBytes += n
+		return nil
+	case q.deniedErr != nil:
+		return q.deniedErr
+	default:
+		return failure.Newf(failure.RateLimited, "too many large requests from your address at once (limit %d MiB); nothing was done", limit>>20)
+	}
+}
+
+func (q *bodyQuota) release() {
+	if q.reservedBytes > 0 {
+		q.mux.bodies.Release(q.caller, q.reservedBytes)
+	}
 }

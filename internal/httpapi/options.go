@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -172,29 +171,4 @@ func parseCacheControl(h http.Header, opts *query.Options) error {
 		}
 	}
 	return nil
-}
-
-// extractToken returns the request's token secret, or "" if there is none, and whether it was in the query string,
-// where it may end up in logs and histories.
-func extractToken(q url.Values, h http.Header) (token string, inQuery bool) {
-	if len(q) > 0 {
-		if t := q.Get("token"); t != "" {
-			return t, true
-		}
-	}
-	if t := firstHeaderValue(h, api.TokenHeader); t != "" {
-		return t, false
-	}
-	auth := firstHeaderValue(h, "Authorization")
-	if auth == "" {
-		return "", false
-	}
-	scheme, rest, ok := strings.Cut(strings.TrimSpace(auth), " ")
-	if !ok || !strings.EqualFold(scheme, "Bearer") {
-		return "", false
-	}
-	if words := strings.Fields(rest); len(words) > 0 {
-		return words[0], false
-	}
-	return "", false
 }

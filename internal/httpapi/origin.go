@@ -1,6 +1,9 @@
 package httpapi
 
 import (
+	"net/http"
+	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -47,4 +50,19 @@ func checkOrigin(w *WireRequest, route *boundRoute) error {
 		return nil
 	}
 	return failure.Newf(failure.PermissionDenied, "%s: %s %s: %s", failure.TextPermissionDenied, route.Method, route.Pattern, reason)
+}
+
+// rejectDisallowedWrite returns an error response for a write from outside AllowWriteFrom, or nil.
+func (m *Mux) rejectDisallowedWrite(r *http.Request) *encodedResponse {
+	if len(m.cfg.AllowWriteFrom) == 0 || r.Method == http.MethodGet {
+		return nil
+	}
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err == nil {
+		ip := from.Addr().Unmap().WithZone("")
+		if slices.ContainsFunc(m.cfg.AllowWriteFrom, func(p netip.Prefix) bool { return p.Contains(ip) }) {
+			return nil
+		}
+	}
+	return textResponse(http.StatusForbidden, failure.TextRestricted)
 }

@@ -3,84 +3,15 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
-	"net/http"
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/state/acl/authz"
-	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // permissionsCheckInterval is how often the permissions of streaming clients are rechecked.
 const permissionsCheckInterval = 2 * time.Second
-
-// hasValidToken reports whether the request's token is valid. If it is not, the handler returns the error.
-func (m *Mux) hasValidToken(ctx context.Context, c routedRequest) bool {
-	if m.cfg.PermissionsVersion == nil {
-		return true
-	}
-	_, err := m.cfg.PermissionsVersion(ctx, c.req.Options.Token, false)
-	return err == nil
-}
-
-// handleFailClosed runs the handler, and replaces its response with an error if it did not authorize the request.
-func (m *Mux) handleFailClosed(ctx context.Context, c routedRequest) (*Response, error) {
-	if m.cfg.ACLs == nil {
-		return m.handleAndRecheckACL(ctx, c)
-	}
-	var trace *authz.Trace
-	if !c.route.Public {
-		trace = new(authz.Trace)
-	}
-	ctx = authz.WithTrace(ctx, trace)
-	wasEnabled := m.cfg.ACLs.Enabled()
-	resp, err := m.handleAndRecheckACL(ctx, c)
-	if err == nil && !wasEnabled && m.cfg.ACLs.Enabled() && (c.route.Method == http.MethodGet || c.route.Reads) && c.route.Where != Local {
-		// A new server learns that ACLs are enabled from the state that the read waited for.
-		c.req.Options.MinIndex = 0
-		resp, err = m.handleAndRecheckACL(ctx, c)
-	}
-	if err != nil {
-		return resp, err
-	}
-	if err := trace.RequireResolve(); err != nil {
-		return nil, err
-	}
-	return resp, nil
-}
-
-// handleAndRecheckACL runs the handler. If the token's permissions change while a blocking query waits, it reruns the
-// handler with the new permissions, without blocking.
-func (m *Mux) handleAndRecheckACL(ctx context.Context, c routedRequest) (*Response, error) {
-	o := &c.req.Options
-	if m.cfg.PermissionsVersion == nil || o.MinIndex == 0 && c.route.Where != Local {
-		return c.route.Handle(ctx, c.req)
-	}
-	before, err := m.cfg.PermissionsVersion(ctx, o.Token, false)
-	if err != nil {
-		return c.route.Handle(ctx, c.req)
-	}
-	before = c.blocking.pinPermissions(before)
-	resp, err := c.route.Handle(ctx, c.req)
-	switch {
-	case err == nil && resp != nil && resp.Stream != nil:
-		guarded := *resp
-		guarded.Stream = m.guardStreamPermissions(o.Token, before, resp.Stream)
-		return &guarded, nil
-	case o.MinIndex > 0:
-		if after, checkErr := m.cfg.PermissionsVersion(ctx, o.Token, false); checkErr != nil || after != before {
-			if p, ok := errors.AsType[*query.Parked](err); ok {
-				p.End()
-			}
-			o.MinIndex = 0
-			return c.route.Handle(ctx, c.req)
-		}
-	}
-	return resp, err
-}
 
 // guardStreamPermissions wraps stream so that it is closed when the token's permissions change. The client can reopen
 // it with the new permissions.

@@ -3,13 +3,16 @@ package httpapi
 import (
 	"context"
 	"io"
+	"log/slog"
 	"maps"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 const (
@@ -254,4 +257,45 @@ func (s *streamWriter) close() {
 		_ = s.gz.Close()
 	}
 	_ = s.rc.SetWriteDeadline(time.Time{})
+}
+
+// auditAndWriteResponse audits, logs and sends the response to r, and records its metrics.
+func (m *Mux) auditAndWriteResponse(w http.ResponseWriter, r *http.Request, route *boundRoute, a *encodedResponse, record *auditRecord, start time.Time) {
+	a.adjustErrorForClient(r.Method)
+	record.recordResponse(a)
+	m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, start)
+	m.writeResponse(w, r, a)
+	if route != nil {
+		route.observe.Observe(a.status, time.Since(start))
+	}
+}
+
+// logRequest logs a response before it is sent; internal errors are logged at level Error. The
+// query is never logged, because it may contain a token.
+func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a *encodedResponse, start time.Time) {
+	level := slog.LevelDebug
+	if a.failed && a.kind == failure.Internal {
+		level = slog.LevelError
+	}
+	if !m.log.Enabled(ctx, level) {
+		return
+	}
+	attrs := []slog.Attr{
+		slog.String("method", method), slog.String("path", redactPath(path)), slog.String("from", from),
+		slog.Int("status", a.status), slog.Duration("latency", time.Since(start)),
+	}
+	if a.failed {
+		attrs = append(attrs, slog.String("error", string(a.body)))
+	}
+	m.log.LogAttrs(ctx, level, msg, attrs...)
+}
+
+// redactPath returns path in a form that is safe to log. IDs are removed from token paths: old clients send secrets
+// there, and users mistake secrets for accessors.
+func redactPath(path string) string {
+	const acl = "/v1/acl/"
+	if kind, id, _ := strings.Cut(strings.TrimPrefix(path, acl), "/"); id != "" && strings.HasPrefix(path, acl) {
+		return acl + kind + "/…"
+	}
+	return path
 }

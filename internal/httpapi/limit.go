@@ -3,21 +3,12 @@ package httpapi
 import (
 	"bytes"
 	"context"
-	"net"
-	"net/http"
+	"errors"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
-
-// ACLs is what the engine needs to know about permissions before a handler runs.
-type ACLs interface {
-	// Enabled reports whether tokens are checked.
-	Enabled() bool
-	// RequireAny returns a PermissionDenied error unless token has one of the permissions on at least one object.
-	RequireAny(ctx context.Context, token string, permissions []authz.Permission) error
-}
 
 // Decoding JSON can use a thousand times the input size in memory, and compiling a filter even more, so input from a
 // caller with no relevant permission is decoded only if it is small. That is enough to name the object in the error for
@@ -39,46 +30,6 @@ const (
 	maxQueryParams     = 512
 	maxDatacenterBytes = 256
 )
-
-// Limits on the total size of in-flight bodies, excluding the first smallBodyBytes of each.
-const (
-	// maxClientBodyBytes applies to each client address. It allows 200 connections that write values of 512 KiB.
-	maxClientBodyBytes = 128 << 20
-	// maxDeniedBodyBytes is shared by all callers that have no relevant permission as far as this agent knows. They are
-	// not rejected immediately, because the agent that handles the request may know better.
-	maxDeniedBodyBytes = 16 << 20
-)
-
-var (
-	anyRead  = []authz.Permission{{Access: authz.Read}}
-	anyWrite = []authz.Permission{{Access: authz.Write}}
-)
-
-// requireRelevantPermission returns an error unless the request's token has a permission that is relevant to route.
-func (m *Mux) requireRelevantPermission(ctx context.Context, route *boundRoute, req *Request) error {
-	permissions := route.Permissions
-	switch {
-	case m.cfg.ACLs == nil || route.Public:
-		return nil
-	case permissions != nil:
-	case route.Method == http.MethodGet || route.Reads:
-		permissions = anyRead
-	default:
-		permissions = anyWrite
-	}
-	return m.cfg.ACLs.RequireAny(ctx, req.Options.Token, permissions)
-}
-
-// hasAnyPermission reports whether the request's token has any permission at all.
-func (m *Mux) hasAnyPermission(ctx context.Context, req *Request) bool {
-	return m.cfg.ACLs == nil || m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) == nil
-}
-
-// isAnonymous reports whether ACLs are enabled and the client sent no token.
-func (m *Mux) isAnonymous(r *http.Request) bool {
-	token, _ := extractToken(r.URL.Query(), r.Header)
-	return token == "" && m.cfg.ACLs != nil && m.cfg.ACLs.Enabled()
-}
 
 // measureBody returns the number of JSON elements in the request body. It returns an error if the body is nested too
 // deeply for any decoder, including those of Route.DatacenterOf and Route.WhereOf.
@@ -153,43 +104,45 @@ func measureJSON(text []byte) (depth, elements int) {
 	return depth, elements
 }
 
-// bodyQuota tracks the memory used by one in-flight request body.
-type bodyQuota struct {
-	mux   *Mux
-	route *boundRoute
-	req   *Request
-
-	caller        string // the key in Mux.bodies
-	deniedErr     error  // the permission that the caller lacks, or nil
-	reservedBytes int64
+// beginBlockingQuery counts a blocking query and returns its context, or returns an error response if there are too
+// many. The caller must call end afterwards.
+func (m *Mux) beginBlockingQuery(ctx context.Context, c routedRequest) (blocking context.Context, end func(), rejection *encodedResponse) {
+	if n := m.blocking.Add(1); c.blocking.resumedFrom() == nil && m.exceedsBlockingLimit(ctx, c, n) {
+		m.endBlockingQuery()
+		return nil, nil, errorResponse(failure.Newf(failure.RateLimited, "too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
+	}
+	ctx, cancel := withCancelOnShutdown(c.blocking.withParking(ctx))
+	return ctx, func() {
+		cancel()
+		m.endBlockingQuery()
+	}, nil
 }
 
-// reserveBytes accounts for n more bytes, or returns the error that rejects the request.
-func (q *bodyQuota) reserveBytes(ctx context.Context, n int64) error {
-	if q.reservedBytes == 0 {
-		if err := q.mux.requireRelevantPermission(ctx, q.route, q.req); failure.Is(err, failure.PermissionDenied) {
-			q.deniedErr = err
-		} else if q.caller, _, err = net.SplitHostPort(q.req.RemoteAddr); err != nil {
-			q.caller = "unix"
-		}
-	}
-	limit := max(maxClientBodyBytes, 2*q.route.maxBody())
-	if q.deniedErr != nil {
-		limit = maxDeniedBodyBytes
-	}
-	switch {
-	case q.mux.bodies.Acquire(q.caller, n, limit):
-		q.reservedBytes += n
-		return nil
-	case q.deniedErr != nil:
-		return q.deniedErr
-	default:
-		return failure.Newf(failure.RateLimited, "too many large requests from your address at once (limit %d MiB); nothing was done", limit>>20)
-	}
+// exceedsBlockingLimit reports whether the nth blocking query must be rejected. Half of the limit is reserved for
+// callers that have some permission.
+func (m *Mux) exceedsBlockingLimit(ctx context.Context, c routedRequest, n int64) bool {
+	limit := int64(m.cfg.MaxBlocking)
+	return n > limit || n > limit/2 && !m.hasAnyPermission(ctx, c.req)
 }
 
-func (q *bodyQuota) release() {
-	if q.reservedBytes > 0 {
-		q.mux.bodies.Release(q.caller, q.reservedBytes)
+func (m *Mux) endBlockingQuery() { m.blocking.Add(-1) }
+
+// errStopping is the cancellation cause of contexts when this agent is shutting down.
+var errStopping = errors.New("the agent is shutting down")
+
+// withCancelOnShutdown returns a context that is also canceled when the agent begins to shut down.
+func withCancelOnShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
+	stop, ok := httpserver.ShutdownContext(ctx)
+	if !ok {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	if stop.Err() != nil { // AfterFunc is asynchronous, so a read could start waiting first
+		cancel(errStopping)
+	}
+	stopAfterFunc := context.AfterFunc(stop, func() { cancel(errStopping) })
+	return ctx, func() {
+		stopAfterFunc()
+		cancel(nil)
 	}
 }

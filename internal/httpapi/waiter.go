@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"time"
 
 	"github.com/ctl-sh/ctl/internal/state/query"
 )
@@ -53,47 +52,4 @@ func newInternalBlockingState(w *Waiter, m *Mux) *blockingState {
 		return w.state
 	}
 	return &blockingState{mux: m}
-}
-
-// waitForChange blocks until a query from the local agent must be rerun.
-func (s *blockingState) waitForChange(ctx context.Context, p *query.Parked) {
-	s.mux.blocking.Add(1)
-	timer := time.NewTimer(time.Until(p.Until))
-	awaitChange(ctx, timer.C, p)
-	timer.Stop()
-	p.End()
-	s.mux.endBlockingQuery()
-}
-
-// awaitChange blocks until there is a change, ctx is done or timeout fires. It uses little stack if there are few
-// channels.
-func awaitChange(ctx context.Context, timeout <-chan time.Time, p *query.Parked) {
-	var c [8]<-chan struct{}
-	if len(p.Changes) > len(c) {
-		awaitManyChannels(ctx, p)
-		return
-	}
-	i := 0
-	for change := range p.Changes {
-		c[i] = change
-		i++
-	}
-	select {
-	case <-c[0]:
-	case <-c[1]:
-	case <-c[2]:
-	case <-c[3]:
-	case <-c[4]:
-	case <-c[5]:
-	case <-c[6]:
-	case <-c[7]:
-	case <-timeout:
-	case <-ctx.Done():
-	}
-}
-
-func awaitManyChannels(ctx context.Context, p *query.Parked) {
-	ctx, cancel := context.WithDeadline(ctx, p.Until)
-	defer cancel()
-	_ = p.Changes.WatchCtx(ctx) // the next read reports ctx's error
 }

@@ -1,0 +1,84 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+)
+
+// ACLs is what the engine needs to know about permissions before a handler runs.
+type ACLs interface {
+	// Enabled reports whether tokens are checked.
+	Enabled() bool
+	// RequireAny returns a PermissionDenied error unless token has one of the permissions on at least one object.
+	RequireAny(ctx context.Context, token string, permissions []authz.Permission) error
+}
+
+// extractToken returns the request's token secret, or "" if there is none, and whether it was in the query string,
+// where it may end up in logs and histories.
+func extractToken(q url.Values, h http.Header) (token string, inQuery bool) {
+	if len(q) > 0 {
+		if t := q.Get("token"); t != "" {
+			return t, true
+		}
+	}
+	if t := firstHeaderValue(h, api.TokenHeader); t != "" {
+		return t, false
+	}
+	auth := firstHeaderValue(h, "Authorization")
+	if auth == "" {
+		return "", false
+	}
+	scheme, rest, ok := strings.Cut(strings.TrimSpace(auth), " ")
+	if !ok || !strings.EqualFold(scheme, "Bearer") {
+		return "", false
+	}
+	if words := strings.Fields(rest); len(words) > 0 {
+		return words[0], false
+	}
+	return "", false
+}
+
+var (
+	anyRead  = []authz.Permission{{Access: authz.Read}}
+	anyWrite = []authz.Permission{{Access: authz.Write}}
+)
+
+// requireRelevantPermission returns an error unless the request's token has a permission that is relevant to route.
+func (m *Mux) requireRelevantPermission(ctx context.Context, route *boundRoute, req *Request) error {
+	permissions := route.Permissions
+	switch {
+	case m.cfg.ACLs == nil || route.Public:
+		return nil
+	case permissions != nil:
+	case route.Method == http.MethodGet || route.Reads:
+		permissions = anyRead
+	default:
+		permissions = anyWrite
+	}
+	return m.cfg.ACLs.RequireAny(ctx, req.Options.Token, permissions)
+}
+
+// hasAnyPermission reports whether the request's token has any permission at all.
+func (m *Mux) hasAnyPermission(ctx context.Context, req *Request) bool {
+	return m.cfg.ACLs == nil || m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) == nil
+}
+
+// isAnonymous reports whether ACLs are enabled and the client sent no token.
+func (m *Mux) isAnonymous(r *http.Request) bool {
+	token, _ := extractToken(r.URL.Query(), r.Header)
+	return token == "" && m.cfg.ACLs != nil && m.cfg.ACLs.Enabled()
+}
+
+// hasValidToken reports whether the request's token is valid. If it is not, the handler returns the error.
+func (m *Mux) hasValidToken(ctx context.Context, c routedRequest) bool {
+	if m.cfg.PermissionsVersion == nil {
+		return true
+	}
+	_, err := m.cfg.PermissionsVersion(ctx, c.req.Options.Token, false)
+	return err == nil
+}
