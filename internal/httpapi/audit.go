@@ -71,12 +71,12 @@ func (r *auditRecord) captureBody(req *Request) {
 	}
 }
 
-// addAuditObject adds the object names from an audited request's decoded body to the response.
-func (m *Mux) addAuditObject(c routedRequest, a *encodedResponse) *encodedResponse {
-	if c.req.audited && c.req.decoded != nil && m.cfg.Describe != nil {
-		a.object = m.cfg.Describe(c.route.Pattern, c.req.decoded)
+// describeObjects returns the object names in the decoded body of an audited request, or "".
+func (m *Mux) describeObjects(x *exchange) string {
+	if !x.req.audited || x.req.decoded == nil || m.cfg.Describe == nil {
+		return ""
 	}
-	return a
+	return m.cfg.Describe(x.route.Pattern, x.req.decoded)
 }
 
 func (r *auditRecord) recordResponse(a *encodedResponse) {

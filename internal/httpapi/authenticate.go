@@ -18,6 +18,24 @@ type ACLs interface {
 	RequireAny(ctx context.Context, token string, permissions []authz.Permission) error
 }
 
+// authenticate determines the token that applies to the request. It does not look the token up: the handler does, on
+// the agent where it runs, and runHandlerFailClosed verifies that it did.
+func (m *Mux) authenticate(x *exchange) {
+	if x.wire != nil {
+		x.req.Options.Token = x.wire.Token // the agent that received the request has applied its default
+		return
+	}
+	token, inQuery := extractToken(x.req.Query, x.req.Header)
+	if token == "" {
+		token = m.cfg.DefaultToken()
+	}
+	if inQuery {
+		m.log.Debug("a client sent its token in the query string; use the header X-Consul-Token instead",
+			"path", redactPath(x.req.Path), "from", x.req.RemoteAddr)
+	}
+	x.req.Options.Token = token
+}
+
 // extractToken returns the request's token secret, or "" if there is none, and whether it was in the query string,
 // where it may end up in logs and histories.
 func extractToken(q url.Values, h http.Header) (token string, inQuery bool) {
@@ -75,10 +93,10 @@ func (m *Mux) isAnonymous(r *http.Request) bool {
 }
 
 // hasValidToken reports whether the request's token is valid. If it is not, the handler returns the error.
-func (m *Mux) hasValidToken(ctx context.Context, c routedRequest) bool {
+func (m *Mux) hasValidToken(ctx context.Context, req *Request) bool {
 	if m.cfg.PermissionsVersion == nil {
 		return true
 	}
-	_, err := m.cfg.PermissionsVersion(ctx, c.req.Options.Token, false)
+	_, err := m.cfg.PermissionsVersion(ctx, req.Options.Token, false)
 	return err == nil
 }

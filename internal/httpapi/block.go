@@ -2,12 +2,16 @@ package httpapi
 
 import (
 	"context"
-	"net/http"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 	"github.com/ctl-sh/ctl/internal/state/query"
 )
+
+// Blocking queries from non-TLS clients are parked: they wait without a goroutine and without net/http's buffers. On a
+// change the whole request is rerun, so that permissions, limits and encoding need no second implementation.
+//
+// The local agent's queries wait on their own goroutine, but also release everything that a request needs only while it
+// runs.
 
 const (
 	// parkAfter is how long a blocking query waits before it is parked. Most queries that return sooner come from
@@ -17,98 +21,46 @@ const (
 	parkImmediatelyThreshold = 1000
 )
 
-// blockingState is the state of a request that can be or has been parked. It is nil for other requests.
-type blockingState struct {
-	mux         *Mux
-	conn        *httpserver.ParkableConn // nil for a request from the local agent
-	cannotPark  bool                     // parking the connection failed
-	parked      bool                     // the request has no net/http goroutine, so it must not block
-	checkpoint  *checkpoint              // set if the request is being resumed
-	permissions any                      // the token's permissions when the request began; see handleAndRecheckACL
-}
-
-// checkpoint is the state that is saved while a request is parked.
+// checkpoint is what is kept of an exchange while its request is parked.
 type checkpoint struct {
 	start       time.Time
 	permissions any
-	state       any // the query's state
+	state       any  // the query's state
+	inCache     bool // the query waits in the [Cache], not in a handler
 }
 
-// cacheWaitState is the state of a query that waits in the [Cache].
-type cacheWaitState struct{ state any }
-
-// newBlockingState returns nil if r cannot be parked.
-func newBlockingState(m *Mux, r *http.Request) *blockingState {
-	if r.Method != http.MethodGet || r.Body != http.NoBody {
-		return nil
+// suspend returns the outcome of a blocking query that has no result yet. Waiting is left to the entry point.
+func (x *exchange) suspend(res result, inCache bool) outcome {
+	if res.restart {
+		return outcome{restart: true}
 	}
-	l := httpserver.ParkableConnOf(r)
-	if l == nil {
-		return nil
-	}
-	prev, _ := l.TakeResumeState().(*checkpoint)
-	return &blockingState{mux: m, conn: l, checkpoint: prev}
+	return outcome{parked: res.parked, resume: &checkpoint{
+		start:       x.start,
+		permissions: x.permissions,
+		state:       res.parked.State,
+		inCache:     inCache,
+	}}
 }
 
-// resumedFrom returns the checkpoint of a resumed request, or nil.
-func (s *blockingState) resumedFrom() *checkpoint {
-	if s == nil {
-		return nil
-	}
-	return s.checkpoint
-}
-
-// pinPermissions returns the permissions that the token had when the request began, given its current ones.
-func (s *blockingState) pinPermissions(current any) any {
-	switch {
-	case s == nil:
-		return current
-	case s.checkpoint != nil:
-		s.permissions = s.checkpoint.permissions
-	default:
-		s.permissions = current
-	}
-	return s.permissions
-}
-
-// resetCacheWait restarts a request that was waiting in the [Cache], which can no longer serve it. It returns false if
-// the request cannot be restarted on this goroutine.
-func (s *blockingState) resetCacheWait() bool {
-	if prev := s.resumedFrom(); prev != nil {
-		if _, ok := prev.state.(cacheWaitState); ok {
-			s.checkpoint = nil
-			return !s.parked
-		}
-	}
-	return true
-}
-
-// withParking returns a context that tells a blocking query whether and when to park.
-func (s *blockingState) withParking(ctx context.Context) context.Context {
-	var p query.Parking
-	if s != nil && !s.cannotPark {
-		p.Allowed = true
-		if s.checkpoint == nil && s.mux.blocking.Load() < parkImmediatelyThreshold {
-			p.After = parkAfter
-		}
-	}
-	if prev := s.resumedFrom(); prev != nil {
-		p.State = prev.state
-		if s, ok := p.State.(cacheWaitState); ok {
-			p.State = s.state
-		}
+// withParking returns a context that tells one blocking query whether and when to park, and where it left off.
+func (m *Mux) withParking(ctx context.Context, x *exchange) context.Context {
+	p := query.Parking{Allowed: x.canPark}
+	if x.resumed != nil {
+		p.State = x.resumed.state
+	} else if x.canPark && m.blocking.Load() < parkImmediatelyThreshold {
+		p.After = parkAfter
 	}
 	return query.WithParking(ctx, p)
 }
 
 // waitForChange blocks until a query from the local agent must be rerun.
-func (s *blockingState) waitForChange(ctx context.Context, p *query.Parked) {
-	s.mux.blocking.Add(1)
+func (m *Mux) waitForChange(ctx context.Context, p *query.Parked) {
+	m.blocking.Add(1)
 	timer := time.NewTimer(time.Until(p.Until))
 	awaitChange(ctx, timer.C, p)
 	timer.Stop()
 	p.End()
-	s.mux.endBlockingQuery()
+	m.endBlockingQuery()
 }
 
 // awaitChange blocks until there is a change, ctx is done or timeout fires. It uses little stack if there are few

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
@@ -32,10 +34,28 @@ func (r *boundRoute) maxBody() int64 {
 	}
 }
 
-// readBody reads the whole body into the quota's request, or returns an error response. The request has had no effect
-// at that point.
-func (m *Mux) readBody(w http.ResponseWriter, r *http.Request, quota *bodyQuota) *encodedResponse {
-	route, req := quota.route, quota.req
+// receiveBody reads a client's body, or prepares it for a handler that streams it.
+func (m *Mux) receiveBody(x *exchange) *encodedResponse {
+	if x.route.StreamBody {
+		x.streamedBody = &bodyReader{
+			rc:          http.NewResponseController(x.w),
+			body:        x.r.Body,
+			idleTimeout: m.cfg.BodyIdleTimeout,
+		}
+		x.req.Reader, x.canPark = x.streamedBody, false
+		return nil
+	}
+	if rejection := m.readBody(x); rejection != nil {
+		return rejection
+	}
+	x.audit.captureBody(x.req)
+	return nil
+}
+
+// readBody reads the whole body into the request, or returns an error response. The request has had no effect at that
+// point.
+func (m *Mux) readBody(x *exchange) *encodedResponse {
+	r, route := x.r, x.route
 	limit := route.maxBody()
 	if limit == 0 || r.ContentLength == 0 {
 		return nil
@@ -43,16 +63,18 @@ func (m *Mux) readBody(w http.ResponseWriter, r *http.Request, quota *bodyQuota)
 	if r.ContentLength > limit {
 		return bodyTooLargeResponse(fmt.Sprintf("Request body(%d bytes) too large", r.ContentLength), route)
 	}
-	rc := http.NewResponseController(w)
+	rc := http.NewResponseController(x.w)
 	// Clear the deadline after the body, because net/http keeps reading the connection to detect client disconnects.
 	defer func() { _ = rc.SetReadDeadline(time.Time{}) }() // fails only if the connection is closed
-	body, err := m.readWithLimit(rc, r, limit, quota.reserveBytes)
+	body, err := m.readWithLimit(rc, r, limit, func(ctx context.Context, n int64) error {
+		return m.reserveBodyBytes(ctx, x, n)
+	})
 	switch {
-	case err == nil:
-		req.Body = body
-		return nil
-	case errors.Is(err, errTooLarge):
+	case int64(len(body)) > limit:
 		return bodyTooLargeResponse("Request body too large", route)
+	case err == nil:
+		x.req.Body = body
+		return nil
 	case failure.Is(err, failure.PermissionDenied), failure.Is(err, failure.RateLimited):
 		a := errorResponse(err)
 		a.close, a.bodyUnread = true, true
@@ -104,10 +126,9 @@ func flushAndDiscardBody(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-var errTooLarge = errors.New("body above the limit")
-
-// readWithLimit reads at most limit bytes of the body, applying the idle timeout to each read. On error it also returns
-// the data received so far. The buffer grows with the data, regardless of Content-Length, as long as grow allows it.
+// readWithLimit reads the body until it is complete or longer than limit, applying the idle timeout to each read. On
+// error it also returns the data received so far. The buffer grows with the data, regardless of Content-Length, as long
+// as grow allows it.
 func (m *Mux) readWithLimit(rc *http.ResponseController, r *http.Request, limit int64, grow func(context.Context, int64) error) ([]byte, error) {
 	// One extra byte lets the read detect EOF.
 	size := limit
@@ -130,9 +151,7 @@ func (m *Mux) readWithLimit(rc *http.ResponseController, r *http.Request, limit 
 		n, err := r.Body.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		switch {
-		case int64(len(body)) > limit:
-			return body, errTooLarge
-		case err == io.EOF:
+		case int64(len(body)) > limit, err == io.EOF:
 			return body, nil
 		case err != nil:
 			return body, err
@@ -156,6 +175,14 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// finish is called after the handler. If the handler has not read the whole body, a closes the connection.
+func (b *bodyReader) finish(a *encodedResponse) {
+	_ = b.rc.SetReadDeadline(time.Time{}) // see readBody
+	if !b.sawEOF {
+		a.close, a.bodyUnread = true, true
+	}
+}
+
 // Limits on the total size of in-flight bodies, excluding the first smallBodyBytes of each.
 const (
 	// maxClientBodyBytes applies to each client address. It allows 200 connections that write values of 512 KiB.
@@ -167,30 +194,27 @@ const (
 
 // bodyQuota tracks the memory used by one in-flight request body.
 type bodyQuota struct {
-	mux   *Mux
-	route *boundRoute
-	req   *Request
-
 	caller        string // the key in Mux.bodies
 	deniedErr     error  // the permission that the caller lacks, or nil
 	reservedBytes int64
 }
 
-// reserveBytes accounts for n more bytes, or returns the error that rejects the request.
-func (q *bodyQuota) reserveBytes(ctx context.Context, n int64) error {
+// reserveBodyBytes accounts for n more bytes of the request's body, or returns the error that rejects the request.
+func (m *Mux) reserveBodyBytes(ctx context.Context, x *exchange, n int64) error {
+	q := &x.quota
 	if q.reservedBytes == 0 {
-		if err := q.mux.requireRelevantPermission(ctx, q.route, q.req); failure.Is(err, failure.PermissionDenied) {
+		if err := m.requireRelevantPermission(ctx, x.route, x.req); failure.Is(err, failure.PermissionDenied) {
 			q.deniedErr = err
-		} else if q.caller, _, err = net.SplitHostPort(q.req.RemoteAddr); err != nil {
+		} else if q.caller, _, err = net.SplitHostPort(x.req.RemoteAddr); err != nil {
 			q.caller = "unix"
 		}
 	}
-	limit := max(maxClientBodyBytes, 2*q.route.maxBody())
+	limit := max(maxClientBodyBytes, 2*x.route.maxBody())
 	if q.deniedErr != nil {
 		limit = maxDeniedBodyBytes
 	}
 	switch {
-	case q.mux.bodies.Acquire(q.caller, n, limit):
+	case m.bodies.Acquire(q.caller, n, limit):
 		q.reservedBytes += n
 		return nil
 	case q.deniedErr != nil:
@@ -200,8 +224,21 @@ func (q *bodyQuota) reserveBytes(ctx context.Context, n int64) error {
 	}
 }
 
-func (q *bodyQuota) release() {
-	if q.reservedBytes > 0 {
-		q.mux.bodies.Release(q.caller, q.reservedBytes)
+// setDatacenterFromBody sets the request's datacenter if its body names one. It returns an error if the query string
+// names a different one.
+func (x *exchange) setDatacenterFromBody() error {
+	if x.route.DatacenterOf == nil {
+		return nil
 	}
+	inQuery, inBody := &x.req.Options.Datacenter, x.route.DatacenterOf(x.req)
+	if len(inBody) > maxDatacenterBytes {
+		return failure.Newf(failure.BadRequest,
+			"the datacenter in the body has %d bytes, the limit is %d", len(inBody), maxDatacenterBytes)
+	}
+	if *inQuery != "" && inBody != "" && !strings.EqualFold(*inQuery, inBody) {
+		return failure.Newf(failure.BadRequest,
+			"the query names the datacenter %q, the body %q: remove one of them", *inQuery, inBody)
+	}
+	*inQuery = cmp.Or(inBody, *inQuery)
+	return nil
 }

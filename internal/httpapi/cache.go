@@ -34,34 +34,53 @@ func CacheHitHeader(age string) http.Header {
 // CacheMissHeader returns the response headers for a ?cached request whose data had to be loaded.
 func CacheMissHeader() http.Header { return http.Header{api.CacheHeader: {cacheMiss}} }
 
-// serveFromCacheOrDispatch serves c on the agent that received it from a client.
-func (m *Mux) serveFromCacheOrDispatch(ctx context.Context, c routedRequest) *encodedResponse {
-	if m.cfg.Cache == nil || !c.route.Cacheable {
-		return m.dispatch(ctx, c)
+// serveFromCache serves a ?cached request, or a blocking query that would otherwise be forwarded. It returns false if
+// the request must be dispatched.
+func (m *Mux) serveFromCache(ctx context.Context, x *exchange) (result, bool) {
+	if !m.isCacheable(x) {
+		return result{}, false
 	}
-	o := &c.req.Options
-	mustForward := !m.cfg.Dispatcher.CanServeLocally(c.route.Where, o.Datacenter)
+	o := &x.req.Options
+	mustForward := !m.cfg.Dispatcher.CanServeLocally(x.route.Where, o.Datacenter)
 	if !o.Cached && (o.MinIndex == 0 || !mustForward) {
-		return m.dispatch(ctx, c)
+		return result{}, false
 	}
-	if m.hasValidToken(ctx, c) && m.hasAnyPermission(ctx, c.req) { // a cache entry outlives its request
-		if a := m.serveFromCache(ctx, c, mustForward); a != nil {
-			return a
+	if m.hasValidToken(ctx, x.req) && m.hasAnyPermission(ctx, x.req) { // a cache entry outlives its request
+		if o.MinIndex > 0 {
+			ctx = m.withParking(ctx, x)
+		}
+		if resp, err := m.cfg.Cache.Get(ctx, x.req, mustForward); resp != nil || err != nil {
+			return newResult(ctx, resp, err), true
 		}
 	}
-	if !c.blocking.resetCacheWait() {
-		return &encodedResponse{restart: true}
-	}
-	a := m.dispatch(ctx, c)
-	if o.Cached {
-		if a.failed && isServerFailure(a.kind) && o.StaleIfError > 0 {
-			if resp := m.cfg.Cache.GetStale(c.req); resp != nil {
-				return m.buildResponse(ctx, c.req, c.route, resp, nil)
-			}
+	if x.resumed != nil && x.resumed.inCache {
+		// The query was parked in the cache, which can no longer serve it. It starts over, and may then block.
+		x.resumed = nil
+		if x.detached {
+			return result{restart: true}, true
 		}
-		a.cacheStatus = cacheMiss
 	}
-	return a
+	return result{}, false
+}
+
+// fallBackToCache completes the result of a ?cached request that had to be dispatched: it replaces a server's failure
+// with stale data if the client allows that, and otherwise reports the cache miss.
+func (m *Mux) fallBackToCache(x *exchange, res result) result {
+	if !x.req.Options.Cached || !m.isCacheable(x) {
+		return res
+	}
+	if kind, failed := res.failureKind(); failed && isServerFailure(kind) && x.req.Options.StaleIfError > 0 {
+		if resp := m.cfg.Cache.GetStale(x.req); resp != nil {
+			return result{resp: resp}
+		}
+	}
+	res.cacheMiss = true
+	return res
+}
+
+// isCacheable reports whether the request may use the cache. Agents' requests may not, because they fill it.
+func (m *Mux) isCacheable(x *exchange) bool {
+	return m.cfg.Cache != nil && x.route.Cacheable && x.r != nil
 }
 
 // isServerFailure reports whether k means that no agent could serve the request, as opposed to an invalid request.
@@ -72,25 +91,4 @@ func isServerFailure(k failure.Kind) bool {
 	default:
 		return false
 	}
-}
-
-// serveFromCache serves c from the cache, counting it if it is a blocking query, or returns nil.
-func (m *Mux) serveFromCache(ctx context.Context, c routedRequest, mustForward bool) *encodedResponse {
-	if c.req.Options.MinIndex > 0 {
-		blocking, end, rejection := m.beginBlockingQuery(ctx, c)
-		if rejection != nil {
-			return rejection
-		}
-		defer end()
-		ctx = blocking
-	}
-	resp, err := m.cfg.Cache.Get(ctx, c.req, mustForward)
-	if resp == nil && err == nil {
-		return nil
-	}
-	a := m.responseForResult(ctx, c, resp, err)
-	if a.parked != nil {
-		a.parked.State = cacheWaitState{a.parked.State}
-	}
-	return a
 }

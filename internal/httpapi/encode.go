@@ -8,6 +8,20 @@ import (
 	"net/http"
 )
 
+// encodeResult converts a result to its response.
+func (m *Mux) encodeResult(ctx context.Context, x *exchange, res result) *encodedResponse {
+	a := res.forwarded
+	if a == nil {
+		a = m.buildResponse(ctx, x.req, x.route, res.resp, res.err)
+		a.object = res.object
+	}
+	if res.headerLines != nil {
+		a.wireHeader += string(res.headerLines)
+	}
+	a.cacheMiss = res.cacheMiss
+	return a
+}
+
 // buildResponse encodes a handler's results as a response.
 func (m *Mux) buildResponse(ctx context.Context, r *Request, route *boundRoute, resp *Response, err error) *encodedResponse {
 	var a *encodedResponse

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -14,28 +13,30 @@ import (
 // right agent, the request fails with a retryable error.
 const maxHops = 3
 
-func (m *Mux) forwardRequest(ctx context.Context, c routedRequest) *encodedResponse {
-	if c.hops >= maxHops {
-		return errorResponse(failure.New(failure.NoLeader, failure.TextNoLeader))
+// forwardRequest sends the request to another agent. If the response is too large to accept without reserving memory,
+// the other agent sends only its size, and the request is repeated; see largebody.go.
+func (m *Mux) forwardRequest(ctx context.Context, x *exchange) result {
+	if x.hops >= maxHops {
+		return result{err: failure.New(failure.NoLeader, failure.TextNoLeader)}
 	}
-	request := c.toWireRequest()
-	resp, err := m.forwardOnce(ctx, c, request)
+	request := x.toWireRequest()
+	resp, err := m.forwardOnce(ctx, x, request)
 	var reservation *largeBody
-	for err == nil && resp.Size > 0 && c.hops == 0 {
+	for err == nil && resp.Size > 0 && x.hops == 0 {
 		if reservation != nil {
 			reservation.release() // the body has grown
 		}
 		request.Room = resp.Size + resp.Size/8
 		if reservation, err = m.budget.reserveBytes(ctx, request.Room); err != nil {
-			return errorResponse(err)
+			return result{err: err}
 		}
-		resp, err = m.forwardOnce(ctx, c, request)
+		resp, err = m.forwardOnce(ctx, x, request)
 	}
 	if err != nil {
 		if reservation != nil {
 			reservation.release()
 		}
-		return errorResponse(err)
+		return result{err: err}
 	}
 	if reservation != nil {
 		reservation.resize(int64(cap(resp.Body)))
@@ -45,18 +46,15 @@ func (m *Mux) forwardRequest(ctx context.Context, c routedRequest) *encodedRespo
 	if a.oversizeBytes > 0 {
 		a.status = http.StatusOK
 	}
-	return a
+	return result{forwarded: a}
 }
 
 // forwardOnce makes one attempt to forward request to another agent.
-func (m *Mux) forwardOnce(ctx context.Context, c routedRequest, request *WireRequest) (*WireResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.forwardTimeout(c.req))
+func (m *Mux) forwardOnce(ctx context.Context, x *exchange, request *WireRequest) (*WireResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.forwardTimeout(x.req))
 	defer cancel()
-	resp, err := m.cfg.Dispatcher.Forward(ctx, c.route.Where, c.req.Options.Datacenter, request)
-	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
-		err = failure.Wrap(failure.Unavailable, errStopping)
-	}
-	return resp, err
+	resp, err := m.cfg.Dispatcher.Forward(ctx, x.route.Where, x.req.Options.Datacenter, request)
+	return resp, explainShutdown(ctx, err)
 }
 
 // forwardTimeout returns the timeout for a forwarded request, which includes the wait of a blocking
@@ -73,37 +71,45 @@ func (m *Mux) forwardTimeout(r *Request) time.Duration {
 	return wait + wait/16 + m.cfg.ForwardTimeout
 }
 
-// forwardToPrimary sends c to the primary datacenter and returns its response.
-func (c routedRequest) forwardToPrimary(ctx context.Context, send func(context.Context, *WireRequest) (*WireResponse, error)) *encodedResponse {
-	resp, err := send(ctx, c.toWireRequest())
+// forwardToPrimary sends the request to the primary datacenter.
+func (m *Mux) forwardToPrimary(ctx context.Context, x *exchange) result {
+	resp, err := m.cfg.Primary(ctx, x.toWireRequest())
 	if err != nil {
-		return errorResponse(err)
+		return result{err: err}
 	}
-	return responseFromWire(resp)
+	return result{forwarded: responseFromWire(resp)}
 }
 
-func (c routedRequest) toWireRequest() *WireRequest {
-	maxResponseBytes := c.req.maxResponseBytes
-	if c.hops == 0 {
+func (x *exchange) toWireRequest() *WireRequest {
+	maxResponseBytes := x.req.maxResponseBytes
+	if x.hops == 0 {
 		maxResponseBytes = maxUnreservedBytes
 	}
 	return &WireRequest{
-		Own: c.fromAgent, Room: maxResponseBytes,
-		Method:     c.req.Method,
-		Path:       c.path.escapedPath(),
-		RawQuery:   c.rawQuery,
-		Header:     encodeForwardedHeaders(c.req.Header),
-		Body:       c.req.Body,
-		RemoteAddr: c.req.RemoteAddr,
-		Token:      c.req.Options.Token,
-		Hops:       c.hops + 1,
-		Agent:      c.req.Agent,
-		Pretty:     c.req.pretty,
-		Audit:      c.req.audited,
+		Own:        x.fromAgent,
+		Room:       maxResponseBytes,
+		Method:     x.req.Method,
+		Path:       x.path.escapedPath(),
+		RawQuery:   x.rawQuery,
+		Header:     encodeForwardedHeaders(x.req.Header),
+		Body:       x.req.Body,
+		RemoteAddr: x.req.RemoteAddr,
+		Token:      x.req.Options.Token,
+		Hops:       x.hops + 1,
+		Agent:      x.req.Agent,
+		Pretty:     x.req.pretty,
+		Audit:      x.req.audited,
 	}
 }
 
 func responseFromWire(resp *WireResponse) *encodedResponse {
 	kind := failure.Kind(resp.Kind)
-	return &encodedResponse{status: resp.Status, wireHeader: resp.Header, body: resp.Body, object: resp.Object, kind: kind, failed: kind != failure.Internal}
+	return &encodedResponse{
+		status:     resp.Status,
+		wireHeader: resp.Header,
+		body:       resp.Body,
+		object:     resp.Object,
+		kind:       kind,
+		failed:     kind != failure.Internal,
+	}
 }

@@ -2,13 +2,12 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"runtime/debug"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
-	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -16,114 +15,120 @@ import (
 // request.
 const LineageParam = "ctl-lineage"
 
-// serveWithLineageCheck is serveLocally for a request with LineageParam. The lineage is read before the handler runs;
-// afterwards, it could belong to a restore that the response does not reflect.
-func (m *Mux) serveWithLineageCheck(ctx context.Context, c routedRequest) (a *encodedResponse) {
-	header, err := m.cfg.Lineage(ctx, c.req.Query.Get(LineageParam))
-	if err != nil {
-		a = errorResponse(err)
-	} else {
-		a = m.serveLocally(ctx, c)
+// handleRequest serves the request on this agent, which satisfies placement w. A server also tells the agents and
+// datacenters that watch it which cluster it belongs to, so that they notice when the cluster has been replaced.
+func (m *Mux) handleRequest(ctx context.Context, x *exchange, w Placement) result {
+	req := x.req
+	reportCluster := m.cfg.ClusterID != nil && w != Local && x.fromAgent && req.Method == http.MethodGet
+	if reportCluster {
+		if from := req.Query.Get(api.ClusterParam); from != "" && from != m.cfg.ClusterID() {
+			req.Options.MinIndex = 0 // the index is from another cluster
+		}
 	}
-	for key := range header {
-		a.wireHeader += string(appendHeaderLine(nil, key, firstHeaderValue(header, key)))
+	var res result
+	var lines []byte
+	if m.cfg.Lineage != nil && w != Local && req.Query.Has(LineageParam) {
+		// After the handler, the lineage could belong to a restore that the response does not reflect.
+		var lineage http.Header
+		lineage, res.err = m.cfg.Lineage(ctx, req.Query.Get(LineageParam))
+		for key := range lineage {
+			lines = appendHeaderLine(lines, key, firstHeaderValue(lineage, key))
+		}
 	}
-	return a
+	if res.err == nil {
+		res = m.admitAndRun(ctx, x)
+	}
+	if reportCluster {
+		lines = appendHeaderLine(lines, api.ClusterHeader, m.cfg.ClusterID())
+	}
+	res.headerLines = lines
+	return res
 }
 
-// serveLocally serves c on this agent.
-func (m *Mux) serveLocally(ctx context.Context, c routedRequest) *encodedResponse {
-	if m.cfg.Admit != nil && c.route.rateLimited && !c.fromAgent && c.blocking.resumedFrom() == nil {
-		if err := m.cfg.Admit(c.req.Method != http.MethodGet); err != nil {
-			return errorResponse(err)
+// admitAndRun applies this server's limits and runs the handler, unless the primary datacenter must run it.
+func (m *Mux) admitAndRun(ctx context.Context, x *exchange) result {
+	if m.cfg.Admit != nil && x.route.rateLimited && !x.fromAgent && x.resumed == nil {
+		if err := m.cfg.Admit(x.req.Method != http.MethodGet); err != nil {
+			return result{err: err}
 		}
 	}
-	if err := m.checkInputLimits(ctx, c); err != nil {
-		return errorResponse(err)
+	if err := m.checkInputLimits(ctx, x); err != nil {
+		return result{err: err}
 	}
-	if m.cfg.Primary != nil && c.route.OwnedByPrimary != nil {
-		shared, err := c.route.OwnedByPrimary(ctx, c.req)
-		if err != nil {
-			return errorResponse(err)
-		}
-		if shared {
-			return c.forwardToPrimary(ctx, m.cfg.Primary)
+	if m.cfg.Primary != nil && x.route.OwnedByPrimary != nil {
+		switch owned, err := x.route.OwnedByPrimary(ctx, x.req); {
+		case err != nil:
+			return result{err: err}
+		case owned:
+			return m.forwardToPrimary(ctx, x)
 		}
 	}
-	resp, err := m.runHandlerWithRecover(ctx, c)
-	return m.addAuditObject(c, m.responseForResult(ctx, c, resp, err))
+	res := m.runHandlerFailClosed(ctx, x)
+	res.object = m.describeObjects(x)
+	return res
 }
 
-// runHandlerWithRecover runs the handler. A panic fails only this request, with an unknown outcome.
-func (m *Mux) runHandlerWithRecover(ctx context.Context, c routedRequest) (resp *Response, err error) {
+// runHandlerFailClosed runs the handler, and replaces its response with an error if it did not authorize the request.
+// A panic fails only this request; a write then has an unknown outcome.
+func (m *Mux) runHandlerFailClosed(ctx context.Context, x *exchange) (res result) {
 	defer func() {
 		if p := recover(); p != nil {
-			m.log.Error("handler panicked", "method", c.req.Method, "path", redactPath(c.req.Path), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			m.log.Error("handler panicked", "method", x.req.Method, "path", redactPath(x.req.Path),
+				"panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			kind := failure.Internal
-			if c.req.Method != http.MethodGet {
+			if x.req.Method != http.MethodGet {
 				kind = failure.OutcomeUnknown
 			}
-			resp, err = nil, failure.Newf(kind, "handler panicked: %v", p)
+			res = newResult(ctx, nil, failure.Newf(kind, "handler panicked: %v", p))
 		}
 	}()
 	if m.cfg.Context != nil {
-		ctx = m.cfg.Context(ctx, c.req.RemoteAddr)
+		ctx = m.cfg.Context(ctx, x.req.RemoteAddr)
 	}
-	return m.handleFailClosed(ctx, c)
-}
-
-// handleFailClosed runs the handler, and replaces its response with an error if it did not authorize the request.
-func (m *Mux) handleFailClosed(ctx context.Context, c routedRequest) (*Response, error) {
-	if m.cfg.ACLs == nil {
-		return m.handleAndRecheckACL(ctx, c)
+	var trace *authz.Trace // nil requires nothing
+	if m.cfg.ACLs != nil {
+		if !x.route.Public {
+			trace = new(authz.Trace)
+		}
+		ctx = authz.WithTrace(ctx, trace)
 	}
-	var trace *authz.Trace
-	if !c.route.Public {
-		trace = new(authz.Trace)
-	}
-	ctx = authz.WithTrace(ctx, trace)
-	wasEnabled := m.cfg.ACLs.Enabled()
-	resp, err := m.handleAndRecheckACL(ctx, c)
-	if err == nil && !wasEnabled && m.cfg.ACLs.Enabled() && (c.route.Method == http.MethodGet || c.route.Reads) && c.route.Where != Local {
-		// A new server learns that ACLs are enabled from the state that the read waited for.
-		c.req.Options.MinIndex = 0
-		resp, err = m.handleAndRecheckACL(ctx, c)
-	}
-	if err != nil {
-		return resp, err
-	}
-	if err := trace.RequireResolve(); err != nil {
-		return nil, err
-	}
-	return resp, nil
-}
-
-// handleAndRecheckACL runs the handler. If the token's permissions change while a blocking query waits, it reruns the
-// handler with the new permissions, without blocking.
-func (m *Mux) handleAndRecheckACL(ctx context.Context, c routedRequest) (*Response, error) {
-	o := &c.req.Options
-	if m.cfg.PermissionsVersion == nil || o.MinIndex == 0 && c.route.Where != Local {
-		return c.route.Handle(ctx, c.req)
-	}
-	before, err := m.cfg.PermissionsVersion(ctx, o.Token, false)
-	if err != nil {
-		return c.route.Handle(ctx, c.req)
-	}
-	before = c.blocking.pinPermissions(before)
-	resp, err := c.route.Handle(ctx, c.req)
-	switch {
-	case err == nil && resp != nil && resp.Stream != nil:
-		guarded := *resp
-		guarded.Stream = m.guardStreamPermissions(o.Token, before, resp.Stream)
-		return &guarded, nil
-	case o.MinIndex > 0:
-		if after, checkErr := m.cfg.PermissionsVersion(ctx, o.Token, false); checkErr != nil || after != before {
-			if p, ok := errors.AsType[*query.Parked](err); ok {
-				p.End()
-			}
-			o.MinIndex = 0
-			return c.route.Handle(ctx, c.req)
+	res = m.runHandler(ctx, x)
+	if res.err == nil && res.parked == nil {
+		if err := trace.RequireResolve(); err != nil {
+			return newResult(ctx, nil, err)
 		}
 	}
-	return resp, err
+	return res
+}
+
+// runHandler is the only caller of Route.Handle. A handler authorizes a read before it waits, so if the ACLs change in
+// the meantime, its result is discarded and it runs again without blocking.
+func (m *Mux) runHandler(ctx context.Context, x *exchange) result {
+	o, route := &x.req.Options, x.route
+	isServerRead := route.Where != Local && (route.Method == http.MethodGet || route.Reads)
+	for {
+		blocking := o.MinIndex > 0
+		wasDisabled := isServerRead && m.cfg.ACLs != nil && !m.cfg.ACLs.Enabled()
+		pinned := (blocking || route.Where == Local) && m.pinPermissions(ctx, x) // only Local routes can stream
+
+		resp, err := route.Handle(ctx, x.req)
+		res := newResult(ctx, resp, err)
+
+		switch {
+		case pinned && err == nil && resp != nil && resp.Stream != nil:
+			guarded := *resp
+			guarded.Stream = m.guardStreamPermissions(o.Token, x.permissions, resp.Stream)
+			return result{resp: &guarded}
+		case pinned && blocking && m.permissionsChanged(ctx, x):
+			// The token's permissions changed while the query was waiting.
+		case wasDisabled && err == nil && m.cfg.ACLs.Enabled():
+			// A new server learned that ACLs are enabled from the state that the read waited for.
+		default:
+			return res
+		}
+		if res.parked != nil {
+			res.parked.End()
+		}
+		o.MinIndex = 0
+	}
 }

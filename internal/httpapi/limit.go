@@ -31,37 +31,79 @@ const (
 	maxDatacenterBytes = 256
 )
 
-// measureBody returns the number of JSON elements in the request body. It returns an error if the body is nested too
-// deeply for any decoder, including those of Route.DatacenterOf and Route.WhereOf.
-func measureBody(route *boundRoute, req *Request) (elements int, err error) {
-	if route.RawBody {
-		return 0, nil
+// applyLimits reads a client's body within its limits, and counts a blocking query against this agent's limit. It
+// returns the context for the remaining stages, or a rejection. The caller must call releaseLimits either way.
+//
+// The limits of the agent that runs the handler are applied there; see admitAndRun.
+func (m *Mux) applyLimits(ctx context.Context, x *exchange) (context.Context, *encodedResponse) {
+	if x.r != nil {
+		if rejection := m.receiveBody(x); rejection != nil {
+			return nil, rejection
+		}
 	}
-	depth, elements := measureJSON(req.Body)
-	if depth > maxJSONDepth {
-		return 0, failure.Newf(failure.BadRequest, "Request decode failed: the body is nested %d levels deep, the limit is %d", depth, maxJSONDepth)
+	if err := x.measureBody(); err != nil {
+		return nil, errorResponse(err)
 	}
-	return elements, nil
+	if err := x.setDatacenterFromBody(); err != nil {
+		return nil, errorResponse(err)
+	}
+	if !x.req.isBlocking() {
+		return ctx, nil
+	}
+	if n := m.blocking.Add(1); x.resumed == nil && m.exceedsBlockingLimit(ctx, x.req, n) {
+		m.endBlockingQuery()
+		return nil, errorResponse(failure.Newf(failure.RateLimited,
+			"too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
+	}
+	ctx, x.cancelBlocking = withCancelOnShutdown(ctx)
+	return ctx, nil
+}
+
+// releaseLimits returns what applyLimits has reserved.
+func (m *Mux) releaseLimits(x *exchange) {
+	if x.cancelBlocking != nil {
+		x.cancelBlocking()
+		m.endBlockingQuery()
+	}
+	if x.quota.reservedBytes > 0 {
+		m.bodies.Release(x.quota.caller, x.quota.reservedBytes)
+	}
+	x.cancelBlocking, x.quota = nil, bodyQuota{}
+}
+
+// measureBody counts the JSON elements in the request body. It returns an error if the body is nested too deeply for
+// any decoder, including those of Route.DatacenterOf and Route.WhereOf.
+func (x *exchange) measureBody() error {
+	if x.route.RawBody {
+		return nil
+	}
+	var depth int
+	if depth, x.elements = measureJSON(x.req.Body); depth > maxJSONDepth {
+		return failure.Newf(failure.BadRequest,
+			"Request decode failed: the body is nested %d levels deep, the limit is %d", depth, maxJSONDepth)
+	}
+	return nil
 }
 
 // checkInputLimits returns an error if the request's input is too large for its caller. The agent that handles the
 // request calls it before decoding anything.
-func (m *Mux) checkInputLimits(ctx context.Context, c routedRequest) error {
-	body := c.req.Body
-	smallBody := c.route.RawBody ||
-		len(body) <= smallBodyBytes && c.elements <= smallBodyElements && bytes.Count(body, []byte(":")) <= smallBodyMembers
-	if smallBody && hasCheapFilter(c.req) {
+func (m *Mux) checkInputLimits(ctx context.Context, x *exchange) error {
+	body := x.req.Body
+	smallBody := x.route.RawBody || len(body) <= smallBodyBytes && x.elements <= smallBodyElements &&
+		bytes.Count(body, []byte(":")) <= smallBodyMembers
+	if smallBody && hasCheapFilter(x.req) {
 		return nil
 	}
-	if err := m.requireRelevantPermission(ctx, c.route, c.req); err != nil {
+	if err := m.requireRelevantPermission(ctx, x.route, x.req); err != nil {
 		return err
 	}
 	limit := maxJSONElements
-	if c.route.Public {
+	if x.route.Public {
 		limit = maxPublicElements
 	}
-	if c.elements > limit {
-		return failure.Newf(failure.BadRequest, "Request decode failed: the body has %d objects and list elements, the limit is %d", c.elements, limit)
+	if x.elements > limit {
+		return failure.Newf(failure.BadRequest,
+			"Request decode failed: the body has %d objects and list elements, the limit is %d", x.elements, limit)
 	}
 	return nil
 }
@@ -104,25 +146,11 @@ func measureJSON(text []byte) (depth, elements int) {
 	return depth, elements
 }
 
-// beginBlockingQuery counts a blocking query and returns its context, or returns an error response if there are too
-// many. The caller must call end afterwards.
-func (m *Mux) beginBlockingQuery(ctx context.Context, c routedRequest) (blocking context.Context, end func(), rejection *encodedResponse) {
-	if n := m.blocking.Add(1); c.blocking.resumedFrom() == nil && m.exceedsBlockingLimit(ctx, c, n) {
-		m.endBlockingQuery()
-		return nil, nil, errorResponse(failure.Newf(failure.RateLimited, "too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
-	}
-	ctx, cancel := withCancelOnShutdown(c.blocking.withParking(ctx))
-	return ctx, func() {
-		cancel()
-		m.endBlockingQuery()
-	}, nil
-}
-
 // exceedsBlockingLimit reports whether the nth blocking query must be rejected. Half of the limit is reserved for
 // callers that have some permission.
-func (m *Mux) exceedsBlockingLimit(ctx context.Context, c routedRequest, n int64) bool {
+func (m *Mux) exceedsBlockingLimit(ctx context.Context, req *Request, n int64) bool {
 	limit := int64(m.cfg.MaxBlocking)
-	return n > limit || n > limit/2 && !m.hasAnyPermission(ctx, c.req)
+	return n > limit || n > limit/2 && !m.hasAnyPermission(ctx, req)
 }
 
 func (m *Mux) endBlockingQuery() { m.blocking.Add(-1) }
@@ -145,4 +173,12 @@ func withCancelOnShutdown(ctx context.Context) (context.Context, context.CancelF
 		stopAfterFunc()
 		cancel(nil)
 	}
+}
+
+// explainShutdown replaces err, unless it is nil, if ctx was canceled because the agent is shutting down.
+func explainShutdown(ctx context.Context, err error) error {
+	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
+		return failure.Wrap(failure.Unavailable, errStopping)
+	}
+	return err
 }

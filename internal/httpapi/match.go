@@ -10,29 +10,57 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// selectRoute converts a route table match to a route, or to the response for an unknown path or method.
-func (m *Mux) selectRoute(found match, method string, u *url.URL) (*boundRoute, *encodedResponse) {
-	switch {
-	case found.redirect != "":
-		location := found.redirect
-		if u.RawQuery != "" {
-			location += "?" + u.RawQuery
+// matchRoute finds the request's route, or returns the response to an unknown path or method, a redirect or OPTIONS.
+func (m *Mux) matchRoute(x *exchange) *encodedResponse {
+	var method, rawQuery string
+	if x.r != nil {
+		method, rawQuery = x.r.Method, x.r.URL.RawQuery
+		x.path = requestPath{decoded: x.r.URL.Path, raw: x.r.URL.RawPath}
+		if !m.cfg.AllowUnprintable && !isPrintable(x.path.decoded) {
+			return textResponse(http.StatusBadRequest, "Invalid URL path: it has unprintable characters")
 		}
-		return nil, &encodedResponse{status: http.StatusTemporaryRedirect, contentType: textType, location: location}
-	case found.endpoint == nil:
-		return nil, m.unknownPathResponse(u.Path)
-	case m.cfg.isPathBlocked(u.Path):
-		return nil, textResponse(http.StatusForbidden, failure.TextBlockedEndpoint)
+	} else {
+		method, rawQuery = x.wire.Method, x.wire.RawQuery
+		decoded, err := url.PathUnescape(x.wire.Path)
+		if err != nil {
+			return textResponse(http.StatusBadRequest, "Invalid URL path: "+err.Error())
+		}
+		x.path = requestPath{decoded: decoded, raw: x.wire.Path}
+	}
+	x.match = m.table.matchPath(x.path)
+	e := x.match.endpoint
+	switch {
+	case x.match.redirect != "":
+		location := x.match.redirect
+		if rawQuery != "" {
+			location += "?" + rawQuery
+		}
+		return redirectResponse(http.StatusTemporaryRedirect, location)
+	case e == nil, e.internal && x.r != nil: // Internal routes do not exist for clients
+		return m.unknownPathResponse(x.path.decoded)
+	case m.cfg.isPathBlocked(x.path.decoded):
+		return textResponse(http.StatusForbidden, failure.TextBlockedEndpoint)
 	case method == http.MethodOptions:
-		return nil, &encodedResponse{status: http.StatusOK, contentType: jsonType, allow: found.endpoint.allow}
+		return &encodedResponse{
+			status:      http.StatusOK,
+			contentType: jsonType,
+			allow:       e.allow,
+		}
 	}
-	route := found.endpoint.routeForMethod(method)
-	if route == nil {
+	if x.route = e.routeForMethod(method); x.route == nil {
 		a := textResponse(http.StatusMethodNotAllowed, "method "+method+" not allowed")
-		a.allow = found.endpoint.allow
-		return nil, a
+		a.allow = e.allow
+		return a
 	}
-	return route, nil
+	return nil
+}
+
+func redirectResponse(status int, location string) *encodedResponse {
+	return &encodedResponse{
+		status:      status,
+		contentType: textType,
+		location:    location,
+	}
 }
 
 func (m *Mux) unknownPathResponse(path string) *encodedResponse {
@@ -43,7 +71,7 @@ func (m *Mux) unknownPathResponse(path string) *encodedResponse {
 		}
 		return textResponse(http.StatusNotFound, failure.TextInvalidPath+"\n")
 	case path == "/" && m.cfg.Home != "":
-		return &encodedResponse{status: http.StatusMovedPermanently, contentType: textType, location: m.cfg.Home}
+		return redirectResponse(http.StatusMovedPermanently, m.cfg.Home)
 	case path == "/":
 		return textResponse(http.StatusOK, "ctl agent: the web UI is disabled; the API is below /v1/\n")
 	case path == "/ui" || strings.HasPrefix(path, "/ui/"):

@@ -28,9 +28,20 @@ const (
 // forwardedHeaders.
 const maxForwardedHeaders = 32
 
-// checkOrigin returns an error if w's origin is not allowed to use route. It runs on every hop before the request is
-// forwarded, so that a client agent cannot borrow a server's identity.
-func checkOrigin(w *WireRequest, route *boundRoute) error {
+// checkOrigin rejects a request whose sender is not allowed to use its route, whatever its token.
+func (m *Mux) checkOrigin(x *exchange) *encodedResponse {
+	if x.r != nil {
+		return m.rejectDisallowedWrite(x.r)
+	}
+	if err := checkWireOrigin(x.wire, x.route); err != nil {
+		return errorResponse(err)
+	}
+	return nil
+}
+
+// checkWireOrigin returns an error if w's origin is not allowed to use route. It runs on every hop before the request
+// is forwarded, so that a client agent cannot borrow a server's identity.
+func checkWireOrigin(w *WireRequest, route *boundRoute) error {
 	var reason string
 	switch {
 	case w.From == InProcess:

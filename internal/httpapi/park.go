@@ -16,24 +16,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
-// Blocking queries from non-TLS clients are parked: they wait without a goroutine and without net/http's buffers. On a
-// change the whole request is rerun, so that permissions, limits and encoding need no second implementation.
-//
-// The local agent's queries wait on their own goroutine, but also release everything that a request needs only while it
-// runs.
+// parkableConn returns r's connection, or nil if r cannot be parked. The checkpoint is set if r has been parked before
+// and was returned to net/http.
+func parkableConn(r *http.Request) (*httpserver.ParkableConn, *checkpoint) {
+	if r.Method != http.MethodGet || r.Body != http.NoBody {
+		return nil, nil
+	}
+	conn := httpserver.ParkableConnOf(r)
+	if conn == nil {
+		return nil, nil
+	}
+	resumed, _ := conn.TakeResumeState().(*checkpoint)
+	return conn, resumed
+}
 
 // parkConnection parks the request's connection. It returns false if the request must wait on its goroutine or the
 // agent is shutting down; the caller must then rerun the request.
-func (s *blockingState) parkConnection(w http.ResponseWriter, r *http.Request, p *query.Parked, start time.Time) bool {
-	if !s.conn.BeginPark(p.Changes) {
-		p.End()
-		s.cannotPark, s.checkpoint = true, &checkpoint{start: start, permissions: s.permissions, state: p.State}
+func (m *Mux) parkConnection(conn *httpserver.ParkableConn, w http.ResponseWriter, r *http.Request, out outcome) bool {
+	if !conn.BeginPark(out.parked.Changes) {
+		out.parked.End()
 		return false
 	}
 	_, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil { // the connection is closed
-		s.conn.CancelPark()
-		p.End()
+		conn.CancelPark()
+		out.parked.End()
 		return true
 	}
 	text := serializeRequest(r)
@@ -42,7 +49,12 @@ func (s *blockingState) parkConnection(w http.ResponseWriter, r *http.Request, p
 		next, _ := buffered.Reader.Peek(n) // these bytes are in memory
 		text = append(text, next...)
 	}
-	parkedRequest{mux: s.mux, conn: s.conn, raw: text[:whole], pipelined: text[whole:]}.parkUntilChange(s.permissions, p, start)
+	parkedRequest{
+		mux:       m,
+		conn:      conn,
+		raw:       text[:whole],
+		pipelined: text[whole:],
+	}.parkUntilChange(out.parked, out.resume)
 	return true
 }
 
@@ -64,12 +76,12 @@ func serializeRequest(r *http.Request) []byte {
 }
 
 // parkUntilChange parks the request's connection. BeginPark must have succeeded.
-func (q parkedRequest) parkUntilChange(permissions any, p *query.Parked, start time.Time) {
+func (q parkedRequest) parkUntilChange(p *query.Parked, next *checkpoint) {
 	q.mux.blocking.Add(1)
-	next := &checkpoint{start: start, permissions: permissions, state: p.State}
 	end := p.End // p itself would keep its channels in memory
 	q.conn.Park(parking.Wait{
-		Changes: p.Changes, Until: p.Until,
+		Changes:  p.Changes,
+		Until:    p.Until,
 		Continue: func(c *parking.Change) { q.resumeAndRespond(next, c) },
 		End: func() {
 			end()
@@ -98,29 +110,41 @@ func (q parkedRequest) resumeAndRespond(prev *checkpoint, change *parking.Change
 	}
 	r, cancel, err := q.parseHTTPRequest()
 	if err != nil {
-		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), prev) // net/http reports the error
+		q.returnToServer(prev) // net/http reports the error
 		return
 	}
 	defer cancel()
-	s := &blockingState{mux: m, conn: q.conn, checkpoint: prev, parked: true}
-	record := m.beginAuditRecord(r, prev.start)
 	w := httpserver.NewResponseWriter(q.conn, r)
-	route, a := m.serveClientRequest(w, r, record, s)
-	switch {
-	case a.parked != nil && q.conn.BeginPark(a.parked.Changes):
-		q.parkUntilChange(s.permissions, a.parked, prev.start)
-	case a.parked != nil: // net/http has a goroutine for it
-		a.parked.End()
-		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), &checkpoint{start: prev.start, permissions: s.permissions, state: a.parked.State})
-	case a.restart:
-		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), nil)
-	case a.stream != nil:
-		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), prev)
+	x := newDetachedExchange(w, r, prev)
+	x.audit = m.beginAuditRecord(r, prev.start)
+	switch out := m.runStages(r.Context(), &x); {
+	case out.parked != nil && q.conn.BeginPark(out.parked.Changes):
+		q.parkUntilChange(out.parked, out.resume)
+	case out.parked != nil:
+		out.parked.End()
+		q.returnToServer(out.resume)
+	case out.restart:
+		q.returnToServer(nil)
+	case out.resp.stream != nil:
+		q.returnToServer(prev)
 	default:
 		q.setDeadline()
-		m.auditAndWriteResponse(w, r, route, a, record, prev.start)
-		q.reuseOrCloseConn(w.Finish() && !r.Close && !a.close)
+		m.respondToClient(&x, out.resp)
+		q.reuseOrCloseConn(w.Finish() && !r.Close && !out.resp.close)
 	}
+}
+
+// newDetachedExchange returns the state of a request that is resumed on its parked connection.
+func newDetachedExchange(w http.ResponseWriter, r *http.Request, resumed *checkpoint) exchange {
+	x := newExchange(resumed)
+	x.w, x.r, x.canPark, x.detached = w, r, true, true
+	return x
+}
+
+// returnToServer hands the request back to net/http, which passes it to ServeHTTP on a goroutine that may block. The
+// request starts over if resumed is nil.
+func (q parkedRequest) returnToServer(resumed *checkpoint) {
+	q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), resumed)
 }
 
 // setDeadline limits the time the client has to read a response. Large responses set their own deadlines.
@@ -178,19 +202,29 @@ func (q parkedRequest) coalescedResponse(prev *checkpoint, change *parking.Chang
 		defer cancel()
 		var b bytes.Buffer
 		w := httpserver.NewResponseWriter(&b, r)
-		route, a := m.serveClientRequest(w, r, nil, &blockingState{mux: m, conn: q.conn, checkpoint: prev, parked: true})
-		if a.parked != nil {
-			a.parked.End()
+		x := newDetachedExchange(w, r, prev)
+		out := m.runStages(r.Context(), &x)
+		if out.parked != nil {
+			out.parked.End()
+		}
+		a := out.resp
+		if a == nil {
 			return nil
 		}
-		if a.restart || a.stream != nil || len(a.body) >= LargeBodyBytes {
+		if a.stream != nil || len(a.body) >= LargeBodyBytes {
 			a.release()
 			return nil
 		}
 		a.adjustErrorForClient(r.Method)
 		m.writeResponse(w, r, a)
 		w.Finish()
-		return &sharedResponse{path: r.URL.Path, route: route, resp: a, bytes: b.Bytes(), close: r.Close || a.close}
+		return &sharedResponse{
+			path:  r.URL.Path,
+			route: x.route,
+			resp:  a,
+			bytes: b.Bytes(),
+			close: r.Close || a.close,
+		}
 	}).(*sharedResponse)
 	return s
 }

@@ -479,10 +479,10 @@ func TestManyChannels(t *testing.T) {
 			for len(p.Changes) < n {
 				p.Changes[make(chan struct{})] = struct{}{}
 			}
-			s := &blockingState{mux: &Mux{}}
+			m := new(Mux)
 			wait := func(ctx context.Context) time.Duration {
 				began := time.Now()
-				s.waitForChange(ctx, p)
+				m.waitForChange(ctx, p)
 				return time.Since(began)
 			}
 			if got := wait(t.Context()); got != time.Hour {

@@ -5,39 +5,77 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
-// parseRequest parses everything except the body.
-func (m *Mux) parseRequest(r *http.Request, route *boundRoute, found match) (*Request, *encodedResponse) {
-	q, a := parseQuery(r.URL.RawQuery)
-	if a != nil {
-		return nil, a
+// parseRequest builds the handler's Request, except for its token and a client's body.
+func (m *Mux) parseRequest(x *exchange) *encodedResponse {
+	if x.r != nil {
+		x.rawQuery = x.r.URL.RawQuery
+	} else {
+		x.rawQuery = x.wire.RawQuery
 	}
-	req := &Request{
-		Method: r.Method, Path: r.URL.Path, Query: q, Header: r.Header, RemoteAddr: r.RemoteAddr,
-		Agent: m.cfg.NodeName, wildcard: found.endpoint.name, value: found.value,
-		newline: q.Has("pretty"),
+	q, rejection := parseQuery(x.rawQuery)
+	if rejection != nil {
+		return rejection
 	}
-	req.pretty = m.cfg.Pretty || req.newline
+	x.req = &Request{
+		Method:   x.route.Method,
+		Path:     x.path.decoded,
+		Query:    q,
+		Agent:    m.cfg.NodeName,
+		wildcard: x.match.endpoint.name,
+		value:    x.match.value,
+		newline:  q.Has("pretty"),
+	}
 	var err error
-	if req.Options, err = m.options.parseOptions(q, r.Header, &route.Route, route.Discovery); err != nil {
-		return nil, errorResponse(err)
+	if x.r != nil {
+		err = m.parseClientRequest(x)
+	} else {
+		err = m.parseWireRequest(x)
 	}
-	if m.cfg.TranslateOutside != "" && route.Addresses {
+	if err != nil {
+		return errorResponse(err)
+	}
+	return nil
+}
+
+// parseClientRequest parses a client's options and adds those that this agent's configuration implies.
+func (m *Mux) parseClientRequest(x *exchange) (err error) {
+	req := x.req
+	req.Header, req.RemoteAddr = x.r.Header, x.r.RemoteAddr
+	req.pretty = m.cfg.Pretty || req.newline
+	if req.Options, err = m.options.parseOptions(req.Query, req.Header, &x.route.Route, x.route.Discovery); err != nil {
+		return err
+	}
+	if m.cfg.TranslateOutside != "" && x.route.Addresses {
 		if req.Query == nil {
 			req.Query = url.Values{}
 		}
 		req.Query.Set(TranslateOutsideParam, m.cfg.TranslateOutside)
 	}
-	token, inQuery := extractToken(q, r.Header)
-	if token == "" {
-		token = m.cfg.DefaultToken()
+	x.rawQuery = m.options.queryForForwarding(x.rawQuery, req.Query, req.Options)
+	return nil
+}
+
+// parseWireRequest parses an agent's options. The agent that received the request from the client has already applied
+// its configuration, such as the allowed staleness.
+func (m *Mux) parseWireRequest(x *exchange) (err error) {
+	req, w := x.req, x.wire
+	req.Header, req.RemoteAddr, req.Body = parseHeaderLines(w.Header), w.RemoteAddr, w.Body
+	req.pretty, req.maxResponseBytes, req.audited = w.Pretty, w.Room, w.Audit
+	if req.Options, err = m.options.parseOptions(req.Query, req.Header, &x.route.Route, false); err != nil {
+		return err
 	}
-	if inQuery {
-		m.log.Debug("a client sent its token in the query string; use the header X-Consul-Token instead", "path", redactPath(r.URL.Path), "from", r.RemoteAddr)
+	if x.hops > 0 {
+		req.Agent = w.Agent
+		if failpoint.On(failpoint.RemoteStaleRead) && req.Options.Datacenter != "" && req.Options.Mode == query.Default {
+			req.Options.Mode = query.Stale
+		}
 	}
-	req.Options.Token = token
-	return req, nil
+	return nil
 }
 
 func parseQuery(raw string) (url.Values, *encodedResponse) {

@@ -13,6 +13,25 @@ import (
 // permissionsCheckInterval is how often the permissions of streaming clients are rechecked.
 const permissionsCheckInterval = 2 * time.Second
 
+// pinPermissions records the token's permissions in x; a resumed request keeps those of its first run. It returns false
+// if they are unknown, in which case the handler rejects the token.
+func (m *Mux) pinPermissions(ctx context.Context, x *exchange) bool {
+	if m.cfg.PermissionsVersion == nil {
+		return false
+	}
+	current, err := m.cfg.PermissionsVersion(ctx, x.req.Options.Token, false)
+	if err == nil && x.resumed == nil {
+		x.permissions = current
+	}
+	return err == nil
+}
+
+// permissionsChanged reports whether the token was deleted, or has other permissions than pinPermissions recorded.
+func (m *Mux) permissionsChanged(ctx context.Context, x *exchange) bool {
+	current, err := m.cfg.PermissionsVersion(ctx, x.req.Options.Token, false)
+	return err != nil || current != x.permissions
+}
+
 // guardStreamPermissions wraps stream so that it is closed when the token's permissions change. The client can reopen
 // it with the new permissions.
 func (m *Mux) guardStreamPermissions(token string, before any, stream func(context.Context, io.Writer) error) func(context.Context, io.Writer) error {

@@ -66,6 +66,9 @@ func (r *Request) PathValue(name string) string {
 // Has reports whether the query parameter is present, with or without a value.
 func (r *Request) Has(param string) bool { return r.Query.Has(param) }
 
+// isBlocking reports whether the request waits for a change.
+func (r *Request) isBlocking() bool { return r.Options.MinIndex > 0 || r.Query.Get("hash") != "" }
+
 // TranslateOutsideParam is the query parameter that agents with translate_wan_addrs add to requests. Its value is their
 // datacenter.
 const TranslateOutsideParam = "translate-outside"

@@ -88,31 +88,28 @@ const (
 
 // encodedResponse is a complete response, ready to be sent to a client or another agent.
 type encodedResponse struct {
-	status          int
-	kind            failure.Kind // error kind, for retries
-	failed          bool         // kind is set
-	contentType     string
-	meta            *query.Meta
-	hidden          bool // some rows were filtered by ACLs
-	incomplete      bool // like hidden, but also set for requests without a token
-	consistency     bool
-	header          http.Header
-	wireHeader      string // header lines of a forwarded response
-	object          string // see AuditEvent.Object
-	location        string
-	allow           string
-	body            []byte
-	shared          *SharedBody   // owner of the bytes in body, if set
-	cacheStatus     string        // X-Cache
-	pooled          *bytes.Buffer // owner of body, if set
-	large           *largeBody    // budget entry for body, if set
-	oversizeBytes   int64         // size of a body that was withheld because the requesting agent has not reserved memory for it
-	stream          func(context.Context, io.Writer) error
-	parked          *query.Parked // the request is still waiting; all other fields are empty
-	restart         bool          // the request must restart on a net/http goroutine; all other fields are empty
-	waitedForLeader bool          // the request has already waited the retry timeout for a leader
-	close           bool          // close the connection afterwards
-	bodyUnread      bool          // the client may still be sending a body that is ignored
+	status        int
+	kind          failure.Kind // error kind, for retries
+	failed        bool         // kind is set
+	contentType   string
+	meta          *query.Meta
+	hidden        bool // some rows were filtered by ACLs
+	incomplete    bool // like hidden, but also set for requests without a token
+	consistency   bool
+	header        http.Header
+	wireHeader    string // header lines of a forwarded response
+	object        string // see AuditEvent.Object
+	location      string
+	allow         string
+	body          []byte
+	shared        *SharedBody   // owner of the bytes in body, if set
+	cacheMiss     bool          // sent as X-Cache
+	pooled        *bytes.Buffer // owner of body, if set
+	large         *largeBody    // budget entry for body, if set
+	oversizeBytes int64         // size of a body that was withheld; see WireResponse.Size
+	stream        func(context.Context, io.Writer) error
+	close         bool // close the connection afterwards
+	bodyUnread    bool // the client may still be sending a body that is ignored
 }
 
 func textResponse(status int, s string) *encodedResponse {

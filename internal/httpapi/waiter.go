@@ -12,8 +12,9 @@ import (
 // A goroutine that blocks deep inside a request keeps the request's stack, usually 16 KiB. One that blocks near its
 // entry point soon shrinks to 4 KiB. An agent watches two objects for each upstream of its proxies.
 type Waiter struct {
-	state  *blockingState
+	mux    *Mux
 	parked *query.Parked // nil if the last query is not waiting
+	resume *checkpoint   // set if the next query continues the last one
 }
 
 type waiterKey struct{}
@@ -37,19 +38,11 @@ func takeWaiter(ctx context.Context) (context.Context, *Waiter) {
 // returns true: the result was a placeholder error, and the caller must repeat the same query.
 func (w *Waiter) Wait(ctx context.Context) bool {
 	if w.parked == nil {
-		w.state = nil
+		w.resume = nil
 		return false
 	}
 	p := w.parked
 	w.parked = nil
-	w.state.waitForChange(ctx, p)
+	w.mux.waitForChange(ctx, p)
 	return true
-}
-
-// newInternalBlockingState returns the state of the query that w is resuming, or a new state.
-func newInternalBlockingState(w *Waiter, m *Mux) *blockingState {
-	if w != nil && w.state != nil {
-		return w.state
-	}
-	return &blockingState{mux: m}
 }

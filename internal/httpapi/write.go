@@ -24,6 +24,53 @@ const (
 	flushInterval = 200 * time.Millisecond
 )
 
+// respondToClient audits, logs and sends the response to a client's request, and records its metrics.
+func (m *Mux) respondToClient(x *exchange, a *encodedResponse) {
+	r := x.r
+	if x.streamedBody != nil {
+		x.streamedBody.finish(a)
+	}
+	a.adjustErrorForClient(r.Method)
+	x.audit.recordResponse(a)
+	m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, x.start)
+	m.writeResponse(x.w, r, a)
+	if x.route != nil {
+		x.route.observe.Observe(a.status, time.Since(x.start))
+	}
+	if a.bodyUnread {
+		flushAndDiscardBody(x.w, r)
+	}
+}
+
+// respondToAgent logs the response to an agent's request, records its metrics and returns its wire form. The body's
+// buffer is not returned to the pool, because it has yet to be sent.
+func (m *Mux) respondToAgent(ctx context.Context, x *exchange, a *encodedResponse) *WireResponse {
+	if x.route != nil {
+		x.route.observe.Observe(a.status, time.Since(x.start))
+	}
+	msg := "own request finished"
+	if x.hops > 0 {
+		msg = "forwarded request finished"
+	}
+	m.logRequest(ctx, msg, x.wire.Method, x.wire.Path, x.wire.RemoteAddr, a, x.start)
+	if a.stream != nil {
+		a = textResponse(http.StatusNotImplemented, "streams cannot be forwarded: use the agent directly")
+	}
+	if a.oversizeBytes > 0 {
+		return &WireResponse{Size: a.oversizeBytes}
+	}
+	resp := &WireResponse{
+		Status: a.status,
+		Header: a.encodeHeaderLines(),
+		Body:   a.body,
+		Object: a.object,
+	}
+	if a.failed {
+		resp.Kind = uint8(a.kind)
+	}
+	return resp
+}
+
 func (m *Mux) setStaticHeaders(h http.Header) {
 	for i := range m.staticHeaders {
 		h[m.staticHeaders[i].key] = m.staticHeaders[i].values
@@ -65,8 +112,8 @@ func (a *encodedResponse) forEachHeader(set func(key, value string)) {
 	if a.incomplete {
 		set(api.IncompleteHeader, "true")
 	}
-	if a.cacheStatus != "" {
-		set(api.CacheHeader, a.cacheStatus)
+	if a.cacheMiss {
+		set(api.CacheHeader, cacheMiss)
 	}
 	if a.location != "" {
 		set("Location", a.location)
@@ -257,17 +304,6 @@ func (s *streamWriter) close() {
 		_ = s.gz.Close()
 	}
 	_ = s.rc.SetWriteDeadline(time.Time{})
-}
-
-// auditAndWriteResponse audits, logs and sends the response to r, and records its metrics.
-func (m *Mux) auditAndWriteResponse(w http.ResponseWriter, r *http.Request, route *boundRoute, a *encodedResponse, record *auditRecord, start time.Time) {
-	a.adjustErrorForClient(r.Method)
-	record.recordResponse(a)
-	m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, start)
-	m.writeResponse(w, r, a)
-	if route != nil {
-		route.observe.Observe(a.status, time.Since(start))
-	}
 }
 
 // logRequest logs a response before it is sent; internal errors are logged at level Error. The
