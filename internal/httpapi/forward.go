@@ -32,10 +32,11 @@ func (m *Mux) forwardRequest(ctx context.Context, x *exchange) result {
 		}
 		resp, err = m.forwardOnce(ctx, x, request)
 	}
+	if reservation != nil && (err != nil || resp.Kind != 0) {
+		reservation.release() // a failure may be retried, so nothing else would release it
+		reservation = nil
+	}
 	if err != nil {
-		if reservation != nil {
-			reservation.release()
-		}
 		return result{err: err}
 	}
 	if reservation != nil {

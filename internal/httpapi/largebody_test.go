@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/util/codec"
@@ -129,4 +130,26 @@ func TestMemoryIsReservedBeforeLargeBody(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestReservationIsReleasedBeforeRetry loses the leader between the response's size and its body.
+func TestReservationIsReleasedBeforeRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){
+			func(context.Context) (*WireResponse, error) { return &WireResponse{Size: 2 * maxUnreservedBytes}, nil },
+			wireResponds(http.StatusInternalServerError, failure.NoLeader, failure.TextNoLeader),
+			wireResponds(http.StatusOK, 0, "1"),
+		}}
+		m := newMux(t, Config{
+			Routes:       []Route{constantRoute()},
+			Dispatcher:   servers,
+			RetryTimeout: time.Second,
+		})
+		if w := requestAs(m, "", http.MethodGet, "/v1/kv/a", nil); w.Code != http.StatusOK {
+			t.Fatalf("got %d %q, want 200", w.Code, w.Body)
+		}
+		if m.budget.bytes != 0 || len(m.budget.bodies) != 0 {
+			t.Errorf("%d bytes of %d bodies are still counted, want none", m.budget.bytes, len(m.budget.bodies))
+		}
+	})
 }
