@@ -16,6 +16,9 @@ type ACLs interface {
 	Enabled() bool
 	// RequireAny returns a PermissionDenied error unless token has one of the permissions on at least one object.
 	RequireAny(ctx context.Context, token string, permissions []authz.Permission) error
+	// CanReadAny reports whether token is allowed to read at least one object. Unlike RequireAny, it does not delay
+	// the rejection of an unknown token, so its result must not be reported to the client.
+	CanReadAny(ctx context.Context, token string) bool
 }
 
 // authenticate determines the token that applies to the request. It does not look the token up: the handler does, on
@@ -81,22 +84,8 @@ func (m *Mux) requireRelevantPermission(ctx context.Context, route *boundRoute, 
 	return m.cfg.ACLs.RequireAny(ctx, req.Options.Token, permissions)
 }
 
-// hasAnyPermission reports whether the request's token has any permission at all.
-func (m *Mux) hasAnyPermission(ctx context.Context, req *Request) bool {
-	return m.cfg.ACLs == nil || m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) == nil
-}
-
 // isAnonymous reports whether ACLs are enabled and the client sent no token.
 func (m *Mux) isAnonymous(r *http.Request) bool {
 	token, _ := extractToken(r.URL.Query(), r.Header)
 	return token == "" && m.cfg.ACLs != nil && m.cfg.ACLs.Enabled()
-}
-
-// hasValidToken reports whether the request's token is valid. If it is not, the handler returns the error.
-func (m *Mux) hasValidToken(ctx context.Context, req *Request) bool {
-	if m.cfg.PermissionsVersion == nil {
-		return true
-	}
-	_, err := m.cfg.PermissionsVersion(ctx, req.Options.Token, false)
-	return err == nil
 }

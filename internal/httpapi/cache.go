@@ -45,7 +45,8 @@ func (m *Mux) serveFromCache(ctx context.Context, x *exchange) (result, bool) {
 	if !o.Cached && (o.MinIndex == 0 || !mustForward) {
 		return result{}, false
 	}
-	if m.hasValidToken(ctx, x.req) && m.hasAnyPermission(ctx, x.req) { // a cache entry outlives its request
+	// A cache entry outlives its request, so tokens without permissions get none. The handler rejects them.
+	if m.cfg.ACLs == nil || m.cfg.ACLs.CanReadAny(ctx, o.Token) {
 		if o.MinIndex > 0 {
 			ctx = m.withParking(ctx, x)
 		}

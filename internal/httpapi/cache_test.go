@@ -127,3 +127,22 @@ func TestSharedBodyIsCompressedOnce(t *testing.T) {
 		t.Errorf("pretty: %.20q…", got)
 	}
 }
+
+// TestCacheNeedsAPermission checks that a token without permissions cannot create or read cache entries.
+func TestCacheNeedsAPermission(t *testing.T) {
+	for token, want := range map[string]int{"writer": 1, "other": 0} {
+		cache := &fakeCache{fresh: &Response{Raw: []byte("kept")}}
+		route := constantRoute()
+		route.Cacheable = true
+		m := newMux(t, Config{
+			Routes:     []Route{route},
+			Dispatcher: remoteDispatcher{},
+			Cache:      cache,
+			ACLs:       &keyWriterACLs{},
+		})
+		requestAs(m, token, http.MethodGet, "/v1/kv/a?cached", nil)
+		if len(cache.gets) != want {
+			t.Errorf("token %q: the cache was read %d times, want %d", token, len(cache.gets), want)
+		}
+	}
+}

@@ -150,7 +150,8 @@ func measureJSON(text []byte) (depth, elements int) {
 // callers that have some permission.
 func (m *Mux) exceedsBlockingLimit(ctx context.Context, req *Request, n int64) bool {
 	limit := int64(m.cfg.MaxBlocking)
-	return n > limit || n > limit/2 && !m.hasAnyPermission(ctx, req)
+	return n > limit ||
+		n > limit/2 && m.cfg.ACLs != nil && m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) != nil
 }
 
 func (m *Mux) endBlockingQuery() { m.blocking.Add(-1) }

@@ -25,6 +25,8 @@ func (*keyWriterACLs) RequireAny(_ context.Context, token string, permissions []
 	return failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
 }
 
+func (*keyWriterACLs) CanReadAny(_ context.Context, token string) bool { return token == "writer" }
+
 func authorizedHandler(ctx context.Context, _ *Request) (*Response, error) {
 	_, err := authz.Open{}.Resolve(ctx, "")
 	return nil, err

@@ -117,6 +117,22 @@ func TestResolver(t *testing.T) {
 	})
 }
 
+func TestCanReadAny(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServers{tokens: map[string]string{"reader": readKeys, "empty": ""}}
+		r := newClientResolver(t, s, auth.Config{TTL: time.Minute})
+		start := time.Now()
+		for token, want := range map[string]bool{"reader": true, "empty": false, "unknown": false} {
+			if got := r.CanReadAny(t.Context(), token); got != want {
+				t.Errorf("CanReadAny(%q) = %t, want %t", token, got, want)
+			}
+		}
+		if took := time.Since(start); took != 0 {
+			t.Errorf("took %v, want no delay: the handler delays an unknown token", took)
+		}
+	})
+}
+
 // TestPrimaryDatacenterReturns checks that requests use cached rules without waiting for a datacenter that has just
 // failed to respond, but not once it responds to others, nor long after the failure.
 func TestPrimaryDatacenterReturns(t *testing.T) {

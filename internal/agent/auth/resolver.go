@@ -289,6 +289,15 @@ func (r *Resolver) RequireAny(ctx context.Context, token string, permissions []a
 	return authz.DeniedError(s, permissions[0].Resource, "", permissions[0].Access)
 }
 
+// CanReadAny implements httpapi.ACLs. Like RequireAny, it authorizes nothing.
+func (r *Resolver) CanReadAny(ctx context.Context, token string) bool {
+	if r.effectivePhase() != acl.Enforcing {
+		return true
+	}
+	s, err := r.lookupSubject(ctx, token)
+	return err == nil && s.AllowAny("", authz.Read)
+}
+
 // delayDenial returns the error of a lookup, after unknownTokenDelay if the token is unknown.
 func delayDenial(ctx context.Context, err error) error {
 	if failure.Is(err, failure.PermissionDenied) {
