@@ -90,6 +90,9 @@ func appendHeaderLine(b []byte, key, value string) []byte {
 // setHeaderLines copies header lines to h, replacing existing headers with the same names. Lines with the
 // same name must be adjacent. The values share the string that was received.
 func setHeaderLines(h http.Header, lines string) {
+	if lines == "" {
+		return
+	}
 	values := make([]string, 0, 8)
 	previous := ""
 	for line := range strings.SplitSeq(lines, "\n") {

@@ -150,9 +150,7 @@ func (m *Mux) writeResponse(w http.ResponseWriter, r *http.Request, a *encodedRe
 		f.set("Cache-Control", "no-store") // values and tokens must not remain on the browser's disk
 	}
 	maps.Copy(h, a.header)
-	if a.wireHeader != "" {
-		setHeaderLines(h, a.wireHeader)
-	}
+	setHeaderLines(h, a.wireHeader)
 	if a.close {
 		f.set("Connection", "close")
 	}
