@@ -16,6 +16,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
+	"github.com/ctl-sh/ctl/internal/state"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
@@ -35,7 +36,7 @@ const typeRow = 255
 // newReplica returns an empty state store with the tables of all resources.
 func newReplica(t *testing.T) *replica {
 	var tables []store.Table
-	for _, m := range allModules() {
+	for _, m := range state.Modules() {
 		tables = append(tables, m.Tables...)
 	}
 	change := func(tx *store.WriteTxn, body []byte) (any, error) {
@@ -57,7 +58,7 @@ func newReplica(t *testing.T) *replica {
 		}
 		return nil, tx.Insert(name, row) // bypasses triggers, which expect consistent rows
 	}
-	db := storetest.Open(t, append(allModules(), store.Module{Name: "test", Commands: []store.Command{{Type: typeRow, Name: "test.row", Apply: change}}})...)
+	db := storetest.Open(t, append(state.Modules(), store.Module{Name: "test", Commands: []store.Command{{Type: typeRow, Name: "test.row", Apply: change}}})...)
 	return &replica{t: t, db: db, fsm: fsm.New(db)}
 }
 
@@ -93,8 +94,8 @@ func (s *replica) saveSnapshot() []byte {
 
 // restoreSnapshot replaces the state with the one in a snapshot archive.
 func (s *replica) restoreSnapshot(saved []byte) error {
-	var state bytes.Buffer
-	if _, err := snapshot.Read(bytes.NewReader(saved), func(r io.Reader) error { return s.db.CheckBackup(io.TeeReader(r, &state)) }); err != nil {
+	var rows bytes.Buffer
+	if _, err := snapshot.Read(bytes.NewReader(saved), func(r io.Reader) error { return s.db.CheckBackup(io.TeeReader(r, &rows)) }); err != nil {
 		return err
 	}
 	seq := uint64(0)
@@ -112,7 +113,7 @@ func (s *replica) restoreSnapshot(saved []byte) error {
 	if err := stage("", nil); err != nil {
 		return err
 	}
-	if err := store.StageRows(&state, 0, stage); err != nil {
+	if err := store.StageRows(&rows, 0, stage); err != nil {
 		return err
 	}
 	return do(store.TypeReplace, &store.Replace{Restore: "r", Entries: seq})
@@ -143,7 +144,7 @@ func TestRandomStatesSurviveARestore(t *testing.T) {
 	t.Parallel()
 	const indexes = "indexes"
 	kept := map[string]bool{}
-	for _, m := range allModules() {
+	for _, m := range state.Modules() {
 		for _, table := range m.Tables {
 			kept[table.Schema.Name] = table.KeepOnRestore
 		}

@@ -37,13 +37,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/peering"
-	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 )
 
-// newEndpoints returns the endpoints of all resources, one entry each. s is nil on a client agent, and also before the
-// server is created, which needs the modules.
+// newEndpoints returns the endpoints of all resources, one entry each. s is nil on a client agent.
 func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList {
 	d := endpoint.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.acls, Logger: a.log}
 	var operator operatorapi.Config
@@ -143,15 +141,6 @@ func keyPoolOrNil(p *gossip.Pool) operatorapi.KeyPool {
 }
 
 type endpointList []endpoint.Endpoint
-
-func (n endpointList) storeModules() (all []store.Module) {
-	for _, e := range n {
-		if e.Module.Name != "" {
-			all = append(all, e.Module)
-		}
-	}
-	return all
-}
 
 func (n endpointList) routes() (all []httpapi.Route) {
 	for _, e := range n {

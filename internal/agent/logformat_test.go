@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -19,10 +18,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
-	"github.com/ctl-sh/ctl/internal/state/autopilot"
-	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
+	"github.com/ctl-sh/ctl/internal/state"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
@@ -43,12 +40,6 @@ var write = flag.Bool("write", false, "add goldens for commands, tables and fiel
 
 // formatDir returns the directory with the samples of a module, which has the name of its package.
 func formatDir(module string) string { return filepath.Join("../state/testdata/format", module) }
-
-// allModules returns the tables and commands of all resources, and those of the server itself.
-func allModules() []store.Module {
-	a := &Agent{acls: &aclState{}, log: slog.New(slog.DiscardHandler)}
-	return append(a.newEndpoints(&config.Runtime{Config: &config.Config{}}, nil).storeModules(), autopilot.Module(), clusterinfo.Module())
-}
 
 // record is a command or a table, as the current code writes and reads it.
 type record struct {
@@ -127,7 +118,7 @@ func TestNewCommandsWaitForOlderServers(t *testing.T) {
 	t.Parallel()
 	first := strings.Fields(`autopilot.change ca.change ca.install ca.prune ca.take catalog.deregister catalog.forget catalog.register
 		coordinate.update kv.change kv.reap`)
-	for _, m := range allModules() {
+	for _, m := range state.Modules() {
 		for _, c := range m.Commands {
 			if c.Format == 0 && !slices.Contains(first, c.Name) {
 				t.Errorf("servers of earlier versions would receive the command %s, which they do not know: add .Since(N) to it, "+
@@ -142,7 +133,7 @@ func allRecords() []record { return append(commandRecords(), tableRecords()...) 
 // commandRecords returns the commands of the log; the bytes are the body of an entry.
 func commandRecords() []record {
 	var all []record
-	for _, m := range allModules() {
+	for _, m := range state.Modules() {
 		for _, c := range m.Commands {
 			all = append(all, record{
 				header: fmt.Sprintf("command %d %s", c.Type, c.Name),
@@ -170,7 +161,7 @@ func commandRecords() []record {
 // tableRecords returns the tables of the state; the bytes are a whole snapshot with one row.
 func tableRecords() []record {
 	var all []record
-	for _, m := range allModules() {
+	for _, m := range state.Modules() {
 		for _, table := range m.Tables {
 			all = append(all, record{
 				header: "table " + table.Schema.Name,
@@ -192,7 +183,7 @@ func snapshotWithOneRow(t *testing.T, table store.Table) []byte {
 	put := store.Module{Name: "test", Commands: []store.Command{{Type: typePut, Name: "test.put", Apply: func(tx *store.WriteTxn, _ []byte) (any, error) {
 		return nil, tx.Put(table.Schema.Name, row)
 	}}}}
-	m := fsm.New(storetest.Open(t, append(allModules(), put)...))
+	m := fsm.New(storetest.Open(t, append(state.Modules(), put)...))
 	if err := m.Apply(&raft.Log{Index: 1 << 40, Type: raft.LogCommand, Data: []byte{typePut}}); err != nil {
 		t.Fatal(err)
 	}
@@ -216,14 +207,14 @@ func (*memorySink) Cancel() error { return nil }
 
 // readSnapshot restores a snapshot and returns the fields of all rows, and the applied index.
 func readSnapshot(t *testing.T, data []byte) ([]string, error) {
-	db := storetest.Open(t, allModules()...)
+	db := storetest.Open(t, state.Modules()...)
 	m := fsm.New(db)
 	if err := m.Restore(io.NopCloser(bytes.NewReader(data))); err != nil {
 		return nil, err
 	}
 	fields := []string{fmt.Sprint("applied = ", m.AppliedIndex())}
 	names := []string{"indexes"} // the store's own table
-	for _, module := range allModules() {
+	for _, module := range state.Modules() {
 		for _, table := range module.Tables {
 			names = append(names, table.Schema.Name)
 		}

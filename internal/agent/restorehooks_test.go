@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/state"
 	"github.com/ctl-sh/ctl/internal/state/ca"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/kv"
@@ -14,7 +15,7 @@ import (
 )
 
 func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {
-	db, position := storetest.Open(t, allModules()...), uint64(0)
+	db, position := storetest.Open(t, state.Modules()...), uint64(0)
 	apply := func(typ uint8, body codec.Message) any {
 		position++
 		return storetest.Apply(t, db, position, typ, body)

@@ -94,7 +94,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		raft.OnCorruption = consensus.Resync // it was started alone, but the cluster has other servers now
 	}
 	r.Server, err = server.New(server.Config{
-		Modules: a.newEndpoints(rt, nil).storeModules(), Identity: a.identity, NodeName: rt.NodeName, Datacenter: rt.Datacenter, Advertise: rt.RPC.Advertise.String(),
+		Identity: a.identity, NodeName: rt.NodeName, Datacenter: rt.Datacenter, Advertise: rt.RPC.Advertise.String(),
 		BootstrapExpect: rt.Expect, JoinAddresses: func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.PreviousMembers()) },
 		JoinSources: a.joinSources, LAN: a.lan, WAN: a.wan, Mux: port, RPC: rpcConfig, Pool: a.pool,
 		Raft: raft, CompareInterval: stateCompareInterval, Autopilot: autopilotSettings(rt),

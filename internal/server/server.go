@@ -24,8 +24,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/operatorapi"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
 	"github.com/ctl-sh/ctl/internal/server/leader"
+	"github.com/ctl-sh/ctl/internal/state"
 	"github.com/ctl-sh/ctl/internal/state/autopilot"
-	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/codec"
@@ -35,14 +35,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// builtinModules returns the tables and commands that the server itself needs.
-func builtinModules() []store.Module { return []store.Module{autopilot.Module(), clusterinfo.Module()} }
-
 // Config configures a Server. All fields are required except WAN and RPCHandlersWithoutCert.
 type Config struct {
 	NodeName, Datacenter string
-	// Modules are the tables and commands of all resources.
-	Modules []store.Module
 	// Identity stores this server's Raft ID and its cluster.
 	Identity *identity.Store
 	// Advertise is the address, host:port, at which other agents reach the cluster port.
@@ -112,8 +107,7 @@ type Server struct {
 
 // New creates a server. It opens and checks the log on disk, but starts nothing.
 func New(cfg Config) (*Server, error) {
-	cfg.Modules = append(builtinModules(), cfg.Modules...)
-	db, err := store.Open(cfg.Modules...)
+	db, err := store.Open(state.Modules()...)
 	if err != nil {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
@@ -380,14 +374,14 @@ func (s *Server) runLeaderTasks(ctx context.Context, resourceTasks []leader.Task
 		{Name: "members", Run: s.reconciler.run},
 	}
 	tasks = append(tasks, resourceTasks...)
-	state := leader.StateWatcher(s.node.Leadership(), func(l consensus.Leadership) leader.State {
+	leadership := leader.StateWatcher(s.node.Leadership(), func(l consensus.Leadership) leader.State {
 		return leader.State{IsLeader: l.IsLeader && l.Ready, Term: l.Term}
 	})
 	restored := func() <-chan struct{} {
 		_, abandoned := s.db.Read()
 		return abandoned
 	}
-	leader.Run(ctx, state, restored, s.log, tasks...)
+	leader.Run(ctx, leadership, restored, s.log, tasks...)
 }
 
 // maxCommandBytes bounds a command to less than half of what the log can store. A restore writes each row as a whole, and a

@@ -9,6 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
+	"github.com/ctl-sh/ctl/internal/state"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/kv"
@@ -113,7 +114,7 @@ func (s *Server) checkClusterEmpty() error {
 		return nil
 	}
 	tx, _ := s.db.Read()
-	for _, m := range s.cfg.Modules {
+	for _, m := range state.Modules() {
 		for _, t := range m.Tables {
 			table := t.Schema.Name
 			if initialModules[m.Name] || derivedTables[table] {

@@ -70,8 +70,6 @@ func (d *Deps) IsSecondary() bool { return d.Primary != "" && d.Primary != d.Dat
 
 // Endpoint is what a resource provides to an agent.
 type Endpoint struct {
-	// Module contains the resource's tables and commands. The zero value has none. It does not depend on Deps.
-	Module store.Module
 	Routes []httpapi.Route
 	// Tasks run on the leader.
 	Tasks []leader.Task

@@ -58,7 +58,7 @@ type aclAPI struct {
 // New returns the ACL endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &aclAPI{d, c}
-	e := endpoint.Endpoint{Module: acl.Module(), Routes: a.routes()}
+	e := endpoint.Endpoint{Routes: a.routes()}
 	if !c.Enabled {
 		for i := range e.Routes {
 			e.Routes[i].Handle = a.requireACLsEnabled(e.Routes[i].Handle)

@@ -85,7 +85,7 @@ type caAPI struct {
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
 	a := &caAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: ca.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.runLeaderTask}}}
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.runLeaderTask}}}
 }
 
 func (a *caAPI) routes() []httpapi.Route {

@@ -65,7 +65,7 @@ type catalogAPI struct {
 // New returns the catalog endpoint. Nodes are registered in d.Datacenter.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &catalogAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: catalog.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "removed services", Run: a.reapRemovalRecords}}, Topics: streamTopics()}
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "removed services", Run: a.reapRemovalRecords}}, Topics: streamTopics()}
 }
 
 func (a *catalogAPI) routes() []httpapi.Route {

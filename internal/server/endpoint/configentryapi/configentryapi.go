@@ -49,7 +49,6 @@ type configEntryAPI struct {
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &configEntryAPI{d, c}
 	return endpoint.Endpoint{
-		Module: configentry.Module(),
 		Routes: a.routes(),
 		Tasks:  []leader.Task{{Name: "configuration entries", Run: a.runBootstrapTask}},
 		Shared: a.replicationSpec(),

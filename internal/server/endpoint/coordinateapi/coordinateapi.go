@@ -50,7 +50,7 @@ type coordinateAPI struct {
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.coordinates")
 	a := &coordinateAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: coordinate.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "coordinates", Run: a.runBatchWriter}}}
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "coordinates", Run: a.runBatchWriter}}}
 }
 
 // coordinateKey identifies a coordinate: node and segment.

@@ -49,7 +49,7 @@ type kvAPI struct {
 // New returns the KV endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &kvAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: kv.Module(), Routes: a.routes(), Topics: streamTopics(c.ListPolicy), Tasks: []leader.Task{
+	return endpoint.Endpoint{Routes: a.routes(), Topics: streamTopics(c.ListPolicy), Tasks: []leader.Task{
 		{Name: "kv tombstones", Run: a.reapTombstones}, {Name: "kv expiry", Run: a.runKeyExpiry}, {Name: "kv history", Run: a.syncHistoryLimits},
 	}}
 }

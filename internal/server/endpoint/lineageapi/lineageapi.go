@@ -82,7 +82,7 @@ type lineageAPI struct {
 // New returns the endpoint with the pin table and its routes.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &lineageAPI{d, c, client.New(c.API)}
-	return endpoint.Endpoint{Module: lineage.Module(), Routes: []httpapi.Route{
+	return endpoint.Endpoint{Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.handleListSuspended, Public: true},
 		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.handleAcceptCluster},
 	}}

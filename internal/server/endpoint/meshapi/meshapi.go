@@ -33,7 +33,6 @@ type meshAPI struct{ endpoint.Deps }
 func New(d endpoint.Deps) endpoint.Endpoint {
 	a := &meshAPI{Deps: d}
 	return endpoint.Endpoint{
-		Module: virtualip.Module(),
 		Routes: []httpapi.Route{
 			{
 				Method: http.MethodGet, Pattern: "/v1/catalog/gateway-services/{gateway}", Where: httpapi.Server,

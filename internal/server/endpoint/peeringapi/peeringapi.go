@@ -88,7 +88,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	}
 	a := &peeringAPI{Deps: d, Config: c, identity: &peerlink.Identity{DB: d.DB, Datacenter: d.Datacenter}}
 	a.Logger = d.Logger.With(logging.KeyComponent, "agent.peering")
-	e := endpoint.Endpoint{Module: peering.Module(), Routes: a.routes()}
+	e := endpoint.Endpoint{Routes: a.routes()}
 	if !c.Disabled {
 		e.Tasks = []leader.Task{{Name: "peerings", Run: a.reconcilePeerings}}
 	}

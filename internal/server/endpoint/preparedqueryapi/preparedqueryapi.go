@@ -42,7 +42,7 @@ type preparedQueryAPI struct {
 // New returns the prepared query endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &preparedQueryAPI{d, c}
-	return endpoint.Endpoint{Module: preparedquery.Module(), Routes: a.routes()}
+	return endpoint.Endpoint{Routes: a.routes()}
 }
 
 // RunPath is the internal route that executes a query in the receiver's datacenter only.

@@ -40,7 +40,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.sessions")
 	}
 	a := &sessionAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: session.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "sessions", Run: a.runSessionExpiry}}}
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "sessions", Run: a.runSessionExpiry}}}
 }
 
 func (a *sessionAPI) routes() []httpapi.Route {

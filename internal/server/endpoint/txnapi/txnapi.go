@@ -48,7 +48,7 @@ type txnAPI struct {
 // New returns the transaction endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &txnAPI{d, c}
-	return endpoint.Endpoint{Module: txn.Module(), Routes: []httpapi.Route{{
+	return endpoint.Endpoint{Routes: []httpapi.Route{{
 		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.routeByAccess, Handle: a.handleApplyTxn,
 		Permissions: authz.PermissionsFor(authz.Read, authz.Key, authz.Service, authz.Node),
 		MaxBody:     int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
