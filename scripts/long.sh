@@ -20,7 +20,7 @@ mesh        go run ./internal/test/bench/mesh/cmd                     # 5,000 se
 fleet       go run ./internal/test/bench/fleet/cmd                    # 5,000 agents: what they cost three servers at rest, and after the leader or all servers were killed
 growth      ./scripts/growth.sh                                # up to 1,000,000 keys and 10,000 services: draws the curves in docs/explanation/growth.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # elections in an hour of full load
-states      go test ./internal/agent -count=1 -run TestRandomStates -v -states=1000   # random states, saved and restored
+states      go test ./internal/state -count=1 -run TestRandomStates -v -states=1000   # random states, saved and restored
 acl         go test ./internal/state/acl/rules -count=1 -timeout=1h -run Model -v -sets=10000000   # random ACL rules and requests, compared with a slow model
 permissions go test ./internal/test/compat/tenants -count=1 -timeout=2h -v -requests=1000000 -seed=0    # mutated requests of one tenant against the objects of another
 intentions  go test ./internal/state/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random rules about calls and requests with hostile paths, compared with a slow model

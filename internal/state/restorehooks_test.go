@@ -1,4 +1,4 @@
-package agent
+package state_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package agent
+package state_test
 
 import (
 	"bytes"
@@ -35,11 +35,11 @@ import (
 //
 // Goldens are added and never changed. Those for new commands, tables and fields are written by
 //
-//	go test ./internal/agent -run TestEverythingWrittenHasAGolden -write
+//	go test ./internal/state -run TestEverythingWrittenHasAGolden -write
 var write = flag.Bool("write", false, "add goldens for commands, tables and fields that have none; existing goldens stay as they are")
 
 // formatDir returns the directory with the samples of a module, which has the name of its package.
-func formatDir(module string) string { return filepath.Join("../state/testdata/format", module) }
+func formatDir(module string) string { return filepath.Join("testdata/format", module) }
 
 // record is a command or a table, as the current code writes and reads it.
 type record struct {
@@ -106,7 +106,7 @@ func TestEverythingWrittenHasAGolden(t *testing.T) {
 		case *write:
 			addGolden(t, r.module, golden{header: r.header, fields: fields, data: data})
 		default:
-			t.Errorf("no golden of %s has %s: later versions must read that, so add a golden: go test ./internal/agent -run %s -write",
+			t.Errorf("no golden of %s has %s: later versions must read that, so add a golden: go test ./internal/state -run %s -write",
 				r.header, strings.Join(fresh, ", "), t.Name())
 		}
 	}
