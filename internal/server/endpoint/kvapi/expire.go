@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/server/deadline"
+	"github.com/ctl-sh/ctl/internal/server/leader"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/batch"
@@ -48,7 +48,7 @@ const (
 // expiryQueue is the leader's queue of keys with a TTL.
 type expiryQueue struct {
 	mu   sync.Mutex
-	keys deadline.Queue[string, uint64] // with their ModifyIndex
+	keys leader.DeadlineQueue[string, uint64] // with their ModifyIndex
 	// stale is true if a restore has replaced the state, until all keys are read again.
 	stale bool
 	wake  chan struct{}
@@ -60,7 +60,7 @@ func (x *expiryQueue) onCommit(c store.Commit) {
 	defer x.mu.Unlock()
 	changed := c.Restored
 	if c.Restored {
-		x.keys, x.stale = deadline.Queue[string, uint64]{}, true
+		x.keys, x.stale = leader.DeadlineQueue[string, uint64]{}, true
 	}
 	for i := range c.Changes {
 		change := &c.Changes[i]

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/server/deadline"
+	"github.com/ctl-sh/ctl/internal/server/leader"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/session"
 	"github.com/ctl-sh/ctl/internal/state/store"
@@ -30,8 +30,8 @@ const (
 type expiryTracker struct {
 	mu       sync.Mutex
 	isLeader bool
-	sessions deadline.Queue[string, time.Duration] // by ID, with the TTL
-	delays   deadline.Queue[string, kv.LockDelay]  // by key
+	sessions leader.DeadlineQueue[string, time.Duration] // by ID, with the TTL
+	delays   leader.DeadlineQueue[string, kv.LockDelay]  // by key
 	// expiring contains the sessions whose expiry is being written. They cannot be renewed.
 	expiring map[string]bool
 	wake     chan struct{} // signals that the next deadline may be earlier
@@ -62,7 +62,8 @@ func (e *expiryTracker) start(db *store.DB) (stop func(), err error) {
 
 // loadDeadlines rebuilds all deadlines from tx. mu must be held.
 func (e *expiryTracker) loadDeadlines(tx *store.Txn, now time.Time) error {
-	e.sessions, e.delays = deadline.Queue[string, time.Duration]{}, deadline.Queue[string, kv.LockDelay]{}
+	e.sessions = leader.DeadlineQueue[string, time.Duration]{}
+	e.delays = leader.DeadlineQueue[string, kv.LockDelay]{}
 	sessions, _, err := session.List(nil, tx)
 	if err != nil {
 		return err

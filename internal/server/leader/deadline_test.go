@@ -1,4 +1,4 @@
-package deadline
+package leader
 
 import (
 	"math/rand/v2"
@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// TestQueueMatchesLinearSearch compares the queue with a search over all deadlines.
-func TestQueueMatchesLinearSearch(t *testing.T) {
+// TestDeadlineQueueMatchesLinearSearch compares the queue with a search over all deadlines.
+func TestDeadlineQueueMatchesLinearSearch(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	var q Queue[int, int]
+	var q DeadlineQueue[int, int]
 	all := map[int]time.Time{}
 	start := time.Unix(0, 0)
 	now := start

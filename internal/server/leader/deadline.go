@@ -1,13 +1,13 @@
-// Package deadline provides a priority queue of deadlines for objects that the leader expires, such as sessions.
-package deadline
+package leader
 
 import (
 	"container/heap"
 	"time"
 )
 
-// Queue holds at most one deadline for each key. The zero value is empty. It is not safe for concurrent use.
-type Queue[K comparable, V any] struct {
+// DeadlineQueue is a priority queue for objects that a leader task expires, such as sessions. It holds at most one
+// deadline for each key. The zero value is empty. It is not safe for concurrent use.
+type DeadlineQueue[K comparable, V any] struct {
 	byKey map[K]*item[K, V]
 	heap  itemHeap[K, V]
 }
@@ -20,7 +20,7 @@ type item[K comparable, V any] struct {
 }
 
 // Set adds or replaces the deadline and value of a key.
-func (q *Queue[K, V]) Set(key K, at time.Time, value V) {
+func (q *DeadlineQueue[K, V]) Set(key K, at time.Time, value V) {
 	if x := q.byKey[key]; x != nil {
 		x.deadline, x.value = at, value
 		heap.Fix(&q.heap, x.index)
@@ -35,7 +35,7 @@ func (q *Queue[K, V]) Set(key K, at time.Time, value V) {
 }
 
 // Get returns the value of a key; ok is false if it has no deadline.
-func (q *Queue[K, V]) Get(key K) (value V, ok bool) {
+func (q *DeadlineQueue[K, V]) Get(key K) (value V, ok bool) {
 	if x := q.byKey[key]; x != nil {
 		return x.value, true
 	}
@@ -43,7 +43,7 @@ func (q *Queue[K, V]) Get(key K) (value V, ok bool) {
 }
 
 // Remove removes the deadline of a key, if there is one.
-func (q *Queue[K, V]) Remove(key K) {
+func (q *DeadlineQueue[K, V]) Remove(key K) {
 	if x := q.byKey[key]; x != nil {
 		delete(q.byKey, key)
 		heap.Remove(&q.heap, x.index)
@@ -51,7 +51,7 @@ func (q *Queue[K, V]) Remove(key K) {
 }
 
 // Next returns the earliest deadline; ok is false if there is none.
-func (q *Queue[K, V]) Next() (at time.Time, ok bool) {
+func (q *DeadlineQueue[K, V]) Next() (at time.Time, ok bool) {
 	if len(q.heap) == 0 {
 		return time.Time{}, false
 	}
@@ -59,7 +59,7 @@ func (q *Queue[K, V]) Next() (at time.Time, ok bool) {
 }
 
 // PopExpired removes and returns the value with the earliest deadline if it is not after now.
-func (q *Queue[K, V]) PopExpired(now time.Time) (key K, value V, ok bool) {
+func (q *DeadlineQueue[K, V]) PopExpired(now time.Time) (key K, value V, ok bool) {
 	if len(q.heap) == 0 || q.heap[0].deadline.After(now) {
 		return key, value, false
 	}
