@@ -29,7 +29,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/preparedqueryapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/sessionapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/snapshotapi"
-	"github.com/ctl-sh/ctl/internal/server/endpoint/statusapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/topologyapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/txnapi"
 	"github.com/ctl-sh/ctl/internal/server/leader"
@@ -48,7 +47,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 	if s != nil {
 		d.DB, d.Reader, d.Applier = s.DB(), s.Reader(), endpoint.RequireGrant(s)
 		operator = operatorapi.Config{
-			Raft: s.Raft(), Servers: s.Servers, Health: s.Health, LastIndexes: s.LastIndexes,
+			Raft: s.Raft(), Cluster: s, Servers: s.Servers, Health: s.Health, LastIndexes: s.LastIndexes,
 			LANKeys: a.lan, WANKeys: keyPoolOrNil(a.wan),
 		}
 	}
@@ -101,7 +100,6 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		}}),
 		coordinateapi.New(d, coordinateapi.Config{Datacenters: wan.datacentersByDistance, Disabled: rt.DisableCoordinates}),
 		operatorapi.New(d, operator),
-		statusapi.New(s),
 		aclapi.New(d, aclapi.Config{
 			Enabled: rt.ACL.Enabled, DefaultAllow: rt.ACLDefaultAllow(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
 			InitialAgents: rt.ACL.Tokens.InitialAgents,

@@ -1,5 +1,5 @@
-// Package operatorapi serves /v1/operator/: the Raft configuration, leadership transfer, autopilot settings, server
-// health, gossip encryption keys and usage statistics.
+// Package operatorapi serves /v1/status/ and /v1/operator/: the leader, the Raft configuration, leadership transfer,
+// autopilot settings, server health, gossip encryption keys and usage statistics.
 //
 // It parses requests, formats responses and checks permissions. Package consensus changes the Raft membership, package
 // autopilot stores the settings, and package server evaluates health. Raft does not know server names: they come from
@@ -8,12 +8,13 @@
 // Key changes apply to all members of the LAN and WAN pools. A key that a member still needs is not removed, and one
 // that a member lacks is not used: the error lists these members.
 //
-// Source: the public documentation of the operator HTTP API.
+// Source: the public documentation of the operator and status HTTP APIs.
 package operatorapi
 
 import (
 	"context"
 	"net/http"
+	"slices"
 	"sync"
 
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
@@ -39,7 +40,8 @@ type Raft interface {
 
 // Config contains what the endpoint needs to know about its server. It is empty on a client agent.
 type Config struct {
-	Raft Raft
+	Raft    Raft
+	Cluster Cluster
 	// Servers returns the servers of this datacenter that gossip knows.
 	Servers func() []gossip.Server
 	// LastIndexes returns the last log index of each server that reports it, by ID.
@@ -65,7 +67,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 
 func (a *operatorAPI) routes() []httpapi.Route {
 	const configuration = "/v1/operator/autopilot/configuration"
-	return append(a.keyringRoutes(), []httpapi.Route{
+	return slices.Concat(a.statusRoutes(), a.keyringRoutes(), []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/operator/raft/configuration", Where: httpapi.Server, Handle: a.handleGetRaftConfig},
 		{Method: http.MethodPost, Pattern: "/v1/operator/raft/transfer-leader", Where: httpapi.Leader, Handle: a.handleTransferLeader},
 		{Method: http.MethodDelete, Pattern: "/v1/operator/raft/peer", Where: httpapi.Leader, Handle: a.handleRemovePeer},
@@ -74,7 +76,7 @@ func (a *operatorAPI) routes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: "/v1/operator/autopilot/health", Where: httpapi.Leader, Handle: a.handleGetAutopilotHealth},
 		{Method: http.MethodGet, Pattern: "/v1/operator/autopilot/state", Where: httpapi.Leader, Handle: a.handleGetAutopilotState},
 		{Method: http.MethodGet, Pattern: "/v1/operator/usage", Where: httpapi.Server, Consistency: true, Handle: a.handleGetUsage},
-	}...)
+	})
 }
 
 // requireOperatorAccess fails unless the request's token has operator permission.

@@ -101,6 +101,7 @@ func newFixture(t *testing.T) *fixture {
 	f.deps = endpoint.Deps{DB: f.state.db, Reader: query.New(query.Config{DB: f.state.db, Freshness: f.state}), Applier: f.state, Authz: authz.Open{}}
 	f.config = operatorapi.Config{
 		Raft:    f.raft,
+		Cluster: fakeCluster{peers: []string{}},
 		LANKeys: &fakeKeyPool{},
 		Servers: func() []gossip.Server {
 			return []gossip.Server{{ID: "id-1", RaftID: "id-1", Name: "n1", RaftVersion: 3}, {ID: "new-node-id", RaftID: "id-2", Name: "n2", NonVoter: true}}

@@ -1,16 +1,17 @@
-package statusapi_test
+package operatorapi_test
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/server/endpoint/statusapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/operatorapi"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -22,24 +23,17 @@ type fakeCluster struct {
 func (c fakeCluster) Leader() string  { return c.leader }
 func (c fakeCluster) Peers() []string { return c.peers }
 
-// localDispatcher is the Dispatcher of a single server.
-type localDispatcher struct{}
-
-func (localDispatcher) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (localDispatcher) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-	panic("a single server does not forward")
-}
-
-func newMux(t *testing.T, c statusapi.Cluster) *httpapi.Mux {
+func newStatusMux(t *testing.T, c operatorapi.Cluster) *httpapi.Mux {
 	t.Helper()
-	m, err := httpapi.NewMux(httpapi.Config{Routes: statusapi.New(c).Routes, Dispatcher: localDispatcher{}})
+	e := operatorapi.New(endpoint.Deps{}, operatorapi.Config{Cluster: c})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: localDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m
 }
 
-func TestRoutes(t *testing.T) {
+func TestStatusRoutes(t *testing.T) {
 	three := fakeCluster{"10.0.0.1:8300", []string{"10.0.0.1:8300", "10.0.0.2:8300", "[::1]:8300"}}
 	for _, c := range []struct {
 		name    string
@@ -55,7 +49,7 @@ func TestRoutes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := httptest.NewRecorder()
-			newMux(t, c.cluster).ServeHTTP(w, httptest.NewRequest(http.MethodGet, c.path, nil))
+			newStatusMux(t, c.cluster).ServeHTTP(w, httptest.NewRequest(http.MethodGet, c.path, nil))
 			if w.Code != http.StatusOK || w.Body.String() != c.body {
 				t.Errorf("got %d %s, want 200 %s", w.Code, w.Body, c.body)
 			}
@@ -68,23 +62,23 @@ func TestRoutes(t *testing.T) {
 
 func TestPeersWhileTheServerStarts(t *testing.T) {
 	w := httptest.NewRecorder()
-	newMux(t, fakeCluster{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status/peers", nil))
+	newStatusMux(t, fakeCluster{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status/peers", nil))
 	if w.Code != http.StatusInternalServerError || w.Body.String() != failure.TextNoLeader {
 		t.Errorf("got %d %s, want 500 %s", w.Code, w.Body, failure.TextNoLeader)
 	}
 }
 
-func TestClientAgentRoutes(t *testing.T) {
-	for _, r := range statusapi.New(nil).Routes {
-		if r.Where != httpapi.Server {
+func TestStatusRoutesOfClientAgent(t *testing.T) {
+	for _, r := range operatorapi.New(endpoint.Deps{}, operatorapi.Config{}).Routes {
+		if strings.HasPrefix(r.Pattern, "/v1/status/") && r.Where != httpapi.Server {
 			t.Errorf("%s runs at the %s", r.Pattern, r.Where)
 		}
 	}
 }
 
-func TestOfficialClient(t *testing.T) {
+func TestStatusWithOfficialClient(t *testing.T) {
 	want := fakeCluster{"10.0.0.1:8300", []string{"10.0.0.1:8300", "10.0.0.2:8300"}}
-	srv := httptest.NewServer(newMux(t, want))
+	srv := httptest.NewServer(newStatusMux(t, want))
 	defer srv.Close()
 	client, err := api.NewClient(&api.Config{Address: srv.URL})
 	if err != nil {
