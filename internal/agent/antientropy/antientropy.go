@@ -44,9 +44,6 @@ type Config struct {
 	// Nodes returns the number of nodes in the cluster, which determines how far full syncs are
 	// spread; nil is a small cluster. It must not block.
 	Nodes func() int
-	// Blocked is called for each write that ACLs denied, with the object type and operation, such as
-	// "service.registration". It may be nil.
-	Blocked func(what string)
 	// NameTaken is called with the address of another live agent that, according to the leader, had this agent's name
 	// first. It may be nil.
 	NameTaken func(address string)
@@ -83,9 +80,6 @@ func New(cfg Config, state *local.State, api *client.Client) *Syncer {
 	}
 	if cfg.Nodes == nil {
 		cfg.Nodes = func() int { return 1 }
-	}
-	if cfg.Blocked == nil {
-		cfg.Blocked = func(string) {}
 	}
 	if cfg.NameTaken == nil {
 		cfg.NameTaken = func(string) {}

@@ -1,10 +1,12 @@
 package antientropy_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"slices"
@@ -188,7 +190,7 @@ type fixture struct {
 	catalog        *fakeCatalog
 	state          *local.State
 	syncer         *antientropy.Syncer
-	blocked        []string
+	logged         bytes.Buffer
 	nameTakenCalls int // number of calls of NameTaken
 }
 
@@ -201,7 +203,8 @@ func runWithFakeCatalog(t *testing.T, f func(t *testing.T, w *fixture)) {
 			CheckUpdateInterval: 5 * time.Minute,
 		}, checks.New(checks.Config{}))
 		w.syncer = antientropy.New(antientropy.Config{
-			Blocked: func(what string) { w.blocked = append(w.blocked, what) }, NameTaken: func(string) { w.nameTakenCalls++ },
+			Logger:    slog.New(slog.NewTextHandler(&w.logged, nil)),
+			NameTaken: func(string) { w.nameTakenCalls++ },
 		}, w.state, client.New(w.catalog))
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
@@ -455,6 +458,9 @@ func TestChangesAreSentWhenAServerAppears(t *testing.T) {
 	})
 }
 
+// countDenials returns how many writes the syncer has logged as denied by ACLs.
+func (w *fixture) countDenials() int { return strings.Count(w.logged.String(), "blocked by ACLs") }
+
 func TestRejectionsDoNotBlockOtherChanges(t *testing.T) {
 	for _, c := range []struct {
 		status int
@@ -467,8 +473,8 @@ func TestRejectionsDoNotBlockOtherChanges(t *testing.T) {
 			w.registerService(t, `{"name":"bad"}`)
 			w.registerService(t, `{"name":"good"}`)
 			w.expectWrites(t, "register good")
-			if blocked := strings.Join(w.blocked, " "); (status == 403) != (blocked == "service.registration") {
-				t.Errorf("%d: blocked %q", status, blocked)
+			if n := w.countDenials(); (status == 403) != (n == 1) {
+				t.Errorf("%d: logged %d denials", status, n)
 			}
 			w.catalog.withLock(func() { w.catalog.rejectID = "" })
 			time.Sleep(2 * time.Minute)
@@ -602,7 +608,7 @@ func TestRejectionIsRetriedWhileIdle(t *testing.T) {
 		w.registerService(t, `{"name":"bad"}`)
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if n := len(w.blocked); n < 25 {
+		if n := w.countDenials(); n < 25 {
 			t.Errorf("tried %d times in an hour, want with every comparison", n)
 		}
 		w.catalog.withLock(func() { w.catalog.rejectID = "" })

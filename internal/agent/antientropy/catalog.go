@@ -362,7 +362,6 @@ func (s *Syncer) recordResult(ctx context.Context, token string, m *encodedChang
 		return s.sendChange(ctx, "", m)
 	case denied:
 		s.log.Warn("the catalog refused a change: blocked by ACLs", "what", m.description, logging.KeyError, err)
-		s.cfg.Blocked(operationName(m.item))
 		if token != "" {
 			if err := s.reportFailingChecks(ctx, m.item.Checks); err != nil {
 				return err
@@ -379,21 +378,6 @@ func (s *Syncer) recordResult(ctx context.Context, token string, m *encodedChang
 		s.state.Acknowledge(m.item)
 	}
 	return nil
-}
-
-func operationName(item *local.Item) string {
-	switch {
-	case item.DeletedService != "":
-		return "service.deregistration"
-	case item.DeletedCheck != "":
-		return "check.deregistration"
-	case item.Node:
-		return "node.registration"
-	case item.Service != nil:
-		return "service.registration"
-	default:
-		return "check.registration"
-	}
 }
 
 // registration and deregistration are the request bodies of the public catalog routes.
