@@ -19,7 +19,7 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 	switch {
 	case rt.AutoEncrypt.TLS:
 		client := &autoencrypt.Client{
-			TLS: a.tls, Dial: newTCPDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.acls.tokens.AgentToken, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
+			TLS: a.tls, Dial: a.rpcDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.acls.tokens.AgentToken, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
 			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
 				servers := a.backend.Roster().RespondingServers()
