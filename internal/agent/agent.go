@@ -337,8 +337,8 @@ func newJoinSources(entries []joinspec.Entry) []gossip.Source {
 	return list
 }
 
-// newTCPDialer returns a dialer that connects to other agents from this agent's advertised address, so that they
-// recognize it.
+// newTCPDialer returns a dialer for connections to other agents. If this agent is bound to one address, they originate
+// from it, so that the other agents recognize this one.
 func newTCPDialer(rt *config.Runtime) rpc.Dialer {
 	d := net.Dialer{Timeout: rt.Limits.RPCHandshakeTimeout}
 	if bind := rt.SerfLAN.Bind.Addr(); bind.IsValid() && !bind.IsUnspecified() {
@@ -611,9 +611,9 @@ func (a *Agent) Stop() {
 	}
 }
 
-// Reload reads the configuration again and applies the settings that can change while the agent
-// runs. It returns the names of the changed settings that take effect only after a restart. An invalid
-// configuration changes nothing.
+// Reload reads the configuration again and applies the settings that can change while the agent runs. It returns the
+// names of the changed settings that take effect only after a restart. A configuration that fails validation changes
+// nothing. If a component then fails to apply it, the settings that were applied before stay in effect.
 func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.reloadMu.Lock()
 	defer a.reloadMu.Unlock()
@@ -627,7 +627,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	for _, w := range warnings {
 		a.log.Warn("configuration", "warning", w.String())
 	}
-	// Steps that can fail come first, so that a failure changes nothing.
+	// Parse and validate everything before the first change.
 	defs, err := a.services.parseDefinitions(next)
 	if err != nil {
 		return nil, err
