@@ -19,8 +19,9 @@ import (
 // Task is work that only the leader does.
 type Task struct {
 	Name string
-	// Run works until ctx is canceled, which happens when the server loses leadership. A nil error means there is
-	// nothing more to do in this term; any other is logged and Run is retried with backoff.
+	// Run works until ctx is canceled, which happens when the server loses leadership or a snapshot is restored. After
+	// a restore Run is called again, so it need not watch for one. A nil error means there is nothing more to do until
+	// the next term or restore; any other is logged and Run is retried with backoff.
 	Run func(ctx context.Context) error
 }
 

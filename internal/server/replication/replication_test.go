@@ -27,6 +27,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/configentryapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
+	"github.com/ctl-sh/ctl/internal/server/leader"
 	"github.com/ctl-sh/ctl/internal/server/replication"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
@@ -190,14 +191,16 @@ func (d *datacenter) initComponents() {
 func (d *datacenter) startLeaderTasks() {
 	var ctx context.Context
 	ctx, d.stop = context.WithCancel(d.t.Context())
+	tasks := d.replicator.LeaderTasks()
 	for _, e := range d.endpoints {
-		for _, task := range e.Tasks {
-			go func() { _ = task.Run(ctx) }()
-		}
+		tasks = append(tasks, e.Tasks...)
 	}
-	for _, task := range d.replicator.LeaderTasks() {
-		go func() { _ = task.Run(ctx) }()
+	alwaysLeader := func() (leader.State, <-chan struct{}) { return leader.State{IsLeader: true}, nil }
+	restored := func() <-chan struct{} {
+		_, abandoned := d.db.Read()
+		return abandoned
 	}
+	go leader.Run(ctx, alwaysLeader, restored, slog.New(slog.DiscardHandler), tasks...)
 	synctest.Wait()
 }
 

@@ -105,21 +105,10 @@ func (c *replicationTask) syncOnce(ctx context.Context, index uint64) (map[strin
 		return nil, 0, err
 	}
 	_, restored := c.cfg.DB.Read()
-	waitCtx, stop := context.WithCancel(ctx)
-	defer stop()
-	go func() { // exits with waitCtx
-		select {
-		case <-restored: // the replica may be stale now
-			stop()
-		case <-waitCtx.Done():
-		}
-	}()
 	query := url.Values{"table": c.Tables, "since": {strconv.FormatUint(c.since, 10)}}
-	resp, err := c.api.Get(waitCtx, sharedPath+c.Name, c.primaryOptions(client.Options{Index: index, Wait: blockingQueryWait, Query: query}), nil)
+	opts := c.primaryOptions(client.Options{Index: index, Wait: blockingQueryWait, Query: query})
+	resp, err := c.api.Get(ctx, sharedPath+c.Name, opts, nil)
 	if err != nil {
-		if waitCtx.Err() != nil && ctx.Err() == nil {
-			return c.syncOnce(ctx, 0)
-		}
 		return nil, 0, client.StripStatus(err)
 	}
 	var all tableListing
@@ -242,8 +231,8 @@ func (c *replicationTask) fetchMissingRows(ctx context.Context, missing *fetchRo
 	return rows, nil
 }
 
-// writeRows writes rows to the log, in entries of limited size. It stops if restored is closed: the rows were compared with, and
-// their source was checked against, a state that no longer exists.
+// writeRows writes rows to the log, in entries of limited size. It stops if restored is closed: the rows were compared
+// with, and their source was checked against, a state that no longer exists. The restore also cancels ctx, but later.
 func (c *replicationTask) writeRows(ctx context.Context, rows []endpoint.SharedRow, restored <-chan struct{}) error {
 	size := func(r endpoint.SharedRow) int { return len(r.Key) + len(r.Body) }
 	for chunk := range batch.Split(batch.Limit{Items: maxBatchRows, Bytes: maxBatchBytes}, rows, size) {

@@ -49,19 +49,14 @@ const (
 type expiryQueue struct {
 	mu   sync.Mutex
 	keys leader.DeadlineQueue[string, uint64] // with their ModifyIndex
-	// stale is true if a restore has replaced the state, until all keys are read again.
-	stale bool
-	wake  chan struct{}
+	wake chan struct{}
 }
 
 // onCommit updates the queue from a commit. It runs on the goroutine that applies the log.
 func (x *expiryQueue) onCommit(c store.Commit) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	changed := c.Restored
-	if c.Restored {
-		x.keys, x.stale = leader.DeadlineQueue[string, uint64]{}, true
-	}
+	changed := false
 	for i := range c.Changes {
 		change := &c.Changes[i]
 		if change.Table != kv.TableEntries {
@@ -102,15 +97,6 @@ func (x *expiryQueue) loadKeys(ctx context.Context, tx *store.Txn) error {
 		}
 	}
 	return nil
-}
-
-// takeStaleFlag reports whether a restore has replaced the state, and clears the flag.
-func (x *expiryQueue) takeStaleFlag() bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	was := x.stale
-	x.stale = false
-	return was
 }
 
 // nextExpiredBatch returns as many expired keys as fit into one log entry, and the time until the next expiry.
@@ -160,12 +146,6 @@ func (a *kvAPI) runKeyExpiry(ctx context.Context) error {
 		case <-x.wake:
 		case <-ctx.Done():
 			return nil
-		}
-		if x.takeStaleFlag() {
-			tx, _ := a.DB.Read()
-			if err := x.loadKeys(ctx, tx); err != nil {
-				return nil // ctx is done
-			}
 		}
 		now := time.Now()
 		keys, next := x.nextExpiredBatch(now)

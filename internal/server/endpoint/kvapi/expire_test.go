@@ -16,6 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
+	"github.com/ctl-sh/ctl/internal/server/leader"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
@@ -54,14 +55,23 @@ func TestKeysExpire(t *testing.T) {
 		}
 		lead := func() (stop func()) {
 			ctx, cancel := context.WithCancel(t.Context())
-			done := make(chan error, 1)
-			go func() { done <- e.Tasks[1].Run(ctx) }()
+			alwaysLeader := func() (leader.State, <-chan struct{}) { return leader.State{IsLeader: true}, nil }
+			restored := func() <-chan struct{} {
+				_, abandoned := s.db.Read()
+				return abandoned
+			}
+			task := leader.Task{Run: func(ctx context.Context) error {
+				if err := e.Tasks[1].Run(ctx); err != nil {
+					t.Error(err)
+				}
+				return nil
+			}}
+			var running sync.WaitGroup
+			running.Go(func() { leader.Run(ctx, alwaysLeader, restored, slog.New(slog.DiscardHandler), task) })
 			synctest.Wait()
 			return func() {
 				cancel()
-				if err := <-done; err != nil {
-					t.Error(err)
-				}
+				running.Wait()
 			}
 		}
 		put := func(path string) {

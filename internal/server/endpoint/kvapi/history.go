@@ -147,28 +147,18 @@ const (
 )
 
 // syncHistoryLimits is the leader task that stores the configured history limits. They are part of the state, because
-// all servers must keep the same versions. A restore replaces them with the backup's limits, so they are set again.
+// all servers must keep the same versions. A restore replaces them with the backup's limits and runs this task again.
 func (a *kvAPI) syncHistoryLimits(ctx context.Context) error {
 	delays := backoff.New(historyLimitsMinBackoff, historyLimitsMaxBackoff)
 	for {
-		tx, replaced := a.DB.Read()
+		tx, _ := a.DB.Read()
 		stored, err := kv.CurrentRetention(tx)
-		if err != nil {
+		if err != nil || stored == a.Keep || stored.Versions == 0 && a.Keep.Versions == 0 {
 			return err
 		}
-		if stored != a.Keep && (stored.Versions != 0 || a.Keep.Versions != 0) {
-			err := a.writeHistoryLimits(ctx, stored)
-			if failure.Is(err, failure.Unsupported) && backoff.Sleep(ctx, delays.Next()) {
-				continue
-			}
-			if err != nil {
-				return err
-			}
-		}
-		select {
-		case <-replaced:
-		case <-ctx.Done():
-			return nil
+		err = a.writeHistoryLimits(ctx, stored)
+		if !failure.Is(err, failure.Unsupported) || !backoff.Sleep(ctx, delays.Next()) {
+			return err
 		}
 	}
 }

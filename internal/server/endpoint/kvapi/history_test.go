@@ -105,11 +105,10 @@ func TestRestoreKeepsHistoryLimits(t *testing.T) {
 		backup := storetest.Dump(t, s.db)
 		want := kv.Retention{Versions: 3, Bytes: 1000}
 		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: want})
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan error, 1)
-		go func() { done <- e.Tasks[2].Run(ctx) }()
 		for _, when := range []string{"at first", "after a restore"} {
-			synctest.Wait()
+			if err := e.Tasks[2].Run(t.Context()); err != nil { // as package leader does after each restore
+				t.Fatal(err)
+			}
 			tx, _ := s.db.Read()
 			if got, err := kv.CurrentRetention(tx); got != want || err != nil {
 				t.Errorf("%s: %+v, %v, want %+v", when, got, err, want)
@@ -117,10 +116,6 @@ func TestRestoreKeepsHistoryLimits(t *testing.T) {
 			if err := s.db.Load(bytes.NewReader(backup)); err != nil {
 				t.Fatal(err)
 			}
-		}
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
 		}
 	})
 }

@@ -90,11 +90,7 @@ func (e *expiryTracker) onCommit(c store.Commit) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := time.Now()
-	if c.Restored {
-		_ = e.loadDeadlines(c.Tx, now) // fails only if the tables do not exist
-		clear(e.expiring)
-	}
-	changed := c.Restored
+	changed := false
 	for i := range c.Changes {
 		change := &c.Changes[i]
 		switch change.Table {
@@ -180,7 +176,7 @@ func (e *expiryTracker) removeExpired(sessions []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, id := range sessions {
-		if e.expiring[id] { // not if a restore has brought it back
+		if e.expiring[id] {
 			e.sessions.Remove(id)
 			delete(e.expiring, id)
 		}
