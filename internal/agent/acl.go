@@ -13,8 +13,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/store"
@@ -79,12 +77,6 @@ func (a *aclState) useServerState(s *server.Server, lan *gossip.Pool, log *slog.
 			log.Warn("could not publish the phase of access control", logging.KeyError, err)
 		}
 	}
-}
-
-// clientAPI is like agentAPI, but for requests on behalf of clients: those without a token get the permissions of the
-// anonymous token, not the agent's.
-func (a *Agent) clientAPI() client.Transport {
-	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
 }
 
 // phasePublisherComponent returns the server component that watches the ACL phase in the state and publishes it.

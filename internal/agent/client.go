@@ -11,9 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
 	"github.com/ctl-sh/ctl/internal/agent/remoteops"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
-	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
-	"github.com/ctl-sh/ctl/internal/cluster/routing"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -71,57 +69,6 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 	r.aclPhase = a.acls.phaseWatcherComponent(r.roster, a.log)
 	return r
 }
-
-// remoteOpsConfig returns the remoteops settings that servers and clients have in common.
-func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
-	return remoteops.Config{
-		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Allowed: rt.RemoteActs, Gossip: a.lan, LocalAPI: a.clientAPI(), Logs: a.cfg.Logs,
-		Authz: a.acls, Logger: a.log.With(logging.KeyComponent, "agent.remote_acts"), Pool: a.pool,
-		Credentials: a.newDelegationAgent(rt),
-	}
-}
-
-// routingSources returns this agent's sources of server addresses.
-func (a *Agent) routingSources(lan *roster.Roster) []routing.Source {
-	pools := []routing.Source{lan.RoutingSource()}
-	if a.wan != nil {
-		pools = append(pools, a.wan)
-	}
-	return pools
-}
-
-// rpcIdentity returns the identity that this agent sends when it connects to a server.
-func (a *Agent) rpcIdentity() rpc.Identity {
-	if a.identity != nil {
-		return a.identity
-	}
-	return clientIdentity{a}
-}
-
-// clientIdentity is the identity of a client agent. It belongs to the cluster of the servers that it knows, so that
-// another cluster's server at a reused address rejects it.
-type clientIdentity struct{ a *Agent }
-
-// LocalPeer implements rpc.Identity.
-func (c clientIdentity) LocalPeer() identity.Peer {
-	if cluster := c.a.backend.Roster().ClusterID(); cluster != "" {
-		return identity.Peer{Cluster: cluster}
-	}
-	for _, s := range c.a.lan.Servers() {
-		if s.Status == gossip.StatusAlive && s.ClusterID != "" {
-			return identity.Peer{Cluster: s.ClusterID}
-		}
-	}
-	return identity.Peer{}
-}
-
-// AdmitPeer implements rpc.Identity. It always fails, because no agent connects to a client.
-func (clientIdentity) AdmitPeer(identity.Peer, bool) error { return errNoServer }
-
-// AdmitLegacyPeer implements rpc.Identity.
-func (clientIdentity) AdmitLegacyPeer(bool) error { return errNoServer }
-
-var errNoServer = failure.New(failure.Unsupported, "this agent is not a server")
 
 // requestRate returns the allowed requests to servers per second, and the burst.
 func requestRate(rt *config.Runtime) (rate.Limit, int) {

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"net"
+	"net/netip"
 
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
@@ -41,4 +42,14 @@ func (a *Agent) newGossipPool(c gossip.Config) (*gossip.Pool, error) {
 		}
 	}
 	return gossip.New(c)
+}
+
+// newTCPDialer returns a dialer for connections to other agents. If this agent is bound to one address, they originate
+// from it, so that the other agents recognize this one.
+func newTCPDialer(rt *config.Runtime) rpc.Dialer {
+	d := net.Dialer{Timeout: rt.Limits.RPCHandshakeTimeout}
+	if bind := rt.SerfLAN.Bind.Addr(); bind.IsValid() && !bind.IsUnspecified() {
+		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(bind, 0))
+	}
+	return func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 }

@@ -64,3 +64,9 @@ func (a *Agent) runQueryInDatacenter(ctx context.Context, datacenter, token stri
 	resp, err := client.New(a.clientAPI()).Put(ctx, preparedqueryapi.RunPath, o, json.RawMessage(body), nil)
 	return resp.Body, err
 }
+
+// clientAPI is like agentAPI, but for requests on behalf of clients: those without a token get the permissions of the
+// anonymous token, not the agent's.
+func (a *Agent) clientAPI() client.Transport {
+	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
+}

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"fmt"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -11,117 +10,10 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 	"github.com/ctl-sh/ctl/internal/cluster/datadir"
-	"github.com/ctl-sh/ctl/internal/cluster/gossip"
-	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/server/backup"
-	"github.com/ctl-sh/ctl/internal/server/backup/bucket"
 	"github.com/ctl-sh/ctl/internal/state/autopilot"
 	"github.com/ctl-sh/ctl/internal/state/ca"
-	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
-
-// The functions in this file convert the configuration to each component's settings; no other code reads it.
-
-// gossipIdentity returns the tags that this agent publishes in a pool from its first message on;
-// server is the zero Identity on clients.
-//
-// A server that published its cluster only later could join another cluster in the meantime, or
-// accept members of another one.
-func gossipIdentity(rt *config.Runtime, id string, server identity.Identity) gossip.Identity {
-	ident := gossip.Identity{
-		ACLs: rt.ACL.Enabled,
-		ID:   id, RaftID: server.Server, Datacenter: rt.Datacenter, Build: buildinfo.ConsulCompat + ":ctl" + buildinfo.Get().Version,
-		Server: rt.Server, ReconnectTimeout: rt.AdvertiseReconnectTimeout, RemoteOperations: rt.RemoteActs,
-	}
-	if !rt.Server {
-		return ident
-	}
-	ident.ClusterID = server.Cluster
-	ident.RPCPort = int(rt.RPC.Advertise.Port())
-	ident.UseTLS = rt.TLS.InternalRPC.CertFile != ""
-	ident.Bootstrap = rt.Expect == 1
-	if !ident.Bootstrap {
-		ident.Expect = rt.Expect
-	}
-	if rt.Peering.Enabled && len(rt.GRPCTLS) > 0 {
-		ident.GRPCTLSPort = rt.Ports.GRPCTLS
-	}
-	if rt.SerfWAN.IsValid() {
-		ident.WANJoinPort = int(rt.SerfWAN.Advertise.Port())
-	}
-	return ident
-}
-
-// serverIdentity returns this server's identity, or the zero Identity on clients.
-func (a *Agent) serverIdentity() identity.Identity {
-	if a.identity == nil {
-		return identity.Identity{}
-	}
-	return a.identity.Get()
-}
-
-// newLANPool creates this datacenter's gossip pool.
-func (a *Agent) newLANPool(rt *config.Runtime) (*gossip.Pool, error) {
-	c := gossip.DefaultConfig(gossip.LAN)
-	g := rt.GossipLAN
-	c.Timing = gossip.Timing{
-		GossipNodes: g.Nodes, GossipInterval: g.Interval, ProbeInterval: g.ProbeInterval, ProbeTimeout: g.ProbeTimeout,
-		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
-	}
-	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.handleUserEvent
-	c.HasJoinAddrs = len(rt.RetryJoin)+len(rt.Discover)+len(a.cfg.Join) > 0
-	return a.configureGossipPool(c, rt, rt.SerfLAN, rt.SerfLANAllowedCIDRs)
-}
-
-// newWANPool creates the gossip pool of all datacenters' servers. It returns nil if the WAN port is disabled.
-func (a *Agent) newWANPool(rt *config.Runtime) (*gossip.Pool, error) {
-	if !rt.Server || !rt.SerfWAN.IsValid() {
-		return nil, nil
-	}
-	c := gossip.DefaultConfig(gossip.WAN)
-	g := rt.GossipWAN
-	c.Timing = gossip.Timing{
-		GossipNodes: g.Nodes, GossipInterval: g.Interval, ProbeInterval: g.ProbeInterval, ProbeTimeout: g.ProbeTimeout,
-		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
-	}
-	c.ReconnectTimeout = rt.ReconnectTimeoutWAN
-	return a.configureGossipPool(c, rt, rt.SerfWAN, rt.SerfWANAllowedCIDRs)
-}
-
-func (a *Agent) configureGossipPool(c gossip.Config, rt *config.Runtime, addrs config.Endpoint, cidrs []string) (*gossip.Pool, error) {
-	c.NodeName, c.Identity = rt.NodeName, gossipIdentity(rt, a.id, a.serverIdentity())
-	c.BindAddr, c.BindPort = addrs.Bind.Addr().String(), int(addrs.Bind.Port())
-	c.AdvertiseAddr, c.AdvertisePort = addrs.Advertise.Addr().String(), int(addrs.Advertise.Port())
-	for _, cidr := range cidrs {
-		p, err := netip.ParsePrefix(cidr)
-		if err != nil {
-			return nil, fmt.Errorf("allowed network %q of the %s pool: %w", cidr, c.Kind, err)
-		}
-		c.AllowedCIDRs = append(c.AllowedCIDRs, p)
-	}
-	applyKeyringSettings(&c, rt)
-	c.RejoinAfterLeave = rt.RejoinAfterLeave
-	c.DisableCoordinates = rt.DisableCoordinates
-	c.VerifyIncoming, c.VerifyOutgoing = rt.EncryptVerifyIncoming, rt.EncryptVerifyOutgoing
-	c.Logger = a.log
-	return a.newGossipPool(c)
-}
-
-// applyKeyringSettings sets a gossip pool's encryption key and the location of its keyring file.
-func applyKeyringSettings(c *gossip.Config, rt *config.Runtime) {
-	if !rt.DevMode {
-		c.Dir = rt.DataDir
-	}
-	c.EncryptKey, c.DisableKeyringFile = rt.Encrypt, rt.DisableKeyringFile || rt.DevMode
-}
-
-// EncryptsGossip reports whether an agent with this configuration encrypts its gossip.
-func EncryptsGossip(rt *config.Runtime) bool {
-	c := gossip.DefaultConfig(gossip.LAN)
-	applyKeyringSettings(&c, rt)
-	return c.Encrypted()
-}
 
 // raftSettings returns the settings of consensus, except those that the server sets.
 func raftSettings(rt *config.Runtime) consensus.Config {
@@ -201,21 +93,4 @@ func initialCASettings(rt *config.Runtime) ca.ParsedConfig {
 		}
 	}
 	return given
-}
-
-// snapshotSettings returns the settings of scheduled snapshots.
-func snapshotSettings(rt *config.Runtime) backup.Settings {
-	c, s3 := rt.SnapshotAgent, rt.SnapshotAgent.AWSStorage
-	s := backup.Settings{Interval: c.Snapshot.Interval, Retain: c.Snapshot.Retain}
-	switch {
-	case s3.Bucket != "":
-		s.Storage = bucket.S3{
-			Name: s3.Bucket, Prefix: s3.KeyPrefix, Region: s3.Region, Endpoint: s3.Endpoint, PathStyle: s3.ForcePathStyle,
-			Encrypt: s3.ServerSideEncryption, KMS: s3.EnableKMS, KMSKey: s3.KMSKey,
-			AccessKeyID: s3.AccessKeyID, SecretAccessKey: s3.SecretAccessKey,
-		}
-	case c.LocalStorage.Path != "":
-		s.Storage = backup.Directory(c.LocalStorage.Path)
-	}
-	return s
 }

@@ -1,0 +1,168 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/cluster/consensus"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/lifecycle"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// Run runs the agent until ctx is canceled, the agent has left, or a component fails; it then unlocks the data
+// directory. It fails with [RestartError] if the agent must be restarted as a new server.
+func (a *Agent) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(backoff.WithRetrySignal(ctx, a.nextRestoreSignal))
+	defer cancel()
+	a.stopMu.Lock()
+	a.stop = cancel
+	if a.stopped {
+		cancel() // Stop was called before
+	}
+	a.stopMu.Unlock()
+	group := lifecycle.New(a.components()...).Observe(func(e lifecycle.Event) {
+		a.log.Debug("agent part", logging.KeyPart, e.Component, "step", e.Step, logging.KeyDuration, e.Took, logging.KeyError, e.Err)
+	})
+	err := group.Run(ctx)
+	restart := errors.Is(err, consensus.ErrAbandoned)
+	if restart {
+		err = nil
+	}
+	if err = errors.Join(err, a.pool.Close(), a.releaseResources()); err == nil && restart {
+		return &RestartError{Join: a.backend.rejoinAddresses()}
+	}
+	return err
+}
+
+// RestartError is returned by Run after the agent has moved its Raft log aside. The caller creates a new Agent with the
+// same configuration, which continues as a new server.
+type RestartError struct {
+	// Join are addresses to join, in addition to those in the configuration.
+	Join []string
+}
+
+// Error implements error.
+func (*RestartError) Error() string { return "the agent must be restarted as a new server" }
+
+// poolStopTimeout is the timeout for stopping a gossip pool, which waits for a leave in progress.
+const poolStopTimeout = 20 * time.Second
+
+// components returns all of the agent's components in start order.
+func (a *Agent) components() []lifecycle.Component {
+	rt := a.rt.Load()
+	beforeGossip, afterGossip := a.backend.components()
+	var components []lifecycle.Component
+	if rt.PidFile != "" {
+		components = append(components, lifecycle.Component{Name: "pid file", Run: pidFileRunner(rt.PidFile)})
+	}
+	components = append(components, lifecycle.Component{Name: "memory", Run: tuneMemory}, lifecycle.Component{Name: "metrics", Run: a.metrics.Run},
+		lifecycle.Component{Name: "certificate files", Run: a.tls.Run})
+	components = append(components, a.services.proxies.listenerComponents()...)
+	components = append(components, beforeGossip...)
+	components = append(components, lifecycle.Component{Name: "gossip", Run: a.lan.Run, StopTimeout: poolStopTimeout})
+	if a.wan != nil {
+		components = append(components, lifecycle.Component{Name: "gossip over the WAN", Run: a.wan.Run, StopTimeout: poolStopTimeout})
+	}
+	// The cache must stop after the components that read it.
+	components = append(components, afterGossip...)
+	components = append(components, lifecycle.Component{Name: "certificates of services", Run: a.leafCerts.Run}, lifecycle.Component{Name: "views", Run: a.cache.Run})
+	if len(rt.HTTP)+len(rt.HTTPS) > 0 {
+		components = append(components, lifecycle.Component{Name: "HTTP API", Run: a.http.Run})
+	}
+	components = append(components, a.autoEncryptComponents(rt)...)
+	components = append(components, a.services.components()...)
+	components = append(components, lifecycle.Component{Name: "restores", Run: a.watchRestores})
+	components = append(components, a.services.proxies.xdsComponents(rt, a.clientAPI(), a.tls, a.acls, a.log.With(logging.KeyComponent, "agent.proxies"))...)
+	components = append(components, lifecycle.Component{Name: "watches", Run: a.watches.Run})
+	if !rt.DisableCoordinates {
+		components = append(components, a.coordinateSyncComponent(rt))
+	}
+	if a.dns != nil {
+		components = append(components, a.acls.dnsTokenCheckComponent(rt.ACL.TokenTTL), lifecycle.Component{Name: "DNS", Run: a.dns.Run})
+	}
+	if rt.Server && !rt.DevMode {
+		components = append(components, lifecycle.Component{Name: "server metadata", Run: a.runLastSeenUpdater})
+	}
+	for _, r := range a.retryJoins {
+		components = append(components, lifecycle.Component{Name: "retry join", Run: r.Run})
+	}
+	return append(components,
+		lifecycle.Component{Name: "gauges", Run: a.runGaugeUpdater},
+		lifecycle.Component{Name: "readiness", Run: a.notifyServiceManager})
+}
+
+// notifyServiceManager reports the agent's readiness and join progress to the service manager.
+func (a *Agent) notifyServiceManager(ctx context.Context, ready func()) error {
+	notify := a.cfg.Notify
+	if notify == nil {
+		notify = func(string) {}
+	}
+	notify("READY=1")
+	a.log.Info("the agent is running", logging.KeyNode, a.rt.Load().NodeName, logging.KeyNodeID, a.id)
+	ready()
+	for {
+		p, changed := a.retryJoins[0].Progress().Watch()
+		notify("STATUS=" + p.String())
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			notify("STOPPING=1")
+			return nil
+		}
+	}
+}
+
+func pidFileRunner(path string) func(context.Context, func()) error {
+	return func(ctx context.Context, ready func()) error {
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			return fmt.Errorf("create the directory of pid_file: %w", err)
+		}
+		if err := os.WriteFile(path, []byte(strconv.Itoa(os.Getpid())), 0o644); err != nil {
+			return fmt.Errorf("write pid_file: %w", err)
+		}
+		ready()
+		<-ctx.Done()
+		return os.Remove(path)
+	}
+}
+
+// Leave removes this agent permanently from the cluster. A server then continues to serve requests for
+// the drain time, so that client agents can switch to other servers. A second call waits for the
+// first. It fails with failure.Conflict if the cluster needs this agent; it then continues to run,
+// and Leave may be called again.
+func (a *Agent) Leave(ctx context.Context) error {
+	a.leaveMu.Lock()
+	defer a.leaveMu.Unlock()
+	if a.left {
+		return nil
+	}
+	a.log.Info("leaving the cluster")
+	a.services.left.Store(true)
+	err := a.backend.leaveCluster(ctx)
+	if failure.Is(err, failure.Conflict) {
+		a.services.left.Store(false)
+		return err
+	}
+	a.left = true
+	if rt := a.rt.Load(); rt.Server && a.lan.Size() > 1 {
+		backoff.Sleep(ctx, rt.Performance.LeaveDrainTime)
+	}
+	return err
+}
+
+// Stop makes Run return, even if Run has not been called yet.
+func (a *Agent) Stop() {
+	a.stopMu.Lock()
+	defer a.stopMu.Unlock()
+	a.stopped = true
+	if a.stop != nil {
+		a.stop()
+	}
+}
