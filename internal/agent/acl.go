@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/agent/audit"
 	"github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
@@ -21,44 +20,56 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// aclState is the ACL state of this agent: the resolver for request tokens, the agent's own tokens, and the audit log.
+// aclState is the ACL state of this agent: the resolver for request tokens, and the agent's own tokens.
 type aclState struct {
 	*auth.Resolver
 	tokens *auth.Store
-	audit  *audit.Log // nil if it is disabled
 	// enabledInConfig is whether the configuration enables ACLs. In that case there are no phases.
 	enabledInConfig bool
 }
 
-// newACLState loads the agent's tokens and the cluster's last known ACL phase.
-func (a *Agent) newACLState(rt *config.Runtime) (*aclState, error) {
-	dir, tokensDir := rt.DataDir, ""
-	if rt.DevMode {
-		dir = ""
-	}
+// loadTokens loads the agent's own tokens.
+func (a *Agent) loadTokens(rt *config.Runtime) (err error) {
+	dir := ""
 	// Without acl.enabled, the tokens come from ctl acl init and must survive a restart.
 	if rt.ACL.EnableTokenPersistence || !rt.ACL.Enabled {
-		tokensDir = dir
+		dir = persistentDir(rt)
 	}
-	tokens, err := auth.OpenStore(configuredTokens(rt), tokensDir)
-	if err != nil {
-		return nil, err
-	}
-	resolver, err := auth.NewResolver(auth.Config{
+	a.tokens, err = auth.OpenStore(configuredTokens(rt), dir, a.ref.recheckServices)
+	return err
+}
+
+// initACLs builds the token resolver, with the cluster's last known ACL phase.
+func (a *Agent) initACLs(rt *config.Runtime) error {
+	c := auth.Config{
 		Enabled:         rt.ACL.Enabled,
-		Dir:             dir,
+		Dir:             persistentDir(rt),
 		Node:            rt.NodeName,
 		Datacenter:      rt.Datacenter,
 		Primary:         rt.PrimaryDatacenter,
 		Allow:           rt.ACLDefaultAllow(),
 		ReplicateTokens: rt.ACL.EnableTokenReplication,
-		Tokens:          tokens,
+		Tokens:          a.tokens,
 		API:             client.New(a.guard.CheckingTransport(a.clientAPI())),
 		TTL:             rt.ACL.TokenTTL,
 		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, auth.DownExtend),
-		Invalidate:      func(changed func(string) bool) { a.cache.InvalidateTokens(changed) },
-	})
-	return &aclState{Resolver: resolver, tokens: tokens, enabledInConfig: rt.ACL.Enabled}, err
+		Invalidate:      a.cache.InvalidateTokens,
+	}
+	if rt.Server {
+		c.DB, c.Reader = a.server.DB(), a.server.Reader()
+	}
+	resolver, err := auth.NewResolver(c)
+	if err != nil {
+		return err
+	}
+	a.acls = &aclState{Resolver: resolver, tokens: a.tokens, enabledInConfig: rt.ACL.Enabled}
+	// Client agents need the phase before this server has read its state.
+	if p := resolver.Phase(); rt.Server && !rt.ACL.Enabled && p != acl.Off {
+		if err := a.lan.SetACLPhase(p.String()); err != nil {
+			a.log.Warn("could not publish the phase of access control", logging.KeyError, err)
+		}
+	}
+	return nil
 }
 
 func configuredTokens(rt *config.Runtime) auth.Tokens {
@@ -66,16 +77,6 @@ func configuredTokens(rt *config.Runtime) auth.Tokens {
 	return auth.Tokens{
 		Default: t.Default, Agent: t.Agent, AgentRecovery: t.AgentRecovery, Replication: t.Replication,
 		ConfigFile: t.ConfigFileServiceRegistration, DNS: t.DNS,
-	}
-}
-
-// useServerState makes a server resolve tokens from its state store.
-func (a *aclState) useServerState(s *server.Server, lan *gossip.Pool, log *slog.Logger) {
-	a.UseState(s.DB(), s.Reader())
-	if p := a.Phase(); !a.enabledInConfig && p != acl.Off { // client agents need it before this server has read its state
-		if err := lan.SetACLPhase(p.String()); err != nil {
-			log.Warn("could not publish the phase of access control", logging.KeyError, err)
-		}
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 func (a *Agent) agentRoutes() []httpapi.Route {
 	rt := a.rt.Load()
 	api := &agentapi.API{
-		Agent: apiAdapter{a}, Gossip: a.lan, Joins: a.joinProgress, Logs: a.cfg.Logs, Metrics: a.metrics, Authz: a.acls,
+		Agent: apiAdapter{a.ref}, Gossip: a.lan, Joins: a.joinProgress, Logs: a.cfg.Logs, Metrics: a.metrics, Authz: a.acls,
 		NodeName: rt.NodeName, DataDir: rt.DataDir, EnableDebug: func() bool { return a.rt.Load().EnableDebug },
 	}
 	certificates := &connectapi.API{
@@ -31,7 +31,7 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 	}
 	names := &dnsapi.API{
 		Authz:    a.acls,
-		DNSToken: a.acls.tokens.DNSToken,
+		DNSToken: a.tokens.DNSToken,
 		NodeName: rt.NodeName,
 		Domains:  []string{strings.TrimSuffix(rt.Domain, ".")},
 	}
@@ -42,8 +42,16 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))
 	}
 	verdicts := &verdictapi.API{Authz: a.acls, Self: a.clientAPI(), Datacenter: rt.Datacenter}
-	tokens := a.acls.tokens.Routes(a.acls.Resolver)
-	return slices.Concat(api.Routes(), verdicts.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.acls.Routes(), tokens, openapi.Routes())
+	return slices.Concat(
+		api.Routes(),
+		verdicts.Routes(),
+		certificates.Routes(),
+		names.Routes(),
+		a.services.events.Routes(),
+		a.acls.Routes(),
+		a.tokens.Routes(a.acls.Resolver),
+		openapi.Routes(),
+	)
 }
 
 func (a *Agent) joinProgress() []gossip.JoinProgress {
@@ -55,11 +63,11 @@ func (a *Agent) joinProgress() []gossip.JoinProgress {
 }
 
 // apiAdapter exposes the agent to its HTTP routes. It implements agentapi.Agent.
-type apiAdapter struct{ a *Agent }
+type apiAdapter struct{ *backRef }
 
 // Self implements agentapi.Agent.
 func (l apiAdapter) Self() agentapi.Self {
-	a, rt := l.a, l.a.rt.Load()
+	a, rt := l.agent, l.agent.rt.Load()
 	s := agentapi.Self{
 		Config: agentapi.Config{
 			Datacenter: rt.Datacenter, PrimaryDatacenter: rt.PrimaryDatacenter,
@@ -69,7 +77,7 @@ func (l apiAdapter) Self() agentapi.Self {
 		DebugConfig: rt.Redacted(),
 		Member:      a.lan.LocalMember(),
 		Meta:        catalogMeta(rt),
-		Stats:       a.backend.selfStats(),
+		Stats:       a.role.selfStats(),
 		XDS:         describeXDSPorts(rt),
 	}
 	s.DebugConfig["NodeID"] = a.id
@@ -114,9 +122,9 @@ func (l apiAdapter) Members(wan bool) []gossip.Member {
 
 func (l apiAdapter) gossipPool(wan bool) *gossip.Pool {
 	if wan {
-		return l.a.wan
+		return l.agent.wan
 	}
-	return l.a.lan
+	return l.agent.lan
 }
 
 // errNoWAN is the response to WAN requests on an agent that is not in that pool.
@@ -139,20 +147,20 @@ func (l apiAdapter) Join(ctx context.Context, addrs []string, wan bool) (int, er
 // ForceLeave implements agentapi.Agent.
 func (l apiAdapter) ForceLeave(ctx context.Context, node string, prune, wan bool) error {
 	if wan {
-		if l.a.wan == nil {
+		if l.agent.wan == nil {
 			return errNoWAN
 		}
-		return l.a.wan.ForceLeave(ctx, node, prune)
+		return l.agent.wan.ForceLeave(ctx, node, prune)
 	}
-	err := l.a.lan.ForceLeave(ctx, node, prune)
-	if err != nil || l.a.wan == nil {
+	err := l.agent.lan.ForceLeave(ctx, node, prune)
+	if err != nil || l.agent.wan == nil {
 		return err
 	}
 	// A server is also in the WAN pool, under another name; a client is not.
-	wanName := gossip.WANName(node, l.a.rt.Load().Datacenter)
-	for _, m := range l.a.wan.Members() {
+	wanName := gossip.WANName(node, l.agent.rt.Load().Datacenter)
+	for _, m := range l.agent.wan.Members() {
 		if m.Name == wanName {
-			err = errors.Join(err, l.a.wan.ForceLeave(ctx, wanName, prune))
+			err = errors.Join(err, l.agent.wan.ForceLeave(ctx, wanName, prune))
 		}
 	}
 	return err
@@ -160,12 +168,12 @@ func (l apiAdapter) ForceLeave(ctx context.Context, node string, prune, wan bool
 
 // Leave implements agentapi.Agent.
 func (l apiAdapter) Leave(ctx context.Context) error {
-	err := l.a.Leave(context.WithoutCancel(ctx))
+	err := l.agent.Leave(context.WithoutCancel(ctx))
 	if !failure.Is(err, failure.Conflict) {
-		l.a.Stop()
+		l.agent.Stop()
 	}
 	return err
 }
 
 // Reload implements agentapi.Agent.
-func (l apiAdapter) Reload(ctx context.Context) ([]string, error) { return l.a.Reload(ctx) }
+func (l apiAdapter) Reload(ctx context.Context) ([]string, error) { return l.agent.Reload(ctx) }

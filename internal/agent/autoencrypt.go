@@ -10,7 +10,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
-	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // autoEncryptComponents returns the component that renews this agent's auto-encrypt certificate or, on a server,
@@ -19,10 +18,10 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 	switch {
 	case rt.AutoEncrypt.TLS:
 		client := &autoencrypt.Client{
-			TLS: a.tls, Dial: a.rpcDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.acls.tokens.AgentToken, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
+			TLS: a.tls, Dial: a.rpcDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.tokens.AgentToken, Logger: a.componentLogger("agent.auto_encrypt"),
 			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
-				servers := a.backend.Roster().RespondingServers()
+				servers := a.roster.RespondingServers()
 				if len(servers) == 0 {
 					servers = a.lan.Servers() // confirming a server needs a certificate
 				}

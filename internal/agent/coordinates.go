@@ -14,7 +14,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/coordinateapi"
 	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
-	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // coordinateSyncComponent returns the component that sends this node's network coordinate to the servers.
@@ -24,7 +23,7 @@ func (a *Agent) coordinateSyncComponent(rt *config.Runtime) lifecycle.Component 
 		Current:    func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
 		Nodes:      a.lan.Size,
 		RateTarget: rt.SyncCoordinateRateTarget, MinInterval: rt.SyncCoordinateIntervalMin,
-		Logger: a.log.With(logging.KeyComponent, "agent.coordinates"),
+		Logger: a.componentLogger("agent.coordinates"),
 	}, client.New(leaveAwareTransport{a.agentAPI(), &a.services.left}))
 	return lifecycle.Component{Name: "coordinates", Run: s.Run}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-// newDelegationAgent returns the component that requests and accepts single-request credentials.
-func (a *Agent) newDelegationAgent(rt *config.Runtime) *delegation.Agent {
-	return &delegation.Agent{
+// initCredentials builds the component that requests and accepts single-request credentials.
+func (a *Agent) initCredentials(rt *config.Runtime) error {
+	a.credentials = &delegation.Agent{
 		Node:        rt.NodeName,
 		ACLsEnabled: a.acls.Enabled,
 		API:         a.clientAPI(),
@@ -20,6 +20,7 @@ func (a *Agent) newDelegationAgent(rt *config.Runtime) *delegation.Agent {
 			return ""
 		},
 	}
+	return nil
 }
 
 // newCredentialIssuer returns the server component that issues single-request credentials.

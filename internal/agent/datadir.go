@@ -10,13 +10,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
+// persistentDir returns the data directory, or "" in dev mode, which stores nothing.
+func persistentDir(rt *config.Runtime) string {
+	if rt.DevMode {
+		return ""
+	}
+	return rt.DataDir
+}
+
 // lockDataDirAndLoadID locks the data directory and determines the node ID.
 func (a *Agent) lockDataDirAndLoadID(rt *config.Runtime) (err error) {
-	dir := rt.DataDir
-	if rt.DevMode {
-		dir = ""
-	} else if a.lock, err = datadir.Open(dir); err != nil {
-		return err
+	dir := persistentDir(rt)
+	if !rt.DevMode {
+		if a.lock, err = datadir.Open(dir); err != nil {
+			return err
+		}
 	}
 	if rt.Server && dir != "" {
 		storage := raftSettings(rt)

@@ -33,15 +33,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/txnapi"
 	"github.com/ctl-sh/ctl/internal/server/leader"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
-	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 )
 
-// newEndpoints returns the endpoints of all resources, one entry each. s is nil on a client agent.
-func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList {
+// newEndpoints returns the endpoints of all resources, one entry each. A client agent has no server: it builds them only
+// for their routes and topics, and never calls their handlers.
+func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) endpointList {
+	s := a.server
 	d := endpoint.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.acls, Logger: a.log}
 	var operator operatorapi.Config
 	if s != nil {
@@ -56,10 +57,10 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 	entries := configentryapi.NewWriter(d)
 	return endpointList{
 		catalogapi.New(d, catalogapi.Config{
-			Datacenters: wan.datacenterNames, Member: apiAdapter{a}.Holder, NotifyRemoval: a.notifyRemoval, Mesh: mesh,
+			Datacenters: wan.datacenterNames, Member: a.lookupNameHolder, NotifyRemoval: a.notifyRemoval, Mesh: mesh,
 			Imported: peering.LookupService, ImportedMesh: peering.LookupMeshEndpoints, ImportedNode: peering.LookupNode,
 		}),
-		peeringapi.New(d, peeringConfig(a, rt, s)),
+		peeringapi.New(d, a.peeringConfig(rt)),
 		meshapi.New(d),
 		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, DefaultAllow: rt.IntentionDefaultAllow()}),
 		kvapi.New(d, kvapi.Config{
@@ -70,7 +71,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		sessionapi.New(d, sessionapi.Config{MinTTL: rt.SessionTTLMin}),
 		txnapi.New(d, txnapi.Config{
 			MaxOps: rt.Limits.TxnMaxOps, MaxBytes: rt.Limits.TxnMaxReqLen, MaxValueBytes: rt.Limits.KVMaxValueSize,
-			Member: apiAdapter{a}.Holder, Hint: a.notifyRemoval,
+			Member: a.lookupNameHolder, Hint: a.notifyRemoval,
 			Complete: func(ctx context.Context, s *catalog.Service) error { return catalogapi.SetVirtualAddress(ctx, mesh, s) },
 		}),
 		snapshotapi.New(d, snapshotapi.Config{
@@ -85,19 +86,15 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, ExecuteRemote: a.runQueryInDatacenter, Imported: peering.LookupService}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled, Initial: initialCASettings(rt),
-			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: func() string { return a.acls.tokens.ReplicationToken() },
+			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: a.tokens.ReplicationToken,
 		}),
 		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leaderConfig.bootstrapEntries, Writer: entries}),
 		intentionapi.New(d, intentionapi.Config{
 			Writer:   entries,
 			Disabled: !rt.Connect.Enabled, DefaultAllow: rt.IntentionDefaultAllow(), ExplicitDefault: rt.DefaultIntentionPolicy != "",
-			Rules: func(ctx context.Context, token, service string) (*intention.Rules, error) {
-				return a.cache.Intentions(ctx, token, service)
-			},
+			Rules: a.cache.Intentions,
 		}),
-		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), ProbeServers: func(ctx context.Context, dc string) []forward.ProbeResult {
-			return a.backend.(*serverRole).ProbeServers(ctx, dc)
-		}}),
+		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), ProbeServers: forwarder.ProbeServers}),
 		coordinateapi.New(d, coordinateapi.Config{Datacenters: wan.datacentersByDistance, Disabled: rt.DisableCoordinates}),
 		operatorapi.New(d, operator),
 		aclapi.New(d, aclapi.Config{

@@ -2,12 +2,14 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 	"math"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/server"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
 	"github.com/ctl-sh/ctl/internal/state/autopilot"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -48,7 +50,9 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 		if n, remaining := a.leafCerts.LeafStats(); n > 0 {
 			leaf.Set(remaining.Seconds())
 		}
-		a.backend.updateGauges()
+		if a.role.gauges != nil {
+			a.role.gauges.update()
+		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -59,7 +63,11 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 
 // serverGauges are the gauges of a server's state.
 type serverGauges struct {
-	metrics                           *metrics.Metrics
+	server  *server.Server
+	tasks   *leaderTaskConfig
+	metrics *metrics.Metrics
+	log     *slog.Logger
+
 	isLeader, applied, last, blocking *metrics.Gauge
 	healthy, tolerance                *metrics.Gauge
 	nodes, instances, keys            *metrics.Gauge
@@ -72,14 +80,15 @@ type serverGauges struct {
 	objects                           objectGauges
 }
 
-func newServerGauges(m *metrics.Metrics, dc string) *serverGauges {
+func (a *Agent) newServerGauges(dc string) *serverGauges {
+	m := a.metrics
 	label := metrics.Label{Name: "datacenter", Value: dc}
 	entries := map[string]*metrics.Gauge{}
 	for _, kind := range entry.Kinds() {
 		entries[kind] = m.Gauge("state.config_entries", label, metrics.Label{Name: "kind", Value: kind})
 	}
 	return &serverGauges{
-		metrics: m, isLeader: m.Gauge("server.isLeader"), applied: m.Gauge("raft.applied_index"), last: m.Gauge("raft.last_index"),
+		server: a.server, tasks: a.leaderConfig, metrics: m, log: a.log, isLeader: m.Gauge("server.isLeader"), applied: m.Gauge("raft.applied_index"), last: m.Gauge("raft.last_index"),
 		blocking: m.Gauge("rpc.queries_blocking"), queries: m.Counter("rpc.query"),
 		healthy: m.Gauge("autopilot.healthy"), tolerance: m.Gauge("autopilot.failure_tolerance"),
 		root: m.Gauge("mesh.active-root-ca.expiry"), signing: m.Gauge("mesh.active-signing-ca.expiry"),
@@ -90,37 +99,37 @@ func newServerGauges(m *metrics.Metrics, dc string) *serverGauges {
 	}
 }
 
-// updateGauges implements backend.
-func (r *serverRole) updateGauges() {
-	g := r.stateGauges
-	reads := r.Reader().NumReads()
+// update sets the gauges to the current values.
+func (g *serverGauges) update() {
+	isLeader := g.server.Leadership().Get().IsLeader
+	reads := g.server.Reader().NumReads()
 	g.queries.Add(float64(reads - g.counted))
 	g.counted = reads
-	g.blocking.Set(float64(r.Reader().NumBlocked()))
-	g.applied.Set(float64(r.AppliedIndex()))
-	g.last.Set(float64(r.LastIndex()))
-	g.isLeader.Set(boolToFloat(r.Leadership().Get().IsLeader))
+	g.blocking.Set(float64(g.server.Reader().NumBlocked()))
+	g.applied.Set(float64(g.server.AppliedIndex()))
+	g.last.Set(float64(g.server.LastIndex()))
+	g.isLeader.Set(boolToFloat(isLeader))
 	g.healthy.Set(math.NaN())
 	g.tolerance.Set(math.NaN())
-	if h, err := r.Health(context.Background()); err == nil && h.Leader != "" {
+	if h, err := g.server.Health(context.Background()); err == nil && h.Leader != "" {
 		g.healthy.Set(boolToFloat(h.Healthy))
 		g.tolerance.Set(float64(h.FailureTolerance))
 	}
 	g.root.Set(math.NaN())
 	g.signing.Set(math.NaN())
-	if root, signing, ok := caapi.TimeUntilExpiry(r.DB(), time.Now()); ok && r.Leadership().Get().IsLeader {
+	if root, signing, ok := caapi.TimeUntilExpiry(g.server.DB(), time.Now()); ok && isLeader {
 		g.root.Set(root.Seconds())
 		g.signing.Set(signing.Seconds())
 	}
-	r.updateSnapshotGauges()
-	tx, _ := r.DB().Read()
+	g.updateSnapshotGauges()
+	tx, _ := g.server.DB().Read()
 	objects := objectGauges{}
-	objects.addPeerings(g.metrics, tx, r.Leadership().Get().IsLeader)
-	objects.addReplication(g.metrics, r.replication.Statuses(), time.Now())
-	objects.addMirrors(g.metrics, r.mirrors.States(), time.Now())
+	objects.addPeerings(g.metrics, tx, isLeader)
+	objects.addReplication(g.metrics, g.tasks.replication.Statuses(), time.Now())
+	objects.addMirrors(g.metrics, g.tasks.mirrors.States(), time.Now())
 	g.objects.replace(objects)
 	expiring := 0
-	if sessions, _, err := session.List(nil, tx); err == nil && r.Leadership().Get().IsLeader {
+	if sessions, _, err := session.List(nil, tx); err == nil && isLeader {
 		for _, s := range sessions {
 			if ttl, err := time.ParseDuration(s.TTL); err == nil && ttl > 0 {
 				expiring++
@@ -133,7 +142,7 @@ func (r *serverRole) updateGauges() {
 	} {
 		n, err := store.CountRows(tx, table)
 		if err != nil {
-			r.log.Warn("could not count the rows of a table", "table", table, logging.KeyError, err)
+			g.log.Warn("could not count the rows of a table", "table", table, logging.KeyError, err)
 			continue
 		}
 		gauge.Set(float64(n))
@@ -146,9 +155,8 @@ func (r *serverRole) updateGauges() {
 }
 
 // updateSnapshotGauges updates the gauges of scheduled snapshots. They are unknown on servers that save none.
-func (r *serverRole) updateSnapshotGauges() {
-	g := r.stateGauges
-	s, _ := r.snapshots.Status()
+func (g *serverGauges) updateSnapshotGauges() {
+	s, _ := g.tasks.snapshots.Status()
 	known := func(gauge *metrics.Gauge, known bool, v float64) {
 		if !known {
 			v = math.NaN()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/autojoin"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
@@ -11,7 +12,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
+	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 )
+
+// initGossipPools creates the LAN pool and, on a server, the WAN pool.
+func (a *Agent) initGossipPools(rt *config.Runtime) (err error) {
+	if a.lan, err = a.newLANPool(rt); err != nil {
+		return err
+	}
+	a.wan, err = a.newWANPool(rt)
+	return err
+}
 
 // newLANPool creates this datacenter's gossip pool.
 func (a *Agent) newLANPool(rt *config.Runtime) (*gossip.Pool, error) {
@@ -21,7 +32,7 @@ func (a *Agent) newLANPool(rt *config.Runtime) (*gossip.Pool, error) {
 		GossipNodes: g.Nodes, GossipInterval: g.Interval, ProbeInterval: g.ProbeInterval, ProbeTimeout: g.ProbeTimeout,
 		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
 	}
-	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.handleUserEvent
+	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.ref.handleUserEvent
 	c.HasJoinAddrs = len(rt.RetryJoin)+len(rt.Discover)+len(a.cfg.Join) > 0
 	return a.configureGossipPool(c, rt, rt.SerfLAN, rt.SerfLANAllowedCIDRs)
 }
@@ -155,4 +166,11 @@ func newJoinSources(entries []joinspec.Entry) []gossip.Source {
 		list[i] = gossip.Source{Name: e.String(), Addresses: autojoin.New(e).Addresses}
 	}
 	return list
+}
+
+// poolStopTimeout is the timeout for stopping a gossip pool, which waits for a leave in progress.
+const poolStopTimeout = 20 * time.Second
+
+func gossipComponent(name string, p *gossip.Pool) lifecycle.Component {
+	return lifecycle.Component{Name: name, Run: p.Run, StopTimeout: poolStopTimeout}
 }

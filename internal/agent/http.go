@@ -2,7 +2,6 @@ package agent
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,45 +10,60 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
-	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// initHTTPServer builds the HTTP API's mux and server.
-func (a *Agent) initHTTPServer(rt *config.Runtime, listeners, secure []net.Listener) (err error) {
+// initMux builds the HTTP API's mux from the routes of the agent and of its role.
+func (a *Agent) initMux(rt *config.Runtime) error {
 	allow, err := parseCIDRs("http_config.allow_write_http_from", rt.Config.HTTP.AllowWriteHTTPFrom)
 	if err != nil {
 		return err
 	}
-	auditLog, err := a.acls.openAuditLog(rt, a.metrics.Counter("audit.lost"), a.log)
-	if err != nil {
-		return err
+	var auditing *httpapi.Audit
+	if a.auditLog != nil {
+		auditing = &httpapi.Audit{Reads: rt.Audit.Reads, Begin: a.auditLog.Begin}
 	}
+	log := a.componentLogger("agent.http")
 	mounts, home := webUIMounts(rt)
-	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
+	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, log)
 	a.mux, err = httpapi.NewMux(httpapi.Config{
-		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.backend.httpRoutes()), Dispatcher: a.backend, Logger: a.log.With(logging.KeyComponent, "agent.http"),
-		NodeName: rt.NodeName, Admit: a.limits.admitRequest, Primary: a.backend.primaryForwarder(), Lineage: a.backend.lineageChecker(), Audit: auditLog, Describe: audit.Describe, DefaultToken: a.acls.tokens.DefaultToken, Context: a.acls.WithClientAddress, PermissionsVersion: a.acls.PermissionsVersion, ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy,
-		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
-		TranslateOutside: addressTranslationDatacenter(rt),
-		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,
-		AllowedHosts:     allowedHosts(rt),
-		MaxUnreadBytes:   int64(rt.Limits.HTTPMaxUnreadBytes),
-		AllowUnprintable: rt.DisableHTTPUnprintableCharFilter,
-		Cache:            a.cache, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
+		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.role.routes),
 		Mounts: mounts, Home: home,
+		NodeName: rt.NodeName, Logger: log, Metrics: routeMetrics{a.metrics},
+
+		ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy, DefaultToken: a.tokens.DefaultToken,
+		Context: a.acls.WithClientAddress, PermissionsVersion: a.acls.PermissionsVersion,
+		Audit: auditing, Describe: audit.Describe,
+
+		Admit:          a.limits.admitRequest,
+		BlockEndpoints: rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,
+		AllowedHosts:     allowedHosts(rt),
+		AllowUnprintable: rt.DisableHTTPUnprintableCharFilter,
+		MaxUnreadBytes:   int64(rt.Limits.HTTPMaxUnreadBytes),
+
+		Cache: a.cache, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
+
+		Dispatcher: a.role.forwarder, Primary: a.role.forwardToPrimary, Lineage: a.role.checkLineage,
 		ClusterID:    a.clusterID,
 		RetryTimeout: rt.Performance.RPCHoldTimeout, ForwardTimeout: rt.Limits.RPCClientTimeout,
 		MaxWait: rt.MaxQueryTime, DefaultWait: rt.DefaultQueryTime,
+
+		ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
+		TranslateOutside: addressTranslationDatacenter(rt),
 	})
 	if err != nil {
 		return fmt.Errorf("prepare the HTTP API: %w", err)
 	}
+	return nil
+}
+
+// initHTTPServer builds the server for the HTTP and HTTPS ports.
+func (a *Agent) initHTTPServer(rt *config.Runtime) error {
 	a.http = httpserver.New(httpserver.Config{
-		Listeners: listeners, Secure: secure, TLS: a.tls.HTTPSConfig(), HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
+		Listeners: a.ports.http, Secure: a.ports.https, TLS: a.tls.HTTPSConfig(), HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
 		OnTLSError: func(peer string, err error) {
 			a.tls.FailureLog().Log("a connection to the HTTP API was refused", peer, err)
 		},
-		Handler: a.newDelegationAgent(rt).Handler(a.mux), Logger: a.log.With(logging.KeyComponent, "agent.http"),
+		Handler: a.credentials.Handler(a.mux), Logger: a.componentLogger("agent.http"),
 		MaxConnsPerClient: rt.Limits.HTTPMaxConnsPerClient, MaxHeaderBytes: rt.Config.HTTP.MaxHeaderBytes,
 	})
 	return nil

@@ -1,8 +1,7 @@
 package agent
 
 import (
-	"net"
-
+	"github.com/ctl-sh/ctl/internal/agent/definitions"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/config"
@@ -20,10 +19,29 @@ type leaderTaskConfig struct {
 	replication replication.Progress
 	// bootstrapEntries are the config entries from the configuration files. They are created if they do not exist.
 	bootstrapEntries watchable.Value[[]entry.Entry]
-	// peerListeners accept connections from other clusters. Followers redirect them to the leader.
-	peerListeners []net.Listener
 	// mirrors replicates KV keys from other datacenters.
 	mirrors *mirror.Manager
+}
+
+// initLeaderTaskConfig builds the parts of leader tasks that outlast a term, because a reload changes their settings.
+func (a *Agent) initLeaderTaskConfig(rt *config.Runtime) error {
+	entries, err := definitions.Entries(rt.Config)
+	if err != nil {
+		return err
+	}
+	a.leaderConfig = &leaderTaskConfig{
+		snapshots: backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, TempDir: rt.DataDir, Logger: a.log}),
+		mirrors:   mirror.NewManager(a.guard.PinningTransport(a.agentAPI()), a.log),
+	}
+	a.leaderConfig.configure(rt, entries)
+	return nil
+}
+
+// configure applies the settings of rt, whose parsed config entries are bootstrapEntries.
+func (c *leaderTaskConfig) configure(rt *config.Runtime, bootstrapEntries []entry.Entry) {
+	c.snapshots.SetSettings(snapshotSettings(rt))
+	c.mirrors.SetSpecs(mirrorSpecs(rt))
+	c.bootstrapEntries.Set(bootstrapEntries)
 }
 
 // mirrorSpecs returns the configured KV mirrors.

@@ -1,7 +1,7 @@
 package agent
 
 import (
-	"log/slog"
+	"fmt"
 	"os"
 	"strings"
 	"time"
@@ -12,18 +12,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
-// newMetrics creates the agent's metrics.
-func newMetrics(rt *config.Runtime, log *slog.Logger) *metrics.Metrics {
+// initMetrics creates the agent's metrics.
+func (a *Agent) initMetrics(rt *config.Runtime) error {
 	host, err := os.Hostname()
 	if err != nil {
 		host = ""
 	}
 	c := metricSettings(&rt.Telemetry, host)
-	c.Logger = log
-	m := metrics.New(c)
+	c.Logger = a.componentLogger("agent.metrics")
+	a.metrics = metrics.New(c)
 	version, pre := buildinfo.Get().SplitVersion()
-	m.Gauge("version", metrics.Label{Name: "version", Value: version}, metrics.Label{Name: "pre_release", Value: pre}).Set(1)
-	return m
+	labels := []metrics.Label{{Name: "version", Value: version}, {Name: "pre_release", Value: pre}}
+	a.metrics.Gauge("version", labels...).Set(1)
+	if err := metrics.BridgeGoMetrics(a.metrics); err != nil {
+		return fmt.Errorf("collect the libraries' metrics: %w", err)
+	}
+	return nil
 }
 
 // metricSettings converts the telemetry settings t for a host.

@@ -7,18 +7,18 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/server"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/peeringapi"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
 )
 
-// peeringConfig returns the cluster peering settings. On a client agent s is nil.
-func peeringConfig(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config {
+// peeringConfig returns the cluster peering settings.
+func (a *Agent) peeringConfig(rt *config.Runtime) peeringapi.Config {
+	s := a.server
 	c := peeringapi.Config{Disabled: !rt.Peering.Enabled}
 	if s == nil {
 		return c
 	}
-	c.Listeners, c.Dial = a.leaderConfig.peerListeners, peerlink.Dialer(a.rpcDialer(rt))
+	c.Listeners, c.Dial = a.proxies.peers, peerlink.Dialer(a.rpcDialer(rt))
 	c.Host = rt.RPC.Advertise.Addr().String()
 	c.Domains = []string{rt.Domain, rt.AltDomain}
 	c.IsLeader = func() bool { return s.Raft().Leadership().Get().IsLeader }

@@ -46,10 +46,10 @@ func (t registrationTokens) Resolve(ctx context.Context, stored string) (authz.A
 	return t.acls.Resolve(ctx, t.effectiveToken(stored))
 }
 
-// registrationAPI is like Agent.agentAPI, but for requests with a registration's stored token.
-func registrationAPI(a *Agent) client.Transport {
+// registrationAPI is like agentAPI, but for requests with a registration's stored token.
+func (a *Agent) registrationAPI() client.Transport {
 	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		r.Token = registrationTokens{a.acls}.effectiveToken(r.Token)
-		return a.mux.Do(ctx, r)
+		return a.ref.do(ctx, r)
 	})
 }

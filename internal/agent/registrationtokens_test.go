@@ -3,6 +3,7 @@ package agent
 import (
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
@@ -21,13 +22,17 @@ func TestAnonymousRegistrationDoesNotGetAgentToken(t *testing.T) {
 	} {
 		rt := &config.Runtime{Config: &config.Config{}}
 		rt.ACL.Enabled, rt.ACL.Tokens.Agent, rt.ACL.Tokens.Default = c.enabled, c.agent, c.defaultToken
-		access, err := new(Agent).newACLState(rt)
+		own, err := auth.OpenStore(configuredTokens(rt), "", func() {})
 		if err != nil {
 			t.Fatal(err)
 		}
-		tokens := registrationTokens{access}
+		a := &Agent{tokens: own}
+		if err := a.initACLs(rt); err != nil {
+			t.Fatal(err)
+		}
+		tokens := registrationTokens{a.acls}
 		stored := tokens.anonymousToken()
-		if err := access.tokens.Set("agent", "later"); err != nil {
+		if err := own.Set("agent", "later"); err != nil {
 			t.Fatal(err)
 		}
 		if got := tokens.effectiveToken(stored); got != c.want {

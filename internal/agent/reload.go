@@ -44,17 +44,18 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 		return nil, err
 	}
 	changed, ignored := config.Diff(a.rt.Load().Config, next.Config)
-	if err := a.backend.reloadConfig(next); err != nil {
+	if err := a.role.reloadConfig(next); err != nil {
 		return nil, err
 	}
 	if err := a.cfg.Logs.SetLevel(next.LogLevel); err != nil {
 		return nil, err
 	}
+	a.proxies.applyRateLimit(next)
 	if err := a.services.reload(next, defs); err != nil {
 		return nil, err
 	}
 	a.watches.desired.Set(specs)
-	a.acls.tokens.Configure(configuredTokens(next))
+	a.tokens.Configure(configuredTokens(next))
 	applyTLSFiles()
 	filter, _ := metrics.ParseFilter(next.Telemetry.PrefixFilter, next.Telemetry.FilterDefault)
 	a.metrics.SetFilter(filter)
@@ -68,9 +69,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.mux.SetMaxUnreadBytes(int64(next.Limits.HTTPMaxUnreadBytes))
 	a.http.SetMaxConnsPerClient(next.Limits.HTTPMaxConnsPerClient)
 	a.rt.Store(a.rt.Load().WithReloadedSettings(next))
-	a.leaderConfig.snapshots.SetSettings(snapshotSettings(next))
-	a.leaderConfig.mirrors.SetSpecs(mirrorSpecs(next))
-	a.leaderConfig.bootstrapEntries.Set(entries)
+	a.leaderConfig.configure(next, entries)
 	a.log.Info("configuration reloaded", "changed", changed)
 	if len(ignored) > 0 {
 		a.log.Warn("changed settings take effect only after a restart", "keys", ignored)

@@ -15,15 +15,19 @@ import (
 
 // agentAPI returns an in-process transport from this agent's components to its own HTTP API. Requests are handled
 // locally or by a server, like those of clients, and wait for a leader if there is none. Those without a token use the
-// agent token. It may be called before the API is built.
+// agent token.
 func (a *Agent) agentAPI() client.Transport {
 	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		if r.Token == "" {
-			r.Token = a.acls.tokens.AgentToken()
+			r.Token = a.tokens.AgentToken()
 		}
-		return a.mux.Do(ctx, r)
+		return a.ref.do(ctx, r)
 	})
 }
+
+// clientAPI is like agentAPI, but for requests on behalf of clients: those without a token get the permissions of the
+// anonymous token, not the agent's.
+func (a *Agent) clientAPI() client.Transport { return inprocess.Transport(a.ref.do) }
 
 // AwaitCluster waits until the cluster has a leader whose first tasks are done: the catalog contains this node and the
 // CA, if enabled, is initialized. It reports false if ctx is canceled first.
@@ -63,10 +67,4 @@ func (a *Agent) runQueryInDatacenter(ctx context.Context, datacenter, token stri
 	o := client.Options{Datacenter: datacenter, Token: token}
 	resp, err := client.New(a.clientAPI()).Put(ctx, preparedqueryapi.RunPath, o, json.RawMessage(body), nil)
 	return resp.Body, err
-}
-
-// clientAPI is like agentAPI, but for requests on behalf of clients: those without a token get the permissions of the
-// anonymous token, not the agent's.
-func (a *Agent) clientAPI() client.Transport {
-	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
 }

@@ -15,7 +15,7 @@ import (
 // the cluster did not know before the restore, are woken by nextRestoreSignal.
 func (a *Agent) watchRestores(ctx context.Context, ready func()) error {
 	ready()
-	servers := a.backend.Roster()
+	servers := a.roster
 	for cluster := ""; ; {
 		_, changed := servers.Changes().Watch()
 		current, index := cmp.Or(servers.ClusterID(), cluster), lastRestoreIndex(servers.RespondingServers())

@@ -10,9 +10,26 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
+	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
 )
+
+// initRoster sets the roster of this datacenter's servers. A server has built its own.
+func (a *Agent) initRoster(rt *config.Runtime) error {
+	if rt.Server {
+		a.roster = a.server.Roster()
+		return nil
+	}
+	a.roster = roster.New(roster.Config{
+		Datacenter: rt.Datacenter,
+		Gossip:     a.lan,
+		Pool:       a.pool,
+		Legacy:     requestACLPhase,
+		Logger:     a.componentLogger("agent.client"),
+	})
+	return nil
+}
 
 // requestACLPhase confirms a server of an older version for a client agent. The route needs no token and no leader.
 func requestACLPhase(ctx context.Context, pool *rpc.Pool, addr string) (roster.LegacyProof, error) {
@@ -39,12 +56,13 @@ func requestACLPhase(ctx context.Context, pool *rpc.Pool, addr string) (roster.L
 	return roster.LegacyProof{ACLPhase: body.Phase}, nil
 }
 
-// Holder is gossip.Pool.Holder, except that a server that responds keeps its name whatever gossip reports.
-func (l apiAdapter) Holder(name string) (id, address string, alive bool) {
-	for _, s := range l.a.backend.Roster().RespondingServers() {
+// lookupNameHolder is [gossip.Pool.LookupNameHolder], except that a server that responds keeps its name whatever gossip
+// reports.
+func (a *Agent) lookupNameHolder(name string) (id, address string, alive bool) {
+	for _, s := range a.roster.RespondingServers() {
 		if host, _, err := net.SplitHostPort(s.Addr); err == nil && strings.EqualFold(s.Name, name) {
 			return s.ID, host, true
 		}
 	}
-	return l.a.lan.LookupNameHolder(name)
+	return a.lan.LookupNameHolder(name)
 }

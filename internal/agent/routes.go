@@ -24,12 +24,22 @@ import (
 // Routes returns an agent's route table, for code that documents or inspects it. The handlers have no dependencies and
 // must not be called.
 func Routes() []httpapi.Route {
-	a := &Agent{log: slog.New(slog.DiscardHandler), acls: &aclState{}}
+	a := &Agent{log: slog.New(slog.DiscardHandler), acls: &aclState{}, leaderConfig: &leaderTaskConfig{}}
 	return slices.Concat(
-		a.newEndpoints(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteops.New(remoteops.Config{}).Routes(), history.Routes(nil),
-		(&agentapi.API{}).Routes(), (&connectapi.API{}).Routes(), (&dnsapi.API{}).Routes(), (&serviceapi.API{}).Routes(), (&eventapi.API{}).Routes(),
-		(&streamapi.API{}).Routes(), (&auth.Store{}).Routes(nil), (&auth.Resolver{}).Routes(), openapi.Routes(),
-		(*delegation.Issuer)(nil).Routes(), (&verdictapi.API{}).Routes(),
+		a.newEndpoints(&config.Runtime{Config: &config.Config{}}, nil).routes(),
+		remoteops.New(remoteops.Config{}).Routes(),
+		history.Routes(nil),
+		(&agentapi.API{}).Routes(),
+		(&connectapi.API{}).Routes(),
+		(&dnsapi.API{}).Routes(),
+		(&serviceapi.API{}).Routes(),
+		(&eventapi.API{}).Routes(),
+		(&streamapi.API{}).Routes(),
+		(&auth.Store{}).Routes(nil),
+		(&auth.Resolver{}).Routes(),
+		openapi.Routes(),
+		(*delegation.Issuer)(nil).Routes(),
+		(&verdictapi.API{}).Routes(),
 		replication.New(replication.Config{}).Routes(),
 	)
 }

@@ -5,8 +5,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
+
+// initTLS loads the certificates and keys of all ports.
+func (a *Agent) initTLS(rt *config.Runtime) (err error) {
+	a.tls, err = tlsconf.New(rt.TLSConfig(a.componentLogger("agent.tls")))
+	return err
+}
+
+// initRPCPool creates the pool of connections to servers.
+func (a *Agent) initRPCPool(rt *config.Runtime) error {
+	dial := a.rpcDialer(rt)
+	a.pool = rpc.NewPool(rpc.PoolConfig{
+		Dial: a.tls.Dialer(tlsconf.ProtocolRPC, dial), Identity: a.rpcIdentity(), MaxRequestBytes: maxRequestBytes(rt),
+		DialDatacenter: func(dc string) rpc.Dialer {
+			return rpc.Dialer(a.tls.DialerTo(dc, tlsconf.ProtocolRPC, dial))
+		},
+		OtherCluster:      a.lan.MarkServerReplaced,
+		KeepaliveInterval: rt.Performance.GRPCKeepaliveInterval, KeepaliveTimeout: rt.Performance.GRPCKeepaliveTimeout,
+		Metrics: rpc.PoolMetrics{
+			Calls:  a.metrics.Counter("client.rpc"),
+			Failed: a.metrics.Counter("client.rpc.failed"),
+		},
+	})
+	return nil
+}
 
 // maxRequestBytes is the maximum size of a forwarded request: the largest body, plus a margin for the longest key
 // and the headers.
@@ -19,19 +44,22 @@ func (a *Agent) rpcIdentity() rpc.Identity {
 	if a.identity != nil {
 		return a.identity
 	}
-	return clientIdentity{a}
+	return clientIdentity{lan: a.lan, rosterClusterID: a.ref.rosterClusterID}
 }
 
 // clientIdentity is the identity of a client agent. It belongs to the cluster of the servers that it knows, so that
 // another cluster's server at a reused address rejects it.
-type clientIdentity struct{ a *Agent }
+type clientIdentity struct {
+	lan             *gossip.Pool
+	rosterClusterID func() string
+}
 
 // LocalPeer implements rpc.Identity.
 func (c clientIdentity) LocalPeer() identity.Peer {
-	if cluster := c.a.backend.Roster().ClusterID(); cluster != "" {
+	if cluster := c.rosterClusterID(); cluster != "" {
 		return identity.Peer{Cluster: cluster}
 	}
-	for _, s := range c.a.lan.Servers() {
+	for _, s := range c.lan.Servers() {
 		if s.Status == gossip.StatusAlive && s.ClusterID != "" {
 			return identity.Peer{Cluster: s.ClusterID}
 		}

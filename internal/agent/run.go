@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"time"
 
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -36,7 +35,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		err = nil
 	}
 	if err = errors.Join(err, a.pool.Close(), a.releaseResources()); err == nil && restart {
-		return &RestartError{Join: a.backend.rejoinAddresses()}
+		return &RestartError{Join: a.server.NextJoinAddresses()}
 	}
 	return err
 }
@@ -51,51 +50,50 @@ type RestartError struct {
 // Error implements error.
 func (*RestartError) Error() string { return "the agent must be restarted as a new server" }
 
-// poolStopTimeout is the timeout for stopping a gossip pool, which waits for a leave in progress.
-const poolStopTimeout = 20 * time.Second
-
-// components returns all of the agent's components in start order.
+// components returns all of the agent's components in start order. They stop in reverse order.
 func (a *Agent) components() []lifecycle.Component {
 	rt := a.rt.Load()
-	beforeGossip, afterGossip := a.backend.components()
-	var components []lifecycle.Component
+	var all []lifecycle.Component
+	add := func(components ...lifecycle.Component) { all = append(all, components...) }
 	if rt.PidFile != "" {
-		components = append(components, lifecycle.Component{Name: "pid file", Run: pidFileRunner(rt.PidFile)})
+		add(lifecycle.Component{Name: "pid file", Run: pidFileRunner(rt.PidFile)})
 	}
-	components = append(components, lifecycle.Component{Name: "memory", Run: tuneMemory}, lifecycle.Component{Name: "metrics", Run: a.metrics.Run},
-		lifecycle.Component{Name: "certificate files", Run: a.tls.Run})
-	components = append(components, a.services.proxies.listenerComponents()...)
-	components = append(components, beforeGossip...)
-	components = append(components, lifecycle.Component{Name: "gossip", Run: a.lan.Run, StopTimeout: poolStopTimeout})
+	add(lifecycle.Component{Name: "memory", Run: tuneMemory})
+	add(lifecycle.Component{Name: "metrics", Run: a.metrics.Run})
+	add(lifecycle.Component{Name: "certificate files", Run: a.tls.Run})
+	add(a.proxies.listenerComponents()...)
+	add(a.role.beforeGossip...)
+	add(gossipComponent("gossip", a.lan))
 	if a.wan != nil {
-		components = append(components, lifecycle.Component{Name: "gossip over the WAN", Run: a.wan.Run, StopTimeout: poolStopTimeout})
+		add(gossipComponent("gossip over the WAN", a.wan))
 	}
-	// The cache must stop after the components that read it.
-	components = append(components, afterGossip...)
-	components = append(components, lifecycle.Component{Name: "certificates of services", Run: a.leafCerts.Run}, lifecycle.Component{Name: "views", Run: a.cache.Run})
+	add(a.role.afterGossip...)
+	add(lifecycle.Component{Name: "certificates of services", Run: a.leafCerts.Run})
+	add(lifecycle.Component{Name: "views", Run: a.cache.Run}) // must stop after the components that read the cache
 	if len(rt.HTTP)+len(rt.HTTPS) > 0 {
-		components = append(components, lifecycle.Component{Name: "HTTP API", Run: a.http.Run})
+		add(lifecycle.Component{Name: "HTTP API", Run: a.http.Run})
 	}
-	components = append(components, a.autoEncryptComponents(rt)...)
-	components = append(components, a.services.components()...)
-	components = append(components, lifecycle.Component{Name: "restores", Run: a.watchRestores})
-	components = append(components, a.services.proxies.xdsComponents(rt, a.clientAPI(), a.tls, a.acls, a.log.With(logging.KeyComponent, "agent.proxies"))...)
-	components = append(components, lifecycle.Component{Name: "watches", Run: a.watches.Run})
+	add(a.autoEncryptComponents(rt)...)
+	add(a.services.components()...)
+	add(lifecycle.Component{Name: "restores", Run: a.watchRestores})
+	add(a.xdsComponents(rt)...)
+	add(lifecycle.Component{Name: "watches", Run: a.watches.Run})
 	if !rt.DisableCoordinates {
-		components = append(components, a.coordinateSyncComponent(rt))
+		add(a.coordinateSyncComponent(rt))
 	}
 	if a.dns != nil {
-		components = append(components, a.acls.dnsTokenCheckComponent(rt.ACL.TokenTTL), lifecycle.Component{Name: "DNS", Run: a.dns.Run})
+		add(a.acls.dnsTokenCheckComponent(rt.ACL.TokenTTL))
+		add(lifecycle.Component{Name: "DNS", Run: a.dns.Run})
 	}
 	if rt.Server && !rt.DevMode {
-		components = append(components, lifecycle.Component{Name: "server metadata", Run: a.runLastSeenUpdater})
+		add(lifecycle.Component{Name: "server metadata", Run: a.runLastSeenUpdater})
 	}
 	for _, r := range a.retryJoins {
-		components = append(components, lifecycle.Component{Name: "retry join", Run: r.Run})
+		add(lifecycle.Component{Name: "retry join", Run: r.Run})
 	}
-	return append(components,
-		lifecycle.Component{Name: "gauges", Run: a.runGaugeUpdater},
-		lifecycle.Component{Name: "readiness", Run: a.notifyServiceManager})
+	add(lifecycle.Component{Name: "gauges", Run: a.runGaugeUpdater})
+	add(lifecycle.Component{Name: "readiness", Run: a.notifyServiceManager})
+	return all
 }
 
 // notifyServiceManager reports the agent's readiness and join progress to the service manager.
@@ -145,7 +143,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 	a.log.Info("leaving the cluster")
 	a.services.left.Store(true)
-	err := a.backend.leaveCluster(ctx)
+	err := a.role.leaveCluster(ctx)
 	if failure.Is(err, failure.Conflict) {
 		a.services.left.Store(false)
 		return err

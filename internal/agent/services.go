@@ -37,7 +37,6 @@ type services struct {
 	sync   *antientropy.Syncer
 	// defaults is nil if proxy settings are not merged with config entries.
 	defaults *sidecar.DefaultsWatcher
-	proxies  *proxyPorts
 	sidecars *sidecar.Runner
 	events   *eventapi.API
 	lan      *gossip.Pool
@@ -46,52 +45,48 @@ type services struct {
 	log      *slog.Logger
 }
 
-// newServices loads the registrations in the data directory and the definitions in the
-// configuration.
-func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
-	log := a.log.With(logging.KeyComponent, "agent.services")
+// initServices loads the registrations in the data directory and the definitions in the configuration.
+func (a *Agent) initServices(rt *config.Runtime) error {
+	log := a.componentLogger("agent.services")
 	s := &services{lan: a.lan, acls: a.acls, log: log}
+	api := client.New(a.registrationAPI())
 	var agentTLS func() *tls.Config
 	if rt.EnableAgentTLSForChecks {
 		agentTLS = a.tls.ClientConfig
 	}
 	allowed, err := parseCIDRs("check_allowed_cidrs", rt.CheckAllowedCIDRs)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s.runner = checks.New(checks.Config{
 		AllowCrossHostRedirects: rt.CheckRedirectsToOtherHosts, AllowedNetworks: allowed,
 		AgentTLS: agentTLS, OutputMaxSize: rt.CheckOutputMaxSize, DiscardOutput: rt.DiscardCheckOutput,
-		API: client.New(registrationAPI(a)), DockerHost: os.Getenv("DOCKER_HOST"),
+		API: api, DockerHost: os.Getenv("DOCKER_HOST"),
 	})
-	dir := rt.DataDir
-	if rt.DevMode {
-		dir = ""
-	}
 	s.state = local.New(local.Config{
-		Node: a.catalogNode(rt), Server: rt.Server, Dir: dir, CheckUpdateInterval: rt.CheckUpdateInterval,
+		Node: a.catalogNode(rt), Server: rt.Server, Dir: persistentDir(rt), CheckUpdateInterval: rt.CheckUpdateInterval,
 		AllowScripts: rt.EnableScriptChecks, Authz: registrationTokens{a.acls}, Logger: log,
 		ProxyDefaults: rt.EnableCentralServiceConfig,
 		SidecarPorts:  local.PortRange{Min: rt.Ports.SidecarMin, Max: rt.Ports.SidecarMax},
 		ExposedPorts:  local.PortRange{Min: rt.Ports.ExposeMin, Max: rt.Ports.ExposeMax},
 	}, s.runner)
 	s.sync = antientropy.New(antientropy.Config{
-		Nodes: a.lan.Size, NameTaken: a.lan.YieldName, ServiceToken: a.acls.tokens.ConfigFileToken, Logger: log,
-	}, s.state, client.New(leaveAwareTransport{registrationAPI(a), &s.left}))
-	a.acls.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
+		Nodes: a.lan.Size, NameTaken: a.lan.YieldName, ServiceToken: a.tokens.ConfigFileToken, Logger: log,
+	}, s.state, client.New(leaveAwareTransport{a.registrationAPI(), &s.left}))
 	if rt.EnableCentralServiceConfig {
-		s.defaults = sidecar.NewDefaultsWatcher(s.state, client.New(registrationAPI(a)), log)
+		s.defaults = sidecar.NewDefaultsWatcher(s.state, api, log)
 	}
-	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), client.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
+	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), api, a.componentLogger("agent.proxy"))
 	s.events = s.newEventAPI(rt)
 	if err := s.state.Load(); err != nil {
-		return nil, fmt.Errorf("load the services stored in data_dir: %w", err)
+		return fmt.Errorf("load the services stored in data_dir: %w", err)
 	}
 	d, err := s.parseDefinitions(rt)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return s, s.state.Reload(d.Services, d.Checks)
+	a.services = s
+	return s.state.Reload(d.Services, d.Checks)
 }
 
 // leaveAwareTransport sends anti-entropy requests until the agent leaves. The leader deregisters a node that has left;
@@ -146,7 +141,6 @@ func (s *services) parseDefinitions(rt *config.Runtime) (definitions.Definitions
 func (s *services) reload(rt *config.Runtime, d definitions.Definitions) error {
 	s.runner.SetDiscardOutput(rt.DiscardCheckOutput)
 	s.state.SetNodeMeta(catalogMeta(rt))
-	s.proxies.applyRateLimit(rt)
 	return s.state.Reload(d.Services, d.Checks)
 }
 

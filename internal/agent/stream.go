@@ -5,8 +5,55 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
+	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/httpapi/forward"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
+	"github.com/ctl-sh/ctl/internal/server/stream"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
+
+// newClientStreamAPI returns the change stream endpoint of a client agent, which relays the topics from a server.
+func (a *Agent) newClientStreamAPI(rt *config.Runtime, f *forward.Forwarder, topics []endpoint.Topics) *streamapi.API {
+	return &streamapi.API{
+		NodeName: rt.NodeName, Authz: a.acls, Local: streamAdapter{a}, StateTopics: topics, CheckReachable: newDatacenterProbe(a.clientAPI()),
+		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
+			receiveChunk := func(c *streamapi.Chunk) error { return receive(c.Lines) }
+			return f.StreamToServer(ctx, func(ctx context.Context, addr string) error {
+				return rpc.OpenStream(ctx, a.pool, addr, streamapi.Stream, req, receiveChunk)
+			})
+		},
+	}
+}
+
+// newServerStreamAPI returns the change stream endpoint of a server, which relays only other datacenters' topics.
+func (a *Agent) newServerStreamAPI(
+	rt *config.Runtime, f *forward.Forwarder, topics []endpoint.Topics, hub *stream.Hub,
+) *streamapi.API {
+	return &streamapi.API{
+		NodeName: rt.NodeName, Authz: a.acls, Permissions: a.acls.PermissionsVersion, Local: streamAdapter{a}, StateTopics: topics,
+		Hub: hub, WaitForState: a.server.Reader().AwaitComplete, Raft: a.server.Raft(), CheckReachable: newDatacenterProbe(a.clientAPI()),
+		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
+			remoteReq := *req
+			remoteReq.Token = a.acls.TokenForRemoteDC(req.Token)
+			receiveChunk := func(c *streamapi.Chunk) error { return receive(c.Lines) }
+			open := func(ctx context.Context, pool *rpc.Pool, addr string) error {
+				return rpc.OpenStream(ctx, pool, addr, streamapi.Stream, &remoteReq, receiveChunk)
+			}
+			return f.StreamToDatacenter(ctx, req.Datacenter, open)
+		},
+	}
+}
+
+// streamRPCHandler returns the handler that serves the change stream to other agents.
+func streamRPCHandler(api *streamapi.API) rpc.Registration {
+	serve := func(ctx context.Context, req *streamapi.Request, send func(*streamapi.Chunk) error) error {
+		sendLines := func(lines []byte) error { return send(&streamapi.Chunk{Lines: lines}) }
+		return api.ServeRPC(ctx, rpc.HostOf(ctx), req, sendLines)
+	}
+	return rpc.HandleStream(streamapi.Stream, serve)
+}
 
 // newDatacenterProbe returns a function that fails if no server of a datacenter responds through transport.
 func newDatacenterProbe(transport client.Transport) func(ctx context.Context, datacenter string) error {

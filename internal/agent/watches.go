@@ -30,6 +30,14 @@ type watchSpec struct {
 	def *watch.Definition
 }
 
+// initWatches builds the runner of the watches in the configuration.
+func (a *Agent) initWatches(rt *config.Runtime) error {
+	a.watches = &watchRunner{log: a.componentLogger("agent.watches"), api: a.agentAPI()}
+	specs, err := a.watches.parseWatches(rt)
+	a.watches.desired.Set(specs)
+	return err
+}
+
 // parseWatches parses the watches in the configuration and logs invalid ones.
 func (w *watchRunner) parseWatches(rt *config.Runtime) ([]watchSpec, error) {
 	var list []watchSpec

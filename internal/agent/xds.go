@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"math"
 	"net"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/mesh/xds/envoy"
-	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
@@ -25,24 +23,27 @@ import (
 type proxyPorts struct {
 	plain  []net.Listener
 	shared []*netutil.ALPNMux
+	// peers accept connections from other clusters. Followers redirect them to the leader.
+	peers []net.Listener
 	// updates limits how many configurations are prepared per second.
 	updates *rate.Limiter
 }
 
-// newProxyPorts multiplexes the listeners of ports.grpc_tls. peers accept connections from other clusters.
-func newProxyPorts(rt *config.Runtime, plain, secure []net.Listener) (p *proxyPorts, peers []net.Listener) {
-	p = &proxyPorts{plain: plain, updates: rate.NewLimiter(0, 0)}
+// initProxyPorts multiplexes the listeners of ports.grpc_tls between proxies and other clusters.
+func (a *Agent) initProxyPorts(rt *config.Runtime) error {
+	p := &proxyPorts{plain: a.ports.grpc, updates: rate.NewLimiter(0, 0)}
 	p.applyRateLimit(rt)
-	for _, ln := range secure {
+	for _, ln := range a.ports.grpcTLS {
 		port := netutil.NewALPNMux(ln, peerlink.Protocol)
 		p.shared = append(p.shared, port)
 		if rt.Server && rt.Peering.Enabled {
-			peers = append(peers, port.Matched())
+			p.peers = append(p.peers, port.Matched())
 		} else {
 			_ = port.Matched().Close() // refuses these connections
 		}
 	}
-	return p, peers
+	a.proxies = p
+	return nil
 }
 
 // applyRateLimit applies xds.update_max_per_second. The burst is one second's worth of configurations, so that a change
@@ -55,14 +56,15 @@ func (p *proxyPorts) applyRateLimit(rt *config.Runtime) {
 
 // listenerComponents returns the components that accept connections.
 func (p *proxyPorts) listenerComponents() (all []lifecycle.Component) {
-	for _, beforeGossip := range p.shared {
-		all = append(all, lifecycle.Component{Name: "ports.grpc_tls", Run: beforeGossip.Run})
+	for _, port := range p.shared {
+		all = append(all, lifecycle.Component{Name: "ports.grpc_tls", Run: port.Run})
 	}
 	return all
 }
 
 // xdsComponents returns the xDS server component, or none if there is no port for it.
-func (p *proxyPorts) xdsComponents(rt *config.Runtime, api client.Transport, certificates *tlsconf.Store, tokens *aclState, log *slog.Logger) []lifecycle.Component {
+func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
+	p, log := a.proxies, a.componentLogger("agent.proxies")
 	var secure []net.Listener
 	for _, port := range p.shared {
 		if rt.HasGRPCCertificate() {
@@ -75,11 +77,11 @@ func (p *proxyPorts) xdsComponents(rt *config.Runtime, api client.Transport, cer
 		return nil
 	}
 	server := xds.New(xds.Config{
-		Source:         &envoy.Source{API: client.New(api), UpdateLimiter: p.updates, Logger: log},
-		AuthorizeToken: tokens.authorizeProxy,
+		Source:         &envoy.Source{API: client.New(a.clientAPI()), UpdateLimiter: p.updates, Logger: log},
+		AuthorizeToken: a.acls.authorizeProxy,
 		PlainListeners: p.plain,
 		TLSListeners:   secure,
-		TLS:            certificates.GRPCConfig(),
+		TLS:            a.tls.GRPCConfig(),
 		Logger:         log,
 	})
 	return []lifecycle.Component{{Name: "configuration of proxies", Run: server.Run}}

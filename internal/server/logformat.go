@@ -29,7 +29,6 @@ const formatInterval = 5 * time.Second
 type logFormatManager struct {
 	db            *store.DB
 	log           *slog.Logger
-	identity      *identity.Store
 	node          *consensus.Node
 	servers       func() ([]gossip.Server, <-chan struct{})
 	apply         func(ctx context.Context, typ uint8, body codec.Message) (any, error)
@@ -39,14 +38,14 @@ type logFormatManager struct {
 
 // firstCommandOfTerm returns the command with which a leader starts its term. It contains the cluster ID, if there is
 // one, so that every log identifies its cluster from the beginning.
-func (f *logFormatManager) firstCommandOfTerm() []byte {
-	id := f.identity.Get()
+func (s *Server) firstCommandOfTerm() []byte {
+	id := s.cfg.Identity.Get()
 	if !id.Strict {
 		return []byte{fsm.TypeNoop}
 	}
 	entry, err := codec.EncodeEntry(clusterinfo.TypeChange, &clusterinfo.Change{ID: id.Cluster, Format: 1})
 	if err != nil {
-		f.log.Error("could not encode the cluster's id", "error", err)
+		s.log.Error("could not encode the cluster's id", "error", err)
 		return []byte{fsm.TypeNoop}
 	}
 	return entry

@@ -35,7 +35,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Config configures a Server. All fields are required except WAN and RPCHandlersWithoutCert.
+// Config configures a Server. All fields are required except WAN.
 type Config struct {
 	NodeName, Datacenter string
 	// Identity stores this server's Raft ID and its cluster.
@@ -55,8 +55,6 @@ type Config struct {
 	WAN *gossip.Pool // nil if the WAN port is disabled
 	// Mux is the cluster port. It must not be running yet.
 	Mux *rpc.Mux
-	// RPC configures the RPC server on the cluster port. New sets the listener.
-	RPC rpc.ServerConfig
 	// Pool holds the connections to other servers.
 	Pool *rpc.Pool
 	// Raft configures consensus: directory, timers, limits. New sets the fields that depend on this
@@ -76,15 +74,12 @@ type Config struct {
 	ObserveApply     func(typ uint8, start time.Time)
 	ObserveBarrier   func(start time.Time)
 	ObserveReconcile func(start time.Time)
-	// RPCHandlers are additional RPCs that this server serves. RPCHandlersWithoutCert are served to agents without a
-	// certificate too.
-	RPCHandlers, RPCHandlersWithoutCert []rpc.Registration
 
 	Logger *slog.Logger
 }
 
-// Server is the server role of an agent. Create it with New and run its Components. All methods are safe for concurrent
-// use.
+// Server is the server role of an agent. Create it with New, and run its PortComponents and ClusterComponents. All
+// methods are safe for concurrent use.
 type Server struct {
 	cfg             Config
 	id              string // Raft ID
@@ -93,8 +88,6 @@ type Server struct {
 	fsm             *fsm.Machine
 	node            *consensus.Node
 	engine          *query.Engine
-	rpc             *rpc.Server
-	signServer      *rpc.Server            // for agents without a certificate; nil if there are no such RPCs
 	nextJoinAddress atomic.Pointer[string] // see NextJoinAddresses
 	roster          *roster.Roster
 	bootstrap       *bootstrapper
@@ -113,44 +106,43 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, id: cfg.Identity.Get().Server, log: cfg.Logger.With("component", "server"), db: db, fsm: fsm.New(db)}
 	s.roster = s.newRoster()
-	s.format = &logFormatManager{db: db, log: s.log, identity: cfg.Identity, servers: s.watchServers, apply: s.Apply}
-	cfg.Raft.ID, cfg.Raft.PreserveFiles, cfg.Raft.FirstCommand = s.id, cfg.Identity.CopyToDir, s.format.firstCommandOfTerm
-	cfg.Raft.Machine = s.fsm
-	cfg.Raft.Stream = rpc.NewRaftLayer[raft.ServerAddress](cfg.Mux)
-	cfg.Raft.Peers = peerClient{cfg.Pool}
-	cfg.Raft.Address = s.roster.ConfirmedAddress
-	cfg.Raft.Logger = cfg.Logger
-	if s.node, err = consensus.New(cfg.Raft); err != nil {
+	if s.node, err = s.newRaftNode(); err != nil {
 		return nil, err
 	}
 	s.engine = query.New(query.Config{DB: db, Freshness: s, DefaultWait: cfg.DefaultWait, MaxWait: cfg.MaxWait})
 	s.bootstrap = s.newBootstrapper()
 	s.autopilot = s.newAutopilotDelegate()
-	s.reconciler = &reconciler{
-		id: identity.NodeIDFromRaftID(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.watchMembers, observeDuration: cfg.ObserveReconcile,
-		apply: s.Apply, addPeer: s.autopilot.addPeer, removePeer: s.autopilot.removePeer, removeReplacedPeer: s.autopilot.removeReplacedPeer,
-		forceLeave: s.forceLeave, rosterComplete: s.roster.AllPeersProbed, raftPeers: s.autopilot.peers, responds: cfg.LAN.IsAgentListening,
-	}
-	s.format.node, s.format.fetchProgress = s.node, s.autopilot.fetchProgress
+	s.reconciler = s.newReconciler()
+	s.format = &logFormatManager{db: db, log: s.log, node: s.node, servers: s.watchServers, apply: s.Apply, fetchProgress: s.autopilot.fetchProgress}
 	s.stateChecker = &stateChecker{
 		id: s.id, interval: cfg.CompareInterval, log: s.log, db: db, fsm: s.fsm, node: s.node, servers: s.Servers, pool: cfg.Pool,
 	}
 	s.leaver = &leaver{id: s.id, log: s.log, node: s.node, lan: cfg.LAN, wan: cfg.WAN, servers: s.raftServers, isResponsive: s.isResponsive}
-	cfg.RPC.Listener = cfg.Mux.GRPCListener()
-	if s.rpc, err = rpc.NewServer(cfg.RPC, s.rpcHandlers()...); err != nil {
-		return nil, fmt.Errorf("prepare calls: %w", err)
-	}
-	if len(cfg.RPCHandlersWithoutCert) > 0 {
-		cfg.RPC.Listener = cfg.Mux.SignListener()
-		// Anyone on the network can connect here. An agent sends one small request at a time.
-		cfg.RPC.MaxRequestBytes, cfg.RPC.MaxConcurrentStreams = 32<<10, 4
-		if s.signServer, err = rpc.NewServer(cfg.RPC, cfg.RPCHandlersWithoutCert...); err != nil {
-			return nil, fmt.Errorf("prepare certificate signing: %w", err)
-		}
-	}
 	return s, nil
 }
 
+func (s *Server) newRaftNode() (*consensus.Node, error) {
+	c := s.cfg.Raft
+	c.ID = s.id
+	c.PreserveFiles = s.cfg.Identity.CopyToDir
+	c.FirstCommand = s.firstCommandOfTerm
+	c.Machine = s.fsm
+	c.Stream = rpc.NewRaftLayer[raft.ServerAddress](s.cfg.Mux)
+	c.Peers = peerClient{s.cfg.Pool}
+	c.Address = s.roster.ConfirmedAddress
+	c.Logger = s.cfg.Logger
+	return consensus.New(c)
+}
+
+func (s *Server) newReconciler() *reconciler {
+	return &reconciler{
+		id: identity.NodeIDFromRaftID(s.id), dc: s.cfg.Datacenter, db: s.db, log: s.log, members: s.watchMembers, observeDuration: s.cfg.ObserveReconcile,
+		apply: s.Apply, addPeer: s.autopilot.addPeer, removePeer: s.autopilot.removePeer, removeReplacedPeer: s.autopilot.removeReplacedPeer,
+		forceLeave: s.forceLeave, rosterComplete: s.roster.AllPeersProbed, raftPeers: s.autopilot.peers, responds: s.cfg.LAN.IsAgentListening,
+	}
+}
+
+// newRoster returns the roster of servers. It and the Raft node need each other, so it reads s.node only when it runs.
 func (s *Server) newRoster() *roster.Roster {
 	return roster.New(roster.Config{
 		Datacenter: s.cfg.Datacenter,
@@ -283,7 +275,7 @@ func withPendingServers(servers []consensus.Server, members []gossip.Server) []c
 }
 
 func (s *Server) rpcHandlers() []rpc.Registration {
-	return append([]rpc.Registration{
+	return []rpc.Registration{
 		rpc.Handle(methodReadIndex, func(ctx context.Context, req *consensus.ReadIndexRequest) (*consensus.ReadIndexResponse, error) {
 			resp, err := s.node.HandleReadIndex(ctx, *req)
 			return &resp, err
@@ -302,20 +294,41 @@ func (s *Server) rpcHandlers() []rpc.Registration {
 		s.roster.DescribeHandler(),
 		rpc.Handle(methodHash, s.stateChecker.handleHashRequest),
 		rpc.Handle(methodProgress, func(context.Context, *emptyRequest) (*logProgress, error) { return s.localProgress(), nil }),
-	}, s.cfg.RPCHandlers...)
+	}
 }
 
-// Components returns the server's components in start order: port before the LAN pool, cluster after it. tasks are the
-// resources' leader tasks.
-func (s *Server) Components(tasks ...leader.Task) (port, cluster []lifecycle.Component) {
-	port = []lifecycle.Component{
+// PortComponents returns, in start order, the components that serve the cluster port. They start before gossip. They
+// serve handlers in addition to the server's own RPCs, and withoutCert also to agents that have no certificate.
+// PortComponents sets the listener of c, and must be called only once.
+func (s *Server) PortComponents(
+	c rpc.ServerConfig, handlers, withoutCert []rpc.Registration,
+) ([]lifecycle.Component, error) {
+	c.Listener = s.cfg.Mux.GRPCListener()
+	calls, err := rpc.NewServer(c, append(s.rpcHandlers(), handlers...)...)
+	if err != nil {
+		return nil, fmt.Errorf("prepare calls: %w", err)
+	}
+	components := []lifecycle.Component{
 		{Name: "cluster port", Run: s.cfg.Mux.Run},
-		{Name: "calls", Run: s.rpc.Run},
+		{Name: "calls", Run: calls.Run},
 	}
-	if s.signServer != nil {
-		port = append(port, lifecycle.Component{Name: "certificate signing", Run: s.signServer.Run})
+	if len(withoutCert) == 0 {
+		return components, nil
 	}
-	cluster = []lifecycle.Component{
+	c.Listener = s.cfg.Mux.SignListener()
+	// Anyone on the network can connect here. An agent sends one small request at a time.
+	c.MaxRequestBytes, c.MaxConcurrentStreams = 32<<10, 4
+	signing, err := rpc.NewServer(c, withoutCert...)
+	if err != nil {
+		return nil, fmt.Errorf("prepare certificate signing: %w", err)
+	}
+	return append(components, lifecycle.Component{Name: "certificate signing", Run: signing.Run}), nil
+}
+
+// ClusterComponents returns, in start order, the components that start after gossip. tasks are the resources' leader
+// tasks.
+func (s *Server) ClusterComponents(tasks []leader.Task) []lifecycle.Component {
+	cluster := []lifecycle.Component{
 		{Name: "server roster", Run: s.roster.Run},
 		{Name: "raft", Run: s.node.Run},
 		{Name: "bootstrap", Run: s.runBootstrap},
@@ -336,7 +349,7 @@ func (s *Server) Components(tasks ...leader.Task) (port, cluster []lifecycle.Com
 			return joinWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
 		}})
 	}
-	return port, cluster
+	return cluster
 }
 
 // watchLeader aborts blocking queries while this server has no leader.

@@ -138,8 +138,7 @@ func TestCanReadAny(t *testing.T) {
 func TestPrimaryDatacenterReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeServers{tokens: map[string]string{"t": readKeys, "other": ""}}
-		r := newClientResolver(t, s, auth.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: auth.DownExtend})
-		r.UseState(storetest.Open(t, acl.Module()), nil)
+		r := newClientResolver(t, s, auth.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: auth.DownExtend, DB: storetest.Open(t, acl.Module())})
 		resolve := func(when, token string, known bool, requests int) {
 			t.Helper()
 			before := s.requests
@@ -181,7 +180,7 @@ func TestDownPolicies(t *testing.T) {
 
 func TestTokens(t *testing.T) {
 	dir := t.TempDir()
-	s, err := auth.OpenStore(auth.Tokens{Default: "d", Agent: "a"}, dir)
+	s, err := auth.OpenStore(auth.Tokens{Default: "d", Agent: "a"}, dir, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +200,7 @@ func TestTokens(t *testing.T) {
 	if got := s.Get(); got != want {
 		t.Errorf("%+v", got)
 	}
-	again, err := auth.OpenStore(auth.Tokens{Default: "d2"}, dir)
+	again, err := auth.OpenStore(auth.Tokens{Default: "d2"}, dir, func() {})
 	if err != nil || again.Get() != want {
 		t.Errorf("after a restart: %+v, %v", again.Get(), err)
 	}

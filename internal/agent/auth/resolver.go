@@ -54,6 +54,10 @@ type Config struct {
 	// Tokens contains the recovery token; nil if there is none.
 	Tokens *Store
 
+	// DB and Reader are the state from which a server resolves tokens; nil on a client agent.
+	DB     *store.DB
+	Reader endpoint.Reader
+
 	// API reaches the agents that know the tokens that this one does not.
 	API *client.Client
 	// TTL is the time for which their response is cached, and DownPolicy the behavior while they are unreachable.
@@ -97,8 +101,7 @@ func (s *subject) Description() string { return s.description }
 
 func (s *subject) isExpired(now time.Time) bool { return !s.expires.IsZero() && !now.Before(s.expires) }
 
-// NewResolver returns the resolver of a client agent; a server also calls [Resolver.UseState]. It fails as Invalid if
-// PhaseFile is corrupt.
+// NewResolver returns a Resolver. It fails as Invalid if PhaseFile is corrupt.
 func NewResolver(cfg Config) (*Resolver, error) {
 	cfg.Primary = cmp.Or(cfg.Primary, cfg.Datacenter)
 	if cfg.Invalidate == nil {
@@ -111,7 +114,14 @@ func NewResolver(cfg Config) (*Resolver, error) {
 			{Resource: authz.Node, Prefix: true, Level: rules.Read},
 		}}}, false),
 	}}
-	r.remote = newRemoteTokens(&r.cfg, "")
+	if cfg.DB == nil {
+		r.remote = newRemoteTokens(&r.cfg, "")
+	} else {
+		r.state = &stateTokens{cfg: &r.cfg, db: cfg.DB, reader: cfg.Reader}
+		if cfg.Enabled && cfg.Primary != cfg.Datacenter {
+			r.remote = newRemoteTokens(&r.cfg, cfg.Primary)
+		}
+	}
 	if cfg.Enabled {
 		r.phase.Store(uint32(acl.Enforcing))
 		return r, nil
@@ -133,15 +143,6 @@ func NewResolver(cfg Config) (*Resolver, error) {
 	}
 	r.phase.Store(uint32(p))
 	return r, nil
-}
-
-// UseState makes a server resolve tokens from its state. It must be called before any other method, and is separate from
-// NewResolver because the state is built from components that need the resolver.
-func (r *Resolver) UseState(db *store.DB, reader endpoint.Reader) {
-	r.state, r.remote = &stateTokens{cfg: &r.cfg, db: db, reader: reader}, nil
-	if r.cfg.Enabled && r.cfg.Primary != r.cfg.Datacenter {
-		r.remote = newRemoteTokens(&r.cfg, r.cfg.Primary)
-	}
 }
 
 // Phase returns the phase that was set last.

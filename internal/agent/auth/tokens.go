@@ -61,16 +61,17 @@ const TokensFile = "acl-tokens"
 // Store contains the tokens that an agent uses: those of its configuration, and those that were set through the API, which
 // have precedence. It may be used concurrently.
 type Store struct {
-	path string // "" if tokens are not stored
+	path     string // "" if tokens are not stored
+	onChange func()
 
 	mu                    sync.RWMutex
 	configured, overrides Tokens
-	onChange              func() // may be nil
 }
 
 // OpenStore returns the tokens of the configuration and, if dir is not "", those that the data directory contains.
-func OpenStore(configured Tokens, dir string) (*Store, error) {
-	s := &Store{configured: configured}
+// onChange is called after tokens were set. It must neither block nor use the Store.
+func OpenStore(configured Tokens, dir string, onChange func()) (*Store, error) {
+	s := &Store{configured: configured, onChange: onChange}
 	if dir == "" {
 		return s, nil
 	}
@@ -93,20 +94,7 @@ func (s *Store) Configure(t Tokens) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.configured = t
-	s.notifyChange()
-}
-
-// OnChange sets the function that is called after tokens were set. It must neither block nor use the Store.
-func (s *Store) OnChange(f func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.onChange = f
-}
-
-func (s *Store) notifyChange() {
-	if s.onChange != nil {
-		s.onChange()
-	}
+	s.onChange()
 }
 
 // Get returns the effective tokens.
@@ -160,7 +148,7 @@ func (s *Store) Set(name, secret string) error {
 		}
 	}
 	s.overrides = changed
-	s.notifyChange()
+	s.onChange()
 	return nil
 }
 

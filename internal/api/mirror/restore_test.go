@@ -11,7 +11,6 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
-	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/lineage"
@@ -32,8 +31,7 @@ func (d *fakeDatacenter) restore(snapshot []byte) {
 // newMirror returns a mirror of the prefix a/ that stores its pin locally, as a new leader's would.
 func (p *datacenterPair) newMirror() *mirror.Mirror {
 	log := slog.New(slog.DiscardHandler)
-	state := func() (*store.DB, endpoint.Applier) { return p.local.db, p.local }
-	guard := lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: "here", State: state, Logger: log})
+	guard := lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: "here", DB: p.local.db, Applier: p.local, Logger: log})
 	return mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(guard.PinningTransport(p)), false, log)
 }
 

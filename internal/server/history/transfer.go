@@ -145,12 +145,9 @@ func (r *Recorder) backfillFrom(ctx context.Context, addrs []string, from, to ti
 	return responded
 }
 
-// TransferHandler returns the handler that sends the history of this server to other servers. recorder is called
-// for each request.
-func TransferHandler(recorder func() *Recorder) rpc.Registration {
-	return rpc.HandleStream(transferStream, func(ctx context.Context, req *transferRequest, send func(*transferChunk) error) error {
-		return recorder().sendHistory(ctx, req, send)
-	})
+// TransferHandler returns the handler that sends the history of this server to other servers.
+func (r *Recorder) TransferHandler() rpc.Registration {
+	return rpc.HandleStream(transferStream, r.sendHistory)
 }
 
 func (r *Recorder) sendHistory(ctx context.Context, req *transferRequest, send func(*transferChunk) error) error {

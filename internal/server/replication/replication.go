@@ -79,11 +79,6 @@ func (r *Replicator) LeaderTasks() (tasks []leader.Task) {
 	return tasks
 }
 
-// Statuses returns this server's replication status by name.
-func (r *Replicator) Statuses() map[string]endpoint.ReplicationStatus {
-	return r.cfg.Progress.Statuses()
-}
-
 func (r *Replicator) isSecondary() bool { return r.cfg.Primary != r.cfg.Datacenter }
 
 // requirePrimary fails unless this is the primary datacenter. Without it, two datacenters that each consider the other

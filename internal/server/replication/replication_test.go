@@ -144,17 +144,15 @@ func (d *datacenter) initComponents() {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(&d.logged, nil))
 	do := func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return d.mux.Do(ctx, r) }
-	state := func() (*store.DB, endpoint.Applier) { return d.db, d }
-	d.guard = lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: name, State: state, Logger: log})
+	d.guard = lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: name, DB: d.db, Applier: d, Logger: log})
 	reader := query.New(query.Config{DB: d.db, Freshness: d})
 	resolver, err := auth.NewResolver(auth.Config{
-		Enabled: true, Datacenter: name, Primary: "dc1", ReplicateTokens: !d.noTokens,
+		Enabled: true, Datacenter: name, Primary: "dc1", ReplicateTokens: !d.noTokens, DB: d.db, Reader: reader,
 		API: client.New(d.guard.CheckingTransport(inprocess.Transport(do))), TTL: 30 * time.Second, DownPolicy: auth.DownExtend,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	resolver.UseState(d.db, reader)
 	deps := endpoint.Deps{
 		Datacenter: name, Primary: "dc1", DB: d.db, Reader: reader, Applier: d, Logger: log,
 		Authz: resolver,

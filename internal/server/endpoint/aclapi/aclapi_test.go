@@ -75,11 +75,16 @@ func newTestServer(t testing.TB) *testServer {
 // newResolver returns a resolver backed by the server's state.
 func (s *testServer) newResolver(invalidate func(func(string) bool)) *auth.Resolver {
 	s.t.Helper()
-	r, err := auth.NewResolver(auth.Config{Enabled: true, Datacenter: "dc1", Invalidate: invalidate})
+	r, err := auth.NewResolver(auth.Config{
+		Enabled:    true,
+		Datacenter: "dc1",
+		DB:         s.db,
+		Reader:     query.New(query.Config{DB: s.db, Freshness: s}),
+		Invalidate: invalidate,
+	})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	r.UseState(s.db, query.New(query.Config{DB: s.db, Freshness: s}))
 	return r
 }
 

@@ -85,15 +85,14 @@ func TestListsRecordMissingPermissions(t *testing.T) {
 	storetest.Apply(t, db, 3, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: acl.Token{
 		AccessorID: acl.AnonymousToken, SecretID: acl.AnonymousSecret, Grants: acl.Grants{Policies: []acl.Link{{ID: "p"}}},
 	}})
-	gate, err := auth.NewResolver(auth.Config{Allow: true})
+	a := newSetup(db)
+	gate, err := auth.NewResolver(auth.Config{Allow: true, DB: db, Reader: a.Reader})
 	if err == nil {
 		err = gate.SetPhase(acl.Permissive)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := newSetup(db)
-	gate.UseState(db, a.Reader)
 	a.Authz = gate
 	mux := newMux(t, a)
 	for n, name := range []string{"a", "b"} {

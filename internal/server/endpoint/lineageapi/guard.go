@@ -27,10 +27,10 @@ import (
 type GuardConfig struct {
 	// Datacenter is the name of the local datacenter.
 	Datacenter string
-	// State returns the state and the log of the local server. It is first called by a request to another datacenter. If
-	// State is nil, pins last only as long as the Guard.
-	State  func() (*store.DB, endpoint.Applier)
-	Logger *slog.Logger
+	// DB and Applier are the state and the log of the local server. If they are nil, pins last only as long as the Guard.
+	DB      *store.DB
+	Applier endpoint.Applier
+	Logger  *slog.Logger
 }
 
 // Guard checks that requests to other datacenters are served by the pinned clusters. It is safe for concurrent use.
@@ -171,9 +171,8 @@ func pinFromHeader(datacenter string, header http.Header) lineage.Pin {
 
 // lookupPin returns the pin of a datacenter, whose lineage is empty if there is none, and whether it is in the replicated state.
 func (g *Guard) lookupPin(datacenter string) (pin lineage.Pin, stored bool, err error) {
-	if g.cfg.State != nil {
-		db, _ := g.cfg.State()
-		tx, _ := db.Read()
+	if g.cfg.DB != nil {
+		tx, _ := g.cfg.DB.Read()
 		row, err := lineage.GetPin(tx, datacenter)
 		if err != nil {
 			return pin, false, err
@@ -190,9 +189,8 @@ func (g *Guard) lookupPin(datacenter string) (pin lineage.Pin, stored bool, err 
 // storePin writes a pin to the log, or keeps it in memory while the log format does not allow that.
 func (g *Guard) storePin(ctx context.Context, c *lineage.Change) error {
 	stored := false
-	if g.cfg.State != nil {
-		_, log := g.cfg.State()
-		_, err := log.Apply(ctx, lineage.TypeChange, c)
+	if g.cfg.DB != nil {
+		_, err := g.cfg.Applier.Apply(ctx, lineage.TypeChange, c)
 		if stored = err == nil; !stored && !failure.Is(err, failure.Unsupported) {
 			return fmt.Errorf("store the cluster ID of datacenter %s: %w", c.Pin.Datacenter, err)
 		}
@@ -210,7 +208,7 @@ func (g *Guard) storePin(ctx context.Context, c *lineage.Change) error {
 // recordForeign records that the cluster got has responded instead of pin, and returns the error. It logs each cluster once.
 func (g *Guard) recordForeign(pin, got lineage.Pin) error {
 	e := api.ForeignError{Datacenter: got.Datacenter, Pinned: clusterID(pin), Found: clusterID(got)}
-	if g.cfg.State != nil {
+	if g.cfg.DB != nil {
 		e.Command = "ctl operator replication accept -datacenter " + g.cfg.Datacenter + " " + e.Datacenter
 	}
 	g.mu.Lock()
