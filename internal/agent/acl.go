@@ -62,7 +62,11 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 	if err != nil {
 		return err
 	}
-	a.acls = &aclState{Resolver: resolver, tokens: a.tokens, enabledInConfig: rt.ACL.Enabled}
+	a.acls = &aclState{
+		Resolver:        resolver,
+		tokens:          a.tokens,
+		enabledInConfig: rt.ACL.Enabled,
+	}
 	// Client agents need the phase before this server has read its state.
 	if p := resolver.Phase(); rt.Server && !rt.ACL.Enabled && p != acl.Off {
 		if err := a.lan.SetACLPhase(p.String()); err != nil {
@@ -75,8 +79,12 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 func configuredTokens(rt *config.Runtime) auth.Tokens {
 	t := rt.ACL.Tokens
 	return auth.Tokens{
-		Default: t.Default, Agent: t.Agent, AgentRecovery: t.AgentRecovery, Replication: t.Replication,
-		ConfigFile: t.ConfigFileServiceRegistration, DNS: t.DNS,
+		Default:       t.Default,
+		Agent:         t.Agent,
+		AgentRecovery: t.AgentRecovery,
+		Replication:   t.Replication,
+		ConfigFile:    t.ConfigFileServiceRegistration,
+		DNS:           t.DNS,
 	}
 }
 
@@ -84,7 +92,8 @@ func configuredTokens(rt *config.Runtime) auth.Tokens {
 func (a *aclState) phasePublisherComponent(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Component {
 	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
-		for s.Reader().AwaitComplete(ctx) != nil { // there may be no leader yet, and stale state could turn off enforcement
+		// There may be no leader yet, and stale state could turn off enforcement.
+		for s.Reader().AwaitComplete(ctx) != nil {
 			if !backoff.Sleep(ctx, time.Second) {
 				return ctx.Err()
 			}
@@ -149,7 +158,8 @@ func (a *aclState) dnsTokenCheckComponent(interval time.Duration) lifecycle.Comp
 		for {
 			select {
 			case <-tick.C:
-				_, _ = a.PermissionsVersion(ctx, a.tokens.DNSToken(), false) // also evicts the cache entries of an unknown token
+				// This also evicts the cache entries of an unknown token.
+				_, _ = a.PermissionsVersion(ctx, a.tokens.DNSToken(), false)
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -163,6 +173,7 @@ func (a *aclState) setPhase(p acl.Phase, log *slog.Logger) {
 	}
 	log.Info("access control has a new phase", "phase", p.String())
 	if err := a.SetPhase(p); err != nil {
-		log.Warn("could not store the phase of access control; after a restart the agent learns it from its cluster", logging.KeyError, err)
+		log.Warn("could not store the phase of access control; after a restart the agent learns it from its cluster",
+			logging.KeyError, err)
 	}
 }

@@ -99,7 +99,11 @@ type Agent struct {
 // New creates an agent: it locks the data directory and opens every port, but starts nothing. If it fails, it releases
 // everything.
 func New(cfg Config) (*Agent, error) {
-	a := &Agent{cfg: cfg, log: cfg.Logs.Logger(), ref: &backRef{}}
+	a := &Agent{
+		cfg: cfg,
+		log: cfg.Logs.Logger(),
+		ref: &backRef{},
+	}
 	a.rt.Store(cfg.Runtime)
 	// A step uses only what earlier steps have built. See backRef for components that call later ones.
 	for _, step := range []func(*config.Runtime) error{

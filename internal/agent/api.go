@@ -22,12 +22,22 @@ import (
 func (a *Agent) agentRoutes() []httpapi.Route {
 	rt := a.rt.Load()
 	api := &agentapi.API{
-		Agent: apiAdapter{a.ref}, Gossip: a.lan, Joins: a.joinProgress, Logs: a.cfg.Logs, Metrics: a.metrics, Authz: a.acls,
-		NodeName: rt.NodeName, DataDir: rt.DataDir, EnableDebug: func() bool { return a.rt.Load().EnableDebug },
+		Agent:       apiAdapter{a.ref},
+		Gossip:      a.lan,
+		Joins:       a.joinProgress,
+		Logs:        a.cfg.Logs,
+		Metrics:     a.metrics,
+		Authz:       a.acls,
+		NodeName:    rt.NodeName,
+		DataDir:     rt.DataDir,
+		EnableDebug: func() bool { return a.rt.Load().EnableDebug },
 	}
 	certificates := &connectapi.API{
-		Certificates: a.leafCerts, Authz: a.acls, Datacenter: rt.Datacenter,
-		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
+		Certificates: a.leafCerts,
+		Authz:        a.acls,
+		Datacenter:   rt.Datacenter,
+		DefaultWait:  rt.DefaultQueryTime,
+		MaxWait:      rt.MaxQueryTime,
 	}
 	names := &dnsapi.API{
 		Authz:    a.acls,
@@ -41,7 +51,11 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 	if rt.AltDomain != "" {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))
 	}
-	verdicts := &verdictapi.API{Authz: a.acls, Self: a.clientAPI(), Datacenter: rt.Datacenter}
+	verdicts := &verdictapi.API{
+		Authz:      a.acls,
+		Self:       a.clientAPI(),
+		Datacenter: rt.Datacenter,
+	}
 	return slices.Concat(
 		api.Routes(),
 		verdicts.Routes(),
@@ -70,9 +84,12 @@ func (l apiAdapter) Self() agentapi.Self {
 	a, rt := l.agent, l.agent.rt.Load()
 	s := agentapi.Self{
 		Config: agentapi.Config{
-			Datacenter: rt.Datacenter, PrimaryDatacenter: rt.PrimaryDatacenter,
-			NodeName: rt.NodeName, NodeID: a.id, Server: rt.Server,
-			SessionTTLMin: rt.SessionTTLMin,
+			Datacenter:        rt.Datacenter,
+			PrimaryDatacenter: rt.PrimaryDatacenter,
+			NodeName:          rt.NodeName,
+			NodeID:            a.id,
+			Server:            rt.Server,
+			SessionTTLMin:     rt.SessionTTLMin,
 		},
 		DebugConfig: rt.Redacted(),
 		Member:      a.lan.LocalMember(),
@@ -91,8 +108,10 @@ func (l apiAdapter) Self() agentapi.Self {
 	}
 	ttls, monitors := a.services.runner.Counts()
 	s.Stats["agent"] = map[string]string{
-		"check_ttls": strconv.Itoa(ttls), "check_monitors": strconv.Itoa(monitors),
-		"checks": strconv.Itoa(len(a.services.state.Checks())), "services": strconv.Itoa(len(a.services.state.Services())),
+		"check_ttls":     strconv.Itoa(ttls),
+		"check_monitors": strconv.Itoa(monitors),
+		"checks":         strconv.Itoa(len(a.services.state.Checks())),
+		"services":       strconv.Itoa(len(a.services.state.Services())),
 	}
 	s.Stats["consul"]["blocking_queries"] = strconv.FormatInt(a.mux.BlockingQueryCount(), 10)
 	s.Stats["consul"]["acl"] = aclStatsValue(a.acls.Phase())
@@ -128,7 +147,8 @@ func (l apiAdapter) gossipPool(wan bool) *gossip.Pool {
 }
 
 // errNoWAN is the response to WAN requests on an agent that is not in that pool.
-var errNoWAN = failure.New(failure.Invalid, "this agent is not in the WAN pool: only servers with ports.serf_wan enabled are")
+var errNoWAN = failure.New(failure.Invalid,
+	"this agent is not in the WAN pool: only servers with ports.serf_wan enabled are")
 
 // Join implements agentapi.Agent.
 func (l apiAdapter) Join(ctx context.Context, addrs []string, wan bool) (int, error) {

@@ -22,10 +22,15 @@ func (a *Agent) openAuditLog(rt *config.Runtime) error {
 		return err // cannot fail: the configuration has been validated
 	}
 	a.auditLog, err = audit.Open(audit.Config{
-		Path: cmp.Or(sink.Path, filepath.Join(rt.DataDir, "audit", "audit.json")), Mode: fs.FileMode(mode),
-		RotateBytes: sink.RotateBytes, RotateDuration: sink.RotateDuration, RotateMaxFiles: sink.RotateMaxFiles,
-		Node: rt.NodeName, Authz: a.acls.Strict(), Logger: a.componentLogger("agent.audit"),
-		Lost: func(lines int) { lost.Add(float64(lines)) },
+		Path:           cmp.Or(sink.Path, filepath.Join(rt.DataDir, "audit", "audit.json")),
+		Mode:           fs.FileMode(mode),
+		RotateBytes:    sink.RotateBytes,
+		RotateDuration: sink.RotateDuration,
+		RotateMaxFiles: sink.RotateMaxFiles,
+		Node:           rt.NodeName,
+		Authz:          a.acls.Strict(),
+		Logger:         a.componentLogger("agent.audit"),
+		Lost:           func(lines int) { lost.Add(float64(lines)) },
 	})
 	return err
 }

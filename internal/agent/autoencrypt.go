@@ -18,7 +18,12 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 	switch {
 	case rt.AutoEncrypt.TLS:
 		client := &autoencrypt.Client{
-			TLS: a.tls, Dial: a.rpcDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.tokens.AgentToken, Logger: a.componentLogger("agent.auto_encrypt"),
+			TLS:     a.tls,
+			Dial:    a.rpcDialer(rt),
+			Roots:   a.leafCerts,
+			Node:    rt.NodeName,
+			Token:   a.tokens.AgentToken,
+			Logger:  a.componentLogger("agent.auto_encrypt"),
 			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
 				servers := a.roster.RespondingServers()
@@ -35,10 +40,13 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 		}
 		return []lifecycle.Component{{Name: "automatic certificate", Run: client.Run}}
 	case rt.AutoEncrypt.AllowTLS:
-		return []lifecycle.Component{{Name: "authorities of automatic certificates", Run: func(ctx context.Context, ready func()) error {
-			ready()
-			return autoencrypt.WatchRoots(ctx, a.tls, a.leafCerts)
-		}}}
+		return []lifecycle.Component{{
+			Name: "authorities of automatic certificates",
+			Run: func(ctx context.Context, ready func()) error {
+				ready()
+				return autoencrypt.WatchRoots(ctx, a.tls, a.leafCerts)
+			},
+		}}
 	}
 	return nil
 }
@@ -46,11 +54,18 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 // certificateRequest returns the names and addresses for this agent's certificate.
 func certificateRequest(rt *config.Runtime, id, trustDomain string) signer.Request {
 	r := signer.Request{
-		Identity: spiffe.ID{Kind: spiffe.Agent, TrustDomain: trustDomain, Datacenter: rt.Datacenter, Name: id},
-		DNSNames: append([]string{"localhost"}, rt.AutoEncrypt.DNSSAN...), Addresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
+		Identity: spiffe.ID{
+			Kind:        spiffe.Agent,
+			TrustDomain: trustDomain,
+			Datacenter:  rt.Datacenter,
+			Name:        id,
+		},
+		DNSNames:  append([]string{"localhost"}, rt.AutoEncrypt.DNSSAN...),
+		Addresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
 	}
 	for _, text := range rt.AutoEncrypt.IPSAN {
-		r.Addresses = append(r.Addresses, net.ParseIP(text)) // invalid addresses were rejected when the configuration was loaded
+		// Invalid addresses were rejected when the configuration was loaded.
+		r.Addresses = append(r.Addresses, net.ParseIP(text))
 	}
 	return r
 }

@@ -10,12 +10,18 @@ import (
 // initCaches builds the cache of query results and the store of the local services' certificates.
 func (a *Agent) initCaches(rt *config.Runtime) error {
 	a.cache = cache.New(cache.Config{
-		Token: a.tokens.DNSToken, API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.componentLogger("agent.views"),
-		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
+		Token:       a.tokens.DNSToken,
+		API:         client.New(a.clientAPI()),
+		Datacenter:  rt.Datacenter,
+		Logger:      a.componentLogger("agent.views"),
+		DefaultWait: rt.DefaultQueryTime,
+		MaxWait:     rt.MaxQueryTime,
 	})
 	a.leafCerts = leafcert.New(leafcert.Config{
-		API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Nodes: a.lan.Size,
-		Logger: a.componentLogger("agent.certificates"),
+		API:        client.New(a.clientAPI()),
+		Datacenter: rt.Datacenter,
+		Nodes:      a.lan.Size,
+		Logger:     a.componentLogger("agent.certificates"),
 	})
 	return nil
 }

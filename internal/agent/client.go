@@ -59,7 +59,10 @@ func (a *Agent) newClientRole(rt *config.Runtime) *role {
 func (a *Agent) newClientForwarder(rt *config.Runtime, limiter *rate.Limiter) *forward.Forwarder {
 	exceeded := a.metrics.Counter("client.rpc.exceeded")
 	return forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.routingSources(), Pool: a.pool, Logger: a.componentLogger("agent.client"),
+		Datacenter: rt.Datacenter,
+		Sources:    a.routingSources(),
+		Pool:       a.pool,
+		Logger:     a.componentLogger("agent.client"),
 		Allow: func() error {
 			if limiter.Allow() {
 				return nil
@@ -78,4 +81,5 @@ func requestRate(rt *config.Runtime) (rate.Limit, int) {
 	return rate.Limit(rt.Limits.RPCRate), rt.Limits.RPCMaxBurst
 }
 
-var errRPCRateExceeded = failure.New(failure.RateLimited, "this agent's rate of requests to servers (limits.rpc_rate) is exceeded; try again later")
+var errRPCRateExceeded = failure.New(failure.RateLimited,
+	"this agent's rate of requests to servers (limits.rpc_rate) is exceeded; try again later")

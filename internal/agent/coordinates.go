@@ -19,11 +19,12 @@ import (
 // coordinateSyncComponent returns the component that sends this node's network coordinate to the servers.
 func (a *Agent) coordinateSyncComponent(rt *config.Runtime) lifecycle.Component {
 	s := coordinatesync.New(coordinatesync.Config{
-		Node:       rt.NodeName,
-		Current:    func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
-		Nodes:      a.lan.Size,
-		RateTarget: rt.SyncCoordinateRateTarget, MinInterval: rt.SyncCoordinateIntervalMin,
-		Logger: a.componentLogger("agent.coordinates"),
+		Node:        rt.NodeName,
+		Current:     func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
+		Nodes:       a.lan.Size,
+		RateTarget:  rt.SyncCoordinateRateTarget,
+		MinInterval: rt.SyncCoordinateIntervalMin,
+		Logger:      a.componentLogger("agent.coordinates"),
 	}, client.New(leaveAwareTransport{a.agentAPI(), &a.services.left}))
 	return lifecycle.Component{Name: "coordinates", Run: s.Run}
 }
@@ -42,7 +43,8 @@ func (w wanCoordinates) datacentersByDistance() []coordinateapi.Datacenter {
 		for _, s := range w.pool.Servers() {
 			if s.Status == gossip.StatusAlive || s.Status == gossip.StatusFailed {
 				servers[s.Datacenter] = append(servers[s.Datacenter], coordinateapi.Entry{
-					Node: strings.TrimSuffix(s.Name, "."+s.Datacenter), Coord: w.memberCoordinate(s.Name),
+					Node:  strings.TrimSuffix(s.Name, "."+s.Datacenter),
+					Coord: w.memberCoordinate(s.Name),
 				})
 			}
 		}
@@ -54,12 +56,14 @@ func (w wanCoordinates) datacentersByDistance() []coordinateapi.Datacenter {
 			distances[dc] = w.medianDistance(entries)
 		}
 		list = append(list, coordinateapi.Datacenter{
-			Datacenter: dc, AreaID: "wan",
+			Datacenter:  dc,
+			AreaID:      "wan",
 			Coordinates: slices.DeleteFunc(entries, func(e coordinateapi.Entry) bool { return e.Coord == nil }),
 		})
 	}
 	slices.SortFunc(list, func(a, b coordinateapi.Datacenter) int {
-		return cmp.Or(cmp.Compare(distances[a.Datacenter], distances[b.Datacenter]), cmp.Compare(a.Datacenter, b.Datacenter))
+		byDistance := cmp.Compare(distances[a.Datacenter], distances[b.Datacenter])
+		return cmp.Or(byDistance, cmp.Compare(a.Datacenter, b.Datacenter))
 	})
 	return list
 }

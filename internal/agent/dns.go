@@ -12,11 +12,18 @@ func (a *Agent) initDNSServer(rt *config.Runtime) (err error) {
 		return nil
 	}
 	a.dns, err = dnsserver.New(dnsserver.Config{
-		Listeners: a.ports.dnsTCP, Packets: a.ports.dnsUDP, Lookup: a.cache,
-		Domain: rt.Domain, AltDomain: rt.AltDomain, Datacenter: rt.Datacenter, TranslateWAN: rt.TranslateWANAddrs,
-		Settings: dnsSettings(rt), Logger: a.componentLogger("agent.dns"),
+		Listeners:    a.ports.dnsTCP,
+		Packets:      a.ports.dnsUDP,
+		Lookup:       a.cache,
+		Domain:       rt.Domain,
+		AltDomain:    rt.AltDomain,
+		Datacenter:   rt.Datacenter,
+		TranslateWAN: rt.TranslateWANAddrs,
+		Settings:     dnsSettings(rt),
+		Logger:       a.componentLogger("agent.dns"),
 		Metrics: dnsserver.Metrics{
-			Domain: a.metrics.Sample("dns.domain_query"), Reverse: a.metrics.Sample("dns.ptr_query"),
+			Domain:  a.metrics.Sample("dns.domain_query"),
+			Reverse: a.metrics.Sample("dns.ptr_query"),
 			ByType: func(qtype string) dnsserver.Counter {
 				return a.metrics.Counter("dns.query", metrics.Label{Name: "type", Value: qtype})
 			},
@@ -29,11 +36,24 @@ func (a *Agent) initDNSServer(rt *config.Runtime) (err error) {
 func dnsSettings(rt *config.Runtime) dnsserver.Settings {
 	d := rt.Config.DNS
 	s := dnsserver.Settings{
-		AllowStale: d.AllowStale, MaxStale: d.MaxStale, NodeTTL: d.NodeTTL,
-		EnableTruncate: d.EnableTruncate, OnlyPassing: d.OnlyPassing, DisableCompression: d.DisableCompression,
-		UDPAnswerLimit: d.UDPAnswerLimit, ARecordLimit: d.ARecordLimit, NodeMetaTXT: d.EnableAdditionalNodeMetaTXT,
-		Recursors: rt.Recursors, RandomRecursors: d.RecursorStrategy == "random", RecursorTimeout: d.RecursorTimeout,
-		SOA: dnsserver.SOA{Refresh: uint32(d.SOA.Refresh), Retry: uint32(d.SOA.Retry), Expire: uint32(d.SOA.Expire), MinTTL: uint32(d.SOA.MinTTL)},
+		AllowStale:         d.AllowStale,
+		MaxStale:           d.MaxStale,
+		NodeTTL:            d.NodeTTL,
+		EnableTruncate:     d.EnableTruncate,
+		OnlyPassing:        d.OnlyPassing,
+		DisableCompression: d.DisableCompression,
+		UDPAnswerLimit:     d.UDPAnswerLimit,
+		ARecordLimit:       d.ARecordLimit,
+		NodeMetaTXT:        d.EnableAdditionalNodeMetaTXT,
+		Recursors:          rt.Recursors,
+		RandomRecursors:    d.RecursorStrategy == "random",
+		RecursorTimeout:    d.RecursorTimeout,
+		SOA: dnsserver.SOA{
+			Refresh: uint32(d.SOA.Refresh),
+			Retry:   uint32(d.SOA.Retry),
+			Expire:  uint32(d.SOA.Expire),
+			MinTTL:  uint32(d.SOA.MinTTL),
+		},
 	}
 	s.ServiceTTL, _ = d.ParseServiceTTLs() // invalid TTLs were rejected when the configuration was loaded
 	return s

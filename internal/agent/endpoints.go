@@ -39,17 +39,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 )
 
-// newEndpoints returns the endpoints of all resources, one entry each. A client agent has no server: it builds them only
-// for their routes and topics, and never calls their handlers.
+// newEndpoints returns the endpoints of all resources, one entry each. A client agent has no server: it builds them
+// only for their routes and topics, and never calls their handlers.
 func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) endpointList {
 	s := a.server
-	d := endpoint.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.acls, Logger: a.log}
+	d := endpoint.Deps{
+		Datacenter: rt.Datacenter,
+		Primary:    rt.PrimaryDatacenter,
+		Authz:      a.acls,
+		Logger:     a.log,
+	}
 	var operator operatorapi.Config
 	if s != nil {
 		d.DB, d.Reader, d.Applier = s.DB(), s.Reader(), endpoint.RequireGrant(s)
 		operator = operatorapi.Config{
-			Raft: s.Raft(), Cluster: s, Servers: s.Servers, Health: s.Health, LastIndexes: s.LastIndexes,
-			LANKeys: a.lan, WANKeys: keyPoolOrNil(a.wan),
+			Raft:        s.Raft(),
+			Cluster:     s,
+			Servers:     s.Servers,
+			Health:      s.Health,
+			LastIndexes: s.LastIndexes,
+			LANKeys:     a.lan,
+			WANKeys:     keyPoolOrNil(a.wan),
 		}
 	}
 	wan := wanCoordinates{datacenter: rt.Datacenter, pool: a.wan}
@@ -57,22 +67,37 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 	entries := configentryapi.NewWriter(d)
 	return endpointList{
 		catalogapi.New(d, catalogapi.Config{
-			Datacenters: wan.datacenterNames, Member: a.lookupNameHolder, NotifyRemoval: a.notifyRemoval, Mesh: mesh,
-			Imported: peering.LookupService, ImportedMesh: peering.LookupMeshEndpoints, ImportedNode: peering.LookupNode,
+			Datacenters:   wan.datacenterNames,
+			Member:        a.lookupNameHolder,
+			NotifyRemoval: a.notifyRemoval,
+			Mesh:          mesh,
+			Imported:      peering.LookupService,
+			ImportedMesh:  peering.LookupMeshEndpoints,
+			ImportedNode:  peering.LookupNode,
 		}),
 		peeringapi.New(d, a.peeringConfig(rt)),
 		meshapi.New(d),
 		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, DefaultAllow: rt.IntentionDefaultAllow()}),
 		kvapi.New(d, kvapi.Config{
-			MaxValueBytes: int64(rt.Limits.KVMaxValueSize), ListPolicy: rt.ACL.EnableKeyListPolicy,
-			Keep:         kv.Retention{Versions: rt.KVHistoryMax, Bytes: int64(rt.KVHistoryMaxBytes), KeyBytes: kv.MaxKeyHistoryBytes},
+			MaxValueBytes: int64(rt.Limits.KVMaxValueSize),
+			ListPolicy:    rt.ACL.EnableKeyListPolicy,
+			Keep: kv.Retention{
+				Versions: rt.KVHistoryMax,
+				Bytes:    int64(rt.KVHistoryMaxBytes),
+				KeyBytes: kv.MaxKeyHistoryBytes,
+			},
 			CountExpired: func(n int) { a.metrics.Counter("kvs.expired").Add(float64(n)) },
 		}),
 		sessionapi.New(d, sessionapi.Config{MinTTL: rt.SessionTTLMin}),
 		txnapi.New(d, txnapi.Config{
-			MaxOps: rt.Limits.TxnMaxOps, MaxBytes: rt.Limits.TxnMaxReqLen, MaxValueBytes: rt.Limits.KVMaxValueSize,
-			Member: a.lookupNameHolder, Hint: a.notifyRemoval,
-			Complete: func(ctx context.Context, s *catalog.Service) error { return catalogapi.SetVirtualAddress(ctx, mesh, s) },
+			MaxOps:        rt.Limits.TxnMaxOps,
+			MaxBytes:      rt.Limits.TxnMaxReqLen,
+			MaxValueBytes: rt.Limits.KVMaxValueSize,
+			Member:        a.lookupNameHolder,
+			Hint:          a.notifyRemoval,
+			Complete: func(ctx context.Context, s *catalog.Service) error {
+				return catalogapi.SetVirtualAddress(ctx, mesh, s)
+			},
 		}),
 		snapshotapi.New(d, snapshotapi.Config{
 			LocalAPI: a.clientAPI(),
@@ -82,26 +107,55 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 			Schedule: a.leaderConfig.snapshots,
 		}),
 		mirrorapi.New(d, a.leaderConfig.mirrors),
-		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.acls.ResolvesInPrimary}),
-		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, ExecuteRemote: a.runQueryInDatacenter, Imported: peering.LookupService}),
+		lineageapi.New(d, lineageapi.Config{
+			Guard:             a.guard,
+			API:               a.clientAPI(),
+			ResolvesInPrimary: a.acls.ResolvesInPrimary,
+		}),
+		preparedqueryapi.New(d, preparedqueryapi.Config{
+			Datacenters:   wan.datacenterNames,
+			ExecuteRemote: a.runQueryInDatacenter,
+			Imported:      peering.LookupService,
+		}),
 		caapi.New(d, caapi.Config{
-			Disabled: !rt.Connect.Enabled, Initial: initialCASettings(rt),
-			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: a.tokens.ReplicationToken,
+			Disabled: !rt.Connect.Enabled,
+			Initial:  initialCASettings(rt),
+			API:      client.New(a.guard.PinningTransport(a.clientAPI())),
+			Token:    a.tokens.ReplicationToken,
 		}),
-		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leaderConfig.bootstrapEntries, Writer: entries}),
+		configentryapi.New(d, configentryapi.Config{
+			Disabled:  !rt.Connect.Enabled,
+			Bootstrap: &a.leaderConfig.bootstrapEntries,
+			Writer:    entries,
+		}),
 		intentionapi.New(d, intentionapi.Config{
-			Writer:   entries,
-			Disabled: !rt.Connect.Enabled, DefaultAllow: rt.IntentionDefaultAllow(), ExplicitDefault: rt.DefaultIntentionPolicy != "",
-			Rules: a.cache.Intentions,
+			Writer:          entries,
+			Disabled:        !rt.Connect.Enabled,
+			DefaultAllow:    rt.IntentionDefaultAllow(),
+			ExplicitDefault: rt.DefaultIntentionPolicy != "",
+			Rules:           a.cache.Intentions,
 		}),
-		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), ProbeServers: forwarder.ProbeServers}),
-		coordinateapi.New(d, coordinateapi.Config{Datacenters: wan.datacentersByDistance, Disabled: rt.DisableCoordinates}),
+		federationapi.New(d, federationapi.Config{
+			Names:        wan.datacenterNames,
+			API:          a.clientAPI(),
+			ProbeServers: forwarder.ProbeServers,
+		}),
+		coordinateapi.New(d, coordinateapi.Config{
+			Datacenters: wan.datacentersByDistance,
+			Disabled:    rt.DisableCoordinates,
+		}),
 		operatorapi.New(d, operator),
 		aclapi.New(d, aclapi.Config{
-			Enabled: rt.ACL.Enabled, DefaultAllow: rt.ACLDefaultAllow(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
-			InitialAgents: rt.ACL.Tokens.InitialAgents,
-			NodeName:      rt.NodeName, DataDir: rt.DataDir, ReplicateTokens: rt.ACL.EnableTokenReplication,
-			ReplicationStatus: a.leaderConfig.replication.Statuses, RulesFor: a.acls.RulesFor,
+			Enabled:           rt.ACL.Enabled,
+			DefaultAllow:      rt.ACLDefaultAllow(),
+			DownPolicy:        rt.ACL.DownPolicy,
+			InitialManagement: rt.ACL.Tokens.InitialManagement,
+			InitialAgents:     rt.ACL.Tokens.InitialAgents,
+			NodeName:          rt.NodeName,
+			DataDir:           rt.DataDir,
+			ReplicateTokens:   rt.ACL.EnableTokenReplication,
+			ReplicationStatus: a.leaderConfig.replication.Statuses,
+			RulesFor:          a.acls.RulesFor,
 		}),
 	}
 }
@@ -122,7 +176,11 @@ func newSnapshotDescriber(s *server.Server) func(*snapshot.Meta) {
 			if x.Voter {
 				suffrage = 0
 			}
-			m.Configuration.Servers = append(m.Configuration.Servers, snapshot.Server{Suffrage: suffrage, ID: x.ID, Address: x.Address})
+			m.Configuration.Servers = append(m.Configuration.Servers, snapshot.Server{
+				Suffrage: suffrage,
+				ID:       x.ID,
+				Address:  x.Address,
+			})
 		}
 	}
 }

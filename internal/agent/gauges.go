@@ -88,14 +88,28 @@ func (a *Agent) newServerGauges(dc string) *serverGauges {
 		entries[kind] = m.Gauge("state.config_entries", label, metrics.Label{Name: "kind", Value: kind})
 	}
 	return &serverGauges{
-		server: a.server, tasks: a.leaderConfig, metrics: m, log: a.log, isLeader: m.Gauge("server.isLeader"), applied: m.Gauge("raft.applied_index"), last: m.Gauge("raft.last_index"),
-		blocking: m.Gauge("rpc.queries_blocking"), queries: m.Counter("rpc.query"),
-		healthy: m.Gauge("autopilot.healthy"), tolerance: m.Gauge("autopilot.failure_tolerance"),
-		root: m.Gauge("mesh.active-root-ca.expiry"), signing: m.Gauge("mesh.active-signing-ca.expiry"),
-		saved: m.Gauge("snapshot.last_success"), failed: m.Gauge("snapshot.last_failure"),
-		size: m.Gauge("snapshot.size"), duration: m.Gauge("snapshot.duration"),
-		nodes: m.Gauge("state.nodes", label), instances: m.Gauge("state.service_instances", label), keys: m.Gauge("state.kv_entries", label),
-		entries: entries, sessions: m.Gauge("session_ttl.active"),
+		server:    a.server,
+		tasks:     a.leaderConfig,
+		metrics:   m,
+		log:       a.log,
+		isLeader:  m.Gauge("server.isLeader"),
+		applied:   m.Gauge("raft.applied_index"),
+		last:      m.Gauge("raft.last_index"),
+		blocking:  m.Gauge("rpc.queries_blocking"),
+		queries:   m.Counter("rpc.query"),
+		healthy:   m.Gauge("autopilot.healthy"),
+		tolerance: m.Gauge("autopilot.failure_tolerance"),
+		root:      m.Gauge("mesh.active-root-ca.expiry"),
+		signing:   m.Gauge("mesh.active-signing-ca.expiry"),
+		saved:     m.Gauge("snapshot.last_success"),
+		failed:    m.Gauge("snapshot.last_failure"),
+		size:      m.Gauge("snapshot.size"),
+		duration:  m.Gauge("snapshot.duration"),
+		nodes:     m.Gauge("state.nodes", label),
+		instances: m.Gauge("state.service_instances", label),
+		keys:      m.Gauge("state.kv_entries", label),
+		entries:   entries,
+		sessions:  m.Gauge("session_ttl.active"),
 	}
 }
 
@@ -138,7 +152,9 @@ func (g *serverGauges) update() {
 	}
 	g.sessions.Set(float64(expiring))
 	for table, gauge := range map[string]*metrics.Gauge{
-		catalog.TableNodes: g.nodes, catalog.TableServices: g.instances, kv.TableEntries: g.keys,
+		catalog.TableNodes:    g.nodes,
+		catalog.TableServices: g.instances,
+		kv.TableEntries:       g.keys,
 	} {
 		n, err := store.CountRows(tx, table)
 		if err != nil {

@@ -29,8 +29,12 @@ func (a *Agent) newLANPool(rt *config.Runtime) (*gossip.Pool, error) {
 	c := gossip.DefaultConfig(gossip.LAN)
 	g := rt.GossipLAN
 	c.Timing = gossip.Timing{
-		GossipNodes: g.Nodes, GossipInterval: g.Interval, ProbeInterval: g.ProbeInterval, ProbeTimeout: g.ProbeTimeout,
-		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
+		GossipNodes:    g.Nodes,
+		GossipInterval: g.Interval,
+		ProbeInterval:  g.ProbeInterval,
+		ProbeTimeout:   g.ProbeTimeout,
+		SuspicionMult:  g.SuspicionMult,
+		RetransmitMult: g.RetransmitMult,
 	}
 	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.ref.handleUserEvent
 	c.HasJoinAddrs = len(rt.RetryJoin)+len(rt.Discover)+len(a.cfg.Join) > 0
@@ -45,14 +49,20 @@ func (a *Agent) newWANPool(rt *config.Runtime) (*gossip.Pool, error) {
 	c := gossip.DefaultConfig(gossip.WAN)
 	g := rt.GossipWAN
 	c.Timing = gossip.Timing{
-		GossipNodes: g.Nodes, GossipInterval: g.Interval, ProbeInterval: g.ProbeInterval, ProbeTimeout: g.ProbeTimeout,
-		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
+		GossipNodes:    g.Nodes,
+		GossipInterval: g.Interval,
+		ProbeInterval:  g.ProbeInterval,
+		ProbeTimeout:   g.ProbeTimeout,
+		SuspicionMult:  g.SuspicionMult,
+		RetransmitMult: g.RetransmitMult,
 	}
 	c.ReconnectTimeout = rt.ReconnectTimeoutWAN
 	return a.configureGossipPool(c, rt, rt.SerfWAN, rt.SerfWANAllowedCIDRs)
 }
 
-func (a *Agent) configureGossipPool(c gossip.Config, rt *config.Runtime, addrs config.Endpoint, cidrs []string) (*gossip.Pool, error) {
+func (a *Agent) configureGossipPool(
+	c gossip.Config, rt *config.Runtime, addrs config.Endpoint, cidrs []string,
+) (*gossip.Pool, error) {
 	c.NodeName, c.Identity = rt.NodeName, gossipIdentity(rt, a.id, a.serverIdentity())
 	c.BindAddr, c.BindPort = addrs.Bind.Addr().String(), int(addrs.Bind.Port())
 	c.AdvertiseAddr, c.AdvertisePort = addrs.Advertise.Addr().String(), int(addrs.Advertise.Port())
@@ -78,9 +88,14 @@ func (a *Agent) configureGossipPool(c gossip.Config, rt *config.Runtime, addrs c
 // accept members of another one.
 func gossipIdentity(rt *config.Runtime, id string, server identity.Identity) gossip.Identity {
 	ident := gossip.Identity{
-		ACLs: rt.ACL.Enabled,
-		ID:   id, RaftID: server.Server, Datacenter: rt.Datacenter, Build: buildinfo.ConsulCompat + ":ctl" + buildinfo.Get().Version,
-		Server: rt.Server, ReconnectTimeout: rt.AdvertiseReconnectTimeout, RemoteOperations: rt.RemoteActs,
+		ACLs:             rt.ACL.Enabled,
+		ID:               id,
+		RaftID:           server.Server,
+		Datacenter:       rt.Datacenter,
+		Build:            buildinfo.ConsulCompat + ":ctl" + buildinfo.Get().Version,
+		Server:           rt.Server,
+		ReconnectTimeout: rt.AdvertiseReconnectTimeout,
+		RemoteOperations: rt.RemoteActs,
 	}
 	if !rt.Server {
 		return ident
@@ -172,5 +187,9 @@ func newJoinSources(entries []joinspec.Entry) []gossip.Source {
 const poolStopTimeout = 20 * time.Second
 
 func gossipComponent(name string, p *gossip.Pool) lifecycle.Component {
-	return lifecycle.Component{Name: name, Run: p.Run, StopTimeout: poolStopTimeout}
+	return lifecycle.Component{
+		Name:        name,
+		Run:         p.Run,
+		StopTimeout: poolStopTimeout,
+	}
 }

@@ -26,28 +26,43 @@ func (a *Agent) initMux(rt *config.Runtime) error {
 	mounts, home := webUIMounts(rt)
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, log)
 	a.mux, err = httpapi.NewMux(httpapi.Config{
-		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.role.routes),
-		Mounts: mounts, Home: home,
-		NodeName: rt.NodeName, Logger: log, Metrics: routeMetrics{a.metrics},
+		Routes:   slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.role.routes),
+		Mounts:   mounts,
+		Home:     home,
+		NodeName: rt.NodeName,
+		Logger:   log,
+		Metrics:  routeMetrics{a.metrics},
 
-		ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy, DefaultToken: a.tokens.DefaultToken,
-		Context: a.acls.WithClientAddress, PermissionsVersion: a.acls.PermissionsVersion,
-		Audit: auditing, Describe: audit.Describe,
+		ACLs:               a.acls,
+		DefaultACLPolicy:   rt.ACL.DefaultPolicy,
+		DefaultToken:       a.tokens.DefaultToken,
+		Context:            a.acls.WithClientAddress,
+		PermissionsVersion: a.acls.PermissionsVersion,
+		Audit:              auditing,
+		Describe:           audit.Describe,
 
-		Admit:          a.limits.admitRequest,
-		BlockEndpoints: rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,
+		Admit:            a.limits.admitRequest,
+		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints,
+		AllowWriteFrom:   allow,
 		AllowedHosts:     allowedHosts(rt),
 		AllowUnprintable: rt.DisableHTTPUnprintableCharFilter,
 		MaxUnreadBytes:   int64(rt.Limits.HTTPMaxUnreadBytes),
 
-		Cache: a.cache, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
+		Cache:             a.cache,
+		NoCache:           !rt.Config.HTTP.UseCache,
+		DiscoveryMaxStale: rt.DiscoveryMaxStale,
 
-		Dispatcher: a.role.forwarder, Primary: a.role.forwardToPrimary, Lineage: a.role.checkLineage,
-		ClusterID:    a.clusterID,
-		RetryTimeout: rt.Performance.RPCHoldTimeout, ForwardTimeout: rt.Limits.RPCClientTimeout,
-		MaxWait: rt.MaxQueryTime, DefaultWait: rt.DefaultQueryTime,
+		Dispatcher:     a.role.forwarder,
+		Primary:        a.role.forwardToPrimary,
+		Lineage:        a.role.checkLineage,
+		ClusterID:      a.clusterID,
+		RetryTimeout:   rt.Performance.RPCHoldTimeout,
+		ForwardTimeout: rt.Limits.RPCClientTimeout,
+		MaxWait:        rt.MaxQueryTime,
+		DefaultWait:    rt.DefaultQueryTime,
 
-		ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
+		ResponseHeaders:  rt.Config.HTTP.ResponseHeaders,
+		Pretty:           rt.DevMode,
 		TranslateOutside: addressTranslationDatacenter(rt),
 	})
 	if err != nil {
@@ -59,12 +74,17 @@ func (a *Agent) initMux(rt *config.Runtime) error {
 // initHTTPServer builds the server for the HTTP and HTTPS ports.
 func (a *Agent) initHTTPServer(rt *config.Runtime) error {
 	a.http = httpserver.New(httpserver.Config{
-		Listeners: a.ports.http, Secure: a.ports.https, TLS: a.tls.HTTPSConfig(), HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
+		Listeners:        a.ports.http,
+		Secure:           a.ports.https,
+		TLS:              a.tls.HTTPSConfig(),
+		HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
 		OnTLSError: func(peer string, err error) {
 			a.tls.FailureLog().Log("a connection to the HTTP API was refused", peer, err)
 		},
-		Handler: a.credentials.Handler(a.mux), Logger: a.componentLogger("agent.http"),
-		MaxConnsPerClient: rt.Limits.HTTPMaxConnsPerClient, MaxHeaderBytes: rt.Config.HTTP.MaxHeaderBytes,
+		Handler:           a.credentials.Handler(a.mux),
+		Logger:            a.componentLogger("agent.http"),
+		MaxConnsPerClient: rt.Limits.HTTPMaxConnsPerClient,
+		MaxHeaderBytes:    rt.Config.HTTP.MaxHeaderBytes,
 	})
 	return nil
 }

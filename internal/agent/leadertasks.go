@@ -30,8 +30,13 @@ func (a *Agent) initLeaderTaskConfig(rt *config.Runtime) error {
 		return err
 	}
 	a.leaderConfig = &leaderTaskConfig{
-		snapshots: backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, TempDir: rt.DataDir, Logger: a.log}),
-		mirrors:   mirror.NewManager(a.guard.PinningTransport(a.agentAPI()), a.log),
+		snapshots: backup.New(backup.Config{
+			Datacenter: rt.Datacenter,
+			Node:       rt.NodeName,
+			TempDir:    rt.DataDir,
+			Logger:     a.log,
+		}),
+		mirrors: mirror.NewManager(a.guard.PinningTransport(a.agentAPI()), a.log),
 	}
 	a.leaderConfig.configure(rt, entries)
 	return nil
@@ -48,7 +53,12 @@ func (c *leaderTaskConfig) configure(rt *config.Runtime, bootstrapEntries []entr
 func mirrorSpecs(rt *config.Runtime) []mirror.Spec {
 	var specs []mirror.Spec
 	for _, m := range rt.ParsedKVMirrors() {
-		specs = append(specs, mirror.Spec{Datacenter: m.Datacenter, Prefix: m.Prefix, Target: m.TargetPrefix, Token: m.Token})
+		specs = append(specs, mirror.Spec{
+			Datacenter: m.Datacenter,
+			Prefix:     m.Prefix,
+			Target:     m.TargetPrefix,
+			Token:      m.Token,
+		})
 	}
 	return specs
 }
@@ -60,9 +70,16 @@ func snapshotSettings(rt *config.Runtime) backup.Settings {
 	switch {
 	case s3.Bucket != "":
 		s.Storage = bucket.S3{
-			Name: s3.Bucket, Prefix: s3.KeyPrefix, Region: s3.Region, Endpoint: s3.Endpoint, PathStyle: s3.ForcePathStyle,
-			Encrypt: s3.ServerSideEncryption, KMS: s3.EnableKMS, KMSKey: s3.KMSKey,
-			AccessKeyID: s3.AccessKeyID, SecretAccessKey: s3.SecretAccessKey,
+			Name:            s3.Bucket,
+			Prefix:          s3.KeyPrefix,
+			Region:          s3.Region,
+			Endpoint:        s3.Endpoint,
+			PathStyle:       s3.ForcePathStyle,
+			Encrypt:         s3.ServerSideEncryption,
+			KMS:             s3.EnableKMS,
+			KMSKey:          s3.KMSKey,
+			AccessKeyID:     s3.AccessKeyID,
+			SecretAccessKey: s3.SecretAccessKey,
 		}
 	case c.LocalStorage.Path != "":
 		s.Storage = backup.Directory(c.LocalStorage.Path)

@@ -32,14 +32,20 @@ type requestLimit struct {
 
 // Errors for requests above a limit, with Consul's messages.
 var (
-	errReadRate  = failure.New(failure.RateLimited, "rate limit exceeded, try again later or against a different server")
+	errReadRate = failure.New(failure.RateLimited,
+		"rate limit exceeded, try again later or against a different server")
 	errWriteRate = &httpapi.StatusError{
-		Status: http.StatusServiceUnavailable, Text: "rate limit exceeded for operation that can only be performed by the leader, try again later",
+		Status: http.StatusServiceUnavailable,
+		Text:   "rate limit exceeded for operation that can only be performed by the leader, try again later",
 	}
 )
 
 func newRequestLimits(c config.RequestLimits, metrics *metrics.Metrics, log *slog.Logger) *requestLimits {
-	l := &requestLimits{metrics: metrics, log: log, logged: rate.Sometimes{Interval: 10 * time.Second}}
+	l := &requestLimits{
+		metrics: metrics,
+		log:     log,
+		logged:  rate.Sometimes{Interval: 10 * time.Second},
+	}
 	l.configure(c)
 	return l
 }
@@ -54,8 +60,12 @@ func (l *requestLimits) configure(c config.RequestLimits) {
 		if c.Mode == "permissive" {
 			rejectErr = nil
 		}
-		r := requestLimit{rate: rate.NewLimiter(rate.Inf, 0), rejectErr: rejectErr, exceeded: l.metrics.Counter("rpc.rate_limit.exceeded",
-			metrics.Label{Name: "limit_type", Value: "global/" + kind}, metrics.Label{Name: "mode", Value: c.Mode})}
+		r := requestLimit{
+			rate:      rate.NewLimiter(rate.Inf, 0),
+			rejectErr: rejectErr,
+			exceeded: l.metrics.Counter("rpc.rate_limit.exceeded",
+				metrics.Label{Name: "limit_type", Value: "global/" + kind}, metrics.Label{Name: "mode", Value: c.Mode}),
+		}
 		if perSecond > 0 {
 			r.rate = rate.NewLimiter(rate.Limit(perSecond), int(math.Ceil(perSecond)))
 		}

@@ -107,7 +107,8 @@ func openListener(l config.Listener, key string) (net.Listener, error) {
 		return nil, fmt.Errorf("address %s is in use by another process%s; stop it, or change %s: %w",
 			l.Address, netutil.DescribePortOwner("tcp", l.Address), key, err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return nil, fmt.Errorf("address %s is not an address of this machine; change bind_addr, client_addr or %s: %w", l.Address, key, err)
+		return nil, fmt.Errorf("address %s is not an address of this machine; change bind_addr, client_addr or %s: %w",
+			l.Address, key, err)
 	case err != nil:
 		return nil, fmt.Errorf("listen on %s (%s): %w", l.Address, key, err)
 	}

@@ -78,7 +78,8 @@ type heapStats struct {
 // system.
 func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	t.quiet++
-	if h.cycles != t.cycles || h.objects > t.objects+busyBytes || h.goroutines*goroutineBytes+idleBytes < t.lastGoroutines*goroutineBytes {
+	manyExited := h.goroutines*goroutineBytes+idleBytes < t.lastGoroutines*goroutineBytes
+	if h.cycles != t.cycles || h.objects > t.objects+busyBytes || manyExited {
 		t.quiet = 0
 	}
 	t.costly = max(0, t.costly-1)
@@ -157,5 +158,13 @@ func readHeapStats() heapStats {
 	metrics.Read(samples)
 	v := func(i int) uint64 { return samples[i].Value.Uint64() }
 	markTime := time.Duration((samples[6].Value.Float64() + samples[7].Value.Float64()) * float64(time.Second))
-	return heapStats{live: v(0), objects: v(1), free: v(2), unused: v(3), cycles: v(4), goroutines: v(5), markTime: markTime}
+	return heapStats{
+		live:       v(0),
+		objects:    v(1),
+		free:       v(2),
+		unused:     v(3),
+		cycles:     v(4),
+		goroutines: v(5),
+		markTime:   markTime,
+	}
 }

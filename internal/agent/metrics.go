@@ -37,7 +37,11 @@ func metricSettings(t *config.Telemetry, host string) metrics.Config {
 	for _, s := range []metrics.Sink{
 		{Protocol: metrics.Statsd, Address: t.StatsdAddr},
 		{Protocol: metrics.Statsite, Address: t.StatsiteAddr},
-		{Protocol: metrics.DogStatsD, Address: t.DogstatsdAddr, Tags: t.DogstatsdTags},
+		{
+			Protocol: metrics.DogStatsD,
+			Address:  t.DogstatsdAddr,
+			Tags:     t.DogstatsdTags,
+		},
 	} {
 		if s.Address != "" {
 			c.Sinks = append(c.Sinks, s)
@@ -54,7 +58,13 @@ type routeMetrics struct{ m *metrics.Metrics }
 
 // Route implements httpapi.Metrics.
 func (r routeMetrics) Route(method, path string) httpapi.Observer {
-	return routeObserver{r.m.Sample("api.http", metrics.Label{Name: "method", Value: method}, metrics.Label{Name: "path", Value: path})}
+	return routeObserver{r.m.Sample("api.http", metrics.Label{
+		Name:  "method",
+		Value: method,
+	}, metrics.Label{
+		Name:  "path",
+		Value: path,
+	})}
 }
 
 type routeObserver struct{ sample *metrics.Sample }

@@ -45,8 +45,8 @@ func (o objectGauges) addPeerings(m *metrics.Metrics, tx *store.Txn, isLeader bo
 }
 
 // addReplication adds the gauges of table replication from the primary datacenter, which the leader runs.
-func (o objectGauges) addReplication(m *metrics.Metrics, replicas map[string]endpoint.ReplicationStatus, now time.Time) {
-	for _, c := range replicas {
+func (o objectGauges) addReplication(m *metrics.Metrics, all map[string]endpoint.ReplicationStatus, now time.Time) {
+	for _, c := range all {
 		lag := 0.0
 		if c.IsFailing() {
 			lag = now.Sub(c.Succeeded).Seconds()

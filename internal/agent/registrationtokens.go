@@ -28,8 +28,8 @@ func (t registrationTokens) anonymousToken() string {
 	return acl.AnonymousSecret
 }
 
-// effectiveToken returns the token to use for a stored one. An anonymous registration has the permissions that its client
-// would have now, which are those of acl.tokens.default if that is set.
+// effectiveToken returns the token to use for a stored one. An anonymous registration has the permissions that its
+// client would have now, which are those of acl.tokens.default if that is set.
 func (t registrationTokens) effectiveToken(stored string) string {
 	switch stored {
 	case "":

@@ -20,7 +20,8 @@ func (a *Agent) watchRestores(ctx context.Context, ready func()) error {
 		_, changed := servers.Changes().Watch()
 		current, index := cmp.Or(servers.ClusterID(), cluster), lastRestoreIndex(servers.RespondingServers())
 		if rebuilt := cluster != "" && current != cluster; rebuilt || index != 0 && index != a.restored.Get() {
-			a.log.Debug("resynchronizing with a restored snapshot or a rebuilt cluster", "cluster", current, "index", index)
+			a.log.Debug("resynchronizing with a restored snapshot or a rebuilt cluster",
+				"cluster", current, "index", index)
 			a.acls.ExpireCache()
 			a.restored.Set(index)
 			a.services.sync.Resync()

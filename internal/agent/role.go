@@ -48,8 +48,15 @@ func (a *Agent) initRole(rt *config.Runtime) (err error) {
 // remoteOpsConfig returns the remoteops settings that servers and clients have in common.
 func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
 	return remoteops.Config{
-		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Allowed: rt.RemoteActs, Gossip: a.lan, LocalAPI: a.clientAPI(), Logs: a.cfg.Logs,
-		Authz: a.acls, Logger: a.componentLogger("agent.remote_acts"), Pool: a.pool,
+		NodeName:    rt.NodeName,
+		Datacenter:  rt.Datacenter,
+		Allowed:     rt.RemoteActs,
+		Gossip:      a.lan,
+		LocalAPI:    a.clientAPI(),
+		Logs:        a.cfg.Logs,
+		Authz:       a.acls,
+		Logger:      a.componentLogger("agent.remote_acts"),
+		Pool:        a.pool,
 		Credentials: a.credentials,
 	}
 }

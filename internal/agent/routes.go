@@ -24,7 +24,11 @@ import (
 // Routes returns an agent's route table, for code that documents or inspects it. The handlers have no dependencies and
 // must not be called.
 func Routes() []httpapi.Route {
-	a := &Agent{log: slog.New(slog.DiscardHandler), acls: &aclState{}, leaderConfig: &leaderTaskConfig{}}
+	a := &Agent{
+		log:          slog.New(slog.DiscardHandler),
+		acls:         &aclState{},
+		leaderConfig: &leaderTaskConfig{},
+	}
 	return slices.Concat(
 		a.newEndpoints(&config.Runtime{Config: &config.Config{}}, nil).routes(),
 		remoteops.New(remoteops.Config{}).Routes(),

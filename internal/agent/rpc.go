@@ -19,12 +19,15 @@ func (a *Agent) initTLS(rt *config.Runtime) (err error) {
 func (a *Agent) initRPCPool(rt *config.Runtime) error {
 	dial := a.rpcDialer(rt)
 	a.pool = rpc.NewPool(rpc.PoolConfig{
-		Dial: a.tls.Dialer(tlsconf.ProtocolRPC, dial), Identity: a.rpcIdentity(), MaxRequestBytes: maxRequestBytes(rt),
+		Dial:            a.tls.Dialer(tlsconf.ProtocolRPC, dial),
+		Identity:        a.rpcIdentity(),
+		MaxRequestBytes: maxRequestBytes(rt),
 		DialDatacenter: func(dc string) rpc.Dialer {
 			return rpc.Dialer(a.tls.DialerTo(dc, tlsconf.ProtocolRPC, dial))
 		},
 		OtherCluster:      a.lan.MarkServerReplaced,
-		KeepaliveInterval: rt.Performance.GRPCKeepaliveInterval, KeepaliveTimeout: rt.Performance.GRPCKeepaliveTimeout,
+		KeepaliveInterval: rt.Performance.GRPCKeepaliveInterval,
+		KeepaliveTimeout:  rt.Performance.GRPCKeepaliveTimeout,
 		Metrics: rpc.PoolMetrics{
 			Calls:  a.metrics.Counter("client.rpc"),
 			Failed: a.metrics.Counter("client.rpc.failed"),

@@ -35,10 +35,16 @@ func (a *Agent) initServer(rt *config.Runtime) (err error) {
 	}
 	log := a.componentLogger("agent.server")
 	a.clusterPort, err = rpc.NewMux(rpc.MuxConfig{
-		Listener: a.ports.cluster[0], Logger: log, Advertise: net.TCPAddrFromAddrPort(rt.RPC.Advertise),
-		Dial: a.tls.Dialer(tlsconf.ProtocolRaft, a.rpcDialer(rt)), Security: a.tls, Identity: a.identity,
-		HandshakeTimeout: rt.Limits.RPCHandshakeTimeout, MaxConnsPerClient: rt.Limits.RPCMaxConnsPerClient,
-		Datacenter: rt.Datacenter, Servers: a.ref.serverAddresses,
+		Listener:          a.ports.cluster[0],
+		Logger:            log,
+		Advertise:         net.TCPAddrFromAddrPort(rt.RPC.Advertise),
+		Dial:              a.tls.Dialer(tlsconf.ProtocolRaft, a.rpcDialer(rt)),
+		Security:          a.tls,
+		Identity:          a.identity,
+		HandshakeTimeout:  rt.Limits.RPCHandshakeTimeout,
+		MaxConnsPerClient: rt.Limits.RPCMaxConnsPerClient,
+		Datacenter:        rt.Datacenter,
+		Servers:           a.ref.serverAddresses,
 		Metrics: rpc.MuxMetrics{
 			Accepted: a.metrics.Counter("rpc.accept_conn"),
 			Raft:     a.metrics.Counter("rpc.raft_handoff"),
@@ -52,12 +58,25 @@ func (a *Agent) initServer(rt *config.Runtime) (err error) {
 		raft.OnCorruption = consensus.Resync // it was started alone, but the cluster has other servers now
 	}
 	a.server, err = server.New(server.Config{
-		Identity: a.identity, NodeName: rt.NodeName, Datacenter: rt.Datacenter, Advertise: rt.RPC.Advertise.String(),
-		BootstrapExpect: rt.Expect, JoinAddresses: func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.PreviousMembers()) },
-		JoinSources: a.joinSources, LAN: a.lan, WAN: a.wan, Mux: a.clusterPort, Pool: a.pool,
-		Raft: raft, CompareInterval: stateCompareInterval, Autopilot: autopilotSettings(rt),
-		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime, LeaderHold: rt.Performance.RPCHoldTimeout,
-		ObserveApply: newApplyObserver(a.metrics), ObserveBarrier: a.metrics.Sample("rpc.consistentRead").Since,
+		Identity:         a.identity,
+		NodeName:         rt.NodeName,
+		Datacenter:       rt.Datacenter,
+		Advertise:        rt.RPC.Advertise.String(),
+		BootstrapExpect:  rt.Expect,
+		JoinAddresses:    func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.PreviousMembers()) },
+		JoinSources:      a.joinSources,
+		LAN:              a.lan,
+		WAN:              a.wan,
+		Mux:              a.clusterPort,
+		Pool:             a.pool,
+		Raft:             raft,
+		CompareInterval:  stateCompareInterval,
+		Autopilot:        autopilotSettings(rt),
+		DefaultWait:      rt.DefaultQueryTime,
+		MaxWait:          rt.MaxQueryTime,
+		LeaderHold:       rt.Performance.RPCHoldTimeout,
+		ObserveApply:     newApplyObserver(a.metrics),
+		ObserveBarrier:   a.metrics.Sample("rpc.consistentRead").Since,
 		ObserveReconcile: a.metrics.Sample("leader.reconcile").Since,
 		Logger:           log,
 	})
@@ -134,24 +153,43 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 
 func (a *Agent) newServerForwarder(rt *config.Runtime, log *slog.Logger) *forward.Forwarder {
 	return forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.routingSources(), Distance: wanCoordinates{pool: a.wan}.estimateRTT, Pool: a.pool, Server: a.server.ForwardingInfo(), TokenForRemoteDC: a.acls.TokenForRemoteDC, Logger: log,
-		ConfirmRemote: true,
+		Datacenter:       rt.Datacenter,
+		Sources:          a.routingSources(),
+		Distance:         wanCoordinates{pool: a.wan}.estimateRTT,
+		Pool:             a.pool,
+		Server:           a.server.ForwardingInfo(),
+		TokenForRemoteDC: a.acls.TokenForRemoteDC,
+		Logger:           log,
+		ConfirmRemote:    true,
 	})
 }
 
 func (a *Agent) newReplicator(rt *config.Runtime, shared []endpoint.Shared, log *slog.Logger) *replication.Replicator {
 	return replication.New(replication.Config{
-		Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Shared: shared, DB: a.server.DB(), Reader: a.server.Reader(),
-		Do:    a.ref.do,
-		Token: a.tokens.ReplicationToken, TokenForRemoteDC: a.acls.TokenForRemoteDC, Progress: &a.leaderConfig.replication, Logger: log,
-		Guard: a.guard,
+		Datacenter:       rt.Datacenter,
+		Primary:          rt.PrimaryDatacenter,
+		Shared:           shared,
+		DB:               a.server.DB(),
+		Reader:           a.server.Reader(),
+		Do:               a.ref.do,
+		Token:            a.tokens.ReplicationToken,
+		TokenForRemoteDC: a.acls.TokenForRemoteDC,
+		Progress:         &a.leaderConfig.replication,
+		Logger:           log,
+		Guard:            a.guard,
 	})
 }
 
 func (a *Agent) newHistoryRecorder(rt *config.Runtime, log *slog.Logger) *history.Recorder {
 	return history.New(history.Config{
-		Name: rt.NodeName, Authz: a.acls, Logger: log, State: a.server.DB(), ReadBarrier: a.server.ReadBarrier, Raft: a.server.Raft(),
-		Members: func() ([]gossip.Member, <-chan struct{}) { return streamAdapter{a}.Members(false) }, Pool: a.pool,
+		Name:        rt.NodeName,
+		Authz:       a.acls,
+		Logger:      log,
+		State:       a.server.DB(),
+		ReadBarrier: a.server.ReadBarrier,
+		Raft:        a.server.Raft(),
+		Members:     func() ([]gossip.Member, <-chan struct{}) { return streamAdapter{a}.Members(false) },
+		Pool:        a.pool,
 	})
 }
 

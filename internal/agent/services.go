@@ -48,7 +48,11 @@ type services struct {
 // initServices loads the registrations in the data directory and the definitions in the configuration.
 func (a *Agent) initServices(rt *config.Runtime) error {
 	log := a.componentLogger("agent.services")
-	s := &services{lan: a.lan, acls: a.acls, log: log}
+	s := &services{
+		lan:  a.lan,
+		acls: a.acls,
+		log:  log,
+	}
 	api := client.New(a.registrationAPI())
 	var agentTLS func() *tls.Config
 	if rt.EnableAgentTLSForChecks {
@@ -59,19 +63,31 @@ func (a *Agent) initServices(rt *config.Runtime) error {
 		return err
 	}
 	s.runner = checks.New(checks.Config{
-		AllowCrossHostRedirects: rt.CheckRedirectsToOtherHosts, AllowedNetworks: allowed,
-		AgentTLS: agentTLS, OutputMaxSize: rt.CheckOutputMaxSize, DiscardOutput: rt.DiscardCheckOutput,
-		API: api, DockerHost: os.Getenv("DOCKER_HOST"),
+		AllowCrossHostRedirects: rt.CheckRedirectsToOtherHosts,
+		AllowedNetworks:         allowed,
+		AgentTLS:                agentTLS,
+		OutputMaxSize:           rt.CheckOutputMaxSize,
+		DiscardOutput:           rt.DiscardCheckOutput,
+		API:                     api,
+		DockerHost:              os.Getenv("DOCKER_HOST"),
 	})
 	s.state = local.New(local.Config{
-		Node: a.catalogNode(rt), Server: rt.Server, Dir: persistentDir(rt), CheckUpdateInterval: rt.CheckUpdateInterval,
-		AllowScripts: rt.EnableScriptChecks, Authz: registrationTokens{a.acls}, Logger: log,
-		ProxyDefaults: rt.EnableCentralServiceConfig,
-		SidecarPorts:  local.PortRange{Min: rt.Ports.SidecarMin, Max: rt.Ports.SidecarMax},
-		ExposedPorts:  local.PortRange{Min: rt.Ports.ExposeMin, Max: rt.Ports.ExposeMax},
+		Node:                a.catalogNode(rt),
+		Server:              rt.Server,
+		Dir:                 persistentDir(rt),
+		CheckUpdateInterval: rt.CheckUpdateInterval,
+		AllowScripts:        rt.EnableScriptChecks,
+		Authz:               registrationTokens{a.acls},
+		Logger:              log,
+		ProxyDefaults:       rt.EnableCentralServiceConfig,
+		SidecarPorts:        local.PortRange{Min: rt.Ports.SidecarMin, Max: rt.Ports.SidecarMax},
+		ExposedPorts:        local.PortRange{Min: rt.Ports.ExposeMin, Max: rt.Ports.ExposeMax},
 	}, s.runner)
 	s.sync = antientropy.New(antientropy.Config{
-		Nodes: a.lan.Size, NameTaken: a.lan.YieldName, ServiceToken: a.tokens.ConfigFileToken, Logger: log,
+		Nodes:        a.lan.Size,
+		NameTaken:    a.lan.YieldName,
+		ServiceToken: a.tokens.ConfigFileToken,
+		Logger:       log,
 	}, s.state, client.New(leaveAwareTransport{a.registrationAPI(), &s.left}))
 	if rt.EnableCentralServiceConfig {
 		s.defaults = sidecar.NewDefaultsWatcher(s.state, api, log)
@@ -99,7 +115,9 @@ type leaveAwareTransport struct {
 var errLeft = errors.New("this agent has left its cluster")
 
 // Do implements client.Transport.
-func (u leaveAwareTransport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+func (u leaveAwareTransport) Do(
+	ctx context.Context, method, path string, query url.Values, body []byte,
+) (int, http.Header, []byte, error) {
 	if u.left.Load() {
 		return 0, nil, nil, errLeft
 	}
@@ -109,7 +127,10 @@ func (u leaveAwareTransport) Do(ctx context.Context, method, path string, query 
 // catalogNode returns this node's catalog entry.
 func (a *Agent) catalogNode(rt *config.Runtime) local.Node {
 	return local.Node{
-		ID: a.id, Name: rt.NodeName, Address: rt.SerfLAN.Advertise.Addr().String(), Datacenter: rt.Datacenter,
+		ID:              a.id,
+		Name:            rt.NodeName,
+		Address:         rt.SerfLAN.Advertise.Addr().String(),
+		Datacenter:      rt.Datacenter,
 		TaggedAddresses: rt.TaggedAddresses,
 		Meta:            catalogMeta(rt),
 	}
@@ -147,8 +168,13 @@ func (s *services) reload(rt *config.Runtime, d definitions.Definitions) error {
 // newServiceAPI returns the endpoint for the agent's services.
 func (s *services) newServiceAPI(rt *config.Runtime, log *logging.Logs) *serviceapi.API {
 	return &serviceapi.API{
-		State: s.state, Push: catalogPusher{s}, Authz: s.acls, Logger: log.Logger(),
-		NodeName: rt.NodeName, Datacenter: rt.Datacenter, AllowScripts: rt.EnableScriptChecks,
+		State:          s.state,
+		Push:           catalogPusher{s},
+		Authz:          s.acls,
+		Logger:         log.Logger(),
+		NodeName:       rt.NodeName,
+		Datacenter:     rt.Datacenter,
+		AllowScripts:   rt.EnableScriptChecks,
 		AnonymousToken: registrationTokens{s.acls}.anonymousToken,
 	}
 }
@@ -218,7 +244,8 @@ const eventRemoved = "ctl:removed"
 // notifyRemoval sends eventRemoved to a node's agent.
 func (a *Agent) notifyRemoval(node string) {
 	if err := a.lan.FireUserEvent(eventRemoved, []byte(node), false); err != nil {
-		a.log.Debug("could not notify an agent of a removed service; it will detect the removal at its next comparison", logging.KeyNode, node, logging.KeyError, err)
+		a.log.Debug("could not notify an agent of a removed service; it will detect the removal at its next comparison",
+			logging.KeyNode, node, logging.KeyError, err)
 	}
 }
 
@@ -240,7 +267,11 @@ func (s *services) newEventAPI(rt *config.Runtime) *eventapi.API {
 			}
 			return all
 		},
-		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Authz: s.acls, Logger: s.log,
-		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
+		NodeName:    rt.NodeName,
+		Datacenter:  rt.Datacenter,
+		Authz:       s.acls,
+		Logger:      s.log,
+		DefaultWait: rt.DefaultQueryTime,
+		MaxWait:     rt.MaxQueryTime,
 	}
 }

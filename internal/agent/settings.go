@@ -67,8 +67,10 @@ func raftReloadable(rt *config.Runtime) consensus.Reloadable {
 func autopilotSettings(rt *config.Runtime) autopilot.Config {
 	a := rt.Autopilot
 	return autopilot.Config{
-		CleanupDeadServers: a.CleanupDeadServers, LastContactThreshold: a.LastContactThreshold,
-		MaxTrailingLogs: uint64(a.MaxTrailingLogs), MinQuorum: uint(a.MinQuorum),
+		CleanupDeadServers:      a.CleanupDeadServers,
+		LastContactThreshold:    a.LastContactThreshold,
+		MaxTrailingLogs:         uint64(a.MaxTrailingLogs),
+		MinQuorum:               uint(a.MinQuorum),
 		ServerStabilizationTime: a.ServerStabilizationTime,
 	}
 }
@@ -78,15 +80,23 @@ func initialCASettings(rt *config.Runtime) ca.ParsedConfig {
 	c := rt.Connect.CAConfig
 	given := ca.ParsedConfig{
 		Settings: ca.Settings{
-			LeafTTL: c.LeafCertTTL, IntermediateTTL: c.IntermediateCertTTL, RootTTL: c.RootCertTTL,
-			KeyType: c.PrivateKeyType, KeyBits: c.PrivateKeyBits,
-			RequestsPerSecond: c.CSRMaxPerSecond, RequestsAtOnce: c.CSRMaxConcurrent, RootCert: strings.TrimSpace(c.RootCert),
+			LeafTTL:           c.LeafCertTTL,
+			IntermediateTTL:   c.IntermediateCertTTL,
+			RootTTL:           c.RootCertTTL,
+			KeyType:           c.PrivateKeyType,
+			KeyBits:           c.PrivateKeyBits,
+			RequestsPerSecond: c.CSRMaxPerSecond,
+			RequestsAtOnce:    c.CSRMaxConcurrent,
+			RootCert:          strings.TrimSpace(c.RootCert),
 		},
-		PrivateKey: c.PrivateKey, ClusterID: c.ClusterID,
+		PrivateKey: c.PrivateKey,
+		ClusterID:  c.ClusterID,
 	}
 	for name, bit := range map[string]uint8{
-		"private_key_type": ca.ChosenKeyType, "private_key_bits": ca.ChosenKeyBits,
-		"csr_max_per_second": ca.ChosenRequestsPerSecond, "csr_max_concurrent": ca.ChosenRequestsAtOnce,
+		"private_key_type":   ca.ChosenKeyType,
+		"private_key_bits":   ca.ChosenKeyBits,
+		"csr_max_per_second": ca.ChosenRequestsPerSecond,
+		"csr_max_concurrent": ca.ChosenRequestsAtOnce,
 	} {
 		if rt.Origin("connect.ca_config."+name) != (config.Origin{}) {
 			given.Settings.Chosen |= bit

@@ -17,7 +17,11 @@ import (
 // newClientStreamAPI returns the change stream endpoint of a client agent, which relays the topics from a server.
 func (a *Agent) newClientStreamAPI(rt *config.Runtime, f *forward.Forwarder, topics []endpoint.Topics) *streamapi.API {
 	return &streamapi.API{
-		NodeName: rt.NodeName, Authz: a.acls, Local: streamAdapter{a}, StateTopics: topics, CheckReachable: newDatacenterProbe(a.clientAPI()),
+		NodeName:       rt.NodeName,
+		Authz:          a.acls,
+		Local:          streamAdapter{a},
+		StateTopics:    topics,
+		CheckReachable: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			receiveChunk := func(c *streamapi.Chunk) error { return receive(c.Lines) }
 			return f.StreamToServer(ctx, func(ctx context.Context, addr string) error {
@@ -32,8 +36,15 @@ func (a *Agent) newServerStreamAPI(
 	rt *config.Runtime, f *forward.Forwarder, topics []endpoint.Topics, hub *stream.Hub,
 ) *streamapi.API {
 	return &streamapi.API{
-		NodeName: rt.NodeName, Authz: a.acls, Permissions: a.acls.PermissionsVersion, Local: streamAdapter{a}, StateTopics: topics,
-		Hub: hub, WaitForState: a.server.Reader().AwaitComplete, Raft: a.server.Raft(), CheckReachable: newDatacenterProbe(a.clientAPI()),
+		NodeName:       rt.NodeName,
+		Authz:          a.acls,
+		Permissions:    a.acls.PermissionsVersion,
+		Local:          streamAdapter{a},
+		StateTopics:    topics,
+		Hub:            hub,
+		WaitForState:   a.server.Reader().AwaitComplete,
+		Raft:           a.server.Raft(),
+		CheckReachable: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			remoteReq := *req
 			remoteReq.Token = a.acls.TokenForRemoteDC(req.Token)

@@ -13,5 +13,10 @@ func webUIMounts(rt *config.Runtime) (map[string]http.Handler, string) {
 	if !c.Enabled && c.Dir == "" {
 		return nil, ""
 	}
-	return webui.Mounts(webui.Settings{Path: c.ContentPath, Datacenter: rt.Datacenter, Dashboards: c.DashboardURLTemplates, Dir: c.Dir})
+	return webui.Mounts(webui.Settings{
+		Path:       c.ContentPath,
+		Datacenter: rt.Datacenter,
+		Dashboards: c.DashboardURLTemplates,
+		Dir:        c.Dir,
+	})
 }

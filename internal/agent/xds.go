@@ -77,7 +77,11 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 		return nil
 	}
 	server := xds.New(xds.Config{
-		Source:         &envoy.Source{API: client.New(a.clientAPI()), UpdateLimiter: p.updates, Logger: log},
+		Source: &envoy.Source{
+			API:           client.New(a.clientAPI()),
+			UpdateLimiter: p.updates,
+			Logger:        log,
+		},
 		AuthorizeToken: a.acls.authorizeProxy,
 		PlainListeners: p.plain,
 		TLSListeners:   secure,

@@ -104,20 +104,53 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
-	s := &Server{cfg: cfg, id: cfg.Identity.Get().Server, log: cfg.Logger.With("component", "server"), db: db, fsm: fsm.New(db)}
+	s := &Server{
+		cfg: cfg,
+		id:  cfg.Identity.Get().Server,
+		log: cfg.Logger.With("component", "server"),
+		db:  db,
+		fsm: fsm.New(db),
+	}
 	s.roster = s.newRoster()
 	if s.node, err = s.newRaftNode(); err != nil {
 		return nil, err
 	}
-	s.engine = query.New(query.Config{DB: db, Freshness: s, DefaultWait: cfg.DefaultWait, MaxWait: cfg.MaxWait})
+	s.engine = query.New(query.Config{
+		DB:          db,
+		Freshness:   s,
+		DefaultWait: cfg.DefaultWait,
+		MaxWait:     cfg.MaxWait,
+	})
 	s.bootstrap = s.newBootstrapper()
 	s.autopilot = s.newAutopilotDelegate()
 	s.reconciler = s.newReconciler()
-	s.format = &logFormatManager{db: db, log: s.log, node: s.node, servers: s.watchServers, apply: s.Apply, fetchProgress: s.autopilot.fetchProgress}
-	s.stateChecker = &stateChecker{
-		id: s.id, interval: cfg.CompareInterval, log: s.log, db: db, fsm: s.fsm, node: s.node, servers: s.Servers, pool: cfg.Pool,
+	s.format = &logFormatManager{
+		db:            db,
+		log:           s.log,
+		node:          s.node,
+		servers:       s.watchServers,
+		apply:         s.Apply,
+		fetchProgress: s.autopilot.fetchProgress,
 	}
-	s.leaver = &leaver{id: s.id, log: s.log, node: s.node, lan: cfg.LAN, wan: cfg.WAN, servers: s.raftServers, isResponsive: s.isResponsive}
+	s.stateChecker = &stateChecker{
+		id:       s.id,
+		interval: cfg.CompareInterval,
+		log:      s.log,
+		db:       db,
+		fsm:      s.fsm,
+		node:     s.node,
+		servers:  s.Servers,
+		pool:     cfg.Pool,
+	}
+	s.leaver = &leaver{
+		id:           s.id,
+		log:          s.log,
+		node:         s.node,
+		lan:          cfg.LAN,
+		wan:          cfg.WAN,
+		servers:      s.raftServers,
+		isResponsive: s.isResponsive,
+	}
 	return s, nil
 }
 
@@ -136,9 +169,20 @@ func (s *Server) newRaftNode() (*consensus.Node, error) {
 
 func (s *Server) newReconciler() *reconciler {
 	return &reconciler{
-		id: identity.NodeIDFromRaftID(s.id), dc: s.cfg.Datacenter, db: s.db, log: s.log, members: s.watchMembers, observeDuration: s.cfg.ObserveReconcile,
-		apply: s.Apply, addPeer: s.autopilot.addPeer, removePeer: s.autopilot.removePeer, removeReplacedPeer: s.autopilot.removeReplacedPeer,
-		forceLeave: s.forceLeave, rosterComplete: s.roster.AllPeersProbed, raftPeers: s.autopilot.peers, responds: s.cfg.LAN.IsAgentListening,
+		id:                 identity.NodeIDFromRaftID(s.id),
+		dc:                 s.cfg.Datacenter,
+		db:                 s.db,
+		log:                s.log,
+		members:            s.watchMembers,
+		observeDuration:    s.cfg.ObserveReconcile,
+		apply:              s.Apply,
+		addPeer:            s.autopilot.addPeer,
+		removePeer:         s.autopilot.removePeer,
+		removeReplacedPeer: s.autopilot.removeReplacedPeer,
+		forceLeave:         s.forceLeave,
+		rosterComplete:     s.roster.AllPeersProbed,
+		raftPeers:          s.autopilot.peers,
+		responds:           s.cfg.LAN.IsAgentListening,
 	}
 }
 
@@ -169,9 +213,16 @@ func (s *Server) newRoster() *roster.Roster {
 
 func (s *Server) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
-		id: s.id, dc: s.cfg.Datacenter, expect: s.cfg.BootstrapExpect, format: s.db.NewestFormat(), log: s.log, identity: s.cfg.Identity,
-		raftRunning: func() bool { return s.node.Raft() != nil },
-		hasState:    s.node.HasState, bootstrap: s.node.Bootstrap, checkClusterEmpty: s.checkClusterEmpty,
+		id:                s.id,
+		dc:                s.cfg.Datacenter,
+		expect:            s.cfg.BootstrapExpect,
+		format:            s.db.NewestFormat(),
+		log:               s.log,
+		identity:          s.cfg.Identity,
+		raftRunning:       func() bool { return s.node.Raft() != nil },
+		hasState:          s.node.HasState,
+		bootstrap:         s.node.Bootstrap,
+		checkClusterEmpty: s.checkClusterEmpty,
 		unreachableAddresses: func(ctx context.Context) []string {
 			return s.cfg.LAN.JoinMissing(ctx, s.cfg.JoinAddresses(), s.cfg.JoinSources)
 		},
@@ -187,9 +238,13 @@ func (s *Server) newBootstrapper() *bootstrapper {
 
 func (s *Server) newAutopilotDelegate() *autopilotDelegate {
 	v := &autopilotDelegate{
-		id: s.id, dc: s.cfg.Datacenter, initialConfig: s.cfg.Autopilot, db: s.db,
-		log: s.log, apply: s.Apply,
-		servers: s.Servers,
+		id:            s.id,
+		dc:            s.cfg.Datacenter,
+		initialConfig: s.cfg.Autopilot,
+		db:            s.db,
+		log:           s.log,
+		apply:         s.Apply,
+		servers:       s.Servers,
 		peers: func() ([]consensus.Server, error) {
 			servers, _, err := s.node.Configuration()
 			return servers, err
@@ -203,7 +258,8 @@ func (s *Server) newAutopilotDelegate() *autopilotDelegate {
 		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{s.node.Raft(), s.isResponsive, s.isActiveMember}, v, raftautopilot.WithLogger(logging.NewHCLogger(s.log)),
+		return raftautopilot.New(checkedRaft{s.node.Raft(), s.isResponsive, s.isActiveMember}, v,
+			raftautopilot.WithLogger(logging.NewHCLogger(s.log)),
 			raftautopilot.WithPromoter(promotionPolicy{raftautopilot.DefaultPromoter(), s.isResponsive}))
 	})
 	return v
@@ -215,7 +271,8 @@ func (s *Server) forceLeave(name string) {
 	if s.cfg.WAN != nil {
 		// The WAN pool may not report the server as failed yet, or may have forgotten it;
 		// it removes failed servers itself after some time.
-		if err := s.cfg.WAN.ForceLeave(context.Background(), gossip.WANName(name, s.cfg.Datacenter), false); err != nil {
+		wanName := gossip.WANName(name, s.cfg.Datacenter)
+		if err := s.cfg.WAN.ForceLeave(context.Background(), wanName, false); err != nil {
 			s.log.Debug("could not remove a failed server from the WAN pool", "node", name, "error", err)
 		}
 	}
@@ -237,7 +294,8 @@ func (s *Server) isResponsive(id raft.ServerID) bool {
 	defer cancel()
 	for _, p := range servers {
 		if p.ID == string(id) {
-			reply, err := peerClient{s.cfg.Pool}.Term(ctx, cmp.Or(s.roster.ConfirmedAddress(p.ID), p.Address), consensus.TermRequest{})
+			addr := cmp.Or(s.roster.ConfirmedAddress(p.ID), p.Address)
+			reply, err := peerClient{s.cfg.Pool}.Term(ctx, addr, consensus.TermRequest{})
 			return err == nil && reply.ID == p.ID // another server may have the address
 		}
 	}
@@ -267,7 +325,8 @@ func (s *Server) raftServers() ([]consensus.Server, error) {
 func withPendingServers(servers []consensus.Server, members []gossip.Server) []consensus.Server {
 	all := slices.Clone(servers)
 	for _, m := range members {
-		if m.Status == gossip.StatusAlive && !slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID == m.RaftID }) {
+		inRaft := slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID == m.RaftID })
+		if m.Status == gossip.StatusAlive && !inRaft {
 			all = append(all, consensus.Server{ID: m.RaftID, Address: m.Addr})
 		}
 	}
@@ -276,24 +335,28 @@ func withPendingServers(servers []consensus.Server, members []gossip.Server) []c
 
 func (s *Server) rpcHandlers() []rpc.Registration {
 	return []rpc.Registration{
-		rpc.Handle(methodReadIndex, func(ctx context.Context, req *consensus.ReadIndexRequest) (*consensus.ReadIndexResponse, error) {
-			resp, err := s.node.HandleReadIndex(ctx, *req)
-			return &resp, err
-		}),
+		rpc.Handle(methodReadIndex,
+			func(ctx context.Context, req *consensus.ReadIndexRequest) (*consensus.ReadIndexResponse, error) {
+				resp, err := s.node.HandleReadIndex(ctx, *req)
+				return &resp, err
+			}),
 		rpc.Handle(methodTerm, func(ctx context.Context, req *consensus.TermRequest) (*consensus.TermReply, error) {
 			resp, err := s.node.HandleTerm(ctx, *req)
 			return &resp, err
 		}),
-		rpc.Handle(methodReplace, func(ctx context.Context, req *consensus.ReplaceRequest) (*consensus.ReplaceReply, error) {
-			resp, err := s.node.HandleReplace(ctx, *req)
-			return &resp, err
-		}),
+		rpc.Handle(methodReplace,
+			func(ctx context.Context, req *consensus.ReplaceRequest) (*consensus.ReplaceReply, error) {
+				resp, err := s.node.HandleReplace(ctx, *req)
+				return &resp, err
+			}),
 		rpc.Handle(methodBootstrap, func(_ context.Context, req *bootstrapRequest) (*bootstrapResponse, error) {
 			return s.bootstrap.handleProposal(req), nil
 		}),
 		s.roster.DescribeHandler(),
 		rpc.Handle(methodHash, s.stateChecker.handleHashRequest),
-		rpc.Handle(methodProgress, func(context.Context, *emptyRequest) (*logProgress, error) { return s.localProgress(), nil }),
+		rpc.Handle(methodProgress, func(context.Context, *emptyRequest) (*logProgress, error) {
+			return s.localProgress(), nil
+		}),
 	}
 }
 
@@ -344,10 +407,13 @@ func (s *Server) ClusterComponents(tasks []leader.Task) []lifecycle.Component {
 		{Name: "state comparison", Run: s.stateChecker.run},
 	}
 	if s.cfg.WAN != nil {
-		cluster = append(cluster, lifecycle.Component{Name: "wan join", Run: func(ctx context.Context, ready func()) error {
-			ready()
-			return joinWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
-		}})
+		cluster = append(cluster, lifecycle.Component{
+			Name: "wan join",
+			Run: func(ctx context.Context, ready func()) error {
+				ready()
+				return joinWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
+			},
+		})
 	}
 	return cluster
 }
@@ -397,9 +463,9 @@ func (s *Server) runLeaderTasks(ctx context.Context, resourceTasks []leader.Task
 	leader.Run(ctx, leadership, restored, s.log, tasks...)
 }
 
-// maxCommandBytes bounds a command to less than half of what the log can store. A restore writes each row as a whole, and a
-// row can combine the data of two commands, such as a check with the tags of its service. The limit leaves 1 MiB above the
-// largest value of limits.kv_max_value_size.
+// maxCommandBytes bounds a command to less than half of what the log can store. A restore writes each row as a whole,
+// and a row can combine the data of two commands, such as a check with the tags of its service. The limit leaves 1 MiB
+// above the largest value of limits.kv_max_value_size.
 const maxCommandBytes = 31 << 20
 
 // Apply implements endpoint.Applier: it proposes a command to the log and returns its result once this server has
@@ -413,7 +479,8 @@ func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any,
 		return nil, err
 	}
 	if len(entry) > maxCommandBytes && typ != store.TypeStage {
-		return nil, failure.Newf(failure.TooLarge, "the write has %d bytes, above the limit of %d: split it", len(entry), maxCommandBytes)
+		return nil, failure.Newf(failure.TooLarge, "the write has %d bytes, above the limit of %d: split it",
+			len(entry), maxCommandBytes)
 	}
 	start := time.Now()
 	v, _, err := s.node.Apply(ctx, entry)
@@ -453,10 +520,15 @@ func (s *Server) Reader() *query.Engine { return s.engine }
 
 // ForwardingInfo returns this server's identity and view of the leader, which determine where requests run.
 func (s *Server) ForwardingInfo() *forward.Server {
-	return &forward.Server{ID: s.id, NodeID: identity.NodeIDFromRaftID(s.id), IsLagging: s.node.IsLaggingOnFullDisk, Leader: func() (id, addr string, ready bool) {
-		l := s.node.Leadership().Get()
-		return l.LeaderID, l.LeaderAddr, !l.IsLeader || l.Ready
-	}}
+	return &forward.Server{
+		ID:        s.id,
+		NodeID:    identity.NodeIDFromRaftID(s.id),
+		IsLagging: s.node.IsLaggingOnFullDisk,
+		Leader: func() (id, addr string, ready bool) {
+			l := s.node.Leadership().Get()
+			return l.LeaderID, l.LeaderAddr, !l.IsLeader || l.Ready
+		},
+	}
 }
 
 // Raft returns the consensus node.
@@ -560,7 +632,8 @@ func (s *Server) Stats() map[string]map[string]string {
 	}
 }
 
-// watchMembers returns the LAN members, with the servers as the roster has them, and a channel that is closed when they change.
+// watchMembers returns the LAN members, with the servers as the roster has them, and a channel that is closed when
+// they change.
 func (s *Server) watchMembers() ([]gossip.Member, <-chan struct{}) {
 	_, changed := s.roster.Changes().Watch()
 	return s.roster.Members(), changed
