@@ -13,7 +13,7 @@ import (
 
 // nounSource is the source of a noun with a table, two commands, two routes and a command of ctl. It
 // contains no package of the program.
-const nounSource = "testdata/noun"
+const nounSource = "testdata/resource"
 
 // TestAddNoun builds the program with a new noun and uses it. Apart from the noun's own directories,
 // the noun costs one entry in the list of nouns and one in the list of commands, each with its import;
