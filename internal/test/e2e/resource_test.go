@@ -11,26 +11,25 @@ import (
 	"testing"
 )
 
-// nounSource is the source of a noun with a table, two commands, two routes and a command of ctl. It
-// contains no package of the program.
-const nounSource = "testdata/resource"
+// resourceSource is the source of a resource with a table, two log commands, two routes and a CLI command. It contains
+// none of the binary's own packages.
+const resourceSource = "testdata/resource"
 
-// TestAddNoun builds the program with a new noun and uses it. Apart from the noun's own directories,
-// the noun costs one entry in the list of nouns and one in the list of commands, each with its import;
-// docs/development/add.md describes the same steps. The source tree stays as it is: the compiler reads
-// the new and the changed files from an overlay.
-func TestAddNoun(t *testing.T) {
+// TestAddResource builds the binary with a new resource and uses it. Apart from its own directories, the resource costs
+// one entry, with its import, in each of the lists of modules, endpoints and CLI commands; docs/development/add.md
+// describes the same steps. The source tree stays as it is: the compiler reads new and changed files from an overlay.
+func TestAddResource(t *testing.T) {
 	t.Parallel()
 	root, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}
 	replace := map[string]string{}
-	err = filepath.WalkDir(filepath.Join(nounSource, "internal"), func(path string, d fs.DirEntry, err error) error {
+	err = filepath.WalkDir(filepath.Join(resourceSource, "internal"), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		rel, err := filepath.Rel(nounSource, path)
+		rel, err := filepath.Rel(resourceSource, path)
 		if err != nil {
 			return err
 		}
@@ -61,7 +60,8 @@ func TestAddNoun(t *testing.T) {
 		}
 		replace[filepath.Join(root, file)] = to
 	}
-	register("internal/agent/nouns.go", "statusapi.New(", "greetingapi.New(d),", "server/endpoint/greetingapi")
+	register("internal/state/modules.go", "acl.Module(),", "greeting.Module(),", "state/greeting")
+	register("internal/agent/endpoints.go", "operatorapi.New(", "greetingapi.New(d),", "server/endpoint/greetingapi")
 	register("internal/cli/cmd/tree.go", "keygen.NewCommand}", `{[]string{"greet"}, greet.NewCommand},`, "cli/cmd/greet")
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
@@ -82,5 +82,5 @@ func TestAddNoun(t *testing.T) {
 	}
 	run("build", "-o", filepath.Join(dir, "ctl"), "./cmd/ctl")
 	run("test", "./internal/test/arch", "-count=1", "-run", "TestImportRule")
-	runScripts(t, filepath.Join(nounSource, "script"), dir)
+	runScripts(t, filepath.Join(resourceSource, "script"), dir)
 }

@@ -1,4 +1,4 @@
-// Package greeting holds the rules of greetings: texts by name.
+// Package greeting stores greetings, which are texts with a name.
 package greeting
 
 import (
@@ -16,13 +16,17 @@ const (
 
 const table = "greetings"
 
-// Module returns the noun's table and commands.
+// Module returns the resource's table and commands.
 func Module() store.Module {
 	return store.Module{
 		Name: "greeting",
 		Tables: []store.Table{{
 			Schema: &store.TableSchema{Name: table, Indexes: map[string]*store.IndexSchema{
-				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(g *Greeting) string { return g.Name })},
+				store.IndexID: {
+					Name:    store.IndexID,
+					Unique:  true,
+					Indexer: store.Key(func(g *Greeting) string { return g.Name }),
+				},
 			}},
 			New: func() codec.Message { return new(Greeting) },
 		}},
@@ -42,7 +46,7 @@ func applyPut(tx *store.WriteTxn, g *Greeting) (any, error) {
 }
 
 func applyDelete(tx *store.WriteTxn, d *Deletion) (any, error) {
-	g, err := row(nil, tx.Txn, d.Name)
+	g, err := lookupGreeting(nil, tx.Txn, d.Name)
 	if err != nil || g == nil {
 		return nil, err
 	}
@@ -51,14 +55,14 @@ func applyDelete(tx *store.WriteTxn, d *Deletion) (any, error) {
 
 // Get returns a greeting, or nil if there is none.
 func Get(ws store.WatchSet, tx *store.Txn, name string) (*Greeting, query.Result, error) {
-	g, err := row(ws, tx, name)
+	g, err := lookupGreeting(ws, tx, name)
 	if err != nil || g == nil {
 		return nil, query.Result{}, err
 	}
 	return g, query.Result{Index: g.ModifyIndex}, nil
 }
 
-func row(ws store.WatchSet, tx *store.Txn, name string) (*Greeting, error) {
+func lookupGreeting(ws store.WatchSet, tx *store.Txn, name string) (*Greeting, error) {
 	changed, found, err := tx.FirstWatch(table, store.IndexID, name)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-// Package greet holds the command that prints a greeting.
+// Package greet implements `ctl greet`, which prints a greeting.
 package greet
 
 import (
@@ -23,7 +23,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 				return err
 			}
 			var greeting struct{ Text string }
-			if _, err := client.Raw().Query("/v1/greeting/"+args[0], &greeting, conn.Query(cmd.Context())); err != nil {
+			_, err = client.Raw().Query("/v1/greeting/"+args[0], &greeting, conn.Query(cmd.Context()))
+			if err != nil {
 				return err
 			}
 			_, err = fmt.Fprintln(f.Streams.Out, greeting.Text)

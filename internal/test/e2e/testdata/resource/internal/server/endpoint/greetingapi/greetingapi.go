@@ -1,4 +1,4 @@
-// Package greetingapi is the edge of greetings: their HTTP routes.
+// Package greetingapi serves /v1/greeting.
 package greetingapi
 
 import (
@@ -13,19 +13,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-type api struct{ endpoint.Deps }
+type greetingAPI struct{ endpoint.Deps }
 
-// New returns the edge.
-func New(d endpoint.Deps) endpoint.Edge {
-	a := &api{d}
+// New returns the greeting endpoint.
+func New(d endpoint.Deps) endpoint.Endpoint {
+	a := &greetingAPI{d}
 	const pattern = "/v1/greeting/{name}"
-	return endpoint.Edge{Module: greeting.Module(), Routes: []httpapi.Route{
-		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.get},
-		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.put, RawBody: true},
+	return endpoint.Endpoint{Routes: []httpapi.Route{
+		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGet},
+		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.handlePut, RawBody: true},
 	}}
 }
 
-func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *greetingAPI) handleGet(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -41,8 +41,8 @@ func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 	return resp, err
 }
 
-// put stores the body as the greeting; an empty body deletes it.
-func (a *api) put(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handlePut stores the body as the greeting; an empty body deletes it.
+func (a *greetingAPI) handlePut(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("name")
 	err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Write)
 	if err != nil {
