@@ -12,3 +12,9 @@ const (
 	KindTerminatingGateway = "terminating-gateway"
 	KindAPIGateway         = "api-gateway"
 )
+
+// ReservedMetaPrefix is the prefix of the node and service metadata keys that are reserved for agents.
+const ReservedMetaPrefix = "consul-"
+
+// VirtualAddressTag is the name of a service's virtual IP among the tagged addresses of an instance.
+const VirtualAddressTag = "consul-virtual"

@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
@@ -195,7 +196,7 @@ func (v validator) validateNodeMeta() {
 			v.addProblem([]string{key}, "use letters, digits, - and _", "the key %q has invalid characters", k)
 		case len(k) > maxMetaKeyLen:
 			v.addProblem([]string{key}, "shorten it", "the key %q is longer than %d bytes", k, maxMetaKeyLen)
-		case strings.HasPrefix(k, "consul-"):
+		case strings.HasPrefix(k, api.ReservedMetaPrefix):
 			v.addProblem([]string{key}, "rename it", "the key %q has the reserved prefix consul-", k)
 		case len(m[k]) > maxMetaValueLen:
 			v.addProblem([]string{key}, "shorten it", "the value of %q is longer than %d bytes", k, maxMetaValueLen)

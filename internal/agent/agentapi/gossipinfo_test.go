@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -29,10 +30,10 @@ func TestDiagnoseReportsGossip(t *testing.T) {
 		{Member: n2, PingError: errors.New("no answer"), StreamError: errors.New("refused")},
 		{Member: n3, RTT: 3 * time.Millisecond, LastPacket: time.Now().Add(time.Hour)}, // a clock that went back
 	}
-	f.agent.rejections = []gossip.Rejection{{Host: "10.0.0.9", Reason: gossip.RejectedOtherKey, Count: 3, Last: time.Now().Add(-time.Minute)}}
+	f.agent.rejections = []gossip.Rejection{{Host: "10.0.0.9", Reason: api.RejectedOtherKey, Count: 3, Last: time.Now().Add(-time.Minute)}}
 	f.agent.conflicts = []gossip.NameConflict{{Name: "n1", Holder: "10.0.0.1:8301", Rejected: "10.0.0.7:8301", SameID: true, First: time.Now(), Last: time.Now()}}
 	f.api.Joins = func() []gossip.JoinProgress {
-		return []gossip.JoinProgress{{State: gossip.JoinTrying, Attempts: 2, Failures: []gossip.AddressError{{Addr: "10.0.0.8", Err: errors.New("no key"), Reason: gossip.RejectedNoLocalKey}}}}
+		return []gossip.JoinProgress{{State: gossip.JoinTrying, Attempts: 2, Failures: []gossip.AddressError{{Addr: "10.0.0.8", Err: errors.New("no key"), Reason: api.RejectedNoLocalKey}}}}
 	}
 	code, body := f.getDiagnostics(t, "?member=n2&member=n3")
 	var got struct{ Gossip json.RawMessage }

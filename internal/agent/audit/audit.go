@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
@@ -93,7 +93,7 @@ func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.AuditEvent)
 	if auth, err := l.cfg.Authz.Resolve(ctx, token); err == nil {
 		entry.Accessor = "" // ACLs are off
 		if s, ok := auth.(authz.Subject); ok {
-			entry.Accessor = cmp.Or(s.Subject(), acl.AnonymousToken)
+			entry.Accessor = cmp.Or(s.Subject(), api.AnonymousAccessorID)
 		}
 		if d, ok := auth.(authz.Describer); ok {
 			entry.Name = truncateText(d.Description(), maxName)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
@@ -37,7 +38,7 @@ func (i *instance) defaultsServiceNames() []string {
 // registration, or those that only config entries name.
 func upstreamNames(p *Proxy, centrallyConfigured bool) (names []string) {
 	for _, u := range p.Upstreams {
-		if u.DestinationType == "service" && u.DestinationPeer == "" && u.DestinationName != entry.Wildcard && u.CentrallyConfigured == centrallyConfigured {
+		if u.DestinationType == api.UpstreamTypeService && u.DestinationPeer == "" && u.DestinationName != entry.Wildcard && u.CentrallyConfigured == centrallyConfigured {
 			names = append(names, strings.ToLower(u.DestinationName))
 		}
 	}

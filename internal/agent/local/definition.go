@@ -156,9 +156,6 @@ const (
 	maxWeight       = 65535
 )
 
-// reservedMetaPrefix is the prefix of metadata keys that are reserved for the agents' own services.
-const reservedMetaPrefix = "consul-"
-
 // Validate sets the defaults and returns the first error as BadRequest. The validation order and the messages are those
 // that clients expect.
 func (d *ServiceDefinition) Validate() error {
@@ -259,8 +256,8 @@ func validateMeta(meta map[string]string) error {
 			return errors.New("Couldn't load metadata pair ('', '" + v + "'): Key cannot be blank") // Consul's text
 		case !metaKeyPattern().MatchString(k):
 			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key contains invalid characters", k, v) //nolint:staticcheck // Consul's text
-		case strings.HasPrefix(k, reservedMetaPrefix):
-			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key prefix '%s' is reserved for internal use", k, v, reservedMetaPrefix) //nolint:staticcheck // Consul's text
+		case strings.HasPrefix(k, api.ReservedMetaPrefix):
+			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key prefix '%s' is reserved for internal use", k, v, api.ReservedMetaPrefix) //nolint:staticcheck // Consul's text
 		case len(k) > maxMetaKeyLen:
 			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key is too long (limit: %d characters)", k, v, maxMetaKeyLen) //nolint:staticcheck // Consul's text
 		case len(v) > maxMetaValueLen:

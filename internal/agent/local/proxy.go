@@ -73,7 +73,7 @@ func (u *Upstream) UnmarshalJSON(b []byte) error {
 	type plain Upstream
 	err := checks.Decode(b, (*plain)(u))
 	if u.DestinationType == "" {
-		u.DestinationType = "service"
+		u.DestinationType = api.UpstreamTypeService
 	}
 	return err
 }
@@ -212,7 +212,7 @@ func upstreamViolations(upstreams []Upstream) (violations Violations) {
 			violations = append(violations, "upstream destination name cannot be empty")
 		case u.DestinationName == "*":
 			violations = append(violations, "upstream destination name cannot be a wildcard")
-		case !slices.Contains([]string{"service", "prepared_query"}, u.DestinationType):
+		case !slices.Contains([]string{api.UpstreamTypeService, api.UpstreamTypePreparedQuery}, u.DestinationType):
 			violations = append(violations, fmt.Sprintf("unknown upstream destination type: %q", u.DestinationType))
 		}
 		if u.LocalBindPort == 0 && u.LocalBindSocketPath == "" {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // maxDescription is the maximum length of Source.Description in bytes.
@@ -116,7 +118,9 @@ func (s *Source) normalizeAndValidate(destination string) error {
 	return nil
 }
 
-func isValidAction(action string) bool { return action == "allow" || action == "deny" }
+func isValidAction(action string) bool {
+	return action == api.IntentionAllow || action == api.IntentionDeny
+}
 
 func (p *Permission) normalizeAndValidate() error {
 	switch h := p.HTTP; {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // PreparedQuery is the spec of a prepared query.
@@ -94,7 +96,7 @@ func newQueryKind() Kind {
 			switch {
 			case q.Session != "":
 				omitted = "it ends with a session"
-			case strings.HasPrefix(q.Token, "<hidden>"):
+			case strings.HasPrefix(q.Token, api.HiddenSecret):
 				omitted = "it contains a token, which yours may not read"
 			case q.Name == "" && q.Template.Type == "":
 				omitted = reasonUnnamed

@@ -160,7 +160,7 @@ func (c *serviceMirror) addInstance(nodes map[string]*manifest.ExternalNode, i *
 	n := nodes[name]
 	if n == nil {
 		meta := maps.Clone(i.Node.Meta)
-		maps.DeleteFunc(meta, func(key, _ string) bool { return strings.HasPrefix(key, "consul-") }) // reserved for agents
+		maps.DeleteFunc(meta, func(key, _ string) bool { return strings.HasPrefix(key, api.ReservedMetaPrefix) }) // reserved for agents
 		if meta == nil {
 			meta = map[string]string{}
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -39,10 +40,6 @@ type aclLink struct {
 
 const (
 	builtInPrefix = "00000000-0000-0000-0000-"
-	// anonymousAccessorID identifies the anonymous token, which every cluster has.
-	anonymousAccessorID = builtInPrefix + "000000000002"
-	// hiddenSecret replaces token secrets for callers without ACL write permission.
-	hiddenSecret = "<hidden>"
 )
 
 // makeLinksPortable makes links independent of the cluster.
@@ -83,7 +80,7 @@ func listTokens(ctx context.Context, a manifest.Agent) (found []manifest.Documen
 			skip("it has expired")
 			continue
 		}
-		if t.SecretID == hiddenSecret {
+		if t.SecretID == api.HiddenSecret {
 			return nil, nil, failure.New(failure.PermissionDenied, `the secrets of tokens are hidden: the token needs acl = "write"`)
 		}
 		t.Policies, t.Roles = makeLinksPortable(t.Policies), makeLinksPortable(t.Roles)
@@ -102,7 +99,7 @@ func listTokens(ctx context.Context, a manifest.Agent) (found []manifest.Documen
 // isDefaultAnonymousToken reports whether d is the anonymous token without permissions, as in a new cluster.
 func isDefaultAnonymousToken(d *manifest.Document) bool {
 	var t tokenSpec
-	return d.Kind == KindToken && d.Name == anonymousAccessorID && json.Unmarshal(d.Spec, &t) == nil &&
+	return d.Kind == KindToken && d.Name == api.AnonymousAccessorID && json.Unmarshal(d.Spec, &t) == nil &&
 		len(t.Policies)+len(t.Roles)+len(t.ServiceIdentities)+len(t.NodeIdentities)+len(t.TemplatedPolicies) == 0
 }
 

@@ -582,11 +582,11 @@ type joinRejection struct {
 func (r joinRejection) reasonCode() string {
 	switch {
 	case r.cluster != "":
-		return RejectedOtherCluster
+		return api.RejectedOtherCluster
 	case r.duplicateID:
-		return RejectedCopiedData
+		return api.RejectedCopiedData
 	case r.dead:
-		return RejectedNameReserved
+		return api.RejectedNameReserved
 	}
 	return ""
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -283,7 +284,7 @@ func TestMembersOfAnotherClusterAreRejected(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		assertJoinRejected(t, b, gossip.RejectedOtherCluster, "two clusters do not merge")
+		assertJoinRejected(t, b, api.RejectedOtherCluster, "two clusters do not merge")
 		c.mustJoin(a) // an agent without a cluster may join any
 		waitForStatuses(t, 5*time.Second, "node-1=alive node-3=alive", a, c)
 	})
@@ -296,7 +297,7 @@ func TestTwoAgentsWithOneNodeID(t *testing.T) {
 		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
 		conf.Identity.ID = l.clientConfig(2).Identity.ID
 		c := l.startAgent(conf)
-		assertJoinRejected(t, c, gossip.RejectedCopiedData, "empty its whole data_dir")
+		assertJoinRejected(t, c, api.RejectedCopiedData, "empty its whole data_dir")
 		waitForStatuses(t, 0, "node-1=alive node-2=alive", a, b)
 	})
 }
@@ -552,6 +553,6 @@ func TestANameStaysWithAnAgentThatHasJustFailed(t *testing.T) {
 		b.kill()
 		waitForStatuses(t, time.Minute, "node-1=alive node-2=failed", a)
 		conf.NodeName = "node-2"
-		assertJoinRejected(t, l.startAgent(conf), gossip.RejectedNameReserved, "in case that agent returns")
+		assertJoinRejected(t, l.startAgent(conf), api.RejectedNameReserved, "in case that agent returns")
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -146,9 +147,9 @@ func TestRejections(t *testing.T) {
 		reason   string
 	}{
 		{"the same key", redKey, redKey, ""},
-		{"another key", redKey, blueKey, gossip.RejectedOtherKey},
-		{"a key missing there", redKey, "", gossip.RejectedNoRemoteKey},
-		{"a key missing here", "", redKey, gossip.RejectedNoLocalKey},
+		{"another key", redKey, blueKey, api.RejectedOtherKey},
+		{"a key missing there", redKey, "", api.RejectedNoRemoteKey},
+		{"a key missing here", "", redKey, api.RejectedNoLocalKey},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, l *testNetwork) {

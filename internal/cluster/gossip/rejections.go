@@ -6,24 +6,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/ctl-sh/ctl/internal/cluster/gossip/serflog"
-)
-
-// Reasons why this agent could not read the messages of another one.
-const (
-	RejectedOtherKey    = serflog.OtherKey
-	RejectedNoLocalKey  = serflog.NoLocalKey
-	RejectedNoRemoteKey = serflog.NoRemoteKey
-	RejectedUnreadable  = serflog.Unreadable
-)
-
-// Reasons why this agent and the one at an address did not join, although they could read each
-// other's messages.
-const (
-	RejectedOtherCluster = "other-cluster"   // the agent belongs to another cluster
-	RejectedCopiedData   = "copied-data-dir" // an alive member with another name has this agent's node id
-	RejectedNameReserved = "name-kept"       // the previous agent with this name failed recently and may return
 )
 
 // maxRejections limits the number of entries, because any host can cause one.
@@ -33,7 +15,7 @@ const maxRejections = 256
 // them. Any host that can reach the port can cause one.
 type Rejection struct {
 	Host   string // IP address of the sender
-	Reason string // RejectedOtherKey or another constant
+	Reason string // api.RejectedOtherKey or another constant
 	Count  uint64 // packets and streams
 	Last   time.Time
 }

@@ -180,9 +180,9 @@ func withIntentions(byDefault bool, sources ...string) func(*proxycfg.Snapshot) 
 	rules := &intention.Rules{Allow: byDefault}
 	for _, source := range sources {
 		name, denied := strings.CutPrefix(source, "-")
-		action := intention.Allow
+		action := api.IntentionAllow
 		if denied {
-			action = intention.Deny
+			action = api.IntentionDeny
 		}
 		rules.Intentions = append(rules.Intentions, intention.Intention{SourceName: name, DestinationName: "db", Action: action, Precedence: 9})
 	}

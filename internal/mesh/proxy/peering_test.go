@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
@@ -40,7 +41,7 @@ func TestClusterPeering(t *testing.T) {
 	works()
 	dbProxy.updateSnapshot(withIntentions(false, "web")) // an intention for the local cluster's web
 	expectClosed(t, connect(t, port), true)
-	fromWest := &intention.Rules{Intentions: []intention.Intention{{SourceName: "web", SourcePeer: "west", DestinationName: "db", Action: intention.Allow}}}
+	fromWest := &intention.Rules{Intentions: []intention.Intention{{SourceName: "web", SourcePeer: "west", DestinationName: "db", Action: api.IntentionAllow}}}
 	dbProxy.updateSnapshot(func(s *proxycfg.Snapshot) { s.Rules = fromWest })
 	works()
 

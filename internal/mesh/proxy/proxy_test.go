@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/state/intention"
@@ -183,7 +184,7 @@ func TestL7IntentionsDenyConnections(t *testing.T) {
 	const warning = "connections are denied, because intentions have permissions or require JSON Web Tokens"
 	token := func(s *proxycfg.Snapshot) {
 		s.Rules = &intention.Rules{Allow: true, Intentions: []intention.Intention{{
-			SourceName: "web", DestinationName: "db", Action: intention.Allow,
+			SourceName: "web", DestinationName: "db", Action: api.IntentionAllow,
 			JWT: &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}}},
 		}}}
 	}

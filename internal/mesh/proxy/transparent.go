@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxy/relay"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
-	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
@@ -40,7 +40,7 @@ var errRedirectLoop = errors.New("the kernel redirects the proxy's own connectio
 
 // transparentAddress returns where a transparent proxy accepts connections, if r is one.
 func transparentAddress(r *proxycfg.Registration) (address, bool) {
-	if r.Proxy.Mode != proxydefaults.ModeTransparent {
+	if r.Proxy.Mode != api.ProxyModeTransparent {
 		return address{}, false
 	}
 	return tcpAddress("127.0.0.1", r.Proxy.OutboundPort()), true

@@ -87,7 +87,7 @@ func (b *gatewayBuilder) addUpstream(ctx context.Context, l *GatewayListener, se
 		return
 	}
 	u := b.w.buildUpstream(ctx, b.s, upstreamID{name: service, address: l.Name, port: l.Port}, &UpstreamSettings{
-		DestinationType: typeService,
+		DestinationType: api.UpstreamTypeService,
 		DestinationName: service,
 		LocalBindPort:   l.Port,
 		Config:          config,

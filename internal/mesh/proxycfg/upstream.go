@@ -11,16 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
-)
-
-// Types of upstreams.
-const (
-	typeService       = "service"
-	typePreparedQuery = "prepared_query"
 )
 
 // upstreamID identifies a proxy's upstream, even as its other settings change.
@@ -66,7 +61,7 @@ func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
 		}
 		named[u.DestinationName] = named[u.DestinationName] || u.isLocalService(s.Datacenter)
 		add(upstreamID{
-			kind: cmp.Or(u.DestinationType, typeService), name: u.DestinationName, peer: u.DestinationPeer, datacenter: u.Datacenter,
+			kind: cmp.Or(u.DestinationType, api.UpstreamTypeService), name: u.DestinationName, peer: u.DestinationPeer, datacenter: u.Datacenter,
 			address: u.LocalBindAddress, socket: u.LocalBindSocketPath, port: u.LocalBindPort,
 		}, u)
 	}
@@ -81,7 +76,7 @@ func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
 			continue
 		}
 		u := *others
-		u.DestinationType, u.DestinationName, u.CentrallyConfigured = typeService, service, true
+		u.DestinationType, u.DestinationName, u.CentrallyConfigured = api.UpstreamTypeService, service, true
 		if _, ok := u.Config["protocol"]; ok { // it is the default, and the service can have another one
 			u.Config = maps.Clone(u.Config)
 			delete(u.Config, "protocol")
@@ -92,7 +87,7 @@ func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
 
 // isLocalService reports whether the upstream is a service in the local datacenter and cluster.
 func (u *UpstreamSettings) isLocalService(datacenter string) bool {
-	return u.DestinationType != typePreparedQuery && u.DestinationPeer == "" && remoteDatacenter(u.Datacenter, datacenter) == ""
+	return u.DestinationType != api.UpstreamTypePreparedQuery && u.DestinationPeer == "" && remoteDatacenter(u.Datacenter, datacenter) == ""
 }
 
 // buildUpstream returns an upstream, which is shared with the last update if it has not changed.
@@ -106,10 +101,10 @@ func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID,
 	w.building = &builtUpstream{id: id, settings: settings}
 	datacenter := s.Datacenter
 	u := &Upstream{UpstreamSettings: *settings, Endpoints: map[string]*Endpoints{}, Gateways: map[string]*Endpoints{}}
-	u.DestinationType = cmp.Or(u.DestinationType, typeService)
+	u.DestinationType = cmp.Or(u.DestinationType, api.UpstreamTypeService)
 	var err error
 	switch {
-	case u.DestinationType == typePreparedQuery:
+	case u.DestinationType == api.UpstreamTypePreparedQuery:
 		var e *Endpoints
 		if e, err = watchObject[Endpoints](ctx, w, objectKey{kind: kindPreparedQuery, name: u.DestinationName, datacenter: remoteDatacenter(u.Datacenter, datacenter)}); e != nil {
 			u.Endpoints[""] = e

@@ -13,7 +13,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/intention"
-	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
@@ -313,7 +312,7 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 		check("the intentions for "+service, err)
 		complete = complete && s.Rules != nil
 	}
-	if r.Kind == api.KindConnectProxy && r.Proxy.Mode == proxydefaults.ModeTransparent {
+	if r.Kind == api.KindConnectProxy && r.Proxy.Mode == api.ProxyModeTransparent {
 		s.Virtual, err = watchObject[VirtualAddresses](ctx, w, objectKey{kind: kindVirtualAddresses, name: service})
 		check("the services that "+service+" may call", err)
 		complete = complete && s.Virtual != nil

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/codec"
@@ -247,7 +248,7 @@ func IsBuiltIn(row any) bool {
 	case *Policy:
 		return r.ID == ManagementPolicy || r.ID == ReadOnlyPolicy
 	case *Token:
-		return r.AccessorID == AnonymousToken && r.Grants.Empty()
+		return r.AccessorID == api.AnonymousAccessorID && r.Grants.Empty()
 	default:
 		return false
 	}

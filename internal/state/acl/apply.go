@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/names"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -15,8 +16,6 @@ import (
 const (
 	ManagementPolicy = "00000000-0000-0000-0000-000000000001"
 	ReadOnlyPolicy   = "00000000-0000-0000-0000-000000000002"
-	// AnonymousToken is the accessor ID of the token used for requests without one.
-	AnonymousToken = "00000000-0000-0000-0000-000000000002"
 	// AnonymousSecret is the anonymous token's secret ID.
 	AnonymousSecret = "anonymous"
 )
@@ -63,7 +62,7 @@ func applyStart(tx *store.WriteTxn, s *Start) (any, error) {
 	if err := ensureBuiltInPolicies(tx); err != nil {
 		return nil, err
 	}
-	tokens := []Token{{AccessorID: AnonymousToken, SecretID: AnonymousSecret, Description: "Anonymous Token", Created: s.Time}}
+	tokens := []Token{{AccessorID: api.AnonymousAccessorID, SecretID: AnonymousSecret, Description: "Anonymous Token", Created: s.Time}}
 	if s.Management.SecretID != "" {
 		tokens = append(tokens, s.Management)
 	}
@@ -450,7 +449,7 @@ func applyDeleteTokens(tx *store.WriteTxn, e *TokenDeletion) (any, error) {
 			return nil, err
 		case t == nil:
 			continue
-		case t.AccessorID == AnonymousToken:
+		case t.AccessorID == api.AnonymousAccessorID:
 			return nil, invalidf("Delete operation not permitted on the anonymous token")
 		}
 		if err := tx.Remove(TableTokens, t); err != nil {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/codec"
@@ -306,7 +307,7 @@ func (r RemovedRow) IsUndeletable() bool {
 	case TablePolicies:
 		return r.Key == ManagementPolicy || r.Key == ReadOnlyPolicy
 	case TableTokens:
-		return r.Key == AnonymousToken
+		return r.Key == api.AnonymousAccessorID
 	default:
 		return r.Table == TableBootstrap
 	}

@@ -19,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
@@ -50,12 +51,6 @@ type Intention struct {
 	CreateIndex uint64
 	ModifyIndex uint64
 }
-
-// Actions of an intention or a permission.
-const (
-	Allow = "allow"
-	Deny  = "deny"
-)
 
 // FromEntry returns the intentions of an entry, which has the given indexes.
 func FromEntry(e *entry.ServiceIntentions, create, modify uint64) []Intention {
@@ -175,7 +170,7 @@ func (r *Rules) AuthorizePeerConnection(source, peer string) Decision {
 	if RequiresJWT(i.JWT) {
 		return Decision{Intention: i, Problem: missingJWTReason(i.JWT)}
 	}
-	return Decision{Allow: i.Action == Allow && len(i.Permissions) == 0, Intention: i}
+	return Decision{Allow: i.Action == api.IntentionAllow && len(i.Permissions) == 0, Intention: i}
 }
 
 // Texts of Reason that clients compare.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
@@ -37,7 +38,7 @@ func (r *Rules) AuthorizeRequest(source string, q Request) Decision {
 		return Decision{Intention: i, Problem: problem}
 	}
 	if len(i.Permissions) == 0 {
-		d.Allow = i.Action == Allow
+		d.Allow = i.Action == api.IntentionAllow
 		return d
 	}
 	for n, p := range i.Permissions {
@@ -49,7 +50,7 @@ func (r *Rules) AuthorizeRequest(source string, q Request) Decision {
 		case matches && RequiresJWT(p.JWT): // the next permission must not allow what this one protects
 			return Decision{Intention: i, Permission: n + 1, Problem: missingJWTReason(p.JWT)}
 		case matches:
-			return Decision{Allow: p.Action == Allow, Intention: i, Permission: n + 1}
+			return Decision{Allow: p.Action == api.IntentionAllow, Intention: i, Permission: n + 1}
 		}
 	}
 	return d

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -78,9 +79,6 @@ type DNS struct {
 	TTL string
 }
 
-// redacted is shown instead of a token.
-const redacted = "<hidden>"
-
 // Parse decodes a definition in the public API's JSON format. It fails with BadRequest if it cannot be decoded, and
 // with Invalid, using the public API's message, if it fails validation that does not depend on the state.
 func Parse(body []byte) (*Definition, error) {
@@ -100,8 +98,8 @@ func (d *Definition) validate() error {
 	switch {
 	case d.Name == "" && d.Session == "" && d.Template.Type == "":
 		return invalid("Must be bound to a session")
-	case d.Token == redacted:
-		return invalid("Bad Token '%s', it looks like a query definition with a redacted token was submitted", redacted)
+	case d.Token == api.HiddenSecret:
+		return invalid("Bad Token '%s', it looks like a query definition with a redacted token was submitted", api.HiddenSecret)
 	case d.Service.Service == "":
 		return invalid("Must provide a Service name to query")
 	case f.NearestN < 0:
@@ -145,6 +143,6 @@ func (q *Query) ParseDefinition() (*Definition, error) {
 // RedactToken hides the token.
 func (d *Definition) RedactToken() {
 	if d.Token != "" {
-		d.Token = redacted
+		d.Token = api.HiddenSecret
 	}
 }

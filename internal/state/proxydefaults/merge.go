@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
@@ -22,11 +23,6 @@ import (
 type Source interface {
 	Entry(kind, name string) entry.Entry
 }
-
-// ModeTransparent is the Mode of a proxy that receives all traffic of its service.
-const ModeTransparent = "transparent"
-
-const typeService = "service"
 
 // proxySettings is the configuration of a proxy in the format of the public API.
 type proxySettings struct {
@@ -185,18 +181,18 @@ func (d *defaults) mergeUpstreams(p *proxySettings) (list []*upstream) {
 		if u.CentrallyConfigured {
 			continue
 		}
-		if u.DestinationType = cmp.Or(u.DestinationType, typeService); u.DestinationType == typeService {
+		if u.DestinationType = cmp.Or(u.DestinationType, api.UpstreamTypeService); u.DestinationType == api.UpstreamTypeService {
 			named[strings.ToLower(u.DestinationName+"@"+u.DestinationPeer)] = true
 			d.mergeUpstream(u, p)
 		}
 		list = append(list, u)
 	}
-	if p.Mode != ModeTransparent {
+	if p.Mode != api.ProxyModeTransparent {
 		return list
 	}
 	settings := cmp.Or(d.service.UpstreamConfig, &entry.UpstreamSettings{})
 	add := func(name, peer string) {
-		u := &upstream{DestinationType: typeService, DestinationName: name, DestinationPeer: peer, CentrallyConfigured: true}
+		u := &upstream{DestinationType: api.UpstreamTypeService, DestinationName: name, DestinationPeer: peer, CentrallyConfigured: true}
 		d.mergeUpstream(u, p)
 		list = append(list, u)
 	}

@@ -27,9 +27,6 @@ const (
 // TableServices is the name of the table.
 const TableServices = "virtual-ips"
 
-// TaggedAddress is the name of the automatic address among the tagged addresses of an instance.
-const TaggedAddress = "consul-virtual"
-
 // Automatic addresses come from 240.0.0.0/4, excluding the first and last address.
 const (
 	firstAddress = 240 << 24

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -47,7 +48,7 @@ var secretFieldPattern = lazyregexp.New(`"(?:Token|PrivateKey|ServiceAccountJWT|
 // that differ from old's.
 func hideSecrets(d manifest.Document, old *manifest.Document) json.RawMessage {
 	switch d.Kind {
-	case manifest.KindPreparedQuery, manifest.KindAuthMethod, inlineCertificateKind:
+	case manifest.KindPreparedQuery, manifest.KindAuthMethod, entry.KindInlineCertificate:
 	default:
 		return d.Spec
 	}
@@ -59,9 +60,6 @@ func hideSecrets(d manifest.Document, old *manifest.Document) json.RawMessage {
 		return append(slices.Clone(name), `:"(hidden)"`...)
 	})
 }
-
-// inlineCertificateKind is the kind of the configuration entry that contains a private key.
-const inlineCertificateKind = "inline-certificate"
 
 var changeSymbols = map[string]string{"create": "+", "update": "~", "delete": "-"}
 

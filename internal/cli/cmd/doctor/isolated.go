@@ -2,13 +2,8 @@ package doctor
 
 import (
 	"fmt"
-)
 
-// Reasons that an agent reports if it and the agents it is to join form separate clusters.
-const (
-	reasonOtherCluster  = "other-cluster"
-	reasonCopiedDataDir = "copied-data-dir"
-	reasonNameReserved  = "name-kept"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // isolatedAgent is an agent that is alone although the others have a working cluster. Its statements
@@ -38,7 +33,7 @@ func (c *clusterState) detectIsolatedAgents() {
 func (v *agentView) joinRejectionReason() string {
 	for _, j := range v.gossipDiagnosis().Joins {
 		for _, f := range j.Failures {
-			if j.Pool == "lan" && (f.Reason == reasonOtherCluster || f.Reason == reasonCopiedDataDir || f.Reason == reasonNameReserved) {
+			if j.Pool == "lan" && (f.Reason == api.RejectedOtherCluster || f.Reason == api.RejectedCopiedData || f.Reason == api.RejectedNameReserved) {
 				return f.Reason
 			}
 		}
@@ -51,14 +46,14 @@ func checkIsolatedAgents(c *clusterState) []finding {
 	for _, o := range c.isolated {
 		f := finding{Severity: critical, Check: "join", Subject: o.nodeName(), Evidence: o.joinFailures()}
 		switch o.reason {
-		case reasonCopiedDataDir:
+		case api.RejectedCopiedData:
 			f.Summary = o.nodeName() + " was refused: its data_dir is a copy of that of another running agent."
 			f.Fix = fmt.Sprintf("Stop %s, empty its whole data_dir, and restart it. No change is needed on the other agents.", o.nodeName())
-		case reasonOtherCluster:
+		case api.RejectedOtherCluster:
 			f.Summary = o.nodeName() + " was refused: it belongs to another cluster than the agents in its retry_join."
 			f.Fix = fmt.Sprintf("If retry_join names the wrong cluster, correct it. Otherwise save the data that only %s has (`ctl kv export -stale` there), stop it, move its data_dir away, and restart it: "+
 				"\"Two clusters with data\" in docs/how-to/grow-and-shrink.md. No change is needed on the other agents.", o.nodeName())
-		case reasonNameReserved:
+		case api.RejectedNameReserved:
 			f.Summary = o.nodeName() + " cannot join yet: another agent with the same name has just failed and may return."
 			f.Fix = "Wait: it can use the name 30 seconds after the other agent failed. If both are meant to run, set another node_name here and restart it."
 		default:

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/consul/api"
+	consulapi "github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // maxKeyRejectionAge is how long a rejection is considered current. An agent that cannot join retries every 30 seconds,
@@ -18,13 +20,6 @@ const maxKeyRejectionAge = 5 * time.Minute
 
 // maxKeyRejectionAgeIfJoined is the age after which a rejection is ignored if its host has since become a member.
 const maxKeyRejectionAgeIfJoined = time.Minute
-
-// Reasons for rejected gossip, as the agent reports them.
-const (
-	reasonOtherKey    = "other-key"
-	reasonNoLocalKey  = "no-key-here"
-	reasonNoRemoteKey = "no-key-there"
-)
 
 // keyMismatch is an agent that cannot gossip with the others because of its gossip encryption key.
 type keyMismatch struct {
@@ -60,13 +55,13 @@ func (c *clusterState) detectKeyMismatches() {
 			host, err := netip.ParseAddr(r.Host)
 			ago := time.Duration(r.SecondsAgo * float64(time.Second))
 			if err != nil || ago > maxKeyRejectionAge || ago > maxKeyRejectionAgeIfJoined && v.hasLiveMemberAt(host) ||
-				r.Reason != reasonOtherKey && r.Reason != reasonNoLocalKey && r.Reason != reasonNoRemoteKey {
+				r.Reason != api.RejectedOtherKey && r.Reason != api.RejectedNoLocalKey && r.Reason != api.RejectedNoRemoteKey {
 				continue
 			}
 			k := mismatchFor(host.Unmap())
 			k.rejectedBy = cmp.Or(k.rejectedBy, v.nodeName())
-			k.missingKey = k.missingKey || r.Reason == reasonNoRemoteKey
-			k.unexpectedKey = k.unexpectedKey || r.Reason == reasonNoLocalKey
+			k.missingKey = k.missingKey || r.Reason == api.RejectedNoRemoteKey
+			k.unexpectedKey = k.unexpectedKey || r.Reason == api.RejectedNoLocalKey
 			times := "times"
 			if r.Count == 1 {
 				times = "time"
@@ -94,9 +89,9 @@ func (c *clusterState) detectKeyMismatches() {
 
 func describeKeyRejection(reason string) string {
 	switch reason {
-	case reasonNoLocalKey:
+	case api.RejectedNoLocalKey:
 		return "it is encrypted, and this agent has no key"
-	case reasonNoRemoteKey:
+	case api.RejectedNoRemoteKey:
 		return "it is not encrypted, and this agent has a key"
 	default:
 		return "it is encrypted with a key that this agent does not have"
@@ -114,13 +109,13 @@ func (v *agentView) detectLocalKeyMismatch(mismatchFor func(netip.Addr) *keyMism
 	}
 	for _, j := range v.gossipDiagnosis().Joins {
 		for _, f := range j.Failures {
-			if j.Pool != "lan" || f.Reason != reasonOtherKey && f.Reason != reasonNoLocalKey && f.Reason != reasonNoRemoteKey {
+			if j.Pool != "lan" || f.Reason != api.RejectedOtherKey && f.Reason != api.RejectedNoLocalKey && f.Reason != api.RejectedNoRemoteKey {
 				continue
 			}
 			k := mismatchFor(addr)
 			k.node, v.excluded = v.nodeName(), true
-			k.missingKey = k.missingKey || f.Reason == reasonNoLocalKey
-			k.unexpectedKey = k.unexpectedKey || f.Reason == reasonNoRemoteKey
+			k.missingKey = k.missingKey || f.Reason == api.RejectedNoLocalKey
+			k.unexpectedKey = k.unexpectedKey || f.Reason == api.RejectedNoRemoteKey
 			if len(k.evidence) >= maxEvidence {
 				continue
 			}
@@ -130,7 +125,7 @@ func (v *agentView) detectLocalKeyMismatch(mismatchFor func(netip.Addr) *keyMism
 }
 
 func (v *agentView) seesOtherLiveMembers() bool {
-	return v.filtered || slices.ContainsFunc(v.members, func(m *api.AgentMember) bool { return m.Name != v.nodeName() && m.Status == statusAlive })
+	return v.filtered || slices.ContainsFunc(v.members, func(m *consulapi.AgentMember) bool { return m.Name != v.nodeName() && m.Status == statusAlive })
 }
 
 // advertiseAddr returns the gossip address that the agent advertises.
@@ -146,7 +141,7 @@ func (v *agentView) advertiseAddr() (netip.Addr, bool) {
 
 // hasLiveMemberAt reports whether the agent lists another live member at host.
 func (v *agentView) hasLiveMemberAt(host netip.Addr) bool {
-	return slices.ContainsFunc(v.members, func(m *api.AgentMember) bool {
+	return slices.ContainsFunc(v.members, func(m *consulapi.AgentMember) bool {
 		a, err := netip.ParseAddr(m.Addr)
 		return err == nil && a.Unmap() == host && m.Status == statusAlive && m.Name != v.nodeName()
 	})

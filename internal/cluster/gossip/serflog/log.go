@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
@@ -28,14 +29,14 @@ var rewrites = []struct {
 }{
 	{"Shutdown without a Leave", "[DEBUG] serf: shutting down without leaving", "", true},
 	{textOtherKey + " the message", "[ERR] memberlist: gossip refused: it is encrypted with a key this agent does not have " +
-		"(compare `encrypt` and the keyring files of both agents)", OtherKey, false},
+		"(compare `encrypt` and the keyring files of both agents)", api.RejectedOtherKey, false},
 	{textNoKeyHere, "[ERR] memberlist: gossip refused: it is encrypted, but this agent has no gossip key " +
-		"(set `encrypt` to the other agents' key)", NoLocalKey, false},
+		"(set `encrypt` to the other agents' key)", api.RejectedNoLocalKey, false},
 	{textNoKeyThere, "[ERR] memberlist: gossip refused: it is not encrypted, but this agent has a gossip key " +
-		"(the other agent needs `encrypt`)", NoRemoteKey, false},
-	{"cannot decrypt empty payload", "[ERR] memberlist: gossip refused: empty message", Unreadable, false},
+		"(the other agent needs `encrypt`)", api.RejectedNoRemoteKey, false},
+	{"cannot decrypt empty payload", "[ERR] memberlist: gossip refused: empty message", api.RejectedUnreadable, false},
 	{"msg type (", "[ERR] memberlist: gossip refused: unknown message, perhaps encrypted while this agent " +
-		"has no gossip key", Unreadable, false},
+		"has no gossip key", api.RejectedUnreadable, false},
 }
 
 // frequentLines are substrings of lines about rejected members. The libraries log them for every message from such a

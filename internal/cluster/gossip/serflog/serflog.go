@@ -12,14 +12,8 @@ import (
 	"context"
 	"errors"
 	"strings"
-)
 
-// Reasons why one agent cannot read another's messages, from the reporting agent's point of view.
-const (
-	OtherKey    = "other-key"    // encrypted with a key that this agent does not have
-	NoLocalKey  = "no-key-here"  // encrypted, but this agent has no key
-	NoRemoteKey = "no-key-there" // not encrypted, but this agent has a key
-	Unreadable  = "unreadable"   // unknown message, perhaps encrypted
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // Substrings of memberlist's messages.
@@ -49,9 +43,9 @@ func (e *hintedError) Unwrap() error { return e.err }
 // ExplainJoinError adds advice to a join error. reason is set if the gossip keys differ.
 func ExplainJoinError(err error) (reason string, explained error) {
 	for _, e := range []struct{ text, reason, advice string }{
-		{textOtherKey, OtherKey, "it has another gossip key: compare `encrypt` and the keyring files of both agents"},
-		{textNoKeyHere, NoLocalKey, "it has a gossip key and this agent has none: set `encrypt` here"},
-		{textNoKeyThere, NoRemoteKey, "this agent has a gossip key and that one has none: set `encrypt` there"},
+		{textOtherKey, api.RejectedOtherKey, "it has another gossip key: compare `encrypt` and the keyring files of both agents"},
+		{textNoKeyHere, api.RejectedNoLocalKey, "it has a gossip key and this agent has none: set `encrypt` here"},
+		{textNoKeyThere, api.RejectedNoRemoteKey, "this agent has a gossip key and that one has none: set `encrypt` there"},
 		{"connection refused", "", "no agent is listening there"},
 		{"received invalid msgType", "", "another service uses this port: " + gossipPorts},
 		{"connection reset by peer", "", "is it the right port? " + gossipPorts},

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func TestExplainJoinError(t *testing.T) {
@@ -15,9 +17,9 @@ func TestExplainJoinError(t *testing.T) {
 		err          error
 		reason, want string
 	}{
-		{"another key", errors.New("x: no installed keys could decrypt the message"), OtherKey,
+		{"another key", errors.New("x: no installed keys could decrypt the message"), api.RejectedOtherKey,
 			"x: no installed keys could decrypt the message (it has another gossip key: compare `encrypt` and the keyring files of both agents)"},
-		{"no key here", errors.New("remote state is encrypted and encryption is not configured"), NoLocalKey,
+		{"no key here", errors.New("remote state is encrypted and encryption is not configured"), api.RejectedNoLocalKey,
 			"remote state is encrypted and encryption is not configured (it has a gossip key and this agent has none: set `encrypt` here)"},
 		{"no listener", errors.New("connect: connection refused"), "", "connect: connection refused (no agent is listening there)"},
 		{"the HTTP port", errors.New("received invalid msgType (72), expected pushPullMsg (6) from=10.0.0.1:8500"), "",

@@ -93,7 +93,7 @@ func TestPeerUpstreamCertificates(t *testing.T) {
 		{"may call", westPeer(true), nil, `^spiffe://W\\.consul/ns/default/dc/dc1/svc/web$`, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			rules := &intention.Rules{Intentions: []intention.Intention{{SourceName: "web", SourcePeer: "west", DestinationName: "db", Action: intention.Allow}}}
+			rules := &intention.Rules{Intentions: []intention.Intention{{SourceName: "web", SourcePeer: "west", DestinationName: "db", Action: api.IntentionAllow}}}
 			s := snapshot("db", 21000, nil, rules, u)
 			s.Peers = tt.peers
 			all := translate(t, s)
@@ -153,8 +153,8 @@ func matchesPrincipal(t *testing.T, p *rbac.Principal, names []string) bool {
 func TestPeerDownstreamCertificates(t *testing.T) {
 	const own, other = "spiffe://td.consul/ns/default/dc/dc1/svc/", "spiffe://W.consul/ns/default/dc/"
 	peers := westPeer(true).ByName["west"]
-	web := []intention.Intention{{SourceName: "web", DestinationName: "db", Action: intention.Allow}}
-	all := []intention.Intention{{SourceName: "*", SourcePeer: "west", DestinationName: "db", Action: intention.Deny}}
+	web := []intention.Intention{{SourceName: "web", DestinationName: "db", Action: api.IntentionAllow}}
+	all := []intention.Intention{{SourceName: "*", SourcePeer: "west", DestinationName: "db", Action: api.IntentionDeny}}
 	for _, tt := range []struct {
 		name  string
 		rules intention.Rules

@@ -112,15 +112,12 @@ func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
 			base.addMeshGatewayListeners()
 		}
 	}
-	if s.Registration.Proxy.Mode == modeTransparent {
+	if s.Registration.Proxy.Mode == api.ProxyModeTransparent {
 		base.addOutboundListener(upstreams)
 	}
 	x.snapshot, x.resources, x.upstreams, x.problems = s, base.resources, upstreams, base.problems
 	return base.resources, base.problems
 }
-
-// modeTransparent is the mode of a proxy that receives all connections of its application.
-const modeTransparent = "transparent"
 
 // addProblem records that something could not be translated.
 func (t *translation) addProblem(format string, args ...any) {

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 )
@@ -30,7 +31,7 @@ func (x *Translator) patchUpstreams(s *proxycfg.Snapshot) bool {
 			continue
 		}
 		t, old := x.translateUpstream(s, i), x.upstreams[from]
-		if !canReplaceInPlace(t, old) || s.Registration.Proxy.Mode == modeTransparent && !slices.Equal(u.VirtualAddresses, from.VirtualAddresses) {
+		if !canReplaceInPlace(t, old) || s.Registration.Proxy.Mode == api.ProxyModeTransparent && !slices.Equal(u.VirtualAddresses, from.VirtualAddresses) {
 			return false
 		}
 		changes = append(changes, change{from, u, t})

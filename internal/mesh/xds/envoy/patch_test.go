@@ -8,6 +8,7 @@ import (
 	"testing"
 	"weak"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
@@ -15,7 +16,7 @@ import (
 
 // TestChangesLeadToTheSameResources changes random upstreams. The resources must be those of a new Translator.
 func TestChangesLeadToTheSameResources(t *testing.T) {
-	for _, mode := range []string{"", modeTransparent} {
+	for _, mode := range []string{"", api.ProxyModeTransparent} {
 		t.Run("mode "+mode, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 1))
 			services := []string{"a", "b", "c"}

@@ -10,6 +10,7 @@ import (
 	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcher "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
@@ -26,9 +27,9 @@ import (
 // Downstreams in peers need certificates that are valid for their trust domain.
 func RBACRules(r *intention.Rules, trustDomain string, isHTTP bool, peers ...*proxycfg.Peer) *rbac.RBAC {
 	rules := &rbac.RBAC{Action: rbac.RBAC_ALLOW, Policies: map[string]*rbac.Policy{}}
-	exception := intention.Allow
+	exception := api.IntentionAllow
 	if r.Allow {
-		rules.Action, exception = rbac.RBAC_DENY, intention.Deny
+		rules.Action, exception = rbac.RBAC_DENY, api.IntentionDeny
 	}
 	var all []*rbac.Principal // downstreams whose connections are all exceptions
 	list := effectiveIntentions(r, "", spiffe.ID{TrustDomain: trustDomain})
@@ -158,17 +159,17 @@ func permissionsForAction(r *intention.Rules, all []*entry.Permission, action st
 	for _, p := range all {
 		one, decides := httpPermission(p.HTTP), p.Action
 		if validatePermissionRegexps(p.HTTP) != nil {
-			one, decides = anyPermission(), intention.Deny
+			one, decides = anyPermission(), api.IntentionDeny
 		}
 		rules := []*rbac.Permission{one}
-		if decides == intention.Allow && intention.RequiresJWT(p.JWT) {
+		if decides == api.IntentionAllow && intention.RequiresJWT(p.JWT) {
 			switch token := verifiedJWTPermission(r, p.JWT); {
 			case token == nil:
-				decides = intention.Deny
-			case action == intention.Allow:
+				decides = api.IntentionDeny
+			case action == api.IntentionAllow:
 				rules = append(rules, token)
 			default:
-				decides, rules = intention.Deny, append(rules, notPermission(token))
+				decides, rules = api.IntentionDeny, append(rules, notPermission(token))
 			}
 		}
 		if decides == action {

@@ -379,7 +379,7 @@ func TestTransparentProxy(t *testing.T) {
 	u := upstream(t, entries{}, discochain.Overrides{}, nil)
 	u.LocalBindPort, u.VirtualAddresses = 0, []string{"240.0.0.3"}
 	s := snapshot("web", 21003, nil, defaultAllow, u)
-	s.Registration.Proxy.Mode = modeTransparent
+	s.Registration.Proxy.Mode = api.ProxyModeTransparent
 	s.Virtual = &proxycfg.VirtualAddresses{Destinations: map[string]*entry.Destination{"api": {Addresses: []string{"x.example.com", "10.1.1.1"}, Port: 443}}}
 	all := translate(t, s)
 	checkResource(t, all, xds.Clusters, originalDestination, recorded(t, "more", "transparent proxy", "original-destination"))

@@ -11,13 +11,11 @@ import (
 	listener "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	hcm "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
-
-// preparedQuery is the type of an upstream whose instances a prepared query selects.
-const preparedQuery = "prepared_query"
 
 // upstreamRouting describes how connections to an upstream are routed.
 type upstreamRouting struct {
@@ -61,7 +59,7 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 // addUpstreamClusters adds the clusters of an upstream, and their endpoints.
 func (t *translation) addUpstreamClusters(u *proxycfg.Upstream) {
 	switch {
-	case u.DestinationType == preparedQuery:
+	case u.DestinationType == api.UpstreamTypePreparedQuery:
 		t.addQueryCluster(u)
 	case u.Chain != nil:
 		t.addChainClusters(u)
@@ -71,8 +69,8 @@ func (t *translation) addUpstreamClusters(u *proxycfg.Upstream) {
 // upstreamID returns the name of an upstream within its proxy.
 func upstreamID(u *proxycfg.Upstream) string {
 	name := u.DestinationName
-	if u.DestinationType == preparedQuery {
-		name = preparedQuery + ":" + name
+	if u.DestinationType == api.UpstreamTypePreparedQuery {
+		name = api.UpstreamTypePreparedQuery + ":" + name
 	}
 	var options []string
 	if u.Datacenter != "" {
@@ -93,7 +91,7 @@ func (t *translation) buildUpstreamRouting(u *proxycfg.Upstream) *upstreamRoutin
 	statPrefix, protocol := "upstream."+host, upstreamProtocol(u)
 	var name string
 	routed := false
-	if u.DestinationType == preparedQuery {
+	if u.DestinationType == api.UpstreamTypePreparedQuery {
 		name = t.queryClusterName(u)
 	} else {
 		if u.Chain == nil {

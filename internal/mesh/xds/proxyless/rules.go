@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
@@ -63,7 +64,7 @@ func enforceablePermission(p *entry.Permission) (checked *entry.Permission, unsu
 	one, http := *p, *p.HTTP
 	http.Header, one.HTTP = kept, &http
 	if unsupportedHeader != "" {
-		one.Action = intention.Deny
+		one.Action = api.IntentionDeny
 	}
 	return &one, unsupportedHeader
 }
@@ -71,7 +72,7 @@ func enforceablePermission(p *entry.Permission) (checked *entry.Permission, unsu
 // matchesHTTPSScheme reports whether a :scheme match accepts https, the only scheme, because servers require TLS.
 func matchesHTTPSScheme(h entry.HeaderMatch) bool {
 	one := intention.Rules{Intentions: []intention.Intention{{SourceName: entry.Wildcard, Permissions: []*entry.Permission{
-		{Action: intention.Allow, HTTP: &entry.PermissionHTTP{Header: []entry.HeaderMatch{h}}},
+		{Action: api.IntentionAllow, HTTP: &entry.PermissionHTTP{Header: []entry.HeaderMatch{h}}},
 	}}}}
 	return one.AuthorizeRequest("any", intention.Request{Path: "/", Header: map[string][]string{":scheme": {"https"}}}).Allow
 }

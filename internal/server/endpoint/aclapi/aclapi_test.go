@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/auth"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
@@ -311,7 +312,7 @@ func TestInvalidObjectsAreRejected(t *testing.T) {
 		{"PUT acl/token/" + unknown, `{}`, `500 Cannot find token "` + unknown},
 		{"PUT acl/token/" + unknown + "/clone", `{}`, `403 token does not exist: ACL not found`},
 		{"DELETE acl/token/" + unknown, "", `404 Cannot find token to delete`},
-		{"DELETE acl/token/" + acl.AnonymousToken, "", `500 Delete operation not permitted on the anonymous token`},
+		{"DELETE acl/token/" + api.AnonymousAccessorID, "", `500 Delete operation not permitted on the anonymous token`},
 		{"DELETE acl/token/" + own, "", `500 Deletion of the request's authorization token is not permitted`},
 		{"GET acl/tokens?policy=" + p1 + "&role=" + unknown, "", `500 can only filter by one of`},
 		{"GET acl/tokens?servicename=none", "", `200 []`},
@@ -338,7 +339,7 @@ func TestAuthorize(t *testing.T) {
 	other := `[{"Resource":"key","Segment":"ab","Access":"write","AccessorID":"` + accessor + `"},{"Resource":"acl","Access":"write"}]`
 	s.expectResponse(request+"?explain", other, `200 [{"Resource":"key","Segment":"ab","Access":"write","Allow":false,"AccessorID":"`+accessor+
 		`","Policy":"p","Rule":"key_prefix \"a\" { policy = \"read\" }"},{"Resource":"acl","Access":"write","Allow":true,`)
-	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"`+acl.AnonymousToken+`"}]`, `200 [{"Resource":"key","Access":"read","Allow":false,`)
+	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"`+api.AnonymousAccessorID+`"}]`, `200 [{"Resource":"key","Access":"read","Allow":false,`)
 	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"nope"}]`, `404 There is no token with the accessor ID "nope"`)
 	s.withToken(s.createObject("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "SecretID"), func() { s.expectResponse(request, other, "403 Permission denied") })
 	s.withToken("unknown", func() { s.expectResponse(request, checks, "403 ACL not found") })
@@ -375,7 +376,7 @@ func TestChangesTakeEffectImmediately(t *testing.T) {
 	asToken(false)
 	// Requests without a token use the anonymous token's rules.
 	s.withToken("", func() { expectAllowed(false) })
-	s.expectResponse("PUT acl/token/"+acl.AnonymousToken, `{"Policies":[{"Name":"p"}]}`, "200")
+	s.expectResponse("PUT acl/token/"+api.AnonymousAccessorID, `{"Policies":[{"Name":"p"}]}`, "200")
 	s.withToken("", func() { expectAllowed(true) })
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -21,9 +22,6 @@ import (
 
 // minTokenTTL is the minimum lifetime of a new token.
 const minTokenTTL = time.Minute
-
-// hiddenSecret replaces secrets for tokens without acl:write.
-const hiddenSecret = "<hidden>"
 
 // tokenJSON is a token in responses.
 type tokenJSON struct {
@@ -48,7 +46,7 @@ func newTokenJSON(tx *store.Txn, t *acl.Token) (tokenJSON, error) {
 // redactSecret hides the secret unless auth has acl:write.
 func (t *tokenJSON) redactSecret(auth authz.Authorizer) {
 	if !auth.Allow(authz.ACL, "", authz.Write) {
-		t.SecretID = hiddenSecret
+		t.SecretID = api.HiddenSecret
 	}
 }
 

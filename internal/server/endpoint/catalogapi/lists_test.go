@@ -83,7 +83,7 @@ func TestListsRecordMissingPermissions(t *testing.T) {
 	storetest.Apply(t, db, 1, acl.TypeStart, &acl.Start{})
 	storetest.Apply(t, db, 2, acl.TypePolicy, &acl.PolicyChange{Op: acl.Create, Policy: acl.Policy{ID: "p", Name: "p", Rules: `service "b" { policy = "deny" }`}})
 	storetest.Apply(t, db, 3, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: acl.Token{
-		AccessorID: acl.AnonymousToken, SecretID: acl.AnonymousSecret, Grants: acl.Grants{Policies: []acl.Link{{ID: "p"}}},
+		AccessorID: api.AnonymousAccessorID, SecretID: acl.AnonymousSecret, Grants: acl.Grants{Policies: []acl.Link{{ID: "p"}}},
 	}})
 	a := newSetup(db)
 	gate, err := auth.NewResolver(auth.Config{Allow: true, DB: db, Reader: a.Reader})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/query"
@@ -23,9 +24,6 @@ type Mesh interface {
 	VirtualAddress(ctx context.Context, service string) (string, error)
 }
 
-// virtualAddressTag is the key of the virtual address in the tagged addresses.
-const virtualAddressTag = "consul-virtual"
-
 // SetVirtualAddress adds the virtual address of the service that s represents, if any, to its tagged addresses.
 func SetVirtualAddress(ctx context.Context, mesh Mesh, s *catalog.Service) error {
 	name := s.MeshServiceName()
@@ -38,7 +36,7 @@ func SetVirtualAddress(ctx context.Context, mesh Mesh, s *catalog.Service) error
 	}
 	tagged := catalog.Addresses{}
 	maps.Copy(tagged, s.TaggedAddresses)
-	tagged[virtualAddressTag] = catalog.Address{Address: ip, Port: s.Port}
+	tagged[api.VirtualAddressTag] = catalog.Address{Address: ip, Port: s.Port}
 	s.TaggedAddresses = tagged
 	return nil
 }

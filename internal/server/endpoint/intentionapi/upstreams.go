@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -98,6 +99,6 @@ func newUpstreamPredicate(all []intention.Intention, source string, defaultAllow
 		if x == nil {
 			return defaultAllow
 		}
-		return x.Action == intention.Allow || len(x.Permissions) > 0
+		return x.Action == api.IntentionAllow || len(x.Permissions) > 0
 	}
 }

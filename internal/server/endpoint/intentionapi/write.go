@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -224,7 +225,7 @@ func (b *intentionBody) validateLegacy() error {
 	if b.SourceType != "" && b.SourceType != entry.SourceType {
 		problems = append(problems, "SourceType must be set to 'consul'")
 	}
-	if b.Action != intention.Allow && b.Action != intention.Deny {
+	if b.Action != api.IntentionAllow && b.Action != api.IntentionDeny {
 		problems = append(problems, "Action must be set to 'allow' or 'deny'")
 	}
 	if len(b.Permissions) > 0 {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -35,7 +35,7 @@ func TestStreamQuotas(t *testing.T) {
 			want  int
 		}{
 			{"", maxAnonymousStreams},
-			{acl.AnonymousToken, 0},
+			{api.AnonymousAccessorID, 0},
 			{"unknown", 0},
 			{"a", maxTokenStreams},
 			{"b", maxTokenStreams},

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/stream"
-	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/connlimit"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -159,7 +159,7 @@ func (a *API) quotasForToken(ctx context.Context, token string) []quota {
 		authz.Delegate(ctx) // to the other datacenter
 	} else if _, permissive := auth.(authz.Lenient); permissive || auth.Allow(authz.Operator, "", authz.Write) {
 		return []quota{all}
-	} else if s, ok := auth.(authz.Subject); ok && s.Subject() != "" && s.Subject() != acl.AnonymousToken {
+	} else if s, ok := auth.(authz.Subject); ok && s.Subject() != "" && s.Subject() != api.AnonymousAccessorID {
 		perCaller = quota{"with the token " + s.Subject(), maxTokenStreams}
 	}
 	return []quota{perCaller, {"of tokens without operator:write", maxTenantStreams}, all}

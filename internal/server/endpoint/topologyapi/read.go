@@ -16,7 +16,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/configentry"
 	"github.com/ctl-sh/ctl/internal/state/gateway"
 	"github.com/ctl-sh/ctl/internal/state/intention"
-	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
@@ -174,9 +173,6 @@ func parseProxySettings(s *catalog.Service) (p proxySettings) {
 	return p
 }
 
-// typePreparedQuery is the type of upstreams whose service is only known when the query runs. They are left out.
-const typePreparedQuery = "prepared_query"
-
 // readUpstreams adds the connections that proxies declare as upstreams: the service's own, and those that lead to it.
 func (r *topologyReader) readUpstreams() error {
 	services, res, err := catalog.Services(r.ws, r.tx)
@@ -195,7 +191,7 @@ func (r *topologyReader) readUpstreams() error {
 		isSelf := strings.EqualFold(s.Destination, r.service)
 		for _, u := range parseProxySettings(s).Upstreams {
 			leads := slices.ContainsFunc(leading, func(name string) bool { return strings.EqualFold(name, u.DestinationName) })
-			if u.DestinationType == typePreparedQuery || u.DestinationName == AllServices || !isSelf && (!leads || u.DestinationPeer != "") {
+			if u.DestinationType == api.UpstreamTypePreparedQuery || u.DestinationName == AllServices || !isSelf && (!leads || u.DestinationPeer != "") {
 				continue
 			}
 			if err := r.addUpstream(u, s); err != nil {
@@ -352,7 +348,7 @@ func (r *topologyReader) loadServiceInstances(name string) (*serviceInstances, e
 			s.healthy++
 		}
 		s.native = s.native || h.Service.ConnectNative
-		s.transparent = s.transparent || parseProxySettings(h.Service).Mode == proxydefaults.ModeTransparent
+		s.transparent = s.transparent || parseProxySettings(h.Service).Mode == api.ProxyModeTransparent
 	}
 	gateways, err := r.readTerminatingGateways(name, s)
 	if err != nil {
@@ -406,7 +402,7 @@ func describeProxy(h *catalog.Health) Proxy {
 	s := h.Service
 	p := Proxy{
 		Node: h.Node.Node, ID: s.ID, Service: s.Service, Address: cmp.Or(s.Address, h.Node.Address), Port: s.Port,
-		Native: s.ConnectNative, Transparent: parseProxySettings(s).Mode == proxydefaults.ModeTransparent, Status: api.Passing,
+		Native: s.ConnectNative, Transparent: parseProxySettings(s).Mode == api.ProxyModeTransparent, Status: api.Passing,
 	}
 	for _, c := range h.Checks {
 		if c.Status == api.Passing || p.Status != api.Passing && c.Status == api.Warning {
