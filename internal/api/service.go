@@ -18,3 +18,26 @@ const ReservedMetaPrefix = "consul-"
 
 // VirtualAddressTag is the name of a service's virtual IP among the tagged addresses of an instance.
 const VirtualAddressTag = "consul-virtual"
+
+// Address is a tagged address of a service instance: its address for one kind of client.
+type Address struct {
+	Address string
+	Port    int
+}
+
+// Weights are the weights of an instance in DNS answers, by its health.
+type Weights struct {
+	Passing int
+	Warning int
+}
+
+// Locality is the location of a node or an instance, for clients that prefer nearby ones.
+type Locality struct {
+	Region string
+	Zone   string
+}
+
+// ConnectNative is whether a service integrates natively with the mesh, without a proxy.
+type ConnectNative struct {
+	Native bool `json:",omitempty"`
+}

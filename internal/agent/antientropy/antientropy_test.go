@@ -277,11 +277,11 @@ func TestFullSyncCorrects(t *testing.T) {
 		w.catalog.withLock(func() {
 			c := w.catalog
 			other := *c.services["web"]
-			other.Locality = &local.Locality{Zone: "z"}
+			other.Locality = &api.Locality{Zone: "z"}
 			c.services["web"] = &other
 			tagged := *c.services["free"]
 			tagged.Tags = []string{"b"}
-			tagged.TaggedAddresses = map[string]local.Address{"consul-virtual": {Address: "240.0.0.1"}}
+			tagged.TaggedAddresses = map[string]api.Address{"consul-virtual": {Address: "240.0.0.1"}}
 			c.services["free"] = &tagged
 			c.services["stray"] = &local.Service{ID: "stray", Service: "stray"}
 			c.services["consul"] = &local.Service{ID: "consul", Service: "consul"}

@@ -89,7 +89,7 @@ func (r *registry) adoptCatalogFields(i *instance, remote *Service) {
 		if strings.HasPrefix(name, "consul-") && row.TaggedAddresses[name] != a {
 			row.TaggedAddresses = maps.Clone(row.TaggedAddresses)
 			if row.TaggedAddresses == nil {
-				row.TaggedAddresses = map[string]Address{}
+				row.TaggedAddresses = map[string]api.Address{}
 			}
 			row.TaggedAddresses[name], changed = a, true
 		}

@@ -16,18 +16,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// Address is a tagged address of a service instance.
-type Address struct {
-	Address string
-	Port    int
-}
-
-// Weights are the weights of an instance in DNS answers, by its health.
-type Weights struct {
-	Passing int
-	Warning int
-}
-
 // ServiceDefinition is the definition of a service, from the HTTP API or a configuration file. The
 // zero value of a field is its default.
 type ServiceDefinition struct {
@@ -36,18 +24,18 @@ type ServiceDefinition struct {
 	Name              string
 	Tags              []string
 	Address           string
-	TaggedAddresses   map[string]Address
+	TaggedAddresses   map[string]api.Address
 	Meta              map[string]string
 	Port              int
 	SocketPath        string
 	Check             *checks.Definition
 	Checks            []*checks.Definition
-	Weights           *Weights
+	Weights           *api.Weights
 	Token             string
 	EnableTagOverride bool
 	Proxy             *Proxy
 	Connect           *Connect
-	Locality          *Locality
+	Locality          *api.Locality
 	Namespace         string
 	Partition         string
 
@@ -177,9 +165,9 @@ func (d *ServiceDefinition) validate() error {
 		return errors.New("Invalid service address") //nolint:staticcheck // Consul's text
 	}
 	if d.Weights == nil {
-		d.Weights = &Weights{Passing: 1, Warning: 1}
+		d.Weights = &api.Weights{Passing: 1, Warning: 1}
 	}
-	if err := d.Weights.validate(); err != nil {
+	if err := validateWeights(d.Weights); err != nil {
 		return fmt.Errorf("Invalid Weights: %w", err) //nolint:staticcheck // Consul's text
 	}
 	if err := validateMeta(d.Meta); err != nil {
@@ -234,7 +222,7 @@ func (d *ServiceDefinition) basicViolations() (violations Violations) {
 	return violations
 }
 
-func (w *Weights) validate() error {
+func validateWeights(w *api.Weights) error {
 	switch {
 	case w.Passing < 1:
 		return errors.New("Passing must be greater than 0") //nolint:staticcheck // Consul's text
@@ -370,14 +358,14 @@ func (d *ServiceDefinition) toService() *Service {
 		s.Proxy = d.Proxy
 	}
 	if d.Connect != nil && d.Connect.Native {
-		s.Connect = &Native{Native: true}
+		s.Connect = &api.ConnectNative{Native: true}
 	}
 	return s
 }
 
 // withDefaultTaggedAddresses returns the given tagged addresses plus, if the service's address is an IP address, those
 // that clients expect.
-func withDefaultTaggedAddresses(given map[string]Address, address string, port int) map[string]Address {
+func withDefaultTaggedAddresses(given map[string]api.Address, address string, port int) map[string]api.Address {
 	ip, err := netip.ParseAddr(address)
 	if err != nil {
 		return given
@@ -386,8 +374,8 @@ func withDefaultTaggedAddresses(given map[string]Address, address string, port i
 	if ip.Unmap().Is4() {
 		lan, wan = "lan_ipv4", "wan_ipv4"
 	}
-	own := Address{Address: address, Port: port}
-	all := map[string]Address{lan: own, wan: own}
+	own := api.Address{Address: address, Port: port}
+	all := map[string]api.Address{lan: own, wan: own}
 	maps.Copy(all, given)
 	return all
 }

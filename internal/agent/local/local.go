@@ -32,6 +32,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -47,24 +48,13 @@ type Service struct {
 	Meta              map[string]string
 	Port              int
 	Address           string
-	SocketPath        string             `json:",omitempty"`
-	TaggedAddresses   map[string]Address `json:",omitempty"`
-	Weights           Weights
+	SocketPath        string                 `json:",omitempty"`
+	TaggedAddresses   map[string]api.Address `json:",omitempty"`
+	Weights           api.Weights
 	EnableTagOverride bool
-	Proxy             *Proxy    `json:",omitempty" bexpr:"-"`
-	Connect           *Native   `json:",omitempty"`
-	Locality          *Locality `json:",omitempty" bexpr:"-"`
-}
-
-// Locality is the region and zone of a service, for clients that prefer nearby instances.
-type Locality struct {
-	Region string
-	Zone   string
-}
-
-// Native is whether a service integrates natively with the mesh, without a proxy.
-type Native struct {
-	Native bool `json:",omitempty"`
+	Proxy             *Proxy             `json:",omitempty" bexpr:"-"`
+	Connect           *api.ConnectNative `json:",omitempty"`
+	Locality          *api.Locality      `json:",omitempty" bexpr:"-"`
 }
 
 // Check is a check of this node with its state. Its fields are those of the HTTP API.

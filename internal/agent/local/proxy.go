@@ -12,6 +12,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
+// The types in this file that are defined as a type of package api only add the decoding rules of definitions, see
+// checks.Decode. Those rules must not apply to config entries or to the proxy settings in the catalog.
+
 // Proxy is the configuration of a proxy. Source: the public documentation of service definitions,
 // "proxy".
 type Proxy struct {
@@ -24,7 +27,7 @@ type Proxy struct {
 	Mode                   string
 	Config                 json.RawMessage `json:",omitempty"`
 	Upstreams              []Upstream      `json:",omitempty"`
-	MeshGateway            MeshGateway
+	MeshGateway            api.MeshGateway
 	Expose                 Expose
 	TransparentProxy       *TransparentProxy `json:",omitempty"`
 	AccessLogs             *AccessLogs       `json:",omitempty"`
@@ -52,21 +55,7 @@ func (e *EnvoyExtension) UnmarshalJSON(b []byte) error {
 }
 
 // Upstream is a service that a proxy connects to.
-type Upstream struct {
-	DestinationType      string
-	DestinationNamespace string `json:",omitempty"`
-	DestinationPartition string `json:",omitempty"`
-	DestinationPeer      string `json:",omitempty"`
-	DestinationName      string
-	Datacenter           string
-	LocalBindAddress     string          `json:",omitempty"`
-	LocalBindPort        int             `json:",omitempty"`
-	LocalBindSocketPath  string          `json:",omitempty"`
-	LocalBindSocketMode  string          `json:",omitempty"`
-	Config               json.RawMessage `json:",omitempty"`
-	MeshGateway          MeshGateway
-	CentrallyConfigured  bool `json:",omitempty"`
-}
+type Upstream api.Upstream[json.RawMessage]
 
 // UnmarshalJSON implements json.Unmarshaler. The default type of an upstream is a service.
 func (u *Upstream) UnmarshalJSON(b []byte) error {
@@ -78,11 +67,6 @@ func (u *Upstream) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// MeshGateway selects the mesh gateway mode: none, local or remote.
-type MeshGateway struct {
-	Mode string `json:",omitempty"`
-}
-
 // Expose lists the paths that clients can request without going through the mesh.
 type Expose struct {
 	Checks bool         `json:",omitempty"`
@@ -90,13 +74,7 @@ type Expose struct {
 }
 
 // ExposePath is one path of an Expose.
-type ExposePath struct {
-	ListenerPort    int    `json:",omitempty"`
-	Path            string `json:",omitempty"`
-	LocalPathPort   int    `json:",omitempty"`
-	Protocol        string `json:",omitempty"`
-	ParsedFromCheck bool   `json:",omitempty"`
-}
+type ExposePath api.ExposePath
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (e *ExposePath) UnmarshalJSON(b []byte) error {
@@ -105,10 +83,7 @@ func (e *ExposePath) UnmarshalJSON(b []byte) error {
 }
 
 // TransparentProxy configures how traffic to other addresses reaches the proxy.
-type TransparentProxy struct {
-	OutboundListenerPort int  `json:",omitempty"`
-	DialedDirectly       bool `json:",omitempty"`
-}
+type TransparentProxy api.TransparentProxy
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (t *TransparentProxy) UnmarshalJSON(b []byte) error {
@@ -117,14 +92,7 @@ func (t *TransparentProxy) UnmarshalJSON(b []byte) error {
 }
 
 // AccessLogs configures the proxy's access logs.
-type AccessLogs struct {
-	Enabled             bool   `json:",omitempty"`
-	DisableListenerLogs bool   `json:",omitempty"`
-	Type                string `json:",omitempty"`
-	Path                string `json:",omitempty"`
-	JSONFormat          string `json:",omitempty"`
-	TextFormat          string `json:",omitempty"`
-}
+type AccessLogs api.AccessLogs
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (a *AccessLogs) UnmarshalJSON(b []byte) error {

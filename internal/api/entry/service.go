@@ -1,5 +1,7 @@
 package entry
 
+import "github.com/ctl-sh/ctl/internal/api"
+
 // ServiceDefaults contains a service's settings, for its own proxies and its downstreams.
 type ServiceDefaults struct {
 	Head
@@ -7,11 +9,11 @@ type ServiceDefaults struct {
 	Protocol string
 	// Mode is "" for the default, direct or transparent.
 	Mode             string `json:",omitempty"`
-	TransparentProxy TransparentProxy
+	TransparentProxy api.TransparentProxy
 	// MutualTLSMode is "", strict or permissive.
 	MutualTLSMode string `json:",omitempty"`
-	MeshGateway   MeshGateway
-	Expose        Expose
+	MeshGateway   api.MeshGateway
+	Expose        api.Expose
 	ExternalSNI   string `json:",omitempty"`
 	// UpstreamConfig contains settings for this service's upstreams.
 	UpstreamConfig *UpstreamSettings `json:",omitempty"`
@@ -24,32 +26,6 @@ type ServiceDefaults struct {
 	BalanceInboundConnections string           `json:",omitempty"`
 	EnvoyExtensions           []EnvoyExtension `json:",omitempty"`
 	Tail
-}
-
-// TransparentProxy configures how traffic to other addresses reaches a proxy.
-type TransparentProxy struct {
-	OutboundListenerPort int  `json:",omitempty"`
-	DialedDirectly       bool `json:",omitempty"`
-}
-
-// MeshGateway selects the gateways that traffic to other datacenters uses: none, local or remote.
-type MeshGateway struct {
-	Mode string `json:",omitempty"`
-}
-
-// Expose lists the paths that clients may request without the proxy.
-type Expose struct {
-	Checks bool         `json:",omitempty"`
-	Paths  []ExposePath `json:",omitempty"`
-}
-
-// ExposePath is a path of an Expose.
-type ExposePath struct {
-	ListenerPort    int    `json:",omitempty"`
-	Path            string `json:",omitempty"`
-	LocalPathPort   int    `json:",omitempty"`
-	Protocol        string `json:",omitempty"`
-	ParsedFromCheck bool   `json:",omitempty"`
 }
 
 // UpstreamSettings contains settings for a service's upstreams.
@@ -69,7 +45,7 @@ type Upstream struct {
 	ConnectTimeoutMs           int                 `json:",omitempty"`
 	Limits                     *UpstreamLimits     `json:",omitempty"`
 	PassiveHealthCheck         *PassiveHealthCheck `json:",omitempty"`
-	MeshGateway                MeshGateway
+	MeshGateway                api.MeshGateway
 	BalanceOutboundConnections string `json:",omitempty"`
 }
 
@@ -110,24 +86,14 @@ type ProxyDefaults struct {
 	// Config contains free-form settings. "protocol" is the default protocol of all services.
 	Config           map[string]any
 	Mode             string `json:",omitempty"`
-	TransparentProxy TransparentProxy
+	TransparentProxy api.TransparentProxy
 	MutualTLSMode    string `json:",omitempty"`
-	MeshGateway      MeshGateway
-	Expose           Expose
-	AccessLogs       AccessLogs
+	MeshGateway      api.MeshGateway
+	Expose           api.Expose
+	AccessLogs       api.AccessLogs
 	EnvoyExtensions  []EnvoyExtension `json:",omitempty"`
 	FailoverPolicy   *FailoverPolicy  `json:",omitempty"`
 	Tail
-}
-
-// AccessLogs configures proxy access logs.
-type AccessLogs struct {
-	Enabled             bool   `json:",omitempty"`
-	DisableListenerLogs bool   `json:",omitempty"`
-	Type                string `json:",omitempty"`
-	Path                string `json:",omitempty"`
-	JSONFormat          string `json:",omitempty"`
-	TextFormat          string `json:",omitempty"`
 }
 
 // FailoverPolicy selects the order in which failover uses its targets.

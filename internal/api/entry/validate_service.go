@@ -56,7 +56,7 @@ func (e *ProxyDefaults) normalizeAndValidate() error {
 	if err := validateMTLSMode(e.MutualTLSMode); err != nil {
 		return err
 	}
-	if err := e.AccessLogs.validate(); err != nil {
+	if err := validateAccessLogs(&e.AccessLogs); err != nil {
 		return err
 	}
 	if errs := validateExtensions(e.EnvoyExtensions); len(errs) > 0 {
@@ -176,7 +176,7 @@ func validateLuaArguments(arguments map[string]any) error {
 	return errs.err()
 }
 
-func (l *AccessLogs) validate() error {
+func validateAccessLogs(l *api.AccessLogs) error {
 	switch l.Type {
 	case "", "stdout", "stderr":
 		if l.Path != "" {

@@ -25,7 +25,7 @@ type nodeJSON struct {
 	Address         string
 	TaggedAddresses map[string]string `json:",omitempty"`
 	Meta            map[string]string `json:",omitempty"`
-	Locality        *Locality         `json:",omitempty"`
+	Locality        *api.Locality     `json:",omitempty"`
 	ModifyIndex     uint64
 }
 
@@ -231,8 +231,8 @@ func newTxnOp(kind, verb, node string, object any) any {
 
 // toRequest returns the service in request form, with explicit weights, because agents do not default them.
 func (s ExternalService) toRequest(index uint64) any {
-	if s.Weights == (Weights{}) {
-		s.Weights = Weights{1, 1}
+	if s.Weights == (api.Weights{}) {
+		s.Weights = api.Weights{Passing: 1, Warning: 1}
 	}
 	return withMembers(s, map[string]any{"ModifyIndex": index})
 }

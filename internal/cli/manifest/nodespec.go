@@ -17,42 +17,31 @@ type ExternalNode struct {
 	TaggedAddresses map[string]string
 	// Meta is the node's metadata. External health monitors look for external-node and external-probe.
 	Meta     map[string]string
-	Locality *Locality
+	Locality *api.Locality
 	Services []ExternalService
 	// Checks are those of the node itself.
 	Checks []ExternalCheck
 }
-
-// Locality is the location of a node or service, for clients that prefer near ones.
-type Locality struct{ Region, Zone string }
 
 // ExternalService is an instance of a service on an external node.
 type ExternalService struct {
 	// ID identifies the instance on its node. Its default is Service.
 	ID string
 	// Service is the name of the service.
-	Service           string
-	Tags              []string
-	Address           string
-	TaggedAddresses   map[string]ServiceAddress
-	Meta              map[string]string
-	Port              int
-	SocketPath        string
-	Weights           Weights
+	Service         string
+	Tags            []string
+	Address         string
+	TaggedAddresses map[string]api.Address
+	Meta            map[string]string
+	Port            int
+	SocketPath      string
+	// Weights default to 1.
+	Weights           api.Weights
 	EnableTagOverride bool
-	Locality          *Locality
+	Locality          *api.Locality
 	// Checks are those of the service.
 	Checks []ExternalCheck
 }
-
-// ServiceAddress is an address with a port.
-type ServiceAddress struct {
-	Address string
-	Port    int
-}
-
-// Weights are the weights of an instance in DNS answers, by health. Their default is 1.
-type Weights struct{ Passing, Warning int }
 
 // ExternalCheck is a health check of an external node or of a service on it.
 type ExternalCheck struct {
@@ -122,8 +111,8 @@ func (n *ExternalNode) normalize() error {
 			return fmt.Errorf("Services[%d].Service is missing: the name of the service", i)
 		}
 		s.ID = cmp.Or(s.ID, s.Service)
-		if s.Weights == (Weights{1, 1}) {
-			s.Weights = Weights{}
+		if s.Weights == (api.Weights{Passing: 1, Warning: 1}) {
+			s.Weights = api.Weights{}
 		}
 		if err := normalizeChecks(s.Checks); err != nil {
 			return err

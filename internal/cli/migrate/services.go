@@ -51,7 +51,7 @@ type serviceInstance struct {
 		Node, Address   string
 		TaggedAddresses map[string]string
 		Meta            map[string]string
-		Locality        *manifest.Locality
+		Locality        *api.Locality
 	}
 	Service struct {
 		manifest.ExternalService

@@ -49,7 +49,7 @@ type (
 		ID, Node, Address string
 		TaggedAddresses   map[string]string
 		NodeMeta          map[string]string
-		Locality          *manifest.Locality
+		Locality          *api.Locality
 		Service           *storedService
 		Check             *storedCheck
 		Checks            []*storedCheck

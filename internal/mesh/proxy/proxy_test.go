@@ -468,7 +468,7 @@ func TestExposedPaths(t *testing.T) {
 	t.Cleanup(app.Close)
 	port, local := freePort(t), portOf(app.Listener.Addr())
 	s := startSidecar(t, a, "db", local, func(s *proxycfg.Snapshot) {
-		s.Registration.Proxy.Expose.Paths = []entry.ExposePath{{ListenerPort: port, Path: "/health", LocalPathPort: local}}
+		s.Registration.Proxy.Expose.Paths = []api.ExposePath{{ListenerPort: port, Path: "/health", LocalPathPort: local}}
 	})
 	s.waitForLog("address=127.0.0.1:"+strconv.Itoa(port), 1)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -504,7 +504,7 @@ func TestExposedPortKeepsProtocol(t *testing.T) {
 	t.Cleanup(app.Close)
 	port, local := freePort(t), portOf(app.Listener.Addr())
 	s := startSidecar(t, newCA(t), "db", local, func(s *proxycfg.Snapshot) {
-		s.Registration.Proxy.Expose.Paths = []entry.ExposePath{{ListenerPort: port, Path: "/health", LocalPathPort: local}}
+		s.Registration.Proxy.Expose.Paths = []api.ExposePath{{ListenerPort: port, Path: "/health", LocalPathPort: local}}
 	})
 	s.waitForLog("address=127.0.0.1:"+strconv.Itoa(port), 1)
 	c := connect(t, port)

@@ -10,12 +10,6 @@ import (
 	"strings"
 )
 
-// TaggedAddress is an additional address of a registration, such as the one for other datacenters.
-type TaggedAddress struct {
-	Address string
-	Port    int
-}
-
 // ListenAddress is an address at which a gateway accepts connections.
 type ListenAddress struct {
 	// Name is "default" for the registration's address.

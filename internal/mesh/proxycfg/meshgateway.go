@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
@@ -109,11 +110,11 @@ func (b *gatewayBuilder) withoutSelf(e *Endpoints) *Endpoints {
 		return nil
 	}
 	r := b.s.Registration
-	self := map[TaggedAddress]bool{{cmp.Or(r.Address, b.s.AgentAddress), r.Port}: true}
+	self := map[api.Address]bool{{cmp.Or(r.Address, b.s.AgentAddress), r.Port}: true}
 	for _, a := range r.TaggedAddresses {
-		self[TaggedAddress{a.Address, cmp.Or(a.Port, r.Port)}] = true
+		self[api.Address{a.Address, cmp.Or(a.Port, r.Port)}] = true
 	}
-	isSelf := func(i Endpoint) bool { return self[TaggedAddress{i.Address, i.Port}] }
+	isSelf := func(i Endpoint) bool { return self[api.Address{i.Address, i.Port}] }
 	if !slices.ContainsFunc(e.Instances, isSelf) {
 		return e
 	}

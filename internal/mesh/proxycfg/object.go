@@ -179,7 +179,7 @@ func (k *objectKey) sendRequest(ctx context.Context, path string, o client.Optio
 		return k.api.Get(ctx, path, o, nil)
 	}
 	var body struct {
-		OverrideMeshGateway    entry.MeshGateway
+		OverrideMeshGateway    api.MeshGateway
 		OverrideProtocol       string        `json:",omitempty"`
 		OverrideConnectTimeout time.Duration `json:",omitempty"`
 	}
@@ -328,11 +328,11 @@ type serviceEntry struct {
 	}
 	Service struct {
 		ID, Service, Kind, Address string
-		TaggedAddresses            map[string]TaggedAddress
+		TaggedAddresses            map[string]api.Address
 		Port                       int
-		Weights                    struct{ Passing, Warning int }
+		Weights                    api.Weights
 		Proxy                      struct{ DestinationServiceName string }
-		Connect                    struct{ Native bool }
+		Connect                    api.ConnectNative
 	}
 	Checks []struct{ CheckID, Status string }
 }

@@ -18,6 +18,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/state/intention"
@@ -58,7 +59,7 @@ type Registration struct {
 	Port       int
 	SocketPath string
 	// TaggedAddresses contains further addresses by name, such as wan.
-	TaggedAddresses map[string]TaggedAddress
+	TaggedAddresses map[string]api.Address
 	Proxy           Settings
 }
 
@@ -76,10 +77,10 @@ type Settings struct {
 	// Config holds opaque settings, as decoded from JSON.
 	Config           map[string]any
 	Upstreams        []UpstreamSettings
-	MeshGateway      entry.MeshGateway
-	Expose           entry.Expose
-	TransparentProxy *entry.TransparentProxy
-	AccessLogs       *entry.AccessLogs
+	MeshGateway      api.MeshGateway
+	Expose           api.Expose
+	TransparentProxy *api.TransparentProxy
+	AccessLogs       *api.AccessLogs
 	EnvoyExtensions  []entry.EnvoyExtension
 }
 
@@ -93,23 +94,7 @@ func (s *Settings) OutboundPort() int {
 }
 
 // UpstreamSettings is a service that a proxy makes available to its application.
-type UpstreamSettings struct {
-	// DestinationType is service or prepared_query.
-	DestinationType string
-	DestinationName string
-	DestinationPeer string
-	// Datacenter is "" for the local datacenter.
-	Datacenter string
-	// LocalBindAddress is "" for 127.0.0.1.
-	LocalBindAddress    string
-	LocalBindPort       int
-	LocalBindSocketPath string
-	// LocalBindSocketMode is octal, such as 0600.
-	LocalBindSocketMode string
-	Config              map[string]any
-	MeshGateway         entry.MeshGateway
-	CentrallyConfigured bool
-}
+type UpstreamSettings api.Upstream[map[string]any]
 
 // Upstream is an upstream with everything that determines where connections go.
 type Upstream struct {

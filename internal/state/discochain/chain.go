@@ -11,6 +11,7 @@
 package discochain
 
 import (
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
@@ -100,9 +101,9 @@ type Target struct {
 	Datacenter string `json:",omitempty"`
 	// Peer is the cluster of the instances, or "" for this one.
 	Peer             string `json:",omitempty"`
-	MeshGateway      entry.MeshGateway
+	MeshGateway      api.MeshGateway
 	Subset           entry.Subset
-	TransparentProxy entry.TransparentProxy
+	TransparentProxy api.TransparentProxy
 	// External reports whether SNI is the name of a service outside the mesh.
 	External bool `json:",omitempty"`
 	// SNI is the name in TLS handshakes with the instances.

@@ -35,28 +35,13 @@ type proxySettings struct {
 	Mode                   string
 	Config                 opaqueConfig `json:",omitempty"`
 	Upstreams              []*upstream  `json:",omitempty"`
-	MeshGateway            entry.MeshGateway
-	Expose                 entry.Expose
-	TransparentProxy       *entry.TransparentProxy `json:",omitempty"`
-	AccessLogs             *entry.AccessLogs       `json:",omitempty"`
+	MeshGateway            api.MeshGateway
+	Expose                 api.Expose
+	TransparentProxy       *api.TransparentProxy `json:",omitempty"`
+	AccessLogs             *api.AccessLogs       `json:",omitempty"`
 }
 
-type upstream struct {
-	DestinationType      string
-	DestinationNamespace string `json:",omitempty"`
-	DestinationPartition string `json:",omitempty"`
-	DestinationPeer      string `json:",omitempty"`
-	DestinationName      string
-	Datacenter           string
-	LocalBindAddress     string       `json:",omitempty"`
-	LocalBindPort        int          `json:",omitempty"`
-	LocalBindSocketPath  string       `json:",omitempty"`
-	LocalBindSocketMode  string       `json:",omitempty"`
-	Config               opaqueConfig `json:",omitempty"`
-	MeshGateway          entry.MeshGateway
-	// CentrallyConfigured marks an upstream that only the entries name.
-	CentrallyConfigured bool `json:",omitempty"`
-}
+type upstream api.Upstream[opaqueConfig]
 
 // opaqueConfig contains settings of any name. Values of the registration are not interpreted.
 type opaqueConfig map[string]json.RawMessage
@@ -109,10 +94,10 @@ func Merge(registered []byte, service string, source Source) ([]byte, error) {
 	p.Config = d.mergeConfig(p.Config)
 	d.mergeExpose(&p.Expose)
 	if p.TransparentProxy == nil {
-		p.TransparentProxy = &entry.TransparentProxy{}
+		p.TransparentProxy = &api.TransparentProxy{}
 	}
 	svc, global := d.service.TransparentProxy, d.proxy.TransparentProxy
-	p.TransparentProxy = nilIfZero(&entry.TransparentProxy{
+	p.TransparentProxy = nilIfZero(&api.TransparentProxy{
 		OutboundListenerPort: cmp.Or(p.TransparentProxy.OutboundListenerPort, svc.OutboundListenerPort, global.OutboundListenerPort),
 		DialedDirectly:       p.TransparentProxy.DialedDirectly || svc.DialedDirectly || global.DialedDirectly,
 	})
@@ -164,8 +149,8 @@ func (d *defaults) mergeConfig(registered opaqueConfig) opaqueConfig {
 	return merged
 }
 
-func (d *defaults) mergeExpose(e *entry.Expose) {
-	for _, from := range []entry.Expose{d.service.Expose, d.proxy.Expose} {
+func (d *defaults) mergeExpose(e *api.Expose) {
+	for _, from := range []api.Expose{d.service.Expose, d.proxy.Expose} {
 		e.Checks = e.Checks || from.Checks
 		if len(e.Paths) == 0 {
 			e.Paths = from.Paths

@@ -27,7 +27,7 @@ func main() {
 
 func run() error {
 	g := generator{comments: map[string]string{}, definitions: object{}}
-	for _, dir := range []string{".", "../../api/entry"} {
+	for _, dir := range []string{".", "../../api", "../../api/entry"} {
 		if err := g.readComments(dir); err != nil {
 			return err
 		}

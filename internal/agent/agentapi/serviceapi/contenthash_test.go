@@ -4,17 +4,18 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // TestContentHash compares hashes with those of AgentService in the official client. The first one
 // is from the tests of that client.
 func TestContentHash(t *testing.T) {
 	foo := local.Service{
-		ID: "foo", Service: "foo", Tags: []string{"bar", "baz"}, Port: 8000, Meta: map[string]string{}, Weights: local.Weights{Passing: 1, Warning: 1},
+		ID: "foo", Service: "foo", Tags: []string{"bar", "baz"}, Port: 8000, Meta: map[string]string{}, Weights: api.Weights{Passing: 1, Warning: 1},
 	}
 	connected, moved, proxy, otherProxy := foo, foo, foo, foo
-	connected.Connect = &local.Native{}
-	moved.Locality = &local.Locality{Region: "r"}
+	connected.Connect = &api.ConnectNative{}
+	moved.Locality = &api.Locality{Region: "r"}
 	proxy.Proxy, otherProxy.Proxy = &local.Proxy{Mode: "direct"}, &local.Proxy{Mode: "transparent"}
 	for _, c := range []struct {
 		name string

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
@@ -172,26 +173,21 @@ func parseKeyValuePairs(flag string, texts []string) (map[string]string, error) 
 	return m, nil
 }
 
-type taggedAddress struct {
-	Address string
-	Port    int
-}
-
 // parseTaggedAddresses parses name=ip or name=ip:port. The port defaults to the service's.
-func (o *registerOptions) parseTaggedAddresses() (map[string]taggedAddress, error) {
+func (o *registerOptions) parseTaggedAddresses() (map[string]api.Address, error) {
 	texts, err := parseKeyValuePairs("-tagged-address", o.tagged)
 	if err != nil {
 		return nil, err
 	}
-	m := map[string]taggedAddress{}
+	m := map[string]api.Address{}
 	for name, text := range texts {
-		a := taggedAddress{Address: text, Port: o.port}
+		a := api.Address{Address: text, Port: o.port}
 		if host, port, err := net.SplitHostPort(text); err == nil {
 			n, err := strconv.Atoi(port)
 			if err != nil {
 				return nil, fmt.Errorf("-tagged-address %s: port %q is not a number", name, port)
 			}
-			a = taggedAddress{Address: host, Port: n}
+			a = api.Address{Address: host, Port: n}
 		}
 		m[name] = a
 	}

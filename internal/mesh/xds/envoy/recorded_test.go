@@ -343,7 +343,7 @@ func TestSettings(t *testing.T) {
 func TestExposedCheck(t *testing.T) {
 	s := snapshot("web", 21000, nil, defaultAllow)
 	s.AgentAddress = "10.0.0.9"
-	s.Registration.Proxy.Expose.Paths = []entry.ExposePath{
+	s.Registration.Proxy.Expose.Paths = []api.ExposePath{
 		{Path: "/health", ListenerPort: 21500, LocalPathPort: 81, Protocol: "http", ParsedFromCheck: true}, {Path: "/open", ListenerPort: 9000, LocalPathPort: 8080},
 	}
 	all := translate(t, s)

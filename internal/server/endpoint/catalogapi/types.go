@@ -3,6 +3,7 @@ package catalogapi
 import (
 	"encoding/json"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
@@ -65,10 +66,6 @@ func newProxyConfig(s *catalog.Service) proxyConfig {
 // MarshalJSON implements json.Marshaler.
 func (p proxyConfig) MarshalJSON() ([]byte, error) { return p.raw, nil }
 
-type connectConfig struct {
-	Native bool `json:",omitempty"`
-}
-
 // nodeService is an instance in the response for its node.
 type nodeService struct {
 	Kind              string `json:",omitempty"`
@@ -84,7 +81,7 @@ type nodeService struct {
 	EnableTagOverride bool
 	Locality          *catalog.Locality `json:",omitempty" bexpr:"-"`
 	Proxy             proxyConfig
-	Connect           connectConfig
+	Connect           api.ConnectNative
 	PeerName          string
 	CreateIndex       uint64 `bexpr:"-"`
 	ModifyIndex       uint64 `bexpr:"-"`
@@ -96,7 +93,7 @@ func newNodeService(s *catalog.Service) *nodeService {
 		TaggedAddresses:   s.TaggedAddresses,
 		SocketPath:        s.SocketPath,
 		Proxy:             newProxyConfig(s),
-		Connect:           connectConfig{Native: s.ConnectNative},
+		Connect:           api.ConnectNative{Native: s.ConnectNative},
 		ID:                s.ID,
 		Service:           s.Service,
 		Tags:              emptyIfNil(s.Tags),
@@ -131,7 +128,7 @@ type serviceNode struct {
 	ServiceSocketPath        string
 	ServiceEnableTagOverride bool
 	ServiceProxy             proxyConfig
-	ServiceConnect           connectConfig
+	ServiceConnect           api.ConnectNative
 	ServiceLocality          *catalog.Locality `bexpr:"-"`
 	PeerName                 string            `json:",omitempty"`
 	CreateIndex              uint64            `bexpr:"-"`
@@ -152,7 +149,7 @@ func newServiceNode(in catalog.Instance) *serviceNode {
 		ServiceTaggedAddresses:   s.TaggedAddresses,
 		ServiceSocketPath:        s.SocketPath,
 		ServiceProxy:             newProxyConfig(s),
-		ServiceConnect:           connectConfig{Native: s.ConnectNative},
+		ServiceConnect:           api.ConnectNative{Native: s.ConnectNative},
 		ServiceID:                s.ID,
 		ServiceName:              s.Service,
 		ServiceTags:              emptyIfNil(s.Tags),

@@ -145,7 +145,7 @@ type upstream struct {
 	LocalBindAddress string
 	LocalBindPort    int
 	LocalBindSocket  string `json:"LocalBindSocketPath"`
-	MeshGateway      entry.MeshGateway
+	MeshGateway      api.MeshGateway
 }
 
 // localBindAddress returns the address at which the proxy's service connects to the upstream.
