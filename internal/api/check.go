@@ -33,3 +33,21 @@ const (
 func IsMaintenanceCheck(id string) bool {
 	return id == NodeMaintenanceCheckID || strings.HasPrefix(id, ServiceMaintenanceCheckPrefix)
 }
+
+// Check contains the fields with which the JSON of a health check begins in every response. The types that embed it add
+// the rest, which differs between the catalog, the agent and the change stream. They tag it bexpr:"-", so that filters
+// can select its fields, but not the embedded struct.
+type Check struct {
+	Node        string
+	CheckID     string
+	Name        string
+	Status      string
+	Notes       string
+	Output      string
+	ServiceID   string
+	ServiceName string
+	ServiceTags []string
+	Type        string
+	Interval    string
+	Timeout     string
+}

@@ -285,9 +285,9 @@ func TestFullSyncCorrects(t *testing.T) {
 			c.services["free"] = &tagged
 			c.services["stray"] = &local.Service{ID: "stray", Service: "stray"}
 			c.services["consul"] = &local.Service{ID: "consul", Service: "consul"}
-			c.checks["serfHealth"] = &local.Check{CheckID: "serfHealth"}
-			c.checks["of-stray"] = &local.Check{CheckID: "of-stray", ServiceID: "stray"}
-			c.checks["alone"] = &local.Check{CheckID: "alone"}
+			c.checks["serfHealth"] = &local.Check{Check: api.Check{CheckID: "serfHealth"}}
+			c.checks["of-stray"] = &local.Check{Check: api.Check{CheckID: "of-stray", ServiceID: "stray"}}
+			c.checks["alone"] = &local.Check{Check: api.Check{CheckID: "alone"}}
 			c.node = &local.RemoteNode{ID: "id-1", Address: "10.0.0.1", Meta: map[string]string{"x": "y"}}
 		})
 		time.Sleep(2 * time.Minute)

@@ -227,7 +227,7 @@ func TestFullSyncCopiesNothingFromAnotherService(t *testing.T) {
 	mustRegister(t, s, `{"ID":"1","Name":"web","EnableTagOverride":true,"Check":{"ID":"c","TCP":"web:1","Interval":"1h"}}`)
 	s.Compare(&local.Remote{
 		Services: []*local.Service{{ID: "1", Service: "db", Tags: []string{"secret"}}},
-		Checks:   []*local.Check{{CheckID: "c", ServiceID: "1", ServiceName: "db", Status: api.Passing, Output: "secret"}},
+		Checks:   []*local.Check{{Check: api.Check{CheckID: "c", ServiceID: "1", ServiceName: "db", Status: api.Passing, Output: "secret"}}},
 	})
 	if tags, output := s.Service("1").Tags, s.Check("c").Output; len(tags) > 0 || output != "" {
 		t.Errorf("web has the tags %q and the output %q of db, want neither", tags, output)

@@ -59,18 +59,7 @@ type Service struct {
 
 // Check is a check of this node with its state. Its fields are those of the HTTP API.
 type Check struct {
-	Node        string
-	CheckID     string
-	Name        string
-	Status      string
-	Notes       string
-	Output      string
-	ServiceID   string
-	ServiceName string
-	ServiceTags []string
-	Type        string
-	Interval    string
-	Timeout     string
+	api.Check   `bexpr:"-"`
 	ExposedPort int
 	Definition  struct{} `bexpr:"-"`
 	CreateIndex uint64   `bexpr:"-"`

@@ -381,10 +381,10 @@ func TestMaintenance(t *testing.T) {
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web"}`), local.FromAPI, false, nil))
 	must(t, s.SetServiceMaintenance("web", true, "first", nil))
 	must(t, s.SetServiceMaintenance("web", true, "second", nil))
-	want := &local.Check{
+	want := &local.Check{Check: api.Check{
 		Node: "n1", CheckID: "_service_maintenance:web", Name: "Service Maintenance Mode", Status: api.Critical, Notes: "first",
 		ServiceID: "web", ServiceName: "web", ServiceTags: []string{}, Type: "maintenance",
-	}
+	}}
 	if d := cmp.Diff(s.Check("_service_maintenance:web"), want); d != "" {
 		t.Errorf("got - want +:\n%s", d)
 	}

@@ -121,10 +121,17 @@ func (r *registry) newServiceChecks(d *ServiceDefinition, i *instance, source So
 
 // newCheck returns a service check, or a node check if service is nil. It needs no lock.
 func (r *registry) newCheck(id string, def *checks.Definition, service *Service, source Source) *mustParseCheck {
-	c := &mustParseCheck{def: def, token: def.Token, source: source, row: &Check{
-		Node: r.cfg.Node.Name, CheckID: id, Name: def.Name, Notes: def.Notes, Status: def.Status, ServiceTags: []string{}, Type: string(def.Kind()),
-		Interval: time.Duration(def.Interval).String(), Timeout: time.Duration(def.Timeout).String(),
-	}}
+	c := &mustParseCheck{def: def, token: def.Token, source: source, row: &Check{Check: api.Check{
+		Node:        r.cfg.Node.Name,
+		CheckID:     id,
+		Name:        def.Name,
+		Notes:       def.Notes,
+		Status:      def.Status,
+		ServiceTags: []string{},
+		Type:        string(def.Kind()),
+		Interval:    time.Duration(def.Interval).String(),
+		Timeout:     time.Duration(def.Timeout).String(),
+	}}}
 	if c.row.Status == "" {
 		c.row.Status = api.Critical
 	}

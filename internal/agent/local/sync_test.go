@@ -89,14 +89,14 @@ func TestCompare(t *testing.T) {
 		{"tags in a check, where the catalog decides them", func(r *local.Remote) { r.Checks[0].ServiceTags = []string{"old"} }, ""},
 		{"a service that is not registered here, with its check", func(r *local.Remote) {
 			r.Services = append(r.Services, &local.Service{ID: "stray"})
-			r.Checks = append(r.Checks, &local.Check{CheckID: "of stray", ServiceID: "stray"})
+			r.Checks = append(r.Checks, &local.Check{Check: api.Check{CheckID: "of stray", ServiceID: "stray"}})
 		}, "-stray"},
 		{"a check that is not registered here", func(r *local.Remote) {
-			r.Checks = append(r.Checks, &local.Check{CheckID: "stray", ServiceID: "web"})
+			r.Checks = append(r.Checks, &local.Check{Check: api.Check{CheckID: "stray", ServiceID: "web"}})
 		}, "-stray"},
 		{"what the leader registers", func(r *local.Remote) {
 			r.Services = append(r.Services, &local.Service{ID: "consul"})
-			r.Checks = append(r.Checks, &local.Check{CheckID: "serfHealth"}, &local.Check{CheckID: "of consul", ServiceID: "consul"})
+			r.Checks = append(r.Checks, &local.Check{Check: api.Check{CheckID: "serfHealth"}}, &local.Check{Check: api.Check{CheckID: "of consul", ServiceID: "consul"}})
 		}, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {

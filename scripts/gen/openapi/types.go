@@ -361,6 +361,9 @@ func (s *typeSet) structProperties(t *types.Struct, owner string) (members []pro
 				return nil, err
 			}
 			for _, p := range embedded {
+				if strings.HasSuffix(s.shapes[owner+"."+p.name], "?") { // optional only in this type
+					p.always = false
+				}
 				if !slices.ContainsFunc(members, func(m property) bool { return m.name == p.name }) {
 					add(p)
 				}

@@ -66,6 +66,7 @@ type (
 		CreateIndex uint64
 		ModifyIndex uint64
 	}
+	// checkBody does not embed api.Check, because decoding errors would name the embedded struct as if it were a key.
 	checkBody struct {
 		Node        string
 		CheckID     string

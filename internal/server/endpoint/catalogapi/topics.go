@@ -175,27 +175,16 @@ func newServiceInstance(s *catalog.Service) serviceInstance {
 
 // checkRow is a row of the topic checks. Its format is that of /v1/health/state.
 type checkRow struct {
-	Node        string
-	CheckID     string
-	Name        string
-	Status      string
-	Notes       string
-	Output      string
-	ServiceID   string
-	ServiceName string
-	ServiceTags []string
-	Type        string
-	Interval    string
-	Timeout     string
+	api.Check
 	CreateIndex uint64
 	ModifyIndex uint64
 }
 
 func newCheckRow(c *catalog.Check) *checkRow {
 	return &checkRow{
-		Node: c.Node, CheckID: c.CheckID, Name: c.Name, Status: c.Status, Notes: c.Notes, Output: c.Output,
-		ServiceID: c.ServiceID, ServiceName: c.ServiceName, ServiceTags: c.ServiceTags, Type: c.Type,
-		Interval: c.Interval, Timeout: c.Timeout, CreateIndex: c.CreateIndex, ModifyIndex: c.ModifyIndex,
+		Check:       toAPICheck(c),
+		CreateIndex: c.CreateIndex,
+		ModifyIndex: c.ModifyIndex,
 	}
 }
 

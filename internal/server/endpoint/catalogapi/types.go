@@ -170,18 +170,7 @@ func newServiceNode(in catalog.Instance) *serviceNode {
 
 // healthCheck is a check in responses.
 type healthCheck struct {
-	Node        string
-	CheckID     string
-	Name        string
-	Status      string
-	Notes       string
-	Output      string
-	ServiceID   string
-	ServiceName string
-	ServiceTags []string
-	Type        string
-	Interval    string
-	Timeout     string
+	api.Check   `bexpr:"-"`
 	ExposedPort int
 	PeerName    string          `json:",omitempty"`
 	Definition  json.RawMessage `bexpr:"-"`
@@ -190,12 +179,22 @@ type healthCheck struct {
 }
 
 func newHealthCheck(c *catalog.Check) *healthCheck {
-	definition := json.RawMessage("{}")
-	if len(c.Definition) > 0 {
-		definition = c.Definition
+	row := &healthCheck{
+		Check:       toAPICheck(c),
+		ExposedPort: c.ExposedPort,
+		Definition:  c.Definition,
+		CreateIndex: c.CreateIndex,
+		ModifyIndex: c.ModifyIndex,
 	}
-	return &healthCheck{
-		Definition:  definition,
+	row.ServiceTags = emptyIfNil(row.ServiceTags)
+	if len(row.Definition) == 0 {
+		row.Definition = json.RawMessage("{}")
+	}
+	return row
+}
+
+func toAPICheck(c *catalog.Check) api.Check {
+	return api.Check{
 		Node:        c.Node,
 		CheckID:     c.CheckID,
 		Name:        c.Name,
@@ -204,13 +203,10 @@ func newHealthCheck(c *catalog.Check) *healthCheck {
 		Output:      c.Output,
 		ServiceID:   c.ServiceID,
 		ServiceName: c.ServiceName,
-		ServiceTags: emptyIfNil(c.ServiceTags),
+		ServiceTags: c.ServiceTags,
 		Type:        c.Type,
 		Interval:    c.Interval,
 		Timeout:     c.Timeout,
-		ExposedPort: c.ExposedPort,
-		CreateIndex: c.CreateIndex,
-		ModifyIndex: c.ModifyIndex,
 	}
 }
 
