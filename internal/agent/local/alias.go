@@ -49,21 +49,21 @@ func (a *localAliases) newAliasPermissions(auth authz.Authorizer, target string)
 
 // isLocalAlias reports whether a check is an alias of this node or of one of its services. updateAliases sets its
 // status, not the runner.
-func (r *registry) isLocalAlias(c *mustParseCheck) bool {
+func (r *registry) isLocalAlias(c *checkState) bool {
 	return c.def != nil && c.def.Kind() == checks.Alias &&
 		(c.def.AliasNode == "" || strings.EqualFold(c.def.AliasNode, r.cfg.Node.Name))
 }
 
 // belongsToClient reports whether a check runs with a client's permissions instead of the agent's.
-func (c *mustParseCheck) belongsToClient() bool { return c.source == FromAPI && c.token != "" }
+func (c *checkState) belongsToClient() bool { return c.source == FromAPI && c.token != "" }
 
 // isRestricted reports whether aliasPermissions apply to a local alias.
-func (a *localAliases) isRestricted(c *mustParseCheck) bool {
+func (a *localAliases) isRestricted(c *checkState) bool {
 	return a.cfg.Authz != nil && c.belongsToClient()
 }
 
 // aliasTarget returns the name of the service that a local alias names by ID, or "" if there is none.
-func (a *localAliases) aliasTarget(c *mustParseCheck) string {
+func (a *localAliases) aliasTarget(c *checkState) string {
 	if i := a.services[c.def.AliasService]; i != nil {
 		return i.row.Service
 	}
@@ -75,7 +75,7 @@ func (a *localAliases) aliasTarget(c *mustParseCheck) string {
 
 // ownsTarget reports whether a local alias belongs to the target service, or has the token of a proxy of it. Such
 // registrations require write permission for the target, and the alias outlives its token like any other check.
-func (a *localAliases) ownsTarget(c *mustParseCheck, target string) bool {
+func (a *localAliases) ownsTarget(c *checkState, target string) bool {
 	i := a.services[c.row.ServiceID]
 	if i == nil {
 		return false
@@ -84,7 +84,7 @@ func (a *localAliases) ownsTarget(c *mustParseCheck, target string) bool {
 }
 
 // authorizeAlias requires read permission for the target of a check that is an alias. The caller holds registry.mu.
-func (cl caller) authorizeAlias(c *mustParseCheck) error {
+func (cl caller) authorizeAlias(c *checkState) error {
 	r := cl.reg
 	switch {
 	case cl.auth == nil || c.def.AliasNode == "" && c.def.AliasService == "":
@@ -167,13 +167,13 @@ func (a *localAliases) resolveAliasTokens(ctx context.Context) (complete bool) {
 }
 
 // restrictedAliases returns the local aliases of clients by token. It locks mu.
-func (a *localAliases) restrictedAliases() map[string][]*mustParseCheck {
+func (a *localAliases) restrictedAliases() map[string][]*checkState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.count == 0 {
 		return nil
 	}
-	byToken := map[string][]*mustParseCheck{}
+	byToken := map[string][]*checkState{}
 	for _, c := range a.checks {
 		if a.isRestricted(c) && a.isLocalAlias(c) {
 			byToken[c.token] = append(byToken[c.token], c)
@@ -184,7 +184,7 @@ func (a *localAliases) restrictedAliases() map[string][]*mustParseCheck {
 
 // isComputedAlias reports whether updateAliases sets the status of a check. After a restart, an alias of another
 // service keeps its status until its token has been resolved.
-func (a *localAliases) isComputedAlias(c *mustParseCheck) bool {
+func (a *localAliases) isComputedAlias(c *checkState) bool {
 	return a.isLocalAlias(c) && (c.alias.known || !a.isRestricted(c) || a.ownsTarget(c, a.aliasTarget(c)))
 }
 
@@ -219,7 +219,7 @@ func (r *registry) updateAliases() {
 
 // canReadTarget reports whether a local alias's service exists and the alias is allowed to read it. If the service is
 // not the one for which the permissions were checked, it requests a recheck.
-func (a *localAliases) canReadTarget(c *mustParseCheck) bool {
+func (a *localAliases) canReadTarget(c *checkState) bool {
 	switch target := a.aliasTarget(c); {
 	case target == "":
 		return false

@@ -73,7 +73,7 @@ func (cl caller) authorizeService(reg *registration) error {
 
 // authorizeCheck authorizes the effects of a new check beyond its own service: on the check that it replaces, and on
 // the target of an alias. The caller holds registry.mu.
-func (cl caller) authorizeCheck(id string, c *mustParseCheck) error {
+func (cl caller) authorizeCheck(id string, c *checkState) error {
 	if old := cl.reg.checks[id]; old != nil && old.row.ServiceName != c.row.ServiceName {
 		if err := cl.requireWrite(old.row.ServiceName); err != nil {
 			return err

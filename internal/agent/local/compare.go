@@ -57,7 +57,7 @@ func (r *registry) compareWithCatalog(catalog *Remote) map[syncstate.Key]bool {
 // adoptCatalogStatus copies the catalog's status to a check that has had no result since this agent started. Otherwise
 // an agent restart would drop healthy services from responses until their checks have run. Checks whose definition sets
 // a status start with that one, and TTL checks with their last result if it is still valid.
-func (c *mustParseCheck) adoptCatalogStatus(remote *Check) {
+func (c *checkState) adoptCatalogStatus(remote *Check) {
 	if remote.ServiceName != c.row.ServiceName {
 		return // it was read with the agent's token, and is not for the owner of c
 	}
@@ -71,7 +71,7 @@ func (c *mustParseCheck) adoptCatalogStatus(remote *Check) {
 }
 
 // awaitsResult reports whether the status of c is only a placeholder until its first run.
-func (c *mustParseCheck) awaitsResult() bool {
+func (c *checkState) awaitsResult() bool {
 	return !c.reported && c.def != nil && c.def.Status == "" && c.def.Kind() != checks.TTL
 }
 
@@ -124,7 +124,7 @@ func (p *Proxy) toGenericJSON() (v any) {
 
 // checkMatchesCatalog compares a check with the catalog's. It ignores an output whose sync is deferred, and the
 // service's tags if the catalog owns them.
-func (r *registry) checkMatchesCatalog(c *mustParseCheck, o *Check) bool {
+func (r *registry) checkMatchesCatalog(c *checkState, o *Check) bool {
 	a := c.row
 	if c.deferTimer == nil && a.Output != o.Output {
 		return false

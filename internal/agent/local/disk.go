@@ -141,7 +141,7 @@ func (i *instance) toRecord() (journal.Record, error) {
 	return encodeRecord(keyService, i.row.ID, savedService{Token: i.token, Service: &row, Source: sourceRemote, Untold: i.persistedPending, LocallyRegisteredAsSidecar: i.sidecar})
 }
 
-func (c *mustParseCheck) toRecord() (journal.Record, error) {
+func (c *checkState) toRecord() (journal.Record, error) {
 	return encodeRecord(keyCheck, c.row.CheckID, savedCheck{Check: c.row, ChkType: c.def, Token: c.token, Source: sourceRemote, Untold: c.persistedPending})
 }
 
@@ -155,7 +155,7 @@ func checkDeletionRecords(id string) []journal.Record {
 
 // registrationRecords returns the records that register i, which may be nil, and checks. Definitions from configuration
 // files are not written; they delete earlier registrations with the same ID.
-func (d *diskStore) registrationRecords(i *instance, checksByID map[string]*mustParseCheck) ([]journal.Record, error) {
+func (d *diskStore) registrationRecords(i *instance, checksByID map[string]*checkState) ([]journal.Record, error) {
 	if d.dir == "" {
 		return nil, nil
 	}
@@ -201,7 +201,7 @@ func (r *registry) deletionRecords(all selection) (records []journal.Record) {
 
 // updatePendingFlags returns copies of the registrations that are pending on disk but not in memory, or the reverse,
 // and marks them as written. It locks mu.
-func (r *registry) updatePendingFlags() (services []instance, checkList []mustParseCheck) {
+func (r *registry) updatePendingFlags() (services []instance, checkList []checkState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.persistedPending = false

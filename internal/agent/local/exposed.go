@@ -37,7 +37,7 @@ func newExposedPorts(ports PortRange, log *slog.Logger) *exposedPorts {
 
 // assignPort sets the port at which a proxy exposes a check. It keeps a port that the check already has. Without a proxy or a
 // free port, it removes the port from the check.
-func (e *exposedPorts) assignPort(c *mustParseCheck) {
+func (e *exposedPorts) assignPort(c *checkState) {
 	address, exposed := e.addresses[exposedService{id: c.row.ServiceID, name: c.row.ServiceName}]
 	if !exposed || c.def == nil || !c.def.IsExposable() {
 		e.releasePort(c)
@@ -54,7 +54,7 @@ func (e *exposedPorts) assignPort(c *mustParseCheck) {
 }
 
 // releasePort frees a check's port for reuse.
-func (e *exposedPorts) releasePort(c *mustParseCheck) {
+func (e *exposedPorts) releasePort(c *checkState) {
 	delete(e.taken, c.row.ExposedPort)
 	c.setExposed(0, "")
 }
@@ -69,7 +69,7 @@ func (e *exposedPorts) lowestFreePort() int {
 	return 0
 }
 
-func (c *mustParseCheck) setExposed(port int, address string) {
+func (c *checkState) setExposed(port int, address string) {
 	if c.row.ExposedPort != port {
 		row := *c.row
 		row.ExposedPort, c.row = port, &row
@@ -79,7 +79,7 @@ func (c *mustParseCheck) setExposed(port int, address string) {
 
 // runnerDefinition returns the definition that the runner receives: with the proxy's port, if the check has one, and
 // with the client's token, if it is an alias.
-func (c *mustParseCheck) runnerDefinition() *checks.Definition {
+func (c *checkState) runnerDefinition() *checks.Definition {
 	if c.def.AliasNode == "" || !c.belongsToClient() {
 		return c.def.WithProxyAddress(c.exposedAt)
 	}

@@ -90,7 +90,7 @@ func TestOnAppliedRunsDuringFsync(t *testing.T) {
 				f := &slowFile{syncStarted: make(chan struct{}), result: make(chan error)}
 				s := newStateWithFile(f)
 				s.registry.services["old"] = &instance{row: &Service{ID: "old", Service: "old"}}
-				s.registry.indexCheck("c", &mustParseCheck{row: &Check{Check: api.Check{CheckID: "c"}}})
+				s.registry.indexCheck("c", &checkState{row: &Check{Check: api.Check{CheckID: "c"}}})
 				called := 0
 				err := test.change(t, s, func() {
 					called++

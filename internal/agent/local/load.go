@@ -129,7 +129,7 @@ func (l *loader) loadCheck(id string) bool {
 	if i := l.registry.services[k.Check.ServiceID]; i != nil {
 		k.Check.ServiceName = i.row.Service // it determines the permissions, and the service may have been renamed
 	}
-	c := &mustParseCheck{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.Untold}
+	c := &checkState{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.Untold}
 	c.row.Output, c.row.ExposedPort = "", 0 // the port is assigned again
 	if c.def != nil {
 		c.row.Status = api.Critical
@@ -148,7 +148,7 @@ func (l *loader) loadCheck(id string) bool {
 }
 
 // restoreTTLResult restores the last result of a TTL check if it is still valid.
-func (l *loader) restoreTTLResult(c *mustParseCheck) {
+func (l *loader) restoreTTLResult(c *checkState) {
 	b := l.values[keyTTL+c.row.CheckID]
 	if len(b) == 0 {
 		return // the file has no result

@@ -39,7 +39,7 @@ func (s *State) RegisterService(d *ServiceDefinition, source Source, replace boo
 // registration is a service with its checks, before it is registered.
 type registration struct {
 	instance *instance
-	checks   map[string]*mustParseCheck
+	checks   map[string]*checkState
 	records  []journal.Record // journal records of the above
 	replaced []string         // existing checks to deregister
 	isNew    bool             // whether no service had its ID
@@ -128,8 +128,8 @@ func (r *registry) putRegistrations(all []*registration) {
 }
 
 // addCheck writes a check to disk and to the registry. The caller holds writeMu.
-func (s *storage) addCheck(id string, c *mustParseCheck) (journal.Mark, error) {
-	records, err := s.disk.registrationRecords(nil, map[string]*mustParseCheck{id: c})
+func (s *storage) addCheck(id string, c *checkState) (journal.Mark, error) {
+	records, err := s.disk.registrationRecords(nil, map[string]*checkState{id: c})
 	if err != nil {
 		return 0, err
 	}
@@ -216,7 +216,7 @@ func (s *State) AuthorizeCheck(d *checks.Definition) error {
 }
 
 // planCheck authorizes the registration of a check, and returns it. The result is valid while the caller holds writeMu.
-func (cl caller) planCheck(d *checks.Definition, source Source) (*mustParseCheck, error) {
+func (cl caller) planCheck(d *checks.Definition, source Source) (*checkState, error) {
 	r := cl.reg
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -371,7 +371,7 @@ func (s *State) setMaintenance(d *checks.Definition, on bool, onApplied func()) 
 
 // planMaintenance authorizes a change of maintenance mode, and returns the check that represents it. The caller holds
 // writeMu and registry.mu.
-func (cl caller) planMaintenance(d *checks.Definition) (*mustParseCheck, error) {
+func (cl caller) planMaintenance(d *checks.Definition) (*checkState, error) {
 	var service *Service
 	token := ""
 	if i := cl.reg.services[d.ServiceID]; i != nil {

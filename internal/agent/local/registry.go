@@ -23,10 +23,10 @@ type registry struct {
 	mu       sync.Mutex
 	node     Node
 	services map[string]*instance
-	checks   map[string]*mustParseCheck
+	checks   map[string]*checkState
 	// checksByService indexes the checks by service ID, "" for node checks. An agent may have thousands of checks, but
 	// a registration only needs those of one service.
-	checksByService map[string]map[string]*mustParseCheck
+	checksByService map[string]map[string]*checkState
 	sync            *syncstate.Tracker
 	// proxies holds the registered proxies and gateways by ID, defaults their config entries, and proxyList the value
 	// that Proxies returns.
@@ -62,8 +62,8 @@ type instance struct {
 	persistedPending bool
 }
 
-// mustParseCheck is a check with its internal state.
-type mustParseCheck struct {
+// checkState is a check with its internal state.
+type checkState struct {
 	row    *Check
 	def    *checks.Definition // nil for maintenance
 	token  string
@@ -87,7 +87,7 @@ type mustParseCheck struct {
 func newRegistry(cfg Config, runner Runner) *registry {
 	r := &registry{
 		cfg: cfg, runner: runner, node: cfg.Node,
-		services: map[string]*instance{}, checks: map[string]*mustParseCheck{}, checksByService: map[string]map[string]*mustParseCheck{},
+		services: map[string]*instance{}, checks: map[string]*checkState{}, checksByService: map[string]map[string]*checkState{},
 		sync: syncstate.NewTracker(), defaults: defaultsByToken{}, proxies: map[string]*instance{},
 		exposure: newExposedPorts(cfg.ExposedPorts, cfg.Logger),
 	}
@@ -96,8 +96,8 @@ func newRegistry(cfg Config, runner Runner) *registry {
 }
 
 // newServiceChecks returns the checks of a service definition by id. It needs no lock.
-func (r *registry) newServiceChecks(d *ServiceDefinition, i *instance, source Source) map[string]*mustParseCheck {
-	list := map[string]*mustParseCheck{}
+func (r *registry) newServiceChecks(d *ServiceDefinition, i *instance, source Source) map[string]*checkState {
+	list := map[string]*checkState{}
 	ids := d.CheckIDs()
 	for n, def := range d.AllChecks() {
 		c := r.newCheck(ids[n], def, i.row, source)
@@ -120,8 +120,8 @@ func (r *registry) newServiceChecks(d *ServiceDefinition, i *instance, source So
 }
 
 // newCheck returns a service check, or a node check if service is nil. It needs no lock.
-func (r *registry) newCheck(id string, def *checks.Definition, service *Service, source Source) *mustParseCheck {
-	c := &mustParseCheck{def: def, token: def.Token, source: source, row: &Check{Check: api.Check{
+func (r *registry) newCheck(id string, def *checks.Definition, service *Service, source Source) *checkState {
+	c := &checkState{def: def, token: def.Token, source: source, row: &Check{Check: api.Check{
 		Node:        r.cfg.Node.Name,
 		CheckID:     id,
 		Name:        def.Name,
@@ -182,7 +182,7 @@ func (r *registry) markReregistered(k syncstate.Key, source Source) {
 
 // putCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it belonged to
 // a service with another name.
-func (r *registry) putCheck(id string, c *mustParseCheck) {
+func (r *registry) putCheck(id string, c *checkState) {
 	old := r.checks[id]
 	if old != nil && old.row.ServiceName != c.row.ServiceName {
 		r.dropCheck(id)
@@ -219,12 +219,12 @@ func (r *registry) putCheck(id string, c *mustParseCheck) {
 }
 
 // indexCheck puts a check into the maps, and replaces one with the same id.
-func (r *registry) indexCheck(id string, c *mustParseCheck) {
+func (r *registry) indexCheck(id string, c *checkState) {
 	r.unindexCheck(id)
 	r.checks[id] = c
 	byID := r.checksByService[c.row.ServiceID]
 	if byID == nil {
-		byID = map[string]*mustParseCheck{}
+		byID = map[string]*checkState{}
 		r.checksByService[c.row.ServiceID] = byID
 	}
 	byID[id] = c
@@ -285,8 +285,8 @@ func (r *registry) dropSelection(all selection) {
 
 // checksOf yields the checks that determine the health of an instance: those of the node and,
 // unless serviceID is "", those of the service.
-func (r *registry) checksOf(serviceID string) iter.Seq2[string, *mustParseCheck] {
-	return func(yield func(string, *mustParseCheck) bool) {
+func (r *registry) checksOf(serviceID string) iter.Seq2[string, *checkState] {
+	return func(yield func(string, *checkState) bool) {
 		for id, c := range r.checksByService[""] {
 			if !yield(id, c) {
 				return
@@ -304,7 +304,7 @@ func (r *registry) checksOf(serviceID string) iter.Seq2[string, *mustParseCheck]
 }
 
 // replacedCheckIDs returns the IDs of a service's checks that are not in keepChecks, except its maintenance check.
-func (r *registry) replacedCheckIDs(serviceID string, keepChecks map[string]*mustParseCheck) (ids []string) {
+func (r *registry) replacedCheckIDs(serviceID string, keepChecks map[string]*checkState) (ids []string) {
 	for id, c := range r.checksByService[serviceID] {
 		if _, keep := keepChecks[id]; !keep && c.def != nil {
 			ids = append(ids, id)

@@ -53,7 +53,7 @@ func (r *registry) setStatus(id, status, output string) bool {
 
 // logStatus logs a new status, and the first result of a check unless it is passing: until then, a
 // check has the status of its definition.
-func (r *registry) logStatus(c *mustParseCheck, status, output string) {
+func (r *registry) logStatus(c *checkState, status, output string) {
 	args := []any{logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID}
 	if status != api.Passing {
 		args = append(args, logging.KeyReason, health.ShortReason(output))
@@ -62,7 +62,7 @@ func (r *registry) logStatus(c *mustParseCheck, status, output string) {
 }
 
 // updateCriticalSince records the time at which a check became critical.
-func (c *mustParseCheck) updateCriticalSince(now time.Time) {
+func (c *checkState) updateCriticalSince(now time.Time) {
 	switch {
 	case c.row.Status != api.Critical:
 		c.criticalSince = time.Time{}
@@ -71,7 +71,7 @@ func (c *mustParseCheck) updateCriticalSince(now time.Time) {
 	}
 }
 
-func (c *mustParseCheck) cancelDeferred() {
+func (c *checkState) cancelDeferred() {
 	if c.deferTimer != nil {
 		c.deferTimer.Stop()
 		c.deferTimer = nil
@@ -91,7 +91,7 @@ const (
 
 // canSyncOutputNow reports whether a new output can be synced immediately. Within the limits, that applies to a check's
 // first output and to the outputs of a check that is not passing, which give the reason for a failure.
-func (r *registry) canSyncOutputNow(c *mustParseCheck, old string, now time.Time) bool {
+func (r *registry) canSyncOutputNow(c *checkState, old string, now time.Time) bool {
 	burst := outputBurst
 	switch {
 	case old == "":
@@ -139,7 +139,7 @@ func maxTime(a, b time.Time) time.Time {
 }
 
 // deferOutput syncs a new output later.
-func (r *registry) deferOutput(id string, c *mustParseCheck) {
+func (r *registry) deferOutput(id string, c *checkState) {
 	if c.deferTimer != nil || r.sync.State(checkKey(id)).Pending() {
 		return // that sync will include the newest output
 	}
