@@ -85,13 +85,13 @@ func (c Config) makeTempDir(name string) (string, error) {
 // measureLoop runs one closed loop and measures the CPU time of all agents.
 func (a *agentSet) measureLoop(ctx context.Context, c Config, l load.Loop) (Measurement, error) {
 	var before, after time.Duration
-	var cpuErr error
+	var beforeErr, afterErr error
 	l.Warmup, l.Duration = c.Duration/5, c.Duration
 	l.Measure = func(end bool) {
 		if end {
-			after, cpuErr = a.totalCPUTime()
+			after, afterErr = a.totalCPUTime()
 		} else {
-			before, cpuErr = a.totalCPUTime()
+			before, beforeErr = a.totalCPUTime()
 		}
 	}
 	r, err := l.Run(ctx)
@@ -99,7 +99,7 @@ func (a *agentSet) measureLoop(ctx context.Context, c Config, l load.Loop) (Meas
 		return Measurement{}, err
 	}
 	m := Measurement{Clients: l.Clients, Rate: r.Rate(), Ops: r.Ops, Errors: r.Errors, Problem: r.Problem, P50: r.P50, P99: r.P99}
-	if cpuErr == nil && r.Ops > 0 {
+	if beforeErr == nil && afterErr == nil && r.Ops > 0 {
 		m.CPU = (after - before) / time.Duration(r.Ops)
 	}
 	return m, nil

@@ -163,30 +163,14 @@ func (a *agentSet) measurePutLoad(ctx context.Context, c Config, agent int, tlsC
 	if tlsConfig != nil {
 		address = net.JoinHostPort(a.procs[agent].Spec.Bind, "8501")
 	}
-	var before, after time.Duration
-	var cpuErr error
-	r, err := load.Loop{
-		Address: address, Dial: dialHTTPS(tlsConfig), Clients: tlsClients, Warmup: c.Duration / 5, Duration: c.Duration,
+	m, err := a.measureLoop(ctx, c, load.Loop{
+		Address: address,
+		Dial:    dialHTTPS(tlsConfig),
+		Clients: tlsClients,
 		Request: func(buf []byte, client, n int) []byte {
-			return load.AppendPutKey(buf, address, benchKey((client*7919+n*104729)%benchKeys), client, n, valueBytes)
+			return load.AppendPutKey(buf, address, benchKey(objectForRequest(client, n, benchKeys)), client, n, valueBytes)
 		},
-		Measure: func(end bool) {
-			if end {
-				after, cpuErr = a.totalCPUTime()
-			} else {
-				before, cpuErr = a.totalCPUTime()
-			}
-		},
-	}.Run(ctx)
-	if err != nil {
-		return Measurement{}, err
-	}
-	m := Measurement{
-		Scenario: "tls: three servers and a client agent, writes flushed, values of 128 B", Clients: tlsClients,
-		Rate: r.Rate(), Ops: r.Ops, Errors: r.Errors, Problem: r.Problem, P50: r.P50, P99: r.P99,
-	}
-	if cpuErr == nil && r.Ops > 0 {
-		m.CPU = (after - before) / time.Duration(r.Ops)
-	}
-	return m, nil
+	})
+	m.Scenario = "tls: three servers and a client agent, writes flushed, values of 128 B"
+	return m, err
 }
