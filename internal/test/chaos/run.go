@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -59,6 +60,11 @@ func (c Config) Validate() error {
 	case c.Servers < 3 || c.Workers < 1:
 		return errors.New("chaos: needs at least three servers and a client at each")
 	}
+	for _, kind := range c.Only {
+		if !slices.Contains(faultKinds, kind) {
+			return fmt.Errorf("chaos: there is no fault %q; the faults are %v", kind, faultKinds)
+		}
+	}
 	return nil
 }
 
@@ -105,9 +111,13 @@ func Run(ctx context.Context, c Config, f Fabric) (Report, error) {
 	if !f.CanIsolate() {
 		without = append(without, Isolate)
 	}
+	faults := NewSchedule(c.Seed, c.Only, without...)
+	if len(faults.weights) == 0 {
+		return Report{}, fmt.Errorf("chaos: the faults %v need Linux, root and iproute2", c.Only)
+	}
 	r := &runner{
 		Config: c, fabric: f, start: time.Now(),
-		schedule: NewSchedule(c.Seed, c.Only, without...),
+		schedule: faults,
 		cluster:  NewCluster(ClusterConfig{Binary: c.Binary, Dir: c.Dir, Servers: c.Servers, Env: c.Env, Extra: c.Extra}, f),
 		report:   Report{Seed: c.Seed, Faults: map[string]int{}, Isolation: f.CanIsolate()},
 	}

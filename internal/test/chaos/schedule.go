@@ -19,6 +19,8 @@ const (
 	Transfer FaultKind = "transfer" // leadership transferred to another server by request
 )
 
+var faultKinds = []FaultKind{Kill, Pause, Isolate, Restart, Transfer}
+
 // Target selects the servers of a fault by their role when the fault begins.
 type Target string
 

@@ -43,3 +43,23 @@ func TestScheduleUsesOnlyAllowedKinds(t *testing.T) {
 		}
 	}
 }
+
+// TestRunRejectsEmptySchedule selects only faults that cannot be injected.
+func TestRunRejectsEmptySchedule(t *testing.T) {
+	t.Parallel()
+	fabric, err := NewLoopback(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fabric.Close()
+	for kind, want := range map[FaultKind]string{
+		"kil":   `chaos: there is no fault "kil"; the faults are [kill pause isolate restart transfer]`,
+		Isolate: "chaos: the faults [isolate] need Linux, root and iproute2",
+	} {
+		c := DefaultConfig()
+		c.Binary, c.Dir, c.Kills, c.Only = "ctl", t.TempDir(), 1, []FaultKind{kind}
+		if _, err := Run(t.Context(), c, fabric); err == nil || err.Error() != want {
+			t.Errorf("Run with only %q: got %v, want %s", kind, err, want)
+		}
+	}
+}
