@@ -1,7 +1,7 @@
 // Package ptyterm provides a pseudo-terminal for tests and benchmarks that can stop reading on demand.
 //
 // It does not interpret its input; tests that need the screen contents use tmux. It supports only Linux: on other
-// systems Open fails.
+// systems the package is empty.
 package ptyterm
 
 import (
