@@ -29,14 +29,13 @@ LONG     ?=
 BENCH    ?= all
 PEERS    ?=
 BROWSER  ?=
-TUI      ?=
 FUZZTIME ?= 1m
 PUSH     ?=
 FUZZ     ?=
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo install test test-integration race lint fmt generate long unit browser test-deps \
-        check-generated precompile fuzz bench bench-tui image docs site release-check snapshot clean
+        check-generated precompile fuzz bench image docs site release-check snapshot clean
 
 help: # Show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -118,7 +117,7 @@ site: scripts/tools/site/node_modules/.package-lock.json # Write the documentati
 	$(HUGO) --quiet --noBuildLock --config scripts/tools/site/hugo.yaml
 
 bench: # Measure the program, also beside others: make bench BENCH='kv health dns' PEERS='consul=PROGRAM etcd=PROGRAM before=PROGRAM'
-	$(GO) run ./internal/test/bench/cmd -peers '$(PEERS)' $(BENCH)
+	$(GO) run ./internal/test/bench/cmd $(BENCH) $(if $(PEERS),-peers '$(PEERS)')
 
 # The name of the run is a goal for make, too, with nothing to do.
 NAMES := $(if $(filter long,$(MAKECMDGOALS)),$(filter-out long,$(MAKECMDGOALS)))
@@ -128,9 +127,6 @@ $(filter-out browser,$(NAMES)): ; @:
 
 fuzz: # Run the fuzz tests, each for FUZZTIME: make fuzz FUZZTIME=5m FUZZ='FuzzAnswer FuzzFilter'
 	GO=$(GO) FUZZTIME=$(FUZZTIME) ./scripts/fuzz.sh $(FUZZ)
-
-bench-tui: # Measure the dashboard: make bench-tui TUI='-no-stream'
-	$(GO) run ./internal/test/bench/tui $(TUI)
 
 release-check: # Check goreleaser.yaml
 	$(GO) run $(GORELEASER) check

@@ -16,8 +16,8 @@ powercuts   go run ./internal/test/chaos/cmd -powercuts 200        # power cuts 
 upgrade     ./scripts/upgrade.sh                               # a cluster of an older version, agent by agent
 outage      go test ./internal/test/e2e/outage -count=1 -timeout=1h -long -v        # what dash, doctor and check report 2, 10 and 60 s after faults
 snapshots   go run ./internal/test/bench/cmd snapshots            # a save and a restore of 1 GiB: time, memory, and writes meanwhile; needs 8 GiB of disk and memory
-mesh        go run ./internal/test/bench/mesh/cmd                     # 5,000 services and 100 proxies: from a changed instance to the configuration of the proxies that call it
-fleet       go run ./internal/test/bench/fleet/cmd                    # 5,000 agents: what they cost three servers at rest, and after the leader or all servers were killed
+mesh        go run ./internal/test/bench/cmd mesh                # 5,000 services and 100 proxies: from a changed instance to the configuration of the proxies that call it
+fleet       go run ./internal/test/bench/cmd fleet               # 5,000 agents: what they cost three servers at rest, and after the leader or all servers were killed
 growth      ./scripts/growth.sh                                # up to 1,000,000 keys and 10,000 services: draws the curves in docs/explanation/growth.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # elections in an hour of full load
 states      go test ./internal/state -count=1 -run TestRandomStates -v -states=1000   # random states, saved and restored
@@ -33,7 +33,7 @@ grpc        go test ./internal/test/compat/programs -run=TestIntegrationGRPC -co
 browser     ./scripts/browser.sh goals                        # speed and memory of the web UI with 5,000 services, on an idle machine
 faults      go test ./internal/test/compat/programs -run=TestProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates replaced
 denial      go test ./internal/test/compat/programs -run=TestIntegrationMySQLThroughProxies -count=5 -v -denial=1s    # an intention ends a connection to MariaDB within a second, on a quiet machine
-proxy       go run ./internal/test/bench/proxy -rounds 5            # the built-in proxy beside HAProxy: streams, new connections and memory
+proxy       go run ./internal/test/bench/cmd proxy -rounds 5        # the built-in proxy beside HAProxy: streams, new connections and memory
 conformance go test ./internal/test/compat/conformance -count=1 -timeout=1h -all    # all tests of the official Go client, some minutes
 '
 command=$(sed -n "s/^${1:-none} \+\([^#]*\)#.*/\1/p" <<<"$runs")

@@ -1,8 +1,9 @@
-// Command cmd measures ctl with the scenarios of package bench.
+// Command cmd runs the benchmarks.
 //
-//	go run ./internal/test/bench/cmd                       all scenarios except the optional ones
+//	go run ./internal/test/bench/cmd                       all server scenarios except the optional ones
 //	go run ./internal/test/bench/cmd kv failover           these two
 //	go run ./internal/test/bench/cmd -peers etcd=etcd kv   side by side with another system
+//	go run ./internal/test/bench/cmd tui -only idle        a scenario that runs alone, with its own flags
 //	go run ./internal/test/bench/cmd -h                    flags and scenarios
 package main
 
@@ -32,9 +33,46 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
+	var w workspace
+	defer w.remove()
+	fs := flag.NewFlagSet("bench", flag.ExitOnError)
+	fs.StringVar(&w.binary, "binary", "", "the ctl program to measure (default: built from this module)")
+	fs.StringVar(&w.parent, "dir", "", "parent directory for the agents' data, on a real disk (default: the system's temporary directory)")
+	for _, s := range standaloneScenarios {
+		if len(args) > 0 && args[0] == s.name {
+			return s.run(ctx, &w, fs, args[1:])
+		}
+	}
+	return runServerScenarios(ctx, &w, fs, args)
+}
+
+// workspace is the binary to measure and the temporary directory of a run.
+type workspace struct {
+	binary string
+	parent string // of dir
+	dir    string
+}
+
+func (w *workspace) createDir() (dir string, err error) {
+	w.dir, err = os.MkdirTemp(w.parent, "ctl-bench-")
+	return w.dir, err
+}
+
+// prepare creates the directory and builds the binary, unless -binary names one.
+func (w *workspace) prepare(ctx context.Context) (binary, dir string, err error) {
+	if dir, err = w.createDir(); err != nil || w.binary != "" {
+		return w.binary, dir, err
+	}
+	binary, err = agentproc.Build(ctx, dir, "")
+	return binary, dir, err
+}
+
+func (w *workspace) remove() { _ = os.RemoveAll(w.dir) }
+
+// runServerScenarios runs scenarios of package bench, which share their flags and can be compared with other binaries.
+func runServerScenarios(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string) error {
 	c := bench.DefaultConfig()
 	c.Log = os.Stderr
-	fs := flag.NewFlagSet("bench", flag.ExitOnError)
 	clients := fs.String("clients", "1,16,64,256", "numbers of clients in the scenario kv, separated by commas; health and dns use them if they are fewer than three")
 	fs.DurationVar(&c.Duration, "duration", c.Duration, "duration of one load")
 	fs.IntVar(&c.Trials, "trials", c.Trials, "number of starts and failovers")
@@ -43,16 +81,18 @@ func run(ctx context.Context, args []string) error {
 	fs.IntVar(&c.Services, "services", c.Services, "number of services in the scenario register; services has five times as many")
 	fs.DurationVar(&c.StabilityDuration, "calm", c.StabilityDuration, "duration of the scenario calm")
 	fs.Int64Var(&c.StateBytes, "state", c.StateBytes, "size of the state in the scenario snapshots, in bytes")
-	fs.StringVar(&c.Binary, "binary", "", "the ctl program to measure (default: built from this module)")
 	fs.StringVar(&c.Profiles, "profiles", "", "directory for profiles of ctl: processor time in kv, lists, health, dns and register; heap in memory, watchers and services; not with -peers")
 	peerList := fs.String("peers", "", "other programs to compare with, separated by spaces: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
 	rounds := fs.Int("rounds", 3, "number of times that each program runs a scenario, with -peers")
-	dir := fs.String("dir", "", "parent directory for the agents' data, on a real disk (default: the system's temporary directory)")
 	jsonFile := fs.String("json", "", "also write the measurements to this file, as JSON")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: bench [flags] [scenario...]\n\nscenarios:")
 		for _, s := range bench.Scenarios() {
-			fmt.Fprintf(fs.Output(), "  %-10s %s\n", s.Name, s.Description)
+			fmt.Fprintf(fs.Output(), "  %-11s %s\n", s.Name, s.Description)
+		}
+		fmt.Fprintln(fs.Output(), "\nscenarios that run alone, with their own flags (bench SCENARIO -h):")
+		for _, s := range standaloneScenarios {
+			fmt.Fprintf(fs.Output(), "  %-11s %s\n", s.name, s.description)
 		}
 		fmt.Fprintln(fs.Output(), "\nflags:")
 		fs.PrintDefaults()
@@ -95,14 +135,8 @@ func run(ctx context.Context, args []string) error {
 	if len(peers) == 0 {
 		*rounds = 1
 	}
-	if c.Dir, err = os.MkdirTemp(*dir, "ctl-bench-"); err != nil {
+	if c.Binary, c.Dir, err = w.prepare(ctx); err != nil {
 		return err
-	}
-	defer os.RemoveAll(c.Dir)
-	if c.Binary == "" {
-		if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
-			return err
-		}
 	}
 	targets := append([]compare.Target{{Name: "ctl", Path: c.Binary}}, peers...)
 	results, err := compare.Run(ctx, c, targets, chosen, *rounds)
@@ -142,6 +176,9 @@ func selectScenarios(names []string) ([]bench.Scenario, error) {
 	var out []bench.Scenario
 	for _, name := range names {
 		i := slices.IndexFunc(all, func(s bench.Scenario) bool { return s.Name == name })
+		if slices.ContainsFunc(standaloneScenarios, func(s standalone) bool { return s.name == name }) {
+			return nil, fmt.Errorf("the scenario %s runs alone, and its name must be the first argument", name)
+		}
 		if i < 0 {
 			return nil, fmt.Errorf("unknown scenario %q; -h lists the scenarios", name)
 		}

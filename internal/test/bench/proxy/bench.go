@@ -1,21 +1,19 @@
-// Command proxy compares the built-in proxy with HAProxy: two proxies with mTLS between a client and a server on this
+// Package proxy compares the built-in proxy with HAProxy: two proxies with mTLS between a client and a server on this
 // host. It prints the throughput, the rate of new connections, the CPU time of both proxies, and their memory for idle
 // connections, and fails if the built-in proxy misses a goal. `make long proxy` runs it.
 //
 // The kinds take turns, because other processes use the host too. CPU times depend less on them than rates.
-package main
+package proxy
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"runtime/pprof"
 	"slices"
@@ -29,46 +27,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-type options struct {
-	rounds, streams, workers, idle int
-	duration                       time.Duration
-	kinds, host                    string
-	role, dir, profiles            string
+// Config describes a measurement.
+type Config struct {
+	Rounds   int // measurements of each kind
+	Streams  int // connections that transfer data at the same time
+	Workers  int // clients that open connections one after the other
+	Idle     int // idle connections
+	Duration time.Duration
+	Kinds    string // "ctl" and "haproxy", separated by commas
+	Host     string // loopback address for all ports
+	Dir      string // for certificates and logs
+	Profiles string // directory for CPU profiles; empty for none
+	// Role is "client" or "server" in the processes that Run starts.
+	Role string
 }
 
-func main() {
-	var o options
-	flag.IntVar(&o.rounds, "rounds", 3, "number of measurements of each kind")
-	flag.IntVar(&o.streams, "streams", 4, "number of connections that transfer data at the same time")
-	flag.IntVar(&o.workers, "workers", 16, "number of clients that open connections one after the other")
-	flag.IntVar(&o.idle, "idle", 10000, "number of idle connections; each proxy needs two file descriptors for one")
-	flag.DurationVar(&o.duration, "duration", 5*time.Second, "duration of each measurement")
-	flag.StringVar(&o.kinds, "kinds", "ctl,haproxy", "kinds of proxies to measure")
-	flag.StringVar(&o.host, "host", "127.0.0.1", "loopback address for all ports")
-	flag.StringVar(&o.profiles, "profiles", "", "existing directory for processor profiles of the built-in proxies")
-	flag.StringVar(&o.role, "role", "", "internal: run the proxy client or server")
-	flag.StringVar(&o.dir, "dir", "", "internal: directory with the certificates")
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	var err error
-	if o.role != "" {
-		err = o.runWithCPUProfile(func() error { return runProxy(ctx, o.host, o.role, o.dir) })
-	} else {
-		err = o.run(ctx)
+// RunRole runs one built-in proxy until ctx is done, and writes its CPU profile if profiles are wanted.
+func (o *Config) RunRole(ctx context.Context) error {
+	if o.Profiles == "" {
+		return runProxy(ctx, o.Host, o.Role, o.Dir)
 	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
-}
-
-// runWithCPUProfile runs a proxy and writes its CPU profile, if profiles are wanted.
-func (o *options) runWithCPUProfile(run func() error) error {
-	if o.profiles == "" {
-		return run()
-	}
-	f, err := os.Create(filepath.Join(o.profiles, o.role+".cpu"))
+	f, err := os.Create(filepath.Join(o.Profiles, o.Role+".cpu"))
 	if err != nil {
 		return err
 	}
@@ -77,7 +56,7 @@ func (o *options) runWithCPUProfile(run func() error) error {
 		return err
 	}
 	defer pprof.StopCPUProfile()
-	return run()
+	return runProxy(ctx, o.Host, o.Role, o.Dir)
 }
 
 // Ports. The client connects to clientPort, the proxies to each other at meshPort, and the second one to serverPort.
@@ -87,13 +66,9 @@ const (
 	serverPort = 24003
 )
 
-func (o *options) run(ctx context.Context) error {
-	dir, err := os.MkdirTemp("", "ctl-proxybench-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	if err := createCertificates(dir); err != nil {
+// Run performs the measurement and prints the results. It starts this binary again for each built-in proxy.
+func (o *Config) Run(ctx context.Context) error {
+	if err := createCertificates(o.Dir); err != nil {
 		return err
 	}
 	l, err := net.Listen("tcp", o.addrForPort(serverPort))
@@ -104,18 +79,18 @@ func (o *options) run(ctx context.Context) error {
 	go serveBackend(l)
 	if allowed, err := maxIdleConns(); err != nil {
 		return err
-	} else if o.idle > allowed {
-		fmt.Printf("the limit of open files (ulimit -n) allows %d idle connections, not %d\n", allowed, o.idle)
-		o.idle = allowed
+	} else if o.Idle > allowed {
+		fmt.Printf("the limit of open files (ulimit -n) allows %d idle connections, not %d\n", allowed, o.Idle)
+		o.Idle = allowed
 	}
 	fmt.Println("kind     MiB/s  CPU ms/GiB  connections/s  CPU µs/connection  KiB/idle connection (client, server)")
 	all := map[string][]result{}
-	for range o.rounds {
-		for kind := range strings.SplitSeq(o.kinds, ",") {
+	for range o.Rounds {
+		for kind := range strings.SplitSeq(o.Kinds, ",") {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			r, err := o.measureProxyKind(kind, dir)
+			r, err := o.measureProxyKind(kind)
 			if err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
@@ -167,7 +142,7 @@ func maxIdleConns() (int, error) {
 	return int(min(files.Cur, 1<<30)-others)/2 - spareConns, nil
 }
 
-func (o *options) addrForPort(port int) string { return net.JoinHostPort(o.host, strconv.Itoa(port)) }
+func (o *Config) addrForPort(port int) string { return net.JoinHostPort(o.Host, strconv.Itoa(port)) }
 
 // serveBackend is the server: the first byte of a connection selects what it does.
 func serveBackend(l net.Listener) {
@@ -196,7 +171,7 @@ func serveBackend(l net.Listener) {
 }
 
 // measureProxyKind starts two proxies and prints their results.
-func (o *options) measureProxyKind(kind, dir string) (result, error) {
+func (o *Config) measureProxyKind(kind string) (result, error) {
 	for _, port := range []int{clientPort, meshPort} {
 		l, err := net.Listen("tcp", o.addrForPort(port))
 		if err != nil {
@@ -207,7 +182,7 @@ func (o *options) measureProxyKind(kind, dir string) (result, error) {
 	var proxies proxyPair
 	defer func() { proxies.stop() }()
 	for _, role := range []string{"server", "client"} {
-		cmd, err := o.proxyCommand(kind, role, dir)
+		cmd, err := o.proxyCommand(kind, role)
 		if err != nil {
 			return result{}, err
 		}
@@ -229,7 +204,7 @@ func (o *options) measureProxyKind(kind, dir string) (result, error) {
 
 // awaitProxies waits until a connection passes through both proxies. On a busy host their startup can take minutes, so
 // there is no timeout as long as both run.
-func (o *options) awaitProxies(proxies proxyPair) error {
+func (o *Config) awaitProxies(proxies proxyPair) error {
 	for {
 		c, err := o.dialThroughProxies('e')
 		if err == nil {
@@ -243,7 +218,7 @@ func (o *options) awaitProxies(proxies proxyPair) error {
 }
 
 // runMeasurements runs all measurements and prints one line of results.
-func (o *options) runMeasurements(kind string, proxies proxyPair) (result, error) {
+func (o *Config) runMeasurements(kind string, proxies proxyPair) (result, error) {
 	bytes, streamCPU, err := o.measureThroughput(proxies)
 	if err != nil {
 		return result{}, err
@@ -256,31 +231,31 @@ func (o *options) runMeasurements(kind string, proxies proxyPair) (result, error
 	if err != nil {
 		return result{}, err
 	}
-	r := result{float64(bytes) / (1 << 20) / o.duration.Seconds(), float64(connections) / o.duration.Seconds(), max(client, server)}
+	r := result{float64(bytes) / (1 << 20) / o.Duration.Seconds(), float64(connections) / o.Duration.Seconds(), max(client, server)}
 	fmt.Printf("%-8s %5.0f  %10.0f  %13.0f  %17.0f  %.1f, %.1f\n", kind,
 		r.streams, float64(streamCPU.Milliseconds())/(float64(bytes)/(1<<30)),
 		r.connections, float64(connectionCPU.Microseconds())/float64(connections), client, server)
 	return r, nil
 }
 
-func (o *options) proxyCommand(kind, role, dir string) (*exec.Cmd, error) {
+func (o *Config) proxyCommand(kind, role string) (*exec.Cmd, error) {
 	if kind == "ctl" {
 		self, err := os.Executable()
-		return exec.Command(self, "-role", role, "-dir", dir, "-host", o.host, "-profiles", o.profiles), err
+		return exec.Command(self, "proxy", "-role", role, "-certificates", o.Dir, "-host", o.Host, "-profiles", o.Profiles), err
 	}
-	text := "global\n maxconn " + strconv.Itoa(o.idle+spareConns) + "\ndefaults\n mode tcp\n timeout connect 10s\n timeout client 1h\n timeout server 1h\nlisten mesh\n"
-	tls := fmt.Sprintf("ssl crt %[1]s/%[2]s.pem ca-file %[1]s/roots.pem verify required", dir, role)
+	text := "global\n maxconn " + strconv.Itoa(o.Idle+spareConns) + "\ndefaults\n mode tcp\n timeout connect 10s\n timeout client 1h\n timeout server 1h\nlisten mesh\n"
+	tls := fmt.Sprintf("ssl crt %[1]s/%[2]s.pem ca-file %[1]s/roots.pem verify required", o.Dir, role)
 	if role == "client" {
 		text += fmt.Sprintf(" bind %s\n server db %s %s\n", o.addrForPort(clientPort), o.addrForPort(meshPort), tls)
 	} else {
 		text += fmt.Sprintf(" bind %s %s\n server db %s\n", o.addrForPort(meshPort), tls, o.addrForPort(serverPort))
 	}
-	path := filepath.Join(dir, role+".cfg")
+	path := filepath.Join(o.Dir, role+".cfg")
 	return exec.Command("haproxy", "-db", "-f", path), os.WriteFile(path, []byte(text), 0o600)
 }
 
 // dialThroughProxies opens a connection through the proxies. If its first byte is e, it waits for the echo.
-func (o *options) dialThroughProxies(first byte) (net.Conn, error) {
+func (o *Config) dialThroughProxies(first byte) (net.Conn, error) {
 	c, err := net.Dial("tcp", o.addrForPort(clientPort))
 	if err != nil {
 		return nil, err
@@ -297,9 +272,9 @@ func (o *options) dialThroughProxies(first byte) (net.Conn, error) {
 }
 
 // measureThroughput returns the number of bytes that the streams received, and the proxies' CPU time.
-func (o *options) measureThroughput(proxies proxyPair) (n int64, cpu time.Duration, err error) {
+func (o *Config) measureThroughput(proxies proxyPair) (n int64, cpu time.Duration, err error) {
 	var all []net.Conn
-	for range o.streams {
+	for range o.Streams {
 		c, err := o.dialThroughProxies('s')
 		if err != nil {
 			return 0, 0, err
@@ -311,7 +286,7 @@ func (o *options) measureThroughput(proxies proxyPair) (n int64, cpu time.Durati
 	var running sync.WaitGroup
 	before := proxies.totalCPUTime()
 	for _, c := range all {
-		_ = c.SetDeadline(time.Now().Add(o.duration))
+		_ = c.SetDeadline(time.Now().Add(o.Duration))
 		running.Go(func() {
 			b := make([]byte, 1<<20)
 			for {
@@ -328,12 +303,12 @@ func (o *options) measureThroughput(proxies proxyPair) (n int64, cpu time.Durati
 }
 
 // measureConnectionRate returns the number of connections that clients opened sequentially, and the proxies' CPU time.
-func (o *options) measureConnectionRate(proxies proxyPair) (n int64, cpu time.Duration, err error) {
+func (o *Config) measureConnectionRate(proxies proxyPair) (n int64, cpu time.Duration, err error) {
 	var total atomic.Int64
 	var running sync.WaitGroup
-	failed := make(chan error, o.workers)
-	before, end := proxies.totalCPUTime(), time.Now().Add(o.duration)
-	for range o.workers {
+	failed := make(chan error, o.Workers)
+	before, end := proxies.totalCPUTime(), time.Now().Add(o.Duration)
+	for range o.Workers {
 		running.Go(func() {
 			for time.Now().Before(end) {
 				c, err := o.dialThroughProxies('e')
@@ -359,10 +334,10 @@ func (o *options) measureConnectionRate(proxies proxyPair) (n int64, cpu time.Du
 const settleTime = 10 * time.Second
 
 // measureIdleMemory returns the memory of both proxies for an idle connection, in KiB.
-func (o *options) measureIdleMemory(proxies proxyPair) (client, server float64, err error) {
+func (o *Config) measureIdleMemory(proxies proxyPair) (client, server float64, err error) {
 	time.Sleep(settleTime / 2)
 	before := proxies.residentKiB()
-	for range o.idle {
+	for range o.Idle {
 		c, err := o.dialThroughProxies('e')
 		if err != nil {
 			return 0, 0, err
@@ -371,7 +346,7 @@ func (o *options) measureIdleMemory(proxies proxyPair) (client, server float64, 
 	}
 	time.Sleep(settleTime)
 	after := proxies.residentKiB()
-	return (after[1] - before[1]) / float64(o.idle), (after[0] - before[0]) / float64(o.idle), nil
+	return (after[1] - before[1]) / float64(o.Idle), (after[0] - before[0]) / float64(o.Idle), nil
 }
 
 // process is a running proxy.

@@ -1,4 +1,4 @@
-package main
+package proxy
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ func TestExitedProxyIsReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &options{host: "127.0.0.9"} // no bench uses it
+	o := &Config{Host: "127.0.0.9"} // no bench uses it
 	err = o.awaitProxies(proxyPair{p})
 	if want := "the proxy of the client has ended: exit status 3"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("await returned %v, want %s", err, want)

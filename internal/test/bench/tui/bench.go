@@ -1,17 +1,9 @@
 //go:build linux
 
-// Command tui measures the dashboard: the real binary on a pseudo-terminal, with a real agent on this host.
-//
-//	go run ./internal/test/bench/tui
-//	go run ./internal/test/bench/tui -binary bin/ctl -no-stream
-//
-// Times are measured from the system call that starts the process or sends a request to the byte on the terminal. CPU
-// is the dashboard's CPU time, relative to one core. The goals are for an otherwise idle host.
-package main
+package tui
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"runtime"
@@ -22,57 +14,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
-func main() {
-	ctx, stop := agentproc.SignalContext()
-	defer stop()
-	if err := run(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "bench-tui:", err)
-		os.Exit(1)
-	}
+// Config describes a measurement.
+type Config struct {
+	Binary   string // path to the ctl binary
+	Dir      string // for the agents' files
+	Services int
+	Starts   int           // number of times that the dashboard is started
+	Samples  int           // number of changes whose latency is measured
+	Duration time.Duration // of scrolling, of changes and of idling
+	NoStream bool          // the dashboard uses blocking queries
+	Steps    []Step        // nil for all
 }
 
 // bench contains the settings and the agents of one run.
 type bench struct {
-	binary        string
-	dir           string
+	Config
 	alloc         *agentproc.Allocator
 	server        string // address of the server
 	agent         string // address of its HTTP API
 	dashboardAddr string // address of the agent to which the dashboard connects
 	agentPID      int
-	services      int
-	starts        int
-	samples       int
-	noStream      bool
-	only          string
-	duration      time.Duration
 }
 
-func run(ctx context.Context) error {
-	b := &bench{alloc: new(agentproc.Allocator)}
-	flag.StringVar(&b.binary, "binary", "", "the ctl to measure (default: built from this module)")
-	flag.IntVar(&b.services, "services", 5000, "how many services there are")
-	flag.IntVar(&b.starts, "starts", 20, "how often the dashboard is started")
-	flag.IntVar(&b.samples, "samples", 100, "how many changes are timed")
-	flag.DurationVar(&b.duration, "span", 5*time.Second, "how long to scroll, change and idle")
-	flag.BoolVar(&b.noStream, "no-stream", false, "watch by blocking queries")
-	flag.StringVar(&b.only, "only", "", "measure only these, with commas: "+strings.Join(stepNames(b.allSteps()), ", "))
-	flag.Parse()
-	steps, err := b.selectedSteps()
-	if err != nil {
-		return err
+// Run performs the measurement and prints the results.
+func Run(ctx context.Context, c Config) error {
+	if c.Steps == nil {
+		c.Steps = allSteps
 	}
-	if b.dir, err = os.MkdirTemp("", "ctl-bench-tui-"); err != nil {
-		return fmt.Errorf("make a directory: %w", err)
-	}
-	defer os.RemoveAll(b.dir)
-	if b.binary == "" {
-		if b.binary, err = agentproc.Build(ctx, b.dir, ""); err != nil {
-			return err
-		}
-	}
+	b := &bench{Config: c, alloc: new(agentproc.Allocator)}
 	addr := b.alloc.Loopback(1)[0]
-	agent, err := agentproc.Start(agentproc.Spec{Binary: b.binary, Dir: b.dir, Name: "bench", Bind: addr, Dev: true})
+	agent, err := agentproc.Start(agentproc.Spec{Binary: b.Binary, Dir: b.Dir, Name: "bench", Bind: addr, Dev: true})
 	if err != nil {
 		return err
 	}
@@ -86,13 +57,13 @@ func run(ctx context.Context) error {
 		return fmt.Errorf("register services: %w", err)
 	}
 	how := "change stream"
-	if b.noStream {
+	if b.NoStream {
 		how = "blocking queries"
 	}
-	fmt.Printf("%d services, 200x60, %s, %s\n\n", b.services, how, formatLoadAverage())
+	fmt.Printf("%d services, 200x60, %s, %s\n\n", b.Services, how, formatLoadAverage())
 	printRow("", "measured", "goal")
-	for _, s := range steps {
-		if err := s.run(ctx); err != nil {
+	for _, s := range c.Steps {
+		if err := s.run(b, ctx); err != nil {
 			return err
 		}
 	}
@@ -100,41 +71,42 @@ func run(ctx context.Context) error {
 	return nil
 }
 
-// step is one measurement.
-type step struct {
+// Step is one measurement.
+type Step struct {
 	name string
-	run  func(context.Context) error
+	run  func(*bench, context.Context) error
 }
 
-func (b *bench) allSteps() []step {
-	return []step{
-		{"start", b.measureStartup}, {"change", b.measureChanges}, {"client", b.measureChangesViaClient}, {"scroll", b.measureScrolling}, {"load", b.measureUnderLoad}, {"idle", b.measureIdle}, {"frozen", b.measureFrozenTerminal},
-	}
+var allSteps = []Step{
+	{"start", (*bench).measureStartup},
+	{"change", (*bench).measureChanges},
+	{"client", (*bench).measureChangesViaClient},
+	{"scroll", (*bench).measureScrolling},
+	{"load", (*bench).measureUnderLoad},
+	{"idle", (*bench).measureIdle},
+	{"frozen", (*bench).measureFrozenTerminal},
 }
 
-func stepNames(steps []step) []string {
-	var out []string
-	for _, s := range steps {
-		out = append(out, s.name)
+// StepNames returns the names of all steps.
+func StepNames() []string {
+	var names []string
+	for _, s := range allSteps {
+		names = append(names, s.name)
 	}
-	return out
+	return names
 }
 
-// selectedSteps returns the selected steps, or all if none are selected.
-func (b *bench) selectedSteps() ([]step, error) {
-	all := b.allSteps()
-	if b.only == "" {
-		return all, nil
-	}
-	var out []step
-	for name := range strings.SplitSeq(b.only, ",") {
-		i := slices.IndexFunc(all, func(s step) bool { return s.name == name })
+// ParseSteps returns the steps in a comma-separated list of names.
+func ParseSteps(list string) ([]Step, error) {
+	var steps []Step
+	for name := range strings.SplitSeq(list, ",") {
+		i := slices.Index(StepNames(), name)
 		if i < 0 {
-			return nil, fmt.Errorf("-only: there is no measurement %q; there are %s", name, strings.Join(stepNames(all), ", "))
+			return nil, fmt.Errorf("there is no measurement %q; there are %s", name, strings.Join(StepNames(), ", "))
 		}
-		out = append(out, all[i])
+		steps = append(steps, allSteps[i])
 	}
-	return out, nil
+	return steps, nil
 }
 
 // formatLoadAverage returns the host's load average. Times are not meaningful if it is higher than the number of CPUs.

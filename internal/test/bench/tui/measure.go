@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package tui
 
 import (
 	"bytes"
@@ -76,7 +76,7 @@ func (b *bench) registerAllServices(ctx context.Context) error {
 	errs := make(chan error, 16)
 	for range 16 {
 		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < b.services; i = int(next.Add(1)) - 1 {
+			for i := int(next.Add(1)) - 1; i < b.Services; i = int(next.Add(1)) - 1 {
 				if err := b.registerService(ctx, i, "first"); err != nil {
 					errs <- err
 					return
@@ -107,11 +107,11 @@ func (b *bench) startDashboard(screen string) (*dash, error) {
 		return nil, err
 	}
 	args := []string{"dash", screen}
-	if b.noStream {
+	if b.NoStream {
 		args = append(args, "--no-stream")
 	}
-	cmd := exec.Command(b.binary, args...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.dir, "TERM=xterm-256color", "LANG=C.UTF-8", "CTL_HTTP_ADDR=" + b.dashboardAddr}
+	cmd := exec.Command(b.Binary, args...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.Dir, "TERM=xterm-256color", "LANG=C.UTF-8", "CTL_HTTP_ADDR=" + b.dashboardAddr}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = pty.Slave, pty.Slave, pty.Slave
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	d := &dash{Terminal: pty, cmd: cmd, began: time.Now()}
@@ -160,7 +160,7 @@ func (d *dash) awaitIdle(duration time.Duration) {
 // measureStartup measures the time from process start to the first frame and to the first rows.
 func (b *bench) measureStartup(context.Context) error {
 	var frames, frameCPU, frameLate, rows, rowCPU, rowLate []time.Duration
-	for range b.starts {
+	for range b.Starts {
 		d, err := b.startDashboard("services")
 		if err != nil {
 			return err
@@ -209,7 +209,7 @@ func (b *bench) measureChanges(ctx context.Context) error {
 // made on the server.
 func (b *bench) measureChangesViaClient(ctx context.Context) error {
 	agent, err := agentproc.Start(agentproc.Spec{
-		Binary: b.binary, Dir: filepath.Join(b.dir, "client"), Name: "client", Bind: b.alloc.Loopback(1)[0], Join: []string{b.server},
+		Binary: b.Binary, Dir: filepath.Join(b.Dir, "client"), Name: "client", Bind: b.alloc.Loopback(1)[0], Join: []string{b.server},
 	})
 	if err != nil {
 		return err
@@ -230,7 +230,7 @@ func (b *bench) measureChangeLatency(ctx context.Context, what string) error {
 	}
 	defer d.close()
 	var all []time.Duration
-	for i := range b.samples {
+	for i := range b.Samples {
 		d.ClearOutput()
 		began := time.Now()
 		if err := b.registerService(ctx, 3, markerText(i)); err != nil {
@@ -258,7 +258,7 @@ func (b *bench) measureScrolling(ctx context.Context) error {
 	defer tick.Stop()
 	_, before, _ := d.ReadStats()
 	began := time.Now()
-	for time.Since(began) < b.duration {
+	for time.Since(began) < b.Duration {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -316,13 +316,13 @@ func (b *bench) measureUnderLoad(ctx context.Context) error {
 	done := 0
 	spent, err := d.measureUsage(func() error {
 		var err error
-		done, err = runAtRate(ctx, changesPerSecond, b.duration, func(i int) error { return b.registerService(ctx, i%b.services, markerText(i)) })
+		done, err = runAtRate(ctx, changesPerSecond, b.Duration, func(i int) error { return b.registerService(ctx, i%b.Services, markerText(i)) })
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	printRow(fmt.Sprintf("%.0f changes/s", float64(done)/b.duration.Seconds()), spent.String(), "15% at 1,000/s")
+	printRow(fmt.Sprintf("%.0f changes/s", float64(done)/b.Duration.Seconds()), spent.String(), "15% at 1,000/s")
 	return nil
 }
 
@@ -364,7 +364,7 @@ func (b *bench) measureIdleAgent(ctx context.Context) (usage, error) {
 	if err != nil {
 		return usage{}, err
 	}
-	if err := sleep(ctx, b.duration); err != nil {
+	if err := sleep(ctx, b.Duration); err != nil {
 		return usage{}, err
 	}
 	after, err := readProcessUsage(b.agentPID)
@@ -392,7 +392,7 @@ func (b *bench) measureFrozenTerminal(ctx context.Context) error {
 		return err
 	}
 	d.PauseReading()
-	if _, err := runAtRate(ctx, changesPerSecond, b.duration, func(i int) error { return b.registerService(ctx, i%b.services, markerText(i)) }); err != nil {
+	if _, err := runAtRate(ctx, changesPerSecond, b.Duration, func(i int) error { return b.registerService(ctx, i%b.Services, markerText(i)) }); err != nil {
 		return err
 	}
 	after, err := readProcessUsage(d.cmd.Process.Pid)

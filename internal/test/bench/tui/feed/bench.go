@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -26,9 +27,8 @@ import (
 
 // Config configures Run.
 type Config struct {
-	// Binary is the path of the ctl binary, and Self that of this binary, which Run starts again as a separate watcher
-	// process.
-	Binary, Self string
+	// Binary is the path of the ctl binary.
+	Binary string
 	// Dir is for the agent's files.
 	Dir string
 	// Services is the number of services in the catalog.
@@ -205,15 +205,19 @@ func formatMillis(d time.Duration) string {
 	return strconv.FormatFloat(d.Seconds()*1000, 'f', 1, 64) + " ms"
 }
 
-// measureWatcherCPU measures the CPU time of a watcher in a separate process.
+// measureWatcherCPU measures the CPU time of a watcher in a separate process of this binary.
 func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	args := []string{"-watch", b.base}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	args := []string{"feed", "-watch", b.base}
 	if noStream {
 		args = append(args, "-no-stream")
 	}
-	cmd := exec.CommandContext(ctx, b.cfg.Self, args...)
+	cmd := exec.CommandContext(ctx, self, args...)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return err
