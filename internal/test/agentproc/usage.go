@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strconv"
 	"time"
@@ -22,8 +23,10 @@ var ErrNoUsage = errors.New("process usage is known on Linux only")
 const clockTick = 10 * time.Millisecond
 
 // Usage returns the current usage of the process.
-func (p *Process) Usage() (Usage, error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
+func (p *Process) Usage() (Usage, error) { return readUsage(p.PID()) }
+
+func readUsage(pid int) (Usage, error) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		if _, noProc := os.Stat("/proc/self/stat"); noProc != nil {
 			return Usage{}, ErrNoUsage
@@ -45,6 +48,51 @@ func (p *Process) PrivateRSS() (int64, error) {
 		return 0, fmt.Errorf("read /proc statm: %w", err)
 	}
 	return (resident - shared) * int64(os.Getpagesize()), nil
+}
+
+// OpenFiles returns the number of the process's open file descriptors, or 0 if it is unknown.
+func (p *Process) OpenFiles() int {
+	open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.PID()))
+	return len(open)
+}
+
+// ThreadUsage is the usage of a process, summed over its threads. Its CPU time is exact rather than in steps of 10 ms,
+// but lacks threads that have exited, which Go's rarely do.
+type ThreadUsage struct {
+	Usage
+	// Waited is the time that the threads were runnable but had no CPU.
+	Waited   time.Duration
+	Switches int64 // context switches
+}
+
+// ReadThreadUsage returns the current usage of any process.
+func ReadThreadUsage(pid int) (ThreadUsage, error) {
+	total, err := readUsage(pid)
+	if err != nil {
+		return ThreadUsage{}, err
+	}
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	if err != nil {
+		return ThreadUsage{}, err
+	}
+	u := ThreadUsage{Usage: Usage{RSS: total.RSS}}
+	for _, t := range threads {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%s/schedstat", pid, t.Name()))
+		if errors.Is(err, fs.ErrNotExist) { // the thread has exited
+			continue
+		} else if err != nil {
+			return ThreadUsage{}, err
+		}
+		var cpu, waited time.Duration
+		var timeslices int64
+		if _, err := fmt.Sscan(string(text), &cpu, &waited, &timeslices); err != nil {
+			return ThreadUsage{}, fmt.Errorf("read /proc schedstat: %q: %w", text, err)
+		}
+		u.CPU += cpu
+		u.Waited += waited
+		u.Switches += timeslices
+	}
+	return u, nil
 }
 
 // parseStat reads one line of /proc/<pid>/stat. The command name, in

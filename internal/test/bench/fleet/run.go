@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -408,7 +407,7 @@ func (f *fleet) measurePhase(name string, do func() error) error {
 			cpu[i] = 0
 		}
 		used := (u.CPU - cpu[i]).Seconds()
-		fmt.Fprintf(f.Out, "  %s: %.1f s CPU (%.1f %% of a core), %d MiB, %d descriptors\n", p.Spec.Name, used, 100*used/took, u.RSS>>20, countOpenFiles(p.PID()))
+		fmt.Fprintf(f.Out, "  %s: %.1f s CPU (%.1f %% of a core), %d MiB, %d descriptors\n", p.Spec.Name, used, 100*used/took, u.RSS>>20, p.OpenFiles())
 	}
 	if f.Processes {
 		return nil
@@ -425,12 +424,6 @@ func (f *fleet) printLoad(how string, l serverLoad) {
 	fmt.Fprintf(f.Out, "  %s for each server per second: gossip %.1f packets %.1f KiB, exchanges of members %.1f KiB, %.2f new connections, "+
 		"requests for anti-entropy %.1f, coordinates %.1f, watches %.1f, together %.1f KiB\n", how, l.packets, l.packetBytes/1024, l.pushPullBytes/1024,
 		l.connections, l.sync, l.coordinates, l.watches, l.requestBytes/1024)
-}
-
-// countOpenFiles returns the number of open file descriptors of a process, or 0 if it is unknown.
-func countOpenFiles(pid int) int {
-	open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
-	return len(open)
 }
 
 // cumulativeLoad returns what all servers have sent to the agents and received from them so far.

@@ -13,7 +13,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime/pprof"
 	"slices"
@@ -24,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
@@ -182,11 +182,7 @@ func (o *Config) measureProxyKind(kind string) (result, error) {
 	var proxies proxyPair
 	defer func() { proxies.stop() }()
 	for _, role := range []string{"server", "client"} {
-		cmd, err := o.proxyCommand(kind, role)
-		if err != nil {
-			return result{}, err
-		}
-		p, err := startProxy(role, cmd)
+		p, err := o.startProxy(kind, role)
 		if err != nil {
 			return result{}, err
 		}
@@ -238,10 +234,15 @@ func (o *Config) runMeasurements(kind string, proxies proxyPair) (result, error)
 	return r, nil
 }
 
-func (o *Config) proxyCommand(kind, role string) (*exec.Cmd, error) {
+func (o *Config) startProxy(kind, role string) (*agentproc.Process, error) {
+	spec := agentproc.Spec{Name: role, Dir: filepath.Join(o.Dir, kind+"-"+role)}
 	if kind == "ctl" {
-		self, err := os.Executable()
-		return exec.Command(self, "proxy", "-role", role, "-certificates", o.Dir, "-host", o.Host, "-profiles", o.Profiles), err
+		var err error
+		if spec.Binary, err = os.Executable(); err != nil {
+			return nil, err
+		}
+		spec.Args = []string{"proxy", "-role", role, "-certificates", o.Dir, "-host", o.Host, "-profiles", o.Profiles}
+		return agentproc.Start(spec)
 	}
 	text := "global\n maxconn " + strconv.Itoa(o.Idle+spareConns) + "\ndefaults\n mode tcp\n timeout connect 10s\n timeout client 1h\n timeout server 1h\nlisten mesh\n"
 	tls := fmt.Sprintf("ssl crt %[1]s/%[2]s.pem ca-file %[1]s/roots.pem verify required", o.Dir, role)
@@ -251,7 +252,11 @@ func (o *Config) proxyCommand(kind, role string) (*exec.Cmd, error) {
 		text += fmt.Sprintf(" bind %s %s\n server db %s\n", o.addrForPort(meshPort), tls, o.addrForPort(serverPort))
 	}
 	path := filepath.Join(o.Dir, role+".cfg")
-	return exec.Command("haproxy", "-db", "-f", path), os.WriteFile(path, []byte(text), 0o600)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		return nil, err
+	}
+	spec.Binary, spec.Args = "haproxy", []string{"-db", "-f", path}
+	return agentproc.Start(spec)
 }
 
 // dialThroughProxies opens a connection through the proxies. If its first byte is e, it waits for the echo.
@@ -349,44 +354,20 @@ func (o *Config) measureIdleMemory(proxies proxyPair) (client, server float64, e
 	return (after[1] - before[1]) / float64(o.Idle), (after[0] - before[0]) / float64(o.Idle), nil
 }
 
-// process is a running proxy.
-type process struct {
-	*exec.Cmd
-	role   string
-	exited chan struct{}
-}
-
-// startProxy starts a proxy, whose errors go to stderr.
-func startProxy(role string, cmd *exec.Cmd) (*process, error) {
-	cmd.Stderr = os.Stderr
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	p := &process{Cmd: cmd, role: role, exited: make(chan struct{})}
-	go func() { // returns when the process exits, which stop waits for
-		_ = cmd.Wait() // ProcessState has the reason
-		close(p.exited)
-	}()
-	return p, nil
-}
-
 // proxyPair is the server's proxy followed by the client's.
-type proxyPair []*process
+type proxyPair []*agentproc.Process
 
 func (p proxyPair) stop() {
 	for _, c := range p {
-		_ = c.Process.Signal(syscall.SIGTERM) // fails only if it has exited
-		<-c.exited
+		_ = c.Stop(time.Minute) // it is killed after that
 	}
 }
 
 // checkRunning returns an error if a proxy has exited unexpectedly.
 func (p proxyPair) checkRunning() error {
 	for _, c := range p {
-		select {
-		case <-c.exited:
-			return fmt.Errorf("the proxy of the %s has ended: %s", c.role, c.ProcessState)
-		default:
+		if !c.Running() {
+			return fmt.Errorf("the proxy of the %s has ended: %w\n%s", c.Spec.Name, c.Err(), c.LogTail(2000))
 		}
 	}
 	return nil
@@ -394,15 +375,8 @@ func (p proxyPair) checkRunning() error {
 
 func (p proxyPair) totalCPUTime() (total time.Duration) {
 	for _, c := range p {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Process.Pid))
-		_, rest, _ := strings.Cut(string(text), ") ")
-		fields := strings.Fields(rest)
-		for _, i := range []int{11, 12} { // utime and stime, in hundredths of a second
-			if i < len(fields) {
-				n, _ := strconv.Atoi(fields[i])
-				total += time.Duration(n) * 10 * time.Millisecond
-			}
-		}
+		u, _ := c.Usage() // fails only if the proxy has exited, which its clients notice
+		total += u.CPU
 	}
 	return total
 }
@@ -410,10 +384,8 @@ func (p proxyPair) totalCPUTime() (total time.Duration) {
 // residentKiB returns the resident memory of each proxy in KiB.
 func (p proxyPair) residentKiB() (all []float64) {
 	for _, c := range p {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.Process.Pid))
-		_, rest, _ := strings.Cut(string(text), "VmRSS:")
-		n, _ := strconv.ParseFloat(strings.Fields(rest + " 0")[0], 64)
-		all = append(all, n)
+		u, _ := c.Usage()
+		all = append(all, float64(u.RSS)/1024)
 	}
 	return all
 }

@@ -2,15 +2,21 @@ package proxy
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
 // TestExitedProxyIsReported waits for a proxy that exits instead of accepting connections.
 func TestExitedProxyIsReported(t *testing.T) {
 	t.Parallel()
-	p, err := startProxy("client", exec.Command("sh", "-c", "exit 3"))
+	p, err := agentproc.Start(agentproc.Spec{
+		Name:   "client",
+		Dir:    t.TempDir(),
+		Binary: "sh",
+		Args:   []string{"-c", "exit 3"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

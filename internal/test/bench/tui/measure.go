@@ -161,28 +161,13 @@ func (d *dash) awaitIdle(duration time.Duration) {
 func (b *bench) measureStartup(context.Context) error {
 	var frames, frameCPU, frameLate, rows, rowCPU, rowLate []time.Duration
 	for range b.Starts {
-		d, err := b.startDashboard("services")
+		frame, row, err := b.timeStartup()
 		if err != nil {
 			return err
 		}
-		shown := d.AwaitText("Services", waitTimeout)
-		frames = append(frames, time.Since(d.began))
-		frame, err := readProcessUsage(d.cmd.Process.Pid)
-		if err != nil {
-			return err
-		}
-		shown = d.AwaitText("svc-00000", waitTimeout) && shown
-		rows = append(rows, time.Since(d.began))
-		row, err := readProcessUsage(d.cmd.Process.Pid)
-		d.close()
-		if !shown {
-			return fmt.Errorf("the services do not show: %q", outputTail(d.Output()))
-		}
-		if err != nil {
-			return err
-		}
-		frameCPU, frameLate = append(frameCPU, frame.cpu), append(frameLate, frame.waited)
-		rowCPU, rowLate = append(rowCPU, row.cpu), append(rowLate, row.waited)
+		frames, rows = append(frames, frame.elapsed), append(rows, row.elapsed)
+		frameCPU, frameLate = append(frameCPU, frame.CPU), append(frameLate, frame.Waited)
+		rowCPU, rowLate = append(rowCPU, row.CPU), append(rowLate, row.Waited)
 	}
 	printRow("start to first frame", formatPercentiles(frames), "p95 50 ms")
 	printRow("  CPU taken", formatPercentiles(frameCPU), "")
@@ -191,6 +176,56 @@ func (b *bench) measureStartup(context.Context) error {
 	printRow("  CPU taken", formatPercentiles(rowCPU), "")
 	printRow("  waited for a CPU", formatPercentiles(rowLate), "")
 	return nil
+}
+
+// timeStartup starts the dashboard and returns its usage until the first frame and until the first rows.
+func (b *bench) timeStartup() (frame, rows usage, err error) {
+	d, err := b.startDashboard("services")
+	if err != nil {
+		return frame, rows, err
+	}
+	defer d.close()
+	usageUntil := func(text string) (usage, error) {
+		if !d.AwaitText(text, waitTimeout) {
+			return usage{}, fmt.Errorf("the services do not show: %q", outputTail(d.Output()))
+		}
+		elapsed := time.Since(d.began)
+		u, err := agentproc.ReadThreadUsage(d.cmd.Process.Pid)
+		return usage{u, elapsed}, err
+	}
+	if frame, err = usageUntil("Services"); err == nil {
+		rows, err = usageUntil("svc-00000")
+	}
+	return frame, rows, err
+}
+
+// usage is what a process has used within the elapsed time.
+type usage struct {
+	agentproc.ThreadUsage
+	elapsed time.Duration
+}
+
+// String implements fmt.Stringer.
+func (u usage) String() string {
+	seconds := u.elapsed.Seconds()
+	return fmt.Sprintf("%.2f%% of a core, %.0f wakes/s, %d MB", 100*u.CPU.Seconds()/seconds, float64(u.Switches)/seconds, u.RSS>>20)
+}
+
+// measureUsage returns the usage of a process while f runs.
+func measureUsage(pid int, f func() error) (usage, error) {
+	began := time.Now()
+	before, err := agentproc.ReadThreadUsage(pid)
+	if err != nil {
+		return usage{}, err
+	}
+	if err := f(); err != nil {
+		return usage{}, err
+	}
+	u, err := agentproc.ReadThreadUsage(pid)
+	u.CPU -= before.CPU
+	u.Waited -= before.Waited
+	u.Switches -= before.Switches
+	return usage{u, time.Since(began)}, err
 }
 
 // markerText returns a text that differs from the previous one in every character, so that all of it is
@@ -314,7 +349,7 @@ func (b *bench) measureUnderLoad(ctx context.Context) error {
 	}
 	defer d.close()
 	done := 0
-	spent, err := d.measureUsage(func() error {
+	spent, err := measureUsage(d.cmd.Process.Pid, func() error {
 		var err error
 		done, err = runAtRate(ctx, changesPerSecond, b.Duration, func(i int) error { return b.registerService(ctx, i%b.Services, markerText(i)) })
 		return err
@@ -344,7 +379,7 @@ func (b *bench) measureIdle(ctx context.Context) error {
 		return err
 	}
 	var agent usage
-	spent, err := d.measureUsage(func() error {
+	spent, err := measureUsage(d.cmd.Process.Pid, func() error {
 		var err error
 		agent, err = b.measureIdleAgent(ctx)
 		return err
@@ -360,15 +395,7 @@ func (b *bench) measureIdle(ctx context.Context) error {
 
 // measureIdleAgent measures the agent without changes.
 func (b *bench) measureIdleAgent(ctx context.Context) (usage, error) {
-	before, err := readProcessUsage(b.agentPID)
-	if err != nil {
-		return usage{}, err
-	}
-	if err := sleep(ctx, b.Duration); err != nil {
-		return usage{}, err
-	}
-	after, err := readProcessUsage(b.agentPID)
-	return after.sub(before), err
+	return measureUsage(b.agentPID, func() error { return sleep(ctx, b.Duration) })
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -387,7 +414,7 @@ func (b *bench) measureFrozenTerminal(ctx context.Context) error {
 		return err
 	}
 	defer d.close()
-	before, err := readProcessUsage(d.cmd.Process.Pid)
+	before, err := agentproc.ReadThreadUsage(d.cmd.Process.Pid)
 	if err != nil {
 		return err
 	}
@@ -395,7 +422,7 @@ func (b *bench) measureFrozenTerminal(ctx context.Context) error {
 	if _, err := runAtRate(ctx, changesPerSecond, b.Duration, func(i int) error { return b.registerService(ctx, i%b.Services, markerText(i)) }); err != nil {
 		return err
 	}
-	after, err := readProcessUsage(d.cmd.Process.Pid)
+	after, err := agentproc.ReadThreadUsage(d.cmd.Process.Pid)
 	if err != nil {
 		return err
 	}
@@ -408,6 +435,6 @@ func (b *bench) measureFrozenTerminal(ctx context.Context) error {
 	if !d.AwaitText("zyzyzyzyzy", waitTimeout) {
 		return fmt.Errorf("a terminal that reads again does not show what is: %q", outputTail(d.Output()))
 	}
-	printRow("frozen terminal", fmt.Sprintf("%+d MB, %d ms to be right again", (after.rss-before.rss)>>20, time.Since(began).Milliseconds()), "no growth")
+	printRow("frozen terminal", fmt.Sprintf("%+d MB, %d ms to be right again", (after.RSS-before.RSS)>>20, time.Since(began).Milliseconds()), "no growth")
 	return nil
 }

@@ -218,8 +218,7 @@ func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 		args = append(args, "-no-stream")
 	}
 	cmd := exec.CommandContext(ctx, self, args...)
-	in, err := cmd.StdinPipe()
-	if err != nil {
+	if _, err := cmd.StdinPipe(); err != nil { // the watcher exits when it is closed
 		return err
 	}
 	out, err := cmd.StdoutPipe()
@@ -231,27 +230,15 @@ func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 	}
 	defer func() { _ = cmd.Wait() }() // cancel has killed it
 	defer cancel()
-	lines := bufio.NewScanner(out)
-	read := func() (cpu time.Duration, resident int64, err error) {
-		if _, err := io.WriteString(in, "\n"); err != nil {
-			return 0, 0, err
-		}
-		if !lines.Scan() {
-			return 0, 0, errors.New("the watcher ended")
-		}
-		var nanos int64
-		_, err = fmt.Sscan(lines.Text(), &nanos, &resident)
-		return time.Duration(nanos), resident, err
-	}
-	if !lines.Scan() { // the watcher writes a line when it has all services
+	if !bufio.NewScanner(out).Scan() { // the watcher writes a line when it has all services
 		return errors.New("the watcher ended")
 	}
-	idleFrom, _, err := read()
+	idleFrom, err := agentproc.ReadThreadUsage(cmd.Process.Pid)
 	if err != nil {
 		return err
 	}
 	backoff.Sleep(ctx, b.cfg.Duration)
-	idleTo, _, err := read()
+	idleTo, err := agentproc.ReadThreadUsage(cmd.Process.Pid)
 	if err != nil {
 		return err
 	}
@@ -266,20 +253,20 @@ func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 		return err
 	}
 	took := time.Since(began)
-	busyTo, resident, err := read()
+	busyTo, err := agentproc.ReadThreadUsage(cmd.Process.Pid)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(b.cfg.Out, "%-9s  idle %.2f %% of a core; %.0f changes/s cost %.1f %% of a core (%.0f µs a change); %d MB resident\n",
-		transportName(noStream), cpuPercent(idleTo-idleFrom, b.cfg.Duration), float64(n)/took.Seconds(), cpuPercent(busyTo-idleTo, took),
-		float64((busyTo-idleTo).Microseconds())/float64(n), resident>>20)
+		transportName(noStream), cpuPercent(idleTo.CPU-idleFrom.CPU, b.cfg.Duration), float64(n)/took.Seconds(), cpuPercent(busyTo.CPU-idleTo.CPU, took),
+		float64((busyTo.CPU-idleTo.CPU).Microseconds())/float64(n), busyTo.RSS>>20)
 	return nil
 }
 
 func cpuPercent(used, of time.Duration) float64 { return 100 * used.Seconds() / of.Seconds() }
 
-// RunWatcher watches an agent's services as a dashboard does, and writes the line "ready" when it has them. For each
-// line read from in, it writes this process's CPU time in nanoseconds and its resident bytes.
+// RunWatcher watches an agent's services as a dashboard does, and writes the line "ready" when it has them. It
+// returns when in is closed.
 func RunWatcher(ctx context.Context, base string, noStream bool, in io.Reader, out io.Writer) error {
 	s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: base, URL: base}}, NoStream: noStream})
 	if err != nil {
@@ -312,12 +299,6 @@ func RunWatcher(ctx context.Context, base string, noStream bool, in io.Reader, o
 		return ctx.Err()
 	}
 	fmt.Fprintln(out, "ready")
-	for lines := bufio.NewScanner(in); lines.Scan(); {
-		cpu, resident, err := readSelfUsage()
-		if err != nil {
-			return err
-		}
-		fmt.Fprintln(out, int64(cpu), resident)
-	}
-	return nil
+	_, err = io.Copy(io.Discard, in)
+	return err
 }
