@@ -265,16 +265,29 @@ func (p *Process) Await(ctx context.Context, interval time.Duration, cond func(c
 func (p *Process) Put(ctx context.Context, client *http.Client, key, value string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	url := "http://" + p.Spec.HTTPAddr() + "/v1/kv/" + key
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, url, strings.NewReader(value))
+	body, err := p.Send(ctx, client, http.MethodPut, "/v1/kv/"+key, value)
+	return err == nil && strings.TrimSpace(string(body)) == "true"
+}
+
+// AwaitWritable waits until the agent acknowledges a write of the key "ready".
+func (p *Process) AwaitWritable(ctx context.Context, client *http.Client) error {
+	return p.Await(ctx, 20*time.Millisecond, func(ctx context.Context) bool { return p.Put(ctx, client, "ready", "1") })
+}
+
+// Send sends a request to the agent and returns the response body. Any status but 200 is an error.
+func (p *Process) Send(ctx context.Context, client *http.Client, method, path, body string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+p.Spec.HTTPAddr()+path, strings.NewReader(body))
 	if err != nil {
-		return false
+		return nil, err
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return false
+		return nil, err
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	return err == nil && resp.StatusCode == http.StatusOK && strings.TrimSpace(string(body)) == "true"
+	text, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s %s: status %d: %s", method, path, resp.StatusCode, text)
+	}
+	return text, err
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"path/filepath"
 	"strconv"
@@ -112,23 +111,8 @@ func (a *agentSet) getJSON(ctx context.Context, i int, path string, into any) er
 func (a *agentSet) sendRequest(ctx context.Context, method string, i int, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+a.procs[i].Spec.HTTPAddr()+path, nil)
-	if err != nil {
-		return "", err
-	}
-	resp, err := a.http.Do(req)
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return "", err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s %s: status %d: %s", method, path, resp.StatusCode, body)
-	}
-	return string(body), nil
+	body, err := a.procs[i].Send(ctx, a.http, method, path, "")
+	return string(body), err
 }
 
 // readStat returns one number of the agent's statistics in /v1/agent/self.

@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -180,7 +179,7 @@ func (f *fleet) startServers(ctx context.Context) error {
 		f.procs = append(f.procs, p)
 	}
 	for _, p := range f.procs {
-		if err := p.Await(ctx, 50*time.Millisecond, func(ctx context.Context) bool { return p.Put(ctx, f.http, "ready", "1") }); err != nil {
+		if err := p.AwaitWritable(ctx, f.http); err != nil {
 			return err
 		}
 	}
@@ -203,25 +202,9 @@ func (f *fleet) startServers(ctx context.Context) error {
 }
 
 func (f *fleet) getJSON(ctx context.Context, p *agentproc.Process, path string, into any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Spec.HTTPAddr()+path, nil)
+	body, err := p.Send(ctx, f.http, http.MethodGet, path, "")
 	if err != nil {
 		return err
-	}
-	return f.doJSON(req, into)
-}
-
-func (f *fleet) doJSON(req *http.Request, into any) error {
-	resp, err := f.http.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s: %s", req.URL.Path, resp.Status, bytes.TrimSpace(body))
 	}
 	return json.Unmarshal(body, into)
 }
@@ -363,12 +346,7 @@ func (f *fleet) changeAndAwaitAgents(ctx context.Context) error {
 func (f *fleet) changeAnnouncedService(ctx context.Context) (uint64, error) {
 	f.changed++
 	body := fmt.Sprintf(`{"Node":"external","Address":"10.0.0.1","Service":{"Service":%q,"Port":%d}}`, announcedService, 1024+f.changed%60000)
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+f.procs[1].Spec.HTTPAddr()+"/v1/catalog/register", strings.NewReader(body))
-	if err != nil {
-		return 0, err
-	}
-	var ok bool
-	if err := f.doJSON(req, &ok); err != nil {
+	if _, err := f.procs[1].Send(ctx, f.http, http.MethodPut, "/v1/catalog/register", body); err != nil {
 		return 0, err
 	}
 	var rows []struct{ Service struct{ ModifyIndex uint64 } }

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
@@ -197,6 +199,16 @@ func Percentile(sorted []time.Duration, p int) time.Duration {
 		return 0
 	}
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
+}
+
+// RunParallel calls do for the numbers 0 to n-1, from at most workers goroutines at a time. It stops at the first error.
+func RunParallel(workers, n int, do func(i int) error) error {
+	group, failed := errgroup.WithContext(context.Background())
+	group.SetLimit(workers)
+	for i := 0; i < n && failed.Err() == nil; i++ {
+		group.Go(func() error { return do(i) })
+	}
+	return group.Wait()
 }
 
 // RunCounted sends the requests 0 to n-1 in a closed loop of clients, each once. It fails if a connection is closed;

@@ -101,7 +101,7 @@ func Run(ctx context.Context, c Config) error {
 	defer agent.Kill()
 	m := &mesh{Config: c, agent: agent, http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}}, changes: map[int]*pendingChange{}}
 	defer m.http.CloseIdleConnections()
-	if err := agent.Await(ctx, 10*time.Millisecond, func(ctx context.Context) bool { return agent.Put(ctx, m.http, "ready", "1") }); err != nil {
+	if err := agent.AwaitWritable(ctx, m.http); err != nil {
 		return err
 	}
 	if err := m.registerServices(ctx); err != nil {
@@ -135,10 +135,7 @@ func (m *mesh) printMemory(ctx context.Context, when string) {
 }
 
 func (m *mesh) putJSON(ctx context.Context, path string, body []byte) error {
-	status, _, respBody, err := m.Do(ctx, http.MethodPut, path, nil, body)
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s: status %d: %s", path, status, respBody)
-	}
+	_, err := m.agent.Send(ctx, m.http, http.MethodPut, path, string(body))
 	return err
 }
 

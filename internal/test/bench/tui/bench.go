@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/bench/load"
 )
 
 // Config describes a measurement.
@@ -30,10 +31,8 @@ type Config struct {
 type bench struct {
 	Config
 	alloc         *agentproc.Allocator
-	server        string // address of the server
-	agent         string // address of its HTTP API
+	server        *agentproc.Process
 	dashboardAddr string // address of the agent to which the dashboard connects
-	agentPID      int
 }
 
 // Run performs the measurement and prints the results.
@@ -48,9 +47,8 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	defer agent.Kill()
-	b.server, b.dashboardAddr = addr, agent.Spec.HTTPAddr()
-	b.agent, b.agentPID = agent.Spec.HTTPAddr(), agent.PID()
-	if err := agent.Await(ctx, 20*time.Millisecond, b.hasLeader); err != nil {
+	b.server, b.dashboardAddr = agent, agent.Spec.HTTPAddr()
+	if err := agent.AwaitWritable(ctx, client); err != nil {
 		return err
 	}
 	if err := b.registerAllServices(ctx); err != nil {
@@ -115,8 +113,8 @@ func formatLoadAverage() string {
 	if err != nil {
 		return "load unknown"
 	}
-	load, _, _ := strings.Cut(string(text), " ")
-	return fmt.Sprintf("load %s on %d CPUs", load, runtime.NumCPU())
+	average, _, _ := strings.Cut(string(text), " ")
+	return fmt.Sprintf("load %s on %d CPUs", average, runtime.NumCPU())
 }
 
 func printRow(what, got, goal string) { fmt.Printf("%-30s %-40s %s\n", what, got, goal) }
@@ -127,7 +125,7 @@ func formatPercentiles(all []time.Duration) string {
 		return "nothing measured"
 	}
 	slices.Sort(all)
-	at := func(p int) time.Duration { return all[min(len(all)-1, len(all)*p/100)] }
+	at := func(p int) time.Duration { return load.Percentile(all, p) }
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.0f", float64(d)/float64(time.Millisecond)) }
 	return fmt.Sprintf("p50 %s, p95 %s, max %s ms", ms(at(50)), ms(at(95)), ms(all[len(all)-1]))
 }

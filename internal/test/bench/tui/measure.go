@@ -3,11 +3,9 @@
 package tui
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -19,25 +17,12 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/bench/load"
 	"github.com/ctl-sh/ctl/internal/test/ptyterm"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 const waitTimeout = 20 * time.Second
-
-// hasLeader reports whether the agent knows a leader.
-func (b *bench) hasLeader(ctx context.Context) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.dashboardAddr+"/v1/status/leader", nil)
-	if err != nil {
-		return false
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	return err == nil && resp.StatusCode == http.StatusOK && len(body) > 4
-}
 
 // registerService registers a service with a tag and a check in the catalog.
 func (b *bench) registerService(ctx context.Context, i int, tag string) error {
@@ -51,46 +36,15 @@ func (b *bench) registerService(ctx context.Context, i int, tag string) error {
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+b.agent+"/v1/catalog/register", bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	text, _ := io.ReadAll(resp.Body) // only for the message
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("register %s: %s: %s", name, resp.Status, text)
-	}
-	return nil
+	_, err = b.server.Send(ctx, client, http.MethodPut, "/v1/catalog/register", string(body))
+	return err
 }
 
 var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32}}
 
 // registerAllServices registers all services.
 func (b *bench) registerAllServices(ctx context.Context) error {
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	errs := make(chan error, 16)
-	for range 16 {
-		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < b.Services; i = int(next.Add(1)) - 1 {
-				if err := b.registerService(ctx, i, "first"); err != nil {
-					errs <- err
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-	select {
-	case err := <-errs:
-		return err
-	default:
-		return nil
-	}
+	return load.RunParallel(16, b.Services, func(i int) error { return b.registerService(ctx, i, "first") })
 }
 
 // dash is a running dashboard with its terminal.
@@ -244,7 +198,7 @@ func (b *bench) measureChanges(ctx context.Context) error {
 // made on the server.
 func (b *bench) measureChangesViaClient(ctx context.Context) error {
 	agent, err := agentproc.Start(agentproc.Spec{
-		Binary: b.Binary, Dir: filepath.Join(b.Dir, "client"), Name: "client", Bind: b.alloc.Loopback(1)[0], Join: []string{b.server},
+		Binary: b.Binary, Dir: filepath.Join(b.Dir, "client"), Name: "client", Bind: b.alloc.Loopback(1)[0], Join: []string{b.server.Spec.Bind},
 	})
 	if err != nil {
 		return err
@@ -252,7 +206,7 @@ func (b *bench) measureChangesViaClient(ctx context.Context) error {
 	defer agent.Kill()
 	viaClient := *b
 	viaClient.dashboardAddr = agent.Spec.HTTPAddr()
-	if err := agent.Await(ctx, 20*time.Millisecond, viaClient.hasLeader); err != nil {
+	if err := agent.AwaitWritable(ctx, client); err != nil {
 		return err
 	}
 	return viaClient.measureChangeLatency(ctx, "  through a client agent")
@@ -395,16 +349,12 @@ func (b *bench) measureIdle(ctx context.Context) error {
 
 // measureIdleAgent measures the agent without changes.
 func (b *bench) measureIdleAgent(ctx context.Context) (usage, error) {
-	return measureUsage(b.agentPID, func() error { return sleep(ctx, b.Duration) })
+	return measureUsage(b.server.PID(), func() error { return sleep(ctx, b.Duration) })
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	backoff.Sleep(ctx, d)
+	return ctx.Err()
 }
 
 // measureFrozenTerminal stops reading from the terminal during changes, then continues.

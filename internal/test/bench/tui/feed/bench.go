@@ -2,7 +2,6 @@ package feed
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/bench/load"
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
@@ -55,10 +55,15 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer p.Kill()
-	b := &bench{cfg: cfg, base: "http://" + p.Spec.HTTPAddr(), http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
+	b := &bench{
+		cfg:    cfg,
+		server: p,
+		base:   "http://" + p.Spec.HTTPAddr(),
+		http:   &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
+	}
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	if err := p.Await(starting, 20*time.Millisecond, func(ctx context.Context) bool { return p.Put(ctx, b.http, "ready", "") }); err != nil {
+	if err := p.AwaitWritable(starting, b.http); err != nil {
 		return err
 	}
 	if err := b.registerAllServices(ctx); err != nil {
@@ -76,10 +81,11 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 type bench struct {
-	cfg  Config
-	base string
-	http *http.Client
-	turn atomic.Int64
+	cfg    Config
+	server *agentproc.Process
+	base   string
+	http   *http.Client
+	turn   atomic.Int64
 }
 
 // transportName names the way in which the watcher receives changes.
@@ -94,50 +100,13 @@ func transportName(noStream bool) string {
 func (b *bench) registerService(ctx context.Context, i int, status string) error {
 	body := fmt.Sprintf(`{"Node":"ext%d","Address":"10.0.0.1","Service":{"ID":"s%[2]d","Service":"service-%05[2]d"},"Check":{"CheckID":"c%[2]d","Name":"alive","ServiceID":"s%[2]d","Status":%[3]q,"Output":"turn %[4]d"}}`,
 		i%100, i, status, b.turn.Add(1))
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, b.base+"/v1/catalog/register", strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	resp, err := b.http.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("register service %d: %s: %s", i, resp.Status, bytes.TrimSpace(text))
-	}
+	_, err := b.server.Send(ctx, b.http, http.MethodPut, "/v1/catalog/register", body)
 	return err
-}
-
-// runParallel calls do for the numbers 0 to n-1 from several goroutines. It stops at the first error.
-func runParallel(n int, do func(i int) error) error {
-	var next atomic.Int64
-	var failed atomic.Pointer[error]
-	var wg sync.WaitGroup
-	for range 32 {
-		wg.Go(func() {
-			for {
-				i := int(next.Add(1)) - 1
-				if i >= n || failed.Load() != nil {
-					return
-				}
-				if err := do(i); err != nil {
-					failed.Store(&err)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	if err := failed.Load(); err != nil {
-		return *err
-	}
-	return nil
 }
 
 func (b *bench) registerAllServices(ctx context.Context) error {
 	began := time.Now()
-	err := runParallel(b.cfg.Services, func(i int) error { return b.registerService(ctx, i, "passing") })
+	err := load.RunParallel(32, b.cfg.Services, func(i int) error { return b.registerService(ctx, i, "passing") })
 	fmt.Fprintf(b.cfg.Out, "registered %d services in %s\n", b.cfg.Services, time.Since(began).Round(time.Millisecond))
 	return err
 }
@@ -193,12 +162,8 @@ func (b *bench) measureLatency(ctx context.Context, noStream bool) error {
 	}
 	slices.Sort(took)
 	fmt.Fprintf(b.cfg.Out, "%-9s  all %d rows after %s; write to snapshot p50 %s p95 %s max %s (%d changes)\n",
-		transportName(noStream), b.cfg.Services, formatMillis(first), formatMillis(percentile(took, 50)), formatMillis(percentile(took, 95)), formatMillis(took[len(took)-1]), len(took))
+		transportName(noStream), b.cfg.Services, formatMillis(first), formatMillis(load.Percentile(took, 50)), formatMillis(load.Percentile(took, 95)), formatMillis(took[len(took)-1]), len(took))
 	return nil
-}
-
-func percentile(sorted []time.Duration, percent int) time.Duration {
-	return sorted[(len(sorted)-1)*percent/100]
 }
 
 func formatMillis(d time.Duration) string {
@@ -245,7 +210,7 @@ func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 	began := time.Now()
 	n := b.cfg.Rate * int(b.cfg.Duration/time.Second)
 	states := []string{"critical", "passing"}
-	err = runParallel(n, func(i int) error {
+	err = load.RunParallel(32, n, func(i int) error {
 		backoff.Sleep(ctx, time.Until(began.Add(time.Duration(i)*time.Second/time.Duration(b.cfg.Rate))))
 		return b.registerService(ctx, i%b.cfg.Services, states[i/b.cfg.Services%2])
 	})
