@@ -148,7 +148,7 @@ func TestCAConfig(t *testing.T) {
 	}
 }
 
-// mtlsProcess is a running instance of the command in ./mutual.
+// mtlsProcess is a running instance of the command in ./mtls.
 type mtlsProcess struct {
 	cmd *exec.Cmd
 	out *bufio.Reader
@@ -208,7 +208,7 @@ func (m *mtlsProcess) waitForStats(t *testing.T, stop bool) (c handshakeStats) {
 func buildMTLSBinary(t *testing.T) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "mutual")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./mutual").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./mtls").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
 	return binary
