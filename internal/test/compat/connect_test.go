@@ -207,7 +207,7 @@ func (m *mtlsProcess) waitForStats(t *testing.T, stop bool) (c handshakeStats) {
 
 func buildMTLSBinary(t *testing.T) string {
 	t.Helper()
-	binary := filepath.Join(t.TempDir(), "mutual")
+	binary := filepath.Join(t.TempDir(), "mtls")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./mtls").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}

@@ -1,8 +1,8 @@
-// Command mutual connects two applications in a cluster with mTLS. It needs only the local agent's HTTP API, where it
+// Command mtls connects two applications in a cluster with mTLS. It needs only the local agent's HTTP API, where it
 // watches the CA roots and its service's leaf certificate. It accepts only one given service as its peer.
 //
-//	mutual -agent http://127.0.0.1:8500 -service db -accept web -listen 127.0.0.1:9000
-//	mutual -agent http://127.0.0.1:8500 -service web -accept db -dial 127.0.0.1:9000
+//	mtls -agent http://127.0.0.1:8500 -service db -accept web -listen 127.0.0.1:9000
+//	mtls -agent http://127.0.0.1:8500 -service web -accept db -dial 127.0.0.1:9000
 //
 // The first process sends a greeting to every client, and the second connects repeatedly. On SIGTERM, both print their
 // statistics. docs/how-to/mutual-tls.md describes this method.
