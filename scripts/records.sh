@@ -1,5 +1,5 @@
 #!/bin/sh
-# usage: scripts/records.sh FILE      sum up what package internal/test/e2e/records found out about the agents of a test run
+# usage: scripts/records.sh FILE      sum up what package internal/test/e2e/auditlog found out about the agents of a test run
 set -eu
 awk '
 	{ agents++; changes += $1; secrets += $2; bytes += $3 }

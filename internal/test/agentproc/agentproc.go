@@ -22,7 +22,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/test/e2e/records"
+	"github.com/ctl-sh/ctl/internal/test/e2e/auditlog"
 )
 
 // Spec describes one agent.
@@ -110,13 +110,13 @@ func Start(s Spec) (*Process, error) {
 		return nil, err
 	}
 	args := s.Args
-	var record *records.Agent
+	var record *auditlog.Agent
 	if args == nil {
 		var err error
 		if args, err = s.writeConfig(); err != nil {
 			return nil, err
 		}
-		record = records.Begin(s.Name, records.Files{Log: s.logPath(), Audit: s.auditPath(), Data: filepath.Join(s.Dir, "data")})
+		record = auditlog.Begin(s.Name, auditlog.Files{Log: s.logPath(), Audit: s.auditPath(), Data: filepath.Join(s.Dir, "data")})
 	}
 	log, err := os.OpenFile(s.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -150,8 +150,8 @@ func Start(s Spec) (*Process, error) {
 // writeConfig writes the configuration file and returns the agent's command line.
 func (s Spec) writeConfig() ([]string, error) {
 	written := s
-	if records.Enabled() {
-		written.Extra = records.Settings(s.auditPath())
+	if auditlog.Enabled() {
+		written.Extra = auditlog.Settings(s.auditPath())
 		maps.Copy(written.Extra, s.Extra)
 	}
 	conf, err := written.Config()

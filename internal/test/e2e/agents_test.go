@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/test/e2e/records"
+	"github.com/ctl-sh/ctl/internal/test/e2e/auditlog"
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
@@ -55,8 +55,8 @@ func cmdStart(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	defer log.Close() // the child has its own descriptor
 	command := args[1:]
-	var record *records.Agent
-	if command[0] == "agent" && records.Enabled() {
+	var record *auditlog.Agent
+	if command[0] == "agent" && auditlog.Enabled() {
 		command, record = withRecordSettings(ts, args[0], command[1:])
 	}
 	cmd := exec.Command(ts.Getenv("CTL"), command...)
@@ -84,15 +84,15 @@ func cmdStart(ts *testscript.TestScript, neg bool, args []string) {
 	a.byName[args[0]] = b
 }
 
-// withRecordSettings returns the command for an agent that package records checks. The agent's own settings override
+// withRecordSettings returns the command for an agent that package auditlog checks. The agent's own settings override
 // the added ones.
-func withRecordSettings(ts *testscript.TestScript, name string, args []string) ([]string, *records.Agent) {
-	f := records.Files{Log: ts.MkAbs(name + ".log"), Audit: ts.MkAbs(name + ".audit.json"), Data: ts.MkAbs(".")}
-	settings, err := json.Marshal(records.Settings(f.Audit))
+func withRecordSettings(ts *testscript.TestScript, name string, args []string) ([]string, *auditlog.Agent) {
+	f := auditlog.Files{Log: ts.MkAbs(name + ".log"), Audit: ts.MkAbs(name + ".audit.json"), Data: ts.MkAbs(".")}
+	settings, err := json.Marshal(auditlog.Settings(f.Audit))
 	ts.Check(err)
 	file := ts.MkAbs(name + ".records.json")
 	ts.Check(os.WriteFile(file, settings, 0o600))
-	return append([]string{"agent", "-config-file", file}, args...), records.Begin(name, f)
+	return append([]string{"agent", "-config-file", file}, args...), auditlog.Begin(name, f)
 }
 
 var signals = map[string]os.Signal{

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
-	"github.com/ctl-sh/ctl/internal/test/e2e/records"
+	"github.com/ctl-sh/ctl/internal/test/e2e/auditlog"
 )
 
 var (
@@ -186,7 +186,7 @@ func (c *cluster) describeViolation(who caller, history []request, v violation, 
 }
 
 func TestPermissions(t *testing.T) {
-	t.Setenv(records.Dir, "") // the debug log and the audit log would take most of the time
+	t.Setenv(auditlog.Dir, "") // the debug log and the audit log would take most of the time
 	binary, seed := *binaryFlag, *seedFlag
 	if binary == "" {
 		var err error

@@ -1,10 +1,10 @@
-// Package records checks the logs of all agents in a test run: every write that a client requested is in the audit log
+// Package auditlog checks the logs of all agents in a test run: every write that a client requested is in the audit log
 // exactly once, and no log contains a secret.
 //
 // scripts/test.sh sets the environment variable Dir. Packages that start agents then add Settings and call Begin and
 // End, which appends one line per agent to the file Results. The script summarizes these and fails if there is a
 // problem. The request log is the independent record of what clients requested.
-package records
+package auditlog
 
 import (
 	"bufio"
