@@ -23,7 +23,7 @@ func TestRoutesDoNotConflict(t *testing.T) {
 
 // TestRoutesAreInPermissionsTable looks up every route in the permissions table, whose test sends a request to each.
 func TestRoutesAreInPermissionsTable(t *testing.T) {
-	text, err := os.ReadFile("../test/compat/rights/rights.txt")
+	text, err := os.ReadFile("../test/compat/permissions/permissions.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestRoutesAreInPermissionsTable(t *testing.T) {
 	}
 	for _, r := range Routes() {
 		if name := r.Method + " " + r.Pattern; !listed[name] && !r.Internal {
-			t.Errorf("%s has no row in internal/test/compat/rights/rights.txt", name)
+			t.Errorf("%s has no row in internal/test/compat/permissions/permissions.txt", name)
 		}
 	}
 }

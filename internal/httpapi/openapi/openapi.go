@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 )
 
-//go:generate go run ../../../scripts/gen/openapi api.txt ../../test/compat/rights/rights.txt openapi.json
+//go:generate go run ../../../scripts/gen/openapi api.txt ../../test/compat/permissions/permissions.txt openapi.json
 
 // Path is the path of the document.
 const Path = "/v1/ctl/openapi.json"

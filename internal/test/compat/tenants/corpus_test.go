@@ -118,7 +118,7 @@ func loadCorpus(t *testing.T) *corpus {
 	}
 	for _, op := range c.operations {
 		if !slices.ContainsFunc(c.seeds, func(s seed) bool { return s.op == op }) {
-			t.Errorf("%s has no seed request: add one to ../rights/rights.txt or objects.txt", op)
+			t.Errorf("%s has no seed request: add one to ../permissions/permissions.txt or objects.txt", op)
 		}
 	}
 	return c
@@ -175,7 +175,7 @@ func (c *corpus) loadPermissionSeeds(t *testing.T) {
 		"10.0.0.", "127.0.0.")
 	forTenants := regexp.MustCompile(`none|(node|service|key|session|query|event|intention)(_prefix)?:`)
 	open := map[*operation]bool{}
-	for line := range strings.Lines(readFile(t, "../rights/rights.txt")) {
+	for line := range strings.Lines(readFile(t, "../permissions/permissions.txt")) {
 		columns := strings.Split(line, "|")
 		if line[0] == '#' || len(columns) < 3 {
 			continue
