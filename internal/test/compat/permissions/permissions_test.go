@@ -1,4 +1,4 @@
-package rights
+package permissions
 
 import (
 	"bufio"
@@ -71,7 +71,7 @@ var unnamedResources = map[string]bool{"acl": true, "keyring": true, "mesh": tru
 // resources lists all ACL resources.
 var resources = []string{"acl", "agent", "event", "key", "keyring", "mesh", "node", "operator", "peering", "query", "service", "session"}
 
-// row is a row of rights.txt.
+// row is a row of permissions.txt.
 type row struct {
 	method, path, body string
 	route              string
@@ -98,7 +98,7 @@ func (r row) isStream() bool {
 
 func readRows(t *testing.T) (rows []row) {
 	t.Helper()
-	text, err := os.ReadFile("rights.txt")
+	text, err := os.ReadFile("permissions.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func readRows(t *testing.T) (rows []row) {
 		}
 		columns := strings.SplitN(strings.TrimSpace(strings.ReplaceAll(line, "||", "| |")), "|", 4)
 		if len(columns) != 4 {
-			t.Fatalf("rights.txt: %q has %d columns, not 4", line, len(columns))
+			t.Fatalf("permissions.txt: %q has %d columns, not 4", line, len(columns))
 		}
 		for i := range columns {
 			columns[i] = strings.TrimSpace(columns[i])
@@ -390,8 +390,8 @@ func (r row) ruleVariants() (all [][]permission) {
 	return all
 }
 
-// TestRights sends each row's request with all rule variants, to a server and to a client agent.
-func TestRights(t *testing.T) {
+// TestRoutePermissions sends each row's request with all rule variants, to a server and to a client agent.
+func TestRoutePermissions(t *testing.T) {
 	dir := t.TempDir()
 	binary, err := agentproc.Build(t.Context(), dir, "")
 	if err != nil {
@@ -586,7 +586,7 @@ to write includes those to list and read.
 | --- | --- | --- |
 `
 
-// TestPage compares the reference page with rights.txt.
+// TestPage compares the reference page with permissions.txt.
 func TestPage(t *testing.T) {
 	text := pageHeader
 	for _, r := range readRows(t) {
@@ -612,6 +612,6 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != text {
-		t.Error("docs/reference/rights.md differs from rights.txt: run make generate")
+		t.Error("docs/reference/rights.md differs from permissions.txt: run make generate")
 	}
 }

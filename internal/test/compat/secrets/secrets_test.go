@@ -202,10 +202,10 @@ func (c *cluster) runCommand(args ...string) {
 	}
 }
 
-// writeRequests returns the potentially mutating requests in rights.txt: method, path, body and route.
+// writeRequests returns the potentially mutating requests in permissions.txt: method, path, body and route.
 func (c *cluster) writeRequests() (all [][4]string) {
 	c.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "rights", "rights.txt"))
+	text, err := os.ReadFile(filepath.Join("..", "permissions", "permissions.txt"))
 	if err != nil {
 		c.Fatal(err)
 	}

@@ -46,7 +46,7 @@ type operation struct {
 	method, path string
 	pattern      *regexp.Regexp // matches the path, with a named group for each parameter
 	schema       object         // describes a seed's input
-	privileged   bool           // every row in rights.txt requires a permission that no tenant has
+	privileged   bool           // every row in permissions.txt requires a permission that no tenant has
 }
 
 func (o *operation) String() string { return o.method + " " + o.path }
@@ -167,7 +167,7 @@ func (c *corpus) loadOperations(t *testing.T) {
 	slices.SortStableFunc(c.operations, func(a, b *operation) int { return literal(b) - literal(a) })
 }
 
-// loadPermissionSeeds adds the requests in rights.txt as seeds, with the attacker owning the objects that they name.
+// loadPermissionSeeds adds the requests in permissions.txt as seeds, with the attacker owning the objects that they name.
 func (c *corpus) loadPermissionSeeds(t *testing.T) {
 	names := regexp.MustCompile(`\b(web|db|ext|api|px|q1|deploy|disk|gw|sick|new|other)\b`)
 	others := strings.NewReplacer("n1", "victim-client", "/a/", "/attacker/", `"a/`, `"attacker/`, ":a/", ":attacker/",
