@@ -50,6 +50,7 @@ func TestImportRule(t *testing.T) {
 					if from != "test" && from != "scripts" && !mayImportLibrary(libraries, from, path) {
 						t.Errorf("%s imports %s, which libraries.txt does not allow in %s", p.ImportPath, path, from)
 					}
+				case path == "math/rand/v2" && strings.HasSuffix(p.ImportPath, "/state/query"): // jitter; it applies nothing
 				case from == "state" && slices.Contains([]string{"os", "math/rand", "math/rand/v2", "crypto/rand"}, path):
 					t.Errorf("%s imports %s: decide on the leader, and store the result in the command", p.ImportPath, path)
 				}
