@@ -3,7 +3,6 @@ package tui
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -179,10 +178,8 @@ func TestCommandWithTerminal(t *testing.T) {
 				t.Fatal("the command has no terminal")
 			}
 			var out bytes.Buffer
-			o := &terminalCommand{Cmd: e.cmd, stderr: e.stderr}
-			o.SetStdout(&out)
-			o.SetStderr(io.Discard)
-			d.Update(e.then(o.Run()))
+			e.cmd.Stdout = &out
+			d.Update(e.then(e.cmd.Run()))
 			d.assertShows(c.shows)
 			if strings.Contains(c.script, "seen") && out.String() != "seen\n" {
 				t.Errorf("it wrote %q to the terminal", out.String())

@@ -1,6 +1,8 @@
 package tui
 
 import (
+	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -38,7 +40,9 @@ func (c *commandRunner) startCommand(p *command.Prepared, origin *pageVisit, now
 	if p.Terminal {
 		errs := proc.NewTailBuffer(maxStderrBytes)
 		return func() tea.Msg {
-			return execMsg{p.ExecCmd(), errs, func(err error) tea.Msg {
+			cmd := p.ExecCmd()
+			cmd.Stderr = io.MultiWriter(os.Stderr, errs)
+			return execMsg{cmd, func(err error) tea.Msg {
 				return commandDoneMsg{p, origin, errs.String(), err, now().Sub(startedAt)}
 			}}
 		}

@@ -94,7 +94,7 @@ func (e *editor) handleStep(msg tea.Msg) (page.Effect, tea.Cmd) {
 		}
 		cmd := editorCommand(e.command, msg.file)
 		return page.Effect{}, func() tea.Msg {
-			return execMsg{cmd, nil, func(err error) tea.Msg { return editorExitedMsg{msg.edit, msg.file, err} }}
+			return execMsg{cmd, func(err error) tea.Msg { return editorExitedMsg{msg.edit, msg.file, err} }}
 		}
 	case editorExitedMsg:
 		if msg.err != nil {

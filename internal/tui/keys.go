@@ -160,9 +160,9 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		}
 		return nil
 	case ui.Redraw:
-		return func() tea.Msg { return redrawMsg{} }
+		return tea.ClearScreen
 	case ui.Suspend:
-		return func() tea.Msg { return suspendMsg{} }
+		return tea.Suspend
 	case ui.Pause, ui.Older, ui.Newer, ui.Rewind, ui.Present:
 		return m.applyEffect(m.cluster.doPlaybackAction(a, m.history.current.page))
 	case ui.Save:

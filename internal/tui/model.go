@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/pages"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // Model is the dashboard. It implements tea.Model and is used by one event loop.
@@ -470,27 +471,25 @@ func (m *Model) close() {
 // View implements tea.Model. It is called after every message, so it draws only if the content has
 // changed.
 func (m *Model) View() tea.View {
-	if m.dirty {
-		v, lines := m.drawScreen()
-		v.Content = strings.Join(lines, "\n")
-		m.lastView = v
+	if !m.dirty {
+		return m.lastView
 	}
-	return m.lastView
-}
-
-// drawScreen draws the screen and returns the terminal settings and the lines.
-func (m *Model) drawScreen() (tea.View, []string) {
 	m.dirty = false
-	v := tea.NewView("")
+	lines, cursor := m.screen.Draw(m.buildScene(), m.width, m.height)
+	// Pages sanitize cluster data. In case one does not, only styles may reach the terminal.
+	for i, line := range lines {
+		lines[i] = iostreams.EscapeStyledLine(line)
+	}
+	v := tea.NewView(strings.Join(lines, "\n"))
+	v.Cursor = cursor
 	v.AltScreen = true
 	v.WindowTitle = "ctl " + ui.Sanitize(m.history.current.page.Path())
 	if m.mouse.enabled {
 		v.MouseMode = tea.MouseModeCellMotion
 	}
-	lines, cursor := m.screen.Draw(m.buildScene(), m.width, m.height)
-	v.Cursor = cursor
+	m.lastView = v
 	m.pacer.markDrawn()
-	return v, lines
+	return v
 }
 
 // buildScene returns the content of the screen.

@@ -405,14 +405,14 @@ func TestMouse(t *testing.T) {
 	click(2, 1)
 	d.assertShows("service-00000")
 	for range 50 {
-		if msg := FilterMouseEvents(d.Model, tea.MouseWheelMsg{Button: tea.MouseWheelDown}); msg != nil {
+		if msg := d.mouse.filterEvent(tea.MouseWheelMsg{Button: tea.MouseWheelDown}); msg != nil {
 			_, cmd := d.Update(msg)
 			d.runCmd(cmd)
 		}
 	}
 	d.Update(wheelFlushMsg{})
 	d.assertShows("service-00150")
-	if FilterMouseEvents(d.Model, tea.MouseMotionMsg{}) != nil {
+	if d.mouse.filterEvent(tea.MouseMotionMsg{}) != nil {
 		t.Error("movements of the mouse reach the model")
 	}
 	line := strings.Split(d.screenText(), "\n")[39]
@@ -674,4 +674,25 @@ func keyByName(name string) tea.Key {
 	}
 	r := []rune(name)[0]
 	return tea.Key{Code: r, Text: name}
+}
+
+// unsanitizedPage is a page that passes control characters on.
+type unsanitizedPage struct{ page.Page }
+
+const hostileText = "\a\x1b]52;c;eA==\a\u009b2J\r"
+
+func (unsanitizedPage) Path() string { return hostileText }
+
+func (unsanitizedPage) View(*page.Env, int, int) []string {
+	return []string{"\x1b[31m" + hostileText + "\x1b[m"}
+}
+
+func TestFramesCannotControlTheTerminal(t *testing.T) {
+	d := newDriver(t, tuitest.LiveState(), "services")
+	d.showVisit(&pageVisit{page: unsanitizedPage{d.history.current.page}})
+	v := d.View()
+	got := v.WindowTitle + v.Content
+	if strings.Contains(got, "\x1b]52") || strings.ContainsAny(got, "\a\u009b\r") || !strings.Contains(got, "\x1b[31m") {
+		t.Errorf("the terminal gets %q, want the color and none of the control characters of %q", got, hostileText)
+	}
 }

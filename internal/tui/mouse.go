@@ -40,19 +40,15 @@ func (m *mouseState) takePendingLines() (lines int, next tea.Cmd) {
 	return lines, tea.Tick(wheelBatchInterval, func(time.Time) tea.Msg { return wheelFlushMsg{} })
 }
 
-// FilterMouseEvents thins out mouse events before the event loop sees them: it drops motion events and coalesces wheel
-// events. Pass it to tea.WithFilter.
-func FilterMouseEvents(model tea.Model, msg tea.Msg) tea.Msg {
-	m, ok := model.(*Model)
-	if !ok {
-		return msg
-	}
+// filterEvent thins out mouse events before the event loop sees them: it drops motion events and coalesces wheel
+// events.
+func (m *mouseState) filterEvent(msg tea.Msg) tea.Msg {
 	switch msg := msg.(type) {
 	case tea.MouseMotionMsg, tea.MouseReleaseMsg:
 		return nil
 	case tea.MouseWheelMsg:
-		m.mouse.addWheelEvent(msg.Mouse().Button)
-		if m.mouse.flushing {
+		m.addWheelEvent(msg.Mouse().Button)
+		if m.flushing {
 			return nil
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime"
 	"syscall"
 	"time"
 
@@ -43,30 +42,39 @@ func Run(ctx context.Context, c Config, t Terminal) error {
 	defer m.commands.Shutdown()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	r := &runner{m: m, panics: c.Panics, signals: make(chan os.Signal, 4), resized: make(chan os.Signal, 1)}
+	r := &runner{panics: c.Panics, signals: make(chan os.Signal, 4)}
 	// Register before changing the terminal's mode: from then on, a signal must not kill the process without restoring
 	// it.
 	signal.Notify(r.signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	defer signal.Stop(r.signals)
-	notifyResize(r.resized)
-	defer signal.Stop(r.resized)
 	if r.panics == nil {
 		r.panics = NewPanicCollector()
 	}
 	if t.Env == nil {
 		t.Env = os.Environ()
 	}
-	closeInput, err := t.input()
-	if err != nil {
-		return err
+	if t.In == nil {
+		in, out, err := tea.OpenTTY()
+		if err != nil {
+			return fmt.Errorf("open the terminal to read keys from: %w", err)
+		}
+		defer in.Close()
+		defer out.Close()
+		t.In = in
 	}
-	defer closeInput()
-	if err := r.initTerminal(ctx, t); err != nil {
-		return err
-	}
-	err = r.runUntilExit(ctx)
+	r.program = tea.NewProgram(&terminalModel{m: m, panics: r.panics},
+		tea.WithContext(ctx),
+		tea.WithInput(t.In),
+		tea.WithOutput(t.Out),
+		tea.WithEnvironment(t.Env),
+		tea.WithFilter(func(_ tea.Model, msg tea.Msg) tea.Msg { return m.mouse.filterEvent(msg) }),
+		tea.WithoutSignalHandler(),
+	)
+	// Bubble Tea restores the terminal too, but not while it is blocked in a write.
+	restore := saveTerminalState(t)
+	err := r.runUntilExit(ctx)
 	stop()
-	r.restore()
+	restore()
 	select {
 	case f := <-r.panics.first: // the loop exited before runUntilExit received the panic
 		r.recovered = &f
@@ -80,51 +88,10 @@ func Run(ctx context.Context, c Config, t Terminal) error {
 
 // runner is the state of one call to Run.
 type runner struct {
-	m         *Model
+	program   *tea.Program
+	signals   chan os.Signal
 	panics    *PanicCollector
 	recovered *recoveredPanic // the panic that caused the exit
-	display   *display        // nil if Bubble Tea renders
-	program   *tea.Program
-	restore   func() // restores the terminal
-
-	signals, resized chan os.Signal
-}
-
-// initTerminal enables raw mode and shows the first frame immediately.
-func (r *runner) initTerminal(ctx context.Context, t Terminal) error {
-	p := &terminalModel{m: r.m, panics: r.panics}
-	if runtime.GOOS == "windows" {
-		// Bubble Tea sets up Windows consoles itself.
-		r.restore = saveTerminalState(t)
-		r.program = tea.NewProgram(p, t.teaOptions(ctx)...)
-		return nil
-	}
-	d, err := newDisplay(t)
-	if err != nil {
-		return err
-	}
-	r.m.width, r.m.height = d.width, d.height
-	r.m.c.setColorProfile(d.profile)
-	r.m.updateTheme()
-	d.painter.Show(p.buildFrame())
-	d.take()
-	d.sequence(questions)
-	r.program = tea.NewProgram(p, d.options(ctx)...)
-	d.send = r.program.Send
-	painting, stopPainting := context.WithCancel(ctx)
-	painted := make(chan struct{})
-	go func() {
-		defer close(painted)
-		d.painter.Run(painting)
-	}()
-	p.display, r.display = d, d
-	r.restore = func() {
-		stopPainting()
-		if d.release() {
-			<-painted
-		} // otherwise the painter is blocked in a write until the process exits
-	}
-	return nil
 }
 
 // runUntilExit runs the event loop until it exits, or until a signal or panic stops it.
@@ -153,10 +120,6 @@ func (r *runner) runUntilExit(ctx context.Context) error {
 				sig = s
 				quit()
 			}
-		case <-r.resized:
-			if r.display != nil {
-				r.display.resized()
-			}
 		case f := <-r.panics.first:
 			r.recovered = &f
 			if deadline == nil {
@@ -174,14 +137,10 @@ func (r *runner) runUntilExit(ctx context.Context) error {
 	}
 }
 
-func (t Terminal) teaOptions(ctx context.Context) []tea.ProgramOption {
-	return []tea.ProgramOption{tea.WithContext(ctx), tea.WithInput(t.In), tea.WithOutput(t.Out), tea.WithEnvironment(t.Env), tea.WithFilter(filtered), tea.WithoutSignalHandler()}
-}
-
 // saveTerminalState returns a function that restores the current settings of the terminal.
 func saveTerminalState(t Terminal) (restore func()) {
 	f := t.In
-	if f == nil || !term.IsTerminal(f.Fd()) {
+	if !term.IsTerminal(f.Fd()) {
 		f = t.Out
 	}
 	state, err := term.GetState(f.Fd())

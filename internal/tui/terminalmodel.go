@@ -1,46 +1,32 @@
 package tui
 
 import (
-	"io"
 	"os/exec"
 	"runtime/debug"
 
 	tea "charm.land/bubbletea/v2"
-	"github.com/charmbracelet/x/ansi"
-
-	"github.com/ctl-sh/ctl/internal/tui/paint"
 )
 
-// Messages with which the model controls the terminal.
+// Messages with which the model controls the terminal. Unlike those of Bubble Tea, they can be observed without one.
 type (
-	redrawMsg  struct{}
-	suspendMsg struct{}
-	copyMsg    string
-	execMsg    struct {
-		cmd *exec.Cmd
-		// stderr, if not nil, also receives the command's standard error.
-		stderr io.Writer
-		then   func(error) tea.Msg
+	copyMsg string
+	execMsg struct {
+		cmd  *exec.Cmd
+		then func(error) tea.Msg
 	}
 )
 
-// terminalModel wraps the Model for the event loop. It controls the terminal and sends frames to the painter or, if
-// there is none, to Bubble Tea.
+// terminalModel wraps the Model for the event loop. It passes requests for the terminal to Bubble Tea and reports
+// panics.
 type terminalModel struct {
-	m       *Model
-	display *display // nil if Bubble Tea renders
-	panics  *PanicCollector
-	redraws int // number of full redraws
+	m      *Model
+	panics *PanicCollector
 }
 
 // Init implements tea.Model.
 func (p *terminalModel) Init() (cmd tea.Cmd) {
 	defer p.recoverAndQuit(&cmd)
-	cmd = p.withRecover(p.m.Init())
-	if p.display == nil {
-		return tea.Batch(cmd, tea.RequestBackgroundColor)
-	}
-	return cmd
+	return tea.Batch(p.withRecover(p.m.Init()), tea.RequestBackgroundColor)
 }
 
 // Update implements tea.Model.
@@ -48,64 +34,24 @@ func (p *terminalModel) Update(msg tea.Msg) (model tea.Model, cmd tea.Cmd) {
 	model = p // also after a panic
 	defer p.recoverAndQuit(&cmd)
 	switch msg := msg.(type) {
-	case redrawMsg:
-		if p.display == nil {
-			return p, tea.ClearScreen
-		}
-		p.redraws++
-		p.m.dirty = true
-		return p, nil
-	case suspendMsg:
-		return p, p.suspend
 	case copyMsg:
-		if p.display == nil {
-			return p, tea.SetClipboard(string(msg))
-		}
-		p.display.sequence(ansi.SetSystemClipboard(string(msg)))
-		return p, nil
+		return p, tea.SetClipboard(string(msg))
 	case execMsg:
-		return p, tea.Exec(&terminalCommand{Cmd: msg.cmd, display: p.display, stderr: msg.stderr}, func(err error) tea.Msg { return msg.then(err) })
-	case tea.ResumeMsg:
-		if p.display != nil {
-			p.display.take()
+		if err := msg.cmd.Err; err != nil {
+			// The executable was not found. Bubble Tea 2.1 can stop drawing for good if it takes the terminal back
+			// immediately after releasing it, because the old renderer goroutine stops the new one's ticker.
+			return p, func() tea.Msg { return msg.then(err) }
 		}
-	case tea.ModeReportMsg:
-		p.enableSupportedMode(msg)
+		return p, tea.ExecProcess(msg.cmd, msg.then)
 	}
 	_, cmd = p.m.Update(msg)
 	return p, p.withRecover(cmd)
 }
 
-// View implements tea.Model. Bubble Tea calls it after every message.
-func (p *terminalModel) View() (v tea.View) {
+// View implements tea.Model.
+func (p *terminalModel) View() tea.View {
 	defer p.recoverAndQuit(nil)
-	if p.display == nil {
-		return p.m.View()
-	}
-	if p.m.dirty {
-		p.display.painter.Show(p.buildFrame())
-	}
-	return v
-}
-
-// enableSupportedMode enables a mode that the terminal reports as supported.
-func (p *terminalModel) enableSupportedMode(msg tea.ModeReportMsg) {
-	switch {
-	case p.display == nil:
-	case msg.Mode == ansi.ModeSynchronizedOutput && msg.Value == ansi.ModeReset:
-		p.display.painter.Synchronize()
-	case msg.Mode == ansi.ModeUnicodeCore && msg.Value == ansi.ModeReset:
-		// This package measures the width of text in the same way.
-		p.display.painter.Graphemes()
-	}
-}
-
-// suspend restores the terminal and stops the process until it is resumed.
-func (p *terminalModel) suspend() tea.Msg {
-	if p.display != nil {
-		p.display.release()
-	}
-	return tea.SuspendMsg{}
+	return p.m.View()
 }
 
 // withRecover wraps cmd to recover and report its panics, so that the terminal can be restored.
@@ -138,49 +84,4 @@ func (p *terminalModel) recoverAndQuit(cmd *tea.Cmd) {
 			*cmd = tea.Quit
 		}
 	}
-}
-
-// terminalCommand is a command that uses the terminal while it runs.
-type terminalCommand struct {
-	*exec.Cmd
-	display *display
-	stderr  io.Writer
-}
-
-// SetStdin implements tea.ExecCommand.
-func (o *terminalCommand) SetStdin(r io.Reader) { o.Stdin = r }
-
-// SetStdout implements tea.ExecCommand.
-func (o *terminalCommand) SetStdout(w io.Writer) {
-	if o.display != nil {
-		w = o.display.t.Out
-	}
-	o.Stdout = w
-}
-
-// SetStderr implements tea.ExecCommand.
-func (o *terminalCommand) SetStderr(w io.Writer) {
-	if o.stderr != nil {
-		w = io.MultiWriter(w, o.stderr)
-	}
-	o.Stderr = w
-}
-
-// Run implements tea.ExecCommand.
-func (o *terminalCommand) Run() error {
-	if o.display != nil {
-		o.display.release()
-		defer o.display.take()
-	}
-	return o.Cmd.Run()
-}
-
-// buildFrame returns the content of the screen.
-func (p *terminalModel) buildFrame() *paint.Frame {
-	v, lines := p.m.drawScreen()
-	f := &paint.Frame{Width: p.m.width, Height: p.m.height, Lines: lines, Line: -1, Title: v.WindowTitle, Mouse: p.m.mouse.enabled, Redraw: p.redraws}
-	if v.Cursor != nil {
-		f.Column, f.Line = v.Cursor.X, v.Cursor.Y
-	}
-	return f
 }
