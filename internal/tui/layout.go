@@ -172,7 +172,7 @@ func (s *screenRenderer) overlayDialog(d ui.Dialog, lines []string, width, heigh
 	inside, cx, cy := d.View(s.Theme, boxWidth-4, height-2)
 	box := ui.RenderBox(s.Theme, d.Title(), inside, boxWidth)
 	x, y := max(0, (width-ui.Width(box[0]))/2), max(0, (height-len(box))/2)
-	lines = ui.Overlay(lines, box, x, y, width)
+	lines = ui.Overlay(lines, box, x, y)
 	s.dialogX, s.dialogY = x+2, y+1
 	if cx < 0 || cy < 0 {
 		return lines, nil

@@ -87,6 +87,10 @@ func TestNoInitFunctions(t *testing.T) {
 	t.Parallel()
 	_, all := parseSources(t)
 	for _, s := range all {
+		// These run before and after the initialization of third-party packages; see package initguard.
+		if s.path == "internal/tui/initguard/initguard.go" || s.path == "internal/tui/ui/input.go" {
+			continue
+		}
 		for _, d := range s.file.Decls {
 			if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == "init" {
 				t.Errorf("%s has an init function: register and configure it explicitly in the assembly", s.path)

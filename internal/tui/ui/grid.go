@@ -32,7 +32,7 @@ func (v *Viewer) DeletedSelection() string { return "" }
 func (v *Viewer) Click(int, int) bool { return false }
 
 // Position implements Grid: the last line that is shown.
-func (v *Viewer) Position() int { return min(v.top+v.size, len(v.lines)) }
+func (v *Viewer) Position() int { return min(v.viewport.YOffset()+v.viewport.Height(), len(v.lines)) }
 
 // Len implements Grid.
 func (v *Viewer) Len() int { return len(v.lines) }

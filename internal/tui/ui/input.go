@@ -4,8 +4,14 @@ import (
 	"strings"
 	"unicode"
 
+	"charm.land/bubbles/v2/textinput"
+	tea "charm.land/bubbletea/v2"
 	"github.com/charmbracelet/x/ansi"
+
+	"github.com/ctl-sh/ctl/internal/tui/initguard"
 )
+
+func init() { initguard.RestorePath() }
 
 // Input is a single-line text input with a history. Key names are Bubble Tea's.
 type Input struct {
@@ -16,43 +22,45 @@ type Input struct {
 	// Hidden shows an asterisk for each character, for secrets.
 	Hidden bool
 
-	text            []string // grapheme clusters
-	pos             int      // cursor, in clusters
-	historyPos      int      // position in the history, counted from its end; zero for the line itself
+	field           *textinput.Model // nil until it is first used
+	historyPos      int              // position in the history, counted from its end; zero for the line itself
 	draft           string
 	completions     []string
 	completionIndex int
 }
 
+// textField returns the field that holds the text and the cursor.
+func (in *Input) textField() *textinput.Model {
+	if in.field == nil {
+		f := textinput.New()
+		f.Prompt = ""
+		f.SetVirtualCursor(false)
+		f.Focus()
+		in.field = &f
+	}
+	if in.Hidden {
+		in.field.EchoMode = textinput.EchoPassword
+	}
+	return in.field
+}
+
+func (in *Input) updateField(msg tea.Msg) {
+	f := in.textField()
+	*f, _ = f.Update(msg) // its commands only blink the cursor and read the clipboard
+	in.completions = nil
+}
+
 // Set replaces the text and moves the cursor to its end.
 func (in *Input) Set(text string) {
-	in.text = splitGraphemes(Sanitize(text))
-	in.pos = len(in.text)
-	in.completions = nil
+	in.textField().Reset()
+	in.Insert(text)
 }
 
 // Text returns the text.
-func (in *Input) Text() string { return strings.Join(in.text, "") }
+func (in *Input) Text() string { return in.textField().Value() }
 
-// Insert inserts text at the cursor. Line breaks become spaces.
-func (in *Input) Insert(text string) {
-	c := splitGraphemes(Sanitize(text))
-	in.text = append(in.text[:in.pos:in.pos], append(c, in.text[in.pos:]...)...)
-	in.pos += len(c)
-	in.completions = nil
-}
-
-func splitGraphemes(s string) []string {
-	var out []string
-	for s != "" {
-		c, _ := ansi.FirstGraphemeCluster(s, ansi.GraphemeWidth)
-		if c == "" {
-			break
-		}
-		out, s = append(out, c), s[len(c):]
-	}
-	return out
-}
+// Insert inserts text at the cursor. Line breaks become spaces, and other control characters are dropped.
+func (in *Input) Insert(text string) { in.updateField(tea.PasteMsg{Content: Sanitize(text)}) }
 
 // HandleKey processes a key press, given by its name and its text. It returns false for keys that it does not handle.
 func (in *Input) HandleKey(key, text string) bool {
@@ -60,24 +68,9 @@ func (in *Input) HandleKey(key, text string) bool {
 		defer func() { in.completions = nil }()
 	}
 	switch key {
-	case "left", "ctrl+b":
-		in.pos = max(0, in.pos-1)
-	case "right", "ctrl+f":
-		in.pos = min(len(in.text), in.pos+1)
-	case "home", "ctrl+a":
-		in.pos = 0
-	case "end", "ctrl+e":
-		in.pos = len(in.text)
-	case "backspace", "ctrl+h":
-		in.deleteRange(in.pos-1, in.pos)
-	case "delete":
-		in.deleteRange(in.pos, in.pos+1)
-	case "ctrl+u":
-		in.deleteRange(0, in.pos)
-	case "ctrl+k":
-		in.deleteRange(in.pos, len(in.text))
-	case "ctrl+w", "alt+backspace":
-		in.deleteRange(in.wordStart(), in.pos)
+	case "left", "ctrl+b", "right", "ctrl+f", "home", "ctrl+a", "end", "ctrl+e",
+		"backspace", "ctrl+h", "delete", "ctrl+u", "ctrl+k", "ctrl+w", "alt+backspace":
+		in.updateField(tea.KeyPressMsg{Text: key}) // the field matches its bindings against the text
 	case "up":
 		in.moveInHistory(1)
 	case "down":
@@ -91,26 +84,6 @@ func (in *Input) HandleKey(key, text string) bool {
 		in.Insert(text)
 	}
 	return true
-}
-
-func (in *Input) deleteRange(from, to int) {
-	from, to = max(0, from), min(to, len(in.text))
-	if from >= to {
-		return
-	}
-	in.text = append(in.text[:from:from], in.text[to:]...)
-	in.pos = from
-}
-
-func (in *Input) wordStart() int {
-	i := in.pos
-	for i > 0 && in.text[i-1] == " " {
-		i--
-	}
-	for i > 0 && in.text[i-1] != " " {
-		i--
-	}
-	return i
 }
 
 // moveInHistory replaces the text with an older or newer line from the history.
@@ -155,15 +128,8 @@ func (in *Input) View(width int) (text string, cursor int) {
 	if width <= 1 {
 		return "", 0
 	}
-	if in.Hidden {
-		first := max(0, in.pos-width+1)
-		return strings.Repeat("*", min(width, len(in.text)-first)), in.pos - first
-	}
-	before := Width(strings.Join(in.text[:in.pos], ""))
-	start := 0
-	for start < in.pos && before >= width {
-		before -= Width(in.text[start])
-		start++
-	}
-	return Truncate(strings.Join(in.text[start:], ""), width, ""), before
+	f := in.textField()
+	f.SetWidth(width - 1)     // the cursor needs a cell after the text
+	f.SetCursor(f.Position()) // scrolls to the cursor
+	return Truncate(strings.TrimRight(ansi.Strip(f.View()), " "), width, ""), f.Cursor().X
 }

@@ -5,6 +5,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"charm.land/lipgloss/v2"
 	"github.com/charmbracelet/x/ansi"
 )
 
@@ -201,21 +202,11 @@ func FitLineCount(lines []string, n int) []string {
 	return lines[:n]
 }
 
-// Overlay draws top over base, with its upper left corner at column x of line y. Both may contain
-// styles. The lines of base are width cells wide.
-func Overlay(base, top []string, x, y, width int) []string {
-	out := append([]string(nil), base...)
-	for i, t := range top {
-		if y+i < 0 || y+i >= len(out) {
-			continue
-		}
-		under := out[y+i]
-		if w := Width(under); w < width {
-			under += Spaces(width - w)
-		}
-		left := ansi.Cut(under, 0, x)
-		right := ansi.Cut(under, x+Width(t), width)
-		out[y+i] = left + reset + t + reset + right
-	}
-	return out
+// Overlay draws top over base, with its upper left corner at column x of line y. Both may contain styles.
+func Overlay(base, top []string, x, y int) []string {
+	screen := lipgloss.NewCompositor(
+		lipgloss.NewLayer(strings.Join(base, "\n")),
+		lipgloss.NewLayer(strings.Join(top, "\n")).X(x).Y(y).Z(1),
+	)
+	return FitLineCount(strings.Split(screen.Render(), "\n"), len(base))
 }

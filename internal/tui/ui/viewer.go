@@ -1,6 +1,11 @@
 package ui
 
-import "strings"
+import (
+	"slices"
+
+	"charm.land/bubbles/v2/viewport"
+	"github.com/charmbracelet/x/ansi"
+)
 
 // Viewer shows text: the output of a check, an object as JSON, a description.
 type Viewer struct {
@@ -9,14 +14,19 @@ type Viewer struct {
 	wrapWidth int      // width at which the lines are wrapped, or zero
 	wrap      bool
 	filter    Filter
-	top       int
-	left      int
-	size      int
+	viewport  viewport.Model // the scroll position
 }
 
 // NewViewer returns a viewer of text, which it sanitizes. With wrap, long lines are wrapped; otherwise they can be
 // scrolled horizontally.
-func NewViewer(text string, wrap bool) *Viewer { return &Viewer{text: text, wrap: wrap, wrapWidth: -1} }
+func NewViewer(text string, wrap bool) *Viewer {
+	return &Viewer{
+		text:      text,
+		wrap:      wrap,
+		wrapWidth: -1,
+		viewport:  viewport.New(),
+	}
+}
 
 // SetText replaces the text and keeps the position.
 func (v *Viewer) SetText(text string) {
@@ -31,7 +41,7 @@ func (v *Viewer) Text() string { return v.text }
 // SetFilter hides lines that do not match.
 func (v *Viewer) SetFilter(text string) {
 	v.filter, v.wrapWidth = ParseFilter(text), -1
-	v.top = 0
+	v.viewport.SetYOffset(0)
 }
 
 // Filter returns the text of the filter.
@@ -47,81 +57,59 @@ func (v *Viewer) reflowLines(width int) {
 	} else {
 		v.lines = SplitLines(v.text)
 	}
-	if v.filter.IsEmpty() {
-		return
+	if !v.filter.IsEmpty() {
+		v.lines = slices.DeleteFunc(v.lines, func(l string) bool {
+			return !v.filter.Match(1, func(int) string { return "" }, func(int) string { return l })
+		})
 	}
-	var match []string
-	for _, l := range v.lines {
-		if v.filter.Match(1, func(int) string { return "" }, func(int) string { return l }) {
-			match = append(match, l)
-		}
-	}
-	v.lines = match
+	v.viewport.SetContentLines(v.lines)
 }
+
+// horizontalStep is the number of cells by which Left and Right scroll.
+const horizontalStep = 8
 
 // Do executes an action. It returns false if viewers do not support it.
 func (v *Viewer) Do(a Action) bool {
+	page := max(1, v.viewport.Height()-1)
 	switch a {
 	case Up:
-		v.top--
+		v.Scroll(-1)
 	case Down:
-		v.top++
+		v.Scroll(1)
 	case PageUp:
-		v.top -= max(1, v.size-1)
+		v.Scroll(-page)
 	case PageDown:
-		v.top += max(1, v.size-1)
+		v.Scroll(page)
 	case Home:
-		v.top, v.left = 0, 0
+		v.viewport.SetYOffset(0)
+		v.viewport.SetXOffset(0)
 	case End:
-		v.top = len(v.lines)
+		v.viewport.GotoBottom()
 	case Left:
-		v.left = max(0, v.left-8)
+		v.viewport.ScrollLeft(horizontalStep)
 	case Right:
-		if !v.wrap {
-			v.left += 8
-		}
+		v.viewport.ScrollRight(horizontalStep)
 	default:
 		return false
 	}
-	v.clampScroll()
 	return true
 }
 
 // Scroll scrolls by d lines.
-func (v *Viewer) Scroll(d int) {
-	v.top += d
-	v.clampScroll()
-}
+func (v *Viewer) Scroll(d int) { v.viewport.SetYOffset(v.viewport.YOffset() + d) }
 
-func (v *Viewer) clampScroll() { v.top = max(0, min(v.top, len(v.lines)-max(1, v.size))) }
-
-// View draws height lines of at most width cells.
+// View draws at most height lines of at most width cells.
 func (v *Viewer) View(th *Theme, width, height int) []string {
+	v.viewport.SetWidth(width)
+	v.viewport.SetHeight(height)
 	v.reflowLines(width)
-	v.size = height
-	v.clampScroll()
+	v.Scroll(0) // the last possible position depends on the height
+	// The viewport's own View breaks a line in two if it is scrolled to the middle of a wide character.
+	left, top := v.viewport.XOffset(), v.viewport.YOffset()
 	out := make([]string, 0, height)
-	for _, l := range v.lines[v.top:min(v.top+height, len(v.lines))] {
-		if v.left > 0 {
-			l = dropCells(l, v.left)
-		}
+	for _, l := range v.lines[top:v.Position()] {
+		l = ansi.TruncateLeft(Truncate(l, left+width, ""), left, "")
 		out = append(out, th.Text.Render(Truncate(l, width, "")))
 	}
 	return out
-}
-
-// dropCells removes the first n cells of s.
-func dropCells(s string, n int) string {
-	if isPrintableASCII(s) {
-		return s[min(n, len(s)):]
-	}
-	var b strings.Builder
-	w := 0
-	for _, c := range splitGraphemes(s) {
-		if w >= n {
-			b.WriteString(c)
-		}
-		w += Width(c)
-	}
-	return b.String()
 }

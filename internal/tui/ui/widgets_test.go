@@ -408,6 +408,65 @@ func TestSparkline(t *testing.T) {
 	}
 }
 
+func TestInputView(t *testing.T) {
+	for _, c := range []struct {
+		name, text string
+		hidden     bool
+		keys       []string
+		want       string
+		cursor     int
+	}{
+		{"short", "abc", false, []string{"left"}, "abc", 2},
+		{"long", "0123456789", false, nil, "56789", 5},
+		{"long, at the start", "0123456789", false, []string{"home"}, "012345", 0},
+		{"wide characters", "日本", false, nil, "日本", 4},
+		{"secret", "abc", true, []string{"left"}, "***", 2},
+		{"long secret", "0123456789", true, nil, "*****", 5},
+		{"direction override", "a\u202eb", false, nil, "ab", 2},
+		{"ctrl+v inserts nothing", "a", false, []string{"ctrl+v"}, "a", 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			in := Input{Hidden: c.hidden}
+			in.Set(c.text)
+			in.View(6)
+			for _, k := range c.keys {
+				in.HandleKey(k, "")
+			}
+			if got, cursor := in.View(6); got != c.want || cursor != c.cursor {
+				t.Errorf("View(6) of %q after %v = %q, %d; want %q, %d", c.text, c.keys, got, cursor, c.want, c.cursor)
+			}
+		})
+	}
+}
+
+// TestViewerScrollsThroughWideCharacters scrolls to a column in the middle of a character.
+func TestViewerScrollsThroughWideCharacters(t *testing.T) {
+	th := NewTheme(ThemeOptions{})
+	v := NewViewer("a"+strings.Repeat("日", 20)+"\n0123456789abcdefghijklmnop", false)
+	v.View(th, 9, 2)
+	v.Do(Right)
+	if got := v.View(th, 9, 2); len(got) != 2 || Width(got[0]) > 9 || got[1] != "89abcdefg" {
+		t.Errorf("View(9, 2) = %q, want at most 9 cells of the first line, then 89abcdefg", got)
+	}
+}
+
+// BenchmarkViewerScroll scrolls through a value of the maximum size of a KV entry.
+func BenchmarkViewerScroll(b *testing.B) {
+	for name, unit := range map[string]string{"lines": "a line of text.\n", "one line": "a line of text. "} {
+		for _, wrap := range []bool{true, false} {
+			b.Run(name+"/wrap="+strconv.FormatBool(wrap), func(b *testing.B) {
+				th := NewTheme(ThemeOptions{})
+				v := NewViewer(strings.Repeat(unit, 512<<10/len(unit)), wrap)
+				v.View(th, 200, 60)
+				for b.Loop() {
+					v.Do(Down)
+					v.View(th, 200, 60)
+				}
+			})
+		}
+	}
+}
+
 func TestViewer(t *testing.T) {
 	v := NewViewer("one\ntwo two two\n\tthree\x1b[31m\n", false)
 	got := stripStyles(t, v.View(NewTheme(ThemeOptions{}), 8, 2), 8)
@@ -480,7 +539,7 @@ func TestWrap(t *testing.T) {
 
 func TestOverlay(t *testing.T) {
 	base := []string{"\x1b[7m0123456789\x1b[m", "日本語日本", "short"}
-	got := stripStyles(t, Overlay(base, []string{"AB", "CD", "EF"}, 4, 0, 10), 10)
+	got := stripStyles(t, Overlay(base, []string{"AB", "CD", "EF"}, 4, 0), 10)
 	if want := "0123AB6789\n日本CD日本\nshorEF"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
