@@ -34,7 +34,7 @@ func (s *Connection) finishHistoricalState(st *source.State) { st.Connection.Awa
 // markChanged increments the version and records any change of Link.
 func (s *Connection) markChanged() {
 	if s.Link != s.recordedLink {
-		s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.linkChanges, Old: s.recordedLink}, 0)
+		s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.linkChanges, Old: s.recordedLink}, 1)
 		s.recordedLink = s.Link
 	}
 	s.sectionBase.markChanged()

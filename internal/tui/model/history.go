@@ -117,7 +117,6 @@ func (s *eventsSection) deriveRecording(h *clusterHistory, state *source.State, 
 	state.Traffic = source.Traffic{}
 	steps, since := h.DeriveSteps(state, instances, maxDerivedRows)
 	changes := make([]undolog.Change, 0, len(steps))
-	size := 0
 	for _, step := range steps {
 		row := step.Old
 		if row == nil {
@@ -140,14 +139,12 @@ func (s *eventsSection) deriveRecording(h *clusterHistory, state *source.State, 
 		case *source.Cluster:
 			c.Kind = s.Raft.clusterChanges
 			row.EvaluateVotersFromGossip()
-			size += estimateClusterSize(row)
 		}
 		if c.Kind != nil {
-			size += source.SizeOf(row)
 			changes = append(changes, c)
 		}
 	}
-	return s.undoLog.RecordingFromChanges(state, since, changes, size)
+	return s.undoLog.RecordingFromChanges(state, since, changes)
 }
 
 // addHistory merges the events and check statuses between since and until into the observed ones, and replaces

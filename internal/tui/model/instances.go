@@ -53,11 +53,7 @@ func (s *instancesSection) applyInterest(in source.Interest) {
 // recordSelection records which service was visible, with its data.
 func (s *instancesSection) recordSelection() {
 	was := &source.ServiceDetail{Name: s.service, Rows: s.rows.View()}
-	n := 0
-	for _, r := range was.Rows {
-		n += source.SizeOf(r)
-	}
-	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, n)
+	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, len(was.Rows))
 }
 
 func (s *instancesSection) streamTopics(in source.Interest) []Topic {

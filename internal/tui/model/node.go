@@ -67,14 +67,8 @@ func (s *nodeDetailSection) applyInterest(in source.Interest) {
 // recordSelection records which node was visible, with its data.
 func (s *nodeDetailSection) recordSelection() {
 	was := &source.NodeDetail{Name: s.name, Node: s.node, Services: s.services.View(), Checks: s.checks.View()}
-	n := 0
-	for _, r := range was.Services {
-		n += source.SizeOf(r)
-	}
-	for _, r := range was.Checks {
-		n += source.SizeOf(r)
-	}
-	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, n)
+	rows := len(was.Services) + len(was.Checks)
+	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, rows)
 }
 
 func (s *nodeDetailSection) streamTopics(in source.Interest) []Topic {
@@ -134,7 +128,7 @@ func (s *nodeDetailSection) set(name string, node *api.Node, services []*api.Ser
 	s.node = nil
 	defer func() {
 		if cur := s.node; known && before != cur && (before == nil || cur == nil || !sameNode(before, cur)) {
-			s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.nodeChanges, Old: before}, source.SizeOf(before))
+			s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.nodeChanges, Old: before}, 1)
 		}
 	}()
 	if node == nil {

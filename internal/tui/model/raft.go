@@ -325,11 +325,8 @@ func (s *Raft) recordChange(old, cur *source.Cluster) {
 	}
 	s.lastRecorded = at
 	was := *old
-	s.Model.undoLog.Add(undolog.Change{At: at, Kind: s.clusterChanges, Old: &was}, estimateClusterSize(&was))
+	s.Model.undoLog.Add(undolog.Change{At: at, Kind: s.clusterChanges, Old: &was}, len(was.Peers))
 }
-
-// estimateClusterSize estimates c's memory use in bytes.
-func estimateClusterSize(c *source.Cluster) int { return 400 + 240*len(c.Peers) }
 
 // counterRecordInterval is the maximum age of recorded counters, which change with every write.
 const counterRecordInterval = 10 * time.Second

@@ -15,13 +15,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// maxBytes is the maximum size of the undo log. The log also drops changes older than source.KeepEvents.
-const maxBytes = 4 << 20
+// maxRows is the maximum number of rows in the undo log; typical rows take about 4 MiB in total. The log also drops
+// changes older than source.EventRetention.
+const maxRows = 10_000
 
 // Log contains the changes to all sections, oldest first. A change costs one comparison of two rows.
 type Log struct {
 	chunks []*chunk
-	bytes  int
+	rows   int
 	// since is the time from which the log is complete.
 	since    time.Time
 	numKinds int
@@ -37,15 +38,11 @@ type Log struct {
 // the slice remain valid.
 type chunk struct {
 	changes []Change
-	bytes   int
+	rows    int
 }
 
-// Maximum size of a chunk, and therefore the amount by which the log may exceed its limit, except
-// for larger single changes.
-const (
-	maxChunkChanges = 128
-	maxChunkBytes   = 64 << 10
-)
+// maxChunkRows is the maximum number of rows in a chunk, except for larger single changes.
+const maxChunkRows = 128
 
 // Kind is the kind of a change, with the function that undoes it.
 type Kind struct {
@@ -82,25 +79,22 @@ func (c *Change) isClusterChange() bool {
 	return !c.Kind.Navigation
 }
 
-// changeOverheadBytes is the size of a change without its values.
-const changeOverheadBytes = 64
-
-// Add appends a change whose values take size bytes.
-func (p *Log) Add(c Change, size int) {
-	size += changeOverheadBytes
+// Add appends a change whose old value consists of the given number of rows. Each change counts as at least one.
+func (p *Log) Add(c Change, rows int) {
+	rows = max(1, rows)
 	last := len(p.chunks) - 1
-	if last < 0 || len(p.chunks[last].changes) == maxChunkChanges || p.chunks[last].bytes+size > maxChunkBytes && p.chunks[last].bytes > 0 {
-		p.chunks = append(p.chunks, &chunk{changes: make([]Change, 0, maxChunkChanges)})
+	if last < 0 || p.chunks[last].rows+rows > maxChunkRows {
+		p.chunks = append(p.chunks, &chunk{changes: make([]Change, 0, maxChunkRows)})
 		last++
 	}
 	to := p.chunks[last]
 	to.changes = append(to.changes, c)
-	to.bytes += size
-	p.bytes += size
-	if p.serverHistory != nil && p.bytes+p.serverHistory.bytes > maxBytes {
+	to.rows += rows
+	p.rows += rows
+	if p.serverHistory != nil && p.rows+p.serverHistory.rows > maxRows {
 		p.serverHistory = nil
 	}
-	for p.bytes > maxBytes && len(p.chunks) > 1 {
+	for p.rows > maxRows && len(p.chunks) > 1 {
 		p.dropOldestChunk()
 	}
 	for len(p.chunks) > 1 && c.At.Sub(p.chunks[0].lastChangeTime()) > source.EventRetention {
@@ -114,7 +108,7 @@ func (c *chunk) lastChangeTime() time.Time { return c.changes[len(c.changes)-1].
 func (p *Log) dropOldestChunk() {
 	p.serverHistory = nil // there must be no gap
 	p.since = p.chunks[0].lastChangeTime()
-	p.bytes -= p.chunks[0].bytes
+	p.rows -= p.chunks[0].rows
 	p.chunks = slices.Delete(p.chunks, 0, 1)
 }
 
@@ -144,7 +138,7 @@ func (p *Log) Start(at time.Time, sections []*Section, finish func(*source.State
 
 // AddStatus adds a change of a section's status.
 func (p *Log) AddStatus(at time.Time, section *Section, old source.Status) {
-	p.Add(Change{At: at, Kind: section.kind, Old: old}, 128)
+	p.Add(Change{At: at, Kind: section.kind, Old: old}, 1)
 }
 
 // PrependHistory sets the states that precede the recorded ones, up to the time until. It does nothing if there would
@@ -190,15 +184,9 @@ func RecordList[R any](p *Log, now func() time.Time, l *ordered.List[R], spec Ro
 		*rows = all.Rows
 	}
 	l.Changed = func(old, next *R) {
-		n := 0
-		switch {
-		case old == nil:
-		case next != nil && spec.Equal(old, next):
-			return
-		default:
-			n = source.SizeOf(old)
+		if old == nil || next == nil || !spec.Equal(old, next) {
+			p.Add(Change{At: now(), Kind: k, Old: old, New: next}, 1)
 		}
-		p.Add(Change{At: now(), Kind: k, Old: old, New: next}, n)
 	}
 	return k
 }
@@ -220,9 +208,9 @@ type Recording struct {
 	sections []*Section
 	numKinds int
 	finish   func(*source.State)
-	// serverHistory is the recording of the time before since, or nil. bytes is the size of its changes.
+	// serverHistory is the recording of the time before since, or nil. rows is the number of rows in chunks.
 	serverHistory *Recording
-	bytes         int
+	rows          int
 }
 
 // Recording returns the recording up to the current state.
@@ -241,11 +229,11 @@ func (p *Log) Recording(current *source.State, now time.Time) *Recording {
 }
 
 // RecordingFromChanges returns a recording that leads up to the state last. changes, oldest first, were not recorded by
-// the log but use its kinds. Their values take size bytes.
-func (p *Log) RecordingFromChanges(last *source.State, since time.Time, changes []Change, size int) *Recording {
+// the log but use its kinds.
+func (p *Log) RecordingFromChanges(last *source.State, since time.Time, changes []Change) *Recording {
 	return &Recording{
 		state: last, now: last.AsOf, since: since, sections: p.sections, numKinds: p.numKinds, finish: p.finish,
-		chunks: slices.Collect(slices.Chunk(changes, maxChunkChanges)), bytes: size + len(changes)*changeOverheadBytes,
+		chunks: slices.Collect(slices.Chunk(changes, maxChunkRows)), rows: len(changes),
 	}
 }
 

@@ -35,46 +35,55 @@ func (s *services) stateAt(t time.Time) *source.State {
 	return s.log.Recording(current, s.now).StateAt(t)
 }
 
-// TestLogIsLimited checks the limits in bytes and in time, for changes of any size.
-func TestLogIsLimited(t *testing.T) {
-	heap := func() uint64 {
+// TestLogIsLimitedInRows fills the log with changes of one row and of many rows.
+func TestLogIsLimitedInRows(t *testing.T) {
+	for _, rows := range []int{0, 1, 100, 3000} {
+		s := newServices()
+		start := s.now
+		kind := s.log.NewKind(func(*Undo, *Change) {})
+		perChange := max(1, rows)
+		for range 3 * maxRows / perChange {
+			s.now = s.now.Add(time.Millisecond)
+			s.log.Add(Change{At: s.now, Kind: kind}, rows)
+		}
+		kept := 0
+		for _, c := range s.log.chunks {
+			kept += perChange * len(c.changes)
+		}
+		if kept > maxRows || kept < maxRows*9/10 {
+			t.Errorf("changes of %d rows: %d rows are kept, want almost %d", rows, kept, maxRows)
+		}
+		if oldest := s.stateAt(time.Time{}).AsOf; !oldest.After(start) || oldest.After(s.now) {
+			t.Errorf("changes of %d rows: earliest state is of %v, want between %v and %v", rows, oldest, start, s.now)
+		}
+	}
+}
+
+// TestMemoryOfFullLog checks that a log of typical rows takes a few MiB.
+func TestMemoryOfFullLog(t *testing.T) {
+	heap := func() int64 {
 		runtime.GC()
 		var st runtime.MemStats
 		runtime.ReadMemStats(&st)
-		return st.HeapAlloc
+		return int64(st.HeapAlloc)
 	}
-	const number = 500
-	for _, c := range []struct {
-		name    string
-		output  int // length of a tag
-		changes int
-	}{{"small rows", 20, 40_000}, {"large rows", 20_000, 3000}} {
-		t.Run(c.name, func(t *testing.T) {
-			s := newServices()
-			row := func(i int) *source.Service {
-				return &source.Service{Name: strings.Clone(fmt.Sprintf("service-%05d", i%number)), Counted: true, Instances: 3, Critical: i % 3, Tags: []string{strings.Repeat("t", c.output)}}
-			}
-			for i := range number {
-				s.rows.Put(row(i))
-			}
-			before := heap()
-			for i := range c.changes {
-				s.now = s.now.Add(time.Millisecond)
-				s.rows.Put(row(i + i/number))
-			}
-			grown := int64(heap()) - int64(before)
-			if s.log.bytes > maxBytes+c.output || grown > 3*maxBytes/2 {
-				t.Errorf("%d bytes are counted, the heap grew by %d; %d is the bound", s.log.bytes, grown, maxBytes)
-			} else if s.log.bytes < maxBytes/2 {
-				t.Errorf("only %d bytes are kept of the %d allowed", s.log.bytes, maxBytes)
-			}
-			oldest := s.stateAt(time.Time{}).AsOf
-			if !oldest.After(time.Unix(1_700_000_000, 0)) || oldest.After(s.now) {
-				t.Errorf("earliest state is of %v", oldest)
-			}
-			runtime.KeepAlive(s)
+	s := newServices()
+	before := heap()
+	for i := range 4 * maxRows {
+		s.now = s.now.Add(time.Millisecond)
+		s.rows.Put(&source.Service{
+			Name:     fmt.Sprintf("service-%05d", i%500),
+			Critical: i,
+			Tags:     []string{strings.Repeat("t", 20)},
 		})
 	}
+	if grown := heap() - before; grown > 6<<20 {
+		t.Errorf("the heap grew by %d bytes, want at most 6 MiB", grown)
+	}
+	runtime.KeepAlive(s)
+}
+
+func TestLogIsLimitedInTime(t *testing.T) {
 	s := newServices()
 	for i := range 300 {
 		s.now = s.now.Add(30 * time.Minute)
@@ -91,7 +100,7 @@ func TestLogIsLimited(t *testing.T) {
 	for _, c := range s.log.chunks {
 		n += len(c.changes)
 	}
-	if n > 3*maxChunkChanges {
+	if n > 3*maxChunkRows {
 		t.Errorf("%d changes are kept of the last %v", n, source.EventRetention)
 	}
 }
