@@ -2,7 +2,7 @@ package tui
 
 import (
 	"cmp"
-	"slices"
+	"reflect"
 	"strings"
 	"time"
 
@@ -270,15 +270,10 @@ func (m *Model) updateInterest() {
 	want := m.history.current.page.Interest()
 	m.detailWatcher.addInterest(m.history.current.page, &want)
 	want.Sections |= m.search.Interest()
-	if !sameInterest(want, m.interest) {
+	if !reflect.DeepEqual(want, m.interest) {
 		m.interest = want
 		m.c.Session.Feed.SetInterest(want)
 	}
-}
-
-func sameInterest(a, b source.Interest) bool {
-	return a.Sections == b.Sections && a.Service == b.Service && a.Node == b.Node && a.Key == b.Key &&
-		a.Session == b.Session && a.ACL == b.ACL && a.LogLevel == b.LogLevel && slices.Equal(a.Prefixes, b.Prefixes)
 }
 
 // maybePromptForToken prompts for a token, once per session, if the agent requires one.

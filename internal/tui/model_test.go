@@ -696,3 +696,18 @@ func TestFramesCannotControlTheTerminal(t *testing.T) {
 		t.Errorf("the terminal gets %q, want the color and none of the control characters of %q", got, hostileText)
 	}
 }
+
+// TestInterestFollowsPage opens pages whose interest differs from that of their parent in one field only.
+func TestInterestFollowsPage(t *testing.T) {
+	for _, c := range []struct{ from, to, topology, imported string }{
+		{from: "mesh", to: "mesh/db", topology: "db"},
+		{from: "peerings/east", to: "peerings/east/billing", imported: "east/billing"},
+	} {
+		d := newDriver(t, tuitest.LiveState(), c.from)
+		d.runCmd(d.executeCommandLine(c.to))
+		if got := d.feed.CurrentInterest(); got.Topology != c.topology || got.Imported != c.imported {
+			t.Errorf("from %s to %s: interest is %+v, want Topology %q and Imported %q",
+				c.from, c.to, got, c.topology, c.imported)
+		}
+	}
+}
