@@ -2,6 +2,7 @@
 package sessions
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,7 +41,7 @@ func New(id string, openKey func(key string) page.Page) page.Page {
 		ui.Column[source.Session]{Title: "Held for", Drop: 1, Right: true, Cell: func(s *source.Session) ui.Cell { return age(heldSince(s)) },
 			Compare: func(a, b *source.Session) int { return heldSince(a).Compare(heldSince(b)) }},
 		ui.Column[source.Session]{Title: "TTL", Drop: 4, Right: true, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: formatTTL(s)} },
-			Compare: func(a, b *source.Session) int { return int(a.TTL - b.TTL) }},
+			Compare: func(a, b *source.Session) int { return cmp.Compare(a.TTL, b.TTL) }},
 		ui.Column[source.Session]{Title: "Age", Drop: 3, Right: true, Cell: func(s *source.Session) ui.Cell { return age(s.Created) },
 			Compare: func(a, b *source.Session) int { return a.Created.Compare(b.Created) }},
 		ui.Column[source.Session]{Title: "Checks", Drop: 5, Max: 40, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: strings.Join(s.Checks, ", ")} }},
