@@ -211,7 +211,7 @@ func (p *eventsPage) Data(*page.Env) any {
 	return out
 }
 
-func (p *eventsPage) factPairs(s *source.State) []string {
+func (p *eventsPage) factPairs() []string {
 	follow := "no"
 	if p.Table.Following() {
 		follow = "yes"
@@ -220,16 +220,13 @@ func (p *eventsPage) factPairs(s *source.State) []string {
 	if !p.asOf.IsZero() {
 		pairs = append(pairs, "faint", "after "+format.Clock(p.asOf))
 	}
-	if s.Log.Dropped > 0 {
-		pairs = append(pairs, "lines lost", strconv.FormatUint(s.Log.Dropped, 10))
-	}
 	return pairs
 }
 
 func (p *eventsPage) View(env *page.Env, width, height int) []string {
 	var above []string
 	if height >= 8 {
-		above = format.Facts(env.Theme, width, p.factPairs(env.State)...)
+		above = format.Facts(env.Theme, width, p.factPairs()...)
 	}
 	above = append(above, page.DrawNotes(env.Theme, p.logNotes(&env.State.Log), width)...)
 	return p.ViewWithStatus(env, env.State.Recent.Status, above, width, height)
@@ -247,7 +244,7 @@ func (p *eventsPage) logNotes(l *source.Log) []page.Note {
 }
 
 func (p *eventsPage) Sheet(env *page.Env) page.Sheet {
-	facts := format.PlainFacts(p.factPairs(env.State)...)
+	facts := format.PlainFacts(p.factPairs()...)
 	if n := p.logNotes(&env.State.Log); n != nil {
 		facts = append(facts, page.JoinNotes(n))
 	}

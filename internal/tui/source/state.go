@@ -927,8 +927,6 @@ type Log struct {
 	Level string
 	// Lines are the lines, the oldest first.
 	Lines []LogLine
-	// Dropped is the number of lines that were lost because too many arrived at once.
-	Dropped uint64
 }
 
 // LogLine is one line of the log.
