@@ -53,7 +53,7 @@ func newOverview() *overviewPage {
 		ui.Column[source.Check]{Title: "Node", Drop: 3, Max: 24, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Node} }},
 		ui.Column[source.Check]{Title: "Healthy", Drop: 6, Cell: p.healthyCountCell},
 		ui.Column[source.Check]{Title: "Since", Drop: 2, Cell: p.sinceCell,
-			Compare: func(a, b *source.Check) int { return changedAt(b).Compare(changedAt(a)) }},
+			Compare: func(a, b *source.Check) int { return statusChangedAt(b).Compare(statusChangedAt(a)) }},
 		ui.Column[source.Check]{Title: "Reason", Elastic: true, MinWidth: 30, Max: 200, Cell: shortReason},
 		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.CountCell(flapCount(c), ui.None) },
 			Compare: func(a, b *source.Check) int { return cmp.Compare(flapCount(a), flapCount(b)) }},
@@ -105,12 +105,6 @@ func (p *overviewPage) healthyCountCell(c *source.Check) ui.Cell {
 	return ui.Cell{Text: strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances)}
 }
 
-// changedAt returns the time of a check's last status change.
-func changedAt(c *source.Check) time.Time {
-	at, _ := c.StatusSince()
-	return at
-}
-
 func (p *overviewPage) Path() string    { return "overview" }
 func (p *overviewPage) Title() string   { return "Overview" }
 func (p *overviewPage) Command() string { return "ctl dash overview --once" }
@@ -146,7 +140,7 @@ func (p *overviewPage) Update(env *page.Env) {
 	p.Table.Set(rows)
 	p.nextExpiry = time.Time{}
 	for _, c := range rows {
-		if at := changedAt(c).Add(source.RecoveredDisplayTime); c.Status == source.Passing && (p.nextExpiry.IsZero() || at.Before(p.nextExpiry)) {
+		if at := statusChangedAt(c).Add(source.RecoveredDisplayTime); c.Status == source.Passing && (p.nextExpiry.IsZero() || at.Before(p.nextExpiry)) {
 			p.nextExpiry = at
 		}
 	}
@@ -187,7 +181,7 @@ func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.
 		}
 	}
 	for _, c := range s.Problems.Recovered {
-		if now.Sub(changedAt(c)) >= source.RecoveredDisplayTime {
+		if now.Sub(statusChangedAt(c)) >= source.RecoveredDisplayTime {
 			continue
 		}
 		to := &services

@@ -45,11 +45,11 @@ func sinceColumn[T any](now *time.Time, worst func(*T) *source.Check) ui.Column[
 			}
 			return ui.Cell{}
 		},
-		Compare: func(a, b *T) int { return failingSince(worst(b)).Compare(failingSince(worst(a))) }}
+		Compare: func(a, b *T) int { return statusChangedAt(worst(b)).Compare(statusChangedAt(worst(a))) }}
 }
 
-// failingSince returns the time of a check's last status change, or zero if c is nil.
-func failingSince(c *source.Check) time.Time {
+// statusChangedAt returns the time of a check's last status change, or zero if c is nil.
+func statusChangedAt(c *source.Check) time.Time {
 	if c == nil {
 		return time.Time{}
 	}
