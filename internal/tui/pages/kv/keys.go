@@ -464,12 +464,17 @@ func keyData(k *source.Key) any {
 // editKey opens text in the editor and writes the result if the key has not changed since base.
 func editKey(base source.Key, text []byte) page.Effect {
 	return page.Effect{Edit: &page.Edit{Name: base.Key, Text: text, Saved: func(mine []byte) page.Effect {
-		return putKey(base, mine, false)
+		return putKey(base, mine)
 	}}}
 }
 
-func putKey(base source.Key, mine []byte, force bool) page.Effect {
-	action := source.PutKey{Key: base.Key, Value: mine, Flags: base.Flags, Index: base.ModifyIndex, Unconditional: force}
+func putKey(base source.Key, mine []byte) page.Effect {
+	action := source.PutKey{
+		Key:   base.Key,
+		Value: mine,
+		Flags: base.Flags,
+		Index: base.ModifyIndex,
+	}
 	return page.Effect{Actions: []source.Action{action}, Done: func(o source.ActionResult, err error) page.Effect {
 		var c *source.Conflict
 		switch {
@@ -569,7 +574,7 @@ func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
 		e.Then = func(ans ui.DialogResult) page.Effect {
 			out := then(ans)
 			if ans.OK {
-				out = putKey(p.theirs, p.mine, false)
+				out = putKey(p.theirs, p.mine)
 				out.Back = true
 			}
 			return out
