@@ -272,22 +272,14 @@ func clusterStats(env *page.Env) []string {
 	return out
 }
 
-// drawTrafficSparklines draws the write and request rates, newest on the right.
-func drawTrafficSparklines(env *page.Env, width int) []string {
-	th, t := env.Theme, &env.State.Traffic
-	var out []string
-	for _, s := range []struct {
-		name   string
-		values []float64
-		unit   string
-	}{{"writes", t.Writes, "/s"}, {"calls", t.Requests, "/s"}} {
-		if s.values == nil || width < 28 {
-			continue
-		}
-		now := format.LatestRate(s.values) + s.unit
-		out = append(out, th.Faint.Render(ui.Pad(s.name, 8, ""))+th.Spark.Render(ui.Sparkline(&th.Glyphs, s.values, min(60, width-18)))+" "+ui.Pad(now, 9, ""))
+// drawWriteRate draws the write rate as a sparkline, newest on the right.
+func drawWriteRate(env *page.Env, width int) []string {
+	th, writes := env.Theme, env.State.Traffic.Writes
+	if writes == nil || width < 28 {
+		return nil
 	}
-	return out
+	spark := th.Spark.Render(ui.Sparkline(&th.Glyphs, writes, min(60, width-18)))
+	return []string{th.Faint.Render("writes  ") + spark + " " + ui.Pad(format.LatestRate(writes)+"/s", 9, "")}
 }
 
 // The heights of the page's panes.
@@ -318,7 +310,7 @@ func (p *overviewPage) View(env *page.Env, width, height int) []string {
 		lines = ui.FitLineCount(lines, upper)
 	}
 	lines = append(lines, maintained...)
-	about := append(format.Facts(env.Theme, width, clusterStats(env)...), drawTrafficSparklines(env, width)...)
+	about := append(format.Facts(env.Theme, width, clusterStats(env)...), drawWriteRate(env, width)...)
 	rest := height - len(lines)
 	if rest < minRecentLines+2+len(about) {
 		about = nil // the least important pane

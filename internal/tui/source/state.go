@@ -1011,8 +1011,8 @@ const (
 // Traffic contains rates over time: one sample per second, at most MaxSamples, the newest last.
 type Traffic struct {
 	Status
-	// Writes are Raft log entries per second. Requests are requests per second, if the agent reports them.
-	Writes, Requests []float64
+	// Writes are Raft log entries per second.
+	Writes []float64
 	// Elections are the leader changes in each sample.
 	Elections []float64
 }

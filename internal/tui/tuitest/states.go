@@ -269,7 +269,6 @@ func addEventsAndLog(s *source.State) {
 	s.Traffic.Status = readyStatus()
 	for i := range 60 {
 		s.Traffic.Writes = append(s.Traffic.Writes, float64((i*i)%17))
-		s.Traffic.Requests = append(s.Traffic.Requests, float64(40+(i*7)%30))
 		s.Traffic.Elections = append(s.Traffic.Elections, 0)
 	}
 }
