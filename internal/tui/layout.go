@@ -257,6 +257,7 @@ func (s *screenRenderer) appendClusterStatus(b *lineBuilder, sc *scene) {
 	}
 }
 
+// formatMillis is shorter than format.Latency below a millisecond, so that the agent fits into an 80-column header.
 func formatMillis(d time.Duration) string {
 	if d < 10*time.Millisecond {
 		return strconv.FormatFloat(float64(d)/1e6, 'f', 1, 64) + " ms"
