@@ -341,7 +341,7 @@ func (b *bench) measureIdle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	printRow("idle", spent.String(), "1%")
+	printRow("idle", spent.String(), "3%")
 	printRow("  the agent meanwhile", agent.String(), "")
 	printRow("  the agent alone", alone.String(), "")
 	return nil
