@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # usage: scripts/browser.sh SCRIPT [OPTION...]      runs a script of internal/webui/app/browser in node, which drives Chromium.
-# It builds the program to test unless CTL names one. The first run installs the packages of package-lock.json.
+# It builds the binary under test unless CTL names one. The first run installs the packages in package-lock.json.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 for tool in node npm chromium; do

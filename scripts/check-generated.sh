@@ -3,7 +3,7 @@
 # Compares with the working tree, not with the last commit, so it can be used at any time.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# a deleted file has no sum
+# a deleted file has no checksum
 sums() { git ls-files -co --exclude-standard -z | { xargs -0 sha256sum 2>/dev/null || true; } | sort -k2; }
 before=$(mktemp) after=$(mktemp)
 trap 'rm -f "$before" "$after"' EXIT

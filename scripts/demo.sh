@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# usage: scripts/demo.sh [COMMAND...]      runs `ctl demo`; CTL names the program (default bin/ctl).
+# usage: scripts/demo.sh [COMMAND...]      runs `ctl demo`; CTL names the binary (default bin/ctl).
 # With DEMO_ONCE=1 it lists the members and stops as soon as the cluster works.
 set -euo pipefail
 ctl=${CTL:-$(dirname "$0")/../bin/ctl}

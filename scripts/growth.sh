@@ -15,7 +15,7 @@ for objects in keys services; do
     def value: if .clients then .cpu_per_op_ns / 1e3 elif .times_ns then (.times_ns | median) / 1e6 else .bytes / 1048576 end;
     map(select(.scenario | endswith($objects))) | group_by(.size)[] | [.[0].size] + map(value) | @tsv
   ' "$work/results.json" >"$work/$objects"
-  # The pictures have a background of their own, so that they can be read on dark pages.
+  # The charts have an opaque background, so that they are readable on dark pages.
   gnuplot <<PLOT
 set terminal svg size 960,560 dynamic font "sans-serif,13" background "white"
 set output "docs/images/growth-$objects.svg"

@@ -12,7 +12,7 @@ for tool in debootstrap rpm; do
 done
 arch=$(dpkg --print-architecture)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/ctl-packages.XXXXXX")
-# The services run in a control group of their own, apart from those of this machine.
+# The services run in their own cgroup, separate from those of the host.
 group=$(findmnt --noheadings --raw --first-only --types cgroup2 --output TARGET)/ctl-packages-$$
 mkdir "$group"
 init=''
@@ -31,7 +31,7 @@ clean() {
 trap clean EXIT
 fail() { echo "FAILED: $*" >&2; tail -n 30 "$dir"/*.log >&2; exit 1; }
 
-# The configuration of releases, for one system and without archives, images and documentation site. The second version has other defaults.
+# The release configuration, for one platform and without archives, images and documentation site. The second version has other defaults.
 export PACKAGES_VERSION
 for PACKAGES_VERSION in 1.0.0 1.0.1; do
   sed -e '/make image/d' -e '/make site/d' -e '/build\/site/d' -e '/extra_files: &files/,/image_arm64/d' -e '/extra_files: \*files/d' \
@@ -47,7 +47,7 @@ old=$dir/1.0.0/ctl_1.0.0_linux_$arch new=$dir/1.0.1/ctl_1.0.1_linux_$arch
 
 debootstrap --variant=minbase --include=systemd,systemd-sysv,openrc bookworm "$dir/debian" >"$dir/debootstrap.log" || fail debootstrap
 
-# boot starts an init program in a copy of the root directory, with its own processes, network, devices and control groups.
+# boot starts an init process in a copy of the root directory, with its own PIDs, network, devices and cgroups.
 boot() {
   name=$1
   shift
@@ -79,15 +79,15 @@ boot() {
     exec env -i container=ctl PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$root" "$@"' "$root" "$@" >"$dir/$name.log" 2>&1 &
   init=$!
 }
-# enter runs a command of this machine among the processes of the system that boot has started, inside one of that system.
+# enter runs a host command in the namespaces of the system that boot started; inside runs one of that system's commands.
 enter() {
   local first
-  read -r first <"/proc/$init/task/$init/children" || true # the file has no end of line
+  read -r first <"/proc/$init/task/$init/children" || true # the file has no trailing newline
   nsenter --target "$first" --pid --mount --uts --ipc --net --cgroup env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"
 }
 inside() { enter chroot "$root" "$@"; }
-# runs reports whether the agent is a process there.
-runs() { inside sh -c 'grep -qsx ctl /proc/[0-9]*/comm'; }
+# agent_runs reports whether the agent is running there.
+agent_runs() { inside sh -c 'grep -qsx ctl /proc/[0-9]*/comm'; }
 boot_systemd() {
   boot "$1" /sbin/init
   for _ in $(seq 300); do
@@ -108,14 +108,14 @@ configure() {
   [ "$(inside stat -c '%U:%G %a' /etc/ctl.d/ctl.json)" = 'root:ctl 640' ] || fail "$1: /etc/ctl.d/ctl.json may be read by others, or not by ctl"
   sed -i 's/{/{ "node_name": "edited",/' "$root/etc/ctl.d/ctl.json"
 }
-# upgraded checks that the new program has arrived, and that the edited configuration is still there.
-upgraded() {
+# check_upgraded checks that the new binary is installed, and that the edited configuration is still there.
+check_upgraded() {
   inside ctl version | grep -q 1.0.1 || fail "$1: the upgrade does not replace the program"
   grep -q '"defaults": "1.0.0"' "$root/etc/ctl.d/ctl.json" || fail "$1: the upgrade replaces an edited configuration"
 }
-# gone checks that a removed package has stopped the service and left no program, but the data.
-gone() {
-  ! runs || fail "$1: the agent still runs after the removal"
+# check_removed checks that removing the package stopped the service and deleted the binary, but kept the data.
+check_removed() {
+  ! agent_runs || fail "$1: the agent still runs after the removal"
   for file in usr/bin/ctl usr/lib/systemd/system/ctl.service etc/init.d/ctl; do
     [ ! -e "$root/$file" ] || fail "$1: /$file is left after the removal"
   done
@@ -132,11 +132,11 @@ test_deb() {
   check deb start
   inside systemctl reload ctl || fail "deb: the service does not reload"
   inside dpkg --force-confdef --install /new.deb >"$dir/deb-upgrade.log" 2>&1 </dev/null || fail "deb: upgrade"
-  upgraded deb
+  check_upgraded deb
   inside systemctl restart ctl || fail "deb: the service does not restart"
   check deb upgrade
   inside dpkg --remove ctl >"$dir/deb-remove.log"
-  gone deb
+  check_removed deb
   inside dpkg --purge ctl >"$dir/deb-purge.log" 2>&1
   for left in etc/ctl.d var/lib/ctl; do
     [ ! -e "$root/$left" ] || fail "deb: /$left is left after --purge"
@@ -154,11 +154,11 @@ test_rpm() {
   inside systemctl enable --now ctl 2>/dev/null || fail "rpm: the service does not start"
   check rpm start
   in_root --upgrade --nodeps "$new.rpm"
-  upgraded rpm
+  check_upgraded rpm
   inside systemctl restart ctl || fail "rpm: the service does not restart"
   check rpm upgrade
   in_root --erase ctl
-  gone rpm
+  check_removed rpm
   echo "rpm: installed, started, upgraded, removed"
 }
 
@@ -189,16 +189,16 @@ test_apk() {
   inside rc-service ctl reload >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service does not reload"
   if [ ! "$apk" ]; then
     inside sh /.pre-deinstall 1.0.0
-    ! runs || fail "apk: the agent still runs after the removal"
+    ! agent_runs || fail "apk: the agent still runs after the removal"
     echo "apk: there is no program apk in PATH, so the package was unpacked; upgrade and removal are not tested"
     return
   fi
   in_root --allow-untrusted add "$new.apk"
-  upgraded apk
+  check_upgraded apk
   inside rc-service ctl restart >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service does not restart"
   check apk upgrade
   in_root del ctl
-  gone apk
+  check_removed apk
   echo "apk: installed, started, upgraded, removed"
 }
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # usage: scripts/upgrade.sh [REVISION]      upgrades three servers and a client from an older version, one agent
 # after the other, while clients write through all agents. Afterwards the cluster must have every acknowledged key
-# and an id, and must refuse an older server.
-# REVISION is the older version (default: the first release's data format); OLD and NEW name programs to use instead.
+# and an id, and must reject an older server.
+# REVISION is the older version (default: the first release's data format); OLD and NEW name binaries to use instead.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 revision=${1:-e97b1af}
@@ -29,7 +29,7 @@ if [ ! -x "$old" ]; then
   (cd "$dir/source" && CGO_ENABLED=0 go build -trimpath -o "$old" ./cmd/ctl)
 fi
 
-agent() { # PROGRAM N: an agent at 127.0.0.N; 5 is a client
+agent() { # BINARY N: an agent at 127.0.0.N; 5 is a client
   local server=true
   [ "$2" = 5 ] && server=false
   cat >"$dir/$2.json" <<JSON
@@ -48,7 +48,7 @@ for n in 2 3 4 5; do agent "$old" $n; done
 for n in 2 3 4 5; do within 60 put $n ready yes || fail "agent $n of the old version takes no writes"; done
 within 60 healthy 2 || fail "the old cluster is not healthy"
 
-writer() { # N: writes until it is killed, and notes what was acknowledged
+writer() { # N: writes until it is killed, and records what was acknowledged
   for ((i = 0; ; i++)); do
     if put "$1" "load/$1/$i" "$i"; then echo "load/$1/$i"; fi
   done >"$dir/acknowledged$1"
