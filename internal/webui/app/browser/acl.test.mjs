@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import {waitUntil} from './agents.mjs'
 import {assertAccessible} from './browser.mjs'
-import {aclAgent, browser, rootToken, test} from './shared.mjs'
+import {aclAgent, agent, browser, rootToken, test} from './shared.mjs'
 
 const allowACLErrors = {allow: /403|401/}
 /** The button that shows who is signed in. */
@@ -177,4 +177,21 @@ test('configuration entries are checked while typing, and two writers lose nothi
     const entry = await aclAgent.api('GET', 'config/service-defaults/till', undefined, rootToken)
     return entry.Protocol === 'http2' && entry.MaxInboundConnections === 7
   })
+})
+
+test('leaving a configuration entry with unsaved changes prompts for confirmation', async (t) => {
+  const page = await (await browser.window(t, {allow: /40[0-4]/})).newPage()
+  await page.goto(`${agent.url}/ui/dc1/config/service-defaults/unsaved`)
+  const text = page.getByRole('textbox', {name: 'service-defaults unsaved'})
+  const edited = '{"Kind": "service-defaults", "Name": "unsaved", "Protocol": "grpc"}'
+  await text.fill(edited)
+  await page.getByRole('button', {name: 'Discard'}).waitFor()
+  const nodes = page.getByRole('navigation', {name: 'Pages'}).getByRole('link', {name: 'Nodes'})
+  await nodes.click()
+  await page.getByText('You would lose the changes of service-defaults unsaved.').waitFor()
+  await page.getByRole('button', {name: 'Cancel'}).click()
+  assert.equal(await text.inputValue(), edited)
+  await nodes.click()
+  await page.getByRole('button', {name: 'Leave'}).click()
+  await page.getByRole('grid', {name: 'nodes'}).waitFor()
 })
