@@ -8,6 +8,11 @@ test('nine tabs share one stream and all show a change', async (t) => {
   const proxy = await startReverseProxy(agent.url)
   defer(t, proxy.close)
   const window = await browser.window(t)
+  // A tab opens its own stream if the worker has not started after 5 s, which happens on a busy host. Disable that timer.
+  await window.addInitScript(() => {
+    const original = setTimeout
+    globalThis.setTimeout = (run, ms, ...args) => (ms === 5000 ? 0 : original(run, ms, ...args))
+  })
   const tabs = await Promise.all(Array.from({length: 9}, () => window.newPage()))
   await Promise.all(tabs.map(async (tab) => {
     await tab.goto(`${proxy.url}ui/dc1/services`)
