@@ -107,7 +107,7 @@ generate: ## Update all generated files
 docs: generate build # Update the generated reference pages and the screenshots of the dashboard and the web UI
 	$(GO) test ./internal/test/e2e -run TestIntegrationScripts/dashboard -count=1 -pictures
 	$(BIN)/ctl demo $(GO) run ./scripts/gen/screenshots -ctl $(BIN)/ctl docs/images
-	$(BIN)/ctl demo env CTL=$(BIN)/ctl ./scripts/browser.sh pictures docs/images
+	$(BIN)/ctl demo env CTL=$(BIN)/ctl ./scripts/browser.sh screenshots docs/images
 
 scripts/tools/site/node_modules/.package-lock.json: scripts/tools/site/package-lock.json
 	npm --prefix scripts/tools/site ci --ignore-scripts --no-audit --no-fund --loglevel=error

@@ -1,5 +1,5 @@
 // Takes light and dark screenshots of the web UI for the documentation, from the `ctl demo` cluster:
-//   ctl demo scripts/browser.sh pictures docs/images
+//   ctl demo scripts/browser.sh screenshots docs/images
 import {writeFile} from 'node:fs/promises'
 import {join} from 'node:path'
 import {waitUntil} from './agents.mjs'
@@ -24,7 +24,7 @@ const screenshots = [
 const dir = process.argv[2]
 const agent = process.env.CTL_HTTP_ADDR
 if (!dir || !agent) {
-  console.error('usage: ctl demo scripts/browser.sh pictures DIRECTORY')
+  console.error('usage: ctl demo scripts/browser.sh screenshots DIRECTORY')
   process.exit(2)
 }
 const browser = await new Browser().start()
