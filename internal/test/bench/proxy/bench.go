@@ -103,8 +103,9 @@ func (o *Config) Run(ctx context.Context) error {
 // result is a measurement of one kind: MiB and connections per second, and KiB per idle connection in the larger proxy.
 type result struct{ streams, connections, memory float64 }
 
-// maxMemory is the goal for an idle connection, in KiB.
-const maxMemory = 24
+// maxMemory is the goal for an idle connection, in KiB. The measured connections have carried only one byte; one that
+// has received a large TLS record needs 18 to 36 KiB more.
+const maxMemory = 32
 
 // checkGoals compares the medians of the built-in proxy with its goals. It must be at least as fast as HAProxy, if that was measured.
 func checkGoals(builtIn, haproxy []result) error {

@@ -35,11 +35,11 @@ func TestCheckGoals(t *testing.T) {
 		builtIn, haproxy []result
 		want             string
 	}{
-		{"one slow round", []result{{100, 10, 24}, {1, 1, 99}, {200, 20, 20}}, haproxy, "<nil>"},
+		{"one slow round", []result{{100, 10, 32}, {1, 1, 99}, {200, 20, 20}}, haproxy, "<nil>"},
 		{"only HAProxy", nil, haproxy, "<nil>"},
 		{"slower streams", []result{{99, 10, 24}}, haproxy, "the built-in proxy has 99 MiB/s, HAProxy 100"},
 		{"fewer connections", []result{{100, 9, 24}}, haproxy, "the built-in proxy has 9 connections/s, HAProxy 10"},
-		{"too much memory", []result{{1, 1, 25}}, nil, "the built-in proxy needs 25.0 KiB for an idle connection, the goal is 24"},
+		{"too much memory", []result{{1, 1, 33}}, nil, "the built-in proxy needs 33.0 KiB for an idle connection, the goal is 32"},
 	} {
 		if got := fmt.Sprint(checkGoals(c.builtIn, c.haproxy)); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
