@@ -7,6 +7,7 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
@@ -56,7 +57,7 @@ func TestNodeMaintenanceListsAffectedServices(t *testing.T) {
 	cache := s.Services.Rows[1]
 	cache.Instances, cache.Passing = 1, 0
 	s.Node.Name, s.Node.Services = "client-1", []*source.Instance{
-		{Node: "client-1", ID: "cache-1", Service: "cache", Health: source.Warning}, {Node: "client-1", ID: "web-1", Service: "web", Health: source.Passing},
+		{Node: "client-1", ID: "cache-1", Service: "cache", Health: api.Warning}, {Node: "client-1", ID: "web-1", Service: "web", Health: api.Passing},
 	}
 	d := newDriver(t, s, "nodes")
 	d.press("down")

@@ -15,6 +15,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 	"github.com/charmbracelet/colorprofile"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -120,7 +121,7 @@ func TestActionsNeedTheSelectedObject(t *testing.T) {
 func TestLeavingMaintenanceSelectsAnotherRow(t *testing.T) {
 	s := tuitest.LiveState()
 	checks := s.Node.Checks
-	s.Node.Checks = append(slices.Clone(checks), tuitest.NewCheck(s.Node.Name, "_node_maintenance", "Node Maintenance Mode", source.MaintenanceState, "new disk"))
+	s.Node.Checks = append(slices.Clone(checks), tuitest.NewCheck(s.Node.Name, "_node_maintenance", "Node Maintenance Mode", api.Maintenance, "new disk"))
 	d := newDriver(t, s, "nodes/"+s.Node.Name)
 	for range len(s.Node.Services) + len(checks) {
 		if strings.Contains(d.screenText(), "▸ Node Maintenance Mode") {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
@@ -18,7 +19,7 @@ func TestOverviewListsWorstFirst(t *testing.T) {
 		c.ServiceName, c.ServiceID = service, service
 		return c
 	}
-	dead := check("n9", "serfHealth", "", source.Critical)
+	dead := check("n9", "serfHealth", "", api.Critical)
 	s.Services.Rows = []*source.Service{
 		{Name: "api", Counted: true, Instances: 3, Passing: 2, Critical: 1},
 		{Name: "lone", Counted: true, Instances: 1, Critical: 1, Worst: dead},
@@ -27,8 +28,8 @@ func TestOverviewListsWorstFirst(t *testing.T) {
 		{Name: "web", Counted: true, Instances: 2, Critical: 2},
 	}
 	s.Problems.Rows = []*source.Check{
-		check("n1", "api", "api", source.Critical), check("n1", "web", "web", source.Critical), check("n2", "web", "web", source.Critical),
-		check("n5", "old", "moved", source.Critical), dead, check("n1", "slow", "slow", source.Warning), check("n5", "_node_maintenance", "", source.MaintenanceState),
+		check("n1", "api", "api", api.Critical), check("n1", "web", "web", api.Critical), check("n2", "web", "web", api.Critical),
+		check("n5", "old", "moved", api.Critical), dead, check("n1", "slow", "slow", api.Warning), check("n5", "_node_maintenance", "", api.Maintenance),
 	}
 	d := newDriver(t, s, "overview")
 	var got []string
@@ -51,8 +52,8 @@ func TestRecoveredCheckStays(t *testing.T) {
 	d.assertShows("▸ ✗ web ")
 	s := tuitest.LiveState()
 	recovered := *s.Problems.Rows[0]
-	recovered.Status = source.Passing
-	recovered.History = &source.History{Entries: append(slices.Clone(recovered.History.Entries), source.HistoryEntry{At: now, Status: source.Passing})}
+	recovered.Status = api.Passing
+	recovered.History = &source.History{Entries: append(slices.Clone(recovered.History.Entries), source.HistoryEntry{At: now, Status: api.Passing})}
 	s.Problems.Rows, s.Problems.Recovered, s.Problems.Version = s.Problems.Rows[1:], []*source.Check{&recovered}, 2
 	d.setState(s)
 	d.assertShows("▸ ✓ web ", "no longer fails")
@@ -68,7 +69,7 @@ func TestRecentChangesWithFlappingCheck(t *testing.T) {
 	s := tuitest.LiveState()
 	s.Recent.Events = []source.Event{{Kind: source.EventMember, Severity: source.Bad, Object: "n5", Text: "failed"}}
 	for i := range 50 {
-		c := tuitest.NewCheck("n4", "http", "http", source.Critical, "")
+		c := tuitest.NewCheck("n4", "http", "http", api.Critical, "")
 		s.Recent.Events = append(s.Recent.Events, c.ChangeEvent(tuitest.Now(), i%2 == 0))
 	}
 	d := newDriver(t, s, "overview")

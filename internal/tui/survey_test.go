@@ -12,6 +12,7 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
@@ -23,16 +24,16 @@ func fakeSurvey(name string) *source.Overview {
 	switch name {
 	case "prod":
 		s.Alive, s.Failing = 4, 2
-		bad := tuitest.NewCheck("client-2", "service:web-3", "web answers", source.Critical, "503 Service Unavailable")
+		bad := tuitest.NewCheck("client-2", "service:web-3", "web answers", api.Critical, "503 Service Unavailable")
 		bad.ServiceID, bad.ServiceName = "web-3", "web"
-		s.Checks = []*source.Check{bad, tuitest.NewCheck("client-1", "disk", "disk has room", source.Warning, "91 % used")}
+		s.Checks = []*source.Check{bad, tuitest.NewCheck("client-1", "disk", "disk has room", api.Warning, "91 % used")}
 	case "gone":
 		return &source.Overview{At: tuitest.Now(), Problem: &source.Problem{Kind: source.Unreachable, Text: "the agent at 10.9.0.1:8500 does not answer: connection refused"}}
 	case "shut":
 		s.Leader, s.MembersProblem, s.ChecksProblem = "", &source.Problem{Kind: source.Denied}, &source.Problem{Kind: source.Denied}
 	case "test":
 		s.Failing = 1
-		s.Checks = []*source.Check{tuitest.NewCheck("t1", "serfHealth", "Serf Health Status", source.Critical, "Agent not live or unreachable")}
+		s.Checks = []*source.Check{tuitest.NewCheck("t1", "serfHealth", "Serf Health Status", api.Critical, "Agent not live or unreachable")}
 	}
 	return s
 }

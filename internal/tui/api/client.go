@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -185,7 +186,7 @@ func responseIndex(resp *http.Response) uint64 {
 	if resp == nil {
 		return 0
 	}
-	n, _ := strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64) // 0 means none
+	n, _ := strconv.ParseUint(resp.Header.Get(api.IndexHeader), 10, 64) // 0 means none
 	return n
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -81,9 +82,9 @@ func (c *Client) isAgentStopped(ctx context.Context, node string) (bool, error) 
 // removeMaintenanceCheck removes a node's or service's maintenance check from the catalog. An agent that restarts drops
 // what was removed there.
 func (c *Client) removeMaintenanceCheck(ctx context.Context, node, service string) (note string, err error) {
-	check := NodeMaintenanceCheckID
+	check := api.NodeMaintenanceCheckID
 	if service != "" {
-		check = serviceMaintenancePrefix + service
+		check = api.ServiceMaintenanceCheckPrefix + service
 	}
 	_, err = deregisterFromCatalog(ctx, c, map[string]string{"Node": node, "CheckID": check}, "")
 	return "; no agent runs on the node, so the check was removed from the catalog", err

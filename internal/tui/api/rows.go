@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -31,7 +32,7 @@ var memberStates = [...]string{"none", "alive", "leaving", "left", "failed"}
 func (j *Member) ToRow() *source.Member {
 	m := &source.Member{
 		Name: j.Name, ID: j.Tags["id"], Address: j.Addr, Port: j.Port, State: memberStates[0],
-		Server: j.Tags["role"] == "consul", Datacenter: j.Tags["dc"], Tags: j.Tags, RTT: -1,
+		Server: j.Tags["role"] == api.RoleServer, Datacenter: j.Tags["dc"], Tags: j.Tags, RTT: -1,
 	}
 	if j.Status >= 0 && j.Status < len(memberStates) {
 		m.State = memberStates[j.Status]
@@ -81,7 +82,7 @@ type Check struct {
 
 // IsMaintenance reports whether the check marks its node or service as in maintenance mode.
 func (j *Check) IsMaintenance() bool {
-	return j.Status != source.Passing && (j.CheckID == NodeMaintenanceCheckID || strings.HasPrefix(j.CheckID, serviceMaintenancePrefix))
+	return j.Status != api.Passing && api.IsMaintenanceCheck(j.CheckID)
 }
 
 // ToRow converts it for display. A maintenance check gets the status maintenance, with the reason as its output.
@@ -89,7 +90,7 @@ func (j *Check) ToRow() *source.Check {
 	short := health.ShortReason(j.Output)
 	if j.IsMaintenance() {
 		as := *j
-		as.Status, as.Output = source.MaintenanceState, cmp.Or(j.Output, j.Notes)
+		as.Status, as.Output = api.Maintenance, cmp.Or(j.Output, j.Notes)
 		j, short = &as, as.Output
 	}
 	return &source.Check{
@@ -122,23 +123,17 @@ func (j *Instance) ToRow() *source.Instance {
 // EvaluateInstanceHealth sorts an instance's checks and sets its Health.
 func EvaluateInstanceHealth(i *source.Instance) {
 	slices.SortFunc(i.Checks, source.CompareChecks)
-	i.Health = source.Passing
+	i.Health = api.Passing
 	if len(i.Checks) > 0 {
 		i.Health = i.Checks[0].Status
 	}
 	for _, c := range i.Checks {
-		if c.Status == source.MaintenanceState {
-			i.Health = source.MaintenanceState
+		if c.Status == api.Maintenance {
+			i.Health = api.Maintenance
 			return
 		}
 	}
 }
-
-// The IDs of maintenance checks.
-const (
-	NodeMaintenanceCheckID   = "_node_maintenance"
-	serviceMaintenancePrefix = "_service_maintenance:"
-)
 
 // KVEntry is a key with its value.
 type KVEntry struct {

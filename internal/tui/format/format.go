@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
@@ -16,13 +17,13 @@ import (
 // StatusLevel returns the level for a health status or a gossip member status.
 func StatusLevel(status string) ui.Level {
 	switch status {
-	case source.Passing, "alive":
+	case api.Passing, "alive":
 		return ui.Passing
-	case source.Warning, "leaving":
+	case api.Warning, "leaving":
 		return ui.Warning
-	case source.Critical, "failed":
+	case api.Critical, "failed":
 		return ui.Critical
-	case source.MaintenanceState, "left":
+	case api.Maintenance, "left":
 		return ui.Maintenance
 	}
 	return ui.Unknown
@@ -39,13 +40,13 @@ func StatusCell(status string) ui.Cell {
 // SeverityRank returns the sort rank of a status; the worst is 0.
 func SeverityRank(status string) int {
 	switch status {
-	case source.Critical, "failed":
+	case api.Critical, "failed":
 		return 0
-	case source.Warning, "leaving":
+	case api.Warning, "leaving":
 		return 1
 	case "":
 		return 2
-	case source.MaintenanceState, "left":
+	case api.Maintenance, "left":
 		return 3
 	}
 	return 4
@@ -212,11 +213,11 @@ func HistorySparkline(g *ui.Glyphs, c *source.Check, n int) string {
 	for _, s := range slices.Backward(states) {
 		height := 0
 		switch s {
-		case source.Critical:
+		case api.Critical:
 			height = len(g.Spark) - 2
-		case source.Warning:
+		case api.Warning:
 			height = len(g.Spark)/2 - 1
-		case source.MaintenanceState:
+		case api.Maintenance:
 			height = 1
 		}
 		b.WriteString(g.Spark[height])

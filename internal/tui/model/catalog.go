@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -41,16 +42,16 @@ func (m *Model) watchCatalog(ctx context.Context, a *poll.Agent, sections source
 		responses.received[i], responses.stale = true, stale
 		responses.publishRows(m)
 	}
-	states := func(i int, state string, minInterval time.Duration, into *[]*api.Check) {
+	states := func(i int, state string, minInterval time.Duration, into *[]*tuiapi.Check) {
 		a.Spawn(func() {
-			poll.Watch(ctx, a, "/v1/health/state/"+state, nil, minInterval, fail, func(all []*api.Check, stale bool) {
+			poll.Watch(ctx, a, "/v1/health/state/"+state, nil, minInterval, fail, func(all []*tuiapi.Check, stale bool) {
 				*into = all
 				note(i, stale)
 			})
 		})
 	}
-	states(3, source.Critical, poll.MinWatchInterval, &responses.Critical)
-	states(4, source.Warning, poll.MinWatchInterval, &responses.Warning)
+	states(3, api.Critical, poll.MinWatchInterval, &responses.Critical)
+	states(4, api.Warning, poll.MinWatchInterval, &responses.Warning)
 	if !responses.hasSection(source.SectionServices | source.SectionNodes) {
 		return
 	}
@@ -62,7 +63,7 @@ func (m *Model) watchCatalog(ctx context.Context, a *poll.Agent, sections source
 		})
 	})
 	a.Spawn(func() {
-		poll.Watch(ctx, a, "/v1/catalog/nodes", nil, poll.MinWatchInterval, fail, func(nodes []*api.Node, stale bool) {
+		poll.Watch(ctx, a, "/v1/catalog/nodes", nil, poll.MinWatchInterval, fail, func(nodes []*tuiapi.Node, stale bool) {
 			responses.Nodes = nodes
 			note(1, stale)
 		})

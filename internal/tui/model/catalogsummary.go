@@ -5,7 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -13,16 +14,16 @@ import (
 // do not provide the counts themselves.
 type catalogLists struct {
 	Names map[string][]string // services with their tags
-	Nodes []*api.Node
+	Nodes []*tuiapi.Node
 	// All holds every check and is polled. Critical and Warning hold the checks with those statuses and are more
 	// recent.
-	All, Critical, Warning []*api.Check
+	All, Critical, Warning []*tuiapi.Check
 }
 
 // FailingCheckRows returns the failing checks.
 func (c *catalogLists) FailingCheckRows() []*source.Check {
 	var out []*source.Check
-	for _, l := range [][]*api.Check{c.Critical, c.Warning} {
+	for _, l := range [][]*tuiapi.Check{c.Critical, c.Warning} {
 		for _, j := range l {
 			out = append(out, j.ToRow())
 		}
@@ -31,9 +32,9 @@ func (c *catalogLists) FailingCheckRows() []*source.Check {
 }
 
 // forEachCheckStatus calls visit with each check's current status: the one in Critical or Warning, otherwise passing.
-func (c *catalogLists) forEachCheckStatus(visit func(j *api.Check, status string)) {
+func (c *catalogLists) forEachCheckStatus(visit func(j *tuiapi.Check, status string)) {
 	failing := make(map[[2]string]string, len(c.Critical)+len(c.Warning))
-	for _, l := range [][]*api.Check{c.Warning, c.Critical} {
+	for _, l := range [][]*tuiapi.Check{c.Warning, c.Critical} {
 		for _, j := range l {
 			failing[[2]string{j.Node, j.CheckID}] = j.Status
 		}
@@ -42,12 +43,12 @@ func (c *catalogLists) forEachCheckStatus(visit func(j *api.Check, status string
 		key := [2]string{j.Node, j.CheckID}
 		status, ok := failing[key]
 		if !ok {
-			status = source.Passing
+			status = api.Passing
 		}
 		delete(failing, key)
 		visit(j, status)
 	}
-	for _, l := range [][]*api.Check{c.Warning, c.Critical} { // newer than the list of all checks
+	for _, l := range [][]*tuiapi.Check{c.Warning, c.Critical} { // newer than the list of all checks
 		for _, j := range l {
 			if failing[[2]string{j.Node, j.CheckID}] != "" {
 				visit(j, j.Status)
@@ -63,7 +64,7 @@ const maintenanceRank = -1
 func (c *catalogLists) ServiceRows() []*source.Service {
 	type instance struct{ service, node, id string }
 	worst, nodes := map[instance]int{}, map[string]int{}
-	c.forEachCheckStatus(func(j *api.Check, status string) {
+	c.forEachCheckStatus(func(j *tuiapi.Check, status string) {
 		r := source.StatusRank(status)
 		if j.IsMaintenance() {
 			r = maintenanceRank
@@ -94,7 +95,7 @@ func (c *catalogLists) ServiceRows() []*source.Service {
 		row.Counted = true
 		row.Instances++
 		if n, ok := nodes[key.node]; ok {
-			if n == source.StatusRank(source.Critical) || n == source.StatusRank(source.Warning) && row.FailingNode == "" {
+			if n == source.StatusRank(api.Critical) || n == source.StatusRank(api.Warning) && row.FailingNode == "" {
 				row.FailingNode = key.node
 			}
 			r = min(r, n)
@@ -122,7 +123,7 @@ func (c *catalogLists) NodeRows() []*source.Node {
 		rows[n.Name] = n
 	}
 	services := map[[2]string]bool{}
-	c.forEachCheckStatus(func(j *api.Check, status string) {
+	c.forEachCheckStatus(func(j *tuiapi.Check, status string) {
 		row := rows[j.Node]
 		if row == nil {
 			return

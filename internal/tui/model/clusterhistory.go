@@ -6,8 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -17,7 +18,7 @@ import (
 type clusterHistory struct {
 	// Begin is the start of the history.
 	Begin   time.Time
-	changes []api.Change // oldest first
+	changes []tuiapi.Change // oldest first
 
 	checks         map[string]*source.History // by source.CheckKey
 	priorHistories []*source.History          // for each change, its check's history up to that point, or nil
@@ -28,7 +29,7 @@ const maxIgnoredClockSkew = 500 * time.Millisecond
 
 // newClusterHistory returns the history up to until, after which the dashboard watched the cluster itself. received is
 // the local time of the server's response.
-func newClusterHistory(resp *api.ChangesResponse, received, until time.Time) *clusterHistory {
+func newClusterHistory(resp *tuiapi.ChangesResponse, received, until time.Time) *clusterHistory {
 	skew := resp.Now.Sub(received)
 	if resp.Now.IsZero() || skew.Abs() < maxIgnoredClockSkew {
 		skew = 0
@@ -38,7 +39,7 @@ func newClusterHistory(resp *api.ChangesResponse, received, until time.Time) *cl
 	for i := range h.changes {
 		h.changes[i].Time = local(h.changes[i].Time)
 	}
-	end, _ := slices.BinarySearchFunc(h.changes, until, func(c api.Change, t time.Time) int {
+	end, _ := slices.BinarySearchFunc(h.changes, until, func(c tuiapi.Change, t time.Time) int {
 		if c.Time.After(t) {
 			return 1
 		}
@@ -49,16 +50,11 @@ func newClusterHistory(resp *api.ChangesResponse, received, until time.Time) *cl
 	return h
 }
 
-// The check that reflects a member's gossip state. The history records the member change instead.
-const (
-	serfHealthCheckID   = "serfHealth"
-	serfHealthCheckName = "Serf Health Status"
-)
-
 // toSerfHealthChange converts a member change to a change of its serfHealth check.
-func toSerfHealthChange(c api.Change) api.Change {
-	states := map[string]string{"alive": source.Passing, "leaving": source.Passing, "failed": source.Critical}
-	c.Kind, c.Check, c.CheckName = api.HealthChange, serfHealthCheckID, serfHealthCheckName
+// The history records only the member change.
+func toSerfHealthChange(c tuiapi.Change) tuiapi.Change {
+	states := map[string]string{"alive": api.Passing, "leaving": api.Passing, "failed": api.Critical}
+	c.Kind, c.Check, c.CheckName = tuiapi.HealthChange, api.SerfHealthCheckID, api.SerfHealthCheckName
 	c.Before, c.After = states[c.Before], states[c.After]
 	return c
 }
@@ -66,10 +62,10 @@ func toSerfHealthChange(c api.Change) api.Change {
 func (h *clusterHistory) buildCheckHistories() {
 	h.priorHistories = make([]*source.History, len(h.changes))
 	for i, c := range h.changes {
-		if c.Kind == api.MemberChange {
+		if c.Kind == tuiapi.MemberChange {
 			c = toSerfHealthChange(c)
 		}
-		if c.Kind != api.HealthChange {
+		if c.Kind != tuiapi.HealthChange {
 			continue
 		}
 		key := source.CheckKey(c.Node, c.Check)
@@ -109,12 +105,12 @@ func (h *clusterHistory) ForEachCheckHistory(visit func(key string, history *sou
 // LeaderSince returns when node became the leader. If the history has no such change, it returns Begin and exact is
 // false.
 func (h *clusterHistory) LeaderSince(node string) (since time.Time, exact bool) {
-	return h.lastChangeTime(len(h.changes), api.LeaderChange, node)
+	return h.lastChangeTime(len(h.changes), tuiapi.LeaderChange, node)
 }
 
 // MemberStateSince returns when a member's state last changed; if the history has no such change, exact is false.
 func (h *clusterHistory) MemberStateSince(name string) (since time.Time, exact bool) {
-	return h.lastChangeTime(len(h.changes), api.MemberChange, name)
+	return h.lastChangeTime(len(h.changes), tuiapi.MemberChange, name)
 }
 
 // lastChangeTime returns the time of node's last change of the given kind before change i.
@@ -147,35 +143,35 @@ func (h *clusterHistory) eventForChange(i int) source.Event {
 	c := &h.changes[i]
 	e := source.Event{At: c.Time, Kind: source.EventRaft, Severity: source.Info, Object: c.Node}
 	switch c.Kind {
-	case api.HealthChange:
+	case tuiapi.HealthChange:
 		if h.isInitialStatusChange(i) {
 			return e
 		}
-		recovered := c.After == "" || c.After == source.Passing
+		recovered := c.After == "" || c.After == api.Passing
 		status := c.After
 		if recovered {
 			status = c.Before
 		}
 		return h.checkBeforeChange(i, nil, status).ChangeEvent(c.Time, recovered)
-	case api.MemberChange:
+	case tuiapi.MemberChange:
 		return source.MemberChangeEvent(c.Time, c.Node, c.Before, c.After)
-	case api.ServiceChange:
+	case tuiapi.ServiceChange:
 		e.Kind, e.Object = source.EventService, c.Service
 		e.Text = fmt.Sprintf("instance %s on %s was registered", c.ServiceID, c.Node)
 		if c.After == "" {
 			e.Text = fmt.Sprintf("instance %s on %s was deregistered", c.ServiceID, c.Node)
 		}
-	case api.LeaderChange:
+	case tuiapi.LeaderChange:
 		e.Object = "leader"
 		switch {
 		case c.After != "":
 			e.Severity, e.Text = source.Warn, c.Node+" leads"
-		case !slices.ContainsFunc(h.changes[i+1:], func(next api.Change) bool {
-			return next.Kind == api.LeaderChange && next.After != "" && next.Time.Sub(c.Time) < minLeaderlessDuration
+		case !slices.ContainsFunc(h.changes[i+1:], func(next tuiapi.Change) bool {
+			return next.Kind == tuiapi.LeaderChange && next.After != "" && next.Time.Sub(c.Time) < minLeaderlessDuration
 		}):
 			e.Severity, e.Text = source.Bad, "there is none; it was "+c.Node
 		}
-	case api.ConfigurationChange:
+	case tuiapi.ConfigurationChange:
 		switch {
 		case c.Before == "":
 			e.Severity, e.Text = source.Good, "was added to the servers"
@@ -192,16 +188,16 @@ func (h *clusterHistory) eventForChange(i int) source.Event {
 func (h *clusterHistory) isInitialStatusChange(i int) bool {
 	c, was := &h.changes[i], h.priorHistories[i]
 	if c.Before == "" {
-		return c.After == source.Critical && c.Reason == ""
+		return c.After == api.Critical && c.Reason == ""
 	}
-	return was.Complete && len(was.Entries) == 1 && was.Entries[0].Status == source.Critical && was.Entries[0].Output == ""
+	return was.Complete && len(was.Entries) == 1 && was.Entries[0].Status == api.Critical && was.Entries[0].Output == ""
 }
 
 // checkBeforeChange returns the check of change i as it was before the change, with the given status. later is a more
 // recent row with more details, or nil.
 func (h *clusterHistory) checkBeforeChange(i int, later *source.Check, status string) *source.Check {
 	c := h.changes[i]
-	if c.Kind == api.MemberChange {
+	if c.Kind == tuiapi.MemberChange {
 		c = toSerfHealthChange(c)
 	}
 	row := &source.Check{Node: c.Node, ID: c.Check, Name: c.CheckName, ServiceID: c.ServiceID, ServiceName: c.Service}
@@ -215,7 +211,7 @@ func (h *clusterHistory) checkBeforeChange(i int, later *source.Check, status st
 		row.Output = h.priorHistories[i].Entries[n-1].Output
 	}
 	row.Reason = row.Output
-	if status != source.MaintenanceState {
+	if status != api.Maintenance {
 		row.Reason = health.ShortReason(row.Output)
 	}
 	row.Name = cmp.Or(row.Name, row.ID)

@@ -10,7 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -21,7 +22,7 @@ type simulatedCluster struct {
 	instances map[checkTarget]string              // service names
 	checks    map[string]map[string]*source.Check // node and instance checks, by "node/instance" and ID
 	nodes     []string
-	changes   []api.Change
+	changes   []tuiapi.Change
 }
 
 func (c *simulatedCluster) setCheckStatus(at time.Time, t checkTarget, id, status string) {
@@ -38,10 +39,10 @@ func (c *simulatedCluster) setCheckStatus(at time.Time, t checkTarget, id, statu
 	} else {
 		c.checks[key][id] = &source.Check{Node: t.node, ID: id, ServiceID: t.id, ServiceName: c.instances[t], Status: status}
 	}
-	if was == status || was == "" && status == source.Passing || was == source.Passing && status == "" {
+	if was == status || was == "" && status == api.Passing || was == api.Passing && status == "" {
 		return // as the servers do
 	}
-	c.changes = append(c.changes, api.Change{Time: at, Kind: api.HealthChange, Node: t.node, ServiceID: t.id, Service: c.instances[t], Check: id, Before: was, After: status})
+	c.changes = append(c.changes, tuiapi.Change{Time: at, Kind: tuiapi.HealthChange, Node: t.node, ServiceID: t.id, Service: c.instances[t], Check: id, Before: was, After: status})
 }
 
 // currentState returns the lists as the agent would.
@@ -58,10 +59,10 @@ func (c *simulatedCluster) currentState() *source.State {
 			services[name] = &source.Service{Name: name, Counted: true}
 			st.Services.Rows = append(st.Services.Rows, services[name])
 		}
-		worst := source.Passing
+		worst := api.Passing
 		for _, key := range []string{t.node + "/", t.node + "/" + t.id} {
 			for _, check := range c.checks[key] {
-				if check.Status == source.MaintenanceState || worst != source.MaintenanceState && source.StatusRank(check.Status) < source.StatusRank(worst) {
+				if check.Status == api.Maintenance || worst != api.Maintenance && source.StatusRank(check.Status) < source.StatusRank(worst) {
 					worst = check.Status
 				}
 			}
@@ -72,7 +73,7 @@ func (c *simulatedCluster) currentState() *source.State {
 	}
 	for _, checks := range c.checks {
 		for _, check := range checks {
-			if check.Status != source.Passing {
+			if check.Status != api.Passing {
 				st.Problems.Rows = append(st.Problems.Rows, check)
 			}
 		}
@@ -148,7 +149,7 @@ func TestDerivedStatesMatchActualStates(t *testing.T) {
 		at := func(i int) time.Time { return historyStart.Add(time.Duration(i) * time.Minute) }
 		for i := range 200 {
 			on := checkTarget{node: c.nodes[r.IntN(3)]}
-			status := []string{source.Passing, source.Warning, source.Critical, source.MaintenanceState, ""}[r.IntN(5)]
+			status := []string{api.Passing, api.Warning, api.Critical, api.Maintenance, ""}[r.IntN(5)]
 			instance := checkTarget{on.node, fmt.Sprint("i", r.IntN(4))}
 			name, exists := c.instances[instance]
 			switch {
@@ -157,20 +158,20 @@ func TestDerivedStatesMatchActualStates(t *testing.T) {
 			case !exists:
 				name = fmt.Sprint("s", r.IntN(3))
 				c.instances[instance] = name
-				c.changes = append(c.changes, api.Change{Time: at(i), Kind: api.ServiceChange, Node: on.node, ServiceID: instance.id, Service: name, After: "registered"})
+				c.changes = append(c.changes, tuiapi.Change{Time: at(i), Kind: tuiapi.ServiceChange, Node: on.node, ServiceID: instance.id, Service: name, After: "registered"})
 			case r.IntN(6) == 0:
 				for id := range c.checks[instance.node+"/"+instance.id] {
 					c.setCheckStatus(at(i), instance, id, "")
 				}
 				delete(c.instances, instance)
-				c.changes = append(c.changes, api.Change{Time: at(i), Kind: api.ServiceChange, Node: on.node, ServiceID: instance.id, Service: name, Before: "registered"})
+				c.changes = append(c.changes, tuiapi.Change{Time: at(i), Kind: tuiapi.ServiceChange, Node: on.node, ServiceID: instance.id, Service: name, Before: "registered"})
 			default:
 				c.setCheckStatus(at(i), instance, instance.id+fmt.Sprint("c", r.IntN(2)), status)
 			}
 			states = append(states, formatStateLines(c.currentState()))
 		}
 		last := c.currentState()
-		h := newClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: c.changes}, time.Time{}, at(1000))
+		h := newClusterHistory(&tuiapi.ChangesResponse{Begin: historyStart, Changes: c.changes}, time.Time{}, at(1000))
 		instances := func() map[string]map[string]string {
 			all := map[string]map[string]string{}
 			for _, n := range h.ChangedNodes(10) {
@@ -199,8 +200,8 @@ func TestDerivedStatesMatchActualStates(t *testing.T) {
 	}
 }
 
-func changeAtMinute(minute int, kind, node, check, before, after, reason string) api.Change {
-	return api.Change{Time: historyStart.Add(time.Duration(minute) * time.Minute), Kind: kind, Node: node, Check: check, Before: before, After: after, Reason: reason}
+func changeAtMinute(minute int, kind, node, check, before, after, reason string) tuiapi.Change {
+	return tuiapi.Change{Time: historyStart.Add(time.Duration(minute) * time.Minute), Kind: kind, Node: node, Check: check, Before: before, After: after, Reason: reason}
 }
 
 // TestDerivedRaftConfiguration loses the leader and a server, and adds one.
@@ -212,15 +213,15 @@ func TestDerivedRaftConfiguration(t *testing.T) {
 		{Name: "s4", ID: "id-4", Voter: true, Serf: "alive"},
 	}}
 	now.Members.LAN = []*source.Member{{Name: "s1", State: "failed"}, {Name: "s2", State: "alive"}, {Name: "s4", State: "alive"}}
-	h := newClusterHistory(&api.ChangesResponse{Begin: historyStart, Changes: []api.Change{
-		changeAtMinute(1, api.LeaderChange, "s1", "", "", "leader", ""),
-		changeAtMinute(5, api.MemberChange, "s1", "", "alive", "failed", ""),
-		changeAtMinute(6, api.LeaderChange, "s1", "", "leader", "", ""),
-		changeAtMinute(7, api.LeaderChange, "s2", "", "", "leader", ""),
-		changeAtMinute(8, api.ConfigurationChange, "s3", "", "voter", "", ""),
-		changeAtMinute(9, api.MemberChange, "s4", "", "", "alive", ""),
-		changeAtMinute(9, api.ConfigurationChange, "s4", "", "", "non-voter", ""),
-		changeAtMinute(10, api.ConfigurationChange, "s4", "", "non-voter", "voter", ""),
+	h := newClusterHistory(&tuiapi.ChangesResponse{Begin: historyStart, Changes: []tuiapi.Change{
+		changeAtMinute(1, tuiapi.LeaderChange, "s1", "", "", "leader", ""),
+		changeAtMinute(5, tuiapi.MemberChange, "s1", "", "alive", "failed", ""),
+		changeAtMinute(6, tuiapi.LeaderChange, "s1", "", "leader", "", ""),
+		changeAtMinute(7, tuiapi.LeaderChange, "s2", "", "", "leader", ""),
+		changeAtMinute(8, tuiapi.ConfigurationChange, "s3", "", "voter", "", ""),
+		changeAtMinute(9, tuiapi.MemberChange, "s4", "", "", "alive", ""),
+		changeAtMinute(9, tuiapi.ConfigurationChange, "s4", "", "", "non-voter", ""),
+		changeAtMinute(10, tuiapi.ConfigurationChange, "s4", "", "non-voter", "voter", ""),
 	}}, time.Time{}, historyStart.Add(time.Hour))
 	if at, exact := h.LeaderSince("s2"); !exact || !at.Equal(historyStart.Add(7*time.Minute)) {
 		t.Errorf("s2 leads since %v, %v", at, exact)
@@ -265,18 +266,18 @@ func TestDerivedRaftConfiguration(t *testing.T) {
 // TestEventsFromHistory reads the history of a server whose clock is an hour ahead.
 func TestEventsFromHistory(t *testing.T) {
 	hour := time.Hour
-	resp := &api.ChangesResponse{Begin: historyStart.Add(hour), Now: historyStart.Add(hour + 30*time.Minute)}
-	for _, c := range []api.Change{
-		changeAtMinute(1, api.HealthChange, "c1", "new", "", "critical", ""), // until the check has run
-		changeAtMinute(1, api.HealthChange, "c1", "new", "critical", "passing", "fine"),
-		changeAtMinute(2, api.HealthChange, "c1", "disk", "passing", "critical", "HTTP GET http://10.0.0.9/: 500 Internal Server Error Output: full"),
-		changeAtMinute(6, api.HealthChange, "c1", "disk", "critical", "passing", ""),
-		changeAtMinute(7, api.HealthChange, "c1", "_node_maintenance", "", "maintenance", "new disk"),
-		changeAtMinute(8, api.MemberChange, "c1", "", "alive", "failed", ""),
-		changeAtMinute(9, api.LeaderChange, "s1", "", "leader", "", ""),
-		changeAtMinute(9, api.LeaderChange, "s2", "", "", "leader", ""),
-		changeAtMinute(10, api.LeaderChange, "s2", "", "leader", "", ""),
-		changeAtMinute(40, api.MemberChange, "c1", "", "failed", "alive", ""), // observed by the dashboard itself
+	resp := &tuiapi.ChangesResponse{Begin: historyStart.Add(hour), Now: historyStart.Add(hour + 30*time.Minute)}
+	for _, c := range []tuiapi.Change{
+		changeAtMinute(1, tuiapi.HealthChange, "c1", "new", "", "critical", ""), // until the check has run
+		changeAtMinute(1, tuiapi.HealthChange, "c1", "new", "critical", "passing", "fine"),
+		changeAtMinute(2, tuiapi.HealthChange, "c1", "disk", "passing", "critical", "HTTP GET http://10.0.0.9/: 500 Internal Server Error Output: full"),
+		changeAtMinute(6, tuiapi.HealthChange, "c1", "disk", "critical", "passing", ""),
+		changeAtMinute(7, tuiapi.HealthChange, "c1", "_node_maintenance", "", "maintenance", "new disk"),
+		changeAtMinute(8, tuiapi.MemberChange, "c1", "", "alive", "failed", ""),
+		changeAtMinute(9, tuiapi.LeaderChange, "s1", "", "leader", "", ""),
+		changeAtMinute(9, tuiapi.LeaderChange, "s2", "", "", "leader", ""),
+		changeAtMinute(10, tuiapi.LeaderChange, "s2", "", "leader", "", ""),
+		changeAtMinute(40, tuiapi.MemberChange, "c1", "", "failed", "alive", ""), // observed by the dashboard itself
 	} {
 		c.Time = c.Time.Add(hour)
 		resp.Changes = append(resp.Changes, c)
@@ -301,8 +302,8 @@ func TestEventsFromHistory(t *testing.T) {
 		t.Errorf("%d events, want the newest 2", n)
 	}
 	h.ForEachCheckHistory(func(key string, history *source.History) {
-		c := source.Check{Status: source.Critical, History: history}
-		if at, exact := c.StatusSince(); key == source.CheckKey("c1", serfHealthCheckID) && (!exact || !at.Equal(historyStart.Add(8*time.Minute))) {
+		c := source.Check{Status: api.Critical, History: history}
+		if at, exact := c.StatusSince(); key == source.CheckKey("c1", api.SerfHealthCheckID) && (!exact || !at.Equal(historyStart.Add(8*time.Minute))) {
 			t.Errorf("the node fails since %v, %v", at, exact)
 		}
 	})

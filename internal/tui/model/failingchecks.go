@@ -1,6 +1,7 @@
 package model
 
 import (
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/ordered"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -38,7 +39,7 @@ func newFailingChecks() *failingChecks {
 // groupsForCheck returns the groups that a check belongs to. Maintenance checks belong to none.
 func groupsForCheck(c *source.Check) []checkGroup {
 	switch {
-	case c == nil || c.Status == source.MaintenanceState || c.Status == source.Passing:
+	case c == nil || c.Status == api.Maintenance || c.Status == api.Passing:
 		return nil
 	case c.ServiceID == "":
 		return []checkGroup{{groupOwnNodeChecks, c.Node}, {groupAllNodeChecks, c.Node}}

@@ -7,7 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/ordered"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -51,8 +52,8 @@ func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bo
 	if !since.IsZero() {
 		query.Set("since", (until.Sub(since) + historyOverlap).String())
 	}
-	var resp api.ChangesResponse
-	meta, err := a.Get(ctx, api.ChangesPath, query, &resp)
+	var resp tuiapi.ChangesResponse
+	meta, err := a.Get(ctx, tuiapi.ChangesPath, query, &resp)
 	if err != nil {
 		a.HandleError(ctx, err, func(*source.Problem) { s.markReady(false) })
 		k := source.KindOf(err)
@@ -85,7 +86,7 @@ const historyOverlap = 10 * time.Second
 func readNodeInstances(ctx context.Context, a *poll.Agent, nodes []string) map[string]map[string]string {
 	all := map[string]map[string]string{}
 	for _, name := range nodes {
-		var on api.NodeServices
+		var on tuiapi.NodeServices
 		if _, err := a.Get(ctx, "/v1/catalog/node-services/"+url.PathEscape(name), url.Values{"stale": {""}}, &on); err != nil {
 			continue
 		}
@@ -156,7 +157,7 @@ func (s *eventsSection) addHistory(h *clusterHistory, since, until time.Time) {
 	})
 	if since.IsZero() {
 		for key, observed := range s.histories {
-			if first := observed.Entries[0]; !observed.Complete && first.Status != source.Passing && first.At.After(h.Begin) && !first.At.After(until) {
+			if first := observed.Entries[0]; !observed.Complete && first.Status != api.Passing && first.At.After(h.Begin) && !first.At.After(until) {
 				now := *observed // its status has not changed since the history began
 				now.Entries = slices.Clone(observed.Entries)
 				now.Entries[0].At = h.Begin

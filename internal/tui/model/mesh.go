@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -87,9 +88,9 @@ func (s *meshLoader) pollDefaultAction(ctx context.Context, a *poll.Agent) {
 		}
 		var resp struct{ Allowed bool }
 		_, err := a.Get(ctx, "/v1/connect/intentions/check", wildcardQuery, &resp)
-		result := source.Deny
+		result := api.IntentionDeny
 		if resp.Allowed {
-			result = source.Allow
+			result = api.IntentionAllow
 		}
 		if err != nil {
 			a.HandleError(ctx, err, func(*source.Problem) { s.setDefaultAction("") })
@@ -160,7 +161,7 @@ func meshDisplayRank(o *source.MeshObject) int {
 	switch i := o.Intention; {
 	case i == nil:
 		return 3
-	case i.Action == source.Deny:
+	case i.Action == api.IntentionDeny:
 		return 0
 	case i.Action == "":
 		return 1

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -72,7 +73,7 @@ func TestServicesAreCountedAsTheyChange(t *testing.T) {
 		for _, r := range s.Services.Rows {
 			want[r.Health()]++
 		}
-		if got := s.Services; got.Passing != want[source.Passing] || got.Warning != want[source.Warning] || got.Critical != want[source.Critical] {
+		if got := s.Services; got.Passing != want[api.Passing] || got.Warning != want[api.Warning] || got.Critical != want[api.Critical] {
 			t.Fatalf("after %d changes: %d pass, %d warn, %d critical of %v", i+1, got.Passing, got.Warning, got.Critical, want)
 		}
 	}
@@ -93,8 +94,8 @@ func TestOutputOfPassingCheckIsKept(t *testing.T) {
 			m.problems.setVisible(true)
 			m.instances.setVisible(true)
 			m.instances.service = "web"
-			now := check(source.Passing, "fine")
-			m.problems.set([]*source.Check{check(source.Critical, "dead")}, false)
+			now := check(api.Passing, "fine")
+			m.problems.set([]*source.Check{check(api.Critical, "dead")}, false)
 			if c.first {
 				m.problems.set(nil, false)
 			}
@@ -103,7 +104,7 @@ func TestOutputOfPassingCheckIsKept(t *testing.T) {
 				m.problems.set(nil, false)
 			}
 			for _, h := range []*source.History{now.History, m.histories[checkKey(now)]} {
-				if last := h.Entries[len(h.Entries)-1]; last.Status != source.Passing || last.Output != "fine" || h.Flaps != 1 {
+				if last := h.Entries[len(h.Entries)-1]; last.Status != api.Passing || last.Output != "fine" || h.Flaps != 1 {
 					t.Errorf("history %+v", h)
 				}
 			}
@@ -119,12 +120,12 @@ func TestOlderRowIsIgnored(t *testing.T) {
 		m.recordCheckStatus(c, false)
 		return c.History
 	}
-	show(5, source.Critical)
-	show(6, source.Passing)
-	if h := show(5, source.Critical); h.Flaps != 1 || len(h.Entries) != 2 || h.Entries[1].Status != source.Passing {
+	show(5, api.Critical)
+	show(6, api.Passing)
+	if h := show(5, api.Critical); h.Flaps != 1 || len(h.Entries) != 2 || h.Entries[1].Status != api.Passing {
 		t.Errorf("after an older row: %+v", h)
 	}
-	if h := show(7, source.Critical); h.Flaps != 2 {
+	if h := show(7, api.Critical); h.Flaps != 2 {
 		t.Errorf("after a newer row: %+v", h)
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/ordered"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -76,7 +77,7 @@ func (s *nodeDetailSection) streamTopics(in source.Interest) []Topic {
 		return nil
 	}
 	return []Topic{{"node:" + in.Node, func() Receiver {
-		return &nodeReceiver{s: s, name: in.Node, services: map[string]*api.Service{}, checks: map[string]*api.Check{}}
+		return &nodeReceiver{s: s, name: in.Node, services: map[string]*tuiapi.Service{}, checks: map[string]*tuiapi.Check{}}
 	}, s.markFailed}}
 }
 
@@ -86,8 +87,8 @@ func (s *nodeDetailSection) readers(a *poll.Agent, in source.Interest) []reader 
 		return nil
 	}
 	return []reader{{"node/" + in.Node, func(ctx context.Context) {
-		var on api.NodeServices // guarded by the watcher's lock
-		var checks []*api.Check
+		var on tuiapi.NodeServices // guarded by the watcher's lock
+		var checks []*tuiapi.Check
 		var have [2]bool
 		publish := func(stale bool) {
 			if have[0] && have[1] {
@@ -95,12 +96,12 @@ func (s *nodeDetailSection) readers(a *poll.Agent, in source.Interest) []reader 
 			}
 		}
 		a.Spawn(func() {
-			poll.Watch(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.Check, stale bool) {
+			poll.Watch(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*tuiapi.Check, stale bool) {
 				checks, have[1] = all, true
 				publish(stale)
 			})
 		})
-		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(is api.NodeServices, stale bool) {
+		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(is tuiapi.NodeServices, stale bool) {
 			on, have[0] = is, true
 			publish(stale)
 		})
@@ -119,7 +120,7 @@ func (s *nodeDetailSection) buildState(st, last *source.State) {
 
 func (s *nodeDetailSection) finishHistoricalState(*source.State) {}
 
-func (s *nodeDetailSection) set(name string, node *api.Node, services []*api.Service, checks []*api.Check, stale bool) {
+func (s *nodeDetailSection) set(name string, node *tuiapi.Node, services []*tuiapi.Service, checks []*tuiapi.Check, stale bool) {
 	if s.name != name {
 		return
 	}
@@ -142,7 +143,7 @@ func (s *nodeDetailSection) set(name string, node *api.Node, services []*api.Ser
 	for _, j := range checks {
 		c := j.ToRow()
 		s.recordCheckStatus(c, false)
-		if c.Status != source.MaintenanceState {
+		if c.Status != api.Maintenance {
 			n.CountCheck(c.Status)
 		}
 		if c.ID == api.NodeMaintenanceCheckID {
@@ -155,13 +156,13 @@ func (s *nodeDetailSection) set(name string, node *api.Node, services []*api.Ser
 	s.checks.Replace(rows, nil)
 	instances := make([]*source.Instance, 0, len(services))
 	for _, j := range services {
-		i := (&api.Instance{Node: *node, Service: *j}).ToRow()
+		i := (&tuiapi.Instance{Node: *node, Service: *j}).ToRow()
 		for _, c := range rows {
 			if c.ServiceID == "" || c.ServiceID == i.ID {
 				i.Checks = append(i.Checks, c)
 			}
 		}
-		api.EvaluateInstanceHealth(i)
+		tuiapi.EvaluateInstanceHealth(i)
 		instances = append(instances, i)
 	}
 	s.services.Replace(instances, nil)
@@ -172,20 +173,20 @@ func (s *nodeDetailSection) set(name string, node *api.Node, services []*api.Ser
 type nodeReceiver struct {
 	s        *nodeDetailSection
 	name     string
-	node     *api.Node
-	services map[string]*api.Service
-	checks   map[string]*api.Check
+	node     *tuiapi.Node
+	services map[string]*tuiapi.Service
+	checks   map[string]*tuiapi.Check
 	dirty    bool
 }
 
 func (t *nodeReceiver) Decode(key string, b []byte) any {
 	switch {
 	case strings.HasPrefix(key, "check/"):
-		return api.DecodeRow[api.Check](b)
+		return tuiapi.DecodeRow[tuiapi.Check](b)
 	case strings.HasPrefix(key, "service/"):
-		return api.DecodeRow[api.Service](b)
+		return tuiapi.DecodeRow[tuiapi.Service](b)
 	}
-	return api.DecodeRow[api.Node](b)
+	return tuiapi.DecodeRow[tuiapi.Node](b)
 }
 
 func (t *nodeReceiver) Replace(keys []string, rows []any) {
@@ -198,11 +199,11 @@ func (t *nodeReceiver) Replace(keys []string, rows []any) {
 func (t *nodeReceiver) Put(key string, row any) {
 	t.dirty = true
 	switch r := row.(type) {
-	case *api.Node:
+	case *tuiapi.Node:
 		t.node = r
-	case *api.Service:
+	case *tuiapi.Service:
 		t.services[key] = r
-	case *api.Check:
+	case *tuiapi.Check:
 		t.checks[key] = r
 	}
 }
@@ -222,11 +223,11 @@ func (t *nodeReceiver) Commit() {
 		return
 	}
 	t.dirty = false
-	var services []*api.Service
+	var services []*tuiapi.Service
 	for _, r := range t.services {
 		services = append(services, r)
 	}
-	var checks []*api.Check
+	var checks []*tuiapi.Check
 	for _, r := range t.checks {
 		checks = append(checks, r)
 	}

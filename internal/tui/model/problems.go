@@ -1,7 +1,8 @@
 package model
 
 import (
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/ordered"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -41,7 +42,7 @@ func (s *problemsSection) streamTopics(in source.Interest) []Topic {
 		return nil
 	}
 	return []Topic{{"checks:failing", func() Receiver {
-		return &listReceiver[source.Check]{decode: api.DecodeCheck, key: checkKey, replaceAll: func(rows []*source.Check) { s.set(rows, false) }, put: s.put, remove: s.remove}
+		return &listReceiver[source.Check]{decode: tuiapi.DecodeCheck, key: checkKey, replaceAll: func(rows []*source.Check) { s.set(rows, false) }, put: s.put, remove: s.remove}
 	}, s.markFailed}}
 }
 
@@ -97,13 +98,13 @@ func (s *problemsSection) handleChange(old, cur *source.Check, first bool) {
 		// The check is passing now or was deleted. If another section has already reported its new
 		// state, the history contains it.
 		recovered := *old
-		recovered.Status, recovered.Output, recovered.Reason = source.Passing, "", ""
-		if h := s.histories[checkKey(old)]; h == nil || h.Entries[len(h.Entries)-1].Status != source.Passing {
+		recovered.Status, recovered.Output, recovered.Reason = api.Passing, "", ""
+		if h := s.histories[checkKey(old)]; h == nil || h.Entries[len(h.Entries)-1].Status != api.Passing {
 			s.recordCheckStatus(&recovered, true)
 		} else {
 			recovered.History = h
 		}
-		if old.Status != source.MaintenanceState {
+		if old.Status != api.Maintenance {
 			s.recovered.Recovered = s.recovered.WithRecovered(&recovered, s.now())
 		}
 		s.appendEvent(old.ChangeEvent(s.now(), true))

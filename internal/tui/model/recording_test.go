@@ -10,7 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
@@ -65,7 +66,7 @@ func TestHistoricalStatesMatchRecordedStates(t *testing.T) {
 	for seed := range uint64(8) {
 		s, now := newModelWithClock()
 		r := rand.New(rand.NewPCG(seed, 7))
-		health := func() string { return []string{source.Passing, source.Warning, source.Critical}[r.IntN(3)] }
+		health := func() string { return []string{api.Passing, api.Warning, api.Critical}[r.IntN(3)] }
 		name := func() string { return fmt.Sprintf("x%02d", r.IntN(12)) }
 		service := func() *source.Service {
 			x := &source.Service{Name: name(), Instances: 3, Counted: true, Passing: r.IntN(3), Critical: r.IntN(2)}
@@ -364,19 +365,19 @@ func TestHistoricalStatesOfClosedNode(t *testing.T) {
 	set := func(after time.Duration, node, status string) {
 		*now = start.Add(after)
 		s.update(func(m *Model) {
-			m.node.set(node, &api.Node{Node: node}, nil, []*api.Check{{Node: node, CheckID: "c", Status: status}}, false)
+			m.node.set(node, &tuiapi.Node{Node: node}, nil, []*tuiapi.Check{{Node: node, CheckID: "c", Status: status}}, false)
 		})
 	}
 	s.Interest(source.Interest{Node: "n1"})
-	set(1*time.Second, "n1", source.Passing)
-	set(2*time.Second, "n1", source.Critical)
+	set(1*time.Second, "n1", api.Passing)
+	set(2*time.Second, "n1", api.Critical)
 	*now = start.Add(3 * time.Second)
 	s.Interest(source.Interest{Node: "n2"})
-	set(4*time.Second, "n2", source.Passing)
+	set(4*time.Second, "n2", api.Passing)
 	for _, c := range []struct {
 		at   time.Duration
 		want string
-	}{{1 * time.Second, source.Passing}, {2 * time.Second, source.Critical}, {1 * time.Second, source.Passing}} {
+	}{{1 * time.Second, api.Passing}, {2 * time.Second, api.Critical}, {1 * time.Second, api.Passing}} {
 		checks := s.At(start.Add(c.at)).Node.Checks
 		if len(checks) != 1 || checks[0].Status != c.want {
 			t.Errorf("after %s the checks are %+v, want one that is %s", c.at, checks, c.want)

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -21,7 +22,7 @@ type historyStep struct {
 func (h *clusterHistory) ChangedNodes(limit int) []string {
 	var names []string
 	for _, c := range slices.Backward(h.changes) {
-		isNodeLevel := c.Kind == api.HealthChange && c.ServiceID == "" || c.Kind == api.MemberChange
+		isNodeLevel := c.Kind == tuiapi.HealthChange && c.ServiceID == "" || c.Kind == tuiapi.MemberChange
 		if isNodeLevel && len(names) < limit && !slices.Contains(names, c.Node) {
 			names = append(names, c.Node)
 		}
@@ -87,7 +88,7 @@ type historyRewinder struct {
 }
 
 func (r *historyRewinder) setCheckStatus(t checkTarget, check, status string) {
-	if status == source.Passing || status == "" {
+	if status == api.Passing || status == "" {
 		delete(r.failing[t], check)
 		return
 	}
@@ -98,10 +99,10 @@ func (r *historyRewinder) setCheckStatus(t checkTarget, check, status string) {
 }
 
 func (r *historyRewinder) instanceHealth(t checkTarget) string {
-	worst := source.Passing
+	worst := api.Passing
 	for _, checks := range []map[string]string{r.failing[t], r.failing[checkTarget{node: t.node}]} {
 		for _, status := range checks {
-			if status == source.MaintenanceState {
+			if status == api.Maintenance {
 				return status
 			}
 			if source.StatusRank(status) < source.StatusRank(worst) {
@@ -112,15 +113,15 @@ func (r *historyRewinder) instanceHealth(t checkTarget) string {
 	return worst
 }
 
-func (r *historyRewinder) undoChange(i int, c *api.Change) {
+func (r *historyRewinder) undoChange(i int, c *tuiapi.Change) {
 	switch c.Kind {
-	case api.HealthChange:
+	case tuiapi.HealthChange:
 		r.undoHealthChange(i, c)
-	case api.ServiceChange:
+	case tuiapi.ServiceChange:
 		r.undoInstanceChange(c)
-	case api.MemberChange:
+	case tuiapi.MemberChange:
 		r.undoMemberChange(i, c)
-	case api.LeaderChange, api.ConfigurationChange:
+	case tuiapi.LeaderChange, tuiapi.ConfigurationChange:
 		r.undoServerChange(i, c)
 	}
 }
@@ -142,7 +143,7 @@ func rewindRow[R any](r *historyRewinder, at time.Time, rows map[string]*R, key 
 	}
 }
 
-func (r *historyRewinder) undoHealthChange(i int, c *api.Change) {
+func (r *historyRewinder) undoHealthChange(i int, c *tuiapi.Change) {
 	t := checkTarget{c.Node, c.ServiceID}
 	affected := []checkTarget{t}
 	services := map[string]string{c.ServiceID: c.Service}
@@ -159,13 +160,13 @@ func (r *historyRewinder) undoHealthChange(i int, c *api.Change) {
 	}
 	status := r.failing[t][c.Check]
 	if status == "" && c.After != "" {
-		status = source.Passing
+		status = api.Passing
 	}
 	r.setCheckStatus(t, c.Check, c.Before)
 
 	key := source.CheckKey(c.Node, c.Check)
 	var row *source.Check
-	if c.Before != "" && c.Before != source.Passing {
+	if c.Before != "" && c.Before != api.Passing {
 		row = r.history.checkBeforeChange(i, r.checks[key], c.Before)
 		row.Index = r.indexCeiling - uint64(len(r.history.changes)-i)
 	}
@@ -188,7 +189,7 @@ func (r *historyRewinder) undoHealthChange(i int, c *api.Change) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(changed)) {
 		if c.ServiceID == "" {
-			if s := r.instanceHealth(checkTarget{node: c.Node}); s == source.Critical || s == source.Warning {
+			if s := r.instanceHealth(checkTarget{node: c.Node}); s == api.Critical || s == api.Warning {
 				changed[name].FailingNode = c.Node
 			} else if changed[name].FailingNode == c.Node {
 				changed[name].FailingNode = ""
@@ -201,11 +202,11 @@ func (r *historyRewinder) undoHealthChange(i int, c *api.Change) {
 // addInstanceCount adds n to the service's count for status.
 func addInstanceCount(s *source.Service, status string, n int) {
 	switch status {
-	case source.Critical:
+	case api.Critical:
 		s.Critical = max(0, s.Critical+n)
-	case source.Warning:
+	case api.Warning:
 		s.Warning = max(0, s.Warning+n)
-	case source.MaintenanceState:
+	case api.Maintenance:
 		s.Maintenance = max(0, s.Maintenance+n)
 	default:
 		s.Passing = max(0, s.Passing+n)
@@ -213,7 +214,7 @@ func addInstanceCount(s *source.Service, status string, n int) {
 }
 
 // updateNodeCheckCounts updates a node's counts after a check has been reverted from status to c.Before.
-func (r *historyRewinder) updateNodeCheckCounts(c *api.Change, status string) {
+func (r *historyRewinder) updateNodeCheckCounts(c *tuiapi.Change, status string) {
 	cur := r.nodes[c.Node]
 	if cur == nil {
 		return
@@ -221,16 +222,16 @@ func (r *historyRewinder) updateNodeCheckCounts(c *api.Change, status string) {
 	was := *cur
 	add := func(status string, n int) {
 		switch status {
-		case source.Critical:
+		case api.Critical:
 			was.Critical = max(0, was.Critical+n)
-		case source.Warning:
+		case api.Warning:
 			was.Warning = max(0, was.Warning+n)
-		case source.Passing:
+		case api.Passing:
 			was.Passing = max(0, was.Passing+n)
 		}
 	}
 	if c.Check == api.NodeMaintenanceCheckID {
-		was.Maintenance, was.MaintenanceReason = c.Before == source.MaintenanceState, ""
+		was.Maintenance, was.MaintenanceReason = c.Before == api.Maintenance, ""
 		if row := r.checks[source.CheckKey(c.Node, c.Check)]; row != nil {
 			was.MaintenanceReason = row.Output
 		}
@@ -241,7 +242,7 @@ func (r *historyRewinder) updateNodeCheckCounts(c *api.Change, status string) {
 	rewindRow(r, c.Time, r.nodes, c.Node, &was)
 }
 
-func (r *historyRewinder) undoInstanceChange(c *api.Change) {
+func (r *historyRewinder) undoInstanceChange(c *tuiapi.Change) {
 	n := 1
 	on := r.instances[c.Node]
 	if c.Before == "" {
@@ -268,7 +269,7 @@ func (r *historyRewinder) undoInstanceChange(c *api.Change) {
 	}
 }
 
-func (r *historyRewinder) undoMemberChange(i int, c *api.Change) {
+func (r *historyRewinder) undoMemberChange(i int, c *tuiapi.Change) {
 	var row *source.Member
 	if c.Before != "" {
 		row = &source.Member{Name: c.Node, RTT: -1}
@@ -306,9 +307,9 @@ func (r *historyRewinder) replaceCluster(at time.Time, change func(was *source.C
 	r.cluster = &was
 }
 
-func (r *historyRewinder) undoServerChange(i int, c *api.Change) {
+func (r *historyRewinder) undoServerChange(i int, c *tuiapi.Change) {
 	r.replaceCluster(c.Time, func(was *source.Cluster) {
-		if c.Kind == api.LeaderChange {
+		if c.Kind == tuiapi.LeaderChange {
 			was.Leader, was.LeaderName, was.LeaderAddr, was.LeaderSince = "", "", "", time.Time{}
 			if c.Before != "" {
 				was.LeaderName = c.Node

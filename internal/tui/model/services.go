@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/ordered"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -44,7 +45,7 @@ func (s *servicesSection) streamTopics(in source.Interest) []Topic {
 		return nil
 	}
 	return []Topic{{"services", func() Receiver {
-		return &listReceiver[source.Service]{decode: api.DecodeService, key: serviceName, replaceAll: func(rows []*source.Service) { s.set(rows, false) }, put: s.put, remove: s.remove}
+		return &listReceiver[source.Service]{decode: tuiapi.DecodeService, key: serviceName, replaceAll: func(rows []*source.Service) { s.set(rows, false) }, put: s.put, remove: s.remove}
 	}, s.markFailed}}
 }
 
@@ -55,7 +56,7 @@ func (s *servicesSection) readers(a *poll.Agent, in source.Interest) []reader {
 func (s *servicesSection) buildState(st, _ *source.State) {
 	s.shared = true
 	st.Services = source.Services{Status: s.status, Rows: s.rows.View(),
-		Passing: s.health[source.Passing], Warning: s.health[source.Warning], Critical: s.health[source.Critical], Maintenance: s.health[source.MaintenanceState], Down: s.down}
+		Passing: s.health[api.Passing], Warning: s.health[api.Warning], Critical: s.health[api.Critical], Maintenance: s.health[api.Maintenance], Down: s.down}
 }
 
 func (s *servicesSection) finishHistoricalState(st *source.State) {
@@ -66,13 +67,13 @@ func (s *servicesSection) finishHistoricalState(st *source.State) {
 			all.Down = append(all.Down, r.Name)
 		}
 		switch r.Health() {
-		case source.Passing:
+		case api.Passing:
 			all.Passing++
-		case source.Warning:
+		case api.Warning:
 			all.Warning++
-		case source.Critical:
+		case api.Critical:
 			all.Critical++
-		case source.MaintenanceState:
+		case api.Maintenance:
 			all.Maintenance++
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -14,7 +15,7 @@ func checkWorst(t *testing.T, st *source.State) {
 	t.Helper()
 	search := func(match func(*source.Check) bool) (found *source.Check) {
 		for _, c := range st.Problems.Rows {
-			if c.Status != source.MaintenanceState && match(c) && (found == nil || source.CompareProblems(c, found) < 0) {
+			if c.Status != api.Maintenance && match(c) && (found == nil || source.CompareProblems(c, found) < 0) {
 				found = c
 			}
 		}
@@ -30,7 +31,7 @@ func checkWorst(t *testing.T, st *source.State) {
 	}
 	for _, r := range st.Nodes.Rows {
 		want := search(func(c *source.Check) bool { return c.Node == r.Name && c.ServiceID == "" })
-		if failing := r.Health() == source.Warning || r.Health() == source.Critical; failing != (want != nil) {
+		if failing := r.Health() == api.Warning || r.Health() == api.Critical; failing != (want != nil) {
 			t.Fatalf("node %s is %q, although its own worst check is %+v", r.Name, r.Health(), want)
 		}
 		if want == nil {
@@ -51,7 +52,7 @@ func TestWorstCheckOfServicesAndNodes(t *testing.T) {
 	check := func() *source.Check {
 		index++
 		c := &source.Check{Node: fmt.Sprint("n", r.IntN(3)), ID: fmt.Sprint("c", r.IntN(9)), Index: index,
-			Status: []string{source.Warning, source.Critical, source.MaintenanceState}[r.IntN(3)]}
+			Status: []string{api.Warning, api.Critical, api.Maintenance}[r.IntN(3)]}
 		if r.IntN(3) > 0 {
 			c.ServiceName = fmt.Sprint("s", r.IntN(3))
 			c.ServiceID = c.ServiceName

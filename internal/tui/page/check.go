@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -23,7 +24,7 @@ func AddCheckLine(env *Env, c *source.Check, owner string, d *Details) {
 	if !strings.Contains(text, owner) {
 		text = owner + ": " + text
 	}
-	if c.Status != source.Passing {
+	if c.Status != api.Passing {
 		text += ": " + cmp.Or(c.Reason, c.Status)
 	}
 	if since := CheckStatusAge(env, c); since != "" {
@@ -58,13 +59,13 @@ func AddCheckOutput(c *source.Check, d *Details) {
 func AddCheckStatus(env *Env, c *source.Check, d *Details) {
 	level := format.StatusLevel(c.Status)
 	state := c.Status
-	if state == source.MaintenanceState {
+	if state == api.Maintenance {
 		state = "in maintenance"
 	}
 	if since := CheckStatusAge(env, c); since != "" {
 		state += " for " + since
 	}
-	if c.Reason != "" && c.Status != source.Passing {
+	if c.Reason != "" && c.Status != api.Passing {
 		state = c.Reason + ", " + state
 	}
 	d.AddStatus(level, state)
@@ -72,7 +73,7 @@ func AddCheckStatus(env *Env, c *source.Check, d *Details) {
 	if effect := DescribeDNSImpact(env, c); effect != "" {
 		d.AddText(ui.None, effect)
 	}
-	if target := CheckTarget(c); target != "" && c.Status != source.MaintenanceState {
+	if target := CheckTarget(c); target != "" && c.Status != api.Maintenance {
 		d.AddText(ui.Faint, target)
 	}
 }
@@ -88,7 +89,7 @@ func FormatStatusHistory(env *Env, c *source.Check) string {
 
 // entryReason returns the short reason of an entry in a check's history.
 func entryReason(e *source.HistoryEntry) string {
-	if e.Status == source.Passing {
+	if e.Status == api.Passing {
 		return format.FirstLine(e.Output)
 	}
 	return cmp.Or(health.ShortReason(e.Output), format.FirstLine(e.Output))
@@ -123,7 +124,7 @@ func CheckTarget(c *source.Check) string {
 // DescribeDNSImpact describes how a failing check affects the DNS answers for its service or node. It returns "" if
 // there is no impact or the instances are unknown.
 func DescribeDNSImpact(env *Env, c *source.Check) string {
-	if c.Status != source.Critical && c.Status != source.MaintenanceState {
+	if c.Status != api.Critical && c.Status != api.Maintenance {
 		return ""
 	}
 	if c.ServiceName == "" {

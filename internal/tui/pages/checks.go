@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/object"
 	"github.com/ctl-sh/ctl/internal/tui/page"
@@ -52,7 +53,7 @@ func newInstance(service, node, id string) *instancePage {
 	p := &instancePage{service: service, node: node, id: id}
 	p.Subject = page.NewSubject("checks of "+id, "An instance without checks counts as passing.", `service:read on "`+service+`"`)
 	p.Details = page.DescribeCheck
-	p.IsProblem = func(c *source.Check) bool { return c.Status != source.Passing }
+	p.IsProblem = func(c *source.Check) bool { return c.Status != api.Passing }
 	p.Table = ui.NewTable(checkID, checkColumns()...)
 	return p
 }

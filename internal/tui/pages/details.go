@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/object"
 	"github.com/ctl-sh/ctl/internal/tui/page"
@@ -65,7 +66,7 @@ func describeInstances(env *page.Env, all []*source.Instance, d *page.Details) {
 	var passing []string
 	for _, i := range all {
 		where := i.Node + " " + i.Endpoint()
-		if i.Health == source.Passing || len(i.Checks) == 0 {
+		if i.Health == api.Passing || len(i.Checks) == 0 {
 			passing = append(passing, where)
 			continue
 		}
@@ -96,7 +97,7 @@ func formatNonZero(n uint64) string {
 func describeInstance(env *page.Env, i *source.Instance, d *page.Details) {
 	d.SetTitle(i.ID + " on " + i.Node)
 	for k, c := range i.Checks {
-		if k == 0 && c.Status != source.Passing {
+		if k == 0 && c.Status != api.Passing {
 			page.AddCheckStatus(env, c, d)
 			page.AddCheckOutput(c, d)
 			continue
@@ -118,7 +119,7 @@ func describeNode(env *page.Env, n *source.Node, d *page.Details) {
 		d.AddStatus(ui.Passing, "all "+format.Plural(n.Passing, "check")+" pass")
 	}
 	for _, c := range env.State.Problems.Rows {
-		if c.Node == n.Name && c.Status != source.MaintenanceState {
+		if c.Node == n.Name && c.Status != api.Maintenance {
 			page.AddCheckLine(env, c, cmp.Or(c.ServiceName, "node"), d)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -34,7 +35,7 @@ func toggleInstanceMaintenance(env *page.Env, r *source.Instance) page.Effect {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	action := source.MaintainService{Node: r.Node, ID: r.ID}
-	if r.Health == source.MaintenanceState {
+	if r.Health == api.Maintenance {
 		return page.Effect{Actions: []source.Action{action}}
 	}
 	action.Enable = true
@@ -74,7 +75,7 @@ func promptForMaintenance(env *page.Env, object string, instances []*source.Inst
 func servicesLosingLastInstance(s *source.State, instances []*source.Instance) []string {
 	healthy := map[string]int{}
 	for _, i := range instances {
-		if i.Health == source.Passing || i.Health == source.Warning {
+		if i.Health == api.Passing || i.Health == api.Warning {
 			healthy[i.Service]++
 		}
 	}

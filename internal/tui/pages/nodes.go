@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/object"
 	"github.com/ctl-sh/ctl/internal/tui/page"
@@ -25,7 +26,7 @@ func newNodes() *nodesPage {
 	p.Subject = page.NewSubject("nodes", "Agents appear when they join: ctl join ADDRESS", "node:read on the node")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Nodes.Status }
 	p.Details = describeNode
-	p.IsProblem = func(n *source.Node) bool { return n.Counted && n.Health() != source.Passing || n.FailingServices > 0 }
+	p.IsProblem = func(n *source.Node) bool { return n.Counted && n.Health() != api.Passing || n.FailingServices > 0 }
 	p.Table = ui.NewTable(func(n *source.Node) string { return n.Name },
 		ui.Column[source.Node]{Title: "Node", Max: 50, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: n.Name} }},
 		page.HealthColumn("Health", (*source.Node).Health),
@@ -156,7 +157,7 @@ func newNode(name string) *nodePage {
 			page.DescribeCheck(env, r.check, d)
 		}
 	}
-	p.IsProblem = func(r *nodeRow) bool { return r.healthStatus() != source.Passing }
+	p.IsProblem = func(r *nodeRow) bool { return r.healthStatus() != api.Passing }
 	p.Table = ui.NewTable(func(r *nodeRow) string { return r.id },
 		ui.Column[nodeRow]{Title: "Name", Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.displayName()} }},
 		page.HealthColumn("Health", (*nodeRow).healthStatus),
@@ -262,7 +263,7 @@ func (p *nodePage) Update(env *page.Env) {
 }
 
 // maintenanceRow is the row ID of the check that represents the node's maintenance mode.
-const maintenanceRow = "check/_node_maintenance"
+const maintenanceRow = "check/" + api.NodeMaintenanceCheckID
 
 func (p *nodePage) factPairs(env *page.Env) []string {
 	n := p.node

@@ -87,7 +87,7 @@ func (p *overviewPage) sinceCell(c *source.Check) ui.Cell {
 }
 
 func shortReason(c *source.Check) ui.Cell {
-	if c.Status == source.Passing {
+	if c.Status == api.Passing {
 		return ui.Cell{Text: "no longer fails", Level: ui.Passing}
 	}
 	return ui.Cell{Text: cmp.Or(c.Reason, c.Status)}
@@ -140,7 +140,7 @@ func (p *overviewPage) Update(env *page.Env) {
 	p.Table.Set(rows)
 	p.nextExpiry = time.Time{}
 	for _, c := range rows {
-		if at := statusChangedAt(c).Add(source.RecoveredDisplayTime); c.Status == source.Passing && (p.nextExpiry.IsZero() || at.Before(p.nextExpiry)) {
+		if at := statusChangedAt(c).Add(source.RecoveredDisplayTime); c.Status == api.Passing && (p.nextExpiry.IsZero() || at.Before(p.nextExpiry)) {
 			p.nextExpiry = at
 		}
 	}
@@ -158,13 +158,13 @@ func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.
 	for _, c := range s.Problems.Rows {
 		_, down := shown[c.ServiceName]
 		switch {
-		case c.Status == source.MaintenanceState:
+		case c.Status == api.Maintenance:
 			maintenance = append(maintenance, c)
 		case s.Health.IsUnderMaintenance(c.Node, c.ServiceID):
 		case down:
 			shown[c.ServiceName] = true
 			rows = append(rows, c)
-		case c.Status == source.Warning:
+		case c.Status == api.Warning:
 			warnings = append(warnings, c)
 		case c.ServiceName == "":
 			nodes = append(nodes, c)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages/kv"
@@ -81,7 +82,7 @@ func resultForMatch(env *page.Env, m *search.Match) *Result {
 		r.Status, r.Note, r.Effect = o.State, o.Address, page.Effect{Open: newNode(o.Name)}
 	case *source.Check:
 		r.Status, r.Note = o.Status, "on "+o.Node
-		if o.Reason != "" && o.Status != source.Passing {
+		if o.Reason != "" && o.Status != api.Passing {
 			r.Note += ": " + o.Reason
 		}
 		if o.ServiceName != "" {

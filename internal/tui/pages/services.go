@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages/mesh"
@@ -22,7 +23,7 @@ func newServices() *servicesPage {
 	p.SectionStatus = func(s *source.State) source.Status { return s.Services.Status }
 	p.Facts = func(env *page.Env) []string { return serviceCounts(&env.State.Services) }
 	p.Details = describeService
-	p.IsProblem = func(s *source.Service) bool { return s.Counted && s.Health() != source.Passing }
+	p.IsProblem = func(s *source.Service) bool { return s.Counted && s.Health() != api.Passing }
 	p.Table = ui.NewTable(func(s *source.Service) string { return s.Name },
 		ui.Column[source.Service]{Title: "Service", Max: 60, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: s.Name} }},
 		page.HealthColumn("Health", (*source.Service).Health),
@@ -38,7 +39,7 @@ func newServices() *servicesPage {
 		wideOnly(page.CountColumn("Passing", 7, ui.Passing, func(s *source.Service) (int, bool) { return s.Passing, s.Counted })),
 		wideOnly(page.CountColumn("Warning", 7, ui.Warning, func(s *source.Service) (int, bool) { return s.Warning, s.Counted })),
 		wideOnly(page.CountColumn("Critical", 7, ui.Critical, func(s *source.Service) (int, bool) { return s.Critical, s.Counted })),
-		ui.Column[source.Service]{Title: "Kind", Drop: 7, Wide: true, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: cmp.Or(s.Kind, "typical")} }},
+		ui.Column[source.Service]{Title: "Kind", Drop: 7, Wide: true, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: cmp.Or(s.Kind, api.KindTypical)} }},
 		ui.Column[source.Service]{Title: "Index", Drop: 8, Wide: true, Right: true, Cell: func(s *source.Service) ui.Cell { return format.NumberCell(s.Index) },
 			Compare: func(a, b *source.Service) int { return cmp.Compare(a.Index, b.Index) }},
 	)
@@ -147,7 +148,7 @@ func newService(name string) *servicePage {
 	p.Subject = page.NewSubject("instances of "+name, "The service is not registered, or no longer; "+"it shows here as soon as it is.", `service:read on "`+name+`"`)
 	p.SectionStatus, p.Facts, p.FactsMinHeight = p.sectionStatus, p.factPairs, 12
 	p.Details = describeInstance
-	p.IsProblem = func(i *source.Instance) bool { return i.Health != source.Passing }
+	p.IsProblem = func(i *source.Instance) bool { return i.Health != api.Passing }
 	p.Table = ui.NewTable(instanceID,
 		ui.Column[source.Instance]{Title: "Node", Cell: func(i *source.Instance) ui.Cell { return ui.Cell{Text: i.Node} }},
 		page.HealthColumn("Health", func(i *source.Instance) string { return i.Health }),
@@ -166,7 +167,7 @@ func instanceID(i *source.Instance) string { return i.Node + "/" + i.ID }
 func checkCount(checks []*source.Check) ui.Cell {
 	pass := 0
 	for _, c := range checks {
-		if c.Status == source.Passing {
+		if c.Status == api.Passing {
 			pass++
 		}
 	}
@@ -175,7 +176,7 @@ func checkCount(checks []*source.Check) ui.Cell {
 
 // worstReason returns the reason of the worst check, which is the first.
 func worstReason(checks []*source.Check) string {
-	if len(checks) == 0 || checks[0].Status == source.Passing {
+	if len(checks) == 0 || checks[0].Status == api.Passing {
 		return ""
 	}
 	return checkReason(checks[0])
@@ -214,7 +215,7 @@ func formatHealthCounts(rows []*source.Instance) string {
 		n[i.Health]++
 	}
 	var parts []string
-	for _, h := range []string{source.Passing, source.Warning, source.Critical, source.MaintenanceState} {
+	for _, h := range []string{api.Passing, api.Warning, api.Critical, api.Maintenance} {
 		if n[h] > 0 {
 			parts = append(parts, strconv.Itoa(n[h])+" "+h)
 		}

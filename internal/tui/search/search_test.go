@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 )
@@ -23,7 +24,7 @@ func TestBestMatchesFirst(t *testing.T) {
 	s := &source.State{
 		Services: source.Services{Rows: []*source.Service{{Name: "cobweb"}, {Name: "my-web"}, {Name: "web"}, {Name: "web-front"}, {Name: "worker-eb"}}},
 		Nodes:    source.Nodes{Rows: []*source.Node{{Name: "web-1", Address: "10.0.0.1"}}},
-		Problems: source.Problems{Rows: []*source.Check{{Node: "n", ID: "a", Name: "web answers", Status: source.Critical}}},
+		Problems: source.Problems{Rows: []*source.Check{{Node: "n", ID: "a", Name: "web answers", Status: api.Critical}}},
 	}
 	found := &ServerResults{Keys: []string{"app/web/port"}, Checks: []*source.Check{{Node: "n", ID: "a", Name: "web answers"}, {Node: "n", ID: "b", Name: "disk of web"}}}
 	b := NewRanker("web", 20)

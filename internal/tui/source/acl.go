@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"strings"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // ACL holds the cluster's tokens, roles and policies. Secrets are never read.
@@ -27,9 +29,6 @@ const (
 	Role   = "role"
 	Policy = "policy"
 )
-
-// AnonymousToken is the accessor ID of the token that applies to requests without one.
-const AnonymousToken = "00000000-0000-0000-0000-000000000002"
 
 // ACLObject is a token, a role or a policy. The fields that its kind does not have are empty.
 type ACLObject struct {
@@ -61,7 +60,7 @@ func (o *ACLObject) Path() string { return o.Kind + "/" + o.ID }
 
 // Title returns the name; for a token, its description or the beginning of its accessor id.
 func (o *ACLObject) Title() string {
-	if o.ID == AnonymousToken {
+	if o.ID == api.AnonymousAccessorID {
 		return "anonymous"
 	}
 	return cmp.Or(o.Name, o.Description, o.ID[:min(8, len(o.ID))])

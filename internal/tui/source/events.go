@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // ChangeEvent returns the event for a change in the check's status. recovered means that the check stopped failing; c
@@ -18,16 +20,16 @@ func (c *Check) ChangeEvent(at time.Time, recovered bool) Event {
 	switch {
 	case recovered:
 		e.Severity, e.Text = Good, "no longer fails"
-		if c.Status == MaintenanceState {
+		if c.Status == api.Maintenance {
 			e.Text = "is out of maintenance"
 		}
 		if since, exact := c.StatusSince(); exact {
 			e.Text += fmt.Sprintf(", after %v", at.Sub(since).Round(time.Second))
 		}
-		if c.Status != MaintenanceState {
+		if c.Status != api.Maintenance {
 			e.Text += check
 		}
-	case c.Status == MaintenanceState:
+	case c.Status == api.Maintenance:
 		e.Text = "is in maintenance: " + c.Output
 	default:
 		e.Text = "is " + c.Status
@@ -42,11 +44,11 @@ func (c *Check) ChangeEvent(at time.Time, recovered bool) Event {
 // SeverityOf returns the severity of a health status.
 func SeverityOf(health string) Severity {
 	switch health {
-	case Passing:
+	case api.Passing:
 		return Good
-	case Warning, MaintenanceState:
+	case api.Warning, api.Maintenance:
 		return Warn
-	case Critical:
+	case api.Critical:
 		return Bad
 	default:
 		return Info

@@ -9,7 +9,7 @@ type Mesh struct {
 	Rows []*MeshObject
 	// Intentions are sorted by descending precedence: the first one that matches a connection applies.
 	Intentions []*MeshObject
-	// Default is the action for traffic that matches no intention, Allow or Deny; "" means unknown.
+	// Default is the action for traffic that matches no intention, "allow" or "deny"; "" means unknown.
 	Default string
 	// Missing is the reason why the intentions or the configuration entries are missing, for example because the agent
 	// has no service mesh; otherwise nil.
@@ -17,12 +17,6 @@ type Mesh struct {
 	// Topology holds the visible service's upstreams and downstreams.
 	Topology Topology
 }
-
-// Intention actions.
-const (
-	Allow = "allow"
-	Deny  = "deny"
-)
 
 // AllServices is the wildcard service name in an intention.
 const AllServices = "*"
@@ -52,7 +46,7 @@ type Intention struct {
 	Source, Destination string
 	// Peer is the source's cluster peer, or "" for the local cluster.
 	Peer string
-	// Action is Allow or Deny; it is "" if L7 permissions apply to each HTTP request.
+	// Action is "allow" or "deny"; it is "" if L7 permissions apply to each HTTP request.
 	Action      string
 	Permissions int // number of permissions
 	Precedence  int

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
@@ -72,7 +73,7 @@ func (s *State) EvaluateServiceHealth() {
 	}
 	s.Health = *health.EvaluateServices(func(yield func(health.Check) bool) {
 		for _, c := range s.Problems.Rows {
-			if c.Status != Warning && !yield(health.Check{Node: c.Node, CheckID: c.ID, ServiceID: c.ServiceID}) {
+			if c.Status != api.Warning && !yield(health.Check{Node: c.Node, CheckID: c.ID, ServiceID: c.ServiceID}) {
 				return
 			}
 		}
@@ -407,7 +408,7 @@ func (c *Cluster) EvaluateVotersFromGossip() {
 	members := make([]health.Member, len(c.Peers))
 	for i, p := range c.Peers {
 		servers[i] = &health.Server{ID: p.ID, Node: p.Name, Voter: p.Voter}
-		members[i] = health.Member{Name: p.Name, Alive: p.Serf == "alive", Tags: map[string]string{"role": "consul"}}
+		members[i] = health.Member{Name: p.Name, Alive: p.Serf == "alive", Tags: map[string]string{"role": api.RoleServer}}
 		p.Ended = p.Voter && p.Serf == "failed"
 	}
 	c.Voting = health.EvaluateServers(servers, members, 0, false)
@@ -517,11 +518,11 @@ func FoldProxies(rows []*Service) []*Service {
 	return slices.DeleteFunc(rows, func(r *Service) bool { return folded[r] })
 }
 
-// Health returns the worst state of the instances and their Proxy, or MaintenanceState if all instances are in
+// Health returns the worst state of the instances and their Proxy, or api.Maintenance if all instances are in
 // maintenance mode.
 func (s *Service) Health() string {
 	if s.Counted && s.Maintenance > 0 && s.Maintenance == s.Instances {
-		return MaintenanceState
+		return api.Maintenance
 	}
 	if s.IsProxyFailing() {
 		return s.Proxy.Health()
@@ -547,31 +548,22 @@ func statusFromCounts(warning, critical int, counted bool) string {
 	case !counted:
 		return ""
 	case critical > 0:
-		return Critical
+		return api.Critical
 	case warning > 0:
-		return Warning
+		return api.Warning
 	default:
-		return Passing
+		return api.Passing
 	}
 }
-
-// Health statuses of checks and instances. MaintenanceState applies to maintenance checks and the instances they cover.
-// It is not a failure.
-const (
-	Passing          = "passing"
-	Warning          = "warning"
-	Critical         = "critical"
-	MaintenanceState = "maintenance"
-)
 
 // StatusRank returns the sort key of a health status, worst first.
 func StatusRank(status string) int {
 	switch status {
-	case Critical:
+	case api.Critical:
 		return 0
-	case Warning:
+	case api.Warning:
 		return 1
-	case MaintenanceState:
+	case api.Maintenance:
 		return 2
 	default:
 		return 3
@@ -593,7 +585,7 @@ type Instance struct {
 	Port              int
 	Tags              []string
 	Meta              map[string]string
-	// Health is the worst state of Checks, or MaintenanceState.
+	// Health is the worst state of Checks, or api.Maintenance.
 	Health string
 	// Checks are the node's and the instance's checks, worst first.
 	Checks []*Check
@@ -743,7 +735,7 @@ func SummarizeNodeFailures(checks []*Check) NodeFailures {
 	var nodeCheck, serviceCheck *Check
 	services := map[string]bool{}
 	for _, c := range checks {
-		if c.Status == Passing || c.Status == MaintenanceState {
+		if c.Status == api.Passing || c.Status == api.Maintenance {
 			continue
 		}
 		worst := &nodeCheck
@@ -760,9 +752,9 @@ func SummarizeNodeFailures(checks []*Check) NodeFailures {
 // CountCheck increments the count for status.
 func (n *Node) CountCheck(status string) {
 	switch status {
-	case Critical:
+	case api.Critical:
 		n.Critical++
-	case Warning:
+	case api.Warning:
 		n.Warning++
 	default:
 		n.Passing++
@@ -772,7 +764,7 @@ func (n *Node) CountCheck(status string) {
 // Health returns the worst state of the node's own checks. A failing service does not make its node unhealthy.
 func (n *Node) Health() string {
 	if n.Maintenance {
-		return MaintenanceState
+		return api.Maintenance
 	}
 	if c := n.Worst; c != nil && c.ServiceID == "" {
 		return c.Status
@@ -794,7 +786,7 @@ type NodeDetail struct {
 type Problems struct {
 	Status
 	Rows []*Check // in the order of CompareProblems
-	// Recovered are checks that recently stopped failing. Their status is Passing.
+	// Recovered are checks that recently stopped failing. Their status is passing.
 	Recovered []*Check
 }
 
@@ -813,7 +805,7 @@ func (p *Problems) WithRecovered(c *Check, now time.Time) []*Check {
 			all = append(all, old)
 		}
 	}
-	if c.Status == Passing && len(all) < maxRecovered {
+	if c.Status == api.Passing && len(all) < maxRecovered {
 		all = append(all, c)
 	}
 	return all

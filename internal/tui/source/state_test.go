@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func TestStatusSinceReturnsLastStatusChange(t *testing.T) {
@@ -18,11 +20,11 @@ func TestStatusSinceReturnsLastStatusChange(t *testing.T) {
 		exact   bool
 	}{
 		{"no history", nil, -1, false},
-		{"never changed", &History{Entries: []HistoryEntry{entry(1, Critical), entry(2, Critical)}}, 1, false},
-		{"output changed later", &History{Entries: []HistoryEntry{entry(1, Passing), entry(2, Critical), entry(3, Critical)}}, 2, true},
-		{"not yet in the history", &History{Entries: []HistoryEntry{entry(1, Passing)}}, -1, true},
+		{"never changed", &History{Entries: []HistoryEntry{entry(1, api.Critical), entry(2, api.Critical)}}, 1, false},
+		{"output changed later", &History{Entries: []HistoryEntry{entry(1, api.Passing), entry(2, api.Critical), entry(3, api.Critical)}}, 2, true},
+		{"not yet in the history", &History{Entries: []HistoryEntry{entry(1, api.Passing)}}, -1, true},
 	} {
-		at, exact := (&Check{Status: Critical, History: x.history}).StatusSince()
+		at, exact := (&Check{Status: api.Critical, History: x.history}).StatusSince()
 		want := time.Time{}
 		if x.minute >= 0 {
 			want = t0.Add(time.Duration(x.minute) * time.Minute)
@@ -36,17 +38,17 @@ func TestStatusSinceReturnsLastStatusChange(t *testing.T) {
 // TestTrimKeepsStatusChanges adds the outputs of a check whose output changes with each run.
 func TestTrimKeepsStatusChanges(t *testing.T) {
 	start := time.Unix(1000, 0)
-	h := &History{Entries: []HistoryEntry{{At: start, Status: Passing}}}
+	h := &History{Entries: []HistoryEntry{{At: start, Status: api.Passing}}}
 	for i := range 2 * MaxHistory {
-		h.Entries = append(h.Entries, HistoryEntry{At: start.Add(time.Duration(i+1) * time.Second), Status: Critical, Output: "at " + strconv.Itoa(i)})
+		h.Entries = append(h.Entries, HistoryEntry{At: start.Add(time.Duration(i+1) * time.Second), Status: api.Critical, Output: "at " + strconv.Itoa(i)})
 		h.Trim()
 	}
-	at, exact := (&Check{Status: Critical, History: h}).StatusSince()
+	at, exact := (&Check{Status: api.Critical, History: h}).StatusSince()
 	if !exact || !at.Equal(start.Add(time.Second)) || len(h.Entries) != MaxHistory || h.Entries[MaxHistory-1].Output != "at 127" {
 		t.Errorf("critical since %v, %v, with %d entries", at.Sub(start), exact, len(h.Entries))
 	}
 	for i := range 2 * MaxHistory {
-		h.Entries = append(h.Entries, HistoryEntry{Status: []string{Passing, Critical}[i%2]})
+		h.Entries = append(h.Entries, HistoryEntry{Status: []string{api.Passing, api.Critical}[i%2]})
 		h.Trim()
 	}
 	if !h.Complete || len(h.Entries) != MaxHistory {

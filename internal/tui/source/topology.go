@@ -30,7 +30,7 @@ type Flow struct {
 	// Proxies is the number of proxies with the upstream, and Address where From connects.
 	Proxies int    `json:",omitempty"`
 	Address string `json:",omitempty"`
-	// Result is Allow, Deny, "permissions", or "" if another cluster decides.
+	// Result is "allow", "deny", "permissions", or "" if another cluster decides.
 	Result string `json:",omitempty"`
 	// Intention is the intention that applies, or nil.
 	Intention *struct{ Source, Peer, Destination string } `json:",omitempty"`

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -44,7 +45,7 @@ func LiveState() *source.State {
 
 func addACLObjects(s *source.State) {
 	s.ACL = source.ACL{Status: readyStatus(), Own: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Rows: []*source.ACLObject{
-		{Kind: source.Token, ID: source.AnonymousToken, Created: Now().Add(-900 * time.Hour), Index: 5},
+		{Kind: source.Token, ID: api.AnonymousAccessorID, Created: Now().Add(-900 * time.Hour), Index: 5},
 		{Kind: source.Token, ID: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Description: "deploys of web", Policies: []string{"read-all"}, Roles: []string{"deploy"},
 			Created: Now().Add(-70 * time.Hour), Expires: Now().Add(5 * time.Hour), Method: "ci", Local: true, Index: 31},
 		{Kind: source.Token, ID: "9e0f1a2b-3c4d-4e5f-8a6b-7c8d9e0f1a2b", Identities: []string{"node client-1"}, Created: Now().Add(-800 * time.Hour), Index: 12},
@@ -66,9 +67,9 @@ func addMeshObjects(s *source.State) {
 	}
 	permissions := intention(source.Intention{Source: "web", Destination: "api", Permissions: 2, Precedence: 9}, "")
 	permissions.Text = json.RawMessage(`{"SourceName":"web","DestinationName":"api","Permissions":[{"Action":"deny","HTTP":{"PathPrefix":"/admin"}},{"Action":"allow","HTTP":{"PathPrefix":"/"}}],"Precedence":9}`)
-	allow := intention(source.Intention{Source: "api", Destination: "db", Action: source.Allow, Precedence: 9}, "orders")
-	deny := intention(source.Intention{Source: "*", Destination: "db", Action: source.Deny, Precedence: 8}, "")
-	s.Mesh = source.Mesh{Status: readyStatus(), Topology: sampleTopology(), Intentions: []*source.MeshObject{permissions, allow, deny}, Default: source.Allow, Rows: []*source.MeshObject{
+	allow := intention(source.Intention{Source: "api", Destination: "db", Action: api.IntentionAllow, Precedence: 9}, "orders")
+	deny := intention(source.Intention{Source: "*", Destination: "db", Action: api.IntentionDeny, Precedence: 8}, "")
+	s.Mesh = source.Mesh{Status: readyStatus(), Topology: sampleTopology(), Intentions: []*source.MeshObject{permissions, allow, deny}, Default: api.IntentionAllow, Rows: []*source.MeshObject{
 		deny, permissions, allow,
 		{Kind: "proxy-defaults", Name: "global", Summary: "Config.protocol http", Text: json.RawMessage(`{"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"}}`)},
 		{Kind: "service-defaults", Name: "web", Summary: "Protocol http, MeshGateway.Mode local", Text: json.RawMessage(`{"Kind":"service-defaults","Name":"web","Protocol":"http","MeshGateway":{"Mode":"local"}}`)},
@@ -86,17 +87,17 @@ func sampleTopology() source.Topology {
 	return source.Topology{
 		Status: readyStatus(), Of: "db",
 		Proxies: []*source.Proxy{
-			{Node: "client-1", ID: "db-1-sidecar-proxy", Port: 21000, Status: source.Passing},
-			{Node: "client-2", ID: "db-2-sidecar-proxy", Port: 21000, Status: source.Passing},
-			{Node: "client-3", ID: "db-3-sidecar-proxy", Port: 21000, Status: source.Critical, Reason: "connection refused"},
+			{Node: "client-1", ID: "db-1-sidecar-proxy", Port: 21000, Status: api.Passing},
+			{Node: "client-2", ID: "db-2-sidecar-proxy", Port: 21000, Status: api.Passing},
+			{Node: "client-3", ID: "db-3-sidecar-proxy", Port: 21000, Status: api.Critical, Reason: "connection refused"},
 		},
 		Calls: []*source.Flow{
-			{From: "web", To: "db", Upstream: "db", Proxies: 2, Address: "127.0.0.1:9191", Result: source.Deny, Intention: all,
+			{From: "web", To: "db", Upstream: "db", Proxies: 2, Address: "127.0.0.1:9191", Result: api.IntentionDeny, Intention: all,
 				Steps: []source.FlowCondition{step(true, "2 of 2 proxies of web are healthy"), listens, create, reached}},
-			{From: "api", To: "db", Result: source.Allow, Intention: &struct{ Source, Peer, Destination string }{"api", "", "db"},
+			{From: "api", To: "db", Result: api.IntentionAllow, Intention: &struct{ Source, Peer, Destination string }{"api", "", "db"},
 				Steps: []source.FlowCondition{step(false, "api has no proxy: add connect { sidecar_service {} } to its registration"), reached}},
-			{From: source.AllServices, To: "db", Result: source.Deny, Intention: all, Steps: []source.FlowCondition{denied}},
-			{From: "db", To: source.AllServices, Result: source.Allow},
+			{From: source.AllServices, To: "db", Result: api.IntentionDeny, Intention: all, Steps: []source.FlowCondition{denied}},
+			{From: "db", To: source.AllServices, Result: api.IntentionAllow},
 		},
 		Chains: map[string]*source.Chain{"db": {Protocol: "tcp", Rules: []source.Route{{Requests: "all", Shares: []source.Split{{Percent: 100, Targets: []source.Target{
 			{Service: "db", Instances: 3, Healthy: 2}, {Service: "db", Datacenter: "west"},
@@ -115,8 +116,8 @@ func addPeerings(s *source.State) {
 		return []*source.Check{{Node: node, ID: "billing:overall-check", Name: "overall-check", Status: status, ServiceName: "billing"}}
 	}
 	s.Peerings.Service = source.ImportedService{Of: "east/billing", Status: readyStatus(), Rows: []*source.Instance{
-		{Node: "east-1", ID: "billing-1", Service: "billing", Address: "192.0.2.21", Port: 8080, Tags: []string{"v2"}, Health: source.Passing, Checks: check("east-1", source.Passing)},
-		{Node: "east-2", ID: "billing-2", Service: "billing", Address: "192.0.2.22", Port: 8080, Tags: []string{"v1"}, Health: source.Critical, Checks: check("east-2", source.Critical)},
+		{Node: "east-1", ID: "billing-1", Service: "billing", Address: "192.0.2.21", Port: 8080, Tags: []string{"v2"}, Health: api.Passing, Checks: check("east-1", api.Passing)},
+		{Node: "east-2", ID: "billing-2", Service: "billing", Address: "192.0.2.22", Port: 8080, Tags: []string{"v1"}, Health: api.Critical, Checks: check("east-2", api.Critical)},
 	}}
 }
 
@@ -179,9 +180,9 @@ func addMembers(s *source.State) {
 func NewCheck(node, id, name, status, output string) *source.Check {
 	c := &source.Check{Node: node, ID: id, Name: name, Status: status, Output: output, Reason: output, Type: "http", Interval: "10s", Index: 90,
 		History: &source.History{Entries: []source.HistoryEntry{{At: Now().Add(-20 * time.Minute), Status: status, Output: output}}}}
-	if status != source.Passing {
+	if status != api.Passing {
 		c.History.Entries = []source.HistoryEntry{
-			{At: Now().Add(-20 * time.Minute), Status: source.Passing, Output: "HTTP GET: 200 OK"},
+			{At: Now().Add(-20 * time.Minute), Status: api.Passing, Output: "HTTP GET: 200 OK"},
 			{At: Now().Add(-2 * time.Minute), Status: status, Output: output},
 		}
 		c.History.Flaps = 1
@@ -200,12 +201,12 @@ func addServices(s *source.State) {
 	row("web", 2, 0, 1, "blue", "http")
 	s.Services.Passing, s.Services.Warning, s.Services.Critical = 2, 1, 1
 
-	bad := NewCheck("client-2", "service:web-3", "web answers", source.Critical, "HTTP GET http://10.0.0.9:8080/health: 503 Service Unavailable\nOutput: database is gone\n")
+	bad := NewCheck("client-2", "service:web-3", "web answers", api.Critical, "HTTP GET http://10.0.0.9:8080/health: 503 Service Unavailable\nOutput: database is gone\n")
 	bad.ServiceID, bad.ServiceName, bad.Reason = "web-3", "web", "503 database is gone"
-	slow := NewCheck("client-1", "service:cache-1", "cache is quick", source.Warning, "took 120 ms")
+	slow := NewCheck("client-1", "service:cache-1", "cache is quick", api.Warning, "took 120 ms")
 	slow.ServiceID, slow.ServiceName = "cache-1", "cache"
-	serfCheck := NewCheck("client-2", "serfHealth", "Serf Health Status", source.Critical, "Agent not live or unreachable")
-	maintenance := NewCheck("server-3", "_node_maintenance", "Node Maintenance Mode", source.MaintenanceState, "new disk")
+	serfCheck := NewCheck("client-2", "serfHealth", "Serf Health Status", api.Critical, "Agent not live or unreachable")
+	maintenance := NewCheck("server-3", "_node_maintenance", "Node Maintenance Mode", api.Maintenance, "new disk")
 	maintenance.Reason = maintenance.Output
 	s.Problems = source.Problems{Status: readyStatus(), Rows: []*source.Check{bad, serfCheck, slow, maintenance}}
 	s.Services.Rows[1].Worst, s.Services.Rows[3].Worst = slow, bad
@@ -214,10 +215,10 @@ func addServices(s *source.State) {
 	for i, node := range []string{"client-1", "server-1", "client-2"} {
 		id := fmt.Sprint("web-", i+1)
 		in := &source.Instance{Node: node, NodeAddress: "10.0.0.1", ID: id, Service: "web", Address: fmt.Sprintf("10.0.0.%d", 7+i), Port: 8080,
-			Tags: []string{"blue", "http"}, Meta: map[string]string{"version": "1.2"}, Health: source.Passing}
-		in.Checks = []*source.Check{NewCheck(node, "service:"+id, "web answers", source.Passing, "HTTP GET: 200 OK"), NewCheck(node, "serfHealth", "Serf Health Status", source.Passing, "Agent alive and reachable")}
+			Tags: []string{"blue", "http"}, Meta: map[string]string{"version": "1.2"}, Health: api.Passing}
+		in.Checks = []*source.Check{NewCheck(node, "service:"+id, "web answers", api.Passing, "HTTP GET: 200 OK"), NewCheck(node, "serfHealth", "Serf Health Status", api.Passing, "Agent alive and reachable")}
 		if node == "client-2" {
-			in.Health, in.Checks = source.Critical, []*source.Check{bad, serfCheck}
+			in.Health, in.Checks = api.Critical, []*source.Check{bad, serfCheck}
 		}
 		s.Service.Rows = append(s.Service.Rows, in)
 	}

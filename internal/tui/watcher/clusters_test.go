@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -36,7 +37,7 @@ func TestPeerings(t *testing.T) {
 				t.Errorf("service %+v, want one instance that is %s", p, want)
 			}
 		}
-		health(source.Passing)
+		health(api.Passing)
 
 		open("")
 		version := s.Current().Peerings.Version
@@ -54,7 +55,7 @@ func TestPeerings(t *testing.T) {
 		if p := s.Current().Peerings; len(p.Rows) != 1 || p.Rows[0].State != "FAILING" {
 			t.Errorf("rows %+v after a change", p.Rows)
 		}
-		health(source.Critical)
+		health(api.Critical)
 
 		a.set(func(a *fakeAgent) { a.deny = true; delete(a.responses, "/v1/peerings") })
 		time.Sleep(20 * time.Second)

@@ -10,7 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
@@ -50,7 +51,7 @@ func TestMesh(t *testing.T) {
 		}
 		reject := func(prefix string) { a.rejectPrefix.Store(&prefix) }
 		reject("")
-		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: a}}}})
+		s, err := watcher.New(watcher.Config{Endpoints: []tuiapi.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: a}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +75,7 @@ intention web => db: orders
 mesh mesh: TransparentProxy.MeshDestinationsOnly true
 inline-certificate site: 
 service-router web: Routes 2, Meta.a.b c`
-		if got := strings.Join(rows, "\n"); got != want || m.Phase != source.Ready || m.Default != source.Allow {
+		if got := strings.Join(rows, "\n"); got != want || m.Phase != source.Ready || m.Default != api.IntentionAllow {
 			t.Errorf("phase %v, default %q, rows:\n%s\nwant:\n%s", m.Phase, m.Default, got, want)
 		}
 		text, err := json.Marshal(m.Rows)
@@ -118,7 +119,7 @@ func TestAgentWithoutMesh(t *testing.T) {
 		a.responses = map[string]string{"/v1/config/": `[{"Kind":"service-defaults","Name":"web","Protocol":"http"}]`}
 		rejected := intentions
 		a.rejectPrefix.Store(&rejected)
-		s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: a}}}})
+		s, err := watcher.New(watcher.Config{Endpoints: []tuiapi.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: a}}}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -27,7 +28,7 @@ func ReadOverview(ctx context.Context, cfg Config) *source.Overview {
 			share := time.Until(deadline) / time.Duration(len(cfg.Endpoints)-i)
 			attemptCtx, stop = context.WithTimeout(ctx, share)
 		}
-		s = readAgentOverview(attemptCtx, api.NewClient(ep, cfg.Datacenter, cfg.TokenSource, cfg.Now))
+		s = readAgentOverview(attemptCtx, tuiapi.NewClient(ep, cfg.Datacenter, cfg.TokenSource, cfg.Now))
 		stop()
 		if s.Problem == nil || ctx.Err() != nil {
 			break
@@ -37,9 +38,9 @@ func ReadOverview(ctx context.Context, cfg Config) *source.Overview {
 }
 
 // readAgentOverview reads from one agent: first /v1/agent/self, then all other data concurrently.
-func readAgentOverview(ctx context.Context, c *api.Client) *source.Overview {
+func readAgentOverview(ctx context.Context, c *tuiapi.Client) *source.Overview {
 	s := &source.Overview{Address: c.Endpoint.Name, At: c.Now()}
-	var self api.AgentSelf
+	var self tuiapi.AgentSelf
 	m, err := c.GetBlocking(ctx, "/v1/agent/self", nil, &self)
 	s.Took = m.Latency
 	if err != nil && source.KindOf(err) != source.Denied {
@@ -49,8 +50,8 @@ func readAgentOverview(ctx context.Context, c *api.Client) *source.Overview {
 	s.Agent = self.ToAgent(c.Endpoint)
 	var leader string
 	var members []*source.Member
-	states := []string{source.Critical, source.Warning}
-	checks := make([][]*api.Check, len(states))
+	states := []string{api.Critical, api.Warning}
+	checks := make([][]*tuiapi.Check, len(states))
 	problems := make([]*source.Problem, len(states))
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -58,10 +59,10 @@ func readAgentOverview(ctx context.Context, c *api.Client) *source.Overview {
 		s.LeaderProblem = source.AsProblem(err, c.Now())
 	})
 	wg.Go(func() {
-		var all []*api.Member
+		var all []*tuiapi.Member
 		_, err := c.GetBlocking(ctx, "/v1/agent/members", nil, &all)
 		s.MembersProblem = source.AsProblem(err, c.Now())
-		members = api.MemberRows(all)
+		members = tuiapi.MemberRows(all)
 	})
 	for i, state := range states {
 		wg.Go(func() {

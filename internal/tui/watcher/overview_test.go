@@ -7,7 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
 )
@@ -55,7 +56,7 @@ func TestReadOverview(t *testing.T) {
 				cfg := watcher.Config{}
 				for i, a := range c.agents {
 					name := string(rune('a' + i))
-					cfg.Endpoints = append(cfg.Endpoints, api.Endpoint{Name: name, URL: "http://" + name, HTTP: &http.Client{Transport: a}})
+					cfg.Endpoints = append(cfg.Endpoints, tuiapi.Endpoint{Name: name, URL: "http://" + name, HTTP: &http.Client{Transport: a}})
 				}
 				ctx, stop := context.WithTimeout(t.Context(), 3*time.Second)
 				defer stop()
@@ -77,7 +78,7 @@ func TestReadOverview(t *testing.T) {
 				if denied := s.ChecksProblem != nil && s.ChecksProblem.Kind == source.Denied && s.MembersProblem != nil; denied != c.denied {
 					t.Errorf("denied %v, want %v: %v, %v", denied, c.denied, s.ChecksProblem, s.MembersProblem)
 				}
-				if c.failing > 0 && (s.Checks[0].Status != source.Critical || s.Agent.Version != "1.2.3") {
+				if c.failing > 0 && (s.Checks[0].Status != api.Critical || s.Agent.Version != "1.2.3") {
 					t.Errorf("checks %+v of agent %+v", s.Checks[0], s.Agent)
 				}
 			})

@@ -16,7 +16,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/watcher"
@@ -94,7 +95,7 @@ func newWatcher(t *testing.T, agents ...*fakeAgent) *watcher.Watcher {
 	cfg := watcher.Config{TokenSource: "flag"}
 	for i, a := range agents {
 		name := string(rune('a' + i))
-		cfg.Endpoints = append(cfg.Endpoints, api.Endpoint{Name: name, URL: "http://" + name, HTTP: &http.Client{Transport: a}})
+		cfg.Endpoints = append(cfg.Endpoints, tuiapi.Endpoint{Name: name, URL: "http://" + name, HTTP: &http.Client{Transport: a}})
 	}
 	s, err := watcher.New(cfg)
 	if err != nil {
@@ -330,7 +331,7 @@ func TestHealthIsWatchedOnEveryPage(t *testing.T) {
 			streamed := &streamingAgent{[]byte(`{"type":"reset","topic":"checks:failing"}` + "\n" + `{"type":"ready","topic":"checks:failing"}` + "\n" +
 				`{"type":"at","position":"a.1"}` + "\n" + `{"type":"put","topic":"checks:failing","key":"n1/c","row":` + failing + "}\n")}
 			for name, transport := range map[string]http.RoundTripper{"long poll": polled, "stream": streamed} {
-				s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: transport}}}})
+				s, err := watcher.New(watcher.Config{Endpoints: []tuiapi.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: transport}}}})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -370,7 +371,7 @@ func TestMaintenanceIsNotAFailure(t *testing.T) {
 			"/v1/health/state/critical": `[` + check + `]`, "/v1/health/state/warning": `[]`, "/v1/catalog/services": `{"web":[]}`, "/v1/catalog/nodes": `[{"Node":"n1"},{"Node":"n2"}]`,
 			"/v1/health/state/any": `[` + check + `,{"Node":"n1","CheckID":"a","ServiceID":"web","ServiceName":"web","Status":"passing"},{"Node":"n2","CheckID":"a","ServiceID":"web","ServiceName":"web","Status":"passing"}]`,
 		}}} {
-			s, err := watcher.New(watcher.Config{Endpoints: []api.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: transport}}}})
+			s, err := watcher.New(watcher.Config{Endpoints: []tuiapi.Endpoint{{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: transport}}}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -379,13 +380,13 @@ func TestMaintenanceIsNotAFailure(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			st := s.Current()
 			stop()
-			if p := st.Problems; len(p.Rows) != 1 || st.Health.Failing != 0 || p.Rows[0].Status != source.MaintenanceState || p.Rows[0].Output != "new disk" {
+			if p := st.Problems; len(p.Rows) != 1 || st.Health.Failing != 0 || p.Rows[0].Status != api.Maintenance || p.Rows[0].Output != "new disk" {
 				t.Errorf("%s: problems %+v", name, p.Rows)
 			}
-			if r := st.Services.Rows; len(r) != 1 || r[0].Critical != 0 || r[0].Maintenance != 1 || r[0].Passing != 1 || r[0].Health() != source.Passing {
+			if r := st.Services.Rows; len(r) != 1 || r[0].Critical != 0 || r[0].Maintenance != 1 || r[0].Passing != 1 || r[0].Health() != api.Passing {
 				t.Errorf("%s: services %+v", name, st.Services)
 			}
-			if r := st.Nodes.Rows; len(r) == 0 || r[0].Critical != 0 || r[0].Health() != source.MaintenanceState || r[0].MaintenanceReason != "new disk" {
+			if r := st.Nodes.Rows; len(r) == 0 || r[0].Critical != 0 || r[0].Health() != api.Maintenance || r[0].MaintenanceReason != "new disk" {
 				t.Errorf("%s: nodes %+v", name, st.Nodes)
 			}
 			if e := st.Recent.Events; name == "stream" && (len(e) != 1 || e[0].Object != "n1" || e[0].Text != "is in maintenance: new disk") {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -119,7 +120,7 @@ func (p *aclPage) factPairs(env *page.Env) []string {
 func currentTokenName(a *source.ACL) string {
 	i := slices.IndexFunc(a.Rows, func(o *source.ACLObject) bool { return o.ID == a.Own })
 	switch {
-	case a.Own == source.AnonymousToken:
+	case a.Own == api.AnonymousAccessorID:
 		return "none: the anonymous one applies"
 	case i < 0:
 		return cmp.Or(a.Own, "unknown")

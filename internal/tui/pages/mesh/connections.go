@@ -3,6 +3,7 @@ package mesh
 import (
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
@@ -14,7 +15,7 @@ type connection struct {
 	From, To string
 	// Peer is the cluster of From, or "" for the local cluster.
 	Peer string `json:",omitempty"`
-	// Result is source.Allow, source.Deny, or "" if L7 permissions decide per HTTP request or the result is unknown.
+	// Result is "allow", "deny", or "" if L7 permissions decide per HTTP request or the result is unknown.
 	Result string
 	// Intention is the matching intention, or nil if the cluster's default applies.
 	Intention *source.MeshObject `json:",omitempty"`
@@ -78,18 +79,18 @@ func (c *connection) describeDecision() string {
 		of = " of the cluster " + c.Peer
 	}
 	from, to, verb := c.From+of, c.To, " may call "
-	if c.Result == source.Deny {
+	if c.Result == api.IntentionDeny {
 		verb = " may not call "
 	}
 	if c.From == source.AllServices {
 		from = "All " + services + of
-		if c.Result == source.Deny {
+		if c.Result == api.IntentionDeny {
 			from, verb = "No "+strings.TrimSuffix(services, "s")+of, " may call "
 		}
 	}
 	if c.To == source.AllServices {
 		to = "all " + services
-		if c.Result == source.Deny {
+		if c.Result == api.IntentionDeny {
 			to, verb = "any "+strings.TrimSuffix(services, "s"), " may not call "
 		}
 	}
@@ -113,9 +114,9 @@ func (c *connection) decidedBy() string {
 // decisionCell returns the cell for an intention's action or the default action.
 func decisionCell(action string, permissions int) ui.Cell {
 	switch {
-	case action == source.Allow:
+	case action == api.IntentionAllow:
 		return ui.Cell{Text: "allowed", Level: ui.Passing, Glyph: true}
-	case action == source.Deny:
+	case action == api.IntentionDeny:
 		return ui.Cell{Text: "denied", Level: ui.Critical, Glyph: true}
 	case permissions > 0:
 		return ui.Cell{Text: format.Plural(permissions, "permission"), Level: ui.Warning, Glyph: true}

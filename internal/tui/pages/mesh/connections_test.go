@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
@@ -28,19 +29,19 @@ func TestConnectionDecisions(t *testing.T) {
 		byDefault string
 		want      []string
 	}{
-		{"only a default", nil, source.Allow, []string{"All services may call db.", "db may call all services."}},
-		{"default deny", nil, source.Deny, []string{"No service may call db.", "db may not call any service."}},
+		{"only a default", nil, api.IntentionAllow, []string{"All services may call db.", "db may call all services."}},
+		{"default deny", nil, api.IntentionDeny, []string{"No service may call db.", "db may not call any service."}},
 		{"unknown default", nil, "", []string{"All services may call db if the default of the cluster allows it.", "db may call all services if the default of the cluster allows it."}},
 		{
 			"an intention for all sources hides those of lower precedence",
-			[]*source.MeshObject{newIntention("web => db", source.Allow, 9), newIntention("* => db", source.Deny, 8), newIntention("api => *", source.Allow, 6), newIntention("* => *", source.Allow, 5)},
-			source.Deny,
+			[]*source.MeshObject{newIntention("web => db", api.IntentionAllow, 9), newIntention("* => db", api.IntentionDeny, 8), newIntention("api => *", api.IntentionAllow, 6), newIntention("* => *", api.IntentionAllow, 5)},
+			api.IntentionDeny,
 			[]string{"web may call db.", "No other service may call db.", "db may call all services."},
 		},
 		{
 			"permissions",
-			[]*source.MeshObject{newIntention("web => db", "", 9), newIntention("db => api", source.Deny, 9)},
-			source.Allow,
+			[]*source.MeshObject{newIntention("web => db", "", 9), newIntention("db => api", api.IntentionDeny, 9)},
+			api.IntentionAllow,
 			[]string{
 				"web may call db with the requests that the permissions of the intention allow.", "All other services may call db.",
 				"db may not call api.", "db may call all other services.",
@@ -48,8 +49,8 @@ func TestConnectionDecisions(t *testing.T) {
 		},
 		{
 			"services of another cluster",
-			[]*source.MeshObject{newIntention("web@east => db", source.Allow, 9), newIntention("*@east => db", source.Deny, 8), newIntention("db@east => api", source.Deny, 9)},
-			source.Deny,
+			[]*source.MeshObject{newIntention("web@east => db", api.IntentionAllow, 9), newIntention("*@east => db", api.IntentionDeny, 8), newIntention("db@east => api", api.IntentionDeny, 9)},
+			api.IntentionDeny,
 			[]string{"web of the cluster east may call db.", "No other service of the cluster east may call db.", "No other service may call db.", "db may not call any service."},
 		},
 	} {
@@ -75,7 +76,7 @@ func TestDecisionsMatchServers(t *testing.T) {
 	names := []string{"a", "b", "c", "d", source.AllServices}
 	for range 2000 {
 		rules := &intention.Rules{Allow: random.IntN(2) == 0}
-		m := &source.Mesh{Default: map[bool]string{true: source.Allow, false: source.Deny}[rules.Allow]}
+		m := &source.Mesh{Default: map[bool]string{true: api.IntentionAllow, false: api.IntentionDeny}[rules.Allow]}
 		for _, from := range names {
 			for _, to := range names {
 				if random.IntN(3) == 0 {
@@ -88,7 +89,7 @@ func TestDecisionsMatchServers(t *testing.T) {
 					}
 					rules.Intentions = append(rules.Intentions, intention.Intention{
 						SourceName: from, DestinationName: to, Precedence: precedence,
-						Action: []string{source.Allow, source.Deny}[random.IntN(2)],
+						Action: []string{api.IntentionAllow, api.IntentionDeny}[random.IntN(2)],
 					})
 				}
 			}
@@ -99,9 +100,9 @@ func TestDecisionsMatchServers(t *testing.T) {
 		}
 		for _, from := range names[:4] {
 			for _, to := range names[:4] {
-				want := source.Deny
+				want := api.IntentionDeny
 				if relevant := (&intention.Rules{Allow: rules.Allow, Intentions: intentionsForDestination(rules.Intentions, to)}); relevant.AuthorizeConnection(from).Allow {
-					want = source.Allow
+					want = api.IntentionAllow
 				}
 				if got := resultFor(inboundConnections(m, to), from, to); got != want {
 					t.Fatalf("calls to %s from %s: got %s, want %s with %+v", to, from, got, want, rules)

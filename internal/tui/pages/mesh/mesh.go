@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
@@ -53,7 +54,7 @@ func meshFacts(env *page.Env) []string {
 	}
 	denied := 0
 	for _, o := range m.Intentions {
-		if o.Intention.Action == source.Deny {
+		if o.Intention.Action == api.IntentionDeny {
 			denied++
 		}
 	}

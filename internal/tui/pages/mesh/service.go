@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -73,7 +74,7 @@ func topologyConnections(m *source.Mesh, service string) []*connection {
 		if to {
 			c.Peer = k.Peer
 		}
-		if c.Result != source.Allow && c.Result != source.Deny {
+		if c.Result != api.IntentionAllow && c.Result != api.IntentionDeny {
 			c.Result = ""
 		}
 		if k.From == source.AllServices || k.To == source.AllServices {
@@ -215,7 +216,7 @@ func (p *connectionsPage) proxyFacts(env *page.Env) []string {
 	}
 	passing, failing := 0, []string(nil)
 	for _, x := range t.Proxies {
-		if x.Status == source.Passing {
+		if x.Status == api.Passing {
 			passing++
 			continue
 		}

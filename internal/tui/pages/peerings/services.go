@@ -3,6 +3,7 @@ package peerings
 import (
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
@@ -111,7 +112,7 @@ func newInstances(peer, service string) page.Page {
 	p := &instancesPage{peer: peer, service: service}
 	p.Subject = page.NewSubject("instances of "+service+" in "+peer, "The other cluster exports no service with this name.", "service:write for any service")
 	p.SectionStatus = p.sectionStatus
-	p.IsProblem = func(r *importedInstance) bool { return r.Health != source.Passing }
+	p.IsProblem = func(r *importedInstance) bool { return r.Health != api.Passing }
 	p.Details = func(env *page.Env, r *importedInstance, d *page.Details) {
 		d.SetTitle(r.ID + " on " + r.Node)
 		for _, c := range r.Checks {

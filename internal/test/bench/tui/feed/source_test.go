@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -39,14 +40,14 @@ func TestSections(t *testing.T) {
 			return slices.ContainsFunc(st.Problems.Rows, func(c *source.Check) bool { return c.ID == "w" && c.ServiceName == "web" })
 		})
 		awaitState(t, s, "its instance", func(st *source.State) bool {
-			return len(st.Service.Rows) == 1 && st.Service.Rows[0].Health == source.Critical && st.Service.Rows[0].Port == 80 && len(st.Service.Rows[0].Checks) == 2
+			return len(st.Service.Rows) == 1 && st.Service.Rows[0].Health == api.Critical && st.Service.Rows[0].Port == 80 && len(st.Service.Rows[0].Checks) == 2
 		})
 		awaitState(t, s, "its node", func(st *source.State) bool {
 			return st.Node.Node != nil && st.Node.Node.Critical == 1 && slices.ContainsFunc(st.Node.Services, func(i *source.Instance) bool { return i.ID == "web1" })
 		})
 		mustPut(t, p, "/v1/agent/check/pass/w?note=fine", "")
 		st = awaitState(t, s, "the check to pass", func(st *source.State) bool {
-			return len(st.Problems.Rows) == 0 && len(st.Service.Rows) == 1 && st.Service.Rows[0].Health == source.Passing
+			return len(st.Problems.Rows) == 0 && len(st.Service.Rows) == 1 && st.Service.Rows[0].Health == api.Passing
 		})
 		c := st.Service.Rows[0].Checks[slices.IndexFunc(st.Service.Rows[0].Checks, func(c *source.Check) bool { return c.ID == "w" })]
 		if h := c.History; h == nil || h.Flaps != 1 || len(h.Entries) < 2 || h.Entries[len(h.Entries)-1].Output != "fine" {
@@ -104,7 +105,7 @@ func TestActions(t *testing.T) {
 	}
 	must(source.MaintainNode{Node: "n1", Enable: true, Reason: "disk"})
 	awaitState(t, s, "maintenance", func(st *source.State) bool {
-		return st.Node.Node != nil && st.Node.Node.Maintenance && st.Node.Node.MaintenanceReason == "disk" && st.Node.Node.Health() == source.MaintenanceState
+		return st.Node.Node != nil && st.Node.Node.Maintenance && st.Node.Node.MaintenanceReason == "disk" && st.Node.Node.Health() == api.Maintenance
 	})
 	awaitState(t, s, "maintenance in the list", func(st *source.State) bool {
 		return len(st.Nodes.Rows) == 1 && st.Nodes.Rows[0].Maintenance
@@ -142,7 +143,7 @@ func TestActions(t *testing.T) {
 	})
 	must(source.MaintainService{Node: "n1", ID: "web", Enable: true})
 	awaitState(t, s, "its maintenance", func(st *source.State) bool {
-		return slices.ContainsFunc(st.Node.Services, func(i *source.Instance) bool { return i.ID == "web" && i.Health == source.MaintenanceState })
+		return slices.ContainsFunc(st.Node.Services, func(i *source.Instance) bool { return i.ID == "web" && i.Health == api.Maintenance })
 	})
 	must(source.DeregisterService{Node: "n1", ID: "web"})
 	awaitState(t, s, "the service to go", func(st *source.State) bool {
