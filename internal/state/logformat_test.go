@@ -121,7 +121,7 @@ func TestNewCommandsWaitForOlderServers(t *testing.T) {
 	for _, m := range state.Modules() {
 		for _, c := range m.Commands {
 			if c.Format == 0 && !slices.Contains(first, c.Name) {
-				t.Errorf("servers of earlier versions would receive the command %s, which they do not know: add .Since(N) to it, "+
+				t.Errorf("servers of earlier versions would receive the command %s, which they do not know: add .WithFormat(N) to it, "+
 					"where N is the log format of the next version: the highest one of the released commands, plus 1", c.Name)
 			}
 		}

@@ -31,8 +31,8 @@ func Module() store.Module {
 			New: func() codec.Message { return new(Greeting) },
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypePut, "greeting.put", applyPut).Since(2),
-			store.NewCommand(TypeDelete, "greeting.delete", applyDelete).Since(2),
+			store.NewCommand(TypePut, "greeting.put", applyPut).WithFormat(2),
+			store.NewCommand(TypeDelete, "greeting.delete", applyDelete).WithFormat(2),
 		},
 	}
 }

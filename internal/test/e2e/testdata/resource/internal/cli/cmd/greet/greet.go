@@ -23,7 +23,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 				return err
 			}
 			var greeting struct{ Text string }
-			_, err = client.Raw().Query("/v1/greeting/"+args[0], &greeting, conn.Query(cmd.Context()))
+			_, err = client.Raw().Query("/v1/greeting/"+args[0], &greeting, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return err
 			}
