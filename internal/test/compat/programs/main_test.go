@@ -67,12 +67,12 @@ func runWithCluster(m *testing.M) int {
 
 // start starts the agents in configs/cluster with different addresses and directories.
 func (c *cluster) start() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer cancel()
 	var err error
-	if c.binary, err = agentproc.Build(ctx, c.dir, ""); err != nil {
+	if c.binary, err = agentproc.Build(context.Background(), c.dir, ""); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
 	addresses := c.alloc.Loopback(4)
 	c.replacements = []string{
 		"127.0.0.2", addresses[0], "127.0.0.3", addresses[1], "127.0.0.4", addresses[2], "127.0.0.5", addresses[3],
