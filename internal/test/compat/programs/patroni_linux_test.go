@@ -184,7 +184,7 @@ func (d *database) setTimeouts(ttl, retryTimeout int) error {
 	return nil
 }
 
-// shortenTimeouts lets the replica take over after 8 s instead of 30 s. It fails until the lock has this TTL.
+// shortenTimeouts lets the replica take over after 8 s instead of 30 s. It fails until all sessions have this TTL.
 //
 // The test uses these timeouts only for the failover. Patroni retries a request that takes longer than a third of
 // retry_timeout, and stops the database after retry_timeout, so on a busy host it would hardly make progress.
@@ -192,18 +192,41 @@ func (d *database) shortenTimeouts() error {
 	if err := d.setTimeouts(8, 3); err != nil {
 		return err
 	}
-	lock, _, err := d.agent.api.KV().Get("service/"+scope+"/leader", nil)
-	if err != nil || lock == nil {
-		return fmt.Errorf("no lock: %v", err)
-	}
-	session, _, err := d.agent.api.Session().Info(lock.Session, nil)
-	if err != nil || session == nil {
-		return fmt.Errorf("no session: %v", err)
-	}
-	if session.TTL != "4.0s" { // Patroni halves the TTL, because sessions may last twice as long
-		return fmt.Errorf("the TTL is still %s", session.TTL)
+	for _, key := range []string{"leader", "members/db1", "members/db2"} {
+		lock, _, err := d.agent.api.KV().Get("service/"+scope+"/"+key, nil)
+		if err != nil || lock == nil {
+			return fmt.Errorf("no key %s: %v", key, err)
+		}
+		session, _, err := d.agent.api.Session().Info(lock.Session, nil)
+		if err != nil || session == nil {
+			return fmt.Errorf("%s has no session: %v", key, err)
+		}
+		if session.TTL != "4.0s" { // Patroni halves the TTL, because sessions may last twice as long
+			return fmt.Errorf("the TTL of %s is still %s", key, session.TTL)
+		}
 	}
 	return nil
+}
+
+// syncStandbyCheck returns a function that fails until the primary d has run a full loop of Patroni since the first
+// call, and names a synchronous standby. For a new TTL the replica replaces its session. If the primary notices the
+// gap, it drops the replica as its standby for a moment, and the replica would not take over.
+func (d *database) syncStandbyCheck() func() error {
+	versions := map[uint64]bool{} // of the member key, which each loop updates with the WAL position
+	return func() error {
+		member, _, err := d.agent.api.KV().Get("service/"+scope+"/members/"+d.name, nil)
+		if err != nil || member == nil {
+			return fmt.Errorf("no member key: %v", err)
+		}
+		if versions[member.ModifyIndex] = true; len(versions) < 3 {
+			return errors.New("no full loop yet")
+		}
+		state, _, err := d.agent.api.KV().Get("service/"+scope+"/sync", nil)
+		if err != nil || state == nil || !strings.Contains(string(state.Value), `"sync_standby":"db`) {
+			return fmt.Errorf("no synchronous standby: %v", err)
+		}
+		return nil
+	}
 }
 
 // psql returns a psql command for this database.
@@ -527,6 +550,8 @@ func TestIntegrationPatroni(t *testing.T) {
 			}
 			return primary.shortenTimeouts()
 		})
+		stage("the replica is still synchronous", primary.syncStandbyCheck())
+		stage("the roles are known", replicate)
 		fault := faults[i%len(faults)]
 		t.Logf("%6.1f s: %s on %s", time.Since(began).Seconds(), fault.name, primary.name)
 		end := fault.inject(t, primary)
