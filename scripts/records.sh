@@ -7,5 +7,6 @@ awk '
 	END {
 		printf "%d agents: %d changes by clients, each once in the audit log; %d secrets, none of them in %d MB of logs", agents, changes, secrets, bytes / 1e6
 		print problems ? "; except for the problems above" : ""
-		exit problems > 0 || agents == 0 || changes == 0 || secrets == 0
+		# Elsewhere than in CI, the tests that use tokens may have been skipped.
+		exit problems > 0 || ENVIRON["CI"] == "true" && (agents == 0 || changes == 0 || secrets == 0)
 	}' "$1"

@@ -34,6 +34,7 @@ run_with_agents() (
   dir=$(mktemp -d)
   trap 'rm -rf "$dir"' EXIT
   export CTL_TEST_PROGRAMS=$dir CTL_TEST_RECORDS=$dir GORACE="log_path=$dir/race atexit_sleep_ms=0"
+  touch "$dir/agents"
   status=0 rest=()
   for p; do
     case $p in
