@@ -143,6 +143,9 @@ func putManualIPs(tx *store.WriteTxn, old *Row, manual []string) error {
 	if slices.Equal(old.Manual, manual) {
 		return nil
 	}
+	if len(manual) == 0 {
+		manual = nil // as after loading a snapshot
+	}
 	row := *old
 	row.Manual, row.ModifyIndex = manual, tx.Index
 	return tx.Put(TableServices, &row)
