@@ -148,7 +148,7 @@ func Facts(th *ui.Theme, width int, pairs ...string) []string {
 	var b strings.Builder
 	used := 0
 	for i := 0; i+1 < len(pairs); i += 2 {
-		label, value := pairs[i], pairs[i+1]
+		label, value := pairs[i], ui.Sanitize(pairs[i+1]) // before measuring, because it changes the width
 		if value == "" {
 			continue
 		}
@@ -165,7 +165,7 @@ func Facts(th *ui.Theme, width int, pairs ...string) []string {
 		if w > width {
 			value = ui.Truncate(value, max(1, width-ui.Width(label)-1), th.Glyphs.Ellipsis)
 		}
-		b.WriteString(th.Faint.Render(label) + " " + th.Text.Render(ui.Sanitize(value)))
+		b.WriteString(th.Faint.Render(label) + " " + th.Text.Render(value))
 		used += ui.Width(label) + 1 + ui.Width(value)
 	}
 	if used > 0 {

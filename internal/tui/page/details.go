@@ -59,7 +59,7 @@ func (d *Details) AddFacts(pairs ...string) {
 	th, short := d.env.Theme, 0 // index of the first pair that has not been added
 	for i := 0; i+1 < len(pairs); i += 2 {
 		label, value := pairs[i], pairs[i+1]
-		if ui.Width(label)+1+ui.Width(value) <= d.width {
+		if ui.Width(label)+1+ui.Width(ui.Sanitize(value)) <= d.width {
 			continue
 		}
 		d.lines = append(d.lines, format.Facts(th, d.width, pairs[short:i]...)...)
