@@ -104,7 +104,8 @@ func openService(rest string) (page.Page, error) {
 // Open returns the page for a path, as returned by Page.Path: the name of a screen, then the object
 // to open.
 func Open(path string) (page.Page, error) {
-	name, rest, _ := strings.Cut(strings.Trim(path, " "), "/")
+	path = strings.Trim(path, " ")
+	name, rest, _ := strings.Cut(path, "/")
 	if sp := strings.IndexByte(name, ' '); sp >= 0 {
 		// "services web", as typed in the prompt.
 		name, rest = path[:sp], strings.TrimSpace(path[sp+1:])
