@@ -5,10 +5,10 @@
 # queries DNS; openssl checks certificates; tmux is the terminal of the dashboard; zsh and fish test completion; shellcheck
 # checks these scripts. MariaDB, PostgreSQL, Patroni, HAProxy, dnsmasq and Chromium are used together with agents; their
 # services are not started. etcd is measured beside ctl. hugo writes the documentation site.
-# node drives Chromium in the tests of the web UI, and npm installs its packages.
+# Examples in the help use jq. node drives Chromium in the tests of the web UI, and npm installs its packages.
 set -euo pipefail
 [ "$(uname -s)" = Linux ] || exit 0
-declare -A package=([dig]=dnsutils [ip]=iproute2 [bridge]=iproute2 [tc]=iproute2 [nft]=nftables [git]=git [openssl]=openssl [shellcheck]=shellcheck [strace]=strace [tmux]=tmux [zsh]=zsh [fish]=fish
+declare -A package=([dig]=dnsutils [ip]=iproute2 [bridge]=iproute2 [tc]=iproute2 [nft]=nftables [git]=git [jq]=jq [openssl]=openssl [shellcheck]=shellcheck [strace]=strace [tmux]=tmux [zsh]=zsh [fish]=fish
   [mariadbd]=mariadb-server [mariadb]=mariadb-client [pg_ctlcluster]=postgresql [patroni]='patroni python3-consul' [haproxy]=haproxy [dnsmasq]=dnsmasq-base [chromium]=chromium
   [node]=nodejs [npm]=npm [hugo]=hugo [etcd]=etcd-server)
 missing=()

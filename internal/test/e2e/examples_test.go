@@ -6,8 +6,11 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
 // skippedExamples maps the examples that this test cannot run to the reason.
@@ -146,6 +149,20 @@ func (c *cliEnv) localize(line string) string {
 // the examples' data and files. All must succeed unless they are listed above.
 func TestExamples(t *testing.T) {
 	t.Parallel()
+	runExamples(t, false)
+}
+
+// TestIntegrationExamples runs the examples that TestExamples leaves out because they use other programs.
+func TestIntegrationExamples(t *testing.T) {
+	t.Parallel()
+	testenv.RequireProgram(t, "jq")
+	testenv.RequireProgram(t, "dig")
+	runExamples(t, true)
+}
+
+var otherProgramPattern = regexp.MustCompile(`(^|\| )(jq|dig) `)
+
+func runExamples(t *testing.T, withOtherPrograms bool) {
 	c := startCLIEnv(t, "5d3c7bb2-9d1f-4d0c-8e6a-2f6f5c7a1b90")
 	pages, err := filepath.Glob("../../../docs/reference/cli/ctl*.md")
 	if err != nil || len(pages) == 0 {
@@ -159,7 +176,7 @@ func TestExamples(t *testing.T) {
 		}
 		for _, line := range parseExamples(string(text)) {
 			known[line] = true
-			if skippedExamples[line] != "" {
+			if skippedExamples[line] != "" || otherProgramPattern.MatchString(line) != withOtherPrograms {
 				continue
 			}
 			c.prepareExample(t, line)
