@@ -163,7 +163,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 // newSnapshotDescriber returns a function that adds the Raft state to a snapshot's metadata.
 func newSnapshotDescriber(s *server.Server) func(*snapshot.Meta) {
 	return func(m *snapshot.Meta) {
-		m.Program = "ctl " + buildinfo.Get().Version
+		m.Producer = "ctl " + buildinfo.Get().Version
 		m.Term = s.Raft().Leadership().Get().Term
 		m.ID = fmt.Sprintf("%d-%d-%d", m.Term, m.Index, time.Now().UnixMilli())
 		servers, index, err := s.Raft().Configuration()

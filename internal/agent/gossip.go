@@ -95,7 +95,7 @@ func gossipIdentity(rt *config.Runtime, id string, server identity.Identity) gos
 		Build:            buildinfo.ConsulCompat + ":ctl" + buildinfo.Get().Version,
 		Server:           rt.Server,
 		ReconnectTimeout: rt.AdvertiseReconnectTimeout,
-		RemoteOperations: rt.RemoteActs,
+		RemoteOperations: rt.RemoteOperations,
 	}
 	if !rt.Server {
 		return ident

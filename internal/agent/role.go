@@ -50,7 +50,7 @@ func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
 	return remoteops.Config{
 		NodeName:    rt.NodeName,
 		Datacenter:  rt.Datacenter,
-		Allowed:     rt.RemoteActs,
+		Allowed:     rt.RemoteOperations,
 		Gossip:      a.lan,
 		LocalAPI:    a.clientAPI(),
 		Logs:        a.cfg.Logs,

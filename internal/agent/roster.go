@@ -34,11 +34,11 @@ func (a *Agent) initRoster(rt *config.Runtime) error {
 // requestACLPhase confirms a server of an older version for a client agent. The route needs no token and no leader.
 func requestACLPhase(ctx context.Context, pool *rpc.Pool, addr string) (roster.LegacyProof, error) {
 	resp, err := forward.Send(ctx, pool, addr, &httpapi.WireRequest{
-		Method:   http.MethodGet,
-		Path:     "/v1/ctl/acl/phase",
-		RawQuery: "stale",
-		Hops:     1,
-		Own:      true,
+		Method:    http.MethodGet,
+		Path:      "/v1/ctl/acl/phase",
+		RawQuery:  "stale",
+		Hops:      1,
+		FromAgent: true,
 	})
 	if err != nil {
 		return roster.LegacyProof{}, err

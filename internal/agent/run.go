@@ -27,7 +27,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.stopMu.Unlock()
 	group := lifecycle.New(a.components()...).Observe(func(e lifecycle.Event) {
-		a.log.Debug("agent part", logging.KeyPart, e.Component, "step", e.Step,
+		a.log.Debug("agent part", logging.KeyComponentName, e.Component, "step", e.Step,
 			logging.KeyDuration, e.Took, logging.KeyError, e.Err)
 	})
 	err := group.Run(ctx)

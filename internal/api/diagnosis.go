@@ -27,7 +27,7 @@ type DataDirInfo struct {
 type GossipInfo struct {
 	Encrypted bool
 	Probes    []ProbeResult
-	Refused   []GossipRejection
+	Rejected  []GossipRejection `json:"Refused"`
 	// NameConflicts are the agents that were rejected recently because another agent has their name.
 	NameConflicts []NameConflict
 	// Joins describes retry_join and, if it is configured, retry_join_wan.
@@ -62,8 +62,9 @@ type GossipRejection struct {
 
 // NameConflict describes a name that two running agents use.
 type NameConflict struct {
-	Name            string // of the rejected agent
-	Holder, Refused string // gossip addresses, host:port
+	Name     string // of the rejected agent
+	Holder   string // gossip address, host:port
+	Rejected string `json:"Refused"` // gossip address, host:port
 	// SameNodeID is true if both agents have the same node ID: either the agent has just moved, or its data_dir was
 	// copied.
 	SameNodeID      bool

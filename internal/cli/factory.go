@@ -25,8 +25,8 @@ type Factory struct {
 	// LookupEnv reads the environment.
 	LookupEnv func(name string) (string, bool)
 	Build     buildinfo.Info
-	// Program is the name or path by which the binary was invoked, for use in suggested commands.
-	Program string
+	// BinaryName is the name or path by which the binary was invoked, for use in suggested commands.
+	BinaryName string
 	// Agent creates the agent command, the only one that starts server code. It is a dependency so
 	// that this tree does not import the agent; if it is nil, there is no such command.
 	Agent func(*Factory) *cobra.Command
@@ -47,5 +47,5 @@ type Factory struct {
 // NewFactory returns the factory of this process, with its streams, environment and build
 // information.
 func NewFactory() *Factory {
-	return &Factory{Streams: iostreams.System(), LookupEnv: os.LookupEnv, Build: buildinfo.Get(), Program: os.Args[0]}
+	return &Factory{Streams: iostreams.System(), LookupEnv: os.LookupEnv, Build: buildinfo.Get(), BinaryName: os.Args[0]}
 }

@@ -237,7 +237,7 @@ type Config struct {
 	// Allow remote operations on this node through any agent in the datacenter: setting maintenance mode on the node
 	// and its services, and reading the agent's log. The agent keeps a connection to a server for this, so its HTTP API
 	// need not be reachable. Without ACLs, everyone who can reach any agent's HTTP API can then do this.
-	RemoteActs bool `key:"remote_acts" default:"false"`
+	RemoteOperations bool `key:"remote_acts" default:"false" debug:"RemoteActs"`
 
 	// Token-based ACLs.
 	ACL ACL `key:"acl"`

@@ -563,7 +563,7 @@ func TestAdmission(t *testing.T) {
 	if resp := m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/x", Hops: 1}); resp.Status != 429 || string(resp.Body) != "too many" {
 		t.Errorf("a request of another agent's client: %d %s", resp.Status, resp.Body)
 	}
-	if resp := m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/x", Hops: 1, Own: true}); resp.Status != 200 {
+	if resp := m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/x", Hops: 1, FromAgent: true}); resp.Status != 200 {
 		t.Errorf("another agent's own request: %d %s", resp.Status, resp.Body)
 	}
 	if want := []string{"false", "true"}; !slices.Equal(admitted, want) {

@@ -26,8 +26,8 @@ func (m *Mux) forwardRequest(ctx context.Context, x *exchange) result {
 		if reservation != nil {
 			reservation.release() // the body has grown
 		}
-		request.Room = resp.Size + resp.Size/8
-		if reservation, err = m.budget.reserveBytes(ctx, request.Room); err != nil {
+		request.MaxResponseBytes = resp.Size + resp.Size/8
+		if reservation, err = m.budget.reserveBytes(ctx, request.MaxResponseBytes); err != nil {
 			return result{err: err}
 		}
 		resp, err = m.forwardOnce(ctx, x, request)
@@ -87,19 +87,19 @@ func (x *exchange) toWireRequest() *WireRequest {
 		maxResponseBytes = maxUnreservedBytes
 	}
 	return &WireRequest{
-		Own:        x.fromAgent,
-		Room:       maxResponseBytes,
-		Method:     x.req.Method,
-		Path:       x.path.escapedPath(),
-		RawQuery:   x.rawQuery,
-		Header:     encodeForwardedHeaders(x.req.Header),
-		Body:       x.req.Body,
-		RemoteAddr: x.req.RemoteAddr,
-		Token:      x.req.Options.Token,
-		Hops:       x.hops + 1,
-		Agent:      x.req.Agent,
-		Pretty:     x.req.pretty,
-		Audit:      x.req.audited,
+		FromAgent:        x.fromAgent,
+		MaxResponseBytes: maxResponseBytes,
+		Method:           x.req.Method,
+		Path:             x.path.escapedPath(),
+		RawQuery:         x.rawQuery,
+		Header:           encodeForwardedHeaders(x.req.Header),
+		Body:             x.req.Body,
+		RemoteAddr:       x.req.RemoteAddr,
+		Token:            x.req.Options.Token,
+		Hops:             x.hops + 1,
+		Agent:            x.req.Agent,
+		Pretty:           x.req.pretty,
+		Audit:            x.req.audited,
 	}
 }
 

@@ -91,7 +91,7 @@ type chainDispatcher struct {
 
 func (chainDispatcher) CanServeLocally(w Placement, _ string) bool { return w == Local }
 func (b chainDispatcher) Forward(ctx context.Context, _ Placement, _ string, r *WireRequest) (*WireResponse, error) {
-	*b.limits = append(*b.limits, r.Room)
+	*b.limits = append(*b.limits, r.MaxResponseBytes)
 	resp := b.next.ServeWire(ctx, r)
 	if resp.sending != nil {
 		defer resp.sending.releaser.releaseOnce()

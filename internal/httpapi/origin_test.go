@@ -33,7 +33,7 @@ func TestOriginLimitsTheRoutes(t *testing.T) {
 				if slices.Contains(c.allowed, path) {
 					want = http.StatusOK
 				}
-				req := &WireRequest{Method: "PUT", Path: path, From: c.from, Own: true, Hops: 2, Agent: "server1"}
+				req := &WireRequest{Method: "PUT", Path: path, From: c.from, FromAgent: true, Hops: 2, Agent: "server1"}
 				if got := m.ServeWire(t.Context(), req); got.Status != want {
 					t.Errorf("%s: got %d %s, want %d", path, got.Status, got.Body, want)
 				}

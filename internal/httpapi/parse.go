@@ -65,7 +65,7 @@ func (m *Mux) parseClientRequest(x *exchange) (err error) {
 func (m *Mux) parseWireRequest(x *exchange) (err error) {
 	req, w := x.req, x.wire
 	req.Header, req.RemoteAddr, req.Body = parseHeaderLines(w.Header), w.RemoteAddr, w.Body
-	req.pretty, req.maxResponseBytes, req.audited = w.Pretty, w.Room, w.Audit
+	req.pretty, req.maxResponseBytes, req.audited = w.Pretty, w.MaxResponseBytes, w.Audit
 	if req.Options, err = m.options.parseOptions(req.Query, req.Header, &x.route.Route, false); err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // restrictions. The response to a failed request carries the error's kind.
 func (m *Mux) ServeWire(ctx context.Context, w *WireRequest) *WireResponse {
 	x := newExchange(nil)
-	x.wire, x.hops, x.fromAgent = w, max(w.Hops, 1), w.Own
+	x.wire, x.hops, x.fromAgent = w, max(w.Hops, 1), w.FromAgent
 	a := m.runStages(ctx, &x).resp
 	resp := m.respondToAgent(ctx, &x, a)
 	if a.large == nil && len(a.body) >= LargeBodyBytes {
@@ -97,7 +97,7 @@ func (m *Mux) Do(ctx context.Context, w *WireRequest) *WireResponse {
 		x := newExchange(resumed)
 		x.wire, x.fromAgent, x.canPark = w, true, true
 		if w.From == FromSecondary {
-			x.hops, x.fromAgent, x.canPark = maxHops, w.Own, false
+			x.hops, x.fromAgent, x.canPark = maxHops, w.FromAgent, false
 		}
 		out := m.runStages(ctx, &x)
 		if out.parked == nil {

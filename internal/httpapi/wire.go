@@ -25,11 +25,11 @@ type WireRequest struct {
 	Agent string `msg:"g,omitempty"`
 	// Pretty requests indented JSON, because of ?pretty or the receiving agent's configuration.
 	Pretty bool `msg:"i,omitempty"`
-	// Own marks requests that an agent makes on its own behalf. Client rate limits do not apply to them.
-	Own bool `msg:"w,omitempty"`
-	// Room is the largest response body, in bytes, that the requesting agent has memory for; 0 is unlimited. If the
+	// FromAgent marks requests that an agent makes on its own behalf. Client rate limits do not apply to them.
+	FromAgent bool `msg:"w,omitempty"`
+	// MaxResponseBytes is the largest response body, in bytes, that the requesting agent has memory for; 0 is unlimited. If the
 	// body is larger, the response carries its size instead.
-	Room int64 `msg:"o,omitempty"`
+	MaxResponseBytes int64 `msg:"o,omitempty"`
 	// Audit requests WireResponse.Object.
 	Audit bool `msg:"au,omitempty"`
 
@@ -51,7 +51,7 @@ type WireResponse struct {
 	// Kind is the failure.Kind of an error response, zero otherwise.
 	Kind uint8 `msg:"k,omitempty"`
 	// Size, if not 0, is the approximate size of a body that was not sent because it exceeds
-	// the request's Room. The message is then not a response.
+	// the request's MaxResponseBytes. The message is then not a response.
 	Size int64 `msg:"z,omitempty"`
 	// Object contains the object names from the decoded request body, for the audit log; see Config.Describe.
 	Object string `msg:"ob,omitempty"`

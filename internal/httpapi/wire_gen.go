@@ -41,11 +41,11 @@ func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Own == false {
+	if z.FromAgent == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Room == 0 {
+	if z.MaxResponseBytes == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
@@ -105,12 +105,12 @@ func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "w"
 			o = append(o, 0xa1, 0x77)
-			o = msgp.AppendBool(o, z.Own)
+			o = msgp.AppendBool(o, z.FromAgent)
 		}
 		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "o"
 			o = append(o, 0xa1, 0x6f)
-			o = msgp.AppendInt64(o, z.Room)
+			o = msgp.AppendInt64(o, z.MaxResponseBytes)
 		}
 		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "au"
@@ -200,15 +200,15 @@ func (z *WireRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "w":
-			z.Own, bts, err = msgp.ReadBoolBytes(bts)
+			z.FromAgent, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
-				err = msgp.WrapError(err, "Own")
+				err = msgp.WrapError(err, "FromAgent")
 				return
 			}
 		case "o":
-			z.Room, bts, err = msgp.ReadInt64Bytes(bts)
+			z.MaxResponseBytes, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
-				err = msgp.WrapError(err, "Room")
+				err = msgp.WrapError(err, "MaxResponseBytes")
 				return
 			}
 		case "au":

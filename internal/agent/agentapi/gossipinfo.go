@@ -22,17 +22,17 @@ func (a *API) describeGossip(ctx context.Context, members []string) (*api.Gossip
 	}
 	now := time.Now()
 	info := &api.GossipInfo{
-		Encrypted: a.Gossip.Encrypted(), Probes: []api.ProbeResult{}, Refused: []api.GossipRejection{}, NameConflicts: []api.NameConflict{}, Joins: []api.JoinInfo{},
+		Encrypted: a.Gossip.Encrypted(), Probes: []api.ProbeResult{}, Rejected: []api.GossipRejection{}, NameConflicts: []api.NameConflict{}, Joins: []api.JoinInfo{},
 	}
 	for _, p := range probes {
 		info.Probes = append(info.Probes, newProbeInfo(p, now))
 	}
 	for _, r := range a.Gossip.Rejections() {
-		info.Refused = append(info.Refused, api.GossipRejection{r.Host, r.Reason, r.Count, now.Sub(r.Last).Seconds()})
+		info.Rejected = append(info.Rejected, api.GossipRejection{r.Host, r.Reason, r.Count, now.Sub(r.Last).Seconds()})
 	}
 	for _, c := range a.Gossip.NameConflicts() {
 		info.NameConflicts = append(info.NameConflicts, api.NameConflict{
-			Name: c.Name, Holder: c.Holder, Refused: c.Rejected, SameNodeID: c.SameID,
+			Name: c.Name, Holder: c.Holder, Rejected: c.Rejected, SameNodeID: c.SameID,
 			FirstSecondsAgo: now.Sub(c.First).Seconds(), SecondsAgo: now.Sub(c.Last).Seconds(),
 		})
 	}

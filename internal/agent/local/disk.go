@@ -34,21 +34,21 @@ const (
 
 // savedService is a service on disk. Untold is true if the catalog has not acknowledged it.
 type savedService struct {
-	Token   string
-	Service *Service
-	Source  string
-	Untold  bool `json:",omitempty"`
+	Token       string
+	Service     *Service
+	Source      string
+	PendingSync bool `json:"Untold,omitempty"`
 	// LocallyRegisteredAsSidecar is named as in Consul's files.
 	LocallyRegisteredAsSidecar bool `json:",omitempty"`
 }
 
 // savedCheck is a check on disk. Untold has the same meaning as in savedService.
 type savedCheck struct {
-	Check   *Check
-	ChkType *checks.Definition
-	Token   string
-	Source  string
-	Untold  bool `json:",omitempty"`
+	Check       *Check
+	ChkType     *checks.Definition
+	Token       string
+	Source      string
+	PendingSync bool `json:"Untold,omitempty"`
 }
 
 // savedTTL is the last result of a TTL check on disk. Expires is a Unix time.
@@ -138,11 +138,11 @@ func encodeRecord(kind, id string, v any) (journal.Record, error) {
 func (i *instance) toRecord() (journal.Record, error) {
 	row := *i.row
 	row.Proxy = i.registeredProxy
-	return encodeRecord(keyService, i.row.ID, savedService{Token: i.token, Service: &row, Source: sourceRemote, Untold: i.persistedPending, LocallyRegisteredAsSidecar: i.sidecar})
+	return encodeRecord(keyService, i.row.ID, savedService{Token: i.token, Service: &row, Source: sourceRemote, PendingSync: i.persistedPending, LocallyRegisteredAsSidecar: i.sidecar})
 }
 
 func (c *checkState) toRecord() (journal.Record, error) {
-	return encodeRecord(keyCheck, c.row.CheckID, savedCheck{Check: c.row, ChkType: c.def, Token: c.token, Source: sourceRemote, Untold: c.persistedPending})
+	return encodeRecord(keyCheck, c.row.CheckID, savedCheck{Check: c.row, ChkType: c.def, Token: c.token, Source: sourceRemote, PendingSync: c.persistedPending})
 }
 
 func serviceDeletionRecords(id string) []journal.Record {

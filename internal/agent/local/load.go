@@ -100,9 +100,9 @@ func (l *loader) loadService(id string) {
 	// Older versions only wrote the tagged addresses that the definition contains.
 	k.Service.TaggedAddresses = withDefaultTaggedAddresses(k.Service.TaggedAddresses, k.Service.Address, k.Service.Port)
 	l.registry.putService(&instance{
-		row: k.Service, registeredProxy: k.Service.Proxy, tags: k.Service.Tags, token: k.Token, source: FromAPI, sidecar: k.LocallyRegisteredAsSidecar, persistedPending: k.Untold,
+		row: k.Service, registeredProxy: k.Service.Proxy, tags: k.Service.Tags, token: k.Token, source: FromAPI, sidecar: k.LocallyRegisteredAsSidecar, persistedPending: k.PendingSync,
 	})
-	if !k.Untold {
+	if !k.PendingSync {
 		l.registry.sync.Restore(serviceKey(id))
 	}
 }
@@ -129,7 +129,7 @@ func (l *loader) loadCheck(id string) bool {
 	if i := l.registry.services[k.Check.ServiceID]; i != nil {
 		k.Check.ServiceName = i.row.Service // it determines the permissions, and the service may have been renamed
 	}
-	c := &checkState{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.Untold}
+	c := &checkState{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.PendingSync}
 	c.row.Output, c.row.ExposedPort = "", 0 // the port is assigned again
 	if c.def != nil {
 		c.row.Status = api.Critical
@@ -141,7 +141,7 @@ func (l *loader) loadCheck(id string) bool {
 		}
 	}
 	l.registry.putCheck(id, c)
-	if !k.Untold {
+	if !k.PendingSync {
 		l.registry.sync.Restore(checkKey(id))
 	}
 	return true

@@ -104,7 +104,7 @@ func (a *API) guardUntrustedCaller(next streamHandler) streamHandler {
 		if caller := rpc.CallerOf(ctx); !caller.Server {
 			req.Agent = cmp.Or(caller.Node, rpc.HostOf(ctx), caller.Name)
 		}
-		if a.cfg.PermissionsVersion != nil && req.Act == opMonitor {
+		if a.cfg.PermissionsVersion != nil && req.Operation == opMonitor {
 			// A token that this server cannot resolve is left to the target agent.
 			if before, err := a.cfg.PermissionsVersion(ctx, req.Token, false); err == nil {
 				return httpapi.RunUntilPermissionsChange(ctx, a.cfg.PermissionsVersion, req.Token, before, func(ctx context.Context) error {

@@ -20,7 +20,7 @@ func (a *API) serveRemoteRequest(ctx context.Context, req *Request, send func(*R
 		return errRemoteOpsDisabled(a.cfg.NodeName)
 	}
 	slots, kind := a.requestSlots, "requests"
-	if req.Act == opMonitor {
+	if req.Operation == opMonitor {
 		slots, kind = a.logReaderSlots, "readers of its log"
 	}
 	select {
@@ -30,7 +30,7 @@ func (a *API) serveRemoteRequest(ctx context.Context, req *Request, send func(*R
 		return failure.Newf(failure.RateLimited, "node %s already answers %d %s through other agents", a.cfg.NodeName, maxRunning, kind)
 	}
 	if !req.Check {
-		a.cfg.Logger.Info("request of another agent", "act", req.Act, "agent", req.Agent, logging.KeyRemote, req.Client)
+		a.cfg.Logger.Info("request of another agent", "act", req.Operation, "agent", req.Agent, logging.KeyRemote, req.Client)
 	}
 	return a.performLocally(ctx, req, send)
 }
@@ -39,13 +39,13 @@ func (a *API) performLocally(ctx context.Context, req *Request, send func(*Respo
 	if err := send(&ResponseChunk{}); err != nil {
 		return err
 	}
-	if req.Act != opMaintenance && req.Act != opMonitor {
-		return failure.Newf(failure.Unsupported, "this version of the agent does not know the act %q", req.Act)
+	if req.Operation != opMaintenance && req.Operation != opMonitor {
+		return failure.Newf(failure.Unsupported, "this version of the agent does not know the act %q", req.Operation)
 	}
 	method, path, query := req.equivalentHTTPRequest()
 	var err error
 	a.cfg.Credentials.Serve(ctx, req.Token, method, path+"?"+query.Encode(), func(ctx context.Context) {
-		if req.Act == opMaintenance {
+		if req.Operation == opMaintenance {
 			err = a.setMaintenance(ctx, req)
 		} else {
 			err = a.streamLog(ctx, req, send)
@@ -56,7 +56,7 @@ func (a *API) performLocally(ctx context.Context, req *Request, send func(*Respo
 
 // equivalentHTTPRequest returns the HTTP request to the target agent that has the same effect as r.
 func (r *Request) equivalentHTTPRequest() (method, path string, query url.Values) {
-	if r.Act != opMaintenance {
+	if r.Operation != opMaintenance {
 		return http.MethodGet, "/v1/agent/monitor", url.Values{"loglevel": {r.Level}}
 	}
 	path = "/v1/agent/maintenance"

@@ -143,7 +143,7 @@ func (a *API) newRequest(r *httpapi.Request, op string) (*Request, error) {
 	if dc := r.Options.Datacenter; dc != "" && !strings.EqualFold(dc, a.cfg.Datacenter) {
 		return nil, failure.Newf(failure.BadRequest, "nodes of datacenter %q can only be reached through an agent of that datacenter", dc)
 	}
-	return &Request{Act: op, Node: r.PathValue("node"), Token: r.Options.Token, Agent: a.cfg.NodeName, Client: r.RemoteAddr}, nil
+	return &Request{Operation: op, Node: r.PathValue("node"), Token: r.Options.Token, Agent: a.cfg.NodeName, Client: r.RemoteAddr}, nil
 }
 
 const (

@@ -12,8 +12,8 @@ const (
 
 // Request is a request for an operation on a node.
 type Request struct {
-	Act  string `msg:"a"`
-	Node string `msg:"n"`
+	Operation string `msg:"a"`
+	Node      string `msg:"n"`
 	// Token is a credential for this request, or "". Agents of older versions send the token's secret. The target agent
 	// adds no default token.
 	Token string `msg:"t,omitempty"`

@@ -29,7 +29,7 @@ func ReadNameConflicts(ctx context.Context, agent *client.Client, members []*api
 	for _, c := range diagnosis.Gossip.NameConflicts {
 		isAlive := slices.ContainsFunc(members, func(m *api.AgentMember) bool { return m.Name == c.Name && m.Status == statusAlive })
 		if isAlive && c.SecondsAgo < rejoinWindowSeconds && (!c.SameNodeID || c.FirstSecondsAgo >= addressChangeSeconds) {
-			list = append(list, fmt.Sprintf("%s (%s is a member, %s was refused)", c.Name, c.Holder, c.Refused))
+			list = append(list, fmt.Sprintf("%s (%s is a member, %s was refused)", c.Name, c.Holder, c.Rejected))
 		}
 	}
 	slices.Sort(list)

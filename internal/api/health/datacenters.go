@@ -12,11 +12,11 @@ type Datacenter struct {
 	Servers   []struct{ Name, Address, Status, Error string }
 	// Failing is the number of critical checks; nil if it is unknown.
 	Failing *int
-	// Copies describes the data replicated from other datacenters.
-	Copies []struct {
+	// Replicas describes the data replicated from other datacenters.
+	Replicas []struct {
 		What, From, Error string
 		Lag               float64
-	}
+	} `json:"Copies"`
 	// Error is the reason why requests to the datacenter fail.
 	Error string
 }

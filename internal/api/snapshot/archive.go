@@ -48,8 +48,8 @@ type Meta struct {
 	ConfigurationIndex uint64
 	// Size is the size of the state in bytes.
 	Size int64
-	// Program is the name and version of the binary that wrote the state; Consul does not set it.
-	Program string `json:",omitempty"`
+	// Producer is the name and version of the binary that wrote the state; Consul does not set it.
+	Producer string `json:"Program,omitempty"`
 }
 
 // Configuration is a list of servers.

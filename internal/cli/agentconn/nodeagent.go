@@ -61,8 +61,8 @@ func fetchAgent(ctx context.Context, e Endpoint) (*Agent, error) {
 		DebugConfig struct {
 			DNSPort   int
 			DNSDomain string
-			// RemoteActs is missing in older versions, and in Consul.
-			RemoteActs *bool
+			// RemoteOperations is missing in older versions, and in Consul.
+			RemoteOperations *bool `json:"RemoteActs"`
 		}
 	}
 	if err := json.Unmarshal(resp.Body, &self); err != nil {
@@ -71,7 +71,7 @@ func fetchAgent(ctx context.Context, e Endpoint) (*Agent, error) {
 	return &Agent{
 		Endpoint: e, Node: self.Config.NodeName, Datacenter: self.Config.Datacenter,
 		DNSPort: self.DebugConfig.DNSPort, DNSDomain: self.DebugConfig.DNSDomain,
-		canForward: self.DebugConfig.RemoteActs != nil,
+		canForward: self.DebugConfig.RemoteOperations != nil,
 	}, nil
 }
 

@@ -49,7 +49,7 @@ type hello struct {
 
 type helloResponse struct {
 	identity.Peer
-	Refused string `json:"refused,omitempty"`
+	Rejected string `json:"refused,omitempty"`
 }
 
 // RejectedError is the error for a connection that the other side rejected because of this agent's identity. Its kind
@@ -123,9 +123,9 @@ func exchangeHello(ctx context.Context, c net.Conn, h hello, addr string) error 
 	if err := readJSON(c, &a); err != nil {
 		return &noHelloError{err}
 	}
-	if a.Refused != "" {
+	if a.Rejected != "" {
 		other := h.Datacenter == "" && h.Cluster != "" && a.Cluster != "" && a.Cluster != h.Cluster
-		return failure.Wrap(failure.Conflict, &RejectedError{Addr: addr, Peer: a.Peer, Reason: a.Refused, OtherCluster: other})
+		return failure.Wrap(failure.Conflict, &RejectedError{Addr: addr, Peer: a.Peer, Reason: a.Rejected, OtherCluster: other})
 	}
 	if !stop() {
 		return ctx.Err() // the deadline may have been set to the past
@@ -154,7 +154,7 @@ func (m *Mux) handleHello(c net.Conn, cert tlsconf.Peer, announced string) (h he
 		err = checkReverseHello(h, cert)
 	}
 	if err != nil {
-		a.Refused = err.Error()
+		a.Rejected = err.Error()
 		return h, errors.Join(&rejection{err}, writeJSON(c, nil, a))
 	}
 	return h, writeJSON(c, nil, a)

@@ -50,7 +50,7 @@ func (p noTLS) FailureLog() *tlsconf.FailureLog      { return p.journal }
 type MuxMetrics struct {
 	Accepted Counter // connections accepted
 	Raft     Counter // connections handed to Raft
-	Refused  Counter // connections over a limit
+	Rejected Counter // connections over a limit
 	Unknown  Counter // connections with an unknown first byte, without any byte, or refused by TLS
 }
 
@@ -104,7 +104,7 @@ func (c MuxConfig) withDefaults() MuxConfig {
 	c.Dial = PoolConfig{Dial: c.Dial}.withDefaults().Dial
 	c.Metrics.Accepted = counterOrNop(c.Metrics.Accepted)
 	c.Metrics.Raft = counterOrNop(c.Metrics.Raft)
-	c.Metrics.Refused = counterOrNop(c.Metrics.Refused)
+	c.Metrics.Rejected = counterOrNop(c.Metrics.Rejected)
 	c.Metrics.Unknown = counterOrNop(c.Metrics.Unknown)
 	return c
 }
@@ -207,7 +207,7 @@ func (m *Mux) acceptLoop(ctx context.Context, classifying *sync.WaitGroup) error
 func (m *Mux) admitConn(ctx context.Context, c net.Conn, classifying *sync.WaitGroup) {
 	release, ok := m.limiter.Acquire(c.RemoteAddr())
 	if !ok {
-		m.cfg.Metrics.Refused.Inc()
+		m.cfg.Metrics.Rejected.Inc()
 		m.log.Warn("connection refused: too many from this address", "from", c.RemoteAddr().String(), "limit", m.limiter.Limit())
 		c.Close()
 		return
@@ -220,7 +220,7 @@ func (m *Mux) admitConn(ctx context.Context, c net.Conn, classifying *sync.WaitG
 	select {
 	case slots <- struct{}{}:
 	default:
-		m.cfg.Metrics.Refused.Inc()
+		m.cfg.Metrics.Rejected.Inc()
 		c.Close()
 		return
 	}

@@ -147,7 +147,7 @@ func TestUnwantedConnectionsAreClosed(t *testing.T) {
 
 func TestConnectionsPerClientAreBounded(t *testing.T) {
 	var rejected counter
-	m, _ := startMux(t, MuxConfig{MaxConnsPerClient: 1, Metrics: MuxMetrics{Refused: &rejected}})
+	m, _ := startMux(t, MuxConfig{MaxConnsPerClient: 1, Metrics: MuxMetrics{Rejected: &rejected}})
 	addr := m.cfg.Listener.Addr().String()
 	layer := NewRaftLayer[raft.ServerAddress](m)
 	if _, err := layer.Dial(raft.ServerAddress(addr), time.Minute); err != nil {

@@ -33,7 +33,7 @@ var (
 )
 
 // probeRequest is a request that every server serves immediately from memory.
-var probeRequest = httpapi.WireRequest{Method: http.MethodGet, Path: "/v1/status/leader", RawQuery: "stale", Hops: 1, Own: true}
+var probeRequest = httpapi.WireRequest{Method: http.MethodGet, Path: "/v1/status/leader", RawQuery: "stale", Hops: 1, FromAgent: true}
 
 // errUnresponsive is the cancellation cause when the server does not respond.
 var errUnresponsive = errors.New("the server does not answer")

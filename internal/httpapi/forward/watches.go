@@ -49,7 +49,7 @@ func sharedWatchKey(dc string, r *httpapi.WireRequest) (watchKey, bool) {
 	if err != nil || index == "" || index == "0" || query.Has("consistent") || query.Has("near") {
 		return watchKey{}, false
 	}
-	return watchKey{dc, r.Path, r.RawQuery, r.Header, r.Token, r.Room, r.Pretty}, true
+	return watchKey{dc, r.Path, r.RawQuery, r.Header, r.Token, r.MaxResponseBytes, r.Pretty}, true
 }
 
 // joinOrSend returns the response to a blocking query. The first of several identical queries calls send, whose context

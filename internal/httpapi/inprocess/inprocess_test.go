@@ -29,7 +29,7 @@ func TestRequestAndResponseArriveUnchanged(t *testing.T) {
 	status, header, body, err := transport.Do(t.Context(), http.MethodPut, "/v1/kv/a?b", query, []byte("in"))
 
 	// Requests must not look as if the agent itself, or a network client, had sent them.
-	got := []any{sent.Method, sent.Path, sent.RawQuery, sent.Token, string(sent.Body), sent.RemoteAddr, sent.Own}
+	got := []any{sent.Method, sent.Path, sent.RawQuery, sent.Token, string(sent.Body), sent.RemoteAddr, sent.FromAgent}
 	want := []any{"PUT", "/v1/kv/a?b", "filter=a%26token%3Droot&token=t", "t", "in", "@", false}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("request (-want +got):\n%s", diff)

@@ -88,15 +88,15 @@ func listen(t testing.TB) net.Listener {
 
 func portOf(a net.Addr) int { return a.(*net.TCPAddr).Port }
 
-// portSet contains the results of freePort.
-var portSet sync.Map
+// usedPorts contains the results of freePort.
+var usedPorts sync.Map
 
 // freePort returns an unused port. It is below the ephemeral range, from which parallel tests get their ports.
 func freePort(t testing.TB) int {
 	t.Helper()
 	for {
 		port := 10000 + rand.IntN(20000)
-		if _, used := portSet.LoadOrStore(port, true); used {
+		if _, used := usedPorts.LoadOrStore(port, true); used {
 			continue
 		}
 		if l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil {

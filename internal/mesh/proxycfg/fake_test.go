@@ -239,7 +239,7 @@ func leaf(t testing.TB, valid time.Duration) string {
 	return jsonOf("CertPEM", cert, "PrivateKeyPEM", key, "ServiceURI", "spiffe://x.consul/ns/default/dc/dc1/svc/web")
 }
 
-func kindRoots(t testing.TB) string {
+func rootsJSON(t testing.TB) string {
 	cert, _ := certificate(t, 1000*time.Hour)
 	return jsonOf("ActiveRootID", "a", "TrustDomain", "x.consul", "Roots", []any{map[string]string{"ID": "a", "RootCert": cert}})
 }
@@ -252,7 +252,7 @@ func newPopulatedFake(t testing.TB) *fakeAgent {
 	f := newFake()
 	f.set(registrationPath, registration(apiUpstream))
 	f.set(selfPath, `{"Config":{"NodeName":"node1"}}`)
-	f.set(rootsPath, kindRoots(t))
+	f.set(rootsPath, rootsJSON(t))
 	f.set(leafPath, leaf(t, time.Hour))
 	f.set(rulesPath, `{"Allow":true,"Intentions":[]}`)
 	f.set(meshPath, `{"Kind":"mesh","TransparentProxy":{"MeshDestinationsOnly":true}}`)

@@ -114,7 +114,7 @@ func TestChangeSharesAllOtherFields(t *testing.T) {
 		if renewed.Leaf == s.Leaf || renewed.Roots != s.Roots || !slices.Equal(renewed.Upstreams, s.Upstreams) {
 			t.Error("after a change of the leaf: want only a new leaf")
 		}
-		f.set(rootsPath, kindRoots(t))
+		f.set(rootsPath, rootsJSON(t))
 		if rotated := w.snapshot(); rotated.Roots == s.Roots || rotated.Leaf != renewed.Leaf {
 			t.Error("after a change of the roots: want only new roots")
 		}

@@ -89,7 +89,7 @@ func TestHarnessFindsInjectedFaults(t *testing.T) {
 
 func mustFind(t *testing.T, r Report, invariant string) {
 	t.Helper()
-	if !slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return v.Promise == invariant }) {
+	if !slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return v.Invariant == invariant }) {
 		t.Errorf("violations in %d rounds = %v, want one of %q", r.Rounds, r.Violations, invariant)
 	}
 }
@@ -142,7 +142,7 @@ func runReal(t *testing.T, change func(*Config)) Report {
 		t.Fatal(err)
 	}
 	t.Logf("seed %d: %d rounds %v, %d operations, %d acknowledged, %d unknown, %d refused, recoveries %v",
-		report.Seed, report.Rounds, report.Faults, report.Operations, report.Acknowledged, report.Unknown, report.Refused, report.Recoveries)
+		report.Seed, report.Rounds, report.Faults, report.Operations, report.Acknowledged, report.Unknown, report.Rejected, report.Recoveries)
 	return report
 }
 

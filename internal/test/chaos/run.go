@@ -76,7 +76,7 @@ type Report struct {
 	Faults       map[string]int
 	Operations   int
 	Unknown      int // writes without a known outcome
-	Refused      int // writes that were reported as not applied
+	Rejected     int // writes that were reported as not applied
 	Acknowledged int // writes to keys that are written once, all of them read back
 	Wakeups      int // changes that every watcher saw in time
 	Recoveries   []time.Duration
@@ -216,7 +216,7 @@ func (r *runner) runRound(ctx context.Context, number int) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, recoverErr)})
+		r.addViolations(workload.Violation{Invariant: workload.InvariantRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, recoverErr)})
 	} else {
 		r.checkWatchers(ctx)
 	}
@@ -225,7 +225,7 @@ func (r *runner) runRound(ctx context.Context, number int) error {
 		return ctx.Err()
 	}
 	if err := r.cluster.CheckRunning(); err != nil {
-		r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: err.Error()})
+		r.addViolations(workload.Violation{Invariant: workload.InvariantRecover, Detail: err.Error()})
 	}
 	r.checkRound(ctx, rd)
 	r.countRound(rd, fault)
@@ -248,7 +248,7 @@ func (r *runner) countRound(rd *workload.Round, fault Fault) {
 		case workload.Unknown:
 			r.report.Unknown++
 		case workload.Rejected:
-			r.report.Refused++
+			r.report.Rejected++
 		default: // counted above
 		}
 	}

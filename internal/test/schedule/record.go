@@ -62,7 +62,7 @@ func (r *recorder) addViolations(violations ...workload.Violation) {
 	for _, v := range violations {
 		same := 0
 		for _, known := range r.report.Violations {
-			if known.Promise == v.Promise {
+			if known.Invariant == v.Invariant {
 				same++
 			}
 		}
@@ -74,7 +74,7 @@ func (r *recorder) addViolations(violations ...workload.Violation) {
 
 // addViolationf adds a violation of an invariant with a formatted detail.
 func (r *recorder) addViolationf(invariant, format string, args ...any) {
-	r.addViolations(workload.Violation{Promise: invariant, Detail: fmt.Sprintf(format, args...)})
+	r.addViolations(workload.Violation{Invariant: invariant, Detail: fmt.Sprintf(format, args...)})
 }
 
 func (r *recorder) hasViolations() bool {

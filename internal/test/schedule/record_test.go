@@ -15,9 +15,9 @@ func TestReportKeepsThreeViolationsPerInvariant(t *testing.T) {
 		t.Error("a new report has violations")
 	}
 	for n := range 5 {
-		r.addViolations(workload.Violation{Promise: "one", Detail: fmt.Sprint(n)})
+		r.addViolations(workload.Violation{Invariant: "one", Detail: fmt.Sprint(n)})
 	}
-	r.addViolations(workload.Violation{Promise: "two"})
+	r.addViolations(workload.Violation{Invariant: "two"})
 	if got := len(r.report.Violations); got != 4 || !r.hasViolations() {
 		t.Errorf("violations after five of one promise and one of another = %d, want 4", got)
 	}

@@ -94,7 +94,7 @@ func (t *Total) Print(w io.Writer, took time.Duration) {
 	for _, r := range t.failed {
 		invariants := map[string]bool{}
 		for _, v := range r.Violations {
-			invariants[v.Promise] = true
+			invariants[v.Invariant] = true
 		}
 		for invariant := range invariants {
 			seeds[invariant] = append(seeds[invariant], strconv.FormatUint(r.Seed, 10))

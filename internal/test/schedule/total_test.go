@@ -12,7 +12,7 @@ func TestTotalNamesKindsAndSeeds(t *testing.T) {
 	t.Parallel()
 	var total Total
 	total.Add(Report{Seed: 1, Done: map[Kind]int{Grow: 2}, Skipped: map[Kind]int{Shrink: 1}})
-	total.Add(Report{Seed: 2, Done: map[Kind]int{Grow: 1}, Violations: []workload.Violation{{Promise: "one"}, {Promise: "one"}}})
+	total.Add(Report{Seed: 2, Done: map[Kind]int{Grow: 1}, Violations: []workload.Violation{{Invariant: "one"}, {Invariant: "one"}}})
 	var b strings.Builder
 	total.Print(&b, time.Minute)
 	got := strings.Join(strings.Fields(b.String()), " ")

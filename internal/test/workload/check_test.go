@@ -102,7 +102,7 @@ func TestCheckObserved(t *testing.T) {
 			switch {
 			case tt.want == "" && len(violations) > 0:
 				t.Errorf("violations %v, want none", violations)
-			case tt.want != "" && (len(violations) == 0 || violations[0].Promise != tt.want):
+			case tt.want != "" && (len(violations) == 0 || violations[0].Invariant != tt.want):
 				t.Errorf("violations %v, want %q", violations, tt.want)
 			}
 		})

@@ -108,9 +108,9 @@ func (h *History) Ops() []Op {
 
 // Violation is a violated invariant.
 type Violation struct {
-	Promise string // the invariant's text, a constant
-	Detail  string
+	Invariant string // the invariant's text, a constant
+	Detail    string
 }
 
 // Error implements error.
-func (v Violation) Error() string { return v.Promise + ": " + v.Detail }
+func (v Violation) Error() string { return v.Invariant + ": " + v.Detail }

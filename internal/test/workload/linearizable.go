@@ -11,7 +11,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The invariants, as values of Violation.Promise.
+// The invariants, as values of Violation.Invariant.
 const (
 	InvariantLinearizable = "default and consistent operations are linearizable"
 	InvariantRejected     = "a write reported as not applied is never seen"

@@ -45,7 +45,7 @@ func TestLockRecordCheck(t *testing.T) {
 		c.do(r)
 		got := ""
 		if violations := r.Check(); len(violations) > 0 {
-			got = violations[0].Promise
+			got = violations[0].Invariant
 		}
 		if got != c.want {
 			t.Errorf("%s: broken promise %q, want %q", c.name, got, c.want)

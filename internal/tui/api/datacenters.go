@@ -19,8 +19,8 @@ func DatacenterRow(j *health.Datacenter) *source.Datacenter {
 	for _, s := range j.Servers {
 		d.Servers = append(d.Servers, source.DatacenterServer{Name: s.Name, Address: s.Address, Status: s.Status, Problem: s.Error})
 	}
-	for _, c := range j.Copies {
-		d.Copies = append(d.Copies, source.Replication{What: c.What, From: c.From, Lag: secondsToDuration(c.Lag), Problem: c.Error})
+	for _, c := range j.Replicas {
+		d.Replicas = append(d.Replicas, source.Replication{What: c.What, From: c.From, Lag: secondsToDuration(c.Lag), Problem: c.Error})
 	}
 	return d
 }

@@ -14,7 +14,7 @@ func (h *AutopilotHealth) ApplyToCluster(c *source.Cluster) {
 	if h == nil {
 		return
 	}
-	c.Healthy, c.Judged = h.Healthy, true
+	c.Healthy, c.HealthKnown = h.Healthy, true
 	for _, s := range h.Servers {
 		i := slices.IndexFunc(c.Peers, func(p *source.Peer) bool { return p.ID == s.ID })
 		if i < 0 {

@@ -141,12 +141,12 @@ func (s *aclLoader) updateStatus(stale bool) {
 func (s *aclLoader) State(st source.Status) source.ACL {
 	out := source.ACL{Status: st, Off: s.disabled, Rules: s.rules}
 	if s.selfToken != nil {
-		out.Own = s.selfToken.ID
+		out.OwnAccessorID = s.selfToken.ID
 	}
 	switch {
 	case s.disabled:
 	case s.denied != nil:
-		out.Lacks = cmp.Or(s.denied.Rule, "acl:read")
+		out.MissingPermission = cmp.Or(s.denied.Rule, "acl:read")
 		if s.selfToken != nil {
 			out.Rows = []*source.ACLObject{s.selfToken}
 		}

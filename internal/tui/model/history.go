@@ -109,7 +109,7 @@ func (s *eventsSection) deriveRecording(h *clusterHistory, state *source.State, 
 	}
 	// The history does not contain these values.
 	state.Cluster.Commit, state.Cluster.Applied, state.Cluster.LastLog, state.Cluster.Snapshot, state.Cluster.Term = 0, 0, 0, 0, 0
-	state.Cluster.Healthy, state.Cluster.Judged = false, false
+	state.Cluster.Healthy, state.Cluster.HealthKnown = false, false
 	state.Cluster.Peers = clonePeers(state.Cluster.Peers)
 	for _, p := range state.Cluster.Peers {
 		*p = source.Peer{ID: p.ID, Name: p.Name, Address: p.Address, Voter: p.Voter, Leader: p.Leader, Serf: p.Serf, Version: p.Version}

@@ -183,7 +183,7 @@ func (s *Raft) pollAutopilot(ctx context.Context, a *poll.Agent, interval time.D
 			for _, p := range c.Peers {
 				p.Known = false
 			}
-			c.Healthy, c.Judged = false, false
+			c.Healthy, c.HealthKnown = false, false
 			health.ApplyToCluster(&c)
 			s.set(c, s.status.Stale)
 		})

@@ -136,9 +136,9 @@ func (p *raftPage) Update(env *page.Env) {
 func raftFacts(env *page.Env) []string {
 	c := &env.State.Cluster
 	health := "unknown"
-	if c.Judged && c.Healthy {
+	if c.HealthKnown && c.Healthy {
 		health = "healthy"
-	} else if c.Judged {
+	} else if c.HealthKnown {
 		health = "unhealthy"
 	}
 	return []string{"leader", cmp.Or(c.LeaderName, c.LeaderAddr, "none"), leadershipLabel(c), format.Since(env.Now, c.LeaderSince), "term", format.NumberCell(c.Term).Text,

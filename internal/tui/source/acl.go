@@ -15,10 +15,10 @@ type ACL struct {
 	Off bool
 	// Rows are the tokens, roles and policies, in that order, each sorted by name. If the dashboard's token is not
 	// allowed to list them, it is the only row, and Lacks is the missing permission.
-	Rows  []*ACLObject
-	Lacks string
-	// Own is the accessor ID of the dashboard's token, or "" if unknown.
-	Own string
+	Rows              []*ACLObject
+	MissingPermission string
+	// OwnAccessorID is the accessor ID of the dashboard's token, or "" if unknown.
+	OwnAccessorID string
 	// Rules are the rules of the object in Interest.ACL.
 	Rules ACLRules
 }

@@ -11,8 +11,8 @@ type Datacenter struct {
 	RoundTrip time.Duration
 	Servers   []DatacenterServer
 	// Failing is the number of critical checks, or -1 if it is unknown.
-	Failing int
-	Copies  []Replication
+	Failing  int
+	Replicas []Replication `json:"Copies"`
 	// Problem is the reason why requests to the datacenter fail.
 	Problem string
 }

@@ -358,7 +358,8 @@ type Cluster struct {
 	Voting *health.Servers
 	// Healthy is autopilot's result. Judged reports whether there is one yet, because the leader checks the servers
 	// only periodically.
-	Healthy, Judged bool
+	Healthy     bool
+	HealthKnown bool `json:"Judged"`
 	// AutopilotRead means that the autopilot request has completed, even if there is no result.
 	AutopilotRead bool `json:"-" yaml:"-"`
 	// Elections is the number of leader changes since startup.

@@ -24,7 +24,7 @@ func LiveState() *source.State {
 		Transport: source.Stream, RTT: 400 * time.Microsecond,
 		Agent: source.Agent{Node: "client-1", ID: "c1", Datacenter: "dc1", Version: "1.16.0", Build: "ctl 0.5.0", DNS: "127.0.0.1:8600"}}
 	s.Cluster = source.Cluster{Status: readyStatus(), Leader: "id-2", LeaderName: "server-2", LeaderAddr: "10.0.0.2:8300", LeaderSince: Now().Add(-26 * time.Minute), Elected: true,
-		Term: 7, Commit: 4711, Applied: 4711, LastLog: 4711, Voting: &health.Servers{Voters: 3, Alive: 3, Wanted: 3}, Healthy: true, Judged: true, AutopilotRead: true, Elections: 1, Snapshot: 4096}
+		Term: 7, Commit: 4711, Applied: 4711, LastLog: 4711, Voting: &health.Servers{Voters: 3, Alive: 3, Wanted: 3}, Healthy: true, HealthKnown: true, AutopilotRead: true, Elections: 1, Snapshot: 4096}
 	for i, n := range []int{2, 1, 3} {
 		s.Cluster.Peers = append(s.Cluster.Peers, &source.Peer{ID: fmt.Sprint("id-", n), Name: fmt.Sprint("server-", n), Address: fmt.Sprintf("10.0.0.%d:8300", n),
 			Voter: true, Leader: i == 0, Serf: "alive", Version: "1.16.0", Known: true, Healthy: true, LastContact: time.Duration(i) * 7 * time.Millisecond,
@@ -44,7 +44,7 @@ func LiveState() *source.State {
 }
 
 func addACLObjects(s *source.State) {
-	s.ACL = source.ACL{Status: readyStatus(), Own: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Rows: []*source.ACLObject{
+	s.ACL = source.ACL{Status: readyStatus(), OwnAccessorID: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Rows: []*source.ACLObject{
 		{Kind: source.Token, ID: api.AnonymousAccessorID, Created: Now().Add(-900 * time.Hour), Index: 5},
 		{Kind: source.Token, ID: "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", Description: "deploys of web", Policies: []string{"read-all"}, Roles: []string{"deploy"},
 			Created: Now().Add(-70 * time.Hour), Expires: Now().Add(5 * time.Hour), Method: "ci", Local: true, Index: 31},
@@ -91,7 +91,7 @@ func sampleTopology() source.Topology {
 			{Node: "client-2", ID: "db-2-sidecar-proxy", Port: 21000, Status: api.Passing},
 			{Node: "client-3", ID: "db-3-sidecar-proxy", Port: 21000, Status: api.Critical, Reason: "connection refused"},
 		},
-		Calls: []*source.Flow{
+		Flows: []*source.Flow{
 			{From: "web", To: "db", Upstream: "db", Proxies: 2, Address: "127.0.0.1:9191", Result: api.IntentionDeny, Intention: all,
 				Steps: []source.FlowCondition{step(true, "2 of 2 proxies of web are healthy"), listens, create, reached}},
 			{From: "api", To: "db", Result: api.IntentionAllow, Intention: &struct{ Source, Peer, Destination string }{"api", "", "db"},
@@ -131,7 +131,7 @@ func ACLEnabledState() *source.State {
 // SelfTokenOnlyState returns ACLEnabledState for a token that is not allowed to list tokens.
 func SelfTokenOnlyState() *source.State {
 	s := ACLEnabledState()
-	s.ACL.Rows, s.ACL.Lacks = s.ACL.Rows[1:2], "acl:read"
+	s.ACL.Rows, s.ACL.MissingPermission = s.ACL.Rows[1:2], "acl:read"
 	s.ACL.Rules.Policies, s.ACL.Rules.Problem = nil, &source.Problem{Kind: source.Denied, Rule: "acl:read", At: Now()}
 	return s
 }
@@ -425,6 +425,6 @@ func sampleDatacenters() map[string]*source.Datacenter {
 		}},
 		"dc2": {Name: "dc2", Leader: "west-1", RoundTrip: 41 * time.Millisecond, Failing: 2, Servers: []source.DatacenterServer{
 			{Name: "west-1", Address: "10.1.0.1:8300", Status: "alive"}, {Name: "west-2", Address: "192.168.7.2:8300", Status: "alive", Problem: "no answer in 2s"},
-		}, Copies: []source.Replication{{What: "keys config/", From: "dc1"}, {What: "access control", From: "dc1", Lag: 3 * time.Minute}}},
+		}, Replicas: []source.Replication{{What: "keys config/", From: "dc1"}, {What: "access control", From: "dc1", Lag: 3 * time.Minute}}},
 	}
 }

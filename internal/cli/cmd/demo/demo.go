@@ -89,7 +89,7 @@ func newAPIClient(n node) (*api.Client, error) {
 // printInstructions prints things to try. Each command is on its own line, so that it can be copied into any shell. The
 // last one opens the dashboard.
 func (o *options) printInstructions(leader *agent, dir string) error {
-	ctl := o.f.Program
+	ctl := o.f.BinaryName
 	_, err := fmt.Fprintf(o.f.Streams.Out, `The demo is ready: a shop with %d services, some of them broken. Ctrl-C stops it.
 In another terminal, use its agents:
 
@@ -113,7 +113,7 @@ The logs of the agents are in %s. Open the dashboard:
 }
 
 func (o *options) dashboardCommandLine() string {
-	return o.f.Program + " dash -http-addr=" + entryNode.httpURL()
+	return o.f.BinaryName + " dash -http-addr=" + entryNode.httpURL()
 }
 
 // runCluster runs the demo until ctx is done or command exits.

@@ -123,7 +123,7 @@ const maxReplicationLag = time.Minute
 // describeStaleReplicas describes the replicas that are failing because their source datacenter is unreachable.
 func (c *clusterState) describeStaleReplicas(from string) (list []string) {
 	for _, d := range c.datacenters.known {
-		for _, replica := range d.Copies {
+		for _, replica := range d.Replicas {
 			if replica.From == from && replica.Error != "" {
 				list = append(list, fmt.Sprintf("the copy of %s in %s is %v old", replica.What, d.Name, secondsToDuration(replica.Lag)))
 			}
@@ -144,7 +144,7 @@ func checkReplicationLag(c *clusterState) []finding {
 		unreachable[d.Name] = d.RoundTrip == nil
 	}
 	for _, d := range c.datacenters.known {
-		for _, replica := range d.Copies {
+		for _, replica := range d.Replicas {
 			lag := secondsToDuration(replica.Lag)
 			if unreachable[replica.From] || c.datacenters.isSuspended(d.Name, replica.From) || replica.Error == "" && lag < maxReplicationLag {
 				continue

@@ -51,7 +51,7 @@ func (c *clusterState) detectKeyMismatches() {
 		if v.gossipDiagnosis() == nil || v.excluded {
 			continue
 		}
-		for _, r := range v.gossipDiagnosis().Refused {
+		for _, r := range v.gossipDiagnosis().Rejected {
 			host, err := netip.ParseAddr(r.Host)
 			ago := time.Duration(r.SecondsAgo * float64(time.Second))
 			if err != nil || ago > maxKeyRejectionAge || ago > maxKeyRejectionAgeIfJoined && v.hasLiveMemberAt(host) ||

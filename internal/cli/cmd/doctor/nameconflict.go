@@ -30,15 +30,15 @@ func (c *clusterState) collectNameConflicts() {
 			if n.SameNodeID && n.FirstSecondsAgo < addressChangeGraceSeconds {
 				continue
 			}
-			if addr, ok := v.advertiseAddr(); ok && parseHostIP(n.Refused) == addr && !v.seesOtherLiveMembers() {
+			if addr, ok := v.advertiseAddr(); ok && parseHostIP(n.Rejected) == addr && !v.seesOtherLiveMembers() {
 				v.excluded = true
 			}
-			key := [2]string{n.Holder, n.Refused}
+			key := [2]string{n.Holder, n.Rejected}
 			known := byAddress[key]
-			if reverse := byAddress[[2]string{n.Refused, n.Holder}]; reverse != nil {
+			if reverse := byAddress[[2]string{n.Rejected, n.Holder}]; reverse != nil {
 				// The name belongs to another agent now: the latest report counts.
 				if reverse.SecondsAgo > n.SecondsAgo {
-					reverse.Holder, reverse.Refused = n.Holder, n.Refused
+					reverse.Holder, reverse.Rejected = n.Holder, n.Rejected
 				}
 				known = reverse
 			}
@@ -48,7 +48,7 @@ func (c *clusterState) collectNameConflicts() {
 				c.nameConflicts = append(c.nameConflicts, known)
 			}
 			known.evidence = append(known.evidence, fmt.Sprintf("%s reports that it refused the agent at %s %s ago, because the one at %s has the same name",
-				v.nameAndAddress(), n.Refused, formatSeconds(n.SecondsAgo), n.Holder))
+				v.nameAndAddress(), n.Rejected, formatSeconds(n.SecondsAgo), n.Holder))
 		}
 	}
 }
@@ -84,14 +84,14 @@ func checkNameConflicts(c *clusterState) []finding {
 	for _, n := range c.nameConflicts {
 		f := finding{
 			Severity: critical, Check: "name", Subject: n.Name, Evidence: n.evidence,
-			Summary: fmt.Sprintf("Two agents have the name %s: the one at %s is a member, the one at %s was refused.", n.Name, n.Holder, n.Refused),
-			Fix:     fmt.Sprintf("Set another node_name on one of them, preferably the one at %s, and restart it.", n.Refused),
+			Summary: fmt.Sprintf("Two agents have the name %s: the one at %s is a member, the one at %s was refused.", n.Name, n.Holder, n.Rejected),
+			Fix:     fmt.Sprintf("Set another node_name on one of them, preferably the one at %s, and restart it.", n.Rejected),
 		}
 		if n.SameNodeID {
-			f.Fix = fmt.Sprintf("The data_dir of one is a copy of the other's: stop the copy, which is probably the agent at %s, empty its whole data_dir, set another node_name there, and restart it.", n.Refused)
+			f.Fix = fmt.Sprintf("The data_dir of one is a copy of the other's: stop the copy, which is probably the agent at %s, empty its whole data_dir, set another node_name there, and restart it.", n.Rejected)
 		}
 		if evidence := c.evidenceOfNoResponse(n.Holder); evidence != "" {
-			f.Summary = fmt.Sprintf("The agent at %s is waiting for the name %s: the one at %s had it and does not answer.", n.Refused, n.Name, n.Holder)
+			f.Summary = fmt.Sprintf("The agent at %s is waiting for the name %s: the one at %s had it and does not answer.", n.Rejected, n.Name, n.Holder)
 			f.Evidence = append(f.Evidence, evidence)
 			f.Fix = "Wait a minute and run the command again: a new agent can use the name 30 seconds after the old one was marked as failed. Only if both are meant to run: " + lowerFirst(f.Fix)
 		}

@@ -18,8 +18,8 @@ const (
 	dnsURL     = "GET /v1/ctl/dns/hidden?node=c1&service=web"
 	historyURL = "GET /v1/ctl/changes?kind=health"
 
-	agentInfo   = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSDomain":"corp."}}`
-	selfPassing = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSOnlyPassing":true}}`
+	selfResponse = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSDomain":"corp."}}`
+	selfPassing  = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSOnlyPassing":true}}`
 
 	alive           = `{"CheckID":"serfHealth","Status":"passing"}`
 	failed          = `{"CheckID":"serfHealth","Status":"critical","Output":"Agent not live or unreachable"}`
@@ -65,7 +65,7 @@ func TestWhy(t *testing.T) {
 		},
 		{
 			Name: "each reason, the excluded instances first", Args: "why web",
-			Responses: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(
+			Responses: responses{selfURL: {Body: selfResponse}, healthURL: healthResponse(
 				instanceJSON("c1", "web1", "", alive), instanceJSON("c1", "web2", "", webMaintenance, critical, alive), instanceJSON("c2", "web3", "", critical, nodeMaintenance, failed), instanceJSON("c3", "web4", "", warning))},
 			Out: `web: DNS returns 2 of 4 instances, ?passing returns 1.
 
@@ -86,7 +86,7 @@ web1 on c1 (10.0.0.1:80): found
 		},
 		{
 			Name: "the reason comes first, then the output that contains it", Args: "why web", Code: 16,
-			Responses: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "web1", "", pool))},
+			Responses: responses{selfURL: {Body: selfResponse}, healthURL: healthResponse(instanceJSON("c1", "web1", "", pool))},
 			Out: `web: DNS returns 0 of 1 instances, ?passing returns 0.
 
 web1 on c1 (10.0.0.1:80): not found
@@ -106,7 +106,7 @@ web4 on c3 (10.0.0.1:80): not found
 		},
 		{
 			Name: "a tag, in any case", Args: "why -tag v2 web",
-			Responses: responses{selfURL: {Body: agentInfo}, healthURL: healthResponse(instanceJSON("c1", "a", `"V2"`, alive), instanceJSON("c1", "b", `"v1","x"`, alive), instanceJSON("c1", "c", "", alive))},
+			Responses: responses{selfURL: {Body: selfResponse}, healthURL: healthResponse(instanceJSON("c1", "a", `"V2"`, alive), instanceJSON("c1", "b", `"v1","x"`, alive), instanceJSON("c1", "c", "", alive))},
 			Out: `web: DNS returns 1 of 3 instances, ?passing returns 1.
 
 b on c1 (10.0.0.1:80): not found
@@ -120,7 +120,7 @@ a on c1 (10.0.0.1:80): found
 		},
 		{
 			Name: "a name that DNS cannot look up", Args: "why a.b", Code: 16,
-			Responses: responses{selfURL: {Body: agentInfo}, "GET /v1/health/service/a.b": healthResponse(instanceJSON("c1", "a", "", alive))},
+			Responses: responses{selfURL: {Body: selfResponse}, "GET /v1/health/service/a.b": healthResponse(instanceJSON("c1", "a", "", alive))},
 			Out: `a.b: DNS returns 0 of 1 instances, ?passing returns 1.
 The name contains a dot, so DNS cannot look it up: only the HTTP API finds this service.
 
@@ -130,7 +130,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 		{
 			Name: "another datacenter", Args: "why web", Code: 13,
 			Responses: responses{
-				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/catalog/datacenters": {Body: `["dc1","dc2","dc3"]`},
+				selfURL: {Body: selfResponse}, healthURL: healthResponse(), "GET /v1/catalog/datacenters": {Body: `["dc1","dc2","dc3"]`},
 				healthURL + "?dc=dc2": healthResponse(instanceJSON("c1", "a", "")), healthURL + "?dc=dc3": healthResponse(),
 			},
 			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. Datacenter dc2 has 1: look up web.service.dc2.corp, or run `ctl why -datacenter=dc2 web`.\n",
@@ -138,7 +138,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 		{
 			Name: "another cluster", Args: "why web", Code: 13,
 			Responses: responses{
-				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/peerings": {Body: `[{"Name":"east"},{"Name":"west"}]`},
+				selfURL: {Body: selfResponse}, healthURL: healthResponse(), "GET /v1/peerings": {Body: `[{"Name":"east"},{"Name":"west"}]`},
 				healthURL + "?peer=east": healthResponse(), healthURL + "?peer=west": healthResponse(instanceJSON("c1", "a", ""), instanceJSON("c2", "a", "")),
 			},
 			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. The cluster west exports it (2): look up web.service.west.peer.corp.\n",
@@ -146,7 +146,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 		{
 			Name: "an agent that has not registered its service; a similar name", Args: "why web", Code: 13,
 			Responses: responses{
-				selfURL: {Body: agentInfo}, healthURL: healthResponse(), "GET /v1/agent/services": {Body: `{"w1":{"ID":"w1","Service":"web"}}`},
+				selfURL: {Body: selfResponse}, healthURL: healthResponse(), "GET /v1/agent/services": {Body: `{"w1":{"ID":"w1","Service":"web"}}`},
 				"GET /v1/catalog/services": {Body: `{"weba":[]}`},
 			},
 			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. Agent n1 has the instance \"w1\", but the catalog does not: " +
@@ -162,7 +162,7 @@ func TestTimesComeFromTheHistory(t *testing.T) {
 	history := `{"Begin":"` + begin.Format(time.RFC3339) + `","Changes":[
 {"Time":"` + begin.Format(time.RFC3339) + `","Node":"C1","Check":"http","Before":"","After":"warning"},
 {"Time":"` + since.Format(time.RFC3339) + `","Node":"C1","Check":"http","Before":"warning","After":"critical"}]}`
-	agent := clitest.NewAgent(t, responses{selfURL: {Body: agentInfo}, historyURL: {Body: history}, healthURL: healthResponse(instanceJSON("c1", "web1", "", critical, nodeMaintenance))})
+	agent := clitest.NewAgent(t, responses{selfURL: {Body: selfResponse}, historyURL: {Body: history}, healthURL: healthResponse(instanceJSON("c1", "web1", "", critical, nodeMaintenance))})
 	r := clitest.Do(t, why.NewCommand, clitest.Run{Args: []string{"why", "web"}, Agent: agent})
 	for _, want := range []string{
 		"  check http is critical since " + since.Local().Format(time.DateTime) + " (4m",

@@ -35,8 +35,8 @@ type Datacenter struct {
 	Servers   []Server
 	// Failing is the number of critical checks; null if it is unknown.
 	Failing *int
-	// Copies lists the data replicated from other datacenters, as reported by the datacenter itself.
-	Copies []Replica
+	// Replicas lists the data replicated from other datacenters, as reported by the datacenter itself.
+	Replicas []Replica `json:"Copies"`
 	// Error is why requests to the datacenter fail, such as a missing permission there.
 	Error string
 }
@@ -102,7 +102,7 @@ func (a *federationAPI) handleListDatacenters(ctx context.Context, r *httpapi.Re
 func (a *federationAPI) probeDatacenter(ctx context.Context, name, token string) Datacenter {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	d := Datacenter{Name: name, Servers: []Server{}, Copies: []Replica{}}
+	d := Datacenter{Name: name, Servers: []Server{}, Replicas: []Replica{}}
 	leader, reachable := "", false
 	probes := a.ProbeServers(ctx, name)
 	for i := range probes {
@@ -136,7 +136,7 @@ func (a *federationAPI) probeDatacenter(ctx context.Context, name, token string)
 		n := len(checks)
 		d.Failing = &n
 	}
-	d.Copies = append(a.fetchKVMirrors(ctx, o), a.fetchACLReplication(ctx, o)...)
+	d.Replicas = append(a.fetchKVMirrors(ctx, o), a.fetchACLReplication(ctx, o)...)
 	return d
 }
 

@@ -36,11 +36,11 @@ type token struct {
 		remoteInfo
 		Locality *catalog.Locality
 	}
-	// Program distinguishes the tokens of ctl, because only ctl can be peered with ctl.
-	Program string
+	// Issuer distinguishes the tokens of ctl, because only ctl can be peered with ctl.
+	Issuer string `json:"Program"`
 }
 
-// tokenIssuer is the value of token.Program.
+// tokenIssuer is the value of token.Issuer.
 const tokenIssuer = "ctl"
 
 // parseToken decodes a token. Error texts match what clients expect.
@@ -59,7 +59,7 @@ func parseToken(text string) (*token, error) {
 		return nil, failure.New(failure.Invalid, "peering token server addresses value is empty")
 	case t.ServerName == "" || t.PeerID == "" || t.EstablishmentSecret == "":
 		return nil, failure.New(failure.Invalid, "the peering token is incomplete: copy it again, or generate a new one")
-	case t.Program != tokenIssuer:
+	case t.Issuer != tokenIssuer:
 		return nil, failure.New(failure.Invalid, "the peering token was made by Consul: ctl can be peered only with clusters of ctl")
 	}
 	for _, address := range t.serverAddresses() {
@@ -148,7 +148,7 @@ func (a *peeringAPI) handleGenerateToken(ctx context.Context, r *httpapi.Request
 	}
 	t := token{
 		CA: localCluster.Roots, ManualServerAddresses: body.ServerExternalAddresses, ServerAddresses: addresses, ServerName: localCluster.ServerName,
-		PeerID: id, EstablishmentSecret: secret, Program: tokenIssuer,
+		PeerID: id, EstablishmentSecret: secret, Issuer: tokenIssuer,
 	}
 	t.Remote.Datacenter = localCluster.Datacenter
 	text, err := json.Marshal(t)

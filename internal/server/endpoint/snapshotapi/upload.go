@@ -37,8 +37,8 @@ func (a *snapshotAPI) newUpload() (*upload, error) {
 		switch {
 		case r.err == nil:
 			_, r.err = file.Seek(0, io.SeekStart)
-		case failure.Is(r.err, failure.Unsupported) && r.meta.Program != "":
-			r.err = failure.Newf(failure.Unsupported, "%s saved the snapshot, and is newer than the leader: upgrade the servers, then restore it; nothing was changed: %w", r.meta.Program, r.err)
+		case failure.Is(r.err, failure.Unsupported) && r.meta.Producer != "":
+			r.err = failure.Newf(failure.Unsupported, "%s saved the snapshot, and is newer than the leader: upgrade the servers, then restore it; nothing was changed: %w", r.meta.Producer, r.err)
 		}
 		_ = from.Close() // further chunks are ignored, and the error is returned at the end
 	}()

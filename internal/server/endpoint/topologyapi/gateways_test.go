@@ -133,7 +133,7 @@ func TestGateways(t *testing.T) {
 				service, other = to, ""
 			}
 			var got []string
-			calls := s.getTopology(service+"&to="+other, "").Calls
+			calls := s.getTopology(service+"&to="+other, "").Connections
 			wanted := slices.ContainsFunc(calls, func(c *topologyapi.Connection) bool { return c.Proxies > 0 })
 			for _, call := range calls {
 				if call.From != from || call.To != to && call.Upstream != to || wanted && call.Proxies == 0 {

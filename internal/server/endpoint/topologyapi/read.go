@@ -60,12 +60,12 @@ func (r *topologyReader) readTopology(to string) (*Topology, error) {
 		if err := r.evaluateConnection(c); err != nil {
 			return nil, err
 		}
-		t.Calls = append(t.Calls, c)
+		t.Connections = append(t.Connections, c)
 	}
-	slices.SortFunc(t.Calls, func(a, b *Connection) int {
+	slices.SortFunc(t.Connections, func(a, b *Connection) int {
 		return cmp.Or(r.sortRank(a)-r.sortRank(b), strings.Compare(a.From, b.From), strings.Compare(a.To, b.To), strings.Compare(a.Peer, b.Peer), strings.Compare(a.Upstream, b.Upstream))
 	})
-	for _, name := range r.chainNames(t.Calls) {
+	for _, name := range r.chainNames(t.Connections) {
 		if !r.canRead(authz.Service, name) {
 			continue // an upstream may have the name of a hidden service that leads to another one
 		}

@@ -171,7 +171,7 @@ func TestConnections(t *testing.T) {
 		`{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"shop","Action":"allow"},{"Name":"x","Peer":"paris","Action":"deny"},{"Name":"*","Action":"deny"}]}`,
 	)
 	var got []string
-	for _, c := range s.getTopology("web", "").Calls {
+	for _, c := range s.getTopology("web", "").Connections {
 		got = append(got, formatConnection(c))
 	}
 	want := []string{
@@ -230,7 +230,7 @@ func TestSteps(t *testing.T) {
 			s := newServer(t, authz.Open{}, topologyapi.Config{DefaultAllow: true})
 			s.applyWrites(c.writes...)
 			failed := "no call"
-			for _, call := range s.getTopology("web&to=db", "").Calls {
+			for _, call := range s.getTopology("web&to=db", "").Connections {
 				if call.From != "web" || call.To != "db" {
 					continue
 				}
@@ -257,7 +257,7 @@ func TestJWTIntentions(t *testing.T) {
 		`{"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"allow"}],"JWT":{"Providers":[{"Name":"okta"}]}}`)
 	const want = "the intention web => db allows the calls, and requires a JSON Web Token of okta; " +
 		"only Envoy can check that, and the built-in proxy refuses all connections"
-	for _, call := range s.getTopology("web&to=db", "").Calls {
+	for _, call := range s.getTopology("web&to=db", "").Connections {
 		for _, step := range call.Steps {
 			if call.From == "web" && call.To == "db" && step.Check == topologyapi.CheckIntention && (step.Text != want || !step.OK) {
 				t.Errorf("got  %t %s\nwant true %s", step.OK, step.Text, want)
@@ -309,7 +309,7 @@ func TestPermissions(t *testing.T) {
 	}
 	found := s.getTopology("web", `service "web" { policy = "read" intentions = "deny" } service "db" { policy = "read" intentions = "deny" }`)
 	var got []string
-	for _, c := range found.Calls {
+	for _, c := range found.Connections {
 		got = append(got, formatConnection(c))
 	}
 	want := "* > web: allow by default\nweb > db by 1 for db at 127.0.0.1:9191: deny by default\nweb > *: allow by default"
@@ -336,7 +336,7 @@ func TestHiddenServices(t *testing.T) {
 		`{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"shop","Peer":"paris","Action":"deny"}]}`,
 	)
 	found := s.getTopology("web", `service "web" { policy = "read" intentions = "deny" } service "shop" { policy = "read" intentions = "deny" }`)
-	for _, c := range found.Calls {
+	for _, c := range found.Connections {
 		if c.Peer != "" {
 			t.Errorf("%s: only a hidden intention names this cluster", formatConnection(c))
 		}

@@ -54,8 +54,8 @@ func ParsePeers(list string) ([]Target, error) {
 // Result is one measurement of one target.
 type Result struct {
 	bench.Measurement
-	Program string `json:"program"`
-	Round   int    `json:"round"` // from 0
+	Binary string `json:"program"`
+	Round  int    `json:"round"` // from 0
 }
 
 // Run runs each scenario the given number of times with each target that can run it. It continues after a scenario has
@@ -73,7 +73,7 @@ func Run(ctx context.Context, c bench.Config, targets []Target, scenarios []benc
 				fmt.Fprintf(c.Log, "%s, round %d of %d: %s, run as %s\n", s.Name, round+1, rounds, p.Name, p.Kind)
 				rows, err := runOnce(ctx, c, p, s)
 				for _, m := range rows {
-					results = append(results, Result{Measurement: m, Program: p.Name, Round: round})
+					results = append(results, Result{Measurement: m, Binary: p.Name, Round: round})
 				}
 				if err != nil {
 					failures = errors.Join(failures, fmt.Errorf("%s with %s, run as %s: %w", s.Name, p.Name, p.Kind, err))

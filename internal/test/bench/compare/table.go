@@ -69,20 +69,20 @@ func WriteTable(w io.Writer, targets []Target, results []Result) error {
 			work += ", c=" + strconv.Itoa(r.Clients)
 		}
 		if r.Errors > 0 {
-			problems = append(problems, fmt.Sprintf("\n%s, %s: %d errors, such as: %s\n", r.Program, work, r.Errors, r.Problem))
+			problems = append(problems, fmt.Sprintf("\n%s, %s: %d errors, such as: %s\n", r.Binary, work, r.Errors, r.Problem))
 		}
 		if r.Clients > 0 && r.Ops == 0 {
-			problems = append(problems, fmt.Sprintf("\n%s, %s: %s\n", r.Program, work, bench.NothingMeasured))
+			problems = append(problems, fmt.Sprintf("\n%s, %s: %s\n", r.Binary, work, bench.NothingMeasured))
 		}
 		for _, f := range comparableMetrics(r.Measurement) {
 			at := row{r.Scenario, work, f.unit}
 			if values[at] == nil {
 				values[at], order = map[string]roundValues{}, append(order, at)
 			}
-			if values[at][r.Program] == nil {
-				values[at][r.Program] = roundValues{}
+			if values[at][r.Binary] == nil {
+				values[at][r.Binary] = roundValues{}
 			}
-			values[at][r.Program][r.Round] = f.value
+			values[at][r.Binary][r.Round] = f.value
 		}
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 1, ' ', 0)

@@ -197,7 +197,7 @@ func printReport(r chaos.Report, asJSON bool) error {
 	}
 	slices.Sort(faults)
 	fmt.Printf("faults: %s\n", strings.Join(faults, ", "))
-	fmt.Printf("operations: %d; writes refused %d, of unknown outcome %d\n", r.Operations, r.Refused, r.Unknown)
+	fmt.Printf("operations: %d; writes refused %d, of unknown outcome %d\n", r.Operations, r.Rejected, r.Unknown)
 	fmt.Printf("acknowledged writes read back: %d; changes seen by all watchers in time: %d\n", r.Acknowledged, r.Wakeups)
 	if n := len(r.Recoveries); n > 0 {
 		slices.Sort(r.Recoveries)

@@ -113,7 +113,7 @@ func (r *runner) checkDuringFault(ctx context.Context, f Fault) {
 				continue
 			}
 			if err := r.awaitServing(ctx, dc, from, r.ResponseBound); err != nil && ctx.Err() == nil {
-				r.addViolations(workload.Violation{Promise: invariant, Detail: fmt.Sprintf("during %v: %v", f, err)})
+				r.addViolations(workload.Violation{Invariant: invariant, Detail: fmt.Sprintf("during %v: %v", f, err)})
 				return
 			}
 		}

@@ -163,7 +163,7 @@ func (s *replicatedWriter) checkReadYourWrites(ctx context.Context) []workload.V
 		}
 		got, err := s.listObjects(ctx, agent)
 		if err == nil && got[o] != value {
-			return []workload.Violation{{Promise: InvariantReadYourWrites, Detail: fmt.Sprintf(
+			return []workload.Violation{{Invariant: InvariantReadYourWrites, Detail: fmt.Sprintf(
 				"%s, agent %d: %s %s is %q after the change to %q", dcName(s.router.dc), agent, o.kind, o.name, got[o], value)}}
 		}
 	}
@@ -192,7 +192,7 @@ func (r *runner) checkReplication(ctx context.Context) {
 			break
 		}
 		if time.Now().After(until) {
-			r.addViolations(workload.Violation{Promise: InvariantReplicasConverge, Detail: fmt.Sprintf("after %v: %v", r.RecoverBound, err)})
+			r.addViolations(workload.Violation{Invariant: InvariantReplicasConverge, Detail: fmt.Sprintf("after %v: %v", r.RecoverBound, err)})
 			return
 		}
 		backoff.Sleep(ctx, 100*time.Millisecond)
@@ -203,7 +203,7 @@ func (r *runner) checkReplication(ctx context.Context) {
 	}
 	for _, dc := range r.dcs {
 		for _, difference := range dc.writer.findUnexpectedValues(primary) {
-			r.addViolations(workload.Violation{Promise: InvariantWritten, Detail: difference})
+			r.addViolations(workload.Violation{Invariant: InvariantWritten, Detail: difference})
 		}
 		// While a replica cannot be updated, changes are acknowledged without waiting for it.
 		r.addViolations(dc.writer.checkReadYourWrites(ctx)...)

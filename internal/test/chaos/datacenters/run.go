@@ -260,7 +260,7 @@ func (r *runner) runRound(ctx context.Context, number int) error {
 	}
 	ended := time.Now()
 	if err := r.awaitRecovery(ctx); err != nil && ctx.Err() == nil {
-		r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, err)})
+		r.addViolations(workload.Violation{Invariant: workload.InvariantRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, err)})
 	} else if ctx.Err() == nil {
 		r.report.Recoveries = append(r.report.Recoveries, time.Since(ended))
 		r.checkWatchers(ctx)
@@ -274,7 +274,7 @@ func (r *runner) runRound(ctx context.Context, number int) error {
 	r.report.Faults[fault.Kind]++
 	for i, dc := range r.dcs {
 		if err := dc.cluster.CheckRunning(); err != nil {
-			r.addViolations(workload.Violation{Promise: workload.InvariantRecover, Detail: err.Error()})
+			r.addViolations(workload.Violation{Invariant: workload.InvariantRecover, Detail: err.Error()})
 		}
 		r.checkRound(ctx, dc, rounds[i])
 	}
@@ -300,7 +300,7 @@ func (r *runner) checkRound(ctx context.Context, dc *datacenter, rd *workload.Ro
 	if ok {
 		violations = append(violations, dc.ledger.Check(rd.Number, op.Listed)...)
 	} else if ctx.Err() == nil {
-		violations = append(violations, workload.Violation{Promise: InvariantReachable, Detail: "the acknowledged writes cannot be read"})
+		violations = append(violations, workload.Violation{Invariant: InvariantReachable, Detail: "the acknowledged writes cannot be read"})
 	}
 	if len(violations) == 0 {
 		return

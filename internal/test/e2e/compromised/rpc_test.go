@@ -235,7 +235,7 @@ func (a *rpcAttacker) forwardAllRoutes() {
 					RawQuery:   r.query,
 					Body:       []byte(r.body),
 					Token:      a.token,
-					Own:        true,
+					FromAgent:  true,
 					Agent:      "s1",
 					RemoteAddr: "127.0.0.1:1",
 				}

@@ -163,7 +163,7 @@ func playAll(ctx context.Context, o options) (*schedule.Total, error) {
 			if len(r.Violations) > 0 {
 				fmt.Printf("seed %d: %.300s\n", r.Seed, r.Violations[0].Error())
 			}
-			if o.failpoint != "" && slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return strings.Contains(v.Promise, o.invariant) }) {
+			if o.failpoint != "" && slices.ContainsFunc(r.Violations, func(v workload.Violation) bool { return strings.Contains(v.Invariant, o.invariant) }) {
 				return errFound
 			}
 			return nil
@@ -201,7 +201,7 @@ func playSeed(ctx context.Context, o options, seed uint64) (schedule.Report, err
 		return r, nil
 	}
 	path := filepath.Join(o.dir, fmt.Sprintf("crash-%d.txt", seed))
-	r.Violations = []workload.Violation{{Promise: "the program neither crashes nor hangs", Detail: fmt.Sprintf("%v: see %s", runErr, path)}}
+	r.Violations = []workload.Violation{{Invariant: "the program neither crashes nor hangs", Detail: fmt.Sprintf("%v: see %s", runErr, path)}}
 	return r, os.WriteFile(path, out.Bytes(), 0o600)
 }
 

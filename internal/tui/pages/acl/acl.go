@@ -100,8 +100,8 @@ func (p *aclPage) factPairs(env *page.Env) []string {
 		return nil
 	}
 	var out []string
-	if a.Lacks != "" {
-		out = append(out, "only your token is shown: missing is", a.Lacks)
+	if a.MissingPermission != "" {
+		out = append(out, "only your token is shown: missing is", a.MissingPermission)
 	} else {
 		for _, kind := range []struct{ name, many string }{{source.Token, "tokens"}, {source.Role, "roles"}, {source.Policy, "policies"}} {
 			n := 0
@@ -118,12 +118,12 @@ func (p *aclPage) factPairs(env *page.Env) []string {
 
 // currentTokenName returns the name of the dashboard's token.
 func currentTokenName(a *source.ACL) string {
-	i := slices.IndexFunc(a.Rows, func(o *source.ACLObject) bool { return o.ID == a.Own })
+	i := slices.IndexFunc(a.Rows, func(o *source.ACLObject) bool { return o.ID == a.OwnAccessorID })
 	switch {
-	case a.Own == api.AnonymousAccessorID:
+	case a.OwnAccessorID == api.AnonymousAccessorID:
 		return "none: the anonymous one applies"
 	case i < 0:
-		return cmp.Or(a.Own, "unknown")
+		return cmp.Or(a.OwnAccessorID, "unknown")
 	}
 	return a.Rows[i].Title()
 }
@@ -132,7 +132,7 @@ func currentTokenName(a *source.ACL) string {
 func (p *aclPage) describeObject(env *page.Env, o *source.ACLObject, d *page.Details) {
 	d.SetTitle(o.Kind + " " + o.Title())
 	a := &env.State.ACL
-	if o.ID == a.Own {
+	if o.ID == a.OwnAccessorID {
 		d.AddStatus(ui.Passing, "This dashboard uses it.")
 	}
 	if o.Description != "" && o.Description != o.Title() {
@@ -213,7 +213,7 @@ func (p *aclPage) Update(env *page.Env) {
 	if env.State.ACL.Off {
 		p.Subject = subjectACLsDisabled
 	}
-	p.accessorID = env.State.ACL.Own
+	p.accessorID = env.State.ACL.OwnAccessorID
 	p.Table.Set(env.State.ACL.Rows)
 }
 

@@ -99,7 +99,7 @@ func (x *clusterRow) formatFlags() string {
 	if x.context != nil && x.context.Protected {
 		marks = append(marks, "protected")
 	}
-	if x.state != nil && len(x.state.Copies) > 0 {
+	if x.state != nil && len(x.state.Replicas) > 0 {
 		marks = append(marks, summarizeReplication(x.state))
 	}
 	return strings.Join(marks, ", ")

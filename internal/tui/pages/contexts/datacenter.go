@@ -35,8 +35,8 @@ func datacenterLeaderCell(d *source.Datacenter) ui.Cell {
 
 // worstReplica returns the replica that is failing or lags the most, or nil if all are up to date.
 func worstReplica(d *source.Datacenter) (found *source.Replication) {
-	for i := range d.Copies {
-		c := &d.Copies[i]
+	for i := range d.Replicas {
+		c := &d.Replicas[i]
 		if c.Problem == "" && c.Lag < time.Second {
 			continue
 		}
@@ -50,10 +50,10 @@ func worstReplica(d *source.Datacenter) (found *source.Replication) {
 // summarizeReplication summarizes a datacenter's replication from other datacenters.
 func summarizeReplication(d *source.Datacenter) string {
 	switch c := worstReplica(d); {
-	case c == nil && len(d.Copies) == 1:
+	case c == nil && len(d.Replicas) == 1:
 		return "1 copy, up to date"
 	case c == nil:
-		return strconv.Itoa(len(d.Copies)) + " copies, up to date"
+		return strconv.Itoa(len(d.Replicas)) + " copies, up to date"
 	case c.Problem != "":
 		return "copy of " + c.What + " fails"
 	default:
@@ -82,8 +82,8 @@ func describeDatacenter(dc *source.Datacenter, d *page.Details) {
 	if dc.Problem != "" {
 		d.AddStatus(ui.Warning, dc.Problem)
 	}
-	for i := range dc.Copies {
-		c := &dc.Copies[i]
+	for i := range dc.Replicas {
+		c := &dc.Replicas[i]
 		text := "copy of " + c.What + " from " + c.From + ": "
 		switch {
 		case c.Problem != "":

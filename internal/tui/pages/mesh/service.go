@@ -68,7 +68,7 @@ func (p *connectionsPage) sectionStatus(s *source.State) source.Status {
 func topologyConnections(m *source.Mesh, service string) []*connection {
 	var rows []*connection
 	named := map[bool]bool{} // whether there are connections to, and from, named services
-	for _, k := range m.Topology.Calls {
+	for _, k := range m.Topology.Flows {
 		to := k.To == service
 		c := &connection{From: k.From, To: k.To, Result: k.Result, reported: k}
 		if to {
@@ -265,7 +265,7 @@ func (*connectionsPage) Unrecorded() {}
 func (p *connectionsPage) Update(env *page.Env) {
 	m := &env.State.Mesh
 	switch {
-	case m.Topology.Of == p.service && m.Topology.Calls != nil:
+	case m.Topology.Of == p.service && m.Topology.Flows != nil:
 		p.Table.Set(topologyConnections(m, p.service))
 	case m.Topology.Phase == source.Unsupported && (m.Phase == source.Ready || len(m.Rows) > 0):
 		p.Table.Set(slices.Concat(inboundConnections(m, p.service), outboundConnections(m, p.service)))
