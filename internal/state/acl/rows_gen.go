@@ -867,372 +867,6 @@ func (z *CASChange) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *ReplicationBatch) MarshalMsg(b []byte) (o []byte, err error) {
-	o = msgp.Require(b, z.Msgsize())
-	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
-	_ = zb0001Mask
-	if z.Removed == nil {
-		zb0001Len--
-		zb0001Mask |= 0x1
-	}
-	if z.Policies == nil {
-		zb0001Len--
-		zb0001Mask |= 0x2
-	}
-	if z.Roles == nil {
-		zb0001Len--
-		zb0001Mask |= 0x4
-	}
-	if z.Methods == nil {
-		zb0001Len--
-		zb0001Mask |= 0x8
-	}
-	if z.Tokens == nil {
-		zb0001Len--
-		zb0001Mask |= 0x10
-	}
-	if z.Bootstrapped == false {
-		zb0001Len--
-		zb0001Mask |= 0x20
-	}
-	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
-
-	// skip if no fields are to be emitted
-	if zb0001Len != 0 {
-		if (zb0001Mask & 0x1) == 0 { // if not omitted
-			// string "d"
-			o = append(o, 0xa1, 0x64)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Removed)))
-			for za0001 := range z.Removed {
-				// map header, size 2
-				// string "t"
-				o = append(o, 0x82, 0xa1, 0x74)
-				o = msgp.AppendString(o, z.Removed[za0001].Table)
-				// string "k"
-				o = append(o, 0xa1, 0x6b)
-				o = msgp.AppendString(o, z.Removed[za0001].Key)
-			}
-		}
-		if (zb0001Mask & 0x2) == 0 { // if not omitted
-			// string "p"
-			o = append(o, 0xa1, 0x70)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
-			for za0002 := range z.Policies {
-				o, err = z.Policies[za0002].MarshalMsg(o)
-				if err != nil {
-					err = msgp.WrapError(err, "Policies", za0002)
-					return
-				}
-			}
-		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
-			// string "r"
-			o = append(o, 0xa1, 0x72)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Roles)))
-			for za0003 := range z.Roles {
-				o, err = z.Roles[za0003].MarshalMsg(o)
-				if err != nil {
-					err = msgp.WrapError(err, "Roles", za0003)
-					return
-				}
-			}
-		}
-		if (zb0001Mask & 0x8) == 0 { // if not omitted
-			// string "h"
-			o = append(o, 0xa1, 0x68)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Methods)))
-			for za0004 := range z.Methods {
-				// check for omitted fields
-				zb0003Len := uint32(2)
-				var zb0003Mask uint8 /* 2 bits */
-				_ = zb0003Mask
-				if z.Methods[za0004].Rules == nil {
-					zb0003Len--
-					zb0003Mask |= 0x2
-				}
-				// variable map header, size zb0003Len
-				o = append(o, 0x80|uint8(zb0003Len))
-
-				// skip if no fields are to be emitted
-				if zb0003Len != 0 {
-					// string "h"
-					o = append(o, 0xa1, 0x68)
-					o, err = z.Methods[za0004].Method.MarshalMsg(o)
-					if err != nil {
-						err = msgp.WrapError(err, "Methods", za0004, "Method")
-						return
-					}
-					if (zb0003Mask & 0x2) == 0 { // if not omitted
-						// string "r"
-						o = append(o, 0xa1, 0x72)
-						o = msgp.AppendArrayHeader(o, uint32(len(z.Methods[za0004].Rules)))
-						for za0005 := range z.Methods[za0004].Rules {
-							o, err = z.Methods[za0004].Rules[za0005].MarshalMsg(o)
-							if err != nil {
-								err = msgp.WrapError(err, "Methods", za0004, "Rules", za0005)
-								return
-							}
-						}
-					}
-				}
-			}
-		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
-			// string "t"
-			o = append(o, 0xa1, 0x74)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Tokens)))
-			for za0006 := range z.Tokens {
-				o, err = z.Tokens[za0006].MarshalMsg(o)
-				if err != nil {
-					err = msgp.WrapError(err, "Tokens", za0006)
-					return
-				}
-			}
-		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
-			// string "b"
-			o = append(o, 0xa1, 0x62)
-			o = msgp.AppendBool(o, z.Bootstrapped)
-		}
-	}
-	return
-}
-
-// UnmarshalMsg implements msgp.Unmarshaler
-func (z *ReplicationBatch) UnmarshalMsg(bts []byte) (o []byte, err error) {
-	var field []byte
-	_ = field
-	var zb0001 uint32
-	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
-	if err != nil {
-		err = msgp.WrapError(err)
-		return
-	}
-	for zb0001 > 0 {
-		zb0001--
-		field, bts, err = msgp.ReadMapKeyZC(bts)
-		if err != nil {
-			err = msgp.WrapError(err)
-			return
-		}
-		switch msgp.UnsafeString(field) {
-		case "d":
-			var zb0002 uint32
-			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Removed")
-				return
-			}
-			if cap(z.Removed) >= int(zb0002) {
-				z.Removed = (z.Removed)[:zb0002]
-			} else {
-				z.Removed = make([]RemovedRow, zb0002)
-			}
-			for za0001 := range z.Removed {
-				var zb0003 uint32
-				zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Removed", za0001)
-					return
-				}
-				for zb0003 > 0 {
-					zb0003--
-					field, bts, err = msgp.ReadMapKeyZC(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Removed", za0001)
-						return
-					}
-					switch msgp.UnsafeString(field) {
-					case "t":
-						z.Removed[za0001].Table, bts, err = msgp.ReadStringBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Removed", za0001, "Table")
-							return
-						}
-					case "k":
-						z.Removed[za0001].Key, bts, err = msgp.ReadStringBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Removed", za0001, "Key")
-							return
-						}
-					default:
-						bts, err = msgp.Skip(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Removed", za0001)
-							return
-						}
-					}
-				}
-			}
-		case "p":
-			var zb0004 uint32
-			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Policies")
-				return
-			}
-			if cap(z.Policies) >= int(zb0004) {
-				z.Policies = (z.Policies)[:zb0004]
-			} else {
-				z.Policies = make([]Policy, zb0004)
-			}
-			for za0002 := range z.Policies {
-				bts, err = z.Policies[za0002].UnmarshalMsg(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Policies", za0002)
-					return
-				}
-			}
-		case "r":
-			var zb0005 uint32
-			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Roles")
-				return
-			}
-			if cap(z.Roles) >= int(zb0005) {
-				z.Roles = (z.Roles)[:zb0005]
-			} else {
-				z.Roles = make([]Role, zb0005)
-			}
-			for za0003 := range z.Roles {
-				bts, err = z.Roles[za0003].UnmarshalMsg(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Roles", za0003)
-					return
-				}
-			}
-		case "h":
-			var zb0006 uint32
-			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Methods")
-				return
-			}
-			if cap(z.Methods) >= int(zb0006) {
-				z.Methods = (z.Methods)[:zb0006]
-			} else {
-				z.Methods = make([]MethodWithRules, zb0006)
-			}
-			for za0004 := range z.Methods {
-				var zb0007 uint32
-				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Methods", za0004)
-					return
-				}
-				for zb0007 > 0 {
-					zb0007--
-					field, bts, err = msgp.ReadMapKeyZC(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Methods", za0004)
-						return
-					}
-					switch msgp.UnsafeString(field) {
-					case "h":
-						bts, err = z.Methods[za0004].Method.UnmarshalMsg(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Methods", za0004, "Method")
-							return
-						}
-					case "r":
-						var zb0008 uint32
-						zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Methods", za0004, "Rules")
-							return
-						}
-						if cap(z.Methods[za0004].Rules) >= int(zb0008) {
-							z.Methods[za0004].Rules = (z.Methods[za0004].Rules)[:zb0008]
-						} else {
-							z.Methods[za0004].Rules = make([]BindingRule, zb0008)
-						}
-						for za0005 := range z.Methods[za0004].Rules {
-							bts, err = z.Methods[za0004].Rules[za0005].UnmarshalMsg(bts)
-							if err != nil {
-								err = msgp.WrapError(err, "Methods", za0004, "Rules", za0005)
-								return
-							}
-						}
-					default:
-						bts, err = msgp.Skip(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Methods", za0004)
-							return
-						}
-					}
-				}
-			}
-		case "t":
-			var zb0009 uint32
-			zb0009, bts, err = msgp.ReadArrayHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Tokens")
-				return
-			}
-			if cap(z.Tokens) >= int(zb0009) {
-				z.Tokens = (z.Tokens)[:zb0009]
-			} else {
-				z.Tokens = make([]Token, zb0009)
-			}
-			for za0006 := range z.Tokens {
-				bts, err = z.Tokens[za0006].UnmarshalMsg(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Tokens", za0006)
-					return
-				}
-			}
-		case "b":
-			z.Bootstrapped, bts, err = msgp.ReadBoolBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Bootstrapped")
-				return
-			}
-		default:
-			bts, err = msgp.Skip(bts)
-			if err != nil {
-				err = msgp.WrapError(err)
-				return
-			}
-		}
-	}
-	o = bts
-	return
-}
-
-// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *ReplicationBatch) Msgsize() (s int) {
-	s = 1 + 2 + msgp.ArrayHeaderSize
-	for za0001 := range z.Removed {
-		s += 1 + 2 + msgp.StringPrefixSize + len(z.Removed[za0001].Table) + 2 + msgp.StringPrefixSize + len(z.Removed[za0001].Key)
-	}
-	s += 2 + msgp.ArrayHeaderSize
-	for za0002 := range z.Policies {
-		s += z.Policies[za0002].Msgsize()
-	}
-	s += 2 + msgp.ArrayHeaderSize
-	for za0003 := range z.Roles {
-		s += z.Roles[za0003].Msgsize()
-	}
-	s += 2 + msgp.ArrayHeaderSize
-	for za0004 := range z.Methods {
-		s += 1 + 2 + z.Methods[za0004].Method.Msgsize() + 2 + msgp.ArrayHeaderSize
-		for za0005 := range z.Methods[za0004].Rules {
-			s += z.Methods[za0004].Rules[za0005].Msgsize()
-		}
-	}
-	s += 2 + msgp.ArrayHeaderSize
-	for za0006 := range z.Tokens {
-		s += z.Tokens[za0006].Msgsize()
-	}
-	s += 2 + msgp.BoolSize
-	return
-}
-
-// MarshalMsg implements msgp.Marshaler
 func (z *Grants) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -1675,62 +1309,6 @@ func (z *Grants) Msgsize() (s int) {
 	for za0006 := range z.TemplatedPolicies {
 		s += z.TemplatedPolicies[za0006].Msgsize()
 	}
-	return
-}
-
-// MarshalMsg implements msgp.Marshaler
-func (z Rollout) MarshalMsg(b []byte) (o []byte, err error) {
-	o = msgp.Require(b, z.Msgsize())
-	// map header, size 1
-	// string "p"
-	o = append(o, 0x81, 0xa1, 0x70)
-	o = msgp.AppendUint8(o, uint8(z.Phase))
-	return
-}
-
-// UnmarshalMsg implements msgp.Unmarshaler
-func (z *Rollout) UnmarshalMsg(bts []byte) (o []byte, err error) {
-	var field []byte
-	_ = field
-	var zb0001 uint32
-	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
-	if err != nil {
-		err = msgp.WrapError(err)
-		return
-	}
-	for zb0001 > 0 {
-		zb0001--
-		field, bts, err = msgp.ReadMapKeyZC(bts)
-		if err != nil {
-			err = msgp.WrapError(err)
-			return
-		}
-		switch msgp.UnsafeString(field) {
-		case "p":
-			{
-				var zb0002 uint8
-				zb0002, bts, err = msgp.ReadUint8Bytes(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Phase")
-					return
-				}
-				z.Phase = Phase(zb0002)
-			}
-		default:
-			bts, err = msgp.Skip(bts)
-			if err != nil {
-				err = msgp.WrapError(err)
-				return
-			}
-		}
-	}
-	o = bts
-	return
-}
-
-// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Rollout) Msgsize() (s int) {
-	s = 1 + 2 + msgp.Uint8Size
 	return
 }
 
@@ -2424,6 +2002,372 @@ func (z RemovedRow) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *ReplicationBatch) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Removed == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Policies == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Roles == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Methods == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Tokens == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Bootstrapped == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "d"
+			o = append(o, 0xa1, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Removed)))
+			for za0001 := range z.Removed {
+				// map header, size 2
+				// string "t"
+				o = append(o, 0x82, 0xa1, 0x74)
+				o = msgp.AppendString(o, z.Removed[za0001].Table)
+				// string "k"
+				o = append(o, 0xa1, 0x6b)
+				o = msgp.AppendString(o, z.Removed[za0001].Key)
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "p"
+			o = append(o, 0xa1, 0x70)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
+			for za0002 := range z.Policies {
+				o, err = z.Policies[za0002].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Policies", za0002)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "r"
+			o = append(o, 0xa1, 0x72)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Roles)))
+			for za0003 := range z.Roles {
+				o, err = z.Roles[za0003].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Roles", za0003)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "h"
+			o = append(o, 0xa1, 0x68)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Methods)))
+			for za0004 := range z.Methods {
+				// check for omitted fields
+				zb0003Len := uint32(2)
+				var zb0003Mask uint8 /* 2 bits */
+				_ = zb0003Mask
+				if z.Methods[za0004].Rules == nil {
+					zb0003Len--
+					zb0003Mask |= 0x2
+				}
+				// variable map header, size zb0003Len
+				o = append(o, 0x80|uint8(zb0003Len))
+
+				// skip if no fields are to be emitted
+				if zb0003Len != 0 {
+					// string "h"
+					o = append(o, 0xa1, 0x68)
+					o, err = z.Methods[za0004].Method.MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Methods", za0004, "Method")
+						return
+					}
+					if (zb0003Mask & 0x2) == 0 { // if not omitted
+						// string "r"
+						o = append(o, 0xa1, 0x72)
+						o = msgp.AppendArrayHeader(o, uint32(len(z.Methods[za0004].Rules)))
+						for za0005 := range z.Methods[za0004].Rules {
+							o, err = z.Methods[za0004].Rules[za0005].MarshalMsg(o)
+							if err != nil {
+								err = msgp.WrapError(err, "Methods", za0004, "Rules", za0005)
+								return
+							}
+						}
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "t"
+			o = append(o, 0xa1, 0x74)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Tokens)))
+			for za0006 := range z.Tokens {
+				o, err = z.Tokens[za0006].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Tokens", za0006)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "b"
+			o = append(o, 0xa1, 0x62)
+			o = msgp.AppendBool(o, z.Bootstrapped)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ReplicationBatch) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "d":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Removed")
+				return
+			}
+			if cap(z.Removed) >= int(zb0002) {
+				z.Removed = (z.Removed)[:zb0002]
+			} else {
+				z.Removed = make([]RemovedRow, zb0002)
+			}
+			for za0001 := range z.Removed {
+				var zb0003 uint32
+				zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Removed", za0001)
+					return
+				}
+				for zb0003 > 0 {
+					zb0003--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Removed", za0001)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "t":
+						z.Removed[za0001].Table, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Removed", za0001, "Table")
+							return
+						}
+					case "k":
+						z.Removed[za0001].Key, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Removed", za0001, "Key")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Removed", za0001)
+							return
+						}
+					}
+				}
+			}
+		case "p":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Policies")
+				return
+			}
+			if cap(z.Policies) >= int(zb0004) {
+				z.Policies = (z.Policies)[:zb0004]
+			} else {
+				z.Policies = make([]Policy, zb0004)
+			}
+			for za0002 := range z.Policies {
+				bts, err = z.Policies[za0002].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Policies", za0002)
+					return
+				}
+			}
+		case "r":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Roles")
+				return
+			}
+			if cap(z.Roles) >= int(zb0005) {
+				z.Roles = (z.Roles)[:zb0005]
+			} else {
+				z.Roles = make([]Role, zb0005)
+			}
+			for za0003 := range z.Roles {
+				bts, err = z.Roles[za0003].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Roles", za0003)
+					return
+				}
+			}
+		case "h":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Methods")
+				return
+			}
+			if cap(z.Methods) >= int(zb0006) {
+				z.Methods = (z.Methods)[:zb0006]
+			} else {
+				z.Methods = make([]MethodWithRules, zb0006)
+			}
+			for za0004 := range z.Methods {
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Methods", za0004)
+					return
+				}
+				for zb0007 > 0 {
+					zb0007--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Methods", za0004)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "h":
+						bts, err = z.Methods[za0004].Method.UnmarshalMsg(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Methods", za0004, "Method")
+							return
+						}
+					case "r":
+						var zb0008 uint32
+						zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Methods", za0004, "Rules")
+							return
+						}
+						if cap(z.Methods[za0004].Rules) >= int(zb0008) {
+							z.Methods[za0004].Rules = (z.Methods[za0004].Rules)[:zb0008]
+						} else {
+							z.Methods[za0004].Rules = make([]BindingRule, zb0008)
+						}
+						for za0005 := range z.Methods[za0004].Rules {
+							bts, err = z.Methods[za0004].Rules[za0005].UnmarshalMsg(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Methods", za0004, "Rules", za0005)
+								return
+							}
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Methods", za0004)
+							return
+						}
+					}
+				}
+			}
+		case "t":
+			var zb0009 uint32
+			zb0009, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Tokens")
+				return
+			}
+			if cap(z.Tokens) >= int(zb0009) {
+				z.Tokens = (z.Tokens)[:zb0009]
+			} else {
+				z.Tokens = make([]Token, zb0009)
+			}
+			for za0006 := range z.Tokens {
+				bts, err = z.Tokens[za0006].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Tokens", za0006)
+					return
+				}
+			}
+		case "b":
+			z.Bootstrapped, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Bootstrapped")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ReplicationBatch) Msgsize() (s int) {
+	s = 1 + 2 + msgp.ArrayHeaderSize
+	for za0001 := range z.Removed {
+		s += 1 + 2 + msgp.StringPrefixSize + len(z.Removed[za0001].Table) + 2 + msgp.StringPrefixSize + len(z.Removed[za0001].Key)
+	}
+	s += 2 + msgp.ArrayHeaderSize
+	for za0002 := range z.Policies {
+		s += z.Policies[za0002].Msgsize()
+	}
+	s += 2 + msgp.ArrayHeaderSize
+	for za0003 := range z.Roles {
+		s += z.Roles[za0003].Msgsize()
+	}
+	s += 2 + msgp.ArrayHeaderSize
+	for za0004 := range z.Methods {
+		s += 1 + 2 + z.Methods[za0004].Method.Msgsize() + 2 + msgp.ArrayHeaderSize
+		for za0005 := range z.Methods[za0004].Rules {
+			s += z.Methods[za0004].Rules[za0005].Msgsize()
+		}
+	}
+	s += 2 + msgp.ArrayHeaderSize
+	for za0006 := range z.Tokens {
+		s += z.Tokens[za0006].Msgsize()
+	}
+	s += 2 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Role) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -2605,6 +2549,62 @@ func (z *RoleChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RoleChange) Msgsize() (s int) {
 	s = 1 + 2 + msgp.Uint8Size + 2 + z.Role.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z Rollout) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "p"
+	o = append(o, 0x81, 0xa1, 0x70)
+	o = msgp.AppendUint8(o, uint8(z.Phase))
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Rollout) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "p":
+			{
+				var zb0002 uint8
+				zb0002, bts, err = msgp.ReadUint8Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Phase")
+					return
+				}
+				z.Phase = Phase(zb0002)
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Rollout) Msgsize() (s int) {
+	s = 1 + 2 + msgp.Uint8Size
 	return
 }
 
