@@ -5,11 +5,13 @@ import (
 	"testing"
 	"unicode"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/ctl-sh/ctl/internal/tui/page"
+	"github.com/ctl-sh/ctl/internal/tui/page/pagetest"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
-	"github.com/google/go-cmp/cmp"
 )
 
 func newList(rows ...string) *page.List[string] {
@@ -26,7 +28,7 @@ func newList(rows ...string) *page.List[string] {
 
 func TestOnlyACompleteReadClaimsThatThereIsNothing(t *testing.T) {
 	t.Parallel()
-	env := tuitest.NewEnv(tuitest.LiveState())
+	env := pagetest.NewEnv(tuitest.LiveState())
 	failed := func(kind source.ProblemKind) source.Status {
 		return source.Status{Phase: source.Failed, Problem: &source.Problem{Kind: kind}}
 	}
@@ -54,7 +56,7 @@ func TestOnlyACompleteReadClaimsThatThereIsNothing(t *testing.T) {
 func TestListWithDetailsFitsEverySize(t *testing.T) {
 	t.Parallel()
 	text := strings.Repeat("日本 \x1b[2J\x1b]52;c;eA==\a\r\n\u009b", 8) + strings.Repeat("x", 200)
-	l, env := newList(text, "b", "c"), tuitest.NewEnv(tuitest.LiveState())
+	l, env := newList(text, "b", "c"), pagetest.NewEnv(tuitest.LiveState())
 	l.Details = func(_ *page.Env, row *string, d *page.Details) {
 		d.SetTitle(*row)
 		d.AddFacts("short", "\x1b[2J", "long", *row)
@@ -84,7 +86,7 @@ func TestLongFactsAreWrappedInsteadOfCut(t *testing.T) {
 	t.Parallel()
 	// The sequence has no width until it is sanitized.
 	const value = "\x1b]0;a long window title\a end"
-	d := page.NewDetails(tuitest.NewEnv(tuitest.LiveState()), 20)
+	d := page.NewDetails(pagetest.NewEnv(tuitest.LiveState()), 20)
 	d.AddFacts("tags", value)
 	if got := d.Lines(); !strings.HasSuffix(strings.Join(got, " "), "end") {
 		t.Errorf("fact %q at width 20: got %q, want all of it", value, got)

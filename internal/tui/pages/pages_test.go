@@ -9,6 +9,7 @@ import (
 	"testing"
 	"unicode"
 
+	"github.com/ctl-sh/ctl/internal/tui/page/pagetest"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
@@ -55,7 +56,7 @@ func TestHostileDataNeitherReachesTheTerminalNorBreaksTheLayout(t *testing.T) {
 			}
 			return s + hostile
 		}
-		env := tuitest.NewEnv(tuitest.ACLEnabledState())
+		env := pagetest.NewEnv(tuitest.ACLEnabledState())
 		rewriteStrings(reflect.ValueOf(env.State), rewrite)
 		web, node := rewrite("web"), rewrite("client-2")
 		instance := "services/" + web + "/" + node + "/" + rewrite("web-3")

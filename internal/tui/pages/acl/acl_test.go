@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/tui/page/pagetest"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
@@ -31,7 +32,7 @@ func TestExpiryIsHighlightedInTime(t *testing.T) {
 // The rules are read after the selection has moved, so the state may still contain those of another object.
 func TestRulesAreShownOnlyForTheirObject(t *testing.T) {
 	t.Parallel()
-	env := tuitest.NewEnv(tuitest.ACLEnabledState())
+	env := pagetest.NewEnv(tuitest.ACLEnabledState())
 	for _, o := range env.State.ACL.Rows {
 		p := New(o.ID)
 		p.Update(env)

@@ -4,17 +4,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/tui/page"
+	"github.com/ctl-sh/ctl/internal/tui/page/pagetest"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
-	"github.com/google/go-cmp/cmp"
 )
 
 func TestProblemFilterKeepsOnlyKnownProblems(t *testing.T) {
 	t.Parallel()
-	env, denied := tuitest.NewEnv(tuitest.LiveState()), &source.Problem{Kind: source.Denied}
+	env, denied := pagetest.NewEnv(tuitest.LiveState()), &source.Problem{Kind: source.Denied}
 	env.Contexts = []page.Context{
 		{Name: "healthy", Survey: &source.Overview{Leader: "a"}},
 		{Name: "not surveyed"},
@@ -28,14 +30,14 @@ func TestProblemFilterKeepsOnlyKnownProblems(t *testing.T) {
 	p.Update(env)
 	p.Do(env, ui.Problems)
 	want := []string{"no leader", "unreachable", "failing", "member down", "dc2"}
-	if diff := cmp.Diff(want, tuitest.Column(env, p, "Name")); diff != "" {
+	if diff := cmp.Diff(want, pagetest.Column(env, p, "Name")); diff != "" {
 		t.Errorf("rows with problems (-want +got):\n%s", diff)
 	}
 }
 
 func TestFailingChecksAreSortedAndNameWhatIsMissing(t *testing.T) {
 	t.Parallel()
-	env := tuitest.NewEnv(tuitest.LiveState())
+	env := pagetest.NewEnv(tuitest.LiveState())
 	survey := func(failing int, status string) *source.Overview {
 		return &source.Overview{Failing: failing, Checks: []*source.Check{{Node: "$(n)", Status: status}}}
 	}
@@ -49,7 +51,7 @@ func TestFailingChecksAreSortedAndNameWhatIsMissing(t *testing.T) {
 	p.Update(env)
 	p.Sheet(env).Select(0)
 	got := []any{
-		tuitest.Column(env, p, "Context"),
+		pagetest.Column(env, p, "Context"),
 		p.Sheet(env).Facts,
 		p.Do(env, ui.CopyCtl).Copy,
 		p.Do(env, ui.Open).Switch,

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/ctl-sh/ctl/internal/tui/page"
+	"github.com/ctl-sh/ctl/internal/tui/page/pagetest"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
-	"github.com/google/go-cmp/cmp"
 )
 
 func TestQuestionsAreParsedLikeDig(t *testing.T) {
@@ -29,10 +31,10 @@ func TestQuestionsAreParsedLikeDig(t *testing.T) {
 
 func TestFailedRetryDoesNotKeepOldRecords(t *testing.T) {
 	t.Parallel()
-	env, p := tuitest.NewEnv(tuitest.LiveState()), New("web.service.consul", nil)
+	env, p := pagetest.NewEnv(tuitest.LiveState()), New("web.service.consul", nil)
 	same := []source.DNSRecord{{Data: "10.0.0.1"}, {Data: "10.0.0.1"}}
 	p.Do(env, ui.Retry).Reply(source.DNSResponse{Answers: same, Extra: same[:1]}, nil)
-	if diff := cmp.Diff([]string{"answer", "answer", "extra"}, tuitest.Column(env, p, "Section")); diff != "" {
+	if diff := cmp.Diff([]string{"answer", "answer", "extra"}, pagetest.Column(env, p, "Section")); diff != "" {
 		t.Errorf("sections of equal records (-want +got):\n%s", diff)
 	}
 	retry := p.Do(env, ui.Retry)
@@ -47,7 +49,7 @@ func TestFailedRetryDoesNotKeepOldRecords(t *testing.T) {
 
 func TestRecordOpensItsInstance(t *testing.T) {
 	t.Parallel()
-	env := tuitest.NewEnv(tuitest.LiveState())
+	env := pagetest.NewEnv(tuitest.LiveState())
 	for _, c := range []struct{ name, instance, want string }{
 		{"web.service.consul", "n1/web-1", "web n1 web-1"},
 		{"_web._tcp.service.consul", "n1/a/b", "web n1 a/b"},

@@ -4,16 +4,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/ctl-sh/ctl/internal/tui/page"
+	"github.com/ctl-sh/ctl/internal/tui/page/pagetest"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
-	"github.com/google/go-cmp/cmp"
 )
 
 func TestInstancesOfAnotherServiceAreNeverShown(t *testing.T) {
 	t.Parallel()
-	env := tuitest.NewEnv(tuitest.LiveState()) // contains the instances of east/billing
+	env := pagetest.NewEnv(tuitest.LiveState()) // contains the instances of east/billing
 	for path, want := range map[string]int{"east/billing": 2, "east/search": 0, "partner/billing": 0} {
 		p := New(path, nil)
 		p.Update(env)
@@ -26,7 +28,7 @@ func TestInstancesOfAnotherServiceAreNeverShown(t *testing.T) {
 // A local instance can have the same node name and ID.
 func TestImportedInstancesHaveNoLocalActions(t *testing.T) {
 	t.Parallel()
-	env, p := tuitest.NewEnv(tuitest.LiveState()), New("east/billing", nil)
+	env, p := pagetest.NewEnv(tuitest.LiveState()), New("east/billing", nil)
 	p.Update(env)
 	p.Sheet(env).Select(0)
 	if o, ok := p.(page.ObjectSelector).SelectedObject(); ok {
@@ -40,7 +42,7 @@ func TestImportedInstancesHaveNoLocalActions(t *testing.T) {
 func TestServiceSharedInBothDirections(t *testing.T) {
 	t.Parallel()
 	const name = "$(reboot)" // the peer chooses the names
-	env := tuitest.NewEnv(tuitest.LiveState())
+	env := pagetest.NewEnv(tuitest.LiveState())
 	env.State.Peerings.Rows[0].Imported, env.State.Peerings.Rows[0].Exported = []string{name}, []string{name}
 	p := New("east", func(path string) (page.Page, error) { return page.NewOutput("local "+path, ""), nil })
 	p.Update(env)

@@ -5,16 +5,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/ctl-sh/ctl/internal/tui/page"
+	"github.com/ctl-sh/ctl/internal/tui/page/pagetest"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
-	"github.com/google/go-cmp/cmp"
 )
 
 func TestBreakingALockKeepsTheSessionsOtherLocks(t *testing.T) {
 	t.Parallel()
-	env := tuitest.NewEnv(tuitest.LiveState())
+	env := pagetest.NewEnv(tuitest.LiveState())
 	one, two := env.State.Sessions.Rows[1].ID, env.State.Sessions.Rows[2].ID
 	for _, c := range []struct {
 		rule, id, key, readOnly string
@@ -68,10 +70,10 @@ func TestHeldSinceIgnoresUnknownTimes(t *testing.T) {
 
 func TestLockHoldersComeFirstWithoutReorderingTheState(t *testing.T) {
 	t.Parallel()
-	env, p := tuitest.NewEnv(tuitest.LiveState()), New("", func(string) page.Page { return nil })
+	env, p := pagetest.NewEnv(tuitest.LiveState()), New("", func(string) page.Page { return nil })
 	shared := slices.Clone(env.State.Sessions.Rows)
 	p.Update(env)
-	diff := cmp.Diff([]string{"deploy-web", "session 5b8a3f1d", "backup"}, tuitest.Column(env, p, "Session"))
+	diff := cmp.Diff([]string{"deploy-web", "session 5b8a3f1d", "backup"}, pagetest.Column(env, p, "Session"))
 	if diff != "" {
 		t.Errorf("sessions (-want +got):\n%s", diff)
 	}

@@ -1,4 +1,5 @@
-package tuitest
+// Package pagetest renders single pages of the dashboard in tests.
+package pagetest
 
 import (
 	"slices"
@@ -6,6 +7,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
+	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
@@ -15,7 +17,7 @@ func NewEnv(s *source.State) *page.Env {
 		State: s,
 		Theme: ui.NewTheme(ui.ThemeOptions{Dumb: true}),
 		Keys:  ui.DefaultKeys(),
-		Now:   Now(),
+		Now:   tuitest.Now(),
 	}
 }
 
