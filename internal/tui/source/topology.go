@@ -7,7 +7,7 @@ type Topology struct {
 	// Of is the service, as in Interest.Topology.
 	Of      string `json:"-"`
 	Proxies []*Proxy
-	Flows   []*Flow
+	Flows   []*Flow `json:"Calls"`
 	// Chains holds the discovery chains, by upstream name.
 	Chains map[string]*Chain
 }
